@@ -2,8 +2,8 @@
 // admin listeners, and then waits for signals.
 //
 // On SIGTERM or SIGINT, the process sets its health status to NOT_SERVING, drains the in-flight
-// calls and exits with status 0. It exits immediately on a second signal, or on the first signal if
-// it is still waiting for the nodes at startup.
+// calls and exits with status 0. A second signal makes it exit immediately. So does a signal that
+// arrives at startup, while the balancer is still waiting for the nodes.
 //
 // On SIGHUP, the process reloads the "policy", "weights" and "write-routing" keys from the
 // configuration file, except for keys that are overridden by a flag or an environment variable. If
@@ -44,8 +44,8 @@ namespace synod::balancer {
 namespace {
 
 // Startup timeouts. The balancer needs the node names to validate --weights, so it waits for them
-// first. It then waits for a backend to become ready. Otherwise, it would reject clients that
-// reconnect right after a restart.
+// first. It then waits for a backend to become ready, to avoid rejecting clients that reconnect
+// right after a balancer restart.
 constexpr absl::Duration kNodeDiscoveryTimeout = absl::Seconds(5);
 constexpr absl::Duration kBackendReadyTimeout = absl::Seconds(2);
 
@@ -81,7 +81,7 @@ int CheckConfig(const Options& options) {
 
 // Runs `work` on a separate thread. Exits the process with `exit_code` if SIGTERM or SIGINT arrives
 // in the meantime.
-void RunUnlessSignaled(int exit_code, const std::function<void()>& work) {
+void RunAndExitOnSignal(int exit_code, const std::function<void()>& work) {
   const sigset_t signals = MakeSignalSet({SIGTERM, SIGINT});
   std::atomic<bool> done{false};
   std::thread worker([&] {
@@ -108,7 +108,7 @@ class Balancer {
     control_ = Control::Start(options_.control, &log_, &clock_);
     absl::Status startup_status;
     // Exit immediately on a signal, because there are no calls to drain yet.
-    RunUnlessSignaled(EXIT_SUCCESS, [&] { startup_status = AwaitNodes(); });
+    RunAndExitOnSignal(EXIT_SUCCESS, [&] { startup_status = AwaitNodes(); });
     return startup_status.ok() ? StartServing() : startup_status;
   }
 
@@ -121,7 +121,7 @@ class Balancer {
     log_.Info("draining").With("timeout", options_.proxy.drain_timeout);
     draining_ = true;
     admin_server_->SetServing(false);
-    RunUnlessSignaled(EXIT_FAILURE, [this] { proxy_->Drain(); });
+    RunAndExitOnSignal(EXIT_FAILURE, [this] { proxy_->Drain(); });
     log_.Info("stopped");
   }
 

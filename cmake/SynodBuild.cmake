@@ -42,7 +42,7 @@ set(CMAKE_UNITY_BUILD_BATCH_SIZE 0)
 # Raises the inlining limit for a performance-critical target. GCC stops inlining once a large
 # translation unit has grown by a certain percentage. In a unity build, the default limit prevents
 # it from inlining even string moves and comparisons.
-function(synod_inline_more target)
+function(synod_raise_inlining_limit target)
   target_compile_options(${target} PRIVATE $<$<CXX_COMPILER_ID:GNU>:--param=inline-unit-growth=100>)
 endfunction()
 

@@ -1,15 +1,15 @@
 # Functions that define tests. Every test has a build target of the same name, so that tests/run.sh
 # does not have to build tests that it will not run.
 #
-# tests/run.sh has three tiers. Each tier runs the tests that have one of these labels:
+# tests/run.sh has three tiers (left). Each tier selects tests by their labels (right):
 #   quick     unit
 #   default   unit, integration, lint, sim, e2e
-#   full      the default labels, plus bugs and clients
+#   full      unit, integration, lint, sim, e2e, bugs, clients
 find_package(GTest REQUIRED)
 
-# Tests spend most of their time in production code, so optimizing test code only slows the build. A
-# precompiled header needs the same flags as the files that use it. Some libraries add -pthread, so
-# all test code is compiled with it.
+# Test code uses -O0, because tests spend most of their time in production code and optimization
+# slows the build. All test code also uses -pthread, because some libraries add that flag and a
+# precompiled header must be built with the same flags as the files that include it.
 set(SYNOD_TEST_OPTIONS ${SYNOD_WARNINGS} -O0 -pthread)
 
 add_library(synod_test_main OBJECT ${CMAKE_SOURCE_DIR}/tests/support/test_main.cc)

@@ -6,8 +6,8 @@
 #
 # The number of jobs is limited by the number of cores and by free memory. Each job is assumed to
 # need 1.5 GB, enough to compile the largest files that include gRPC headers. SYNOD_JOBS overrides
-# both limits. SYNOD_WERROR=ON treats compiler warnings as errors (.ci/run sets it). The build
-# directory remembers this setting.
+# both limits. Set SYNOD_WERROR=ON, as .ci/run does, to treat compiler warnings as errors. This
+# setting is saved in the build directory.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 

@@ -1,7 +1,7 @@
 # Libraries of generated protobuf and gRPC code. For most generated files, parsing the protobuf and
 # gRPC headers dominates the compile time, so these libraries always use a unity build.
 
-# Services that clients call with the gRPC library.
+# Services that need gRPC client stubs.
 set(client_services
   grpc/health/v1/health
   etcd/auth
@@ -14,7 +14,7 @@ set(client_services
   etcd/watch
   synod/balancer/v1/admin
   synod/cluster/v1/cluster)
-# Services that only tests call with the gRPC library.
+# Services whose gRPC client stubs are used only by tests.
 set(test_services
   grpc/reflection/v1/reflection
   grpc/reflection/v1alpha/reflection)

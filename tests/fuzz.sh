@@ -42,8 +42,8 @@ for target in "${targets[@]}"; do
   for input in tests/fuzz/regressions/"$target"-*; do
     if [ -e "$input" ]; then cp "$input" "$corpus"; fi
   done
-  # Disable libFuzzer's entropic power schedule. On the large targets, computing the schedule takes
-  # more time than executing the inputs.
+  # Disable libFuzzer's "entropic" strategy for choosing inputs. On the large targets, it spends
+  # more time choosing inputs than executing them.
   if build/fuzz/bin/synod-fuzz --target="$target" --seeds="$corpus" -max_total_time="$seconds" \
     -timeout=10 -entropic=0 -print_final_stats=1 -artifact_prefix="$artifact_dir/$target-" \
     "$corpus" > "$log" 2>&1; then

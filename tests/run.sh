@@ -41,7 +41,7 @@ if [ ${#tests[@]} = 0 ]; then
   echo "run.sh: no test matches '$*'; list them with: ctest --test-dir build/$preset -N" >&2
   exit 1
 fi
-# A full run builds all targets, to check that even the programs that have no tests still compile.
+# A full run builds all targets, to check that programs without tests still compile.
 [ "$tier:$implied_tier" != full:default ] || tests=(all)
 deploy/build.sh "$preset" "${tests[@]}"
 

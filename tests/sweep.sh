@@ -1,7 +1,7 @@
 #!/bin/bash
 # Runs the simulator on a large number of seeds, using a binary built with profile-guided
-# optimization. The simulator has to be built twice, so this script pays off only above about
-# 100,000 seeds. Arguments are passed to synod-sim.
+# optimization. The simulator has to be built twice, so this script saves time only for runs of
+# about 100,000 seeds or more. Arguments are passed to synod-sim.
 #
 #   tests/sweep.sh --random 100000 --coverage
 set -euo pipefail

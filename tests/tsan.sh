@@ -5,7 +5,7 @@
 #
 # Debian's Abseil is built without sanitizer annotations, so every access to a mutex-guarded field
 # would be reported as a race. This script builds an instrumented Abseil from source. At run time,
-# this build replaces Debian's, both in Synod and in the Debian libraries that use Abseil.
+# both Synod and the Debian libraries that depend on Abseil load the instrumented version.
 # tsan_grpc.cc provides the equivalent annotations for gRPC's atomics.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."

@@ -4,9 +4,9 @@
 // Any connected client can reconfigure the balancer, so the listener binds to the loopback
 // interface by default.
 //
-// The gRPC server does not listen on the port itself, because it cannot limit the number of
-// connections and would need a separate TLS configuration. Instead, a Proxy accepts the connections
-// and forwards the calls to the gRPC server over a socket pair.
+// The gRPC server does not listen on the port itself, because the gRPC library cannot limit the
+// number of connections and would need a separate TLS configuration. Instead, a Proxy accepts the
+// connections and forwards the calls to the gRPC server over a socket pair.
 #ifndef SYNOD_BALANCER_ADMIN_ADMIN_SERVER_H_
 #define SYNOD_BALANCER_ADMIN_ADMIN_SERVER_H_
 

@@ -30,8 +30,8 @@ void FillState(const View& view, absl::Duration now, v1::State* state);
 //
 // `cluster_id` is hexadecimal, and `leader` is empty if no leader is confirmed. For a backend,
 // `role` is empty in generic mode (--generic), `weight` is null if unknown, and the latencies are
-// null if there are no recent samples. `unreachable` is true if the backend cannot be reached and
-// is therefore in the "connecting" state.
+// null if there are no recent samples. `unreachable` is true if the backend is in the "connecting"
+// state because it cannot be reached.
 std::string StateJson(const View& view, const ProxyCounters& counters, absl::Duration now);
 
 // Returns the synod_balancer_* metrics served at /metrics: the per-backend statistics and the proxy

@@ -156,8 +156,8 @@ HttpResponse ReadinessResponse(const View& view, bool draining) {
   return response;
 }
 
-// Reports whether the cluster can serve linearizable reads, or serializable reads if the query asks
-// for that. The format matches a node's /health response.
+// Reports whether the cluster can serve linearizable reads, or serializable reads if the query has
+// serializable=true. The format matches a node's /health response.
 HttpResponse ClusterHealthResponse(const View& view, const HttpQuery& query) {
   return MakeHealthResponse(query, view.alarms, [&](bool serializable) -> std::string {
     if (std::none_of(view.backends.begin(), view.backends.end(), CanServe)) {

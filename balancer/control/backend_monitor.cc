@@ -80,8 +80,8 @@ class GrpcBackendMonitor final : public BackendMonitor {
   }
 
  private:
-  // Returns true if it is time to start a new call: no `call` is in progress, and `next_start_time`
-  // has passed. In that case, also advances `next_start_time` to `now` + `interval`.
+  // Returns true if it is time to start a new RPC: `call` is null or has ended, and
+  // `next_start_time` has passed. If so, also sets `next_start_time` to `now` + `interval`.
   template <class Call>
   static bool ScheduleIfDue(const std::unique_ptr<Call>& call, absl::Duration now,
                             absl::Duration interval, absl::Duration& next_start_time) {
@@ -188,8 +188,8 @@ class GrpcBackendMonitor final : public BackendMonitor {
         },
         options_.health_check_timeout,
         [this](const grpc::Status& status, const health::HealthCheckResponse& response) {
-          // Health checks reset the idle timeout only in generic mode. Otherwise, the view stream
-          // resets it.
+          // A generic (non-Synod) backend has no view stream, so its health checks reset the idle
+          // timeout instead.
           if (options_.generic && status.error_code() != grpc::StatusCode::DEADLINE_EXCEEDED) {
             received_since_tick_ = true;
           }
@@ -212,7 +212,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
   void ReportHealth(std::optional<Health> state) {
     on_update_([&](ObservedBackend& observed) {
       if (state) observed.health = *state;
-      // Except in generic mode, the view stream determines whether the node is connected.
+      // For a Synod node, only the view stream determines whether the node is connected.
       if (!options_.generic) return;
       observed.connected = true;
       observed.timed_out = false;

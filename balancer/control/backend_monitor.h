@@ -1,8 +1,9 @@
 // Monitors one backend. The monitor receives the node's view of the cluster from a WatchView
 // stream, and tracks the node's health with grpc.health.v1.Health.Watch. In generic mode
-// (--generic), the backend can be any gRPC server, so WatchView is not used. In generic mode, or if
-// the backend does not implement Health.Watch, the monitor calls Health.Check once per second. A
-// backend that implements neither Watch nor Check is considered healthy as long as it responds.
+// (--generic), the backend can be any gRPC server, so WatchView is not used. The monitor polls
+// Health.Check once per second in generic mode, and also if the backend does not implement
+// Health.Watch. A backend that implements neither Watch nor Check is considered healthy as long as
+// it responds.
 //
 // The monitor reconnects if it receives no view within the idle timeout. In generic mode, the
 // timeout applies to health check responses instead. The monitor cannot use keepalive pings,

@@ -158,8 +158,8 @@ class LoopControl final : public Control {
                                             absl::StrJoin(BackendNames(*current_view), ", ")));
   }
 
-  // If --backends is a DNS name, resolves it periodically to get the seeds (the initial backend
-  // addresses). A lookup can block, so it runs on a separate thread.
+  // If --backends is a DNS name, periodically resolves it to get the seed addresses. A lookup can
+  // block, so it runs on a separate thread.
   void ResolveSeeds(absl::Duration now) {
     const absl::MutexLock lock(&mutex_);
     if (!options_.seeds.dns_target || now < next_resolve_time_) return;

@@ -62,9 +62,9 @@ class Control {
   // runs on the loop thread. This method must be called at most once.
   virtual void SetPublishCallback(PublishCallback publish) = 0;
 
-  // Returns the latest View. It can be newer than the last published View, but only in fields that
-  // do not affect routing, such as each backend's applied slot. A View's version changes only when
-  // the routing changes.
+  // Returns the latest View. It may be newer than the last published View, but the two differ only
+  // in fields that do not affect routing, such as each backend's applied slot. A View's version
+  // changes only when the routing changes.
   virtual std::shared_ptr<const View> view() const = 0;
   virtual Settings settings() const = 0;
 
@@ -86,8 +86,8 @@ class Control {
   // Waits until a backend is ready. Returns false on timeout.
   virtual bool AwaitReady(absl::Duration timeout) const = 0;
 
-  // Waits until every name in the configured weights matches a member. On timeout, returns the
-  // error from CheckWeightNames(), or OK if no node could be reached.
+  // The configured weights are keyed by name. Waits until each of these names matches a member. On
+  // timeout, returns the error from CheckWeightNames(), or OK if no node could be reached.
   virtual absl::Status AwaitValidWeightNames(absl::Duration timeout) const = 0;
 };
 

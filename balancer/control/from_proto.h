@@ -21,7 +21,7 @@ NodeView FromProto(const cluster::v1::View& message);
 // the connection normally or if the error message in `status` does not give a cause.
 bool IndicatesUnreachable(const grpc::Status& status);
 
-// Returns a human-readable reason why an RPC to a node ended unexpectedly.
+// Returns a human-readable explanation of why an RPC to a node failed.
 std::string DescribeError(const grpc::Status& status);
 
 }  // namespace synod::balancer

@@ -16,7 +16,7 @@ namespace synod::balancer {
 
 // A server-streaming call. Callbacks run on gRPC's threads, one at a time. The destructor cancels
 // the stream and waits for the last callback. Do not destroy this object while holding a lock that
-// a callback needs.
+// one of the callbacks acquires.
 template <class Response>
 class Subscription final : public grpc::ClientReadReactor<Response> {
  public:

@@ -31,8 +31,8 @@ void LogTransitions(const View* old_view, const View& new_view, Logger& log) {
   }
   for (const Backend& backend : new_view.backends) {
     const Backend* old_backend = FindBackendByAddress(old_view, backend.address);
-    // Do not log if only `backend.reason` has changed. When a node crashes, that text can change
-    // three times within a second.
+    // Do not log if only `backend.reason` has changed, because the reason can change three times
+    // within a second when a node crashes.
     if (old_backend != nullptr && old_backend->state == backend.state &&
         old_backend->role == backend.role)
       continue;

@@ -1,4 +1,4 @@
-// Logs changes to the backend states, the leader and the routing settings, one line per change.
+// Logs one line for each change in a backend's state, the leader or the routing settings.
 #ifndef SYNOD_BALANCER_CONTROL_TRANSITIONS_H_
 #define SYNOD_BALANCER_CONTROL_TRANSITIONS_H_
 

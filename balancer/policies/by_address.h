@@ -27,8 +27,8 @@ class BackendStateMap {
     return states_.insert_or_assign(backend.address, std::move(state)).first->second;
   }
 
-  // If the map has grown much larger than `candidates`, drops the entries of all other backends.
-  // This bounds memory usage when addresses change over time.
+  // If the map has grown much larger than `candidates`, drops every backend that is not a
+  // candidate. This bounds memory usage when addresses change over time.
   void Prune(absl::Span<const Backend* const> candidates) {
     if (states_.size() <= 4 * candidates.size() + 64) return;
     absl::flat_hash_map<std::string, T> retained_states;

@@ -8,8 +8,8 @@
 
 namespace synod::balancer {
 
-// Up to this number of candidates, a full scan is cheaper and more accurate than sampling two
-// candidates at random.
+// With this many candidates or fewer, a full scan is cheaper and more accurate than sampling two of
+// them at random.
 inline constexpr size_t kFullScanLimit = 5;
 
 // Returns the index of the candidate with the lowest cost(candidate). Compares all candidates if

@@ -9,7 +9,7 @@ namespace {
 // Assumed latency of a backend that has calls in flight but no latency samples yet.
 constexpr absl::Duration kUnmeasuredBackendLatency = absl::Seconds(60);
 
-// Latencies below this value are rounded up to it, because such small differences are noise.
+// Lower latencies are rounded up to this value, because the differences between them are noise.
 constexpr absl::Duration kMinSignificantLatency = absl::Microseconds(10);
 
 double Cost(const Backend& backend, const PickContext& context) {

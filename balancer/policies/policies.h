@@ -8,9 +8,9 @@
 
 namespace synod::balancer {
 
-// Picks the least recently used candidate. Unlike cycling through list indices, this keeps the
-// rotation intact when a backend is added or removed. Each worker thread starts with a random
-// order, so that the workers do not all begin with the same backend.
+// Picks the least recently used candidate. This keeps the rotation intact when a backend is added
+// or removed, which a simple list index would not. Each worker thread starts with a random order,
+// so that the workers do not all begin with the same backend.
 std::unique_ptr<Policy> MakeRoundRobin();
 
 // Picks a candidate uniformly at random.
@@ -19,16 +19,17 @@ std::unique_ptr<Policy> MakeRandom();
 // Smooth weighted round robin, as in nginx's ngx_http_upstream_round_robin. Weights a=5, b=1, c=1
 // yield the sequence "aabacaa", and any seven consecutive picks match the weights exactly. A
 // candidate whose weight is unknown gets the mean of the known weights. A candidate with weight 0
-// receives no calls unless all weights are 0. nginx also lowers a backend's weight after failures.
-// This policy does not, because outlier detection already ejects failing backends.
+// receives no calls unless all weights are 0. Unlike nginx, this policy does not lower a backend's
+// weight after failures, because outlier detection already ejects failing backends.
 std::unique_ptr<Policy> MakeWeighted();
 
 // Picks the candidate with the lowest cost, defined as latency * (calls in flight + 1). Both values
 // are tracked per method class (read, write, etc.). The latency is the peak EWMA estimate or the
-// mean age of the calls in flight, whichever is larger. Using the age reveals a hung backend before
-// any call completes. As in Finagle, an idle backend without latency samples has cost 0, so that it
-// receives one probe call. The backend's cost is then very high until the probe returns. Streaming
-// calls have no meaningful latency, so they go to the backend with the fewest open streams.
+// mean age of the calls in flight, whichever is larger. The mean age reveals a hung backend even
+// though none of its calls has completed. As in Finagle, an idle backend without latency samples
+// has cost 0, so that it receives one probe call. The backend's cost is then very high until the
+// probe returns. Streaming calls have no meaningful latency, so they go to the backend with the
+// fewest open streams.
 std::unique_ptr<Policy> MakePerformance();
 
 // Picks the candidate with the fewest in-flight calls of the same method class. If the weights

@@ -39,8 +39,8 @@ class RetryBudget {
 
 // If a backend dies after working on a read for this long, the read may have exhausted the
 // backend's memory. A retry could crash the next backend too, so such a read is not retried. The
-// rule applies only if the backend closed the connection. A backend that stops responding may just
-// be partitioned, so reads sent to it must still be retried.
+// rule applies only if the backend closed the connection. A backend that merely stops responding
+// may be cut off by a network partition, so its reads are still retried.
 inline constexpr absl::Duration kSuspectedCrashThreshold = absl::Milliseconds(500);
 
 // An attempt that failed before any part of its response was forwarded.
@@ -71,15 +71,15 @@ class RetryState {
   // Routes the next attempt, preferring backends that the call has not tried.
   Route Pick(Router& router, absl::string_view path, absl::Duration now);
 
-  // Records the failure of the attempt on `route`, which must have a backend.
+  // Records that the attempt on `route` failed. Precondition: `route` has a backend.
   //
   // The number of attempts is limited to the number of backends plus one. An attempt that may have
   // been executed is retried only if the call is idempotent.
   //
   // Retries are charged to `budget`, with two exceptions. Retrying an unprocessed attempt is free
-  // (gRFC A6, "transparent retries"). The retry after a call's first lost connection is also free,
-  // because all calls to a dead backend fail at once and would exhaust the budget. One free retry
-  // per call cannot cause a retry storm.
+  // (gRFC A6, "transparent retries"). The retry is also free the first time that a call loses its
+  // connection. When a backend dies, all of its calls fail at once, and their retries would
+  // otherwise exhaust the budget. One free retry per call cannot cause a retry storm.
   Verdict OnFailure(const FailedAttempt& attempt, const Route& route, RetryBudget& budget);
 
   bool idempotent() const { return idempotent_; }

@@ -102,7 +102,7 @@ Route Router::Pick(const Attempt& attempt, absl::Duration now) {
   return route;
 }
 
-// Fills candidates_ from the first group below that has a voter not yet tried for this call:
+// Fills candidates_ with voters that this call has not tried. Uses the first group that has any:
 // 1. Ready backends, plus ejected backends if fewer than MinActiveBackends() are ready.
 // 2. Ejected backends.
 // 3. Last-resort backends (see Backend::is_last_resort), unless the call is a write.
@@ -131,7 +131,7 @@ void Router::FindCandidates(const Attempt& attempt, MethodClass method_class) {
 
 // Requires at least one candidate.
 const Backend* Router::Choose(const PickContext& context) {
-  const bool prefers_leader = context.method_class == MethodClass::kMember ||
+  const bool prefers_leader = context.method_class == MethodClass::kMemberLocal ||
                               (context.method_class == MethodClass::kWrite &&
                                view_->write_routing == WriteRouting::kLeader);
   if (prefers_leader && view_->leader_index) {
@@ -140,7 +140,7 @@ const Backend* Router::Choose(const PickContext& context) {
   }
   // Send member-specific calls to the first candidate, so that they consistently reach the same
   // member even if the leader is unavailable.
-  if (candidates_.size() == 1 || context.method_class == MethodClass::kMember) {
+  if (candidates_.size() == 1 || context.method_class == MethodClass::kMemberLocal) {
     return candidates_.front();
   }
   return candidates_[policy_->Pick(candidates_, context)];

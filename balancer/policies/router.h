@@ -44,15 +44,15 @@ class Router {
   // Picks the backend for an attempt.
   //
   // The candidates are the ready voters that have not yet been tried for this call. If fewer than
-  // MinActiveBackends() voters are ready, ejected backends are included. If there are still no
-  // candidates, any call except a write may go to a backend that has lost contact with the quorum,
-  // so that serializable reads keep working.
+  // MinActiveBackends() voters are ready, ejected backends become candidates too. If there are
+  // still no candidates, any call except a write may go to a backend that has lost contact with the
+  // quorum, so that serializable reads keep working.
   //
   // If the leader is a candidate, it receives writes (unless --write-routing=policy is set) and
-  // member-specific calls (MethodClass::kMember). If the leader is not a candidate, member-specific
-  // calls go to the candidate with the lowest address. Snapshot calls go to the leader only if it
-  // is the only candidate. The policy decides all other cases. In generic mode (see View::generic),
-  // every call is treated as kRead.
+  // member-specific calls (MethodClass::kMemberLocal). If the leader is not a candidate,
+  // member-specific calls go to the candidate with the lowest address. Snapshot calls go to the
+  // leader only if it is the only candidate. The policy decides all other cases. In generic mode
+  // (see View::generic), every call is treated as kRead.
   Route Pick(const Attempt& attempt, absl::Duration now);
 
   const View& view() const { return *view_; }

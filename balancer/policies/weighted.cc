@@ -30,8 +30,8 @@ class WeightedPolicy final : public Policy {
       State* state = states.Find(*candidates[i]);
       if (state->weight == 0) continue;
       // When the weights change, clamp the credit to the new total weight instead of resetting it.
-      // Otherwise, with frequent changes, the backend with the highest weight would always be
-      // picked.
+      // If frequent changes kept resetting the credits, the backend with the highest weight would
+      // always be picked.
       if (weights_changed) state->credit = std::clamp(state->credit, -total_weight, total_weight);
       state->credit += state->weight;
       if (best != nullptr && state->credit <= best->credit) continue;

@@ -19,8 +19,8 @@ namespace {
 constexpr absl::Duration kInitialBackoff = absl::Milliseconds(50);
 constexpr absl::Duration kMaxBackoff = absl::Seconds(1);
 
-// The workers share 7/8 of the file descriptors reserved for backend connections. The rest are left
-// for the control plane.
+// Of the file descriptors reserved for backend connections, 7/8 are divided among the workers. The
+// rest are left for the control plane.
 size_t MaxConnectionsPerWorker(int threads) {
   return DescriptorBudget::ForProcess(threads).reserved / 8 * 7 / static_cast<size_t>(threads);
 }
@@ -195,8 +195,8 @@ int BackendPool::ConnectionGroup::LiveConnectionCount() const {
          }));
 }
 
-// A group may open additional connections only while less than half of the worker's connection
-// limit is in use. The other half is reserved so that every group can open its first connection.
+// A group that already has a connection may open another only while the worker is below half of its
+// connection limit. The other half is reserved so that every group can open its first connection.
 bool BackendPool::ConnectionGroup::CanOpenConnection() const {
   const int live_count = LiveConnectionCount();
   return live_count < pool_->options_.max_connections_per_backend &&
@@ -303,7 +303,7 @@ void BackendPool::CloseAll(absl::string_view reason) {
 void BackendPool::SetView(const View& view) {
   // Arbitrary gRPC servers may treat pings as abuse (gRFC A8). Synod nodes allow them.
   pings_enabled_ = !view.generic;
-  // Watch and keep-alive streams must not remain connected to the previous cluster.
+  // If the cluster has changed, no watch or keep-alive stream may stay connected to the old one.
   if (cluster_uuid_ != view.cluster_uuid &&
       !std::exchange(cluster_uuid_, view.cluster_uuid).empty()) {
     CloseAll("the balancer no longer serves this cluster");
@@ -321,8 +321,8 @@ void BackendPool::SetView(const View& view) {
         group->CheckLiveness();
       }
     }
-    // Retire() fails the waiting calls, and their retries may add a group to the map. It therefore
-    // must not be called while iterating over the map.
+    // Do not call Retire() while iterating over the map. It fails the waiting calls, and their
+    // retries may add a group to the map.
     for (ConnectionGroup* group : removed_groups) group->Retire();
   }
 }

@@ -4,8 +4,8 @@
 // A call is queued only while a connection is being established. The wait is limited to
 // connect_timeout, and each backend's queue holds at most kMaxWaitingCalls calls. If all streams
 // are in use and no more connections can be opened, the request for a stream fails immediately. As
-// a last resort, a call that has tried all backends may take a stream from a client that holds a
-// disproportionate number of streams (see stream_shares.h).
+// a last resort, a call that has tried all backends may take a stream from a client that holds more
+// than its fair share (see stream_shares.h).
 //
 // Long-lived streams do not share connections with unary calls, so that bulk reads cannot starve a
 // watch.

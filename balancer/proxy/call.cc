@@ -13,8 +13,9 @@
 namespace synod::balancer {
 namespace {
 
-// A call is reset if its client stops reading for too long. If a worker holds more unread response
-// bytes than this watermark, the timeout is shortened to kHighWatermarkStallTimeout.
+// A call is reset if its client stops reading for too long. If a worker holds more than
+// kUnreadBytesHighWatermark bytes of unread responses, this timeout is shortened to
+// kHighWatermarkStallTimeout.
 constexpr size_t kUnreadBytesHighWatermark = 32 << 20;
 constexpr absl::Duration kHighWatermarkStallTimeout = absl::Seconds(1);
 
@@ -45,8 +46,8 @@ Call::Call(Worker* worker, ServerConnection* client, bool is_grpc)
 }
 
 Call::~Call() {
-  // The client's timer started slightly before ours, so treat a cancellation in the last 10% of the
-  // timeout as an expired deadline.
+  // The client's timer started slightly before ours. If the client cancels during the last 10% of
+  // the timeout, assume that its deadline has expired.
   const bool deadline_expired = worker_->loop.now() - arrival_time_ >= timeout_ * 0.9;
   CancelAttempt(deadline_expired ? CallResult::kDeadlineExceeded : CallResult::kClientCancelled);
   worker_->unread_bytes -= buffered_response_bytes_;
@@ -58,9 +59,9 @@ void Call::Abort(absl::string_view reason) {
   Fail(absl::StatusCode::kUnavailable, reason);
 }
 
-// Ends the call if it has stalled: either the backend responded long ago but is still reading the
-// request, or the client has stopped reading the response. Each stalled call holds little memory,
-// but a single client may have a thousand stalled calls.
+// Ends the call if it has stalled. A call can stall in two ways: the backend has responded but does
+// not finish reading the request, or the client stops reading the response. Each stalled call holds
+// little memory, but a single client may have a thousand stalled calls.
 void Call::CheckStall(absl::Duration stall_timeout) {
   const absl::Duration now = worker_->loop.now();
   if (client_stream_closed_) {
@@ -182,7 +183,8 @@ RetryState::Verdict Call::RecordFailure(FailedAttempt attempt) {
 void Call::OnAttemptFailed(FailedAttempt attempt, const std::string& reason) {
   const RetryState::Verdict verdict = RecordFailure(attempt);
   if (verdict == RetryState::Verdict::kRetry) return Retry(attempt, reason);
-  if (verdict == RetryState::Verdict::kFail || method_->replay != etcd::ReplayPolicy::kAlways) {
+  if (verdict == RetryState::Verdict::kFail ||
+      method_->retry_policy != etcd::RetryPolicy::kAlways) {
     return Reject(absl::StatusCode::kUnavailable, FormatError(reason));
   }
   Reject(absl::StatusCode::kAborted,
@@ -204,8 +206,8 @@ void Call::Retry(const FailedAttempt& attempt, const std::string& reason) {
 }
 
 BackendPool::TrafficClass Call::traffic_class() const {
-  const bool long_lived =
-      route_.method_class == MethodClass::kStream || route_.method_class == MethodClass::kMember;
+  const bool long_lived = route_.method_class == MethodClass::kStream ||
+                          route_.method_class == MethodClass::kMemberLocal;
   return long_lived ? BackendPool::TrafficClass::kLongLived : BackendPool::TrafficClass::kUnary;
 }
 

@@ -2,8 +2,8 @@
 //
 // Once response headers have been forwarded, the call is committed and any failure is passed to the
 // client. Until then, RetryState (policies/retry.h) decides whether to retry. The decision depends
-// on how the stream ended and on the "outcome" header (common/etcd/outcome.h). In that header, the
-// node reports whether it executed the call. A call can be retried only if its whole request is
+// on how the stream ended and on whether the node executed the call. The node reports this in the
+// "outcome" header (common/etcd/outcome.h). A call can be retried only if its whole request is
 // still buffered (see ProxyOptions::replay_buffer_bytes). A read that may have crashed its backend
 // fails with ABORTED, which clients do not retry automatically.
 //
@@ -90,8 +90,8 @@ class Call final : public Exchange, private BackendPool::Waiter {
   // and the cause.
   void OnAttemptFailed(FailedAttempt attempt, const std::string& reason);
   // Handles a `response` that reports a backend fault. Retries the call if the retry policy allows
-  // it. Returns true if the call was retried. Does not retry once half of the timeout has elapsed,
-  // because the error is then more useful to the client than another attempt.
+  // it. Returns true if the call was retried. Once half of the timeout has elapsed, the call is not
+  // retried, because the error is then more useful to the client than another attempt.
   bool MaybeRetry(const HeaderList& response);
   RetryState::Verdict RecordFailure(FailedAttempt attempt);
   // Starts measuring the backend's latency if the whole request has arrived.
@@ -124,7 +124,7 @@ class Call final : public Exchange, private BackendPool::Waiter {
     return client_connection_->ChargeBuffer(
         this, backend_stream_.body.buffered_bytes() + buffered_response_bytes_);
   }
-  // Returns flow-control credit to the client for request bytes that will not be forwarded.
+  // Gives flow-control credit back to the client for request bytes that will not be forwarded.
   void ReleaseRequestWindow();
   // Discards the rest of the request after the response is complete and the backend stream has
   // closed.
@@ -161,7 +161,7 @@ class Call final : public Exchange, private BackendPool::Waiter {
   size_t attempt_sent_bytes_ = 0;        // Request bytes sent by the current attempt.
   size_t max_sent_bytes_ = 0;            // Largest attempt_sent_bytes_ so far.
   size_t buffered_response_bytes_ = 0;   // Response bytes buffered for the client.
-  absl::Duration last_read_time_;        // The client's last read, or the start of buffering.
+  absl::Duration last_read_time_;        // When the client last read or buffering began.
 };
 
 }  // namespace synod::balancer

@@ -21,7 +21,7 @@ std::optional<etcd::Outcome> FindOutcome(const HeaderList& headers);
 
 // Classifies a response by its synod-outcome entry, which says who is at fault. Servers other than
 // Synod do not send that entry. For them, only UNAVAILABLE and HTTP 502 to 504 count as failures.
-// INTERNAL, 500 and 501 do not count, because a malformed request can also cause them.
+// INTERNAL and HTTP 500 and 501 do not count, because a malformed request can also cause them.
 CallResult ClassifyResult(const HeaderList& headers);
 
 // Classifies a stream that was closed before its response was complete.

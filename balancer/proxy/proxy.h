@@ -1,6 +1,6 @@
 // The data plane: a thread-per-core HTTP/2 proxy that forwards frames without parsing messages.
 //
-// The proxy reads the state of the backends from the View. It records what it measures in each
+// The proxy reads the state of the backends from the View. It writes its own measurements to each
 // backend's BackendStats.
 #ifndef SYNOD_BALANCER_PROXY_PROXY_H_
 #define SYNOD_BALANCER_PROXY_PROXY_H_
@@ -29,8 +29,8 @@ struct ProxyOptions {
   std::string listen = {};                       // host:port. Port 0 selects a free port.
   std::shared_ptr<TlsContext> tls = {};          // For client connections. Null disables TLS.
   std::shared_ptr<TlsContext> backend_tls = {};  // For backend connections. Null disables TLS.
-  // The host name if the backends are specified as dns:///name, and otherwise empty. A backend that
-  // is dialed by IP address must present a certificate for this name.
+  // If the backends are specified as dns:///name, this is the name. Otherwise, it is empty. A
+  // backend that is dialed by IP address must present a certificate for this name.
   std::string backend_dns_name = {};
   // True if the balancer presents a client certificate to the backends. The proxy then adds a
   // `synod-forwarded` header to each call, so that nodes do not treat the certificate as the
@@ -55,7 +55,7 @@ struct ProxyOptions {
   // - stream_buffer_bytes of unread response per stream (63 MiB in total by default)
   //
   // max_streams_per_client_connection is high because a client may open many watches on one
-  // connection. A call is reset if its client does not read the response for 30 seconds. This
+  // connection. A call is reset if its client stops reading the response for 30 seconds. This
   // timeout drops to one second while the worker is buffering a lot of unread data.
   // HttpServerOptions::exchange_memory_bytes limits the total buffer memory of all connections.
   size_t max_client_connections = 10'000;

@@ -8,8 +8,7 @@
 namespace synod::balancer {
 namespace {
 
-// The factor of 2 prevents two clients with similar numbers of streams from repeatedly preempting
-// each other.
+// Without the factor of 2, two clients with similar stream counts would keep preempting each other.
 bool ShouldPreempt(size_t victim_streams, size_t requester_streams) {
   return victim_streams >= 2 * (requester_streams + 1);
 }

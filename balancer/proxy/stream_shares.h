@@ -1,12 +1,12 @@
-// Tracks how the streams to one backend are divided among clients. When all streams are in use, it
-// selects a call to preempt. Clients are not limited while streams are available.
+// Tracks how the streams to one backend are divided among clients. When all streams are in use,
+// this class selects a call to preempt. Clients are not limited while streams are available.
 //
-// Client hosts are compared first. The victim is a call from the host with the most streams. That
-// host must have at least twice as many streams as the requester's host would have after the
-// preemption. If it does not, the same rule is applied among the connections of the requester's own
-// host. A host therefore cannot obtain more streams by opening more connections. This is the
-// "longest queue drop" policy (Suter, Lakshman, Stiliadis and Choudhury, "Design considerations for
-// supporting TCP with per-flow queueing", 1998).
+// The requester is the new call that needs a stream. The victim is normally a call from the client
+// host with the most streams. That host must have at least twice as many streams as the requester's
+// host would have after the preemption. If no host has that many, the same rule is applied among
+// the connections of the requester's own host. A host therefore cannot obtain more streams by
+// opening more connections. This is the "longest queue drop" policy (Suter, Lakshman, Stiliadis and
+// Choudhury, "Design considerations for supporting TCP with per-flow queueing", 1998).
 //
 // Not thread-safe.
 #ifndef SYNOD_BALANCER_PROXY_STREAM_SHARES_H_
@@ -50,9 +50,9 @@ class StreamShares {
   // Registers `holder`, which must not be registered with any StreamShares.
   void Register(Holder* holder);
 
-  // Returns the call to preempt in favor of `requester`, or null if there is none. The victim is
-  // usually one of its client's most recent calls. The running time is linear in the number of
-  // hosts plus the number of connections from one host.
+  // Returns the call to preempt in favor of `requester`, or null if there is none. Among the calls
+  // on one client connection, a recent one is usually chosen. The running time is linear in the
+  // number of hosts plus the number of connections from one host.
   Holder* FindVictim(const Holder& requester) const;
 
  private:

@@ -34,8 +34,8 @@ void Worker::SetView(std::shared_ptr<const View> view) {
 }
 
 std::unique_ptr<Exchange> Worker::Begin(const HeaderList& headers, ServerConnection* client) {
-  // On the paths of the JSON gateway, nodes respond with JSON regardless of the request's content
-  // type.
+  // If the URL path belongs to the JSON gateway, nodes respond with JSON regardless of the
+  // request's content type.
   const bool is_gateway_path = !router.view().generic && etcd::IsGatewayPath(headers.Get(":path"));
   const bool is_grpc =
       IsGrpcContentType(headers.Get("content-type")) && !is_gateway_path && !client->uses_http1();

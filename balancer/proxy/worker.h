@@ -1,5 +1,5 @@
-// State shared by the calls of one data plane thread: the router, the backend connections and the
-// counters.
+// State shared by all RPCs that one proxy thread handles: the router, the backend connections and
+// the counters.
 //
 // Thread safety: `counters` and SetView() may be used from any thread. All other members are
 // confined to the event loop thread.

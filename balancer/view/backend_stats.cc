@@ -17,8 +17,8 @@ uint64_t PackWaitingCall(absl::Duration start_time) {
          static_cast<uint64_t>(absl::ToInt64Milliseconds(start_time));
 }
 
-// Sets `value` to 0. It is shared by all workers and is usually 0 already, so checking first avoids
-// cache-line contention.
+// Sets `value` to 0. All workers share the variable, and it is usually 0 already. Skipping the
+// write in that case avoids cache-line contention.
 template <class Number>
 void ClearIfNonzero(std::atomic<Number>& value) {
   if (value.load(std::memory_order_relaxed) != 0) value.store(0, std::memory_order_relaxed);

@@ -1,5 +1,5 @@
 // Per-backend statistics collected by the data plane. They are shared by all workers and by every
-// view that contains the backend, so they survive view changes.
+// View that contains the backend, so they are kept when the View is replaced.
 //
 // The data plane updates them only through ActiveCall objects, one for each attempt. Counters that
 // change on every call are sharded by worker. The other fields are written only on failures and
@@ -94,8 +94,8 @@ class ActiveCall {
   ActiveCall& operator=(ActiveCall&& other) noexcept;
   ~ActiveCall();
 
-  // Starts measuring latency. Use this method once the request is complete. It may be invoked at
-  // most once, and never after OnResponseStarted(). Does nothing after Finish().
+  // Starts measuring latency. Use this method when the request is complete. Invoke it at most once,
+  // and never after OnResponseStarted(). Does nothing after Finish().
   void StartLatencyTimer(absl::Duration now);
 
   // Records the arrival of the response headers. For a trailers-only response, calling Finish() is

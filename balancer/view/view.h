@@ -35,9 +35,9 @@ struct Backend {
   BackendRole role = BackendRole::kVoter;
   // True if the backend is not ready but is worth trying when no other backend is. This flag is set
   // for a reachable node that is unhealthy, for example because it has lost contact with a quorum.
-  // Such a node may still serve serializable reads, and the balancer cannot tell which reads are
-  // serializable. In generic mode (see View::generic), the flag is set for a backend whose health
-  // checks time out, because other calls may still succeed.
+  // Such a node can still serve serializable reads. The balancer cannot tell whether a read is
+  // serializable, so it tries the node anyway. In generic mode (see View::generic), the flag is set
+  // for a backend whose health checks time out, because other calls may still succeed.
   bool is_last_resort = false;
   // True if the state is kConnecting because the backend cannot be reached. Not used for routing.
   bool is_unreachable = false;
@@ -55,7 +55,7 @@ struct View {
   uint64_t version = 0;
   std::vector<Backend> backends;  // Sorted by address. Empty only before any address is known.
   std::vector<std::string> members_without_address;  // Member names.
-  // Index into `backends` of the leader with the highest ballot seen.
+  // The leader's index in `backends`. This is the leader with the highest ballot seen so far.
   std::optional<size_t> leader_index;
   // True if this leader is currently confirmed by a node that is in contact with a quorum. If
   // false, `leader_index` is only the last known leader. That backend is still the best target for

@@ -27,9 +27,9 @@ inline void AppendBytes(std::string& out, absl::string_view bytes) {
   out.append(bytes.data(), bytes.size());
 }
 
-// Decodes the output of the functions above. A read past the end returns zero or "" and makes ok()
-// permanently false, so a decoder only needs to check ok() once, at the end. Returned views point
-// into the input.
+// Decodes the output of the functions above. Reading past the end of the input returns zero or ""
+// and makes ok() permanently false. A decoder therefore only needs to check ok() after its last
+// read. Returned views point into the input.
 class ByteReader {
  public:
   explicit ByteReader(absl::string_view input) : remaining_(input) {}

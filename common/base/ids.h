@@ -36,8 +36,8 @@ std::string HexId(Id<Tag> id) {
   return absl::StrCat(absl::Hex(id.value()));
 }
 
-// Permanent ID of a consensus replica (etcd's "member ID"). A replica whose disk was wiped never
-// votes under the same ID again.
+// Permanent ID of a consensus replica (etcd's "member ID"). After its disk is wiped, a replica
+// never votes under its old ID again.
 using NodeId = Id<struct NodeIdTag>;
 
 // etcd's "cluster ID". It is derived from command-line flags, so two clusters may have the same ID.

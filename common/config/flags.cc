@@ -54,7 +54,7 @@ Flags::Flags(std::string program, std::string environment_prefix, std::string de
     : program_(std::move(program)),
       environment_prefix_(std::move(environment_prefix) + "_"),
       description_(std::move(description)) {
-  Add("config-file", &config_file_, "JSON file with these flags as keys; comments allowed");
+  Add("config-file", &config_file_, "JSON file that maps flag names to values; comments allowed");
 }
 
 void Flags::AddChoice(absl::string_view name, FlagTarget value,

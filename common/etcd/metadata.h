@@ -23,8 +23,8 @@ inline constexpr char kForwardedKey[] = "synod-forwarded";
 // resets the stream with REFUSED_STREAM.
 inline constexpr char kClusterKey[] = "synod-cluster";
 
-// Response metadata: the responding member, its revision, and whether a failed call may have taken
-// effect (see outcome.h).
+// Response metadata: the member that responded, that member's revision, and whether a failed call
+// may have taken effect (see outcome.h).
 inline constexpr char kMemberKey[] = "synod-member";
 inline constexpr char kRevisionKey[] = "synod-revision";
 inline constexpr char kOutcomeKey[] = "synod-outcome";

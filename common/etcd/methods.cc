@@ -11,7 +11,7 @@ namespace {
 
 using enum Method;
 using enum MethodKind;
-using enum ReplayPolicy;
+using enum RetryPolicy;
 
 // The gateway paths come from the annotations in etcd's api/etcdserverpb/rpc.proto. Membership
 // changes are never retried (kNever) because the state machine does not deduplicate them. Lock and
@@ -29,14 +29,14 @@ constexpr MethodInfo kMethods[] = {
     {kMemberUpdate, "/etcdserverpb.Cluster/MemberUpdate", "cluster/member/update", kWrite, kNever},
     {kMemberPromote, "/etcdserverpb.Cluster/MemberPromote", "cluster/member/promote", kWrite,
      kNever},
-    {kStatus, "/etcdserverpb.Maintenance/Status", "maintenance/status", kMember, kAlways},
+    {kStatus, "/etcdserverpb.Maintenance/Status", "maintenance/status", kMemberLocal, kAlways},
     {kAlarm, "/etcdserverpb.Maintenance/Alarm", "maintenance/alarm", kWrite, kWithRequestId},
-    {kDefragment, "/etcdserverpb.Maintenance/Defragment", "maintenance/defragment", kMember,
+    {kDefragment, "/etcdserverpb.Maintenance/Defragment", "maintenance/defragment", kMemberLocal,
      kNever},
-    {kHash, "/etcdserverpb.Maintenance/Hash", "maintenance/hash", kMember, kAlways},
-    {kHashKv, "/etcdserverpb.Maintenance/HashKV", "maintenance/hashkv", kMember, kAlways},
+    {kHash, "/etcdserverpb.Maintenance/Hash", "maintenance/hash", kMemberLocal, kAlways},
+    {kHashKv, "/etcdserverpb.Maintenance/HashKV", "maintenance/hashkv", kMemberLocal, kAlways},
     {kMoveLeader, "/etcdserverpb.Maintenance/MoveLeader", "maintenance/transfer-leadership",
-     kMember, kNever},
+     kMemberLocal, kNever},
     {kDowngrade, "/etcdserverpb.Maintenance/Downgrade", "maintenance/downgrade", kWrite, kNever},
     {kLeaseGrant, "/etcdserverpb.Lease/LeaseGrant", "lease/grant", kWrite, kWithRequestId},
     {kLeaseRevoke, "/etcdserverpb.Lease/LeaseRevoke", "lease/revoke", kWrite, kWithRequestId},
@@ -73,7 +73,7 @@ constexpr MethodInfo kMethods[] = {
     {kSnapshot, "/etcdserverpb.Maintenance/Snapshot", "maintenance/snapshot", kStream, kNever},
     {kLeaseKeepAlive, "/etcdserverpb.Lease/LeaseKeepAlive", "lease/keepalive", kStream, kNever},
     {kWatch, "/etcdserverpb.Watch/Watch", "watch", kStream, kNever},
-    {kWatchView, "/synod.cluster.v1.Cluster/WatchView", "", kMember, kNever},
+    {kWatchView, "/synod.cluster.v1.Cluster/WatchView", "", kMemberLocal, kNever},
     {kHealthCheck, "/grpc.health.v1.Health/Check", "", kRead, kAlways},
     {kHealthWatch, "/grpc.health.v1.Health/Watch", "", kStream, kNever},
     {kReflection, "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", "", kStream, kNever},
@@ -140,7 +140,8 @@ bool IsGatewayPath(absl::string_view target) {
 
 bool IsIdempotent(const MethodInfo* method, bool has_request_id) {
   if (method == nullptr) return false;
-  return method->replay == kAlways || (method->replay == kWithRequestId && has_request_id);
+  return method->retry_policy == kAlways ||
+         (method->retry_policy == kWithRequestId && has_request_id);
 }
 
 }  // namespace synod::etcd

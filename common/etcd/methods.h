@@ -71,14 +71,14 @@ enum class Method : uint8_t {
 
 // Determines how a call is routed.
 enum class MethodKind : uint8_t {
-  kRead,    // Any member can serve the call.
-  kWrite,   // The call goes through the leader.
-  kStream,  // The call streams or blocks, so its latency is not meaningful.
-  kMember,  // The call applies to the member that serves it.
+  kRead,         // Any member can serve the call.
+  kWrite,        // The call goes through the leader.
+  kStream,       // The call streams or blocks, so its latency is not meaningful.
+  kMemberLocal,  // The call concerns only the member that receives it, e.g. Defragment.
 };
 
 // Whether a call can be retried if an earlier attempt might have been executed.
-enum class ReplayPolicy : uint8_t {
+enum class RetryPolicy : uint8_t {
   kAlways,         // The call has no side effects.
   kWithRequestId,  // Nodes deduplicate the call if it carries a request ID.
   kNever,
@@ -89,7 +89,7 @@ struct MethodInfo {
   absl::string_view path;          // "/etcdserverpb.KV/Range"
   absl::string_view gateway_path;  // "kv/range" for /v3/kv/range; empty if there is none
   MethodKind kind;
-  ReplayPolicy replay;
+  RetryPolicy retry_policy;
 };
 
 // Returns all methods in enum order.

@@ -1,8 +1,8 @@
 // Structured outcome of a failed call: whether it was executed, why it failed, and which party is
-// at fault. Synod's own code bases its decisions on the outcome. It never parses error messages,
-// which are meant for users and etcd clients.
+// at fault. Synod uses the outcome to decide how to handle a failure. Synod never parses error
+// messages, which are meant for users and etcd clients.
 //
-// Within a process, an outcome is a payload of the absl::Status. On the wire, it is gRPC metadata:
+// Within a process, an outcome is an absl::Status payload. On the wire, it is gRPC metadata:
 //   synod-outcome: not-executed;reason=no-leader;fault=cluster
 //
 // Thread safety: pure functions.

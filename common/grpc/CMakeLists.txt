@@ -21,4 +21,4 @@ synod_library(grpc_service
     server_call.cc service.cc slow_client_timer.cc
   DEPS synod::etcd synod::http absl::flat_hash_map absl::function_ref absl::statusor protobuf::libprotobuf
   PRIVATE_DEPS synod::gateway_text synod::grpc_text absl::cleanup ZLIB::ZLIB)
-synod_inline_more(synod_grpc_service)
+synod_raise_inlining_limit(synod_grpc_service)

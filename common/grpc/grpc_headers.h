@@ -16,8 +16,8 @@ namespace synod {
 // n). Returns nullopt if the value is malformed.
 std::optional<absl::Duration> ParseGrpcTimeout(absl::string_view text);
 
-// Formats `timeout` with the smallest unit for which eight digits are enough. A zero or negative
-// timeout is formatted as "1n" (one nanosecond), so it expires immediately on the server.
+// Formats `timeout` in the smallest unit that lets the number fit in eight digits. A zero or
+// negative timeout is formatted as "1n" (one nanosecond), so it expires immediately on the server.
 std::string FormatGrpcTimeout(absl::Duration timeout);
 
 // Encodes a `grpc-message` value. '%' and bytes outside printable ASCII are escaped as %XX.

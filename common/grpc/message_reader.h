@@ -59,7 +59,7 @@ class GrpcMessageReader {
 std::string GrpcFrame(const google::protobuf::MessageLite& message);
 
 // Like the function above, but also includes fields that are already serialized. `encoded_fields`
-// must start with kGrpcPrefixBytes of space for the prefix, followed by those fields.
+// must consist of kGrpcPrefixBytes placeholder bytes, followed by the serialized fields.
 std::string GrpcFrame(const google::protobuf::MessageLite& message, std::string encoded_fields);
 inline constexpr size_t kGrpcPrefixBytes = 5;
 

@@ -33,10 +33,10 @@ const HeaderList& ResponseHeaders() {
 // message can be very long if it quotes the client's input.
 constexpr size_t kMaxStatusMessageBytes = 4 << 10;
 
-// Many responses share one connection, so one response may make little progress even though the
-// client is reading quickly. A call is therefore exempt from eviction if its client reads from the
-// connection at least this fast. The exemption expires eventually. Otherwise, a client could keep
-// one response in memory forever by reading only the others.
+// Many responses share one connection, so a particular response can stall even though the client is
+// reading quickly. A call is therefore exempt from eviction if its client reads from the connection
+// at least this fast. The exemption expires eventually. Otherwise, a client could keep one response
+// in memory forever by reading only the others.
 constexpr size_t kFastReaderBytesPerSecond = 16 << 20;
 constexpr absl::Duration kMaxFastReaderExemption = absl::Seconds(10);
 
@@ -103,9 +103,9 @@ GrpcCall::~GrpcCall() {
 }
 
 void GrpcCall::Finish(const absl::Status& status, HeaderList trailers, std::string message) {
-  // An error states whether the call was executed. Trust the handler on this point only if it
-  // waited for the whole request. A streaming handler may have acted on earlier messages before it
-  // failed.
+  // Every error tells the client whether the call was executed. The handler's own claim is trusted
+  // only if the handler waited for the whole request. A streaming handler may have acted on earlier
+  // messages before it failed.
   const bool use_handler_outcome = status.ok() || (dispatched() && AwaitsWholeRequest());
   AddStatus(use_handler_outcome ? status : WithInferredOutcome(status), trailers);
   EnqueueOutput(std::move(message), std::move(trailers));

@@ -1,10 +1,10 @@
-// Server side of a gRPC call. Each RPC method is implemented by a handler, which is a subclass of
-// GrpcCall. A handler receives request messages and responds with messages and a status.
+// The server side of a gRPC call. Each RPC method is implemented by a handler, which is a subclass
+// of GrpcCall. A handler receives request messages and responds with messages and a status.
 //
 // A call belongs to the event loop of its connection, and its virtual functions run there. Output
 // from other threads is queued, so that the loop can process the output of many calls in a single
-// wakeup. Finish() must be called exactly once, even if the client has disconnected. The call is
-// deleted once Finish() has been processed and the stream is closed.
+// wakeup. The handler must invoke Finish() exactly once, even if the client has disconnected. The
+// GrpcCall is deleted once Finish() has been processed and the stream is closed.
 //
 // Source: grpc/grpc, doc/PROTOCOL-HTTP2.md.
 // Thread safety: cancelled(), Send(), and Finish() may be called from any thread, but Send() and
@@ -51,8 +51,8 @@ struct GrpcServerLimits {
   MemoryBudget* request_budget = nullptr;
   // Memory budget for large responses. Handlers reserve from it. Must outlive the server.
   MemoryBudget* response_budget = nullptr;
-  // Calls fail with the first error if a memory budget is exhausted, and with the second if the
-  // server shuts down before responding.
+  // A call fails with `out_of_memory_error` if a memory budget is exhausted, and with
+  // `shutdown_error` if the server shuts down before responding.
   absl::Status out_of_memory_error = absl::ResourceExhaustedError("too many requests");
   absl::Status shutdown_error = absl::UnavailableError("the server has shut down");
 };
@@ -79,9 +79,9 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   // Sends a message framed by GrpcFrame().
   void Send(std::string message) { EnqueueOutput(std::move(message), std::nullopt); }
   // Ends the call after all previously sent messages and the optional final `message`. `trailers`
-  // holds method-specific metadata. The payloads of `status` are sent as error details. Each must
-  // be a serialized message keyed by its type URL. For an error, the trailers also report whether
-  // the call was executed (see common/etcd/outcome.h).
+  // holds method-specific metadata. The payloads of `status` are sent as error details. Each
+  // payload must be a serialized message keyed by its type URL. For an error, the trailers also
+  // report whether the call was executed (see common/etcd/outcome.h).
   void Finish(const absl::Status& status, HeaderList trailers = {}, std::string message = {});
 
   // Returns the client that the call's resource usage is charged to.
@@ -126,7 +126,7 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   void ChargeTo(const ClientId& client) { request_memory_.Reassign(client); }
 
   // Parses `bytes`, the argument of OnMessage(), into `message`. The memory needed for parsing is
-  // reserved up front. It is released together with the reservation for `bytes`. Returns the size
+  // reserved up front and released together with the memory reserved for `bytes`. Returns the size
   // of `bytes` plus the estimated parsing overhead. Fails with InvalidArgument,
   // TooManyFieldsError(), or GrpcServerLimits::out_of_memory_error.
   absl::StatusOr<size_t> Decode(absl::string_view bytes, google::protobuf::Message& message);

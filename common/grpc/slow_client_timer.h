@@ -1,5 +1,6 @@
-// Measures how long a call has been waiting for its client. If the client is slow and the server is
-// short of memory, the timer evicts the call. gRPC calls and JSON calls both use this timer.
+// Measures how long a call (an RPC) has been waiting for its client. If the client is slow and the
+// server is short of memory, the timer evicts the call. gRPC calls and JSON calls both use this
+// timer.
 //
 // While a call has memory reserved from a MemoryBudget, the timer checks the call once per second.
 // It evicts the call if two conditions hold: the budget has run short since the previous check, and
@@ -35,7 +36,7 @@ class SlowClientTimer {
   class Delegate {
    public:
     virtual ~Delegate() = default;
-    // Returns the transfer that the call is waiting for. Called at each check.
+    // Returns the transfer that the call is waiting for. The timer invokes this at each check.
     virtual Transfer PendingTransfer() const = 0;
     // Ends the call so that its memory is released. This method may destroy the timer, which has
     // already stopped.

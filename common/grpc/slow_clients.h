@@ -18,18 +18,18 @@ inline absl::Duration TransferTimeout(size_t bytes, absl::Duration base_timeout)
   return base_timeout + absl::Seconds(bytes / (64 << 10));
 }
 
-// Returns the size to pass to TransferTimeout() for a response. It counts all bytes already sent,
-// but at most 8 MiB of unsent bytes. The timeout of a large response therefore grows only as long
-// as the client keeps reading.
+// Returns the size to pass to TransferTimeout() for a response. The size is the number of bytes
+// already sent plus up to 8 MiB of the unsent bytes. The timeout of a large response therefore
+// grows only as long as the client keeps reading.
 inline size_t BytesForTimeout(size_t response_bytes, size_t unsent_bytes) {
   constexpr size_t kMaxCountedUnsentBytes = 8 << 20;
   return response_bytes - std::min(response_bytes, unsent_bytes) +
          std::min(unsent_bytes, kMaxCountedUnsentBytes);
 }
 
-// Messages below these sizes are not charged to the shared memory budgets, because the limit on the
-// number of streams already bounds their total size. As a result, a typical call never has to wait
-// for memory that a slow client is holding.
+// Messages below these sizes are not charged to the shared memory budgets, because the stream limit
+// already bounds the memory that they can use. As a result, a typical call never has to wait for
+// memory that a slow client is holding.
 inline constexpr size_t kMinChargedRequestBytes = 4 << 10;
 inline constexpr size_t kMinChargedResponseBytes = 64 << 10;
 

@@ -14,4 +14,4 @@ synod_library(http
 # request if an empty chunked body arrives one byte at a time.
 set_source_files_properties(http1_parser.cc PROPERTIES
   SKIP_UNITY_BUILD_INCLUSION ON COMPILE_DEFINITIONS BOOST_DISABLE_ASSERTS)
-synod_inline_more(synod_http)
+synod_raise_inlining_limit(synod_http)

@@ -11,8 +11,8 @@ namespace {
 constexpr int32_t kRetirementStreamId = 1 << 30;
 
 // Rate limit on the stream resets sent over one connection. The values are half of the limits that
-// Synod's servers enforce (server_connection.cc). A proxy could otherwise exceed those limits,
-// because it forwards the resets of many clients over one connection.
+// Synod's servers enforce (server_connection.cc). A proxy forwards the resets of many clients over
+// one connection, so it could exceed the servers' limits without a limit of its own.
 constexpr double kResetBurst = 5000;
 constexpr double kResetsPerSecond = 500;
 // Limit on queued RST_STREAM frames, which accumulate while the server is not reading.

@@ -62,7 +62,7 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   bool uses_tls() const { return uses_tls_; }
 
   // Returns kClosed as soon as the session ends, even while its streams are still being notified.
-  // If a notification triggers a retry, the retry therefore never picks this connection.
+  // This ensures that a retry triggered by such a notification never picks this connection.
   State state() const { return session_->closed() ? State::kClosed : state_; }
   // Returns whether the HTTP/2 handshake ever completed, even if the connection is now retired or
   // closed.
@@ -72,8 +72,8 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   // stops counting toward the limit immediately, even before its RST_STREAM is written.
   bool HasCapacity() const;
 
-  // Opens a stream. Returns false if the session rejects it. Precondition: HasCapacity(), or the
-  // connection is ready and another stream was reset to make room.
+  // Opens a stream. Returns false if the session rejects it. Precondition: either HasCapacity() is
+  // true, or the connection is ready and the caller has reset another stream to make room.
   bool Submit(const HeaderList& headers, Http2Stream* stream);
   Http2Session& session() { return *session_; }
 

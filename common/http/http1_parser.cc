@@ -36,8 +36,8 @@ class Http1Parser::Impl final : private http::basic_parser</*isRequest=*/true> {
     step_.consumed = put(boost::asio::const_buffer(input.data(), input.size()), error);
     const bool needs_more_input = error == http::error::need_more;
 
-    // Enforce the header limit here as well. Beast checks each put() call separately, and it does
-    // not check chunk headers or trailers.
+    // Enforce the header limit here as well. Beast applies the limit to each put() separately, and
+    // never to chunk headers or trailers.
     const size_t examined_bytes =
         needs_more_input ? input.size() : step_.consumed - step_.body.size();
     if (error == http::error::header_limit ||

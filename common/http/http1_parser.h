@@ -1,7 +1,8 @@
 // Incremental parser for HTTP/1.1 requests (RFC 9112), based on Boost.Beast.
 //
 // The parser rejects a request whose body length is ambiguous, because a proxy in front of the
-// server could disagree about where the request ends (request smuggling; RFC 9112, section 11.2).
+// server could disagree with the server about where the request ends (request smuggling; RFC 9112,
+// section 11.2).
 //
 // Not thread-safe.
 #ifndef SYNOD_COMMON_HTTP_HTTP1_PARSER_H_

@@ -5,7 +5,7 @@
 // the connection, because HTTP/1.1 has no other way to abort a response.
 //
 // Invariants:
-//  1. Only OnFlush() and Close() close a stream, and never during one of the stream's callbacks.
+//  1. A stream is closed only by OnFlush() or Close(), never from within one of its callbacks.
 //  2. When the session closes, the stream is notified before the owner. The owner is notified once.
 //
 // Thread safety: must be used only on its event loop.
@@ -33,7 +33,7 @@ namespace synod {
 
 class Http1Session final : public HttpSession, public EventLoop::Handler {
  public:
-  // The only methods of `owner` that the session calls are OnNewStream() and OnSessionClosed().
+  // The session calls only OnNewStream() and OnSessionClosed() on `owner`.
   // `loop` and `owner` must outlive the session.
   Http1Session(EventLoop* loop, std::unique_ptr<Transport> transport, const SessionOptions& options,
                Http2Session::Owner* owner);

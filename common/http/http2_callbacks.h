@@ -78,8 +78,8 @@ struct Http2Session::Callbacks {
 
   static int OnStreamClose(nghttp2_session*, int32_t id, uint32_t code, void* user_data) {
     Http2Session* self = Self(user_data);
-    // Stop waiting for the rest of the stream's headers. They never arrive if a header was invalid
-    // or the stream was reset.
+    // Stop waiting for the rest of the stream's headers. If a header was invalid or the stream was
+    // reset, the remaining headers will never be delivered.
     if (id == self->headers_stream_id_) self->headers_stream_id_ = 0;
     Http2Stream* stream = self->Find(id);
     if (stream != nullptr) {

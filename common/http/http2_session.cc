@@ -52,8 +52,8 @@ void Http2Session::InitNghttp2() {
   // Exceeding nghttp2's limit on unsent acknowledgments closes the connection without a GOAWAY.
   // Raise the limit so that the owner's rate limit triggers first.
   nghttp2_option_set_max_outbound_ack(option, 10'000);
-  // A server validates requests itself (request_validation.h). A client must accept response
-  // metadata with leading or trailing whitespace.
+  // Relax nghttp2's validation. The server does its own (request_validation.h), and the client must
+  // accept response metadata with leading or trailing whitespace.
   nghttp2_option_set_no_http_messaging(option, options_.is_server);
   nghttp2_option_set_no_rfc9113_leading_and_trailing_ws_validation(option, 1);
   nghttp2_session_callbacks* callbacks = Callbacks::Make();
@@ -112,8 +112,8 @@ void Http2Session::Resume(Http2Stream* stream) {
 void Http2Session::Reset(Http2Stream* stream, uint32_t code) {
   if (closed() || stream->id_ == 0) return;
   nghttp2_submit_rst_stream(session_, NGHTTP2_FLAG_NONE, stream->id_, code);
-  // The peer may count this as a rapid reset. Use a longer time threshold than the peer does,
-  // because the stream looks younger to a peer that read the HEADERS frame late.
+  // The peer may count this as a rapid reset. If the peer read the HEADERS frame late, it
+  // underestimates the stream's age, so use a longer time threshold than the peer does.
   if (loop_->now() - stream->open_time_ < 4 * kRapidResetWindow) owner_->OnEarlyReset();
   ScheduleFlush();
 }

@@ -52,7 +52,7 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
    public:
     virtual ~Owner() = default;
     // Server only. Called when the peer opens a stream. The session then delivers the headers to
-    // the returned stream, but does not take ownership of it. If the headers were too large, only
+    // the returned stream, which the session does not own. If the headers were too large, only
     // content-type is present. Returning null rejects the stream.
     virtual Http2Stream* OnNewStream(const HeaderList&) { return nullptr; }
     // Called when a stream closes, even if it was detached.
@@ -61,7 +61,7 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
     virtual void OnFrame(const nghttp2_frame& frame, bool sent) = 0;
     // Called when a stream is reset because the peer violated the protocol. Also called when the
     // peer resets a stream within kRapidResetWindow of opening it, before the response was sent.
-    // Normal cancellations, such as expired deadlines and canceled watches, arrive later than that.
+    // Legitimate resets, e.g. for an expired deadline or a canceled watch, come later.
     virtual void OnMisuse() {}
     // Called when this side resets a stream so early that the peer may count it as misuse.
     virtual void OnEarlyReset() {}
@@ -102,8 +102,8 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   void ReleaseConnectionWindow(size_t n);
 
   void Ping();
-  // Sends an advisory GOAWAY. Streams that the peer opens before it reads the GOAWAY are still
-  // served.
+  // Sends a GOAWAY that only announces the shutdown. Streams that the peer opens before it reads
+  // this frame are still served.
   void SubmitShutdownNotice();
   // Sends a GOAWAY with the last accepted stream ID. Later streams are rejected.
   void SubmitGoaway();

@@ -35,9 +35,8 @@ void Http2Session::DropOversizedHeader(absl::string_view name, absl::string_view
 
 int Http2Session::ReceiveFrame(const nghttp2_frame& frame) {
   owner_->OnFrame(frame, /*sent=*/false);
-  // Once the session has been terminated, skip the rest of the input. Otherwise the responses to
-  // that input would be sent ahead of the GOAWAY, and the socket could close before the GOAWAY is
-  // sent.
+  // Once the session has been terminated, skip the rest of the input. Responses to that input would
+  // delay the GOAWAY, possibly until after the socket has closed.
   if (terminated_) return NGHTTP2_ERR_CALLBACK_FAILURE;
   const bool end_stream = (frame.hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
   if (frame.hd.type == NGHTTP2_HEADERS) {

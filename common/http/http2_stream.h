@@ -116,8 +116,8 @@ class Http2Stream {
   // Called when END_STREAM has been moved to the connection's output buffer.
   virtual void OnSendComplete() = 0;
 
-  // Called once when the session has removed the stream, unless the stream was detached. The
-  // implementation may delete the stream.
+  // Called once, after the session has removed the stream. Not called if the stream was detached
+  // from the session. The implementation may delete the stream.
   virtual void OnClose(const StreamEnd& end) = 0;
 
   OutgoingBody body;

@@ -1,7 +1,7 @@
-// Request handlers use this interface to send responses. It is implemented by the HTTP/2 and
-// HTTP/1.1 sessions and by the JSON gateway (common/grpc/gateway/json_gateway.h).
+// The interface that request handlers use to send responses. Implemented by the HTTP/2 and HTTP/1.1
+// sessions and by the JSON gateway (common/grpc/gateway/json_gateway.h).
 //
-// Thread safety: none; one event loop owns it.
+// Not thread-safe. Each session belongs to one event loop.
 #ifndef SYNOD_COMMON_HTTP_HTTP_SESSION_H_
 #define SYNOD_COMMON_HTTP_HTTP_SESSION_H_
 

@@ -1,6 +1,6 @@
 // A token bucket for rate-limiting the actions of a peer.
 //
-// Thread safety: none; one event loop owns it.
+// Thread safety: not thread-safe. Each bucket belongs to one event loop.
 #ifndef SYNOD_COMMON_HTTP_TOKEN_BUCKET_H_
 #define SYNOD_COMMON_HTTP_TOKEN_BUCKET_H_
 

@@ -9,10 +9,10 @@
 
 namespace synod {
 
-// A client is identified by the nested groups that it belongs to, from its user or IP address down
-// to its own connection. Each field is a hash that differs from one process to another. Replicas
-// must therefore not compute these hashes when they apply a command. The proposer may, however,
-// derive a value from them and put that value in the command.
+// A client is identified by a series of nested groups. The widest group is its user or IP address,
+// and the narrowest is its own connection. Each field is a hash that differs from one process to
+// another. Replicas must therefore not compute these hashes when they apply a command. The node
+// that proposes a command may, however, store a value derived from the hashes in the command.
 //
 // The server verifies the first two fields. The last two come from metadata added by a proxy, so
 // any client can forge them. Forging them gains the client nothing, because they only subdivide the

@@ -12,8 +12,8 @@
 
 namespace synod {
 
-// A rejected connection stays open until the error has been sent to it. The number of such
-// connections on a listener is limited to the listener's connection limit divided by this value.
+// A rejected connection stays open until the error has been sent. A listener with a limit of N
+// connections keeps at most N / kConnectionsPerRejection rejected connections open.
 inline constexpr size_t kConnectionsPerRejection = 16;
 
 struct DescriptorBudget {

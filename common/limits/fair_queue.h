@@ -2,8 +2,8 @@
 //
 // The rotation is hierarchical: first among principals (users or IP addresses), then among the
 // connections of a principal, and so on down the levels of ClientId. The items of a single client
-// are dequeued in FIFO order. The queue itself is unbounded, so its owner should limit its size
-// with a FairShare.
+// are dequeued in FIFO order. The queue itself is unbounded, so the caller should use a FairShare
+// to limit the number of items.
 //
 // Thread safety: none.
 #ifndef SYNOD_COMMON_LIMITS_FAIR_QUEUE_H_
@@ -63,8 +63,8 @@ class FairQueue {
   using RotationIterator = std::list<uint64_t>::iterator;
 
   // Alternates between the subgroup at the front of the rotation and a recently added subgroup,
-  // which is served out of order. This matters when one principal sends a burst over many
-  // connections. With plain round-robin, a new connection would have to wait for the whole burst.
+  // which skips the line. This matters when one principal sends a burst over many connections. With
+  // plain round-robin, a new connection would have to wait for the whole burst.
   RotationIterator SelectNextSubgroup() {
     served_out_of_order_ = out_of_order_subgroup_.has_value() && !served_out_of_order_;
     const RotationIterator position =

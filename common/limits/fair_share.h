@@ -3,11 +3,11 @@
 //
 // A request is granted only if it leaves enough of the resource free for other clients. The amount
 // that must remain free is the smaller of two values: a fixed reserve, and the total held by the
-// client's other requests. The same rule applies, with a smaller reserve, to each group that the
-// client belongs to (see client_id.h). With the default reserves, one connection can take at most
-// 3/4 of the capacity and one principal (user or IP address) can take at most 15/16. The next
-// client can then take at most half of the remainder. A single request may still take the entire
-// capacity.
+// client's other requests. Clients are also grouped, for example by user (see client_id.h). The
+// same rule applies to each group, with a smaller reserve. With the default reserves, one
+// connection can take at most 3/4 of the capacity and one principal (user or IP address) can take
+// at most 15/16. The next client can then take at most half of the remainder. A client with only
+// one request may take the entire capacity.
 //
 // Source: Choudhury and Hahne, "Dynamic Queue Length Thresholds for Shared-Memory Packet Switches",
 // 1998.

@@ -32,9 +32,9 @@ class MemoryBudget {
 
   size_t HeldBy(const ClientId& client) const;
 
-  // Returns a counter that increases whenever memory is in short supply. A denied reservation is
-  // counted if other clients held at least as much memory as the requesting client. The counter
-  // also keeps increasing while a call is blocked in Await().
+  // Returns a counter that increases whenever memory is in short supply. It increases when a
+  // reservation is denied and the other clients hold at least as much memory as the requesting
+  // client. The counter also keeps increasing while a call is blocked in Await().
   uint64_t shortage_count() const { return shortage_count_.load(std::memory_order_relaxed); }
 
  private:

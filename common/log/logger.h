@@ -3,10 +3,10 @@
 //
 //   logger.Info("became leader").With("node", self).With("ballot", ballot);
 //
-// The line is emitted at the end of the statement. Logging never blocks. Lines are passed to a
-// background thread through a bounded queue. If the sink cannot keep up, the oldest lines are
-// dropped and counted. Repeated events are rate-limited, even at the error level. The `left_out`
-// field reports the number of suppressed lines.
+// The line is emitted at the end of the statement. Logging never blocks. Lines are placed in a
+// bounded queue, and a background thread writes them to the output (the sink). If the sink cannot
+// keep up, the oldest lines are dropped and counted. Repeated events are rate-limited, even at the
+// error level. The `left_out` field reports the number of suppressed lines.
 //
 // Use consistent field names such as node, peer, ballot, slot, and error. Do not log individual
 // requests at the info level.

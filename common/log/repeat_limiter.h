@@ -1,6 +1,6 @@
 // Keeps a repeated event from flooding the log. Each event may be logged a fixed number of times
-// per interval, and further lines are suppressed. The event's first line in the next interval
-// reports the number of suppressed lines.
+// per interval, and further lines are suppressed. When the event is next logged, the line reports
+// how many lines were suppressed.
 //
 // Thread safety: safe for concurrent use.
 #ifndef SYNOD_COMMON_LOG_REPEAT_LIMITER_H_

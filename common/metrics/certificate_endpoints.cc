@@ -13,7 +13,7 @@ namespace {
 prometheus::MetricFamily MakeExpiryGauges(const CertificateMonitor& monitor) {
   prometheus::MetricFamily family{
       "synod_certificate_expiry_timestamp_seconds",
-      "Earliest certificate expiry in each flag's file, as a Unix timestamp",
+      "Earliest certificate expiry in the file given by each TLS flag, as a Unix timestamp",
       prometheus::MetricType::Gauge,
       {}};
   for (const CertificateExpiry& expiry : monitor.expiries()) {

@@ -1,9 +1,9 @@
 // A FIFO buffer of bytes waiting to be sent.
 //
 // The bytes are stored contiguously. The capacity exceeds the peak size by at most
-// `max_spare_bytes`. The peak is measured from when the queue was last empty.
+// `max_spare_bytes`. The peak size is the largest size since the queue was last empty.
 //
-// Thread safety: none; one event loop owns it.
+// Thread safety: none; each queue belongs to one event loop.
 #ifndef SYNOD_COMMON_NET_BYTE_QUEUE_H_
 #define SYNOD_COMMON_NET_BYTE_QUEUE_H_
 

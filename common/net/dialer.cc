@@ -24,7 +24,8 @@ void Dialer::Dial() {
 }
 
 void Dialer::OnLookupDone(const NameLookup::Result& addresses) {
-  // The callback may cancel the remaining attempts, or start attempts that wait for a new lookup.
+  // `on_dialed_` may cancel the remaining attempts. It may also start new attempts, which must wait
+  // for the next lookup.
   for (int remaining = pending_attempts_; remaining > 0 && pending_attempts_ > 0; --remaining) {
     --pending_attempts_;
     FinishAttempt(addresses);

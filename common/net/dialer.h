@@ -1,6 +1,6 @@
 // Opens outgoing connections to one host:port without blocking the event loop.
 //
-// Each attempt resolves the host name, starts connecting to the next address in the list, and
+// Each attempt resolves the host name, starts connecting to the next of the host's addresses, and
 // passes the resulting Transport to the dialer's owner. The owner runs its protocol's handshake, so
 // only the owner learns whether the attempt has succeeded. The owner also decides when to dial
 // again, using Backoff (backoff.h).

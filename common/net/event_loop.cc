@@ -23,8 +23,8 @@ EventLoop::EventLoop(const Clock* clock)
 }
 
 EventLoop::~EventLoop() {
-  // Wait for any Post() call that is still using wake_fd_. A posted task may run and cause the loop
-  // to be destroyed before Post() has returned.
+  // Wait for any Post() call that is still using wake_fd_. A posted task can trigger this
+  // destructor before Post() has returned.
   while (wakeups_in_progress_.load() != 0) std::this_thread::yield();
   close(wake_fd_);
   close(epoll_fd_);
@@ -74,8 +74,8 @@ void EventLoop::Post(std::function<void()> task) {
     if (posted_tasks_.size() > 1) return;
     ++wakeups_in_progress_;
   }
-  // Release the mutex before waking the loop. The loop's thread often preempts this thread as soon
-  // as it is woken, and it would then block on the mutex.
+  // Release the mutex before waking the loop. Once woken, the loop's thread often preempts this one
+  // and would then block on the mutex.
   Wake();
   --wakeups_in_progress_;
 }

@@ -1,6 +1,6 @@
 // A single-threaded epoll event loop. It also runs timers and accepts tasks from other threads.
-// Each iteration ends with a flush phase, so that a handler can combine the output for many events
-// into a single write.
+// Each iteration has a flush phase, so that a handler can process many events and then send all of
+// its output in a single write.
 //
 // Each iteration waits for events, dispatches them, runs expired timers and posted tasks, flushes
 // handlers, and finally deletes the handlers passed to DeleteLater(). Because deletion is deferred,

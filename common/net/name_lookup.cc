@@ -14,8 +14,8 @@ NameLookup::NameLookup(EventLoop* loop, Resolver resolver, WorkPool* pool)
 
 absl::Status NameLookup::Start(const std::string& host_port,
                                std::function<void(const Result&)> done) {
-  // This object may be destroyed during the lookup, so `this` may be used only in the task posted
-  // back to the loop. TaskScope drops that task if the object is gone.
+  // This object may be destroyed during the lookup, so only the task that is posted back to the
+  // loop dereferences `this`. TaskScope drops that task if the object is gone.
   const auto resolve = [this, poster = scope_.poster(), resolver = resolver_, host_port, done] {
     poster.Post([this, done, result = resolver(host_port)] {
       in_progress_ = false;
@@ -25,8 +25,8 @@ absl::Status NameLookup::Start(const std::string& host_port,
   if (pool_ == nullptr) {
     std::thread(resolve).detach();
   } else {
-    // The pool's destructor runs all queued tasks. Skip the lookup if the loop is stopping, so that
-    // it does not delay shutdown.
+    // The pool's destructor runs all queued tasks. To avoid delaying shutdown, skip the lookup if
+    // the loop is stopping.
     const bool posted = pool_->Post([loop = loop_, resolve] {
       if (!loop->stopping()) resolve();
     });

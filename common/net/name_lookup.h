@@ -2,7 +2,7 @@
 //
 // getaddrinfo cannot be interrupted, so by default each lookup runs on its own detached thread. As
 // a result, a hung lookup does not delay other lookups or shutdown. A program that resolves many
-// names can bound the number of threads with a pool instead.
+// names can pass a thread pool to limit the number of threads.
 //
 // Thread safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_NET_NAME_LOOKUP_H_

@@ -21,8 +21,8 @@ struct SocketAddress {
   std::string ToString() const;  // Returns the numeric host:port.
 };
 
-// Returns all addresses of `host:port` or `[v6]:port` in the system's order of preference. Blocks
-// on the system resolver unless `numeric_only` is set, in which case host names are rejected.
+// Returns all addresses of `host:port` or `[v6]:port` in the system's order of preference. May
+// block in the system resolver. If `numeric_only` is set, rejects host names and never blocks.
 // Returns InvalidArgument for a malformed address and Unavailable if the name cannot be resolved.
 absl::StatusOr<std::vector<SocketAddress>> Resolve(absl::string_view host_port, bool numeric_only);
 
@@ -32,9 +32,9 @@ absl::StatusOr<std::vector<SocketAddress>> Resolve(absl::string_view host_port, 
 std::string TlsServerName(absl::string_view host_port, absl::string_view resolved_from);
 
 // Returns `count` sockets listening on the same address. The kernel distributes connections among
-// them. Fails if another socket is listening on the port, even one with SO_REUSEPORT. Returns
-// FailedPrecondition if the address is in use or not local, and Unavailable if a socket cannot be
-// created. The caller must close the sockets.
+// them. Fails if another socket is already listening on the port, even if that socket has
+// SO_REUSEPORT set. Returns FailedPrecondition if the address is in use or not local, and
+// Unavailable if a socket cannot be created. The caller must close the sockets.
 absl::StatusOr<std::vector<int>> ListenAll(const std::string& host_port, int count);
 
 // Checks that a server could listen on `address` (host:port) now. If not, returns

@@ -1,7 +1,7 @@
-// Lets other threads post tasks to an event loop for an object that may be destroyed at any time.
-// The object owns the scope, and the threads use copies of its Poster. Destroying the scope cancels
-// the tasks that have not run yet. A Poster remains safe to use even after the loop has been
-// destroyed.
+// Lets other threads safely post event loop tasks that use an object, even though the object may be
+// destroyed at any time. The object owns a TaskScope, and each thread uses a copy of the scope's
+// Poster. Destroying the scope cancels the tasks that have not run yet. A Poster remains safe to
+// use even after the loop has been destroyed.
 //
 // Thread safety: destroy the scope on the loop's thread, or while the loop is not running. A Poster
 // is thread-safe.

@@ -2,7 +2,7 @@
 // without TLS. A process that uses TLS must ignore SIGPIPE, because OpenSSL does not send with
 // MSG_NOSIGNAL.
 //
-// Thread safety: none; one event loop owns it.
+// Not thread-safe. Each Transport belongs to one event loop.
 #ifndef SYNOD_COMMON_NET_TRANSPORT_H_
 #define SYNOD_COMMON_NET_TRANSPORT_H_
 
@@ -48,7 +48,7 @@ class Transport {
   // possible.
   void ShutdownWrite();
 
-  // The result of Open(), which advances connection setup. Setup consists of the TCP connect (for
+  // Open() performs the next step of connection setup. Setup consists of the TCP connect (for
   // clients) and the TLS handshake.
   struct OpenResult {
     uint32_t wait_events = 0;  // epoll events to await before retrying, or 0 if setup has ended.

@@ -1,6 +1,6 @@
 # Links jemalloc into a program. Use this library if the program allocates memory on one thread and
-# frees it on another. glibc's allocator handles that pattern slowly. Sanitizer builds use the
-# sanitizer's allocator instead.
+# frees it on another. glibc's allocator handles that pattern slowly. In a sanitizer build, the
+# sanitizer's allocator is used instead.
 synod_library(allocator)
 if(NOT SYNOD_SANITIZER)
   target_sources(synod_allocator INTERFACE allocator.cc)

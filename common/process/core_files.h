@@ -6,8 +6,8 @@
 
 namespace synod {
 
-// Excludes all process memory from core dumps (see core(5)). Unlike RLIMIT_CORE, this also applies
-// when dumps are piped to a collector. An operator can undo this at runtime with
+// Excludes all process memory from core dumps (see core(5)). Unlike RLIMIT_CORE, this also works
+// when dumps are piped to another program. An operator can restore the default at runtime with
 //   echo 0x33 > /proc/PID/coredump_filter
 inline void ExcludeMemoryFromCoreDumps() {
   std::ofstream("/proc/self/coredump_filter") << 0;

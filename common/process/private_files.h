@@ -7,7 +7,7 @@
 namespace synod {
 
 // Makes the process create directories with mode 0700 and files with mode 0600. The umask is needed
-// because RocksDB has no option to set the mode of all its files.
+// because no RocksDB option controls the mode of all the files that RocksDB creates.
 inline void SetPrivateUmask() {
   umask(S_IRWXG | S_IRWXO);
 }

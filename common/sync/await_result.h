@@ -1,6 +1,6 @@
-// Makes an asynchronous, callback-based operation blocking. Example:
+// Starts an asynchronous operation and blocks until its callback runs. Example:
 //   const Failure failure = AwaitResult<Failure>([&](auto done) { node.Read(deadline, done); });
-// Do not use it on threads that must not block.
+// Do not use AwaitResult() on threads that must not block.
 #ifndef SYNOD_COMMON_SYNC_AWAIT_RESULT_H_
 #define SYNOD_COMMON_SYNC_AWAIT_RESULT_H_
 
@@ -10,13 +10,13 @@
 
 namespace synod {
 
-// Calls `start_call` with a completion callback and returns the value passed to that callback. The
-// callback must be invoked exactly once.
-template <class Result, class StartCall>
-Result AwaitResult(StartCall start_call) {
+// Passes a completion callback to `start_operation` and returns the value passed to that callback.
+// The callback must be invoked exactly once.
+template <class Result, class StartOperation>
+Result AwaitResult(StartOperation start_operation) {
   Result result{};
   absl::Notification done;
-  start_call([&](Result value) {
+  start_operation([&](Result value) {
     result = std::move(value);
     done.Notify();
   });

@@ -1,7 +1,7 @@
 // Timed waits based on the monotonic clock.
 //
 // The Abseil version in Debian 12 converts a timeout to a wall-clock deadline. If the wall clock is
-// set back by an hour, a wait in progress lasts an hour longer. Use the classes in this file for
+// set back by an hour, any ongoing wait lasts an hour longer. Use the classes in this file for
 // periodic timers and for any other wait that the cluster's liveness depends on.
 //
 // Thread safety: thread-safe.

@@ -48,7 +48,7 @@ struct CertificateExpiry {
 std::string FormatExpiries(const std::vector<CertificateExpiry>& expiries);
 std::vector<CertificateExpiry> ParseExpiries(absl::string_view text);
 
-// The TLS files configured by one group of flags.
+// The TLS files given by the flags that share a prefix.
 struct TlsFlagGroup {
   std::string prefix;  // "peer-" for --peer-cert-file and --peer-trusted-ca-file.
   TlsFiles files;
@@ -70,8 +70,8 @@ class CertificateMonitor {
   CertificateMonitor(std::vector<TlsFlagGroup> groups, const Clock* clock, Logger* logger);
 
   // Rereads the files. If the files are inconsistent, for example during a rotation, the previous
-  // state is kept, as in TlsContext. Logs a message as soon as a certificate has expired or is
-  // about to expire, and repeats the message hourly. Call this every kPollInterval.
+  // state is kept, as in TlsContext. If a certificate has expired or is about to expire, logs a
+  // message at once and repeats it hourly. Call this every kPollInterval.
   void Poll();
 
   // Returns the validity periods as of the last Poll().

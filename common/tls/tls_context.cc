@@ -24,7 +24,7 @@ namespace {
 
 constexpr absl::Duration kReloadCheckInterval = absl::Seconds(1);
 
-// Protocol lists in ALPN wire format, in which each name is length-prefixed.
+// Lists of protocol names in ALPN wire format: each name is preceded by its length.
 constexpr unsigned char kServerProtocols[] = "\x02h2\x08http/1.1";
 constexpr unsigned char kClientProtocols[] = "\x02h2";
 

@@ -25,8 +25,8 @@ class TlsContext {
  public:
   enum class Side { kServer, kClient };
 
-  // Validates `files` as Load() would. Use this to validate flags, and before passing the files to
-  // the gRPC library.
+  // Validates `files` as Load() would. Use this to validate flags, or to check the files before
+  // passing them to the gRPC library.
   static absl::Status Check(const TlsFiles& files);
 
   // Loads `files`. If a file is unreadable or invalid, returns an InvalidArgument error that names

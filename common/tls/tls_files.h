@@ -41,14 +41,15 @@ struct TlsFiles {
 };
 
 // A server's TLS flags. `prefix`, such as "peer-", is prepended to --cert-file, --key-file,
-// --client-cert-auth, and --trusted-ca-file. A non-empty prefix replaces "client-" in
-// --client-crl-file, --client-cert-allowed-cn, and --client-cert-allowed-hostname.
+// --client-cert-auth, and --trusted-ca-file. If the prefix is not empty, it also replaces "client-"
+// in --client-crl-file, --client-cert-allowed-cn, and --client-cert-allowed-hostname.
 struct ServerTlsFlags {
   std::string prefix;
   TlsFiles files = {};
   bool client_cert_auth = false;
 
-  // Registers the flags. `clients` names the connecting party in the help text, e.g. "clients".
+  // Registers the flags. `clients` is the word that the help text uses for the connecting side,
+  // e.g. "clients".
   void AddTo(Flags& flags, absl::string_view clients);
 
   // If the combination of flags is invalid, returns an InvalidArgument error that names the flags.

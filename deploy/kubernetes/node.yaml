@@ -46,8 +46,8 @@ spec:
       labels: { app.kubernetes.io/name: synod, app.kubernetes.io/component: node }
     spec:
       automountServiceAccountToken: false
-      # Service links would inject SYNOD_NODE_* variables, which the node rejects as unknown
-      # settings.
+      # With service links enabled, Kubernetes would set SYNOD_NODE_* environment variables, which
+      # the node rejects as unknown settings.
       enableServiceLinks: false
       terminationGracePeriodSeconds: 30
       securityContext:

@@ -52,8 +52,8 @@ identifying_flag() {
   if [ "$1" = balancer ]; then echo "--listen=$balancer_address"; else echo "--name=$1"; fi
 }
 
-# Prints the PID in NAME.pid if that process is running and was started by up.sh. PIDs are reused,
-# so the executable and the identifying flag are checked too.
+# Prints the PID stored in NAME.pid if that process is running and was started by up.sh. Because
+# PIDs are reused, this function also checks the executable and the identifying flag.
 running_pid() {
   local pid exe
   pid=$(cat "$state/$1.pid" 2> /dev/null) || return 1

@@ -21,4 +21,4 @@ synod_library(api
     absl::synchronization absl::time
   PRIVATE_DEPS synod::backup synod::candidates synod::member_codec synod::url
     nlohmann_json::nlohmann_json OpenSSL::Crypto crypt)
-synod_inline_more(synod_api)
+synod_raise_inlining_limit(synod_api)

@@ -28,8 +28,8 @@ namespace {
 // too large" error. As in etcd, larger requests fail with RESOURCE_EXHAUSTED without being read.
 constexpr size_t kGrpcOverheadBytes = 512 << 10;
 
-// HTTP/2 flow-control windows. The server buffers only incomplete messages, so it does not need
-// memory for a full window.
+// HTTP/2 flow-control windows. The server does not allocate memory for a whole window, because it
+// buffers only partially received messages.
 constexpr size_t kStreamWindowBytes = 1 << 20;
 constexpr size_t kConnectionWindowBytes = 4 << 20;
 
@@ -37,9 +37,9 @@ constexpr size_t kConnectionWindowBytes = 4 << 20;
 // limit of the same size.
 constexpr size_t kJsonResponseBudgetBytes = 192 << 20;
 
-// The memory limit for decoding a request is this value times --max-txn-ops. Including nested
-// operations, a transaction may contain up to 64 * --max-txn-ops operations (see etcd_codec.cc).
-// Decoding one operation takes up to 1 KiB.
+// Decoding a request may use up to kDecodingBytesPerTxnOp * --max-txn-ops bytes of memory.
+// Including nested operations, a transaction may contain up to 64 * --max-txn-ops operations (see
+// etcd_codec.cc). Decoding one operation takes up to 1 KiB.
 constexpr size_t kDecodingBytesPerTxnOp = 64 << 10;
 
 constexpr absl::Duration kHealthPollInterval = absl::Milliseconds(200);
@@ -61,7 +61,7 @@ HttpServerOptions ToHttpServerOptions(const ClientServerOptions& options) {
   return server;
 }
 
-// The services of one event loop.
+// The client-facing services that run on one event loop.
 class LoopService final : public HttpService {
  public:
   LoopService(EventLoop* loop, CallEnvironment& call_environment, const GrpcServerLimits* limits,
@@ -114,7 +114,7 @@ class LoopService final : public HttpService {
   JsonGateway& gateway_;
 };
 
-// Exposes the backend's clock to client connections through the Clock interface.
+// Adapts the backend's clock to the Clock interface, for use by the HTTP server.
 class NodeClock final : public Clock {
  public:
   explicit NodeClock(const cluster::Backend* backend) : backend_(backend) {}

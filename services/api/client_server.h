@@ -28,10 +28,10 @@ class ClientServer {
   virtual bool ready() const = 0;
 
   // Sets the health status to NOT_SERVING and closes all streams. In-flight calls may run for up to
-  // `grace_period` and are then canceled. Blocks until all calls have finished. A canceled call
-  // cannot finish until the backend has responded to it. By the end of the grace period, the
-  // backend should therefore have completed its pending requests with kStopped. The destructor
-  // shuts the server down without a grace period.
+  // `grace_period` and are then canceled. Blocks until all calls have finished. Even a canceled
+  // call waits for the backend's response, so the backend should fail its pending requests with
+  // kStopped before the grace period ends. The destructor shuts the server down without a grace
+  // period.
   virtual void Shutdown(absl::Duration grace_period) = 0;
 };
 

@@ -7,8 +7,8 @@
 
 namespace synod::api {
 
-// Registers the v1 and v1alpha reflection methods. They list the services found in `methods`, which
-// must therefore outlive all reflection RPCs.
+// Registers the v1 and v1alpha reflection methods. Reflection RPCs read `methods` to list the
+// services, so `methods` must outlive these RPCs.
 void RegisterReflectionService(GrpcMethods& methods);
 
 }  // namespace synod::api

@@ -24,8 +24,8 @@
 namespace synod::backup {
 namespace {
 
-// The size of a bbolt file is always a multiple of this value. If a snapshot is 32 bytes longer
-// than such a multiple, it ends with a SHA-256 trailer.
+// The size of a bbolt file is always a multiple of this value. If a snapshot has 32 extra bytes,
+// they are a SHA-256 trailer.
 constexpr uint64_t kSectorBytes = 512;
 
 constexpr size_t kHashChunkBytes = 1 << 20;

@@ -24,8 +24,8 @@ namespace synod::backup {
 // How to treat the snapshot's SHA-256 trailer. A copy of a member's database file has no trailer.
 enum class HashCheck { kRequired, kIfPresent, kSkipped };
 
-// Called with the number of bytes after each read from the file. The file is read once to verify
-// the hash and again to process its contents.
+// Called after each read from the file, with the number of bytes that the read returned. The file
+// is read once to verify the hash and again to process its contents.
 using ReadProgressCallback = std::function<void(uint64_t bytes)>;
 
 // Opens a backup. The file stays open as long as the returned BoltFile exists. Returns
@@ -49,8 +49,8 @@ struct BackupStatus {
 absl::StatusOr<BackupStatus> GetBackupStatus(const BoltFile& backup);
 
 struct ImportOptions {
-  // Amount added to the backup's revision. Must be at least 1. Clients of the old cluster may have
-  // seen revisions newer than the backup, and the new cluster must not reuse those revisions.
+  // The amount to add to the backup's revision. Must be at least 1. Clients of the old cluster may
+  // have seen revisions newer than the backup, and the new cluster must not reuse those revisions.
   kv::Revision revision_bump = 1;
   Slot applied{};                // The imported state is treated as applied through this log slot.
   std::string configurations{};  // See kv::StateMachine::configurations.

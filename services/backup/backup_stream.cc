@@ -143,7 +143,7 @@ absl::Status BackupStream::CopyRecords(const kv::ReadView& view, kv::IsCancelled
       is_cancelled);
   if (!copier.status().ok()) return copier.status();
   if (error != kv::Error::kNone) return ToStatus(error);
-  // When etcdutl bumps the revision, it takes the store's revision from the last record in the key
+  // For --bump-revision, etcdutl reads the current revision from the last record in the "key"
   // bucket. If no live key was modified at the current revision, add a placeholder record with an
   // empty key at that revision, as etcdutl does.
   if (max_mod_revision < view.revision() &&
@@ -168,7 +168,8 @@ absl::Status BackupStream::CopyRecords(const kv::ReadView& view, kv::IsCancelled
   return copier.status();
 }
 
-// Generates all pages in a dry run to count them, because the file header contains the page count.
+// The file header contains the page count, so the pages are first generated in a dry run and
+// counted.
 absl::Status BackupStream::ComputeSize(kv::IsCancelled is_cancelled) {
   PageGenerator generator(records_);
   for (;;) {

@@ -2,9 +2,9 @@
 // its SHA-256 hash.
 //
 // The snapshot contains only the latest version of each key and marks all earlier history as
-// compacted. etcd's format orders keys by revision, but the store does not, so the records are
-// first copied and sorted (see sorted_records.h). The view is no longer needed after Create()
-// returns.
+// compacted. etcd's format requires the records to be in revision order. Synod stores them in a
+// different order, so they are first copied and sorted (see sorted_records.h). The view is no
+// longer needed after Create() returns.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_BACKUP_BACKUP_STREAM_H_

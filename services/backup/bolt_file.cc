@@ -18,7 +18,7 @@ constexpr uint32_t kMaxPageBytes = 1 << 16;
 // etcd would accept in practice.
 constexpr uint64_t kMaxNodeBytes = 1 << 30;
 
-// A deeper tree would run out of 64-bit page IDs, even with only two children per branch.
+// A deeper tree would need more than 2^64 pages, even with only two children per branch.
 constexpr int kMaxTreeDepth = 64;
 constexpr size_t kMaxBuckets = 1 << 10;
 

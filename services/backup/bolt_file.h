@@ -3,7 +3,7 @@
 //
 // Methods return InvalidArgument if the file is not a bbolt file, and DataLoss if it is corrupt.
 // The DataLoss message gives the location of the corruption. Errors from the ReadAtFunction are
-// passed on.
+// returned unchanged.
 //
 // Thread-safe if the ReadAtFunction is thread-safe.
 #ifndef SYNOD_SERVICES_BACKUP_BOLT_FILE_H_
@@ -25,7 +25,7 @@ namespace synod::backup {
 
 class BoltFile {
  public:
-  // Reads `bytes` bytes at `offset`. Returns fewer bytes only if it reaches the end of the file.
+  // Reads the requested number of bytes at `offset`. Returns fewer only at the end of the file.
   using ReadAtFunction = std::function<absl::StatusOr<std::string>(uint64_t offset, size_t bytes)>;
 
   // `file_bytes` is the size of the file.

@@ -63,8 +63,8 @@ void BoltWriter::AddToLevel(size_t level, const Element& element, absl::string_v
   node.bytes.append(value.data(), value.size());
 
   // bbolt requires at least two children on every branch page, even if their keys overflow the
-  // page. On branch levels, keep two elements buffered, because they may be the only elements on
-  // the last page of the level.
+  // page. On branch levels, hold back two elements so that the level's last page also has at least
+  // two.
   const size_t min_elements = level == 0 ? 1 : 2;
   const size_t element_count = node.elements.size();
   const size_t bytes = kPageHeaderBytes + kElementBytes * element_count + node.bytes.size();

@@ -1,5 +1,5 @@
 // Builds a bbolt file from sorted records in a single pass with bounded memory. A page is written
-// out as soon as it is full, so only one page per tree level is buffered.
+// out as soon as it is full, so the writer buffers only one page for each level of the tree.
 //
 // The file header contains the total page count. If the output is not seekable, the caller must run
 // the writer twice and use the first run to count the pages.

@@ -22,7 +22,7 @@ constexpr size_t kRecordHeaderBytes = 8;
 constexpr size_t kMinChunkBytes = 4 << 10;
 constexpr size_t kMaxChunkBytes = 256 << 10;
 
-absl::Status TempFileErrnoToStatus(absl::string_view what, absl::string_view dir) {
+absl::Status TempFileError(absl::string_view what, absl::string_view dir) {
   return absl::ErrnoToStatus(errno, absl::StrCat(what, " a temporary file in ", dir));
 }
 
@@ -30,7 +30,7 @@ absl::Status TempFileErrnoToStatus(absl::string_view what, absl::string_view dir
 absl::StatusOr<int> CreateTempFile(const std::string& dir) {
   std::string path = dir + "/backup-XXXXXX";
   const int file = mkostemp(path.data(), O_CLOEXEC);
-  if (file < 0) return TempFileErrnoToStatus("cannot create", dir);
+  if (file < 0) return TempFileError("cannot create", dir);
   unlink(path.c_str());
   return file;
 }
@@ -64,8 +64,7 @@ absl::Status SortedRecords::SpillRun() {
     fd_ = *file;
   }
   struct statvfs disk;
-  if (fstatvfs(fd_, &disk) != 0)
-    return TempFileErrnoToStatus("cannot query free space for", options_.dir);
+  if (fstatvfs(fd_, &disk) != 0) return TempFileError("cannot query free space for", options_.dir);
   if (disk.f_bavail * disk.f_frsize < options_.reserve_bytes + buffer_.size()) {
     return absl::ResourceExhaustedError(
         absl::StrCat("not enough disk space in ", options_.dir,
@@ -90,7 +89,7 @@ absl::Status SortedRecords::Write(absl::string_view bytes) {
   while (!bytes.empty()) {
     const ssize_t n = pwrite(fd_, bytes.data(), bytes.size(), static_cast<off_t>(bytes_written_));
     if (n < 0 && errno == EINTR) continue;
-    if (n <= 0) return TempFileErrnoToStatus("cannot write", options_.dir);
+    if (n <= 0) return TempFileError("cannot write", options_.dir);
     bytes_written_ += static_cast<uint64_t>(n);
     bytes.remove_prefix(static_cast<size_t>(n));
   }

@@ -1,5 +1,5 @@
-// An external merge sort that orders records by key with bounded memory. Sorted runs are spilled to
-// a temporary file and merged on read.
+// An external merge sort that orders records by key with bounded memory. Records are sorted in
+// batches, called runs. Each run is written to a temporary file, and a Reader merges the runs.
 //
 // The file is unlinked on creation, so its space is reclaimed when this object is destroyed or the
 // process exits. To avoid filling the disk, a run is written only if at least
@@ -55,7 +55,7 @@ class SortedRecords {
 
    private:
     class RunReader;
-    // Runs that must advance to their next record.
+    // The runs that Next() must advance before it picks the smallest key.
     std::vector<std::unique_ptr<RunReader>> runs_to_advance_;
     std::vector<std::unique_ptr<RunReader>> merge_heap_;  // Min-heap ordered by current key.
   };

@@ -6,7 +6,7 @@
 #   lease/           lease renewal and expiry
 #   maintenance/     auto-compaction, defragmentation, the corruption check and the NOSPACE alarm
 #   snapshot/        snapshot download and installation, and recovery at startup
-#   status/          the cached node status, and routing of requests to the leader
+#   status/          the cached node status, and forwarding of requests to the leader
 #   interface/       the types and interfaces that the API and the peer transport use
 
 # Member IDs and attributes. This is a separate target because synodctl needs it to restore a

@@ -48,8 +48,8 @@ MemberChanges::Callbacks LocalMember::MakeMemberChangeCallbacks() {
 }
 
 void LocalMember::Start() {
-  // Connect before any log entries are applied. Otherwise, this call could replace a newer member
-  // list with a stale one.
+  // Connect before any log entries are applied. Otherwise, ConnectToMembers() could replace a newer
+  // member list with a stale one.
   ConnectToMembers(deps_.membership->members().Get());
   snapshot_receiver_.Start();
   defragmenter_.Start();

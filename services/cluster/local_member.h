@@ -1,4 +1,4 @@
-// The cluster member that this process runs. It combines the replication group (services/group)
+// The cluster member that runs in this process. It combines the replication group (services/group)
 // with membership changes, leases, maintenance and snapshot transfer, and implements the Backend
 // interface that the etcd API uses.
 //
@@ -81,7 +81,7 @@ class LocalMember final : public Backend, private group::Host {
   void Stop();
 
   // Transfers leadership if this member is the leader and a successor is available. Runs `done`
-  // when the transfer ends, or at `deadline` at the latest. If there is no transfer, runs `done`
+  // when the transfer ends, but no later than `deadline`. If there is no transfer, runs `done`
   // immediately.
   void Resign(absl::Duration deadline, std::function<void()> done) {
     member_changes_.Resign(deadline, std::move(done));

@@ -116,8 +116,8 @@ void AddHelpCommand(CLI::App& app, Action& action) {
 }
 
 // The lock and watch commands take a child command to run after "--". For those two commands, this
-// function removes "--" and the child command from `words` and returns the child command. CLI11
-// must not see it, because CLI11 would parse an argument such as "[a,b]" as a list.
+// function removes "--" and the child command from `words` and returns the child command. The child
+// command must be hidden from CLI11, which would parse an argument such as "[a,b]" as a list.
 std::vector<std::string> ExtractChildCommand(const CLI::App& app,
                                              absl::Span<const char* const>& words) {
   const auto separator = std::find(words.begin(), words.end(), absl::string_view("--"));

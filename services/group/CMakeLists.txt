@@ -18,4 +18,4 @@ synod_library(group
     synod::base synod::kv synod::log synod::metrics synod::paxos synod::storage
     absl::any_invocable absl::btree absl::function_ref absl::span absl::synchronization
     prometheus-cpp::core)
-synod_inline_more(synod_group)
+synod_raise_inlining_limit(synod_group)

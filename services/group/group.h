@@ -7,7 +7,7 @@
 //                                           +--chosen--> applier --> completion pool --> clients
 //
 // Each arrow is a queue, and each stage has its own workers (threads in production; see
-// runtime/worker.h). The driver is the stage that runs the consensus core. It rejects excess load
+// runtime/worker.h). The driver is the stage that runs the consensus core. Excess load is rejected
 // at the start of the pipeline, because later stages cannot reject work.
 //
 // Thread safety: all methods except Start() and Stop() are thread-safe.
@@ -92,8 +92,8 @@ class Group final {
   std::optional<paxos::CommandId> Propose(paxos::CommandKind kind, std::string payload,
                                           absl::Duration deadline, ProposeCallback done);
 
-  // Runs `done` once the local state reflects every write that any member acknowledged before this
-  // call.
+  // Runs `done` once the local state reflects all writes that had been acknowledged, by any member,
+  // when this method was called.
   void AwaitReadable(absl::Duration deadline, ReadCallback done);
 
   // Queues messages from peers. Forwarded requests that cannot be decoded are dropped, so the
@@ -109,8 +109,8 @@ class Group final {
   Applier& applier() { return applier_; }
   const Applier& applier() const { return applier_; }
 
-  // Returns the elapsed time of the current log write or of the current apply operation, whichever
-  // is longer.
+  // Returns how long the current log write or the current apply operation has been running,
+  // whichever is longer.
   absl::Duration stalled_for() const {
     return std::max(log_writer_.stalled_for(), applier_.stalled_for());
   }

@@ -19,8 +19,8 @@ paxos::RecoveredState Recover(const storage::LogState& log, uint64_t incarnation
   recovered.incarnations = log.incarnations;
   recovered.configurations = std::move(configurations);
 
-  // For these slots, the logged value is not known to be chosen, even if the slot is at or below
-  // `log.chosen_hint`. The value may be outdated or merely accepted.
+  // The log's value for an uncertain slot may be outdated or merely accepted. It must not be
+  // treated as chosen, even if the slot is at or below `log.chosen_hint`.
   std::set<Slot> uncertain_slots(log.reopened_slots.begin(), log.reopened_slots.end());
   for (const paxos::UnknownVote& vote : log.unknown_votes) {
     uncertain_slots.insert(vote.slot);

@@ -13,16 +13,15 @@
 
 namespace synod::group {
 
-// `log` is the state that was read from the acceptor log, and `incarnation` is the unique ID of
-// that log. `applied` is the last slot applied to the engine, and `configurations` is the
-// configuration history as of that slot. `values` holds the log's values after `applied`, in
-// ascending order.
+// `log` holds what was read from the acceptor log, and `incarnation` is the unique ID of that log.
+// `applied` is the last slot applied to the engine, and `configurations` is the configuration
+// history as of that slot. `values` holds the log's values after `applied`, in ascending order.
 //
 // LogState::chosen_hint is the highest slot that the log knows to be chosen. Values up to that slot
-// are recovered as chosen. Log corruption causes two exceptions: slots in which a newer value may
-// have been lost, and slots in which this node voted again after losing the chosen value. All other
-// values are recovered as accepted. The engine may lag behind the log's truncation point, in which
-// case the replica waits for a snapshot.
+// are recovered as chosen, and later votes are recovered as accepted. After log corruption, a vote
+// at or below that slot is also recovered only as accepted if a newer value may have been lost, or
+// if this node cast the vote after losing the chosen value. The engine may lag behind the log's
+// truncation point, in which case the replica waits for a snapshot.
 //
 // This function cannot fail. `log` already describes any lost records. If the damage had made
 // voting unsafe, opening the log would have failed.

@@ -17,4 +17,4 @@ synod_library(kv
     synod::base synod::engine absl::btree absl::flat_hash_map absl::function_ref
     absl::inlined_vector absl::synchronization
   PRIVATE_DEPS synod::sha256 PkgConfig::xxhash)
-synod_inline_more(synod_kv)
+synod_raise_inlining_limit(synod_kv)

@@ -28,8 +28,8 @@ struct ActiveAlarms {
 class Alarms {
  public:
   // Maximum number of stored alarms. A limit is needed because a client can raise an alarm for any
-  // member ID. Alarms beyond the limit are ignored. A second alarm of the same type blocks nothing
-  // that the first one allows.
+  // member ID. Alarms beyond the limit are ignored. All alarms of one type block the same requests,
+  // so one per type is enough.
   static constexpr size_t kMaxAlarms = 1024;
 
   // Activate() returns the alarm if it is active after the call. Deactivate() returns the alarm if
@@ -41,8 +41,8 @@ class Alarms {
   std::vector<Alarm> List(AlarmType type) const;
   ActiveAlarms active() const;
 
-  // Encode() returns the record that is stored under kAlarmsKey, and Load() reads that record. See
-  // mvcc/versions.h for the status codes that Load() returns.
+  // The alarms are stored as one record under kAlarmsKey. Encode() builds the record, and Load()
+  // reads it. See mvcc/versions.h for the status codes that Load() returns.
   std::string Encode() const;
   static absl::StatusOr<Alarms> Load(const storage::EngineReader& reader);
 

@@ -27,7 +27,7 @@ absl::StatusOr<Result> CommandRunner::Run(absl::string_view command) {
   const absl::StatusOr<Command> decoded = DecodeCommand(command);
   if (!decoded.ok()) {
     // If this replica skipped the command, it would silently diverge from the replicas that can
-    // decode the command.
+    // decode it.
     return absl::FailedPreconditionError(absl::StrCat(
         "cannot decode a command of ", command.size(), " bytes in slot ",
         state_.applied.next().value(), "; if a newer release wrote it, upgrade this member"));

@@ -39,8 +39,8 @@ struct ReadLimits {
       std::numeric_limits<size_t>::max();  // A larger response fails with kResponseTooLarge.
 };
 
-// An immutable view of the store as it was after one call to StateMachine::Apply(). Hold a view
-// only for the duration of a request, because it prevents the engine from deleting obsolete files.
+// An immutable view of the store as it was after one call to StateMachine::Apply(). A view prevents
+// the engine from deleting obsolete files, so hold it only for the duration of a request.
 class ReadView {
  public:
   virtual ~ReadView() = default;
@@ -65,12 +65,12 @@ class ReadView {
     return Txn(request, {[] { return false; }});
   }
 
-  // Hashes the keys at `revision` and every change from the compaction revision up to `revision`. A
-  // `revision` <= 0 means the newest revision. Replicas with the same compaction revision return
-  // the same hash for the same `revision`, regardless of what they have applied since. The hash is
-  // not compatible with etcd's. This method reads the whole store but uses constant memory. It
-  // returns kCompacted if `revision` has been compacted or if a concurrent compaction drops the
-  // required history.
+  // Computes a hash that covers the keys at `revision` and every change from the compaction
+  // revision up to `revision`. A `revision` <= 0 means the newest revision. Replicas with the same
+  // compaction revision return the same hash for the same `revision`, regardless of what they have
+  // applied since. The hash is not compatible with etcd's. This method reads the whole store but
+  // uses constant memory. It returns kCompacted if `revision` has been compacted or if a concurrent
+  // compaction drops the required history.
   virtual ReadResult<HashResponse> Hash(Revision revision, IsCancelled is_cancelled) const = 0;
 
   // Visits all keys that are live at the newest revision, in ascending order, until `visit` returns

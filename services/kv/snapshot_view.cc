@@ -19,9 +19,9 @@ namespace {
 
 constexpr int kKeysPerCancellationCheck = 256;
 
-// Wraps a Versions object for the duration of one read. Once the read is canceled, the methods
-// return a Cancelled status. Most single-key lookups do not check for cancellation, because the
-// check would cost more than the lookup.
+// Wraps a Versions object for the duration of one read. Once the read is canceled, the Walk methods
+// and GetValue() return a Cancelled status. The other lookups do not check for cancellation,
+// because the check would cost more than the lookup.
 class CancellableVersions final : public Versions {
  public:
   CancellableVersions(const Versions& versions, IsCancelled is_cancelled)

@@ -14,7 +14,7 @@
 
 namespace synod::kv {
 
-// The part of the state machine's state that is kept in memory, as of one engine batch.
+// The in-memory part of the replicated state, as it was after a particular write batch.
 struct MemoryState {
   uint64_t batch = 0;  // State::batch_number
   std::shared_ptr<const Buckets> buckets;
@@ -22,10 +22,10 @@ struct MemoryState {
   std::shared_ptr<const VersionCache> cache;  // may also contain entries of later batches
 };
 
-// Takes an engine snapshot and returns a view of it. `newest` is the in-memory state of the last
-// completed batch, and `next` is that of the batch being written. The view uses whichever matches
-// the snapshot. If the snapshot cannot be read, all reads through the view return kCorrupt. See
-// EngineVersions for `dropped_revision`.
+// Takes an engine snapshot and returns a view of it. `newest` is the in-memory state after the last
+// completed batch. `next` is the state after the batch that is being written. The view uses
+// whichever matches the snapshot. If the snapshot cannot be read, all reads through the view return
+// kCorrupt. See EngineVersions for `dropped_revision`.
 std::shared_ptr<const ReadView> OpenView(
     storage::Engine& engine, const MemoryState& newest, const MemoryState& next,
     std::shared_ptr<const std::atomic<Revision>> dropped_revision);

@@ -112,7 +112,7 @@ class MvccStateMachine final : public StateMachine {
 
  private:
   // Applies as many slots as possible in one engine batch, and removes them from the front of
-  // `slots`. The batch is limited by the bytes written rather than by the size of the commands,
+  // `slots`. The batch size limit counts the bytes written rather than the size of the commands,
   // because a small command can write a lot of data.
   absl::Status ApplyBatch(absl::Span<const SlotCommands>& slots, ResponseFilter should_keep,
                           std::vector<Result>& results) {
@@ -153,8 +153,9 @@ class MvccStateMachine final : public StateMachine {
     return absl::OkStatus();
   }
 
-  // Commits `writes` and `state` to the engine. A view that is opened concurrently may show either
-  // the old or the new state, so the buckets of both states must be available.
+  // Commits `writes` and `state` to the engine. A view that is opened during the commit may see
+  // either the old or the new state, so the buckets (see mvcc/buckets.h) of both states must be
+  // available.
   absl::Status Write(WriteSet& writes, State state) {
     ++state.batch_number;
     const bool buckets_changed = buckets_.has_changes();
@@ -192,9 +193,9 @@ class MvccStateMachine final : public StateMachine {
   }
 
   storage::Engine& engine_;
-  // Highest revision whose history may have been dropped. Must be raised before the records are
-  // dropped. A restarted node does not know how much was dropped, so it assumes that everything
-  // below the compaction revision was dropped.
+  // Highest revision whose history may have been dropped. This value must be increased before any
+  // records are dropped. A restarted node does not know how much was dropped, so it assumes that
+  // everything below the compaction revision was dropped.
   const std::shared_ptr<std::atomic<Revision>> dropped_revision_;
   const Options options_;
   Buckets buckets_;

@@ -61,7 +61,7 @@ class StateMachine {
   };
 
   // Loads the state from `engine`, which must outlive the state machine. Returns DataLoss if the
-  // stored state is inconsistent, and FailedPrecondition if it has a different format.
+  // stored state is inconsistent, and FailedPrecondition if its format is not supported.
   static absl::StatusOr<std::unique_ptr<StateMachine>> Open(storage::Engine* engine,
                                                             const Options& options);
   static absl::StatusOr<std::unique_ptr<StateMachine>> Open(storage::Engine* engine) {
@@ -77,13 +77,13 @@ class StateMachine {
   virtual const std::string& configurations() const = 0;
 
   // Applies consecutive slots. The first slot must be at most applied() + 1, and slots that are
-  // already applied are skipped. Returns one result for each command that it applied, in order.
-  // Returns FailedPrecondition if a command cannot be decoded. Engine errors are passed through.
-  // After an error, the failed slot is not applied and the state machine must not be used again.
+  // already applied are skipped. Returns one result per applied command, in order. Returns
+  // FailedPrecondition if a command cannot be decoded. Engine errors are passed through. After an
+  // error, the failed slot is not applied and the state machine must not be used again.
   //
-  // `should_keep` lets the caller limit the memory used by large responses. It is called with the
-  // index and size of each result that contains key-value pairs. If it returns false, the response
-  // is discarded and the result's error is set to kResponseDropped.
+  // `should_keep` lets the caller limit the memory used by large responses. For each result that
+  // contains key-value pairs, the filter receives the result's index and size. If it returns false,
+  // the response is discarded and the result's error is set to kResponseDropped.
   using ResponseFilter = absl::FunctionRef<bool(size_t result_index, size_t bytes)>;
   virtual absl::StatusOr<std::vector<Result>> Apply(absl::Span<const SlotCommands> slots,
                                                     ResponseFilter should_keep) = 0;
@@ -98,8 +98,9 @@ class StateMachine {
   // writes before they are added to the log.
   virtual Error Precheck(const Request& request, const CommandHeader& header) const = 0;
 
-  // Returns the last applied slot that would survive a crash. Also drops the history below the
-  // compaction revision that is stored on disk. Call periodically from the apply thread.
+  // Returns the last applied slot that would survive a crash. As a side effect, reads the
+  // compaction revision from disk and drops the history below that revision. Call periodically from
+  // the apply thread.
   virtual absl::StatusOr<Slot> DurableAppliedSlot() = 0;
 
   // Garbage-collects one batch of the data that compaction has made unreachable. Returns true if

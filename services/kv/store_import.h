@@ -1,5 +1,5 @@
-// Builds a store in an empty engine, for example when restoring a backup. It imports the leases,
-// the users and roles, and the newest version of each key. Keys retain their create and mod
+// Builds a store in an empty engine, for example when restoring a backup. The importer adds the
+// leases, the users and roles, and the newest version of each key. Keys retain their create and mod
 // revisions. Older versions are discarded, so the store starts as if it had just been compacted.
 //
 // Errors come from the engine unless noted otherwise. Not thread-safe.
@@ -40,8 +40,9 @@ class StoreImporter {
   // Returns InvalidArgument if the encoded size exceeds AuthStore::kMaxEncodedBytes.
   absl::Status SetAuthStore(const AuthStore& auth);
 
-  // The state of the store after the import. `revision` must be above the revisions of all keys. It
-  // also becomes the compaction revision, so requests for earlier revisions fail with kCompacted.
+  // The state of the store after the import. `revision` must be above the revisions of all keys.
+  // This revision also becomes the compaction revision, so requests for earlier revisions fail with
+  // kCompacted.
   struct InitialState {
     Revision revision = 0;
     Slot applied;

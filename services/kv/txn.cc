@@ -61,9 +61,9 @@ class TxnChecker {
     return Error::kNone;
   }
 
-  // etcd checks a put only against the state before the transaction. However, Validate() lets a
-  // transaction delete an open-ended range and then put a key in that range. If that put sets
-  // ignore_value or ignore_lease, the etcd server panics. Synod returns kKeyNotFound instead.
+  // A valid transaction may delete an open-ended range and then put a key in that range. If that
+  // put sets ignore_value or ignore_lease, etcd panics, because it checks the put only against the
+  // state before the transaction. Synod returns kKeyNotFound instead.
   absl::StatusOr<Error> operator()(const PutRequest& request) {
     absl::StatusOr<Error> error = CheckPut(versions_, request);
     if (!error.ok() || *error != Error::kNone) return error;

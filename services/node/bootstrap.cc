@@ -32,13 +32,14 @@ std::vector<std::string> LocalPeerUrls(const NodeOptions& options) {
 }
 
 RunningCluster ToRunningCluster(const cluster::JoinResult& result) {
-  RunningCluster running{result.cluster, result.member, result.configuration_version, {}};
+  RunningCluster running_cluster{result.cluster, result.member, result.configuration_version, {}};
   for (const cluster::Member& member : result.members) {
     std::vector<Url> urls = cluster::ParsePeerUrls(member.peer_urls);
-    if (member.id != result.member && !urls.empty()) running.peers[member.id] = std::move(urls);
+    if (member.id != result.member && !urls.empty())
+      running_cluster.peers[member.id] = std::move(urls);
   }
-  running.cluster_uuid = result.cluster_uuid;
-  return running;
+  running_cluster.cluster_uuid = result.cluster_uuid;
+  return running_cluster;
 }
 
 // Result of querying every member once.
@@ -166,9 +167,10 @@ absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCal
     // Check for a lost log before contacting the cluster.
     storage::Env* const env = storage::Env::Posix();
     if (auto status = CheckLogNotLost(env, options.data_dir); !status.ok()) return status;
-    auto running = DiscoverCluster(options, callbacks);
-    if (!running.ok()) return running.status();
-    return NodeIdentity{running->cluster, running->self, {}, *std::move(running)};
+    auto running_cluster = DiscoverCluster(options, callbacks);
+    if (!running_cluster.ok()) return running_cluster.status();
+    return NodeIdentity{
+        running_cluster->cluster, running_cluster->self, {}, *std::move(running_cluster)};
   }
   // If the directory is corrupt or belongs to another member, DataDir::Open() reports the error.
   return NodeIdentity{derived_identity.cluster,

@@ -27,7 +27,7 @@
 
 namespace synod::node {
 
-// Information that a joining node obtains from the running cluster.
+// What a new node learns from the running cluster when it joins.
 struct RunningCluster {
   ClusterId cluster;
   NodeId self;
@@ -61,8 +61,8 @@ JoinCallbacks NetworkJoinCallbacks(const Clock* clock, std::function<bool()> sto
 // FailedPrecondition if this node is not a member yet or runs a different release, Unavailable if
 // no member responds before the retries are exhausted, and Cancelled on shutdown.
 //
-// If `expected_uuid` is not nil, responses from other clusters are ignored. If it is nil and the
-// responses come from more than one cluster, returns FailedPrecondition.
+// If `expected_uuid` is not nil, responses from other clusters are ignored. If `expected_uuid` is
+// nil and more than one cluster responds, returns FailedPrecondition.
 absl::StatusOr<RunningCluster> DiscoverCluster(const NodeOptions& options,
                                                const JoinCallbacks& callbacks,
                                                ClusterUuid expected_uuid = {});

@@ -29,8 +29,8 @@ std::string CheckLinearizableRead(cluster::Backend& backend) {
     pending->failure = failure;
     pending->done.Notify();
   });
-  // The node enforces the deadline, but checks it only once per timer tick. Wait twice as long
-  // before concluding that the node is not responding.
+  // The node enforces the deadline, but checks it only once per timer tick. Wait for twice the
+  // timeout before concluding that the node is not responding.
   if (!pending->done.WaitWithTimeout(2 * kHealthReadTimeout)) return "NOT RESPONDING";
   return pending->failure == group::Failure::kNone ? "" : "LINEARIZABLE READ FAILED";
 }

@@ -28,7 +28,7 @@ class LoadMeter {
   };
 
   // Returns the rates for the latest sampling interval. A new sample is taken at most once per
-  // second. The caller must fill in `requests_in_flight`.
+  // second. The caller must set the report's `requests_in_flight` field.
   cluster::LoadReport Report(absl::Duration now, const Totals& totals);
 
  private:

@@ -83,8 +83,8 @@ int CheckConfig(const NodeOptions& options) {
   return 0;
 }
 
-// Prints the error and exits immediately. It bypasses the logger and skips all cleanup, because it
-// is not safe to keep running after an error such as a failed disk sync.
+// Prints the error and exits immediately, bypassing the logger and skipping all cleanup. It is not
+// safe to keep running after an error such as a failed disk sync.
 void ExitOnFatalError(absl::string_view operation, const absl::Status& reason) {
   Fail(absl::StrCat("stopped: ", operation, " failed: ", reason.message()));
   _exit(1);
@@ -151,7 +151,7 @@ void StopServing(api::ClientServer& client_server, Node& node) {
   watchdog.join();
 }
 
-// Returns the client server options that depend only on the flags.
+// Fills in the options that can be derived from the flags alone. The caller sets the rest.
 api::ClientServerOptions MakeClientServerOptions(const NodeOptions& options) {
   api::ClientServerOptions client_options;
   client_options.cert_common_name_auth = options.client_cert_auth;
@@ -172,7 +172,7 @@ api::ClientServerOptions MakeClientServerOptions(const NodeOptions& options) {
   client_options.quorum_contact_timeout = 3 * options.election_timeout;
   client_options.leaderless_timeout = options.election_timeout;
   client_options.stall_timeout = client_options.quorum_contact_timeout;
-  // A backup must not trigger the NOSPACE alarm, so it requires twice as much free disk space as
+  // To avoid triggering the NOSPACE alarm, a backup requires free disk space of at least twice
   // --disk-reserve-bytes.
   client_options.backups = {options.data_dir,
                             2 * static_cast<uint64_t>(options.disk_reserve_bytes)};
@@ -204,8 +204,8 @@ int Run(const NodeOptions& options) {
   }
   if (!node.ok()) return Fail(node.status().message());
 
-  // The client server and the metrics server each get their own HTTP handler threads, so that
-  // client traffic cannot delay health checks on the metrics port.
+  // The client-facing server and the metrics server each get their own HTTP handler threads, so
+  // that client traffic cannot delay health checks on the metrics port.
   const auto make_endpoints = [&] {
     return std::make_shared<HttpEndpoints>(
         WithCertificateEndpoints(NodeEndpoints(node->get()), &certificates),

@@ -17,8 +17,8 @@ namespace {
 // How long a client request waits for a leader, as a multiple of the election timeout.
 constexpr int kNoLeaderTimeoutFactor = 3;
 
-// Interval between disk space checks. It must be short because a fast disk can write tens of MiB
-// between two checks.
+// Interval between disk space checks. It must be short: even at this interval, a fast disk can
+// write tens of MiB between two checks.
 constexpr absl::Duration kMaintenanceInterval = absl::Milliseconds(250);
 
 int CpuCoreCount() {
@@ -128,8 +128,8 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
     if (!tls_context.ok()) return tls_context.status();
     client_tls = *std::move(tls_context);
   }
-  // The timeout for joining the cluster starts when the callbacks are created. Create new callbacks
-  // for each use, because opening the data directory may take minutes.
+  // The timeout for joining the cluster starts when the callbacks are created. Opening the data
+  // directory may take minutes, so create new callbacks for each use.
   const auto make_join_callbacks = [&] {
     return NetworkJoinCallbacks(clock, callbacks.stop_requested, client_tls);
   };
@@ -223,8 +223,8 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
                                       RandomNumber},
       paxos::Replica::New(std::move(replica_options), std::move(recovered)),
       std::move(group_state));
-  // Attach the member to the peer endpoint before starting it. Otherwise, the first messages from
-  // its peers could be dropped.
+  // Attach the member to the peer endpoint first. If the member started earlier, the first messages
+  // from its peers could be dropped.
   peer_endpoint_->Serve(member_.get());
   member_->Start();
 }

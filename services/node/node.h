@@ -29,12 +29,12 @@ class Node {
  public:
   // Shutdown callbacks.
   struct Callbacks {
-    // `fatal` and `on_removed` may be called from any of the node's threads.
+    // Any of the node's threads may call `fatal` or `on_removed`.
     group::FatalHandler fatal;
     // Called once when the node has been removed from the cluster. The owner must then stop the
     // node.
     std::function<void()> on_removed;
-    // Start() calls this function periodically and gives up if it returns true.
+    // Polled during Start(). Returning true aborts the startup.
     std::function<bool()> stop_requested = [] { return false; };
   };
 
@@ -45,8 +45,8 @@ class Node {
                                                      const Clock* clock, Callbacks callbacks);
 
   // Fails pending requests with kStopped, stops the threads, and flushes the storage engine so that
-  // the next startup does not have to replay the log. No call to the node or its backend may be in
-  // progress.
+  // the next startup does not have to replay the log. No other thread may be using the node or its
+  // backend.
   ~Node();
 
   // Returns the backend that the etcd API services call into.

@@ -50,7 +50,7 @@ void DefineFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
       "Initial cluster state; use \"existing\" to join a running cluster or to restart from "
       "the data directory");
   flags.Add("initial-cluster-token", &options.initial_cluster_token,
-            "Initial cluster token, used to tell apart clusters that have the same URLs");
+            "Initial cluster token, used to distinguish clusters that have the same URLs");
   flags.Add("heartbeat-interval", &options.heartbeat_interval,
             "Interval between leader heartbeats");
   flags.Add("election-timeout", &options.election_timeout,
@@ -211,7 +211,7 @@ absl::Status ParseRetentionFlags(const RawOptions& raw, NodeOptions& options) {
   return FlagError(
       "auto-compaction-retention",
       absl::StrCat("\"", text, "\" is not a number of ",
-                   is_revision_mode ? "revisions" : "hours, or a duration such as 30m"));
+                   is_revision_mode ? "revisions" : "hours or a duration such as 30m"));
 }
 
 absl::Status ValidateNumericOptions(NodeOptions& options) {

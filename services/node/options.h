@@ -53,12 +53,12 @@ struct NodeOptions {
   int64_t quota_backend_bytes = 0;
 
   // The member also raises NOSPACE when free space in the data directory falls below this size.
-  // Zero disables the check. The default leaves room for two log segments and for one storage
-  // engine flush with its compactions. It also covers the data written before the next check.
+  // Zero disables the check. The default leaves room for two log segments, one storage engine flush
+  // with its compactions, and the data written between two checks.
   int64_t disk_reserve_bytes = 512 << 20;
 
-  // When the log exceeds this limit, it is truncated to half the limit, even if an unavailable
-  // member still needs the truncated slots. That member then catches up from a snapshot.
+  // A log that exceeds this size is truncated to half of it, even if an unavailable member still
+  // needs the truncated slots. That member then catches up from a snapshot.
   int64_t max_log_bytes = 1 << 30;
 
   // Interval between corruption checks (cluster/maintenance/corruption_checker.h). Zero disables
@@ -66,8 +66,8 @@ struct NodeOptions {
   // seconds per gigabyte of data.
   absl::Duration corrupt_check_time = absl::Hours(12);
 
-  // History retained by auto-compaction (cluster/maintenance/compactor.h). Zero retains all
-  // history.
+  // How much history auto-compaction keeps (cluster/maintenance/compactor.h). If both are zero, all
+  // history is kept.
   absl::Duration retention_period;
   int64_t retention_revisions = 0;
 

@@ -14,8 +14,8 @@ absl::Status NotServingError() {
   return absl::UnavailableError("this node is starting or stopping");
 }
 
-// Sets the transport callbacks that do not need the LocalMember. They can run before the member has
-// started.
+// Sets the transport callbacks that do not need the LocalMember. These callbacks can run before the
+// member has started.
 void SetHandshakeHandlers(peers::PeerTransportOptions& transport, const PeerEndpoint::Deps& deps) {
   using cluster::MembershipTracker;
   MembershipTracker* const membership = deps.membership;

@@ -35,7 +35,8 @@ Acceptor::Acceptor(Ballot promised, std::vector<AcceptedValue> accepted, uint64_
     : promised_(promised), max_slots_ahead_(max_slots_ahead) {
   for (AcceptedValue& value : accepted) {
     SYNOD_CHECK(value.ballot) << "slot=" << value.slot << " has an accepted value without a ballot";
-    // A vote implies a promise of its ballot. The log may have no separate promise record.
+    // Voting at a ballot implies promising that ballot, so the log might not contain a separate
+    // promise record.
     promised_ = std::max(promised_, value.ballot);
     const Slot slot = value.slot;
     accepted_.insert_or_assign(slot, std::move(value));

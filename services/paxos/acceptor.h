@@ -9,8 +9,9 @@
 //   2. For every slot above the chosen watermark, the acceptor keeps the accepted value with the
 //      highest ballot. At or below the watermark, the chosen value is known and the acceptor never
 //      votes again.
-//   3. If votes were lost to log corruption, every promise reports the loss until a later vote or
-//   the chosen value supersedes the lost votes (see UnknownVote and Promise::lost_through).
+//   3. If log corruption has destroyed a vote, every promise reports the loss until that vote is
+//      superseded by a later vote or by the chosen value (see UnknownVote and
+//      Promise::lost_through).
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_ACCEPTOR_H_
@@ -48,8 +49,8 @@ class Acceptor {
   };
   // Handles a Prepare. The promise includes up to roughly `max_bytes` of accepted values. The first
   // value is included regardless of its size. `known_chosen` holds the chosen values that the
-  // learner has buffered because an earlier slot is missing. If this acceptor has not voted in one
-  // of those slots, the promise lists the slot in Promise::withheld.
+  // learner has buffered because an earlier slot is missing. Promise::withheld lists each slot of
+  // `known_chosen` in which this acceptor has not voted.
   PrepareResult OnPrepare(const Prepare& prepare, Slot chosen_through,
                           const std::map<Slot, Value>& known_chosen, size_t max_bytes);
 
@@ -62,8 +63,8 @@ class Acceptor {
   // message is always safe in Paxos.
   std::optional<AcceptResult> OnAccept(const Accept& accept, Slot chosen_through);
 
-  // Discards the state of all slots up to and including `chosen_through`. Their chosen values must
-  // be known.
+  // Discards the state of all slots up to and including `chosen_through`. The values chosen in
+  // those slots must be known.
   void DiscardThrough(Slot chosen_through);
 
   // Returns the vote in `slot`, or null if there is none or it has been discarded.

@@ -1,6 +1,6 @@
-// Schedules requests for chosen values that this node has missed. At most one request is
-// outstanding, and it goes to the peer that is furthest ahead. After a timeout, the peers are tried
-// in round-robin order, because another peer may still have the values.
+// Decides when and from which peer to request the chosen values that this node has missed. At most
+// one request is outstanding, and it goes to the peer that is furthest ahead. After a timeout, the
+// peers are tried in round-robin order, because another peer may still have the values.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_CATCH_UP_H_

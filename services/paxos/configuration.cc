@@ -16,7 +16,7 @@ bool HasLowerId(const ConfigMember& a, const ConfigMember& b) {
   return a.id < b.id;
 }
 
-// Returns an error message, or null if `members` is valid and sorted by ID.
+// Returns null if `members` is valid and sorted by ID. Otherwise, returns an error message.
 const char* ValidateMembers(const std::vector<ConfigMember>& members) {
   size_t voter_count = 0;
   for (size_t i = 0; i < members.size(); ++i) {
@@ -172,7 +172,8 @@ std::vector<NodeId> ConfigurationHistory::MembersOf(std::vector<Epoch>::const_it
 }
 
 bool ConfigurationHistory::Choose(Slot slot, const Value& value, uint64_t window) {
-  // Drop the epochs whose slots are all chosen, but keep the most recent such epoch.
+  // An epoch has ended once all of its slots are chosen. Of the epochs that have ended, keep only
+  // the newest.
   const auto active_epoch = FirstEpochAfterSlot(slot);
   if (active_epoch != epochs_.begin()) epochs_.erase(epochs_.begin(), std::prev(active_epoch));
   if (value.kind() != Value::Kind::kConfiguration) return false;

@@ -89,8 +89,8 @@ class Tally {
 };
 
 // The recent configurations, oldest first. The history holds every configuration that can still
-// govern an unchosen slot, plus the configuration that precedes them. The history is part of the
-// replicated state, so all replicas that have processed the same slots have the same history.
+// govern an unchosen slot, plus one older configuration. It is part of the replicated state, so all
+// replicas that have processed the same slots have the same history.
 //
 // Not thread-safe. Copies are independent.
 class ConfigurationHistory {
@@ -120,8 +120,8 @@ class ConfigurationHistory {
   // `chosen_through`.
   bool IsQuorumInAllConfigurations(const Tally& tally, Slot chosen_through) const;
   bool IsVoterAfterSlot(NodeId node, Slot chosen_through) const;
-  // Returns the sorted voting and non-voting members of all configurations that may govern a slot
-  // above `chosen_through`.
+  // Returns the members of all configurations that may govern a slot above `chosen_through`. The
+  // result is sorted and includes non-voting members.
   std::vector<NodeId> MembersAfterSlot(Slot chosen_through) const;
   // Returns the sorted members of all configurations in the history. Unlike MembersAfterSlot(),
   // this includes recently removed members, which must still be told that they can shut down.

@@ -31,8 +31,8 @@ class Election {
   Role role() const { return role_; }
   // Returns the current leader's ballot, or Ballot() if no leader is known.
   Ballot leader_ballot() const { return leader_ballot_; }
-  // Returns the number of ticks since this node last heard from the leader or promised a
-  // candidate's ballot.
+  // Returns the number of ticks since this node last heard from the leader or made a promise to a
+  // candidate.
   int ticks_since_contact() const { return ticks_since_contact_; }
 
   // Returns true if this node is the leader or had recent contact with the leader. Pre-votes are
@@ -46,14 +46,15 @@ class Election {
   void ObserveBallot(const Ballot& ballot);
 
   PreVote StartPreVote(Slot chosen_through);
-  // Returns true if the pre-vote has now succeeded. That requires a quorum in every configuration
-  // that may apply to a slot above `chosen_through`, the end of this node's chosen prefix.
+  // Returns true if the pre-vote has now succeeded. This node knows the chosen values up to
+  // `chosen_through`. The pre-vote needs a quorum in every configuration that may apply to a later
+  // slot.
   bool OnPreVoteReply(NodeId from, const PreVoteReply& reply, Slot chosen_through);
   // Starts phase 1 and returns its ballot, which is higher than any ballot observed so far.
   Ballot StartPrepare();
   void OnElected(const Ballot& ballot);
 
-  // Called when a message arrives from another node that is the leader at `ballot`.
+  // Called when a message arrives from the leader of `ballot`, which must be another node.
   void OnLeaderMessage(const Ballot& ballot);
   // Called when this node promises `ballot`. If the ballot belongs to another node, this method
   // forgets any previous leader and resets the election timer to give the candidate time to finish.

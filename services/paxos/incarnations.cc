@@ -7,8 +7,8 @@ namespace synod::paxos {
 std::vector<NodeId> Incarnations::UnacknowledgedVoters(
     const ConfigurationHistory& configurations) const {
   std::vector<NodeId> unacknowledged;
-  // Acknowledgments matter only while the initial configuration is the latest one. After that, a
-  // node gains the right to vote only through a configuration that lists its incarnation.
+  // Acknowledgments matter only until the initial configuration is replaced. After that, a node may
+  // start voting only if a configuration lists the node's incarnation.
   if (may_vote_ || wiped_ || configurations.latest().chosen_at) return unacknowledged;
   const Configuration& initial = *configurations.latest().configuration;
   if (!initial.IsVoter(self_)) return unacknowledged;

@@ -23,8 +23,8 @@
 // those voters were wiped as well, the replacement would go undetected, but no protocol can survive
 // that without data loss.)
 //
-// Why rule 2 is safe: a leader records incarnations only if it is allowed to vote and knows the
-// incarnation of every log. If this node had voted with an earlier log, the leader would have
+// Why rule 2 is safe: a leader records incarnations only if it has the right to vote and knows
+// every member's incarnation. If this node had voted with an earlier log, the leader would have
 // stored and recorded the earlier incarnation. Promoting a non-voting member is safe because such a
 // member has never voted.
 //

@@ -27,11 +27,11 @@ class Learner {
   void Choose(Slot slot, Value value);
 
   // Called when the leader of `ballot` announces that all slots up to `watermark` are chosen. If
-  // this node accepted a value for such a slot at exactly that ballot, it is the chosen value. This
-  // holds because a leader proposes only one value per slot at its ballot, and must repropose any
-  // value that was chosen at a lower ballot (Paxos Made Simple, section 2.2, P2b). A value accepted
-  // at another ballot might differ from the chosen one, so that slot's value must be fetched from a
-  // peer (see catch_up.h).
+  // this node accepted a value for such a slot at exactly that ballot, that value is the chosen
+  // one. This is because a leader proposes only one value per slot at its ballot, and must
+  // repropose any value that was chosen at a lower ballot (Paxos Made Simple, section 2.2, P2b). A
+  // value accepted at another ballot might differ from the chosen one, so that slot's value must be
+  // fetched from a peer (see catch_up.h).
   void OnWatermark(Slot watermark, const Ballot& ballot, const Acceptor& acceptor);
 
   // Returns the newly chosen values, which are contiguous with those returned earlier.

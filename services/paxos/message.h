@@ -2,8 +2,7 @@
 //
 // Messages may be lost, duplicated, delayed or reordered arbitrarily. In every message,
 // `chosen_through` is the sender's chosen watermark: the sender knows the chosen value of every
-// slot up to and including that slot. When an acceptor accepts a proposal, it is said to vote for
-// it.
+// slot up to and including the watermark. "To vote for" a proposal means to accept it.
 #ifndef SYNOD_SERVICES_PAXOS_MESSAGE_H_
 #define SYNOD_SERVICES_PAXOS_MESSAGE_H_
 
@@ -69,15 +68,16 @@ struct WithheldVotes {
 };
 
 // Phase 1b. `accepted` holds the acceptor's votes in slot order. It covers only the slots that are
-// above both the acceptor's watermark and the watermark in the Prepare. The candidate already knows
-// or will learn the chosen values of the lower slots.
+// above both the acceptor's watermark and the watermark in the Prepare. The lower slots are already
+// chosen, and the candidate learns any of their values that it lacks.
 //
 // A promise must declare every vote that it omits, so that the candidate never concludes that the
 // acceptor did not vote (Alagappan et al. 2018, section 3.4). There are three kinds of omission:
 //   - Votes lost to log corruption.
 //   - Votes that do not fit in the message. The candidate requests them with another Prepare.
-//   - Chosen values that the sender learned beyond a gap in its log, without voting. The bound is
-//     Ballot::Max(). The candidate can fetch these values once the sender has filled the gap.
+//   - Chosen values that follow a gap in the sender's log and that the sender learned without
+//     voting. Their `bound` is Ballot::Max(). The candidate can fetch these values once the sender
+//     has filled the gap.
 struct Promise {
   Ballot ballot;
   Slot chosen_through;
@@ -118,8 +118,7 @@ struct Heartbeat {
   Slot truncated_through;   // No member still needs the log entries up to this slot.
   bool recovery_complete = false;  // See Proposer::IsRecoveryComplete().
   // The slot in which the latest configuration was chosen, or Slot() if that configuration is not
-  // sealed yet. A configuration is sealed once the cluster no longer needs any of the members that
-  // it removed.
+  // sealed yet. A configuration is sealed once the members that it removed are no longer needed.
   Slot sealed_slot = {};
   // True during a leadership transfer. Followers should stop forwarding commands and keep them for
   // the next leader.
@@ -141,7 +140,8 @@ struct HeartbeatReply {
   bool forwarding_paused = false;
 };
 
-// Asks the leader which slot the follower must have applied before serving a linearizable read.
+// Asks the leader for the slot that the follower must apply before it can serve a linearizable
+// read.
 struct ReadRequest {
   Ballot ballot;  // Ballot of the sender's current leader.
   uint64_t read_id = 0;
@@ -154,10 +154,10 @@ struct ReadReply {
   Slot slot;  // The read is linearizable once this slot is applied.
 };
 
-// Carries commands from a follower to its leader. The receiver must be the leader at exactly this
-// ballot, and `number` must be higher than any earlier number with this `boot_id`. Otherwise, the
-// message is ignored. A duplicate is therefore never proposed twice, and an out-of-order message is
-// treated as lost.
+// Carries commands from a follower to its leader. The receiver ignores the message unless it is the
+// leader at exactly this ballot. It also ignores the message if it has already seen the same or a
+// higher `number` with this `boot_id`. A duplicate is therefore never proposed twice, and an
+// out-of-order message is treated as lost.
 struct Forward {
   Ballot ballot;
   uint64_t boot_id = 0;  // Random ID that changes each time the sender restarts.

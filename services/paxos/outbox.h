@@ -27,8 +27,8 @@ class Outbox {
   // Precondition: `to` is another node.
   void Send(NodeId to, MessageBody body);
   // Sends a message once all earlier records are durable. If `to` is this node, IsSyncing() must be
-  // true. This holds because a node sends itself only new votes and promises, which always require
-  // a new record.
+  // true. (A node sends itself only new votes and promises, and each of them requires a new
+  // record.)
   void SendAfterSync(NodeId to, MessageBody body);
   // Queues a record. Returns a token that can be passed to IsDurable().
   PersistToken Persist(Record record);
@@ -59,8 +59,7 @@ class Outbox {
   Ready Take(uint64_t now);
 
  private:
-  // Returns the token that will be durable once all records added so far are durable, or 0 if they
-  // already are.
+  // Returns the token that covers all records added so far, or 0 if they are all durable.
   PersistToken TokenForAllRecords() const;
 
   struct SelfMessage {

@@ -11,8 +11,8 @@ void Promises::Add(NodeId from, const Promise& promise) {
     if (!inserted && it->second.ballot < vote.ballot) it->second = vote;
   }
   // A node that has promised a ballot can no longer vote at lower ballots, so all of its promises
-  // for that ballot describe the same votes. Each promise states accurately which votes it omits.
-  // It is therefore safe to keep only the omissions of the promise that arrived last.
+  // for that ballot describe the same votes. Each of these promises also lists the votes that it
+  // leaves out. It is therefore safe to keep only the list from the promise that arrived last.
   withheld_.erase(from);
   if (!promise.withheld.empty()) withheld_[from] = promise.withheld;
   lost_through_.erase(from);

@@ -2,11 +2,11 @@
 // P2c (Paxos Made Simple, section 2.2) for all slots at once (section 3).
 //
 // A promise may omit votes that were lost or did not fit in the message (see Promise in message.h).
-// A promise counts toward a slot's quorum only if it is "complete" for that slot, meaning that it
-// omits no relevant vote there. An omitted vote is relevant until a vote with the same or a higher
-// ballot is known in that slot. The known vote then either has the same value or takes precedence.
-// This follows Alagappan et al. 2018, section 3.4, where an unreadable entry is discarded only if a
-// majority of nodes report that they never had it.
+// A promise is "complete" for a slot if it omits no relevant vote in that slot. Only complete
+// promises count toward the slot's quorum. An omitted vote stops being relevant once some node
+// reports a vote in that slot with the same or a higher ballot. Such a vote either has the same
+// value or takes precedence. This follows Alagappan et al. 2018, section 3.4, where an unreadable
+// entry is discarded only if a majority of nodes report that they never had it.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_PROMISES_H_
@@ -25,8 +25,8 @@ namespace synod::paxos {
 
 class Promises {
  public:
-  // Adds a promise. It replaces any earlier promise from the same node, but previously reported
-  // votes are retained.
+  // Adds a promise. Replaces any earlier promise from the same node, but keeps the votes that the
+  // earlier promise reported.
   void Add(NodeId from, const Promise& promise);
 
   const Tally& promised_by() const { return promised_by_; }

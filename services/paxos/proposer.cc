@@ -35,8 +35,8 @@ bool Proposer::OnPromise(NodeId from, const Promise& promise, Slot chosen_throug
   promises_.DiscardThrough(Slot(next_slot_.value() - 1));
   const Slot barrier = std::max(max_chosen_through, promises_.last_voted_slot()).next();
   // The barrier (see proposer.h) must be proposed at this ballot, even if `chosen_through` has
-  // advanced since the Prepare. Once this node is the leader, a promise moves the barrier only if
-  // it reports votes in slots that have not been proposed yet.
+  // advanced since the Prepare. Once this node is the leader, the barrier moves only if a late
+  // promise reports votes in slots that the leader has not reached yet.
   if (was_candidate || barrier > next_slot_) barrier_ = std::max({barrier_, barrier, next_slot_});
   return was_candidate;
 }
@@ -71,8 +71,8 @@ bool Proposer::IsRecoveryComplete(Slot chosen_through) const {
 
 bool Proposer::CanPropose(Slot chosen_through) const {
   // The pipelining window starts at this node's `chosen_through`, even if a promise reported a
-  // higher one. Every value that this node proposes must be in its own log, and its acceptor does
-  // not vote far beyond its own `chosen_through`.
+  // higher one. The reason is that this node must vote for every value that it proposes, and the
+  // local acceptor does not vote in slots far beyond `chosen_through`.
   return is_leader_ && next_slot_ <= chosen_through + window_ && in_flight_bytes_ < window_bytes_ &&
          HasQuorumForNextSlot();
 }
@@ -120,10 +120,10 @@ void Proposer::DiscardThrough(Slot chosen_through) {
   promises_.DiscardThrough(chosen_through);
 }
 
-// Skips the slots before `next`, which are already chosen. They may include the barrier before this
-// leader has proposed it, but only if a promise reported lost votes. In that case, another leader
-// has used the barrier's slot and possibly later slots too. The barrier then moves to `next`,
-// because it must be proposed at this ballot, with a quorum of complete promises for its slot.
+// Skips the slots before `next`, which are already chosen. If a promise reported lost votes,
+// another leader may have filled the barrier's slot before this leader could propose anything
+// there. The barrier then moves to `next`, because this leader must propose the barrier itself,
+// backed by a quorum of promises that omit no votes in that slot.
 void Proposer::SkipTo(Slot next) {
   if (next <= next_slot_) return;
   if (is_leader_ && next_slot_ <= barrier_ && barrier_ < next) barrier_ = next;

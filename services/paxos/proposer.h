@@ -43,10 +43,10 @@ class Proposer {
   // omit votes that were withheld or lost.
   bool OnPromise(NodeId from, const Promise& promise, Slot chosen_through);
   bool is_leader() const { return is_leader_; }
-  // Returns the voters that need a Prepare, because their promise is missing or is incomplete for
-  // the next slot.
+  // Returns the voters that need a Prepare because they have not sent a promise that covers the
+  // next slot.
   std::vector<NodeId> VotersToPrepare(Slot chosen_through) const;
-  // Returns true if a quorum has sent promises that are complete for the next slot.
+  // Returns true if a quorum has sent promises that cover the next slot.
   bool HasQuorumForNextSlot() const;
 
   // Returns the barrier. This is the slot after the highest slot that an earlier leader may have
@@ -57,17 +57,17 @@ class Proposer {
   // lost votes.
   Slot barrier() const { return barrier_; }
 
-  // Returns true if no slot above `chosen_through` can have been chosen at a lower ballot, in any
-  // configuration. This holds once `chosen_through` has reached the barrier and every configuration
-  // has a quorum of complete promises.
+  // Returns true if it is certain that no earlier leader, in any configuration, got a value chosen
+  // in a slot above `chosen_through`. This holds once `chosen_through` has reached the barrier and
+  // every configuration has a quorum of complete promises.
   bool IsRecoveryComplete(Slot chosen_through) const;
 
   Slot max_chosen_through() const { return promises_.max_chosen_through(); }
 
   // Returns true if the next slot may be proposed.
   bool CanPropose(Slot chosen_through) const;
-  // Returns true until all slots through barrier() have been proposed. New values must wait until
-  // then.
+  // Returns true if a slot at or below barrier() has not been proposed yet. While this is the case,
+  // new values must wait.
   bool MustRepropose() const { return next_slot_ <= barrier_; }
   // Proposes the value that phase 1 determined for the next slot. Preconditions: CanPropose() and
   // MustRepropose().
@@ -76,7 +76,7 @@ class Proposer {
   Accept Propose(Value value, Slot chosen_through, uint64_t now);
   Slot next_slot() const { return next_slot_; }
 
-  // Returns true if any in-flight value is not a no-op.
+  // Returns true if a value other than a no-op is in flight.
   bool HasCommandsInFlight() const;
 
   // Handles a phase 2b message. Votes may arrive in any order. Returns the chosen value if this

@@ -3,8 +3,7 @@
 // This is Raft's ReadIndex (Ongaro 2014, section 6.4), with ballots in place of terms.
 //
 // Invariants:
-//   1. The confirmation round starts after the read arrives. A reply to an earlier heartbeat does
-//      not rule out a leader elected since then.
+//   1. The confirmation round starts after the read arrives, so it detects a prior leader change.
 //   2. The read slot is recorded when the round starts, before any acknowledgment is processed.
 //
 // If the leader and one follower form a quorum, a ReadRequest from that follower is confirmation
@@ -52,7 +51,7 @@ class ReadRounds {
   void Start(Slot slot, std::shared_ptr<const Configuration> configuration);
 
   // Records that a voter, possibly the leader itself, has acknowledged `round`. Returns the
-  // confirmed reads if this completes a quorum.
+  // confirmed reads if a quorum has now acknowledged the round.
   std::optional<ConfirmedReads> OnAck(NodeId from, uint64_t round);
 
   // Returns the current or most recent round number, which is sent in heartbeats.

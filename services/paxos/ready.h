@@ -9,8 +9,8 @@
 //   5. Fail the local commands listed in `rejected_sequences`. The leader has dropped them.
 //   6. For each entry in `learn_replies`, read the values from the log and send them in a Learned
 //      message. Before reading, wait until all `records` received so far are written. Until then,
-//      the log may still hold an accepted value that differs from the chosen one. If first_slot has
-//      been truncated from the log or is Slot(), send a SnapshotOffer instead.
+//      the log may still hold an accepted value that differs from the chosen one. If `first_slot`
+//      is Slot() or is no longer in the log, send a SnapshotOffer instead.
 //   7. Run `snapshot_fetch` in the background.
 //
 // A Ready without records has no token. It can still have `messages_after_sync` if the records of
@@ -28,8 +28,8 @@
 
 namespace synod::paxos {
 
-// Identifies the records of one Ready. Tokens increase monotonically. If token t is durable, then
-// so are all lower tokens.
+// Identifies the records of one Ready. Tokens increase monotonically. If the records of one token
+// are durable, so are the records of all lower tokens.
 using PersistToken = uint64_t;
 
 struct ConfirmedRead {

@@ -21,9 +21,9 @@ struct PromiseRecord {
   Ballot ballot;
 };
 
-// A vote for `value` at `ballot` (phase 2b), which implies a promise of that ballot. When this node
-// voted, it knew the chosen value of every slot up to `chosen_through`. That field is only a hint
-// for recovery and may be out of date.
+// A vote for `value` at `ballot` (phase 2b), which also counts as a promise for that ballot. When
+// this node voted, it knew the chosen value of every slot up to `chosen_through`. `chosen_through`
+// is only a hint for recovery and may be out of date.
 struct AcceptedRecord {
   Slot slot;
   Ballot ballot;
@@ -32,15 +32,16 @@ struct AcceptedRecord {
 };
 
 // A chosen value learned from a peer. It replaces any value accepted in the slot. The record is
-// written only when the chosen values of all earlier slots are known. It therefore proves that the
-// logged values of `slot` and all earlier slots are chosen.
+// written only when the chosen values of all earlier slots are known. The record therefore proves
+// that the log holds the chosen values of all slots up to `slot`.
 struct LearnedRecord {
   Slot slot;
   Value value;
 };
 
-// The known incarnations (random log IDs, see incarnations.h) of the other voters. A node persists
-// an incarnation before acknowledging it, even if the node is not yet allowed to vote.
+// The known incarnations of the other voters. An incarnation is the random ID of a node's log (see
+// incarnations.h). A node persists an incarnation before acknowledging it, even if the node is not
+// yet allowed to vote.
 struct PeerIncarnationsRecord {
   std::map<NodeId, uint64_t> incarnations;
 };
@@ -66,8 +67,9 @@ struct RecoveredState {
   // Highest slot durably applied to the storage engine at startup.
   Slot applied;
 
-  // All slots up to this one are chosen, and the log has discarded their votes. If the storage
-  // engine's state was lost, this slot is higher than `applied`, and the node needs a snapshot.
+  // All slots up to this one are chosen, and their votes have been removed from the log. If the
+  // storage engine's state was lost, this slot is higher than `applied`, and the node needs a
+  // snapshot.
   Slot votes_discarded_through;
 
   // Values above `applied` that are known to be chosen, in slot order. Corruption may leave gaps,
@@ -77,8 +79,8 @@ struct RecoveredState {
   // The highest-ballot vote in each slot above `applied` that is not in `chosen`, in slot order.
   std::vector<AcceptedValue> accepted;
 
-  // Votes lost to log corruption. `lost_votes` lists those whose slots are known. For the others,
-  // `lost_through` is the highest ballot that they may have had.
+  // Votes lost to log corruption. `lost_votes` lists the votes whose slots are known.
+  // `lost_through` is an upper bound on the ballots of the other lost votes.
   std::vector<UnknownVote> lost_votes;
   Ballot lost_through;
 
@@ -88,7 +90,7 @@ struct RecoveredState {
   std::map<NodeId, uint64_t> incarnations;
 
   // The configuration history as of `applied`. It is empty for a joining node that has no state
-  // yet. In that case, `contacts` lists the members from which the node can request a snapshot.
+  // yet. In that case, `contacts` lists the members that the node can ask for a snapshot.
   ConfigurationHistory configurations;
   std::vector<NodeId> contacts;
 };

@@ -75,7 +75,7 @@ struct ReplicaStatus {
   Slot configuration_slot;
   std::shared_ptr<const Configuration> configuration;
   // The slot of the latest configuration that is known to be sealed. A configuration is sealed once
-  // the cluster no longer needs any of the members that it removed.
+  // the members that it removed are no longer needed.
   Slot sealed_slot;
 };
 
@@ -95,8 +95,8 @@ class Replica {
 
   virtual ~Replica() = default;
 
-  // Processes a message addressed to this node. A sender that joined recently may still be unknown
-  // to this replica. Only members' votes are counted.
+  // Processes a message addressed to this node. The sender need not be a known member, because it
+  // may have joined recently. However, only votes from members are counted.
   virtual void Step(Message message) = 0;
 
   // Advances the logical clock by one tick.
@@ -135,7 +135,7 @@ class Replica {
   // Reports that the storage engine has durably applied all slots through `durable_slot`.
   virtual void OnApplied(Slot durable_slot) = 0;
 
-  // These methods complete a Ready::snapshot_fetch.
+  // These methods report the result of a fetch requested in Ready::snapshot_fetch.
   //
   // OnSnapshotInstalled() reports that the storage engine durably holds the state as of `slot`.
   // `configurations` is the configuration history as of that slot. The log must have been durably

@@ -9,9 +9,9 @@
 namespace synod::paxos {
 namespace {
 
-// How far the acceptor may vote beyond its watermark (see replica_core.h), in multiples of
-// ReplicaOptions::window. A node that lags the leader by up to three windows can therefore still
-// vote on all of the leader's proposals.
+// How far the acceptor may vote beyond its watermark, in multiples of ReplicaOptions::window. The
+// watermark is the slot up to which this node knows all chosen values. A node that lags the leader
+// by up to three windows can therefore still vote on all of the leader's proposals.
 constexpr uint64_t kMaxVoteWindowsAhead = 4;
 // Maximum number of slots retransmitted per tick. This limits the work caused by an unresponsive
 // follower.
@@ -195,8 +195,8 @@ ReplicaStatus Replica::Core::status() const {
   status.configuration = history_.latest().configuration;
   status.sealed_slot =
       is_leader() && leadership_->sealed ? history_.latest().chosen_at : sealed_slot_;
-  // This node counts as removed only if its latest known configuration is the sealed one. If a
-  // newer configuration was sealed, that configuration might include this node.
+  // This node counts as removed only if the latest configuration that it knows is the sealed one.
+  // If the sealed configuration is newer, it might include this node.
   status.removed = status.sealed_slot && status.sealed_slot == status.configuration_slot &&
                    !status.configuration->Contains(options_.self);
   return status;
@@ -206,8 +206,8 @@ bool Replica::Core::is_serving() const {
   return is_leader() && learner_.chosen_through() >= leadership_->proposer.barrier();
 }
 
-// Reads must wait until the leader has completed recovery. If the leader has just learned of a new
-// configuration, that configuration's members may already have completed client writes that the
+// Reads must wait until the leader has completed recovery, because recovery may reveal a new
+// configuration. The members of that configuration may already have committed writes that the
 // leader has not seen.
 bool Replica::Core::ShouldStartReadRound() const {
   return leadership_->reads.ShouldStart() &&
@@ -247,7 +247,7 @@ void Replica::Core::TickLeader() {
 //   1. A promise reported some slots as chosen, but this node could not learn them. The node that
 //      knew their values may be down. The next phase 1 recovers the values from the other nodes'
 //      votes.
-//   2. Too few nodes have sent a promise that is complete for the next slot (see promises.h).
+//   2. Too few promises report all relevant votes in the next slot (see promises.h).
 bool Replica::Core::IsStuck() {
   const Slot watermark = learner_.chosen_through();
   if (watermark != leadership_->watermark) {
@@ -292,8 +292,8 @@ bool Replica::Core::MayProposeBatch() const {
   if (!proposer.CanPropose(learner_.chosen_through())) return false;
   if (proposer.MustRepropose() || leadership_->incarnations_proposal || MustProposeNoOp())
     return true;
-  // Stop proposing once TakeOver has been sent. The successor might start its election before a new
-  // proposal arrives.
+  // Stop proposing once TakeOver has been sent. Otherwise, the successor might start its election
+  // before it has received the latest proposal.
   if (queue_.empty() || (!AcceptsCommands() && !leadership_->successor)) return false;
   if (queue_.next_kind() == CommandKind::kConfiguration && !MayChangeConfiguration()) return false;
   // Propose immediately if the log is idle. While the log is syncing, propose only full batches.
@@ -306,13 +306,13 @@ bool Replica::Core::MayProposeBatch() const {
 // next in the queue. See Paxos Made Simple, section 3, on filling slots with no-ops.
 bool Replica::Core::MustProposeNoOp() const {
   if (!queue_.empty() && queue_.next_kind() != CommandKind::kConfiguration) return false;
-  return leadership_->needs_seal_no_op ||
+  return leadership_->needs_no_op_to_seal ||
          leadership_->proposer.next_slot() < history_.latest().effective_from;
 }
 
-// The first configuration change must record the initial members' log IDs (see incarnations.h),
-// because no later change can do so. Without that record, a node that missed the initial Greeting
-// messages would never be allowed to vote.
+// The first configuration change must record the initial members' incarnations (see
+// incarnations.h), because no later change can do so. Without that record, a node that missed the
+// initial Greeting messages would never be allowed to vote.
 bool Replica::Core::MayChangeConfiguration() const {
   return history_.latest().chosen_at ? leadership_->sealed
                                      : !incarnations_.ConfigurationWithIncarnations(history_);
@@ -335,7 +335,7 @@ void Replica::Core::ProposeAll() {
     } else {
       Value value =
           MustProposeNoOp() ? Value() : Value::FromCommands(queue_.Take(options_.max_batch_bytes));
-      leadership_->needs_seal_no_op = false;
+      leadership_->needs_no_op_to_seal = false;
       Broadcast(proposer.Propose(std::move(value), watermark, now_));
     }
     leadership_->announced_watermark = watermark;

@@ -81,7 +81,7 @@ class Replica::Core final : public Replica {
     bool incarnations_proposed = false;
     std::optional<Value> incarnations_proposal;  // Proposed before any other new value.
     bool sealed = false;                         // The latest configuration is sealed.
-    bool needs_seal_no_op = false;               // See MaybeSealConfiguration().
+    bool needs_no_op_to_seal = false;            // See MaybeSealConfiguration().
     Slot announced_watermark;                    // Last watermark broadcast to the members.
     Slot prepare_watermark;                      // Watermark sent in the last Prepare.
     Slot watermark;                              // Local watermark as of watermark_change_tick.
@@ -123,8 +123,8 @@ class Replica::Core final : public Replica {
   // Returns true if this node is allowed to vote (see incarnations.h).
   bool may_vote() const { return incarnations_.may_vote(); }
   bool MayLead() const;
-  // Returns the highest slot that is closed to voting on this node. Every slot up to it is known to
-  // be chosen or has been truncated from the log.
+  // Returns the highest slot in which this node no longer votes. Every slot up to that one is known
+  // to be chosen or has been truncated from the log.
   Slot voting_closed_through() const {
     return std::max(learner_.chosen_through(), votes_discarded_through_);
   }
@@ -170,8 +170,8 @@ class Replica::Core final : public Replica {
   void ResendReadRequests();
   void SendReadRequest(uint64_t wire_id);
 
-  // Queues the log record for `slot` and remembers its token. `watermark_hint` is the watermark
-  // that can be recovered from the record after a crash.
+  // Queues the log record for `slot` and remembers the record's PersistToken. `watermark_hint` is
+  // the watermark that can be recovered from the record after a crash.
   void PersistSlotRecord(Slot slot, Slot watermark_hint, Record record) {
     persist_tokens_[slot] = outbox_.Persist(std::move(record));
     watermark_hints_.push_back({persist_tokens_[slot], watermark_hint});
@@ -190,13 +190,13 @@ class Replica::Core final : public Replica {
 
   ConfigurationHistory history_;       // Up to date through the learner's watermark.
   std::vector<NodeId> other_members_;  // Members of all configurations in history_, except self.
-  std::vector<NodeId> contacts_;       // Snapshot sources, used while history_ is empty.
+  std::vector<NodeId> contacts_;       // Snapshot sources while history_ is empty.
   size_t next_contact_index_ = 0;
   Incarnations incarnations_;
   Acceptor acceptor_;
   Slot votes_discarded_through_;
-  // Once the local watermark reaches this slot, any votes that were lost to log corruption no
-  // longer matter.
+  // Log corruption may have destroyed some votes. They no longer matter once the local watermark
+  // reaches this slot.
   std::optional<Slot> repaired_at_slot_;
   Learner learner_;
   CatchUp catch_up_;
@@ -212,15 +212,16 @@ class Replica::Core final : public Replica {
   // could hold a stale value for an applied slot, and this node could send that value to a peer
   // that is catching up. A value is therefore delivered to the state machine only after its record
   // is durable.
-  std::map<Slot, PersistToken> persist_tokens_;  // Tokens of the undelivered values' records.
+  std::map<Slot, PersistToken> persist_tokens_;  // One per undelivered value.
   std::deque<ChosenValue> undelivered_values_;   // Undelivered values, in slot order.
 
   uint64_t boot_id_;
   uint64_t forward_number_ = 0;
   bool is_fetching_snapshot_ = false;
   Slot durable_applied_;
-  // The watermark that this node would recover after a crash. Whenever a pending log record becomes
-  // durable, this watermark advances to the record's entry in `watermark_hints_`.
+  // The watermark that this node would recover after a crash. `watermark_hints_` holds a watermark
+  // for each pending log record. When a record becomes durable, `durable_chosen_` advances to that
+  // watermark.
   Slot durable_chosen_;
   std::deque<std::pair<PersistToken, Slot>> watermark_hints_;
   Slot sealed_slot_;

@@ -8,7 +8,7 @@
 namespace synod::paxos {
 
 // Moves newly chosen values from the learner to the delivery queue. Also updates the configuration
-// history, which can therefore be ahead of the state machine.
+// history. The values are not applied yet, so the history can be ahead of the state machine.
 void Replica::Core::CollectChosenValues() {
   bool configuration_changed = false;
   for (ChosenValue& chosen : learner_.TakeChosen()) {
@@ -54,16 +54,17 @@ void Replica::Core::On(NodeId from, const Greeting& greeting) {
     outbox_.Persist(*record);
   }
   MaybeEnableVoting();
-  // The acknowledged incarnation and the right to vote must be durable before they are reported.
+  // The response acknowledges the peer's incarnation and says whether this node may vote. Both
+  // facts must be durable before the response is sent.
   if (greeting.response_wanted) {
     outbox_.SendAfterSync(from, incarnations_.MakeGreeting(from, /*response_wanted=*/false));
   }
 }
 
-// Marks the log as repaired once the votes that were lost to corruption no longer matter. First, a
-// leader with a higher ballot than the lost votes must complete recovery. The lost votes can then
-// matter only in the slots that this leader knew to be chosen at that time. Second, this node must
-// learn the values of all those slots.
+// Marks the log as repaired once the votes that were lost to corruption no longer matter. This
+// takes two steps. First, a leader must complete recovery at a ballot higher than those of the lost
+// votes. After that, the lost votes can matter only in the slots up to the watermark that the
+// leader had at that time. Second, this node must learn the values of all those slots.
 void Replica::Core::MaybeMarkRepaired() {
   if (!acceptor_.lost_through()) return;
   const Slot watermark = learner_.chosen_through();
@@ -84,16 +85,17 @@ void Replica::Core::MaybeProposeIncarnations() {
           incarnations_.ConfigurationWithIncarnations(history_)) {
     const ConfigurationChange change{
         Slot(), Configuration(configuration->members(), options_.candidate_uuid)};
-    // No client waits for this command, so any sequence number unique to this process will do.
+    // No client waits for this command, so the sequence number only has to be unique to this
+    // process.
     leadership_->incarnations_proposal = Value::FromCommands(
         {{{options_.self, boot_id_}, change.Encode(), CommandKind::kConfiguration}});
   }
 }
 
 // Seals the latest configuration once a quorum of its voters has durably recorded that all slots of
-// the earlier configurations are chosen. Removed members must keep running until then. A crash
-// could still leave those slots unresolved, and only a quorum of the old configuration could
-// recover them.
+// the earlier configurations are chosen. Until then, a crash could leave those slots unresolved,
+// and only a quorum of the old configuration could recover them. Removed members must therefore
+// keep running until the configuration is sealed.
 void Replica::Core::MaybeSealConfiguration() {
   const ConfigurationHistory::Epoch& latest = history_.latest();
   if (leadership_->sealed || !latest.chosen_at || !is_serving()) return;
@@ -107,7 +109,7 @@ void Replica::Core::MaybeSealConfiguration() {
   leadership_->sealed = members_with_durable_record.IsQuorum(*latest.configuration);
   // If there is no quorum yet, propose a no-op. Each member persists its current watermark when it
   // logs its vote for the no-op.
-  leadership_->needs_seal_no_op = !leadership_->sealed;
+  leadership_->needs_no_op_to_seal = !leadership_->sealed;
 }
 
 void Replica::Core::TransferLeadership(NodeId to) {
@@ -143,7 +145,7 @@ void Replica::Core::TransferLeadershipIfNotVoter() {
   // Wait one election timeout between attempts, so that writes can proceed if the transfer fails.
   if (deadline != 0 && now_ < deadline + timeout_ticks) return;
   // Prefer the most up-to-date voter. If a transfer has failed, its target may be down or unable to
-  // become the leader, so try all other voters before trying that one again.
+  // become the leader. Try all other voters before retrying that target.
   const std::pair<const NodeId, Leadership::Peer>* best_peer = nullptr;
   for (const auto& peer : leadership_->peers) {
     if (!latest.IsVoter(peer.first) || now_ - peer.second.last_contact_tick > timeout_ticks ||

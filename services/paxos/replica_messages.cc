@@ -1,5 +1,6 @@
-// The replica's message handlers. They also handle the messages that the replica sends to itself,
-// once the corresponding log records are durable. See replica_core.h for the term "watermark".
+// The replica's message handlers. They also handle the messages that the replica sends to itself.
+// Such a message is delivered once the corresponding log records are durable. See replica_core.h
+// for the term "watermark".
 #include <algorithm>
 #include <limits>
 #include <utility>
@@ -10,8 +11,9 @@
 namespace synod::paxos {
 namespace {
 
-// Maximum number of (node, boot ID) pairs for which a leader remembers the number of the last
-// Forward message. Each peer restart adds one pair, so the limit is not reached in practice.
+// A leader remembers the number of the last Forward message from each (node, boot ID) pair. This
+// constant limits the number of pairs. A peer gets a new boot ID only when it restarts, so the
+// limit is not reached in practice.
 constexpr size_t kMaxForwardBootIds = 1024;
 
 }  // namespace
@@ -63,8 +65,8 @@ void Replica::Core::SendPrepare() {
 }
 
 // A Promise message may be too small to hold all of an acceptor's votes. The leader cannot serve
-// requests until it has seen all votes and reproposed their values. It therefore asks for the
-// remaining votes as soon as the slots reported so far are chosen.
+// requests until it has seen all votes and reproposed their values. The leader therefore asks for
+// the remaining votes as soon as all slots reported so far have a chosen value.
 void Replica::Core::MaybeRequestMoreVotes() {
   const Slot watermark = learner_.chosen_through();
   if (is_leader() && leadership_->prepare_watermark != watermark &&
@@ -76,7 +78,7 @@ void Replica::Core::MaybeRequestMoreVotes() {
 
 void Replica::Core::On(NodeId from, const Prepare& prepare) {
   if (HasWrongSender(from, prepare) || !may_vote()) return;
-  // A self-addressed promise does not cross the network, so it needs no size limit.
+  // A promise that the node sends to itself does not cross the network, so it needs no size limit.
   const size_t max_bytes =
       from == options_.self ? std::numeric_limits<size_t>::max() : options_.max_promise_bytes;
   Acceptor::PrepareResult result =
@@ -120,8 +122,8 @@ void Replica::Core::StepDown() {
   if (!leadership_) return;
   leadership_.reset();
   // Drop the forwarded commands, because they are valid only at the ballot that just ended. Their
-  // senders will detect the leader change. Local commands have not been proposed yet and can go to
-  // the next leader.
+  // senders will detect the leader change. Keep this node's own queued commands: they have not been
+  // proposed yet and can go to the next leader.
   queue_.KeepOnlyFrom(options_.self);
 }
 
@@ -179,7 +181,7 @@ void Replica::Core::On(NodeId from, const Heartbeat& heartbeat) {
   transferring_ballot_ = heartbeat.transferring ? heartbeat.ballot : Ballot();
   if (heartbeat.read_round == 0) return;
   // If this node is not allowed to vote, it replies with round 0, which does not confirm any read.
-  // The node may have lost an earlier log that contained a promise to a newer leader.
+  // Such a node may have made a promise to a newer leader and then lost its log.
   const uint64_t confirmed_round = may_vote() ? heartbeat.read_round : 0;
   outbox_.Send(from,
                HeartbeatReply{heartbeat.ballot, confirmed_round, learner_.chosen_through(),
@@ -237,9 +239,10 @@ void Replica::Core::On(NodeId from, const HeartbeatReply& reply) {
 
 // Called when a member has lost votes at the current ballot. The member's log counts as damaged
 // until a leader with a higher ballot completes recovery, so this leader runs phase 1 again at a
-// higher ballot. Otherwise, damage would accumulate under a long-lived leader until no member could
-// send a complete promise (see promises.h). The leader first waits until it can reach a quorum of
-// members with intact logs, because it could not serve requests at the new ballot without them.
+// higher ballot. Otherwise, more and more logs would become damaged under a long-lived leader.
+// Eventually, no member could report all of its votes in a promise (see promises.h). The leader
+// raises the ballot only when it can reach a quorum of members with intact logs. Without such a
+// quorum, it could not serve requests at the new ballot.
 void Replica::Core::MaybeRaiseBallot() {
   const Slot watermark = learner_.chosen_through();
   if (!leadership_->proposer.IsRecoveryComplete(watermark) || !MayLead()) return;
@@ -276,7 +279,8 @@ void Replica::Core::On(NodeId from, const Learned& learned) {
     }
     learner_.Choose(chosen.slot, chosen.value);
   }
-  // If the response made no progress, wait for the retry timeout before sending another request.
+  // If the response did not advance the watermark, wait for the retry timeout before sending
+  // another request.
   if (learner_.chosen_through() > old_watermark) catch_up_.OnResponse();
   OnWatermarkAdvanced();
 }
@@ -286,9 +290,9 @@ void Replica::Core::On(NodeId from, const Learned& learned) {
 void Replica::Core::On(NodeId from, const ReadRequest& request) {
   if (!is_leader()) return;
   const Slot watermark = learner_.chosen_through();
-  // The follower sent this request after its read began, so the request confirms the leadership
-  // just as a heartbeat reply would. This holds only for the follower's read, because other nodes'
-  // reads may have begun later.
+  // The follower sent this request after its read began, so the request confirms this node's
+  // leadership just as a heartbeat reply would. The confirmation is valid only for that read,
+  // because reads on other nodes may have begun later.
   if (request.confirms_leader && LeadershipFor(request.ballot) != nullptr &&
       leadership_->proposer.IsRecoveryComplete(watermark)) {
     Tally acks;
@@ -307,7 +311,8 @@ void Replica::Core::On(NodeId from, const ReadReply& reply) {
   if (const auto read_id = pending_reads_.Complete(reply.read_id)) {
     outbox_.AddRead({*read_id, reply.slot});
   }
-  // The leader sent its watermark before this reply. Catch up in case that message was lost.
+  // The leader sent its watermark before this reply. The watermark message may have been lost, so
+  // catch up.
   if (from != options_.self && reply.slot > learner_.chosen_through()) {
     catch_up_.ObservePeer(from, reply.slot);
     MaybeRequestCatchUp();

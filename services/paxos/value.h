@@ -3,7 +3,7 @@
 // A value is encoded once, by its proposer. The same bytes are logged and sent to peers, and the
 // commands are decoded only when they are applied. Copies share the underlying bytes.
 //
-// The encoding starts with a kind byte. For kCommands, each command follows as
+// The encoding starts with a kind byte. For kCommands, the commands come next, each encoded as
 //   origin u64, sequence u64, length u32 (little-endian), payload
 // For kConfiguration, exactly one such command follows, and its payload is a ConfigurationChange.
 //
@@ -64,7 +64,8 @@ class Value {
   // Creates a no-op.
   Value();
 
-  // Precondition: `commands` holds either one or more requests or a single configuration change.
+  // Precondition: `commands` is either a non-empty list of requests or a single configuration
+  // change.
   static Value FromCommands(const std::vector<Command>& commands);
 
   // Parses the output of bytes(). Returns InvalidArgument if the encoding is truncated or
@@ -77,7 +78,7 @@ class Value {
   // Returns the full encoding, including the kind byte. Never empty.
   absl::string_view bytes() const { return *bytes_; }
 
-  // Returns the commands in order, or an empty vector unless kind() is kCommands. The views remain
+  // Returns the commands in order. The result is empty if kind() is not kCommands. The views remain
   // valid as long as any copy of this value exists.
   std::vector<CommandView> Commands() const;
 

@@ -9,7 +9,7 @@ synod_library(member_codec
   DEPS synod::base synod::group synod::protos absl::status absl::statusor
   PRIVATE_DEPS synod::url)
 
-# The connections between members, and the calls made over them.
+# Connections and RPCs between members.
 synod_library(peers
   SOURCES
     dialed_connection.cc hello.cc peer_connection.cc peer_dialer.cc peer_link.cc peer_server.cc

@@ -82,8 +82,8 @@ absl::Status UnknownPeerError(NodeId self, std::optional<uint64_t> configuration
                               const paxos::v1::Hello& hello) {
   if (!configuration_version) return absl::UnavailableError("the peer is starting or stopping");
   if (hello.configuration_version() < *configuration_version) {
-    // NotFound makes the sender shut down. A proxy or firewall cannot trigger that by accident,
-    // because the sender treats any non-gRPC response as Unavailable.
+    // NotFound makes the sender shut down. A proxy or firewall cannot cause such a shutdown by
+    // accident, because the sender treats any non-gRPC response as Unavailable.
     return absl::NotFoundError(
         absl::StrCat("node ", absl::Hex(hello.from()), " has been removed from the cluster"));
   }

@@ -16,7 +16,7 @@
 
 namespace synod::peers {
 
-// Maximum size of a message from a peer whose hello has not been accepted yet.
+// Maximum size of a message from a peer until that peer's hello has been accepted.
 inline constexpr size_t kMaxHelloBytes = 16 << 10;
 
 // Returns the hello that this node sends to the member `to`.

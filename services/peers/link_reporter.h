@@ -1,5 +1,5 @@
-// Reports the status of a peer link. It reports every transition between up and down, and every new
-// failure reason. It suppresses failures that repeat on each connection attempt.
+// Reports the status of a peer link. A report is made whenever the link goes up or down, or fails
+// for a new reason. A failure that recurs on each connection attempt is not reported again.
 //
 // Thread safety: not thread-safe.
 #ifndef SYNOD_SERVICES_PEERS_LINK_REPORTER_H_
@@ -18,8 +18,9 @@ namespace synod::peers {
 
 class LinkReporter {
  public:
-  // Minimum interval between two reports of the same failure reason. Without it, a peer with two
-  // addresses that fail for different reasons would cause a report on every attempt.
+  // Minimum interval between two reports of the same failure reason. A peer may have two addresses
+  // that fail for different reasons. Without this limit, the alternating reasons would cause a
+  // report on every attempt.
   static constexpr absl::Duration kRepeatInterval = absl::Seconds(30);
 
   explicit LinkReporter(std::function<void(const absl::Status&)> report)

@@ -11,8 +11,7 @@
 namespace synod::peers {
 namespace {
 
-// Limits on the resources used by one peer's requests. A well-behaved peer stays far below these
-// limits.
+// Resource limits for the requests from one peer. A well-behaved peer stays far below them.
 constexpr size_t kMaxIncomingCalls = 64;
 constexpr size_t kMaxUnsentResponseBytes = 32 << 20;
 

@@ -1,7 +1,7 @@
 // Base class for inbound and outbound peer connections. A connection carries Paxos messages and
-// RPCs ("calls") in both directions. It has two gRPC streams, also known as channels. The Snapshots
-// stream carries snapshot transfers, and the Exchange stream carries everything else. The
-// subclasses provide the streams and the handshake (dialed_connection.h, peer_server.h).
+// RPCs in both directions. It has two gRPC streams (see Channel). The Snapshots stream carries
+// snapshot transfers, and the Exchange stream carries everything else. The subclasses provide the
+// streams and the handshake (dialed_connection.h, peer_server.h).
 //
 //   handshake --Open()--> open --Close()--> closed
 //
@@ -49,7 +49,8 @@ inline constexpr uint32_t kConnectionWindowBytes = 16 << 20;
 // Limits how much snapshot data can be queued in the socket ahead of a heartbeat.
 inline constexpr int kMaxUnsentSocketBytes = 128 << 10;
 
-// Idle time after which a PING is sent to the peer. Also the timeout for the PING response.
+// A PING is sent when the connection has been idle for this long. The peer then has the same amount
+// of time to respond.
 inline constexpr absl::Duration kPingInterval = absl::Seconds(2);
 // A new connection is closed if it has not completed the handshake within this time.
 inline constexpr absl::Duration kHandshakeTimeout = absl::Seconds(4);
@@ -94,7 +95,7 @@ class PeerConnection : public EventLoop::Handler {
   // Returns whether a request from the peer is in progress.
   bool has_incoming_calls() const { return !incoming_calls_.empty(); }
 
-  // Fails the calls in progress and notifies the observer. The socket is closed at the end of the
+  // Fails the RPCs in progress and notifies the observer. The socket is closed at the end of the
   // event loop iteration. Idempotent.
   void Close(const absl::Status& reason);
 
@@ -113,7 +114,8 @@ class PeerConnection : public EventLoop::Handler {
   // Completes the handshake. Both streams must exist.
   void Open();
 
-  // Subclasses call these when a stream receives an envelope or has written all of its queued data.
+  // Subclasses call OnEnvelope() when a stream receives an envelope, and OnDrained() when a stream
+  // has written all of its queued data.
   void OnEnvelope(Channel channel, absl::string_view bytes);
   void OnDrained(Channel channel) {
     if (channel == kExchange) observer_->OnDrained();

@@ -128,7 +128,7 @@ void PeerLink::OnDrained() {
 }
 
 void PeerLink::OnFlush() {
-  // Clear the flag before reading the queue, so that a message queued later schedules another
+  // Clear the flag before reading the queue, so that any later call to Flush() schedules another
   // flush.
   flush_scheduled_.store(false);
   if (open_connection_ == nullptr) return;

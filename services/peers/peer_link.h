@@ -1,10 +1,10 @@
 // The link to one peer. It keeps one connection open and queues Paxos messages for the peer. Either
 // side may have dialed the connection.
 //
-// While there is no connection, both members keep dialing. A connection that completes its
-// handshake replaces all others, because the peer would not have dialed if its old connection still
-// worked. If both dial at once, the member with the higher ID abandons its attempt when it receives
-// the other member's Hello message.
+// While there is no connection, both members keep dialing. When a new connection completes its
+// handshake, it replaces any existing one. The peer would not have dialed if the old connection
+// still worked. If both members dial at once, the member with the higher ID abandons its attempt
+// when it receives the other member's Hello message.
 //
 // Messages are dropped while there is no connection, because they would be stale by the time the
 // peer reconnects.
@@ -54,8 +54,8 @@ class PeerLink final : public EventLoop::Handler, public PeerConnection::Observe
   void Flush();
 
   // Called when the peer is no longer a member. The link stops dialing and stops reporting status
-  // changes. The connection stays open to deliver outstanding responses, for example if the peer
-  // requested its own removal.
+  // changes. The connection stays open so that outstanding responses can be delivered. For example,
+  // the peer may have requested its own removal.
   void Retire();
   // Closes all connections without reporting a status change. The caller must then delete the link
   // with EventLoop::DeleteLater.

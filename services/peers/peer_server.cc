@@ -15,8 +15,8 @@
 namespace synod::peers {
 namespace {
 
-// Each member needs one connection. Even if a flood of inbound connections exhausts this limit,
-// this node can still reach its peers by dialing them.
+// Each member needs one connection. Even if a flood of inbound connections exhausts the limit, this
+// node can still reach its peers by dialing them.
 constexpr size_t kMaxPeerConnections = 128;
 constexpr uint32_t kMaxStreamsPerConnection = 4;
 

@@ -1,7 +1,8 @@
 // Serves the peer port. Runs the server side of the handshake and responds to joining nodes.
 //
-// A connection is untrusted until its Hello message has been accepted. Until then, it is limited to
-// a few streams, messages of at most kMaxHelloBytes, and a lifetime of kHandshakeTimeout.
+// A connection is untrusted until its Hello message has been accepted. An untrusted connection may
+// open only a few streams, may send messages of at most kMaxHelloBytes, and is closed after
+// kHandshakeTimeout.
 //
 // Thread safety: the server and all of its callbacks run on one event loop.
 #ifndef SYNOD_SERVICES_PEERS_PEER_SERVER_H_
@@ -28,7 +29,7 @@ using LinkFinder = std::function<absl::StatusOr<PeerLink*>(const paxos::v1::Hell
 HttpServerOptions PeerServerOptions(const PeerTransportOptions& options);
 
 // Returns the HTTP service for the peer port. The service hands each accepted connection to a
-// PeerLink, and it must outlive those connections.
+// PeerLink. The service must outlive those connections.
 std::unique_ptr<HttpService> MakePeerServer(const LinkDeps& deps, LinkFinder find_link);
 
 }  // namespace synod::peers

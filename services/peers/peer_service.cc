@@ -16,8 +16,8 @@ namespace {
 constexpr size_t kMaxSnapshotRequests = 128;
 constexpr size_t kMaxHashRequests = 2;
 
-// Upper limit on the timeout that a peer may request. Peers pass on the timeouts of client
-// requests, so this limit must exceed the longest possible client request timeout.
+// Upper limit on the timeout that a peer may request. A peer that forwards a client request also
+// forwards its timeout, so this limit must exceed the longest possible client timeout.
 constexpr uint64_t kMaxTimeoutMs = 300'000;
 
 absl::Duration TimeoutOf(const paxos::v1::Request& request) {

@@ -19,8 +19,8 @@
 namespace synod::peers {
 namespace {
 
-// Interval between checks for retired links that can be closed. A link is "retired" when its peer
-// is removed from the cluster. It stays open until that peer's requests have completed.
+// When a peer is removed from the cluster, its link is "retired". A retired link stays open until
+// the peer's requests have completed. This is how often the transport checks whether they have.
 constexpr absl::Duration kRetiredLinkPollInterval = absl::Milliseconds(20);
 
 class LoopPeerTransport final : public PeerTransport {

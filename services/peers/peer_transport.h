@@ -3,11 +3,11 @@
 // keep-alives, membership changes, store hashes and snapshots (synod/paxos/v1/peer.proto).
 //
 // Paxos messages are dropped while a peer is unreachable or its queue is full. If a connection is
-// lost, the transport keeps redialing with jittered backoff. See calls/peer_calls.h for typed calls
-// to a peer.
+// lost, the transport keeps redialing with jittered backoff. See calls/peer_calls.h for typed
+// wrappers around Call().
 //
-// Thread safety: all methods are thread-safe, but calls to SetPeers() must not overlap. Unless
-// noted otherwise, callbacks run on the transport's event loop and must not block.
+// Thread safety: all methods are thread-safe, but SetPeers() must not run concurrently with itself.
+// Unless noted otherwise, callbacks run on the transport's event loop and must not block.
 #ifndef SYNOD_SERVICES_PEERS_PEER_TRANSPORT_H_
 #define SYNOD_SERVICES_PEERS_PEER_TRANSPORT_H_
 
@@ -67,7 +67,7 @@ struct PeerTransportOptions {
   // The version is sent to peers in the hello.
   std::function<uint64_t()> configuration_version;
 
-  // Returns the identity to send in a hello to `peer`.
+  // Returns the identity to include in the hello message for `peer`.
   std::function<cluster::PeerIdentity(NodeId peer)> identity_for = [](NodeId) {
     return cluster::PeerIdentity();
   };
@@ -81,8 +81,8 @@ struct PeerTransportOptions {
   std::function<void(NodeId peer, cluster::PeerIntroduction introduction)> on_peer_introduced;
 
   // Called when a connection to a peer opens, ends or cannot be established. The status is OK if
-  // the connection has opened. NotFound means that the peer reports this node as removed from the
-  // cluster. A failure is reported again only if its reason changes.
+  // the connection has opened. It is NotFound if the peer says that this node has been removed from
+  // the cluster. A failure is reported again only if its reason changes.
   std::function<void(NodeId peer, const absl::Status&)> on_link_changed;
 
   // Handles a request from a joining node by looking up the member that has these peer URLs.
@@ -127,7 +127,7 @@ class PeerTransport {
   static absl::StatusOr<std::unique_ptr<PeerTransport>> Start(PeerTransportOptions options,
                                                               Receiver receiver);
 
-  // Closes all connections, fails the calls in progress, and waits for `open_snapshot` and
+  // Closes all connections, fails the RPCs in progress, and waits for `open_snapshot` and
   // `hash_store` to return. No callback runs afterward. It remains safe to call the `done`
   // functions that were passed to `change_members` and `query_leases`.
   virtual ~PeerTransport() = default;

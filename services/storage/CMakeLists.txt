@@ -17,8 +17,8 @@ synod_library(storage
   PRIVATE_DEPS PkgConfig::xxhash)
 
 # The production engine. It links Debian's static RocksDB library, because the shared library makes
-# a node about 20% slower. Every key comparison accesses a thread-local counter, and in the shared
-# library this requires a call into the dynamic loader.
+# a node about 20% slower. RocksDB updates a thread-local counter on every key comparison. In a
+# shared library, each such update requires a call into the dynamic loader.
 synod_library(rocksdb_engine
   SOURCES engine/rocksdb_engine.cc engine/rocksdb_options.cc engine/rocksdb_status.cc
   DEPS synod::engine

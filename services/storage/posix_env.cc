@@ -129,9 +129,9 @@ class PosixEnv final : public Env {
     const int fd = ::open(path.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (fd < 0) return ErrnoError("create", path, errno);
     auto file = std::make_unique<PosixFile>(path, fd);
-    // Allocate all space up front. If there is not enough, the allocation fails immediately,
-    // whereas writing would first fill up the disk. Filesystems without fallocate support return
-    // EOPNOTSUPP.
+    // Allocate all space up front. If the disk has too little space, fallocate fails immediately,
+    // whereas plain writes would fill the disk before failing. Filesystems without fallocate
+    // support return EOPNOTSUPP.
     if (size > 0 && ::fallocate(fd, 0, 0, static_cast<off_t>(size)) != 0 && errno != EOPNOTSUPP &&
         errno != EINTR) {
       const int error = errno;

@@ -1,5 +1,6 @@
 // Adds and verifies the framing of binary files and messages that are read in one piece. A sealed
-// frame consists of a magic string, a length, the contents and a checksum of all three.
+// frame consists of a magic string, a length and the contents, followed by a checksum of these
+// three parts.
 //
 // The magic string consists of seven letters for the type of the contents and one digit for the
 // format version. Because the checksum covers the magic string, corruption is never mistaken for a
@@ -16,8 +17,8 @@
 namespace synod::storage {
 
 // Returns `contents` framed with `magic`, a length and a checksum. `seed` initializes the checksum.
-// Callers can derive it from the storage location, so that a frame found elsewhere fails
-// verification.
+// Callers can derive the seed from the place where the frame is stored, so that a misplaced frame
+// fails verification.
 std::string Seal(absl::string_view magic, absl::string_view contents, uint64_t seed = 0);
 
 // Returns the contents of the frame at the start of `bytes`. Returns DataLoss if the frame is

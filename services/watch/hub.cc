@@ -172,7 +172,8 @@ void Hub::AdmitWaitingWatchers(Lane& lane) {
       first_isolated = watcher;
     }
   });
-  // Alternate between admitting one isolated watcher and admitting all non-isolated watchers.
+  // An isolated watcher catches up alone. Alternate between admitting one such watcher and
+  // admitting all non-isolated watchers.
   lane.isolated = first_isolated != nullptr && (admitted_watchers.empty() || !lane.isolated);
   if (lane.isolated) admitted_watchers = {first_isolated};
   kv::Revision first_revision =
@@ -234,8 +235,8 @@ void Hub::ThrottleMostExpensiveWatchers(WatcherGroup& group) {
 }
 
 bool Hub::ReadPage(WatcherGroup& group, const kv::ReadView& view) {
-  // Only unsynced watchers are canceled up front. The synced group is allowed to fall briefly
-  // behind the compaction revision.
+  // Before reading, cancel the unsynced watchers that need compacted revisions. The synced group is
+  // exempt: it may briefly fall behind the compaction revision.
   const kv::Revision compact_revision = view.compact_revision();
   if (&group != &synced_group_ && !group.is_mid_revision() &&
       group.next_revision() < compact_revision) {

@@ -6,19 +6,19 @@
 //   waiting   needs a revision that the unsynced group has already read; joins the next group
 //   blocked   belongs to a stream whose buffer is full
 //
-// A watcher that is slow or starts at an old revision does not delay other watchers. The hub
-// buffers no events for it and only remembers the next revision that it needs. The cost of a change
-// is proportional to the number of matching watchers.
+// A watcher that is slow or starts at an old revision does not delay other watchers. Instead of
+// buffering events for such a watcher, the hub remembers the next revision to send. The cost of a
+// change is proportional to the number of matching watchers.
 //
 // History is read in batches called pages (see watcher_group.h). Unsynced watchers catch up in one
 // of two lanes, normal or throttled, and each lane has its own group. PageLimits::max_page_visits
-// limits the cost of dispatching a page. If one principal (a user or IP address) causes a page to
-// reach that limit, the principal's watchers move to the throttled lane until they have caught up.
-// Each RunOnce() call reads one page for the synced group and one for each lane.
+// limits the cost of dispatching a page. If the watchers of one user or IP address cause a page to
+// reach that limit, they move to the throttled lane until they have caught up. Each RunOnce() call
+// reads one page for the synced group and one for each lane.
 //
 // Invariants: a watcher receives each matching change exactly once and in order, or is canceled
-// with a reason. All of its events for one revision are delivered together. A progress notification
-// is sent only after all events up to and including its revision have been delivered.
+// with a reason. A watcher's events for one revision are delivered together. A progress
+// notification is sent only after all events up to and including its revision have been delivered.
 //
 // Not thread-safe. The hub uses no clocks, threads or sockets.
 #ifndef SYNOD_SERVICES_WATCH_HUB_H_
@@ -110,7 +110,7 @@ class Hub {
   // on its next revision.
   void AssignToGroup(Watcher* watcher);
   void AddUnsynced(Watcher* watcher);
-  // Adds the watcher to the synced group. If the group was empty, its next page starts at
+  // Adds the watcher to the synced group. If the group was empty, the group's next page starts at
   // `next_revision`. The watcher must have received all events below `next_revision`.
   void AddSynced(Watcher* watcher, kv::Revision next_revision);
   void RemoveFromGroup(Watcher* watcher);

@@ -35,7 +35,8 @@ struct WatchRequest {
   bool fragment = false;         // Allow the stream to split a revision across responses.
 };
 
-// A change in wire format. It is encoded once and shared by all watchers that match it.
+// A change to one key. It is encoded in the wire format once and shared by all watchers that match
+// it.
 struct Event {
   kv::Revision revision = 0;
   std::string key{};
@@ -67,20 +68,20 @@ class Watcher final : public IndexedRange {
   Stream* const stream;
   const WatchRequest request;
 
-  // The watcher has received all matching events below this revision. It has also received those
-  // below first_undelivered_revision() of its WatcherGroup.
+  // The watcher has received all matching events below this revision. It has also received all
+  // matching events below its WatcherGroup's first_undelivered_revision().
   kv::Revision next_revision;
 
-  // The remaining members are managed by WatcherGroup and Hub (see hub.h). A group reads history in
-  // pages, and an evicted watcher leaves its group at the end of the current page. It then catches
-  // up in an unsynced group (kDeferred), catches up alone (kIsolated), or is canceled (kCompacted,
-  // kTooLarge).
+  // The remaining fields are managed by WatcherGroup and Hub (see hub.h). A group reads history in
+  // pages and may evict a watcher, which leaves the group at the end of the current page. The
+  // watcher then catches up in an unsynced group (kDeferred), catches up alone (kIsolated), or is
+  // canceled (kCompacted, kTooLarge).
   enum class State : uint8_t { kSynced, kUnsynced, kWaiting, kBlocked };
   enum class Eviction : uint8_t { kNone, kDeferred, kIsolated, kCompacted, kTooLarge };
 
   State state = State::kWaiting;
   bool isolated = false;                       // Must catch up in a group of its own.
-  bool throttled = false;                      // Catches up with other expensive watchers.
+  bool throttled = false;                      // Catches up in the hub's throttled lane.
   Eviction eviction_reason = Eviction::kNone;  // Why the watcher must leave its group.
   kv::Revision eviction_revision = kNever;     // First revision that the group will not deliver.
   size_t pending_index = 0;                    // 1-based index in the group's pending list, or 0.
@@ -90,7 +91,7 @@ class Watcher final : public IndexedRange {
 };
 
 // A client's watch stream, which can have many watchers. Implementations must send responses in the
-// order of the callbacks.
+// order in which the methods below are called.
 class Stream {
  public:
   virtual ~Stream() = default;

@@ -107,8 +107,8 @@ bool WatcherGroup::IsPageFull(kv::Revision revision) {
   if (revision == current_revision_) {
     return page_stats_.changes >= limits_.max_page_changes && kind_ == Kind::kUnsynced;
   }
-  // End the page as soon as a partially read revision is complete, so that its buffered events can
-  // be delivered.
+  // If the previous page ended in the middle of a revision, end this page as soon as that revision
+  // is complete. The revision's buffered events can then be delivered.
   return mid_revision_ || page_stats_.changes >= limits_.target_page_changes ||
          event_bytes_ >= limits_.target_page_bytes;
 }
@@ -187,9 +187,9 @@ void WatcherGroup::Evict(Watcher* watcher, Watcher::Eviction reason, kv::Revisio
   watcher->eviction_revision = revision;
 }
 
-// Drops the events of an oversized revision and evicts the matching watchers. Synced watchers retry
-// in an unsynced group, and each unsynced watcher retries in a group of its own. If an unsynced
-// watcher was already alone, it is canceled.
+// Drops the events of an oversized revision and evicts the matching watchers. A synced watcher
+// retries in an unsynced group. An unsynced watcher retries in a group of its own, or is canceled
+// if it was already alone in its group.
 void WatcherGroup::DropRevision(kv::Revision revision) {
   using enum Watcher::Eviction;
   const Watcher::Eviction reason = kind_ == Kind::kSynced ? kDeferred

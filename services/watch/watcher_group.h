@@ -37,9 +37,9 @@ struct PageLimits {
   // In an unsynced group, a page ends after this many changes, even in the middle of a revision.
   // Only large deletes reach this limit.
   size_t max_page_changes = 4096;
-  // A page also ends after this many visits, even in the middle of a revision. A visit checks one
-  // change against one watcher. The other limits do not bound this work, because a visit produces
-  // no event if the watcher filters out the change.
+  // A visit is a check of one change against one watcher. A page also ends after this many visits,
+  // even in the middle of a revision. The other limits do not bound this work, because a visit
+  // produces no event if the watcher filters out the change.
   size_t max_page_visits = 64 << 10;
   // Maximum total size of the events of a single revision. These events are buffered because they
   // must be delivered together.
@@ -50,7 +50,7 @@ struct PageLimits {
 class WatcherGroup final : private kv::ChangeReader {
  public:
   enum class Kind : uint8_t {
-    kSynced,    // Up to date. Must never stall, so it evicts watchers of a very large revision.
+    kSynced,    // Up to date. To avoid stalling, evicts watchers that match a huge revision.
     kUnsynced,  // Catching up. May read a large revision in several pages.
   };
 
@@ -85,7 +85,7 @@ class WatcherGroup final : private kv::ChangeReader {
   // If the last page reached PageLimits::max_page_visits, returns the most expensive watchers.
   // Otherwise, returns an empty vector. To find these watchers, the method takes the most-watched
   // key in the page, groups that key's watchers by principal (user or IP address), and picks the
-  // largest group.
+  // principal with the most watchers.
   std::vector<Watcher*> TakeMostExpensiveWatchers();
 
   // Returns the watchers that have pending events or were evicted, and clears the pending list.

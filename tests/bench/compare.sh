@@ -143,7 +143,7 @@ run_tls_round() { # run_tls_round NUMBER
   done
 }
 
-measure_growth() { # measure_growth PARAMETER X FLAG...: runs gets and puts with PARAMETER = X.
+measure_scaling() { # measure_scaling PARAMETER X FLAG...: runs gets and puts with PARAMETER = X.
   local parameter=$1 x=$2 side round operation fill=true
   shift 2
   for ((round = 1; round <= growth_rounds; round++)); do
@@ -207,18 +207,18 @@ stop ${proxies[synod-balancer]} ${proxies[haproxy]} ${proxies[nginx]%% *} ${prox
 {
   log "scaling with connection count"
   for count in 1 8 64 256; do
-    measure_growth connections $count "--connections=$count" "--in-flight=$((256 / count))"
+    measure_scaling connections $count "--connections=$count" "--in-flight=$((256 / count))"
   done
   log "scaling with value size"
   for bytes in $value_sizes; do
-    measure_growth bytes $bytes "--value-bytes=$bytes" --keys=1000 --first-key=200000 $many
+    measure_scaling bytes $bytes "--value-bytes=$bytes" --keys=1000 --first-key=200000 $many
   done
   log "scaling with member count"
-  measure_growth members 3 $many
+  measure_scaling members 3 $many
   for count in $member_counts; do
     start_cluster synod $count
     start_cluster etcd $count
-    measure_growth members $count $many
+    measure_scaling members $count $many
   done
 }
 start_cluster synod 3
@@ -226,7 +226,7 @@ start_cluster etcd 3
 for ((keys = 1000; keys <= max_keys; keys *= 10)); do
   log "scaling with key count: $keys"
   # shellcheck disable=SC2086
-  measure_growth keys $keys "--keys=$keys" --value-bytes=256 $many
+  measure_scaling keys $keys "--keys=$keys" --value-bytes=256 $many
 done
 record_memory memory "$max_keys" synod etcd
 log "measuring memory with ten times as many keys"

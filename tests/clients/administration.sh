@@ -1,6 +1,6 @@
 #!/bin/bash
-# Runs etcdctl's cluster administration commands. For each, prints its output and whether it
-# succeeded. Expects a single-member cluster at $ETCDCTL_ENDPOINTS.
+# Runs etcdctl's cluster administration commands. Prints each command's output and whether the
+# command succeeded. Expects a single-member cluster at $ETCDCTL_ENDPOINTS.
 #
 #   administration.sh PROGRAM DIRECTORY
 program=$1

@@ -1,6 +1,6 @@
 // Sends the same random gRPC requests and etcdctl commands to etcd and to Synod, and expects
-// identical responses. Synod is accessed both through the balancer and directly at each node. The
-// results are written to build/clients/compatibility.md.
+// identical responses. Some Synod requests go through the balancer, and the others go directly to a
+// node. The results are written to build/clients/compatibility.md.
 //
 // SYNOD_SEED overrides the default random seed.
 #include <cstdlib>
@@ -47,8 +47,8 @@ class DifferentialTester {
   // Returns the address of etcd, followed by the addresses of Synod.
   Argv addresses() const { return Argv{etcd_.address()} + synod_.endpoints(); }
 
-  // Runs each random command against Synod with `program`, and against etcd with the matching
-  // etcdctl. Returns the counts of successful and failed commands as Markdown table cells.
+  // Runs each random command twice: `program` sends it to Synod, and the etcdctl from `release_`
+  // sends it to etcd. Returns the counts of successful and failed commands as Markdown table cells.
   std::string CompareCommands(const std::string& program) {
     Random random(Seed());
     int failure_count = 0;

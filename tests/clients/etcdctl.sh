@@ -43,7 +43,7 @@ if [[ $("$program" get --help 2>&1) == *--stream* ]]; then  # Added in etcdctl 3
   expect 4 get "$key/s" --prefix --stream --print-value-only
 fi
 
-# The `elect` command keeps the leadership until it receives SIGINT.
+# The `elect` command remains the leader until it receives SIGINT.
 coproc leader { exec "$program" elect "$key/e" me; }
 read -r -u "${leader[0]}" elected
 read -r -u "${leader[0]}" value

@@ -1,6 +1,6 @@
 // Runs the same sequence of etcdctl commands against etcd and against Synod's balancer, and expects
 // the same output and exit codes. Each etcdctl version is paired with the etcd server of the same
-// release. Also compares synodctl with etcdctl.
+// release. Some tests also compare the output of synodctl with that of etcdctl.
 #include <cstdint>
 #include <nlohmann/json.hpp>
 #include <optional>
@@ -201,7 +201,8 @@ TEST_P(EtcdctlComparisonTest, SynodctlOutputMatchesEtcdctl) {
   for (const Step& step : KvSteps()) {
     // Only etcdctl supports this output format.
     if (!step.arguments.empty() && step.arguments.back() == "fields") continue;
-    // synodctl follows etcdctl 3.7 here. Older versions label transaction responses differently.
+    // synodctl matches the output of etcdctl 3.7. Older etcdctl versions label transaction
+    // responses differently.
     if (GetParam().is_older_than_v3_6 && step.arguments.size() > 1 && step.arguments[0] == "txn")
       continue;
     const testing::ProcessResult expected = RunStep(GetParam().etcdctl, etcd_->address(), step);

@@ -19,7 +19,7 @@ namespace {
 
 using nlohmann::json;
 
-enum Release { kAllReleases, kNewestOnly };  // Debian's etcd 3.4 differs for some requests.
+enum Release { kAllReleases, kNewestOnly };  // Debian's etcd 3.4 skips kNewestOnly steps.
 
 struct Step {
   const char* path;

@@ -63,8 +63,8 @@ class ApiClient {
   ~ApiClient();
 
   // Sends the call and returns its stream ID. Normally waits until the call completes. For a watch,
-  // it waits only for the first response. For a method that may block, it waits only briefly. In
-  // both cases, the stream stays open. CHECK-fails if the node does not respond.
+  // Send() waits only for the first response. For an RPC that may block, Send() waits only briefly.
+  // In both cases, the stream stays open. CHECK-fails if the node does not respond.
   int32_t Send(const ApiCall& call);
 
   // Returns the responses received so far for `call` on `stream_id`. CHECK-fails if a response is

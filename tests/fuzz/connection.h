@@ -24,7 +24,7 @@ struct RemoteBehavior {
 
   size_t bytes_per_step = 0;
   bool reads_responses = true;
-  bool stays_connected = false;  // whether to linger after sending all data
+  bool stays_connected = false;  // whether to delay shutdown() after sending all data
   absl::Duration step_duration;
 };
 

@@ -64,8 +64,8 @@ struct CloseObserver final : public ServerConnection::Owner {
   bool is_closed = false;
 };
 
-// Creating the service and the endpoints starts threads, so it is too slow to do for every input.
-// All inputs therefore share one instance of each.
+// The service and the endpoints start threads, which is too slow to repeat for every input. All
+// inputs therefore share one instance of each.
 EchoService& SharedService() {
   static auto& service = *new EchoService;
   return service;

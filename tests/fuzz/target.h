@@ -1,4 +1,4 @@
-// A fuzz target tests a parser that handles untrusted data from peers, disks or users. The target
+// Each fuzz target exercises a parser of untrusted data from peers, disks or users. The target
 // checks invariants that must hold for any input. Each target has its own file in targets/.
 //
 // tests/fuzz.sh runs the targets under libFuzzer. Failing inputs are kept in regressions/ and

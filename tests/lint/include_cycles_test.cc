@@ -27,7 +27,7 @@ TEST(IncludeCyclesTest, AcceptsSharedDependency) {
   EXPECT_THAT(IncludeCycles(tree), IsEmpty());
 }
 
-TEST(IncludeCyclesTest, IgnoresSameDirectoryExternalHeadersAndOtherFileTypes) {
+TEST(IncludeCyclesTest, IgnoresIncludesWithinDirectoryAndExternalHeadersAndNonSourceFiles) {
   const SourceTree tree = {
       {"a/a.cc", "#include \"a/a.h\"\n#include \"b/b.h\"\n"},
       {"a/a.h", "#include <vector>\n"},

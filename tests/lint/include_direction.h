@@ -2,8 +2,8 @@
 //
 // Most layering violations already cause a link error, because each directory is a separate build
 // target. This check also catches header-only dependencies, as well as third-party libraries used
-// in the wrong place (such as RocksDB outside storage/). It also keeps the headers for clocks,
-// threads and files out of code that must be deterministic.
+// in the wrong place (such as RocksDB outside storage/). Finally, it forbids deterministic code
+// from including the headers for clocks, threads and files.
 #ifndef SYNOD_TESTS_LINT_INCLUDE_DIRECTION_H_
 #define SYNOD_TESTS_LINT_INCLUDE_DIRECTION_H_
 

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Runs Clang's thread safety analysis, which checks that fields marked ABSL_GUARDED_BY are accessed
-# only while their mutex is held. The analysis covers the production sources that lock a mutex or
-# include an annotated header.
+# only while their mutex is held. The analysis covers every production source file that locks a
+# mutex or includes an annotated header.
 #
 #   lock_annotations.sh build/release/protos      the argument is the directory of generated headers
 set -euo pipefail

@@ -15,7 +15,7 @@ deploy/packages.sh analysis
 deploy/build.sh release synod_stubs # Generates the protobuf headers.
 
 # The release preset compiles each target as one generated file that includes all of its sources.
-# Checking the generated files is much faster than checking each source. They trigger
+# Checking the generated files is much faster than checking each source. The generated files trigger
 # bugprone-suspicious-include, so that check is disabled.
 find "${@/#/$PWD/build/release/}" -path '*/Unity/*.cxx' -print0 |
   xargs -0 -P "$(nproc)" -n 1 clang-tidy-16 -p build/release --quiet --config-file=.clang-tidy \

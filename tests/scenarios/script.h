@@ -4,7 +4,6 @@
 //   # A comment is any line that starts with '#'.
 //   > command and arguments
 //   expected output, up to the next blank line, comment or command
-// After parsing, only the `output` fields of a Script are modified.
 #ifndef SYNOD_TESTS_SCENARIOS_SCRIPT_H_
 #define SYNOD_TESTS_SCENARIOS_SCRIPT_H_
 

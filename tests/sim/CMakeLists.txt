@@ -56,16 +56,16 @@ synod_sim_test(sim_sweep synod-sim --seeds 10001-10500 --coverage)
 
 # Regression tests. Each seed once exposed the following problem in Synod or in the simulator:
 #   1650: a slot covered by a snapshot is delivered after the snapshot is installed
-#   3711: log truncation drops a segment whose file is missing, and the log forgets which slots
+#   3711: truncation drops a segment whose file is missing, and the log forgets which slots
 #     were lost with that segment
 #   3835: the checker expects a node to complete a write before that node has become a voter
 #   3393: the ID of a former member is reused for a new member
-#   1709: the checker starts its election timer while a slow disk is still syncing
-#   4845: the log scan mistakes an unreadable sector for zeros, and a later read of it fails
+#   1709: the checker starts timing an election while a slow disk is still syncing
+#   4845: the log scan mistakes an unreadable sector for zeros, and reading the sector later fails
 #   3539: the checker expects a leader, but too few of the initial members can ever vote
 #   756356893171: same as 3539, and one of the members that can vote has a corrupt log
 #   132967858082: a pending membership change turns the repaired nodes into a minority
-#   451308266856: the nodes ignore an old leader's lease command, but the watch checker applies it
+#   451308266856: the watch checker applies an old leader's lease command that the nodes ignore
 #   590175265011: a misdirected read returns old bytes that a misdirected write had replaced
 #   765381153167, 765381155919: a delayed cluster view makes a balancer treat a dead node as alive
 #   765381176914: a new leader must fetch about 50 votes, and only one or two fit in each
@@ -102,8 +102,8 @@ foreach(row IN LISTS rows)
   string(REPLACE " " ";" row ${row})
   list(GET row 0 bug)
   list(GET row 1 first_seed)
-  # If one of the first 100 seeds caught the bug, try fewer seeds. The test then fails if this easy
-  # bug becomes much harder to catch.
+  # A bug that one of the first 100 seeds catches is easy to find. Allow fewer seeds for such a bug,
+  # so that the test fails if the bug becomes much harder to find.
   if(first_seed LESS 100)
     math(EXPR last_seed "${first_seed} + 300")
   else()

@@ -1,4 +1,4 @@
-// Finds the first seed that catches each injected bug. The result is kept in
+// For each injected bug, finds the first seed that exposes it. The results are kept in
 // tests/sim/bug_seeds.txt. Each seed runs in a forked process, so the caller must be
 // single-threaded.
 #ifndef SYNOD_TESTS_SIM_BUG_TABLE_H_

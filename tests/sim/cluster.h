@@ -47,8 +47,8 @@ class Cluster {
   // A promise that does not fit in one message is sent in parts. Returns the extra time that an
   // election may take for each additional part (docs/protocol.md, "How long a new leader takes").
   absl::Duration TimePerPromisePart() const;
-  // Returns the time within which a healed cluster must make progress. It is long enough for
-  // delayed messages to arrive, a slow sync to finish, and a few elections to complete. It also
+  // Returns the time within which a healed cluster must make progress. The timeout is long enough
+  // for delayed messages to arrive, a slow sync to finish, and a few elections to complete. It also
   // includes time to reapply the whole log, in case a node never flushed its state.
   absl::Duration ProgressTimeout() const;
   // Permanently stops members that were removed from the cluster but have not learned of their
@@ -58,8 +58,8 @@ class Cluster {
   // A starting balancer cannot discover the cluster if all of its seed nodes have been removed.
   // This method adds the current voters as seeds, as an operator would.
   void ReseedBalancers(NodeSet healed_nodes);
-  // Returns true if every node in `expected_nodes` that is still a healthy voter has passed its
-  // barrier, which is a probe write (see clients/barriers.h).
+  // Returns true if a barrier has succeeded on every healthy voter in `expected_nodes`. A barrier
+  // is a write that tests whether the cluster makes progress (see clients/barriers.h).
   bool AllNodeBarriersPassed(NodeSet expected_nodes) const;
   bool AllBalancerBarriersPassed() const;
   // Returns the time by which all delayed messages from the fault phase will have arrived and all

@@ -45,7 +45,7 @@ bool LivenessOracle::HasServingLeader(NodeSet healed_nodes) const {
 }
 
 bool LivenessOracle::HasBootstrapFailed() const {
-  size_t num_usable_voters = 0;  // Nodes that may vote and have not lost votes.
+  size_t num_usable_voters = 0;  // Nodes that are allowed to vote and have lost no votes.
   bool has_lost_voter = false;
   for (const NodeId voter : observer_.latest_epoch().voters) {
     const Node& node = *nodes_[voter.value() - 1];

@@ -48,16 +48,17 @@ class LivenessOracle {
 
   bool HasServingLeader(NodeSet healed_nodes) const;
 
-  // Returns true if the cluster can never elect a leader and must be recreated. Each log has a
-  // random ID, its incarnation (paxos/incarnations.h). During bootstrap, a node may vote only after
-  // all other initial members have acknowledged its incarnation or a leader has recorded it. If a
-  // member loses its disk before then, the nodes that are still waiting are never allowed to vote.
-  // If another node also has a corrupt log, too few voters may remain for a quorum.
+  // Returns true if the cluster can never elect a leader and must be recreated. Each node's log is
+  // identified by a random number called its incarnation (paxos/incarnations.h). During bootstrap,
+  // a node may vote only after all other initial members have acknowledged its incarnation, or
+  // after a leader has recorded the incarnation. If a member loses its disk before then, the nodes
+  // that are still waiting are never allowed to vote. If another node also has a corrupt log, too
+  // few voters may remain for a quorum.
   bool HasBootstrapFailed() const;
 
   // Returns true if `healed_nodes` cannot form a quorum until some of its voters have finished
-  // fetching a snapshot. Those voters do not count yet, because a node cannot vote far ahead of the
-  // last slot that it knows to be chosen (paxos/configuration.h).
+  // fetching a snapshot. Those voters are too far behind to count: a node can vote only in a
+  // limited window above its last known chosen slot (paxos/configuration.h).
   bool IsWaitingForSnapshots(NodeSet healed_nodes) const;
 
  private:

@@ -10,16 +10,15 @@
 namespace synod::sim {
 namespace {
 
-// If a run executes more events than this, the simulator assumes that a livelock is keeping virtual
-// time from advancing.
+// If a run executes more events than this, the simulator assumes that it is stuck in a livelock.
 constexpr uint64_t kMaxEvents = 20'000'000;
 
-// A connected majority must elect a leader within this many election timeouts.
+// Once a majority of the nodes can communicate, they must elect a leader within this many election
+// timeouts.
 constexpr double kMaxTimeoutsUntilLeader = 5;
 
-// Progress is guaranteed only if messages arrive within this fraction of an election timeout. With
-// this bound, followers receive heartbeats before they time out, and the leader receives replies
-// from a quorum before it times out.
+// Progress is guaranteed only if messages arrive within this fraction of an election timeout.
+// Heartbeats and their replies then arrive before any follower or the leader times out.
 constexpr double kMaxMessageDelayRatio = 0.25;
 
 }  // namespace
@@ -140,7 +139,7 @@ absl::Duration Cluster::QuiescentAt(NodeSet healed_nodes) const {
 
 bool Cluster::ExpectLeader(NodeSet healed_nodes) {
   const absl::Duration quiescent_time = QuiescentAt(healed_nodes);
-  absl::Duration adjusted_start = quiescent_time;  // Moves forward to skip exempt time (see L3).
+  absl::Duration adjusted_start = quiescent_time;  // Advanced to skip delays that L3 allows.
   uint64_t previous_num_promise_parts =
       world_.coverage.Count(CoveragePoint::kPromiseRemainderRequested);
   absl::Duration promise_part_start = quiescent_time;

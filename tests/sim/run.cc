@@ -100,8 +100,8 @@ void Cluster::MakeNodes() {
                                Node::Deps{network_, observer_, coverage_tracker_, nodes_,
                                           lease_checker_.has_value() ? &*lease_checker_ : nullptr},
                                std::move(node), random_.Fork()));
-    // These contacts correspond to the peers on a real node's command line. The node asks them for
-    // a snapshot if it has lost its state and cannot rebuild it from its truncated log.
+    // A node's contacts correspond to the peers on a real node's command line. If the node has lost
+    // its state and its log is truncated, it asks these contacts for a snapshot.
     std::vector<NodeId> peer_ids = voters;
     std::erase(peer_ids, NodeId(static_cast<uint64_t>(i)));
     nodes_.back()->SetContacts(std::move(peer_ids));

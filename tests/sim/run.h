@@ -5,7 +5,7 @@
 //   2. The clients stop, and a majority of the nodes is healed. The rest stay down or partitioned.
 //      Every node in the majority and every balancer must complete a write within a bounded time.
 //   3. All nodes are healed. Every node must apply every chosen slot.
-//   4. All states must be equal, and the client history must be linearizable.
+//   4. The nodes' states must match, and the client history must be linearizable.
 #ifndef SYNOD_TESTS_SIM_RUN_H_
 #define SYNOD_TESTS_SIM_RUN_H_
 
@@ -49,7 +49,7 @@ struct RunResult {
   bool election_time_adjusted = false;
   // Result of the linearizability search. A violation is also reported in `failure`.
   SearchOutcome search_outcome = SearchOutcome::kHistoryTooLong;
-  // These two times are measured in election timeouts, starting when a majority is healed. The
+  // Both durations start when a majority is healed, and their unit is one election timeout. The
   // first ends when a leader is ready to serve requests. The second ends when every node in the
   // majority has completed a write.
   double timeouts_until_leader = 0;

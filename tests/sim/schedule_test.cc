@@ -54,27 +54,27 @@ TEST(ShrinkTest, KeepsOnlyFaultsNeededForFailure) {
   const auto fails = [](const Schedule& schedule) {
     return HasFaultAt(schedule, absl::Seconds(3)) && HasFaultAt(schedule, absl::Seconds(17));
   };
-  const Schedule minimal_schedule = Shrink(OneFaultPerSecond(40), 1000, fails);
-  EXPECT_EQ(minimal_schedule.size(), 2);
-  EXPECT_TRUE(fails(minimal_schedule));
+  const Schedule shrunk_schedule = Shrink(OneFaultPerSecond(40), 1000, fails);
+  EXPECT_EQ(shrunk_schedule.size(), 2);
+  EXPECT_TRUE(fails(shrunk_schedule));
 }
 
 TEST(ShrinkTest, StopsAtMaxRuns) {
   int num_calls = 0;
-  const Schedule minimal_schedule =
+  const Schedule shrunk_schedule =
       Shrink(OneFaultPerSecond(40), 7, [&num_calls](const Schedule& schedule) {
         ++num_calls;
         return HasFaultAt(schedule, absl::Seconds(3)) && HasFaultAt(schedule, absl::Seconds(17));
       });
   EXPECT_EQ(num_calls, 7);
-  EXPECT_TRUE(HasFaultAt(minimal_schedule, absl::Seconds(3)) &&
-              HasFaultAt(minimal_schedule, absl::Seconds(17)));
+  EXPECT_TRUE(HasFaultAt(shrunk_schedule, absl::Seconds(3)) &&
+              HasFaultAt(shrunk_schedule, absl::Seconds(17)));
 }
 
 TEST(ShrinkTest, ExtractsRuleLabelFromFailureMessage) {
-  EXPECT_EQ(ViolatedRuleOf("node 2: A1: promise decreased"), "A1");
-  EXPECT_EQ(ViolatedRuleOf("L1: a healed majority makes no progress"), "L1");
-  EXPECT_EQ(ViolatedRuleOf("something else"), "");
+  EXPECT_EQ(ParseViolatedRule("node 2: A1: promise decreased"), "A1");
+  EXPECT_EQ(ParseViolatedRule("L1: a healed majority makes no progress"), "L1");
+  EXPECT_EQ(ParseViolatedRule("something else"), "");
 }
 
 // Injects a bug, finds a seed that exposes it, and shrinks that seed's fault schedule.
@@ -86,11 +86,11 @@ TEST(ShrinkTest, ShrinksScheduleThatExposesInjectedBug) {
   ASSERT_FALSE(rule.empty());
   --seed;
   const Schedule original = ScheduleOf(seed);
-  const Schedule minimal_schedule = Shrink(original, 200, [&](const Schedule& schedule) {
+  const Schedule shrunk_schedule = Shrink(original, 200, [&](const Schedule& schedule) {
     return RunInSubprocess({seed, spec.bug, schedule}) == rule;
   });
-  EXPECT_LT(minimal_schedule.size(), original.size());
-  EXPECT_EQ(RunInSubprocess({seed, spec.bug, minimal_schedule}), rule);
+  EXPECT_LT(shrunk_schedule.size(), original.size());
+  EXPECT_EQ(RunInSubprocess({seed, spec.bug, shrunk_schedule}), rule);
 }
 
 }  // namespace

@@ -33,7 +33,7 @@ bool IsRuleLabel(absl::string_view word) {
   std::signal(SIGSEGV, SIG_DFL);
   if (std::freopen("/dev/null", "w", stderr) == nullptr) _exit(1);
   const RunResult result = Run(spec, nullptr);
-  std::string rule = ViolatedRuleOf(result.failure);
+  std::string rule = ParseViolatedRule(result.failure);
   if (rule.empty() && !result.failure.empty()) rule = "other";
   if (write(out_fd, rule.data(), rule.size()) < 0) _exit(1);
   _exit(0);
@@ -41,7 +41,7 @@ bool IsRuleLabel(absl::string_view word) {
 
 }  // namespace
 
-std::string ViolatedRuleOf(absl::string_view failure) {
+std::string ParseViolatedRule(absl::string_view failure) {
   for (const absl::string_view word : absl::StrSplit(failure, absl::ByAnyChar(": "))) {
     if (IsRuleLabel(word)) return std::string(word);
   }

@@ -15,17 +15,18 @@ namespace synod::sim {
 
 // Extracts the label of the violated rule, such as "O1" (see docs/testing.md), from a failure
 // message. Returns an empty string if the message has no label.
-std::string ViolatedRuleOf(absl::string_view failure);
+std::string ParseViolatedRule(absl::string_view failure);
 
 // RunInSubprocess() runs the simulation in a child process. It returns the label of the violated
-// rule, kCrashLabel if a signal killed the child (for example after a failed CHECK), or an empty
-// string on success. The caller must be single-threaded.
+// rule, or an empty string if the run passes. If a signal kills the child (for example after a
+// failed CHECK), the result is kCrashLabel. The caller must be single-threaded.
 inline constexpr absl::string_view kCrashLabel = "crash";
 std::string RunInSubprocess(const RunSpec& spec);
 
 // Returns a subset of `schedule` for which `still_fails` returns true. The result is minimal:
-// removing any single fault would make the run pass. However, shrinking stops early after
-// `max_runs` calls to `still_fails`. Requires that still_fails(schedule) is true.
+// removing any single fault would make the run pass. However, shrinking stops after `max_runs`
+// calls to `still_fails`, even if the result is not yet minimal. Requires that
+// still_fails(schedule) is true.
 Schedule Shrink(Schedule schedule, int max_runs,
                 const std::function<bool(const Schedule&)>& still_fails);
 

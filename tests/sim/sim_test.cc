@@ -1,6 +1,5 @@
 // Tests that the simulator exercises the cluster and that the same seed always produces the same
-// run. CMakeLists.txt defines the other simulator tests, which run large ranges of seeds or inject
-// bugs.
+// run. CMakeLists.txt defines the other simulator tests, which try many more seeds or inject bugs.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

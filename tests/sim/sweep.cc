@@ -22,7 +22,7 @@ extern "C" void PrintCrashMessageAndExit(int signal) {
   size_t length = 0;
   while (crash_message[length] != '\0') ++length;
   // Exit with the status that a shell reports for a process killed by this signal. A core dump is
-  // unnecessary because the run can be replayed.
+  // unnecessary because the seed reproduces the crash.
   if (write(STDERR_FILENO, crash_message, length) < 0) _exit(1);
   _exit(128 + signal);
 }

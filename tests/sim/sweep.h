@@ -20,7 +20,7 @@ struct SweepOptions {
   int jobs = 1;
   Bug bug = Bug::kNone;
   bool stop_at_failure = false;
-  uint64_t repeat_every = 20;  // One in this many seeds is run twice to check determinism.
+  uint64_t repeat_every = 20;  // Every Nth seed is run twice to check determinism.
 };
 
 struct SweepTotals {

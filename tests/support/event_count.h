@@ -1,4 +1,5 @@
-// An event counter. A test can wait until other threads have incremented it to a given value.
+// An event counter. Other threads increment the count, and a test can wait for it to reach a given
+// value.
 //
 // Thread-safe.
 #ifndef SYNOD_TESTS_SUPPORT_EVENT_COUNT_H_

@@ -27,7 +27,7 @@ class ManualWorkers final : public group::WorkerFactory {
     return worker;
   }
 
-  // Runs the workers until none is due at the current time.
+  // Runs the workers until all of them are idle or waiting for a later time.
   void Run() {
     while (std::any_of(workers_.begin(), workers_.end(),
                        [this](Worker* worker) { return worker->RunIfDue(paused_kinds_); })) {

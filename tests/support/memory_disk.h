@@ -1,6 +1,6 @@
-// Durable storage for the in-memory engine. A MemoryDisk outlives its engines and holds one image
-// per directory name. An image is the complete contents of an engine and takes the place of a
-// RocksDB data directory.
+// Durable storage for the in-memory engine. A MemoryDisk outlives its engines. For each directory
+// name, it holds the complete contents of one engine, called an image. An image takes the place of
+// a RocksDB data directory.
 //
 // If an Env is provided, checkpoints are written as files in that Env, so they can be transferred
 // and installed like RocksDB checkpoints. If Open() finds new files in a directory, it loads the
@@ -27,7 +27,7 @@
 
 namespace synod::storage {
 
-// The contents of all columns. Copying an image takes a snapshot.
+// The contents of all columns. A copy of an image serves as a snapshot.
 using MemoryImage = std::array<MemoryTree, kNumColumns>;
 
 // Encodes `image` in parts of about 8 KiB. Each part contains its index, the total number of parts,

@@ -134,10 +134,10 @@ void MemoryTree::EraseRange(absl::string_view lower, absl::string_view upper) {
   if (!upper.empty() && lower >= upper) return;
   NodePtr left_part;
   NodePtr erased_part;
-  NodePtr upper_part;
+  NodePtr right_part;
   Split(std::move(root_), lower, left_part, erased_part);
-  if (!upper.empty()) Split(std::move(erased_part), upper, erased_part, upper_part);
-  root_ = Join(std::move(left_part), std::move(upper_part));
+  if (!upper.empty()) Split(std::move(erased_part), upper, erased_part, right_part);
+  root_ = Join(std::move(left_part), std::move(right_part));
 }
 
 uint64_t MemoryTree::bytes() const {

@@ -9,7 +9,7 @@
 namespace synod::testing {
 
 struct NullTelemetry {
-  // Returns the instance for this thread. It is shared because construction is expensive.
+  // Returns the instance for this thread. Tests share it because it is expensive to construct.
   static NullTelemetry& ForThisThread() {
     thread_local NullTelemetry instance;
     return instance;

@@ -12,8 +12,8 @@
 // - If a majority of the seeds report the same UUID, that UUID is selected and pinned.
 // - Without a majority, a UUID is selected only after every seed has responded or failed.
 // - After the seeds have reported two different UUIDs, only a pinned UUID can be selected.
-// - A pinned UUID is replaced only by Adopt() or by a successor, which appears after a restore.
-// - A successor is a new UUID that is reported from a majority of the members' addresses.
+// - A pinned UUID changes only if Adopt() is called or a successor appears after a restore.
+// - A successor is a new UUID reported by the nodes at a majority of the members' addresses.
 //
 // Not thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_CORE_CLUSTER_MAP_H_
@@ -69,7 +69,8 @@ class ClusterMap {
   void SelectFromSeeds(const ObservedBackends& observed, const std::vector<std::string>& seeds);
   // Returns the new UUID reported by the nodes at a majority of the members' addresses, or nil.
   ClusterUuid FindSuccessorCluster(const ObservedBackends& observed) const;
-  // Returns the backend at `member`'s address if it belongs to a different cluster, or else null.
+  // Returns the backend at `member`'s address if that backend belongs to a different cluster.
+  // Otherwise, returns null.
   const ObservedBackends::value_type* FindReplacementBackend(
       const Member& member, const ObservedBackends& observed) const;
   void MergeView(const NodeView& view);
@@ -91,8 +92,8 @@ class ClusterMap {
 };
 
 // Returns the address to use for `member`, or nullopt if none is known. An address with a working
-// connection is preferred. As a second criterion, a seed is preferred to an advertised address,
-// because the operator configured the seeds.
+// connection is preferred. If there is a tie, a seed is preferred to an advertised address, because
+// the operator configured the seeds.
 std::optional<std::string> SelectMemberAddress(const ClusterMap& cluster, const Member& member,
                                                const ObservedBackends& observed,
                                                const std::vector<std::string>& seeds);

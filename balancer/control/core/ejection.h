@@ -43,7 +43,7 @@ class OutlierDetector {
 
   // Returns ejected backends to service once their ejection time has elapsed. Then ejects failing
   // backends, starting with the one with the most failures, as long as at least
-  // `min_active_backends` remain in service. Drops the records of addresses not in `candidates`.
+  // `min_active_backends` remain in service. Forgets any backend that is not in `candidates`.
   void UpdateEjections(const std::vector<Candidate>& candidates, size_t min_active_backends,
                        absl::Duration now);
 

@@ -1,5 +1,5 @@
-// Derives weights from the load that nodes report. The weighted policy uses these weights if no
-// static weights are configured.
+// Derives node weights from the load reported by each node. The weighted policy uses these weights
+// if no static weights are configured.
 //
 // As in gRPC's weighted round robin (gRFC A58), weight = requests per second / (utilization + error
 // ratio * penalty). Weights are recomputed once per second. A node's weight is ignored for 10 s
@@ -8,8 +8,8 @@
 // the policy falls back to round robin.
 //
 // Weights are scaled to a mean of 1000 and clamped to the range [10, 10000]. The published weights
-// are updated only if at least one of them changes by more than 5%. Smaller changes are noise, and
-// every update rebuilds the balancer's View of its backends.
+// are updated only if at least one of them changes by more than 5%. Smaller changes are noise and
+// do not justify rebuilding the balancer's View of its backends.
 //
 // Not thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_CORE_LOAD_WEIGHTS_H_

@@ -1,4 +1,4 @@
-// The observed state of the backends, which is the input to ClusterMap and BuildView(). Fields
+// The observed state of the backends. ClusterMap and BuildView() take this state as input. Fields
 // mirror those of synod.cluster.v1. Addresses have the form host:port.
 #ifndef SYNOD_BALANCER_CONTROL_CORE_OBSERVED_H_
 #define SYNOD_BALANCER_CONTROL_CORE_OBSERVED_H_

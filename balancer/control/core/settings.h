@@ -1,4 +1,4 @@
-// Parses and validates the seed addresses and the settings that can change at run time.
+// Parses and validates the balancer's run-time settings and seed addresses.
 //
 // All functions are pure. Invalid input results in an InvalidArgument error that quotes the input
 // and describes the valid values.

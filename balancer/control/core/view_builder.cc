@@ -51,9 +51,9 @@ class ViewBuilder {
   }
 
   // Adds the seeds (the addresses from --backends) that are not members, so that the operator can
-  // see why they are unused. Skips a seed that is merely another address of a known member. A seed
-  // that has never responded is listed as a voter if it could be a voter whose address is still
-  // unknown.
+  // see why they are unused. Skips a seed that is merely another address of a known member. If the
+  // address of some voter is still unknown, a seed that has never responded may be that voter, so
+  // the seed is listed as a voter.
   void AddNonMembers(View& view) {
     for (const std::string& seed : inputs_.desired.seeds) {
       const bool already_listed = std::any_of(view.backends.begin(), view.backends.end(),
@@ -105,9 +105,9 @@ class ViewBuilder {
     return backend;
   }
 
-  // If any static weight is configured, the other backends get weight 1. Otherwise, setting a
-  // single weight would have no effect. Load-based weights are used only with the weighted policy,
-  // because they would add noise to the least_request policy.
+  // If some backends have a static weight, the others get weight 1. Otherwise, setting a single
+  // weight would have no effect. Load-based weights are used only with the weighted policy, because
+  // they would add noise to the least_request policy.
   std::optional<uint32_t> WeightOf(const Backend& backend) const {
     const WeightMap& weights = inputs_.desired.settings.weights;
     for (const std::string& key : {backend.name, backend.address}) {
@@ -126,8 +126,8 @@ class ViewBuilder {
     backend.is_unreachable =
         backend.state == BackendState::kConnecting && !observed.connected && observed.unreachable;
     // An unhealthy but reachable node of this cluster is safe to try as a last resort, because it
-    // rejects any request that it cannot serve. In generic mode, a backend whose health checks time
-    // out may still serve other calls.
+    // rejects any request that it cannot serve. In generic mode, a backend is a last resort if its
+    // health checks time out, because it may still serve other calls.
     backend.is_last_resort = inputs_.generic
                                  ? backend.state == BackendState::kConnecting && observed.timed_out
                                  : backend.state == BackendState::kUnhealthy && observed.view &&
@@ -164,8 +164,8 @@ class ViewBuilder {
     return {kReady, ""};
   }
 
-  // Returns the state of a connected node that reports either no cluster UUID or one that the
-  // balancer has not selected.
+  // Returns the state of a connected node that is not known to belong to the balancer's cluster.
+  // The node has no cluster UUID yet, or the balancer has not selected the node's UUID.
   std::pair<BackendState, std::string> StateOutsideCluster(const ObservedBackend& observed) const {
     using enum BackendState;
     const std::string uuid = observed.view->cluster_uuid.ToString();

@@ -17,9 +17,9 @@
 
 namespace synod::balancer {
 
-// A node that has not been in contact with a quorum for this long is assumed to be unable to serve
-// linearizable calls. The value spans several election timeouts, so that an election alone does not
-// mark all nodes unhealthy.
+// If a node has had no contact with a quorum for this long, the balancer assumes that the node
+// cannot serve linearizable calls. The value spans several election timeouts, so that an election
+// alone does not mark all nodes unhealthy.
 inline constexpr absl::Duration kQuorumContactTimeout = absl::Seconds(3);
 
 // Inputs provided by the operator and the DNS resolver.
@@ -48,9 +48,8 @@ struct ViewInputs {
 //   are listed but never receive calls.
 //
 // A drained backend is always reported as draining, unless its cluster UUID is missing or does not
-// match. A backend is reported as ejected only if it would otherwise be ready. The returned view
-// has version
-// 0. Backends that are missing from `inputs.stats` get new, empty statistics.
+// match. A backend is reported as ejected only if it would otherwise be ready. View::version is
+// left at zero. Backends that are missing from `inputs.stats` get new, empty statistics.
 View BuildView(const ViewInputs& inputs);
 
 // Returns true if `a` and `b` differ only in fields that do not affect routing, such as
@@ -61,8 +60,8 @@ bool HasSameRouting(const View& a, const View& b);
 std::vector<std::string> BackendNames(const View& view);
 
 // Returns the names that may be given a weight. These are BackendNames() plus the names of the
-// members whose address is unknown. A member's address is unknown if that member has been down for
-// as long as the others have been running.
+// members whose address is unknown. A member's address is unknown if that member has been down ever
+// since the other members started.
 std::vector<std::string> ValidWeightNames(const View& view);
 
 }  // namespace synod::balancer

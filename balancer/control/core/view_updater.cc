@@ -28,7 +28,8 @@ std::shared_ptr<const View> ViewUpdater::Update(const DesiredState& desired,
   return latest_view_;
 }
 
-// Keeps one BackendStats for each address that BuildView() may list, and drops the rest.
+// Keeps one BackendStats for each seed address and member address. Drops the stats of all other
+// addresses.
 void ViewUpdater::SyncStats(const std::vector<std::string>& seeds) {
   std::set<std::string> addresses(seeds.begin(), seeds.end());
   for (const Member& member : inputs_.cluster.members()) {
@@ -56,8 +57,8 @@ void ViewUpdater::ResetFailuresOnReconnect(const View& view) {
   }
 }
 
-// Runs outlier detection on the voters. Any change takes effect in the view that the next Update()
-// builds.
+// Runs outlier detection on the voters. The result does not affect `view`. It takes effect at the
+// next Update().
 void ViewUpdater::UpdateEjections(const View& view, absl::Duration now) {
   std::vector<OutlierDetector::Candidate> candidates;
   for (const Backend& backend : view.backends) {

@@ -18,8 +18,8 @@
 namespace synod {
 namespace {
 
-// Messages up to this size are converted on the event loop, which takes at most a millisecond.
-// Larger messages are converted on a thread pool.
+// Messages up to this size take at most a millisecond to convert, so they are converted on the
+// event loop. Larger messages are converted on a thread pool.
 constexpr size_t kMaxInlineBytes = 4 << 10;
 
 // Yield to the event loop after this many messages from one stream.
@@ -27,7 +27,8 @@ constexpr int kMaxMessagesPerIteration = 256;
 
 constexpr char kMetadataPrefix[] = "grpc-metadata-";
 
-// Translates the client's HTTP headers into request headers for the inner call.
+// Translates the client's HTTP headers into request headers for the inner gRPC call, which executes
+// the request.
 HeaderList MakeInnerCallHeaders(absl::string_view method, const HeaderList& headers) {
   HeaderList result;
   for (size_t i = 0; i < headers.size(); ++i) {
@@ -244,14 +245,14 @@ void JsonCall::SendJson(size_t frame_bytes) {
 
 void JsonCall::Finish(const absl::Status& status, HeaderList trailers) {
   finished_ = true;
-  CloseInnerCall();  // Free its memory now, because the client may be slow to read.
+  CloseInnerCall();  // Free the inner call's memory now; the client may be slow to read.
   if (!status.ok()) {
     response_json_ = method_.server_streaming() ? GatewayStreamError(status) : GatewayError(status);
     response_memory_.Resize(response_json_.size());
   }
   if (!status.ok() && trailers.empty()) {  // The error came from the gateway itself.
     etcd::Outcome outcome = etcd::OutcomeOf(status);
-    outcome.fault = etcd::Fault::kClient;  // Any node would fail to convert the same messages.
+    outcome.fault = etcd::Fault::kClient;  // The conversion would fail on any node.
     const bool may_have_executed =
         half_close_delivered_ || (message_delivered_ && method_.client_streaming());
     outcome.execution =

@@ -2,9 +2,9 @@
 // roles: to the client's connection it is an Http2Stream, and to the inner call it is the
 // HttpSession.
 //
-// The inner call (server_call.h) is owned by the connection like any other call. The responses of a
-// streaming inner call stay in its buffer until the client has read them. This lets the inner call
-// detect a client that reads too slowly.
+// The inner call (server_call.h) is owned by the connection like any other call. A streaming inner
+// call keeps its responses in its own buffer until the client has read them. This lets the inner
+// call detect a client that reads too slowly.
 //
 // Not thread-safe. Use it only on the connection's event loop.
 #ifndef SYNOD_COMMON_GRPC_GATEWAY_JSON_CALL_H_
@@ -76,15 +76,15 @@ class JsonCall final : public Exchange,
   void OnRequestResumed() override;
   bool closed() const override { return client_stream_closed_; }
 
-  // Returns true if the call expects another JSON object. Only client-streaming methods accept more
-  // than one. For other methods, all input after the first object is ignored.
+  // Returns true if another JSON object is expected. Only client-streaming methods accept more than
+  // one. For other methods, all input after the first object is ignored.
   bool expects_message() const { return !message_delivered_ || method_.client_streaming(); }
   // Delivers all complete request messages to the inner call.
   void ProcessRequest();
   void Parse(absl::string_view json);
   void DeliverMessage();
   void EndRequest();
-  // Charges the memory of this JsonCall to the client that the inner call has identified.
+  // Once the inner call has identified the client, charges this JsonCall's memory to that client.
   void SyncClientIdentity();
   // Reserves memory for the buffered request. Fails the call if a limit is exceeded.
   void ChargeRequestMemory();
@@ -109,11 +109,11 @@ class JsonCall final : public Exchange,
   const MemoryBudget* monitored_budget() const;
 
   // Runs `work` and then `continuation`. If `bytes` is large, `work` runs on the conversion pool.
-  // The call does no other processing until `continuation` runs.
+  // This JsonCall does no other processing until `continuation` runs.
   void RunOrOffload(size_t bytes, const std::function<void()>& work,
                     const std::function<void()>& continuation);
   void CloseInnerCall();
-  // Deletes the call once the client's stream is closed and no task is pending.
+  // Deletes this JsonCall once the client's stream is closed and no task is pending.
   void MaybeDelete();
 
   JsonCallEnvironment& environment_;

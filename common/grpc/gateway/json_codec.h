@@ -53,7 +53,7 @@ class JsonObjectSplitter {
   void Add(absl::string_view bytes) { text_.append(bytes.data(), bytes.size()); }
 
   // Returns the next object, or nullopt if it is still incomplete. Returns InvalidArgument if the
-  // input is not an object, or if the object has too many values or is nested too deeply.
+  // input is not an object, contains too many values, or is nested too deeply.
   absl::StatusOr<std::optional<std::string>> Next();
 
   // Returns the number of buffered bytes that Next() has not returned yet.

@@ -25,9 +25,9 @@ class JsonGateway {
  public:
   // `limits` must outlive the gateway, and the gateway must outlive the server. JSON response text
   // is charged to limits->response_budget. The method handlers must use a different response
-  // budget. Otherwise, a large protobuf response could hold the memory needed to convert it to
-  // JSON, causing a deadlock. A browser request is rejected with status 403 unless `origins` allows
-  // its origin.
+  // budget. Otherwise, a large protobuf response could use up the budget, and the gateway would
+  // wait forever for the memory to convert that response to JSON. A browser request is rejected
+  // with status 403 unless `origins` allows its origin.
   explicit JsonGateway(const GrpcServerLimits* limits, AllowedOrigins origins = {});
 
   // Returns the Exchange that handles a request for one of the gateway's URL paths. `methods` must

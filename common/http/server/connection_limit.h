@@ -1,6 +1,6 @@
 // Limits the number of connections to a server, in total and per host. A host may use at most 90%
-// of the capacity not used by other hosts, so a client that leaks connections cannot lock out the
-// operator.
+// of the capacity that the other hosts leave free, so a client that leaks connections cannot lock
+// out the operator.
 //
 // Thread safety: thread-safe.
 #ifndef SYNOD_COMMON_HTTP_SERVER_CONNECTION_LIMIT_H_

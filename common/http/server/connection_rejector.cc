@@ -18,8 +18,8 @@ namespace {
 constexpr absl::Duration kProtocolDetectionTimeout = absl::Seconds(1);
 
 std::string MakeHttp2Rejection(absl::string_view text) {
-  // An empty SETTINGS frame, followed by a GOAWAY with last stream ID 0 and ENHANCE_YOUR_CALM. The
-  // length and debug data of the GOAWAY are filled in below.
+  // An empty SETTINGS frame, followed by a GOAWAY frame with error code ENHANCE_YOUR_CALM and a
+  // last stream ID of 0. The length and debug data of the GOAWAY are filled in below.
   constexpr char kFrames[] = {0, 0, 0, 4, 0, 0, 0, 0, 0,  //
                               0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 11};
   constexpr size_t kGoawayLengthOffset = 11;  // Offset of the low byte of the length field.

@@ -1,7 +1,7 @@
 // Rejects connections that exceed a server's connection limit. Each connection gets an error in the
 // protocol that it uses (GOAWAY for HTTP/2, status 503 otherwise) and is then closed. The protocol
 // is detected from the client's first bytes. If the client sends nothing for one second, the
-// rejector assumes HTTP/2. It does so sooner if too many newer connections are waiting.
+// rejector assumes HTTP/2. The wait is cut short if too many newer connections are pending.
 //
 // Thread safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_SERVER_CONNECTION_REJECTOR_H_

@@ -21,7 +21,7 @@ class EndpointExchange final : public Exchange, private Http2Stream {
   // Serves the endpoint named by the request path. `endpoints` must outlive the exchange.
   EndpointExchange(ServerConnection* connection, HttpEndpoints* endpoints)
       : connection_(connection), endpoints_(endpoints) {}
-  // Serves a fixed response, with `headers` in addition to the standard headers.
+  // Serves a fixed response. `headers` are added to the standard headers.
   EndpointExchange(ServerConnection* connection, HttpResponse response, HeaderList headers = {})
       : connection_(connection),
         response_(std::move(response)),

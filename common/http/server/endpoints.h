@@ -33,8 +33,8 @@ class HttpEndpoints {
   // included in the 404 response for unknown paths.
   HttpEndpoints(std::map<std::string, HttpHandler> handlers, std::string description);
 
-  // Passes the response for a request target, such as "/health?exclude=NOSPACE", to `done`. The
-  // callback runs either on a pool thread or before Get() returns.
+  // Handles a request for `target`, such as "/health?exclude=NOSPACE", and passes the response to
+  // `done`. The callback runs either on a pool thread or before Get() returns.
   void Get(absl::string_view target, std::function<void(HttpResponse)> done);
 
  private:

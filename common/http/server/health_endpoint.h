@@ -10,11 +10,12 @@
 
 namespace synod {
 
-// Returns status 503 if any alarm in `alarms` is not excluded by the query (as in
-// ?exclude=NOSPACE). Otherwise, calls `unhealthy_reason` to check whether linearizable reads can be
-// served. With ?serializable=true, serializable reads are checked instead. The status is 200 if the
-// callback returns an empty string, and 503 otherwise. The reason is copied into the JSON response
-// without escaping, so it must consist of plain uppercase words.
+// Returns status 503 if `alarms` contains an alarm. A query such as ?exclude=NOSPACE makes the
+// check ignore the named alarm. If no alarm remains, calls `unhealthy_reason` to check whether
+// linearizable reads can be served. With ?serializable=true, serializable reads are checked
+// instead. The status is 200 if the callback returns an empty string, and 503 otherwise. The
+// returned string is copied into the JSON response without escaping, so it must consist of plain
+// uppercase words.
 HttpResponse MakeHealthResponse(const HttpQuery& query, absl::Span<const std::string> alarms,
                                 absl::FunctionRef<std::string(bool serializable)> unhealthy_reason);
 

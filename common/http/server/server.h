@@ -31,7 +31,7 @@ class HttpServerThread;
 
 class HttpServer {
  public:
-  // Called once per thread before any thread starts. While a server thread is running, no other
+  // Called once per thread before any thread starts. While a server thread is running, only that
   // thread uses or deletes its service. The event loop outlives the service.
   using ServiceFactory = std::function<std::unique_ptr<HttpService>(EventLoop*)>;
 

@@ -12,17 +12,17 @@ namespace synod {
 namespace {
 
 // Rate limit for rapid resets (CVE-2023-44487) and invalid frames. Handling one takes a few
-// microseconds, so the limit keeps an attacker below a few percent of a core. The limit cannot be
-// much lower, because a pause of this process has the same effect as an attack. Thousands of calls
-// from a proxy may time out during the pause. They then arrive together with their cancellations
-// and look like rapid resets.
+// microseconds, so the limit keeps an attacker below a few percent of a core. A much lower limit
+// would affect legitimate clients. If this process is paused, thousands of calls from a proxy may
+// time out. When the process resumes, it reads each call together with its cancellation, which
+// looks like a rapid reset.
 constexpr double kMisuseBurst = 10'000;
 constexpr double kMisusesPerSecond = 1000;
 
 // Returns the number of bytes to charge against the memory limit for `headers`. Unusually large
 // headers are charged more than their size, so that the limit bounds CPU time as well as memory.
-// With HPACK, a few bytes on the wire can expand to kilobytes of headers, and a proxy has to
-// re-encode all of them for its backend to decode.
+// With HPACK, a few bytes on the wire can expand to kilobytes of headers. A proxy must then
+// re-encode these headers, and its backend must decode them again.
 size_t BytesToChargeForHeaders(const HeaderList& headers) {
   constexpr size_t kTypicalBytes = 2 << 10;
   constexpr size_t kExcessFactor = 8;
@@ -31,12 +31,14 @@ size_t BytesToChargeForHeaders(const HeaderList& headers) {
 }
 
 // Rate limit for PING, SETTINGS, and empty DATA frames. PRIORITY frames are not counted because
-// nghttp2 ignores them. gRPC clients estimate bandwidth with about one PING per round trip while
-// receiving data, so one token is refunded for each DATA or HEADERS frame sent to the client.
+// nghttp2 ignores them. While receiving data, a gRPC client sends about one PING per round trip to
+// estimate the bandwidth. To allow for this, each DATA or HEADERS frame sent to the client refunds
+// one token.
 constexpr double kControlFrameBurst = 1000;
 constexpr double kControlFramesPerSecond = 100;
 
-// Time after which the second GOAWAY is sent if the client has not acknowledged the first.
+// A graceful shutdown sends two GOAWAY frames. If the client does not acknowledge the first, the
+// second is sent after this delay.
 constexpr absl::Duration kFinalGoawayDelay = absl::Seconds(1);
 
 SessionOptions MakeServerSessionOptions(const HttpServerOptions& options) {
@@ -140,8 +142,8 @@ void ServerConnection::FinishDrain() {
 void ServerConnection::Abort(absl::string_view reason) {
   Drain();
   FinishDrain();
-  // Iterate in reverse. An exchange whose stream is closed may call End() immediately, and End()
-  // fills the gap with the last element of exchanges_.
+  // Iterate in reverse. An exchange whose stream is closed may call End() immediately. End()
+  // removes it from exchanges_ and moves the last element into its place.
   for (size_t i = exchanges_.size(); i > 0; --i) exchanges_[i - 1]->Abort(reason);
 }
 

@@ -1,7 +1,7 @@
 // The server side of a client connection, and the requests in progress on it (see Exchange).
 //
-// Enforces the per-connection limits: timeouts for sending headers and reading responses, the
-// maximum number of streams, and rate limits on resets and control frames.
+// Enforces the per-connection limits: the time that the client may take to send headers and read
+// responses, the maximum number of streams, and rate limits on resets and control frames.
 //
 // Thread safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_SERVER_SERVER_CONNECTION_H_
@@ -32,16 +32,16 @@ class Exchange {
  public:
   virtual ~Exchange() = default;
   virtual Http2Stream* stream() = 0;
-  // Called when the server is shutting down and accepts no new exchanges. An exchange that would
-  // otherwise run indefinitely must end.
+  // Called when the server is shutting down and accepts no new exchanges. If this exchange could
+  // run indefinitely, it must end itself now.
   virtual void OnDrain() {}
   // Called when the shutdown grace period has expired. Sends a final response if possible.
   virtual void Abort(absl::string_view reason) = 0;
   // Called every few seconds. Ends the exchange if it has been waiting for its client for longer
   // than `limit`.
   virtual void CheckStall(absl::Duration limit) = 0;
-  // Returns true if the server has no work in progress for this exchange, which means that only the
-  // client can delay its completion.
+  // Returns true if the server has no work in progress for this exchange and is only waiting for
+  // the client.
   virtual bool IsWaitingOnlyForClient() const { return false; }
 
  private:
@@ -90,8 +90,8 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   void Start();
 
   // Shuts down gracefully and closes the connection after the last exchange. First sends an
-  // advisory GOAWAY. The final GOAWAY follows after a delay, so that streams that are already in
-  // flight are not rejected. Idempotent.
+  // advisory GOAWAY. The final GOAWAY follows after a delay, to avoid rejecting streams that are
+  // already in flight. Idempotent.
   void Drain();
   // Aborts the remaining exchanges and closes the connection once their responses are written.
   void Abort(absl::string_view reason);
@@ -155,11 +155,11 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   static constexpr size_t kExchangeBytes = 2 << 10;
   static constexpr size_t kUnchargedBufferBytes = 1 << 10;
 
-  // Sets `charge`, one of the amounts that make up charged_bytes_, to `bytes`. Returns false and
+  // Sets `charge` to `bytes` and adjusts the total, charged_bytes_, accordingly. Returns false and
   // changes nothing if the owner rejects the new total.
   bool UpdateCharge(size_t& charge, size_t bytes);
   void FinishDrain();
-  // Notifies the owner and logs that the connection is being closed for client misbehavior. Only
+  // Logs that the connection is being closed for client misbehavior, and notifies the owner. Only
   // the first call has any effect.
   void RecordAbuse(absl::string_view reason);
   // TerminateForAbuse() sends a GOAWAY with the reason. CloseForAbuse() closes the connection

@@ -38,17 +38,17 @@ struct HttpServerOptions {
 
   // Limits. Exceeding a limit increments a counter and returns an explicit error.
   size_t max_connections = 10'000;  // Capped by the file descriptors available to `role`.
-  // Per-thread memory limit for the headers and buffers of requests in progress (exchanges). Once
-  // it is exceeded, connections that use more than their fair share cannot open new streams. The
-  // fair share is computed by dividing the limit equally among the client hosts, and then among the
-  // connections of each host.
+  // Per-thread memory limit for the headers and buffers of exchanges (requests in progress). Once
+  // the limit is exceeded, connections that use more than their fair share cannot open new streams.
+  // The fair share is computed by dividing the limit equally among the client hosts, and then among
+  // the connections of each host.
   size_t exchange_memory_bytes = 128 << 20;
   uint32_t max_streams_per_connection = 1'000;
   size_t max_header_bytes = 16 << 10;
   size_t stream_buffer_bytes = 64 << 10;     // Flow-control window of a stream.
   size_t connection_buffer_bytes = 1 << 20;  // Flow-control window of a connection.
-  // Number of request bytes that a connection may buffer without consuming its flow-control window.
-  // Up to this amount, unread data does not block other streams on the connection.
+  // A connection may buffer this many unread request bytes without using up its flow-control
+  // window. Below this limit, one stream's unread data does not block the other streams.
   size_t early_release_bytes = 4 << 20;
   // Time limit for receiving the preface, the SETTINGS frame, and each header section.
   absl::Duration header_timeout = absl::Seconds(10);

@@ -125,8 +125,8 @@ void HttpServerThread::Accept(const Listener& listener) {
     if (thread == this) {
       Adopt(std::move(transport), host);
     } else {
-      // Tasks must be copyable, hence the shared_ptr. If the target loop has stopped, the task is
-      // destroyed without running, and the socket is closed with it.
+      // Post() requires a copyable task, hence the shared_ptr. If the target loop has stopped, the
+      // task is destroyed without running, and the socket is closed with it.
       auto shared_transport = std::make_shared<std::unique_ptr<Transport>>(std::move(transport));
       thread->loop_.Post(
           [thread, shared_transport, host] { thread->Adopt(std::move(*shared_transport), host); });
@@ -158,8 +158,8 @@ bool HttpServerThread::EvictConnectionFor(const std::string& host) {
 
 bool HttpServerThread::ChargeMemory(const ServerConnection& connection, size_t old_bytes,
                                     size_t new_bytes) {
-  // Only memory beyond kGuaranteedExchangeBytes counts against the budget. The total of the
-  // guaranteed amounts is already bounded by the connection limit.
+  // Only memory beyond kGuaranteedExchangeBytes counts against the budget. The connection limit
+  // already bounds the total guaranteed memory.
   old_bytes -= std::min(old_bytes, kGuaranteedExchangeBytes);
   new_bytes -= std::min(new_bytes, kGuaranteedExchangeBytes);
   ServerConnection::HostUsage& host = *connection.host_usage;

@@ -62,9 +62,9 @@ class HttpServerThread final : public ServerConnection::Owner {
                     size_t new_bytes) override;
 
   void Accept(const Listener& listener);
-  // Makes room for a new connection from `host` by closing the least recently used evictable
-  // connection. That connection must come from `host` itself or from a host that has more
-  // connections. Returns false if no such connection is found on this thread.
+  // Makes room for a new connection from `host` by closing the least recently used candidate. A
+  // connection is a candidate if its IsEvictable() is true and it comes from `host` or from a host
+  // with more connections. Returns false if no candidate is found on this thread.
   bool EvictConnectionFor(const std::string& host);
   void PauseAccepting();
   void Adopt(std::unique_ptr<Transport> transport, std::string host);

@@ -1,4 +1,4 @@
-// Client credentials, and functions that determine which principal (user) they identify.
+// Client credentials, and functions that map them to a principal (user).
 //
 // Thread safety: all functions are stateless.
 #ifndef SYNOD_SERVICES_API_AUTH_CREDENTIALS_H_

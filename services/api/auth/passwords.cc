@@ -34,7 +34,7 @@ std::string NewBcryptSetting(int cost) {
 }  // namespace
 
 absl::StatusOr<std::string> HashPassword(const std::string& password, int cost) {
-  // Matches etcd, which returns the bcrypt library's message with code Unknown.
+  // As in etcd, return the bcrypt library's error message with the status code Unknown.
   if (password.size() > kMaxPasswordBytes) {
     return absl::UnknownError("bcrypt: password length exceeds 72 bytes");
   }
@@ -51,8 +51,8 @@ std::string DummyPasswordHash(const std::string& password, int cost) {
 }
 
 bool VerifyPassword(const std::string& password, const std::string& hash, int dummy_cost) {
-  // Accept only bcrypt. A client can store an arbitrary hash. With some of libcrypt's other
-  // algorithms, verifying a crafted hash could use unbounded memory.
+  // Accept only bcrypt hashes. A client can store an arbitrary hash, and some of libcrypt's other
+  // algorithms could use unbounded memory to verify a maliciously crafted one.
   if (!absl::StartsWith(hash, "$2") || password.find('\0') != std::string::npos) {
     DummyPasswordHash(password, dummy_cost);
     return false;

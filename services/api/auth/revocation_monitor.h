@@ -1,6 +1,6 @@
-// Rechecks the credentials of an event loop's long-lived calls whenever users or roles change. This
-// ensures that even an idle stream is closed when its user is deleted or the user's password
-// changes.
+// Whenever users or roles change, rechecks the credentials of all long-lived calls on one event
+// loop. This ensures that even an idle stream is closed when its user is deleted or the user's
+// password changes.
 //
 // The monitor polls, so it detects a change only after a delay. Calls must therefore also check
 // their credentials before they send new data.

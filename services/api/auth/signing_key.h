@@ -21,8 +21,8 @@ class SigningKey {
     std::string private_file{};
   };
 
-  // Loads a key. Returns InvalidArgument if the algorithm is unknown, or if the keys do not match
-  // the algorithm or each other.
+  // Loads a key. Returns InvalidArgument if the algorithm is unknown, if a key does not suit the
+  // algorithm, or if the public and private keys do not match.
   static absl::StatusOr<std::shared_ptr<const SigningKey>> Load(const std::string& algorithm,
                                                                 const Files& files);
 

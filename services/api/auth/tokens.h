@@ -1,7 +1,7 @@
 // Auth tokens, implemented as JSON Web Tokens (RFC 7519) with etcd's claims.
 //
 // Tokens are stateless, so they are valid on every member and survive restarts. With
-// --auth-token=simple, they are signed with a replicated secret in the auth store (see
+// --auth-token=simple, they are signed with a secret that is kept in the replicated auth store (see
 // kv::EnableAuth). With --auth-token=jwt, the operator provides the keys. A token becomes invalid
 // when it expires, when the user's password changes, or when the user is deleted.
 //
@@ -63,8 +63,8 @@ class TokenProvider {
   std::string Sign(const std::string& user, const kv::AuthStore& auth_store) const;
 
   // Returns the principal that `token` identifies. Returns nullopt if the token is invalid, expired
-  // or revoked. Also returns nullopt if the token's user is not in `auth_store`, which may be
-  // stale.
+  // or revoked. Also returns nullopt if the token's user is not in `auth_store`. This can happen to
+  // a valid token if `auth_store` is stale.
   std::optional<kv::Principal> Authenticate(absl::string_view token,
                                             const kv::AuthStore& auth_store) const;
 
@@ -72,8 +72,8 @@ class TokenProvider {
   struct Claims {
     kv::Principal principal;
     absl::Time expiry;
-    // The key that verified the token. Cached claims are used only if this is still the current
-    // key, because another thread may replace the key at any time.
+    // The key that was used to verify the token. Another thread may replace the current key at any
+    // time, so cached claims are valid only while the two keys match.
     std::shared_ptr<const SigningKey> key;
   };
 

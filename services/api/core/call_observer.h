@@ -11,8 +11,8 @@ namespace synod::api {
 
 using etcd::Method;
 
-// Number of methods that are reported to the observer. They come first in the Method enum. The
-// remaining methods are long-lived streams and are not reported.
+// The first kObservedMethodCount RPCs in the Method enum are reported to the observer. The
+// remaining RPCs are long-lived streams and are not reported.
 inline constexpr int kObservedMethodCount = static_cast<int>(Method::kSnapshot);
 
 // Returns the method's path without the leading slash, e.g. "etcdserverpb.KV/Range".
@@ -20,8 +20,8 @@ inline absl::string_view MethodName(Method method) {
   return etcd::GetMethodInfo(method).path.substr(1);
 }
 
-// Thread safety: the methods may be called from any thread. They are on the request path, so they
-// must be fast.
+// Thread safety: the callbacks may run on any thread. They are on the request path, so they must be
+// fast.
 class CallObserver {
  public:
   virtual ~CallObserver() = default;

@@ -21,8 +21,8 @@ constexpr size_t kRequestBudgetBytes = 128 << 20;
 constexpr size_t kResponseBudgetBytes = 192 << 20;
 constexpr size_t kResponseBytesPerClient = 32 << 20;
 
-// Limits on concurrent backups. kBackupReserves (see common/limits/fair_share.h) is chosen so that
-// a connection can run at most two backups, and a principal at most three.
+// Limits on concurrent backups. kBackupReserves (see common/limits/fair_share.h) is chosen to allow
+// at most two backups per connection and three per principal.
 constexpr size_t kMaxBackups = 4;
 constexpr FairShare::Reserves kBackupReserves = {1, 2, 2, 2};
 
@@ -53,8 +53,8 @@ CallEnvironment::CallEnvironment(ClientServerOptions server_options, cluster::Ba
   name = status.name;
 }
 
-// If a proxy forwarded the request, the certificate identifies the proxy rather than the client, so
-// it is ignored.
+// Ignores the certificate if a proxy forwarded the request, because the certificate then identifies
+// the proxy rather than the client.
 std::string CallEnvironment::CertificateName(const GrpcCallArgs& args) const {
   if (!options.cert_common_name_auth) return "";
   for (const char* proxy_header : {etcd::kForwardedKey, "grpcgateway-accept"}) {

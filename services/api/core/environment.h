@@ -1,7 +1,7 @@
 // The state shared by RPCs: options, resource limits, thread pools and the backend.
 //
-// Thread safety: a CallEnvironment may be used from any thread. The read gate and the revocation
-// monitor of a LoopEnvironment may be used only on its event loop.
+// Thread safety: a CallEnvironment may be used from any thread. LoopEnvironment's `read_gate` and
+// `revocation_monitor` may be used only on their event loop.
 #ifndef SYNOD_SERVICES_API_CORE_ENVIRONMENT_H_
 #define SYNOD_SERVICES_API_CORE_ENVIRONMENT_H_
 
@@ -31,8 +31,8 @@ struct CallEnvironment {
   // `node_backend` must outlive this object.
   CallEnvironment(ClientServerOptions server_options, cluster::Backend* node_backend);
 
-  // Returns the common name of the client certificate, or an empty string if the name must not be
-  // used for authentication.
+  // Returns the Common Name (CN) of the client certificate, or an empty string if the name must not
+  // be used for authentication.
   std::string CertificateName(const GrpcCallArgs& args) const;
 
   cluster::Backend* const backend;
@@ -45,7 +45,7 @@ struct CallEnvironment {
 
   StartupGate startup_gate;
 
-  // Declaration order matters: each member may depend on earlier ones.
+  // Declaration order matters: each field may depend on earlier ones.
   MemoryBudget request_budget;
   MemoryBudget response_budget;
   MemoryBudget stream_budget;  // Counts long-lived calls rather than bytes.

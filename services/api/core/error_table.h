@@ -15,8 +15,8 @@
 namespace synod::api {
 
 // These functions return OK for kNone. The message for kResponseTooLarge mentions the size limit
-// for write responses. Read responses have a different limit, so use ResponseTooLargeError() for
-// them.
+// for write responses. For reads, which have a different limit, use ResponseTooLargeError()
+// instead.
 absl::Status ToStatus(kv::Error error);
 absl::Status ToStatus(cluster::MemberRejection rejection);
 absl::Status ToStatus(group::Failure failure);

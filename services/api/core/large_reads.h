@@ -1,7 +1,7 @@
-// Schedules reads that have large responses. They run one at a time, in round-robin order across
-// clients. Responses count against a per-client memory limit until the client has received them. A
-// client that has reached its limit is skipped until it receives some of its responses, so a slow
-// client does not delay the others.
+// Schedules reads that have large responses. The reads run one at a time, and clients take turns. A
+// response counts toward its client's memory limit until the client has received it. A client that
+// has reached its limit is skipped until it receives some of its responses, so a slow client does
+// not delay the others.
 // Thread safety: all methods may be called from any thread.
 #ifndef SYNOD_SERVICES_API_CORE_LARGE_READS_H_
 #define SYNOD_SERVICES_API_CORE_LARGE_READS_H_

@@ -48,7 +48,7 @@ struct ClientServerOptions {
   // Watch streams are closed when quorum_contact_timeout or stall_timeout is exceeded, or when no
   // leader has been known for longer than quorum_contact_timeout.
 
-  // Interval between watch progress notifications. Up to 10% of jitter is added.
+  // Interval between watch progress notifications. Up to 10% jitter is added.
   absl::Duration watch_progress_interval = absl::Minutes(10);
 
   // `dir` is the scratch directory in which the records of a backup are sorted (see

@@ -1,7 +1,7 @@
 // A gate that opens when the first linearizable read after startup succeeds. It never closes again.
 //
-// While the gate is closed, the local state may be empty or arbitrarily stale. In particular, it
-// may show authentication as disabled even though the cluster has enabled it.
+// While the gate is closed, the local state may be empty or arbitrarily stale. In particular, the
+// state may show authentication as disabled even though the cluster has enabled it.
 //
 // Thread safety: all methods may be called from any thread.
 #ifndef SYNOD_SERVICES_API_CORE_STARTUP_GATE_H_

@@ -15,9 +15,9 @@ constexpr int64_t kMaxTotalCostInFlight = 4 * kv::kMaxApplyCost;
 // Expected apply time of a write that costs kv::kMaxApplyCost.
 constexpr absl::Duration kMaxExpectedApplyTime = absl::Milliseconds(10);
 constexpr int kPauseFactor = 3;
-// After a slow write, its client is paused for at most this long. Without this limit, a stall of
-// the process or the disk could make one write look so slow that its client would be locked out for
-// a long time.
+// Maximum time for which a client is paused after a slow write. A process or disk stall can make
+// one write look very slow. Without this limit, such a stall could lock the client out for a long
+// time.
 constexpr absl::Duration kMaxClientPause = absl::Seconds(3);
 
 }  // namespace
@@ -50,8 +50,8 @@ std::vector<WriteQueue::Write> WriteQueue::TakeReady(absl::Duration now) {
     // expired.
     if (account.CanStart(now)) {
       const Charge charge = account.waiting_writes.front().charge;
-      // Stop if this write would exceed the total cost limit. Letting cheaper writes overtake it
-      // could starve it.
+      // Stop if this write would exceed the total cost limit. If cheaper writes were allowed to go
+      // first, this write could starve.
       if (cost_in_flight_ + charge.cost > kMaxTotalCostInFlight) break;
       cost_in_flight_ += charge.cost;
       account.cost_in_flight += charge.cost;

@@ -1,5 +1,5 @@
-// Decides when expensive writes are proposed, so that each client gets a fair share of the applier,
-// the thread that applies the log to the store.
+// Decides when expensive writes are proposed. The goal is to give each client a fair share of the
+// applier (the thread that applies the log to the store).
 //
 // The log is applied in order, so a write waits for everything that was proposed before it.
 // Fairness therefore has to be enforced before proposing:
@@ -55,7 +55,8 @@ class WriteQueue {
   // queue.
   bool Add(Write write, absl::Duration now);
 
-  // Removes and returns the writes that may start. Finish() must be called for each of them.
+  // Removes and returns the writes that are ready to start. Finish() must be called for each of
+  // them.
   std::vector<Write> TakeReady(absl::Duration now);
 
   // Removes and returns the waiting writes whose deadline has passed. Also resumes clients whose

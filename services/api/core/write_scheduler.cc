@@ -11,7 +11,7 @@ constexpr size_t kMaxWaitingWrites = 32'768;
 // How often the scheduler checks for expired writes and for paused clients that may resume.
 constexpr absl::Duration kWritePollInterval = absl::Milliseconds(10);
 
-// A write that has timed out still counts as in flight, for at most this long.
+// After a write times out, it continues to count as in flight for at most this long.
 constexpr absl::Duration kMaxInFlightTimeAfterDeadline = absl::Seconds(3);
 
 }  // namespace
@@ -78,8 +78,7 @@ void WriteScheduler::RunAfterApplierCatchesUp(std::function<void(absl::Duration)
   const absl::Duration start = backend_->Now();
   auto done = [this, alive = lifetime_.token(), release = std::move(release),
                start](group::Failure failure) {
-    // With any other result, the read was delayed by the lack of a quorum rather than by the
-    // applier.
+    // Any result other than these two means that the wait was for a quorum, not for the applier.
     const bool waited_for_applier =
         failure == group::Failure::kNone || failure == group::Failure::kTimeoutNotApplied;
     alive.RunIfAlive(

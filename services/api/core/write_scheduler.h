@@ -42,14 +42,15 @@ class WriteScheduler {
   // FinishUnqueued() for it. Lock-free.
   bool TryStartUnqueued(int64_t cost);
 
-  // Calls `write.start` when the write is scheduled, or `write.expire` if its deadline passes
-  // first. If the client has used up its share of the queue, returns false without calling either
-  // callback.
+  // Queues `write`. Calls `write.start` when the write's turn comes, or `write.expire` if the
+  // deadline passes first. If the client has used up its share of the queue, returns false without
+  // calling either callback.
   bool Submit(WriteQueue::Write write);
 
-  // Reports the outcome of a started write. A write that timed out may still be waiting in the log
-  // to be applied. It therefore remains in flight until the scheduler has completed a linearizable
-  // read. Otherwise a client could use short deadlines to fill the log with slow writes.
+  // Reports the outcome of a started write. A write that timed out may still be in the log, waiting
+  // to be applied. It therefore counts as in flight until a linearizable read shows that this node
+  // has caught up with the log. Otherwise a client could use short deadlines to fill the log with
+  // slow writes.
   void Finish(const WriteQueue::Charge& charge, const group::ProposeOutcome& outcome);
   void FinishUnqueued(int64_t cost, const group::ProposeOutcome& outcome);
 

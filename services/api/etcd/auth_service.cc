@@ -62,9 +62,9 @@ class AuthenticateCall final
       return Fail(absl::UnknownError(
           "auth: authentication failed, password was given for no password user"));
     }
-    // The caller is not authenticated yet, so the hashing pool treats each combination of host and
-    // requested user name as a separate client. Repeated failed logins for one user therefore do
-    // not delay other users. All unknown names count as a single user.
+    // The hashing pool is shared fairly among clients. This caller is not authenticated yet, so
+    // identify it by its host and the requested user name. Repeated failed logins for one user
+    // therefore do not delay other users. All unknown names count as a single user.
     ClientId client_id = client();
     client_id.principal = absl::HashOf(client_id.principal, user == nullptr ? "" : request_.name());
     SchedulePasswordHash(client_id, [this, hash = user == nullptr ? "" : user->password_hash] {
@@ -221,10 +221,10 @@ class SetPasswordCall final : public UnaryCall<Request, Response, PasswordHashin
     this->Propose(kv::AuthRequest{ToAuthChange(this->request_, *hash)});
   }
 
-  // If the request ID is a duplicate, verify here that both attempts used the same password. The
-  // state machine cannot do that, because the two hashes have different salts. It could compare
-  // fast, unsalted hashes, but storing those in the log would expose the password to guessing
-  // attacks.
+  // If an earlier attempt used the same request ID, verify here that it also used the same
+  // password. The state machine cannot do that, because the two hashes have different salts. It
+  // could compare fast, unsalted hashes, but storing those in the log would expose the password to
+  // guessing attacks.
   void OnApplied(kv::Result result) override {
     auto* const stored_response = std::get_if<kv::AuthResponse>(&result.response);
     if (!result.is_duplicate || stored_response == nullptr) return this->Reply(result.revision);

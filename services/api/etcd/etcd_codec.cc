@@ -111,7 +111,7 @@ int CountOperations(const pb::TxnRequest& txn) {
 
 absl::Status Translate(const pb::TxnRequest& in, int max_ops, kv::TxnRequest& out);
 
-// If `in` is a nested transaction, `max_ops` is the number of operations that it may still use.
+// If `in` is a nested transaction, each of its lists may have up to `max_ops` elements.
 absl::Status Translate(const pb::RequestOp& in, int max_ops, kv::Operation& out) {
   switch (in.request_case()) {
     case pb::RequestOp::kRequestRange:
@@ -149,8 +149,8 @@ absl::Status Translate(const pb::TxnRequest& in, int max_ops, kv::TxnRequest& ou
   return status.ok() ? translate(in.failure(), out.failure) : status;
 }
 
-// Converts the responses of a transaction's operations in order, and tracks the revision at which
-// each operation ran. The revision increases once, at the first operation that modifies the store.
+// Converts the responses in a transaction one by one, and tracks the revision at which each
+// operation ran. The revision increases once, at the first operation that modifies the store.
 class TxnResponseConverter {
  public:
   TxnResponseConverter(const kv::TxnResponse& txn, kv::Revision final_revision)

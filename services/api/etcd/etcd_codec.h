@@ -23,9 +23,9 @@ kv::DeleteRangeRequest FromProto(const etcdserverpb::DeleteRangeRequest& in);
 // Converts a transaction. Returns the first error found. The order of the checks and the error
 // messages match etcd's (checkTxnRequest in v3rpc/key.go). A transaction with more than `max_ops`
 // operations is rejected before any memory is allocated for its operations. Empty operations and
-// operations that fail kv::Validate() are also rejected. An unknown kind of comparison results in
-// InvalidArgument, whereas etcd evaluates it as true. To detect overlapping writes, the caller must
-// pass the result to kv::Validate().
+// operations that fail kv::Validate() are also rejected. A comparison of an unknown kind is
+// rejected with InvalidArgument, whereas etcd evaluates such a comparison as true. To detect
+// overlapping writes, the caller must pass the result to kv::Validate().
 absl::Status FromProto(const etcdserverpb::TxnRequest& in, int max_ops, kv::TxnRequest& out);
 
 // These functions move the strings out of `in`. They do not set the top-level response header.

@@ -16,9 +16,9 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-// Size of the envelope that etcd adds to a proposal and counts toward the size limit. The envelope
-// has two parts. The field tag and length prefix take 4 bytes for requests of up to 2 MiB. The
-// header with the request ID takes 14 bytes.
+// etcd wraps each proposal in an envelope, which counts toward the size limit. The envelope has two
+// parts. The field tag and length prefix take 4 bytes for requests of up to 2 MiB. The header with
+// the request ID takes 14 bytes.
 constexpr size_t kEnvelopeBytes = 4 + 14;
 
 template <class Request, class Response>

@@ -61,9 +61,9 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
     const auto* revoke_response = std::get_if<kv::LeaseRevokeResponse>(&result.response);
     if (revoke_response == nullptr || !revoke_response->more) return Reply(result.revision);
     // The lease still has keys, so propose the rest of the revocation. The grant ID distinguishes
-    // this lease from a later one with the same lease ID. It makes the follow-up write idempotent,
-    // so that write needs no request ID. If the client retries the revocation, the stored result
-    // supplies the same grant ID.
+    // this lease from a later one with the same lease ID. The follow-up write is therefore
+    // idempotent and needs no request ID. If the client retries the revocation, the stored result
+    // of its first attempt contains the same grant ID.
     ProposeFollowUp(kv::LeaseRevokeRequest{
         .id = revoke_response->id, .grant_id = revoke_response->grant_id, .allow_large = true});
   }
@@ -158,8 +158,8 @@ class LeaseLeasesCall final : public UnaryCall<pb::LeaseLeasesRequest, pb::Lease
 // A LeaseKeepAlive stream. As in etcd, responses are sent in request order. Renewals are processed
 // concurrently, because a client may renew thousands of leases at once.
 //
-// The call runs on its event loop, and backend results are posted to that loop. It finishes only
-// when no renewals are outstanding.
+// The call runs on its event loop, and backend results are posted to that loop. The call finishes
+// only when no renewals are outstanding.
 class LeaseKeepAliveCall final : public AdmittedCall {
  public:
   LeaseKeepAliveCall(const LoopEnvironment& environment, const GrpcCallArgs& args)
@@ -297,8 +297,8 @@ class LeaseKeepAliveCall final : public AdmittedCall {
     End(grant_id.status());
   }
 
-  // If `grant_id` is nonzero, renews only the lease for which permissions were checked, and never a
-  // later lease with the same ID.
+  // A nonzero `grant_id` identifies the lease whose permissions were checked. It prevents the
+  // renewal of a later lease with the same lease ID.
   void Renew(RenewalRef renewal_ref, int64_t grant_id) {
     const cluster::LeaseQuery query{.id = renewal_ref.id, .renew = true, .grant_id = grant_id};
     server_.backend->QueryLease(

@@ -132,7 +132,7 @@ class AlarmCall final : public UnaryCall<pb::AlarmRequest, pb::AlarmResponse> {
   }
 };
 
-// Unlike in etcd, defragmentation does not block reads or writes. It is canceled when the client
+// Unlike in etcd, defragmentation does not block reads or writes. It stops if the client
 // disconnects, so clients should use a long timeout.
 class DefragmentCall final : public UnaryCall<pb::DefragmentRequest, pb::DefragmentResponse> {
  public:

@@ -1,8 +1,8 @@
 // Implements the Maintenance/Snapshot RPC, which streams an online backup.
 //
-// A worker thread first copies the store. After that, each chunk is produced on a pool thread once
-// the previous chunk has been sent. A slow client therefore ties up some memory and the disk space
-// for the copy, but it does not block a thread.
+// A worker from a thread pool first copies the store. Whenever a chunk has been sent, a worker
+// produces the next one. A slow client therefore ties up some memory and the disk space for the
+// copy, but it does not block a thread.
 #include <functional>
 #include <memory>
 #include <string>
@@ -78,8 +78,8 @@ class SnapshotCall final : public AdmittedCall {
     if (TryStartWork()) Post(environment_.range_read_pool, [this] { SendNextChunk(); });
   }
 
-  // If a worker is active, it notices the cancellation itself. Otherwise, end the call on a pool
-  // thread, because deleting the copy of the store may be slow.
+  // An active worker notices the cancellation by itself. If there is none, schedule a worker to end
+  // the call, because deleting the copy of the store may be slow.
   void OnCancel() override {
     if (TryStartWork()) Post(environment_.range_read_pool, [this] { End(ClientCancelledError()); });
   }

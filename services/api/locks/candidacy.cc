@@ -24,8 +24,8 @@ constexpr size_t kValueCopies = 3;
 constexpr size_t kLeaseSuffixBytes = 18;
 
 // A candidate withdraws from the queue by deleting its key. If the deletion fails, for example
-// because the cluster has no leader, it is retried. By the last attempt, the key's lease has
-// usually expired anyway.
+// because the cluster has no leader, the candidate retries. By the last attempt, the key's lease
+// has usually expired anyway.
 constexpr int kMaxWithdrawAttempts = 60;
 constexpr absl::Duration kWithdrawRetryInterval = absl::Seconds(1);
 
@@ -60,8 +60,8 @@ kv::TxnRequest CandidateCall::BuildEnqueueTxn() {
   const kv::PutRequest put{.key = key_, .value = value_.value_or(""), .lease = lease_};
   kv::TxnRequest txn = TxnIfCreatedAt(0, key_, put);
   txn.failure.emplace_back(kv::RangeRequest{.key = key_, .keys_only = true});
-  // If the key already exists, overwrite it. An earlier call may still be using the key. The new
-  // mod revision prevents that call from deleting the key when it withdraws.
+  // If the key already exists, overwrite it. An earlier Lock or Campaign call may still be using
+  // the key. If that call withdraws, the new mod revision prevents it from deleting the key.
   kv::PutRequest overwrite = put;
   overwrite.ignore_value = !value_.has_value();
   txn.failure.emplace_back(std::move(overwrite));

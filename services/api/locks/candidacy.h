@@ -8,8 +8,8 @@
 //      would block the other candidates. If the cluster is unreachable, the key is deleted when its
 //      lease expires.
 //   3. As an exception, a key is never deleted if another call with the same lease may be using it.
-//      That is possible if a later call has overwritten the key, or if an earlier call created the
-//      key and the key is now first in the queue.
+//      There are two such cases: a later call has overwritten the key, or the key was created by an
+//      earlier call and is now first in the queue.
 //
 // Thread safety: same as WaitingCall.
 #ifndef SYNOD_SERVICES_API_LOCKS_CANDIDACY_H_

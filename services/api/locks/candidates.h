@@ -1,7 +1,7 @@
 // The key layout of locks and elections, compatible with etcd's client library. Each candidate
 // creates the key NAME/LEASE, where LEASE is the lease ID in hexadecimal. The key exists until the
-// candidate deletes it or the lease ends. The candidate with the oldest key under NAME holds the
-// lock or is the leader. The other candidates wait in creation order.
+// candidate deletes it or the lease ends. The candidate with the oldest key under NAME is the lock
+// holder or the election winner. The other candidates wait in creation order.
 //
 // Source: etcd, client/v3/concurrency.
 // Thread safety: all functions are stateless.
@@ -43,7 +43,7 @@ CandidateResult FindHolder(const kv::ReadView& view, const CandidateRange& candi
 struct QueuePosition {
   bool own_key_exists = false;  // False if the key was deleted or its lease expired.
   // The key directly ahead in the queue, without its value. To avoid a thundering herd, each
-  // candidate waits only for its predecessor to be deleted.
+  // candidate waits only for the deletion of this key.
   std::optional<kv::KeyValue> predecessor{};
 };
 // `own_key` must contain the candidate's key and creation revision.

@@ -46,7 +46,7 @@ class LeaderKeyCall : public UnaryCall<Request, Response, WaitingCall> {
 
  private:
   virtual kv::Operation BuildOperation() const = 0;
-  virtual bool requires_leadership() const = 0;
+  virtual bool fails_if_not_leader() const = 0;
 
   void Start() final {
     const v3electionpb::LeaderKey& leader = this->request_.leader();
@@ -61,7 +61,7 @@ class LeaderKeyCall : public UnaryCall<Request, Response, WaitingCall> {
     this->Propose(std::move(txn));
   }
   void OnApplied(kv::Result result) final {
-    if (requires_leadership() && !std::get<kv::TxnResponse>(result.response).succeeded) {
+    if (fails_if_not_leader() && !std::get<kv::TxnResponse>(result.response).succeeded) {
       return this->Fail(NotLeaderError());
     }
     this->Reply(result.revision);
@@ -81,7 +81,7 @@ class ProclaimCall final
                           .lease = leader.lease(),
                           .ignore_lease = leader.lease() == 0};
   }
-  bool requires_leadership() const override { return true; }
+  bool fails_if_not_leader() const override { return true; }
 };
 
 class ResignCall final
@@ -93,7 +93,7 @@ class ResignCall final
   kv::Operation BuildOperation() const override {
     return kv::DeleteRangeRequest{.key = request_.leader().key()};
   }
-  bool requires_leadership() const override { return false; }
+  bool fails_if_not_leader() const override { return false; }
 };
 
 class LeaderCall final

@@ -1,5 +1,5 @@
-// Each function registers the methods of one of etcd's concurrency services in `methods`.
-// `environment` and `watch_service` must outlive the registered methods.
+// Each function adds the RPCs of one etcd concurrency service to `methods`. `environment` and
+// `watch_service` must outlive the registered methods.
 #ifndef SYNOD_SERVICES_API_LOCKS_LOCK_SERVICES_H_
 #define SYNOD_SERVICES_API_LOCKS_LOCK_SERVICES_H_
 

@@ -1,6 +1,7 @@
 // A server-streaming call for which only the latest value matters. While one value is being sent,
-// at most one more can be pending, and a newer value replaces it. The server therefore buffers at
-// most two values for a slow client, and the client always receives the latest value eventually.
+// at most one more can be pending. Publishing a newer value replaces the pending one. The server
+// therefore buffers at most two values for a slow client, and the client always receives the latest
+// value eventually.
 //
 // Thread safety: Publish() and End() may be called from any thread.
 #ifndef SYNOD_SERVICES_API_STATUS_LATEST_STREAM_H_

@@ -47,9 +47,9 @@ wire::View BuildFullView(const cluster::Backend& backend) {
   return view;
 }
 
-// Removes the fields that only authorized clients may see, as in the MemberList and Status RPCs.
-// The node's own ID and name are kept because they are not secret: every response carries them,
-// even the response to AuthStatus, which requires no authentication.
+// Removes the fields that only authorized clients may see. The MemberList and Status RPCs protect
+// the same information. The node's own ID and name are kept because they are not secret: every
+// response carries them, even the response to AuthStatus, which requires no authentication.
 wire::View ToRestrictedView(wire::View view, bool starting) {
   wire::Restriction& restriction = *view.mutable_restriction();
   restriction.set_starting(starting);
@@ -73,9 +73,9 @@ struct ViewService::Views {
         restricted(ToRestrictedView(full, starting)),
         state(environment.backend->View()) {}
 
-  // True until the node has completed its first linearizable read. Must be initialized before
-  // `state`. This order guarantees that if `starting` is false, `state` is at least as recent as
-  // that read.
+  // True until the node has completed its first linearizable read. This field must be initialized
+  // before `state`, so that `state` is at least as recent as that read whenever `starting` is
+  // false.
   const bool starting;
   const wire::View full;
   const wire::View restricted;

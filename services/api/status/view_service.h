@@ -2,8 +2,8 @@
 // and tools.
 //
 // While authentication is enabled, only callers with a valid token or a verified client certificate
-// see the member list. Other callers get a restricted view that omits the list. With that view, a
-// balancer can still route requests to the addresses that it already knows.
+// see the member list. Other callers get a restricted view that omits the list. The restricted view
+// still lets a balancer route requests to the addresses that it already knows.
 //
 // Thread safety: all methods may be called from any thread.
 #ifndef SYNOD_SERVICES_API_STATUS_VIEW_SERVICE_H_
@@ -45,7 +45,7 @@ class ViewService final
   // `environment` must outlive the service.
   explicit ViewService(const CallEnvironment* environment);
 
-  // Registers the WatchView method. The service must outlive all calls to it.
+  // Registers the WatchView method. The service must outlive all WatchView calls.
   void Register(GrpcMethods& methods);
 
   // Sends the current view to the streams whose interval has elapsed, or to all streams if

@@ -45,7 +45,7 @@ class ChangeWaitRegistry {
   void End(uint64_t id, const absl::Status& status);
   void EndAll(const absl::Status& status);
 
-  // Completes the waits that were triggered by the hub's last RunOnce().
+  // Ends the waits that were triggered by the hub's last RunOnce().
   void CompleteTriggeredWaits();
 
  private:

@@ -240,7 +240,7 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, const pb::WatchCreateRe
   return true;
 }
 
-// A stream stays open when its token expires, but it is closed when the user's password changes.
+// A stream stays open when its token expires but is closed when the user's password changes.
 void WatchService::RecheckPermissions(const kv::ReadView& view) {
   const kv::AuthStore& auth_store = view.auth();
   const AuthVersion version = VersionOf(auth_store);
@@ -268,9 +268,9 @@ void WatchService::RecheckPermissions(const kv::ReadView& view) {
 
 void WatchService::EndAllAfterLosingContact() {
   const absl::Status no_leader_error = ToStatus(group::Failure::kNoLeader);
-  // Send the "no leader" error only on streams that require a leader, because etcd clients pass it
-  // on to the application. All other streams get the error below, which makes clients reconnect
-  // automatically.
+  // Send the "no leader" error only on streams that require a leader, because etcd clients report
+  // that error to the application. All other streams get the error below, which makes clients
+  // reconnect automatically.
   const absl::Status isolation_error = absl::UnavailableError(
       "synod: member lost contact with the cluster; resume the watch on another endpoint");
   while (!streams_.empty()) {

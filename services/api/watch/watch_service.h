@@ -3,13 +3,13 @@
 //
 // The watch thread owns the watch::Hub, which holds all watchers on the node. The thread wakes up
 // after the state machine has applied entries. It reads the changes from the latest view and passes
-// the watch events to the event loops. Watchers therefore block neither writes nor the event loops.
+// the watch events to the event loops. As a result, watchers never block writes or the event loops.
 //
 // When authentication is enabled, watchers are checked against the current permissions. Unlike in
 // etcd, a watcher is canceled when its permission is revoked. A stream is closed when its user is
 // deleted or the user's password changes. This is enforced in two places:
-//   - RevocationMonitor periodically rechecks the user who opened the stream, as it does for every
-//     long-lived call. This check also covers streams that have no watchers.
+//   - For every long-lived RPC, RevocationMonitor periodically rechecks the user who started it.
+//     This check also covers streams that have no watchers.
 //   - Before delivering events, the watch thread rechecks the user who created the watchers, so no
 //     events leak after a revocation. Streams opened without authentication get only this check.
 //
@@ -51,11 +51,11 @@ class WatchService final : private WatchStream::Owner {
   explicit WatchService(const CallEnvironment* environment);
   ~WatchService() override;
 
-  // Registers the Watch method. The service must outlive all calls to it.
+  // Registers the Watch method. The service must outlive all Watch RPCs.
   void Register(const LoopEnvironment& environment, GrpcMethods& methods);
 
-  // Calls ChangeWaitRegistry::Begin() on the watch thread, where `callback` also runs. Returns the
-  // wait ID.
+  // Starts waiting for a change (see ChangeWaitRegistry::Begin()) and returns the ID of the wait.
+  // `callback` runs on the watch thread.
   uint64_t AwaitChange(ChangeWaitRegistry::Request request, ChangeWaitRegistry::Callback callback);
   // Ends the wait with a CANCELLED status. Does nothing if the wait has already ended.
   void CancelWait(uint64_t wait_id);
@@ -74,8 +74,8 @@ class WatchService final : private WatchStream::Owner {
     absl::Duration next_progress_time;  // On the backend's clock.
     // The principal that created the watchers. Empty if authentication is disabled.
     kv::Principal creator{};
-    // Set to the auth store's version when the stream's token is rejected. Without this, every
-    // request would verify the rejected token's signature again.
+    // The version of the auth store at which the stream's token was rejected. Remembering the
+    // rejection avoids verifying the token's signature again for every request.
     std::optional<AuthVersion> token_rejected_at_version{};
     // Requests that have not been handled yet. Clients expect responses in request order, so while
     // one request waits for a linearizable read, all later requests must wait too.

@@ -22,8 +22,8 @@ constexpr size_t kMaxBufferedEventBytes = 256 << 10;
 // responses exceed this size.
 constexpr size_t kMaxBufferedControlBytes = 4 << 20;
 
-// Per-stream limits on the total size of requests waiting to be handled. They do not apply to a
-// request that arrives when no other request is waiting.
+// Per-stream limits on the total size of requests waiting to be handled. A request may exceed them
+// if no other request is waiting.
 constexpr size_t kMaxPendingRequestBytes = 16 << 20;
 constexpr size_t kMaxAnonymousPendingRequestBytes = 64 << 10;
 constexpr size_t kPerRequestOverheadBytes = 128;  // Memory overhead of each queued request.
@@ -118,8 +118,8 @@ void WatchStream::OnAllSent() {
   owner_->OnWritable(id_);
 }
 
-// A client may read as slowly as it likes, unless its unread events are charged to the memory
-// budget shared by all streams.
+// A slow reader is tolerated only while its unread events take up none of the memory budget that
+// all streams share.
 bool WatchStream::AllowsSlowReader() const {
   absl::MutexLock lock(&mutex_);
   return large_event_memory_.charged_bytes() == 0;

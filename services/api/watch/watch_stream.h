@@ -81,7 +81,7 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   void OnRevisionTooLarge(const watch::Watcher& watcher, kv::Revision revision) override;
 
  private:
-  // Buffered gRPC frames, and how many of their bytes count against the memory budget.
+  // Buffered gRPC frames, with the number of bytes that are charged to the memory budget.
   struct Frames {
     std::string bytes{};
     size_t large_event_bytes = 0;

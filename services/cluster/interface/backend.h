@@ -2,8 +2,7 @@
 // in tests.
 //
 // Thread safety: all methods may be called from any thread. Each `done` callback runs exactly once,
-// on the node's thread pool for completion callbacks. A callback may read from the store if the
-// read is quick.
+// on one of the node's completion threads. A callback may read from the store if the read is quick.
 #ifndef SYNOD_SERVICES_CLUSTER_INTERFACE_BACKEND_H_
 #define SYNOD_SERVICES_CLUSTER_INTERFACE_BACKEND_H_
 
@@ -71,7 +70,7 @@ class Backend {
   virtual std::shared_ptr<const kv::ReadView> View() const = 0;
 
   // Checks a request against the local state (see StateMachine::Precheck). Returns an error if an
-  // active alarm blocks the request or if the request lacks a required user identity. Returns kNone
+  // active alarm blocks the request, or if the request requires a user but has none. Returns kNone
   // otherwise.
   virtual kv::Error CheckAdmission(const kv::Request& request,
                                    const kv::CommandHeader& header) const = 0;

@@ -51,8 +51,8 @@ class SnapshotStream {
  public:
   virtual ~SnapshotStream() = default;
 
-  // Returns the next message, or nullopt if that message has not arrived yet. Must not be called
-  // after it has returned SnapshotEnd.
+  // Returns the next message, or nullopt if that message has not arrived yet. Do not call Poll()
+  // again after receiving SnapshotEnd.
   virtual std::optional<SnapshotMessage> Poll() = 0;
 };
 
@@ -78,9 +78,9 @@ class PeerClient {
   virtual void Send(std::vector<paxos::Message> messages) = 0;
 
   // Forwards a membership change to the leader. `deadline` is a monotonic time. A
-  // FailedPrecondition error guarantees that the membership has not changed. One cause of this
-  // error is that `leader` is no longer the leader. After any other error, the outcome is unknown.
-  // Cancelled means that this member is stopping.
+  // FailedPrecondition error guarantees that the membership has not changed. For example, this
+  // error is returned if `leader` is no longer the leader. After any other error, the outcome is
+  // unknown. Cancelled means that this member is stopping.
   virtual void ForwardMemberChange(NodeId leader, MemberChange change, absl::Duration deadline,
                                    ForwardedChangeCallback done) = 0;
 

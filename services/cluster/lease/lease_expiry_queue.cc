@@ -10,7 +10,7 @@ namespace {
 // Maximum number of leases per checkpoint command.
 constexpr size_t kCheckpointPageSize = 1000;
 
-// Bounds on how long the leader waits to checkpoint a lease after granting or renewing it.
+// Minimum and maximum delay between granting or renewing a lease and checkpointing it.
 constexpr absl::Duration kMinCheckpointDelay = absl::Seconds(2);
 constexpr absl::Duration kMaxCheckpointDelay = absl::Minutes(5);
 

@@ -1,12 +1,13 @@
-// Tracks lease deadlines in the leader's memory. They are replicated only through checkpoints (see
-// below). The caller supplies the current time.
+// Tracks lease deadlines in the leader's memory. Deadlines are replicated only through checkpoints
+// (see below). The caller supplies the current time.
 //
 // A lease is either active or expired. An expired lease can no longer be renewed. It stays in the
 // queue until its revocation has been applied.
 //
 // A checkpoint records a lease's deadline in the log, so that the next leader can honor the
-// deadline. The checkpoint must be cleared before a renewal is acknowledged, or the next leader
-// would expire the lease too early. This class therefore tracks the checkpoint state of each lease.
+// deadline. The checkpoint must be cleared before a renewal is acknowledged. Otherwise, the next
+// leader would expire the lease too early. This class therefore tracks the checkpoint state of each
+// lease.
 //
 // Uses on the order of 100 bytes per lease. Not thread-safe.
 #ifndef SYNOD_SERVICES_CLUSTER_LEASE_LEASE_EXPIRY_QUEUE_H_
@@ -73,7 +74,7 @@ class LeaseExpiryQueue {
   // checkpoint is due
   //   - immediately for a lease that was taken over,
   //   - two seconds after a grant, and
-  //   - half the TTL or five minutes after a renewal, whichever is sooner.
+  //   - after a renewal, once half the TTL or five minutes have passed, whichever is sooner.
   struct CheckpointPage {
     struct DueLease {
       GrantRef ref;

@@ -8,8 +8,8 @@ namespace synod::cluster {
 
 class LeaseRouter::Call final : public LeaderCall {
  public:
-  // Maximum delay between retries. Retries back off, because many queries may be retrying at once
-  // after a leader change.
+  // Maximum delay between retries. The delay grows with each retry, because many queries may be
+  // retrying at once after a leader change.
   static constexpr absl::Duration kMaxRetryDelay = absl::Milliseconds(160);
 
   Call(const LeaseRouter& router, const LeaseQuery& query, absl::Duration deadline,

@@ -14,10 +14,11 @@ namespace {
 constexpr absl::Duration kExpiryPollInterval = absl::Milliseconds(200);
 // Minimum interval between two checkpoints.
 constexpr absl::Duration kCheckpointInterval = absl::Seconds(1);
-// A leader change extends checkpointed leases by the age of the last checkpoint. To limit this
-// extension, the leader writes a checkpoint at least every T / kCheckpointLagDivisor. T is the
-// smaller of two durations: the shortest remaining TTL, and the time since this member became the
-// leader. A stable leader with long-lived leases therefore rarely writes checkpoints.
+// A new leader resumes the lease timers from the last checkpoint, so the leases gain the time that
+// has passed since that checkpoint. To limit this gain, the leader writes a checkpoint at least
+// every T / kCheckpointLagDivisor. T is the smaller of two durations: the shortest remaining TTL,
+// and the time since this member became the leader. A stable leader with long-lived leases
+// therefore rarely writes checkpoints.
 constexpr int kCheckpointLagDivisor = 16;
 
 // Maximum number of small revocations in flight. A revocation is small if its lease has few keys.
@@ -172,8 +173,8 @@ void Lessor::OnRevoked(const paxos::Ballot& ballot, const kv::LeaseRevokeRequest
     }
   }
   if (request.allow_large) {
-    // Before the next large revocation, pause for as long as this one took, so that other writes
-    // can be applied.
+    // Before the next large revocation, give other writes a chance to be applied. The pause lasts
+    // as long as this revocation took.
     group_->leader_tasks().RunAfter(succeeded ? outcome.result.apply_time : kRevokeRetryDelay,
                                     [this, ballot] { AllowNextLargeRevocation(ballot); });
   } else if (succeeded) {  // After a failure, an immediate retry would fail too.
@@ -262,8 +263,8 @@ void Lessor::Query(std::vector<LeaseQuery> queries, absl::Duration deadline,
     {
       absl::MutexLock lock(&mutex_);
       // AwaitReadable() confirms that this member was still the leader after `requested_at`. The
-      // confirmation is valid for only one election timeout, because a new leader extends leases by
-      // only that much.
+      // confirmation expires after one election timeout, because that is all the extra time that a
+      // new leader gives to each lease.
       const bool leadership_confirmed =
           failure == group::Failure::kNone && Now() - requested_at <= options_.election_timeout;
       if (leadership_confirmed && expiry_queue_.has_value() &&

@@ -16,7 +16,7 @@
 //      across leader changes. After a takeover, lease commands from earlier leaders are rejected
 //      by the state machine. The extra election timeout covers any renewal that the previous
 //      leader acknowledges late.
-//   2. A logged deadline is never earlier than one promised by an acknowledged renewal. The first
+//   2. A deadline in the log never cuts short the TTL granted by an acknowledged renewal. The first
 //      renewal after a checkpoint therefore goes through the log, as in etcd.
 //   3. Every proposal includes the lease's grant ID (kv::Lease::grant_id), because the lease can
 //      be revoked and its ID reused while the proposal is in flight.
@@ -85,7 +85,7 @@ class Lessor {
   // Precondition: the checkpoint state of the leases in `request` is kPending.
   void ProposeCheckpoint(const paxos::Ballot& ballot, const kv::LeaseCheckpointRequest& request,
                          DoneCallback done);
-  // Evaluates one query. If a renewal requires clearing the lease's checkpoint first, adds the
+  // Evaluates one query. If the lease cannot be renewed until its checkpoint is cleared, adds the
   // lease to `checkpoints_to_clear`.
   LeaseResult Evaluate(const LeaseQuery& query, const kv::ReadView& view,
                        Deadlines& checkpoints_to_clear) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);

@@ -20,7 +20,7 @@ class Compactor {
  public:
   // Amount of history to retain. One of the fields must be nonzero.
   struct Retention {
-    // The compactor checks for work every period / 10 or every six minutes, whichever is shorter.
+    // The compactor checks for work ten times per period, and at least every six minutes.
     absl::Duration period{};
     kv::Revision revisions = 0;  // The compactor checks for work every five minutes.
   };

@@ -34,9 +34,9 @@ struct MemberHash {
 };
 
 // Returns the members whose data cannot be trusted, in ascending order. Hashes are comparable only
-// if they have the same compaction revision. If comparable hashes differ, a hash is trusted only if
-// a majority of the `voter_count` voters report it. If no hash has a majority, all of the compared
-// members are returned.
+// if they have the same compaction revision. When comparable hashes differ, only the hash reported
+// by a majority of the `voter_count` voters is trusted. If no hash has a majority, all of the
+// compared members are returned.
 std::vector<NodeId> FindDivergentMembers(absl::Span<const MemberHash> hashes, size_t voter_count);
 
 class CorruptionChecker {
@@ -53,8 +53,8 @@ class CorruptionChecker {
 
   void FetchNextHash(const std::shared_ptr<CheckRound>& round);
   void CompareHashes(const CheckRound& round);
-  // `ballot` is the ballot at which the mismatch was found. The number of attempts is limited
-  // because the member may eventually be replaced, and a late alarm would then be wrong.
+  // `ballot` is the ballot at which the mismatch was found. The number of attempts is limited,
+  // because an alarm raised after `member` has been replaced would be wrong.
   void RaiseAlarm(NodeId member, const paxos::Ballot& ballot, int attempts_left);
 
   group::Group* const group_;

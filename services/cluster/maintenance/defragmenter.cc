@@ -35,9 +35,9 @@ absl::Duration Defragmenter::RunOnce() {
     if (!request_) return absl::InfiniteDuration();
     request = std::move(*request_);
   }
-  // Reclaim the space of compacted history. DropHistory() can delete only whole files, so it runs
-  // twice. The first call avoids rewriting obsolete files, and the second deletes any obsolete
-  // files that the defragmentation has produced.
+  // Reclaim the space of compacted history. DropHistory() can delete only whole files. The first
+  // call deletes the files that are already obsolete, so that Defragment() does not rewrite them.
+  // The second call deletes any obsolete files that Defragment() has produced.
   absl::Status status = group_->applier().DropHistory();
   if (status.ok()) status = group_->deps().state->Get()->engine->Defragment(request.cancel.get());
   if (status.ok()) status = group_->applier().DropHistory();

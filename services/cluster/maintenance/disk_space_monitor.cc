@@ -24,8 +24,8 @@ DiskSpaceMonitor::DiskSpaceMonitor(Limits limits, Probes probes, Backend* backen
 
 void DiskSpaceMonitor::Poll() {
   if (LowSpaceReason().empty() || IsAlarmActive()) return;
-  // The local state may be stale, and the operator may have freed space and disarmed the alarm.
-  // Check the alarm and the free space again after a linearizable read.
+  // The local state may be stale. For example, the operator may have just freed space and disarmed
+  // the alarm. Check the alarm and the free space again after a linearizable read.
   const auto read_failure = AwaitResult<group::Failure>(
       [&](auto done) { backend_->AwaitReadable(backend_->Now() + kAlarmCallTimeout, done); });
   if (read_failure != group::Failure::kNone || IsAlarmActive()) return;

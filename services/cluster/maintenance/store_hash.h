@@ -1,4 +1,4 @@
-// Computes this member's hash for the leader's corruption check (corruption_checker.h).
+// Hashes this member's store for the leader's corruption check (corruption_checker.h).
 //
 // Thread safety: HashStore() is thread-safe. It blocks, possibly for minutes.
 #ifndef SYNOD_SERVICES_CLUSTER_MAINTENANCE_STORE_HASH_H_

@@ -3,10 +3,10 @@
 // flags.
 //
 // If both members know their cluster UUID, they compare UUIDs. The first leader chooses the UUID,
-// so a bootstrap member does not know it until it has applied that leader's configuration. Until
-// then, the members compare log incarnations instead. An incarnation is a random ID that a log
-// receives when it is created. Each member's incarnation must match the one that its peer has
-// recorded for it.
+// so a bootstrap member does not know it until it has applied that leader's configuration. If
+// either member lacks the UUID, they compare log incarnations instead. An incarnation is a random
+// ID that a log receives when it is created. Each member's incarnation must match the one that its
+// peer has recorded for it.
 //
 // Thread safety: thread-safe.
 #ifndef SYNOD_SERVICES_CLUSTER_MEMBERSHIP_CLUSTER_IDENTITY_H_
@@ -31,8 +31,8 @@ namespace synod::cluster {
 class ClusterIdentity {
  public:
   // How long a cluster is considered new. Only members of a new cluster can get the
-  // kDuplicateCluster verdict. Otherwise, a leftover member of a previous cluster could shut down a
-  // cluster that has been in use for a long time.
+  // kDuplicateCluster verdict. Without this limit, a leftover member of a previous cluster could
+  // shut down a cluster that has been in use for a long time.
   static constexpr absl::Duration kNewClusterPeriod = absl::Hours(1);
 
   struct Options {
@@ -61,13 +61,13 @@ class ClusterIdentity {
   // `clock` must outlive this object.
   ClusterIdentity(Options options, const Clock* clock);
 
-  // Returns a new UUID for this node to propose if it becomes the cluster's first leader.
+  // Returns a new UUID. This node proposes the UUID if it becomes the cluster's first leader.
   ClusterUuid GenerateCandidateUuid() const;
 
   // Returns the cluster UUID, or nil if it is not known yet. Once set, the UUID never changes.
   ClusterUuid uuid() const;
 
-  // Updates the UUID and the members from the latest applied configuration. Returns DataLoss, and
+  // Takes the UUID and the member list from the latest applied configuration. Returns DataLoss, and
   // changes nothing, if the configuration's UUID differs from the known UUID.
   absl::Status Update(const paxos::Configuration& configuration);
 

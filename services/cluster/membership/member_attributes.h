@@ -17,8 +17,8 @@
 
 namespace synod::cluster {
 
-// The contents of ConfigMember::attributes. Client URLs and the names of non-voting members are not
-// stored here. Members exchange them in the peer handshake.
+// The contents of ConfigMember::attributes. It does not include client URLs or the names of
+// non-voting members. Those are exchanged in the peer handshake.
 struct MemberAttributes {
   std::string name;                    // Empty until the member is a voter.
   std::vector<std::string> peer_urls;  // Sorted and nonempty.

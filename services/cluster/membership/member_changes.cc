@@ -18,8 +18,8 @@ constexpr int kMaxChangesInFlight = 256;
 // How often to check whether the new leader has taken over during a leadership transfer.
 constexpr absl::Duration kSuccessorPollInterval = absl::Milliseconds(10);
 
-// A connection is considered stable once it has been up for this many election timeouts. With the
-// default election timeout, this equals etcd's HealthInterval of five seconds.
+// A connection is considered stable once it has been up for this many election timeouts. By
+// default, the total is five seconds, the same as etcd's HealthInterval.
 constexpr int kStableConnectionElectionTimeouts = 5;
 
 // An automatic promotion is retried if it does not complete within this time.

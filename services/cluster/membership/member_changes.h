@@ -3,11 +3,12 @@
 // The leader makes all membership changes, and other nodes forward their requests to it. The leader
 // reads the latest configuration with a linearizable read, validates the change
 // (membership_rules.h) and proposes the new configuration. If another change takes effect first,
-// the leader retries. A leader that is being removed transfers leadership first.
+// the leader retries. If the change removes the leader itself, the leader first transfers
+// leadership.
 //
 // A periodic task on the leader (leader_tasks.h) promotes non-voting members that are marked for
 // automatic promotion. A stale change from a former leader is harmless, because a change takes
-// effect only if it is based on the latest configuration. Changes therefore do not need to carry
+// effect only if it is based on the latest configuration. A change therefore does not need to carry
 // the leader's ballot.
 //
 // Thread safety: all public methods are thread-safe and non-blocking. `done` may run before the
@@ -40,7 +41,7 @@ class MemberChanges {
   struct Options {
     NodeId self;
     absl::Duration election_timeout;
-    int max_silent_ticks = 0;  // A member silent for longer than this counts as disconnected.
+    int max_silent_ticks = 0;  // After this much silence, a member counts as disconnected.
   };
 
   // All dependencies must outlive this object.
@@ -77,7 +78,7 @@ class MemberChanges {
   void MoveLeader(NodeId to, absl::Duration deadline, Backend::TransferCallback done);
 
   // Transfers leadership if this node is the leader and a successor is available. Always runs
-  // `done`, at the latest when `deadline` is reached.
+  // `done`, no later than `deadline`.
   void Resign(absl::Duration deadline, std::function<void()> done);
 
  private:
@@ -91,8 +92,9 @@ class MemberChanges {
 
   // Returns the most up-to-date connected voter, or NodeId() if there is none.
   NodeId ChooseSuccessor(const paxos::Configuration& configuration) const;
-  // Asks `to` to take over. Runs `done` as soon as another member is the leader. Stops waiting and
-  // runs `done` anyway at `deadline` or after one election timeout, whichever is sooner.
+  // Asks the member `to` to become the leader. Runs `done` as soon as leadership has moved to any
+  // other member. If it does not move, runs `done` at `deadline` or after one election timeout,
+  // whichever is sooner.
   void TransferLeadership(NodeId to, absl::Duration deadline, std::function<void()> done);
   void AwaitSuccessor(absl::Duration deadline, std::function<void()> done);
   ObservedMembers ObserveMembers() const;

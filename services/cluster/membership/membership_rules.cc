@@ -38,8 +38,8 @@ bool IsStablyConnected(NodeId member, const ObservedMembers& observed) {
   return member == observed.self || observed.stably_connected.count(member) != 0;
 }
 
-// The number of members that are voters or will be promoted automatically, and how many of them
-// have started.
+// Counts the members that are voters or will be promoted automatically, and how many of them have
+// started.
 struct VoterCount {
   size_t members = 0;
   size_t started = 0;
@@ -108,8 +108,8 @@ class ChangeVisitor {
         return RejectChange(MemberRejection::kTooManyNonVoting);
       }
     } else if (const VoterCount count = CountVoters(current_, observed_, NodeId());
-               // A single-member cluster is exempt, because adding a member is the only way to
-               // repair it.
+               // A single-member cluster is exempt from this check, because adding a member is the
+               // only way to repair the cluster.
                count.members > 1 && !IsQuorum(count.started, count.members + 1)) {
       return RejectChange(MemberRejection::kNotEnoughStarted);
     }

@@ -24,11 +24,11 @@ namespace synod::cluster {
 
 // Replication progress of a non-voting member, as seen by the leader.
 struct NonVotingProgress {
-  uint64_t incarnation = 0;  // Log incarnation, or 0 until the member has responded.
+  uint64_t incarnation = 0;  // Identifies the member's log. 0 until the member has responded.
   Slot chosen_through;
 };
 
-// What the leader currently knows about the members. This information is not replicated.
+// The leader's current knowledge of the members. This information is not replicated.
 struct ObservedMembers {
   NodeId self;                          // The leader.
   std::map<NodeId, std::string> names;  // Names received in peer handshakes.

@@ -51,8 +51,8 @@ class MembershipTracker {
   struct Callbacks {
     // This member was removed from the cluster. Runs at most once.
     std::function<void()> on_removed;
-    // This member's data directory was wiped, so it has lost its Paxos promises. The other members
-    // still remember that it had a different log.
+    // This member's data directory was wiped, so it has lost its Paxos promises. This is detected
+    // because the other members remember the ID of its previous log.
     std::function<void()> on_wiped;
     // This member was started with the bootstrap flags of an existing cluster and has formed a
     // second cluster. `existing_uuid` identifies the existing cluster, and `peer` is one of its

@@ -42,7 +42,7 @@ absl::Duration SnapshotFetcher::RunOnce() {
 void SnapshotFetcher::StartAttempt() {
   ++attempts_;
   const std::optional<storage::IncomingSnapshot>& incoming = directories().incoming();
-  // A snapshot left by an earlier fetch may now be too old.
+  // A snapshot left over from an earlier fetch may be too old by now.
   if (incoming && incoming->descriptor.slot < fetch_.min_slot) {
     if (auto status = directories().Discard(); !status.ok()) return EndAttempt(status);
   }

@@ -50,8 +50,8 @@ class SnapshotFetcher {
 
   // Returns nullopt until the download has finished. OK means that the incoming snapshot is
   // complete and durable. After an error, a partial download is kept for the next fetch.
-  // DeadlineExceeded means that the sender has stalled, for example because its disk is hung even
-  // though the connection is still alive.
+  // DeadlineExceeded means that the sender has stalled, for example on a hung disk. The connection
+  // may still be alive.
   const std::optional<absl::Status>& result() const { return result_; }
 
  private:

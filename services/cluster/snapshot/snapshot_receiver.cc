@@ -53,9 +53,9 @@ absl::Duration SnapshotReceiver::RunOnce() {
         RejectSnapshot(status);
         break;
       }
-      // Truncate the log only after the snapshot has passed all checks. The old state relies on the
-      // log for slots that it has not flushed yet. If the snapshot were rejected after the
-      // truncation, a crash could lose those slots.
+      // Truncate the log only after the snapshot has passed all checks. The old state may have
+      // applied slots that are not flushed yet and are durable only in the log. If the snapshot
+      // were rejected after the truncation, a crash could lose those slots.
       step_.store(Step::kTruncateLog);
       deps_.log_writer->TruncateDurably(new_state_->machine->applied(), [this] {
         step_.store(Step::kReplaceState);

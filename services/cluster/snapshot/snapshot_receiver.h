@@ -2,9 +2,10 @@
 // on its own worker and goes through the steps listed in Step.
 //
 // If the member crashes before the log is truncated, it restarts with its old state. After the
-// truncation, the log can no longer bring the old state up to date. If the member crashes then, it
-// completes the installation at the next startup (state_recovery.h). If the snapshot is rejected,
-// the log is left intact, because it may hold the only durable copy of recently applied slots.
+// truncation, the log can no longer bring the old state up to date. A member that crashes after the
+// truncation therefore completes the installation at the next startup (state_recovery.h). If the
+// snapshot is rejected, the log is left intact, because it may hold the only durable copy of
+// recently applied slots.
 //
 // Thread safety: all methods except Start() and Stop() are thread-safe.
 #ifndef SYNOD_SERVICES_CLUSTER_SNAPSHOT_SNAPSHOT_RECEIVER_H_
@@ -78,7 +79,7 @@ class SnapshotReceiver {
   SnapshotReceiver(const Deps& deps, std::unique_ptr<group::Worker> worker, Callbacks callbacks);
 
   void Start();
-  // Stops the worker and abandons the current fetch, as a crash would.
+  // Stops the worker. The current fetch is abandoned as if the process had crashed.
   void Stop();
 
   // Starts fetching and installing a snapshot. Precondition: `on_done` has been called for the

@@ -25,9 +25,9 @@ absl::StatusOr<paxos::ConfigurationHistory> RecoverConfigurations(
     const std::optional<paxos::Configuration>& initial_configuration) {
   const std::string& encoded_history = machine.configurations();
   if (!encoded_history.empty()) return paxos::ConfigurationHistory::Parse(encoded_history);
-  // The state does not record a configuration yet. Starting from the initial configuration is
-  // correct only if the log still has every membership change. The log must therefore never have
-  // been truncated.
+  // No configuration has been stored in the state yet. It is safe to start from the initial
+  // configuration only if the log has never been truncated and therefore still has every membership
+  // change.
   if (log.State().truncated_through || !initial_configuration) return paxos::ConfigurationHistory();
   return paxos::ConfigurationHistory(*initial_configuration);
 }

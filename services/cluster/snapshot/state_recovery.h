@@ -1,7 +1,7 @@
 // Recovers a member's state at startup and completes any interrupted snapshot installation
 // (snapshot_receiver.h).
 //
-// Thread safety: these functions share no data between calls. They block on disk I/O.
+// Thread safety: these functions are stateless. They block on disk I/O.
 #ifndef SYNOD_SERVICES_CLUSTER_SNAPSHOT_STATE_RECOVERY_H_
 #define SYNOD_SERVICES_CLUSTER_SNAPSHOT_STATE_RECOVERY_H_
 
@@ -21,8 +21,8 @@ namespace synod::cluster {
 
 // Opens the member's key-value state. If the state is corrupt, moves it aside and starts with an
 // empty state. The member later rebuilds the state from its log or from a peer. If a fully
-// downloaded snapshot is newer than the state, verifies the snapshot, truncates `log` and installs
-// the snapshot.
+// downloaded snapshot is newer than the state, this function verifies the snapshot, truncates `log`
+// and then installs the snapshot.
 //
 // Appends one line to `warnings` for each problem that was handled. Returns absl::CancelledError if
 // `stop_requested` returns true while a snapshot is being verified.

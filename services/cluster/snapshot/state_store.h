@@ -42,8 +42,8 @@ class StateStore {
   virtual absl::StatusOr<std::string> Quarantine(const std::string& dir) = 0;
 
   // Deletes old quarantined states and returns a log message for each of them. Call this only if
-  // the current state and log are intact. Otherwise, a quarantined state may be the only copy of
-  // the data.
+  // the current state and log are intact. If they are damaged, a quarantined state may be the only
+  // copy of the data.
   virtual std::vector<std::string> PruneQuarantine() = 0;
 };
 

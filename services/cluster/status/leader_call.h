@@ -1,6 +1,6 @@
 // The base class for a client call that only the leader can execute. The call runs locally if this
-// member is the leader, and is forwarded to the leader otherwise. It is retried until its deadline,
-// so clients see a leader change only as a delay.
+// member is the leader, and is forwarded to the leader otherwise. The call is retried until its
+// deadline, so clients notice a leader change only as a delay.
 //
 // Thread safety: the steps of a call run one after another, on any thread, and must not block.
 #ifndef SYNOD_SERVICES_CLUSTER_STATUS_LEADER_CALL_H_

@@ -34,8 +34,9 @@ class StatusCache {
   void SetMembers(uint64_t configuration_version, std::vector<Member> members);
 
   // Sets the replica status. Runs the change callback if the leader has changed, or if this node
-  // has become or stopped being the active leader. `last_contact` is the monotonic time of the last
-  // contact with a quorum (on the leader) or with the leader (on a follower).
+  // has started or stopped serving as the leader. `last_contact` is a monotonic time. On the
+  // leader, it is the time of the last contact with a quorum. On a follower, it is the time of the
+  // last contact with the leader.
   void Publish(const paxos::ReplicaStatus& status, absl::Duration last_contact);
 
   // Sets the replication progress of the other members. `progress` is empty unless this replica is

@@ -1,6 +1,6 @@
 // Renews a lease for the `lock`, `elect` and `lease keep-alive` commands. LeaseRenewer decides when
-// and where to send each renewal. It never sleeps between renewals. The caller does, and can handle
-// signals while it waits.
+// and where to send each renewal. The caller is responsible for waiting between renewals, which
+// lets it handle signals in the meantime.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_CTL_CLIENT_LEASE_RENEWER_H_

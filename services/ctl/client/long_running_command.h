@@ -1,5 +1,6 @@
-// Support for commands that run until they receive a signal, such as lock and elect. This class
-// keeps a lease alive for the duration of the command and lets a signal interrupt blocking RPCs.
+// Support for commands such as `lock` and `elect`, which run until they receive a signal. This
+// class keeps a lease alive for the duration of the command and lets a signal interrupt blocking
+// RPCs.
 //
 // Not thread-safe. An internal thread handles signals and renews the lease.
 #ifndef SYNOD_SERVICES_CTL_CLIENT_LONG_RUNNING_COMMAND_H_
@@ -28,8 +29,8 @@ class LongRunningCommand {
   // any thread is started.
   static void BlockSignals();
 
-  // Grants a lease with the given TTL, or no lease if `ttl_seconds` is 0, and starts the internal
-  // thread. `session` must outlive the returned object.
+  // Creates a lease with the given TTL and starts the internal thread. No lease is created if
+  // `ttl_seconds` is 0. `session` must outlive the returned object.
   static absl::StatusOr<std::unique_ptr<LongRunningCommand>> Start(const Session* session,
                                                                    int64_t ttl_seconds);
   ~LongRunningCommand();

@@ -20,7 +20,7 @@ inline constexpr absl::Duration kRetryInterval = absl::Milliseconds(500);
 
 // Runs `attempt` on `channel`, and refreshes the auth token if necessary. If the connection or the
 // attempt fails with Unavailable, this function waits for kRetryInterval, reconnects and tries
-// again. Stops retrying when `is_cancelled` returns true. Returns the status of the last try.
+// again. Stops retrying when `is_cancelled` returns true. Returns the status of the last attempt.
 absl::Status RetryWhileUnavailable(const Session& session,
                                    absl::StatusOr<std::shared_ptr<grpc::Channel>> channel,
                                    Session::Attempt attempt,

@@ -91,7 +91,7 @@ class Session {
 
   // Returns the current time plus the command timeout.
   std::chrono::system_clock::time_point CommandDeadline() const;
-  // Returns a context with the auth token and a deadline based on the command timeout.
+  // Returns a context that carries the auth token and expires after the command timeout.
   std::unique_ptr<grpc::ClientContext> NewContext() const;
   // Adds the auth token, if there is one, to the call's metadata.
   void AddToken(grpc::ClientContext& context) const;

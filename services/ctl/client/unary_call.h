@@ -17,8 +17,8 @@ template <class Service, class Request, class Response>
 using UnaryMethod = grpc::Status (Service::Stub::*)(grpc::ClientContext*, const Request&,
                                                     Response*);
 
-// Calls `method` with the command timeout, and refreshes the auth token if necessary. If `channel`
-// holds an error, returns that error without making the call.
+// Calls `method`, using --command-timeout as the timeout. Refreshes the auth token if necessary. If
+// `channel` holds an error, returns that error without making the call.
 template <class Service, class Request, class Response>
 absl::StatusOr<Response> Call(const Session& session,
                               const absl::StatusOr<std::shared_ptr<grpc::Channel>>& channel,

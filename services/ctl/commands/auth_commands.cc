@@ -13,8 +13,8 @@ using namespace etcdserverpb;  // NOLINT
 
 constexpr char kRootName[] = "root";
 
-// Enables authentication. If the root user exists but lacks the root role, first creates that role
-// and grants it to the user, as etcdctl does.
+// Enables authentication. If the root user exists but lacks the root role, this function first
+// creates the role and grants it to the user, as etcdctl does.
 ExitCode EnableAuthentication(const Session& session) {
   const auto channel = session.Connect();
   const auto enable = [&] {

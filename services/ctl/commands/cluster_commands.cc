@@ -55,8 +55,8 @@ ExitCode MemberList(const Session& session, bool linearizable) {
   return CallAndPrint<Cluster>(session, &Cluster::Stub::MemberList, request, print);
 }
 
-// Calls `method` on each endpoint and prints one row per endpoint. In JSON output, each response is
-// stored under the key `name`, as in etcdctl. Returns the exit code of the last failure, if any.
+// Calls `method` on each endpoint and prints one row per endpoint. In JSON output, `name` is used
+// as the key of each response, as in etcdctl. Returns the exit code of the last failure, if any.
 template <class Request, class Response, class MakeRow>
 ExitCode CallEachEndpoint(const Session& session, absl::string_view name,
                           UnaryMethod<Maintenance, Request, Response> method,

@@ -23,8 +23,8 @@ using Action = std::function<ExitCode(const Session&)>;
 void AddKvCommands(CLI::App& app, Action& action);
 // Adds `lease {grant,revoke,timetolive,list,keep-alive}`.
 void AddLeaseCommands(CLI::App& app, Action& action);
-// Adds the watch command. `program` must hold the arguments that follow "--" by the time the
-// command line is parsed.
+// Adds the watch command. Before the command line is parsed, the caller must store the arguments
+// that follow "--" in `program`.
 void AddWatchCommand(CLI::App& app, const std::vector<std::string>& program, Action& action);
 // Adds the lock and elect commands. `program` is the same as for AddWatchCommand().
 void AddLockCommands(CLI::App& app, const std::vector<std::string>& program, Action& action);

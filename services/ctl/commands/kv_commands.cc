@@ -121,8 +121,8 @@ RangeRequest MakeRangeRequest(const GetFlags& flags) {
 }
 
 // Calls RangeStream and passes each chunk to `on_chunk`. Reading a large range may take arbitrarily
-// long, so the command timeout applies to each chunk rather than to the whole call. This requires
-// gRPC's asynchronous API, because the synchronous API has no per-read timeout.
+// long, so the command timeout applies to each chunk rather than to the whole RPC. Only gRPC's
+// asynchronous API supports such a per-read timeout.
 absl::Status ReadRangeStream(const Session& session, KV::Stub& stub, const RangeRequest& request,
                              absl::FunctionRef<void(const RangeResponse&)> on_chunk) {
   grpc::CompletionQueue queue;
@@ -155,8 +155,8 @@ absl::Status ReadRangeStream(const Session& session, KV::Stub& stub, const Range
   return timed_out ? absl::DeadlineExceededError("Deadline Exceeded") : ToAbslStatus(status);
 }
 
-// Prints each chunk as it arrives. JSON output is a single object, so it is buffered until the
-// stream ends.
+// Prints each chunk as it arrives. JSON output is the exception: it is a single object, so it is
+// printed when the stream ends.
 ExitCode GetStreaming(const Session& session, const GetFlags& flags) {
   const auto channel = session.Connect();
   if (!channel.ok()) return Session::Fail(channel.status());

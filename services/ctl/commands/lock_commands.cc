@@ -45,7 +45,8 @@ absl::Status PrintOwnerKey(const Session& session, const std::string& key) {
   return response.status();
 }
 
-// Prints `key` and holds the lock or the leadership until a signal arrives or the lease expires.
+// Prints `key`, then keeps the lock (or remains the leader) until a signal arrives or the lease
+// expires.
 ExitCode HoldUntilSignal(const Session& session, LongRunningCommand& command,
                          const std::string& key, absl::string_view expired_message) {
   if (const absl::Status status = PrintOwnerKey(session, key); !status.ok()) {

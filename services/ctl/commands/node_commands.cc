@@ -80,15 +80,15 @@ ExitCode PaxosStatus(const Session& session) {
 constexpr uint64_t kMaxQuorumContactAgeMs = 3000;
 constexpr uint64_t kMaxLagSlots = 1000;
 
-// Returns the address of `member` itself. The --endpoints flag cannot be used for this, because it
-// may point to a balancer that routes to any member. Returns an empty string if the member has not
-// published its client URLs.
+// Returns an address that reaches `member` directly. The addresses in --endpoints are unsuitable,
+// because they may belong to a balancer. Returns an empty string if the member has not published
+// its client URLs.
 std::string EndpointOf(const cluster::v1::Member& member) {
   if (member.client_urls_size() == 0) return "";
   return std::string(absl::StripPrefix(member.client_urls(0), "http://"));
 }
 
-// Implements the doctor command. Checks each endpoint and asks it for the member list, and then
+// Implements the doctor command. First checks each endpoint and asks it for the member list. Then
 // checks each member. Prints each problem with a suggested fix.
 class ClusterDoctor {
  public:

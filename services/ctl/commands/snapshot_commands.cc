@@ -32,8 +32,8 @@ namespace {
 
 using etcdserverpb::Maintenance;
 
-// Default amount that a restore adds to the backup's revision. The result should exceed every
-// revision that clients of the old cluster have seen, even if the backup is years old.
+// By default, a restore adds this amount to the backup's revision. The new revision should exceed
+// every revision that clients of the old cluster have seen, even if the backup is years old.
 constexpr int64_t kDefaultRevisionBump = 1'000'000'000;
 
 struct SnapshotArguments {
@@ -104,7 +104,7 @@ class AtomicFileWriter {
       return absl::InvalidArgumentError(
           absl::StrCat(path_, " exists and is not a regular file; choose another path"));
     }
-    unlink(temp_path_.c_str());  // A leftover file's permissions may be too broad.
+    unlink(temp_path_.c_str());  // A leftover file might be readable by other users.
     fd_ = open(temp_path_.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     return fd_ >= 0 ? absl::OkStatus() : IoError("create");
   }

@@ -1,9 +1,9 @@
 // Restores a backup into the data directory for one member of a new cluster.
 //
 // The operator restores the same backup once for each member, using the flags that the member will
-// be started with. The restored state counts as the result of applying the first log slot. Because
-// no member's log contains that slot, a member that joins later or loses its state must fetch a
-// snapshot from another member.
+// be started with. The restored state counts as the result of applying the first log slot. No
+// member's log contains that slot. A member that joins later or loses its state must therefore
+// fetch a snapshot from another member.
 //
 // Thread safety: RestoreDataDir() keeps no shared state. It blocks on disk I/O.
 #ifndef SYNOD_SERVICES_CTL_RESTORE_RESTORE_H_

@@ -81,8 +81,9 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
   std::vector<paxos::CommandId> command_ids;  // One per command in `batch`.
   Results results;
   size_t bytes = 0;
-  // Whenever a slot changes the configuration history, an encoded copy is added here. Every copy is
-  // needed, because the state machine may write to the engine after any slot of the batch.
+  // Holds an encoded copy of the configuration history for each slot that changes the history. The
+  // last copy alone is not enough, because the state machine may write to the engine after any slot
+  // of the batch.
   std::list<std::string> configurations;
   batch.reserve(slots.size());
   for (const paxos::ChosenValue& chosen : slots) {

@@ -1,11 +1,11 @@
-// The applier is the only writer of the state machine. It applies chosen slots in order, batching
-// several slots per engine write, and completes this node's pending requests. It also determines
-// which membership changes take effect, and stores each new configuration in the same atomic write
-// as the slot that produced it.
+// The applier is the only writer of the state machine. It applies chosen slots in order and
+// completes this node's pending requests. Several slots are batched into one write to the storage
+// engine. It also determines which membership changes take effect, and stores each new
+// configuration in the same atomic write as the slot that produced it.
 //
-// The applier schedules engine flushes so that the log can be truncated. Flushes run on a separate
-// worker. If the engine fails, the applier calls Host::OnStateFailure() and applies no further
-// slots.
+// The applier regularly flushes the engine so that the log can be truncated. Flushes run on a
+// separate worker. If the engine fails, the applier calls Host::OnStateFailure() and applies no
+// further slots.
 //
 // Thread safety: all public methods are thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_PIPELINE_APPLIER_H_
@@ -72,7 +72,7 @@ class Applier {
   // Queues slots to be applied. They must directly follow the previously posted slots.
   void Post(std::vector<paxos::ChosenValue> chosen);
 
-  // Returns the last applied slot, and applies no more slots until Replace() or Resume() is called.
+  // Stops applying slots until Replace() or Resume() is called. Returns the last applied slot.
   // Reads are not affected. Call this before installing a snapshot. Queued slots that the snapshot
   // already covers are skipped.
   Slot Pause();

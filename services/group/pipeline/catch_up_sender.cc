@@ -6,7 +6,7 @@ namespace synod::group {
 namespace {
 
 constexpr size_t kMaxQueuedReplies = 64;
-constexpr size_t kMaxLearnedBytes = 1 << 20;  // Limit per response.
+constexpr size_t kMaxLearnedBytes = 1 << 20;  // Limit per reply.
 
 size_t ReplyCost(const paxos::LearnReply&) {
   return 1;

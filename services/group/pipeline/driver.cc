@@ -189,8 +189,8 @@ void Driver::CheckWipedOrRemoved(const paxos::ReplicaStatus& status) {
 }
 
 void Driver::Propose(paxos::Command command) {
-  // Check this first, because core_->Propose() takes ownership of the command even if it rejects
-  // it. It would then be too late to queue the command.
+  // Decide whether to queue the command before calling core_->Propose(), which consumes even a
+  // rejected command.
   if (!accepts_commands_) {
     const size_t size = SizeOf(command);
     if (no_leader_timeout_expired_) {
@@ -261,12 +261,12 @@ void Driver::OnNewLeader(const paxos::ReplicaStatus& status, absl::Duration now)
   last_leader_ballot_ = status.leader_ballot;
   if (!leader_changed || deps_.pending->size() == 0) return;
 
-  // Issue a linearizable read through the new leader and use it as a barrier. When the read
-  // completes, every command that survived the leader change has been applied locally. Any pending
-  // command that was sent to the old leader has therefore been lost or is being resent. Fail these
-  // commands with an unknown outcome instead of making their clients wait for the deadline. Do so
-  // even if the read fails, because commands from LeaderTasks have no deadline and would otherwise
-  // wait forever.
+  // Use a linearizable read, confirmed by the new leader, as a barrier. When the read completes,
+  // every command that survived the leader change has been applied locally. Any pending command
+  // that was sent to the old leader has therefore been lost or is being resent. Fail these commands
+  // with an unknown outcome instead of making their clients wait for the deadline. Do so even if
+  // the read fails, because commands from LeaderTasks have no deadline and would otherwise wait
+  // forever.
   ReadCallback barrier = [pending = deps_.pending,
                           last_sequence = last_sequence_to_old_leader_](Failure) {
     pending->FailThrough(last_sequence, Failure::kTimeoutLeaderFailed);

@@ -1,6 +1,6 @@
 // The driver owns the consensus core. It feeds the core with clock ticks and the contents of the
-// inbox. The core produces work (paxos/ready.h), which the driver either performs itself or hands
-// to the other pipeline stages.
+// inbox. The core returns a list of work to do (paxos/ready.h). The driver does some of this work
+// itself and hands the rest to the other pipeline stages.
 //
 // While there is no leader, commands and reads wait for up to three election timeouts, so that
 // clients see an election as a delay rather than an error. Once the node has been leaderless for
@@ -39,8 +39,8 @@ class Driver {
   struct Options {
     Ticks ticks;
     absl::Duration no_leader_timeout;  // How long clients wait for a leader.
-    // When the log exceeds this size, it is truncated to about half this size, even if a lagging
-    // member still needs the truncated slots.
+    // A log that exceeds this limit is truncated to about half the limit, even if a lagging member
+    // still needs the truncated slots.
     uint64_t max_log_bytes = 1 << 30;
     size_t max_waiting_bytes = 16 << 20;  // Size limit for commands that wait for a leader.
 

@@ -46,9 +46,9 @@ class Host {
   virtual void OnConfigurationChanged(const paxos::ConfigurationHistory& configurations) = 0;
 
   // Called when this member must stop participating. OnWiped() means that the member's log was lost
-  // and recreated, so the log's random ID (its incarnation) differs from the one that peers have on
-  // record. OnRemoved() means that the member was removed from the cluster. At most one of these
-  // methods is called, and only once.
+  // and recreated. This is detected because the new log's incarnation (a random ID) differs from
+  // the one that the peers have recorded. OnRemoved() means that the member was removed from the
+  // cluster. At most one of these methods is called, and only once.
   virtual void OnWiped() = 0;
   virtual void OnRemoved() = 0;
 

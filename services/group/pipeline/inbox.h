@@ -63,7 +63,7 @@ class Inbox {
   // Queues the messages. If there is not enough room, drops all of them and counts the drops.
   void PostMessages(std::vector<paxos::Message> messages);
 
-  // Counts messages that the driver dropped after dequeuing them.
+  // Adds to the drop count. The driver calls this for messages that it drops after dequeuing them.
   void CountDropped(size_t messages) {
     messages_dropped_.fetch_add(messages, std::memory_order_relaxed);
   }

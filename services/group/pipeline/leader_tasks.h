@@ -4,7 +4,7 @@
 // A task receives the ballot with which this replica became the leader. The task's work becomes
 // invalid once this replica loses leadership. After each asynchronous step, the task must therefore
 // pass the ballot to IsLeaderAt() and stop if the result is false. Tasks must use callbacks instead
-// of blocking. The next leader runs the same tasks.
+// of blocking. After a leader change, the tasks run on the new leader.
 //
 // Thread safety: thread-safe, except that Start() and Stop() must not be called concurrently.
 #ifndef SYNOD_SERVICES_GROUP_PIPELINE_LEADER_TASKS_H_

@@ -1,6 +1,7 @@
 // Computes the truncation point for a log that exceeds its size limit. Members normally retain the
-// slots that a lagging member still needs. Without the limit, their disks would therefore fill up
-// while one member is down. A member that needs truncated slots catches up from a snapshot instead.
+// slots that a lagging member still needs. Without a limit, one member being down would eventually
+// fill the disks of the others. A member that needs truncated slots catches up from a snapshot
+// instead.
 #ifndef SYNOD_SERVICES_GROUP_PIPELINE_LOG_BUDGET_H_
 #define SYNOD_SERVICES_GROUP_PIPELINE_LOG_BUDGET_H_
 

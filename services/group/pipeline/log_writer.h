@@ -32,19 +32,19 @@ namespace synod::group {
 
 class LogWriter {
  public:
-  // Work from one or more Ready batches that must wait until their records are durable. This
-  // includes `learn_replies`, the responses to catch-up requests, because their values are read
-  // from the log. Until the chosen value of a slot has been written, the log may still return an
-  // older value that was accepted but never chosen.
+  // Work that must wait until the records of one or more Ready batches are durable. Replies to
+  // catch-up requests (`learn_replies`) must also wait, because their values are read from the log.
+  // Until the chosen value of a slot has been written, the log may still return an older value that
+  // was accepted but never chosen.
   struct DeferredWork {
     paxos::PersistToken token = 0;
     std::vector<paxos::Message> messages;
     std::vector<paxos::LearnReply> learn_replies;
   };
 
-  // Both callbacks run on the log writer's worker and must not block.
+  // Both callbacks run on the LogWriter's worker thread and must not block.
   struct Callbacks {
-    // Called when the records posted with `work`, and all earlier records, are durable.
+    // Called once all records are durable, up to and including those posted with `work`.
     std::function<void(DeferredWork work)> on_durable;
     FatalHandler fatal;
   };

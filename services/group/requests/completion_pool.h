@@ -1,6 +1,6 @@
 // Runs the completion callbacks of client requests in batches on dedicated workers. These callbacks
-// encode responses, read small ranges and write to sockets, and that work must not delay consensus
-// or the state machine.
+// encode responses, read small ranges and write to sockets. That work must not delay consensus or
+// the state machine.
 //
 // The queue needs no size limit of its own, because admission control limits the number of requests
 // and each request has only one completion.

@@ -52,8 +52,8 @@ class PendingTable {
   std::vector<bool> ArePending(absl::Span<const paxos::CommandId> commands) const;
 
   // Reserves memory for a result. The memory is released when the result is delivered. Returns
-  // false if the reservation would exceed kMaxResultBytes. That happens when results are produced
-  // faster than they are delivered.
+  // false if the total would exceed kMaxResultBytes. That happens when results are produced faster
+  // than they are delivered.
   bool ReserveMemory(size_t bytes);
 
   // Result of an applied command. Resolve() ignores commands that are no longer pending.

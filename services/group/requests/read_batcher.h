@@ -1,6 +1,6 @@
 // Batches the linearizable reads of this node's clients into rounds. For each round, the consensus
-// core confirms one read index, which is a slot at or after the last acknowledged write. The reads
-// of the round complete when this replica has applied that slot.
+// core confirms one read index, which is a slot at or after the last acknowledged write. Once this
+// replica has applied that slot, the round's reads are done.
 //
 //   waiting --StartRound()--> in round --OnConfirmed()--> awaiting apply --OnApplied()--> done
 //
@@ -60,8 +60,8 @@ class ReadBatcher {
   void FailAll(Failure failure);
 
   // Fails the reads whose deadlines have passed. Reads that are waiting for their slot to be
-  // applied fail with kTimeoutNotApplied, which indicates local apply lag. All other reads fail
-  // with kTimeout.
+  // applied fail with kTimeoutNotApplied, which means that this replica is lagging. All other reads
+  // fail with kTimeout.
   void Expire(absl::Duration now);
 
   size_t size() const;

@@ -1,5 +1,5 @@
-// Handling of unrecoverable errors. It is safer for a replica to crash than to continue after it
-// may have lost a Paxos promise.
+// Handling of unrecoverable errors. If a replica may have lost a Paxos promise, crashing is safer
+// than continuing.
 #ifndef SYNOD_SERVICES_GROUP_RUNTIME_FATAL_H_
 #define SYNOD_SERVICES_GROUP_RUNTIME_FATAL_H_
 

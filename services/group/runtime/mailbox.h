@@ -29,7 +29,8 @@ class Mailbox {
   // `worker` must outlive the mailbox.
   explicit Mailbox(Worker* worker) : worker_(worker) {}
 
-  // Queues `item`. `cost` counts toward backlog() until it is passed to MarkDone().
+  // Queues `item`. Adds `cost` to the backlog. The worker later subtracts the cost by calling
+  // MarkDone().
   void Post(T item, size_t cost = 1) {
     // Add the cost before publishing the item, so that MarkDone() cannot underflow the backlog.
     backlog_.fetch_add(cost, std::memory_order_relaxed);

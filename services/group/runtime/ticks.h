@@ -5,10 +5,10 @@
 // election_ticks is two thirds of --election-timeout, so a randomized timeout never exceeds the
 // value of that flag.
 //
-// With etcd's defaults (100 ms and 1000 ms), a leader failure is detected after 0.65 to 0.98 s.
-// Three steps follow: the pre-vote, Paxos phase 1, and phase 2 for the first slot. In total, they
-// take three round trips and two syncs, or about 10 ms. Writes therefore resume after about one
-// second, well within the two-second goal for a failover.
+// With etcd's defaults (100 ms and 1000 ms), a leader failure is detected after 0.65 to 0.98 s. The
+// new leader must then complete the pre-vote, Paxos phase 1, and phase 2 for the first slot. In
+// total, these steps take three round trips and two syncs, or about 10 ms. Writes therefore resume
+// after about one second, well within the two-second goal for a failover.
 #ifndef SYNOD_SERVICES_GROUP_RUNTIME_TICKS_H_
 #define SYNOD_SERVICES_GROUP_RUNTIME_TICKS_H_
 
@@ -44,9 +44,9 @@ class Ticks {
   }
 
   // Returns the number of ticks that are due between `last_tick_time` and `now`, and advances
-  // `last_tick_time` accordingly. After a long pause, such as a suspended process or a stalled
-  // machine, the result is capped at half an election timeout. The cap gives the core a chance to
-  // process queued peer messages before its election timer expires.
+  // `last_tick_time` accordingly. The result is capped at half an election timeout. After a long
+  // pause (for example, if the process was suspended), the core can therefore handle queued peer
+  // messages before its election timer expires.
   int TakeDueTicks(absl::Duration now, absl::Duration& last_tick_time) const {
     if (now - last_tick_time < tick_) return 0;  // Fast path that avoids an expensive division.
     const auto due_ticks = (now - last_tick_time) / tick_;

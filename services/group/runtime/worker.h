@@ -21,7 +21,7 @@ namespace synod::group {
 using RunOnceFn = std::function<absl::Duration()>;
 
 // Thread safety: Wake() may be called from any thread, including the worker itself. The other
-// methods must be called from a single thread other than the worker.
+// methods must all be called from the same thread, which must not be the worker's own.
 class Worker {
  public:
   virtual ~Worker() = default;

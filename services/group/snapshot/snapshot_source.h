@@ -13,7 +13,7 @@ namespace synod::group {
 
 // Byte position within a snapshot.
 struct SnapshotPosition {
-  uint64_t snapshot_id = 0;  // Zero means the start of any available snapshot.
+  uint64_t snapshot_id = 0;  // If zero, any available snapshot is read from its start.
   uint32_t file = 0;
   uint64_t offset = 0;
 };

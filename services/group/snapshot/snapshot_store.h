@@ -1,7 +1,7 @@
 // Provides snapshots of this node's state to members that are too far behind. A snapshot is created
 // on demand, shared between requests, and deleted after an idle timeout. A snapshot that has never
-// been read is retained longer. Its creation may have taken so long that the request timed out, in
-// which case the member will ask again.
+// been read is retained longer, because the request may have timed out while the snapshot was being
+// created. The member will then ask again.
 //
 // Thread safety: all methods are thread-safe. Open() blocks.
 #ifndef SYNOD_SERVICES_GROUP_SNAPSHOT_SNAPSHOT_STORE_H_
@@ -37,10 +37,9 @@ class SnapshotStore {
     // How long an idle snapshot is retained. This must be long enough for a member to reconnect and
     // resume an interrupted transfer.
     absl::Duration idle_timeout = absl::Seconds(30);
-    // How long a snapshot that has never been read is retained. The timeout is long because a
-    // member whose request timed out tries all other members before it asks this node again.
-    // Retaining a snapshot is cheap: it takes extra disk space only for data that changes in the
-    // meantime.
+    // How long a snapshot that has never been read is retained. This period is long because, after
+    // a failed request, a member tries all other members before it asks this node again. Retaining
+    // a snapshot is cheap: it takes extra disk space only for data that changes in the meantime.
     absl::Duration unread_timeout = absl::Minutes(10);
   };
 

@@ -24,7 +24,7 @@ class AccessCollector {
   }
 
   // Attaching a key to a lease requires the same permission as revoking the lease: write access to
-  // all of the keys that are attached to it.
+  // all of the lease's keys.
   void operator()(const PutRequest& put) {
     const Span key = SpanOf({put.key, {}});
     RequireKeys(PermissionType::kWrite, key);
@@ -37,8 +37,8 @@ class AccessCollector {
     if (request.prev_kv) RequireKeys(PermissionType::kRead, request);
   }
 
-  // Both branches are checked, whichever one runs. Otherwise, a permission error would reveal the
-  // result of the comparisons.
+  // Check both branches, regardless of which one will run. Otherwise, a permission error would
+  // reveal the result of the comparisons.
   void operator()(const TxnRequest& txn) {
     RequireAuthentication();
     for (const Compare& compare : txn.compare) (*this)(compare);

@@ -84,7 +84,7 @@ RequiredAccess RequiredAccessFor(const TxnRequest& request);
 RequiredAccess RequiredAccessFor(const ApiAction& action);
 
 // Returns kNone if `principal` has the required access, or the authorization error otherwise.
-// `auth` and `versions` must come from the same store state that the request will see.
+// `auth` and `versions` must both reflect the state of the store that the request will see.
 absl::StatusOr<Error> CheckAccess(const AuthStore& auth, const Principal& principal,
                                   const RequiredAccess& access, const Versions& versions);
 

@@ -27,7 +27,7 @@ struct User {
   std::string password_hash{};
   bool no_password = false;
   std::vector<std::string> roles{};  // sorted
-  // Auth revision of the last password change, or of the user's creation if there was none. A
+  // Auth revision at which the password was last changed or, initially, the user was created. A
   // client that authenticated at an earlier revision must authenticate again.
   uint64_t credential_revision = 0;
 
@@ -66,8 +66,8 @@ class AuthStore {
 
   // Applies `change`, or returns an error and leaves the store unmodified. A newly granted
   // permission always replaces the role's existing permission on the same range, so access can
-  // always be narrowed. In contrast, etcd may keep the old permission if another one starts at the
-  // same key.
+  // always be narrowed. In contrast, etcd may keep the old permission if the role has several
+  // permissions that start at the same key.
   Error Apply(const AuthChange& change);
 
   // Raises the revision of an imported auth store, so that clients that authenticated with the

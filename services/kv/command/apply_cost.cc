@@ -13,8 +13,8 @@ constexpr int64_t kValueCompareCost = 8;
 // (mvcc/buckets.h). Keys are deleted individually only in the two buckets at the ends of the range.
 constexpr int64_t kRangeDeleteCost = kMaxApplyCost / 4;
 // The cost of revoking a lease with few keys. It is deliberately low, so that closing a session or
-// releasing a lock does not wait behind expensive writes. Most leases have very few keys, and the
-// write that created each key has already paid a cost.
+// releasing a lock does not wait behind expensive writes. Most leases have very few keys, and each
+// key was already charged for when it was written.
 constexpr int64_t kSmallRevocationCost = kMaxSmallLeaseKeys / 4;
 // A request that returns more stored values than this is assigned kMaxApplyCost, because its
 // response may be very large.
@@ -48,8 +48,8 @@ struct WorkEstimator {
     const int64_t lookup_cost = compare.target == CompareTarget::kValue ? kValueCompareCost : 1;
     return {lookup_cost + CostOfBytes(compare.key, compare.value)};
   }
-  // Both branches add to the cost, because both are decoded and authorized. Only the branch that
-  // runs returns values.
+  // Both branches add to the cost, because both are decoded and authorized. Only one branch is
+  // executed, so the number of returned values is the maximum of the two.
   WorkEstimate operator()(const TxnRequest& txn) const {
     WorkEstimate total;
     for (const Compare& compare : txn.compare) total.cost += (*this)(compare).cost;

@@ -12,8 +12,8 @@
 
 namespace synod::kv {
 
-// The highest cost, which corresponds to about 10 ms of work. It is also assigned to requests whose
-// cost depends on the contents of the store and cannot be predicted.
+// The highest cost, which corresponds to about 10 ms of work. A request also gets this cost if the
+// real cost cannot be predicted because it depends on the contents of the store.
 inline constexpr int64_t kMaxApplyCost = 1024;
 
 // Returns a cost from 1 to kMaxApplyCost. A put of a small value has a cost of 1.

@@ -11,9 +11,9 @@ namespace {
 constexpr uint8_t kCommandFormatVersion = 4;
 
 // The header fields precede the request and are sorted by tag. Each field consists of a tag and a
-// value. kHeaderTagBit is set in every tag, but not in the first byte of the request, which
-// identifies the request type. The header thus needs no length or terminator, and an empty header
-// takes no space.
+// value. kHeaderTagBit is set in every tag. It is never set in the request type, which is the first
+// byte after the header. The header thus needs no length or terminator, and an empty header takes
+// no space.
 constexpr uint8_t kHeaderTagBit = 0x80;
 constexpr uint8_t kRequestIdTag = kHeaderTagBit | 1;
 constexpr uint8_t kBallotTag = kHeaderTagBit | 2;

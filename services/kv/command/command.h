@@ -61,11 +61,11 @@ struct CommandHeader {
   // permissions.
   Principal principal{};
 
-  // The ID of the member that issued the command, unless the command came from a client. The member
-  // does not have to be the leader.
+  // The ID of the member that issued the command. This member need not be the leader. Not set for
+  // commands that came from a client.
   NodeId member{};
 
-  // Set if the write belongs to a session. If set, request_id is ignored.
+  // Set if the write belongs to a session. In that case, request_id is ignored.
   std::optional<SessionWrite> session{};
 
   // Hash of an anonymous client's connection. The deduplication table uses it to give each

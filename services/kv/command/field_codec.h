@@ -4,8 +4,8 @@
 //
 // lists the fields of T in order. FieldWriter appends the fields, and FieldReader parses them.
 //
-// `Kinds::Of<T>()` returns the tag that identifies T in a variant. `Kinds` and the Fields()
-// overloads must be in the same namespace.
+// `Kinds` is a template parameter of both classes. `Kinds::Of<T>()` returns the tag that identifies
+// T in a variant. `Kinds` and the Fields() overloads must be in the same namespace.
 #ifndef SYNOD_SERVICES_KV_COMMAND_FIELD_CODEC_H_
 #define SYNOD_SERVICES_KV_COMMAND_FIELD_CODEC_H_
 

@@ -12,7 +12,7 @@
 namespace synod::kv {
 namespace {
 
-// The keys that one branch of a transaction may put or delete, including in nested transactions.
+// The keys that one branch of a transaction may put or delete. Nested transactions are included.
 class WriteFootprint {
  public:
   // As in etcd, `range_end` is taken literally. "\0" does not mean "to the end of the key space"

@@ -11,8 +11,8 @@ Error Validate(const RangeRequest& request);
 Error Validate(const PutRequest& request);
 Error Validate(const DeleteRangeRequest& request);
 
-// Each of the compare, success, and failure lists may have up to `max_ops` elements. The limit for
-// a nested transaction is its parent's limit minus the length of its parent's longest list. A
+// Each of the compare, success, and failure lists may have up to `max_ops` elements. For a nested
+// transaction, the limit is the parent's limit minus the length of the parent's longest list. A
 // branch, together with its nested transactions, must not put a key twice, and must not both put
 // and delete a key. Unlike etcd, this function also returns kTooManyOps if transactions are nested
 // deeper than kMaxTxnDepth.
@@ -33,8 +33,8 @@ bool IsPointRead(const TxnRequest& request);
 // touches. That bound would be meaningless if keys could be arbitrarily large. etcd has no such
 // limit.
 inline constexpr size_t kMaxKeyBytes = 8 << 10;
-// Returns the length of the longest key among the request's puts, including those in nested
-// transactions. Returns 0 if there are no puts.
+// Returns the length of the longest key that the request puts, including in nested transactions.
+// Returns 0 if there are no puts.
 size_t MaxPutKeyBytes(const Request& request);
 
 }  // namespace synod::kv

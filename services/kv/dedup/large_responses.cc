@@ -13,8 +13,9 @@ constexpr char kResponseUsageKey[] = "kv.dedup.responses";
 constexpr absl::string_view kSharePrefix = "kv.dedup.share.";
 constexpr absl::string_view kResponsePrefix = "kv.dedup.response.";
 
-// Every eviction has to scan all shares (see large_responses.h). To make evictions rare, each
-// eviction frees an extra 1/kExtraEvictionDivisor of the size limit.
+// Responses are grouped into shares, roughly one per user (see large_responses.h). Every eviction
+// has to scan all shares. To make evictions rare, each eviction frees an extra
+// 1/kExtraEvictionDivisor of the size limit.
 constexpr int64_t kExtraEvictionDivisor = 256;
 
 // Returns the common key prefix of a share's responses. Like `share_key`, the prefix ends with the

@@ -1,11 +1,11 @@
 // Stores the responses that are too large to be kept inline in a deduplication table entry
 // (table.h). Internal to this directory.
 //
-// The total size of the large responses is limited separately, so that a few of them cannot push
-// other entries out of the table. A retry whose response was evicted is still recognized and is not
-// executed again. The responses are grouped into "shares". Each authenticated user has one share,
-// and so does each group of anonymous connections. When the size limit is exceeded, the oldest
-// responses of the largest shares are evicted.
+// Large responses have their own limit on total size, so that a few of them cannot push other
+// entries out of the table. Even after a response is evicted, a retry of its request is recognized
+// and is not executed again. The responses are grouped into "shares". Each authenticated user has
+// one share, and so does each group of anonymous connections. When the size limit is exceeded, the
+// largest shares lose their oldest responses.
 //
 // Not thread-safe. Read failures are reported through the RecordReader.
 #ifndef SYNOD_SERVICES_KV_DEDUP_LARGE_RESPONSES_H_

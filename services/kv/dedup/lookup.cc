@@ -29,8 +29,8 @@ class RetryLookup {
       if (const auto entry = FindEntry(*account, *id)) return ReplayIfSameRequest(*entry);
       horizon = std::max(horizon, account->horizon);
     }
-    // Search the accounts of other principals too. A different request with the same ID is not a
-    // conflict there, because it may have come from another client.
+    // Search the accounts of other principals too. If one of them holds a different request with
+    // the same ID, that is not a conflict, because the request may have come from another client.
     for (const DedupAccount& account : AccountsBeforeAuthChange(totals, *id)) {
       const std::optional<DedupEntry> entry = FindEntry(account, *id);
       if (entry && entry->fingerprint == Fingerprint(command_.request)) return Replay(*entry);

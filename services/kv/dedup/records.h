@@ -23,7 +23,7 @@ namespace synod::kv {
 inline constexpr char kDedupTotalsKey[] = "kv.dedup.totals";
 
 struct DedupTotals {
-  int64_t counter = 0;  // generates account numbers, session IDs, and LRU stamps for sessions
+  int64_t counter = 0;  // source of account numbers, session IDs, and session LRU stamps
   int64_t entries = 0;  // sum over all accounts
   int64_t evictable_account_count = 0;
   Revision restore_horizon = 0;     // minimum horizon of every account; set by a restore
@@ -45,9 +45,9 @@ struct DedupAccount {
   int64_t session_count = 0;
   int64_t session_entries = 0;       // one per session, plus one per stored result
   Revision horizon = 0;              // highest revision of any evicted request ID
-  std::string last_evicted_key{};    // the next eviction of request IDs starts at this key
+  std::string last_evicted_key{};    // where the next eviction of request IDs starts
   Revision last_revision = 0;        // store revision after the last write with a request ID
-  int64_t ids_at_last_revision = 0;  // IDs that contain last_revision (table.h, invariant 2)
+  int64_t ids_at_last_revision = 0;  // number of IDs whose revision is last_revision
   bool deleted = false;              // the user no longer exists
   bool evictable = false;            // counted in DedupTotals::evictable_account_count
 

@@ -22,9 +22,9 @@ struct RequestId {
 std::optional<RequestId> ParseRequestId(absl::string_view text);
 
 // Returns the SHA-256 of the request as the client sent it. The hash excludes the values that the
-// server generates separately for each attempt: a server-assigned lease ID, a token key, and a
-// salted password hash. To detect a retry with a different password, the API layer checks the
-// password against AuthResponse::password_hash.
+// server generates separately for each attempt: a server-assigned lease ID, a key for signing
+// tokens, and a salted password hash. To detect a retry with a different password, the API layer
+// checks the password against AuthResponse::password_hash.
 std::string Fingerprint(const Request& request);
 
 }  // namespace synod::kv

@@ -13,8 +13,8 @@ namespace synod::kv {
 // Never returns an empty string.
 std::string EncodeResponse(const Response& response);
 
-// Decodes a response to `request`. Returns nullopt if `bytes` is malformed or if the response type
-// does not match the request type.
+// Decodes `bytes` as the response for `request`. Returns nullopt if `bytes` is malformed or if the
+// response type does not match the request type.
 std::optional<Response> DecodeResponseTo(const Request& request, absl::string_view bytes);
 
 }  // namespace synod::kv

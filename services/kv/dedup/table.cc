@@ -72,8 +72,8 @@ absl::Status DedupTable::Update(absl::string_view user,
 void DedupTable::SaveAccount(const std::string& key, DedupAccount account, int64_t entries_before) {
   totals_.entries += account.entries() - entries_before;
   if (account.evictable) --totals_.evictable_account_count;
-  // Only the account of a deleted user is ever erased. Any other account must be kept even when it
-  // is empty, because its horizon (see table.h) is still needed to reject old request IDs.
+  // An empty account is erased only if its user was deleted. Any other account must be kept,
+  // because its horizon (see table.h) is still needed to reject old request IDs.
   if (account.deleted && account.entries() == 0) return writes_.EraseMeta(key);
   account.evictable =
       account.deleted || std::max(account.id_entries, account.session_entries) >=
@@ -88,8 +88,8 @@ void DedupTable::AddRequestId(DedupAccount& account, const Command& command, Res
   if (id.revision == state_.revision &&
       ++account.ids_at_last_revision >= limits_.guaranteed_entries / 2) {
     // Too many request IDs contain the current revision, so advance the revision (invariant 2 in
-    // table.h). This write did not change any key. If it had, the store revision would already be
-    // higher than `id.revision`.
+    // table.h). The new revision has no key changes: if this command had changed a key, the
+    // revision would already be higher than `id.revision`.
     state_.last_empty_revision = ++state_.revision;
     result.revision = state_.revision;
     account.ids_at_last_revision = 0;
@@ -104,8 +104,8 @@ void DedupTable::AddToSession(DedupAccount& account, const Command& command, con
   const SessionWrite& write = *command.header.session;
   const std::string key = SessionKey(account.number, write.session);
   std::optional<SessionRecord> session = reader_.Get<SessionRecord>(key);
-  // The command itself may have removed the session, either by deleting its user or by opening a
-  // new session that evicted it.
+  // The command itself may have removed the session. For example, it may have deleted the session's
+  // user, or opened a new session and thereby evicted this one.
   if (!session) return;
   session->ReleaseBelow(write.first_incomplete_sequence, [&](absl::string_view entry) {
     ReleaseEntry(key, entry);

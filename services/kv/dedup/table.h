@@ -5,17 +5,18 @@
 // Each principal (user) has its own part of the table, called an account. An account holds two
 // kinds of entries:
 //   - Request IDs of the form "REVISION/NAME". They are evicted in REVISION order. The highest
-//     evicted REVISION is the account's horizon. If an ID is not in the table and is above the
-//     horizon, its write has never executed. If such an ID is at or below the horizon, its write
-//     may have executed and is rejected.
+//     evicted REVISION is the account's horizon. The horizon matters for IDs that are not in the
+//     table. If the ID's REVISION is above the horizon, the write has never executed. Otherwise,
+//     the write may have executed, so it is rejected.
 //   - Sessions, which are opened by a replicated command. A session holds the result of each write
 //     that the client may still retry. Sessions are evicted in LRU order, each with all of its
 //     results. A write in an unknown session is rejected.
 //
 // Invariants:
 //   1. When the table is full, entries are evicted from the largest account. Every account keeps at
-//      least N request IDs, those with the highest revisions. N is DedupLimits::guaranteed_entries.
-//      Accounts of deleted users are evicted first and have no guarantee.
+//      least the N request IDs with the highest revisions, where N is
+//      DedupLimits::guaranteed_entries. Accounts of deleted users are evicted first and have no
+//      guarantee.
 //   2. Fewer than N / 2 of an account's IDs contain the current store revision. When a write would
 //      violate this limit, the store revision is incremented, even though the write changes no key.
 //   3. The horizon therefore stays below the revision of the principal's latest write, regardless
@@ -79,8 +80,8 @@ class DedupTable {
   // Runs `change` on the account of `user`, creating the account if necessary. Then evicts entries
   // if the table is full.
   absl::Status Update(absl::string_view user, absl::FunctionRef<void(DedupAccount&)> change);
-  // Writes the account and updates `totals_`. `entries_before` is the account's previous entry
-  // count, as included in `totals_`.
+  // Writes the account and updates `totals_`. `entries_before` is the number of entries that
+  // `totals_` currently counts for this account.
   void SaveAccount(const std::string& key, DedupAccount account, int64_t entries_before);
 
   void AddRequestId(DedupAccount& account, const Command& command, Result& result);

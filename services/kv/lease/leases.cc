@@ -139,8 +139,8 @@ absl::StatusOr<bool> ContainsAllLeaseKeys(const KeySet& allowed_keys, const Vers
       ReadLeaseIfGrantMatches(versions, id, grant_id);
   if (!lease.ok()) return lease.status();
   if (!lease->has_value()) return true;
-  // Look for the lease's keys only in the gaps between the allowed ranges. The user may have
-  // deleted many keys within those ranges, and skipping over their deleted records would be slow.
+  // Look for the lease's keys only in the gaps between the allowed ranges. Scanning the allowed
+  // ranges could be slow, because they may contain the records of many deleted keys.
   for (auto gap = allowed_keys.NextGap(""); gap.has_value();
        gap = allowed_keys.NextGap(gap->upper)) {
     bool found = false;

@@ -11,8 +11,8 @@
 // single small command advances the clock and thereby updates the remaining TTL of all leases.
 //
 // Lease index. The engine has an index record for each key whose newest version has a lease.
-// WriteSet maintains these records. The record of a bulk-deleted key (buckets.h) remains until the
-// key is garbage-collected or overwritten. Such stale records may differ between replicas, so
+// WriteSet maintains these records. After a bulk delete (buckets.h), a key's record remains until
+// the key is garbage-collected or overwritten. Such stale records may differ between replicas, so
 // results must never depend on them.
 //
 // Thread safety: all functions are stateless. See versions.h for status codes.
@@ -65,20 +65,21 @@ struct RevocationLimits {
 };
 
 // Revokes a lease and deletes its keys. Returns nullopt if the request has no grant ID and the
-// lease does not exist. The lease is kept, and the response has `more` set, in two cases:
+// lease does not exist. In the following two cases, the lease is kept and `more` is set in the
+// response:
 //   - The key count exceeds kMaxSmallLeaseKeys and `allow_large` is false. No key is deleted.
 //   - The keys do not all fit within `limits`. Only those that fit are deleted.
 absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes, Mutation& mutation,
                                                                const LeaseRevokeRequest& request,
                                                                RevocationLimits limits = {});
 
-// Returns true if `header` has the ballot of the lease leader, which is the leader that most
-// recently took over the leases. Always returns true for client commands, which have no ballot.
+// The "lease leader" is the leader that most recently took over the leases. Returns true if
+// `header` has that leader's ballot. Always returns true for client commands, which have no ballot.
 absl::StatusOr<bool> IsFromLeaseLeader(const Versions& versions, const CommandHeader& header);
 
-// Applies a checkpoint. Its proposer becomes the lease leader. Deadlines of leases that have been
-// revoked are ignored. If a later leader has already taken over the leases, returns nullopt without
-// changing anything.
+// Applies a checkpoint. The leader that proposed it becomes the lease leader. Deadlines of leases
+// that have been revoked are ignored. If a later leader has already taken over the leases, returns
+// nullopt without changing anything.
 absl::StatusOr<std::optional<LeaseCheckpointResponse>> CheckpointLeases(
     WriteSet& writes, const CommandHeader& header, const LeaseCheckpointRequest& request);
 

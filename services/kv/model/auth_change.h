@@ -77,7 +77,7 @@ struct GrantPermission {
   Permission permission{};
 };
 
-// Revokes the role's permission on the range, whatever the PermissionType.
+// Revokes the role's permission on the range, regardless of its PermissionType.
 struct RevokePermission {
   std::string role{};
   std::string key{};

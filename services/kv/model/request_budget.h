@@ -1,5 +1,5 @@
 // Tracks how many more bytes a request may return and how many more keys it may examine. A request
-// that exceeds a limit is aborted, so that it cannot exhaust memory or block later writes.
+// that exceeds a limit is aborted before it can exhaust memory or block later writes.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_MODEL_REQUEST_BUDGET_H_

@@ -35,8 +35,8 @@ struct KeyValue {
   friend bool operator==(const KeyValue&, const KeyValue&) = default;
 };
 
-// A key-value pair that does not own its strings. Their lifetime is documented by the function that
-// provides the view.
+// A key-value pair that does not own its strings. Each function that provides a KeyValueView
+// documents how long the strings remain valid.
 struct KeyValueView {
   absl::string_view key{};
   absl::string_view value{};
@@ -193,8 +193,8 @@ struct LeaseRevokeRequest {
   // The Lease::grant_id of the lease to revoke. Zero matches any lease with this `id`. If the grant
   // ID is nonzero and no lease matches it, the request succeeds and has no effect.
   int64_t grant_id = 0;
-  // Must be set to revoke a lease with more than kMaxSmallLeaseKeys keys. The proposer then treats
-  // the command as expensive to apply (command/apply_cost.h).
+  // Must be set to revoke a lease with more than kMaxSmallLeaseKeys keys. If this flag is set, the
+  // proposer treats the command as expensive to apply (command/apply_cost.h).
   bool allow_large = false;
 };
 
@@ -234,7 +234,7 @@ struct AuthResponse {
 
 // Opens a session for exactly-once writes (dedup/table.h).
 struct OpenSessionRequest {
-  int64_t secret = 0;  // random; every write in the session must present it
+  int64_t secret = 0;  // random; must be sent with every write in the session
 };
 
 struct OpenSessionResponse {
@@ -261,7 +261,7 @@ using Response = std::variant<PutResponse, DeleteRangeResponse, TxnResponse, Com
                               AlarmResponse, LeaseGrantResponse, LeaseRevokeResponse,
                               LeaseCheckpointResponse, AuthResponse, OpenSessionResponse>;
 
-// Reasons for which the state machine rejects a request. api/core/error_table.h maps each to etcd's
+// Reasons why the state machine rejects a request. api/core/error_table.h maps each to etcd's
 // status code and message. The numeric values are persisted in deduplication sessions, so
 // renumbering them changes the storage format.
 enum class Error : uint8_t {
@@ -311,10 +311,10 @@ enum class Error : uint8_t {
   kAuthStoreTooLarge,  // users and roles would exceed AuthStore::kMaxEncodedBytes
 };
 
-// Per-command limits on the response size and on the number of keys examined. The size includes a
-// fixed overhead per key-value pair (request_budget.h). A command that examines kMaxKeysPerCommand
-// keys will block other writes for about a second. These limits affect results and must be the same
-// on all replicas.
+// Per-command limits on the response size and on the number of keys examined. The response size
+// includes a fixed overhead per key-value pair (request_budget.h). A command that examines
+// kMaxKeysPerCommand keys will block other writes for about a second. These limits affect command
+// results, so they must be the same on all replicas.
 inline constexpr size_t kMaxResultBytes = 16 << 20;
 inline constexpr int64_t kMaxKeysPerCommand = 1 << 20;
 
@@ -322,17 +322,17 @@ inline constexpr int64_t kMaxKeysPerCommand = 1 << 20;
 // set. Must be the same on all replicas.
 inline constexpr int64_t kMaxSmallLeaseKeys = 64;
 
-// Limits of the deduplication table (dedup/table.h). They affect results, so all replicas must use
-// the same values.
+// Limits of the deduplication table (dedup/table.h). The limits affect command results, so all
+// replicas must use the same values.
 struct DedupLimits {
-  // Maximum number of entries across all principals. The table may exceed it as long as no
-  // principal has more than `guaranteed_entries` entries.
+  // Maximum number of entries across all principals. The table may grow beyond this limit as long
+  // as no principal has more than `guaranteed_entries` entries.
   int64_t max_entries = 1 << 19;
   int64_t guaranteed_entries = 1 << 13;  // per principal; at least 2
   int64_t eviction_batch_size = 256;     // request IDs evicted at a time
   int64_t max_sessions_per_principal = 1024;
   size_t max_inline_response_bytes = 96;              // larger responses are stored separately
-  size_t max_response_bytes = 64 << 10;               // a larger response is not stored
+  size_t max_response_bytes = 64 << 10;               // larger responses are not stored at all
   int64_t max_total_large_response_bytes = 64 << 20;  // total size of separately stored responses
 };
 

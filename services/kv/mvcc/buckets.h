@@ -1,19 +1,18 @@
-// Partitions the key space into buckets of a few hundred adjacent keys. Each bucket tracks its
-// number of live keys and the bulk deletes that affected it, so a range can be counted or deleted
-// one bucket at a time.
+// Partitions the key space into buckets of a few hundred adjacent keys. Each bucket stores a count
+// of its live keys and a list of the bulk deletes that affected it. A range can therefore be
+// counted or deleted one bucket at a time.
 //
 // A bucket covers the keys from its lower bound up to the lower bound of the next bucket. A bulk
 // delete does not modify the records of these keys in the kCurrent column (format.h). Instead, it
 // adds a Deletion to the bucket. The Deletion holds the position (revision and sub-revision) of the
-// delete. All older versions in the bucket count as deleted from that position on. The bucket keeps
-// the Deletion as long as it applies to the newest version of at least one key. When a bulk-deleted
-// key is written again, the position of the delete is copied into the key's history record.
-// Revoking a lease with many keys also adds a Deletion. That Deletion applies only to the keys of
-// the lease.
+// delete. All older versions in the bucket count as deleted from that position on. A Deletion is
+// kept as long as it applies to the newest version of at least one key. When a bulk-deleted key is
+// written again, the position of the delete is copied into the key's history record. Revoking a
+// lease with many keys also adds a Deletion. That Deletion applies only to the keys of the lease.
 //
 // Bucket boundaries never affect a result, so they may differ between replicas.
 //
-// The only keys kept in memory are the buckets' lower bounds, or about one key in 256.
+// The only keys kept in memory are the buckets' lower bounds (about one key in 256).
 //
 // Thread safety: single writer. The result of Freeze() may be used from any thread.
 #ifndef SYNOD_SERVICES_KV_MVCC_BUCKETS_H_
@@ -90,8 +89,8 @@ class Buckets {
   // Deletes every live key in `covered`.
   void Delete(const CoveredRange& covered, Position position);
 
-  // Deletes the keys of `lease` with one update per bucket. Precondition: `keys` is sorted. If it
-  // includes a key from a bucket, it must include all of the lease's live keys in that bucket.
+  // Deletes the keys of `lease` with one update per bucket. Precondition: `keys` is sorted. For
+  // each bucket, `keys` includes either all or none of the lease's live keys.
   void DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys, Position position);
 
   // Undo() reverts all changes made since the last Begin().
@@ -100,8 +99,8 @@ class Buckets {
 
   bool has_changes() const { return has_changes_; }
 
-  // Splits buckets that have more than `max_keys` keys and merges small buckets. Then writes to
-  // `batch` all buckets that have changed since the previous Write().
+  // Splits buckets that have more than `max_keys` keys and merges small buckets. Then adds every
+  // bucket that has changed since the previous Write() to `batch`.
   absl::Status Write(const Versions& versions, uint32_t max_keys, storage::EngineBatch& batch);
 
   // Returns an immutable copy.

@@ -77,7 +77,8 @@ struct NewestRecord {
 std::string EncodeNewest(const NewestRecord& newest);
 bool DecodeNewest(absl::string_view bytes, NewestRecord* newest);
 
-// A version that was replaced by a newer one. A bulk delete may have removed it even earlier.
+// A version that was replaced by a newer one. It may have been removed by a bulk delete before it
+// was replaced.
 struct ReplacedVersion {
   Version version;
   Position bulk_deleted_at;  // position of the bulk delete that removed it, or Position()
@@ -87,8 +88,8 @@ struct ReplacedVersion {
   Position dead_since() const { return version.is_live() ? bulk_deleted_at : version.position; }
 };
 
-// A command's change to one key, or to all live keys in a range. The record does not contain the
-// new version. That version stays in kCurrent until it is replaced, and then moves to the key's
+// Describes how a command changed one key, or all live keys in a range. The record does not contain
+// the new version. That version stays in kCurrent until it is replaced, and then moves to the key's
 // next history record.
 struct HistoryRecord {
   enum class Kind : uint8_t { kPut, kDelete, kDeleteRange, kDeleteKeys };
@@ -99,15 +100,15 @@ struct HistoryRecord {
   absl::string_view upper{};  // kDeleteRange and kDeleteKeys; exclusive, empty if unbounded
   absl::string_view keys{};   // kDeleteKeys only: sorted keys, encoded with AppendBytes()
 };
-// The engine key of a history record consists of the position and the user key, so the value does
-// not repeat them. Keys in the kValues column have the same form.
+// A history record is stored under a key that consists of the position and the user key, so the
+// record does not repeat them. Keys in the kValues column have the same form.
 std::string EncodeHistory(const HistoryRecord& record);
 bool DecodeHistory(absl::string_view bytes, HistoryRecord* record);
 std::string HistoryKey(Position position, absl::string_view key = {});
 bool DecodeHistoryKey(absl::string_view bytes, Position* position, absl::string_view* key);
 
-// Returns the key that marks a large value as replaced at `replaced_at`. The value can be
-// garbage-collected once compaction has reached that position.
+// Returns the key of a marker, which records that a large value was replaced at `replaced_at`. The
+// value can be garbage-collected once compaction has reached that position.
 std::string ReplacedValueKey(Position replaced_at, absl::string_view value_key = {});
 // Extracts the kValues key from a result of ReplacedValueKey().
 absl::string_view ValueKeyOf(absl::string_view replaced_value_key);
@@ -138,7 +139,8 @@ struct LeaseRecord {
   int64_t grant_id = 0;
   int64_t ttl = 0;          // seconds
   int64_t deadline_ms = 0;  // on the lease clock (leases.h); zero if there is no checkpoint
-  // Lower bound of the keys that are still attached. Each batch of a revocation advances it.
+  // Lower bound of the keys that are still attached. A revocation deletes keys in batches and
+  // raises this bound after each batch.
   std::string first_key{};
 };
 std::string EncodeLease(const LeaseRecord& lease);

@@ -12,7 +12,7 @@
 namespace synod::kv {
 namespace {
 
-// The cost of deleting one key individually, as charged with RequestBudget::ChargeKeys().
+// The amount passed to RequestBudget::ChargeKeys() for each key that is deleted individually.
 constexpr int64_t kKeyDeleteCost = 4;
 // Maximum number of keys that a range delete removes individually. A key is deleted that way only
 // if its bucket lies partly outside the range.

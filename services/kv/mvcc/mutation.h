@@ -47,13 +47,13 @@ class Mutation {
   absl::Status Write(absl::string_view key, const NewestRecord* current,
                      const Version& new_version);
 
-  // Updates the record of `lease`, which must exist, for a newly attached key. Returns the grant ID
-  // of the lease.
+  // Updates the record of `lease` when `key` is attached to it, and returns the lease's grant ID.
+  // The lease must exist.
   absl::StatusOr<int64_t> AttachToLease(int64_t lease, const std::string& key);
 
-  // A range delete may cover only part of a bucket (see buckets.h) at either end. This method
-  // deletes the live keys in such a part and returns their number. `span` overlaps at most two
-  // buckets.
+  // The buckets (see buckets.h) at the two ends of a deleted range may be only partly inside the
+  // range. This method deletes the live keys in such a part and returns how many it deleted. `span`
+  // overlaps at most two buckets.
   absl::StatusOr<int64_t> DeleteRangeEdge(const Span& span, Position position);
   absl::Status Delete(absl::string_view key, Position position);
 

@@ -1,5 +1,5 @@
-// Buffers the writes and deletes of one engine column during StateMachine::Apply(). Later commands
-// in the same batch see the buffered changes overlaid on the records in the engine.
+// Buffers changes to one engine column during StateMachine::Apply(). Later commands in the same
+// batch see the buffered changes overlaid on the records in the engine.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_MVCC_PENDING_RECORDS_H_

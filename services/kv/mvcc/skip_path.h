@@ -3,13 +3,13 @@
 // Each key has a list of history records, newest first. Each record also has a skip pointer to an
 // older record, as in a skew-binary random-access list. The list is divided into complete binary
 // trees, and a SkipPath holds the roots of these trees. Only the two newest trees may have the same
-// height. If they do, the next record merges them into one tree and becomes its root. Otherwise the
-// next record forms a tree of its own. In both cases, the new record's skip pointer refers to the
-// root of the next older tree.
+// height. If they do, adding a record merges them into one tree, with the new record as its root.
+// Otherwise, the new record forms a tree of its own. In both cases, the new record's skip pointer
+// refers to the root of the next older tree.
 //
-// A read finds the oldest record above a given revision in O(log n) steps. A write does not need to
-// read any history records, because the path has O(log n) entries and is stored with the newest
-// version.
+// A read finds the oldest record above a given revision in O(log n) steps. The SkipPath has O(log
+// n) entries and is stored with the key's newest version, so a write does not need to read any
+// history records.
 //
 // Source: Myers, "An applicative random-access stack", Information Processing Letters 17 (1983).
 //

@@ -84,8 +84,8 @@ absl::StatusOr<bool> Sweeper::SweepBucket(Revision compact_revision, WriteSet& w
 
 absl::Status Sweeper::SweepValues(const storage::EngineReader& engine, Revision compact_revision,
                                   WriteSet& writes) {
-  // Resume where the previous pass ended. This skips the engine's tombstones for the records that
-  // were already erased.
+  // Resume where the previous pass ended. This avoids scanning the storage engine's tombstones for
+  // records that were already erased.
   const std::string first_key = std::max(value_pass_.next_key, ReplacedValueKey(Position()));
   if (!MaybeStartPass(compact_revision, first_key, value_pass_)) return absl::OkStatus();
   const std::string end = ReplacedValueKey(ReadBoundAfter(compact_revision));

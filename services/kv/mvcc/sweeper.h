@@ -1,10 +1,10 @@
-// Incrementally garbage-collects ("sweeps") data that compaction has made unreachable. This data
-// consists of keys that were deleted, and large values that were overwritten, at or before the
-// compaction revision.
+// Incrementally garbage-collects ("sweeps") data that compaction has made unreachable. A key is
+// unreachable if it was deleted at or before the compaction revision. So is a large value that was
+// overwritten at or before that revision.
 //
-// Sweeping does not affect any result, hash, or read at or after the compaction revision. Replicas
-// may therefore sweep at different times, and it is safe to start from the beginning after a
-// restart.
+// Sweeping does not change command results, hashes, or reads at or after the compaction revision.
+// Replicas may therefore sweep at different times, and it is safe to start from the beginning after
+// a restart.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_MVCC_SWEEPER_H_

@@ -13,8 +13,8 @@
 namespace synod::kv {
 namespace {
 
-// An eviction frees half of a shard at once and blocks the shard's readers, so shards are kept
-// small.
+// Shards are kept small, because an eviction frees half of a shard at once and blocks the shard's
+// readers while it does so.
 constexpr size_t kShardBytes = 512 << 10;
 constexpr size_t kEntryOverheadBytes = 128;  // hash table slot and allocator overhead
 

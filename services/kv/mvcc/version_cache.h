@@ -2,9 +2,9 @@
 // overwritten without an engine lookup. Entries are encoded NewestRecords. The capacity of the
 // cache is measured in bytes.
 //
-// Invariant: before the writer writes a batch to the engine, it adds all of the batch's records to
-// the cache. An entry is therefore never older than the record in any engine snapshot. A reader of
-// a snapshot can use any entry that is not newer than the snapshot.
+// Invariant: all records of a batch are added to the cache before the batch is written to the
+// engine. An entry is therefore never older than the record in any engine snapshot. A reader of a
+// snapshot can use any entry that is not newer than the snapshot.
 //
 // Thread-safe. Keys are distributed over shards, each with its own mutex.
 #ifndef SYNOD_SERVICES_KV_MVCC_VERSION_CACHE_H_
@@ -28,8 +28,8 @@ class VersionCache {
   // key is not cached or if its entry was written by a later batch.
   bool Find(absl::string_view key, uint64_t batch_number, std::string* bytes) const;
 
-  // Insert() records that the given batch wrote `key`, and Erase() records that `key` was erased.
-  // When the cache is full, the least recently written entries are evicted.
+  // Call Insert() when a batch writes `key`, and Erase() when `key` is erased from the engine. When
+  // the cache is full, the least recently written entries are evicted.
   void Insert(absl::string_view key, uint64_t batch_number, std::string bytes);
   void Erase(absl::string_view key);
 

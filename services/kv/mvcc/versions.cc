@@ -251,7 +251,8 @@ absl::StatusOr<int64_t> CountByWalking(const Versions& versions, const Span& spa
 }
 
 // Returns the number of keys in `span` that were live at `read_bound`, minus the number that are
-// live now. Returns nullopt if more than `max_records` records would have to be examined.
+// live now. Returns nullopt if computing this would require examining more than `max_records`
+// records.
 absl::StatusOr<std::optional<int64_t>> CountDeltaSince(const Versions& versions, const Span& span,
                                                        ReadBound read_bound, int64_t max_records) {
   int64_t examined_records = 0;

@@ -1,5 +1,5 @@
-// The interface for reading versions of keys. It reads either the storage engine alone or the
-// engine plus a batch of pending writes (write_set.h). This file also declares the basic read
+// The interface for reading versions of keys. One implementation reads from the storage engine.
+// Another also sees a batch of pending writes (write_set.h). This file also declares the basic read
 // operation, which visits the keys that were live (present and not deleted) at a given revision.
 //
 // All methods return DataLoss if stored data is missing or corrupt. They return OutOfRange if a
@@ -43,8 +43,8 @@ class Versions {
   virtual absl::Status WalkNewest(absl::string_view lower, absl::string_view upper,
                                   BytesVisitor visit) const = 0;
 
-  // Reads the encoded HistoryRecord of `key` at `position`. The record must exist, because a newer
-  // version refers to it.
+  // Reads the encoded HistoryRecord of `key` at `position`. `position` comes from a newer version
+  // of the key, so the record must exist.
   virtual absl::Status GetHistory(Position position, absl::string_view key,
                                   std::string* bytes) const = 0;
 
@@ -134,15 +134,15 @@ absl::StatusOr<std::optional<LeaseRecord>> ReadLease(const Versions& versions, i
 absl::Status WalkDeletedKeys(const HistoryRecord& record,
                              absl::FunctionRef<bool(absl::string_view key)> visit);
 
-// Every range operation is charged this many keys against the request budget. The charge accounts
-// for scanning the two buckets at the ends of the range.
+// The fixed cost of a range operation, in keys. It is deducted from the request budget and covers
+// the scan of the two buckets at the ends of the range.
 inline constexpr int64_t kRangeBaseCost = 128;
 
 // Options for WalkLiveKeys() and WalkLiveKeysInSpan().
 struct ReadOptions {
   ReadBound read_bound = kNewest;   // must not be below the compaction revision
   bool fetch_values = false;        // also read values that are stored out of line
-  RequestBudget* budget = nullptr;  // pays for history reads; the walk ends if it runs out
+  RequestBudget* budget = nullptr;  // limits history reads; the walk ends when exhausted
 };
 
 // Calls `visit` in key order for every key in `range` that was live at `options.read_bound`. Stops
@@ -152,15 +152,15 @@ absl::Status WalkLiveKeys(const Versions& versions, KeyRange range, const ReadOp
                           VersionVisitor visit);
 
 // Returns the number of keys in `range` that were live at `read_bound`. For the newest state, the
-// running time is nearly independent of the count. For an older state, it is proportional to the
-// number of later changes or the number of keys, whichever is smaller.
+// running time is nearly independent of the count. For an older state, the running time is
+// proportional to the number of later changes or the number of keys, whichever is smaller.
 absl::StatusOr<int64_t> CountLiveKeys(const Versions& versions, KeyRange range,
                                       ReadBound read_bound, RequestBudget& budget);
 
 absl::Status WalkLiveKeysInSpan(const Versions& versions, const Span& span,
                                 const ReadOptions& options, VersionVisitor visit);
-// `covered` must be the buckets that lie entirely within `span`. Returns the parts of `span` to
-// their left and right.
+// Returns the parts of `span` to the left and right of `covered`. `covered` must be the buckets
+// that lie entirely within `span`.
 std::array<Span, 2> EdgesOf(const Span& span, const Buckets::CoveredRange& covered);
 
 absl::Status CorruptRecordError(absl::string_view what, absl::string_view key);

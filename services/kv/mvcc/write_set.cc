@@ -12,13 +12,13 @@ using storage::Column;
 
 namespace {
 
-// When a key is deleted individually, its value is copied to the history. This constant limits the
-// bytes copied in one batch, as a multiple of the large-value threshold.
-constexpr size_t kMaxCopiedValuesPerBatch = 1024;
-// Keys are always deleted individually if their total size is at most this multiple of the
-// large-value threshold. A bulk delete splits buckets, so using it for small deletes would create
-// too many buckets.
-constexpr size_t kAlwaysCopiedValues = 8;
+// When a key is deleted individually, its value is copied to the history. The limit on the bytes
+// copied in one batch is this factor times the large-value threshold.
+constexpr size_t kBatchCopyLimitFactor = 1024;
+// A delete is small if it covers at most this factor times the large-value threshold, in bytes. A
+// small delete always removes its keys individually. The alternative, BulkDelete(), splits buckets
+// (buckets.h) and would create too many of them.
+constexpr size_t kSmallDeleteFactor = 8;
 
 // Approximate size of one kDeleteKeys record in the history.
 constexpr size_t kDeletedKeysPageBytes = 16 << 10;
@@ -174,8 +174,8 @@ void WriteSet::DeleteCoveredRange(const Buckets::CoveredRange& covered, Position
 }
 
 bool WriteSet::CanDeleteIndividually(size_t bytes) const {
-  return bytes <= kAlwaysCopiedValues * large_value_threshold_ ||
-         buffered_bytes_ + bytes <= kMaxCopiedValuesPerBatch * large_value_threshold_;
+  return bytes <= kSmallDeleteFactor * large_value_threshold_ ||
+         buffered_bytes_ + bytes <= kBatchCopyLimitFactor * large_value_threshold_;
 }
 
 absl::Status WriteSet::BulkDelete(absl::string_view lower, absl::string_view upper,

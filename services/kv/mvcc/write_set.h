@@ -21,8 +21,9 @@ namespace synod::kv {
 
 class WriteSet final : public Versions {
  public:
-  // `stored` must read from `engine`. Writes update `buckets` in place. All three must outlive this
-  // object. Values larger than `large_value_threshold` bytes are stored out of line.
+  // `stored` must read from `engine`. `buckets` is updated in place. `engine`, `stored` and
+  // `buckets` must outlive this object. Values larger than `large_value_threshold` bytes are stored
+  // out of line.
   WriteSet(storage::Engine& engine, const Versions& stored, Buckets& buckets,
            size_t large_value_threshold)
       : engine_(engine),
@@ -55,15 +56,15 @@ class WriteSet final : public Versions {
   // Deletes the live keys of the buckets in `covered` and appends a history record.
   void DeleteCoveredRange(const Buckets::CoveredRange& covered, Position position);
 
-  // Deleting a key individually copies its version to the history. Returns true if `bytes` more
-  // bytes may be copied that way. Otherwise the caller must use BulkDelete().
+  // Deleting a key individually copies its version to the history. Returns true if there is room to
+  // copy versions with a total size of `bytes`. Otherwise the caller must use BulkDelete().
   bool CanDeleteIndividually(size_t bytes) const;
   // Splits the buckets at `lower` and `upper`, and then bulk-deletes the buckets in between.
   absl::Status BulkDelete(absl::string_view lower, absl::string_view upper, Position position);
 
   // Deletes `keys` without reading or rewriting their versions, and appends history records.
-  // Precondition: `keys` lists, in ascending order, every live key that is attached to `lease` and
-  // is less than `upper`. An empty `upper` means no bound.
+  // Precondition: `keys` is sorted and contains all of the lease's live keys below `upper`. An
+  // empty `upper` means no bound.
   absl::Status DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys,
                                absl::string_view upper, Position position);
 

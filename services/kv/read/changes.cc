@@ -51,7 +51,7 @@ class ChangeWalker {
     return {.deleted = true, .kv = {.key = std::string(key), .mod_revision = position.revision}};
   }
 
-  // Visits the keys that were live immediately before the delete.
+  // Visits the keys in the range that were live immediately before the range was deleted.
   bool VisitDeletedRange(Position position, absl::string_view lower, absl::string_view upper) {
     Span span{std::string(lower), std::string(upper)};
     if (position == from_.position) span.lower = std::max(span.lower, from_.key);
@@ -73,8 +73,9 @@ class ChangeWalker {
     return !stopped() && status_.ok();
   }
 
-  // Visits one page of the keys of a revoked lease. The record lists these keys explicitly, so they
-  // can be reported even at the compaction revision. This is not possible for a deleted range.
+  // Visits one batch of the keys that were deleted when a lease was revoked. Unlike the record of a
+  // deleted range, this record lists its keys explicitly. The keys can therefore be reported even
+  // at the compaction revision.
   bool VisitDeletedKeys(Position position, absl::string_view lower, const HistoryRecord& record) {
     if (position == from_.position) lower = std::max<absl::string_view>(lower, from_.key);
     if (lower >= record.upper) return true;
@@ -118,8 +119,8 @@ class ChangeWalker {
   }
 
   // Sets `change.prev_kv`. `replaced` is the version that was live until this change. If `replaced`
-  // was written in the same revision as this change, the version from before that revision is used
-  // instead.
+  // and this change have the same revision, `prev_kv` is instead set to the version that was live
+  // before that revision.
   void ReadPrevKv(Position position, absl::string_view key, const Version& replaced,
                   Change& change) {
     if (position.revision <= compact_revision_) return;

@@ -54,13 +54,13 @@ class ChangeReader {
 };
 
 // Visits changes in the order in which they were made, starting at `from` and ending after
-// `last_revision`. Keys removed by the same delete are visited in key order. Returns the cursor at
-// which the walk stopped. This is the start of revision `last_revision` + 1, unless `reader`
-// stopped the walk earlier.
+// `last_revision`. Keys removed by the same delete are visited in key order. Returns a cursor that
+// points to the start of revision `last_revision` + 1, or to an earlier change if `reader` stopped
+// the walk there.
 //
-// Changes at or below `compact_revision` have no `prev_kv`. For `compact_revision` itself, only the
-// versions that remained at the end of the revision can be read. Returns OutOfRange if the required
-// history has been dropped.
+// Changes at or below `compact_revision` have no `prev_kv`. Of the versions written in
+// `compact_revision` itself, only those that still existed at the end of that revision can be read.
+// Returns OutOfRange if the required history has been dropped.
 absl::StatusOr<ChangeCursor> WalkChanges(const Versions& versions, const ChangeCursor& from,
                                          Revision last_revision, Revision compact_revision,
                                          ChangeReader& reader);

@@ -9,8 +9,8 @@
 namespace synod::kv {
 namespace {
 
-// Reading this many bytes of a value takes about as long as reading one key, so it counts as one
-// key against the request budget.
+// The request budget counts this many bytes of a value as one key, because they take about as long
+// to read.
 constexpr size_t kValueBytesPerKeyCost = 128;
 
 // Returns the cost of reading a version and its value. The request budget measures cost in keys.
@@ -33,8 +33,8 @@ bool PassesFilters(const RangeRequest& request, const Version& version) {
 }
 
 // Returns true if the request asks for the storage order, which is ascending by key. A request
-// without a sort order also qualifies, even if it has a sort target. Its limit is therefore applied
-// before sorting. etcd has the same quirk.
+// without a sort order also qualifies, even if it has a sort target. For such a request, the limit
+// is applied before sorting. etcd has the same quirk.
 bool IsStorageOrder(SortTarget target, SortOrder order) {
   return order == SortOrder::kNone || (target == SortTarget::kKey && order == SortOrder::kAscend);
 }
@@ -55,7 +55,7 @@ bool Precedes(SortTarget target, const KeyValue& a, const KeyValue& b) {
   return false;
 }
 
-// Uses a stable sort, so that pairs that compare equal stay in key order on every replica.
+// The sort is stable, so ties stay in key order on every replica.
 void Sort(const RangeRequest& request, std::vector<KeyValue>& kvs) {
   const SortTarget target = request.sort_target;
   SortOrder order = request.sort_order;

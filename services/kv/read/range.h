@@ -11,8 +11,8 @@
 
 namespace synod::kv {
 
-// Checks that the requested revision is within `bounds`, for a Range outside a transaction. Zero
-// and negative values mean the newest revision. (etcd: mvcc/kvstore_txn.go, rangeKeys.)
+// Checks that the revision of a Range request outside a transaction is within `bounds`. Zero and
+// negative values mean the newest revision. (etcd: mvcc/kvstore_txn.go, rangeKeys.)
 Error CheckRevision(const RangeRequest& request, RevisionBounds bounds);
 
 // Like CheckRevision(), but for a range in a transaction, where only zero means the newest

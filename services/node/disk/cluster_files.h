@@ -1,4 +1,4 @@
-// The two files in a data directory that record which cluster it belongs to:
+// Two files record which cluster a data directory belongs to:
 //
 //   log/cluster-uuid    A copy of the cluster UUID, so that a member that loses its state can
 //                       still identify its cluster before it connects to a peer.

@@ -50,8 +50,8 @@ absl::StatusOr<uint64_t> FreeBytes(const std::string& path) {
   return static_cast<uint64_t>(info.f_bavail) * info.f_frsize;
 }
 
-// A node writes to its Paxos log before it applies anything to the state machine. If there is a
-// state directory but no log, the log must therefore have been lost.
+// A node writes to its Paxos log before it applies anything to the state machine. So if there is a
+// state directory but no log, the log must have been lost.
 absl::Status CheckLogNotLost(storage::Env* env, const std::string& data_dir) {
   const auto identity = storage::ReadIdentity(env, data_dir + "/log");
   if (!absl::IsNotFound(identity.status())) return absl::OkStatus();

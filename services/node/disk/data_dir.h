@@ -87,8 +87,9 @@ class DataDir {
   // yet.
   ClusterUuid cluster_uuid() const { return cluster_uuid_; }
 
-  // Durably records the UUID unless it is nil or already recorded. Returns FailedPrecondition if
-  // another UUID is recorded. Must not run concurrently with itself or with cluster_uuid().
+  // Durably records the UUID unless it is nil or already recorded. Returns FailedPrecondition if a
+  // different UUID is recorded. Must not run concurrently with another RecordClusterUuid() or with
+  // cluster_uuid().
   absl::Status RecordClusterUuid(ClusterUuid uuid);
 
   // Returns the replica state recovered from the log and the engine. May be called only once. The

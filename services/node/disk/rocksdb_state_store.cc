@@ -16,7 +16,7 @@ namespace synod::node {
 namespace {
 
 // A file with this name marks a state directory as corrupt and holds the error message. The file is
-// inside the directory, so it moves along when the directory is renamed.
+// inside the directory, so renaming the directory preserves the mark.
 constexpr absl::string_view kCorruptMarkerFile = "DAMAGED";
 constexpr size_t kMaxReasonBytes = 1 << 10;
 

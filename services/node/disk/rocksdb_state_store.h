@@ -18,8 +18,8 @@ namespace synod::node {
 
 class RocksdbStateStore final : public cluster::StateStore {
  public:
-  // `env` must outlive the store. It is used only for file management, such as moving and deleting
-  // directories. RocksDB's own I/O does not go through it.
+  // `env` must outlive the store. The store uses `env` only for file management, such as moving and
+  // deleting directories. RocksDB does its own I/O.
   RocksdbStateStore(storage::Env* env, std::string data_dir)
       : env_(env), data_dir_(std::move(data_dir)) {}
 

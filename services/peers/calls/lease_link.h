@@ -23,8 +23,8 @@ namespace synod::peers {
 class LeaseLink {
  public:
   // The callback is called once and must not block. It runs on this object's own thread, so that
-  // responding to clients does not delay Paxos messages. If the queue is full, the callback runs
-  // inside Query() instead.
+  // responding to clients does not delay Paxos messages. If too many requests are queued, Query()
+  // calls the callback directly instead.
   using ResultCallback = std::function<void(cluster::LeaseResult)>;
 
   // `transport` must outlive this object. `timeout` applies to each RPC.

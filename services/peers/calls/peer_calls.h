@@ -43,9 +43,9 @@ absl::StatusOr<std::vector<cluster::LeaseResult>> QueryLeases(
     Callee leader, const std::vector<cluster::LeaseQuery>& queries, absl::Duration timeout,
     kv::IsCancelled is_cancelled);
 
-// Returns the hash of the callee's store at `revision`, which the calling node must already have
-// applied. Returns OutOfRange if the callee has compacted the revision, and DataLoss if it cannot
-// read its store.
+// Returns the hash of the callee's store at `revision`. The calling node must already have applied
+// that revision. Returns OutOfRange if the callee has compacted the revision, and DataLoss if it
+// cannot read its store.
 absl::StatusOr<kv::HashResponse> FetchHash(Callee callee, kv::Revision revision,
                                            absl::Duration timeout, kv::IsCancelled is_cancelled);
 

@@ -22,7 +22,7 @@ void TransportClient::SetPeers(cluster::PeerUrls peers, uint64_t configuration_v
     absl::MutexLock lock(&mutex_);
     pending_update_ = PeerUpdate{std::move(peers), configuration_version};
   }
-  // If the pool is full, a task that is already queued will apply this update.
+  // Post() fails if the queue is full. In that case, one of the queued tasks applies this update.
   update_pool_.Post([this] { ApplyPeerUpdate(); });
 }
 

@@ -1,5 +1,5 @@
-// Implements cluster::PeerClient on top of a PeerTransport. The blocking calls of peer_calls.h run
-// on the client's own threads.
+// Implements cluster::PeerClient on top of a PeerTransport. The functions in peer_calls.h are
+// blocking, so this class runs them on its own threads.
 //
 // Thread safety: all methods are thread-safe.
 #ifndef SYNOD_SERVICES_PEERS_CALLS_TRANSPORT_CLIENT_H_

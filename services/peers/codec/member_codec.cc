@@ -73,7 +73,7 @@ absl::StatusOr<cluster::MemberChange> DecodeMemberChange(
     case Request::CHANGE_NOT_SET:
       break;
   }
-  return absl::InvalidArgumentError("member change: missing or of an unknown kind");
+  return absl::InvalidArgumentError("the member change is missing or has an unknown type");
 }
 
 void EncodeMemberOutcome(const cluster::MemberOutcome& outcome,

@@ -32,7 +32,7 @@ void EncodeMessage(const paxos::Message& message, paxos::v1::Message& out);
 // InvalidArgument error that names the invalid field:
 //   - The body is missing or of an unknown kind.
 //   - The group is not kWireGroupNumber.
-//   - A required slot or ballot is zero, or a ballot is only partially set.
+//   - A required slot or ballot is zero, or a ballot lacks its round or its node.
 //   - A slot or a ballot's round number is 2^62 or greater.
 //   - A value cannot be parsed.
 //   - Slots are out of order, or a promise reports a vote at or below its `reported_above` slot.

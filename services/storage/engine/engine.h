@@ -71,15 +71,15 @@ class Engine : public EngineReader {
   // complete. Called at startup, at shutdown and before the log is truncated.
   virtual absl::Status Flush() = 0;
 
-  // Reads `key` from the flushed contents of the kMeta column. Returns false if the key does not
-  // exist there. The state machine uses this to find the highest applied slot that would survive a
-  // crash.
+  // Reads `key` from the kMeta column, ignoring writes that have not been flushed. Returns false if
+  // the key is not found. The state machine uses this to find the highest applied slot that would
+  // survive a crash.
   virtual absl::StatusOr<bool> GetDurableMeta(absl::string_view key, std::string* value) = 0;
 
   // Immediately and permanently deletes the files that contain only keys in [lower, upper). No
   // files are rewritten. The caller must never read these keys again, including through an older
-  // snapshot or after a crash. A key may remain visible until a later DropRange() if it is not yet
-  // flushed or if its file also has keys outside the range.
+  // snapshot or after a crash. Some keys may remain visible until a later DropRange(). This happens
+  // if a key is not yet flushed or if its file also has keys outside the range.
   virtual absl::Status DropRange(Column column, absl::string_view lower,
                                  absl::string_view upper) = 0;
 

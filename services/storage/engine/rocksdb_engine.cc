@@ -45,7 +45,8 @@ class RocksdbBatch final : public EngineBatch {
   }
 
   rocksdb::WriteBatch& batch() { return batch_; }
-  // Returns the first error from Put() or Delete(). They fail if a key or value exceeds 4 GiB.
+  // Returns the first error from Put() or Delete(). These methods fail if a key or value exceeds 4
+  // GiB.
   const rocksdb::Status& status() const { return status_; }
 
  private:

@@ -2,7 +2,7 @@
 //
 // RocksDB's write-ahead log is disabled because lost writes can be replayed from the Paxos log. All
 // flushes, including background flushes, are atomic across columns (atomic_flush), so the on-disk
-// state always ends at a batch boundary. Closing the engine does not flush. A shutdown without
+// state never contains a partial write batch. Closing the engine does not flush. A shutdown without
 // Flush() is equivalent to a crash.
 //
 // Thread safety: see Engine. Flushes and compactions run on RocksDB's background threads.

@@ -45,7 +45,7 @@ rocksdb::ColumnFamilyOptions ColumnOptions(const RocksdbEngineOptions& options,
   column.memtable_insert_with_hint_prefix_extractor.reset(rocksdb::NewCappedPrefixTransform(0));
   column.target_file_size_base = options.write_buffer_bytes;
   column.max_bytes_for_level_base = 4 * options.write_buffer_bytes;
-  // Data in the first levels is soon rewritten by compaction, so compressing it is not worthwhile.
+  // Compaction soon rewrites the first levels, so they are not worth compressing.
   column.num_levels = kNumLevels;
   column.compression_per_level.assign(kNumLevels, rocksdb::kLZ4Compression);
   for (int level = 0; level < kNumUncompressedLevels; ++level) {

@@ -96,8 +96,8 @@ class SegmentedLog final : public AcceptorLog {
   absl::Status LatchError(absl::Status status) {
     if (status.ok()) return status;
     absl::MutexLock lock(&mutex_);
-    // Convert ResourceExhausted to Unavailable. Callers retry on ResourceExhausted, but this error
-    // is permanent.
+    // The failure is permanent, so convert ResourceExhausted, which callers would retry, to
+    // Unavailable.
     const bool is_disk_full = absl::IsResourceExhausted(status);
     failure_.Update(is_disk_full ? absl::UnavailableError(status.message()) : status);
     return failure_;
@@ -132,17 +132,17 @@ class SegmentedLog final : public AcceptorLog {
   bool awaiting_space_ = false;
   SegmentPool pool_;
 
-  // Only the log writer thread modifies these fields. It holds the mutex to modify them, but may
-  // read them without locking.
+  // Only the log writer thread modifies these fields. It must hold the mutex to do so, but may read
+  // them without locking.
   mutable absl::Mutex mutex_;
   Segments segments_;  // Oldest first. Batches are appended to the last segment.
   SlotIndex index_ ABSL_GUARDED_BY(mutex_);
   absl::Status failure_ ABSL_GUARDED_BY(mutex_);
 };
 
-// If the last segment is corrupt, starts a new segment before the log is used. As a result, the
-// manifest permanently stores the number of batches in the corrupt segment, so any later loss of a
-// batch is detected.
+// If the last segment is corrupt, starts a new segment before the log is used. Doing so records in
+// the manifest how many batches the corrupt segment contains. If one of them is lost later,
+// recovery detects the loss.
 absl::Status SegmentedLog::Start() {
   if (segments_.empty() || segments_.back()->damaged()) return Rotate();
   pool_.Reserve();
@@ -211,8 +211,8 @@ absl::Status SegmentedLog::SyncPending() {
   return StoreAcceptorState();
 }
 
-// If `acceptor_` has changed, writes it to the manifest. It changes rarely, for example when a
-// higher ballot is promised.
+// Writes `acceptor_` to the manifest if it has changed, for example because a higher ballot was
+// promised. Such changes are rare.
 absl::Status SegmentedLog::StoreAcceptorState() {
   if (acceptor_ == manifest_->state().acceptor) return absl::OkStatus();
   return manifest_->Store(NextManifest());
@@ -272,7 +272,8 @@ absl::Status SegmentedLog::Truncate(Slot slot, TruncationKind kind) {
       acceptor_.truncated_through = index_.truncated_through();
     }
   }
-  // A lazy truncation that frees no segment need not be persisted, because the records still exist.
+  // If a lazy truncation frees no segment, the records still exist, so nothing needs to be
+  // persisted.
   if (obsolete_segments.empty())
     return kind == TruncationKind::kDurable ? StoreAcceptorState() : absl::OkStatus();
   ManifestState next_manifest = NextManifest();

@@ -8,8 +8,8 @@
 //
 // Invariants:
 //   1. A synced record never disappears silently: Open() either reads it back or reports it as
-//      lost. LogState::unknown_votes gives the slot and ballot of a lost record. If those are
-//      unreadable too, LogState::lost_through gives an upper bound on the ballot.
+//      lost. LogState::unknown_votes gives the slot and ballot of a lost record. If even the slot
+//      and ballot are unreadable, LogState::lost_through gives an upper bound on the ballot.
 //   2. Records are never modified in place. If a slot has several records, a learned value takes
 //      precedence. Otherwise the highest ballot wins, and ties go to the newest record.
 //   3. TruncateThrough(N) never drops a slot above N.
@@ -66,7 +66,8 @@ struct LogState {
   Slot truncated_through;
 
   bool may_vote = false;  // Set by a MayVoteRecord.
-  // The IDs of the peers' logs, from the latest PeerIncarnationsRecord or MayVoteRecord.
+  // The peers' incarnations (the unique IDs of their logs), from the latest PeerIncarnationsRecord
+  // or MayVoteRecord.
   std::map<NodeId, uint64_t> incarnations;
 
   // Slots above truncated_through whose newest record is lost, in ascending order. Each entry has
@@ -141,8 +142,8 @@ class AcceptorLog {
   virtual absl::StatusOr<std::vector<paxos::AcceptedValue>> ReadValues(Slot first, Slot last,
                                                                        size_t max_bytes) const = 0;
 
-  // Returns the values of all slots above `first` in ascending order, skipping over gaps. Used for
-  // recovery.
+  // Returns the values of all slots above `first` in ascending order. Skips slots that have no
+  // value. Used for recovery.
   virtual absl::StatusOr<std::vector<paxos::AcceptedValue>> ReadAbove(Slot first) const = 0;
 
   // Discards the records at or below `slot`. Segments that contain only discarded records are

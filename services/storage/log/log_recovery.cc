@@ -14,8 +14,9 @@ namespace {
 
 constexpr size_t kMaxDamageLines = 100;
 
-// Creates a log in a directory that has no identity file. Fails if the directory contains segments.
-// The identity file is written before the first segment, so in that case it must have been lost.
+// Creates a log in a directory that has no identity file. The identity file is written before the
+// first segment, so any existing segment means that the file was lost. In that case, this function
+// fails.
 absl::Status CreateLog(Env* env, const std::string& dir, const LogIdentity& identity,
                        uint64_t new_incarnation) {
   if (absl::Status status = env->CreateDirs(dir); !status.ok()) return status;
@@ -55,8 +56,8 @@ absl::Status RemoveOrphanFiles(Env* env, const std::string& dir, const ManifestS
 
 // Reads the segments listed in `log.manifest` and fills in the rest of `log`. The replayer indexes
 // the readable records, identifies lost votes, and detects lost batches whose contents are unknown.
-// A newly detected lost batch is recorded in the manifest. It may have held a vote at any ballot up
-// to the promised ballot, so `lost_through` is raised to that ballot.
+// A newly detected lost batch is recorded in the manifest. Such a batch may have held votes at any
+// ballot up to the promised one, so `lost_through` is raised to the promised ballot.
 //
 // Fails with DataLoss if a record's ballot exceeds the promised ballot, which means that the
 // manifest is older than the segments.
@@ -104,8 +105,8 @@ class LogReplayer {
   }
 
   absl::Status ReplayBatch(uint64_t segment, const ScannedBatch& batch) {
-    // Record the loss first, because the surviving records of this batch may have been written
-    // after the lost ones.
+    // Call RecordLoss() first, because the surviving records of this batch may be newer than the
+    // lost ones.
     if (!batch.complete) RecordLoss(batch.sequences);
     for (const ScannedRecord& record : batch.records) {
       if (absl::Status status = CheckPromise(record.descriptor.key); !status.ok()) return status;
@@ -145,18 +146,18 @@ class LogReplayer {
       absl::Status status = log_.manifest->Store(std::move(next));
       if (!status.ok()) return status;
     }
-    // Treat slots that have no record as lost. Do so even if the segment with the lost batches has
-    // been freed, because those batches may have held records for slots that have not been
-    // truncated.
+    // Treat slots that have no record as lost. This applies even if the segment with the lost
+    // batches has been freed. Those batches may have held records for slots that are not truncated
+    // yet.
     if (manifest_.acceptor.lost_through || !manifest_.lost_batches.ranges().empty()) {
       log_.index.MarkGapsLost(manifest_.acceptor.lost_through);
     }
     return absl::OkStatus();
   }
 
-  // Rewrites and syncs the last batch, because it may have been read from the page cache without
-  // ever reaching the disk. A corrupt segment is not rewritten. If its last batch is lost later,
-  // recovery detects the loss from the gap in the sequence numbers.
+  // Rewrites and syncs the last batch, because that batch may exist only in the page cache. A
+  // corrupt segment is not rewritten. If its last batch is lost later, recovery detects the loss
+  // from the gap in the sequence numbers.
   absl::Status RewriteTail() {
     if (log_.segments.empty() || log_.segments.back()->damaged()) return absl::OkStatus();
     return log_.segments.back()->RewriteTail(last_segment_scan_);

@@ -29,8 +29,8 @@ void SlotIndex::MarkLost(const RecordDescriptor& record) {
   const auto existing = slots_.find(record.key.slot);
   if (existing != slots_.end() && existing->second.kind == RecordKind::kLearned) return;
   if (record.key.kind == RecordKind::kLearned) {
-    // A learned record is not a vote. A vote in this slot has its own record, so the vote can be
-    // missing only if that record was lost without a trace.
+    // A learned record is not a vote. Any vote in this slot was written as a separate record. The
+    // vote can be missing only if that separate record was lost without a trace.
     paxos::Ballot& bound = lost_slots_[record.key.slot];
     bound = std::max(bound, max_unidentified_lost_ballot_);
   } else if (existing == slots_.end() || existing->second.ballot < record.key.ballot) {
@@ -41,8 +41,8 @@ void SlotIndex::MarkLost(const RecordDescriptor& record) {
 void SlotIndex::MarkSuspectVotesLost(paxos::Ballot bound) {
   max_unidentified_lost_ballot_ = std::max(max_unidentified_lost_ballot_, bound);
   for (auto it = slots_.upper_bound(chosen_hint_); it != slots_.end(); ++it) {
-    // If the slot is already marked as lost, keep its existing ballot. That is safe because the
-    // bound in LogState::lost_through also covers every slot until the log has been repaired.
+    // If the slot is already marked as lost, keep its existing ballot. This is safe because
+    // LogState::lost_through reports the new bound for all slots until the log has been repaired.
     if (it->second.kind == RecordKind::kAccepted) lost_slots_.try_emplace(it->first, bound);
   }
   for (const Slot slot : reopened_slots_) lost_slots_.try_emplace(slot, bound);

@@ -1,6 +1,6 @@
 // An in-memory index from slots to the locations of their current records. The index also tracks
 // the slots whose newest record is lost. Its size is bounded by the size of the log. See
-// acceptor_log.h for the definition of the chosen hint.
+// acceptor_log.h for the definition of chosen_hint().
 //
 // If a slot has several records, a learned record takes precedence. Otherwise the newest record
 // with the highest ballot wins.
@@ -35,13 +35,13 @@ class SlotIndex {
   // Adds a record. The record is not indexed if its slot has been truncated.
   void Add(uint64_t segment, const RecordDescriptor& record);
 
-  // Notes that `record` was acknowledged but its value is unreadable.
+  // Marks `record` as lost: it was acknowledged, but its value is unreadable.
   void MarkLost(const RecordDescriptor& record);
 
-  // Called when records were lost without a trace, so that even their slots are unknown. The
-  // records were either at this point in the log or in freed segments, and their ballots were at
-  // most `bound`. They may have superseded any vote that is not known to be chosen, so this method
-  // marks the slots of all such votes as lost.
+  // Called when records were lost without a trace, so that even their slots are unknown. The lost
+  // records either directly followed the last added record or were in freed segments. Their ballots
+  // were at most `bound`. They may have superseded any vote that is not known to be chosen, so this
+  // method marks the slots of all such votes as lost.
   void MarkSuspectVotesLost(paxos::Ballot bound);
 
   // Marks a slot as lost if it is at or below chosen_hint() but has no record. Such a gap means
@@ -56,9 +56,9 @@ class SlotIndex {
 
   bool IsLost(Slot slot) const { return lost_slots_.contains(slot); }
 
-  // Returns the reopened slots in ascending order. A slot becomes reopened when this node votes in
-  // it although the chosen hint already covers it. This happens only if the chosen value was lost
-  // to corruption. Such a vote must not be treated as chosen until the slot's value is learned or a
+  // Returns the reopened slots in ascending order. A slot is reopened when this node casts a vote
+  // in a slot at or below chosen_hint(). This happens only if the chosen value was lost to
+  // corruption. Such a vote must not be treated as chosen until the slot's value is learned or a
   // later record has chosen_through >= slot.
   std::vector<Slot> reopened_slots() const;
 
@@ -66,7 +66,8 @@ class SlotIndex {
   std::vector<paxos::UnknownVote> unknown_votes() const;
 
   // Returns the records of consecutive slots in [first, last]. Stops at the first missing or lost
-  // slot, or before the values exceed `max_bytes`. The first record is exempt from the size limit.
+  // slot, or before the total size of the values would exceed `max_bytes`. The first record is
+  // exempt from the size limit.
   std::vector<RecordLocation> FindConsecutive(Slot first, Slot last, size_t max_bytes) const;
 
   // Returns the records of all slots above `slot`, in ascending order.
@@ -89,7 +90,7 @@ class SlotIndex {
   static RecordLocation MakeLocation(Slot slot, const Entry& entry);
 
   absl::btree_map<Slot, Entry> slots_;
-  // Maps each slot whose newest record is lost to the highest ballot that a lost vote may have.
+  // The slots whose newest record is lost, each with an upper bound on the lost vote's ballot.
   absl::btree_map<Slot, paxos::Ballot> lost_slots_;
   absl::btree_set<Slot> reopened_slots_;
   paxos::Ballot max_unidentified_lost_ballot_;  // Bound for lost votes whose slots are unknown.

@@ -99,7 +99,7 @@ absl::StatusOr<bool> SnapshotDownload::HasValidFile(const SnapshotFile& expected
 
 absl::Status SnapshotDownload::Finish() {
   SYNOD_CHECK(!next());
-  // A file written before a restart may exist only in the page cache.
+  // Sync every file, because a file written before a restart may exist only in the page cache.
   for (const SnapshotFile& entry : snapshot().files) {
     auto handle = env_->Open(Path(entry));
     if (!handle.ok()) return handle.status();

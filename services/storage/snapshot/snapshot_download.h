@@ -34,10 +34,10 @@ struct SnapshotPosition {
 
 class SnapshotDownload {
  public:
-  // Starts a download, or resumes an earlier download of the same snapshot. Complete files are
-  // verified and kept. `is_cancelled` is polled between files. If it returns true, Start() or
-  // Write() fails with Cancelled. `directories` must outlive the download and must not be used by
-  // another download at the same time.
+  // Starts a download, or resumes an earlier download of the same snapshot. Files that were already
+  // downloaded in full are verified and kept. `is_cancelled` is polled between files. If it returns
+  // true, Start() or Write() fails with Cancelled. `directories` must outlive the download and must
+  // not be used by another download at the same time.
   static absl::StatusOr<std::unique_ptr<SnapshotDownload>> Start(
       Env* env, StateDirectories* directories, const SnapshotDescriptor& snapshot,
       std::function<bool()> is_cancelled = [] { return false; });
@@ -46,10 +46,10 @@ class SnapshotDownload {
   std::optional<SnapshotPosition> next() const;
 
   // Writes the chunk `bytes` at the position returned by next(). Returns InvalidArgument and has no
-  // effect if the chunk is empty, is too long, or has the wrong snapshot ID or position. If the
-  // chunk completes a file whose checksum does not match, resets next() to the start of that file
-  // and returns DataLoss. If the disk is full, keeps the data received so far and returns
-  // ResourceExhausted.
+  // effect if the chunk is empty, is too long, or has the wrong snapshot ID or position. After the
+  // last chunk of a file, verifies the file's checksum. On a mismatch, resets next() to the start
+  // of the file and returns DataLoss. If the disk is full, keeps the data received so far and
+  // returns ResourceExhausted.
   absl::Status Write(uint64_t snapshot_id, const SnapshotPosition& position,
                      absl::string_view bytes);
 

@@ -70,7 +70,7 @@ absl::Status StateDirectories::LoadControlFile() {
     if (!body.ok() || !Decode(*body, active_index_, incoming_)) return ControlFileError("damaged");
   }
   // Clean up after an interrupted installation. A failure here is harmless: the leftover files only
-  // waste disk space until BeginDownload() tries again.
+  // waste disk space until BeginDownload() deletes them.
   if (!incoming_) RemoveDirectory(env_, incoming_dir()).IgnoreError();
   return absl::OkStatus();
 }

@@ -2,7 +2,7 @@
 // is installed. The data directory contains:
 //
 //   state, state-2   The active one holds the engine's files, and the other receives snapshots.
-//   state-control    The control file, which names the active directory and incoming snapshot.
+//   state-control    The control file. Records the active directory and the incoming snapshot.
 //
 // The control file is replaced atomically by a rename. Switching to a new state therefore takes a
 // single rename, no matter how many files the engine has, and exactly one directory is active at
@@ -35,9 +35,9 @@ struct IncomingSnapshot {
 
 class StateDirectories {
  public:
-  // Opens `root`, creating it if necessary. Returns DataLoss if the active directory is unknown
-  // because the control file is corrupt or missing. Returns FailedPrecondition if the control file
-  // has a different format version.
+  // Opens `root`, creating it if necessary. Returns DataLoss if a corrupt or missing control file
+  // makes it impossible to tell which directory is active. Returns FailedPrecondition if the
+  // control file has a different format version.
   static absl::StatusOr<std::unique_ptr<StateDirectories>> Open(Env* env, std::string root);
 
   std::string active_dir() const;    // The engine's directory.
@@ -51,9 +51,9 @@ class StateDirectories {
   // Marks the incoming snapshot as complete.
   absl::Status MarkComplete();
 
-  // Atomically and durably makes the incoming snapshot the engine's state, then removes the old
-  // state. The snapshot must be complete, no engine may be open in active_dir(), and the log must
-  // be durably truncated through the snapshot's slot.
+  // Atomically and durably replaces the engine's state with the incoming snapshot, then removes the
+  // old state. The snapshot must be complete, no engine may be open in active_dir(), and the log
+  // must be durably truncated through the snapshot's slot.
   absl::Status Install();
 
   // Discards the incoming snapshot and frees its disk space.

@@ -35,7 +35,7 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   class Observer {
    public:
     virtual ~Observer() = default;
-    // Called when the connection becomes ready for calls, including after each reconnect.
+    // Called when the connection becomes ready for RPCs, including after each reconnect.
     virtual void OnReady(ClientConnection* connection) = 0;
   };
 
@@ -78,16 +78,16 @@ class UnaryCall : private Http2Stream {
   // Sends a request. `frame` must include the gRPC length prefix. The call ends with OnDone() or
   // OnUnprocessed(). The connection must be ready, and the previous call must have ended.
   void Start(const HeaderList& headers, std::string frame);
-  // Cancels the call. OnDone() is then called with `error`.
+  // Cancels the RPC. OnDone() then reports `error`.
   void Cancel(absl::string_view error);
 
  protected:
-  // Called when the call ends. `bytes` is the size of the response message, including its length
+  // Called when the RPC ends. `bytes` is the size of the response message, including its length
   // prefix. `error` is empty on success. Otherwise it holds the gRPC status ("14 no leader") or a
-  // transport error. The callback may start the next call.
+  // transport error. This method may start the next RPC.
   virtual void OnDone(size_t bytes, const std::string& error) = 0;
   // Called instead of OnDone() if the connection was closing and the server did not process the
-  // call. The call is safe to retry.
+  // request. The RPC is safe to retry.
   virtual void OnUnprocessed() = 0;
 
  private:

@@ -1,5 +1,5 @@
 // Load generator for etcd's KV service. It sends concurrent calls over several connections. Latency
-// is measured from the scheduled start of a call (see schedule.h) until its response has been read.
+// is measured from the scheduled start of a call (see schedule.h) until the response has been read.
 #ifndef SYNOD_TESTS_BENCH_LOAD_LOAD_H_
 #define SYNOD_TESTS_BENCH_LOAD_LOAD_H_
 
@@ -47,7 +47,7 @@ struct LoadResult {
   Histogram latency;  // Successful calls only.
   std::array<Histogram, kOperationCount> latency_by_operation;
   std::map<std::string, uint64_t> failures;  // Number of failures per error message.
-  uint64_t skipped_calls = 0;  // Scheduled calls that never started because of the in-flight limit.
+  uint64_t skipped_calls = 0;  // Calls that never started because of the in-flight limit.
   // Mean CPU time per call, keyed by PID. Includes this process. The mean is derived from the
   // process's total CPU time, which has a resolution of 10 ms.
   std::map<int, absl::Duration> cpu_time_per_call;

@@ -180,8 +180,8 @@ TEST_F(LoadTest, OpenLoopMeasuresLatencyFromScheduledTime) {
   behavior_.delay = absl::Milliseconds(100);
   const LoadResult result = Run();
   EXPECT_EQ(result.latency.count() + result.skipped_calls, 100u);
-  // The delayed 11th call blocks all other calls for 100 ms. Of the 50 calls that are scheduled
-  // during that time, half wait at least 50 ms.
+  // The 11th call is delayed by 100 ms, and no other call can start until it completes. Of the 50
+  // calls that are scheduled during that time, half wait at least 50 ms.
   EXPECT_GE(result.latency.Percentile(0.85), absl::Milliseconds(50));
 }
 

@@ -2,8 +2,8 @@
 //
 // In a closed loop, a call is due whenever the in-flight limit allows one. In an open loop, calls
 // are due at a fixed rate regardless of whether the server keeps up, and latency is measured from
-// the due time. This avoids the measurement error known as coordinated omission: while the server
-// stalls, the client sends no calls, so most of the delay goes unrecorded.
+// the due time. An open loop avoids the measurement error known as coordinated omission: a
+// closed-loop client sends no calls while the server stalls, so most of the delay goes unrecorded.
 //
 // All times are monotonic. Not thread-safe.
 #ifndef SYNOD_TESTS_BENCH_LOAD_SCHEDULE_H_

@@ -195,8 +195,8 @@ void Worker::CheckTimeouts() {
                              connections_[0]->last_error())];
     return loop_.Stop();
   }
-  // Each request tells the server its timeout. Cancel one second after that timeout, so that the
-  // server has time to return a more specific error.
+  // The timeout is sent to the server with each request. Wait one extra second before canceling, so
+  // that the server has time to return a more specific error.
   for (const auto& slot : slots_) {
     if (slot->is_active && now - slot->start_time > options_.call_timeout + absl::Seconds(1)) {
       slot->Cancel("timed out waiting for a response");

@@ -31,7 +31,7 @@ struct WorkerOptions {
   TlsContext* tls = nullptr;          // Null disables TLS.
   int in_flight_per_connection = 1;
   absl::Duration call_timeout;
-  absl::Duration measurement_start;  // Monotonic time. Calls due earlier are not measured.
+  absl::Duration measurement_start;  // Monotonic time at which the warm-up ends.
 };
 
 class Worker final : public ClientConnection::Observer {
@@ -42,8 +42,8 @@ class Worker final : public ClientConnection::Observer {
   Worker(WorkerOptions options, Schedule schedule, CallSource source);
   ~Worker() override;
 
-  // Runs the schedule and returns when the last call has ended. Records a failure and returns early
-  // if no call has completed by the time the run has lasted `call_timeout`.
+  // Runs the schedule and returns when the last call has ended. If no call completes within the
+  // first `call_timeout` of the run, records a failure and returns early.
   void Run();
 
   // These methods return the number of completed and failed calls, including calls made during the
@@ -88,7 +88,7 @@ class Worker final : public ClientConnection::Observer {
   // Request headers, indexed by connection and then by operation.
   std::vector<std::unique_ptr<std::array<HeaderList, kOperationCount>>> headers_;
   std::vector<std::unique_ptr<CallSlot>> slots_;
-  std::deque<CallSlot*> idle_slots_;           // Free slots whose connection was ready when added.
+  std::deque<CallSlot*> idle_slots_;           // Free slots whose connection was last seen ready.
   std::vector<CallSlot*> disconnected_slots_;  // Free slots waiting for their connection.
   std::vector<DueCall> retry_queue_;           // Calls that the server did not process.
   size_t active_call_count_ = 0;

@@ -17,8 +17,8 @@ constexpr std::array<absl::string_view, kOperationCount> kOperationNames = {
 constexpr absl::string_view kKeyPrefix = "bench/";
 constexpr size_t kKeyDigits = 10;
 
-// Returns the key with the given number. In a request template, `number` is relative to the call's
-// first key. BuildFrame() later converts the relative number to an absolute one.
+// Returns the key with the given number. In a request template, keys are numbered from 0.
+// BuildFrame() later adds the number of the request's first key.
 std::string KeyOf(int64_t number) {
   return absl::StrCat(kKeyPrefix, absl::Dec(number, absl::kZeroPad10));
 }

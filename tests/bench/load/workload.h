@@ -1,5 +1,5 @@
-// Generates benchmark requests. The request for each operation is encoded only once, as a template.
-// Each call copies the template and fills in its own keys.
+// Generates benchmark requests. The request for each type of operation is encoded only once, as a
+// template. For each RPC, the template is copied and the keys are filled in.
 #ifndef SYNOD_TESTS_BENCH_LOAD_WORKLOAD_H_
 #define SYNOD_TESTS_BENCH_LOAD_WORKLOAD_H_
 
@@ -53,8 +53,8 @@ class RequestTemplate {
   // Returns the minimum size of a response that contains all requested keys.
   size_t min_response_bytes() const { return min_response_bytes_; }
 
-  // Returns the request with its gRPC length prefix. `first` is the number of the request's first
-  // key.
+  // Returns the request with its gRPC length prefix. The request's keys start at key number
+  // `first`.
   std::string BuildFrame(int64_t first) const;
 
  private:
@@ -70,7 +70,7 @@ class RequestTemplate {
   std::vector<KeyField> key_fields_;
 };
 
-// Describes one call: its request template and the number of its first key.
+// Describes one call: the request template to use and the key number to start at.
 struct CallSpec {
   const RequestTemplate* request = nullptr;
   int64_t first_key = 0;

@@ -6,8 +6,7 @@
 // DIR must not exist yet. The program creates it and removes it on exit. KEYS defaults to 200000.
 //
 // For each workload, the program prints the mean CPU time per put in microseconds. The time spent
-// encoding commands is not counted. The program then prints the cost of reads and of deleting all
-// keys.
+// encoding commands is not counted. The program then measures reads and the deletion of all keys.
 #include <cstdint>
 #include <cstdio>
 #include <cstdlib>

@@ -47,7 +47,7 @@ void PrintMetric(const std::string& label, double value) {
   std::printf("%s\t%f\n", label.c_str(), value);
 }
 
-// Counts the events received on all streams. A response without events counts as one.
+// Counts the events received on all streams. A response without events counts as one event.
 class ResponseCounter {
  public:
   void Add(int64_t count) {

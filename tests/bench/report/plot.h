@@ -11,7 +11,7 @@ namespace synod::bench {
 enum class Scale {
   kLinear,       // Starts at zero.
   kLogarithmic,  // Omits values that are not positive.
-  kPercentile,   // For quantiles in [0, 1). Spaces 0.9, 0.99, 0.999, ... evenly.
+  kPercentile,   // For quantiles in [0, 1). The values 0.9, 0.99, 0.999, ... are evenly spaced.
 };
 
 struct Axis {

@@ -15,10 +15,11 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 )
 
-// keyPrefix includes the process ID because several instances run concurrently.
+// keyPrefix includes the process ID because several instances of this program run concurrently.
 var keyPrefix = fmt.Sprintf("go/%d/", os.Getpid())
 
-// withSessions runs work concurrently in the given number of sessions.
+// withSessions creates the given number of sessions and calls the work function concurrently, once
+// per session.
 func withSessions(ctx context.Context, client *clientv3.Client, sessions int,
 	work func(*concurrency.Session)) {
 	var all sync.WaitGroup
@@ -92,7 +93,7 @@ func checkMutex(ctx context.Context, client *clientv3.Client, sessions, rounds i
 }
 
 // checkElection checks that each candidate is elected in turn, that there is never more than one
-// leader, and that Leader returns the elected candidate's value.
+// leader, and that Leader() returns the elected candidate's value.
 func checkElection(ctx context.Context, client *clientv3.Client, sessions, rounds int) {
 	var leading sync.Mutex
 	withSessions(ctx, client, sessions, func(session *concurrency.Session) {

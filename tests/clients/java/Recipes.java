@@ -65,7 +65,7 @@ record Recipes(Client client, String prefix) {
     EtcdClient.expect(0L, get("service").getCount());
   }
 
-  /** Two workers increment a key's version. An increment is lost if both hold the lock at once. */
+  /** Two workers increment a key's version. If both held the lock, one increment could be lost. */
   private void checkMutualExclusion(String name, LongConsumer acquire) {
     runTwoWorkers(worker -> withLease(acquire.andThen(lease -> incrementVersion(name))));
     EtcdClient.expect(2L, version(name));

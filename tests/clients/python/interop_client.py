@@ -79,9 +79,9 @@ def server_streaming(stub):
 def ping_pong(stub):
     requests = queue.SimpleQueue()
     call = stub.duplex(iter(requests.get, None))
-    for requested, sent in zip(RESPONSE_BYTES, REQUEST_BYTES):
-        requests.put(make_output_request([requested], sent))
-        assert next(call).payload == payload(requested)
+    for response_size, request_size in zip(RESPONSE_BYTES, REQUEST_BYTES):
+        requests.put(make_output_request([response_size], request_size))
+        assert next(call).payload == payload(response_size)
     requests.put(None)
     assert list(call) == []
 

@@ -38,7 +38,7 @@ def retry_until_true(step):
 
 
 def acquire_and_release_leader_key(leader, other):
-    """Checks that `other` cannot take the key from `leader` and that it notices the release."""
+    """Checks that `other` cannot take the key, and later sees that `leader` has released it."""
     retry_until_true(lambda: leader.attempt_to_acquire_leader() or leader_of(leader) == leader._name)
     retry_until_true(lambda: leader_of(other) == leader_of(leader) == leader._name)
     assert not retry(other.attempt_to_acquire_leader, DCSError)

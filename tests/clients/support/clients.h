@@ -29,7 +29,7 @@ Argv NodeProgram(const std::string& name);
 Argv PythonProgram(const std::string& name);
 
 // Runs a client to completion and returns its standard output. If the client exits with an error,
-// the test fails and prints the client's output.
+// fails the test and prints the client's output.
 std::string ExpectSuccess(const Argv& argv);
 
 }  // namespace synod::clients

@@ -47,8 +47,8 @@ class RunningClient {
 
 enum class Fault { kKillLeader, kPauseLeader, kPauseFollower };
 
-// Kills or pauses a node. Waits for the balancer to mark it as not ready, and then for the other
-// nodes to serve requests. Finally, restarts or resumes the node.
+// Kills or pauses a node. Waits until the balancer marks that node as not ready and the other nodes
+// are serving requests. Finally, restarts or resumes the node.
 void InjectFault(Fault fault, e2e::Cluster& cluster) {
   int node = 0;
   ASSERT_TRUE(testing::Await(kRunTimeout, [&] { return (node = cluster.Leader()) != 0; }));
@@ -74,15 +74,17 @@ void EtcdClusters::ExpectClientPasses(const Argv& client) const {
 
 void ExpectClientSurvivesFaults(const Argv& client) {
   e2e::Cluster cluster({});
-  std::list<RunningClient> runners;
-  for (const std::string& address : cluster.endpoints()) runners.emplace_back(client, address);
+  std::list<RunningClient> running_clients;
+  for (const std::string& address : cluster.endpoints())
+    running_clients.emplace_back(client, address);
   for (const Fault fault : {Fault::kKillLeader, Fault::kPauseLeader, Fault::kPauseFollower}) {
-    for (RunningClient& runner : runners) ASSERT_NO_FATAL_FAILURE(runner.AwaitRound());
+    for (RunningClient& running_client : running_clients)
+      ASSERT_NO_FATAL_FAILURE(running_client.AwaitRound());
     ASSERT_NO_FATAL_FAILURE(InjectFault(fault, cluster));
-    for (RunningClient& runner : runners) runner.SkipCompletedRounds();
+    for (RunningClient& running_client : running_clients) running_client.SkipCompletedRounds();
   }
-  for (RunningClient& runner : runners) runner.RequestStop();
-  for (RunningClient& runner : runners) runner.ExpectSuccess();
+  for (RunningClient& running_client : running_clients) running_client.RequestStop();
+  for (RunningClient& running_client : running_clients) running_client.ExpectSuccess();
 }
 
 }  // namespace synod::clients

@@ -88,7 +88,8 @@ class CommandGenerator {
   std::string AuthCommand() {
     const std::string user = OneOf({" ann", " bob"});
     const std::string role = OneOf({" cook", " guard"});
-    // Each start key has only one range end. Otherwise, etcd may list a permission twice.
+    // Always use the same range end for a given start key. Otherwise, etcd may list a permission
+    // twice.
     const std::string keys = OneOf({"a", "b --prefix", "c d"});
     return OneOf(
         {"user add --no-password" + user, "user delete" + user, "user get" + user, "user list",

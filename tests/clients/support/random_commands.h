@@ -10,7 +10,7 @@
 
 namespace synod::clients {
 
-// Commands use the lease IDs from 1 to this value.
+// The generated commands use lease IDs from 1 to this value.
 inline constexpr int64_t kMaxCommandLeaseId = 3;
 
 // Returns a random command. `revision` is the current store revision. If `use_newest_flags` is

@@ -1,5 +1,5 @@
 // Tests for users, roles and permissions. The tests run the same commands against etcd and Synod.
-// Commands for Synod are sent to each node and to the balancer in turn.
+// For Synod, successive commands rotate among the balancer and the nodes.
 #include <filesystem>
 #include <future>
 #include <nlohmann/json.hpp>

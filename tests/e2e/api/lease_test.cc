@@ -1,5 +1,5 @@
-// Tests leases across leader failures. etcdctl keeps a lease alive through a surviving node or
-// through the balancer. A lease that is no longer renewed must expire, and its key must be deleted.
+// Tests leases across leader failures. etcdctl sends keep-alives for a lease to a surviving node or
+// to the balancer. A lease that is no longer renewed must expire, and its key must be deleted.
 #include <fstream>
 #include <iterator>
 #include <memory>

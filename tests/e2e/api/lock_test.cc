@@ -89,9 +89,9 @@ TEST(LockTest, SynodctlMatchesEtcdctl) {
     EXPECT_EQ(MaskLeaseIds(synodctl_result.output), MaskLeaseIds(etcdctl_result.output));
     EXPECT_EQ(synodctl_result.error, etcdctl_result.error);
   }
-  // If the command run under the lock fails, synodctl exits with the same code, as recent versions
-  // of etcdctl do. This case is not compared with Debian's older etcdctl, because that version
-  // always exits with 1.
+  // `lock` runs a command while it holds the lock. If that command fails, synodctl exits with the
+  // command's exit code, as recent versions of etcdctl do. Debian's older etcdctl always exits with
+  // 1, so the test does not compare the two tools here.
   const testing::ProcessResult failed_result =
       testing::RunToCompletion(MakeCommand(Program("synodctl"), cluster.balancer_address(),
                                            {"lock", "l", "--", "sh", "-c", "exit 3"}),

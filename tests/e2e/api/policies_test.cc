@@ -1,4 +1,4 @@
-// Tests how each balancing policy distributes reads, as measured by the metrics of the nodes.
+// Tests how each balancing policy distributes reads. The read counts come from the nodes' metrics.
 #include <grpcpp/grpcpp.h>
 #include <signal.h>
 

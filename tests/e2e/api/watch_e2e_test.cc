@@ -52,7 +52,7 @@ class WatchProcess {
 };
 
 // Removes the values of the response header fields that differ between clusters.
-std::string MaskClusterIds(const std::string& text) {
+std::string MaskIdsAndTerm(const std::string& text) {
   static const std::regex identity_pattern(R"re("(cluster_id|member_id|raft_term)":\d+)re");
   return std::regex_replace(text, identity_pattern, "$1");
 }
@@ -107,12 +107,12 @@ TEST(WatchTest, OutputMatchesEtcd) {
     const bool is_json = arguments.back() == "json";
     const std::string suffix = is_json ? "\"Created\":false}\n" : "the end\n";
     const WatchProcess etcd_watch(etcdctl, etcd.address(), arguments);
-    const std::string expected = MaskClusterIds(etcd_watch.AwaitOutputEndingWith(suffix));
+    const std::string expected = MaskIdsAndTerm(etcd_watch.AwaitOutputEndingWith(suffix));
     for (const std::string& endpoint : {cluster.balancer_address(), cluster.node_address(2)}) {
       const WatchProcess synod_watch(etcdctl, endpoint, arguments);
-      EXPECT_EQ(MaskClusterIds(synod_watch.AwaitOutputEndingWith(suffix)), expected);
+      EXPECT_EQ(MaskIdsAndTerm(synod_watch.AwaitOutputEndingWith(suffix)), expected);
       const WatchProcess synodctl_watch(Program("synodctl"), endpoint, arguments);
-      EXPECT_EQ(MaskClusterIds(synodctl_watch.AwaitOutputEndingWith(suffix)), expected);
+      EXPECT_EQ(MaskIdsAndTerm(synodctl_watch.AwaitOutputEndingWith(suffix)), expected);
     }
   }
 }

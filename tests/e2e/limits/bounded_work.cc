@@ -14,8 +14,9 @@
 namespace synod::e2e {
 namespace {
 
-// If SYNOD_E2E_KEYS is set, the test assumes an idle machine and enforces the documented latency
-// limit. Otherwise, it uses a longer timeout in case the machine is slow or busy.
+// Setting SYNOD_E2E_KEYS also tells the test that the machine is idle, so the test enforces the
+// documented latency limit. By default, the test uses a longer timeout in case the machine is slow
+// or busy.
 absl::Duration PutTimeout() {
   return absl::Seconds(getenv("SYNOD_E2E_KEYS") != nullptr ? 1 : 4);
 }

@@ -1,6 +1,5 @@
-// Helpers shared by the bounded_work_*test.cc files. Those tests send expensive requests.
-// Meanwhile, they measure the latency of other clients' puts and the peak memory usage of each
-// node.
+// Helpers shared by the bounded_work_*test.cc files. Those tests send expensive requests while
+// measuring the latency of other clients' puts and the peak memory usage of each node.
 //
 // The functions report errors as test failures. BackgroundPutLoad must be used from one thread.
 #ifndef SYNOD_TESTS_E2E_LIMITS_BOUNDED_WORK_H_

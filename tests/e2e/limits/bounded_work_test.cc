@@ -109,7 +109,7 @@ void RunConcurrentPutAndReadTxns(Client& client, int client_count, const pb::Req
   EXPECT_GE(written_keys.count(), success_count + dropped_response_count);
 }
 
-// Each response is below the 16 MiB limit, but together they exceed the node's memory limit.
+// Each response is below the 16 MiB limit, but the total size exceeds the node's memory limit.
 TEST(BoundedWorkTest, LimitsTotalMemoryUsedByLargeWriteResponses) {
   Cluster cluster({});
   Client client(cluster.node_address(1));
@@ -119,8 +119,8 @@ TEST(BoundedWorkTest, LimitsTotalMemoryUsedByLargeWriteResponses) {
   RunConcurrentPutAndReadTxns(client, 100, read_ten_keys);
   ExpectNodesRunningWithPeakRssBelow(cluster, kMaxNodeRssBytes / 2);
 
-  // After a restart, the node replays all unflushed writes. Its memory usage must stay bounded
-  // although no client is waiting for their responses.
+  // After a restart, the node replays all unflushed writes. No client is waiting for the responses,
+  // but the node must still limit the memory that they use.
   cluster.KillNode(1);
   cluster.StartNode(1);
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
@@ -142,8 +142,8 @@ TEST(BoundedWorkTest, LimitsTotalMemoryUsedByManyMediumSizedResponses) {
   ExpectNodesRunningWithPeakRssBelow(cluster, kMaxNodeRssBytes / 2);
 }
 
-// With ignore_value, a 20-byte put request makes the node rewrite a large value. When many such
-// puts arrive together, the node must not keep all copies of the value in memory at once.
+// If ignore_value is set, a put request of only 20 bytes makes the node rewrite a large value. When
+// many such puts arrive together, the node must not keep all copies of the value in memory at once.
 TEST(BoundedWorkTest, IgnoreValuePutsOnLargeValueUseLittleMemory) {
   Cluster cluster({});
   Client client(cluster.node_address(1));

@@ -1,6 +1,6 @@
 // Tests that a process crash causes only a short pause for clients of the balancer, and that no
-// write is lost or duplicated. The tests wait for 200 * SYNOD_E2E_SECONDS writes before and after
-// each fault. The variable defaults to 2.
+// write is lost or duplicated. Before and after each fault, the tests wait for 200 *
+// SYNOD_E2E_SECONDS writes. This environment variable defaults to 2.
 #include <stdlib.h>
 
 #include <atomic>
@@ -193,8 +193,9 @@ INSTANTIATE_TEST_SUITE_P(Endpoints, NoQuorumTest, ::testing::Bool(), [](const au
   return parameter.param ? "Balancer" : "Node";
 });
 
-// After their restart, the other members never connect to the dead member. They know about it only
-// from the cluster configuration. `synodctl doctor` must still report it.
+// All members crash, and all but one restart. The restarted members never connect to the dead
+// member and know about it only from the cluster configuration. `synodctl doctor` must still report
+// the dead member.
 TEST(DoctorTest, ReportsDeadMemberAfterOthersRestart) {
   Cluster cluster({});
   const auto run_doctor = [&] {

@@ -59,7 +59,7 @@ class SmallDisk {
   uint64_t free_bytes() const { return fs::space(path_).available; }
 
   // Fills the disk until only `bytes` are free.
-  void FillUntilFreeBytes(uint64_t bytes) {
+  void FillLeavingFree(uint64_t bytes) {
     const int file = open(FillerFilePath().c_str(), O_CREAT | O_WRONLY | O_CLOEXEC, 0600);
     const auto size = static_cast<off_t>(free_bytes() - bytes);
     SYNOD_CHECK(file >= 0 && posix_fallocate(file, 0, size) == 0) << path_;
@@ -130,7 +130,7 @@ TEST(FullDiskTest, RejectsWritesButServesReadsAndLosesNoData) {
   SmallDisk disk(cluster.data_dir(1));
   cluster.StartNode(1);
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
-  disk.FillUntilFreeBytes(kReserveBytes + kWritableBytes);
+  disk.FillLeavingFree(kReserveBytes + kWritableBytes);
 
   RecordingWriter writer(cluster.balancer_address());
   grpc::Status put_status;

@@ -1,6 +1,6 @@
-// Tests the disk usage of the Paxos log under sustained writes, and the recovery of a member that
-// was down while the others truncated their logs. SYNOD_E2E_LOG_ROUNDS sets the amount of data to
-// write, as a multiple of the log size limit (default 3).
+// Tests the disk usage of the Paxos log under sustained writes. Also tests the recovery of a member
+// that was down while the others truncated their logs. SYNOD_E2E_LOG_ROUNDS sets the amount of data
+// to write, as a multiple of the log size limit (default 3).
 #include <stdlib.h>
 #include <sys/stat.h>
 
@@ -44,11 +44,11 @@ constexpr absl::Duration kTimeout = absl::Seconds(60);
 // Longest acceptable pause in writes when no election is needed.
 constexpr absl::Duration kMaxPause = absl::Seconds(1);
 // Longest acceptable pause in writes after a crash. A member that is catching up does not vote on
-// new entries. If one of the other two members crashes, writes therefore pause until the crashed
-// member has restarted and a leader is elected.
+// new entries. So if one of the other two members crashes, there is no quorum. Writes resume once
+// the crashed member has restarted and a leader is elected.
 constexpr absl::Duration kMaxFailoverPause = absl::Seconds(5);
 
-uint64_t TimesToFillLog() {
+uint64_t LogFillRounds() {
   const char* text = getenv("SYNOD_E2E_LOG_ROUNDS");
   uint64_t rounds = 3;
   SYNOD_CHECK(text == nullptr || absl::SimpleAtoi(text, &rounds));
@@ -109,7 +109,7 @@ class LogSizeMonitor {
   std::thread thread_;
 };
 
-// Writes `bytes` in total by overwriting a few keys with large values, and waits for completion.
+// Overwrites a few keys with large values until a total of `bytes` bytes has been written.
 void WriteBytes(const Endpoint& endpoint, uint64_t bytes) {
   std::vector<std::thread> threads;
   for (int writer = 0; writer < kWriters; ++writer) {
@@ -139,7 +139,7 @@ TEST(LogBoundTest, LogSizeStaysBoundedUnderSustainedWrites) {
   ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
   const absl::Time begin = absl::Now();
   LogSizeMonitor monitor(cluster);
-  WriteBytes(cluster.endpoint(), TimesToFillLog() * kMaxLogBytes);
+  WriteBytes(cluster.endpoint(), LogFillRounds() * kMaxLogBytes);
   ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
   for (const uint64_t bytes : monitor.StopAndGetPeaks())
     EXPECT_LE(bytes, kMaxLogBytes + kSlackBytes);
@@ -209,7 +209,7 @@ TEST_P(SnapshotTest, LaggingMemberCatchesUpWithoutBlockingWrites) {
   cluster.KillNode(lagging_node);
   const absl::Time begin = absl::Now();
   LogSizeMonitor monitor(cluster);
-  WriteBytes(cluster.endpoint(), TimesToFillLog() * kMaxLogBytes);
+  WriteBytes(cluster.endpoint(), LogFillRounds() * kMaxLogBytes);
   for (const uint64_t bytes : monitor.StopAndGetPeaks())
     EXPECT_LE(bytes, kMaxLogBytes + kSlackBytes);
 
@@ -218,12 +218,12 @@ TEST_P(SnapshotTest, LaggingMemberCatchesUpWithoutBlockingWrites) {
   for (int crash = 1; crash <= kCrashes; ++crash) {
     cluster.StartNode(lagging_node);
     ASSERT_TRUE(AwaitPartialSnapshot(cluster, lagging_node,
-                                     crash * TimesToFillLog() * kMaxLogBytes / (kCrashes + 3)));
+                                     crash * LogFillRounds() * kMaxLogBytes / (kCrashes + 3)));
     cluster.KillNode(lagging_node);
   }
   cluster.StartNode(lagging_node);
   ASSERT_TRUE(AwaitPartialSnapshot(
-      cluster, lagging_node, (kCrashes + 1) * TimesToFillLog() * kMaxLogBytes / (kCrashes + 3)));
+      cluster, lagging_node, (kCrashes + 1) * LogFillRounds() * kMaxLogBytes / (kCrashes + 3)));
   // Kill the node that is sending the snapshot, to force the lagging member to switch to another
   // sender.
   const int sender = SnapshotSenderOf(cluster, lagging_node);

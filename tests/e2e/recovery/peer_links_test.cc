@@ -1,5 +1,5 @@
-// Tests the peer connections between node processes when addresses, certificates and URL schemes
-// change.
+// Tests how the connections between nodes handle changes to addresses, certificates and URL
+// schemes.
 #include <csignal>
 #include <filesystem>
 #include <memory>

@@ -65,8 +65,8 @@ TEST_P(MembershipTest, GrowsFromOneToFiveAndBackToThreeUnderLoad) {
   EXPECT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
 }
 
-// Sends SIGTERM to a node and removes the node from the cluster while an open stream delays its
-// shutdown. Also checks that the node ignores SIGHUP.
+// Sends SIGTERM to a node whose shutdown is delayed by an open stream, and removes the node from
+// the cluster during that delay. Also checks that the node ignores SIGHUP.
 TEST(ReconfigurationTest, NodeRemovedDuringShutdownExitsCleanly) {
   Cluster cluster({});
   Client client(cluster.endpoint());

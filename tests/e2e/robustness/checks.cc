@@ -25,8 +25,8 @@ std::string Describe(const KeyOperation& operation) {
                       operation.key, " at revision ", operation.revision);
 }
 
-// Converts `operation` for the simulator's linearizability checker, as if it had run on a store
-// that contains only that one key. Such a store starts at revision 1, and every put increments the
+// Converts `operation` for the simulator's linearizability checker, as if the operation's key were
+// the only key in the store. Such a store starts at revision 1, and every put increments the
 // revision. The store's revision is therefore always the key's version plus one.
 sim::Operation ToSingleKeyOperation(const KeyOperation& operation) {
   const KeyState& before = operation.state_before;

@@ -1,5 +1,5 @@
-// Checks the history recorded by a robustness test against Synod's guarantees. The event log is the
-// complete list of watch events, read after the clients have stopped (see history.h).
+// Checks that the history recorded by a robustness test satisfies Synod's guarantees. The event log
+// is the complete list of watch events, read after the clients have stopped (see history.h).
 #ifndef SYNOD_TESTS_E2E_ROBUSTNESS_CHECKS_H_
 #define SYNOD_TESTS_E2E_ROBUSTNESS_CHECKS_H_
 

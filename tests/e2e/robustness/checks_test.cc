@@ -61,7 +61,7 @@ TEST_F(RobustnessChecksTest, DetectsWriteAppliedTwice) {
   ExpectViolation("applied 2 times");
 }
 
-TEST_F(RobustnessChecksTest, DetectsWriteAppliedDespiteNotExecutedOutcome) {
+TEST_F(RobustnessChecksTest, DetectsAppliedWriteReportedAsNotExecuted) {
   history_.operations[1].outcome = Outcome::kNotExecuted;
   ExpectViolation("at most 0 allowed");
 }

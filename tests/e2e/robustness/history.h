@@ -49,8 +49,8 @@ struct WatchEvent {
 // The client's record of a lease that has a single key attached.
 struct LeaseRecord {
   std::string key = {};
-  // The earliest time at which the lease may expire. It is the send time of the last acknowledged
-  // grant or renewal, plus the TTL.
+  // The earliest time at which the lease may expire: one TTL after the client sent the last
+  // acknowledged grant or renewal.
   absl::Duration valid_until = {};
   // Time at which a renewal first reported that the lease does not exist.
   absl::Duration expiry_report_time = absl::InfiniteDuration();
@@ -60,8 +60,8 @@ struct History {
   // The revision of the store before the first operation.
   int64_t start_revision = 0;
   std::vector<KeyOperation> operations = {};
-  // All events after start_revision, read by a single watch once the clients have stopped. All
-  // responses and all events received by watchers are checked against this list.
+  // All events after start_revision, read by a single watch once the clients have stopped. Every
+  // response and every watcher's events are checked against this list.
   std::vector<WatchEvent> event_log = {};
   // The events that each watcher received, concatenated across all of its connections.
   std::vector<std::vector<WatchEvent>> watcher_events = {};

@@ -103,7 +103,7 @@ class Scenario {
       SCOPED_TRACE(name);
       AwaitWorkloadProgress();
       (this->*action)();
-      if (!::testing::Test::HasFailure()) AwaitHealthy();
+      if (!::testing::Test::HasFailure()) AwaitAllEndpointsHealthy();
     }
     if (workload_ != nullptr) FinishWorkload();
   }
@@ -147,10 +147,10 @@ class Scenario {
   }
 
   // Restarts the oldest member with its original flags and an empty data directory. If that member
-  // originally bootstrapped the cluster on its own, it now bootstraps a second cluster. The node
-  // must exit, and the balancer must not route to it in the meantime. Clients that connect to the
-  // node directly have no such protection, so the node is first removed from the workload's
-  // endpoints.
+  // originally bootstrapped the cluster on its own, it now bootstraps a second cluster. Either way,
+  // the member must detect the data loss and exit (except after a restore; see below). The balancer
+  // must not route to it in the meantime. Clients that connect to the member directly have no such
+  // protection, so the test first removes it from the workload's endpoints.
   void WipeMember() {
     if (!CanTolerateOneFailure()) return;
     const int node = cluster_.members().front();
@@ -207,7 +207,7 @@ class Scenario {
     cluster_.RestoreFrom(backup);
     last_restored_node_ = cluster_.size();
     ExpectNoAnonymousAccess(PickMember());
-    ASSERT_NO_FATAL_FAILURE(AwaitHealthy());
+    ASSERT_NO_FATAL_FAILURE(AwaitAllEndpointsHealthy());
 
     etcdserverpb::RangeResponse response;
     ASSERT_TRUE(
@@ -228,8 +228,8 @@ class Scenario {
     StartWorkload();
   }
 
-  // Replaces the certificates, and then restarts one member so that all of that member's peer
-  // connections use the new certificates.
+  // Replaces the certificates. Then restarts one member, so that its peer connections are
+  // reestablished with the new certificates.
   void RotateCertificates() {
     if (!configuration_.security.tls) return;
     cluster_.RotateCertificates();
@@ -243,7 +243,7 @@ class Scenario {
     cluster_.SetDnsFailing(true);
     for (const int node : cluster_.members()) {
       ASSERT_TRUE(cluster_.MoveLeader(node, kTimeout));
-      ASSERT_NO_FATAL_FAILURE(AwaitHealthy());
+      ASSERT_NO_FATAL_FAILURE(AwaitAllEndpointsHealthy());
     }
     cluster_.SetDnsFailing(false);
   }
@@ -274,19 +274,19 @@ class Scenario {
         << "during the startup of member n" << node;
   }
 
-  std::vector<Endpoint> EndpointsExcept(int excluded_node) const {
+  std::vector<Endpoint> EndpointsExcept(int excluded_node_or_zero) const {
     std::vector<Endpoint> endpoints = {cluster_.endpoint()};
     for (const int node : cluster_.members()) {
-      if (node != excluded_node) endpoints.push_back(cluster_.endpoint(node));
+      if (node != excluded_node_or_zero) endpoints.push_back(cluster_.endpoint(node));
     }
     return endpoints;
   }
 
-  void UseEndpointsExcept(int excluded_node) {
-    workload_->SetEndpoints(EndpointsExcept(excluded_node));
+  void UseEndpointsExcept(int excluded_node_or_zero) {
+    workload_->SetEndpoints(EndpointsExcept(excluded_node_or_zero));
   }
 
-  void AwaitHealthy() {
+  void AwaitAllEndpointsHealthy() {
     for (const Endpoint& endpoint : EndpointsExcept(0)) {
       Client client(endpoint);
       grpc::Status status;

@@ -19,7 +19,8 @@ constexpr int kKvClientCount = 5;
 constexpr size_t kWatcherCount = 2;
 constexpr int kLeaseHolderCount = 3;
 // All clients operate on the same two keys. They switch to a new pair of keys after this many
-// operations, because the linearizability checker can handle only a limited number per key.
+// operations, because the linearizability checker can handle only a limited number of operations
+// per key.
 constexpr int64_t kOperationsPerKeyPair = 200;
 constexpr int kMaxAttempts = 8;
 constexpr int64_t kLeaseTtlSeconds = 2;

@@ -22,7 +22,7 @@
 
 namespace synod::e2e {
 
-// Every key that a robustness test writes has this prefix, so a watch on the prefix sees every
+// All keys written by a robustness test have this prefix, so a watch on the prefix sees every
 // revision.
 inline constexpr char kKeyPrefix[] = "robustness/";
 
@@ -59,8 +59,8 @@ class Workload {
   // The revision of the latest acknowledged put.
   int64_t last_written_revision() const;
 
-  // Stops the clients, waits until their leases have expired and the watchers have caught up, and
-  // returns the recorded history. The cluster must be healthy. Must be called only once.
+  // Stops the clients and waits until their leases have expired and the watchers have caught up.
+  // Returns the recorded history. The cluster must be healthy. Must be called only once.
   History Finish();
 
  private:

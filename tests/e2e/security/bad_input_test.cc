@@ -125,8 +125,8 @@ TEST(BadInputTest, ReportsUnknownConfigFileKey) {
   EXPECT_FALSE(std::filesystem::exists(data_dir));
 }
 
-// The balancer must ask each node for its name, so the balancer can detect an unknown name in
-// --weights only after startup.
+// The balancer learns the node names by asking the nodes. An unknown name in --weights is therefore
+// detected only after startup.
 TEST(BadInputTest, BalancerExitsOnUnknownNodeInWeights) {
   Cluster cluster({});
   const testing::ProcessResult result = testing::RunToCompletion(

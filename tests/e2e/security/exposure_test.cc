@@ -49,7 +49,7 @@ void EnableAuth(const std::string& endpoint) {
   ASSERT_EQ(RunSynodctl(endpoint, {"auth", "enable"}).exit_code, 0);
 }
 
-TEST(ExposureTest, MemberThatMissedAuthEnableRejectsRequestsAfterRestart) {
+TEST(ExposureTest, RestartedMemberRejectsRequestsIfAuthWasEnabledWhileItWasDown) {
   Cluster cluster({});
   const std::string member_address = cluster.node_address(3);
   ASSERT_EQ(RunSynodctl(member_address, {"put", "k", "secret"}).exit_code, 0);

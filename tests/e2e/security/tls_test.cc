@@ -58,9 +58,9 @@ TEST_F(TlsTest, ServesTlsAndRotatesCertificatesWithoutErrors) {
   for (int node = 0; node < 2; ++node)
     old_serials[node] = CertificateSerialOnPort(cluster_.port(node));
   EXPECT_THAT(old_serials[0], HasSubstr("serial="));
-  // Rotate the certificates under load. Each `synodctl put` opens a new connection, possibly at a
-  // moment when the server has the new private key file but still the old certificate file.
-  // Meanwhile, synod-bench keeps its existing connections open.
+  // Rotate the certificates under load. Each `synodctl put` opens a new connection, possibly after
+  // the key file has been replaced but before the certificate file has. Meanwhile, synod-bench
+  // keeps its existing connections open.
   const auto puts_result = Run(absl::StrCat(
       "{ build/release/bin/synod-bench --trusted-ca-file=build/local/tls/ca.crt",
       " --endpoints=127.0.0.1:", cluster_.port(),
@@ -129,7 +129,8 @@ TEST_F(TlsTest, EveryPortSupportsClientCertAuth) {
       export SYNOD_BALANCER_BACKEND_{CERT_FILE=$tls/balancer.crt,KEY_FILE=$tls/balancer.key}
       deploy/local/down.sh && deploy/local/up.sh --tls)"));
   ASSERT_EQ(restart_result.exit_code, 0) << restart_result.error;
-  // Use TLS 1.2, because its handshake does not complete until the server has verified the client.
+  // Use TLS 1.2, because a TLS 1.2 handshake completes only after the server has verified the
+  // client's certificate.
   const auto can_connect = [&](int port, const std::string& cert_flags) {
     return Run(absl::StrCat("openssl s_client -tls1_2 -alpn h2 ", cert_flags,
                             " -connect 127.0.0.1:", port, " < /dev/null"))
@@ -167,7 +168,7 @@ TEST_F(TlsTest, HonorsMinVersionAndCipherSuiteFlags) {
   }
 }
 
-TEST_F(TlsTest, CheckConfigReportsBadFilesAndCipherSuites) {
+TEST_F(TlsTest, CheckConfigFlagReportsBadFilesAndCipherSuites) {
   for (const char* program :
        {"synod-node --listen-client-urls=https://a:1", "synod-balancer --backends=a:1"}) {
     const auto check_config = [&](const std::string& flags) {

@@ -24,8 +24,7 @@ std::shared_ptr<grpc::Channel> Connect(const Endpoint& endpoint) {
 }
 
 // wait_for_ready is required for fast reconnection. gRPC's synchronous client actively reconnects
-// only while a call is waiting. If no call is waiting, it polls the connection only every five
-// seconds.
+// only while a call is waiting. Otherwise, the client polls the connection only every five seconds.
 void ConfigureContext(grpc::ClientContext& context, absl::Time deadline) {
   context.set_wait_for_ready(true);
   context.set_deadline(absl::ToChronoTime(deadline));

@@ -1,9 +1,9 @@
 // An etcd v3 API client for tests. Each client has its own connection, and every call has a
 // timeout.
 //
-// Thread-safe. The client never retries, so that the test can decide how to handle a failed call.
-// If it has a user name and password, it authenticates before its first call, and again whenever
-// the server rejects its auth token.
+// Thread-safe. The client never retries, so that the test can decide how to handle a failed call. A
+// client with a user name and password authenticates before its first call, and again whenever the
+// server rejects its auth token.
 #ifndef SYNOD_TESTS_E2E_SUPPORT_CLIENT_H_
 #define SYNOD_TESTS_E2E_SUPPORT_CLIENT_H_
 

@@ -91,7 +91,7 @@ void Cluster::EnableAuth() {
   root_credentials_.user = "root";
   root_credentials_.password = "secret";
   // Until a follower has applied `auth enable`, it still accepts serializable reads that have no
-  // token. Do a linearizable read on each member to make sure that it has applied the change.
+  // token. A linearizable read on each member ensures that all members have applied the change.
   for (const int node : members()) {
     etcdserverpb::RangeResponse response;
     EXPECT_TRUE(

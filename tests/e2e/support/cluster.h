@@ -51,10 +51,10 @@ class Cluster {
   std::string node_address(int node) const;
   // Returns the address of the balancer, followed by the client address of each node.
   std::vector<std::string> endpoints() const;
-  // Returns the endpoint of a node, or of the balancer if `node` is 0. The endpoint includes the
-  // root user's credentials.
+  // Returns the endpoint of `node` (numbered from 1), or the balancer's endpoint if `node` is 0.
+  // The endpoint includes the root user's credentials.
   Endpoint endpoint(int node = 0) const;
-  // Returns the numbers of the nodes that have not been removed.
+  // Returns the node numbers of the current members.
   std::vector<int> members() const;
   // Returns a command that runs etcdctl or synodctl as root against endpoint(node).
   testing::Command CtlCommand(const std::string& program, int node,
@@ -72,11 +72,11 @@ class Cluster {
   // member without starting it, and returns the new node's number, or 0 on timeout.
   int AddMember(absl::Duration timeout);
   bool AwaitVoter(int node, absl::Duration timeout) const;
-  // Removes a member. If its process is running, also waits for it to exit with status 0.
+  // Removes a member. If the member is running, also waits for its process to exit with status 0.
   bool RemoveMember(int node, absl::Duration timeout);
   // Transfers leadership to `node`.
   bool MoveLeader(int node, absl::Duration timeout) const;
-  // Writes a backup to a new file and returns the path.
+  // Writes a backup to a new file and returns the file's path.
   std::string SaveBackup();
   // Kills all members, restores them from `backup` and starts them as a new cluster at the same
   // addresses. The balancer keeps running.
@@ -107,11 +107,11 @@ class Cluster {
   // Waits until a linearizable read through the balancer succeeds. Returns false on timeout.
   bool AwaitServing(absl::Duration timeout) const;
   // Waits until the balancer reports every member as ready. This can take a second longer than
-  // AwaitServing(), because the balancer waits that long before it redials a node that was not yet
+  // AwaitServing(), because the balancer waits one second before it redials a node that was not yet
   // listening.
   bool AwaitAllReady(absl::Duration timeout) const;
-  // Waits until all members are at the same revision. That revision must be at least the one
-  // returned by a linearizable read through the balancer.
+  // Waits until all members are at the same revision. That revision must not be older than the
+  // revision of a linearizable read through the balancer.
   bool AwaitEqualRevisions(absl::Duration timeout) const;
 
  private:

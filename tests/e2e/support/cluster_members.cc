@@ -95,7 +95,7 @@ int Cluster::Leader() const {
 bool Cluster::AwaitServing(absl::Duration timeout) const {
   Client client(endpoint());
   // Probe with a transaction. The balancer routes transactions like writes, so the probe succeeds
-  // only after a node has reported itself healthy. A plain Get could succeed a few milliseconds
+  // only after a node has reported that it is healthy. A plain Get could succeed a few milliseconds
   // before writes do.
   etcdserverpb::TxnRequest read_txn;
   read_txn.add_success()->mutable_request_range()->set_key("a key");

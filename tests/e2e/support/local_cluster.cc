@@ -25,7 +25,7 @@ bool ClaimPorts(int base_port) {
   return true;
 }
 
-// Node N listens at the base port plus N * 10,000. The base port is limited so that the third
+// Node N listens on the base port plus N * 10,000. The base port is limited so that the third
 // node's ports stay below 32768, where the ephemeral port range begins.
 int FindFreeBasePort() {
   int port = 2400;

@@ -20,7 +20,7 @@ class LocalCluster {
   explicit LocalCluster(bool tls);
   ~LocalCluster();
 
-  // Returns the client port of the given node. Node 0 is the balancer.
+  // Returns the client port of `node` (numbered from 1), or the balancer's port if `node` is 0.
   int port(int node = 0) const { return node * 10'000 + base_port_; }
   std::string endpoint(int node = 0) const;
   // Returns the path of the temporary CA certificate, or an empty string if TLS is disabled.

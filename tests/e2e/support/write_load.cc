@@ -67,8 +67,8 @@ std::set<std::string> WriteLoad::Errors() const {
 }
 
 // The transaction succeeds only if the key's version equals `counter.known_value`, so resending an
-// increment has no effect. An increment is counted twice only if the store has a bug and applies
-// one transaction twice.
+// increment that was already applied has no effect. An increment is counted twice only if the store
+// has a bug and applies one transaction twice.
 void WriteLoad::IncrementCounter(Client& client, const std::string& key, Counter& counter) {
   etcdserverpb::TxnRequest request;
   etcdserverpb::Compare* compare = request.add_compare();

@@ -1,10 +1,9 @@
 // A continuous write load that records acknowledged writes so that they can be verified later.
 //
-// Each writer has its own connection and its own keys. It writes each key once and never retries,
-// so a key with a version above 1 means that a write was applied twice. Each writer also increments
-// its own counter with compare-and-swap. If an increment is applied twice, the counter's value
-// differs from its version. If an increment is lost, the counter is below the last acknowledged
-// value.
+// Each writer has its own connection and its own keys. It puts each key once and never retries, so
+// a version above 1 means that a write was applied twice. Each writer also increments its own
+// counter with compare-and-swap. If an increment is applied twice, the counter's value differs from
+// its version. If an increment is lost, the counter is below the last acknowledged value.
 #ifndef SYNOD_TESTS_E2E_SUPPORT_WRITE_LOAD_H_
 #define SYNOD_TESTS_E2E_SUPPORT_WRITE_LOAD_H_
 
@@ -35,8 +34,8 @@ class WriteLoad {
   // Waits until `count` more writes have been acknowledged. Returns false on timeout.
   bool AwaitMoreWrites(size_t count, absl::Duration timeout) const;
   // Returns the longest time that any single writer went without an acknowledgment between `since`
-  // and `until`. `until` is capped at the time of the last acknowledgment. Pauses are measured per
-  // writer, so progress by other writers does not hide a stalled one.
+  // and `until`. Time after the last acknowledgment is not counted. Pauses are measured per writer,
+  // so progress by other writers does not hide a stalled one.
   absl::Duration LongestPause(absl::Time since, absl::Time until = absl::InfiniteFuture()) const;
 
   // Reads all keys back through `endpoint` and returns a one-line description of each write that

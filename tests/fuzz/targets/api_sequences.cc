@@ -9,9 +9,9 @@
 // - An acknowledged put is executed, unless it is a retry (same user, request and request ID).
 // - A retried write changes nothing.
 //
-// The first byte of the input selects whether authentication is initially enabled. Each call then
-// consumes four bytes (method, caller, metadata, length), followed by `length` bytes that determine
-// the fields of its requests.
+// The first byte of the input selects whether authentication is initially enabled. The rest of the
+// input describes the calls. Each call is encoded as four bytes (method, caller, metadata, length),
+// followed by `length` bytes that determine the request fields.
 #include <google/protobuf/text_format.h>
 
 #include <array>
@@ -229,8 +229,8 @@ class ApiSequence {
                    const StateSummary& after) {
     const bool ok = result.outcome == ApiResult::Outcome::kOk;
     // A Lock or Campaign call can write at any time while it waits, and it deletes its key after a
-    // failure. Once such a call has been left pending or has failed, a state change may come from
-    // it rather than from the current call.
+    // failure. If such a call is pending or has failed, later state changes can no longer be
+    // attributed to the current call.
     if ((!ok || !result.ended) && IsMethodOneOf(sent_call.call, {"Lock", "Campaign"})) {
       may_write_in_background_ = true;
     }
@@ -248,8 +248,8 @@ class ApiSequence {
     if (is_first_execution || sent_call.request_id.empty()) {
       SYNOD_CHECK(!IsMethodOneOf(sent_call.call, {"Put"}) || after.revision == before.revision + 1)
           << "an acknowledged put was not executed: " << sent_call.Describe();
-      // Check a retry only if the auth state is unchanged. Otherwise, the user may have been
-      // deleted and recreated.
+      // Retries are checked only if the auth state is unchanged, because a change may mean that the
+      // user was deleted and recreated.
     } else if (entry->second == before.encoded_auth) {
       SYNOD_CHECK(before == after)
           << "a retried write was executed again: " << sent_call.Describe();

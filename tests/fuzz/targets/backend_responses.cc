@@ -91,8 +91,9 @@ std::shared_ptr<const View> MakeSingleBackendView(const std::shared_ptr<BackendS
   return view;
 }
 
-// Returns the input that drives the client. Its first byte selects a RemoteBehavior that stays
-// connected. The remaining bytes are a read, a write, and a watch that stays open.
+// Returns the fixed input for the balancer's client. The first byte selects a RemoteBehavior that
+// keeps the connection open. The remaining bytes encode three requests: a Range, a Put and a Watch
+// that never ends.
 std::string MakeClientInput() {
   const std::string stay_connected_byte(1, '\x18');
   return absl::StrCat(stay_connected_byte, ClientPreface(),

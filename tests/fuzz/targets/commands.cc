@@ -1,6 +1,6 @@
 // Fuzzes the decoder for state machine commands, which are read from the Paxos log or received from
-// peers. All nodes must decode a command identically, so every command that decodes successfully
-// must survive a round trip through the encoder.
+// peers. All nodes must decode a command identically. This target checks that every decoded command
+// survives being encoded and decoded again.
 #include "common/base/check.h"
 #include "services/kv/command/command.h"
 #include "tests/fuzz/target.h"

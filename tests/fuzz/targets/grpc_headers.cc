@@ -1,4 +1,5 @@
-// Fuzzes the handling of gRPC headers: timeouts, status codes and percent-encoded status messages.
+// Fuzzes the code that handles gRPC headers: timeouts, status codes and percent-encoded status
+// messages.
 #include "common/grpc/grpc_headers.h"
 
 #include <algorithm>

@@ -1,5 +1,5 @@
-// Sends arbitrary bytes to an HTTP server, and checks that the server sends well-formed HTTP/1.1
-// responses. The last response may be incomplete.
+// Sends arbitrary bytes to an HTTP server, and checks that the responses are well-formed HTTP/1.1.
+// The last response may be incomplete.
 #include <boost/beast/http/parser.hpp>
 #include <boost/beast/http/string_body.hpp>
 

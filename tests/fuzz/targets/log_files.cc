@@ -1,6 +1,6 @@
 // Fuzzes the metadata files in a node's data directory: the log's identity file, the manifest that
-// stores the Paxos promises, and the state-control file that names the active state directory. Any
-// file that parses must round-trip.
+// stores the Paxos promises, and the state-control file, which identifies the active state
+// directory. Any file that parses must round-trip.
 #include "services/storage/log/format/log_files.h"
 
 #include <xxhash.h>

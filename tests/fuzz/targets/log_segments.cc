@@ -37,8 +37,8 @@ void CheckScan(const SegmentScan& scan, absl::string_view records) {
 }
 
 // The first input byte selects whether the segment is closed. The next two bytes give the size of
-// the identifiers file, whose contents follow. The remaining bytes form the body of the records
-// file.
+// the identifiers file. The contents of that file come next. The remaining bytes form the body of
+// the records file.
 void Run(absl::string_view input) {
   ByteReader reader(input);
   const bool closed = reader.ReadFixed<uint8_t>() % 2 == 1;

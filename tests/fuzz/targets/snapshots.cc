@@ -1,5 +1,5 @@
-// Fuzzes the code that downloads a snapshot. The input simulates the snapshot descriptor and the
-// file chunks that a peer sends. The download must not write outside its own directory, and it may
+// Fuzzes the code that downloads a snapshot. The input stands for what a peer sends: a snapshot
+// descriptor and chunks of files. The download must not write outside its own directory, and it may
 // complete only if every checksum matches.
 #include <xxhash.h>
 

@@ -3,8 +3,8 @@
 // it.
 //
 // The first byte of the input selects the algorithm. The rest is a token. If the token has exactly
-// two lines, they are also used as the header and the claims of several JWTs with forged
-// signatures.
+// two lines, the target also builds several JWTs with forged signatures. The first line is their
+// header, and the second line holds their claims.
 #include "services/api/auth/tokens.h"
 
 #include <openssl/evp.h>

@@ -46,8 +46,8 @@ class Cluster {
   void Deliver(const MessageFilter& filter);
   // Drops the matching in-flight messages.
   void Drop(const MessageFilter& filter);
-  // Delivers messages until none are in flight, except for messages to paused nodes. Returns false
-  // if the nodes never stop sending messages.
+  // Delivers messages until the only ones left in flight are addressed to paused nodes. Returns
+  // false if the nodes never stop sending messages.
   bool Stabilize();
 
   // Cuts the links between `node` and all other nodes in both directions.

@@ -23,9 +23,9 @@ struct LogLocation {
 bool CorruptValue(const LogLocation& log, Slot slot);
 
 // Zeroes the batch that contains the newest record for `slot`. Unless `keep_identifiers` is set,
-// also zeroes the backup copies of the batch's metadata (see storage::RecordIdentifier), so that
-// recovery cannot determine which slots the batch covered. Returns false if the log has no such
-// record.
+// also zeroes the batch's identifiers (storage::RecordIdentifier), which are backup copies of its
+// metadata. Without them, recovery cannot determine which slots the batch covered. Returns false if
+// the log has no such record.
 bool EraseRecord(const LogLocation& log, Slot slot, bool keep_identifiers = false);
 
 // Flips a bit in both copies of the log's manifest, the file that stores the node's Paxos promises.

@@ -1,6 +1,6 @@
 // One-line text formats for Paxos messages, log records, values and configurations. Scenarios and
-// simulator traces use them. To keep the output deterministic, random numbers are omitted: boot
-// IDs, read IDs and log IDs ("incarnations"), except for log IDs that the scenario assigned.
+// simulator traces use them. To keep the output deterministic, randomly generated boot IDs, read
+// IDs and log incarnations are omitted. Incarnations that the scenario assigned are shown.
 #ifndef SYNOD_TESTS_SCENARIOS_CLUSTER_FORMAT_H_
 #define SYNOD_TESTS_SCENARIOS_CLUSTER_FORMAT_H_
 

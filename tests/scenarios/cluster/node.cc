@@ -8,8 +8,8 @@
 namespace synod::scenarios {
 namespace {
 
-// Maximum number of values per Learned message. The limit is deliberately low to make a lagging
-// node catch up over several messages.
+// Maximum number of values per Learned message. The limit is deliberately low, so that a lagging
+// node needs several messages to catch up.
 constexpr size_t kMaxValuesPerLearnedMessage = 2;
 
 std::string FormatFailure(group::Failure failure) {

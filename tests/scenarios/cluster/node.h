@@ -1,8 +1,8 @@
 // A cluster member for tests, consisting of a real replication group (services/group) and a log on
-// an in-memory disk. The group's background workers run on the test thread: each operation on the
-// node runs them until they are idle. A test can block the worker that writes the log. The clock
-// advances only when the test advances it. The state machine merely records the values that are
-// applied to it.
+// an in-memory disk. The group's background workers run on the test thread. After each operation on
+// the node, they run until they are idle. A test can block the worker that writes the log. The
+// clock advances only when the test advances it. The state machine merely records the values that
+// are applied to it.
 //
 // Not thread-safe.
 #ifndef SYNOD_TESTS_SCENARIOS_CLUSTER_NODE_H_
@@ -33,8 +33,8 @@ namespace synod::scenarios {
 inline constexpr ClusterId kCluster{1};
 inline constexpr char kLogDir[] = "log";
 
-// Returns the unique ID, or incarnation, of a node's log. `disk_generation` starts at 1 and
-// increases each time the disk is wiped. For example, n2 has incarnation 102 initially and 202
+// Returns a node's incarnation, which is the unique ID of its log. `disk_generation` starts at 1
+// and increases each time the disk is wiped. For example, n2 has incarnation 102 initially and 202
 // after its disk is wiped.
 constexpr uint64_t IncarnationOf(NodeId node, uint64_t disk_generation = 1) {
   return 100 * disk_generation + node.value();

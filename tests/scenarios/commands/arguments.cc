@@ -34,7 +34,7 @@ NodeId Arguments::TakeRunningNode() {
   return error_.empty() ? node : NodeId();
 }
 
-NodeId Arguments::TakeDownNode() {
+NodeId Arguments::TakeCrashedNode() {
   const NodeId node = TakeExistingNode();
   if (node && !cluster_.at(node).is_down()) Fail(absl::StrCat(NodeName(node), " is not down"));
   return error_.empty() ? node : NodeId();
@@ -66,7 +66,7 @@ bool Arguments::TakeIf(absl::string_view word) {
   return true;
 }
 
-bool Arguments::IsNextWordLink() const {
+bool Arguments::NextWordIsLink() const {
   return !empty() && absl::StrContains(words_[next_index_], kArrow);
 }
 
@@ -82,7 +82,7 @@ MessageFilter Arguments::TakeLink() {
 MessageFilter Arguments::TakeFilter() {
   const std::vector<absl::string_view> kinds = MessageKinds();
   MessageFilter filter;
-  if (IsNextWordLink()) filter = TakeLink();
+  if (NextWordIsLink()) filter = TakeLink();
   while (error_.empty() && !empty()) {
     if (TakeIf("slot")) {
       filter.slot = Slot(TakeNumber());

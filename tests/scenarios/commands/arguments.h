@@ -27,7 +27,7 @@ class Arguments {
   // Each method consumes the next word and records an error if the word is not of the expected
   // kind. Node names have the form n1, n2, ...
   NodeId TakeRunningNode();   // a node that is up
-  NodeId TakeDownNode();      // a node that is down
+  NodeId TakeCrashedNode();   // a node that is down
   NodeId TakeExistingNode();  // a node that is up or down
   NodeId TakeAnyNode();       // a node that need not exist yet
   uint64_t TakeNumber();      // a positive integer
@@ -42,7 +42,7 @@ class Arguments {
   // remaining words as a filter such as "n1->n2 Accept slot 3". Each part of a filter is optional.
   MessageFilter TakeLink();
   MessageFilter TakeFilter();
-  bool IsNextWordLink() const;
+  bool NextWordIsLink() const;
 
   // Records an error if any words are left. Returns true if no error has been recorded.
   bool Finish();

@@ -8,7 +8,7 @@ namespace synod::scenarios {
 namespace {
 
 void Cut(Cluster& cluster, Arguments& arguments) {
-  if (arguments.IsNextWordLink()) {
+  if (arguments.NextWordIsLink()) {
     const MessageFilter link = arguments.TakeLink();
     if (!link.from || !link.to) arguments.Fail("both ends of the link are required");
     if (arguments.Finish()) cluster.network().Cut(link.from, link.to);
@@ -19,7 +19,7 @@ void Cut(Cluster& cluster, Arguments& arguments) {
 }
 
 void Heal(Cluster& cluster, Arguments& arguments) {
-  const MessageFilter link = arguments.IsNextWordLink() ? arguments.TakeLink() : MessageFilter();
+  const MessageFilter link = arguments.NextWordIsLink() ? arguments.TakeLink() : MessageFilter();
   if (arguments.Finish()) cluster.network().Heal(link);
 }
 
@@ -29,7 +29,7 @@ void Crash(Cluster& cluster, Arguments& arguments) {
 }
 
 void Restart(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.TakeDownNode();
+  const NodeId node = arguments.TakeCrashedNode();
   if (arguments.Finish()) cluster.at(node).Start().IgnoreError();
 }
 
@@ -68,7 +68,7 @@ void CorruptSlot(Cluster& cluster, Arguments& arguments, NodeId node, CorruptFun
 }
 
 void Damage(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.TakeDownNode();
+  const NodeId node = arguments.TakeCrashedNode();
   if (!arguments.TakeIf("promises")) {
     CorruptSlot(cluster, arguments, node, CorruptValue);
   } else if (arguments.Finish()) {
@@ -77,18 +77,18 @@ void Damage(Cluster& cluster, Arguments& arguments) {
 }
 
 void Erase(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.TakeDownNode();
+  const NodeId node = arguments.TakeCrashedNode();
   CorruptSlot(cluster, arguments, node,
               [](const LogLocation& log, Slot slot) { return EraseRecord(log, slot); });
 }
 
 void LoseState(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.TakeDownNode();
+  const NodeId node = arguments.TakeCrashedNode();
   if (arguments.Finish()) cluster.at(node).LoseState();
 }
 
 void Wipe(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.TakeDownNode();
+  const NodeId node = arguments.TakeCrashedNode();
   if (arguments.Finish()) cluster.at(node).Wipe();
 }
 

@@ -23,8 +23,9 @@ void ProposeChange(Node& node, const std::function<void(Members&)>& edit) {
   node.Propose(change.Encode(), paxos::CommandKind::kConfiguration);
 }
 
-// Returns member `id`'s log incarnation (the log's unique ID), as known to `node`. Returns 0 if
-// `node` is not the leader or has had no contact with the member.
+// Returns the incarnation that `node` has recorded for member `id`. An incarnation uniquely
+// identifies a member's log. Returns 0 if `node` is not the leader or has had no contact with the
+// member.
 uint64_t KnownIncarnation(const Node& node, NodeId id) {
   for (const paxos::MemberProgress& member : node.progress()) {
     if (member.id == id) return member.incarnation;
@@ -32,8 +33,8 @@ uint64_t KnownIncarnation(const Node& node, NodeId id) {
   return 0;
 }
 
-// Checks whether `member` is in the configuration of `node`, and records an error if the answer
-// differs from `expect_member`. Returns the result of arguments.Finish().
+// Checks that `member` is in `node`'s configuration if `expect_member` is true, and absent
+// otherwise. Records an error if the check fails. Returns the result of arguments.Finish().
 bool CheckMembership(Cluster& cluster, Arguments& arguments, NodeId node, NodeId member,
                      bool expect_member) {
   if (!node || !member) return arguments.Finish();

@@ -48,16 +48,16 @@ class WitnessTest : public ::testing::Test {
     operation.node = NodeId(2);
     operation.send_time = absl::Seconds(30);
     operation.completion_time = absl::Seconds(31);
-    operation.body = ReadAt(model_.revision());
+    operation.body = MakeReadAtRevision(model_.revision());
   }
 
-  ReadOperation ReadAt(kv::Revision revision) const {
+  ReadOperation MakeReadAtRevision(kv::Revision revision) const {
     ReadOperation read;
     read.request.key = "k";
     read.reply = {Outcome::kOk, model_.RangeAt(read.request, revision), revision};
     return read;
   }
-  WriteOperation& WriteAt(size_t index) { return std::get<WriteOperation>(history_[index].body); }
+  WriteOperation& GetWrite(size_t index) { return std::get<WriteOperation>(history_[index].body); }
 
   std::string Check() const { return CheckHistory(log_, history_); }
 
@@ -82,14 +82,14 @@ TEST_F(WitnessTest, DetectsDuplicateWrite) {
 }
 
 TEST_F(WitnessTest, DetectsRetryAppliedTwice) {
-  WriteAt(1).retries.push_back({NodeId(3), 1});
+  GetWrite(1).retries.push_back({NodeId(3), 1});
   EXPECT_THAT(Check(), IsEmpty()) << "the retry was not chosen";
-  log_.push_back(paxos::Value::FromCommands({{WriteAt(1).retries[0], "payload"}}));
+  log_.push_back(paxos::Value::FromCommands({{GetWrite(1).retries[0], "payload"}}));
   EXPECT_THAT(Check(), StartsWith("W1"));
 }
 
 TEST_F(WitnessTest, DetectsReadBelowMinRevision) {
-  ReadOperation stale_read = ReadAt(model_.revision() - 1);
+  ReadOperation stale_read = MakeReadAtRevision(model_.revision() - 1);
   stale_read.request.serializable = true;
   history_[2].body = stale_read;
   EXPECT_THAT(Check(), IsEmpty()) << "no minimum revision was requested";
@@ -100,30 +100,30 @@ TEST_F(WitnessTest, DetectsReadBelowMinRevision) {
   EXPECT_THAT(Check(), IsEmpty()) << "this client has not observed any revision";
 }
 
-TEST_F(WitnessTest, DetectsRejectedWriteThatWasApplied) {
-  WriteAt(1).reply.outcome = Outcome::kRejected;
+TEST_F(WitnessTest, DetectsWriteThatWasRejectedButApplied) {
+  GetWrite(1).reply.outcome = Outcome::kRejected;
   EXPECT_THAT(Check(), StartsWith("W1"));
 }
 
 TEST_F(WitnessTest, DetectsWrongRevision) {
-  ++WriteAt(1).reply.result.revision;
+  ++GetWrite(1).reply.result.revision;
   EXPECT_THAT(Check(), StartsWith("W2"));
 }
 
 TEST_F(WitnessTest, DetectsStaleRead) {
-  history_[2].body = ReadAt(model_.revision() - 1);
+  history_[2].body = MakeReadAtRevision(model_.revision() - 1);
   EXPECT_THAT(Check(), StartsWith("W3"));
 }
 
 TEST_F(WitnessTest, AllowsConcurrentReadToSeeEitherState) {
   history_[2].send_time = absl::Seconds(20) + absl::Milliseconds(500);
   EXPECT_THAT(Check(), IsEmpty());
-  history_[2].body = ReadAt(model_.revision() - 1);
+  history_[2].body = MakeReadAtRevision(model_.revision() - 1);
   EXPECT_THAT(Check(), IsEmpty());
 }
 
 TEST_F(WitnessTest, AllowsSerializableReadToBeStaleButNotWrong) {
-  ReadOperation read = ReadAt(model_.revision() - 1);
+  ReadOperation read = MakeReadAtRevision(model_.revision() - 1);
   read.request.serializable = true;
   history_[2].body = read;
   EXPECT_THAT(Check(), IsEmpty());
@@ -155,10 +155,10 @@ class CompactionTest : public WitnessTest {
     operation.body = write;
   }
 
-  // Replaces the read with one at the first put's revision, then checks the history.
+  // Changes the read to request the revision of the first put, then checks the history.
   std::string CheckRead(double send_time_seconds, kv::Error error) {
     const kv::Revision old_revision = model_.revision() - 1;
-    ReadOperation read = ReadAt(old_revision);
+    ReadOperation read = MakeReadAtRevision(old_revision);
     read.request.revision = old_revision;
     read.reply.revision = model_.revision();
     read.reply.error = error;
@@ -204,10 +204,10 @@ TEST(ShadowAcceptorTest, DetectsPromiseRegression) {
   EXPECT_THAT(acceptor.OnLogged(stale_vote), StartsWith("A1"));
 }
 
-// The node logs a vote and is killed. After the restart, it recovers a chosen value for that slot
-// and then promises a higher ballot. After a second restart, its log is corrupt, and it recovers
-// the old vote instead of the chosen value. The checker must accept that vote but reject a vote
-// that was never logged.
+// The node logs a vote and is killed. After the restart, the node recovers a chosen value for that
+// slot and then promises a higher ballot. After a second restart, the log is corrupt, and the node
+// recovers the old vote instead of the chosen value. The checker must accept that vote but reject a
+// vote that was never logged.
 TEST(ShadowAcceptorTest, AcceptsRecoveredVoteOnlyIfItWasLogged) {
   ShadowAcceptor acceptor = NewVotingAcceptor();
   acceptor.OnLogged(paxos::AcceptedRecord{Slot(1), BallotForRound(1), {}, Slot()});
@@ -226,7 +226,7 @@ TEST(ShadowAcceptorTest, AcceptsRecoveredVoteOnlyIfItWasLogged) {
   EXPECT_THAT(acceptor.OnRecovered(recovered, true), StartsWith("A4"));
 }
 
-TEST(ShadowAcceptorTest, AllowsLosingLearnedValuesToCorruptionIfNothingWasPromised) {
+TEST(ShadowAcceptorTest, CorruptLogMayLoseLearnedValuesIfNothingWasPromised) {
   paxos::RecoveredState recovered;
   recovered.may_vote = true;
   for (const bool log_damaged : {false, true}) {
@@ -271,21 +271,21 @@ class LostVoteTest : public ::testing::Test {
 TEST_F(LostVoteTest, AcceptsLostVoteReportedWithBallotBound) {
   recovered_.lost_votes = {{Slot(1), BallotForRound(1)}};
   EXPECT_THAT(acceptor_.OnRecovered(recovered_, true), IsEmpty());
-  const auto promise_with_withheld_votes = [](Slot first, Slot last) {
+  const auto promise_reporting_lost_votes = [](Slot first, Slot last) {
     return paxos::Promise{
         BallotForRound(2), Slot(), {}, Slot(), {{first, last, BallotForRound(1)}}};
   };
-  EXPECT_THAT(acceptor_.OnSend(promise_with_withheld_votes(Slot(1), Slot(1))), IsEmpty());
-  EXPECT_THAT(acceptor_.OnSend(promise_with_withheld_votes(Slot(2), Slot(3))), StartsWith("A3"));
+  EXPECT_THAT(acceptor_.OnSend(promise_reporting_lost_votes(Slot(1), Slot(1))), IsEmpty());
+  EXPECT_THAT(acceptor_.OnSend(promise_reporting_lost_votes(Slot(2), Slot(3))), StartsWith("A3"));
   EXPECT_THAT(acceptor_.OnSend(paxos::Promise{BallotForRound(2), Slot(), {}}), StartsWith("A3"));
 }
 
-TEST_F(LostVoteTest, RejectsReportWithTooLowBallotOrWrongSlot) {
+TEST_F(LostVoteTest, RejectsReportIfBallotIsTooLowOrSlotIsWrong) {
   recovered_.lost_votes = {{Slot(1), paxos::Ballot()}, {Slot(2), BallotForRound(1)}};
   EXPECT_THAT(acceptor_.OnRecovered(recovered_, true), StartsWith("A4"));
 }
 
-TEST_F(LostVoteTest, RequiresReportingLostVotesUntilRepaired) {
+TEST_F(LostVoteTest, PromisesMustReportLostVotesUntilLogIsRepaired) {
   recovered_.lost_through = BallotForRound(1);
   EXPECT_THAT(acceptor_.OnRecovered(recovered_, true), IsEmpty());
   const paxos::Promise empty_promise{BallotForRound(2), Slot(), {}};
@@ -329,10 +329,10 @@ TEST(ObserverTest, TreatsConfigurationChangeAsPendingUntilEarlierSlotsAreChosen)
   EXPECT_THAT(world.verdict.failure(), IsEmpty());
 }
 
-// A node whose disk was wiped still logs accepted values so that it can learn them, but these
-// records are not votes. If the observer counted such a record toward a majority, it would conclude
-// that the first value was chosen. It would then report a false conflict when the other nodes
-// choose a different value.
+// After its disk has been wiped, a node still writes AcceptedRecords in order to learn the values,
+// but these records are not votes. If the observer counted such a record toward a majority, it
+// would conclude that the first value was chosen. It would then report a false conflict when the
+// other nodes choose a different value.
 TEST(ObserverTest, IgnoresVotesFromWipedNode) {
   World world(nullptr);
   Observer observer(world, 3, 3, /*window=*/4);

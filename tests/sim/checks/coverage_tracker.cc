@@ -45,7 +45,7 @@ void CoverageTracker::OnJoined(NodeId node) {
 
 void CoverageTracker::OnDied(NodeId node) {
   const NodeState& state = nodes_[node];
-  if (!state.has_joined) Hit(CoveragePoint::kCrashInRecovery);
+  if (!state.has_joined) Hit(CoveragePoint::kCrashDuringRecovery);
   if (state.role == paxos::Role::kLeader) Hit(CoveragePoint::kLeaderCrashed);
   nodes_[node] = NodeState();
   const bool any_running = std::any_of(nodes_.begin(), nodes_.end(),
@@ -57,9 +57,8 @@ void CoverageTracker::OnPaused(NodeId node) {
   if (nodes_[node].role == paxos::Role::kLeader) Hit(CoveragePoint::kLeaderPaused);
 }
 
-// Detects a Prepare that requests the remainder of a truncated promise. It counts only if its
-// chosen_through is higher than that of the last counted Prepare. This excludes retransmissions,
-// for example.
+// Detects a Prepare that requests the remainder of a truncated promise. To exclude retransmissions,
+// a Prepare counts only if chosen_through has advanced since the last one that counted.
 void CoverageTracker::OnPrepare(NodeId to, const paxos::Prepare& prepare) {
   if (!truncated_promises_.contains({prepare.ballot, to})) return;
   if (prepare.chosen_through <= last_counted_chosen_through_) return;

@@ -4,7 +4,7 @@
 //       leader, unless its client revokes it.
 //   T2. No leader reports a lease as not found while the lease is still active.
 //   T3. Every lease eventually ends.
-//   K1. A lock is not granted to a session that had ended before the lock was requested.
+//   K1. A lock is not granted to a session that ended before the lock was requested.
 //   K2. A lock is granted only after all sessions queued earlier have ended. This implies mutual
 //       exclusion and FIFO order.
 //
@@ -53,7 +53,7 @@ class LeaseChecker {
   // lease that was revoked, or is zero if no lease was revoked.
   void FinishRevocation(int64_t id, int64_t revoked_grant_id) {
     --pending_revocations_[id];
-    if (revoked_grant_id != 0) leases_[revoked_grant_id].ended_early_by = absl::ZeroDuration();
+    if (revoked_grant_id != 0) leases_[revoked_grant_id].time_left_at_end = absl::ZeroDuration();
     for (const auto& [grant_id, lease] : leases_) {
       if (lease.id == id) CheckNotExpiredEarly(grant_id);
     }
@@ -102,23 +102,24 @@ class LeaseChecker {
     int64_t id = 0;
     absl::Duration expiry{};  // Earliest time at which the lease may expire.
     bool has_ended = false;
-    absl::Duration ended_early_by{};   // Time that remained until `expiry` when the lease ended.
-    kv::Revision queued_revision = 0;  // Zero if the session is not known to be queued.
+    absl::Duration time_left_at_end{};  // Time that remained until `expiry` when the lease ended.
+    kv::Revision queued_revision = 0;   // Zero if the session is not known to be queued.
   };
 
   void MarkEnded(int64_t grant_id) {
     Lease& lease = leases_[grant_id];
     if (lease.has_ended) return;
     lease.has_ended = true;
-    lease.ended_early_by = lease.expiry - world_.loop.now();
+    lease.time_left_at_end = lease.expiry - world_.loop.now();
     CheckNotExpiredEarly(grant_id);
   }
 
   void CheckNotExpiredEarly(int64_t grant_id) {
     const Lease& lease = leases_.at(grant_id);
-    if (lease.ended_early_by <= absl::ZeroDuration() || pending_revocations_[lease.id] > 0) return;
+    if (lease.time_left_at_end <= absl::ZeroDuration() || pending_revocations_[lease.id] > 0)
+      return;
     world_.verdict.Fail(Concat("T1: lease ", grant_id, " expired ",
-                               absl::FormatDuration(lease.ended_early_by), " early"));
+                               absl::FormatDuration(lease.time_left_at_end), " early"));
   }
 
   World& world_;

@@ -109,7 +109,7 @@ class Search {
         continue;
       }
       // The scan has reached either the end of the list or the response of an operation that is not
-      // linearized yet. No later call can be linearized next.
+      // linearized yet. Operations that were called after this point cannot be linearized next.
       if (std::exchange(trying_known_outcomes, false)) {
         event = events_.begin();
         continue;
@@ -138,9 +138,9 @@ class Search {
     State state;                      // State before the step.
   };
 
-  // Returns true if a response that is not linearized yet has a revision below `revision`. The
-  // response of `candidate` itself is ignored. Revisions never decrease, so such a response could
-  // not come after `candidate`.
+  // Returns true if an operation other than `candidate` is not linearized yet and returned a
+  // revision below `revision`. Revisions never decrease, so that operation could not be linearized
+  // after `candidate`.
   bool SkipsPendingRevision(kv::Revision revision, const Operation& candidate) const {
     auto lowest = pending_revisions_.begin();
     if (lowest != pending_revisions_.end() && HasKnownOutcome(candidate) &&

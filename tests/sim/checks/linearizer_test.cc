@@ -1,4 +1,4 @@
-// Tests the linearizability search on histories that are known to be linearizable or not.
+// Tests the linearizability search on histories for which the correct answer is known.
 #include "tests/sim/checks/linearizer.h"
 
 #include <gtest/gtest.h>
@@ -98,7 +98,7 @@ TEST(LinearizerTest, RejectsStaleRead) {
             SearchOutcome::kLinearizable);
 }
 
-TEST(LinearizerTest, TreatsOperationsThatShareTimestampAsConcurrent) {
+TEST(LinearizerTest, TreatsOperationsWithEqualTimestampsAsConcurrent) {
   EXPECT_EQ(HistoryBuilder().Put(1, 2, "a").Put(3, 5, "b").ReadAt(5, 6, 2).Search(),
             SearchOutcome::kLinearizable);
 }
@@ -145,7 +145,7 @@ TEST(LinearizerTest, IgnoresSerializableAndRejectedOperations) {
   EXPECT_EQ(with_rejected_write.Search(), SearchOutcome::kLinearizable);
 }
 
-// Without memoization, 12 concurrent writes could require searching 12! orders.
+// Without memoization, the search might try all 12! orderings of the 12 concurrent writes.
 TEST(LinearizerTest, LinearizesManyConcurrentWrites) {
   HistoryBuilder builder;
   for (int i = 0; i < 12; ++i) builder.Put(1, 100, "v" + std::to_string(i));

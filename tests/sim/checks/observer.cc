@@ -124,7 +124,7 @@ void Observer::AdvanceChosenPrefix() {
     const auto& [slot, value] = *it;
     chosen_through_ = slot;
     if (value.kind() != paxos::Value::Kind::kConfiguration) continue;
-    // A chosen change stays pending until this point, when all earlier slots are chosen too.
+    // A change stays pending until its own slot and all earlier slots are chosen.
     pending_changes_.erase(value.configuration().id);
     const auto change = paxos::ConfigurationChange::Parse(value.configuration().payload);
     const Epoch& latest = epochs_.back();
@@ -186,9 +186,9 @@ void Observer::MarkChosen(NodeId node, Slot slot, const paxos::Value& value) {
   }
 }
 
-// Returns true if `value` is the change that adds the members' log IDs ("incarnations"; see
-// incarnations.h) to the initial configuration. This change is the only command that replicas
-// generate themselves. It does not add, remove, or promote members.
+// Returns true if `value` is the change that adds the members' incarnations (see incarnations.h) to
+// the initial configuration. This change is the only command that replicas generate on their own.
+// It does not add, remove, or promote members.
 bool Observer::IsInitialIncarnationChange(const paxos::Value& value) const {
   if (value.kind() != paxos::Value::Kind::kConfiguration) return false;
   const auto change = paxos::ConfigurationChange::Parse(value.configuration().payload);

@@ -2,7 +2,7 @@
 //
 // The observer considers a value chosen once a majority of acceptors has durably accepted it at the
 // same ballot (Paxos Made Simple, section 2.2), even if no replica knows this yet. It checks the
-// rules of ShadowAcceptor and the following:
+// rules in ShadowAcceptor, as well as these:
 //   O1. Agreement: no slot has two chosen values.
 //   O2. Validity: a chosen value is a no-op or consists of unmodified proposed commands.
 //   O3. Exactly once: a command is chosen in at most one slot.
@@ -55,7 +55,7 @@ class Observer {
   // leader.
   void OnChangeRequested(const paxos::CommandId& command) { pending_changes_.insert(command); }
   // OnClientChangeStarted() is called when a client requests a membership change.
-  // OnClientChangeResolved() is called when the client learns for certain whether the change took
+  // OnClientChangeResolved() is called once the client knows for certain whether the change took
   // effect.
   void OnClientChangeStarted() { ++num_pending_client_changes_; }
   void OnClientChangeResolved() { --num_pending_client_changes_; }
@@ -80,7 +80,7 @@ class Observer {
   void OnAcknowledged(NodeId node, const paxos::CommandId& command);
   void OnLeader(NodeId node, uint64_t boot_id, const paxos::Ballot& ballot);
 
-  // Returns the values of the contiguous prefix of chosen slots, starting at slot 1.
+  // Returns the chosen values from slot 1 up to the first gap.
   std::vector<paxos::Value> ChosenLog() const;
 
   bool IsChosen(const paxos::CommandId& command) const {
@@ -92,10 +92,10 @@ class Observer {
   const Epoch& latest_epoch() const { return epochs_.back(); }
   // Returns true if any configuration includes the node as a voting or non-voting member.
   bool WasMember(NodeId node) const;
-  // Returns true if no membership change is in progress. This requires that no requested change or
-  // automatic promotion is pending and that the latest configuration is in effect. In addition, a
-  // majority of the current voters must have durably stored all slots chosen by earlier sets of
-  // voters. Removed members must keep running until this method returns true.
+  // Returns true if no membership change is in progress. No requested change or automatic promotion
+  // may be pending, and the latest configuration must be in effect. In addition, a majority of the
+  // current voters must have durably stored all slots chosen by earlier sets of voters. Removed
+  // members must keep running until this method returns true.
   bool IsMembershipSettled() const;
 
   uint64_t elections() const { return num_elections_; }

@@ -8,7 +8,7 @@
 namespace synod::sim {
 namespace {
 
-// Returns the highest slot N such that `state` shows every slot up to N as chosen.
+// Returns the highest slot N such that all slots up to N are chosen, according to `state`.
 Slot ChosenThrough(const paxos::RecoveredState& state) {
   Slot prefix = std::max(state.applied, state.votes_discarded_through);
   for (const paxos::ChosenValue& chosen : state.chosen) {
@@ -23,7 +23,7 @@ bool IsReportedLost(const paxos::RecoveredState& state, Slot slot, const paxos::
                      [&](const auto& vote) { return vote.slot == slot && vote.bound >= ballot; });
 }
 
-bool IsWithheld(const paxos::Promise& promise, Slot slot, const paxos::Ballot& ballot) {
+bool IsOmissionDeclared(const paxos::Promise& promise, Slot slot, const paxos::Ballot& ballot) {
   if (promise.lost_through && promise.lost_through >= ballot) return true;
   return std::any_of(promise.withheld.begin(), promise.withheld.end(), [&](const auto& votes) {
     return votes.first <= slot && slot <= votes.last && votes.bound >= ballot;
@@ -100,7 +100,7 @@ std::string ShadowAcceptor::CheckPromise(const paxos::Promise& promise) const {
     if (vote.learned || vote.ballot >= promise.ballot) continue;
     const auto has_slot = [slot = slot](const auto& reported) { return reported.slot == slot; };
     const auto reported = std::find_if(promise.accepted.begin(), promise.accepted.end(), has_slot);
-    if (IsWithheld(promise, slot, vote.ballot)) continue;
+    if (IsOmissionDeclared(promise, slot, vote.ballot)) continue;
     if (reported == promise.accepted.end() || reported->ballot != vote.ballot ||
         HashOf(reported->value) != vote.value_hash) {
       return Concat("A3: Promise ", promise.ballot, " omits the vote at ballot ", vote.ballot,
@@ -123,8 +123,8 @@ std::string ShadowAcceptor::CheckRecoveredVote(Slot slot,
 }
 
 // Checks that the node really cast the recovered vote, and treats the vote as durable from now on.
-// The vote may have been cast several restarts ago, and its ballot may be lower than a later
-// promise. This happens if the vote's record was never synced, or if corruption hid the record
+// The vote may have been cast several restarts ago, and the node may have promised a higher ballot
+// since then. This happens if the vote's record was never synced, or if corruption hid the record
 // during earlier recoveries.
 std::string ShadowAcceptor::AdoptRecoveredVote(const paxos::AcceptedValue& accepted) {
   const auto logged = logged_vote_hashes_.find({accepted.slot, accepted.ballot});

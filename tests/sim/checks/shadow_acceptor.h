@@ -6,7 +6,7 @@
 //   A1. The promised ballot never decreases, and no value is accepted at a lower ballot.
 //   A2. Prepare, Promise, and Accepted are sent only after their record is durable.
 //   A3. In the slots above `reported_above`, a Promise reports every vote with a lower ballot.
-//       It either includes the vote or declares that it was omitted (see paxos::Promise).
+//       Each vote is either included or declared as omitted (see paxos::Promise).
 //   A4. Recovery restores all durable state or reports it as lost, and never yields a vote that
 //       was not cast. A crash may preserve any subset of the unsynced records, and corruption may
 //       hide a vote from one restart but not from the next.

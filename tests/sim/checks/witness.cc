@@ -255,7 +255,7 @@ class WitnessChecker {
   std::set<const Operation*> too_old_writes_;  // Writes that got kRequestIdTooOld at least once.
   // First position at which each revision is visible.
   std::map<kv::Revision, Position> first_position_by_revision_;
-  std::vector<Compaction> compactions_;  // Sorted by both position and revision.
+  std::vector<Compaction> compactions_;  // In log order, so revisions increase.
   Position last_position_ = 1;
   std::vector<PlacedOperation> placements_;
 };

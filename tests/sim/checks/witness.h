@@ -5,9 +5,8 @@
 // near-linear time. The rules below are numbered as in docs/testing.md. For W5, see linearizer.h.
 //
 //   W1. An acknowledged write appears in the log exactly once, and a rejected write does not
-//       appear. A write with a request ID may appear more than once but takes effect only once. It
-//       is rejected as too old exactly when the model also considers its request ID too old. In
-//       that case, an earlier attempt of the write may have taken effect.
+//       appear. A write with a request ID may appear more than once but takes effect only once.
+//       A "too old" rejection must match the model, but an earlier attempt may have taken effect.
 //   W2. Every response matches the model's result, including the revision.
 //   W3. If operation A completed before operation B was sent, A is ordered before B.
 //   W4. A serializable read returns the state at the revision it reports. W3 does not apply.

@@ -5,7 +5,7 @@
 // Messages between the balancer and a node stay in order, as over TCP. If a connection stalls, its
 // messages arrive when the stall ends. The balancer has no persistent state and restarts with only
 // its seed addresses. The simulator checks these rules:
-//   B1. The balancer trusts the leader that is named in the highest-ballot view received so far.
+//   B1. The balancer takes the leader from the view with the highest ballot so far.
 //   B2. The balancer sends no calls to a node that has been down for longer than the idle timeout.
 #ifndef SYNOD_TESTS_SIM_CLIENTS_BALANCER_H_
 #define SYNOD_TESTS_SIM_CLIENTS_BALANCER_H_

@@ -55,8 +55,8 @@ void Balancer::CompleteCall(size_t operation_index, Reply&& reply) {
 }
 
 void Balancer::FailCall(size_t operation_index) {
-  const bool is_outcome_unknown =
-      boot_->calls.at(operation_index).retry.maybe_executed() && !IsInjected(Bug::kDenyLostWrites);
+  const bool is_outcome_unknown = boot_->calls.at(operation_index).retry.maybe_executed() &&
+                                  !IsInjected(Bug::kReportUnknownAsNotExecuted);
   CompleteCall(operation_index,
                EmptyReply(history_[operation_index],
                           is_outcome_unknown ? Outcome::kAmbiguous : Outcome::kRejected));
@@ -93,10 +93,10 @@ void Balancer::StartAttempt(size_t operation_index) {
                     });
 }
 
-// Checks rule B2: a balancer must not send calls to a node that has been down for long
-// (docs/protocol.md, "Failure detection in the balancer"). A delayed cluster view from the node can
-// arrive after the node has died and make it look alive. Downtime is therefore measured from the
-// node's death or from the arrival of its last view, whichever is later.
+// Checks rule B2: a balancer must not send calls to a node that has been down for a long time
+// (docs/protocol.md, "Failure detection in the balancer"). A dead node can briefly look alive,
+// because a cluster view that it sent earlier may still arrive. Downtime is therefore measured from
+// the node's death or from the arrival of its last view, whichever is later.
 void Balancer::CheckBackendRecentlyAlive(const PendingCall& call) {
   const absl::Duration downtime = world_.loop.now() - boot_->last_alive_times[call.node_index];
   if (downtime > balancer::BackendMonitorOptions().idle_timeout + kTickInterval) {
@@ -179,7 +179,7 @@ void Balancer::OnAttemptFailed(size_t operation_index, uint64_t attempt_id, bool
   StartAttempt(operation_index);
 }
 
-// Fails the attempts whose connection broke because the node died.
+// Marks an attempt as failed if its connection broke because the node died.
 void Balancer::FailDisconnectedAttempts() {
   std::vector<std::pair<size_t, uint64_t>> disconnected_attempts;
   for (const auto& [operation_index, call] : boot_->calls) {

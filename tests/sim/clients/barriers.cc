@@ -7,8 +7,8 @@
 namespace synod::sim {
 namespace {
 
-// The timeout grows by this factor on each retry. With a fixed timeout, every attempt on a slow
-// cluster could time out before it commits.
+// The timeout grows by this factor on each retry. With a fixed timeout, every write to a slow
+// cluster could time out before it is committed.
 constexpr double kTimeoutMultiplier = 1.5;
 
 }  // namespace

@@ -1,5 +1,5 @@
-// A barrier is a probe write that checks whether the cluster makes progress after all faults have
-// been healed. Each barrier is sent to a node or a balancer and is retried until an attempt
+// A barrier is a write that is sent after all faults have been healed, to check that the cluster
+// makes progress. Each barrier targets one node or balancer and is retried until an attempt
 // succeeds. The node or balancer has then "passed" its barrier.
 #ifndef SYNOD_TESTS_SIM_CLIENTS_BARRIERS_H_
 #define SYNOD_TESTS_SIM_CLIENTS_BARRIERS_H_

@@ -34,8 +34,8 @@ struct ClientOptions {
 
 class Client {
  public:
-  // All references must outlive the client. Calls go through a balancer unless `balancers` is
-  // empty.
+  // All references must outlive the client. If `balancers` is empty, the client sends requests
+  // directly to the nodes.
   struct Deps {
     const std::vector<std::unique_ptr<Node>>& nodes;
     const std::vector<std::unique_ptr<Balancer>>& balancers;
@@ -62,8 +62,8 @@ class Client {
   // Resends the current operation. Returns false if it cannot be retried, for example because it
   // has no request ID.
   bool TryRetry();
-  // Completes the operation at `index` in the history. Returns false if it has already completed or
-  // is being retried.
+  // Marks the operation at `index` in the history as complete. Returns false if the operation has
+  // already completed or is being retried.
   bool TryComplete(size_t index, Outcome outcome);
   void MaybeSwitchEndpoint();
   kv::Request DrawWrite();

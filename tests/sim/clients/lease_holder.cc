@@ -56,7 +56,8 @@ void LeaseHolder::RequestNewLease() {
 }
 
 // Revokes the lease and requests a new lease with the same ID. The two requests are sent back to
-// back. Both may then enter the log ahead of the leader's command that expires the old lease.
+// back. If the old lease is just expiring, both may enter the log before the leader's own command
+// to revoke it.
 void LeaseHolder::RevokeAndReuseLeaseId() {
   Node& node = RandomNode();
   deps_.lease_checker.BeginRevocation(lease_id_);

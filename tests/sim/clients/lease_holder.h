@@ -63,7 +63,7 @@ class LeaseHolder {
   int64_t grant_id_ = 0;
   int64_t ttl_seconds_ = 0;
   const api::CandidateRange lock_{"lock"};
-  kv::Revision lock_revision_ = 0;  // Revision of the client's lock key, or 0 if there is none.
+  kv::Revision lock_revision_ = 0;  // Revision of the client's lock key, or 0 if it has no key.
   absl::Duration last_renewal_time_;
   int renewals_left_ = 0;
 };

@@ -41,8 +41,9 @@ Leadership LeadershipOf(const MatrixCase& test_case, uint64_t round,
   return leadership;
 }
 
-// Returns true if the node promised the ballot of `leadership` and has lost records together with
-// the identifiers that name their slots. Such a node may have voted at that ballot in any slot.
+// Returns true if the node promised the ballot of `leadership` and then lost both a record and its
+// identifier. The lost record's slot is unknown, so the node may have voted at that ballot in any
+// slot.
 bool MayHaveVoted(const MatrixCase& test_case, int node, const Leadership& leadership) {
   const auto& contents = test_case.slot_contents[static_cast<size_t>(node - 1)];
   return test_case.loss == LossKind::kRecordAndIdentifier &&
@@ -153,7 +154,7 @@ bool IsRecoverable(const MatrixCase& test_case) {
     any_node_has_state = any_node_has_state || test_case.HasState(node);
   }
   if (num_started_nodes < kMajority || !any_node_has_state) return false;
-  // Also check the slot after the last one, because the next write will use it.
+  // Also check the first empty slot, because the next write will use it.
   for (int slot = 1; slot <= test_case.num_slots() + 1; ++slot) {
     if (!IsDecidable(test_case, slot)) return false;
   }

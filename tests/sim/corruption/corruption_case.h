@@ -1,7 +1,7 @@
 // Defines one case of the log corruption tests (corruption_matrix.h) and the oracle that computes
-// its expected outcome. A case describes three nodes: their log entries, promises, and applied
-// state, and whether they are up. The oracle shares no code with the log implementation or the
-// Paxos core. It only tracks which nodes may have voted for which values.
+// its expected outcome. A case describes three nodes. For each node, it specifies the log entries,
+// the promise, the applied state, and whether the node is up. The oracle shares no code with the
+// log implementation or the Paxos core. It only tracks which nodes may have voted for which values.
 #ifndef SYNOD_TESTS_SIM_CORRUPTION_CORRUPTION_CASE_H_
 #define SYNOD_TESTS_SIM_CORRUPTION_CORRUPTION_CASE_H_
 
@@ -19,8 +19,8 @@ namespace synod::sim {
 inline constexpr int kNumMatrixNodes = 3;
 
 // The contents of one slot in a node's log. A case has up to two ballots. The lower ballot is
-// called "old" and the higher one "new". Votes are cast at the new ballot unless their name
-// contains "Old".
+// called "old" and the higher one "new". kOldVote and kLostOldVote are votes at the old ballot. All
+// other votes are at the new ballot.
 enum class SlotContent : uint8_t {
   kNone,  // The node never received the slot.
   kVote,
@@ -33,8 +33,8 @@ enum class SlotContent : uint8_t {
 
 enum class PromiseState : uint8_t { kIntact, kOneCopyLost, kLost };
 
-// How records are lost. Each record has an identifier, a small entry in a separate file. The
-// identifier proves that the record existed (docs/storage.md).
+// How records are lost. Each record has an identifier, which is a small entry in a separate file.
+// The identifier proves that the record existed (docs/storage.md).
 enum class LossKind : uint8_t {
   kValue,   // A bit in the value is flipped. The batch header still identifies the record.
   kSector,  // The record's sector is zeroed. Only the identifier remains.

@@ -17,7 +17,8 @@ constexpr size_t kMaxCachedImages = 512;
 
 // Returns the chosen watermark (chosen_through) to store in the node's vote for `slot`. The
 // watermark covers the contiguous chosen slots that were already in the node's log when the vote
-// was written. Votes at the old leader's ballot are written before all other records.
+// was written. The node's votes for the old leader are written first, followed by its other
+// records.
 Slot WatermarkFor(const MatrixCase& test_case, int node, int slot) {
   int chosen_through = 0;
   while (test_case.has_watermarks && chosen_through + 1 < slot) {
@@ -88,9 +89,9 @@ std::unique_ptr<FaultEnv> MakeImage(const MatrixCase& test_case, int node_number
       AppendAndSync(*log, paxos::PromiseRecord{promised});
     }
     if (test_case.loss == LossKind::kRecordAndIdentifier) {
-      // Append another batch so that an erased record is not mistaken for the end of the log.
-      // Recovery always treats slot 0 as truncated, so this record does not affect the recovered
-      // state.
+      // Append another batch so that an erased record is not mistaken for the end of the log. The
+      // extra batch does not affect the recovered state, because it holds only slot 0, which
+      // recovery always treats as truncated.
       AppendAndSync(*log, paxos::LearnedRecord{Slot(), paxos::Value()});
     }
     if (test_case.num_applied_slots > 0) {

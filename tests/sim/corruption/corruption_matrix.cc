@@ -63,8 +63,9 @@ bool IsValidValue(const MatrixCase& test_case, Slot slot, const paxos::Value& va
   return value.kind() != paxos::Value::Kind::kCommands || IsNewlyProposed(value);
 }
 
-// Starts each node for which test_case.IsUp() equals `up`. Returns true if they all behave as
-// expected: a node that lost its promises must fail with DataLoss, and every other node must start.
+// Starts each node for which test_case.IsUp() equals `up`. Returns true if all of these nodes
+// behave as expected: a node that lost its promises must fail with DataLoss, and every other node
+// must start.
 bool StartNodes(const MatrixCase& test_case, bool up, scenarios::Cluster& cluster) {
   bool as_expected = true;
   for (int node = 1; node <= kNumMatrixNodes; ++node) {

@@ -1,7 +1,7 @@
 // Runs the corruption matrix from Alagappan et al., "Protocol-Aware Recovery for Consensus-Based
 // Storage" (FAST 2018, section 5). For each case, real log files are written and corrupted. The
-// production code recovers them and passes the result to the Paxos core. The outcome is then
-// compared with the prediction of the oracle in corruption_case.h.
+// production recovery code then reads these files and passes the result to the Paxos core. The
+// outcome is compared with the prediction of the oracle in corruption_case.h.
 //
 // Not thread-safe. Separate instances are independent.
 #ifndef SYNOD_TESTS_SIM_CORRUPTION_CORRUPTION_MATRIX_H_
@@ -35,7 +35,7 @@ class CorruptionMatrix {
 
   // Runs the case in two stages. The first stage starts only the nodes that the case marks as up,
   // and the second starts the rest. Returns the first stage's outcome, unless the second stage
-  // fails with a worse one.
+  // fails and its outcome is worse.
   Outcome Run(const MatrixCase& test_case);
 
  private:

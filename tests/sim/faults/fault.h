@@ -1,5 +1,6 @@
 // Fault types and fault schedules. A schedule is plain data that can be generated from a seed,
-// written to a file, parsed, and reduced to only those faults that reproduce a failure (shrink.h).
+// written to a file, parsed, and reduced to the faults that are needed to reproduce a failure
+// (shrink.h).
 //
 // Each planned fault is self-contained, so removing one fault does not change the others.
 #ifndef SYNOD_TESTS_SIM_FAULTS_FAULT_H_
@@ -70,7 +71,7 @@ struct PlannedFault {
   absl::Duration duration;
   NodeId node;
   NodeId other_node;  // A node other than `node`.
-  uint64_t seed = 0;  // Seeds the fault's remaining random choices.
+  uint64_t seed = 0;  // Seed for the fault's other random choices.
 };
 
 using Schedule = std::vector<PlannedFault>;  // Sorted by start time.

@@ -171,7 +171,7 @@ void Nemesis::InjectDiskFault(Node& node, const PlannedFault& fault) {
       InjectDiskErrors(node, Disk::ErrorMode::kFull, fault.duration);
       break;
     case Fault::kDamageLog: {
-      // Most corruption is detected only when the log is opened.
+      // Usually crash the node, because most corruption is detected only when the log is opened.
       if (random.Chance(0.7)) Crash(node, fault.duration, random.Chance(0.3));
       const int num_corruptions = 1 << random.Below(4);
       for (int i = 0; i < num_corruptions; ++i) {

@@ -27,7 +27,7 @@ class Nemesis {
   // Must be called only once. `schedule` must outlive the run. Faults that refer to a nonexistent
   // node are skipped.
   void Start(const Schedule& schedule);
-  // Stops injecting faults. Active faults are no longer reverted automatically.
+  // Stops injecting faults. Faults that are already active stay in effect until Heal() is called.
   void Stop() { active_ = false; }
 
   // Reverts all active faults. A stopped node is restarted only if it is in `nodes_to_restart`,

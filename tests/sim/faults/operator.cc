@@ -21,7 +21,7 @@ Node* Operator::FindLeader() const {
 }
 
 // The voters with healthy disks must form a majority by themselves, because a node that loses data
-// is repaired from their copies.
+// must restore it from those voters.
 bool Operator::IsSafe(const std::vector<NodeId>& voters) const {
   size_t num_faulty = 0;
   size_t num_healthy = 0;
@@ -64,8 +64,9 @@ void Operator::RequestChange(cluster::MemberChange change, Random& random,
 void Operator::AddMember(Random random) {
   Node* const leader = FindLeader();
   if (leader == nullptr) return;
-  // Pick a spare node to add. Skip current and former members, because IDs are never reused. Each
-  // pending addition may still use up a spare node, so skip that many more.
+  // Pick a spare node to add. Skip current and former members, because IDs are never reused. Also
+  // skip one spare node for each pending AddMember request, because those requests may still
+  // succeed.
   size_t first_spare = 0;
   while (first_spare < nodes_.size() && observer_.WasMember(nodes_[first_spare]->id()))
     ++first_spare;

@@ -52,8 +52,8 @@ class Operator {
   // Returns true if the voters with healthy disks would still form a majority of `voters` after all
   // pending removals have taken effect.
   bool IsSafe(const std::vector<NodeId>& voters) const;
-  // Makes `leader` propose a configuration of `members`, provided that the new voters pass
-  // IsSafe().
+  // Makes `leader` propose a configuration that consists of `members`, provided that its voters
+  // pass IsSafe().
   void ProposeIfSafe(Node& leader, std::vector<paxos::ConfigMember> members) const;
   // Sends `change` to a random node. `on_resolved` runs only if the outcome becomes known.
   void RequestChange(cluster::MemberChange change, Random& random,

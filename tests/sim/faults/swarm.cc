@@ -10,8 +10,8 @@ namespace synod::sim {
 namespace {
 
 // Seeds up to this value must always produce the same runs, because tests rely on them. These seeds
-// therefore never enable applier stalls, leases, or request IDs. Note that tests also rely on a few
-// higher seeds.
+// therefore never enable applier stalls, leases, or request IDs. A few higher seeds are also used
+// in regression tests.
 constexpr uint64_t kMaxPinnedSeed = 10'000;
 
 template <class T, size_t N>
@@ -75,7 +75,7 @@ ClientOptions DrawClientOptions(Random& random) {
   return client;
 }
 
-uint64_t DrawMinority(Random& random, int nodes) {
+uint64_t DrawMinorityMask(Random& random, int nodes) {
   uint64_t minority = 0;
   for (int remaining = (nodes - 1) / 2; remaining > 0; --remaining) {
     minority |= uint64_t{1} << random.Between(1, static_cast<uint64_t>(nodes));
@@ -148,7 +148,7 @@ RunOptions DrawRunOptions(Random random) {
       (faults.allowed_faults >> static_cast<int>(Fault::kAddMember)) & 7;
   if (membership_faults != 0) options.num_spares = static_cast<int>(random.Between(0, 3));
   faults.num_nodes = options.num_nodes + options.num_spares;
-  if (random.Chance(0.5)) options.faulty_disks = DrawMinority(random, options.num_nodes);
+  if (random.Chance(0.5)) options.faulty_disks = DrawMinorityMask(random, options.num_nodes);
   faults.faulty_disks = options.faulty_disks;
   options.schedule = DrawSchedule(faults, random.Fork());
   AddStateFaults(faults, state_random, options.schedule);

@@ -43,7 +43,8 @@ void MaybeAddBalancers(uint64_t seed, RunOptions& options);
 // seeds produce.
 void MaybeAddApplierStalls(uint64_t seed, RunOptions& options);
 
-// Returns true if the operator should propose configurations directly on the leader (operator.h).
+// Returns true if the simulated operator (operator.h) should propose configurations directly on the
+// leader.
 bool ShouldProposeDirectly(uint64_t seed);
 
 // Returns true if clients should use leases. Always returns false for seeds up to 10,000.
@@ -53,8 +54,8 @@ bool ShouldUseLeases(uint64_t seed);
 // returns false for seeds up to 10,000.
 bool ShouldUseRequestIds(uint64_t seed);
 
-// For two out of three seeds, returns limits so small that the deduplication table constantly
-// evicts request IDs. Returns nullopt for the other seeds.
+// For two out of three seeds, returns very small limits, which force the deduplication table to
+// evict request IDs constantly. Returns nullopt for the other seeds.
 std::optional<kv::DedupLimits> DrawSmallDedupLimits(uint64_t seed);
 
 // Returns a one-line, human-readable summary of `options`.

@@ -1,7 +1,7 @@
 // Bugs that can be injected to verify that the checkers detect them. Some bugs violate the rules
 // for using the Paxos core (see paxos/ready.h and acceptor_log.h). Others emulate a broken core by
-// modifying the core's inputs and outputs. The production code is never modified. bug.cc describes
-// each bug.
+// modifying the core's inputs and outputs. The production code is never modified. See bug.cc for a
+// description of each bug.
 #ifndef SYNOD_TESTS_SIM_NODE_BUG_H_
 #define SYNOD_TESTS_SIM_NODE_BUG_H_
 
@@ -15,7 +15,7 @@ namespace synod::sim {
 enum class Bug {
   kNone,
   kReplyBeforeSync,
-  kPersistedBeforeSync,
+  kReportDurableBeforeSync,
   kIgnoreSyncs,
   kIgnoreDirectorySyncs,
   kDropPromiseRecords,
@@ -32,30 +32,30 @@ enum class Bug {
   kCatchUpFromStaleLog,
   kSkipCommand,
   kTruncateEarly,
-  kDurableEarly,
+  kReportDurableBeforeFlush,
   kAcceptBelowPromise,
-  kPromiseBelowPromise,
+  kPromiseLowerBallot,
   kUnderstateVotes,
-  kWatermarkTooHigh,
-  kPromiseTooHigh,
-  kCatchUpTooFar,
+  kLeaderOverstatesChosenThrough,
+  kPromiseOverstatesChosenThrough,
+  kCatchUpWithUnchosenValues,
   kCatchUpWithNoOps,
-  kTwoValues,
+  kProposeTwoValuesInOneSlot,
   kForgeOneVote,
-  kConfirmAnyRound,
-  kReadSlotEarly,
-  kForgetForwards,
+  kAssumeHeartbeatsAcknowledged,
+  kReadIndexTooLow,
+  kProcessDuplicateForwards,
   kSwapSlots,
   kLoseSlots,
   kHideLostVotes,
   kUnderstateLostVotes,
   kVoteImmediately,
-  kSameIncarnation,
+  kReuseIncarnation,
   kForgetConfigurations,
   kWiderWindow,
-  kInstallTooFar,
+  kOverstateSnapshotSlot,
   kReplayUnknownWrites,
-  kDenyLostWrites,
+  kReportUnknownAsNotExecuted,
   kLatestViewWins,
   kKeepDeadBackends,
   kIgnoreMinRevision,
@@ -64,31 +64,31 @@ enum class Bug {
   kDropAcceptedRecords,
   kIgnoreReportedVotes,
   kLowestVoteWins,
-  kNonVoterCounts,
-  kAcceptedIsChosen,
+  kCountNonVoterInQuorum,
+  kTreatAcceptedAsChosen,
   kReadAfterPause,
   // Bugs in the driver and its workers (services/group).
   kLoseWakeUps,
   kReleaseBeforeSync,
   kReadOldView,
   // Snapshots.
-  kInstallOlder,
-  kInstallEarly,
+  kInstallOlderSnapshot,
+  kInstallSnapshotBeforeSync,
   kTruncateAfterSwap,
   kMixedSnapshot,
   kLossySnapshot,
   kReadCompactedRevision,
   // Leases.
   kRevokeWithoutBallot,
-  kExpireAnyGrant,
+  kRevokeWithoutGrantId,
   kOverstateRenewal,
   // Locks.
   kLockWithoutSession,
   kLockOutOfOrder,
   // Watches.
-  kWatchTooLate,
-  kWatchTwice,
-  kProgressTooFar,
+  kWatchSkipsFirstRevision,
+  kWatchStartsOneRevisionEarly,
+  kProgressAheadOfEvents,
   // Retried writes.
   kForgetRequestIds,
   kForgetDedupHorizon,

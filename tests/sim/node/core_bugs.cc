@@ -41,7 +41,7 @@ void ObservedCore::InjectReadyBugs(paxos::Ready& ready) {
       ready.messages.push_back(std::move(message));
     }
   }
-  if (IsInjected(Bug::kPersistedBeforeSync) && ready.token != 0) {
+  if (IsInjected(Bug::kReportDurableBeforeSync) && ready.token != 0) {
     core_->OnPersisted(ready.token);
   }
   if (IsInjected(Bug::kCatchUpFromStaleLog)) {
@@ -54,10 +54,10 @@ void ObservedCore::InjectReadyBugs(paxos::Ready& ready) {
   if (IsInjected(Bug::kReadBeforeApplied)) {
     for (paxos::ConfirmedRead& read : ready.reads) read.slot = Slot();
   }
-  if (IsInjected(Bug::kReadSlotEarly)) {
+  if (IsInjected(Bug::kReadIndexTooLow)) {
     for (paxos::ConfirmedRead& read : ready.reads) read.slot = Slot(read.slot.value() / 2);
   }
-  if (IsInjected(Bug::kCatchUpTooFar)) {
+  if (IsInjected(Bug::kCatchUpWithUnchosenValues)) {
     for (paxos::LearnReply& reply : ready.learn_replies) reply.last_slot = reply.last_slot + 100;
   }
 }
@@ -76,7 +76,7 @@ void ObservedCore::InjectChosenBugs(std::vector<paxos::ChosenValue>& chosen) con
 void ObservedCore::InjectReceiveBugs(paxos::Message& message) {
   const paxos::Ballot promised = core_->status().promised;
   if (const auto* accept = std::get_if<paxos::Accept>(&message.body)) {
-    if (IsInjected(Bug::kAcceptedIsChosen)) {
+    if (IsInjected(Bug::kTreatAcceptedAsChosen)) {
       core_->Step({message.from, identity_.node,
                    paxos::Learned{{{accept->slot, accept->value}}, accept->slot}});
     }
@@ -87,7 +87,7 @@ void ObservedCore::InjectReceiveBugs(paxos::Message& message) {
       forged_output_.messages_after_sync.push_back({identity_.node, message.from, vote});
     }
   } else if (const auto* prepare = std::get_if<paxos::Prepare>(&message.body)) {
-    if (IsInjected(Bug::kPromiseBelowPromise) && prepare->ballot < promised) {
+    if (IsInjected(Bug::kPromiseLowerBallot) && prepare->ballot < promised) {
       forged_output_.messages.push_back(
           {identity_.node, message.from, paxos::Promise{prepare->ballot, Slot(), {}}});
     }
@@ -107,7 +107,7 @@ void ObservedCore::InjectResponseBugs(paxos::Message& message) {
       }
     }
   } else if (std::holds_alternative<paxos::Accepted>(message.body)) {
-    if (IsInjected(Bug::kNonVoterCounts) && status.role == paxos::Role::kLeader) {
+    if (IsInjected(Bug::kCountNonVoterInQuorum) && status.role == paxos::Role::kLeader) {
       // Attribute the vote to the first voter other than this node.
       const std::vector<NodeId>& voters = status.configuration->voters();
       if (!status.configuration->IsVoter(message.from)) {
@@ -115,7 +115,7 @@ void ObservedCore::InjectResponseBugs(paxos::Message& message) {
       }
     }
   } else if (auto* forward = std::get_if<paxos::Forward>(&message.body)) {
-    if (IsInjected(Bug::kForgetForwards)) forward->boot_id = random_.Next();
+    if (IsInjected(Bug::kProcessDuplicateForwards)) forward->boot_id = random_.Next();
   }
 }
 

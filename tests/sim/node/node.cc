@@ -38,7 +38,7 @@ Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
                 },
                 [this](Slot durable_slot) {
                   observer_.OnDurableState(id(), durable_slot);
-                  return IsInjected(Bug::kDurableEarly) ? applied() : durable_slot;
+                  return IsInjected(Bug::kReportDurableBeforeFlush) ? applied() : durable_slot;
                 }},
                [this](Slot slot) {
                  return IsInjected(Bug::kTruncateEarly) && HasJoined()
@@ -67,8 +67,9 @@ void Node::Start() {
 }
 
 void Node::Recover() {
-  // Corruption that is injected from now on will be detected only at the next start. Earlier
-  // corruption must be remembered until Join() has run, even if this process dies first.
+  // Corruption that is injected from now on will be detected only at the next start. Corruption
+  // that was injected earlier must be remembered until Join() has run, even if this process dies
+  // before then.
   state_corrupted_before_open_ =
       std::exchange(state_corrupted_since_open_, false) || state_corrupted_before_open_;
   auto opened_storage = storage_.Recover();
@@ -228,8 +229,8 @@ std::string Node::CorruptLog(Damage damage, Random random) {
   return location;
 }
 
-// Disables the disk before destroying the process's objects. The process is dead, so their
-// destructors must not be able to write.
+// Disables the disk before destroying the process's objects. Otherwise, their destructors could
+// write to the disk after the process has died.
 void Node::CleanUpProcess() {
   storage_.disk().KillProcess();
   boot_.reset();
@@ -303,7 +304,7 @@ absl::Duration Node::WakeUpDelay(group::WorkerKind worker_kind) {
 }
 
 // Returns how long the worker stays blocked. The log and snapshot workers wait for the disk, and
-// the applier waits for a stall to end.
+// the applier waits for an injected stall to end.
 absl::Duration Node::BusyTime(group::WorkerKind worker_kind) {
   if (worker_kind == group::WorkerKind::kSnapshot) return AfterSnapshotStep();
   if (worker_kind == group::WorkerKind::kApply && apply_stalled_until_ > world_.loop.now()) {

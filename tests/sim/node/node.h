@@ -90,8 +90,8 @@ class Node final : private cluster::PeerClient {
   std::string CorruptState(Damage damage, Random random);
   // Points in a snapshot transfer at which faults can be injected. kSent is reached when a chunk is
   // sent. The receiver then downloads the snapshot, truncates its log, and swaps the state
-  // directories. Each of these steps ends with a disk sync, and the corresponding stage is reached
-  // during that sync.
+  // directories. Each of these three steps ends with a disk sync. kDownloaded, kTruncated, and
+  // kSwapped are reached during those syncs.
   enum class SnapshotStage { kSent, kDownloaded, kTruncated, kSwapped };
   static constexpr int kNumSnapshotStages = static_cast<int>(SnapshotStage::kSwapped) + 1;
   // Corrupts the files used in `stage`. Returns the location of the corruption, or an empty string
@@ -115,7 +115,8 @@ class Node final : private cluster::PeerClient {
   // Returns the time at which all outstanding syncs complete.
   absl::Duration disk_busy_until() const { return disk_busy_until_; }
 
-  // Makes disk operations fail until the mode is reset. The process exits on the first error.
+  // Makes disk operations fail until the error mode is cleared. The process exits on the first
+  // error.
   void SetDiskErrorMode(Disk::ErrorMode mode) { storage_.disk().SetErrorMode(mode); }
 
   // Overrides NodeOptions::request_timeout.
@@ -140,7 +141,8 @@ class Node final : private cluster::PeerClient {
   bool running() const { return process_.alive(); }
   // Returns true if the process is running and has finished recovery.
   bool HasJoined() const { return process_.alive() && boot_ && boot_->member; }
-  // Returns true if the node has durably logged its permission to vote (paxos/incarnations.h).
+  // Returns true if the node has durably recorded in its log that it may vote
+  // (paxos/incarnations.h).
   bool may_vote() const { return may_vote_; }
   // Returns true while the node fetches or installs a snapshot.
   bool IsFetchingSnapshot() const { return HasJoined() && snapshot_step() != SnapshotStep::kIdle; }
@@ -162,8 +164,7 @@ class Node final : private cluster::PeerClient {
 
   // Watch() delivers all changes since `start_revision` to `stream`, until Unwatch() is called or
   // the process dies. A `start_revision` of zero means the next revision. Watch() returns the
-  // current revision. Of these four methods, only Unwatch() may be called when HasJoined() is
-  // false.
+  // current revision. All of these methods except Unwatch() require HasJoined().
   kv::Revision Watch(watch::Stream* stream, kv::Revision start_revision);
   void Unwatch(watch::Stream* stream);
   void ResumeWatch(watch::Stream* stream);
@@ -255,7 +256,7 @@ class Node final : private cluster::PeerClient {
   absl::Duration WakeUpDelay(group::WorkerKind worker_kind);
   absl::Duration BusyTime(group::WorkerKind worker_kind);
   void BeforeWorkerRuns(group::WorkerKind worker_kind);
-  // Completes all outstanding disk operations of the log.
+  // Completes the log's outstanding disk operations.
   void CompleteLogSyncs();
 
   // Communication with other nodes (node_peers.cc).
@@ -289,9 +290,9 @@ class Node final : private cluster::PeerClient {
   // Client requests (node_requests.cc, node_watch.cc).
   void ServeRead(const PendingRead& read);
   void OnApplied();
-  // Reports a renewal to the lease checker, and returns `result` with its TTL set to zero. The
-  // result of a forwarded renewal passes through this method again on the forwarding node. The zero
-  // TTL keeps the checker from counting that as a second, later renewal.
+  // Reports a renewal to the lease checker, and returns `result` with its TTL set to zero. If the
+  // renewal was forwarded, the forwarding node later calls this method again with the returned
+  // result. The zero TTL keeps the checker from counting the renewal twice.
   cluster::LeaseResult RecordRenewal(const cluster::LeaseQuery& query, cluster::LeaseResult result);
   static watch::Hub MakeWatchHub();
   void WakeWatchHub();

@@ -21,7 +21,7 @@ void Node::InjectRecoveryBugs(paxos::RecoveredState& recovered) const {
     if (recovered.lost_through) recovered.lost_through = {1, NodeId(1)};
   }
   if (IsInjected(Bug::kVoteImmediately)) recovered.may_vote = true;
-  if (IsInjected(Bug::kSameIncarnation)) recovered.incarnation = id().value();
+  if (IsInjected(Bug::kReuseIncarnation)) recovered.incarnation = id().value();
   if (IsInjected(Bug::kForgetConfigurations) && !options_.voters.empty()) {
     recovered.configurations = paxos::ConfigurationHistory(*storage_.InitialConfiguration());
   }
@@ -91,7 +91,7 @@ void Node::ForgeResponse(const paxos::Message& sent, paxos::MessageBody response
 paxos::Message Node::InjectMessageBugs(paxos::Message message) {
   if (auto* promise = std::get_if<paxos::Promise>(&message.body)) {
     if (IsInjected(Bug::kHideVotes)) promise->accepted.clear();
-    if (IsInjected(Bug::kPromiseTooHigh)) ++promise->chosen_through;
+    if (IsInjected(Bug::kPromiseOverstatesChosenThrough)) ++promise->chosen_through;
     if (IsInjected(Bug::kUnderstateVotes)) {
       for (paxos::AcceptedValue& vote : promise->accepted) vote.ballot = {1, NodeId(1)};
     }
@@ -100,10 +100,11 @@ paxos::Message Node::InjectMessageBugs(paxos::Message message) {
     if (IsInjected(Bug::kForgeAccepted) || (IsInjected(Bug::kForgeOneVote) && is_first_peer)) {
       ForgeResponse(message, paxos::Accepted{accept->ballot, accept->slot});
     }
-    if (IsInjected(Bug::kTwoValues) && is_first_peer) accept->value = paxos::Value();
+    if (IsInjected(Bug::kProposeTwoValuesInOneSlot) && is_first_peer)
+      accept->value = paxos::Value();
   } else if (auto* heartbeat = std::get_if<paxos::Heartbeat>(&message.body)) {
-    if (IsInjected(Bug::kWatermarkTooHigh)) ++heartbeat->chosen_through;
-    if (IsInjected(Bug::kConfirmAnyRound)) {
+    if (IsInjected(Bug::kLeaderOverstatesChosenThrough)) ++heartbeat->chosen_through;
+    if (IsInjected(Bug::kAssumeHeartbeatsAcknowledged)) {
       ForgeResponse(message, paxos::HeartbeatReply{heartbeat->ballot, heartbeat->read_round, Slot(),
                                                    Slot(), 0});
     }

@@ -8,7 +8,7 @@
 namespace synod::sim {
 
 // Simulates the handshake with every running node. A simulated connection stays up until one of the
-// two nodes restarts. A node therefore notices an unreachable peer only because the peer stops
+// two nodes restarts. The only sign that a peer is unreachable is therefore that it stops
 // responding.
 void Node::ConnectToPeers() {
   for (const auto& peer : nodes_) {

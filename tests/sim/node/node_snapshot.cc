@@ -1,6 +1,6 @@
-// Snapshot handling for the simulated node. This code observes the production snapshot receiver as
-// it performs each step. It simulates the disk latency of each step, injects faults between the
-// steps, and reports each installed snapshot to the observer.
+// Snapshot handling for the simulated node. The production snapshot receiver does the work, one
+// step at a time. The code in this file simulates the disk latency of each step, injects faults
+// between steps, and reports each installed snapshot to the observer.
 #include <utility>
 
 #include "absl/strings/match.h"
@@ -44,7 +44,7 @@ void Node::BeforeSnapshotStep() {
   if (install.step == SnapshotStep::kVerify) {
     world_.Record(id(), "fetched", {{"slot", slot.value()}});
     if (applied() >= slot) world_.coverage.Hit(CoveragePoint::kSnapshotObsolete);
-    if (applied() > slot && IsInjected(Bug::kInstallOlder)) InstallObsoleteSnapshot();
+    if (applied() > slot && IsInjected(Bug::kInstallOlderSnapshot)) InstallObsoleteSnapshot();
     return;
   }
   world_.Record(id(), "install", {{"slot", slot.value()}});
@@ -75,7 +75,7 @@ absl::Duration Node::StartSnapshotSync(SnapshotStage stage) {
   const absl::Duration latency =
       DrawDuration(snapshot_random_, options_.sync_latency * disk_slowdown_);
   process_.After(latency / 2, [this, stage] { RunSnapshotHook(stage); });
-  if (IsInjected(Bug::kInstallEarly)) return absl::ZeroDuration();
+  if (IsInjected(Bug::kInstallSnapshotBeforeSync)) return absl::ZeroDuration();
   boot_->install.is_syncing = true;
   return latency;
 }

@@ -60,8 +60,8 @@ absl::Status NodeStorage::LoadState(OpenedStorage& opened) {
   auto state = cluster::RecoverState(
       StateStorageOf(opened), *opened.log, [] { return false; }, warnings);
   if (!state.ok()) return state.status();
-  // If recovery rejected a snapshot as corrupt, report the state as lost, because the node may
-  // already have been using that snapshot as its state before the crash.
+  // If recovery rejected a snapshot as corrupt, report the state as lost. The node may already have
+  // switched to that snapshot before the crash.
   if (num_corrupt_snapshots_ > num_corrupt_before) state_lost_ = true;
   opened.state = std::make_unique<group::AppliedState>(*std::move(state));
   return absl::OkStatus();

@@ -75,7 +75,7 @@ class NodeStorage final : private cluster::StateStore {
   void Wipe();
   void WipeState();  // Also erases all snapshots.
 
-  // Returns whether Recover() has replaced a corrupt state, and clears that flag.
+  // Returns whether Recover() has replaced a corrupt state since the last call to this method.
   bool ConsumeStateLostFlag() { return std::exchange(state_lost_, false); }
 
   Disk& disk() { return disk_; }

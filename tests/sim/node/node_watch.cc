@@ -17,8 +17,8 @@ watch::Hub Node::MakeWatchHub() {
 
 kv::Revision Node::Watch(watch::Stream* stream, kv::Revision start_revision) {
   const kv::Revision current_revision = boot_->storage.state->View()->revision();
-  if (IsInjected(Bug::kWatchTooLate) && start_revision > 0) ++start_revision;
-  if (IsInjected(Bug::kWatchTwice) && start_revision > 1) --start_revision;
+  if (IsInjected(Bug::kWatchSkipsFirstRevision) && start_revision > 0) ++start_revision;
+  if (IsInjected(Bug::kWatchStartsOneRevisionEarly) && start_revision > 1) --start_revision;
   boot_->watch_hub.Create(stream,
                           {.key = std::string(1, '\0'),
                            .range_end = std::string(1, '\0'),
@@ -38,7 +38,7 @@ void Node::ResumeWatch(watch::Stream* stream) {
 }
 
 void Node::RequestWatchProgress(watch::Stream* stream) {
-  if (IsInjected(Bug::kProgressTooFar)) {
+  if (IsInjected(Bug::kProgressAheadOfEvents)) {
     return stream->OnProgress(nullptr, boot_->storage.state->View()->revision());
   }
   boot_->watch_hub.RequestProgress(stream);

@@ -25,7 +25,7 @@ void ObservedCore::Step(paxos::Message message) {
 
 paxos::Admission ObservedCore::Propose(paxos::Command command) {
   if (IsInjected(Bug::kRevokeWithoutBallot)) StripBallotFromRevocation(command);
-  if (IsInjected(Bug::kExpireAnyGrant)) StripGrantIdFromRevocation(command);
+  if (IsInjected(Bug::kRevokeWithoutGrantId)) StripGrantIdFromRevocation(command);
   deps_.observer.OnProposed(command);
   if (IsInjected(Bug::kProposeTwice)) core_->Propose(command);
   return core_->Propose(std::move(command));
@@ -35,7 +35,7 @@ void ObservedCore::OnSnapshotInstalled(Slot slot, paxos::ConfigurationHistory co
   deps_.world.coverage.Hit(CoveragePoint::kSnapshotInstalled);
   deps_.observer.OnSkipToSnapshot(identity_.node, slot);
   const Slot previous_configuration_slot = status().configuration_slot;
-  core_->OnSnapshotInstalled(IsInjected(Bug::kInstallTooFar) ? slot.next() : slot,
+  core_->OnSnapshotInstalled(IsInjected(Bug::kOverstateSnapshotSlot) ? slot.next() : slot,
                              std::move(configurations));
   if (status().configuration_slot != previous_configuration_slot) {
     deps_.world.coverage.Hit(CoveragePoint::kSnapshotWithNewConfiguration);

@@ -1,7 +1,7 @@
 // Wraps the production Paxos core of a simulated node. Reports the core's inputs and outputs to the
 // observer and the coverage tracker. Injects bugs (bug.h) by modifying those inputs and outputs.
 //
-// Not thread-safe. Owned by a single run.
+// Not thread-safe. Owned by a single simulation run.
 #ifndef SYNOD_TESTS_SIM_NODE_OBSERVED_CORE_H_
 #define SYNOD_TESTS_SIM_NODE_OBSERVED_CORE_H_
 
@@ -62,7 +62,7 @@ class ObservedCore final : public testing::ForwardingReplica {
   const Identity identity_;
   const Deps deps_;
   Random random_;
-  paxos::Ballot last_leader_ballot_;  // Ballot of this node's most recent leadership.
+  paxos::Ballot last_leader_ballot_;  // The ballot at which this node last led.
   paxos::Ready forged_output_;        // Forged by an injected bug. Added to the next Ready.
 };
 

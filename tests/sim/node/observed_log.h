@@ -20,8 +20,8 @@ namespace synod::sim {
 
 class ObservedLog final : public storage::AcceptorLog {
  public:
-  // `coverage` must outlive this object. TruncateThrough(slot) actually truncates through
-  // `map_truncation_slot(slot)`. An injected bug uses this hook to truncate too far.
+  // `coverage` must outlive this object. TruncateThrough() passes its slot to `map_truncation_slot`
+  // and uses the result instead. This hook lets an injected bug truncate too far.
   ObservedLog(std::unique_ptr<storage::AcceptorLog> log, Coverage& coverage, Bug bug,
               std::function<Slot(Slot)> map_truncation_slot)
       : log_(std::move(log)),
@@ -60,7 +60,7 @@ class ObservedLog final : public storage::AcceptorLog {
 
   absl::Status TruncateThrough(Slot slot, storage::TruncationKind kind) override {
     if (bug_ == Bug::kTruncateAfterSwap) kind = storage::TruncationKind::kLazy;
-    if (kind == storage::TruncationKind::kDurable && bug_ != Bug::kInstallEarly)
+    if (kind == storage::TruncationKind::kDurable && bug_ != Bug::kInstallSnapshotBeforeSync)
       has_pending_sync_ = true;
     const uint64_t size_before = log_->SizeBytes();
     absl::Status status = log_->TruncateThrough(map_truncation_slot_(slot), kind);

@@ -1,6 +1,6 @@
 // Wraps the production state machine of a simulated node and reports its results through hooks.
 //
-// Not thread-safe. Owned by a single run.
+// Not thread-safe. Used by a single simulation run.
 #ifndef SYNOD_TESTS_SIM_NODE_OBSERVED_MACHINE_H_
 #define SYNOD_TESTS_SIM_NODE_OBSERVED_MACHINE_H_
 

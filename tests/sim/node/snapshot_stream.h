@@ -1,8 +1,8 @@
 // A snapshot transfer over the simulated network. Each transfer has its own connection, which
-// breaks if the network loses a message. The receiver notices this when the next message does not
-// arrive in time.
+// breaks if the network loses a message. The receiver detects the broken connection when the next
+// message does not arrive in time.
 //
-// Not thread-safe. Owned by a single run.
+// Not thread-safe. Owned by a single simulation run.
 #ifndef SYNOD_TESTS_SIM_NODE_SNAPSHOT_STREAM_H_
 #define SYNOD_TESTS_SIM_NODE_SNAPSHOT_STREAM_H_
 

@@ -72,7 +72,7 @@ constexpr std::array<const char*, kNumCoveragePoints> kNames = {
     "lease query forwarded",
     "retried write deduplicated",
     "evicted request ID rejected",
-    "watcher skipped a revision without changes",
+    "watcher skipped an empty revision",
     "balancers disagree about the leader",
     "write routed to a former leader",
     "write forwarded by a former leader",

@@ -39,15 +39,15 @@ enum class CoveragePoint {
   kWriteFailed,  // A write fails and the process stops.
   kSyncFailed,
   kDiskFull,
-  kCrashInRecovery,  // A process dies before it finishes recovery.
-  kAllNodesDown,     // No process is running.
-  kLogTruncated,     // Log segments are freed.
+  kCrashDuringRecovery,  // A process dies before it finishes recovery.
+  kAllNodesDown,         // No process is running.
+  kLogTruncated,         // Log segments are freed.
   // Membership, snapshots, and repair.
   kNonVoterAdded,
   kMemberPromoted,
   kMemberRemoved,
   kLeaderRemovalRequested,  // A proposed configuration excludes the leader.
-  kChangeSuperseded,        // A change is chosen but ignored, because another one came first.
+  kChangeSuperseded,        // A membership change is ignored because another was chosen first.
   kChangeForwarded,         // A follower forwards a membership change to the leader.
   kChangeRejected,          // The leader's safety checks reject a membership change.
   kMemberPromotedAutomatically,
@@ -61,8 +61,8 @@ enum class CoveragePoint {
   kCorruptFileRejected,      // A downloaded file does not match its checksum.
   kCorruptSnapshotRejected,  // A fully downloaded snapshot cannot be opened.
   kSnapshotObsolete,         // The node catches up while it is fetching a snapshot.
-  kCrashBeforeTruncation,    // Crash after a download, but before the log is truncated.
-  kCrashBeforeSwap,          // Crash after the truncation, but before the state is replaced.
+  kCrashBeforeTruncation,    // A crash after a download, but before log truncation.
+  kCrashBeforeSwap,          // A crash after log truncation, but before the state is replaced.
   kFetchFailed,
   kStateCorrupted,             // A corrupt state directory is replaced with an empty one.
   kStateControlFileCorrupted,  // The file that names the active state directory is corrupt.

@@ -17,7 +17,7 @@ using storage::kNumDamageKinds;
 
 class Disk final : public storage::FaultEnv {
  public:
-  // Counts the effects of injected faults in `coverage`, which must outlive the disk.
+  // `coverage` counts the effects of injected faults. It must outlive the disk.
   Disk(Random random, Coverage& coverage);
 };
 

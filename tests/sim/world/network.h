@@ -1,9 +1,9 @@
 // The simulated network between nodes. Each message is encoded and decoded as in production.
 // Messages are delayed and may be lost, duplicated, or reordered. Each direction of a link has its
-// own latency and can be cut, clogged, or hit by a storm. A clog holds back all messages until it
-// ends. A storm causes heavy loss, duplication, and delay.
+// own latency and can be cut, clogged, or hit by a storm. A clogged link delivers messages only
+// after the clog ends. A storm causes heavy loss, duplication, and delay.
 //
-// While a link is cut, it drops all newly sent messages. Messages already in flight still arrive.
+// A cut link drops all newly sent messages. Messages already in flight still arrive.
 #ifndef SYNOD_TESTS_SIM_WORLD_NETWORK_H_
 #define SYNOD_TESTS_SIM_WORLD_NETWORK_H_
 

@@ -15,7 +15,7 @@ class Process final : private EventLoop::Owner {
  public:
   explicit Process(EventLoop& loop) : loop_(loop) {}
 
-  // Starts the process and increments its boot ID, which counts the starts.
+  // Starts the process and increments its boot ID.
   void Start();
   // Stops the process and cancels all of its scheduled actions.
   void Kill();

@@ -24,8 +24,8 @@ class Workers::Worker final : public group::Worker {
  private:
   // Schedules an iteration, unless one is already scheduled for the same time or earlier. If the
   // new iteration replaces a later one, the old event stays in the event loop and does nothing when
-  // it fires. A worker often goes back to waiting for the same tick, so an old event is reused if
-  // it is due at exactly the right time.
+  // it fires. However, the old event is reused if another iteration is scheduled for exactly its
+  // due time. This is common, because a woken worker often resumes waiting for the same tick.
   void Schedule(absl::Duration delay) {
     const absl::Duration now = workers_.loop_.now();
     const absl::Duration run_time = std::max(now + delay, busy_until_);

@@ -1,5 +1,5 @@
-// The state shared by all components of a run: the event loop, the trace, the pass/fail verdict,
-// and the coverage counts.
+// The state shared by all components of a simulation run: the event loop, the trace, the pass/fail
+// verdict, and the coverage counts.
 #ifndef SYNOD_TESTS_SIM_WORLD_WORLD_H_
 #define SYNOD_TESTS_SIM_WORLD_WORLD_H_
 

@@ -73,9 +73,9 @@ bool CorruptSector(DiskState& disk, Damage damage, const FileSector& sector, Ran
       break;
     case Damage::kMisread:
       // Skip a sector that already has a fault. A misread returns another sector's data, which
-      // might match this sector's original bytes and hide the earlier corruption during recovery. A
-      // later read would then return different data, and the node would stop. Stopping is correct,
-      // but the test would count it as a failure.
+      // might happen to match this sector's original bytes. Recovery would then miss the
+      // corruption, and the node would stop when a later read returned different data. The node
+      // would be right to stop, but the test would report a failure.
       if (disk.visible().faults.contains(sector)) return false;
       fault = {SectorFault::Kind::kMisread, other_sector};
       break;

@@ -8,7 +8,8 @@
 namespace synod::storage {
 namespace {
 
-// The probability that a sector write that survives a power loss is complete rather than torn.
+// If a write to a sector survives a power loss, it is complete with this probability and torn
+// otherwise.
 constexpr double kWholeSectorProbability = 0.8;
 
 bool IsWrite(const DiskOperation& operation) {

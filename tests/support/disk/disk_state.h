@@ -6,8 +6,8 @@
 //   1. In flight. Any crash discards a random suffix of the operations in flight, including syncs.
 //      Only an asynchronous disk has this stage.
 //   2. Settled. The operation survives the death of the process. A power loss discards a random
-//      suffix of the settled directory changes, and it keeps, loses or tears each sector of each
-//      settled write independently.
+//      suffix of the settled directory changes. Each sector of a settled write is independently
+//      kept, lost or torn.
 //   3. Durable. The operation reaches this stage when a sync that covers it has settled.
 //
 // Not thread-safe.
@@ -50,8 +50,7 @@ struct DiskOptions {
 
 class DiskState {
  public:
-  // The probabilities that a settled directory change, or one sector of a settled write, survives a
-  // power loss.
+  // The probabilities that settled operations survive a power loss.
   struct SurvivalProbabilities {
     double directory_change = 0.5;  // Applies only if all earlier changes have survived.
     double sector = 0.5;            // A surviving sector may still be torn.
@@ -98,7 +97,7 @@ class DiskState {
   bool HasPendingWrite(FileNumber file) const;
   bool HasPendingWrite(const FileSector& sector) const;
 
-  // Returns true if one of the last two writes to the sector's file overlaps the sector.
+  // Returns true if either of the file's last two writes touched `sector`.
   bool HasRecentWrite(const FileSector& sector) const;
 
  private:

@@ -82,8 +82,8 @@ void FaultEnv::RestartProcess() {
 void FaultEnv::PowerCycle(Random& random) {
   DiskState::SurvivalProbabilities probabilities;
   probabilities.directory_change = random.NextDouble();
-  // Make two cases common: all unsynced sectors survive, or none do. Both would be rare if each
-  // sector always survived or was lost independently.
+  // Often keep all unsynced sectors, or none. These two cases would be rare if the outcome were
+  // always drawn separately for each sector.
   probabilities.sector = random.Chance(0.3) ? 1 : random.Chance(0.3) ? 0 : random.NextDouble();
   disk_.LosePower(random, probabilities);
   // The power loss may have restored a removed file. Recreate the directory of any such file.

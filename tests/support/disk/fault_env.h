@@ -73,10 +73,10 @@ class FaultEnv : public Env {
 
   // Errors.
 
-  // Makes all operations fail with an Internal error, starting at the given operation number, as if
-  // the process had stopped at that point. The data of a failed write still reaches the page cache.
-  // The first operation after this call has number 1. Every modification and every sync counts as
-  // an operation, except for CreateDirs().
+  // Makes operation number `operation` and all later ones fail with an Internal error, as if the
+  // process had stopped at that point. The data of a failed write still reaches the page cache. The
+  // first operation after this call has number 1. Every modification and every sync counts as an
+  // operation, except for CreateDirs().
   void FailFrom(uint64_t operation);
 
   void SetErrorMode(ErrorMode mode) { error_mode_ = mode; }
@@ -111,9 +111,9 @@ class FaultEnv : public Env {
   // Returns the sorted paths of all files.
   std::vector<std::string> Paths() const;
 
-  // Returns the current contents of a file, which must exist. The caller may modify the contents,
-  // but a power loss undoes the modifications and invalidates the reference. On an asynchronous
-  // disk, so does KillProcess(). Use Clone() to make the modifications durable.
+  // Returns the current contents of a file, which must exist. The caller may modify the contents. A
+  // power loss undoes the modifications and invalidates the reference. KillProcess() has the same
+  // effect if the disk is asynchronous. Use Clone() to make the modifications durable.
   std::string& Contents(const std::string& path);
 
   // Returns the number of operations since the last call to FailFrom().

@@ -41,7 +41,7 @@ class EchoServer {
   const testing::EventCount& calls() const { return calls_; }
   const testing::EventCount& canceled_calls() const { return canceled_calls_; }
 
-  // Sends GOAWAY and waits for in-flight calls to finish. In contrast, the destructor cancels them.
+  // Sends GOAWAY and waits for in-flight calls to finish. The destructor cancels them instead.
   void ShutdownGracefully();
 
  private:

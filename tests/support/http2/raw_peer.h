@@ -1,6 +1,6 @@
 // A scripted HTTP/2 client or server. It can do things that real gRPC libraries never do. For
 // example, it can reset streams with unusual error codes, send GOAWAY with an arbitrary stream ID,
-// withhold flow control window updates, flood the other side with frames, or stop responding.
+// withhold WINDOW_UPDATE frames, flood the other side with frames, or stop responding.
 //
 // The peer has no background thread. Queued frames are sent and incoming frames are read only in
 // Step() and RunUntil(), so the test controls what the other side sees and when.

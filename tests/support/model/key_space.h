@@ -1,5 +1,4 @@
-// Stores every version of every key in a ReferenceModel, including the versions that were
-// compacted.
+// The storage of a ReferenceModel. Keeps every version of every key, even after compaction.
 //
 // This class is a thread-compatible value type. Copies share the existing versions, so a copy costs
 // one pointer per key.

@@ -184,7 +184,8 @@ Error ReferenceModel::ExecuteInTxn(const Operation& operation, OperationResponse
   return Txn(std::get<TxnRequest>(operation), response.emplace<TxnResponse>());
 }
 
-// Unlike Range(), this method also checks a negative revision against the compaction revision.
+// Unlike Range(), this method returns kCompacted for a negative revision that is below the
+// compaction revision.
 Error ReferenceModel::RangeInTxn(const RangeRequest& request, RangeResponse& response) const {
   if (request.revision > revision_) return Error::kFutureRevision;
   if (request.revision != 0 && request.revision < compact_revision_) return Error::kCompacted;

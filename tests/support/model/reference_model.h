@@ -85,7 +85,7 @@ class ReferenceModel {
   Revision compact_revision_ = -1;
   std::set<Alarm> alarms_;
   std::map<int64_t, Lease> leases_;           // Keyed by lease ID.
-  int64_t last_grant_id_ = 0;                 // Grant IDs tell apart leases with the same ID.
+  int64_t last_grant_id_ = 0;                 // Distinguishes grants of the same lease ID.
   std::pair<uint64_t, NodeId> lease_ballot_;  // Ballot of the leader that manages the leases.
   RequestIdModel request_ids_;
 };

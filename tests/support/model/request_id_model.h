@@ -19,15 +19,15 @@ class RequestIdModel {
  public:
   explicit RequestIdModel(const DedupLimits& limits) : limits_(limits) {}
 
-  // Returns the stored result if the write has already executed, or a kRequestIdTooOld error if its
-  // entry may have been evicted. Returns nullopt if the write should be executed. `revision` is the
-  // current revision of the store.
+  // Returns the stored result if the write has already been executed. Returns a kRequestIdTooOld
+  // error if that result may have been evicted. Returns nullopt if the write should be executed.
+  // `revision` is the current revision of the store.
   std::optional<Result> Find(const std::string& request_id, Revision revision) const;
 
   // Records a successful write and evicts old entries. Returns the revision of the write, normally
-  // `result.revision`. Every request ID has a revision as its prefix. If too many IDs have the
-  // prefix `result.revision`, the store must advance to the next revision even if no key changes.
-  // This method then returns `result.revision` + 1.
+  // `result.revision`. Every request ID has a revision as its prefix. When too many IDs have the
+  // prefix `result.revision`, the store must advance to the next revision, even for a write that
+  // changes no key. This method then returns `result.revision` + 1.
   Revision Record(const std::string& request_id, Result result);
 
  private:

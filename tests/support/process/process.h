@@ -62,8 +62,8 @@ struct ProcessResult {
 // Runs a program and waits for it to exit. Kills the program after `timeout`.
 ProcessResult RunToCompletion(const Command& command, absl::Duration timeout);
 
-// Returns the full path of the program, or an empty string if it is not found. Searches PATH and
-// then the directory into which deploy/packages.sh unpacks Debian packages.
+// Returns the full path of the program, or an empty string if it is not found. Searches PATH first,
+// and then the Debian packages that deploy/packages.sh has unpacked.
 std::string FindProgram(const std::string& name);
 
 }  // namespace synod::testing

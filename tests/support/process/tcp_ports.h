@@ -21,7 +21,7 @@ bool ClaimPort(int port);
 std::string Loopback(int port);
 sockaddr_in LoopbackAddress(int port);
 
-// Returns true if a server accepts connections on the port in `address` ("host:port"). The host is
+// Returns true if a server is listening on the port given by `address` ("host:port"). The host is
 // ignored, and the connection is always made to 127.0.0.1.
 bool IsListening(const std::string& address);
 

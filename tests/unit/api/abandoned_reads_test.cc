@@ -82,7 +82,7 @@ class AbandonedReadsTest : public ::testing::Test {
   }
 
   CountingObserver observer;
-  ServedNode harness{ServerOptions()};
+  NodeWithServer harness{ServerOptions()};
   std::unique_ptr<pb::KV::Stub> kv = pb::KV::NewStub(harness.channel);
   std::deque<Call> calls;
   std::deque<pb::RangeRequest> range_requests;
@@ -116,7 +116,7 @@ TEST_F(AbandonedReadsTest, ScanStopsAtDeadline) {
 }
 
 // The server's request timeout does not apply to the scan itself. Only the client can stop a scan
-// before it completes.
+// early.
 TEST_F(AbandonedReadsTest, ScanOutlivesServerRequestTimeout) {
   harness.node.HoldRanges(true);
   Call& running_call = StartRange(/*serializable=*/true, absl::Hours(1));

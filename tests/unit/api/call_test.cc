@@ -48,7 +48,7 @@ TEST_F(CallTest, RespondsWithinServerTimeout) {
 }
 
 TEST(CallDeadlineTest, RespondsBeforeClientDeadline) {
-  ServedNode harness;
+  NodeWithServer harness;
   auto kv = pb::KV::NewStub(harness.channel);
   harness.node.Stall(true);
   for (const bool is_write : {false, true}) {
@@ -83,7 +83,7 @@ TEST_F(CallTest, CallRequiringLeaderFailsFastWithoutLeader) {
   EXPECT_EQ(put(false), "OK");  // Without "hasleader", the write is proposed anyway.
 }
 
-TEST_F(CallTest, WaitsForMinRevisionAndFailsIfItDoesNotExist) {
+TEST_F(CallTest, WaitsForMinRevisionAndFailsIfNotReached) {
   const auto range = [&](const char* min_revision, bool serializable) {
     Context context;
     context.AddMetadata("synod-min-revision", min_revision);
@@ -92,8 +92,8 @@ TEST_F(CallTest, WaitsForMinRevisionAndFailsIfItDoesNotExist) {
   };
   ASSERT_TRUE(Put("a", "1").ok());
   EXPECT_EQ(Text(range("2", true)), "OK");
-  // The node has not reached revision 3 yet, so the call waits for a linearizable read. While it
-  // waits, the write that creates revision 3 is applied.
+  // The node has not reached revision 3 yet, so it falls back to a linearizable read. While that
+  // read is pending, the write that creates revision 3 is applied.
   harness.node.Stall(true);
   auto pending_range = std::async(std::launch::async, [&] { return Text(range("3", true)); });
   ASSERT_TRUE(harness.node.AwaitStalledRequests(1));
@@ -181,7 +181,7 @@ TEST(CallObserverTest, CountsCallsByStatusCode) {
   CallCounter counter;
   ClientServerOptions options;
   options.observer = &counter;
-  ServedNode harness(options);
+  NodeWithServer harness(options);
   auto kv = pb::KV::NewStub(harness.channel);
   for (const char* key : {"a", "b", ""}) {
     Context context;

@@ -28,7 +28,7 @@ using grpc::health::v1::HealthCheckRequest;
 using grpc::health::v1::HealthCheckResponse;
 
 TEST(ClusterServiceTest, MemberListIsLinearizableOnlyIfRequested) {
-  ServedNode harness;
+  NodeWithServer harness;
   auto cluster = pb::Cluster::NewStub(harness.channel);
   const auto list_members = [&](bool linearizable, pb::MemberListResponse* response) {
     Context context;
@@ -65,7 +65,7 @@ class HealthTest : public testing::Test {
     return false;
   }
 
-  ServedNode harness;
+  NodeWithServer harness;
   std::unique_ptr<Health::Stub> health = Health::NewStub(harness.channel);
 };
 
@@ -168,7 +168,7 @@ class ViewTest : public testing::Test {
     }
   }
 
-  ServedNode harness;
+  NodeWithServer harness;
   std::unique_ptr<cluster::v1::Cluster::Stub> stub = cluster::v1::Cluster::NewStub(harness.channel);
   std::vector<std::unique_ptr<Context>> contexts;
   std::vector<std::unique_ptr<grpc::ClientReader<cluster::v1::View>>> streams;
@@ -287,7 +287,7 @@ TYPED_TEST_SUITE(ReflectionTest, Versions);
 
 TYPED_TEST(ReflectionTest, ListsAndDescribesServices) {
   using Request = typename TypeParam::Request;
-  ServedNode harness;
+  NodeWithServer harness;
   Context context;
   auto stream = TypeParam::Service::NewStub(harness.channel)->ServerReflectionInfo(&context);
   const auto round_trip = [&](auto&& fill_request) {
@@ -334,7 +334,8 @@ TYPED_TEST(ReflectionTest, ListsAndDescribesServices) {
   EXPECT_TRUE(files.count("etcd/kv.proto"));
   for (const std::string& import : imports) EXPECT_TRUE(files.count(import)) << import;
 
-  // A file that was already sent is sent again on request. A method name is also a valid symbol.
+  // The server sends a file again if the client explicitly requests it. A method name is also a
+  // valid symbol.
   const auto repeated_response =
       round_trip([](Request& r) { r.set_file_containing_symbol("etcdserverpb.KV.Put"); });
   EXPECT_EQ(repeated_response.file_descriptor_response().file_descriptor_proto_size(), 1);
@@ -360,7 +361,7 @@ TYPED_TEST(ReflectionTest, ListsAndDescribesServices) {
 }
 
 TEST(ClientServerTest, PortInUseErrorIncludesAddress) {
-  ServedNode harness;
+  NodeWithServer harness;
   ClientServerOptions options;
   options.listen = {"127.0.0.1:0", harness.address()};
   TestNode node;

@@ -130,7 +130,7 @@ TEST_F(FairLimitsTest, OneUserCannotExhaustLongLivedCallLimit) {
   EXPECT_EQ(CreateWatcher(NewClient("root"), "k"), "");
 }
 
-TEST_F(FairLimitsTest, AnonymousStreamsDoNotReduceAuthenticatedUsersShare) {
+TEST_F(FairLimitsTest, AnonymousStreamsDoNotReduceShareOfAuthenticatedUser) {
   options_.max_long_lived_calls = 32;
   ServeWithAuth();
   for (int i = 0; i < 32; ++i) ASSERT_NE(CreateWatcher(NewClient(""), "k"), "");

@@ -53,7 +53,7 @@ TEST_F(HostileRequestsTest, RejectsTxnWithTooManyComparesBeforeParsing) {
             "3 etcdserver: too many operations in txn request");
 }
 
-TEST_F(HostileRequestsTest, LimitsUnknownFieldsInAllCallTypes) {
+TEST_F(HostileRequestsTest, RejectsTooManyUnknownFieldsInAllCallTypes) {
   Serve();
   RawClient client = Connect();
   const std::string compression_bomb = CompressedFrame(Repeat(unknown_field_, 1'000'000));
@@ -111,10 +111,11 @@ TEST_F(HostileRequestsTest, DoesNotProposeUnauthorizedWrite) {
   EXPECT_EQ(client.AwaitStatus(client.Start(Method::kDeleteRange, GrpcFrame(request))), "OK");
 }
 
-TEST_F(HostileRequestsTest, EndsStreamOfHighlyCompressedMessages) {
+TEST_F(HostileRequestsTest, AbortsStreamOfHighlyCompressedMessages) {
   Serve();
   RawClient client = Connect();
-  // Use a RangeRequest as padding. To LeaseKeepAlive, range_end is an unknown field and is ignored.
+  // Use a RangeRequest as padding. LeaseKeepAlive treats range_end as an unknown field and ignores
+  // it.
   etcdserverpb::RangeRequest padded_request;
   padded_request.set_range_end(std::string(1'000'000, 'x'));
   const std::string frames = Repeat(CompressedFrame(padded_request.SerializeAsString()), 100);

@@ -39,7 +39,7 @@ class LargeResponsesTest : public ::testing::Test {
     return range;
   }
 
-  ServedNode harness;
+  NodeWithServer harness;
   std::unique_ptr<pb::KV::Stub> kv;
 };
 

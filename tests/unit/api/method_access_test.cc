@@ -31,8 +31,8 @@ using ::testing::StartsWith;
 enum class Effect {
   kNone,    // Returns no stored data (health checks, reflection, WatchView without members).
   kLogin,   // Available to anonymous clients.
-  kRead,    // May be authorized using the member's local, possibly stale state.
-  kChange,  // Must be authorized using up-to-date (linearizable) state.
+  kRead,    // The permission check may use local, possibly stale state.
+  kChange,  // The permission check must use up-to-date (linearizable) state.
 };
 
 struct AccessCase {

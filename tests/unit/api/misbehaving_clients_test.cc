@@ -110,7 +110,7 @@ class MisbehavingClientsTest : public ::testing::Test {
   std::unique_ptr<synod::Logger> log_ = std::make_unique<synod::Logger>(
       LogOptions(), &clock_,
       [this](absl::string_view line) { log_output_.append(line.data(), line.size()); });
-  std::optional<ServedNode> harness_;
+  std::optional<NodeWithServer> harness_;
   std::unique_ptr<RawPeer> healthy_client_;
 };
 
@@ -270,7 +270,8 @@ class ConnectionGroup {
     char byte;
     for (const int fd : sockets_) EXPECT_EQ(recv(fd, &byte, 1, 0), 1);
   }
-  // Waits until the server has closed every connection. Expects that the server sent no data.
+  // Waits until the server has closed every connection. Fails the test if the server sends any
+  // data.
   void AwaitClosed() const {
     char byte;
     for (const int fd : sockets_) EXPECT_EQ(recv(fd, &byte, 1, 0), 0);

@@ -44,7 +44,7 @@ class OutcomesTest : public ::testing::Test {
     return response.Header("synod-outcome");
   }
 
-  ServedNode harness_;
+  NodeWithServer harness_;
   const std::string encoded_request_ = "\n\001a";  // Key "a"; valid for both Put and Range.
 };
 
@@ -88,8 +88,8 @@ TEST_F(OutcomesTest, EveryMethodAttributesMalformedRequestToClient) {
 }
 
 TEST_F(OutcomesTest, FailureAfterWriteReportsUnknownOutcome) {
-  // The Lock RPC writes its key and then performs a read. The read fails because the requested
-  // minimum revision does not exist.
+  // The Lock RPC writes its key and then performs a read. That read fails because the store has not
+  // reached the requested minimum revision.
   v3lockpb::LockRequest lock;
   lock.set_name("a");
   EXPECT_EQ(

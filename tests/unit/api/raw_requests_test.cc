@@ -37,7 +37,7 @@ class RawRequestsTest : public ::testing::Test {
     return std::string("\0\0\0\0", 4) + static_cast<char>(message.size()) + message;
   }
 
-  ServedNode harness;
+  NodeWithServer harness;
 };
 
 // Returns an encoded RangeRequest for the key "a".

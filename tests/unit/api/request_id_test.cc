@@ -66,7 +66,7 @@ class ApiRequestIdTest : public ::testing::Test {
   }
   Slot last_applied_slot() const { return harness_.node.View()->applied(); }
 
-  ServedNode harness_{ServerOptions()};
+  NodeWithServer harness_{ServerOptions()};
   std::unique_ptr<pb::KV::Stub> kv_ = pb::KV::NewStub(harness_.channel);
   std::unique_ptr<pb::Auth::Stub> auth_ = pb::Auth::NewStub(harness_.channel);
   std::unique_ptr<pb::Lease::Stub> lease_ = pb::Lease::NewStub(harness_.channel);

@@ -1,4 +1,4 @@
-// Tests how changes to users and roles affect long-lived calls that are already open.
+// Tests what happens to open, long-lived calls when a user or role is changed.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

@@ -182,8 +182,8 @@ TEST(PasswordsTest, RejectsHashesOtherThanBcrypt) {
 TEST(PasswordsTest, DummyHashHasConfiguredCost) {
   EXPECT_THAT(DummyPasswordHash("pass", 4), ::testing::StartsWith("$2b$04$"));
   EXPECT_THAT(DummyPasswordHash("pass", 6), ::testing::StartsWith("$2b$06$"));
-  // This password exceeds bcrypt's length limit. It must be hashed anyway, so that the check takes
-  // as long for an unknown user as for an existing one.
+  // This password is too long for bcrypt. It must be hashed anyway, so that the check takes as long
+  // for an unknown user as for an existing one.
   EXPECT_THAT(DummyPasswordHash(std::string(73, 'x'), 5), ::testing::StartsWith("$2b$05$"));
 }
 

@@ -137,7 +137,7 @@ TEST(BoltFileTest, SurvivesEveryFlippedByte) {
   EXPECT_GT(rejected_count, 100);
 }
 
-// Returns `file` with the integer at `offset` set to `value`. The integer is `bytes` bytes wide.
+// Returns a copy of `file` with `value` written at `offset`, as an integer of width `bytes`.
 std::string WithIntegerAt(std::string file, size_t offset, uint64_t value, size_t bytes) {
   std::string number;
   AppendFixed(number, value);

@@ -61,7 +61,7 @@ TEST_F(ActiveCallTest, SuccessResetsConsecutiveFailures) {
   EXPECT_EQ(stats_->failures_total, 3);
 }
 
-TEST_F(ActiveCallTest, CanceledSlowCallRaisesLatencyEstimate) {
+TEST_F(ActiveCallTest, CancelingSlowCallRaisesLatencyEstimate) {
   StartCall().Finish(CallResult::kCompleted, kStartTime + absl::Milliseconds(1));
   StartCall().Finish(CallResult::kCancelled, kStartTime + absl::Seconds(1));
   EXPECT_NEAR(EstimateMs(kRead, kStartTime + absl::Seconds(1)), 1000, 1);
@@ -124,7 +124,7 @@ TEST_F(ActiveCallTest, DestroyedOrReassignedCallIsFinished) {
   EXPECT_EQ(stats_->ForClass(kWrite).awaiting_response.Sum(), 0);
 }
 
-TEST_F(ActiveCallTest, MeanWaitRevealsHungBackendBeforeAnyCallCompletes) {
+TEST_F(ActiveCallTest, MeanWaitGrowsWhileCallsAreUnanswered) {
   const MethodClassStats& reads = stats_->ForClass(kRead);
   EXPECT_EQ(reads.MeanWait(kStartTime), absl::ZeroDuration());
   ActiveCall first = StartCall(kRead, kStartTime);

@@ -1,4 +1,4 @@
-// Simulates calls in virtual time to check how quickly the "performance" policy reacts to slow or
+// Simulates traffic in virtual time to check how quickly the "performance" policy reacts to slow or
 // failing backends, and how independent balancers affect each other.
 #include <functional>
 #include <queue>

@@ -68,7 +68,7 @@ TEST(PolicyTest, ListsDocumentedNames) {
   for (const std::string& name : PolicyNames()) EXPECT_TRUE(MakePolicy(name).ok()) << name;
 }
 
-TEST(PolicyTest, ErrorForUnknownPolicyListsValidNames) {
+TEST(PolicyTest, UnknownPolicyErrorIncludesValidNames) {
   const auto policy = MakePolicy("fastest");
   EXPECT_EQ(policy.status().code(), absl::StatusCode::kInvalidArgument);
   EXPECT_THAT(std::string(policy.status().message()), HasSubstr("'fastest'"));
@@ -209,7 +209,7 @@ TEST(WeightedTest, FrequentWeightChangesDoNotStarveBackends) {
   for (const char* name : {"a", "b", "c"}) EXPECT_NEAR(counts[name], 1000, 10) << name;
 }
 
-TEST(LeastRequestTest, PicksLeastLoadedAndBreaksTiesRandomly) {
+TEST(LeastRequestTest, PicksLeastLoadedBackendAndBreaksTiesRandomly) {
   Worker worker("least_request", 3);
   EXPECT_THAT(worker.MeasureShares(),
               ElementsAre(IsShareNear(1 / 3.), IsShareNear(1 / 3.), IsShareNear(1 / 3.)));

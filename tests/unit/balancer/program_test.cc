@@ -165,7 +165,7 @@ TEST_F(ProgramTest, ReloadSwitchesPolicyWithoutFailingCalls) {
   EXPECT_EQ(failed_calls, 0);
 }
 
-TEST_F(ProgramTest, ReloadWarnsAboutKeysRequiringRestart) {
+TEST_F(ProgramTest, ReloadWarnsAboutSettingsThatRequireRestart) {
   const std::string config_path = directory_.path() + "/balancer.json";
   synod::testing::WriteFile(config_path, R"({"policy": "random", "log-level": "info"})");
   StartBalancer({"--config-file=" + config_path});
@@ -236,7 +236,7 @@ TEST_F(ProgramTest, SecondSigtermExitsImmediately) {
   context.TryCancel();
 }
 
-TEST_F(ProgramTest, InvalidFlagsExitWithOneLineError) {
+TEST_F(ProgramTest, ExitsWithOneLineErrorOnInvalidFlags) {
   struct Case {
     std::vector<std::string> flags;
     const char* expected_error;

@@ -8,8 +8,8 @@
 namespace synod::balancer {
 namespace {
 
-// RetryBudget implements the retry throttling of gRFC A6. It starts with ten tokens, and each
-// failure costs one token. Retries are disabled when only half of the tokens remain.
+// RetryBudget implements the retry throttling of gRFC A6. The budget starts with ten tokens, and
+// each failure costs one token. Retries are disabled when only half of the tokens remain.
 TEST(RetryBudgetTest, ThrottlesAfterFiveFailuresAndRecovers) {
   RetryBudget budget;
   for (int i = 0; i < 4; ++i) EXPECT_TRUE(budget.OnFailure()) << i;
@@ -88,7 +88,7 @@ TEST_F(RetryStateTest, AllowsOneMoreAttemptThanThereAreBackends) {
   EXPECT_TRUE(call.has_tried_all_backends());
 }
 
-TEST_F(RetryStateTest, BudgetExemptsUnprocessedAttemptsAndFirstConnectionLoss) {
+TEST_F(RetryStateTest, UnprocessedAttemptsAndFirstConnectionLossCostNoTokens) {
   for (int i = 0; i < 4; ++i) EXPECT_EQ(FailFirstAttempt(true, {Kind::kUnknown}), Verdict::kRetry);
   EXPECT_EQ(FailFirstAttempt(true, {Kind::kUnknown}), Verdict::kFail);
   EXPECT_EQ(FailFirstAttempt(true, {Kind::kNotExecuted}), Verdict::kFail);

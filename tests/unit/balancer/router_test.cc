@@ -78,8 +78,8 @@ TEST(MethodTableTest, ClassifiesMethods) {
       {"/v3electionpb.Election/Observe", kStream, false},
       {"/etcdserverpb.Cluster/MemberList", kRead, true},
       {"/etcdserverpb.Cluster/MemberAdd", kWrite, false},
-      {kStatus, kMember, true},
-      {"/etcdserverpb.Maintenance/MoveLeader", kMember, false},
+      {kStatus, kMemberLocal, true},
+      {"/etcdserverpb.Maintenance/MoveLeader", kMemberLocal, false},
       {"/etcdserverpb.Maintenance/Snapshot", kStream, false},
       {"/etcdserverpb.Maintenance/Alarm", kWrite, false},
       {"/etcdserverpb.Auth/Authenticate", kRead, true},
@@ -90,7 +90,7 @@ TEST(MethodTableTest, ClassifiesMethods) {
       {"/v3/kv/range", kRead, true},
       {"/v3/kv/txn", kWrite, false},
       {"/v3/watch", kStream, false},
-      {"/v3beta/maintenance/status", kMember, true},
+      {"/v3beta/maintenance/status", kMemberLocal, true},
       {"", kWrite, false},
   };
   for (const Case& c : cases) {
@@ -197,7 +197,7 @@ TEST_F(RouterTest, FallsBackToBackendWithTimedOutHealthChecks) {
 
 // All nodes are running, but one node is too busy to respond, for example because it is deleting
 // millions of keys.
-TEST_F(RouterTest, ErrorDoesNotReportBusyNodeAsMissing) {
+TEST_F(RouterTest, ErrorDoesNotDescribeBusyNodeAsMissing) {
   SetStates(kUnhealthy, kConnecting, kUnhealthy);
   view_.backends[0].is_last_resort = view_.backends[2].is_last_resort = true;
   view_.backends[1].reason = "not responding; reconnecting";

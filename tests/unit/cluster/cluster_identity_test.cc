@@ -39,7 +39,7 @@ TEST_F(ClusterIdentityTest, BootstrapMembersAcceptEachOtherBeforeUuidIsKnown) {
   EXPECT_EQ(identity.Check(NodeId(2), {uuid_, 2, 1}), Verdict::kSameCluster);
 }
 
-TEST_F(ClusterIdentityTest, PeerWithoutUuidMustHaveRecordedIncarnation) {
+TEST_F(ClusterIdentityTest, PeerWithoutUuidIsIdentifiedByIncarnation) {
   ClusterIdentity identity(BootstrapOptions(3), &clock_);
   ASSERT_TRUE(identity.Update(MakeConfiguration(3, uuid_)).ok());
   EXPECT_EQ(identity.Check(NodeId(2), {{}, 2, 0}), Verdict::kSameCluster);

@@ -58,8 +58,8 @@ TEST(FindDivergentMembersTest, ChecksNonVotersButExcludesThemFromMajority) {
               ElementsAre(NodeId(1), NodeId(2), NodeId(4)));
 }
 
-// Members at different compaction revisions hash different data, so their hashes are not
-// comparable.
+// Hashes are not comparable if the members have compacted to different revisions, because the
+// hashes then cover different data.
 TEST(FindDivergentMembersTest, ComparesOnlyHashesWithSameCompactRevision) {
   EXPECT_THAT(FindDivergentMembers({Hash(1, 7, 3), Hash(2, 8, 4), Hash(3, 8, 4)}, 3), IsEmpty());
   EXPECT_THAT(FindDivergentMembers({Hash(1, 7, 3), Hash(2, 8, 4), Hash(3, 9, 4)}, 3),

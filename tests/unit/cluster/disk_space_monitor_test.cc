@@ -113,7 +113,7 @@ TEST_F(DiskSpaceMonitorTest, NeverClearsAlarm) {
   EXPECT_THAT(ActiveAlarms(), IsEmpty());
 }
 
-TEST_F(DiskSpaceMonitorTest, RaisesOwnAlarmEvenIfAnotherMemberHasAlarm) {
+TEST_F(DiskSpaceMonitorTest, RaisesOwnAlarmEvenIfAnotherMemberRaisedOne) {
   node_.Apply(kv::AlarmRequest{.alarm = {NodeId(0xa2), kv::AlarmType::kNoSpace}});
   DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
   monitor.Poll();

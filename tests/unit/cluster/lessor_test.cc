@@ -79,7 +79,7 @@ class LessorTest : public ::testing::Test {
     EXPECT_EQ(Apply(kv::LeaseGrantRequest{id, ttl}).error, kv::Error::kNone);
     Apply(kv::PutRequest{.key = std::to_string(id), .lease = id});
   }
-  bool HasKeyOfLease(int64_t id) {
+  bool LeasedKeyExists(int64_t id) {
     return state_.View()->Range({.key = std::to_string(id)}).response.count == 1;
   }
   kv::Lease StoredLease(int64_t id) { return state_.View()->FindLease(id).response.value(); }
@@ -91,8 +91,8 @@ class LessorTest : public ::testing::Test {
     while (results.empty()) group_.AdvanceTime(absl::Milliseconds(10));
     return results.front();
   }
-  // Renews the lease. A lease may have a checkpoint, which is a deadline recorded in the log. In
-  // that case, the first attempt only clears the checkpoint, and a second attempt is needed.
+  // Renews the lease. If the lease has a checkpoint (its remaining TTL, recorded in the log), the
+  // first attempt only clears the checkpoint, and a second attempt is needed.
   LeaseResult Renew(int64_t id) {
     const LeaseResult first_result = Query(id, /*renew=*/true);
     return first_result.kind == Kind::kRetry ? Query(id, /*renew=*/true) : first_result;
@@ -112,9 +112,9 @@ class LessorTest : public ::testing::Test {
 TEST_F(LessorTest, ExpiryDeletesLeaseAndKeys) {
   Grant(1, 10);
   group_.AdvanceTime(absl::Seconds(10) - kMaxExpiryDelay);
-  EXPECT_TRUE(HasKeyOfLease(1));
+  EXPECT_TRUE(LeasedKeyExists(1));
   group_.AdvanceTime(2 * kMaxExpiryDelay);
-  EXPECT_FALSE(HasKeyOfLease(1));
+  EXPECT_FALSE(LeasedKeyExists(1));
   EXPECT_EQ(Query(1), (LeaseResult{Kind::kNotFound, 0}));
 }
 
@@ -126,9 +126,9 @@ TEST_F(LessorTest, RenewRestartsTtl) {
     EXPECT_EQ(Renew(1), (LeaseResult{Kind::kOk, 10}));
   }
   group_.AdvanceTime(absl::Seconds(10) - kMaxExpiryDelay);
-  EXPECT_TRUE(HasKeyOfLease(1));
+  EXPECT_TRUE(LeasedKeyExists(1));
   group_.AdvanceTime(2 * kMaxExpiryDelay);
-  EXPECT_FALSE(HasKeyOfLease(1));
+  EXPECT_FALSE(LeasedKeyExists(1));
   EXPECT_EQ(Renew(1), (LeaseResult{Kind::kNotFound, 0}));
 }
 
@@ -148,7 +148,7 @@ TEST_F(LessorTest, CannotRenewExpiredLeaseBeforeRevocation) {
   group_.Hold(group::WorkerKind::kLeaderTasks);
   group_.AdvanceTime(absl::Seconds(11));
   EXPECT_EQ(Renew(1).kind, Kind::kRetry);
-  EXPECT_TRUE(HasKeyOfLease(1));
+  EXPECT_TRUE(LeasedKeyExists(1));
   group_.Release(group::WorkerKind::kLeaderTasks);
   group_.Run();
   EXPECT_EQ(Renew(1).kind, Kind::kNotFound);
@@ -161,9 +161,9 @@ TEST_F(LessorTest, NewLeaderRestartsTtlOfRenewedLease) {
   DeposeLeader();
   AwaitLeadership();
   group_.AdvanceTime(absl::Seconds(9));
-  EXPECT_TRUE(HasKeyOfLease(1));
+  EXPECT_TRUE(LeasedKeyExists(1));
   group_.AdvanceTime(absl::Seconds(1) + kElectionTimeout + kMaxExpiryDelay);
-  EXPECT_FALSE(HasKeyOfLease(1));
+  EXPECT_FALSE(LeasedKeyExists(1));
 }
 
 TEST_F(LessorTest, NewLeaderRestoresRemainingTtl) {
@@ -182,7 +182,7 @@ TEST_F(LessorTest, FrequentLeaderChangesDoNotKeepLeaseAlive) {
   const absl::Duration grant_time = Now();
   absl::Duration leaderless_time;
   int leader_change_count = 0;
-  for (absl::Duration next_change_time = grant_time + absl::Seconds(8); HasKeyOfLease(1);) {
+  for (absl::Duration next_change_time = grant_time + absl::Seconds(8); LeasedKeyExists(1);) {
     ASSERT_LT(Now() - grant_time, absl::Seconds(60));
     AdvanceInSteps(absl::Milliseconds(100));
     if (Now() < next_change_time) continue;
@@ -219,7 +219,7 @@ TEST_F(LessorTest, InFlightExpiryDoesNotAffectNewLeaseWithSameId) {
   AdvanceInSteps(absl::Seconds(1));
   group_.Release(group::WorkerKind::kApply);
   AdvanceInSteps(absl::Seconds(5));
-  EXPECT_TRUE(HasKeyOfLease(500));
+  EXPECT_TRUE(LeasedKeyExists(500));
   EXPECT_NEAR(Query(500).ttl_seconds, 595, 1);
 }
 
@@ -244,8 +244,8 @@ TEST_F(LessorTest, RenewalOfRevokedLeaseDoesNotAffectNewLeaseWithSameId) {
 }
 
 // A renewal must not succeed until the lease's checkpoint has been cleared. Otherwise, the next
-// leader would resume from the checkpoint and expire the lease earlier than the client was
-// promised.
+// leader would resume from the checkpoint and the lease would expire before its renewed TTL had
+// elapsed.
 TEST_F(LessorTest, RenewClearsCheckpointFirst) {
   Grant(1, 3600);
   group_.AdvanceTime(absl::Minutes(50));

@@ -40,8 +40,7 @@ class MemberChangesTest : public ::testing::Test {
       status_cache_.SetLinkState(NodeId(id), true, absl::ZeroDuration());
   }
 
-  // Publishes a status in which `leader` is the leader. Pass NodeId() to indicate that there is no
-  // leader.
+  // Publishes a status that names `leader` as the leader. NodeId() means that there is no leader.
   void SetLeader(NodeId leader) {
     paxos::ReplicaStatus status;
     status.leader = leader;
@@ -184,7 +183,7 @@ TEST_F(MemberChangesTest, PerformsLinearizableReadBeforeValidatingChange) {
   EXPECT_THAT(proposals_, IsEmpty());
 }
 
-TEST_F(MemberChangesTest, FollowerForwardsChangeAtMostOneHop) {
+TEST_F(MemberChangesTest, ChangeIsForwardedAtMostOnce) {
   SetLeader(NodeId(3));
   on_forward_ = [] { return MemberOutcome{{}, MemberRejection::kUnhealthy, {}, {}}; };
   EXPECT_EQ(Change(AddMember{{PeerUrlOf(4)}, false}).rejection, MemberRejection::kUnhealthy);
@@ -227,7 +226,7 @@ TEST_F(MemberChangesTest, WaitsForLeaderUntilDeadline) {
   EXPECT_EQ(clock_.Monotonic(), deadline);
 }
 
-TEST_F(MemberChangesTest, RecomputesChangeSupersededByConcurrentChange) {
+TEST_F(MemberChangesTest, RecomputesChangeAfterConflict) {
   on_propose_ = [this] {
     if (proposals_.size() == 1) {
       const ConfigurationChange original_change = proposals_[0];

@@ -37,7 +37,8 @@ class FakeChunkServer final : public pb::KV::Service, public pb::Maintenance::Se
   std::string address() const { return absl::StrCat("127.0.0.1:", port_); }
 
  private:
-  // Sends two chunks, and then stalls if the key is "stall". Rejects a call that has a deadline.
+  // Sends two chunks. If the key is "stall", the stream then hangs. Rejects any RPC that has a
+  // deadline.
   grpc::Status RangeStream(grpc::ServerContext* context, const pb::RangeRequest* request,
                            grpc::ServerWriter<pb::RangeStreamResponse>* writer) override {
     if (context->deadline() != std::chrono::system_clock::time_point::max()) {

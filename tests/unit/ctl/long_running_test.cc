@@ -25,15 +25,15 @@ namespace {
 namespace pb = etcdserverpb;
 using ::testing::HasSubstr;
 
-// A fake cluster member whose auth tokens expire after one call. Calls without a token are
+// A fake cluster member whose auth tokens are valid for only one call. Calls without a token are
 // accepted.
 class FakeMember final : public pb::Auth::Service,
                          public pb::Lease::Service,
                          public pb::Watch::Service,
                          public v3lockpb::Lock::Service {
  public:
-  // The member answers successive keep-alive requests with the TTLs in `ttls`, in order. Any
-  // further keep-alive request fails with UNAVAILABLE.
+  // The member answers each keep-alive request with the next TTL in `ttls`. Once `ttls` is
+  // exhausted, these requests fail with UNAVAILABLE.
   explicit FakeMember(std::vector<int64_t> ttls = {}) : ttls_(std::move(ttls)) {
     grpc::ServerBuilder builder;
     builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port_);

@@ -187,7 +187,7 @@ TEST_F(ProgramTest, ExitCodesMatchEtcdctl) {
             kBadConnection);
 }
 
-TEST_F(ProgramTest, ReportsUnknownCommand) {
+TEST_F(ProgramTest, ReportsUnknownOrIncompleteCommand) {
   const auto error_output = [this](const std::vector<std::string>& arguments) {
     const Outcome outcome = RunAgainstNode(arguments);
     EXPECT_EQ(outcome.code, kBadArguments);
@@ -265,7 +265,7 @@ TEST_F(ProgramTest, BalancerStatusOmitsInapplicableFields) {
               HasSubstr("policy random, generic mode (all requests are routed by the policy)\n"));
 }
 
-TEST_F(ProgramTest, RepeatedEndpointsFlagsAccumulate) {
+TEST_F(ProgramTest, CombinesMultipleEndpointsFlags) {
   EXPECT_EQ(RunWithEndpoints("127.0.0.1:1", {"del", "a", "--endpoints", node.address()}).code, kOk);
   EXPECT_EQ(RunAgainstNode({"del", "a", "--endpoints=127.0.0.1:1"}).code, kOk);
   EXPECT_EQ(node.delete_count(), 2);

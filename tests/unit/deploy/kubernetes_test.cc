@@ -117,9 +117,9 @@ TEST_F(KubernetesTest, PodsAreUnprivilegedWithReadOnlyRootFilesystem) {
   }
 }
 
-// Service links inject environment variables such as SYNOD_NODE_SERVICE_HOST. Synod's programs read
-// their settings from SYNOD_* variables, so they would treat the injected variables as unknown
-// settings.
+// If enableServiceLinks is true, Kubernetes injects environment variables such as
+// SYNOD_NODE_SERVICE_HOST. Synod's programs read their settings from SYNOD_* variables, so they
+// would treat the injected variables as unknown settings.
 TEST_F(KubernetesTest, ServiceLinksAreDisabled) {
   for (const char* workload : kWorkloads) {
     EXPECT_EQ(PodSpecOf(workload)["enableServiceLinks"], false) << workload;

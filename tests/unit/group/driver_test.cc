@@ -1,5 +1,5 @@
 // Tests the driver, which feeds messages and commands to the Paxos replica. The tests use a real
-// replica. They check that the driver sheds load, fails pending calls after a leader change, and
+// replica. They check that the driver sheds load, fails pending requests after a leader change, and
 // sends no replies until the log is synced.
 #include "services/group/pipeline/driver.h"
 
@@ -46,8 +46,8 @@ class DriverTest : public ::testing::Test {
     group_.Run();
   }
 
-  // Delivers five messages of different types in a single batch. Accept and Learned are the two
-  // types that carry values, so the driver may drop them under load.
+  // Delivers five messages of different types in a single batch. Under load, the driver may drop
+  // the Accept and Learned messages, because they carry values.
   void ReceiveMixedMessages() {
     group_.Receive(
         kLeader,
@@ -138,8 +138,8 @@ TEST_F(DriverTest, FailsCommandImmediatelyIfLeaderRejectsIt) {
 }
 
 // After a leader change, the driver issues a linearizable read through the new leader. When that
-// read completes or times out, the driver fails any pending commands that it sent to the old
-// leader. Commands that were forwarded to the new leader must not be affected.
+// read completes or times out, the driver reports an error for each pending command that it sent to
+// the old leader. Commands that were forwarded to the new leader must not be affected.
 TEST_F(DriverTest, LeaderChangeFailsOnlyCommandsSentToOldLeader) {
   const NodeId new_leader(3);
   const paxos::Ballot new_ballot = BallotOf(6, new_leader);
@@ -172,7 +172,7 @@ TEST_F(DriverTest, FailsCommandSentToOldLeaderIfReadFromNewLeaderTimesOut) {
   EXPECT_EQ(*old_command_result, Failure::kTimeoutLeaderFailed);
 }
 
-TEST_F(DriverTest, RejectsCallsAfterNoLeaderTimeout) {
+TEST_F(DriverTest, RejectsCallsIfNoLeaderIsFoundInTime) {
   const auto write_result = Propose();
   std::optional<Failure> read_result;
   group_->AwaitReadable(absl::InfiniteDuration(),

@@ -61,7 +61,7 @@ class GroupHarness final {
     node_.group().Receive(std::move(messages));
   }
 
-  // Removes and returns the sent messages of type `Body`, in the order they were sent.
+  // Removes and returns the messages of type `Body` that the replica has sent, oldest first.
   template <class Body>
   std::vector<Body> TakeSent() {
     std::vector<Body> sent_bodies;

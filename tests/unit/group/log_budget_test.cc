@@ -19,7 +19,8 @@ TEST(LogBudgetTest, TruncatesToHalfOfLimit) {
       << "the number of slots to keep should be rounded down";
 }
 
-// Simulates a node that starts with 100 billion slots and the largest allowed log size limit.
+// Simulates a node that starts with 100 billion slots in its log. The size limit is set to its
+// maximum.
 TEST(LogBudgetTest, DoesNotOverflowWithLargeValues) {
   const uint64_t slot_count = 100'000'000'000;
   const uint64_t max_bytes = uint64_t{1} << 40;

@@ -1,5 +1,5 @@
-// Tests the log writer on a full disk. The writer must acknowledge only durable records, lose no
-// records, and resume when space becomes available.
+// Tests the log writer on a full disk. The writer must not lose records or acknowledge them before
+// they are durable. It must resume when space becomes available.
 #include "services/group/pipeline/log_writer.h"
 
 #include <gtest/gtest.h>

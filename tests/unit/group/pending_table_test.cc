@@ -52,7 +52,7 @@ TEST_F(PendingTableTest, ResolveDeliversResult) {
   table_.Resolve({{second, result}});
   Run();
   EXPECT_EQ(outcomes_.size(), 1u)
-      << "a command that is reapplied after a restart must not complete twice";
+      << "a proposal must not complete again if its command is reapplied after a restart";
   table_.Fail({first, second}, Failure::kOverloaded);
   Run();
   EXPECT_EQ(FailureOf(first), Failure::kOverloaded);

@@ -50,7 +50,7 @@ TEST_F(ReadBatcherTest, BatchesReadsIntoOneRound) {
 
 // In each round, the leader confirms that it is still the leader. A read is linearizable only if
 // its round starts after the read arrives (Ongaro 2014, section 6.4).
-TEST_F(ReadBatcherTest, DefersReadArrivingMidRoundToNextRound) {
+TEST_F(ReadBatcherTest, ReadThatArrivesDuringRoundWaitsForNextRound) {
   Add(1);
   const auto first = batcher_.StartRound();
   EXPECT_EQ(Add(2), AddResult::kJoined);

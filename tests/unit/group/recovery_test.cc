@@ -108,7 +108,7 @@ TEST(RecoveryTest, WaitsForSnapshotIfLogIsTruncatedPastAppliedSlot) {
   EXPECT_EQ(AcceptedSlots(state), (Slots{7}));
 }
 
-TEST(RecoveryTest, DoesNotTreatOlderVoteAsChosenIfNewestIsLost) {
+TEST(RecoveryTest, DoesNotTreatOlderVoteAsChosenIfNewerVoteWasLost) {
   storage::LogState log = MakeLogState(kNewBallot, Slot(3));
   log.unknown_votes = {{Slot(2), kNewBallot}};
   const auto state = RecoverState(
@@ -126,7 +126,7 @@ TEST(RecoveryTest, IgnoresLostVotesInAppliedSlots) {
   EXPECT_TRUE(state.lost_votes.empty());
 }
 
-TEST(RecoveryTest, TreatsOnlyNewestAndLearnedValuesAsChosenAfterVoteLoss) {
+TEST(RecoveryTest, DoesNotTreatVotesAsChosenIfLostVoteMayHaveHigherBallot) {
   storage::LogState log = MakeLogState(kNewBallot, Slot(5));
   log.lost_through = kNewBallot;
   const auto state = RecoverState(

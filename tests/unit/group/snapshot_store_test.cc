@@ -68,7 +68,7 @@ TEST_F(SnapshotStoreTest, KeepsUnreadSnapshotBeyondIdleTimeout) {
   EXPECT_TRUE(IsEmptyOnDisk());
 }
 
-TEST_F(SnapshotStoreTest, RemovesUsedSnapshotOnceIdleTimeoutExpires) {
+TEST_F(SnapshotStoreTest, RemovesUsedSnapshotAfterIdleTimeout) {
   auto reader = store_.Open(kSnapshotSlot, 0);
   ASSERT_TRUE(reader.ok() && (*reader)->Read(0, 0).ok());
   for (int minute = 0; minute < 40; ++minute) AdvanceTime(absl::Minutes(1));

@@ -73,7 +73,7 @@ TEST(AlarmsTest, SortsAlarmsByMemberAndFiltersByType) {
   EXPECT_THAT(ListAlarms(store, AlarmType::kCorrupt), ElementsAre(kCorruptOnNode1));
 }
 
-TEST(AlarmsTest, NoSpaceAlarmRejectsOnlyPuts) {
+TEST(AlarmsTest, NoSpaceAlarmBlocksPutsButNotReadsOrDeletes) {
   Store store;
   store.Put("a", "0");
   store.Put("b", "0");

@@ -114,7 +114,7 @@ class ReferenceModelTest : public ::testing::TestWithParam<uint64_t> {
     }
   }
 
-  // Compares all changes that a watch can request, reading them in pages of random size.
+  // Compares all changes that a watch can request. The changes are read in pages of random size.
   void CompareChanges(const ReadView& view) {
     std::vector<std::string> expected;
     const Revision first_revision = std::max<Revision>(1, model_.compact_revision() + 1);
@@ -132,8 +132,8 @@ class ReferenceModelTest : public ::testing::TestWithParam<uint64_t> {
     ASSERT_EQ(list.changes, expected);
   }
 
-  // A view may outlive a compaction. It must then return either the same result as before or
-  // kCompacted.
+  // A view may outlive a compaction. A read from that view must then return either the same result
+  // as before or kCompacted.
   void CompareOldView(const ReadView& view, const ReferenceModel& model) {
     for (Revision revision = std::max<Revision>(1, model.compact_revision());
          revision <= model.revision(); ++revision) {

@@ -59,7 +59,7 @@ TEST(ResponseSizeTest, KeysOnlyAndCountOnlyResponsesFitWithinSmallLimit) {
 }
 
 // The read scans all keys but returns only two.
-TEST(ResponseSizeTest, OnlyReturnedKeysOfSortedRangeCountTowardLimit) {
+TEST(ResponseSizeTest, SortedRangeCountsOnlyReturnedKeysTowardLimit) {
   Store store;
   Fill(store);
   const auto view = store.machine().View();
@@ -123,7 +123,7 @@ TEST(ResponseSizeTest, DeleteWithOversizedPrevKvsHasNoEffect) {
   EXPECT_EQ(std::get<DeleteRangeResponse>(delete_all(false).response).deleted, 200 + kKeyCount);
 }
 
-TEST(ResponseSizeTest, DropsResponsesThatCallbackRejects) {
+TEST(ResponseSizeTest, DropsResponseIfSizeCallbackReturnsFalse) {
   Store store;
   store.Put("a", "1");
   const std::string put = EncodeCommand(PutRequest{.key = "a", .value = "2", .prev_kv = true});

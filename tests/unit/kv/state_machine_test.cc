@@ -1,4 +1,4 @@
-// Tests the errors of individual commands and their effects on revisions and versions.
+// Tests individual commands: which errors they return and how they affect revisions and versions.
 #include "services/kv/state_machine.h"
 
 #include <gmock/gmock.h>
@@ -81,7 +81,7 @@ TEST(StateMachineTest, PutReturnsPrevKvOnlyWhenRequested) {
   EXPECT_EQ(put(true).prev_kv->version, 2);
 }
 
-TEST(StateMachineTest, IgnoreValueKeepsValueAndRequiresExistingKey) {
+TEST(StateMachineTest, PutWithIgnoreValueKeepsValueAndRequiresExistingKey) {
   Store store;
   const PutRequest ignore_value_put{.key = "a", .ignore_value = true};
   EXPECT_EQ(store.Apply(ignore_value_put).error, Error::kKeyNotFound);
@@ -102,7 +102,7 @@ TEST(StateMachineTest, ReportsUnknownLeaseBeforeMissingKey) {
   EXPECT_EQ(store.revision(), 1);
 }
 
-TEST(StateMachineTest, FailsOnUndecodableCommandWithoutApplyingSlot) {
+TEST(StateMachineTest, UndecodableCommandFailsAndLeavesSlotUnapplied) {
   Store store;
   const std::string put = EncodeCommand(PutRequest{.key = "a", .value = "1"});
   const SlotCommands slot{Slot(1), {put, "nonsense"}};

@@ -215,7 +215,7 @@ TEST_F(TxnTest, RejectedOperationAbortsWholeTxn) {
               test_case.error);
     EXPECT_EQ(store_.revision(), 4);
     EXPECT_EQ(*store_.machine().Hash(), hash_before);
-    // Operations in the branch that is not taken are not checked.
+    // Only the operations of the executed branch are checked.
     EXPECT_EQ(store_.Apply(TxnRequest{.failure = {test_case.operation}}).error, Error::kNone);
   }
 }

@@ -216,8 +216,8 @@ TEST_F(ClusterTest, DefragmentAfterCompactionReclaimsSpace) {
   EXPECT_LT(backend(0).Size().bytes, 2 * kValueBytes);
 }
 
-// RocksDB opens successfully despite corrupt blocks, so the corruption is found only when the log
-// is applied. Without a repair, the node would fail in the same way on every start.
+// RocksDB opens successfully despite corrupt blocks, so the node finds the corruption only when it
+// applies log entries. Without a repair, the node would fail in the same way on every start.
 TEST_F(ClusterTest, RestartRepairsCorruptionFoundDuringApply) {
   DefineCluster(3);
   StartAll();

@@ -97,8 +97,8 @@ TEST_F(DataDirTest, QuarantinesCorruptStateOnce) {
 }
 
 // A corrupt state directory is quarantined, that is, renamed to state.damaged-N. Old quarantined
-// directories are deleted so that repeated corruption does not fill the disk. However, none is
-// deleted while it may hold the only copy of the data.
+// directories are deleted so that repeated corruption does not fill the disk. However, a directory
+// is kept as long as it may hold the only copy of the data.
 TEST_F(DataDirTest, KeepsTwoNewestQuarantinedStatesAfterRecovery) {
   const auto list_quarantined_dirs = [&] {
     std::vector<std::string> names;
@@ -165,7 +165,7 @@ TEST_F(DataDirTest, RebuildsMissingState) {
   EXPECT_TRUE(Open().ok());
 }
 
-// The snapshot becomes corrupt after its download was marked complete. The node must detect the
+// The snapshot is corrupted after its download has been marked complete. The node must detect the
 // corruption before it truncates its log.
 TEST_F(DataDirTest, DiscardsSnapshotCorruptedBeforeInstallation) {
   ASSERT_TRUE(Open().ok());

@@ -1,8 +1,8 @@
 // Simulates a crash at every step of a snapshot installation, from the end of the download until
 // the old state has been deleted. Also simulates crashes during the restart that completes the
-// installation. Each crash leaves a crash image, which is the contents of the data directory at
-// that moment. The test opens each image as a restarting node would. Other tests simulate a
-// shutdown by stopping the snapshot receiver in the middle of an installation.
+// installation. Each crash leaves a "crash image": a copy of the data directory at that moment. The
+// test opens each image the way a node does on restart. Other tests simulate a shutdown by stopping
+// the snapshot receiver in the middle of an installation.
 //
 // The tests use the real storage engine, so a crash image is made by copying the directory. The
 // copy is equivalent to what SIGKILL leaves behind. Power loss is covered by
@@ -39,13 +39,13 @@ const paxos::Ballot kNewBallot{2, NodeId(3)};
 
 // Before the installation, the slots up to kAppliedSlot are applied, and those up to kDurableSlot
 // are also flushed. The log has a vote in every slot up to kLastVoteSlot and in the slots listed in
-// kVotedSlotsAfterSnapshot. The vote in kStaleVoteSlot is for a value that was not chosen.
+// kVoteSlotsAfterSnapshot. The vote in kStaleVoteSlot is for a value that was not chosen.
 constexpr Slot kDurableSlot(3);
 constexpr Slot kAppliedSlot(5);
 constexpr Slot kLastVoteSlot(8);
 constexpr Slot kStaleVoteSlot(7);
 constexpr Slot kSnapshotSlot(10);
-const std::vector<uint64_t> kVotedSlotsAfterSnapshot = {11, 12};
+const std::vector<uint64_t> kVoteSlotsAfterSnapshot = {11, 12};
 
 // A POSIX Env that skips syncs, since this test does not simulate power loss. Calls `before_change`
 // before every operation that modifies or syncs a file.
@@ -111,7 +111,8 @@ class HookedEnv final : public storage::Env {
   storage::Env* const posix_ = storage::Env::Posix();
 };
 
-// Copies a directory tree. Ignores file errors because the engine may be deleting obsolete files.
+// Copies a directory tree. Skips files that cannot be copied, because the engine may be deleting
+// obsolete files concurrently.
 void CopyTree(const fs::path& from, const fs::path& to) {
   fs::create_directory(to);
   for (const auto& entry : fs::directory_iterator(from)) {
@@ -187,7 +188,7 @@ class InstallCrashTest : public ::testing::Test {
           std::min(slot, kAppliedSlot)});
     };
     for (Slot slot(1); slot <= kLastVoteSlot; ++slot) vote(slot, kOldBallot);
-    for (const uint64_t slot : kVotedSlotsAfterSnapshot) vote(Slot(slot), kNewBallot);
+    for (const uint64_t slot : kVoteSlotsAfterSnapshot) vote(Slot(slot), kNewBallot);
     ASSERT_TRUE(node.log()->Append(records).ok());
     ASSERT_TRUE(node.log()->Sync().ok());
   }
@@ -248,7 +249,7 @@ class InstallCrashTest : public ::testing::Test {
       EXPECT_FALSE(fs::exists(node.state_storage().directories->incoming_dir()));
       EXPECT_EQ(recovered.votes_discarded_through, kSnapshotSlot);
       EXPECT_THAT(recovered.chosen, IsEmpty());
-      EXPECT_EQ(SlotsOf(recovered.accepted), kVotedSlotsAfterSnapshot);
+      EXPECT_EQ(SlotsOf(recovered.accepted), kVoteSlotsAfterSnapshot);
       EXPECT_TRUE(
           absl::IsOutOfRange(node.log()->ReadValues(kStaleVoteSlot, kStaleVoteSlot, 1000).status()))
           << "the stale vote could still be sent to a lagging member";
@@ -300,7 +301,7 @@ TEST_F(InstallCrashTest, RecoversOldOrNewStateWithAllVotes) {
   ASSERT_GE(mid_install_images.size(), 5)
       << "too few crashes between the end of the download and the directory swap";
 
-  // In the first image, the snapshot is complete but the log is not yet truncated. In the last
+  // In the first image, the download is complete but the log is not yet truncated. In the last
   // image, the log is truncated but the directories are not yet swapped.
   for (const std::string& interrupted_image :
        {mid_install_images.front(), mid_install_images.back()}) {

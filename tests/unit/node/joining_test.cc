@@ -23,12 +23,12 @@ using ::testing::IsEmpty;
 using ::testing::Pair;
 using ::testing::UnorderedElementsAre;
 
-using JoinResponseOr = absl::StatusOr<cluster::JoinResult>;
+using StatusOrJoinResult = absl::StatusOr<cluster::JoinResult>;
 
 const absl::Status kUnreachableError = absl::UnavailableError("connection refused");
 const absl::Status kNotMemberError = absl::NotFoundError("no member has these peer URLs");
 
-JoinResponseOr MakeJoinResponse(uint64_t member, uint64_t version) {
+StatusOrJoinResult MakeJoinResponse(uint64_t member, uint64_t version) {
   cluster::JoinResult response;
   response.cluster = ClusterId(0xc1);
   response.member = NodeId(member);
@@ -80,8 +80,8 @@ class JoiningTest : public ::testing::Test {
 
   const testing::TempDir dir_;
   NodeOptions options_;
-  std::map<std::string, JoinResponseOr> responses_ = {{"a:1", kUnreachableError},
-                                                      {"b:1", kUnreachableError}};
+  std::map<std::string, StatusOrJoinResult> responses_ = {{"a:1", kUnreachableError},
+                                                          {"b:1", kUnreachableError}};
   int retries_left_ = 3;
   bool stopped_ = false;
   std::function<void()> on_retry_ = [] {};
@@ -108,7 +108,8 @@ TEST_F(JoiningTest, AdoptsIdentityReportedByPeers) {
 TEST_F(JoiningTest, QueriesMembersConcurrently) {
   Event b_contacted;
   JoinCallbacks callbacks = MakeJoinCallbacks();
-  callbacks.request_join = [&](const Url& url, const std::vector<std::string>&) -> JoinResponseOr {
+  callbacks.request_join = [&](const Url& url,
+                               const std::vector<std::string>&) -> StatusOrJoinResult {
     if (url.address.host == "b") b_contacted.Notify();
     EXPECT_TRUE(b_contacted.WaitWithTimeout(absl::Seconds(20)));
     return MakeJoinResponse(7, 3);
@@ -237,9 +238,9 @@ TEST_F(JoiningTest, BootstrapMemberIgnoresClusterStateFlagOnRestart) {
   EXPECT_TRUE(identity->initial_configuration);
 }
 
-// The data directory belongs to a different cluster from the one that the flags define. The
-// mismatch is reported later, when the directory is opened.
-TEST_F(JoiningTest, NewClusterIgnoresIdentityInDataDirOfAnotherCluster) {
+// The flags define one cluster, but the data directory belongs to another. The mismatch is reported
+// later, when the directory is opened.
+TEST_F(JoiningTest, NewClusterIgnoresStoredIdentityOfAnotherCluster) {
   WriteDataDirIdentity(ClusterId(0xc1), NodeId(7));
   options_.join_existing = false;
   const auto identity = RunBootstrap();

@@ -16,7 +16,8 @@ class LeasesTest : public ClusterTest {
     });
   }
   // Grants a lease, retrying until the request is applied. Tolerates a "lease exists" error,
-  // because the response to an earlier, successful attempt may have been lost during an election.
+  // because an earlier attempt may have succeeded even though its response was lost during an
+  // election.
   void MustGrant(size_t i, int64_t id, int64_t ttl) {
     ASSERT_TRUE(testing::Await(kLongTimeout, [&] {
       const group::ProposeOutcome outcome = Propose(i, kv::LeaseGrantRequest{id, ttl});

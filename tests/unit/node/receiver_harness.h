@@ -148,13 +148,12 @@ class ReceiverHarness {
   Step step() const { return receiver_->step(); }
   bool is_finished() const { return result_.has_value(); }
 
-  // Returns the replica group that owns the applier. The group does no work unless the test runs it
-  // explicitly.
+  // Returns the replica group that owns the applier. The group runs only when the test drives it.
   group::GroupHarness& replica_group() { return group_; }
 
  private:
-  // A worker that runs one iteration at a time and may be woken from the transport's thread.
-  // ManualWorkers supports neither.
+  // Unlike ManualWorkers, this worker can run one iteration at a time and can be woken from the
+  // transport's thread.
   class SteppedWorker final : public group::Worker {
    public:
     explicit SteppedWorker(const Clock* clock) : clock_(clock) {}

@@ -85,7 +85,7 @@ TEST_F(ReconfigurationTest, MemberRemovedWhileOfflineStopsOnRestart) {
   EXPECT_TRUE(TakeExitStatus(offline_node).ok());
 }
 
-TEST_F(ReconfigurationTest, ErrorForNonMemberSuggestsMemberAdd) {
+TEST_F(ReconfigurationTest, StartupErrorOfNonMemberSuggestsMemberAdd) {
   DefineCluster(1);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   const size_t non_member = DefineJoiningNode();
@@ -156,8 +156,8 @@ TEST_F(ReconfigurationTest, LaggingMemberReceivesSnapshotAfterLogTruncation) {
   }
   ASSERT_NO_FATAL_FAILURE(StartAll());
   const size_t offline_node = (AwaitLeader() + 1) % 3;
-  // The node writes `control_file` when it receives a snapshot. That may take several rounds,
-  // because members check only about once per second whether they can truncate their logs.
+  // The node writes `control_file` when it receives a snapshot. Triggering a snapshot may take
+  // several rounds, because members try to truncate their logs only about once per second.
   const std::string control_file = options_[offline_node].data_dir + "/state-control";
   int round = 0;
   do {

@@ -1,4 +1,4 @@
-// Tests in-process clusters that are restored from a backup. A restored cluster must serve
+// Tests for in-process clusters that are restored from a backup. A restored cluster must serve
 // requests, recover lost members, and exclude members that were not restored from the same backup.
 #include "services/ctl/restore/restore.h"
 
@@ -59,8 +59,8 @@ TEST_F(RestoreTest, RestoredClusterServesReadsAndRecoversMembers) {
   for (size_t i = 0; i < 3; ++i) EXPECT_EQ(Get(i, "k"), "saved");
   EXPECT_EQ(MustPut(0, "new", "1"), 1003);
 
-  // The restored data is not in any log. A new member or one that has lost its state therefore
-  // needs a snapshot.
+  // The restored data is not in any log. A member therefore needs a snapshot if it is new or has
+  // lost its state.
   nodes_[1].reset();
   std::filesystem::remove_all(options_[1].data_dir + "/state");
   ASSERT_NO_FATAL_FAILURE(Start(1));

@@ -139,9 +139,9 @@ TEST_F(SnapshotFetchTest, RejectsSnapshotFromAnotherCluster) {
   EXPECT_FALSE(has_incoming_snapshot());
 }
 
-// In the slots that the snapshot covers, the log may hold values that were not chosen. The log must
-// therefore be truncated before the state is replaced. Otherwise, the node could send those stale
-// values to members that are catching up.
+// The log may hold stale values, which were never chosen, in slots that the snapshot covers. The
+// log must therefore be truncated before the state is replaced. Otherwise, the node could send
+// those stale values to members that are catching up.
 TEST_F(SnapshotFetchTest, KeepsStateWhenTruncationDoesNotComplete) {
   receiver_->BlockLogWriter();
   ASSERT_NO_FATAL_FAILURE(StartFetchAndRunUntil(Step::kTruncateLog));
@@ -265,7 +265,7 @@ TEST_F(SnapshotFetchTest, ResumesAfterConnectionFailure) {
   EXPECT_EQ(resume_position, failure_position);
 }
 
-// The fetch must time out so that the receiver can try another member whose disk works.
+// The fetch must time out so that the receiver can try another member.
 TEST_F(SnapshotFetchTest, TimesOutOnStalledSender) {
   ASSERT_NO_FATAL_FAILURE(StartStalledFetch());
   receiver_->AdvanceTime(absl::Seconds(29));
@@ -292,7 +292,7 @@ TEST_F(SnapshotFetchTest, WaitsForSlowSender) {
   EXPECT_TRUE(receiver_->FinishFetch().ok());
 }
 
-TEST_F(SnapshotFetchTest, FetchesFailAfterCancel) {
+TEST_F(SnapshotFetchTest, FetchFailsAfterCancel) {
   StartSender();
   receiver_->Cancel();
   EXPECT_TRUE(absl::IsCancelled(receiver_->Fetch().status()));
@@ -307,8 +307,8 @@ TEST_F(SnapshotFetchTest, CancelInterruptsStalledDownload) {
   EXPECT_TRUE(has_incoming_snapshot()) << "the partial download must be kept";
 }
 
-// An installation must not start after a cancellation. Its first step is to verify the entire
-// database, which would delay shutdown.
+// An installation begins by verifying the entire database. That would delay shutdown, so no
+// installation may start after Cancel().
 TEST_F(SnapshotFetchTest, CancelPreventsInstallation) {
   ASSERT_NO_FATAL_FAILURE(StartFetchAndRunUntil(Step::kVerify));
   receiver_->Cancel();

@@ -30,8 +30,8 @@ inline int FreePort() {
   return testing::FreePorts(1)[0];
 }
 
-// Nodes are numbered from 0. A test that expects a node to exit must call TakeExitStatus(). Any
-// other exit fails the test.
+// Nodes are numbered from 0. If a node exits, the test fails unless it calls TakeExitStatus() for
+// that node.
 class ClusterTest : public ::testing::Test {
  protected:
   ClusterTest() : log_(QuietLogOptions(), &clock_) {

@@ -69,8 +69,8 @@ TEST_P(ThreadsTest, DeliversAllPostedItems) {
   worker->Stop();
 }
 
-// An item that records the mailbox's backlog (the total cost of its unprocessed items) at the
-// moment when the item is moved into the mailbox.
+// An item whose move constructor records the mailbox's backlog, which is the total cost of the
+// unprocessed items.
 struct BacklogProbe {
   BacklogProbe(const group::Mailbox<BacklogProbe>* target, size_t* observed_backlog)
       : mailbox(target), backlog(observed_backlog) {}

@@ -35,9 +35,10 @@ TEST(TallyTest, RequiresMajorityOfDistinctVoters) {
   }
 }
 
-// Each log record has a chosen_through slot. After a restart, the logged values at or below that
-// slot are treated as chosen. The acceptor must therefore store its own chosen_through. The
-// leader's chosen_through may cover a slot in which this node accepted a value that was not chosen.
+// Each log record stores a chosen_through slot. After a restart, all logged values up to that slot
+// are treated as chosen. The acceptor must therefore store its own chosen_through. Storing the
+// leader's would be unsafe: in some of those slots, this node may have voted for a value that was
+// not chosen.
 TEST(AcceptorTest, RecordsItsOwnChosenThroughSlot) {
   Acceptor acceptor(Ballot(), {}, 100);
   const auto result =
@@ -101,7 +102,7 @@ TEST(CommandQueueTest, TakeReturnsWholeCommandsUpToBatchSize) {
   EXPECT_EQ(queue.bytes(), 0u);
 }
 
-TEST(CommandQueueTest, KeepOnlyFromDropsCommandsOfOtherNodes) {
+TEST(CommandQueueTest, DropsCommandsFromOtherNodes) {
   CommandQueue queue(10'000);
   queue.Push({{NodeId(1), 1}, "a"});
   queue.Push({{NodeId(2), 1}, "b"});

@@ -137,8 +137,8 @@ TEST(ProposerTest, RecoveryRequiresQuorumInEveryConfiguration) {
 }
 
 // A new member may restart with an old configuration that does not list it yet. It may then learn
-// that a later configuration is "sealed", which means that removed members are no longer needed.
-// The new member must not conclude that it has been removed.
+// that a later configuration is "sealed", which allows removed members to shut down. The new member
+// must not conclude that it is one of them.
 TEST(MembershipTest, LaggingMemberDoesNotConsiderItselfRemoved) {
   ReplicaHarness replica(4);
   EXPECT_FALSE(replica->status().removed) << "no heartbeat received yet";

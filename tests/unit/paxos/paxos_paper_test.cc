@@ -116,9 +116,9 @@ TEST(PaxosPaperTest, ValueIsChosenOnlyByMajority) {
   EXPECT_TRUE(proposer.OnAccepted(NodeId(3), Slot(1)));
 }
 
-// PMS 2.3 and P2b: a leader announces a "watermark", which means that all slots up to it are
-// chosen. A follower may have accepted a value in one of these slots. It may treat that value as
-// chosen only if it accepted the value at this leader's ballot.
+// PMS 2.3 and P2b: a leader announces that all slots up to a "watermark" are chosen. If a follower
+// has accepted a value in one of these slots, it may treat that value as chosen only if it accepted
+// the value at this leader's ballot.
 TEST(PaxosPaperTest, DoesNotLearnValueAcceptedAtAnotherBallot) {
   Acceptor acceptor = NewAcceptor();
   acceptor.OnAccept(AcceptOf(BallotOf(1), 1, "stale"), Slot());

@@ -1,7 +1,7 @@
 // Tests the collection of phase 1 promises. A promise "withholds" a vote if it says that the vote
 // may exist but does not include the value. For example, the value may have been lost or may not
-// fit in the message. The "barrier" is the no-op that a new leader proposes after the last slot
-// with a reported vote.
+// fit in the message. A new leader proposes a no-op, called the "barrier", just above the highest
+// slot for which a vote was reported.
 #include "services/paxos/promises.h"
 
 #include <gtest/gtest.h>
@@ -97,8 +97,8 @@ TEST(PromisesTest, ReportsChosenSlotAsWithheldIfAcceptorDidNotVote) {
   EXPECT_EQ(promise.withheld[0].bound, Ballot::Max());
 }
 
-// A promise must stay small even if slots with lost votes alternate with chosen slots thousands of
-// times.
+// Thousands of slots alternate between having a lost vote and being chosen. The promise must still
+// be small.
 TEST(PromisesTest, LimitsNumberOfWithheldRanges) {
   Acceptor acceptor(BallotOf(3), {}, 100);
   std::vector<UnknownVote> unknown_votes;
@@ -131,8 +131,8 @@ TEST(PromisesTest, VoteInLatePromiseAdvancesBarrier) {
   EXPECT_EQ(proposed_values, (std::vector<Value>{Value(), ValueOf("a"), Value()}));
 }
 
-// The promise reports votes only for the slots after slot 5. While the proposer's chosen_through is
-// 4, it knows neither the chosen value nor the votes in slot 5, so it must ignore the promise.
+// The promise reports votes only for slots 6 and above. As long as chosen_through is 4, the
+// proposer knows neither the chosen value nor the votes in slot 5, so it must ignore the promise.
 TEST(PromisesTest, IgnoresPromiseThatSkipsUnknownSlots) {
   const ConfigurationHistory configurations(kThreeVoters);
   Proposer proposer(&configurations, BallotOf(9), 128, 1 << 20);
@@ -188,8 +188,8 @@ TEST(PromisesTest, LeaderRequestsWithheldVotes) {
   ReplicaHarness leader(1, VoterState(BallotOf(1, 3)));
   while (leader->status().role != Role::kPreVoting) leader->Tick();
 
-  // The pre-vote takes one round trip. Each vote takes two more, one to fetch it and one to
-  // re-propose its value. The barrier is sent together with the last value.
+  // The pre-vote takes one round trip. Each withheld vote takes two more round trips: one to fetch
+  // the vote and one to re-propose its value. The barrier is sent together with the last value.
   for (int round_trip = 0; round_trip < 1 + 2 * kNumVotes; ++round_trip) {
     ASSERT_FALSE(leader->status().leader_serving) << round_trip;
     for (Message& message : leader.ProcessReady()) voter->Step(std::move(message));

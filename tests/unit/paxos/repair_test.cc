@@ -56,8 +56,8 @@ TEST(RepairTest, NewVoteReplacesLostVote) {
 }
 
 // A lost vote may have been part of the quorum that chose a value, and the leader may be the only
-// node that still knows that value. If the replica stopped reporting the loss and the leader
-// failed, that value could be overwritten.
+// node that still knows that value. If the replica stopped reporting the loss too early, and the
+// leader then failed, that value could be overwritten.
 TEST(RepairTest, ClearsLostVotesOnlyAfterCatchingUp) {
   RecoveredState recovered = VoterState(BallotOf(3));
   recovered.lost_through = BallotOf(3);
@@ -76,8 +76,8 @@ TEST(RepairTest, ClearsLostVotesOnlyAfterCatchingUp) {
   EXPECT_EQ(lost_through(), Ballot());
 }
 
-// A leader that has the same ballot as the lost votes has not run phase 1 since the loss. The
-// replica must therefore keep reporting the loss.
+// If the leader's ballot equals the ballot of the lost votes, the leader has not run phase 1 since
+// the loss. The replica must therefore keep reporting the loss.
 TEST(RepairTest, LeaderAtSameBallotDoesNotClearLostVotes) {
   RecoveredState recovered = VoterState(BallotOf(3));
   recovered.lost_through = BallotOf(3);

@@ -52,8 +52,8 @@ TEST(ReplicaTest, IgnoresBallotThatDoesNotBelongToSender) {
   EXPECT_EQ(replica->status().leader_ballot, Ballot());
 }
 
-// When a node loses its state, all members listed in its command-line flags may already have left
-// the cluster. It must therefore be able to catch up from any node that sends it a message.
+// By the time a node loses its state, all members listed in its command-line flags may have left
+// the cluster. The node must therefore be able to catch up from any peer that contacts it.
 TEST(ReplicaTest, AddsSenderToContactsWhenStateIsMissing) {
   RecoveredState empty_state;
   empty_state.contacts = {NodeId(2)};
@@ -112,9 +112,9 @@ TEST(ReplicaTest, ReadRequestFromFollowerConfirmsLeadership) {
   EXPECT_EQ(count_replies(4, {ballot, 4, true}), 0u) << "the sender is not a voter";
 }
 
-// A node reports in its promise that some slots are chosen. It then fails, and no other node has
-// those values. A quorum keeps acknowledging heartbeats, but the leader can never serve requests
-// and must step down.
+// A follower's promise says that some slots are chosen. The follower then fails, and no other node
+// has the values of those slots. A quorum keeps acknowledging heartbeats, but the leader can never
+// serve requests and must step down.
 TEST(ReplicaTest, LeaderStepsDownWhenCatchUpStalls) {
   ReplicaHarness replica(1);
   const Ballot ballot =

@@ -59,7 +59,7 @@ TEST(JoinCallTest, ReturnsIdsOfKnownMember) {
       RequestJoin(a.url(), nullptr, {"http://other:1"}, kPeerTestTimeout).status()));
 }
 
-TEST(JoinCallTest, ResolvesNamesAndReportsConnectErrors) {
+TEST(JoinCallTest, ResolvesHostnamesAndReportsConnectionErrors) {
   PeerNode a(1);
   const Url hostname_url{"http", {"localhost", a.transport().port()}};
   EXPECT_TRUE(RequestJoin(hostname_url, nullptr, {"http://known:1"}, kPeerTestTimeout).ok());

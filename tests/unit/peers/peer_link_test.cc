@@ -201,7 +201,7 @@ TEST(PeerLinkTest, HungDnsLookupDoesNotBlockOtherPeersOrShutdown) {
   unblock_lookup->Notify();
 }
 
-TEST(PeerLinkTest, ReportsChangedErrorMessageWithSameStatusCode) {
+TEST(PeerLinkTest, ReportsNewErrorEvenIfStatusCodeIsUnchanged) {
   const auto lookup_succeeds = std::make_shared<std::atomic<bool>>(true);
   PeerNode a(1, [&](PeerTransportOptions& options) {
     options.resolver = [=](const std::string&) -> NameLookup::Result {

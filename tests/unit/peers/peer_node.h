@@ -1,5 +1,5 @@
-// A test node that runs a peer transport in the test process and records the messages and events
-// that it receives.
+// A test node that runs a peer transport in the test process. The node records incoming messages
+// and events.
 #ifndef SYNOD_TESTS_UNIT_PEERS_PEER_NODE_H_
 #define SYNOD_TESTS_UNIT_PEERS_PEER_NODE_H_
 
@@ -90,7 +90,8 @@ class PeerNode {
     return mutex_.AwaitWithTimeout(absl::Condition(&is_satisfied), kPeerTestTimeout);
   }
 
-  // These methods wait until a blocking hash call has started or has been canceled, respectively.
+  // These methods wait for the start or the cancellation of a hash call that blocks (see
+  // kStoreHash).
   bool AwaitHashing() const { return hash_started_.WaitWithTimeout(kPeerTestTimeout); }
   bool AwaitHashCanceled() const { return hash_canceled_.WaitWithTimeout(kPeerTestTimeout); }
 

@@ -162,9 +162,9 @@ TEST(AcceptorLogCrashTest, AcknowledgedRecordsSurviveRepeatedCrashes) {
   EXPECT_GT(failure_count, 200) << "too few crash points were reached";
 }
 
-// Opens the log, promises a ballot and closes the log. The log keeps two copies of its manifest. To
-// make each copy span several sectors, this function also stores many peer incarnations. All of
-// these sectors change in every round.
+// Opens the log, promises a ballot and closes the log. Also stores enough peer incarnations to make
+// each of the log's two manifest copies span several sectors. All of these sectors change in every
+// round.
 absl::Status WritePromiseForRound(Env& env, uint64_t round) {
   AcceptorLogOptions options = Options();
   options.segment_bytes = 16 << 10;
@@ -180,17 +180,17 @@ absl::Status WritePromiseForRound(Env& env, uint64_t round) {
 // risk is that the power loss tears both copies of the manifest: the copy that the first process
 // left in the page cache and the copy that the second process was writing.
 TEST(AcceptorLogCrashTest, ConsecutiveCrashesCorruptAtMostOneManifestCopy) {
-  bool first_finished = false;
-  for (uint64_t first_crash_point = 1; !first_finished; ++first_crash_point) {
-    bool second_finished = false;
-    for (uint64_t second_crash_point = 1; !second_finished; ++second_crash_point) {
+  bool first_write_succeeded = false;
+  for (uint64_t first_crash_point = 1; !first_write_succeeded; ++first_crash_point) {
+    bool second_write_succeeded = false;
+    for (uint64_t second_crash_point = 1; !second_write_succeeded; ++second_crash_point) {
       FaultEnv env;
       ASSERT_TRUE(WritePromiseForRound(env, 1).ok());
       env.FailFrom(first_crash_point);
-      first_finished = WritePromiseForRound(env, 2).ok();
+      first_write_succeeded = WritePromiseForRound(env, 2).ok();
       env.RestartProcess();
       env.FailFrom(second_crash_point);
-      second_finished = WritePromiseForRound(env, 3).ok();
+      second_write_succeeded = WritePromiseForRound(env, 3).ok();
       Random random(100 * first_crash_point + second_crash_point);
       env.PowerCycle(random);
       const absl::Status status = WritePromiseForRound(env, 4);

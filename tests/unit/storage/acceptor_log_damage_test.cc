@@ -103,8 +103,9 @@ TEST_F(AcceptorLogDamageTest, LosingLearnedRecordDoesNotLoseVote) {
   EXPECT_TRUE(absl::IsOutOfRange(log->ReadValues(Slot(12), Slot(12), 1).status()));
 }
 
-// If a whole batch is lost, it may have held a vote in a slot whose value the node learned later.
-TEST_F(AcceptorLogDamageTest, LosingLearnedRecordReportsVoteInEarlierLostBatch) {
+// A whole batch is lost, and it may have contained a vote in slot 5. The node then learns the value
+// of that slot. If the learned record is lost too, the log must report the vote as unknown again.
+TEST_F(AcceptorLogDamageTest, ReportsLostVoteAgainIfLearnedRecordIsAlsoLost) {
   ASSERT_TRUE(env_.Remove(RecordsFile(1)).ok());
   ASSERT_TRUE(env_.Remove(IdentifiersFile(1)).ok());
   auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
@@ -148,9 +149,9 @@ TEST_F(AcceptorLogDamageTest, SupersededRecordIsNotReportedLost) {
 
 // Each record has an identifier, which is stored in a separate file and proves that the record was
 // synced. A power loss may drop the identifiers. Even then, the existence of a later batch proves
-// that the earlier batches were synced. Only corruption in the last batch is indistinguishable from
-// a torn write.
-TEST_F(AcceptorLogDamageTest, WithoutIdentifiersOnlyLossOfLastBatchIsUndetected) {
+// that the earlier batches were synced. Corruption can therefore be mistaken for a torn write only
+// in the last batch.
+TEST_F(AcceptorLogDamageTest, DetectsLossWithoutIdentifiersExceptInLastBatch) {
   std::string& identifiers = env_.Contents(IdentifiersFile(3));
   identifiers.assign(identifiers.size(), '\0');
   LogModel model_without_last_batch = model_;

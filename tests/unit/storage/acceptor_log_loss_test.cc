@@ -158,7 +158,7 @@ TEST_F(AcceptorLogLossTest, ReadsAllZeroValueFromUnreadableSector) {
   EXPECT_TRUE(outcome->intact);
 }
 
-// The last batch of a damaged segment may be readable during recovery even though it has not
+// During recovery, the last batch of a damaged segment may be readable even though it has not
 // reached the disk. Recovery cannot rewrite the batch to make it durable, because a damaged segment
 // is never written again. If the batch is lost later, the log must detect the loss.
 TEST_F(AcceptorLogLossTest, DetectsLossOfLastBatchInDamagedSegment) {
@@ -235,9 +235,9 @@ TEST_F(AcceptorLogLossTest, DoesNotReturnValuesCorruptedAfterOpen) {
   EXPECT_EQ(read(6)->size(), 3);
 }
 
-// When batches are lost, a vote logged before them is suspect, because they may have contained a
-// newer vote for the same slot. The vote must stay suspect across restarts and later promises,
-// until the log is repaired.
+// A lost batch may have contained a newer vote for any slot, so a vote that was logged before that
+// batch is suspect. The vote must stay suspect across restarts and later promises, until the log is
+// repaired.
 TEST_F(AcceptorLogLossTest, SuspectVoteStaysSuspectAfterRestart) {
   ASSERT_TRUE(env_.Remove(RecordsFile(3)).ok());
   ASSERT_TRUE(env_.Remove(IdentifiersFile(3)).ok());
@@ -256,8 +256,8 @@ TEST_F(AcceptorLogLossTest, SuspectVoteStaysSuspectAfterRestart) {
   EXPECT_EQ(bounds(), initial_bounds);
 }
 
-// A RepairedRecord declares that the preceding LearnedRecords have replaced the lost votes. If it
-// became durable before they did, a crash could leave a log that has lost votes but no longer
+// A RepairedRecord declares that the preceding LearnedRecords have replaced the lost votes. If the
+// RepairedRecord became durable first, a crash could leave a log that has lost votes but no longer
 // reports the loss.
 TEST_F(AcceptorLogLossTest, RepairIsDurableOnlyAfterPrecedingRecords) {
   ASSERT_TRUE(env_.Remove(RecordsFile(3)).ok());

@@ -89,7 +89,7 @@ TEST_F(AcceptorLogOpenTest, StaleManifestIsDataLoss) {
   EXPECT_EQ(OpenStatus(Options()).code(), absl::StatusCode::kDataLoss);
 }
 
-TEST_F(AcceptorLogOpenTest, PersistsMayVoteAndIncarnations) {
+TEST_F(AcceptorLogOpenTest, PersistsVotingPermissionAndIncarnations) {
   Open();
   EXPECT_EQ(log_->incarnation(), 0x1257);
   EXPECT_FALSE(log_->State().may_vote);
@@ -111,7 +111,7 @@ TEST_F(AcceptorLogOpenTest, PersistsMayVoteAndIncarnations) {
   EXPECT_EQ(log_->State().incarnations, incarnations);
 }
 
-TEST_F(AcceptorLogOpenTest, UnsupportedFormatVersionErrorIncludesFileName) {
+TEST_F(AcceptorLogOpenTest, ErrorForUnsupportedFormatIncludesFileName) {
   Open();
   WriteSlots(1, 3);
   log_.reset();
@@ -199,9 +199,9 @@ TEST_F(AcceptorLogOpenTest, ReusesFreedSegmentsOnFullDisk) {
   EXPECT_FALSE(log_->low_on_space());
 }
 
-// The manifest is preallocated, so a write to it can run out of space only if the file was damaged.
-// The pending updates cannot be trusted after such a failure, so the log keeps returning an error
-// until a restart rewrites the manifest.
+// The manifest is preallocated, so writing it can fail for lack of space only if the file is
+// damaged. The pending updates cannot be trusted after such a failure, so the log keeps returning
+// an error until a restart rewrites the manifest.
 TEST_F(AcceptorLogOpenTest, ManifestWriteFailureOnFullDiskIsFatal) {
   Open();
   env_.SetFull(true);

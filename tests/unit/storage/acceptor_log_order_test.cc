@@ -87,9 +87,9 @@ TEST(AcceptorLogOrderTest, RepairsCorruptManifestCopyBeforeRewritingIntactCopy) 
   }
 }
 
-// The slot and ballot of each record are also stored in a separate file, the identifiers file. It
-// is synced when the segment is full. From then on, the log can determine the slot and ballot of an
-// unreadable record.
+// The slot and ballot of each record are also stored in a separate file, the identifiers file. That
+// file is synced when the log segment is full. From then on, the log can determine the slot and
+// ballot of an unreadable record.
 TEST(AcceptorLogOrderTest, IdentifiersOfFullSegmentSurvivePowerLoss) {
   for (uint64_t seed = 0; seed < kNumSeeds; ++seed) {
     FaultEnv env;

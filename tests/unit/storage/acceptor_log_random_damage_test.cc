@@ -133,8 +133,9 @@ class RandomDamageScenario {
     const auto log = Open(env_);
     ASSERT_NE(log, nullptr);
     const LogState state = log->State();
-    std::map<uint64_t, paxos::Ballot> unknown_bounds;
-    for (const auto& vote : state.unknown_votes) unknown_bounds[vote.slot.value()] = vote.bound;
+    std::map<uint64_t, paxos::Ballot> unknown_vote_bounds;
+    for (const auto& vote : state.unknown_votes)
+      unknown_vote_bounds[vote.slot.value()] = vote.bound;
     std::map<uint64_t, paxos::AcceptedValue> recovered;
     const std::vector<paxos::AcceptedValue> values = log->ReadAbove(Slot()).value();
     for (const paxos::AcceptedValue& value : values) recovered[value.slot.value()] = value;
@@ -150,16 +151,16 @@ class RandomDamageScenario {
       }
       ++num_lost_values_;
       const bool is_reported =
-          unknown_bounds.contains(slot) && unknown_bounds[slot] >= newest.ballot;
-      // A loss may go unreported only if it affects both the last batch and that batch's entries in
-      // the .ids file (see docs/storage.md).
+          unknown_vote_bounds.contains(slot) && unknown_vote_bounds[slot] >= newest.ballot;
+      // A lost value may go unreported only if both the last batch and its entries in the .ids file
+      // are damaged (see docs/storage.md).
       EXPECT_TRUE(is_reported || state.lost_through == state.promised || IsInLastBatch(slot))
           << "slot " << slot << " was silently lost";
     }
     for (const auto& [slot, value] : recovered) {
       // Every value that recovery treats as chosen must be the chosen value.
       const bool is_treated_as_chosen =
-          slot <= state.chosen_hint.value() && !unknown_bounds.contains(slot);
+          slot <= state.chosen_hint.value() && !unknown_vote_bounds.contains(slot);
       if (is_treated_as_chosen) {
         EXPECT_EQ(value.value.Commands()[0].id.sequence, chosen_values_[slot])
             << "slot " << slot << ", hint " << state.chosen_hint;
@@ -170,7 +171,7 @@ class RandomDamageScenario {
     EXPECT_LE(state.chosen_hint.value(), chosen_through_);
     // Every slot up to the chosen hint must be either readable or reported as unknown.
     for (uint64_t slot = 1; slot <= state.chosen_hint.value(); ++slot) {
-      EXPECT_TRUE(recovered.contains(slot) || unknown_bounds.contains(slot)) << slot;
+      EXPECT_TRUE(recovered.contains(slot) || unknown_vote_bounds.contains(slot)) << slot;
     }
   }
 

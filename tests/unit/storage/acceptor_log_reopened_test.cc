@@ -1,8 +1,8 @@
 // Tests reopened slots. A slot is reopened if its chosen value was lost to corruption and the node
 // then voted in the slot again. Such a vote is legal, for example in response to a delayed message
-// from a deposed leader. The log's "chosen hint" records that all slots up to a certain slot are
-// chosen. Because the hint was written before the new vote, it does not imply that this vote's
-// value was chosen.
+// from a deposed leader. The log stores a "chosen hint", which says that all slots up to a certain
+// slot are chosen. The hint was written before the new vote, so it does not prove that the newly
+// accepted value was chosen.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

@@ -89,7 +89,7 @@ TEST_F(AcceptorLogTest, OneSyncCoversSeveralAppends) {
       << "no sync is needed if no records are pending";
 }
 
-TEST_F(AcceptorLogTest, ReadValuesStopsAtGapOrByteLimitOrLastSlot) {
+TEST_F(AcceptorLogTest, ReadValuesStopsAtGapByteLimitOrLastSlot) {
   Open();
   for (const uint64_t slot : {1, 2, 3, 5, 6}) Write({Accepted(slot, 1, ValueOf(slot, 1000))});
   EXPECT_THAT(SlotsOf(log_->ReadValues(Slot(1), Slot(9), 1 << 20)), ElementsAre(1, 2, 3));

@@ -269,7 +269,7 @@ TEST(FaultEnvTest, ModifiedContentsSurviveRestartAndAreDurableInClone) {
   EXPECT_EQ(disk.Contents("d/f")[0], 'b');
 }
 
-TEST(FaultEnvTest, PowerLossThatUndoesFileRemovalAlsoRestoresDirectory) {
+TEST(FaultEnvTest, PowerLossRestoresDirectoryAlongWithRemovedFile) {
   int num_restored = 0;
   for (uint64_t seed = 1; seed <= 50; ++seed) {
     FaultEnv disk;

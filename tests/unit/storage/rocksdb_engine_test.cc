@@ -51,7 +51,7 @@ TEST_F(RocksdbEngineTest, VerificationReadsEveryTableUnlessCanceled) {
   EXPECT_EQ(poll_count, kNumTables + 1);
 }
 
-TEST_F(RocksdbEngineTest, RejectsSecondOpenOfDirectory) {
+TEST_F(RocksdbEngineTest, RejectsDirectoryThatIsAlreadyOpen) {
   const auto engine = OpenRocksdbEngine(Options());
   ASSERT_TRUE(engine.ok()) << engine.status();
   const absl::Status second_open_status = OpenRocksdbEngine(Options()).status();

@@ -1,7 +1,7 @@
 // Kills a process while its RocksDB engine is writing and flushing in the background.
 //
 // This test has its own binary because RocksDB's threads do not survive a fork. The parent never
-// opens the engine. Child processes perform both the writes and the verification.
+// opens the engine. Both the writes and the verification run in child processes.
 #include <gtest/gtest.h>
 #include <signal.h>
 #include <sys/wait.h>

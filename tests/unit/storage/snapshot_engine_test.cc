@@ -16,7 +16,7 @@
 namespace synod::storage {
 namespace {
 
-const ClusterId kEngineCluster(7);
+const ClusterId kTestClusterId(7);
 
 void Put(Engine& engine, const std::string& key, const std::string& value) {
   const auto batch = engine.NewBatch();
@@ -40,7 +40,7 @@ void Fill(Engine& engine, int first, int last) {
 // Transfers the checkpoint in `dir` to the incoming directory of `dirs`.
 void Transfer(Env& sender_env, const std::string& dir, Env& receiver_env, StateDirectories& dirs,
               Slot slot) {
-  const auto snapshot = DescribeSnapshot(&sender_env, dir, kEngineCluster, slot).value();
+  const auto snapshot = DescribeSnapshot(&sender_env, dir, kTestClusterId, slot).value();
   auto download = SnapshotDownload::Start(&receiver_env, &dirs, snapshot).value();
   while (const auto position = download->next()) {
     const auto chunk =
@@ -120,8 +120,8 @@ TEST(SnapshotEngineTest, MemoryEngineOpensDownloadedSnapshot) {
   EXPECT_EQ(Get(*engine, Column::kCurrent, "key905"), "");
 }
 
-// A file may become corrupt after its download has been verified. The engine must then fail to
-// open.
+// A downloaded file may become corrupt after it has been verified. Opening the engine must then
+// fail.
 TEST(SnapshotEngineTest, MemoryEngineRejectsCorruptFiles) {
   FaultEnv env;
   auto sender = OpenMemoryEngine(std::make_shared<MemoryDisk>(&env), "state").value();

@@ -247,7 +247,7 @@ TEST_F(SnapshotTest, ResumesInterruptedDownload) {
   EXPECT_EQ(ReadFiles(env_, dirs->active_dir()), snapshot_files_);
 }
 
-TEST_F(SnapshotTest, VerifyingExistingFilesCanBeCanceled) {
+TEST_F(SnapshotTest, VerificationOfExistingFilesCanBeCanceled) {
   auto dirs = StateDirectories::Open(&env_, "data").value();
   ASSERT_TRUE(Fetch(*SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value()).ok());
   int poll_count = 0;
@@ -269,7 +269,7 @@ TEST_F(SnapshotTest, NewSnapshotReplacesPartialDownload) {
   EXPECT_TRUE(ReadFiles(env_, dirs->incoming_dir()).empty());
 }
 
-TEST_F(SnapshotTest, RestartingDownloadClearsCompleteFlag) {
+TEST_F(SnapshotTest, RestartedDownloadIsNoLongerMarkedComplete) {
   auto dirs = StateDirectories::Open(&env_, "data").value();
   auto download = SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value();
   ASSERT_TRUE(Fetch(*download).ok());

@@ -54,7 +54,7 @@ class HubModelTest : public ::testing::TestWithParam<uint64_t> {
     // The event as text. It omits prev_kv, because a compaction may remove the previous version
     // before the change is read.
     std::string text;
-    bool may_be_missing;  // Overwritten later in the same revision, and since compacted.
+    bool may_be_missing;  // Overwritten within its revision, which is now compacted.
   };
   std::vector<ExpectedEvent> ExpectedEventsFor(const WatchRequest& request) const {
     const kv::KeyRange range{request.key, request.range_end};
@@ -102,8 +102,9 @@ class HubModelTest : public ::testing::TestWithParam<uint64_t> {
   kv::RandomRequests requests_{random_.Fork()};
   kv::ReferenceModel model_;
   kv::Store store_{{.cache_bytes = 700, .max_bucket_keys = 2, .large_value_threshold = 1}};
-  // The hub reads changes in pages. These small limits make the pages end at arbitrary points. They
-  // also make some revisions exceed the size limit for up-to-date watchers.
+  // The hub reads changes in pages. These small limits make the pages end at arbitrary points. Some
+  // revisions also exceed max_synced_revision_bytes, the size limit for delivery to up-to-date
+  // watchers.
   Hub hub_{EncodeText,
            {.target_page_changes = 1 + random_.Below(4),
             .max_page_changes = 4,

@@ -33,7 +33,7 @@ class HubTest : public ::testing::Test {
     while (hub_.RunOnce(*store_.machine().View()) == Hub::RunResult::kMore) ++iterations;
     return iterations;
   }
-  std::vector<std::string> RunAndReceive() {
+  std::vector<std::string> RunAndTakeResponses() {
     RunUntilIdle();
     return stream_.TakeResponses();
   }
@@ -50,10 +50,11 @@ TEST_F(HubTest, NotifiesMatchingWatchers) {
   Watch({.id = 4});  // As in etcd, an empty key means the smallest key.
   store_.Put("a", "1");
   store_.Put("aa", "2");
-  EXPECT_THAT(RunAndReceive(), UnorderedElementsAre("1: put a=1@2/c2/v1/l0",
-                                                    "2: put a=1@2/c2/v1/l0, put aa=2@3/c3/v1/l0"));
+  EXPECT_THAT(
+      RunAndTakeResponses(),
+      UnorderedElementsAre("1: put a=1@2/c2/v1/l0", "2: put a=1@2/c2/v1/l0, put aa=2@3/c3/v1/l0"));
   store_.Put("c", "3");
-  EXPECT_THAT(RunAndReceive(), ElementsAre("3: put c=3@4/c4/v1/l0"));
+  EXPECT_THAT(RunAndTakeResponses(), ElementsAre("3: put c=3@4/c4/v1/l0"));
 }
 
 TEST_F(HubTest, AppliesFiltersAndPrevKv) {
@@ -62,8 +63,9 @@ TEST_F(HubTest, AppliesFiltersAndPrevKv) {
   Watch({.id = 2, .key = "a", .include_deletes = false});
   store_.Put("a", "2");
   store_.Delete("a");
-  EXPECT_THAT(RunAndReceive(), UnorderedElementsAre("1: delete a=@4/c0/v0/l0 was a=2@3/c2/v2/l0",
-                                                    "2: put a=2@3/c2/v2/l0"));
+  EXPECT_THAT(
+      RunAndTakeResponses(),
+      UnorderedElementsAre("1: delete a=@4/c0/v0/l0 was a=2@3/c2/v2/l0", "2: put a=2@3/c2/v2/l0"));
 }
 
 TEST_F(HubTest, StartsAtPastAndFutureRevisions) {
@@ -72,12 +74,13 @@ TEST_F(HubTest, StartsAtPastAndFutureRevisions) {
   Watch({.id = 1, .key = "a", .start_revision = 2});
   Watch({.id = 2, .key = "a", .start_revision = 3});
   Watch({.id = 3, .key = "a", .start_revision = 5});
-  EXPECT_THAT(RunAndReceive(), UnorderedElementsAre("1: put a=1@2/c2/v1/l0, put a=2@3/c2/v2/l0",
-                                                    "2: put a=2@3/c2/v2/l0"));
+  EXPECT_THAT(
+      RunAndTakeResponses(),
+      UnorderedElementsAre("1: put a=1@2/c2/v1/l0, put a=2@3/c2/v2/l0", "2: put a=2@3/c2/v2/l0"));
   store_.Put("a", "3");
-  EXPECT_THAT(RunAndReceive(), SizeIs(2));
+  EXPECT_THAT(RunAndTakeResponses(), SizeIs(2));
   store_.Put("a", "4");
-  EXPECT_THAT(RunAndReceive(), SizeIs(3));
+  EXPECT_THAT(RunAndTakeResponses(), SizeIs(3));
 }
 
 TEST_F(HubTest, AssignsUnusedIds) {
@@ -91,26 +94,26 @@ TEST_F(HubTest, AssignsUnusedIds) {
   EXPECT_TRUE(hub_.Cancel(&stream_, 1));
   EXPECT_FALSE(hub_.Cancel(&stream_, 1));
   store_.Put("a", "1");
-  EXPECT_THAT(RunAndReceive(), SizeIs(2));
+  EXPECT_THAT(RunAndTakeResponses(), SizeIs(2));
 }
 
 TEST_F(HubTest, RequestedProgressNotificationFollowsAllPendingEvents) {
   hub_.RequestProgress(&stream_);
-  EXPECT_THAT(RunAndReceive(), IsEmpty()) << "the stream has no watchers";
+  EXPECT_THAT(RunAndTakeResponses(), IsEmpty()) << "the stream has no watchers";
   Watch({.id = 1, .key = "a"});
   hub_.RequestProgress(&stream_);
-  EXPECT_THAT(RunAndReceive(), ElementsAre("-1: progress 1"))
+  EXPECT_THAT(RunAndTakeResponses(), ElementsAre("-1: progress 1"))
       << "idle watchers must also be notified";
   store_.Put("a", "1");
   hub_.RequestProgress(&stream_);
-  EXPECT_THAT(RunAndReceive(), ElementsAre("1: put a=1@2/c2/v1/l0", "-1: progress 2"));
+  EXPECT_THAT(RunAndTakeResponses(), ElementsAre("1: put a=1@2/c2/v1/l0", "-1: progress 2"));
 
   Watch({.id = 2, .key = "a", .start_revision = 2});
   hub_.RequestProgress(&stream_);
-  EXPECT_THAT(RunAndReceive(), ElementsAre("2: put a=1@2/c2/v1/l0", "-1: progress 2"));
+  EXPECT_THAT(RunAndTakeResponses(), ElementsAre("2: put a=1@2/c2/v1/l0", "-1: progress 2"));
   Watch({.id = 3, .key = "a", .start_revision = 9});
   hub_.RequestProgress(&stream_);
-  EXPECT_THAT(RunAndReceive(), IsEmpty())
+  EXPECT_THAT(RunAndTakeResponses(), IsEmpty())
       << "the reported revision would precede the start revision of watcher 3 (etcd#20221)";
 }
 
@@ -119,11 +122,11 @@ TEST_F(HubTest, SendsPeriodicProgressOnlyToIdleWatchers) {
   Watch({.id = 2, .key = "b", .progress_notify = true});
   Watch({.id = 3, .key = "c"});
   store_.Put("a", "1");
-  RunAndReceive();
+  RunAndTakeResponses();
   hub_.OnProgressTimer(&stream_);
-  EXPECT_THAT(RunAndReceive(), ElementsAre("2: progress 2"));
+  EXPECT_THAT(RunAndTakeResponses(), ElementsAre("2: progress 2"));
   hub_.OnProgressTimer(&stream_);
-  EXPECT_THAT(RunAndReceive(), ElementsAre("1: progress 2", "2: progress 2"));
+  EXPECT_THAT(RunAndTakeResponses(), ElementsAre("1: progress 2", "2: progress 2"));
 }
 
 TEST_F(HubTest, ExpensiveWatchersOfOneUserDoNotDelayOtherUsers) {
@@ -173,8 +176,9 @@ TEST_F(HubTest, FullStreamDoesNotBlockOtherStreams) {
 
   stream_.capacity = 100;
   hub_.Resume(&stream_);
-  EXPECT_THAT(RunAndReceive(), UnorderedElementsAre("1: put a=2@3/c2/v2/l0",
-                                                    "2: put a=1@2/c2/v1/l0, put a=2@3/c2/v2/l0"));
+  EXPECT_THAT(
+      RunAndTakeResponses(),
+      UnorderedElementsAre("1: put a=2@3/c2/v2/l0", "2: put a=1@2/c2/v1/l0, put a=2@3/c2/v2/l0"));
   hub_.Close(&fast_stream);
 }
 
@@ -220,7 +224,7 @@ TEST_F(HubTest, CancelsWatchersBelowCompactRevision) {
   ASSERT_EQ(store_.Compact(6), kv::Error::kNone);
   stream_.capacity = 100;
   hub_.Resume(&stream_);
-  EXPECT_THAT(RunAndReceive(), ElementsAre("1: compacted 6"));
+  EXPECT_THAT(RunAndTakeResponses(), ElementsAre("1: compacted 6"));
   hub_.Close(&late_stream);
 }
 
@@ -250,7 +254,8 @@ TEST_F(HubTest, BulkDeleteIsAtomicAndDoesNotBlockOtherStreams) {
   ASSERT_EQ(store_.Compact(3), kv::Error::kNone);
   Watch({.id = 2, .key = "k", .range_end = "l", .start_revision = 3});
   Watch({.id = 3, .key = "o", .start_revision = 3});
-  EXPECT_THAT(RunAndReceive(), UnorderedElementsAre("2: compacted 4", "3: put o=1@4/c4/v1/l0"));
+  EXPECT_THAT(RunAndTakeResponses(),
+              UnorderedElementsAre("2: compacted 4", "3: put o=1@4/c4/v1/l0"));
   hub_.Close(&other_stream);
 }
 
@@ -277,11 +282,11 @@ TEST_F(HubTest, OversizedRevisionCancelsOnlyAffectedWatcher) {
 
 // By default, gRPC clients reject messages larger than 4 MiB. A response with historical events
 // must stay within that limit, unless a single revision exceeds it.
-TEST_F(HubTest, SendsLargeRevisionsSeparately) {
+TEST_F(HubTest, SendsLargeRevisionsInSeparateResponses) {
   store_.Put("a", "0");
   for (int i = 0; i < 4; ++i) store_.Put("a", std::string(1'200'000, 'x'));
   Watch({.id = 1, .key = "a", .start_revision = 2});
-  EXPECT_THAT(RunAndReceive(), SizeIs(4));
+  EXPECT_THAT(RunAndTakeResponses(), SizeIs(4));
   EXPECT_THAT(stream_.events_by_watcher[1], SizeIs(5));
 }
 

@@ -31,7 +31,7 @@ struct ModelRange {
   }
 };
 
-// The index is a tree that is balanced by random node priorities. If the priorities were
+// The index is a tree that uses random node priorities to stay balanced. If the priorities were
 // predictable, these keys would make the tree degenerate into a linked list, and every operation
 // would recurse through the entire list.
 TEST(RangeIndexTest, StaysBalancedWithAdversarialKeys) {

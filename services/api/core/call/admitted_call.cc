@@ -14,8 +14,8 @@ namespace {
 // Maximum decompressed message size for callers that are admitted without credentials.
 constexpr size_t kMaxAnonymousMessageBytes = 64 << 10;
 
-// Admission may use at most this fraction of the client's timeout, so that a rejection reaches the
-// client before its deadline.
+// Deciding whether to admit a call may take at most this fraction of the client's timeout, so that
+// a rejection reaches the client before its deadline.
 constexpr double kAdmissionTimeoutFraction = 0.8;
 
 // Returns whether anyone may call `method`. Credentials are ignored for these methods, because

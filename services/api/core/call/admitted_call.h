@@ -1,13 +1,13 @@
-// Base class of all etcd API calls. It admits or rejects a call based only on the call's metadata.
-// The decision is made before any message is decompressed or parsed, and before the method reserves
-// any resources.
+// Base class of all etcd API calls. It admits or rejects a call, using only the gRPC metadata. The
+// decision is made before any message is decompressed or parsed, and before the method reserves any
+// resources.
 //
 // Admission authenticates the caller and determines which client is charged for the call's
 // resources. Authorization depends on the request, so it is left to each method (see authorizer.h).
-// The local auth store may be stale. If authentication fails, the member therefore performs a
-// linearizable read and tries again before it rejects the call.
+// Authentication can fail merely because the local auth store is stale. Before rejecting a call,
+// the member therefore performs a linearizable read and tries again.
 //
-// Thread safety: same as GrpcCall. The const methods may be called from any thread after admission.
+// Thread safety: same as GrpcCall. After admission, any thread may use the const methods.
 #ifndef SYNOD_SERVICES_API_CORE_CALL_ADMITTED_CALL_H_
 #define SYNOD_SERVICES_API_CORE_CALL_ADMITTED_CALL_H_
 
@@ -49,7 +49,7 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
 
   // Runs before the first message, unless the call is rejected or canceled first.
   virtual void OnAdmitted() {}
-  // Ends a call that was not admitted. The default implementation sends `status` and then calls
+  // Ends a call that was not admitted. The default implementation sends `status` and then runs
   // OnCancel().
   virtual void Reject(const absl::Status& status) { AbortWithStatus(status); }
 
@@ -60,8 +60,9 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   // Admits or rejects the call, or schedules another attempt. `read_result` is nullopt on the first
   // attempt. On a retry, it is the result of the linearizable read that the call waited for.
   void TryAdmit(std::optional<group::Failure> read_result);
-  // Handles a call that arrives before the member's first linearizable read. The call waits briefly
-  // for such a read to succeed, so that clients do not get errors during the first election.
+  // Handles a call that arrives before the member has completed its first linearizable read. The
+  // call waits briefly for that read to succeed, so that clients do not get errors during the first
+  // election.
   void AdmitWhileStarting(std::optional<group::Failure> read_result);
   void RetryAfterLinearizableRead(absl::Duration max_wait);
   void Accept(bool anonymous);

@@ -1,9 +1,9 @@
-// Identifies the client that made a call and checks its permissions.
+// Identifies the client of an RPC and checks the client's permissions.
 //
-// The methods rely on the state that is passed to them. This state must be recent enough:
+// The auth state that is passed to these methods must be sufficiently up to date:
 //   - A read is authorized against the view that serves it (Call::BeginRead()).
-//   - A write is authorized by the state machine when it is applied. The member checks the write in
-//     advance only to keep denied writes out of the log (write_submitter.h).
+//   - A write is authorized by the state machine when it is applied. The member also checks each
+//     write before proposing it, but only to keep denied writes out of the log (write_submitter.h).
 //   - Any other operation, such as a membership change or a lease renewal, is authorized after a
 //     linearizable read (see Call::BeginAuthorization()).
 //
@@ -32,7 +32,7 @@ class Authorizer {
   Authorizer(const HeaderList* metadata, std::string certificate_name, const TokenProvider* tokens)
       : metadata_(*metadata), certificate_name_(std::move(certificate_name)), tokens_(*tokens) {}
 
-  // Returns the credentials that the caller presented. The result must not outlive this object.
+  // Returns the credentials that the client presented. The result must not outlive this object.
   Credentials credentials() const;
 
   // The principal that was authenticated when the call was admitted (see admitted_call.h). Empty if
@@ -42,8 +42,8 @@ class Authorizer {
     admitted_principal_ = std::move(principal);
   }
 
-  // Returns the caller's principal according to `auth_store`, or Unauthenticated if the token is
-  // invalid. The principal is empty if the caller has no credentials. A call that has been admitted
+  // Returns the client's principal according to `auth_store`, or Unauthenticated if the token is
+  // invalid. The principal is empty if the client has no credentials. A call that has been admitted
   // keeps its principal even if the token expires. It loses the principal only if the user is
   // deleted or the user's password changes.
   absl::StatusOr<kv::Principal> Identify(const kv::AuthStore& auth_store) const;
@@ -51,7 +51,7 @@ class Authorizer {
   // Like Identify(), but returns InvalidArgument instead of an empty principal.
   absl::StatusOr<kv::Principal> Authenticate(const kv::AuthStore& auth_store) const;
 
-  // Returns OK if `view` grants `access` to the caller, and etcd's error otherwise. Returns
+  // Returns OK if `view` grants `access` to the client, and etcd's error otherwise. Returns
   // Cancelled if `is_cancelled` returns true.
   absl::Status Authorize(const kv::RequiredAccess& access, const kv::ReadView& view,
                          kv::IsCancelled is_cancelled) const;

@@ -201,8 +201,8 @@ void Call::SendResponse(const absl::Status& status, std::string message, HeaderL
   if (options().observer != nullptr) {
     options().observer->OnCallFinished(method(), status, backend().Now() - deadline_.start_time());
   }
-  // A call may fail after one of its writes has been applied. The error must then not imply that
-  // the call had no effect.
+  // A call may fail after one of its writes has been applied. In that case, the error must not
+  // claim that the call had no effect.
   const bool partly_executed = write_submitter_.has_written() && !status.ok();
   Finish(partly_executed ? etcd::WithExecution(status, etcd::Execution::kUnknown) : status,
          std::move(trailers), std::move(message));

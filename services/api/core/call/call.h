@@ -1,10 +1,10 @@
-// Base class for the etcd RPCs ("calls") that have a single request message. It receives the
-// request, sends the response, and coordinates the following components:
+// Base class for the etcd RPCs ("calls") that have a single request message. This class receives
+// the request, sends the response, and coordinates the following components:
 //
 //   AdmittedCall     Admits the call before its request is read.
 //   Authorizer       Identifies the client and checks permissions.
 //   CallDeadline     Combines the client's deadline with the server's request timeout.
-//   ScheduledRead    Decides on which thread a read runs and which limits apply to it.
+//   ScheduledRead    Chooses the thread and the limits for a read.
 //   WriteSubmitter   Checks, queues and proposes writes.
 //
 // A subclass validates the request in Begin() and then starts one of these steps:
@@ -48,16 +48,16 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
   ~Call() override;
 
  protected:
-  // Called when the request has been received. Must eventually call Complete() or Fail().
+  // Runs when the request has been received. Must eventually invoke Complete() or Fail().
   virtual void Begin() = 0;
-  // Called if the client disconnects or the server stops, but only after Begin() has been called.
+  // Runs if the client disconnects or the server stops. Never runs before Begin().
   virtual void OnAbandon() {}
 
   cluster::Backend& backend() { return *environment().backend; }
   const ClientServerOptions& options() const { return environment().options; }
 
   // Parses the request metadata. On error, pass the returned status to Fail().
-  //   client-api-version    Is checked for valid UTF-8 but has no other effect.
+  //   client-api-version    Must be valid UTF-8, but its value is ignored.
   //   hasleader: true       Fails the call immediately if no leader is known.
   //   synod-min-revision    See BeginRead().
   //   synod-request-id      Client-chosen ID for deduplicating a write. Stored in the log entry.
@@ -72,9 +72,9 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
   }
 
   // Runs OnAuthorized() if the client has RequiredAccess(), and fails the call otherwise. The check
-  // uses the same view of the store that BeginRead() would use. The local state may be stale.
-  // `linearizable` must therefore be true if this is the only permission check before a change,
-  // that is, if the state machine does not repeat it.
+  // uses the same view of the store that BeginRead() would use. That view may be stale unless
+  // `linearizable` is true. Pass true if the call makes a change and the state machine does not
+  // check the permissions again.
   void BeginAuthorization(bool linearizable);
   virtual void OnAuthorized();
 
@@ -104,8 +104,8 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
 
   // --- Writes ---
 
-  // Both methods propose `request`. Once it has been applied locally, OnApplied() runs. On error,
-  // they fail the call. See WriteSubmitter::Submit() and SubmitFollowUp().
+  // Both methods propose `request`. OnApplied() runs once the request has been applied locally. If
+  // an error occurs, the call fails. See WriteSubmitter::Submit() and SubmitFollowUp().
   void Propose(kv::Request request) { write_submitter_.Submit(std::move(request)); }
   void ProposeFollowUp(kv::Request request) { write_submitter_.SubmitFollowUp(std::move(request)); }
   void OnApplied(kv::Result result) override;
@@ -117,9 +117,9 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
   // Restarts the server's request timeout, so that time spent waiting for clients does not count
   // against it. Also marks the current read as finished.
   void ResetDeadline();
-  // Lets the call clean up after its client, for example by withdrawing a lock request. Implies
-  // ResetDeadline(). From then on, the client's deadline is ignored. Writes also skip permission
-  // checks, because the client's permissions may have been revoked.
+  // Allows the call to do cleanup work on the client's behalf, such as withdrawing a lock request.
+  // Implies ResetDeadline(). From then on, the client's deadline is ignored. Writes also skip
+  // permission checks, because the client's permissions may have been revoked.
   void DetachFromClient();
 
   // Converts `failure` to the status that is returned to the client.
@@ -133,8 +133,9 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
     api::FillHeader(environment(), revision, header);
   }
 
-  // Reserves memory for a response until it has been sent. Large reads block until memory is
-  // available. If this method returns false, discard the response and invoke OnResponseDropped().
+  // Reserves memory for a response. The reservation lasts until the response has been sent. Large
+  // reads block until memory is available. If this method returns false, discard the response and
+  // invoke OnResponseDropped().
   bool ReserveResponseMemory(size_t bytes);
   void OnResponseDropped();
 

@@ -13,13 +13,13 @@ namespace {
 constexpr int kDeadlineMarginDivisor = 10;
 constexpr absl::Duration kMaxDeadlineMargin = absl::Milliseconds(250);
 
-// If a call with a client timeout shorter than this times out, the error blames the client's
-// deadline. This prevents a client from making a healthy node appear slow by using very short
-// timeouts.
+// If the client's timeout is shorter than this value, a timeout error is attributed to the client
+// rather than to the node. Otherwise, a client could make a healthy node appear slow by setting
+// very short timeouts.
 constexpr absl::Duration kMinReasonableClientTimeout = absl::Milliseconds(800);
 
 // Returns the client's timeout minus the margin for delivering the response.
-absl::Duration TimeoutWithMargin(absl::Duration timeout) {
+absl::Duration TimeoutMinusMargin(absl::Duration timeout) {
   return timeout - std::min(timeout / kDeadlineMarginDivisor, kMaxDeadlineMargin);
 }
 
@@ -28,7 +28,7 @@ absl::Duration TimeoutWithMargin(absl::Duration timeout) {
 CallDeadline::CallDeadline(const CallEnvironment* environment, absl::Duration client_timeout)
     : environment_(*environment),
       start_time_(environment->backend->Now()),
-      client_deadline_(start_time_ + TimeoutWithMargin(client_timeout)) {}
+      client_deadline_(start_time_ + TimeoutMinusMargin(client_timeout)) {}
 
 void CallDeadline::Reset() {
   start_time_ = environment_.backend->Now();

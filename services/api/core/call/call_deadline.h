@@ -32,9 +32,9 @@ class CallDeadline {
   // called.
   absl::Duration start_time() const { return start_time_; }
 
-  // Converts `failure` to the status that is returned to the client. For a timeout, the status
-  // includes the cause if the member was cut off from the quorum or if the client's deadline was
-  // too short.
+  // Converts `failure` to the status that is returned to the client. If a timeout occurred because
+  // the member was cut off from the quorum or because the client's deadline was too short, the
+  // status says so.
   absl::Status FailureToStatus(group::Failure failure) const;
 
  private:

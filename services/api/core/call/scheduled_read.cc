@@ -8,9 +8,9 @@
 namespace synod::api {
 namespace {
 
-// Reads have a time limit because each read occupies a pool thread. A read also holds database
-// files open, even after a snapshot has replaced them. Full scans have a dedicated thread and are
-// limited only by the client's deadline.
+// Reads have a time limit because each read occupies a pool thread. A read also keeps the database
+// files open, even if the node has since installed a snapshot and no longer needs those files. Full
+// scans have a dedicated thread and are limited only by the client's deadline.
 constexpr absl::Duration kMaxReadDuration = absl::Seconds(60);
 constexpr size_t kMaxSmallResponseBytes = 4 << 20;
 constexpr size_t kMaxLargeResponseBytes = 128 << 20;

@@ -1,6 +1,7 @@
-// Schedules a read on behalf of a call. Chooses a thread for the read, and limits its duration and
+// Schedules a read on behalf of an RPC. Chooses a thread for the read, and limits its duration and
 // response size. A read starts as a "small" read with tight limits, so that it cannot delay other
-// clients. If it exceeds those limits, it is restarted as a "large" read (see core/large_reads.h).
+// clients. A read that exceeds those limits is restarted as a "large" read (see
+// core/large_reads.h).
 //
 // Thread safety: used by one thread at a time.
 #ifndef SYNOD_SERVICES_API_CORE_CALL_SCHEDULED_READ_H_

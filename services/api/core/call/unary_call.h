@@ -1,4 +1,5 @@
-// Adds typed request and response messages to Call, and registers call types as gRPC methods.
+// UnaryCall adds typed request and response messages to Call. RegisterCall() makes a subclass of
+// Call the handler of a gRPC method.
 //
 // Thread safety: same as Call.
 #ifndef SYNOD_SERVICES_API_CORE_CALL_UNARY_CALL_H_

@@ -84,8 +84,8 @@ absl::Status WriteSubmitter::Precheck(const kv::Request& request) {
   error = backend().CheckAdmission(request, header_);
   if (error != kv::Error::kNone || !view->auth().enabled()) return ToStatus(error);
   // Check permissions now, so that a write that would be denied does not take up space in the log.
-  // Skip the keys attached to leases, because finding them requires reading the store. The state
-  // machine performs the full check.
+  // This check skips the keys attached to leases, because they would have to be read from the
+  // store. The state machine performs the full check.
   kv::RequiredAccess access = kv::RequiredAccessFor(request);
   access.leases.clear();
   error = view->Authorize(header_.principal, access, [] { return false; });

@@ -1,8 +1,8 @@
 // Submits the writes of one RPC. For each write, it checks alarms and permissions against the local
 // state, waits for the write scheduler (core/write_scheduler.h), and proposes the command.
 //
-// The command carries the caller's principal, and the state machine authorizes the write when it is
-// applied (see kv/auth/access.h). The local checks are only an optimization: they avoid logging
+// The command carries the caller's principal. The state machine checks permissions when it applies
+// the write (see kv/auth/access.h). The local checks are only an optimization: they avoid logging
 // writes that would be rejected anyway.
 //
 // Thread safety: used by one thread at a time.
@@ -46,9 +46,9 @@ class WriteSubmitter {
   // writes are exempt from permission checks.
   void ActAsMember() { header_.member = call_.environment().self; }
 
-  // Proposes `request`, unless an alarm blocks it or the caller lacks permission. If either check
-  // fails, it is repeated after a linearizable read before the write is rejected. Must be called on
-  // the event loop.
+  // Proposes `request`, unless an alarm blocks it or the caller lacks permission. The local state
+  // may be stale, so a failed check is repeated after a linearizable read. The write is rejected
+  // only if the check fails again. Must be called on the event loop.
   void Submit(kv::Request request);
 
   // Like Submit(), but skips the alarm and permission checks. Intended for additional writes by an

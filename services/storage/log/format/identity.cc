@@ -21,8 +21,8 @@ namespace {
 
 constexpr size_t kMaxIdentityBytes = 4096;
 
-// The format version has its own line, which precedes everything that a future version may change.
-// The last line of the file holds the checksum of all preceding lines.
+// The format version is on a line of its own. Future versions may change only what follows that
+// line. The last line of the file holds the checksum of all preceding lines.
 constexpr absl::string_view kHeaderPrefix = "synod acceptor log\nformat ";
 
 std::string ChecksumLine(absl::string_view text) {

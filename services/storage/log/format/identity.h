@@ -1,5 +1,5 @@
-// The identity file, which records the cluster and node that own an acceptor log directory. It is
-// human-readable text and is written once.
+// The identity file records which cluster and node an acceptor log directory belongs to. The file
+// is human-readable text and is written once.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_FORMAT_IDENTITY_H_
 #define SYNOD_SERVICES_STORAGE_LOG_FORMAT_IDENTITY_H_
 
@@ -18,8 +18,8 @@ namespace synod::storage {
 // older release would misread the data.
 inline constexpr uint32_t kLogFormatVersion = 6;
 
-// The format reserves a Paxos group number in the manifest and in every record descriptor. Synod
-// runs a single Paxos group, so this is the only valid number.
+// The manifest and every record descriptor have a field for a Paxos group number. Synod runs a
+// single Paxos group, so this is the only valid number.
 inline constexpr uint64_t kStoredGroupNumber = 1;
 
 struct LogIdentity {

@@ -28,8 +28,8 @@ struct ManifestCopy {
   ManifestState state;
 };
 
-// Returns the checksum seed for copy 0 or 1. The seeds differ, so data that was written to the
-// wrong copy fails verification.
+// Returns the checksum seed for copy 0 or 1. Each copy has its own seed, so a write to the wrong
+// copy causes a checksum mismatch.
 uint64_t LocationSeed(const LogIdentity& identity, size_t copy) {
   const std::array<uint64_t, 3> location = {identity.cluster.value(), identity.node.value(), copy};
   return XXH3_64bits(location.data(), sizeof location);
@@ -97,8 +97,8 @@ std::string EncodeManifest(const ManifestCopy& contents, const LogIdentity& iden
   return Seal(kMagic, EncodeBody(contents), LocationSeed(identity, copy));
 }
 
-// Returns FailedPrecondition for an invalid group number. See Unseal() in sealed.h for other
-// errors.
+// Returns FailedPrecondition if the Paxos group number is not kStoredGroupNumber. See Unseal() in
+// sealed.h for other errors.
 absl::StatusOr<ManifestCopy> DecodeManifest(const std::string& path, absl::string_view bytes,
                                             const LogIdentity& identity, size_t copy) {
   const auto body = Unseal(path, kMagic, bytes, LocationSeed(identity, copy));
@@ -124,7 +124,7 @@ absl::StatusOr<ManifestCopy> DecodeManifest(const std::string& path, absl::strin
     if (reader.ok() && group_number != kStoredGroupNumber) {
       return absl::FailedPreconditionError(
           absl::StrCat(path, ": unsupported Paxos group ", group_number, " (expected ",
-                       kStoredGroupNumber, "); use the release that wrote it"));
+                       kStoredGroupNumber, "); use the release that wrote this file"));
     }
     state.acceptor = ReadAcceptor(reader);
   }
@@ -192,9 +192,9 @@ absl::StatusOr<std::unique_ptr<Manifest>> Manifest::Open(Env* env, const std::st
   manifest->generation_ = copies[newer_copy]->generation;
   manifest->state_ = std::move(copies[newer_copy]->state);
   // Rewrite both copies. The newer copy may exist only in the page cache, because its sync may have
-  // failed or never run. Choose the order so that an intact copy exists at all times. If one copy
-  // is corrupt, rewrite it first. Otherwise start with the newer copy, because the older copy is
-  // known to be durable.
+  // failed or never run. The order of the writes ensures that an intact copy exists at all times.
+  // If one copy is corrupt, rewrite it first. Otherwise start with the newer copy, because the
+  // older copy is known to be durable.
   const size_t first = copies[1 - newer_copy] ? newer_copy : 1 - newer_copy;
   for (const size_t copy : {first, 1 - first}) {
     if (absl::Status status = manifest->WriteCopy(copy); !status.ok()) return status;

@@ -32,7 +32,7 @@ struct AcceptorManifest {
   paxos::Ballot promised;
   Slot truncated_through;
   bool may_vote = false;
-  std::map<NodeId, uint64_t> incarnations;  // The unique IDs of the other voters' logs.
+  std::map<NodeId, uint64_t> incarnations;  // The incarnation of each other voter's log.
 
   // Set to the promised ballot when recovery detects lost batches whose contents are unknown. Until
   // `repaired` is set, any vote with this ballot or a lower one may be missing.
@@ -52,7 +52,7 @@ struct SegmentManifest {
 struct ManifestState {
   uint64_t incarnation = 0;               // The log's unique ID. Never changes.
   std::vector<SegmentManifest> segments;  // Oldest first. Batches are appended to the last one.
-  // Sequence numbers of the lost batches that acceptor.lost_through already accounts for.
+  // Sequence numbers of the lost batches that are already covered by `acceptor.lost_through`.
   SequenceRanges lost_batches;
   AcceptorManifest acceptor;
 

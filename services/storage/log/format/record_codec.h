@@ -74,7 +74,7 @@ struct BatchHeader {
   std::vector<RecordDescriptor> records;
 };
 
-// A second copy of a record's descriptor, stored in a separate file so that the record can be
+// A second copy of a record's descriptor. It is stored in a separate file so that the record can be
 // identified if its batch is corrupt. The copy is written only after the record has been synced.
 struct RecordIdentifier {
   uint64_t sequence = 0;

@@ -27,8 +27,8 @@ namespace synod::storage {
 
 class Segment {
  public:
-  // Unless Restore() is called next, both files must be initialized for `identity` and contain no
-  // records. Pass null for a missing file.
+  // For a new segment, both files must be initialized for `identity` and contain no records. For an
+  // existing segment, call Restore() next. Pass null for a missing file.
   Segment(std::string dir, SegmentIdentity identity, uint64_t bytes, std::unique_ptr<File> records,
           std::unique_ptr<File> identifiers);
   Segment(const Segment&) = delete;
@@ -52,8 +52,8 @@ class Segment {
   // Makes the identifiers durable. Called after the last write to the segment.
   absl::Status SyncIdentifiers();
 
-  // Rewrites and syncs the last recovered batch and the identifiers. Recovery may have read them
-  // from the page cache, so they may not be on disk yet.
+  // Rewrites and syncs the last recovered batch and the identifiers. This data may not be on disk
+  // yet, because recovery may have read it from the page cache.
   absl::Status RewriteTail(const SegmentScan& scan);
 
   // Reads a record's value. Returns DataLoss if verification fails.

@@ -2,14 +2,14 @@
 // reused under a new ID. This is cheaper than creating a segment, because the disk blocks are
 // already allocated and written.
 //
-// One segment is always preallocated as a reserve in case the disk fills up. When an allocation
-// fails, the log still has a whole empty segment. That is enough room for the requests that are
-// needed to free up space, such as a compaction.
+// One segment is always preallocated as a reserve in case the disk fills up. So even if creating
+// another segment fails, the log still has one empty segment. That is enough room for the requests
+// that are needed to free up space, such as a compaction.
 //
 // `num_spares` is the number of segments to preallocate. If it is positive, a background thread
-// zero-fills and renames the files to keep that work off the write path. If it is 0, there is no
-// background thread. Reserve(), Take() and Recycle() then do all the work themselves and keep one
-// segment preallocated. The single-threaded simulator uses this mode.
+// zero-fills and renames the files so that log writes do not have to wait for this work. If it is
+// 0, there is no background thread. In that mode, Reserve(), Take() and Recycle() do all the work
+// themselves and keep one segment preallocated. The single-threaded simulator uses this mode.
 //
 // Thread safety: Reserve(), Take() and Recycle() must be called from the log writer thread.
 // low_on_space() is thread-safe.
@@ -51,9 +51,9 @@ class SegmentPool {
   // Tries to preallocate a segment. Does nothing if there is a background thread.
   void Reserve();
 
-  // Returns an empty segment whose files are durable. First waits for the background thread if that
-  // thread is preparing a segment. Creates a segment if none is ready. Returns ResourceExhausted if
-  // the disk is full.
+  // Returns an empty segment whose files are durable. If the background thread is preparing a
+  // segment, waits for it to finish. Creates a segment if none is ready. Returns ResourceExhausted
+  // if the disk is full.
   absl::StatusOr<std::shared_ptr<Segment>> Take();
 
   // Recycles a segment that has been durably removed from the manifest. If the segment is corrupt

@@ -41,7 +41,7 @@ absl::StatusOr<LoadedFile> ReadFile(Env* env, std::string path) {
   return loaded_file;
 }
 
-// Reports damage if the file does not have the size that it was created with.
+// Reports damage if the file's size has changed since the file was created.
 void CheckSize(LoadedFile& loaded_file, uint64_t size) {
   if (loaded_file.file == nullptr || loaded_file.bytes.size() == size) return;
   loaded_file.damage.push_back(absl::StrCat(loaded_file.path, ": the file has ",

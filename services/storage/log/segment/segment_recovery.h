@@ -24,7 +24,7 @@ struct RecoveredSegment {
 // Recovers the segment that holds the batches [first_sequence, end_sequence). `end_sequence` is
 // nullopt for the last segment of the log. If batches may be missing from the end of the last
 // segment, the result's `scan.batches` ends with a placeholder entry for them. `lost_batches` lists
-// the batches that earlier recoveries found to be lost.
+// the batches that an earlier recovery reported as lost.
 //
 // Missing, truncated, unreadable and overwritten files are reported as damage in the result. An
 // error is returned only for problems that the operator can fix, such as missing permissions or

@@ -42,9 +42,9 @@ class Scanner {
   }
 
  private:
-  // Searches the record file for batch headers. A header's checksum is valid only at the location
-  // where it was written, so stale data in a recycled file is never mistaken for a header. Sequence
-  // numbers increase with the offset.
+  // Searches the record file for batch headers. A header has a valid checksum only at its original
+  // location, so stale data in a recycled file is never mistaken for a header. Sequence numbers
+  // increase with the offset.
   void FindHeaders() {
     for (uint64_t offset = kSegmentHeaderBytes; offset < records_.size();) {
       auto header = DecodeBatchHeader(segment_, offset, records_);
@@ -77,8 +77,8 @@ class Scanner {
     }
   }
 
-  // Drops the last batch if any of its values is corrupt and no identifier proves that it was
-  // acknowledged.
+  // Drops the last batch if it contains a corrupt value, unless an identifier proves that the batch
+  // was acknowledged.
   void DropTornTail() {
     if (headers_.empty()) return;
     const auto& [sequence, header] = *headers_.rbegin();
@@ -140,10 +140,10 @@ class Scanner {
       const uint64_t end = uint64_t{identifier.record.offset} + identifier.record.length;
       scan_.known_data_end = std::max(scan_.known_data_end, RoundUpToSector(end));
     }
-    // Each record has one descriptor, and the first value immediately follows the descriptors. The
-    // value's offset therefore gives the number of records. If the first identifier is lost,
-    // `first` describes a later value. Its offset is too large, so the batch is correctly marked
-    // incomplete.
+    // Each record has one descriptor, and the first value immediately follows the descriptors. That
+    // value's offset therefore reveals how many records the batch has. If the first identifier is
+    // lost, `first` describes a later value. The offset is then too large, so the batch is
+    // correctly marked incomplete.
     const RecordIdentifier& first = identifiers.begin()->second;
     batch.complete = first.record.offset == first.batch_offset + kBatchHeaderBytes +
                                                 lost_records.size() * kDescriptorBytes;

@@ -1,14 +1,15 @@
 // Scans the bytes of a segment. The scan finds every acknowledged record, even a damaged one, as
-// long as its slot and ballot can still be read. It also reports where acknowledged records have
-// been lost without a trace. The scan is a pure function, so it can be tested against every kind of
-// corruption.
+// long as the record's slot and ballot can still be read. The scan also reports where acknowledged
+// records have been lost without a trace. The scan is a pure function, so it can be tested against
+// every kind of corruption.
 //
 // To distinguish a torn write at the end of the log from corruption, the scan follows Alagappan et
 // al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018, section 3.3. See
 // docs/storage.md for the cases. A batch is written only after the previous batch has been synced.
 // A batch's identifiers (see format/record_codec.h) are written only after that batch has been
-// synced. An unreadable batch was therefore acknowledged if any of its identifiers exists or if the
-// header of any later batch exists. Otherwise it is a write that was torn by a crash.
+// synced. An unreadable batch therefore counts as acknowledged if the scan finds one of its
+// identifiers or the header of a later batch. Otherwise, the batch counts as a write that was torn
+// by a crash.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_SEGMENT_SEGMENT_SCAN_H_
 #define SYNOD_SERVICES_STORAGE_LOG_SEGMENT_SEGMENT_SCAN_H_
 
@@ -28,10 +29,10 @@ struct ScannedRecord {
   bool intact = false;  // Whether the value is readable.
 };
 
-// A batch found by the scan. It is either intact or known to have been acknowledged. Its record
-// list is read from the batch header. If the header is unreadable, the list is rebuilt from the
-// identifiers and may be incomplete. Consecutive batches with unknown contents are represented by a
-// single ScannedBatch that has no records.
+// A batch found by the scan. It is either intact or known to have been acknowledged. The list of
+// its records comes from the batch header. If the header is unreadable, the list is rebuilt from
+// the identifiers and may be incomplete. Consecutive batches with unknown contents are represented
+// by a single ScannedBatch that has no records.
 struct ScannedBatch {
   SequenceRange sequences;
   bool complete = false;  // Whether all of the batch's records are known.

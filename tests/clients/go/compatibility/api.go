@@ -51,8 +51,8 @@ func newMessage(descriptor protoreflect.MessageDescriptor) proto.Message {
 }
 
 // hasNestedOptions reports whether the subfields of field count as options (see optionsOf). It
-// returns false for the operations of a transaction, whose options are already counted under Range,
-// Put, DeleteRange and Txn.
+// returns false for the operations inside a transaction. Their options are already counted under
+// Range, Put, DeleteRange and Txn.
 func hasNestedOptions(field protoreflect.FieldDescriptor) bool {
 	return field.Message() != nil && field.Parent().Name() != "RequestOp"
 }

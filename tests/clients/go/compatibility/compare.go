@@ -39,7 +39,7 @@ func (c *comparison) call(user, name string, request proto.Message) proto.Messag
 	m := methodNamed(name)
 	etcdResp, etcdErr := invoke(c.etcd.servers[0], c.etcd.tokens[user], m, request)
 	synodResp, synodErr := invoke(pick(&c.gen, c.synod.servers...), c.synod.tokens[user], m, request)
-	for _, server := range c.synod.servers { // Retry on the leader, since etcd's only member is a leader.
+	for _, server := range c.synod.servers { // Find the leader, because etcd's single member always leads.
 		if errors.Is(synodErr, rpctypes.ErrGRPCNotLeader) {
 			synodResp, synodErr = invoke(server, c.synod.tokens[user], m, request)
 		}

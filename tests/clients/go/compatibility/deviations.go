@@ -51,8 +51,8 @@ func (c *comparison) avoidDeviations(m method, request proto.Message) {
 }
 
 // isDegenerate reports whether the request contains an empty transaction, an empty key range, or a
-// field that is invalid no matter who sends it. etcd and Synod authorize such requests differently
-// (deviation 9).
+// field value that is always invalid. etcd and Synod authorize such requests differently (deviation
+// 9).
 func isDegenerate(request proto.Message) (degenerate bool) {
 	forEachMessage(request, func(message proto.Message) {
 		switch m := message.(type) {

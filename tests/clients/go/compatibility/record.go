@@ -46,8 +46,8 @@ func (r *recorder) forward(_ any, client grpc.ServerStream) error {
 	}
 }
 
-// record runs a client program through a recorder and returns the tally of its requests. The client
-// must succeed.
+// record runs a client program, sends its calls through a recorder, and returns the request counts.
+// The client must succeed.
 func record(target string, client []string) tally {
 	r := recorder{target: dial(target), counts: tally{}}
 	listener := Must(net.Listen("tcp", "127.0.0.1:0"))

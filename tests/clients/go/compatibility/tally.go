@@ -35,8 +35,8 @@ func readTally(file string) (t tally) {
 	return
 }
 
-// printTable prints the Markdown tables. It exits the program if a method or option was never
-// compared.
+// printTable prints the Markdown tables. It exits the program if the comparison with etcd never
+// used one of the methods or options.
 func printTable(comparison string, recordings []string) {
 	compared, clients := readTally(comparison), map[string][]string{}
 	for _, file := range recordings {

@@ -132,8 +132,8 @@ func (r resource) verifyWatch(ctx context.Context, version string, round int64) 
 			return err
 		}
 		defer watcher.Stop()
-		// The server sends a bookmark only after it has seen a newer resource version. A List call
-		// reveals a newer version, because the server then asks etcd for a progress notification.
+		// The server sends a bookmark only after it has seen a newer resource version. Calling List makes
+		// the server ask etcd for a progress notification, which carries a newer version.
 		if _, err = r.List(ctx, meta.ListOptions{Limit: 1}); err != nil {
 			return err
 		}

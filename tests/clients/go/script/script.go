@@ -41,8 +41,8 @@ func Endpoint() string    { return os.Args[1] }
 func CAFile() string      { return os.Args[2] }
 func FaultsEnabled() bool { return len(os.Args) > 3 }
 
-// Rounds calls round once. If faults are enabled, it repeats the call until the test creates the
-// file named by the STOP_FILE argument.
+// Rounds calls round once. If faults are enabled, Rounds keeps calling it until the test creates
+// the stop file (the STOP_FILE argument).
 func Rounds(round func()) {
 	for round(); FaultsEnabled(); round() {
 		fmt.Println("round done")

@@ -43,7 +43,7 @@ impl Store {
         self.retry(async |c| c.txn(txn.clone()).await).await;
     }
 
-    /// Increments the key's version. An increment is lost if two calls run concurrently.
+    /// Increments the key's version. Concurrent calls can lose an increment.
     async fn increment_version(&self, name: &str) {
         self.put_if_version(self.version(name).await, &[(name, 0)]).await
     }

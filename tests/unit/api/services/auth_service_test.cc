@@ -90,7 +90,7 @@ class AuthEnabledNode {
     return Text(kv->Range(&context, request, &response));
   }
 
-  ServedNode harness{ServerOptions()};
+  NodeWithServer harness{ServerOptions()};
   std::unique_ptr<pb::Auth::Stub> auth = pb::Auth::NewStub(harness.channel);
   std::unique_ptr<pb::KV::Stub> kv = pb::KV::NewStub(harness.channel);
 };
@@ -163,7 +163,7 @@ TEST(AuthServiceTest, TokenIsValidOnOtherMembers) {
   EXPECT_EQ(second_member.Put(first_member.Token("u"), "k"), "OK");
 }
 
-// The permission is granted through another member, and this member has not applied it yet.
+// Another member has granted the permission, but this member has not applied that change yet.
 TEST(AuthServiceTest, LaggingMemberCatchesUpBeforeDenyingPermission) {
   AuthEnabledNode member;
   const std::string token = member.Token("u");
@@ -173,7 +173,7 @@ TEST(AuthServiceTest, LaggingMemberCatchesUpBeforeDenyingPermission) {
   const kv::GrantPermission grant{"r", {kv::PermissionType::kRead, "l"}};
   apply_on_next_sync(grant);
   EXPECT_EQ(member.Get(token, "l", /*serializable=*/true), "OK");
-  // Another member issues a token for a new user that this member does not know about yet.
+  // Another member issues a token for a new user. This member does not know the user yet.
   AuthEnabledNode up_to_date_member;
   up_to_date_member.ApplyAuthChange(grant);
   up_to_date_member.ApplyAuthChange(kv::AddUser{"v", *HashPassword("pass", kMinPasswordCost)});

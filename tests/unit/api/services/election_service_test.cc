@@ -95,7 +95,7 @@ TEST_F(ElectionServiceTest, CampaignProclaimAndResign) {
   EXPECT_EQ(Resign(leader), "OK");
 }
 
-TEST_F(ElectionServiceTest, StaleLeaderKeyCannotAffectRecreatedKey) {
+TEST_F(ElectionServiceTest, IgnoresStaleLeaderKeyAfterReelection) {
   const pb::LeaderKey stale_key = WinElection(1, "one");
   Resign(stale_key);
   WinElection(1, "two");

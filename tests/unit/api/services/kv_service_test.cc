@@ -15,7 +15,7 @@ using grpc::StatusCode;
 
 using KvServiceTest = ServedKvFixture;
 
-TEST_F(KvServiceTest, PutAndRangeFillAllHeaderFields) {
+TEST_F(KvServiceTest, PutAndRangeResponsesHaveAllHeaderFields) {
   pb::PutResponse put;
   ASSERT_EQ(Text(Put("k", "v1", &put)), "OK");
   EXPECT_EQ(put.header().cluster_id(), 0xc1u);

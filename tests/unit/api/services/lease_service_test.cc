@@ -80,7 +80,7 @@ class LeaseServiceTest : public ::testing::Test {
     int64_t revision = 0;
   };
 
-  ServedNode harness;
+  NodeWithServer harness;
   std::unique_ptr<pb::Lease::Stub> lease = pb::Lease::NewStub(harness.channel);
 };
 
@@ -237,7 +237,7 @@ TEST_F(LeaseServiceTest, KeepAliveStreamEndsWhenRenewalFails) {
   EXPECT_EQ(stream.Receive(), "14 etcdserver: no leader");
 }
 
-TEST_F(LeaseServiceTest, KeepAliveThatRequiresLeaderFailsWhenThereIsNone) {
+TEST_F(LeaseServiceTest, KeepAliveWithRequireLeaderFailsWithoutLeader) {
   harness.node.SetLeader(NodeId());
   Context context;
   context.AddMetadata("hasleader", "true");

@@ -56,8 +56,8 @@ TEST_F(LockServiceTest, IsReentrantWithinSession) {
   const auto second_call = Lock(1);
   EXPECT_EQ(second_call->Wait(), "OK");
   EXPECT_EQ(second_call->response().key(), "l/1");
-  // The second call rewrites the key. This keeps an earlier call from deleting the key if that call
-  // fails afterward.
+  // The second call rewrites the key. As a result, an earlier call that is still running will not
+  // delete the key if it fails.
   EXPECT_EQ(second_call->response().header().revision(), 3);
 }
 

@@ -85,7 +85,7 @@ TEST_F(MaintenanceServiceTest, StatusDescribesLocalMember) {
   EXPECT_EQ(response.errors(0), "etcdserver: no leader");
 }
 
-TEST_F(MaintenanceServiceTest, AlarmsAreRaisedListedAndDisarmed) {
+TEST_F(MaintenanceServiceTest, RaisesListsAndDisarmsAlarms) {
   ASSERT_TRUE(Put("a", "1").ok());
   EXPECT_EQ(ListAlarms(), "");
   EXPECT_EQ(RaiseAlarm(0xa1, pb::NOSPACE), "161:NOSPACE");
@@ -179,7 +179,7 @@ TEST_F(MaintenanceServiceTest, CorruptAlarmBlocksAllWrites) {
   EXPECT_EQ(Text(Range(PointReadRequest("a"))), "OK");
 }
 
-TEST_F(MaintenanceServiceTest, HashKvHashesLocalStoreAtRevision) {
+TEST_F(MaintenanceServiceTest, HashKvUsesLocalStoreAtRequestedRevision) {
   const auto hash = [&](int64_t revision, pb::HashKVResponse& response) {
     Context context;
     pb::HashKVRequest request;

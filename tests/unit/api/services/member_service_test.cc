@@ -46,7 +46,7 @@ class MemberServiceTest : public ::testing::Test {
     return maintenance_->MoveLeader(&context, request, &response);
   }
 
-  ServedNode harness_;
+  NodeWithServer harness_;
   std::unique_ptr<etcdserverpb::Cluster::Stub> cluster_;
   std::unique_ptr<etcdserverpb::Maintenance::Stub> maintenance_;
 };

@@ -25,8 +25,9 @@ class RangeStreamTest : public ServedKvFixture {
     return chunks;
   }
 
-  // Sends `request` and merges all chunks into `merged_response`, as etcd clients do. Adds the
-  // number of chunks to `*chunk_count` unless it is null. Returns the final status of the stream.
+  // Sends `request` and merges all chunks into `merged_response`, as etcd clients do. If
+  // `chunk_count` is not null, increments it for each chunk. Returns the final status of the
+  // stream.
   std::string ReadAndMerge(const pb::RangeRequest& request, pb::RangeResponse* merged_response,
                            int* chunk_count = nullptr) {
     const auto chunks = Open(request);

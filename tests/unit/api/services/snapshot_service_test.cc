@@ -47,7 +47,7 @@ class SnapshotServiceTest : public ::testing::Test {
   }
 
   const testing::TempDir dir_;
-  ServedNode harness_{Options(dir_.path())};
+  NodeWithServer harness_{Options(dir_.path())};
   std::unique_ptr<pb::Maintenance::Stub> maintenance_ = pb::Maintenance::NewStub(harness_.channel);
 };
 
@@ -87,7 +87,7 @@ TEST_F(SnapshotServiceTest, SucceedsWithoutQuorum) {
 }
 
 // A connection may run at most two backups at a time. Stalled downloads count toward this limit
-// until they are canceled. They do not occupy a thread, so reads still succeed.
+// until they are canceled. A stalled download does not occupy a thread, so reads still succeed.
 TEST_F(SnapshotServiceTest, LimitsConcurrentBackupsPerConnection) {
   FillStore();
   pb::SnapshotResponse response;

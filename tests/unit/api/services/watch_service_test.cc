@@ -143,7 +143,7 @@ TEST_F(WatchServiceTest, SupportsPrevKvAndFilters) {
   EXPECT_EQ(client.Read(), "0@5 PUT a=3 (was 2)");
 }
 
-TEST_F(WatchServiceTest, DeliversAllEventsOfRevisionInOneResponse) {
+TEST_F(WatchServiceTest, DeliversEachRevisionInOneResponse) {
   client.Create(WatchOn("a", "z"));
   client.Read();
   kv::TxnRequest txn;

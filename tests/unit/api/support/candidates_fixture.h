@@ -1,6 +1,6 @@
 // Fixture for lock and election tests. It runs a TestNode behind a real server and grants leases 1,
 // 2 and 3. A candidate is a client that competes for a lock or campaigns in an election. The
-// current holder or leader also counts as a candidate.
+// current lock holder or election winner also counts as a candidate.
 #ifndef SYNOD_TESTS_UNIT_API_SUPPORT_CANDIDATES_FIXTURE_H_
 #define SYNOD_TESTS_UNIT_API_SUPPORT_CANDIDATES_FIXTURE_H_
 
@@ -59,7 +59,7 @@ class CandidatesTest : public ::testing::Test {
     return testing::Await(absl::Seconds(20), [&] { return HasKey(key) == exists; });
   }
 
-  ServedNode harness;
+  NodeWithServer harness;
 };
 
 }  // namespace synod::api

@@ -39,7 +39,7 @@ class RequestQueue {
   // Waits until at least `count` requests are stalled. Returns false on timeout.
   bool AwaitStalledRequests(size_t count);
 
-  // Returns the latest deadline of any request so far.
+  // Returns the maximum deadline of all requests so far.
   absl::Duration max_deadline() const;
   // Returns the timeout of the most recently enqueued request.
   absl::Duration last_timeout() const;

@@ -61,7 +61,7 @@ class ServedKvFixture : public ::testing::Test {
     return request;
   }
 
-  ServedNode harness{Options()};
+  NodeWithServer harness{Options()};
   std::unique_ptr<etcdserverpb::KV::Stub> kv = etcdserverpb::KV::NewStub(harness.channel);
 };
 

@@ -18,15 +18,15 @@
 
 namespace synod::api {
 
-class ServedNode {
+class NodeWithServer {
  public:
-  explicit ServedNode(ClientServerOptions options = {}) {
+  explicit NodeWithServer(ClientServerOptions options = {}) {
     options.listen = {"127.0.0.1:0"};
     auto start_result = ClientServer::Start(std::move(options), &node);
     EXPECT_TRUE(start_result.ok()) << start_result.status();
     server = *std::move(start_result);
-    // The server performs a linearizable read at startup. Wait for that read to complete, so that
-    // it is not affected by failures that the test injects.
+    // The server performs a linearizable read at startup. Wait for that read to complete before the
+    // test injects any failures.
     while (!server->ready()) std::this_thread::yield();
     channel = grpc::CreateChannel(address(), grpc::InsecureChannelCredentials());
   }

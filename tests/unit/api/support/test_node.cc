@@ -149,7 +149,7 @@ void TestNode::AwaitReadable(absl::Duration deadline, group::ReadCallback done) 
   });
 }
 
-// A renewal returns the granted TTL. Any other query returns one second less than that.
+// A renewal returns the granted TTL. Any other query returns that TTL minus one second.
 void TestNode::QueryLease(const cluster::LeaseQuery& query, absl::Duration deadline,
                           cluster::LeaseOutcomeCallback done) {
   Enqueue(deadline, [this, query, done = std::move(done)](group::Failure failure) {

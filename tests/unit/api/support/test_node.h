@@ -68,8 +68,7 @@ class TestNode final : public cluster::Backend {
   // Sets the result of Defragment().
   void SetDefragmentStatus(absl::Status status);
   // Makes the next Defragment() call stall the node, as Stall(true) does. Calling Stall(true) in
-  // advance would not work, because the Defragment RPC starts with a linearizable read, which would
-  // block.
+  // advance would instead block the linearizable read at the start of the Defragment RPC.
   void StallOnNextDefragment() { stall_on_next_defragment_ = true; }
   // Returns whether the last Defragment() call was canceled.
   bool is_defragment_canceled() const;

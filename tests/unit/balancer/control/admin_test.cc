@@ -120,7 +120,7 @@ TEST_F(AdminTest, GetsAndUpdatesState) {
   }
 }
 
-TEST_F(AdminTest, StopsReportingLeaderThatNoNodeConfirms) {
+TEST_F(AdminTest, StopsReportingUnconfirmedLeader) {
   const std::string leader_metric_prefix =
       absl::StrCat("backend_leader{backend=\"n2\",address=\"", nodes_[1]->address(), "\"} ");
   EXPECT_THAT(Get("/metrics").body, HasSubstr(leader_metric_prefix + "1"));
@@ -231,7 +231,8 @@ TEST_F(AdminTest, StateJsonHasExpectedFields) {
   }
 }
 
-// On the status page, the "unreachable" field determines the color of a backend's state.
+// The status page uses the "unreachable" field to choose the color in which it shows a backend's
+// state.
 TEST_F(AdminTest, StateJsonMarksUnreachableBackend) {
   nodes_[2].reset();
   EXPECT_TRUE(Await(absl::Seconds(10), [this] {

@@ -56,8 +56,8 @@ TEST(ClusterMapTest, UsesMemberListWithHighestConfigurationVersion) {
   EXPECT_THAT(map.members(), SizeIs(4));
 }
 
-// Returns node `id` as observed by a balancer that has no credentials. The node sends such a
-// balancer a restricted view, which includes the number of members but omits the member list.
+// Returns node `id` as observed by a balancer that has no credentials. Such a balancer receives a
+// restricted view, which includes the number of members but omits the member list.
 ObservedBackend NodeWithRestrictedView(uint64_t id, size_t member_count,
                                        uint64_t configuration_version) {
   NodeView view = MakeNodeView(id);
@@ -140,9 +140,9 @@ TEST(ClusterMapTest, LaggingNodeDoesNotEraseKnownAddresses) {
   }
 }
 
-// Tests how the balancer chooses between two clusters. Both were bootstrapped with the same flags,
-// so they differ only in their UUIDs. The seeds are the addresses given by --backends. Once a
-// majority of the seeds report the same UUID, the balancer is pinned to that cluster (see
+// Tests how the balancer chooses between two clusters. The clusters were bootstrapped with the same
+// flags, so they differ only in their UUIDs. The seeds are the addresses given by --backends. Once
+// a majority of the seeds report the same UUID, the balancer is pinned to that cluster (see
 // cluster_map.h).
 class ClusterSelectionTest : public ::testing::Test {
  protected:
@@ -151,7 +151,7 @@ class ClusterSelectionTest : public ::testing::Test {
     observed_[AddressOfNode(node)].view->cluster_uuid = uuid;
   }
   void MarkUnreachable(uint64_t node) { observed_[AddressOfNode(node)] = UnreachableBackend(); }
-  ClusterUuid ServedUuid() {
+  ClusterUuid SelectedUuid() {
     map_.Update(observed_, seeds_);
     return map_.uuid();
   }
@@ -163,39 +163,39 @@ class ClusterSelectionTest : public ::testing::Test {
 
 TEST_F(ClusterSelectionTest, WaitsForMajorityOfSeedsBeforeSelectingCluster) {
   SetReportedUuid(1, kOtherUuid);
-  EXPECT_FALSE(ServedUuid());
+  EXPECT_FALSE(SelectedUuid());
   SetReportedUuid(2, kUuid);
-  EXPECT_FALSE(ServedUuid());
+  EXPECT_FALSE(SelectedUuid());
   SetReportedUuid(3, kUuid);
-  EXPECT_EQ(ServedUuid(), kUuid);
+  EXPECT_EQ(SelectedUuid(), kUuid);
 }
 
 TEST_F(ClusterSelectionTest, TrustsSoleReachableSeedUntilAnotherSeedDisagrees) {
   SetReportedUuid(1, kOtherUuid);
   MarkUnreachable(2);
   MarkUnreachable(3);
-  EXPECT_EQ(ServedUuid(), kOtherUuid);
+  EXPECT_EQ(SelectedUuid(), kOtherUuid);
   SetReportedUuid(2, kUuid);
-  EXPECT_FALSE(ServedUuid());
+  EXPECT_FALSE(SelectedUuid());
   MarkUnreachable(2);
-  EXPECT_FALSE(ServedUuid())
+  EXPECT_FALSE(SelectedUuid())
       << "the conflict must persist even if one of the seeds becomes unreachable";
   map_.Adopt(kOtherUuid);
-  EXPECT_EQ(ServedUuid(), kOtherUuid);
+  EXPECT_EQ(SelectedUuid(), kOtherUuid);
 }
 
-TEST_F(ClusterSelectionTest, ServesNoClusterAfterSoleReachableSeedChangesUuid) {
+TEST_F(ClusterSelectionTest, SelectsNoClusterAfterSoleReachableSeedChangesUuid) {
   SetReportedUuid(1, kUuid);
   MarkUnreachable(2);
   MarkUnreachable(3);
-  EXPECT_EQ(ServedUuid(), kUuid);
+  EXPECT_EQ(SelectedUuid(), kUuid);
   SetReportedUuid(1, kOtherUuid);
-  EXPECT_FALSE(ServedUuid());
+  EXPECT_FALSE(SelectedUuid());
 }
 
 TEST_F(ClusterSelectionTest, KeepsPinnedClusterWhenMinorityReportsAnotherUuid) {
   observed_ = ThreeNodes();
-  EXPECT_EQ(ServedUuid(), kUuid);
+  EXPECT_EQ(SelectedUuid(), kUuid);
   SetReportedUuid(1, kOtherUuid);
   NodeView& other_cluster_view = *observed_[AddressOfNode(1)].view;
   other_cluster_view.configuration_version = 99;
@@ -204,7 +204,7 @@ TEST_F(ClusterSelectionTest, KeepsPinnedClusterWhenMinorityReportsAnotherUuid) {
   other_cluster_view.leader_id = 1;
   MarkUnreachable(2);
   SetReportedUuid(3, ClusterUuid());
-  EXPECT_EQ(ServedUuid(), kUuid);
+  EXPECT_EQ(SelectedUuid(), kUuid);
   EXPECT_EQ(map_.leader_id(), 2);
   EXPECT_THAT(map_.members(), SizeIs(3));
 }
@@ -212,20 +212,20 @@ TEST_F(ClusterSelectionTest, KeepsPinnedClusterWhenMinorityReportsAnotherUuid) {
 TEST_F(ClusterSelectionTest, MajorityOfSeedsIsNotEnoughToReplacePinnedCluster) {
   seeds_ = {AddressOfNode(1)};
   observed_ = ThreeNodes();
-  EXPECT_EQ(ServedUuid(), kUuid);
+  EXPECT_EQ(SelectedUuid(), kUuid);
   SetReportedUuid(1, kOtherUuid);
-  EXPECT_EQ(ServedUuid(), kUuid);
+  EXPECT_EQ(SelectedUuid(), kUuid);
 }
 
 TEST_F(ClusterSelectionTest, AdoptsClusterReportedByMajorityOfMemberAddresses) {
   observed_ = ThreeNodes();
-  EXPECT_EQ(ServedUuid(), kUuid);
+  EXPECT_EQ(SelectedUuid(), kUuid);
   for (const uint64_t node : {1, 2}) {
     SetReportedUuid(node, kOtherUuid);
     observed_[AddressOfNode(node)].view->leader_id = 1;
     observed_[AddressOfNode(node)].view->leader_ballot = {1, 1};
   }
-  EXPECT_EQ(ServedUuid(), kOtherUuid);
+  EXPECT_EQ(SelectedUuid(), kOtherUuid);
   EXPECT_EQ(map_.leader_id(), 1) << "the previous cluster's higher ballot must be discarded";
 }
 
@@ -233,9 +233,9 @@ TEST_F(ClusterSelectionTest, AdoptsNewClusterEvenIfSeedsAreNotAdvertisedAddresse
   seeds_ = {"a:1", "b:1"};
   observed_ = {{"a:1", ReachableBackend(MakeNodeView(1))},
                {"b:1", ReachableBackend(MakeNodeView(2))}};
-  EXPECT_EQ(ServedUuid(), kUuid);
+  EXPECT_EQ(SelectedUuid(), kUuid);
   for (auto& [address, backend] : observed_) backend.view->cluster_uuid = kOtherUuid;
-  EXPECT_EQ(ServedUuid(), kOtherUuid);
+  EXPECT_EQ(SelectedUuid(), kOtherUuid);
 }
 
 TEST_F(ClusterSelectionTest, StaleRestrictedViewDoesNotLowerRequiredMajority) {
@@ -245,27 +245,27 @@ TEST_F(ClusterSelectionTest, StaleRestrictedViewDoesNotLowerRequiredMajority) {
     backend.view->configuration_version = 9;
     backend.view->restriction = {.non_voting = false, .member_count = 3};
   }
-  EXPECT_EQ(ServedUuid(), kUuid);
+  EXPECT_EQ(SelectedUuid(), kUuid);
   MarkUnreachable(2);
   MarkUnreachable(3);
   NodeView& stale_view = *observed_[AddressOfNode(1)].view;
   stale_view.configuration_version = 1;
   stale_view.restriction->member_count = 1;
-  EXPECT_EQ(ServedUuid(), kUuid);
+  EXPECT_EQ(SelectedUuid(), kUuid);
   SetReportedUuid(1, kOtherUuid);
-  EXPECT_EQ(ServedUuid(), kUuid);
+  EXPECT_EQ(SelectedUuid(), kUuid);
 }
 
-TEST_F(ClusterSelectionTest, AddressSharedByMembersCountsOnceTowardMajority) {
+TEST_F(ClusterSelectionTest, SharedAddressCountsOnceTowardMajority) {
   observed_ = ThreeNodes();
   for (auto& [address, backend] : observed_) {
     for (Member& member : backend.view->members) member.client_addresses = {AddressOfNode(1)};
   }
-  EXPECT_EQ(ServedUuid(), kUuid);
+  EXPECT_EQ(SelectedUuid(), kUuid);
   SetReportedUuid(1, kOtherUuid);
   MarkUnreachable(2);
   MarkUnreachable(3);
-  EXPECT_EQ(ServedUuid(), kUuid);
+  EXPECT_EQ(SelectedUuid(), kUuid);
 }
 
 class AddressOfTest : public ::testing::Test {

@@ -81,7 +81,7 @@ TEST_F(ControlTest, ExcludesNodeOfAnotherCluster) {
   EXPECT_EQ(LeaderName(), "");
 }
 
-TEST_F(ControlTest, AdoptClusterRequiresUuidReportedByBackend) {
+TEST_F(ControlTest, AdoptsClusterOnlyIfSomeBackendReportsItsUuid) {
   const std::string uuid = ClusterUuid(0xbad, 1).ToString();
   const auto nodes = StartFakeCluster(3);
   StartWithNodes(nodes);
@@ -134,7 +134,7 @@ TEST_F(ControlTest, SettersPublishNewViewBeforeReturning) {
   EXPECT_EQ(GetBackend("n1").state, kReady);
 }
 
-TEST_F(ControlTest, InvalidSettingsChangeNothing) {
+TEST_F(ControlTest, InvalidSettingsHaveNoEffect) {
   const auto nodes = StartFakeCluster(3);
   StartWithNodes(nodes);
   ASSERT_TRUE(AwaitState("n1", kReady));
@@ -147,8 +147,8 @@ TEST_F(ControlTest, InvalidSettingsChangeNothing) {
   EXPECT_EQ(control_->SetDrained("n9", true).code(), absl::StatusCode::kNotFound);
   EXPECT_EQ(control_->settings().policy, "round_robin");
   EXPECT_TRUE(control_->settings().weights.empty());
-  // The rejected calls must not increment the view's version. The check tolerates a few increments
-  // because the balancer may still have been connecting to n2 and n3.
+  // The rejected calls must not increment the view's version. It may still rise slightly, because
+  // the balancer may still have been connecting to n2 and n3.
   EXPECT_LE(control_->view()->version, version + 4);
   EXPECT_EQ(control_->view()->policy, "round_robin");
 }
@@ -166,7 +166,7 @@ TEST_F(ControlTest, RejectsWeightForUnknownBackendOnceMembersAreKnown) {
   EXPECT_TRUE(control_->AwaitValidWeightNames(kTimeout).ok());
 }
 
-TEST_F(ControlTest, LeftoverWeightOfRemovedMemberDoesNotBlockSettingsChanges) {
+TEST_F(ControlTest, ToleratesLeftoverWeightOfRemovedMember) {
   const auto nodes = StartFakeCluster(3);
   Start({nodes[0]->address()});
   for (const char* name : {"n1", "n2", "n3"}) ASSERT_TRUE(AwaitState(name, kReady)) << name;

@@ -86,7 +86,7 @@ TEST_F(LoadWeightsTest, IgnoresReportsWithoutRequestsOrUtilization) {
   EXPECT_THAT(WeightsAfterSeconds(11), ElementsAre(Pair("a", 667), Pair("b", 1333)));
 }
 
-TEST_F(LoadWeightsTest, HasNoWeightsUnlessTwoBackendsReportLoad) {
+TEST_F(LoadWeightsTest, HasNoWeightsIfOnlyOneBackendReportsLoad) {
   ReportLoad("a", 100, 0.5);
   ReportLoad("b", 0, 0);
   EXPECT_THAT(WeightsAfterSeconds(20), IsEmpty());
@@ -103,7 +103,7 @@ TEST_F(LoadWeightsTest, WaitsAnotherTenSecondsAfterReconnect) {
   EXPECT_THAT(WeightsAfterSeconds(3), ElementsAre(Pair("a", 1000), Pair("b", 1000)));
 }
 
-TEST_F(LoadWeightsTest, ClampsWeightsToBetweenOneHundredthAndTenTimesTheMean) {
+TEST_F(LoadWeightsTest, ClampsWeightsThatAreFarFromTheMean) {
   for (int i = 0; i < 19; ++i) ReportLoad(std::string(1, static_cast<char>('a' + i)), 1, 1);
   ReportLoad("z", 1e6, 1);
   const auto weights = WeightsAfterSeconds(11);

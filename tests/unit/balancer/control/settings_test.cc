@@ -49,13 +49,13 @@ TEST(SettingsTest, ParsesWeights) {
   EXPECT_THAT(ErrorMessage(ParseWeights("n1=1,n1=2").status()), HasSubstr("duplicate weight"));
 }
 
-TEST(SettingsTest, ErrorForUnknownBackendInWeightsListsValidBackends) {
+TEST(SettingsTest, ListsValidBackendsIfWeightHasUnknownName) {
   EXPECT_TRUE(CheckWeightNames({{"n1", 1}}, {"n1", "n2"}).ok());
   EXPECT_THAT(ErrorMessage(CheckWeightNames({{"n1", 1}, {"n9", 1}}, {"n1", "n2"})),
               HasSubstr("\"n9\"; valid backends: n1, n2"));
 }
 
-TEST(SettingsTest, ConfigFileOverridesOnlyKeysThatItContains) {
+TEST(SettingsTest, KeepsSettingsThatConfigFileOmits) {
   Settings current{"performance", WriteRouting::kPolicy, {{"n1", 2}}};
   const auto with_policy =
       WithFileValues(current, {{"policy", "random"}, {"listen", "elsewhere:1"}});

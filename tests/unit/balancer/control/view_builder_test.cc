@@ -57,8 +57,8 @@ TEST_F(ViewBuilderTest, HealthyClusterIsReadyWithLeader) {
   EXPECT_EQ(view.cluster_id, kClusterId);
 }
 
-// The leader is confirmed if some node has quorum contact and names it as the leader. An
-// unconfirmed leader still receives writes, but the balancer does not report it as the leader.
+// A leader is confirmed if it is named by a node that is in contact with a quorum. An unconfirmed
+// leader still receives writes, but the balancer does not report it as the leader.
 TEST_F(ViewBuilderTest, LeaderIsUnconfirmedWithoutQuorum) {
   EXPECT_EQ(Build().ConfirmedLeader()->name, "n2");
   observed(2).connected = observed(3).connected = false;
@@ -230,7 +230,7 @@ TEST_F(ViewBuilderTest, DeduplicatesAddressesOfOneMember) {
   EXPECT_THAT(Build().backends, SizeIs(3));
 }
 
-TEST_F(ViewBuilderTest, TreatsUnreachableSeedAsVoterIfVoterAddressIsMissing) {
+TEST_F(ViewBuilderTest, TreatsUnreachableSeedAsVoterIfSomeVoterHasNoAddress) {
   observed(3) = UnreachableBackend();
   for (const uint64_t id : {1, 2}) observed(id).view->members[2].client_addresses.clear();
   const View view = Build();

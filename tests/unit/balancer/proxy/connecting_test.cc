@@ -152,7 +152,7 @@ TEST(ConnectFailureTest, ReportsDeadlineExceededWhileConnecting) {
               HasSubstr("was not executed: safe to retry"));
 }
 
-TEST(ConnectFailureTest, ForwardsRemainingDeadline) {
+TEST(ConnectFailureTest, ForwardsRemainingTimeout) {
   RawListener slow_listener;
   TestProxy proxy({slow_listener.address()});
   auto client = RawPeer::Connect(proxy.port());

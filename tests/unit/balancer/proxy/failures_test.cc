@@ -1,4 +1,4 @@
-// Tests how the proxy handles calls when a backend rejects them, sends GOAWAY, crashes, or stops
+// Tests what the proxy does when a backend rejects a call, sends GOAWAY, crashes, or stops
 // responding.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -296,8 +296,9 @@ TEST_F(FailuresTest, RetriesReadAfterNodeFault) {
   EXPECT_EQ(picked_backend_stats().in_flight(), 0u);
 }
 
-// The proxy retries neither call. The read would fail again, because every node would report that
-// there is no leader. The write may already have been executed.
+// Sends a read and a write. The proxy must not retry either of them. The read would fail again,
+// because every node would report that there is no leader. The write may already have been
+// executed.
 TEST_F(FailuresTest, PassesNonRetryableErrorsToClient) {
   const test::Headers no_leader_response = UnavailableResponse(kNoLeaderOutcome);
   const test::Headers stopping_response = UnavailableResponse(kStoppingOutcome);

@@ -159,7 +159,7 @@ TEST_F(FramesTest, RequestTrailersAreForwarded) {
   EXPECT_EQ(backend_->stream(1).Trailer("x-checksum"), "7");
 }
 
-TEST_F(FramesTest, ForwardsNoErrorResetAfterEarlyResponse) {
+TEST_F(FramesTest, ForwardsResetWithCodeNoErrorAfterEarlyResponse) {
   Connect();
   client_->Request(GrpcRequest("/a.B/C"), "part", /*end=*/false);
   AwaitRequest(1);
@@ -205,7 +205,7 @@ TEST_F(FramesTest, MalformedRequestDoesNotCountAsBackendFailure) {
 
 // Some clients cancel a call by resetting its stream with NO_ERROR. If the response is still
 // incomplete, the proxy must treat such a reset as a cancellation.
-TEST_F(FramesTest, NoErrorResetCancelsIncompleteResponse) {
+TEST_F(FramesTest, ResetWithCodeNoErrorCancelsIncompleteResponse) {
   Connect();
   client_->Request(GrpcRequest("/a.B/Watch"), "x");
   AwaitRequest(1);
@@ -334,7 +334,7 @@ TEST_F(FramesTest, StalledCallDoesNotBlockOtherCalls) {
   EXPECT_EQ(backend_->stream(3).data, "quick");
 }
 
-TEST_F(FramesTest, BoundsBufferedBytesPerClient) {
+TEST_F(FramesTest, LimitsBufferedBytesPerClient) {
   Connect({.connection_buffer_bytes = 64 << 10}, {}, {.auto_window_update = false});
   constexpr int kCalls = 100;
   for (int i = 0; i < kCalls; ++i) {

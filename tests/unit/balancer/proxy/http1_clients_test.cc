@@ -1,4 +1,4 @@
-// Tests HTTP/1.1 clients that reach the backends' JSON gateway through the proxy.
+// Tests how the proxy forwards requests from HTTP/1.1 clients to the backends' JSON gateway.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

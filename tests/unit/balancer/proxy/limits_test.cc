@@ -62,8 +62,8 @@ TEST(LimitsTest, IncompleteHeadersTimeOut) {
   TestProxy proxy(kUnusedBackends);
   auto client = RawPeer::Connect(proxy.port());
   ASSERT_TRUE(SyncWithServer(*client));
-  // Send a HEADERS frame on stream 1 that has one indexed field and lacks the END_HEADERS flag. The
-  // required CONTINUATION frame is never sent.
+  // Send a HEADERS frame on stream 1. The frame has one indexed field and lacks the END_HEADERS
+  // flag. The required CONTINUATION frame is never sent.
   client->WriteRaw(absl::string_view("\x00\x00\x01\x01\x00\x00\x00\x00\x01\x83", 10));
   SyncWithProxy(proxy);
   proxy.Advance(kLongerThanHeaderTimeout);
@@ -170,7 +170,7 @@ TEST_F(UnreadResponsesTest, ResetsStreamsAfterStallTimeout) {
 }
 
 // The proxy resets stalled streams sooner when it is buffering a lot of unread data. Otherwise, a
-// few clients that do not read could make it buffer hundreds of megabytes.
+// few stalled clients could force the proxy to buffer hundreds of megabytes.
 TEST_F(UnreadResponsesTest, ResetsStreamsSoonerUnderMemoryPressure) {
   SendResponses(600);
   AdvanceTime(absl::Seconds(11));

@@ -98,8 +98,8 @@ class TestProxy {
 };
 
 // Waits until the proxy's worker thread has processed all pending events (see SyncWithServer()).
-// Opens a probe connection for this purpose and returns it. The connection stays open until the
-// caller destroys the result.
+// Returns the probe connection that was used for the wait. The connection stays open until the
+// caller destroys it.
 inline std::unique_ptr<test::RawPeer> SyncWithProxy(TestProxy& proxy) {
   auto probe = test::RawPeer::Connect(proxy.port());
   SYNOD_CHECK(test::SyncWithServer(*probe)) << "the proxy did not acknowledge a ping";

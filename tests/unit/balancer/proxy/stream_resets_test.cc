@@ -1,4 +1,5 @@
-// Tests how the proxy limits HTTP/2 stream resets, both from clients and to backends.
+// Tests the proxy's limits on the HTTP/2 stream resets that it receives from clients and sends to
+// backends.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -57,8 +58,8 @@ TEST(StreamResetsTest, ResetsFromManyClientsDoNotExceedBackendLimit) {
   unrelated_client->Step(0);
   auto backend = listener.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1000}}});
   ASSERT_TRUE(RunUntil({backend.get()}, [&] { return backend->stream(1).ended; }));
-  // Start and reset calls until no more of them reach the backend. The proxy's reset budget refills
-  // over time, so more calls get through on a slow machine.
+  // Keep starting calls and resetting them until no more of them reach the backend. The proxy's
+  // reset budget refills over time, so more calls get through on a slow machine.
   for (size_t previous_stream_count = 0; previous_stream_count < backend->streams().size();) {
     previous_stream_count = backend->streams().size();
     ASSERT_LT(previous_stream_count, 30'000u)
@@ -76,7 +77,7 @@ TEST(StreamResetsTest, ResetsFromManyClientsDoNotExceedBackendLimit) {
   EXPECT_EQ(unrelated_client->stream(unrelated_stream_id).data, "still there");
 }
 
-TEST(StreamResetsTest, BoundsQueuedResetsForStalledBackend) {
+TEST(StreamResetsTest, LimitsResetsQueuedForStalledBackend) {
   RawListener listener;
   TestProxy proxy({listener.address()});
   auto client = RawPeer::Connect(proxy.port());

@@ -21,7 +21,7 @@ size_t AcquireUntilRejected(FairShare& fair_share, ClientFor client_for) {
   return count;
 }
 
-TEST(FairShareTest, OneConnectionLeavesQuarterOfCapacityFree) {
+TEST(FairShareTest, OneConnectionGetsAtMostThreeQuartersOfCapacity) {
   FairShare fair_share(1600);
   EXPECT_EQ(AcquireUntilRejected(fair_share, [](uint64_t) { return ClientId{1, 1}; }), 1200u);
   EXPECT_EQ(fair_share.HeldBy({1, 1}), 1200u);

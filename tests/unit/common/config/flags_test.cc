@@ -131,7 +131,7 @@ TEST_F(FlagsTest, ReadFileReturnsCurrentContents) {
   EXPECT_EQ(*values, (std::map<std::string, std::string>{{"policy", "weighted"}}));
 }
 
-TEST_F(FlagsTest, ReportsFlagsThatOverrideFile) {
+TEST_F(FlagsTest, ReportsWhichFlagsOverrideConfigFile) {
   ASSERT_TRUE(Parse({"--name=line", "--config-file",
                      WriteConfigFile(R"({"policy": "random", "threads": 2})")},
                     {{"SYNOD_TEST_THREADS", "3"}})
@@ -142,7 +142,7 @@ TEST_F(FlagsTest, ReportsFlagsThatOverrideFile) {
   EXPECT_FALSE(flags_.OverridesFile("verbose"));
 }
 
-TEST_F(FlagsTest, CheckConfigFlagReturnsCheckConfigOutcome) {
+TEST_F(FlagsTest, RecognizesCheckConfigFlag) {
   EXPECT_EQ(*Parse({"--check-config"}), FlagsOutcome::kCheckConfig);
 }
 

@@ -126,8 +126,8 @@ TEST_F(GrpcServiceTest, SendsStatusDetails) {
 }
 
 // The raw client has no deadline timer, so the server must enforce the deadline. A streaming call
-// (/test/Chat) ends exactly at its deadline. For a call that waits for the whole request
-// (/test/Fail), the server checks the deadline only periodically.
+// (/test/Chat) ends exactly at its deadline. If the handler needs the whole request before it
+// starts (/test/Fail), the server checks the deadline only periodically.
 TEST_F(GrpcServiceTest, EndsCallAtDeadline) {
   const auto client = RawPeer::Connect(port());
   for (const auto& [path, detection_delay_seconds] :

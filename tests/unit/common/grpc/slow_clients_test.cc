@@ -21,7 +21,7 @@ using SlowClientsTest = GrpcServiceTest;
 
 // Without this timeout, a call whose request never arrives would occupy a stream forever. Other
 // clients would suffer too, because a balancer sends their calls over the same connection.
-TEST_F(SlowClientsTest, TimesOutUnaryCallWithoutRequest) {
+TEST_F(SlowClientsTest, UnaryCallTimesOutIfRequestNeverArrives) {
   const auto client = RawPeer::Connect(port());
   const test::RawStream& unary_call =
       client->stream(client->Request(RequestHeaders("/test/Fail"), "", false));
@@ -125,7 +125,7 @@ TEST_F(SlowClientsTest, UnreadResponseTimesOutRegardlessOfSize) {
   EXPECT_EQ(reader->stream(id).reset_code, NGHTTP2_ENHANCE_YOUR_CALM);
 }
 
-TEST_F(SlowClientsTest, IgnoresMemoryPressureFromBeforeCallStarted) {
+TEST_F(SlowClientsTest, EarlierMemoryPressureDoesNotEvictNewCall) {
   EXPECT_FALSE(MemoryShare(&memory_budget_, ClientId{}).Resize(2 << 20));
   const auto client = RawPeer::Connect(port());
   const std::string large_message = Frame(std::string(300'000, 'x'));

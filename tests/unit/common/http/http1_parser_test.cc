@@ -94,7 +94,7 @@ TEST(Http1ParserTest, RejectsMalformedInput) {
   ExpectParse(absl::StrCat(kChunkedHead, "10000000000000000\r\n"), "INVALID_ARGUMENT");
 }
 
-TEST(Http1ParserTest, LimitsSizeOfHeadChunkExtensionsAndTrailers) {
+TEST(Http1ParserTest, RejectsOversizedHeadOrChunkExtensionOrTrailers) {
   const std::string filler(2 * kMaxHeaderBytes, 'x');
   std::string many_fields;
   while (many_fields.size() <= kMaxHeaderBytes) many_fields += "a: b\r\n";

@@ -1,6 +1,6 @@
 // Tests authorization. Most tests check a single rule. The randomized test sends random requests as
-// random users and compares each decision with that of a simple reference authorizer, which checks
-// one key at a time.
+// random users and compares each decision against a simple reference authorizer. The reference
+// checks one key at a time.
 #include "services/kv/auth/access.h"
 
 #include <gmock/gmock.h>
@@ -86,8 +86,8 @@ TEST(AccessTest, InternalCommandsBypassAuthorization) {
   EXPECT_EQ(fixture.store.Apply(LeaseCheckpointRequest(), leader).error, Error::kNone);
 }
 
-// Revoking a lease deletes its keys, so using or revoking the lease requires write permission on
-// all of them.
+// Revoking a lease deletes its keys, so a user needs write permission on all of those keys to use
+// or revoke the lease.
 TEST(AccessTest, LeaseAccessRequiresAccessToAttachedKeys) {
   AuthEnabledStore fixture;
   fixture.AddUserWithPermissions(

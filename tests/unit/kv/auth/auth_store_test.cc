@@ -120,19 +120,19 @@ TEST_F(AuthStoreTest, KeepsPermissionsSortedAndReplacesPermissionOnSameRange) {
   EXPECT_EQ(grant(PermissionType::kWrite, "a", NulKey()), Error::kNone);
   EXPECT_EQ(grant(PermissionType::kRead, "k", "z"), Error::kNone)
       << "this grant should replace the read-write permission on the same range";
-  const Permission write_from_a{PermissionType::kWrite, "a", NulKey()};
+  const Permission write_a_to_end{PermissionType::kWrite, "a", NulKey()};
   const Permission read_k_to_z{PermissionType::kRead, "k", "z"};
   EXPECT_THAT(auth().roles().at("r"),
-              ElementsAre(write_from_a, Permission{PermissionType::kRead, "k"}, read_k_to_z));
+              ElementsAre(write_a_to_end, Permission{PermissionType::kRead, "k"}, read_k_to_z));
 
   EXPECT_EQ(ChangeAuth(RevokePermission{"x", "k"}), Error::kRoleNotFound);
   EXPECT_EQ(ChangeAuth(RevokePermission{"r", "k", "y"}), Error::kPermissionNotGranted);
   EXPECT_EQ(ChangeAuth(RevokePermission{"r", "k"}), Error::kNone);
-  EXPECT_THAT(auth().roles().at("r"), ElementsAre(write_from_a, read_k_to_z));
+  EXPECT_THAT(auth().roles().at("r"), ElementsAre(write_a_to_end, read_k_to_z));
 }
 
-// A command sees the auth changes made by earlier commands in the same Apply() call. A read view
-// that was created before the call does not see them.
+// When Apply() runs a batch of commands, each command sees the auth changes made by the earlier
+// ones. A read view that was created before the batch does not see those changes.
 TEST_F(AuthStoreTest, ChangesTakeEffectForNextCommand) {
   EnableAuthentication();
   const auto old_view = store.machine().View();

@@ -62,7 +62,7 @@ TEST(ValidateTest, DeleteRangeRequiresKey) {
   EXPECT_EQ(Validate(DeleteOp("", "b")), Error::kEmptyKey);
 }
 
-TEST(ValidateTest, TxnChecksComparesAndBothBranches) {
+TEST(ValidateTest, ValidatesComparisonsAndBothBranchesOfTxn) {
   EXPECT_EQ(Validate(TxnRequest(), kMaxOps), Error::kNone);
   TxnRequest txn_with_empty_compare_key;
   txn_with_empty_compare_key.compare.emplace_back();
@@ -79,7 +79,7 @@ TEST(ValidateTest, ReportsInvalidFieldBeforeDuplicateKey) {
             Error::kEmptyKey);
 }
 
-TEST(ValidateTest, OpLimitAppliesSeparatelyToComparesAndEachBranch) {
+TEST(ValidateTest, OpLimitAppliesSeparatelyToComparisonsAndEachBranch) {
   const auto make_get_ops = [](int count) {
     return std::vector<Operation>(static_cast<size_t>(count), GetOp("a"));
   };
@@ -173,7 +173,7 @@ TEST(ValidateTest, IsReadOnlyChecksBothBranchesAtAnyDepth) {
   EXPECT_FALSE(IsReadOnly(TxnOf({TxnWithBranches({}, {PutOp("a")})})));
 }
 
-TEST(ValidateTest, TxnIsSerializableOnlyIfAllItsRangesAre) {
+TEST(ValidateTest, SerializableTxnContainsOnlySerializableRanges) {
   RangeRequest serializable = GetOp("a");
   serializable.serializable = true;
   EXPECT_TRUE(IsSerializable(TxnRequest()));
@@ -184,7 +184,7 @@ TEST(ValidateTest, TxnIsSerializableOnlyIfAllItsRangesAre) {
   EXPECT_FALSE(IsSerializable(TxnOf({PutOp("a")})));
 }
 
-TEST(ValidateTest, IsPointReadRejectsKeyRangesAndTooManyLookups) {
+TEST(ValidateTest, IsPointReadIsFalseForKeyRangesOrTooManyLookups) {
   RangeRequest range = GetOp("a");
   EXPECT_TRUE(IsPointRead(range));
   range.range_end = "b";

@@ -1,8 +1,8 @@
-// Tests that the deduplication table is bounded and shared fairly between users, and that eviction
-// never causes a fresh request ID to be rejected. A request ID has the form "REVISION/NAME", where
-// REVISION is the last revision that the client saw. IDs are evicted in REVISION order, which works
-// only if the revision keeps advancing. The store therefore increments the revision after several
-// writes that change no key. See services/kv/dedup/table.h for details.
+// Tests eviction from the deduplication table. The table must stay bounded, users must share it
+// fairly, and a fresh request ID must never be rejected. A request ID has the form "REVISION/NAME",
+// where REVISION is the last revision that the client saw. IDs are evicted in REVISION order, which
+// works only if the revision keeps advancing. The store therefore increments the revision after
+// every few writes, even if they change no key. See services/kv/dedup/table.h for details.
 #include <gtest/gtest.h>
 
 #include <map>
@@ -101,7 +101,7 @@ TEST_F(DedupEvictionTest, OtherUsersCannotCauseFreshIdToBeRejected) {
   EXPECT_EQ(store_.Write("alice", store_.NewRequestId(seen_revision), put_).error, Error::kNone);
 }
 
-TEST_F(DedupEvictionTest, RecordsOfDeletedUsersAreEvictedFirstAndCompletely) {
+TEST_F(DedupEvictionTest, EvictsAllRecordsOfDeletedUsersFirst) {
   store_.Put("large", std::string(200, 'x'));
   store_.EnableAuthentication();
   store_.Flood("alice", 5, WriteTxnThatReads("large"));
@@ -134,8 +134,8 @@ TEST_F(DedupEvictionTest, KeepsLargeResponseWhenAnotherAnonymousClientFloodsTabl
       << "a retry on another connection should get the stored response";
 }
 
-// Each user builds its request IDs from the revision of its last response, even if that revision is
-// far behind the current one.
+// A user's request IDs contain the revision from that user's last response, even if that revision
+// is far behind the current one.
 TEST_F(DedupEvictionTest, RandomRetriesExecuteOnceRegardlessOfBatching) {
   store_.Put("large", std::string(300, 'x'));
   DedupStore batched_store;

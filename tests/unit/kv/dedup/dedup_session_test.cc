@@ -1,6 +1,7 @@
 // Tests client sessions, which deduplicate writes by sequence number. A write in a session must
 // execute only once. Each write also carries the lowest sequence number that the client may still
-// retry (first_incomplete_sequence), and the session discards the results of earlier writes.
+// retry (first_incomplete_sequence). The session discards the results of all writes below that
+// number.
 #include <gtest/gtest.h>
 
 #include <string>
@@ -67,8 +68,7 @@ TEST_F(SessionTest, DiscardsResultsOfCompletedWrites) {
   EXPECT_EQ(store_.CountDedupRecords("session"), 1u);
   EXPECT_EQ(store_.CountDedupRecords("response"), 1u);
   EXPECT_EQ(store_.CountDedupRecords("id"), 0u);
-  EXPECT_EQ(store_.revision(), 2)
-      << "session writes that change no key should not advance the revision";
+  EXPECT_EQ(store_.revision(), 2) << "a write that changes no key should not advance the revision";
 }
 
 TEST_F(SessionTest, RejectsSequenceTooFarAheadOfFirstIncompleteWrite) {

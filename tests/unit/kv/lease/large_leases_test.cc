@@ -62,8 +62,8 @@ class LargeLeasesTest : public ::testing::Test {
           AuthRequest{GrantPermission{"r", {PermissionType::kWrite, range.lower, range.upper}}});
     }
   }
-  // Returns whether the user "u" may renew the lease. Sets `seek_count_` to the number of times
-  // that the permission check seeks in the lease index.
+  // Returns whether the user "u" may renew the lease. Sets `seek_count_` to the number of lease
+  // index seeks that the permission check performed.
   bool CanRenew(int64_t lease) {
     seek_count_ = 0;
     const auto count_seek = [this] { return ++seek_count_ < 0; };
@@ -111,7 +111,7 @@ TEST_F(LargeLeasesTest, PermissionCheckSkipsDeletedKeys) {
   EXPECT_LE(seek_count_, 3) << "keys in a deleted range should be skipped";
 }
 
-TEST_F(LargeLeasesTest, RevocationOnlyReturnsGrantIdUnlessAllowLargeIsSet) {
+TEST_F(LargeLeasesTest, RevokeWithoutAllowLargeReturnsGrantIdAndDeletesNothing) {
   const Revision revision_before = store_.revision();
   const LeaseRevokeResponse response = Revoke({.id = 2});
   EXPECT_TRUE(response.more);
@@ -165,7 +165,7 @@ TEST_F(LargeLeasesTest, WatchersSeeEveryDeletedKeyOnce) {
   expect_changes();
 }
 
-TEST_F(LargeLeasesTest, LeaseThatExceedsRevocationLimitsIsRevokedInBatches) {
+TEST_F(LargeLeasesTest, RevokesInBatchesWhenLeaseExceedsLimits) {
   const std::atomic<Revision> dropped_revision{-1};
   Buckets buckets = *Buckets::Load(store_.engine());
   const EngineVersions stored_versions(store_.engine(), buckets, dropped_revision, {});
@@ -192,7 +192,7 @@ TEST_F(LargeLeasesTest, LeaseThatExceedsRevocationLimitsIsRevokedInBatches) {
   EXPECT_FALSE(FindLease(writes, 1)->has_value());
 }
 
-// The options of `bulk_store` make it delete the keys of every revoked lease in bulk.
+// `bulk_store` is configured to revoke every lease in bulk.
 // `per_key_store` uses the defaults and writes a tombstone for each key. The two stores must return
 // the same results.
 TEST(BulkRevocationTest, MatchesPerKeyRevocation) {

@@ -1,6 +1,6 @@
 // Tests how the state machine grants, revokes and checkpoints leases, and how it recovers them
-// after a crash. Besides its ID, each lease has a grant ID: a sequence number that distinguishes it
-// from earlier leases with the same ID.
+// after a crash. Each lease has both a lease ID and a grant ID. The grant ID is a sequence number
+// that distinguishes leases with the same lease ID.
 #include "services/kv/lease/leases.h"
 
 #include <gmock/gmock.h>
@@ -228,7 +228,7 @@ TEST_F(LeasesTest, CommandsForRevokedLeaseDoNotAffectNewLeaseWithSameId) {
   EXPECT_THAT(KeysOfLease(500), ElementsAre("a"));
 }
 
-TEST_F(LeasesTest, NoSpaceAlarmRejectsGrant) {
+TEST_F(LeasesTest, GrantFailsWhileNoSpaceAlarmIsActive) {
   Grant(7);
   Put("a", 7);
   store_.Apply(

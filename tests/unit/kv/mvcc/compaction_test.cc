@@ -1,6 +1,6 @@
 // Checks which revisions stay readable after a compaction, and when space is reclaimed. Space is
-// reclaimed in two ways. As a side effect, DurableAppliedSlot() drops old history once the
-// compaction is durable. Sweep() garbage-collects the records of deleted keys.
+// reclaimed in two ways. Calling DurableAppliedSlot() drops old history if the compaction is
+// durable. Sweep() garbage-collects the records of deleted keys.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -76,7 +76,7 @@ TEST(CompactionTest, DropsHistoryOnlyAfterCompactionIsDurable) {
     EXPECT_EQ(store.Get("a", revision)[0].value, absl::StrCat(revision));
 }
 
-TEST(CompactionTest, RetainsOnlyHistoryRecordAtCompactRevision) {
+TEST(CompactionTest, KeepsHistoryRecordAtCompactRevision) {
   Store store;
   store.Put("a", "1");
   store.Put("a", "2");
@@ -131,7 +131,7 @@ TEST(CompactionTest, DoesNotGarbageCollectRecreatedKey) {
   EXPECT_EQ(Text(store.Get("a")[0]), "a=2@4/c4/v1/l0");
 }
 
-TEST(CompactionTest, GarbageCollectsKeyCreatedDeletedAndCompactedInOneSlot) {
+TEST(CompactionTest, GarbageCollectsKeyWhenPutDeleteAndCompactShareOneSlot) {
   Store store;
   const std::string put = EncodeCommand(PutRequest{.key = "a", .value = "1"});
   const std::string del = EncodeCommand(DeleteRangeRequest{.key = "a"});

@@ -55,16 +55,16 @@ class LargeRangesTest : public ::testing::Test {
 TEST_F(LargeRangesTest, PagedAndCountOnlyReadsScanFewKeys) {
   const auto view = store_.machine().View();
   int cancellation_checks = 0;
-  const auto count_checks = [&] { return ++cancellation_checks > 2; };
+  const auto cancel_after_two_checks = [&] { return ++cancellation_checks > 2; };
   const RangeRequest page{.key = KeyOf(100), .range_end = "k0", .limit = 100};
-  const auto result = view->Range(page, {count_checks});
+  const auto result = view->Range(page, {cancel_after_two_checks});
   ASSERT_EQ(result.error, Error::kNone);
   EXPECT_EQ(result.response.count, kKeyCount - 100);
   EXPECT_EQ(result.response.kvs.size(), 100u);
   EXPECT_TRUE(result.response.more);
   cancellation_checks = 0;
   const RangeRequest count{.key = KeyOf(1), .range_end = KeyOf(kKeyCount - 1), .count_only = true};
-  EXPECT_EQ(view->Range(count, {count_checks}).response.count, kKeyCount - 2);
+  EXPECT_EQ(view->Range(count, {cancel_after_two_checks}).response.count, kKeyCount - 2);
 }
 
 // A client that lists a range page by page reads every page at the revision of the first page,
@@ -152,8 +152,8 @@ TEST_F(LargeRangesTest, KeyLimitIncludesValuesReadByFailedCompares) {
   EXPECT_EQ(store_.Apply(txn).error, Error::kTooManyKeys);
 }
 
-// Without a limit on scanned keys, a 130-byte command could block all writes for minutes. It would
-// do so on every replica, and again whenever the log is replayed.
+// Without a limit on scanned keys, a 130-byte command could block all writes for minutes. The stall
+// would occur on every replica, and again whenever the log is replayed.
 TEST_F(LargeRangesTest, LimitsKeysScannedPerCommand) {
   const RangeRequest range_without_matches{
       .key = "k/", .range_end = "k0", .min_mod_revision = 1'000'000};
@@ -215,9 +215,9 @@ TEST_F(LargeRangesTest, BulkDeleteSurvivesRestart) {
   EXPECT_EQ(ReadAll(2).count, kKeyCount);
 }
 
-// Runs a transaction with many deletes that each cover less than a bucket. The transaction must not
+// Runs a transaction with many range deletes, each smaller than a bucket. The transaction must not
 // copy all deleted values into the history.
-TEST(ManyDeletesTest, CopiesFewValuesAndRollsBack) {
+TEST(ManyDeletesTest, CopiesFewValuesAndCanBeRolledBack) {
   constexpr int kRangeCount = 120;
   constexpr int kKeysPerRange = 50;
   const std::string value(4000, 'v');
@@ -250,7 +250,7 @@ TEST(ManyDeletesTest, CopiesFewValuesAndRollsBack) {
 // A command is rejected if it scans too many keys. The count of scanned keys must not depend on a
 // replica's storage layout, or one replica could reject a command that another replica accepts.
 TEST(KeyBudgetTest, ReplicasRejectAtSameThreshold) {
-  constexpr int kKeysPerFill = 3000;
+  constexpr int kInitialKeyCount = 3000;
   Store replicas[] = {
       Store({.max_bucket_keys = 64}),
       Store({.cache_bytes = 0, .max_bucket_keys = 1000, .large_value_threshold = 0})};
@@ -267,15 +267,15 @@ TEST(KeyBudgetTest, ReplicasRejectAtSameThreshold) {
     }
     SYNOD_CHECK(apply(txn).error == Error::kNone);
   };
-  fill(0, kKeysPerFill);
+  fill(0, kInitialKeyCount);
   apply(DeleteRangeRequest{.key = KeyOf(100), .range_end = KeyOf(900)});
   apply(CompactRequest{.revision = replicas[0].revision()});
   replicas[1].SweepAll();
   const Revision old_revision = replicas[0].revision();
   fill(500, 700);
   apply(DeleteRangeRequest{.key = KeyOf(650), .range_end = KeyOf(1501)});
-  fill(kKeysPerFill, 2 * kKeysPerFill);
-  for (int i = 0; i < 50; ++i) apply(DeleteRangeRequest{.key = KeyOf(kKeysPerFill + 7 * i)});
+  fill(kInitialKeyCount, 2 * kInitialKeyCount);
+  for (int i = 0; i < 50; ++i) apply(DeleteRangeRequest{.key = KeyOf(kInitialKeyCount + 7 * i)});
 
   const RangeRequest all{.key = "k/", .range_end = "k0", .limit = 1};
   RangeRequest filtered_range = all;

@@ -1,4 +1,4 @@
-// Tests large values, which are stored in a column of their own, separately from their keys. A
+// Tests for large values. They are stored in a column of their own, separately from their keys. A
 // large value must be written once, never copied, and removed when it becomes unreachable.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -39,7 +39,7 @@ size_t BytesInOtherColumns(Store& store) {
 
 // If values were copied, a 20-byte command could make every replica copy a megabyte, and copy it
 // again whenever the log is replayed.
-TEST(LargeValuesTest, ValueIsNotCopiedByOverwriteDeleteOrIgnoreValuePut) {
+TEST(LargeValuesTest, LaterWritesToKeyDoNotCopyItsValue) {
   Store store;
   for (int i = 0; i < 10; ++i) store.Put(absl::StrCat("big/", i), LargeValue('x'));  // revision 11
   for (int i = 0; i < 20; ++i) {

@@ -10,7 +10,7 @@ namespace {
 constexpr Revision kNotCompacted = -1;
 
 // Adds one record per revision, starting at revision 1, and returns their skip pointers. Element i
-// of the result is the revision that the record at revision i points to.
+// of the result is the target revision of the skip pointer in record i.
 std::vector<Revision> SkipTargets(Revision record_count,
                                   Revision compact_revision = kNotCompacted) {
   std::vector<Revision> skip_targets = {0};

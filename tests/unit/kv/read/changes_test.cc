@@ -1,5 +1,5 @@
-// Tests ReadView::Changes(), which provides the change history for watches. reference_model_test.cc
-// additionally checks the change history against the reference model.
+// Tests ReadView::Changes(), which provides the change history for watches. See also
+// reference_model_test.cc, which checks the history against the reference model.
 #include "services/kv/read/changes.h"
 
 #include <gmock/gmock.h>

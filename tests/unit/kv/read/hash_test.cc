@@ -1,4 +1,4 @@
-// Tests which differences between stores affect the hash.
+// Tests when two stores have the same hash and when their hashes differ.
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -52,7 +52,7 @@ TEST(HashTest, ReportsRevisionAndCompactRevision) {
 }
 
 // Members compute their hashes at different times, so later revisions must not affect the result.
-TEST(HashTest, IsUnaffectedByLaterRevisions) {
+TEST(HashTest, IgnoresLaterRevisions) {
   Store short_history;
   WriteHistory(short_history);
   Store long_history;

@@ -134,7 +134,7 @@ TEST_F(RangeTest, SortsBeforeApplyingLimit) {
   EXPECT_EQ(response.count, 3);
 }
 
-TEST_F(RangeTest, SortTargetWithoutOrderSortsAfterLimit) {
+TEST_F(RangeTest, AppliesLimitBeforeSortingIfSortOrderIsUnset) {
   // As in etcd, limit + 1 keys are fetched in key order, sorted, and then truncated to the limit.
   RangeRequest range = AllKeysRequest();
   range.limit = 1;

@@ -76,7 +76,7 @@ inline DeleteRangeRequest DeleteMissingKey() {
   return {.key = "missing"};
 }
 
-// Returns a write transaction that reads `key` and does not advance the revision.
+// Returns a transaction that reads `key`. It counts as a write but does not advance the revision.
 inline TxnRequest WriteTxnThatReads(const std::string& key) {
   return {.success = {RangeRequest{.key = key}, DeleteMissingKey()}};
 }

@@ -109,13 +109,14 @@ TxnRequest RandomRequests::ReadOnlyTxn(Revision current_revision) {
   return Txn(current_revision, 1, false);
 }
 
-// Deactivates alarms more often than it activates them, so that most commands are not rejected.
+// Deactivations are more frequent than activations, because an active alarm causes other commands
+// to be rejected.
 AlarmRequest RandomRequests::Alarm() {
   return {.action = random_.Chance(0.15) ? AlarmAction::kActivate : AlarmAction::kDeactivate,
           .alarm = {NodeId(1 + random_.Below(2)), static_cast<AlarmType>(random_.Below(3))}};
 }
 
-// Grants leases more often than it revokes them, so that most puts with a lease succeed.
+// Grants are more frequent than revocations, so that most puts with a lease succeed.
 Request RandomRequests::LeaseChange() {
   if (random_.Chance(0.25)) return LeaseRevokeRequest{Lease()};
   return LeaseGrantRequest{.id = Lease(), .ttl = static_cast<int64_t>(random_.Below(100))};

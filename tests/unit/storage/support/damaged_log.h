@@ -149,8 +149,8 @@ class DamagedLogTest : public testing::Test {
   }
 
   // Simulates a repair: writes a new vote or a learned value to every slot that was reported as
-  // lost, and appends a Repaired record. Then verifies that the log accepts writes and reports no
-  // loss after restarts.
+  // lost, and appends a Repaired record. Then verifies that the log is writable and that no loss is
+  // reported after restarts.
   void RepairAndVerify(FaultEnv& env, const std::string& label) {
     SCOPED_TRACE(label);
     LogModel model = model_;

@@ -14,8 +14,8 @@
 namespace synod::storage {
 
 // Increments the format version of the checksummed block (see services/storage/sealed.h) at the
-// start of `file`, and updates the checksum. The checksum's seed is derived from `location`, the
-// numbers that identify where the block is stored.
+// start of `file`, and updates the checksum. `location` identifies where the block is stored and is
+// used to seed the checksum.
 inline void BumpFormatVersion(std::string& file, const std::vector<uint64_t>& location = {}) {
   std::string magic = file.substr(0, 8);
   ++magic[7];

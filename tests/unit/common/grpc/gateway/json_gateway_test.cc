@@ -28,8 +28,8 @@ using ::testing::EndsWith;
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
-// A fake Range handler that responds with the requested key. The returned value is the caller's
-// auth token, or a string of `limit` bytes if the request sets a limit. The call fails if it has
+// A fake Range handler that responds with the requested key. The key's value is the caller's auth
+// token, or a string of `limit` bytes if the request sets a limit. The call fails if it has
 // synod-client metadata. If it has "truncate" metadata, the handler omits the last byte of the
 // response.
 class RangeCall final : public GrpcCall {
@@ -296,7 +296,7 @@ TEST_F(JsonGatewayTest, ReportsTruncatedResponse) {
   EXPECT_THAT(response, HasSubstr("truncated message"));
 }
 
-TEST_F(JsonGatewayTest, ChargesAndReleasesMemoryForLargeMessages) {
+TEST_F(JsonGatewayTest, ReservesAndReleasesMemoryForLargeMessages) {
   const std::string key(300'000, 'k');
   const std::string request =
       absl::StrCat(R"({"limit":1000000,"key":")", absl::Base64Escape(key), "\"}");

@@ -106,8 +106,8 @@ TEST_F(EndpointsTest, ServesPipelinedRequests) {
                                        "HTTP/1.1 405[^}]*HTTP/1.1 503[^{]*\\{\\}HTTP/1.1 400"));
 }
 
-// The server may respond before the request has ended. It must not reset the stream right after
-// such a response, because curl discards a response that is followed by RST_STREAM.
+// The server may respond before the request has ended. In that case, the server must not reset the
+// stream right away, because curl discards a response that is followed by RST_STREAM.
 TEST_F(EndpointsTest, RespondsOverHttp2BeforeRequestEnds) {
   const auto client = RawPeer::Connect(server_->ports().front());
   const test::Headers headers = {

@@ -1,6 +1,6 @@
 // Tests how the HTTP server divides its connection limit and its buffer memory among clients. A
-// control listener (the default) serves a peer, metrics or admin port. A client listener serves the
-// client port. An exchange is one request and its response.
+// control listener (the default) serves the peer port, the metrics port or the admin port. A client
+// listener serves the client port. An exchange is one request and its response.
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -66,7 +66,7 @@ TEST_F(ServerLimitsTest, FullControlListenerEvictsLeastRecentlyUsedConnection) {
   EXPECT_EQ(Get(*second), "200");
 }
 
-TEST_F(ServerLimitsTest, FloodingHostDoesNotEvictOtherHostsConnection) {
+TEST_F(ServerLimitsTest, ConnectionFloodDoesNotEvictClientOnAnotherHost) {
   Start({.max_connections = 3});
   const auto other_host_client = Connect({.source_host_octet = 2});
   ASSERT_EQ(Get(*other_host_client), "200");
@@ -86,7 +86,7 @@ TEST_F(ServerLimitsTest, FullClientListenerEvictsOnlyNonHttp2Connections) {
   EXPECT_EQ(Get(*first), "200");
 }
 
-TEST_F(ServerLimitsTest, BoundsUnreadResponsesAndLargeHeadersPerClient) {
+TEST_F(ServerLimitsTest, LimitsPerClientMemoryForUnreadResponsesAndLargeHeaders) {
   Start({.exchange_memory_bytes = 200'000});
   const auto greedy_client = Connect(ZeroWindowOptions());
   std::vector<std::string> statuses;
