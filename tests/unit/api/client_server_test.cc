@@ -16,7 +16,7 @@
 #include "grpc/reflection/v1/reflection.grpc.pb.h"
 #include "grpc/reflection/v1alpha/reflection.grpc.pb.h"
 #include "synod/cluster/v1/cluster.grpc.pb.h"
-#include "tests/unit/api/support/served_node.h"
+#include "tests/unit/api/support/node_with_server.h"
 
 namespace synod::api {
 namespace {

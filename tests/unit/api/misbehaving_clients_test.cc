@@ -22,7 +22,7 @@
 #include "etcd/kv.pb.h"
 #include "tests/support/http2/frame_bytes.h"
 #include "tests/support/http2/raw_peer.h"
-#include "tests/unit/api/support/served_node.h"
+#include "tests/unit/api/support/node_with_server.h"
 
 namespace synod::api {
 namespace {

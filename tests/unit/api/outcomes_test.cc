@@ -12,7 +12,7 @@
 #include "common/etcd/methods.h"
 #include "etcd/lock.pb.h"
 #include "tests/support/http2/raw_peer.h"
-#include "tests/unit/api/support/served_node.h"
+#include "tests/unit/api/support/node_with_server.h"
 
 namespace synod::api {
 namespace {

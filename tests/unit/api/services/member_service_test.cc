@@ -8,7 +8,7 @@
 
 #include "etcd/cluster.grpc.pb.h"
 #include "etcd/maintenance.grpc.pb.h"
-#include "tests/unit/api/support/served_node.h"
+#include "tests/unit/api/support/node_with_server.h"
 
 namespace synod::api {
 namespace {

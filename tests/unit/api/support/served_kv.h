@@ -10,7 +10,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "etcd/kv.grpc.pb.h"
-#include "tests/unit/api/support/served_node.h"
+#include "tests/unit/api/support/node_with_server.h"
 
 namespace synod::api {
 

@@ -1,6 +1,6 @@
 // A TestNode behind a real server on a free loopback port, with a client channel connected to it.
-#ifndef SYNOD_TESTS_UNIT_API_SUPPORT_SERVED_NODE_H_
-#define SYNOD_TESTS_UNIT_API_SUPPORT_SERVED_NODE_H_
+#ifndef SYNOD_TESTS_UNIT_API_SUPPORT_NODE_WITH_SERVER_H_
+#define SYNOD_TESTS_UNIT_API_SUPPORT_NODE_WITH_SERVER_H_
 
 #include <gtest/gtest.h>
 
@@ -53,4 +53,4 @@ class Context : public grpc::ClientContext {
 
 }  // namespace synod::api
 
-#endif  // SYNOD_TESTS_UNIT_API_SUPPORT_SERVED_NODE_H_
+#endif  // SYNOD_TESTS_UNIT_API_SUPPORT_NODE_WITH_SERVER_H_
