@@ -86,10 +86,10 @@ uint64_t DrawMinorityMask(Random& random, int nodes) {
 // Limits the number of client operations, so that the history is short enough for the exhaustive
 // linearizability search (checks/linearizer.h). Spreads the operations over the fault phase.
 void LimitHistoryLength(RunOptions& options) {
-  constexpr int kMaxOperations = 240;
-  options.client.max_operations = static_cast<uint64_t>(kMaxOperations / options.num_clients);
+  constexpr int kMaxHistoryLength = 240;
+  options.client.max_operations = static_cast<uint64_t>(kMaxHistoryLength / options.num_clients);
   options.client.think_time =
-      0.8 * options.num_clients * options.fault_phase_duration / kMaxOperations;
+      0.8 * options.num_clients * options.fault_phase_duration / kMaxHistoryLength;
 }
 
 // The ranges are chosen so that a snapshot transfer takes at most a few seconds.

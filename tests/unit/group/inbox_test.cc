@@ -9,13 +9,13 @@
 namespace synod::group {
 namespace {
 
-paxos::Command CommandOfSize(size_t bytes) {
+paxos::Command CommandWithPayloadSize(size_t bytes) {
   return {{NodeId(1), 1}, std::string(bytes, 'x')};
 }
 
 paxos::Message AcceptMessageOfSize(size_t bytes) {
   paxos::Accept accept;
-  accept.value = paxos::Value::FromCommands({CommandOfSize(bytes)});
+  accept.value = paxos::Value::FromCommands({CommandWithPayloadSize(bytes)});
   return {NodeId(2), NodeId(1), accept};
 }
 
@@ -28,7 +28,7 @@ class InboxTest : public ::testing::Test {
 TEST_F(InboxTest, TakeDrainsAllInputs) {
   Inbox inbox({}, driver_worker_.get());
   Inputs inputs;
-  EXPECT_TRUE(inbox.PostCommand(CommandOfSize(1)));
+  EXPECT_TRUE(inbox.PostCommand(CommandWithPayloadSize(1)));
   inbox.PostMessages({AcceptMessageOfSize(1)});
   inbox.PostMessages({AcceptMessageOfSize(1), AcceptMessageOfSize(1)});
   inbox.PostPersisted(3);
@@ -45,11 +45,11 @@ TEST_F(InboxTest, TakeDrainsAllInputs) {
 
 TEST_F(InboxTest, RejectsCommandsOverLimit) {
   Inbox inbox({.max_command_bytes = 1000, .max_message_bytes = 1000}, driver_worker_.get());
-  EXPECT_TRUE(inbox.PostCommand(CommandOfSize(700)));
-  EXPECT_FALSE(inbox.PostCommand(CommandOfSize(700)));
+  EXPECT_TRUE(inbox.PostCommand(CommandWithPayloadSize(700)));
+  EXPECT_FALSE(inbox.PostCommand(CommandWithPayloadSize(700)));
   Inputs inputs;
   inbox.Take(inputs);
-  EXPECT_TRUE(inbox.PostCommand(CommandOfSize(700))) << "Take() should free capacity";
+  EXPECT_TRUE(inbox.PostCommand(CommandWithPayloadSize(700))) << "Take() should free capacity";
 }
 
 TEST_F(InboxTest, DropsAndCountsMessagesOverLimit) {

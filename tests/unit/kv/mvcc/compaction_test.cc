@@ -91,10 +91,10 @@ TEST(CompactionTest, KeepsHistoryRecordAtCompactRevision) {
 }
 
 TEST(CompactionTest, GarbageCollectsDeletedKeysInBatchesWithoutAffectingReads) {
-  constexpr int kKeyCount = 5000;
+  constexpr int kNumCompactedKeys = 5000;
   Store store;
   TxnRequest puts;
-  for (int i = 0; i < kKeyCount; ++i) {
+  for (int i = 0; i < kNumCompactedKeys; ++i) {
     puts.success.emplace_back(PutRequest{.key = absl::StrCat("k", i), .value = "v"});
   }
   store.Apply(puts);
@@ -104,7 +104,7 @@ TEST(CompactionTest, GarbageCollectsDeletedKeysInBatchesWithoutAffectingReads) {
   store.SweepAll();
   EXPECT_EQ(count_current_records(), 5000u)
       << "keys deleted after the compaction revision are still needed";
-  EXPECT_EQ(store.Range({.key = "k", .range_end = "l", .revision = 2}).count, kKeyCount);
+  EXPECT_EQ(store.Range({.key = "k", .range_end = "l", .revision = 2}).count, kNumCompactedKeys);
 
   ASSERT_EQ(store.Compact(3), Error::kNone);
   const uint32_t hash = *store.machine().Hash();

@@ -19,7 +19,7 @@ namespace {
 using storage::Column;
 using ::testing::IsEmpty;
 
-constexpr int kKeyCount = 20'000;
+constexpr int kLargeRangeKeys = 20'000;
 constexpr uint32_t kMaxKeysPerBucket = 64;
 // Upper bound on the number of keys in the partially covered buckets at both ends of a range. These
 // keys are processed individually.
@@ -31,13 +31,13 @@ std::string KeyOf(int i) {
 
 class LargeRangesTest : public ::testing::Test {
  protected:
-  // Writes kKeyCount keys, plus one key before them and one key after them. All of them are written
-  // at revision 2.
+  // Writes kLargeRangeKeys keys, plus one key before them and one key after them. All of them are
+  // written at revision 2.
   LargeRangesTest() { Fill("old"); }
 
   void Fill(const std::string& value) {
     TxnRequest txn{.success = {PutRequest{.key = "a"}, PutRequest{.key = "z"}}};
-    for (int i = 0; i < kKeyCount; ++i) {
+    for (int i = 0; i < kLargeRangeKeys; ++i) {
       txn.success.emplace_back(PutRequest{.key = KeyOf(i), .value = value});
     }
     SYNOD_CHECK(store_.Apply(txn).error == Error::kNone);
@@ -59,12 +59,13 @@ TEST_F(LargeRangesTest, PagedAndCountOnlyReadsScanFewKeys) {
   const RangeRequest page{.key = KeyOf(100), .range_end = "k0", .limit = 100};
   const auto result = view->Range(page, {cancel_after_two_checks});
   ASSERT_EQ(result.error, Error::kNone);
-  EXPECT_EQ(result.response.count, kKeyCount - 100);
+  EXPECT_EQ(result.response.count, kLargeRangeKeys - 100);
   EXPECT_EQ(result.response.kvs.size(), 100u);
   EXPECT_TRUE(result.response.more);
   cancellation_checks = 0;
-  const RangeRequest count{.key = KeyOf(1), .range_end = KeyOf(kKeyCount - 1), .count_only = true};
-  EXPECT_EQ(view->Range(count, {cancel_after_two_checks}).response.count, kKeyCount - 2);
+  const RangeRequest count{
+      .key = KeyOf(1), .range_end = KeyOf(kLargeRangeKeys - 1), .count_only = true};
+  EXPECT_EQ(view->Range(count, {cancel_after_two_checks}).response.count, kLargeRangeKeys - 2);
 }
 
 // A client that lists a range page by page reads every page at the revision of the first page,
@@ -79,19 +80,19 @@ TEST_F(LargeRangesTest, PagedReadAtRecentRevisionScansFewKeys) {
   const auto result =
       store_.machine().View()->Range(page, {[&] { return ++cancellation_checks > 5; }});
   ASSERT_EQ(result.error, Error::kNone);
-  EXPECT_EQ(result.response.count, kKeyCount - 3);
+  EXPECT_EQ(result.response.count, kLargeRangeKeys - 3);
 }
 
 TEST_F(LargeRangesTest, DeleteUsesOneRevisionAndWritesFewRecords) {
   const size_t history_records_before = store_.CountRecords(Column::kHistory);
-  EXPECT_EQ(store_.Delete(KeyOf(1), KeyOf(kKeyCount - 1)).deleted, kKeyCount - 2);
+  EXPECT_EQ(store_.Delete(KeyOf(1), KeyOf(kLargeRangeKeys - 1)).deleted, kLargeRangeKeys - 2);
   EXPECT_EQ(store_.revision(), 3);
   EXPECT_LE(store_.CountRecords(Column::kHistory) - history_records_before,
             kMaxKeysInEdgeBuckets + 1);
   EXPECT_EQ(ReadAll().count, 2);
-  EXPECT_EQ(ReadAll(2).count, kKeyCount);
+  EXPECT_EQ(ReadAll(2).count, kLargeRangeKeys);
   EXPECT_EQ(ReadAll(2).kvs[77].value, "old");
-  EXPECT_EQ(store_.Delete(KeyOf(1), KeyOf(kKeyCount - 1)).deleted, 0);
+  EXPECT_EQ(store_.Delete(KeyOf(1), KeyOf(kLargeRangeKeys - 1)).deleted, 0);
   EXPECT_EQ(store_.revision(), 3);
 }
 
@@ -109,12 +110,12 @@ TEST_F(LargeRangesTest, RecreatingKeyLeavesOtherKeysDeleted) {
 // Deletes and refills a range repeatedly without a compaction.
 TEST_F(LargeRangesTest, EveryRevisionIsReadableAfterRepeatedDeletes) {
   for (int round = 0; round < 4; ++round) {
-    EXPECT_EQ(store_.Delete("k/", "k0").deleted, round == 0 ? kKeyCount : round);
+    EXPECT_EQ(store_.Delete("k/", "k0").deleted, round == 0 ? kLargeRangeKeys : round);
     for (int i = 0; i <= round; ++i) store_.Put(KeyOf(100 * i), absl::StrCat(round));
   }
   // Revision 2 fills the range. Revisions 3, 5, 8 and 12 delete it, and all other revisions are
   // puts.
-  const int counts[] = {0, kKeyCount, 0, 1, 0, 1, 2, 0, 1, 2, 3, 0, 1, 2, 3, 4};
+  const int counts[] = {0, kLargeRangeKeys, 0, 1, 0, 1, 2, 0, 1, 2, 3, 0, 1, 2, 3, 4};
   for (Revision revision = 1; revision <= store_.revision(); ++revision) {
     EXPECT_EQ(ReadAll(revision).count, counts[revision - 1]) << "at revision " << revision;
   }
@@ -129,9 +130,10 @@ TEST_F(LargeRangesTest, TxnSeesOwnBulkDelete) {
   const Result result = store_.Apply(txn);
   EXPECT_EQ(result.revision, 3);
   const auto& responses = std::get<TxnResponse>(result.response).responses;
-  EXPECT_EQ(std::get<DeleteRangeResponse>(responses[0]).deleted, kKeyCount + 1);  // Includes "z".
+  EXPECT_EQ(std::get<DeleteRangeResponse>(responses[0]).deleted,
+            kLargeRangeKeys + 1);  // Includes "z".
   EXPECT_EQ(std::get<RangeResponse>(responses[2]).count, 2);
-  EXPECT_EQ(std::get<RangeResponse>(responses[3]).count, kKeyCount);
+  EXPECT_EQ(std::get<RangeResponse>(responses[3]).count, kLargeRangeKeys);
 }
 
 TEST_F(LargeRangesTest, RejectedTxnRollsBackBulkDelete) {
@@ -141,7 +143,7 @@ TEST_F(LargeRangesTest, RejectedTxnRollsBackBulkDelete) {
   txn.success.insert(txn.success.end(), 20, RangeRequest{.key = "a"});
   EXPECT_EQ(store_.Apply(txn).error, Error::kResponseTooLarge);
   EXPECT_EQ(*store_.machine().Hash(), hash);
-  EXPECT_EQ(store_.Delete("k/", "k0").deleted, kKeyCount);
+  EXPECT_EQ(store_.Delete("k/", "k0").deleted, kLargeRangeKeys);
 }
 
 TEST_F(LargeRangesTest, KeyLimitIncludesValuesReadByFailedCompares) {
@@ -190,7 +192,7 @@ TEST_F(LargeRangesTest, LimitsKeysScannedPerCommand) {
 TEST_F(LargeRangesTest, CompactionFreesKeysAndBuckets) {
   store_.Delete("k/", "k0");
   store_.Put(KeyOf(5), "new");
-  EXPECT_GT(store_.CountRecords(Column::kMeta, "kv.bucket."), kKeyCount / kMaxKeysPerBucket);
+  EXPECT_GT(store_.CountRecords(Column::kMeta, "kv.bucket."), kLargeRangeKeys / kMaxKeysPerBucket);
   ASSERT_EQ(store_.Compact(3), Error::kNone);
   const uint32_t hash = *store_.machine().Hash();
   store_.SweepAll();
@@ -207,12 +209,12 @@ TEST_F(LargeRangesTest, BulkDeleteSurvivesRestart) {
   ASSERT_TRUE(store_.engine().Flush().ok());
   store_.Delete("k/", "k0");
   store_.Reopen();  // Discards the unflushed delete.
-  EXPECT_EQ(ReadAll().count, kKeyCount);
+  EXPECT_EQ(ReadAll().count, kLargeRangeKeys);
   store_.Delete("k/", "k0");
   ASSERT_TRUE(store_.engine().Flush().ok());
   store_.Reopen();
   EXPECT_EQ(ReadAll().count, 0);
-  EXPECT_EQ(ReadAll(2).count, kKeyCount);
+  EXPECT_EQ(ReadAll(2).count, kLargeRangeKeys);
 }
 
 // Runs a transaction with many range deletes, each smaller than a bucket. The transaction must not
