@@ -20,6 +20,21 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenOrReplaceActiveState(
   return state_storage.store->Open(dir);
 }
 
+absl::Status VerifyIncomingSnapshot(const StateStorage& state_storage,
+                                    std::function<bool()> stop_requested) {
+  const storage::StateDirectories& directories = *state_storage.directories;
+  const auto state =
+      state_storage.store->OpenVerified(directories.incoming_dir(), std::move(stop_requested));
+  if (!state.ok()) return state.status();
+  // A directory that has lost its files opens as an empty state. A later slot is valid, because the
+  // member may have applied more slots to the new state before it crashed.
+  const Slot applied = (*state)->machine->applied();
+  const Slot expected = directories.incoming()->descriptor.slot;
+  if (applied >= expected) return absl::OkStatus();
+  return absl::DataLossError(absl::StrCat("the snapshot's state has slot ", applied.value(),
+                                          ", expected at least ", expected.value()));
+}
+
 absl::StatusOr<paxos::ConfigurationHistory> RecoverConfigurations(
     const storage::AcceptorLog& log, const kv::StateMachine& machine,
     const std::optional<paxos::Configuration>& initial_configuration) {
@@ -57,9 +72,7 @@ absl::StatusOr<std::shared_ptr<group::State>> RecoverState(const StateStorage& s
       break;
   }
 
-  absl::Status status =
-      state_storage.store->OpenVerified(directories.incoming_dir(), std::move(stop_requested))
-          .status();
+  absl::Status status = VerifyIncomingSnapshot(state_storage, std::move(stop_requested));
   if (absl::IsDataLoss(status)) {
     warnings.push_back(absl::StrCat("snapshot corrupt: ", status.message(), "; not installed"));
     return discard_incoming();

@@ -179,6 +179,17 @@ TEST_F(DataDirTest, DiscardsSnapshotCorruptedBeforeInstallation) {
   EXPECT_FALSE((*data_dir)->state_storage().directories->incoming());
 }
 
+// An empty directory opens as a valid, empty database, which must not replace the current state.
+TEST_F(DataDirTest, DiscardsSnapshotWhoseFilesAreMissing) {
+  ASSERT_TRUE(Open().ok());
+  fs::remove_all(ReceiveSnapshot());
+
+  const auto data_dir = Open();
+  ASSERT_TRUE(data_dir.ok()) << data_dir.status();
+  EXPECT_THAT((*data_dir)->warnings(), ElementsAre(HasSubstr("snapshot corrupt")));
+  EXPECT_EQ((*data_dir)->log()->State().truncated_through, Slot());
+}
+
 // Verifying a snapshot can take minutes, so it must be possible to cancel the verification.
 TEST_F(DataDirTest, CanceledOpenDefersSnapshotInstallation) {
   ASSERT_TRUE(Open().ok());
