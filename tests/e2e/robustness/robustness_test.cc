@@ -270,7 +270,7 @@ class Scenario {
     ASSERT_TRUE(testing::Await(kTimeout,
                                [&] { return testing::IsListening(cluster_.node_address(node)); }));
     Client anonymous_client(WithoutUser(cluster_.endpoint(node)));
-    EXPECT_THAT(FindAnonymousAccess(anonymous_client), IsEmpty())
+    EXPECT_THAT(FindAnonymousAccessViolation(anonymous_client), IsEmpty())
         << "during the startup of member n" << node;
   }
 

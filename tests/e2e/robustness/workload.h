@@ -38,7 +38,7 @@ struct WorkloadOptions {
 
 // Tries a read, a write, a membership change and a watch without an auth token. Returns a
 // description of the first request that passed authorization, or an empty string if none did.
-std::string FindAnonymousAccess(Client& anonymous);
+std::string FindAnonymousAccessViolation(Client& anonymous);
 
 // Returns `endpoint` without its user and password.
 Endpoint WithoutUser(Endpoint endpoint);
