@@ -183,7 +183,7 @@ TEST_F(TlsTest, CheckConfigFlagReportsBadFilesAndCipherSuites) {
     EXPECT_THAT(check_config("--key-file=node.key --cipher-suites=ROT13"),
                 HasSubstr("'ROT13' is not a known cipher suite"));
     EXPECT_THAT(check_config("--key-file=node.key --cipher-suites=TLS_RSA_WITH_NULL_SHA256"),
-                HasSubstr("provides no encryption"));
+                HasSubstr("lacks encryption or authentication"));
     EXPECT_THAT(check_config("--key-file=node.key --cipher-suites=TLS_AES_128_GCM_SHA256"),
                 HasSubstr("--tls-min-version"));
   }
