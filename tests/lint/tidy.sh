@@ -14,11 +14,13 @@ esac
 deploy/packages.sh analysis
 deploy/build.sh release synod_stubs # Generates the protobuf headers.
 
-# The release preset compiles each target as one generated file that includes all of its sources.
-# Checking the generated files is much faster than checking each source. The generated files trigger
-# bugprone-suspicious-include, so that check is disabled.
-find "${@/#/$PWD/build/release/}" -path '*/Unity/*.cxx' -print0 |
-  xargs -0 -P "$(nproc)" -n 1 clang-tidy-16 -p build/release --quiet --config-file=.clang-tidy \
+# The release preset compiles most targets as one generated file that includes all of their sources.
+# Checking those files is much faster than checking each source, but they trigger
+# bugprone-suspicious-include.
+directories=$(IFS='|' && echo "$*")
+sed -n 's/^ *"file": "\(.*\)",\?$/\1/p' build/release/compile_commands.json |
+  grep -E "^$PWD/(build/release/)?($directories)" |
+  xargs -P "$(nproc)" -n 1 clang-tidy-16 -p build/release --quiet --config-file=.clang-tidy \
     --checks=-bugprone-suspicious-include --extra-arg=-Wno-error \
     --extra-arg=-Qunused-arguments 2>&1 |
   sed '/^[0-9]* warnings\? generated\.$/d'

@@ -83,10 +83,11 @@ NextConfiguration AllowChange(std::vector<ConfigMember> members, NodeId added_id
   return {MemberRejection::kNone, Configuration(std::move(members)), added_id};
 }
 
-std::vector<ConfigMember> ReplaceMember(const Configuration& current, ConfigMember replacement) {
+std::vector<ConfigMember> ReplaceMember(const Configuration& current,
+                                        const ConfigMember& replacement) {
   std::vector<ConfigMember> members = current.members();
   for (ConfigMember& member : members) {
-    if (member.id == replacement.id) member = std::move(replacement);
+    if (member.id == replacement.id) member = replacement;
   }
   return members;
 }
@@ -160,7 +161,7 @@ class ChangeVisitor {
     MemberAttributes attributes = AttributesOf(*member);
     attributes.peer_urls = change.peer_urls;
     updated.attributes = attributes.Encode();
-    return AllowChange(ReplaceMember(current_, std::move(updated)));
+    return AllowChange(ReplaceMember(current_, updated));
   }
 
   NextConfiguration operator()(const PromoteMember& change) const {
@@ -188,7 +189,7 @@ class ChangeVisitor {
     const auto name = observed_.names.find(change.id);
     if (name != observed_.names.end()) attributes.name = name->second;
     voter.attributes = attributes.Encode();
-    return AllowChange(ReplaceMember(current_, std::move(voter)));
+    return AllowChange(ReplaceMember(current_, voter));
   }
 
  private:

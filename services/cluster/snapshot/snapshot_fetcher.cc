@@ -78,8 +78,9 @@ absl::Status SnapshotFetcher::StartDownload(const storage::SnapshotDescriptor& d
   if (download_ != nullptr) return absl::OkStatus();
   auto download = storage::SnapshotDownload::Start(deps_.state_storage.env, &directories(),
                                                    descriptor, deps_.is_cancelled);
-  if (download.ok()) download_ = *std::move(download);
-  return download.status();
+  if (!download.ok()) return download.status();
+  download_ = *std::move(download);
+  return absl::OkStatus();
 }
 
 absl::Status SnapshotFetcher::OnBegin(const SnapshotBegin& begin) {
