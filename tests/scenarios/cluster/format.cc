@@ -29,7 +29,8 @@ std::string FormatSlotField(Slot slot) {
   return absl::StrCat("slot ", slot.value());
 }
 std::string FormatLostThrough(const paxos::Ballot& bound) {
-  return absl::StrCat("any slot may have lost a vote (ballot <= ", FormatBallot(bound), ")");
+  return absl::StrCat(
+      "vote records for unknown slots may be missing (ballot <= ", FormatBallot(bound), ")");
 }
 
 // Formats the fields that follow the message type name.
@@ -76,11 +77,12 @@ struct MessageFormatter {
   std::string operator()(const paxos::Heartbeat& heartbeat) const {
     std::string text = absl::StrCat(FormatBallotField(heartbeat.ballot),
                                     FormatChosenThroughField(heartbeat.chosen_through));
-    if (heartbeat.read_round != 0) absl::StrAppend(&text, ", round ", heartbeat.read_round);
+    if (heartbeat.read_round != 0) absl::StrAppend(&text, ", read round ", heartbeat.read_round);
     if (heartbeat.sealed_slot) {
-      absl::StrAppend(&text, ", sealed ", FormatSlotField(heartbeat.sealed_slot));
+      absl::StrAppend(&text, ", sealed configuration from ",
+                      FormatSlotField(heartbeat.sealed_slot));
     }
-    if (heartbeat.transferring) absl::StrAppend(&text, ", transferring");
+    if (heartbeat.transferring) absl::StrAppend(&text, ", transferring leadership");
     return text;
   }
   std::string operator()(const paxos::HeartbeatReply& reply) const {
@@ -92,7 +94,7 @@ struct MessageFormatter {
     if (reply.lost_through) {
       absl::StrAppend(&text, ", ", FormatLostThrough(reply.lost_through));
     }
-    return absl::StrCat(text, ", round ", reply.read_round,
+    return absl::StrCat(text, ", read round ", reply.read_round,
                         reply.forwarding_paused ? ", forwarding paused" : "");
   }
   std::string operator()(const paxos::ReadRequest& request) const {
@@ -129,7 +131,7 @@ struct MessageFormatter {
   }
   std::string operator()(const paxos::Greeting& greeting) const {
     std::string text = absl::StrCat("incarnation ", greeting.incarnation,
-                                    greeting.may_vote ? ", may vote" : ", may not vote");
+                                    greeting.may_vote ? ", can vote" : ", cannot vote");
     if (greeting.receiver_incarnation != 0) {
       absl::StrAppend(&text, ", receiver incarnation ", greeting.receiver_incarnation);
     }
@@ -139,24 +141,24 @@ struct MessageFormatter {
 
 struct RecordFormatter {
   std::string operator()(const paxos::PromiseRecord& promise) const {
-    return absl::StrCat("promise of ", FormatBallotField(promise.ballot));
+    return absl::StrCat("its promise for ", FormatBallotField(promise.ballot));
   }
   std::string operator()(const paxos::AcceptedRecord& accepted) const {
-    return absl::StrCat("accepted ", FormatSlotField(accepted.slot), " at ",
+    return absl::StrCat("its vote for ", FormatSlotField(accepted.slot), " at ",
                         FormatBallotField(accepted.ballot), ": ", FormatValue(accepted.value));
   }
   std::string operator()(const paxos::LearnedRecord& learned) const {
-    return absl::StrCat("learned ", FormatSlotField(learned.slot), ": ",
+    return absl::StrCat("the learned value for ", FormatSlotField(learned.slot), ": ",
                         FormatValue(learned.value));
   }
   std::string operator()(const paxos::PeerIncarnationsRecord& record) const {
     std::string names;
     for (const auto& [node, incarnation] : record.incarnations)
       absl::StrAppend(&names, " ", NodeName(node));
-    return absl::StrCat("incarnations of", names);
+    return absl::StrCat("the incarnations of", names);
   }
   std::string operator()(const paxos::MayVoteRecord& /*may_vote*/) const {
-    return "permission to vote";
+    return "its permission to vote";
   }
   std::string operator()(const paxos::RepairedRecord& /*repaired*/) const {
     return "a Repaired record";
@@ -191,8 +193,11 @@ std::string FormatValue(const paxos::Value& value) {
   if (value.kind() == paxos::Value::Kind::kConfiguration) {
     const auto change = paxos::ConfigurationChange::Parse(value.configuration().payload);
     if (!change.ok()) return "unparsable configuration";
-    return absl::StrCat("configuration of ", FormatConfiguration(change->next), ", based on ",
-                        FormatSlotField(change->base_slot));
+    const std::string base =
+        change->base_slot ? absl::StrCat("the one chosen in ", FormatSlotField(change->base_slot))
+                          : "the initial one";
+    return absl::StrCat("configuration (", FormatConfiguration(change->next), ") to replace ",
+                        base);
   }
   return absl::StrJoin(value.Commands(), ", ", [](std::string* out, const auto& command) {
     const auto& payload = command.payload;
@@ -206,24 +211,24 @@ std::string FormatValue(const paxos::Value& value) {
 
 std::string FormatUnknownVote(const paxos::UnknownVote& vote) {
   if (vote.bound == paxos::Ballot::Max()) {
-    return absl::StrCat(FormatSlotField(vote.slot), " lost its chosen value");
+    return absl::StrCat("the chosen value for ", FormatSlotField(vote.slot), " is missing");
   }
   if (!vote.bound) {
-    return absl::StrCat(FormatSlotField(vote.slot),
-                        " may have lost its chosen value (no vote lost)");
+    return absl::StrCat("the chosen value for ", FormatSlotField(vote.slot),
+                        " may be missing (no vote record is missing)");
   }
-  return absl::StrCat(FormatSlotField(vote.slot),
-                      " may have lost a vote (ballot <= ", FormatBallot(vote.bound), ")");
+  return absl::StrCat("a vote record for ", FormatSlotField(vote.slot),
+                      " may be missing (ballot <= ", FormatBallot(vote.bound), ")");
 }
 
 std::string FormatWithheldVotes(const paxos::WithheldVotes& votes) {
   const std::string slots = votes.first == votes.last ? FormatSlotField(votes.first)
                                                       : absl::StrCat("slots ", votes.first.value(),
                                                                      " to ", votes.last.value());
-  return absl::StrCat("withholds ", slots,
+  return absl::StrCat("does not report ", slots,
                       votes.bound == paxos::Ballot::Max()
-                          ? std::string(", any votes")
-                          : absl::StrCat(", votes up to ballot ", FormatBallot(votes.bound)));
+                          ? std::string(" (any ballot)")
+                          : absl::StrCat(" (ballot <= ", FormatBallot(votes.bound), ")"));
 }
 
 std::string FormatConfiguration(const paxos::Configuration& configuration) {
@@ -281,7 +286,7 @@ std::string FormatRecoveredState(const paxos::RecoveredState& recovered) {
   if (recovered.lost_through) {
     absl::StrAppend(&text, "; ", FormatLostThrough(recovered.lost_through));
   }
-  return text + (recovered.may_vote ? "" : "; must not vote");
+  return text + (recovered.may_vote ? "" : "; cannot vote");
 }
 
 }  // namespace synod::scenarios

@@ -19,7 +19,7 @@ std::string FormatRole(const paxos::ReplicaStatus& status) {
     case paxos::Role::kPreparing:
       return absl::StrCat("prepares ballot ", FormatBallot(status.promised));
     case paxos::Role::kLeader:
-      return absl::StrCat("leads at ballot ", FormatBallot(status.leader_ballot));
+      return absl::StrCat("wins the election at ballot ", FormatBallot(status.leader_ballot));
     case paxos::Role::kFollower:
       break;
   }
@@ -169,7 +169,7 @@ void Node::Apply(Slot slot) {
     absl::StrAppend(&text, ", effective from slot ",
                     state_.configurations.latest().effective_from.value());
   } else if (value.kind() == paxos::Value::Kind::kConfiguration) {
-    absl::StrAppend(&text, ", superseded");
+    absl::StrAppend(&text, ", ignored (superseded by another change)");
   }
   Report(Level::kChange, absl::StrCat("applies slot ", slot.value(), ": ", text));
 }
@@ -182,12 +182,12 @@ void Node::ReportChanges() {
   if (current.leader_serving && !previous.leader_serving) {
     Report(Level::kChange, "becomes the active leader");
   }
-  if (current.may_vote && !previous.may_vote) Report(Level::kChange, "may vote");
+  if (current.may_vote && !previous.may_vote) Report(Level::kChange, "can now vote");
   if (current.wiped && !previous.wiped) {
     Report(Level::kChange, "was wiped: its peers know a different log incarnation");
   }
   if (current.sealed_slot > previous.sealed_slot) {
-    Report(Level::kChange, absl::StrCat("learns that the configuration of slot ",
+    Report(Level::kChange, absl::StrCat("learns that the configuration chosen in slot ",
                                         current.sealed_slot.value(), " is sealed"));
   }
   if (current.removed && !previous.removed) Report(Level::kChange, "is removed and can shut down");

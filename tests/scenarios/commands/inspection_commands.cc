@@ -15,7 +15,8 @@ std::string FormatStatus(Node& node) {
   const paxos::ReplicaStatus status = node.status();
   std::string text = NodeName(node.id());
   if (status.role == paxos::Role::kLeader) {
-    absl::StrAppend(&text, status.leader_serving ? " is the active leader" : " leads");
+    absl::StrAppend(&text, status.leader_serving ? " is the active leader"
+                                                 : " is the elected leader (not active yet)");
   } else if (status.leader) {
     absl::StrAppend(&text, " follows ", NodeName(status.leader));
   } else {
@@ -23,7 +24,7 @@ std::string FormatStatus(Node& node) {
   }
   absl::StrAppend(&text, ", promised ", FormatBallot(status.promised), ", chosen through ",
                   status.chosen_through.value(), ", applied ", node.FormatState());
-  if (!status.may_vote) absl::StrAppend(&text, "; may not vote");
+  if (!status.may_vote) absl::StrAppend(&text, "; cannot vote");
   if (status.removed) absl::StrAppend(&text, "; removed");
   return text;
 }
