@@ -266,7 +266,7 @@ class Balancer {
 int Main(int argc, const char* const* argv) {
   FlagValues values;
   Flags flags("synod-balancer", "SYNOD_BALANCER",
-              "Per-call load balancer for a Synod cluster or any other gRPC service.");
+              "Load-balances individual calls to a Synod cluster or any other gRPC service.");
   AddFlags(flags, &values);
   const auto outcome = flags.Parse(argc, argv, ProcessEnvironment());
   if (!outcome.ok()) return ReportFailure(outcome.status());

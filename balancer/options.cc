@@ -67,7 +67,8 @@ void AddFlags(Flags& flags, FlagValues* values) {
   flags.Add("admin-grpc-listen", &values->admin_grpc_listen,
             "host:port for the gRPC admin service (synod.balancer.v1.Admin)");
   flags.Add("host-whitelist", &values->host_whitelist,
-            "Comma-separated host names allowed in plaintext HTTP requests; * allows all");
+            "Comma-separated host names allowed in the Host header of plaintext HTTP requests; * "
+            "allows all");
   flags.Add("threads", &values->threads, "Number of proxy worker threads; 0 means one per core");
   flags.Add("drain-timeout", &values->drain_timeout,
             "Maximum time to wait for in-flight calls after SIGTERM");
@@ -78,7 +79,7 @@ void AddFlags(Flags& flags, FlagValues* values) {
   values->admin_tls.AddTo(flags, "administrators");
   flags.Add("backend-user", &values->backend_user,
             "Credentials (NAME:PASSWORD) for member discovery when authentication is enabled. "
-            "The user needs no permissions. "
+            "The user does not need any permissions. "
             "Not required if the nodes accept the certificate in --backend-cert-file");
   flags.Add("backend-trusted-ca-file", &values->backend_tls.trusted_ca,
             "PEM file with the CA that signs the nodes' certificates; enables TLS to the nodes");

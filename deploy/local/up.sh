@@ -3,7 +3,8 @@
 #
 #   deploy/local/up.sh                  start any processes that are not running
 #   SYNOD_NODES=5 deploy/local/up.sh    start five nodes (valid counts are 1, 3 and 5)
-#   SYNOD_PORT=2479 deploy/local/up.sh  move the balancer to 2479, and the other ports with it
+#   SYNOD_PORT=2479 deploy/local/up.sh  run the balancer on port 2479 and shift the other ports
+#                                       by the same amount
 #   deploy/local/up.sh --tls            enable TLS on all ports, with generated certificates
 #
 # Installs missing Debian 12 packages, builds build/release, starts the processes and waits until

@@ -1,7 +1,7 @@
 # The logic of a cluster member. The API layer is built on top of it. Threads, the clock, the disk
 # and the network are injected, so that the simulator can run the same code.
 #
-#   local_member.h   connects the parts below to the replication group
+#   local_member.h   connects the components listed here to the Paxos group (services/group)
 #   membership/      member IDs, the current member list and membership changes
 #   lease/           lease renewal and expiry
 #   maintenance/     auto-compaction, defragmentation, the corruption check and the NOSPACE alarm

@@ -68,7 +68,7 @@ absl::Status StoreImporter::EraseIfPresent(absl::string_view key) {
   if (!found.ok()) return found.status();
   if (!*found) return absl::OkStatus();
   NewestRecord old_record;
-  if (!DecodeNewest(bytes, &old_record)) return CorruptRecordError("version", key);
+  if (!DecodeNewest(bytes, &old_record)) return CorruptRecordError("version record", key);
   writes().EraseNewest(key, old_record.version);
   return absl::OkStatus();
 }

@@ -62,7 +62,8 @@ void DefineFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
       "quota-backend-bytes", &options.quota_backend_bytes,
       "Raise the NOSPACE alarm when the database reaches this size; 0 or less means no limit");
   flags.Add("disk-reserve-bytes", &options.disk_reserve_bytes,
-            "Raise the NOSPACE alarm when free space in the data directory falls below this size; "
+            "Raise the NOSPACE alarm when free space on the data directory's file system falls "
+            "below this many bytes; "
             "0 disables the check");
   flags.Add("max-log-bytes", &options.max_log_bytes,
             "Maximum log size retained for lagging members; members further behind catch up from a "
@@ -85,9 +86,9 @@ void DefineFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
   flags.Add("bcrypt-cost", &options.bcrypt_cost,
             "bcrypt cost factor for hashing passwords, from 4 to 31; each increment doubles "
             "hashing time");
-  flags.Add(
-      "host-whitelist", &options.host_whitelist,
-      "Comma-separated list of host names accepted in HTTP requests without TLS; * allows all");
+  flags.Add("host-whitelist", &options.host_whitelist,
+            "Comma-separated host names allowed in the Host header of plaintext HTTP requests; * "
+            "allows all");
   flags.Add(
       "cors", &options.cors,
       "Comma-separated list of origins allowed to call the JSON gateway (CORS); * allows all");

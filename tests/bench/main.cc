@@ -159,12 +159,14 @@ int Main(int argc, char** argv) {
             "put, get, serializable-get, range, txn, mixed (gets and puts), or a weighted list "
             "such as get=8,put=1,range=1");
   flags.Add("read-percent", &settings.read_percent,
-            "Percentage of linearizable gets for --operation=mixed");
+            "With --operation=mixed: percentage of calls that are linearizable gets");
   flags.Add("connections", &load.connections, "Total number of HTTP/2 connections");
   flags.Add("in-flight", &load.in_flight_per_connection,
             "Maximum number of concurrent calls per connection");
   flags.Add("threads", &load.threads, "Number of client threads");
-  flags.Add("rate", &settings.rate, "Target calls per second (open loop); 0 means closed loop");
+  flags.Add("rate", &settings.rate,
+            "Target calls per second (open loop); 0 sends a new call whenever one completes "
+            "(closed loop)");
   flags.Add("warmup", &load.warmup, "Warm-up time before the measurement");
   flags.Add("duration", &load.duration, "Duration of the measurement");
   flags.Add("first-key", &load.dataset.first_key, "Index of the first key");

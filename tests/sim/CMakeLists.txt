@@ -54,7 +54,9 @@ synod_sim_test(sim_random synod-sim --random 300)
 # Verifies that every coverage point in coverage.h is reached.
 synod_sim_test(sim_sweep synod-sim --seeds 10001-10500 --coverage)
 
-# Regression tests. Each seed once exposed the following problem in Synod or in the simulator:
+# Regression tests. A seed fixes the parameters and the fault schedule of a run, but the exact events
+# change with the code, so a seed may no longer reach its original problem. Each seed once exposed
+# the following problem in Synod or in the simulator:
 #   1650: a slot covered by a snapshot is delivered after the snapshot is installed
 #   3711: truncation drops a segment whose file is missing, and the log forgets which slots
 #     were lost with that segment

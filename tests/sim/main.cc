@@ -192,9 +192,9 @@ int main(int argc, char** argv) {
             "With --seeds: print coverage counts, and fail if a coverage point was not reached");
   flags.Add("until-failure", &options.stop_at_failure, "With --seeds: stop at the first failure");
   flags.Add("list-bugs", &list_bugs, "List the bugs that can be injected");
-  flags.Add(
-      "bugs", &print_bug_seeds,
-      "For each injectable bug, print the first seed that detects it (takes several minutes)");
+  flags.Add("bugs", &print_bug_seeds,
+            "For each injectable bug, print the first seed whose run detects the bug (takes "
+            "several minutes)");
   const auto outcome = flags.Parse(argc, argv, synod::ProcessEnvironment());
   if (!outcome.ok()) return UsageError(Concat(outcome.status().message()));
   if (*outcome != synod::FlagsOutcome::kRun) return kExitSuccess;

@@ -64,7 +64,7 @@ ExitCode PrintAuthStatus(const Session& session) {
 void AddAuthCommands(CLI::App& app, Action& action) {
   auto* auth =
       app.add_subcommand("auth", "Enables or disables authentication")->require_subcommand(1);
-  auth->add_subcommand("enable", "Enables authentication (requires the root user)")
+  auth->add_subcommand("enable", "Enables authentication (the user 'root' must already exist)")
       ->callback([&action] { action = EnableAuthentication; });
   auth->add_subcommand("disable", "Disables authentication")->callback([&action] {
     action = DisableAuthentication;

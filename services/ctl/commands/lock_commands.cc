@@ -167,7 +167,7 @@ void AddLockCommands(CLI::App& app, const std::vector<std::string>& program, Act
   lock->add_option("name", lock_flags->name, "Lock name");
   lock->add_option("program", lock_flags->command,
                    "Command to run while holding the lock (after --)");
-  lock->add_option("--ttl", lock_flags->ttl_seconds, "Session TTL in seconds")
+  lock->add_option("--ttl", lock_flags->ttl_seconds, "TTL of the lock's lease in seconds")
       ->capture_default_str();
   lock->callback([lock_flags, &program, &action] {
     lock_flags->command.insert(lock_flags->command.end(), program.begin(), program.end());
@@ -177,8 +177,9 @@ void AddLockCommands(CLI::App& app, const std::vector<std::string>& program, Act
 
   auto* elect = app.add_subcommand("elect", "Observes or participates in a leader election");
   const auto elect_flags = std::make_shared<ElectFlags>();
-  elect->add_option("election", elect_flags->arguments,
-                    "Election name, followed by the proposal unless -l is set");
+  elect->add_option(
+      "election", elect_flags->arguments,
+      "Election name, followed by the value to publish as leader (omit the value with -l)");
   elect->add_flag("-l,--listen", elect_flags->listen,
                   "Observe the election and print each new leader");
   elect->callback([elect_flags, &action] {

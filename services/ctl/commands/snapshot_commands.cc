@@ -261,9 +261,10 @@ void AddSnapshotCommands(CLI::App& app, Action& action) {
     subcommand->add_option("file", arguments->file, "Snapshot file")->required();
     return subcommand;
   };
-  add_command("save",
-              "Saves a snapshot to a file, preferably from a follower (ignores --command-timeout)",
-              SaveSnapshot);
+  add_command(
+      "save",
+      "Saves a snapshot to a file; uses a follower if one is available (ignores --command-timeout)",
+      SaveSnapshot);
   add_command("status", "Verifies an etcd or Synod snapshot file and prints its status",
               PrintSnapshotStatus);
   auto* restore = add_command(

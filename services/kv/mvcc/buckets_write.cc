@@ -209,7 +209,8 @@ absl::Status Buckets::Split(const Versions& versions, SplitPoints points, const 
   const absl::Status status = versions.WalkNewest(
       *bucket.lower, upper, [&](absl::string_view key, absl::string_view bytes) {
         NewestRecord newest;
-        if (!DecodeNewest(bytes, &newest)) decode_status = CorruptRecordError("version", key);
+        if (!DecodeNewest(bytes, &newest))
+          decode_status = CorruptRecordError("version record", key);
         if (parts.back().total_keys == points.keys_per_part) split(key);
         if (!points.split_key.empty() && key >= points.split_key)
           split(std::exchange(points.split_key, {}));

@@ -28,7 +28,8 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudg
   NewestRecord current;
   const absl::StatusOr<bool> found = writes_.GetNewest(request.key, &bytes);
   if (!found.ok()) return found.status();
-  if (*found && !DecodeNewest(bytes, &current)) return CorruptRecordError("version", request.key);
+  if (*found && !DecodeNewest(bytes, &current))
+    return CorruptRecordError("version record", request.key);
   const Version& old_version = current.version;
   const Deletions* deletions = writes_.buckets().DeletionsAt(request.key);
   const bool key_exists =
@@ -67,7 +68,8 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudg
 absl::StatusOr<int64_t> Mutation::AttachToLease(int64_t lease, const std::string& key) {
   absl::StatusOr<std::optional<LeaseRecord>> found = ReadLease(writes_, lease);
   if (!found.ok()) return found.status();
-  if (!found->has_value()) return CorruptRecordError("version: lease not found", key);
+  if (!found->has_value())
+    return CorruptRecordError("version record (its lease does not exist)", key);
   LeaseRecord& record = **found;
   if (key < record.first_key) {
     record.first_key = key;
@@ -147,7 +149,7 @@ absl::Status Mutation::Delete(absl::string_view key, Position position) {
   NewestRecord current;
   const absl::StatusOr<bool> found = writes_.GetNewest(key, &bytes);
   if (!found.ok()) return found.status();
-  if (!*found || !DecodeNewest(bytes, &current)) return CorruptRecordError("version", key);
+  if (!*found || !DecodeNewest(bytes, &current)) return CorruptRecordError("version record", key);
   return Write(key, &current, {.position = position});
 }
 

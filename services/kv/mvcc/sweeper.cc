@@ -11,7 +11,7 @@
 namespace synod::kv {
 namespace {
 
-// One call to Sweep() examines at most this many keys and at most this many overwritten values. The
+// Maximum number of keys, and separately of overwritten values, that one Sweep() call examines. The
 // limit is needed because writes are blocked during the call.
 constexpr int kSweepBatchSize = 1024;
 
@@ -63,7 +63,7 @@ absl::StatusOr<bool> Sweeper::SweepBucket(Revision compact_revision, WriteSet& w
         }
         NewestRecord newest;
         if (!DecodeNewest(bytes, &newest)) {
-          decode_status = CorruptRecordError("version", key);
+          decode_status = CorruptRecordError("version record", key);
           return false;
         }
         const ReplacedVersion current{newest.version,

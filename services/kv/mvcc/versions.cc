@@ -53,7 +53,7 @@ class LiveKeyVisitor {
   // Returns false to end the walk. `deletions` lists the bulk deletes in the key's bucket.
   bool operator()(absl::string_view key, absl::string_view bytes, const Deletions* deletions) {
     NewestRecord newest;
-    if (!DecodeNewest(bytes, &newest)) return Fail(CorruptRecordError("version", key));
+    if (!DecodeNewest(bytes, &newest)) return Fail(CorruptRecordError("version record", key));
     ReplacedVersion visible{newest.version, FindDeletionPosition(deletions, newest.version)};
     const ReadBound read_bound = options_.read_bound;
     // Charge the same amount whether the key was deleted individually or in bulk. Replicas may
@@ -143,7 +143,8 @@ absl::Status EngineVersions::GetHistory(Position position, absl::string_view key
     return absl::OutOfRangeError(
         absl::StrCat("revision ", position.revision, " has been compacted"));
   }
-  return CorruptRecordError("history: record not found", history_key);
+  return absl::DataLossError(
+      absl::StrCat("history record missing at key ", absl::CHexEscape(history_key)));
 }
 
 absl::Status EngineVersions::GetValue(Position position, absl::string_view key,
@@ -151,7 +152,8 @@ absl::Status EngineVersions::GetValue(Position position, absl::string_view key,
   const std::string value_key = HistoryKey(position, key);
   const absl::StatusOr<bool> found = reader_.Get(Column::kValues, value_key, value);
   if (!found.ok()) return found.status();
-  return *found ? absl::OkStatus() : CorruptRecordError("version: value not found", value_key);
+  if (*found) return absl::OkStatus();
+  return absl::DataLossError(absl::StrCat("value missing at key ", absl::CHexEscape(value_key)));
 }
 
 absl::Status EngineVersions::WalkHistory(Position from, Position to, HistoryVisitor visit) const {
@@ -174,7 +176,7 @@ absl::Status EngineVersions::WalkHistory(Position from, Position to, HistoryVisi
 std::array<Span, 2> EdgesOf(const Span& span, const Buckets::CoveredRange& covered) {
   const std::string lower(covered.lower);
   const std::string upper(covered.upper);
-  // If the covered buckets extend to the end of the key space, the right edge is empty.
+  // If the covered buckets extend to the end of the key space, nothing remains to their right.
   const Span empty_span{span.lower, span.lower};
   return {Span{span.lower, lower}, upper.empty() ? empty_span : Span{upper, span.upper}};
 }

@@ -76,11 +76,11 @@ absl::Status StateDirectories::LoadControlFile() {
 }
 
 absl::Status StateDirectories::ControlFileError(absl::string_view problem) const {
-  return absl::DataLossError(absl::StrCat(root_, "/", kControlFileName, " is ", problem,
-                                          ", so the active state directory is unknown; if ",
-                                          "the other members are healthy, remove this file, ",
-                                          Path(0), " and ", Path(1),
-                                          ", then restart to fetch the state from a peer"));
+  return absl::DataLossError(
+      absl::StrCat(root_, "/", kControlFileName, " is ", problem,
+                   ", so the active state directory is unknown; if ",
+                   "the other members are healthy, remove this file and the directories ", Path(0),
+                   " and ", Path(1), ", then restart to fetch the state from a peer"));
 }
 
 std::string StateDirectories::Path(size_t index) const {

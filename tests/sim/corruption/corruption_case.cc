@@ -25,42 +25,41 @@ bool Contains(const std::vector<int>& nodes, int node) {
   return std::find(nodes.begin(), nodes.end(), node) != nodes.end();
 }
 
-Leadership LeadershipOf(const MatrixCase& test_case, uint64_t round,
-                        bool (*predicate)(SlotContent)) {
-  Leadership leadership;
+Election ElectionOf(const MatrixCase& test_case, uint64_t round, bool (*predicate)(SlotContent)) {
+  Election election;
   std::vector<int> other_nodes;
   for (int node = 1; node <= kNumMatrixNodes; ++node) {
     const auto& contents = test_case.slot_contents[static_cast<size_t>(node - 1)];
     const bool has_voted = std::any_of(contents.begin(), contents.end(), predicate);
-    (has_voted ? leadership.promised_nodes : other_nodes).push_back(node);
+    (has_voted ? election.promised_nodes : other_nodes).push_back(node);
   }
-  if (leadership.promised_nodes.empty()) return leadership;
-  if (leadership.promised_nodes.size() < kMajority)
-    leadership.promised_nodes.push_back(other_nodes.front());
-  leadership.ballot = {round, NodeId(static_cast<uint64_t>(leadership.promised_nodes.front()))};
-  return leadership;
+  if (election.promised_nodes.empty()) return election;
+  if (election.promised_nodes.size() < kMajority)
+    election.promised_nodes.push_back(other_nodes.front());
+  election.ballot = {round, NodeId(static_cast<uint64_t>(election.promised_nodes.front()))};
+  return election;
 }
 
 // Returns true if the node promised the ballot of `leadership` and then lost both a record and its
 // identifier. The lost record's slot is unknown, so the node may have voted at that ballot in any
 // slot.
-bool MayHaveVoted(const MatrixCase& test_case, int node, const Leadership& leadership) {
+bool MayHaveVoted(const MatrixCase& test_case, int node, const Election& election) {
   const auto& contents = test_case.slot_contents[static_cast<size_t>(node - 1)];
   return test_case.loss == LossKind::kRecordAndIdentifier &&
          std::any_of(contents.begin(), contents.end(), IsLost) &&
-         Contains(leadership.promised_nodes, node);
+         Contains(election.promised_nodes, node);
 }
 
 // Returns true if the running nodes can determine which value, if any, may have been chosen in
-// `slot`. The answer must hold in every execution that is consistent with the readable records. A
+// `slot`. The result must hold in every execution that is consistent with the readable records. A
 // node that is down may have voted for any value. A node that voted for the newer of the two
 // leaders may also have voted for the older one.
 bool IsDecidable(const MatrixCase& test_case, int slot) {
   int possible_old_votes = 0;
   int possible_new_votes = 0;
   bool is_old_value_readable = false;
-  const Leadership old_leadership = OldLeadership(test_case);
-  const Leadership new_leadership = NewLeadership(test_case);
+  const Election old_election = OldElection(test_case);
+  const Election new_election = NewElection(test_case);
   for (int node = 1; node <= kNumMatrixNodes; ++node) {
     if (!test_case.IsUp(node) || !test_case.CanStart(node)) {
       ++possible_old_votes;
@@ -72,10 +71,10 @@ bool IsDecidable(const MatrixCase& test_case, int slot) {
     // If a value was chosen at a lower ballot, every vote at a higher ballot is for that value
     // (Paxos Made Simple, P2b).
     if (content == SlotContent::kVote || content == SlotContent::kLearnedValue) return true;
-    const bool may_have_new_vote = MayHaveVoted(test_case, node, new_leadership);
+    const bool may_have_new_vote = MayHaveVoted(test_case, node, new_election);
     possible_new_votes += content == SlotContent::kLostVote || may_have_new_vote;
     possible_old_votes += IsNewVote(content) || IsOldVote(content) || may_have_new_vote ||
-                          MayHaveVoted(test_case, node, old_leadership);
+                          MayHaveVoted(test_case, node, old_election);
     is_old_value_readable = is_old_value_readable || content == SlotContent::kOldVote;
   }
   if (possible_new_votes >= kMajority) return false;
@@ -109,19 +108,19 @@ paxos::Value OldValue(int slot) {
 }
 
 paxos::Value NewValue(const MatrixCase& test_case, int slot) {
-  const std::vector<int> promised = NewLeadership(test_case).promised_nodes;
+  const std::vector<int> promised = NewElection(test_case).promised_nodes;
   for (size_t i = 0; i < promised.size() && i < kMajority; ++i) {
     if (IsOldVote(test_case.ContentAt(promised[i], slot))) return OldValue(slot);
   }
   return MakeValue(2, slot);
 }
 
-Leadership OldLeadership(const MatrixCase& test_case) {
-  return LeadershipOf(test_case, 1, IsOldVote);
+Election OldElection(const MatrixCase& test_case) {
+  return ElectionOf(test_case, 1, IsOldVote);
 }
 
-Leadership NewLeadership(const MatrixCase& test_case) {
-  return LeadershipOf(test_case, 2, IsNewVote);
+Election NewElection(const MatrixCase& test_case) {
+  return ElectionOf(test_case, 2, IsNewVote);
 }
 
 std::optional<paxos::Value> ChosenValueAt(const MatrixCase& test_case, int slot) {

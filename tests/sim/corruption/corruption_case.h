@@ -33,8 +33,8 @@ enum class SlotContent : uint8_t {
 
 enum class PromiseState : uint8_t { kIntact, kOneCopyLost, kLost };
 
-// How records are lost. Each record has an identifier, which is a small entry in a separate file.
-// The identifier proves that the record existed (docs/storage.md).
+// How records are lost. For each record, a separate file holds a small marker, called the record's
+// "identifier". The marker proves that the record existed (docs/storage.md).
 enum class LossKind : uint8_t {
   kValue,   // A bit in the value is flipped. The batch header still identifies the record.
   kSector,  // The record's sector is zeroed. Only the identifier remains.
@@ -47,7 +47,7 @@ struct MatrixCase {
   std::array<PromiseState, kNumMatrixNodes> promises{};
   std::array<bool, kNumMatrixNodes> state_lost{};
   int num_applied_slots = 0;    // Slots applied by all nodes and no longer in their logs.
-  bool has_watermarks = false;  // Whether vote records include the chosen_through slot.
+  bool has_watermarks = false;  // Whether each vote record stores the chosen_through watermark.
   LossKind loss = LossKind::kValue;
   unsigned up_mask = 7;  // Bit n - 1 is set if node n is up.
 
@@ -83,12 +83,12 @@ std::string Describe(const MatrixCase& test_case);
 // A ballot (old or new) and the nodes that promised it. These are the nodes that voted at the
 // ballot, plus enough other nodes to form a quorum. Both fields are empty if no node voted at the
 // ballot.
-struct Leadership {
+struct Election {
   paxos::Ballot ballot;
   std::vector<int> promised_nodes;  // The first element is the leader.
 };
-Leadership OldLeadership(const MatrixCase& test_case);
-Leadership NewLeadership(const MatrixCase& test_case);
+Election OldElection(const MatrixCase& test_case);
+Election NewElection(const MatrixCase& test_case);
 
 // OldValue() returns the value proposed for `slot` at the old ballot, and NewValue() does the same
 // for the new ballot. The values are equal if a node in the new leader's quorum has an old vote in

@@ -36,8 +36,7 @@ Slot WatermarkFor(const MatrixCase& test_case, int node, int slot) {
 std::vector<paxos::Record> RecordsOf(const MatrixCase& test_case, int node) {
   std::vector<paxos::Record> records;
   for (const bool is_old : {true, false}) {
-    const paxos::Ballot ballot =
-        (is_old ? OldLeadership(test_case) : NewLeadership(test_case)).ballot;
+    const paxos::Ballot ballot = (is_old ? OldElection(test_case) : NewElection(test_case)).ballot;
     for (int i = 1; i <= test_case.num_slots(); ++i) {
       const SlotContent content = test_case.ContentAt(node, i);
       if (content == SlotContent::kNone || IsOldVote(content) != is_old) continue;
@@ -55,10 +54,10 @@ std::vector<paxos::Record> RecordsOf(const MatrixCase& test_case, int node) {
 }
 
 paxos::Ballot PromisedBallotOf(const MatrixCase& test_case, int node) {
-  for (const Leadership& leadership : {NewLeadership(test_case), OldLeadership(test_case)}) {
-    if (std::find(leadership.promised_nodes.begin(), leadership.promised_nodes.end(), node) !=
-        leadership.promised_nodes.end()) {
-      return leadership.ballot;
+  for (const Election& election : {NewElection(test_case), OldElection(test_case)}) {
+    if (std::find(election.promised_nodes.begin(), election.promised_nodes.end(), node) !=
+        election.promised_nodes.end()) {
+      return election.ballot;
     }
   }
   return paxos::Ballot();
@@ -126,8 +125,8 @@ std::unique_ptr<FaultEnv> CorruptionMatrix::DiskOf(const MatrixCase& test_case, 
   std::string key = absl::StrCat(
       node, "/", test_case.num_applied_slots, "/", static_cast<int>(test_case.loss), "/",
       static_cast<int>(test_case.promises[node_index]), "/",
-      OldLeadership(test_case).ballot.node.value(), "/", PromisedBallotOf(test_case, node).round,
-      ".", PromisedBallotOf(test_case, node).node.value(), "/");
+      OldElection(test_case).ballot.node.value(), "/", PromisedBallotOf(test_case, node).round, ".",
+      PromisedBallotOf(test_case, node).node.value(), "/");
   for (int slot = 1; slot <= test_case.num_slots(); ++slot) {
     const SlotContent content = test_case.ContentAt(node, slot);
     absl::StrAppend(&key, static_cast<int>(content), ",");

@@ -112,7 +112,7 @@ std::unique_ptr<cluster::SnapshotStream> Node::OpenSnapshot(NodeId sender,
                                                             std::function<void()> on_ready) {
   const bool is_first_stream = boot_->install.num_streams_opened++ == 0;
   if (request.start_position.file > 0) {
-    world_.coverage.Hit(is_first_stream ? CoveragePoint::kDownloadResumedLater
+    world_.coverage.Hit(is_first_stream ? CoveragePoint::kDownloadResumedByNewFetch
                                         : CoveragePoint::kDownloadResumed);
   }
   // The download is about to overwrite the incoming directory. The in-memory engine stores its data

@@ -55,14 +55,14 @@ enum class CoveragePoint {
   kSnapshotInstalled,
   kSnapshotWithNewConfiguration,  // The snapshot's configuration is new to the receiver.
   kSnapshotStreamBroken,
-  kDownloadResumed,          // A download continues on a new stream, skipping finished files.
-  kDownloadResumedLater,     // A later fetch resumes a download, possibly after a restart.
-  kSnapshotExpired,          // The sender no longer has the snapshot.
-  kCorruptFileRejected,      // A downloaded file does not match its checksum.
-  kCorruptSnapshotRejected,  // A fully downloaded snapshot cannot be opened.
-  kSnapshotObsolete,         // The node catches up while it is fetching a snapshot.
-  kCrashBeforeTruncation,    // A crash after a download, but before log truncation.
-  kCrashBeforeSwap,          // A crash after log truncation, but before the state is replaced.
+  kDownloadResumed,            // A download continues on a new stream, skipping finished files.
+  kDownloadResumedByNewFetch,  // A later fetch resumes a download, possibly after a restart.
+  kSnapshotExpired,            // The sender no longer has the snapshot.
+  kCorruptFileRejected,        // A downloaded file does not match its checksum.
+  kCorruptSnapshotRejected,    // A fully downloaded snapshot cannot be opened.
+  kSnapshotObsolete,           // The node catches up while it is fetching a snapshot.
+  kCrashBeforeTruncation,      // A crash after a download, but before log truncation.
+  kCrashBeforeSwap,            // A crash after log truncation, but before the state is replaced.
   kFetchFailed,
   kStateCorrupted,             // A corrupt state directory is replaced with an empty one.
   kStateControlFileCorrupted,  // The file that names the active state directory is corrupt.

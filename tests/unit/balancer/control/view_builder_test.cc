@@ -57,8 +57,8 @@ TEST_F(ViewBuilderTest, HealthyClusterIsReadyWithLeader) {
   EXPECT_EQ(view.cluster_id, kClusterId);
 }
 
-// A leader is confirmed if it is named by a node that is in contact with a quorum. An unconfirmed
-// leader still receives writes, but the balancer does not report it as the leader.
+// A leader is confirmed if a node that is in contact with a quorum reports it as the leader. An
+// unconfirmed leader still receives writes, but the balancer does not report it as the leader.
 TEST_F(ViewBuilderTest, LeaderIsUnconfirmedWithoutQuorum) {
   EXPECT_EQ(Build().ConfirmedLeader()->name, "n2");
   observed(2).connected = observed(3).connected = false;
@@ -81,7 +81,7 @@ TEST_F(ViewBuilderTest, TakesAlarmsFromMostUpToDateNode) {
   EXPECT_THAT(Build().alarms, SizeIs(0)) << "n3 is ahead of n2 and reports no alarm";
 }
 
-TEST_F(ViewBuilderTest, MarksBackendUnreachableOnlyInConnectingState) {
+TEST_F(ViewBuilderTest, OnlyConnectingBackendsAreMarkedUnreachable) {
   observed(1).unreachable = true;
   EXPECT_FALSE(Build().backends[0].is_unreachable) << "the backend has reconnected";
   observed(1).connected = false;
@@ -284,7 +284,7 @@ TEST_F(ViewBuilderTest, GenericModeUsesEveryReachableSeed) {
       << "calls may succeed even though health checks time out";
 }
 
-TEST_F(ViewBuilderTest, HasSameRoutingIgnoresAppliedSlotAndQuorumContactAge) {
+TEST_F(ViewBuilderTest, RoutingComparisonIgnoresAppliedSlotAndQuorumContactAge) {
   inputs_.stats = {{AddressOfNode(1), std::make_shared<BackendStats>()},
                    {AddressOfNode(2), std::make_shared<BackendStats>()},
                    {AddressOfNode(3), std::make_shared<BackendStats>()}};

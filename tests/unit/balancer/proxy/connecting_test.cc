@@ -210,7 +210,7 @@ TEST(StreamLimitTest, OpensConnectionsUpToLimitThenRejects) {
 // Tests that clients share the backend's streams fairly. The proxy has one backend connection with
 // a limit of six streams. A greedy client occupies all six streams with requests that never end. To
 // make room for another client, the proxy may preempt (cancel) one of the greedy client's calls.
-class StreamSharesTest : public ::testing::Test {
+class StreamFairnessTest : public ::testing::Test {
  protected:
   void SetUp() override {
     for (int i = 0; i < 6; ++i) greedy_client_->Request(GrpcRequest("/a.B/C"), "x", /*end=*/false);
@@ -242,7 +242,7 @@ class StreamSharesTest : public ::testing::Test {
   std::unique_ptr<RawPeer> backend_;
 };
 
-TEST_F(StreamSharesTest, PreemptsNewestCallOfClientWithMostStreams) {
+TEST_F(StreamFairnessTest, PreemptsNewestCallOfClientWithMostStreams) {
   ASSERT_TRUE(TryStartCall(*light_client_));
   EXPECT_EQ(backend_->stream(11).reset_code, NGHTTP2_CANCEL);
   ASSERT_TRUE(Run([&] { return greedy_client_->stream(11).ended; }));
@@ -259,13 +259,13 @@ TEST_F(StreamSharesTest, PreemptsNewestCallOfClientWithMostStreams) {
   EXPECT_EQ(light_client_->stream(1).data, "ok");
 }
 
-TEST_F(StreamSharesTest, PreemptsOnlyUntilLightClientHasHalfAsManyStreams) {
+TEST_F(StreamFairnessTest, PreemptsOnlyUntilLightClientHasHalfAsManyStreams) {
   EXPECT_TRUE(TryStartCall(*light_client_));  // Greedy client: 5 streams. Light client: 1.
   EXPECT_TRUE(TryStartCall(*light_client_));  // Greedy client: 4 streams. Light client: 2.
   EXPECT_FALSE(TryStartCall(*light_client_));
 }
 
-TEST_F(StreamSharesTest, HostCannotGainStreamsByOpeningMoreConnections) {
+TEST_F(StreamFairnessTest, HostCannotGainStreamsByOpeningMoreConnections) {
   std::vector<std::unique_ptr<RawPeer>> clients;
   for (int i = 0; i < 3; ++i)
     clients.push_back(RawPeer::Connect(proxy_.port(), {.source_host_octet = 2}));
@@ -274,7 +274,7 @@ TEST_F(StreamSharesTest, HostCannotGainStreamsByOpeningMoreConnections) {
   EXPECT_FALSE(TryStartCall(*clients[2]));
 }
 
-TEST_F(StreamSharesTest, FinishedCallsDoNotCountAgainstClient) {
+TEST_F(StreamFairnessTest, FinishedCallsDoNotCountAgainstClient) {
   for (int i = 0; i < 5; ++i) {
     ASSERT_TRUE(TryStartCall(*light_client_)) << i;
     ASSERT_TRUE(Run([&] {
@@ -288,7 +288,7 @@ TEST_F(StreamSharesTest, FinishedCallsDoNotCountAgainstClient) {
   }
 }
 
-TEST_F(StreamSharesTest, CanceledCallFreesStreamImmediately) {
+TEST_F(StreamFairnessTest, CanceledCallFreesStreamImmediately) {
   ASSERT_TRUE(Run([&] { return light_client_->has_received_settings(); }));
   std::string batch;
   for (const uint32_t id : {1, 3, 5}) {
@@ -300,7 +300,7 @@ TEST_F(StreamSharesTest, CanceledCallFreesStreamImmediately) {
   EXPECT_EQ(proxy_->counters().calls.preemptions_total, 1u);
 }
 
-TEST_F(StreamSharesTest, PreemptionPreservesCompleteResponse) {
+TEST_F(StreamFairnessTest, PreemptionPreservesCompleteResponse) {
   backend_->Respond(11, {{":status", "200"}, {"grpc-status", "0"}}, /*end=*/true);
   ASSERT_TRUE(Run([&] { return greedy_client_->stream(11).ended; }));
   ASSERT_TRUE(TryStartCall(*light_client_));

@@ -119,7 +119,7 @@ TEST_F(SessionTest, EvictsLeastRecentlyUsedSessionPermanently) {
   EXPECT_EQ(store_.Get("a")[0].version, 2);
 }
 
-TEST_F(SessionTest, IsNotEvictedByRequestIdsOrByOtherUsersSessions) {
+TEST_F(SessionTest, SurvivesFloodOfRequestIdWritesAndOtherUsersSessions) {
   store_.EnableAuthentication();
   const Session session = OpenSession("alice");
   Write(session, 0, 0);
