@@ -50,8 +50,8 @@ class Router {
   //
   // If the leader is a candidate, it receives writes (unless --write-routing=policy is set) and
   // member-specific calls (MethodClass::kMemberLocal). If the leader is not a candidate,
-  // member-specific calls go to the candidate with the lowest address. Snapshot calls go to the
-  // leader only if it is the only candidate. The policy decides all other cases. In generic mode
+  // member-specific calls go to the candidate with the lowest address. Snapshot calls avoid the
+  // leader unless there is no other candidate. The policy decides all other cases. In generic mode
   // (see View::generic), every call is treated as kRead.
   Route Pick(const Attempt& attempt, absl::Duration now);
 

@@ -64,7 +64,7 @@ class Http1Session final : public HttpSession, public EventLoop::Handler {
     std::unique_ptr<Http1Parser> parser;  // Null until the request's first byte arrives.
     bool headers_complete = false;
     bool body_complete = false;     // The whole body has been read.
-    Http2Stream* stream = nullptr;  // Null before the headers end and after the response is sent.
+    Http2Stream* stream = nullptr;  // Set from the end of the headers until the response is sent.
     size_t unreleased_bytes = 0;    // Body bytes delivered but not yet passed to Release().
 
     std::optional<HeaderList> response_headers;

@@ -20,8 +20,8 @@ struct Ballot {
   // Returns false for Ballot(), which is lower than any ballot that a proposer uses.
   explicit operator bool() const { return round != 0; }
 
-  // Returns a ballot higher than any that a proposer uses. Giving this ballot to a chosen value
-  // ranks the value above every vote.
+  // Returns a ballot higher than any that a proposer uses. Chosen values are tagged with this
+  // ballot so that they outrank any value that was merely accepted.
   static constexpr Ballot Max() {
     constexpr uint64_t kMax = std::numeric_limits<uint64_t>::max();
     return {kMax, NodeId(kMax)};

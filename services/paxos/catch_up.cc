@@ -3,7 +3,7 @@
 namespace synod::paxos {
 
 void CatchUp::ObservePeer(NodeId peer, Slot chosen_through) {
-  // On a tie, prefer the peer that was heard from most recently, because it is probably alive.
+  // On a tie, prefer the peer that sent the most recent message, because it is probably alive.
   if (chosen_through < highest_peer_watermark_) return;
   highest_peer_watermark_ = chosen_through;
   most_advanced_peer_ = peer;

@@ -31,8 +31,8 @@ class Election {
   Role role() const { return role_; }
   // Returns the current leader's ballot, or Ballot() if no leader is known.
   Ballot leader_ballot() const { return leader_ballot_; }
-  // Returns the number of ticks since this node last heard from the leader or made a promise to a
-  // candidate.
+  // Returns the number of ticks since this node last received a message from the leader or made a
+  // promise to a candidate.
   int ticks_since_contact() const { return ticks_since_contact_; }
 
   // Returns true if this node is the leader or had recent contact with the leader. Pre-votes are

@@ -1,4 +1,4 @@
-// Adds and verifies the framing of binary files and messages that are read in one piece. A sealed
+// Frames binary files and messages that are read in one piece, and verifies such frames. A sealed
 // frame consists of a magic string, a length and the contents, followed by a checksum of these
 // three parts.
 //

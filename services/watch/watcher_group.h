@@ -29,7 +29,7 @@ namespace synod::watch {
 using EventEncoder = std::function<std::string(const kv::Change&, bool with_previous)>;
 
 struct PageLimits {
-  // A page ends at the next revision boundary after this many changes or event bytes. These targets
+  // Once a page reaches either target, it ends at the next revision boundary. These targets
   // limit a page to a few milliseconds of work. They also keep responses below the clients' size
   // limit (4 MiB by default), unless a single revision exceeds that limit.
   size_t target_page_changes = 1024;
@@ -50,8 +50,10 @@ struct PageLimits {
 class WatcherGroup final : private kv::ChangeReader {
  public:
   enum class Kind : uint8_t {
-    kSynced,    // Up to date. To avoid stalling, evicts watchers that match a huge revision.
-    kUnsynced,  // Catching up. May read a large revision in several pages.
+    // Up to date. To avoid stalling, evicts watchers from the group (without canceling them) if a
+    // single revision has too many events for them.
+    kSynced,
+    kUnsynced,  // Catching up. May read one revision in several pages.
   };
 
   WatcherGroup(Kind kind, EventEncoder encode, const PageLimits& limits)
@@ -82,10 +84,9 @@ class WatcherGroup final : private kv::ChangeReader {
   // returns the error.
   kv::Error Read(const kv::ReadView& view);
 
-  // If the last page reached PageLimits::max_page_visits, returns the most expensive watchers.
-  // Otherwise, returns an empty vector. To find these watchers, the method takes the most-watched
-  // key in the page, groups that key's watchers by principal (user or IP address), and picks the
-  // principal with the most watchers.
+  // If the last page reached PageLimits::max_page_visits, finds the page's most-watched key and the
+  // principal (user or IP address) with the most watchers on that key, and returns those watchers.
+  // Otherwise, returns an empty vector.
   std::vector<Watcher*> TakeMostExpensiveWatchers();
 
   // Returns the watchers that have pending events or were evicted, and clears the pending list.

@@ -1,5 +1,5 @@
-// A system clock that tests can move forward. Use it to test long timeouts in code that needs a
-// running clock.
+// A system clock that tests can move forward. Use it to test long timeouts in code that also needs
+// time to pass on its own.
 //
 // Thread-safe.
 #ifndef SYNOD_TESTS_SUPPORT_STEPPED_CLOCK_H_

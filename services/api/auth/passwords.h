@@ -20,14 +20,14 @@ inline constexpr int kMaxPasswordCost = 31;
 // Hashes `password` with a random salt. Rejects passwords that bcrypt would truncate.
 absl::StatusOr<std::string> HashPassword(const std::string& password, int cost);
 
-// Hashes `password` only to spend as much time as a real verification at the same cost would.
+// Computes a throwaway hash, which takes as long as verifying a password with bcrypt cost `cost`.
 // Unlike HashPassword(), this function accepts any password.
 std::string DummyPasswordHash(const std::string& password, int cost);
 
-// Returns whether `password` matches `hash`. If `hash` is not a bcrypt hash, computes a dummy hash
-// at `dummy_cost` and returns false. This is the case for an unknown user, for whom `hash` is
-// empty. `dummy_cost` should be the cost used for real passwords, so that the response time does
-// not reveal whether a user exists.
+// Returns whether `password` matches `hash`. If `hash` is not a bcrypt hash (it is empty for an
+// unknown user), computes a dummy hash at `dummy_cost` and returns false. `dummy_cost` should be
+// the cost used for real passwords, so that the response time does not reveal whether a user
+// exists.
 bool VerifyPassword(const std::string& password, const std::string& hash, int dummy_cost);
 
 // Securely erases `password`.

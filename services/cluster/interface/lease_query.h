@@ -1,5 +1,5 @@
 // Types for lease queries, which renew a lease or read its remaining TTL. A client may send a query
-// to any member, but only the leader can answer it.
+// to any member, but only the leader can evaluate it.
 #ifndef SYNOD_SERVICES_CLUSTER_INTERFACE_LEASE_QUERY_H_
 #define SYNOD_SERVICES_CLUSTER_INTERFACE_LEASE_QUERY_H_
 

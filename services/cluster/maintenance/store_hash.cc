@@ -7,7 +7,7 @@ namespace synod::cluster {
 namespace {
 
 // Timeout for the linearizable read that precedes hashing. The read should be fast, because the
-// hash request comes from a leader that has recently heard from a quorum.
+// hash request comes from a leader that has recently reached a quorum.
 constexpr absl::Duration kHashReadTimeout = absl::Seconds(10);
 
 }  // namespace

@@ -35,6 +35,7 @@ bool MembershipTracker::AcceptIdentity(NodeId peer, const PeerIdentity& remote) 
   if (verdict == Verdict::kWiped) {
     callbacks_.on_wiped();
   } else {
+    // This node bootstrapped a second cluster, but `peer` belongs to the existing one.
     callbacks_.on_duplicate_cluster(peer, remote.cluster_uuid);
   }
   return false;

@@ -33,7 +33,7 @@ struct ServerBehavior {
   std::atomic<int> read_count{0};
   int close_connection_on_read = 0;  // The server closes the connection on this read.
   int send_goaway_on_read = 0;       // The server sends a GOAWAY on this read.
-  int delay_response_on_read = 0;    // The server answers this read after `delay`.
+  int delay_response_on_read = 0;    // The server delays this read by `delay`.
   absl::Duration delay;
   absl::Status status = absl::OkStatus();
   bool omit_keys = false;  // Respond without any keys.

@@ -93,8 +93,8 @@ TEST_F(WipedFounderTest, ExitsWhenOriginalMembersReturn) {
   ExpectBalancerUsesOriginalCluster();
 }
 
-// The restarted n1 listens for peers on a different port, so it never hears from the original
-// cluster and keeps running as a second cluster.
+// The restarted n1 listens for peers on a different port, so it receives no connections from the
+// original cluster and keeps running as a second cluster.
 TEST_F(WipedFounderTest, BalancerAndDoctorDetectDuplicateCluster) {
   const testing::TempDir directory;
   const std::string client_url = "http://" + cluster_.node_address(1);

@@ -1,5 +1,5 @@
-// Tests how the programs handle an invalid setting. They must print a one-line error that names the
-// setting and exit without side effects.
+// Tests how the programs handle an invalid setting. They must exit without side effects, after
+// printing a one-line error that names the setting.
 #include <filesystem>
 #include <string>
 #include <vector>

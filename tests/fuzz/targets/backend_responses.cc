@@ -1,5 +1,5 @@
-// Fuzzes the balancer's HTTP/2 client. A malicious backend answers the proxied calls with arbitrary
-// bytes. For any input, every call must finish and release its resources.
+// Fuzzes the balancer's HTTP/2 client. A malicious backend responds to the proxied calls with
+// arbitrary bytes. For any input, every call must finish and release its resources.
 #include <fcntl.h>
 #include <netinet/in.h>
 #include <nghttp2/nghttp2.h>

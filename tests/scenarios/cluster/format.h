@@ -26,7 +26,7 @@ std::string FormatBallot(const paxos::Ballot& ballot);
 // configuration change. If a payload is not printable, the command's ID is shown instead.
 std::string FormatValue(const paxos::Value& value);
 
-// Example: "slot 3 may have lost a vote (ballot <= 1.1)".
+// Example: "a vote record for slot 3 may be missing (ballot <= 1.1)".
 std::string FormatUnknownVote(const paxos::UnknownVote& vote);
 std::string FormatWithheldVotes(const paxos::WithheldVotes& votes);
 
@@ -44,7 +44,7 @@ Slot SlotOf(const paxos::MessageBody& body);
 // Example: "Accept ballot 1.1, slot 2: x, chosen through 1".
 std::string FormatMessage(const paxos::MessageBody& body);
 
-// Example: "accepted slot 2 at ballot 1.1: x".
+// Example: "its vote for slot 2 at ballot 1.1: x".
 std::string FormatRecord(const paxos::Record& record);
 
 // Example: "recovers: promised 1.1, chosen through 2; accepted slot 3 at 1.1: x".

@@ -23,7 +23,7 @@ struct RunOptions {
   uint64_t faulty_disks = 0;  // Bit set of the nodes that may lose data. Always a minority.
   int num_clients = 4;
   int num_balancers = 0;  // If zero, clients connect directly to the nodes.
-  NodeOptions node;       // For all nodes. The ID, voters, and clock drift are set per node.
+  NodeOptions node;       // Shared by all nodes, except for the ID, voters and clock drift.
   BalancerOptions balancer;
   double clock_drift = 0;  // Maximum relative deviation of each node's tick interval.
   NetworkOptions network;
@@ -34,8 +34,10 @@ struct RunOptions {
 
 RunOptions DrawRunOptions(Random random);
 
-// For some seeds, adds balancers and balancer faults to the run. Every function here that takes a
-// seed has its own random stream, so it does not affect the run's other random choices.
+// Each function below that takes a seed uses its own random stream and so does not affect the run's
+// other random choices.
+
+// For some seeds, adds balancers and balancer faults to the run.
 void MaybeAddBalancers(uint64_t seed, RunOptions& options);
 
 // For some seeds, adds faults that stall the thread that applies commands. No stall outlasts the
@@ -43,8 +45,8 @@ void MaybeAddBalancers(uint64_t seed, RunOptions& options);
 // seeds produce.
 void MaybeAddApplierStalls(uint64_t seed, RunOptions& options);
 
-// Returns true if the simulated operator (operator.h) should propose configurations directly on the
-// leader.
+// Returns true if the simulated operator (operator.h) should submit membership changes straight to
+// the leader's Paxos core, bypassing the safety checks that client requests go through.
 bool ShouldProposeDirectly(uint64_t seed);
 
 // Returns true if clients should use leases. Always returns false for seeds up to 10,000.

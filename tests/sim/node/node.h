@@ -178,8 +178,8 @@ class Node final : private cluster::PeerClient {
 
   // Returns nullopt unless HasJoined().
   std::optional<paxos::ReplicaStatus> Status() const;
-  // Returns the time since the node last heard from a quorum, measured by the node's own clock.
-  // Requires HasJoined().
+  // Returns the time since the node last had contact with a quorum, measured by the node's own
+  // clock. Requires HasJoined().
   absl::Duration quorum_contact_age() const;
   Slot applied() const { return HasJoined() ? replica_group().applier().applied() : Slot(); }
   absl::StatusOr<uint32_t> StateHash() const;

@@ -187,7 +187,7 @@ TEST_F(RouterTest, RejectsWritesButServesReadsWithoutQuorum) {
   EXPECT_THAT(Pick({kPut}).error, HasSubstr("start the nodes that are down, or wait"));
 }
 
-// A backend that answers health checks too slowly may still serve calls promptly.
+// A backend that responds to health checks too slowly may still serve calls promptly.
 TEST_F(RouterTest, FallsBackToBackendWithTimedOutHealthChecks) {
   view_.generic = true;
   SetStates(kConnecting, kConnecting, kDraining);

@@ -32,7 +32,7 @@ class FakeMember final : public pb::Auth::Service,
                          public pb::Watch::Service,
                          public v3lockpb::Lock::Service {
  public:
-  // The member answers each keep-alive request with the next TTL in `ttls`. Once `ttls` is
+  // The member responds to each keep-alive request with the next TTL in `ttls`. Once `ttls` is
   // exhausted, these requests fail with UNAVAILABLE.
   explicit FakeMember(std::vector<int64_t> ttls = {}) : ttls_(std::move(ttls)) {
     grpc::ServerBuilder builder;

@@ -48,7 +48,8 @@ constexpr Slot kSnapshotSlot(10);
 const std::vector<uint64_t> kVoteSlotsAfterSnapshot = {11, 12};
 
 // A POSIX Env that skips syncs, since this test does not simulate power loss. Calls `before_change`
-// before every operation that modifies or syncs a file.
+// before every operation that modifies or syncs a file. FaultEnv cannot be used here, because
+// RocksDB needs real files.
 class HookedEnv final : public storage::Env {
  public:
   std::function<void()> before_change = [] {};

@@ -53,8 +53,8 @@ class HugeSnapshot final : public group::SnapshotSource {
 inline constexpr kv::HashResponse kStoreHash{.hash = 123, .compact_revision = 4, .revision = 10};
 
 // A peer with fake call handlers. It accepts join requests for the peer URL http://known:1, serves
-// the default snapshot and answers hash requests. After BecomeLeader(), it also accepts requests to
-// add members.
+// the default snapshot and responds to hash requests. After BecomeLeader(), it also accepts
+// requests to add members.
 class PeerNode {
  public:
   // `configure` may change the options of the transport before it starts.
