@@ -130,8 +130,10 @@ void JsonCall::ProcessRequest() {
     if (!object.ok()) {
       Finish(object.status());
     } else if (object->has_value()) {
-      RunOrOffload((*object)->size(), [this, json = **std::move(object)] { Parse(json); },
-                   [this] { DeliverMessage(); });
+      const size_t json_bytes = (*object)->size();
+      RunOrOffload(
+          json_bytes, [this, json = **std::move(object)] { Parse(json); },
+          [this] { DeliverMessage(); });
     } else if (client_half_closed_) {
       EndRequest();
     } else {
