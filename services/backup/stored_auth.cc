@@ -57,9 +57,7 @@ class AuthStoreBuilder {
 
   void SetRevision(uint64_t revision) { auth_store_.AdvanceRevision(revision); }
 
-  bool Apply(kv::AuthChange change) {
-    return auth_store_.Apply(std::move(change)) == kv::Error::kNone;
-  }
+  bool Apply(const kv::AuthChange& change) { return auth_store_.Apply(change) == kv::Error::kNone; }
 
   kv::AuthStore Finish() && { return std::move(auth_store_); }
 

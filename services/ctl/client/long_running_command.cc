@@ -52,6 +52,7 @@ LongRunningCommand::~LongRunningCommand() {
     absl::MutexLock lock(&mutex_);
     stopping_ = true;
   }
+  // NOLINTNEXTLINE(bugprone-bad-signal-to-kill-thread): the signal is blocked.
   pthread_kill(thread_.native_handle(), SIGTERM);  // Wakes the thread from sigtimedwait().
   thread_.join();
 }

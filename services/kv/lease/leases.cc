@@ -57,7 +57,7 @@ bool SkipDeadBuckets(const Buckets& buckets, Span& span) {
                   return false;
                 });
   if (lower.has_value()) span.lower = *std::move(lower);
-  return lower.has_value();
+  return lower.has_value();  // NOLINT(bugprone-use-after-move): only the string was moved.
 }
 
 // Visits the live keys of `lease` in `span` until `visit` returns false.
