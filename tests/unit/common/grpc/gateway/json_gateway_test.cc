@@ -7,6 +7,7 @@
 #include <memory>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
@@ -24,6 +25,7 @@ namespace {
 
 using test::RawPeer;
 using test::RunUntil;
+using ::testing::ElementsAre;
 using ::testing::EndsWith;
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
@@ -34,11 +36,14 @@ using ::testing::StartsWith;
 // response.
 class RangeCall final : public GrpcCall {
  public:
-  using GrpcCall::GrpcCall;
+  // Appends the size of the requested key to `key_sizes`.
+  RangeCall(const GrpcCallArgs& args, std::vector<size_t>* key_sizes)
+      : GrpcCall(args), key_sizes_(key_sizes) {}
 
  private:
   void OnMessage(absl::string_view bytes) override {
     EXPECT_TRUE(request_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size())));
+    key_sizes_->push_back(request_.key().size());
   }
   void OnHalfClose() override {
     if (request_.key().empty()) return Finish(absl::InvalidArgumentError("no \"key\""));
@@ -53,6 +58,7 @@ class RangeCall final : public GrpcCall {
   }
   void OnCancel() override { Finish(absl::CancelledError()); }
 
+  std::vector<size_t>* const key_sizes_;
   etcdserverpb::RangeRequest request_;
 };
 
@@ -97,8 +103,8 @@ class JsonGatewayTest : public ::testing::Test {
   };
 
   JsonGatewayTest() {
-    methods_["/etcdserverpb.KV/Range"] = [](const GrpcCallArgs& args) {
-      return std::make_unique<RangeCall>(args);
+    methods_["/etcdserverpb.KV/Range"] = [this](const GrpcCallArgs& args) {
+      return std::make_unique<RangeCall>(args, &range_call_key_sizes_);
     };
     methods_["/etcdserverpb.Watch/Watch"] = [this](const GrpcCallArgs& args) {
       return std::make_unique<WatchCall>(args, &canceled_calls_);
@@ -145,6 +151,7 @@ class JsonGatewayTest : public ::testing::Test {
                                  .request_budget = &request_budget_,
                                  .response_budget = &response_budget_};
   testing::EventCount canceled_calls_;
+  std::vector<size_t> range_call_key_sizes_;  // Read it only after the server has stopped.
   GrpcMethods methods_;
   JsonGateway gateway_{&limits_};
   std::unique_ptr<HttpServer> server_;
@@ -312,6 +319,22 @@ TEST_F(JsonGatewayTest, ReservesAndReleasesMemoryForLargeMessages) {
   server_.reset();
   EXPECT_TRUE(MemoryShare(&request_budget_, ClientId{}).Resize(2 << 20));
   EXPECT_TRUE(MemoryShare(&response_budget_, ClientId{}).Resize(4 << 20));
+}
+
+// Both requests arrive in one TCP segment. The small request can reach its handler first only if
+// the large request is parsed off the event loop.
+TEST_F(JsonGatewayTest, ParsingLargeRequestDoesNotDelayOtherRequests) {
+  const auto client = RawPeer::Connect(server_->ports().front());
+  const test::Headers headers = {
+      {":method", "POST"}, {":scheme", "http"}, {":path", "/v3/kv/range"}};
+  const int32_t large_id =
+      client->Request(headers, absl::StrCat(R"({"key":")", std::string(8'000, 'k'), "\"}"));
+  const int32_t small_id = client->Request(headers, R"({"key":"Zm9v"})");
+  ASSERT_TRUE(RunUntil({client.get()}, [&] {
+    return client->stream(large_id).closed && client->stream(small_id).closed;
+  }));
+  server_.reset();
+  EXPECT_THAT(range_call_key_sizes_, ElementsAre(3, 6'000));
 }
 
 TEST_F(JsonGatewayTest, EvictsUnreadResponseUnderMemoryPressure) {
