@@ -60,7 +60,7 @@ void AddFlags(Flags& flags, FlagValues* values) {
   flags.AddChoice("write-routing", &values->write_routing, {"leader", "policy"},
                   "Whether writes go to the leader or are balanced by --policy");
   flags.Add("generic", &values->generic,
-            "Balance any gRPC service: disable member discovery and route all calls according to "
+            "Proxy any gRPC service: disable member discovery and route all calls according to "
             "--policy");
   flags.Add("admin-listen", &values->admin_listen,
             "host:port for the HTTP status page, /metrics, /healthz, /readyz and /state");

@@ -1,11 +1,11 @@
 #!/bin/bash
 # Installs missing packages, builds the selected tests, runs them and prints CTest's summary.
 #
-#   tests/run.sh --quick     unit tests and scenarios
-#   tests/run.sh             also end-to-end and simulation tests; needs only Debian packages
+#   tests/run.sh --quick     unit tests and scripted Paxos scenarios
+#   tests/run.sh             also end-to-end and simulation tests
 #   tests/run.sh --full      also third-party client tests and all bug-injection tests
 #
-# Other arguments are passed to ctest. Without --quick or --full, -R and -L select from all tests:
+# Other arguments are passed to ctest. Filters apply to all tests unless --quick or --full is given:
 #
 #   tests/run.sh -R paxos    tests whose names contain "paxos"
 #   tests/run.sh -L e2e -V   tests labeled e2e, with verbose output

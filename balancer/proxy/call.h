@@ -2,10 +2,10 @@
 //
 // Once response headers have been forwarded, the call is committed and any failure is passed to the
 // client. Until then, RetryState (policies/retry.h) decides whether to retry. The decision depends
-// on how the stream ended and on whether the node executed the call. The node reports this in the
-// "outcome" header (common/etcd/outcome.h). A call can be retried only if its whole request is
-// still buffered (see ProxyOptions::replay_buffer_bytes). A read that may have crashed its backend
-// fails with ABORTED, which clients do not retry automatically.
+// on how the stream ended and on whether the node executed the call. The node reports the latter in
+// the "outcome" header (common/etcd/outcome.h). A call can be retried only if its whole request is
+// still buffered (see ProxyOptions::replay_buffer_bytes). If a read is suspected of crashing
+// backends, it fails with ABORTED, which clients do not retry automatically.
 //
 // Not thread-safe. Each call belongs to one worker.
 #ifndef SYNOD_BALANCER_PROXY_CALL_H_
@@ -96,7 +96,7 @@ class Call final : public Exchange, private BackendPool::Waiter {
   RetryState::Verdict RecordFailure(FailedAttempt attempt);
   // Starts measuring the backend's latency if the whole request has arrived.
   void StartLatencyTimer();
-  // Returns true if the client must assume that the call may have taken effect.
+  // Returns true if the call may have taken effect.
   bool MayHaveExecuted() const {
     return retry_state_.maybe_executed() || attempt_open_ || response_started_;
   }
@@ -161,7 +161,7 @@ class Call final : public Exchange, private BackendPool::Waiter {
   size_t attempt_sent_bytes_ = 0;        // Request bytes sent by the current attempt.
   size_t max_sent_bytes_ = 0;            // Largest attempt_sent_bytes_ so far.
   size_t buffered_response_bytes_ = 0;   // Response bytes buffered for the client.
-  absl::Duration last_read_time_;        // When the client last read or buffering began.
+  absl::Duration last_read_time_;        // Time of the last read, or the start of buffering.
 };
 
 }  // namespace synod::balancer

@@ -29,9 +29,9 @@ class ClientServer {
 
   // Sets the health status to NOT_SERVING and closes all streams. In-flight calls may run for up to
   // `grace_period` and are then canceled. Blocks until all calls have finished. Even a canceled
-  // call waits for the backend's response, so the backend should fail its pending requests with
-  // kStopped before the grace period ends. The destructor shuts the server down without a grace
-  // period.
+  // call waits for the backend's response, so the caller must make the backend fail all pending
+  // requests with kStopped before the grace period ends. The destructor shuts the server down
+  // without a grace period.
   virtual void Shutdown(absl::Duration grace_period) = 0;
 };
 

@@ -36,7 +36,7 @@ void AddGlobalFlags(CLI::App& app, GlobalFlags& flags) {
                  "NAME[:PASSWORD] for authentication (prompts if the password is omitted)")
       ->envname("SYNODCTL_USER");
   app.add_option("--password", flags.password,
-                 "Password for authentication (if set, all of --user is treated as the user name)")
+                 "Password for authentication (if set, --user is not split at ':')")
       ->envname("SYNODCTL_PASSWORD");
   app.add_option("--dial-timeout", flags.dial_timeout, "Timeout for establishing a connection")
       ->envname("SYNODCTL_DIAL_TIMEOUT")

@@ -45,19 +45,17 @@ void DefineFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
   flags.Add("initial-cluster", &raw.initial_cluster,
             "Initial cluster configuration for bootstrapping, as name=url,name=url (default: this "
             "member only)");
-  flags.AddChoice(
-      "initial-cluster-state", &raw.initial_cluster_state, {"new", "existing"},
-      "Initial cluster state; use \"existing\" to join a running cluster or to restart from "
-      "the data directory");
+  flags.AddChoice("initial-cluster-state", &raw.initial_cluster_state, {"new", "existing"},
+                  "Initial cluster state; use \"existing\" to join a running cluster");
   flags.Add("initial-cluster-token", &options.initial_cluster_token,
             "Initial cluster token, used to distinguish clusters that have the same URLs");
   flags.Add("heartbeat-interval", &options.heartbeat_interval,
             "Interval between leader heartbeats");
   flags.Add("election-timeout", &options.election_timeout,
             "Maximum time without a heartbeat before a follower starts an election");
-  flags.Add(
-      "snapshot-count", &options.snapshot_count,
-      "Number of applied log entries after which the database is flushed to allow log truncation");
+  flags.Add("snapshot-count", &options.snapshot_count,
+            "Number of applied log entries between database flushes; the log can be truncated "
+            "after each flush");
   flags.Add(
       "quota-backend-bytes", &options.quota_backend_bytes,
       "Raise the NOSPACE alarm when the database reaches this size; 0 or less means no limit");

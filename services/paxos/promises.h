@@ -1,12 +1,13 @@
 // The promises collected in phase 1, and the constraints that they impose on each slot. Implements
 // P2c (Paxos Made Simple, section 2.2) for all slots at once (section 3).
 //
-// A promise may omit votes that were lost or did not fit in the message (see Promise in message.h).
-// A promise is "complete" for a slot if it omits no relevant vote in that slot. Only complete
-// promises count toward the slot's quorum. An omitted vote stops being relevant once some node
-// reports a vote in that slot with the same or a higher ballot. Such a vote either has the same
-// value or takes precedence. This follows Alagappan et al. 2018, section 3.4, where an unreadable
-// entry is discarded only if a majority of nodes report that they never had it.
+// A promise may omit votes that were lost, and it withholds votes that do not fit in the message
+// (see Promise in message.h). A promise is "complete" for a slot if it omits no relevant vote in
+// that slot. Only complete promises count toward the slot's quorum. An omitted vote stops being
+// relevant once some node reports a vote in that slot with the same or a higher ballot. The
+// reported vote either has the same value as the omitted one or takes precedence over it. This
+// follows Alagappan et al. 2018, section 3.4, where an unreadable entry is discarded only if a
+// majority of nodes report that they never had it.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_PROMISES_H_

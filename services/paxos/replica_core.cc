@@ -195,8 +195,8 @@ ReplicaStatus Replica::Core::status() const {
   status.configuration = history_.latest().configuration;
   status.sealed_slot =
       is_leader() && leadership_->sealed ? history_.latest().chosen_at : sealed_slot_;
-  // This node counts as removed only if the latest configuration that it knows is the sealed one.
-  // If the sealed configuration is newer, it might include this node.
+  // This node counts as removed only if its latest known configuration is the sealed one. If the
+  // sealed configuration is newer, it might include this node.
   status.removed = status.sealed_slot && status.sealed_slot == status.configuration_slot &&
                    !status.configuration->Contains(options_.self);
   return status;
@@ -247,7 +247,7 @@ void Replica::Core::TickLeader() {
 //   1. A promise reported some slots as chosen, but this node could not learn them. The node that
 //      knew their values may be down. The next phase 1 recovers the values from the other nodes'
 //      votes.
-//   2. Too few promises report all relevant votes in the next slot (see promises.h).
+//   2. The next slot lacks a quorum of complete promises (see promises.h).
 bool Replica::Core::IsStuck() {
   const Slot watermark = learner_.chosen_through();
   if (watermark != leadership_->watermark) {

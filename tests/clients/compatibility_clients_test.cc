@@ -1,6 +1,6 @@
 // Sends the same random gRPC requests and etcdctl commands to etcd and to Synod, and expects
-// identical responses. Some Synod requests go through the balancer, and the others go directly to a
-// node. The results are written to build/clients/compatibility.md.
+// identical responses. Some requests reach Synod through the balancer, and the others go directly
+// to a node. The results are written to build/clients/compatibility.md.
 //
 // SYNOD_SEED overrides the default random seed.
 #include <cstdlib>

@@ -193,7 +193,7 @@ int main(int argc, char** argv) {
   flags.Add("until-failure", &options.stop_at_failure, "With --seeds: stop at the first failure");
   flags.Add("list-bugs", &list_bugs, "List the bugs that can be injected");
   flags.Add("bugs", &print_bug_seeds,
-            "For each injectable bug, print the first seed whose run detects the bug (takes "
+            "For each injectable bug, print the first seed that exposes it (takes "
             "several minutes)");
   const auto outcome = flags.Parse(argc, argv, synod::ProcessEnvironment());
   if (!outcome.ok()) return UsageError(Concat(outcome.status().message()));

@@ -73,7 +73,8 @@ TEST(ShrinkTest, StopsAtMaxRuns) {
 
 TEST(ShrinkTest, ExtractsRuleLabelFromFailureMessage) {
   EXPECT_EQ(ParseViolatedRule("node 2: A1: promise decreased"), "A1");
-  EXPECT_EQ(ParseViolatedRule("L1: a healed majority makes no progress"), "L1");
+  EXPECT_EQ(ParseViolatedRule("L1: a majority makes no progress after the faults have ended"),
+            "L1");
   EXPECT_EQ(ParseViolatedRule("something else"), "");
 }
 

@@ -52,9 +52,10 @@ class ClusterIdentity {
     // This node must stop because its data directory was wiped. The node has no cluster UUID, and
     // its log incarnation differs from the one that the peer has recorded.
     kWiped,
-    // This node must stop permanently. It was restarted with its original flags and is
-    // bootstrapping, or has just bootstrapped, a second cluster. The peer belongs to the original
-    // cluster, which has grown since it was bootstrapped and still lists this node as a member.
+    // This node must stop permanently. It was restarted with its original flags but without its
+    // data, and is bootstrapping, or has just bootstrapped, a second cluster. The peer belongs to
+    // the original cluster, which has grown since it was bootstrapped and still lists this node as
+    // a member.
     kDuplicateCluster,
   };
 

@@ -41,9 +41,9 @@ class StateStore {
   // Durably moves the corrupt state in `dir` aside for inspection, and returns its new location.
   virtual absl::StatusOr<std::string> Quarantine(const std::string& dir) = 0;
 
-  // Deletes old quarantined states and returns a log message for each of them. Call this only if
-  // the current state and log are intact. If they are damaged, a quarantined state may be the only
-  // copy of the data.
+  // Deletes old quarantined state directories and returns a log message for each of them. Call this
+  // only if the current state and log are intact. If they are damaged, a quarantined state may be
+  // the only copy of the data.
   virtual std::vector<std::string> PruneQuarantine() = 0;
 };
 

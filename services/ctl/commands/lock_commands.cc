@@ -179,7 +179,7 @@ void AddLockCommands(CLI::App& app, const std::vector<std::string>& program, Act
   const auto elect_flags = std::make_shared<ElectFlags>();
   elect->add_option(
       "election", elect_flags->arguments,
-      "Election name, followed by the value to publish as leader (omit the value with -l)");
+      "Election name, followed by the value to publish if elected (not needed with --listen)");
   elect->add_flag("-l,--listen", elect_flags->listen,
                   "Observe the election and print each new leader");
   elect->callback([elect_flags, &action] {

@@ -261,10 +261,7 @@ void AddSnapshotCommands(CLI::App& app, Action& action) {
     subcommand->add_option("file", arguments->file, "Snapshot file")->required();
     return subcommand;
   };
-  add_command(
-      "save",
-      "Saves a snapshot to a file; uses a follower if one is available (ignores --command-timeout)",
-      SaveSnapshot);
+  add_command("save", "Saves a snapshot to a file. --command-timeout does not apply", SaveSnapshot);
   add_command("status", "Verifies an etcd or Synod snapshot file and prints its status",
               PrintSnapshotStatus);
   auto* restore = add_command(
@@ -284,7 +281,7 @@ void AddSnapshotCommands(CLI::App& app, Action& action) {
       ->capture_default_str();
   restore->add_flag("--mark-compacted")
       ->description(
-          "Ignored; accepted for etcdutl compatibility (restored history is always marked "
+          "Ignored; accepted for etcdutl compatibility (the restored revision is always marked "
           "compacted)");
 }
 

@@ -1,5 +1,5 @@
 // Defines how the deduplication table is stored in the engine's meta column. Internal to this
-// directory. table.h defines the terms "account" and "horizon", and docs/storage.md describes the
+// directory. See table.h for the terms "account" and "horizon", and docs/storage.md describes the
 // layout. Numbers in keys are big-endian, so that keys sort numerically.
 //
 // Not thread-safe.
@@ -26,7 +26,7 @@ struct DedupTotals {
   int64_t counter = 0;  // source of account numbers, session IDs, and session LRU stamps
   int64_t entries = 0;  // sum over all accounts
   int64_t evictable_account_count = 0;
-  Revision restore_horizon = 0;     // minimum horizon of every account; set by a restore
+  Revision restore_horizon = 0;     // lower bound on each account's horizon; set by a restore
   Revision last_user_revision = 0;  // highest last_revision among authenticated users
 
   static void Fields(auto& codec, auto& totals) {
@@ -72,7 +72,7 @@ struct DedupEntry {
   std::string fingerprint{};
   int64_t error = 0;  // numeric value of an Error
   Revision revision = 0;
-  // At most one of these fields is set. Both are empty if the response exceeded the size limit.
+  // At most one of the next two fields is set. Both are empty if the response was too large.
   std::string response{};      // result of EncodeResponse()
   std::string response_key{};  // see large_responses.h
 

@@ -10,15 +10,15 @@
 //     the write may have executed, so it is rejected.
 //   - Sessions, which are opened by a replicated command. A session holds the result of each write
 //     that the client may still retry. Sessions are evicted in LRU order, each with all of its
-//     results. A write in an unknown session is rejected.
+//     results. A write whose session is unknown is rejected.
 //
 // Invariants:
 //   1. When the table is full, entries are evicted from the largest account. Every account keeps at
 //      least the N request IDs with the highest revisions, where N is
 //      DedupLimits::guaranteed_entries. Accounts of deleted users are evicted first and have no
 //      guarantee.
-//   2. Fewer than N / 2 of an account's IDs contain the current store revision. When a write would
-//      violate this limit, the store revision is incremented, even though the write changes no key.
+//   2. Fewer than N / 2 of an account's request IDs have the current store revision as REVISION. If
+//      a write that changes no key would exceed this limit, the store revision is incremented.
 //   3. The horizon therefore stays below the revision of the principal's latest write, regardless
 //      of what other principals send. An ID built from the current revision remains valid for the
 //      principal's next N / 2 writes.

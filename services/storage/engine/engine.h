@@ -76,10 +76,10 @@ class Engine : public EngineReader {
   // survive a crash.
   virtual absl::StatusOr<bool> GetDurableMeta(absl::string_view key, std::string* value) = 0;
 
-  // Immediately and permanently deletes the files that contain only keys in [lower, upper). No
-  // files are rewritten. The caller must never read these keys again, including through an older
-  // snapshot or after a crash. Some keys may remain visible until a later DropRange(). This happens
-  // if a key is not yet flushed or if its file also has keys outside the range.
+  // Immediately and permanently deletes every file whose keys all lie in [lower, upper). No files
+  // are rewritten. The caller must never read these keys again, including through an older snapshot
+  // or after a crash. Some keys may remain visible until a later DropRange(). This happens if a key
+  // is not yet flushed or if its file also has keys outside the range.
   virtual absl::Status DropRange(Column column, absl::string_view lower,
                                  absl::string_view upper) = 0;
 

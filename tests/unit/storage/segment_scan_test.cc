@@ -32,9 +32,9 @@ TEST(SegmentScanTest, ReportsSequenceGapInLastSegment) {
       << "batch 7 was never acknowledged";
 }
 
-// Each record's slot and ballot are stored twice: in the batch header and in an entry of the
-// identifiers file. If the header is lost, the scan can list every vote in the batch only if all of
-// those entries are intact.
+// Each record's slot and ballot are stored twice: in the batch header and in the identifiers file.
+// If the header is lost, the scan can list every vote in the batch only if all of those entries are
+// intact.
 TEST(SegmentScanTest, BatchWithoutHeaderNeedsAllIdentifiers) {
   const SegmentIdentity segment{ClusterId(1), NodeId(1), 1};
   std::vector<LogRecord> batch;

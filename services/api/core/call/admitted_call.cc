@@ -79,8 +79,8 @@ void AdmittedCall::TryAdmit(std::optional<group::Failure> read_result) {
       *read_result == group::Failure::kNone || IsQuorumUnavailable(*read_result);
   if (is_auth_failure_final) return Reject(principal.status());
   if (*read_result != group::Failure::kTimeoutNotApplied) return Reject(ToStatus(*read_result));
-  // Attribute the timeout to the client's deadline rather than to this member. Otherwise, a caller
-  // without valid credentials could make this member appear unhealthy.
+  // Report the timeout as an expired client deadline, not as a fault of this node. Otherwise, a
+  // caller without valid credentials could make this member appear unhealthy.
   Reject(etcd::WithOutcome(ToStatus(*read_result), etcd::Reason::kDeadline,
                            etcd::Execution::kNotExecuted));
 }
