@@ -63,14 +63,14 @@ int ReportFailure(const absl::Status& status) {
   return EXIT_FAILURE;
 }
 
-std::vector<TlsFlagGroup> TlsFilesOf(const Options& options) {
+std::vector<TlsFlagGroup> TlsFlagGroups(const Options& options) {
   return {
       {"", options.client_tls}, {"admin-", options.admin_tls}, {"backend-", options.backend_tls}};
 }
 
 int CheckConfig(const Options& options) {
   std::vector<std::string> warnings;
-  const absl::Status status = CheckExpiries(TlsFilesOf(options), SystemClock().Wall(), warnings);
+  const absl::Status status = CheckExpiries(TlsFlagGroups(options), SystemClock().Wall(), warnings);
   for (const std::string& warning : warnings) {
     std::fprintf(stderr, "synod-balancer: warning: %s\n", warning.c_str());
   }
@@ -254,7 +254,7 @@ class Balancer {
   const std::map<std::string, std::string> startup_file_values_;
   const SystemClock clock_;
   Logger log_{options_.log, &clock_};
-  CertificateMonitor certificate_monitor_{TlsFilesOf(options_), &clock_, &log_};
+  CertificateMonitor certificate_monitor_{TlsFlagGroups(options_), &clock_, &log_};
   std::atomic<bool> draining_{false};
   std::atomic<bool> serving_{false};  // True once proxy_ is set.
   std::unique_ptr<Proxy> proxy_;

@@ -26,7 +26,7 @@ struct FlagValues {
   std::string weights;
   std::string write_routing = "leader";
   std::string host_whitelist = "*";
-  bool generic = false;
+  bool generic = false;  // The backends are arbitrary gRPC servers, not Synod or etcd members.
   int threads = 0;
   absl::Duration drain_timeout = absl::Seconds(10);
   std::string log_level = "info";

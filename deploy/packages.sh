@@ -50,7 +50,7 @@ test_packages=(
   "zsh                         tests synodctl shell completion"
 )
 
-# These test dependencies are unpacked under build/peers instead of being installed. Installing
+# These test dependencies are unpacked under build/third_party instead of being installed. Installing
 # etcd-server, for example, would start a daemon on the balancer's port 2379. Each entry consists of
 # the package, the executable that it provides ("-" if none), and the reason.
 packages_to_unpack=(
@@ -119,20 +119,20 @@ unpack_packages() {
   local line package program scratch
   for line in "${packages_to_unpack[@]}"; do
     read -r package program _ <<< "$line"
-    if command -v "$program" > /dev/null || [ -e "$root/build/peers/$package.done" ]; then
+    if command -v "$program" > /dev/null || [ -e "$root/build/third_party/$package.done" ]; then
       continue
     fi
-    echo "unpacking Debian's $package into build/peers"
-    mkdir -p "$root/build/peers"
+    echo "unpacking Debian's $package into build/third_party"
+    mkdir -p "$root/build/third_party"
     scratch=$(mktemp -d)
     if ! (cd "$scratch" && apt-get -qq download "$package" &&
-      dpkg-deb -x "$package"_*.deb "$root/build/peers") > "$scratch/log" 2>&1; then
+      dpkg-deb -x "$package"_*.deb "$root/build/third_party") > "$scratch/log" 2>&1; then
       tail -n 3 "$scratch/log" >&2
       rm -rf "$scratch"
       fail "could not fetch $package; check the network and run: apt-get update"
     fi
     rm -rf "$scratch"
-    touch "$root/build/peers/$package.done"
+    touch "$root/build/third_party/$package.done"
   done
 }
 

@@ -5,7 +5,7 @@
 #   tests/run.sh             also end-to-end and simulation tests
 #   tests/run.sh --full      also third-party client tests and all bug-injection tests
 #
-# Other arguments are passed to ctest. Filters apply to all tests unless --quick or --full is given:
+# Other arguments are passed to ctest. -R and -L select from all tests unless --quick is given:
 #
 #   tests/run.sh -R paxos    tests whose names contain "paxos"
 #   tests/run.sh -L e2e -V   tests labeled e2e, with verbose output
@@ -31,7 +31,7 @@ case ${tier:-$implied_tier} in
   default) arguments+=(-LE '^(bugs|clients)$') ;;
 esac
 
-deploy/packages.sh test
+deploy/packages.sh test # Also unpacks etcd and other third-party programs into build/third_party.
 deploy/build.sh "$preset" build.ninja
 
 # Every test has a build target of the same name (cmake/SynodTesting.cmake).
@@ -45,5 +45,5 @@ fi
 [ "$tier:$implied_tier" != full:default ] || tests=(all)
 deploy/build.sh "$preset" "${tests[@]}"
 
-PATH=$PATH:$PWD/build/peers/usr/bin \
+PATH=$PATH:$PWD/build/third_party/usr/bin \
   exec ctest --test-dir "build/$preset" --output-on-failure -j "$(nproc)" "${arguments[@]}"

@@ -69,21 +69,22 @@ std::vector<MetricFamily> CollectMetrics(const View& view, const ProxyCounters& 
       [now](const Backend& b) { return LatencySeconds(b, MethodClass::kWrite, now); });
   add_metric("synod_balancer_calls_total", "Calls received from clients", kCounter,
              counters.calls.total);
-  add_metric("synod_balancer_refusals_total", "Calls rejected by the balancer", kCounter,
+  add_metric("synod_balancer_rejections_total", "Calls rejected by the balancer", kCounter,
              counters.calls.rejections_total);
   add_metric("synod_balancer_replays_total",
              "Transparent retries of attempts that no backend processed", kCounter,
              counters.calls.replays_total);
   add_metric("synod_balancer_retries_total", "Retries of attempts that may have reached a backend",
              kCounter, counters.calls.retries_total);
-  add_metric("synod_balancer_yields_total", "Calls preempted to free a stream for another client",
-             kCounter, counters.calls.preemptions_total);
-  add_metric("synod_balancer_connections_refused_total",
+  add_metric("synod_balancer_preemptions_total",
+             "Calls preempted to free a stream for another client", kCounter,
+             counters.calls.preemptions_total);
+  add_metric("synod_balancer_connections_rejected_total",
              "Client connections rejected at the connection limit", kCounter,
              counters.connections.rejected_total);
   add_metric("synod_balancer_client_connections", "Open client connections", kGauge,
              counters.connections.open);
-  add_metric("synod_balancer_connections_punished_total",
+  add_metric("synod_balancer_connections_closed_for_abuse_total",
              "Client connections closed for sending HTTP/2 stream resets or frames too quickly",
              kCounter, counters.connections.closed_for_abuse_total);
   add_metric("synod_balancer_streams_open", "Calls in flight", kGauge, counters.calls.open);

@@ -21,8 +21,8 @@ namespace synod::balancer {
 std::optional<absl::Duration> EstimatedLatency(const Backend& backend, MethodClass method_class,
                                                absl::Duration now);
 
-// Fills `state` from `view`. Latency estimates decay over time, so they are evaluated at the
-// monotonic time `now`.
+// Fills `state` from `view`, the balancer's view of its backends. Latency estimates decay over
+// time, so they are evaluated at the monotonic time `now`.
 void FillState(const View& view, absl::Duration now, v1::State* state);
 
 // Returns the JSON object served at /state. It contains the routing settings, the cluster's

@@ -113,7 +113,7 @@ function render(state, timeMs) {
     fact("calls/s", formatRate(state.proxy.calls_total, previous ? previous.state.proxy.calls_total : undefined, seconds)),
     fact("calls in flight", formatCount(state.proxy.streams_open)),
     fact("client connections", formatCount(state.proxy.client_connections)),
-    fact("rejected", formatCount(state.proxy.refusals_total)),
+    fact("rejected", formatCount(state.proxy.rejections_total)),
     fact("transparent retries", formatCount(state.proxy.replays_total)));
   byId("backends").replaceChildren(
     ...state.backends.map(backend => backendRow(backend, previousTotals[backend.address], seconds)));

@@ -13,7 +13,7 @@
 
 namespace synod::balancer {
 
-struct StateSource {
+struct StateSource {  // Provides the data that the endpoints report.
   std::function<std::shared_ptr<const View>()> view;
   std::function<ProxyCounters()> counters;
 };

@@ -106,8 +106,8 @@ class GrpcBackendMonitor final : public BackendMonitor {
     auth_stub_ = etcdserverpb::Auth::NewStub(channel);
   }
 
-  // Logs in if the node withholds its member list because the balancer has no valid credentials.
-  // Once the login succeeds, restarts the view stream with the new token.
+  // Logs in if the node omits the member list from its view because the balancer has no valid
+  // credentials. Once the login succeeds, restarts the view stream with the new token.
   void MaybeRenewToken(absl::Duration now) {
     if (login_call_ != nullptr && login_call_->ended() && !new_token_.empty()) {
       token_ = std::exchange(new_token_, {});

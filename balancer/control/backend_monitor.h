@@ -43,7 +43,7 @@ struct BackendMonitorOptions {
   // (one without the member list). Both strings must outlive the monitor.
   absl::string_view user = {};
   absl::string_view password = {};
-  absl::Duration login_interval = absl::Seconds(5);
+  absl::Duration login_interval = absl::Seconds(5);  // Time between authentication attempts.
 };
 
 class BackendMonitor {

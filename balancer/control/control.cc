@@ -31,13 +31,13 @@ class LoopControl final : public Control {
   }
 
   ~LoopControl() override {
-    ApplyAndWakeLoop([this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { stopping_ = true; });
+    ApplyChangeAndWake([this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { stopping_ = true; });
     thread_.join();
     monitors_.clear();
   }
 
   void SetPublishCallback(PublishCallback publish) override {
-    AwaitGeneration(ApplyAndWakeLoop(
+    AwaitGeneration(ApplyChangeAndWake(
         [&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { publish_callback_ = std::move(publish); }));
   }
 
@@ -64,7 +64,7 @@ class LoopControl final : public Control {
   absl::Status SetDrained(absl::string_view backend, bool drained) override {
     const auto target = FindBackend(backend);
     if (!target.ok()) return target.status();
-    AwaitGeneration(ApplyAndWakeLoop([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+    AwaitGeneration(ApplyChangeAndWake([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
       desired_.drained.erase(target->name);
       desired_.drained.erase(target->address);
       if (drained) desired_.drained.insert(target->name);
@@ -75,7 +75,7 @@ class LoopControl final : public Control {
   absl::Status AdoptCluster(absl::string_view uuid_text) override {
     const ClusterUuid uuid = ClusterUuid::Parse(uuid_text).value_or(ClusterUuid());
     std::set<std::string> reported_uuids;
-    const uint64_t generation = ApplyAndWakeLoop([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+    const uint64_t generation = ApplyChangeAndWake([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
       for (const auto& [address, backend] : observed_) {
         if (!backend.connected || !backend.view || !backend.view->cluster_uuid) continue;
         reported_uuids.insert(backend.view->cluster_uuid.ToString());
@@ -115,7 +115,7 @@ class LoopControl final : public Control {
   // Runs `change` under the lock and wakes the loop. Every change increments a generation number.
   // Returns the new generation, which can be passed to AwaitGeneration().
   template <class F>
-  uint64_t ApplyAndWakeLoop(F change) {
+  uint64_t ApplyChangeAndWake(F change) {
     const absl::MutexLock lock(&mutex_);
     change();
     inputs_changed_.Signal();
@@ -134,7 +134,7 @@ class LoopControl final : public Control {
   template <class F>
   absl::Status ModifySettings(F change) {
     absl::Status status;
-    const uint64_t generation = ApplyAndWakeLoop([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+    const uint64_t generation = ApplyChangeAndWake([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
       Settings new_settings = desired_.settings;
       change(new_settings);
       status = CheckSettings(new_settings);
@@ -185,7 +185,7 @@ class LoopControl final : public Control {
       return;
     }
     const std::set<std::string> sorted_addresses(addresses->begin(), addresses->end());
-    ApplyAndWakeLoop([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+    ApplyChangeAndWake([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
       desired_.seeds.assign(sorted_addresses.begin(), sorted_addresses.end());
     });
   }
@@ -268,8 +268,8 @@ class LoopControl final : public Control {
   // pile up if the loop is slow.
   void UpdateObservedBackend(const std::string& address,
                              const std::function<void(ObservedBackend&)>& change) {
-    ApplyAndWakeLoop([&]()
-                         ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { change(observed_.at(address)); });
+    ApplyChangeAndWake(
+        [&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { change(observed_.at(address)); });
   }
 
   const ControlOptions options_;
@@ -280,7 +280,7 @@ class LoopControl final : public Control {
   ViewUpdater updater_;
   BackendErrorLog error_log_;
   std::map<std::string, std::unique_ptr<BackendMonitor>> monitors_;
-  std::shared_ptr<const View> published_view_;
+  std::shared_ptr<const View> published_view_;  // The view as of the last routing change.
   bool initial_view_published_ = false;
 
   mutable absl::Mutex mutex_;

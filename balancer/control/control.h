@@ -1,9 +1,9 @@
 // The balancer's control loop. It monitors the backends and publishes the result as a View, the
 // immutable snapshot that the proxy uses to route calls.
 //
-// One thread owns the cluster map, the backend monitors and the outlier detection state. That
-// thread wakes up when a monitor reports an update or a setting changes. It then computes a new
-// view with BuildView() and publishes it.
+// One thread owns the cluster map (core/cluster_map.h), the backend monitors and the outlier
+// detection state. That thread wakes up when a monitor reports an update or a setting changes. It
+// then computes a new view with BuildView() and publishes it.
 //
 // Thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_CONTROL_H_
@@ -34,9 +34,9 @@ using ResolveFunction = std::function<absl::StatusOr<std::vector<std::string>>(c
 absl::StatusOr<std::vector<std::string>> SystemResolve(const HostPort& name);
 
 struct ControlOptions {
-  Seeds seeds;
-  bool generic = false;
-  Settings settings;  // Must pass CheckSettings().
+  Seeds seeds;           // Where discovery starts (core/settings.h).
+  bool generic = false;  // --generic: the backends are arbitrary gRPC servers, not Synod nodes.
+  Settings settings;     // Must pass CheckSettings().
   // Credentials from --backend-user. Empty if the balancer does not authenticate.
   std::string backend_user = {};
   std::string backend_password = {};

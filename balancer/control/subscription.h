@@ -21,11 +21,11 @@ template <class Response>
 class Subscription final : public grpc::ClientReadReactor<Response> {
  public:
   using MessageCallback = std::function<void(const Response&)>;
-  using DoneCallback = std::function<void(const grpc::Status&)>;
+  using EndCallback = std::function<void(const grpc::Status&)>;
 
   // `start` binds the reactor to a method: stub->async()->Method(context, &request, reactor).
   template <class Start>
-  Subscription(Start start, MessageCallback on_message, DoneCallback on_end)
+  Subscription(Start start, MessageCallback on_message, EndCallback on_end)
       : on_message_(std::move(on_message)), on_end_(std::move(on_end)) {
     start(&context_, this);
     this->StartRead(&response_);
@@ -52,7 +52,7 @@ class Subscription final : public grpc::ClientReadReactor<Response> {
   grpc::ClientContext context_;
   Response response_;
   const MessageCallback on_message_;
-  const DoneCallback on_end_;
+  const EndCallback on_end_;
   absl::Notification ended_;
 };
 
@@ -60,11 +60,11 @@ class Subscription final : public grpc::ClientReadReactor<Response> {
 template <class Response>
 class PendingCall {
  public:
-  using DoneCallback = std::function<void(const grpc::Status&, const Response&)>;
+  using EndCallback = std::function<void(const grpc::Status&, const Response&)>;
 
   // `start` issues the call: stub->async()->Method(context, &request, response, on_end).
   template <class Start>
-  PendingCall(Start start, absl::Duration timeout, DoneCallback on_end) {
+  PendingCall(Start start, absl::Duration timeout, EndCallback on_end) {
     context_.set_deadline(absl::ToChronoTime(absl::Now() + timeout));
     start(&context_, &response_, [this, on_end = std::move(on_end)](const grpc::Status& status) {
       on_end(status, response_);

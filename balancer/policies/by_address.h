@@ -1,5 +1,5 @@
 // Stores a load balancing policy's per-backend state. The state is keyed by address, so it is
-// preserved when a new View replaces the list of backends.
+// preserved when a new View (balancer/view/view.h) replaces the list of backends.
 #ifndef SYNOD_BALANCER_POLICIES_BY_ADDRESS_H_
 #define SYNOD_BALANCER_POLICIES_BY_ADDRESS_H_
 

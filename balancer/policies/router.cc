@@ -138,8 +138,8 @@ const Backend* Router::Choose(const PickContext& context) {
     const Backend* leader = &view_->backends[*view_->leader_index];
     if (std::count(candidates_.begin(), candidates_.end(), leader) != 0) return leader;
   }
-  // Send member-specific calls to the first candidate, so that they consistently reach the same
-  // member even if the leader is unavailable.
+  // Send member-local calls, such as Defragment, to the first candidate, so that they consistently
+  // reach the same member even if the leader is unavailable.
   if (candidates_.size() == 1 || context.method_class == MethodClass::kMemberLocal) {
     return candidates_.front();
   }

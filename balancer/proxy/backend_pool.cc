@@ -92,7 +92,7 @@ class BackendPool::ConnectionGroup final : public ClientConnection::Observer {
   std::vector<std::unique_ptr<ClientConnection>> connections_;
   Dialer dialer_;
   std::deque<Waiter*> waiters_;
-  StreamShares stream_shares_;
+  StreamShares stream_shares_;  // Picks the stream to preempt when all streams are in use.
   Backoff backoff_{kInitialBackoff, kMaxBackoff};
   absl::Duration next_connect_time_ = -absl::InfiniteDuration();
   std::string last_error_;

@@ -57,10 +57,11 @@ class BackendPool {
   // Cancels a pending request for a stream.
   void CancelRequest(const std::string& address, TrafficClass traffic_class, Waiter* waiter);
 
-  // Applies a new view of the cluster. Connections to removed backends are retired: they accept no
-  // new streams and close after the last stream ends. If the control plane cannot reach a node, the
-  // pool pings its connections to that node, so that calls do not stay stuck on a dead connection.
-  // If the view describes a different cluster, all connections are closed.
+  // Applies a new view of the cluster (see balancer/view/view.h). Connections to removed backends
+  // are retired: they accept no new streams and close after the last stream ends. If the control
+  // plane cannot reach a node, the pool pings its connections to that node, so that calls do not
+  // stay stuck on a dead connection. If the view describes a different cluster, all connections are
+  // closed.
   void SetView(const View& view);
 
  private:
@@ -74,8 +75,8 @@ class BackendPool {
   const ProxyOptions& options_;
   const size_t max_connections_;  // Derived from the file descriptor limit.
   size_t total_connections_ = 0;  // Total across all groups, including retired connections.
-  bool pings_enabled_ = true;
-  std::string cluster_uuid_;                  // Cluster UUID in the latest view.
+  bool pings_enabled_ = true;     // False with --generic.
+  std::string cluster_uuid_;      // Cluster UUID in the latest view.
   std::array<ConnectionGroupMap, 2> groups_;  // Indexed by TrafficClass.
 };
 

@@ -198,8 +198,8 @@ void Call::OnAttemptFailed(FailedAttempt attempt, const std::string& reason) {
 }
 
 void Call::Retry(const FailedAttempt& attempt, const std::string& reason) {
-  const bool transparent = attempt.kind == FailedAttempt::Kind::kUnprocessed;
-  ++(transparent ? worker_->counters.replays_total : worker_->counters.retries_total);
+  const bool is_transparent_retry = attempt.kind == FailedAttempt::Kind::kUnprocessed;
+  ++(is_transparent_retry ? worker_->counters.replays_total : worker_->counters.retries_total);
   backend_stream_.body.Rewind();
   last_failure_ = reason;
   StartAttempt();

@@ -83,7 +83,7 @@ class Call final : public Exchange, private BackendPool::Waiter {
   void OnNoConnection(bool unreachable, absl::string_view reason) override;
   bool HasTriedAllBackends() const override { return retry_state_.has_tried_all_backends(); }
   ClientConnection* backend_connection() const override { return backend_connection_; }
-  void Preempt() override;
+  void Preempt() override;  // Gives up the backend stream to another call (see stream_shares.h).
 
   void StartAttempt();
   // Handles an attempt that failed before the response headers arrived. `reason` names the backend
@@ -143,7 +143,7 @@ class Call final : public Exchange, private BackendPool::Waiter {
   absl::Duration timeout_ = absl::InfiniteDuration();  // From the grpc-timeout header.
 
   Route route_;
-  ActiveCall attempt_stats_;
+  ActiveCall attempt_stats_;  // Tracks the current attempt in the backend's statistics.
   ClientConnection* backend_connection_ = nullptr;  // Connection of the current attempt.
   bool awaiting_connection_ = false;
   bool attempt_open_ = false;  // backend_stream_ is open on backend_connection_.
@@ -161,7 +161,7 @@ class Call final : public Exchange, private BackendPool::Waiter {
   size_t attempt_sent_bytes_ = 0;        // Request bytes sent by the current attempt.
   size_t max_sent_bytes_ = 0;            // Largest attempt_sent_bytes_ so far.
   size_t buffered_response_bytes_ = 0;   // Response bytes buffered for the client.
-  absl::Duration last_read_time_;        // Time of the last read, or the start of buffering.
+  absl::Duration last_read_time_;        // When the client last read, or buffering started.
 };
 
 }  // namespace synod::balancer

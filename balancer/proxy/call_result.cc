@@ -19,7 +19,7 @@ CallResult ClassifyResult(const HeaderList& headers) {
         return CallResult::kClientError;
       case etcd::Fault::kNode:
         return CallResult::kFailed;
-      case etcd::Fault::kCluster:
+      case etcd::Fault::kCluster:  // Not this backend's fault. See CallResult in backend_stats.h.
         return CallResult::kCancelled;
     }
   }

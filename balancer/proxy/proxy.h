@@ -1,7 +1,8 @@
 // The data plane: a thread-per-core HTTP/2 proxy that forwards frames without parsing messages.
 //
-// The proxy reads the state of the backends from the View. It writes its own measurements to each
-// backend's BackendStats.
+// The proxy reads the state of the backends from the View, an immutable routing table that the
+// control plane publishes (balancer/view/view.h). It writes its own measurements to each backend's
+// BackendStats.
 #ifndef SYNOD_BALANCER_PROXY_PROXY_H_
 #define SYNOD_BALANCER_PROXY_PROXY_H_
 
@@ -39,8 +40,8 @@ struct ProxyOptions {
   std::shared_ptr<HttpEndpoints> endpoints = {};  // HTTP GET endpoints on the same port.
   int threads = 1;                                // At least 1.
   Logger* log = nullptr;  // Receives warnings, such as lost connections. May be null.
-  ListenerRole role = ListenerRole::kClients;
-  AllowedHosts allowed_hosts = {};
+  ListenerRole role = ListenerRole::kClients;  // Determines which connections may be evicted.
+  AllowedHosts allowed_hosts = {};             // From --host-whitelist.
 
   // Resolves a backend's name. May block.
   NameLookup::Resolver resolve = NameLookup::SystemResolver;

@@ -22,7 +22,8 @@
 namespace synod::balancer {
 
 struct Worker final : public HttpService {
-  // `proxy_options` must outlive the worker. `resolver` must be destroyed before the worker.
+  // `proxy_options` must outlive the worker. `resolver` runs DNS lookups and must be destroyed
+  // before the worker.
   Worker(EventLoop* event_loop, const ProxyOptions& proxy_options, WorkPool* resolver,
          std::shared_ptr<const View> view, uint64_t seed);
 

@@ -106,7 +106,7 @@ void ActiveCall::Finish(CallResult result, absl::Duration now) {
       stats_->failures_total.fetch_add(1, std::memory_order_relaxed);
       stats_->consecutive_failures.fetch_add(1, std::memory_order_relaxed);
       break;
-    case CallResult::kCancelled:
+    case CallResult::kCancelled:  // By the balancer, or because of a cluster-wide problem.
     case CallResult::kClientCancelled:
     case CallResult::kDeadlineExceeded:
       if (timer_running_) class_stats.latency.ObserveAtLeast(elapsed, now);

@@ -1,5 +1,5 @@
 // Per-backend statistics collected by the data plane. They are shared by all workers and by every
-// View that contains the backend, so they are kept when the View is replaced.
+// View (view.h) that contains the backend, so they are kept when the View is replaced.
 //
 // The data plane updates them only through ActiveCall objects, one for each attempt. Counters that
 // change on every call are sharded by worker. The other fields are written only on failures and
@@ -21,9 +21,9 @@
 
 namespace synod::balancer {
 
-// Statistics are kept per method class, because write latency does not predict read latency.
-// Streams have no meaningful latency, and the number of open streams says nothing about the load
-// from unary calls.
+// Statistics are kept per method class (read, write, stream or member-local), because write latency
+// does not predict read latency. Streams have no meaningful latency, and the number of open streams
+// says nothing about the load from unary calls.
 using MethodClass = etcd::MethodKind;
 inline constexpr int kMethodClassCount = 4;
 

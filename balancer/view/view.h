@@ -43,7 +43,7 @@ struct Backend {
   bool is_unreachable = false;
   std::optional<uint32_t> weight;  // Static or load-based weight, or nullopt if unknown.
   uint64_t applied_slot = 0;
-  absl::Duration quorum_contact_age;
+  absl::Duration quorum_contact_age;    // Time since the node was last in contact with a quorum.
   std::shared_ptr<BackendStats> stats;  // Never null.
 
   std::string NameAndAddress() const;  // Returns "n1 (host:port)", for use in messages.

@@ -28,7 +28,7 @@ Random::Random(uint64_t seed) {
 }
 
 uint64_t Random::Next() {
-  const uint64_t result = std::rotl(state_[1] * 5, 7) * 9;
+  const uint64_t result = std::rotl(state_[1] * 5, 7) * 9;  // xoshiro256**
   const uint64_t shifted = state_[1] << 17;
   state_[2] ^= state_[0];
   state_[3] ^= state_[1];

@@ -73,7 +73,7 @@ constexpr MethodInfo kMethods[] = {
     {kSnapshot, "/etcdserverpb.Maintenance/Snapshot", "maintenance/snapshot", kStream, kNever},
     {kLeaseKeepAlive, "/etcdserverpb.Lease/LeaseKeepAlive", "lease/keepalive", kStream, kNever},
     {kWatch, "/etcdserverpb.Watch/Watch", "watch", kStream, kNever},
-    {kWatchView, "/synod.cluster.v1.Cluster/WatchView", "", kMemberLocal, kNever},
+    {kWatchView, "/synod.cluster.v1.Cluster/WatchView", "", kMemberLocal, kNever},  // Not in etcd.
     {kHealthCheck, "/grpc.health.v1.Health/Check", "", kRead, kAlways},
     {kHealthWatch, "/grpc.health.v1.Health/Watch", "", kStream, kNever},
     {kReflection, "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", "", kStream, kNever},

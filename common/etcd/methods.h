@@ -62,7 +62,7 @@ enum class Method : uint8_t {
   kSnapshot,
   kLeaseKeepAlive,
   kWatch,
-  kWatchView,
+  kWatchView,  // Not part of etcd. Streams the cluster's members and leader to balancers.
   kHealthCheck,
   kHealthWatch,
   kReflection,

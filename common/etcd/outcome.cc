@@ -12,7 +12,8 @@
 namespace synod::etcd {
 namespace {
 
-// Wire names, in enum order.
+// Wire names, in enum order. Reasons are grouped by fault (client, node, cluster), and
+// MakeOutcome() relies on that order.
 constexpr absl::string_view kExecutionNames[] = {"not-executed", "unknown"};
 constexpr absl::string_view kFaultNames[] = {"client", "node", "cluster"};
 constexpr absl::string_view kReasonNames[] = {

@@ -16,8 +16,8 @@ using google::protobuf::io::CodedInputStream;
 
 // Upper bound on the in-memory size of any request message object.
 constexpr size_t kMessageOverheadBytes = 128;
-// One byte of a packed field decodes to as many as eight bytes. The array that holds them grows by
-// doubling, so it may be twice as large as necessary.
+// One byte of a packed field decodes to as many as eight bytes in memory. The array that holds them
+// grows by doubling, so it may be twice as large as necessary.
 constexpr size_t kPackedOverheadPerByte = 16;
 
 class OverheadScanner {

@@ -53,7 +53,7 @@ std::string EncodeDetails(const absl::Status& status, absl::string_view text) {
     google::protobuf::UnknownFieldSet any;
     any.AddLengthDelimited(1, std::string(type_url));
     any.AddLengthDelimited(2, std::string(payload));
-    any.SerializeToString(fields.AddLengthDelimited(3));
+    any.SerializeToString(fields.AddLengthDelimited(3));  // Field 3 is Status.details.
   });
   std::string bytes;
   if (fields.empty()) return bytes;
@@ -103,9 +103,9 @@ GrpcCall::~GrpcCall() {
 }
 
 void GrpcCall::Finish(const absl::Status& status, HeaderList trailers, std::string message) {
-  // Every error tells the client whether the call was executed. The handler's own claim is trusted
-  // only if the handler waited for the whole request. A streaming handler may have acted on earlier
-  // messages before it failed.
+  // Every error tells the client whether the call was executed. The outcome that the handler
+  // attached to `status` is trusted only if the handler waited for the whole request. A streaming
+  // handler may have acted on earlier messages before it failed.
   const bool use_handler_outcome = status.ok() || (dispatched() && AwaitsWholeRequest());
   AddStatus(use_handler_outcome ? status : WithInferredOutcome(status), trailers);
   EnqueueOutput(std::move(message), std::move(trailers));
@@ -346,7 +346,7 @@ void GrpcCall::OnSendComplete() {
 
 void GrpcCall::OnClose(const StreamEnd& end) {
   stream_closed_ = true;
-  session_ = &connection_->session();            // A JsonCall session may be deleted first.
+  session_ = &connection_->session();            // A JSON gateway session may be deleted first.
   if (finished_) return connection_->End(this);  // Deletes this.
   if (end.connection_lost) OnConnectionLost(end.reason);
   Cancel();

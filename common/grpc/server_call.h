@@ -44,7 +44,8 @@ namespace synod {
 // Limits shared by all calls of a server.
 struct GrpcServerLimits {
   size_t max_message_bytes = 4 << 20;
-  // Limit on DecodingOverhead() of one message (decoded_size.h).
+  // Limit on the extra memory needed to parse one message (see DecodingOverhead() in
+  // decoded_size.h).
   size_t max_decoding_overhead = 8 << 20;
   // Memory budget for request messages of 4 KiB or more, including partially received messages.
   // Must outlive the server.
@@ -101,7 +102,8 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   absl::Duration timeout() const { return timeout_; }
   // Returns true if the client has disconnected or the server has aborted the call.
   bool cancelled() const { return cancelled_.load(std::memory_order_relaxed); }
-  // Returns the number of bytes passed to Send() but not yet written to the connection.
+  // Returns the number of bytes passed to Send() but not yet written to the connection. `body` is
+  // inherited from Http2Stream.
   size_t unsent_size() const { return body.unsent_size(); }
   // Runs `task` on the loop. May be called from any thread until Finish() is called.
   void PostToLoop(std::function<void()> task) { connection_->loop().Post(std::move(task)); }
@@ -130,7 +132,7 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   // of `bytes` plus the estimated parsing overhead. Fails with InvalidArgument,
   // TooManyFieldsError(), or GrpcServerLimits::out_of_memory_error.
   absl::StatusOr<size_t> Decode(absl::string_view bytes, google::protobuf::Message& message);
-  virtual absl::Status TooManyFieldsError() const;
+  virtual absl::Status TooManyFieldsError() const;  // For a message over max_decoding_overhead.
 
   // Responds with `status` and cancels the call. The handler must still call Finish().
   void AbortWithStatus(const absl::Status& status, HeaderList trailers = {});

@@ -49,7 +49,7 @@ void Http1Session::Start(absl::string_view initial_bytes) {
 void Http1Session::ReadSome() {
   static thread_local std::array<char, kHttp1ReadBytes> buffer;
   const IoResult result = transport_->Read(absl::MakeSpan(buffer));
-  if (result.kind == IoResult::kClosed) return End(result.error, /*by_peer=*/true);
+  if (result.kind == IoResult::kClosed) return CloseConnection(result.error, /*by_peer=*/true);
   if (result.kind == IoResult::kWouldBlock || lingering_) return;
   input_.append(buffer.data(), result.bytes);
   Parse();
@@ -206,7 +206,7 @@ bool Http1Session::WriteSome() {
   while (!output_.empty() && !write_blocked_) {
     const IoResult result = transport_->Write(output_.bytes());
     if (result.kind == IoResult::kClosed) {
-      End(result.error, /*by_peer=*/true);
+      CloseConnection(result.error, /*by_peer=*/true);
       return false;
     }
     write_blocked_ = result.kind == IoResult::kWouldBlock;
@@ -219,7 +219,7 @@ bool Http1Session::WriteSome() {
 
 void Http1Session::OnFlush() {
   if (closed()) return;
-  if (reset_pending_) return End("response aborted", /*by_peer=*/false);
+  if (reset_pending_) return CloseConnection("response aborted", /*by_peer=*/false);
   bool may_have_more_output = true;
   while (may_have_more_output && !write_blocked_) {
     BufferResponse();
@@ -234,7 +234,7 @@ void Http1Session::EndRequest() {
   Http2Stream* const stream = std::exchange(request_.stream, nullptr);
   if (stream != nullptr) stream->OnClose({});
   if (close_after_response_ && request_.body_complete)
-    return End("last response sent", /*by_peer=*/false);
+    return CloseConnection("last response sent", /*by_peer=*/false);
   if (close_after_response_) {
     // Read and discard the rest of the request. Closing the socket with unread data would send a
     // TCP reset, which could make the client lose the response.
@@ -271,7 +271,7 @@ void Http1Session::Drain() {
   if (closed()) return;
   close_after_response_ = true;
   const bool is_idle = !request_.headers_complete && !request_.response_complete;
-  if (is_idle || lingering_) End("server is shutting down", /*by_peer=*/false);
+  if (is_idle || lingering_) CloseConnection("server is shutting down", /*by_peer=*/false);
 }
 
 void Http1Session::CheckTimeouts(absl::Duration header_timeout, absl::Duration stall_timeout) {
@@ -280,13 +280,13 @@ void Http1Session::CheckTimeouts(absl::Duration header_timeout, absl::Duration s
   const bool reading_headers =
       !request_.headers_complete && !request_.response_complete && request_.parser != nullptr;
   if ((write_blocked_ || lingering_) && now - last_write_time_ >= stall_timeout) {
-    End("client is not reading", /*by_peer=*/false);
+    CloseConnection("client is not reading", /*by_peer=*/false);
   } else if (reading_headers && now - request_start_time_ >= header_timeout) {
     SendError(408, "timed out reading request headers");
   }
 }
 
-void Http1Session::End(absl::string_view reason, bool by_peer) {
+void Http1Session::CloseConnection(absl::string_view reason, bool by_peer) {
   if (closed()) return;
   loop_->Remove(transport_->fd());
   transport_.reset();

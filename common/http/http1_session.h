@@ -44,13 +44,13 @@ class Http1Session final : public HttpSession, public EventLoop::Handler {
   void SubmitResponse(const HeaderList& headers, Http2Stream* stream) override;
   void Resume(Http2Stream* stream) override;
   void Reset(Http2Stream* stream, uint32_t code) override;
-  void Release(Http2Stream* stream, size_t n) override;
+  void Release(Http2Stream* stream, size_t n) override;  // n body bytes have been consumed.
   bool closed() const override { return transport_ == nullptr; }
 
   // Stops accepting requests and closes the connection after the current response.
   void Drain();
   // Closes the connection immediately. Must not be called from a callback of this session.
-  void Close(absl::string_view reason) { End(reason, /*by_peer=*/false); }
+  void Close(absl::string_view reason) { CloseConnection(reason, /*by_peer=*/false); }
   // Rejects a request whose headers are incomplete after `header_timeout`. Closes the connection if
   // the client has not read anything for `stall_timeout`.
   void CheckTimeouts(absl::Duration header_timeout, absl::Duration stall_timeout);
@@ -88,7 +88,7 @@ class Http1Session final : public HttpSession, public EventLoop::Handler {
   // Returns false if the session was closed.
   bool WriteSome();
   void EndRequest();
-  void End(absl::string_view reason, bool by_peer);
+  void CloseConnection(absl::string_view reason, bool by_peer);
   void UpdateEpollInterest();
   void ScheduleFlush() { loop_->ScheduleFlush(this); }
 

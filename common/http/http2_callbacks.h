@@ -134,7 +134,7 @@ struct Http2Session::Callbacks {
     if (stream == nullptr) return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
     self->output_.Append(absl::string_view(reinterpret_cast<const char*>(frame_header), 9));
     stream->body.Send(length, self->output_);
-    self->bytes_serialized_ += 9 + length;
+    self->bytes_serialized_ += 9 + length;  // An HTTP/2 frame header is 9 bytes long.
     stream->OnSent(length);
     return 0;
   }

@@ -18,7 +18,7 @@ constexpr size_t kReadBytes = 64 << 10;
 constexpr int kMaxReadsPerIteration = 4;  // Keeps one connection from starving the others.
 
 // First bytes of the HTTP/2 client connection preface.
-constexpr absl::string_view kPreface = "PRI";
+constexpr absl::string_view kPrefaceStart = "PRI";
 
 }  // namespace
 
@@ -241,9 +241,10 @@ void Http2Session::ReadSome() {
     absl::string_view bytes(buffer.data(), result.bytes);
     if (awaiting_preface_) {
       bytes = initial_bytes_.append(buffer.data(), result.bytes);
-      if (absl::StartsWith(kPreface, bytes) && bytes != kPreface) break;  // Need more bytes.
+      if (absl::StartsWith(kPrefaceStart, bytes) && bytes != kPrefaceStart)
+        break;  // Need more bytes.
       awaiting_preface_ = false;
-      if (!absl::StartsWith(bytes, kPreface)) {
+      if (!absl::StartsWith(bytes, kPrefaceStart)) {
         loop_->Remove(transport_->fd());
         return owner_->OnOtherProtocol(std::move(transport_), initial_bytes_);
       }

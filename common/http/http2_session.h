@@ -144,7 +144,7 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
 
   void InitNghttp2();
   void End(absl::string_view reason, bool by_peer);
-  void Open();
+  void Open();  // Continues the TCP connect or the TLS handshake.
   void ReadSome();
   bool SerializeFrames();
   bool WriteSome();

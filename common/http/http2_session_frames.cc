@@ -22,7 +22,8 @@ std::string GoawayReason(const nghttp2_goaway& goaway) {
   return absl::StrCat(nghttp2_http2_strerror(goaway.error_code), " ", text);
 }
 
-// Discards every header except content-type, which determines the format of the error response.
+// Called for each header once the header section is over the size limit. Discards every header
+// except content-type, which determines the format of the error response.
 void Http2Session::DropOversizedHeader(absl::string_view name, absl::string_view value) {
   constexpr absl::string_view kContentType = "content-type";
   if (!std::exchange(headers_too_large_, true)) {

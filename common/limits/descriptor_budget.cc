@@ -19,7 +19,7 @@ constexpr size_t kMaxEngineFiles = 512;
 
 size_t MaxConnectionsFor(size_t descriptors) {
   descriptors = std::max(descriptors, kMinListenerDescriptors);
-  return descriptors - std::max<size_t>(1, descriptors / kConnectionsPerRejection);
+  return descriptors - std::max<size_t>(1, descriptors / kConnectionsPerPendingRejection);
 }
 
 }  // namespace

@@ -13,8 +13,8 @@
 namespace synod {
 
 // A rejected connection stays open until the error has been sent. A listener with a limit of N
-// connections keeps at most N / kConnectionsPerRejection rejected connections open.
-inline constexpr size_t kConnectionsPerRejection = 16;
+// connections keeps at most N / kConnectionsPerPendingRejection rejected connections open.
+inline constexpr size_t kConnectionsPerPendingRejection = 16;
 
 struct DescriptorBudget {
   // Divides `limit` descriptors for a process that serves clients on `threads` event loops.
@@ -28,8 +28,8 @@ struct DescriptorBudget {
   // Descriptors unavailable to listeners. A node uses them for files and peer connections, and a
   // balancer uses them for backend connections.
   size_t reserved = 0;
-  // The number of `reserved` descriptors that one storage engine may use. Two engines are open
-  // while a snapshot is being installed. This number does not depend on `threads`.
+  // How many of the `reserved` descriptors one storage engine may use. Two engines are open while a
+  // snapshot is being installed. This number does not depend on `threads`.
   size_t engine_files = 0;
 };
 

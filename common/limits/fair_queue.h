@@ -1,9 +1,9 @@
 // A queue that serves clients round-robin, so a client with many items delays only itself.
 //
 // The rotation is hierarchical: first among principals (users or IP addresses), then among the
-// connections of a principal, and so on down the levels of ClientId. The items of a single client
-// are dequeued in FIFO order. The queue itself is unbounded, so the caller should use a FairShare
-// to limit the number of items.
+// connections of a principal, and so on down the levels of ClientId (see client_id.h). The items of
+// a single client are dequeued in FIFO order. The queue itself is unbounded, so the caller should
+// use a FairShare (fair_share.h) to limit the number of items.
 //
 // Thread safety: none.
 #ifndef SYNOD_COMMON_LIMITS_FAIR_QUEUE_H_

@@ -13,7 +13,7 @@ bool MemoryBudget::Resize(const ClientId& client, size_t old_bytes, size_t new_b
   absl::MutexLock lock(&mutex_);
   const bool granted = shares_.Resize(client, old_bytes, new_bytes);
   if (!granted) {
-    const size_t held_bytes = shares_.HeldBy(client);
+    const size_t held_bytes = shares_.HeldBy(client);  // See shortage_count() for the rule below.
     if (held_bytes - old_bytes <= shares_.used() - held_bytes) ++shortage_count_;
   }
   if (new_bytes < old_bytes) memory_released_.SignalAll();

@@ -44,7 +44,7 @@ class MemoryBudget {
   std::atomic<uint64_t> shortage_count_{0};
 };
 
-// The memory reserved by one call. The destructor releases it.
+// The part of a MemoryBudget that one call has reserved. The destructor releases it.
 //
 // Thread safety: one thread at a time.
 class MemoryShare {

@@ -4,9 +4,9 @@ namespace synod {
 namespace {
 
 prometheus::Histogram& NewHistogram(prometheus::Registry& registry, const char* name,
-                                    const char* help, double bound, int bucket_count) {
+                                    const char* help, double upper_bound, int bucket_count) {
   prometheus::Histogram::BucketBoundaries bounds;
-  for (int i = 0; i < bucket_count; ++i, bound *= 2) bounds.push_back(bound);
+  for (int i = 0; i < bucket_count; ++i, upper_bound *= 2) bounds.push_back(upper_bound);
   return prometheus::BuildHistogram().Name(name).Help(help).Register(registry).Add({}, bounds);
 }
 

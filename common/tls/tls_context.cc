@@ -106,7 +106,7 @@ absl::Status LoadFiles(SSL_CTX* context, TlsContext::Side side, const TlsFiles& 
   }
   // As in Go, every certificate in the CA file is a trust anchor, even if it is not self-signed.
   X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), X509_V_FLAG_PARTIAL_CHAIN);
-  return InstallPeerRules(context, files);
+  return InstallPeerRules(context, files);  // Enforces the CRL and the allowed certificate names.
 }
 
 absl::StatusOr<SslContext> MakeContext(TlsContext::Side side, const TlsFiles& files) {

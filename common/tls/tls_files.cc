@@ -7,7 +7,7 @@
 namespace synod {
 namespace {
 
-std::string ClientCheckPrefix(const std::string& prefix) {
+std::string CertRuleFlagPrefix(const std::string& prefix) {  // As in --client-crl-file.
   return prefix.empty() ? "client-" : prefix;
 }
 
@@ -30,14 +30,14 @@ void ServerTlsFlags::AddTo(Flags& flags, absl::string_view clients) {
   flags.Add(absl::StrCat(prefix, "trusted-ca-file"), &files.trusted_ca,
             absl::StrCat("Path to the CA certificate (PEM) used to verify ", clients, "; if set, ",
                          clients, " must present a certificate"));
-  const std::string check_prefix = ClientCheckPrefix(prefix);
-  flags.Add(check_prefix + "crl-file", &files.crl,
+  const std::string rule_prefix = CertRuleFlagPrefix(prefix);
+  flags.Add(rule_prefix + "crl-file", &files.crl,
             absl::StrCat("Certificate revocation list (PEM or DER) for ", clients,
                          "; reloaded on change"));
-  flags.Add(check_prefix + "cert-allowed-cn", &files.allowed_common_names,
+  flags.Add(rule_prefix + "cert-allowed-cn", &files.allowed_common_names,
             absl::StrCat("Comma-separated common names; ", clients,
                          " must present a certificate with one of them"));
-  flags.Add(check_prefix + "cert-allowed-hostname", &files.allowed_hostnames,
+  flags.Add(rule_prefix + "cert-allowed-hostname", &files.allowed_hostnames,
             absl::StrCat("Comma-separated host names or IP addresses; ", clients,
                          " must present a certificate valid for one of them"));
 }
@@ -56,10 +56,9 @@ absl::Status ServerTlsFlags::Check(absl::string_view required_reason) const {
     return absl::InvalidArgumentError(
         absl::StrCat(flag("client-cert-auth"), " requires ", flag("trusted-ca-file")));
   }
-  const std::string check_prefix = "--" + ClientCheckPrefix(prefix);
+  const std::string rule_prefix = "--" + CertRuleFlagPrefix(prefix);
   if (!files.allowed_common_names.empty() && !files.allowed_hostnames.empty()) {
-    return absl::InvalidArgumentError(absl::StrCat(check_prefix, "cert-allowed-cn and ",
-                                                   check_prefix,
+    return absl::InvalidArgumentError(absl::StrCat(rule_prefix, "cert-allowed-cn and ", rule_prefix,
                                                    "cert-allowed-hostname are mutually exclusive"));
   }
   // Without a trusted CA, the server does not request a client certificate, so these flags would
@@ -70,11 +69,11 @@ absl::Status ServerTlsFlags::Check(absl::string_view required_reason) const {
     if (value->empty()) continue;
     if (files.trusted_ca.empty()) {
       return absl::InvalidArgumentError(
-          absl::StrCat(check_prefix, name, " requires ", flag("trusted-ca-file")));
+          absl::StrCat(rule_prefix, name, " requires ", flag("trusted-ca-file")));
     }
     if (value->find_first_not_of(',') == std::string::npos) {
       return absl::InvalidArgumentError(
-          absl::StrCat(check_prefix, name, " must list at least one name"));
+          absl::StrCat(rule_prefix, name, " must list at least one name"));
     }
   }
   return absl::OkStatus();

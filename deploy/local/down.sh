@@ -5,7 +5,7 @@
 #   deploy/local/down.sh --wipe     also remove build/local
 set -euo pipefail
 # shellcheck source=deploy/local/cluster.sh
-source "$(dirname "${BASH_SOURCE[0]}")/cluster.sh"
+source "$(dirname "${BASH_SOURCE[0]}")/cluster.sh" # Defines $state (build/local) and the helpers.
 
 case "$#:${1:-}" in
   0: | 1:--wipe) ;;

@@ -183,7 +183,7 @@ class GrpcClientServer final : public ClientServer {
   CallEnvironment environment_;
   const NodeClock clock_;
   HealthService health_service_;
-  ViewService view_service_;
+  ViewService view_service_;  // Streams this node's view of the cluster to balancers and tools.
   WatchService watch_service_;
   GrpcServerLimits MakeGrpcLimits(MemoryBudget* responses) {
     return {.max_message_bytes = environment_.options.max_request_bytes + kGrpcOverheadBytes,
@@ -201,7 +201,7 @@ class GrpcClientServer final : public ClientServer {
   JsonGateway gateway_{&json_limits_, environment_.options.allowed_origins};
   std::unique_ptr<HttpServer> server_;
   absl::Duration last_leader_seen_time_ =
-      -absl::InfiniteDuration();  // Accessed only by the status feed's callback.
+      -absl::InfiniteDuration();  // Accessed only by the callback of `status_feed_`.
   std::optional<StatusFeed> status_feed_;
 };
 

@@ -1,5 +1,5 @@
 // The gRPC server on a node's client port. Serves the etcd API (including the JSON gateway), the
-// WatchView stream, health checks and reflection.
+// WatchView stream (cluster state for balancers), health checks and reflection.
 #ifndef SYNOD_SERVICES_API_CLIENT_SERVER_H_
 #define SYNOD_SERVICES_API_CLIENT_SERVER_H_
 

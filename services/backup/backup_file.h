@@ -36,9 +36,9 @@ absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check,
 // Returns the CRC-32C of all records.
 absl::StatusOr<uint32_t> HashRecords(const BoltFile& backup);
 
-// The information reported by `etcdutl snapshot status`. Unlike etcdutl, Synod does not count
-// placeholder records, which have an empty key. GetBackupStatus() uses about 16 bytes of memory per
-// key.
+// The information reported by `etcdutl snapshot status`. Unlike etcdutl, Synod does not count the
+// records with an empty key that etcdutl writes to bump the revision. GetBackupStatus() uses about
+// 16 bytes of memory per key.
 struct BackupStatus {
   uint32_t hash = 0;          // See HashRecords().
   kv::Revision revision = 1;  // An empty store is at revision 1.

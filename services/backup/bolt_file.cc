@@ -101,7 +101,7 @@ absl::Status BoltFile::Walk(const std::string& bucket, Visitor visit) const {
 
 absl::Status BoltFile::WalkTree(absl::string_view bucket, WalkState& state) const {
   ByteReader header(bucket);
-  const auto root = header.ReadFixed<uint64_t>();
+  const auto root = header.ReadFixed<uint64_t>();  // The next field, the sequence, is unused.
   header.ReadFixed<uint64_t>();
   if (!header.ok()) return absl::DataLossError("corrupt snapshot: bucket has no root page");
   if (root != 0) return WalkPage(root, 0, state);

@@ -121,7 +121,7 @@ class LocalMember final : public Backend, private group::Host {
   const SnapshotReceiver& snapshot_receiver() const { return snapshot_receiver_; }
 
  private:
-  // group::Host implementation.
+  // group::Host implementation. The replication group calls these methods.
   void Send(std::vector<paxos::Message> messages) override;
   void FetchSnapshot(const paxos::SnapshotFetch& request) override;
   void OnStatus(const paxos::ReplicaStatus& status, absl::Duration last_contact) override;
@@ -142,7 +142,7 @@ class LocalMember final : public Backend, private group::Host {
 
   const Deps deps_;
   const Callbacks callbacks_;
-  Hook apply_hook_;
+  Hook apply_hook_;  // Holds the callback passed to SetApplyCallback().
   group::Group group_;
   SnapshotReceiver snapshot_receiver_;
   MemberChanges member_changes_;

@@ -20,14 +20,15 @@ paxos::RecoveredState Recover(const storage::LogState& log, uint64_t incarnation
   recovered.configurations = std::move(configurations);
 
   // The log's value for an uncertain slot may be outdated or merely accepted. It must not be
-  // treated as chosen, even if the slot is at or below `log.chosen_hint`.
+  // treated as chosen, even if the slot is at or below `log.chosen_hint`. See
+  // storage/log/acceptor_log.h for the fields of `log`.
   std::set<Slot> uncertain_slots(log.reopened_slots.begin(), log.reopened_slots.end());
   for (const paxos::UnknownVote& vote : log.unknown_votes) {
     uncertain_slots.insert(vote.slot);
     if (vote.slot > applied) recovered.lost_votes.push_back(vote);
   }
   for (paxos::AcceptedValue& value : values) {
-    const bool is_learned = !value.ballot;
+    const bool is_learned = !value.ballot;  // Learned as chosen, so the record is not a vote.
     const bool may_be_superseded = !is_learned && value.ballot < log.lost_through;
     if (value.slot <= log.chosen_hint && !may_be_superseded &&
         !uncertain_slots.contains(value.slot)) {

@@ -57,7 +57,8 @@ class Alarms {
 //
 // NOSPACE rejects puts, lease grants, and transactions with a put in either branch at any depth
 // (etcd does not check nested transactions). It allows reads, as well as requests that free up
-// space. CORRUPT rejects all writes. Alarm requests and InitTokenKey requests are always allowed.
+// space. CORRUPT rejects all writes. Alarm requests are always allowed, and so is InitTokenKey,
+// which sets the key for signing auth tokens.
 Error CheckAlarms(ActiveAlarms active, const Request& request);
 
 }  // namespace synod::kv

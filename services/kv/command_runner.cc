@@ -81,8 +81,9 @@ Result CommandRunner::Reject(Error error) const {
 }
 
 template <class T>
-absl::StatusOr<Result> CommandRunner::Finish(const Mutation& mutation, absl::StatusOr<T> response,
-                                             const RequestBudget& budget) {
+absl::StatusOr<Result> CommandRunner::FinishMutation(const Mutation& mutation,
+                                                     absl::StatusOr<T> response,
+                                                     const RequestBudget& budget) {
   if (!response.ok()) return response.status();
   if (budget.error() != Error::kNone) {
     writes_.Undo();
@@ -99,13 +100,13 @@ absl::StatusOr<Result> CommandRunner::Handle(const PutRequest& request) {
   if (*error != Error::kNone) return Reject(*error);
   Mutation mutation(writes_, bounds());
   RequestBudget budget(kMaxResultBytes);
-  return Finish(mutation, mutation.Put(request, budget), budget);
+  return FinishMutation(mutation, mutation.Put(request, budget), budget);
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const DeleteRangeRequest& request) {
   Mutation mutation(writes_, bounds());
   RequestBudget budget(kMaxResultBytes);
-  return Finish(mutation, mutation.DeleteRange(request, budget), budget);
+  return FinishMutation(mutation, mutation.DeleteRange(request, budget), budget);
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const TxnRequest& request) {
@@ -117,7 +118,7 @@ absl::StatusOr<Result> CommandRunner::Handle(const TxnRequest& request) {
   if (!error.ok()) return error.status();
   if (*error != Error::kNone) return Reject(*error);
   Mutation mutation(writes_, bounds());
-  return Finish(mutation, RunTxn(mutation, request, *path, budget), budget);
+  return FinishMutation(mutation, RunTxn(mutation, request, *path, budget), budget);
 }
 
 // `request.physical` is ignored here because it affects only the timing of the response. Compaction

@@ -64,8 +64,8 @@ class CommandRunner {
   Result MakeResult(Response response) const;
   Result Reject(Error error) const;
   template <class T>
-  absl::StatusOr<Result> Finish(const Mutation& mutation, absl::StatusOr<T> response,
-                                const RequestBudget& budget);
+  absl::StatusOr<Result> FinishMutation(const Mutation& mutation, absl::StatusOr<T> response,
+                                        const RequestBudget& budget);
 
   // One overload per request type.
   absl::StatusOr<Result> Handle(const PutRequest& request);

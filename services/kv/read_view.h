@@ -44,7 +44,7 @@ struct ReadLimits {
 class ReadView {
  public:
   virtual ~ReadView() = default;
-  virtual Slot applied() const = 0;
+  virtual Slot applied() const = 0;  // The last log slot that this view reflects.
   virtual Revision revision() const = 0;
   virtual Revision compact_revision() const = 0;
 

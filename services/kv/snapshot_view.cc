@@ -19,9 +19,10 @@ namespace {
 
 constexpr int kKeysPerCancellationCheck = 256;
 
-// Wraps a Versions object for the duration of one read. Once the read is canceled, the Walk methods
-// and GetValue() return a Cancelled status. The other lookups do not check for cancellation,
-// because the check would cost more than the lookup.
+// Wraps a Versions object (the read interface to the stored key versions, see mvcc/versions.h) for
+// the duration of one read. Once the read is canceled, the Walk methods and GetValue() return a
+// Cancelled status. The other lookups do not check for cancellation, because the check would cost
+// more than the lookup.
 class CancellableVersions final : public Versions {
  public:
   CancellableVersions(const Versions& versions, IsCancelled is_cancelled)
@@ -219,11 +220,11 @@ class SnapshotView final : public ReadView {
   const std::shared_ptr<const Buckets> buckets_;
   const std::shared_ptr<const AuthStore> auth_;
   const std::shared_ptr<const VersionCache> cache_;
-  const std::shared_ptr<const std::atomic<Revision>> dropped_revision_;
+  const std::shared_ptr<const std::atomic<Revision>> dropped_revision_;  // See EngineVersions.
   const State state_;
   const EngineVersions versions_{
       *snapshot_, *buckets_, *dropped_revision_, {cache_.get(), state_.batch_number}};
-  const bool is_readable_;
+  const bool is_readable_;  // False if the State record is missing or corrupt.
 };
 
 }  // namespace

@@ -16,7 +16,7 @@ namespace synod::kv {
 
 // The in-memory part of the replicated state, as it was after a particular write batch.
 struct MemoryState {
-  uint64_t batch = 0;  // State::batch_number
+  uint64_t batch = 0;  // The number of that batch (State::batch_number).
   std::shared_ptr<const Buckets> buckets;
   std::shared_ptr<const AuthStore> auth;
   std::shared_ptr<const VersionCache> cache;  // may also contain entries of later batches
@@ -25,7 +25,8 @@ struct MemoryState {
 // Takes an engine snapshot and returns a view of it. `newest` is the in-memory state after the last
 // completed batch. `next` is the state after the batch that is being written. The view uses
 // whichever matches the snapshot. If the snapshot cannot be read, all reads through the view return
-// kCorrupt. See EngineVersions for `dropped_revision`.
+// kCorrupt. `dropped_revision` is the highest revision whose history may have been dropped (see
+// mvcc/versions.h).
 std::shared_ptr<const ReadView> OpenView(
     storage::Engine& engine, const MemoryState& newest, const MemoryState& next,
     std::shared_ptr<const std::atomic<Revision>> dropped_revision);

@@ -208,10 +208,10 @@ class MvccStateMachine final : public StateMachine {
   std::atomic<ActiveAlarms> active_alarms_;  // mirrors alarms_.active()
   std::shared_ptr<const AuthStore> auth_;
   std::atomic<bool> auth_enabled_;  // mirrors auth_->enabled()
-  std::string configurations_;
+  std::string configurations_;      // encoded paxos::ConfigurationHistory
 
   mutable absl::Mutex mutex_;
-  MemoryState newest_state_ ABSL_GUARDED_BY(mutex_);
+  MemoryState newest_state_ ABSL_GUARDED_BY(mutex_);                      // the last batch written
   MemoryState next_state_ ABSL_GUARDED_BY(mutex_);                        // the batch being written
   mutable std::shared_ptr<const ReadView> view_ ABSL_GUARDED_BY(mutex_);  // null if stale
 };

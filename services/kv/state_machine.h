@@ -47,7 +47,7 @@ class StateMachine {
   struct Options {
     // These options affect only performance.
     size_t cache_bytes = 16 << 20;   // capacity of the cache of recently written versions
-    uint32_t max_bucket_keys = 512;  // maximum number of keys per bucket (buckets.h)
+    uint32_t max_bucket_keys = 512;  // maximum number of keys per bucket (mvcc/buckets.h)
     // A value that exceeds this size in bytes is stored in a separate record, so that it is written
     // only once and never copied to the history.
     size_t large_value_threshold = 4096;
@@ -98,9 +98,9 @@ class StateMachine {
   // writes before they are added to the log.
   virtual Error Precheck(const Request& request, const CommandHeader& header) const = 0;
 
-  // Returns the last applied slot that would survive a crash. As a side effect, reads the
-  // compaction revision from disk and drops the history below that revision. Call periodically from
-  // the apply thread.
+  // Returns the last applied slot that would survive a crash. As a side effect, drops the history
+  // below the last compaction revision that would survive a crash. Call periodically from the apply
+  // thread.
   virtual absl::StatusOr<Slot> DurableAppliedSlot() = 0;
 
   // Garbage-collects one batch of the data that compaction has made unreachable. Returns true if

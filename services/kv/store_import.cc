@@ -13,8 +13,8 @@ namespace {
 constexpr size_t kImportBatchBytes = 4 << 20;
 constexpr size_t kRecordOverheadBytes = 128;  // per record, in addition to its key and value
 
-// A grant ID distinguishes successive leases that have the same lease ID (see leases.h). Imported
-// leases have distinct lease IDs, so they can share one grant ID.
+// A grant ID distinguishes successive leases that have the same lease ID (see lease/leases.h).
+// Imported leases have distinct lease IDs, so they can share one grant ID.
 constexpr int64_t kImportedGrantId = 1;
 
 }  // namespace
@@ -28,12 +28,12 @@ absl::Status StoreImporter::Put(const KeyValue& kv, uint32_t sub) {
                         .grant_id = kv.lease != 0 ? kImportedGrantId : 0,
                         .value = kv.value};
   writes().PutNewest(kv.key, nullptr, {version, {}});
-  return MaybeFlush(kv.key.size() + kv.value.size());
+  return MaybeWriteBatch(kv.key.size() + kv.value.size());
 }
 
 absl::Status StoreImporter::Delete(absl::string_view key) {
   if (absl::Status status = EraseIfPresent(key); !status.ok()) return status;
-  return MaybeFlush(key.size());
+  return MaybeWriteBatch(key.size());
 }
 
 absl::Status StoreImporter::AddLease(const Lease& lease) {
@@ -43,7 +43,7 @@ absl::Status StoreImporter::AddLease(const Lease& lease) {
       .ttl = lease.ttl,
       .deadline_ms = std::clamp<int64_t>(lease.remaining_ttl, 0, kMaxLeaseTtl) * 1000};
   writes().PutMeta(LeaseKey(lease.id), EncodeLease(record));
-  return MaybeFlush(0);
+  return MaybeWriteBatch(0);
 }
 
 absl::Status StoreImporter::SetAuthStore(const AuthStore& auth) {
@@ -52,7 +52,7 @@ absl::Status StoreImporter::SetAuthStore(const AuthStore& auth) {
     return absl::InvalidArgumentError("users and roles exceed the 4 MiB limit");
   }
   writes().PutMeta(kAuthKey, std::move(bytes));
-  return MaybeFlush(0);
+  return MaybeWriteBatch(0);
 }
 
 WriteSet& StoreImporter::writes() {
@@ -73,7 +73,7 @@ absl::Status StoreImporter::EraseIfPresent(absl::string_view key) {
   return absl::OkStatus();
 }
 
-absl::Status StoreImporter::MaybeFlush(size_t bytes) {
+absl::Status StoreImporter::MaybeWriteBatch(size_t bytes) {
   pending_bytes_ += kRecordOverheadBytes + bytes;
   return pending_bytes_ < kImportBatchBytes ? absl::OkStatus() : Write(State());
 }

@@ -55,13 +55,13 @@ class StoreImporter {
   WriteSet& writes();
   // Erases the current version of `key`, if there is one.
   absl::Status EraseIfPresent(absl::string_view key);
-  absl::Status MaybeFlush(size_t bytes);
+  absl::Status MaybeWriteBatch(size_t bytes);  // Counts `bytes` and writes the batch if it is full.
   absl::Status Write(const State& state);
 
   storage::Engine& engine_;
   const StateMachine::Options options_;
   Buckets buckets_;
-  const std::atomic<Revision> dropped_revision_{0};
+  const std::atomic<Revision> dropped_revision_{0};  // an import never drops history
   VersionCache cache_{options_.cache_bytes};
   const EngineVersions stored_versions_{engine_, buckets_, dropped_revision_, {&cache_}};
   std::optional<WriteSet> writes_;

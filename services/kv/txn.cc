@@ -24,14 +24,14 @@ class BranchCursor {
   bool succeeded_ = false;
 };
 
-absl::Status AppendBranches(const Versions& versions, const TxnRequest& request,
-                            RequestBudget& budget, TxnPath* path) {
+absl::Status AppendChosenBranches(const Versions& versions, const TxnRequest& request,
+                                  RequestBudget& budget, TxnPath* path) {
   const absl::StatusOr<bool> succeeded = EvaluateCompares(versions, request.compare, budget);
   if (!succeeded.ok()) return succeeded.status();
   path->push_back(*succeeded);
   for (const Operation& operation : *succeeded ? request.success : request.failure) {
     if (const auto* nested = std::get_if<TxnRequest>(&operation)) {
-      const absl::Status status = AppendBranches(versions, *nested, budget, path);
+      const absl::Status status = AppendChosenBranches(versions, *nested, budget, path);
       if (!status.ok()) return status;
     }
   }
@@ -154,7 +154,7 @@ absl::StatusOr<Error> CheckPut(const Versions& versions, const PutRequest& reque
 absl::StatusOr<TxnPath> ChooseBranches(const Versions& versions, const TxnRequest& request,
                                        RequestBudget& budget) {
   TxnPath path;
-  const absl::Status status = AppendBranches(versions, request, budget, &path);
+  const absl::Status status = AppendChosenBranches(versions, request, budget, &path);
   if (!status.ok()) return status;
   return path;
 }

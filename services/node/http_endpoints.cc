@@ -43,7 +43,7 @@ HttpResponse HandleHealth(cluster::Backend& backend, const HttpQuery& query) {
 }
 
 HttpResponse HandleLivez(cluster::Backend& backend) {
-  backend.View();
+  backend.View();  // Checks only that the state can be accessed without blocking forever.
   return {.body = "ok\n"};
 }
 

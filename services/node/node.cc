@@ -135,11 +135,11 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
   };
   auto identity = Bootstrap(options, make_join_callbacks());
   if (!identity.ok()) return identity.status();
-  auto opened =
+  auto opened_data_dir =
       DataDir::Open({options.data_dir, identity->cluster, identity->self,
                      identity->initial_configuration, RandomNumber(), callbacks.stop_requested});
-  if (!opened.ok()) return opened.status();
-  std::unique_ptr<DataDir> data_dir = *std::move(opened);
+  if (!opened_data_dir.ok()) return opened_data_dir.status();
+  std::unique_ptr<DataDir> data_dir = *std::move(opened_data_dir);
   for (const std::string& warning : data_dir->warnings()) logger->Warn(warning);
 
   paxos::RecoveredState recovered = data_dir->TakeRecoveredState();
@@ -187,9 +187,9 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
       .With("cluster_uuid", membership_.identity().uuid().ToString())
       .With("promised", recovered.promised)
       .With("applied", recovered.applied)
-      .With("chosen_beyond", recovered.chosen.size())
-      .With("accepted_beyond", recovered.accepted.size())
-      .With("unknown", recovered.lost_votes.size());
+      .With("chosen_unapplied", recovered.chosen.size())
+      .With("accepted_unapplied", recovered.accepted.size())
+      .With("lost_votes", recovered.lost_votes.size());
 
   const group::Ticks ticks(options_.heartbeat_interval, options_.election_timeout);
   paxos::ReplicaOptions replica_options;

@@ -70,9 +70,9 @@ class Node {
        Logger* logger, const Clock* clock, const Callbacks& callbacks);
 
   void StartMember(paxos::RecoveredState recovered, group::FatalHandler fatal);
-  void StartMaintenance();
+  void StartMaintenance();  // Starts periodic housekeeping, such as disk space checks.
   cluster::LoadReport MeasureLoad();
-  void RecordClusterUuid();
+  void RecordClusterUuid();  // Stores the UUID in the data directory.
 
   const NodeOptions options_;
   Logger* const logger_;

@@ -213,7 +213,7 @@ absl::Status ParseRetentionFlags(const RawOptions& raw, NodeOptions& options) {
                    is_revision_mode ? "revisions" : "hours or a duration such as 30m"));
 }
 
-absl::Status ValidateNumericOptions(NodeOptions& options) {
+absl::Status ValidateAndClampNumericOptions(NodeOptions& options) {
   if (options.heartbeat_interval < absl::Milliseconds(1)) {
     return FlagError("heartbeat-interval", "must be at least 1ms");
   }
@@ -279,7 +279,7 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
   if (auto status = ParseClusterFlags(raw, options); !status.ok()) return status;
   if (auto status = ParseTlsFlags(raw, options); !status.ok()) return status;
   if (auto status = ParseRetentionFlags(raw, options); !status.ok()) return status;
-  if (auto status = ValidateNumericOptions(options); !status.ok()) return status;
+  if (auto status = ValidateAndClampNumericOptions(options); !status.ok()) return status;
   return parsed;
 }
 

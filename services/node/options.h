@@ -74,7 +74,7 @@ struct NodeOptions {
   // Interval between progress notifications to watchers that request them.
   absl::Duration watch_progress_notify_interval = absl::Minutes(10);
 
-  std::string auth_token = "simple";                                     // api/auth/tokens.h
+  std::string auth_token = "simple";                                     // See api/auth/tokens.h.
   int64_t auth_token_ttl = absl::ToInt64Seconds(api::kDefaultTokenTtl);  // In seconds.
   int bcrypt_cost = api::kDefaultPasswordCost;
 

@@ -67,8 +67,9 @@ class ThreadWorker final : public group::Worker {
   std::thread thread_;
 };
 
-// A worker that runs on an event loop. The worker does its work in the loop's flush phase, after a
-// batch of messages has been received and before outgoing messages are written.
+// A worker that runs on an event loop. The worker does its work in the loop's flush phase
+// (event_loop.h), after a batch of messages has been received and before outgoing messages are
+// written.
 class LoopWorker final : public group::Worker, private EventLoop::Handler {
  public:
   explicit LoopWorker(EventLoop* loop) : loop_(loop) {}

@@ -8,8 +8,9 @@
 namespace synod::paxos {
 namespace {
 
-// Promise::withheld lists the slot ranges whose votes are omitted from a promise. This limit keeps
-// the list small compared with the accepted values in the same message.
+// Promise::withheld lists the slot ranges whose votes are omitted from a promise, for example
+// because they do not fit or were lost to log corruption. This limit keeps the list small compared
+// with the accepted values in the same message.
 constexpr size_t kMaxWithheldRanges = 1024;
 
 std::vector<WithheldVotes> ToWithheldRanges(const std::map<Slot, Ballot>& slots) {

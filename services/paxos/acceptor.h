@@ -49,8 +49,8 @@ class Acceptor {
   };
   // Handles a Prepare. The promise includes up to roughly `max_bytes` of accepted values. The first
   // value is included regardless of its size. `known_chosen` holds the chosen values that the
-  // learner has buffered because an earlier slot is missing. Promise::withheld lists each slot of
-  // `known_chosen` in which this acceptor has not voted.
+  // learner has buffered because an earlier slot is missing. Promise::withheld (see message.h)
+  // lists each slot of `known_chosen` in which this acceptor has not voted.
   PrepareResult OnPrepare(const Prepare& prepare, Slot chosen_through,
                           const std::map<Slot, Value>& known_chosen, size_t max_bytes);
 

@@ -4,13 +4,13 @@ namespace synod::paxos {
 
 void CatchUp::ObservePeer(NodeId peer, Slot chosen_through) {
   // On a tie, prefer the peer that sent the most recent message, because it is probably alive.
-  if (chosen_through < highest_peer_watermark_) return;
-  highest_peer_watermark_ = chosen_through;
+  if (chosen_through < max_peer_chosen_through_) return;
+  max_peer_chosen_through_ = chosen_through;
   most_advanced_peer_ = peer;
 }
 
 std::optional<NodeId> CatchUp::PeerToQuery(Slot chosen_through, uint64_t now) {
-  if (highest_peer_watermark_ <= chosen_through || peers_.empty()) {
+  if (max_peer_chosen_through_ <= chosen_through || peers_.empty()) {
     OnResponse();
     return std::nullopt;
   }

@@ -36,7 +36,7 @@ class CatchUp {
  private:
   std::vector<NodeId> peers_;
   int retry_ticks_;
-  Slot highest_peer_watermark_;  // Highest `chosen_through` reported by any peer.
+  Slot max_peer_chosen_through_;  // Highest `chosen_through` reported by any peer.
   NodeId most_advanced_peer_;
   std::optional<uint64_t> request_sent_tick_;
   size_t consecutive_timeouts_ = 0;

@@ -125,9 +125,10 @@ bool Tally::IsQuorum(const Configuration& configuration) const {
 ConfigurationHistory::ConfigurationHistory(Configuration initial)
     : epochs_{{Slot(), Slot(1), std::make_shared<const Configuration>(std::move(initial))}} {}
 
-std::vector<ConfigurationHistory::Epoch>::const_iterator ConfigurationHistory::FirstEpochAfterSlot(
+std::vector<ConfigurationHistory::Epoch>::const_iterator ConfigurationHistory::EpochOfNextSlot(
     Slot chosen_through) const {
-  // The next slot is governed by the last epoch that starts at or before it.
+  // An epoch is the range of slots that one configuration governs. The next slot belongs to the
+  // last epoch that starts at or before it.
   const auto next_epoch =
       std::upper_bound(epochs_.begin(), epochs_.end(), chosen_through.next(),
                        [](Slot slot, const Epoch& epoch) { return slot < epoch.effective_from; });
@@ -138,22 +139,22 @@ std::vector<ConfigurationHistory::Epoch>::const_iterator ConfigurationHistory::F
 
 const Configuration& ConfigurationHistory::At(Slot slot) const {
   SYNOD_CHECK(slot);
-  return *FirstEpochAfterSlot(Slot(slot.value() - 1))->configuration;
+  return *EpochOfNextSlot(Slot(slot.value() - 1))->configuration;
 }
 
 bool ConfigurationHistory::IsQuorumInAllConfigurations(const Tally& tally,
                                                        Slot chosen_through) const {
-  return std::all_of(FirstEpochAfterSlot(chosen_through), end(),
+  return std::all_of(EpochOfNextSlot(chosen_through), end(),
                      [&](const Epoch& epoch) { return tally.IsQuorum(*epoch.configuration); });
 }
 
 bool ConfigurationHistory::IsVoterAfterSlot(NodeId node, Slot chosen_through) const {
-  return std::any_of(FirstEpochAfterSlot(chosen_through), end(),
+  return std::any_of(EpochOfNextSlot(chosen_through), end(),
                      [&](const Epoch& epoch) { return epoch.configuration->IsVoter(node); });
 }
 
 std::vector<NodeId> ConfigurationHistory::MembersAfterSlot(Slot chosen_through) const {
-  return MembersOf(FirstEpochAfterSlot(chosen_through), end());
+  return MembersOf(EpochOfNextSlot(chosen_through), end());
 }
 
 std::vector<NodeId> ConfigurationHistory::Members() const {
@@ -174,7 +175,7 @@ std::vector<NodeId> ConfigurationHistory::MembersOf(std::vector<Epoch>::const_it
 bool ConfigurationHistory::Choose(Slot slot, const Value& value, uint64_t window) {
   // An epoch has ended once all of its slots are chosen. Of the epochs that have ended, keep only
   // the newest.
-  const auto active_epoch = FirstEpochAfterSlot(slot);
+  const auto active_epoch = EpochOfNextSlot(slot);
   if (active_epoch != epochs_.begin()) epochs_.erase(epochs_.begin(), std::prev(active_epoch));
   if (value.kind() != Value::Kind::kConfiguration) return false;
   absl::StatusOr<ConfigurationChange> change =

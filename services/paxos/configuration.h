@@ -95,7 +95,7 @@ class Tally {
 // Not thread-safe. Copies are independent.
 class ConfigurationHistory {
  public:
-  struct Epoch {
+  struct Epoch {     // A configuration and the slots in which it was chosen and takes effect.
     Slot chosen_at;  // Slot() for the cluster's initial configuration.
     Slot effective_from;
     std::shared_ptr<const Configuration> configuration;
@@ -128,7 +128,7 @@ class ConfigurationHistory {
   std::vector<NodeId> Members() const;
 
   // Returns the first epoch that may govern a slot above `chosen_through`.
-  std::vector<Epoch>::const_iterator FirstEpochAfterSlot(Slot chosen_through) const;
+  std::vector<Epoch>::const_iterator EpochOfNextSlot(Slot chosen_through) const;
   std::vector<Epoch>::const_iterator begin() const { return epochs_.begin(); }
   std::vector<Epoch>::const_iterator end() const { return epochs_.end(); }
 

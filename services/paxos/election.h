@@ -74,11 +74,11 @@ class Election {
   Role role_ = Role::kFollower;
   Ballot leader_ballot_;
   int ticks_since_contact_ = 0;
-  int elapsed_ticks_ = 0;
+  int elapsed_ticks_ = 0;  // Ticks since the election timer was last reset.
   int timeout_ticks_;
   uint64_t highest_round_;
   Ballot pre_vote_ballot_;
-  Tally granted_by_;
+  Tally granted_by_;  // Nodes that have granted the current pre-vote.
 };
 
 }  // namespace synod::paxos

@@ -73,8 +73,8 @@ class Incarnations {
   std::vector<NodeId> UnacknowledgedVoters(const ConfigurationHistory& configurations) const;
 
   Greeting MakeGreeting(NodeId peer, bool response_wanted) const;
-  // Handles a Greeting. If the sender's incarnation is new, returns a record that must be durable
-  // before the response is sent.
+  // Handles a Greeting, the message with which nodes exchange and acknowledge incarnations. If the
+  // sender's incarnation is new, returns a record that must be durable before the response is sent.
   std::optional<PeerIncarnationsRecord> OnGreeting(NodeId from, const Greeting& greeting);
 
   // Returns the initial configuration with the incarnations of all members filled in. The leader

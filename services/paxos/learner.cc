@@ -19,8 +19,8 @@ void Learner::OnWatermark(Slot watermark, const Ballot& ballot, const Acceptor& 
   while (chosen_through_ < watermark) {
     const AcceptedValue* accepted = acceptor.Find(chosen_through_.next());
     if (accepted == nullptr || accepted->ballot != ballot) return;
-    // This vote might not survive a restart. Fetch the value from a peer instead, so that it is
-    // written to the log again.
+    // Because the log is corrupt, this vote might not survive a restart. Fetch the value from a
+    // peer instead, so that it is written to the log again.
     if (acceptor.IsVoteUnreliable(accepted->slot)) return;
     Advance(accepted->slot, accepted->value);
     AdvanceOverBufferedValues();

@@ -59,8 +59,8 @@ struct Prepare {
   Slot chosen_through;
 };
 
-// A range of slots for which a promise is incomplete. The sender may have unreported votes in these
-// slots, with ballots up to `bound`.
+// A range of slots whose votes the sender leaves out of its promise (see Promise for the reasons).
+// The sender may have unreported votes in these slots, with ballots up to `bound`.
 struct WithheldVotes {
   Slot first;
   Slot last;

@@ -67,7 +67,7 @@ Ready Outbox::Take(uint64_t now) {
   return std::exchange(ready_, Ready());
 }
 
-PersistToken Outbox::TokenForAllRecords() const {
+PersistToken Outbox::TokenForAllRecords() const {  // Returns 0 if all records are durable.
   if (!ready_.records.empty()) return last_issued_token_ + 1;
   return last_persisted_token_ < last_issued_token_ ? last_issued_token_ : 0;
 }

@@ -46,7 +46,7 @@ class Outbox {
   // Returns the next self-addressed message whose preceding records are durable.
   std::optional<MessageBody> TakeSelfMessage();
 
-  void AddRead(ConfirmedRead read) { ready_.reads.push_back(read); }
+  void AddRead(ConfirmedRead read) { ready_.reads.push_back(read); }  // See ready.h for Add*().
   void AddRejectedSequences(const std::vector<uint64_t>& sequences) {
     ready_.rejected_sequences.insert(ready_.rejected_sequences.end(), sequences.begin(),
                                      sequences.end());
@@ -55,7 +55,7 @@ class Outbox {
   void AddLearnReply(LearnReply reply) { ready_.learn_replies.push_back(reply); }
 
   bool empty() const;
-  // Returns all buffered output. The caller fills in Ready::chosen.
+  // Returns all buffered output. `now` is the current tick. The caller fills in Ready::chosen.
   Ready Take(uint64_t now);
 
  private:

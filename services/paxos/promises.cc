@@ -13,7 +13,7 @@ void Promises::Add(NodeId from, const Promise& promise) {
   // A node that has promised a ballot can no longer vote at lower ballots, so all of its promises
   // for that ballot describe the same votes. Each of these promises also lists the votes that it
   // leaves out. It is therefore safe to keep only the list from the promise that arrived last.
-  withheld_.erase(from);
+  withheld_.erase(from);  // See Promise in message.h for withheld and lost votes.
   if (!promise.withheld.empty()) withheld_[from] = promise.withheld;
   lost_through_.erase(from);
   if (promise.lost_through) lost_through_[from] = promise.lost_through;

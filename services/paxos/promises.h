@@ -1,13 +1,13 @@
 // The promises collected in phase 1, and the constraints that they impose on each slot. Implements
 // P2c (Paxos Made Simple, section 2.2) for all slots at once (section 3).
 //
-// A promise may omit votes that were lost, and it withholds votes that do not fit in the message
-// (see Promise in message.h). A promise is "complete" for a slot if it omits no relevant vote in
-// that slot. Only complete promises count toward the slot's quorum. An omitted vote stops being
-// relevant once some node reports a vote in that slot with the same or a higher ballot. The
-// reported vote either has the same value as the omitted one or takes precedence over it. This
-// follows Alagappan et al. 2018, section 3.4, where an unreadable entry is discarded only if a
-// majority of nodes report that they never had it.
+// A promise may omit votes that were lost to log corruption. It also omits ("withholds") votes that
+// do not fit in the message (see Promise in message.h). A promise is "complete" for a slot if it
+// omits no relevant vote in that slot. Only complete promises count toward the slot's quorum. An
+// omitted vote stops being relevant once some node reports a vote in that slot with the same or a
+// higher ballot. The reported vote either has the same value as the omitted one or takes precedence
+// over it. This follows Alagappan et al. 2018, section 3.4, where an unreadable entry is discarded
+// only if a majority of nodes report that they never had it.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_PROMISES_H_
@@ -36,7 +36,7 @@ class Promises {
   // to that slot, it must fetch them from a peer (see catch_up.h).
   Slot max_chosen_through() const { return max_chosen_through_; }
 
-  // Returns true if the promise from `node` may omit votes in `slot`.
+  // Returns true if the promise from `node` may have omitted votes in `slot`.
   bool HasUnreportedVotes(NodeId node, Slot slot) const {
     return lost_through_.contains(node) || WithheldBound(node, slot).has_value();
   }
@@ -62,7 +62,7 @@ class Promises {
  private:
   std::optional<Ballot> WithheldBound(NodeId node, Slot slot) const;
 
-  Tally promised_by_;
+  Tally promised_by_;  // The nodes that have sent a promise.
   Slot max_chosen_through_;
   std::map<Slot, AcceptedValue> highest_votes_;            // Highest-ballot vote in each slot.
   std::map<NodeId, std::vector<WithheldVotes>> withheld_;  // The vectors are never empty.

@@ -46,10 +46,11 @@ std::vector<NodeId> Proposer::VotersToPrepare(Slot chosen_through) const {
       configurations_->IsQuorumInAllConfigurations(promises_.promised_by(), chosen_through)) {
     return {};
   }
-  const bool needs_more_votes = is_leader_ && !HasQuorumForNextSlot();
+  const bool lacks_complete_quorum = is_leader_ && !HasQuorumForNextSlot();
   std::vector<NodeId> voters_to_prepare = configurations_->MembersAfterSlot(chosen_through);
   std::erase_if(voters_to_prepare, [&](NodeId node) {
-    const bool is_incomplete = needs_more_votes && promises_.HasUnreportedVotes(node, next_slot_);
+    const bool is_incomplete =
+        lacks_complete_quorum && promises_.HasUnreportedVotes(node, next_slot_);
     return (promises_.promised_by().Has(node) && !is_incomplete) ||
            !configurations_->IsVoterAfterSlot(node, chosen_through);
   });
@@ -62,7 +63,7 @@ bool Proposer::HasQuorumForNextSlot() const {
 
 bool Proposer::IsRecoveryComplete(Slot chosen_through) const {
   if (!is_leader_ || chosen_through < barrier_) return false;
-  return std::all_of(configurations_->FirstEpochAfterSlot(chosen_through), configurations_->end(),
+  return std::all_of(configurations_->EpochOfNextSlot(chosen_through), configurations_->end(),
                      [&](const ConfigurationHistory::Epoch& epoch) {
                        return promises_.HasQuorumOfCompletePromises(
                            *epoch.configuration, std::max(next_slot_, epoch.effective_from));

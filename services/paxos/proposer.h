@@ -40,7 +40,7 @@ class Proposer {
   // become the leader, it needs a quorum of every configuration that may apply to a slot above
   // `chosen_through`. Promises that arrive after that are used only if the earlier ones are
   // insufficient. This happens when a new configuration is chosen, or when the earlier promises
-  // omit votes that were withheld or lost.
+  // omit votes that did not fit in the message or were lost to disk corruption.
   bool OnPromise(NodeId from, const Promise& promise, Slot chosen_through);
   bool is_leader() const { return is_leader_; }
   // Returns the voters that need a Prepare because they have not sent a promise that covers the

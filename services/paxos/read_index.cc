@@ -32,7 +32,7 @@ std::optional<ReadRounds::ConfirmedReads> ReadRounds::OnAck(NodeId from, uint64_
 
 std::optional<uint64_t> ReadRequests::Register(uint64_t read_id) {
   if (pending_.size() >= max_pending_) return std::nullopt;
-  const uint64_t wire_id = next_wire_id_++;
+  const uint64_t wire_id = next_wire_id_++;  // Identifies the read in messages.
   pending_.emplace(wire_id, read_id);
   return wire_id;
 }

@@ -30,7 +30,7 @@ class ReadRounds {
  public:
   struct Reader {
     NodeId node;
-    uint64_t read_id = 0;
+    uint64_t read_id = 0;  // The wire ID that `node` assigned (see ReadRequests).
   };
   struct ConfirmedReads {
     Slot slot;

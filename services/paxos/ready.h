@@ -10,7 +10,7 @@
 //   6. For each entry in `learn_replies`, read the values from the log and send them in a Learned
 //      message. Before reading, wait until all `records` received so far are written. Until then,
 //      the log may still hold an accepted value that differs from the chosen one. If `first_slot`
-//      is Slot() or is no longer in the log, send a SnapshotOffer instead.
+//      is zero or is no longer in the log, send a SnapshotOffer instead.
 //   7. Run `snapshot_fetch` in the background.
 //
 // A Ready without records has no token. It can still have `messages_after_sync` if the records of

@@ -80,7 +80,7 @@ struct RecoveredState {
   std::vector<AcceptedValue> accepted;
 
   // Votes lost to log corruption. `lost_votes` lists the votes whose slots are known.
-  // `lost_through` is an upper bound on the ballots of the other lost votes.
+  // `lost_through` is an upper bound on the ballots of the lost votes whose slots are unknown.
   std::vector<UnknownVote> lost_votes;
   Ballot lost_through;
 

@@ -62,7 +62,7 @@ struct ReplicaStatus {
   Ballot promised;
   Ballot leader_ballot;           // The current leader's ballot, or Ballot() if there is no leader.
   NodeId leader;                  // NodeId() if there is no leader.
-  bool leader_serving = false;    // This node is the leader, and Proposer::barrier() is chosen.
+  bool leader_serving = false;    // Leader, and ready to serve (see Proposer::barrier()).
   bool accepts_commands = false;  // Propose() would not return kNoLeader.
   Slot chosen_through;
   int ticks_since_quorum_contact = 0;  // On a follower, ticks since contact with the leader.

@@ -136,9 +136,8 @@ Ready Replica::Core::TakeReady() {
   if (is_leader()) {
     ProposeAll();
     if (ShouldStartReadRound()) {
-      leadership_->reads.Start(
-          learner_.chosen_through(),
-          history_.FirstEpochAfterSlot(learner_.chosen_through())->configuration);
+      leadership_->reads.Start(learner_.chosen_through(),
+                               history_.EpochOfNextSlot(learner_.chosen_through())->configuration);
       BroadcastHeartbeat(leadership_->reads.round());
       ConfirmRead(options_.self, leadership_->reads.round());
     } else if (MustAnnounceWatermark()) {
@@ -195,8 +194,9 @@ ReplicaStatus Replica::Core::status() const {
   status.configuration = history_.latest().configuration;
   status.sealed_slot =
       is_leader() && leadership_->sealed ? history_.latest().chosen_at : sealed_slot_;
-  // This node counts as removed only if its latest known configuration is the sealed one. If the
-  // sealed configuration is newer, it might include this node.
+  // A configuration is sealed once the cluster no longer needs the members that it removed. This
+  // node counts as removed only if its latest known configuration is the sealed one. If the sealed
+  // configuration is newer, it might include this node.
   status.removed = status.sealed_slot && status.sealed_slot == status.configuration_slot &&
                    !status.configuration->Contains(options_.self);
   return status;
@@ -264,8 +264,8 @@ bool Replica::Core::IsStuck() {
 
 int Replica::Core::TicksSinceQuorumContact() const {
   uint64_t max_ticks = 0;
-  for (auto epoch = history_.FirstEpochAfterSlot(learner_.chosen_through());
-       epoch != history_.end(); ++epoch) {
+  for (auto epoch = history_.EpochOfNextSlot(learner_.chosen_through()); epoch != history_.end();
+       ++epoch) {
     absl::InlinedVector<uint64_t, 8> contact_ticks;
     for (const NodeId voter : epoch->configuration->voters())
       contact_ticks.push_back(LastContactTick(voter));
@@ -292,8 +292,8 @@ bool Replica::Core::MayProposeBatch() const {
   if (!proposer.CanPropose(learner_.chosen_through())) return false;
   if (proposer.MustRepropose() || leadership_->incarnations_proposal || MustProposeNoOp())
     return true;
-  // Stop proposing once TakeOver has been sent. Otherwise, the successor might start its election
-  // before it has received the latest proposal.
+  // During a leadership transfer, stop proposing once TakeOver has been sent to the successor.
+  // Otherwise, the successor might start its election before it has received the latest proposal.
   if (queue_.empty() || (!AcceptsCommands() && !leadership_->successor)) return false;
   if (queue_.next_kind() == CommandKind::kConfiguration && !MayChangeConfiguration()) return false;
   // Propose immediately if the log is idle. While the log is syncing, propose only full batches.

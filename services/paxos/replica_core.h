@@ -63,9 +63,9 @@ class Replica::Core final : public Replica {
       uint64_t last_contact_tick = 0;
       uint64_t incarnation = 0;
       Slot chosen_through;
-      std::optional<Slot> durable_applied;
-      Slot durable_chosen;
-      bool is_log_intact = false;  // The peer's log has no lost votes.
+      std::optional<Slot> durable_applied;  // The peer's durable_applied_.
+      Slot durable_chosen;                  // The peer's durable_chosen_.
+      bool is_log_intact = false;           // The peer's log has no lost votes.
     };
 
     Proposer proposer;
@@ -116,7 +116,7 @@ class Replica::Core final : public Replica {
   // Returns the candidate or leader state if it belongs to `ballot`, or null otherwise.
   Leadership* LeadershipFor(const Ballot& ballot);
   bool is_leader() const { return leadership_ && leadership_->proposer.is_leader(); }
-  bool is_serving() const;
+  bool is_serving() const;  // True if this node is a leader that is ready to serve requests.
   bool ShouldStartReadRound() const;
   bool AcceptsCommands() const;
 
@@ -147,15 +147,15 @@ class Replica::Core final : public Replica {
   void CollectChosenValues();
   void OnConfigurationChanged();
   void MaybeEnableVoting();
-  void MaybeSendGreetings();
-  void MaybeMarkRepaired();
+  void MaybeSendGreetings();  // Greetings exchange incarnations (log IDs; see incarnations.h).
+  void MaybeMarkRepaired();   // The log is repaired once its lost votes no longer matter.
   void TransferLeadershipIfNotVoter();
   bool ShouldSendTakeOver() const;
   void MaybeProposeIncarnations();
   void MaybeSealConfiguration();
 
   void TickLeader();
-  bool IsStuck();
+  bool IsStuck();  // True if the leader cannot make progress without a new phase 1.
   int TicksSinceQuorumContact() const;
   void UpdateTruncationPoint();
 
@@ -168,7 +168,7 @@ class Replica::Core final : public Replica {
   void Broadcast(const Accept& accept);
   void BroadcastHeartbeat(uint64_t read_round);
   void ResendReadRequests();
-  void SendReadRequest(uint64_t wire_id);
+  void SendReadRequest(uint64_t wire_id);  // `wire_id` identifies the read in messages.
 
   // Queues the log record for `slot` and remembers the record's PersistToken. `watermark_hint` is
   // the watermark that can be recovered from the record after a crash.
@@ -215,16 +215,16 @@ class Replica::Core final : public Replica {
   std::map<Slot, PersistToken> persist_tokens_;  // One per undelivered value.
   std::deque<ChosenValue> undelivered_values_;   // Undelivered values, in slot order.
 
-  uint64_t boot_id_;
+  uint64_t boot_id_;  // Random ID of this run of the process.
   uint64_t forward_number_ = 0;
   bool is_fetching_snapshot_ = false;
-  Slot durable_applied_;
+  Slot durable_applied_;  // Highest applied slot whose effects survive a crash.
   // The watermark that this node would recover after a crash. `watermark_hints_` holds a watermark
   // for each pending log record. When a record becomes durable, `durable_chosen_` advances to that
   // watermark.
   Slot durable_chosen_;
   std::deque<std::pair<PersistToken, Slot>> watermark_hints_;
-  Slot sealed_slot_;
+  Slot sealed_slot_;  // Slot of the latest configuration that a leader reported as sealed.
   Slot truncated_through_;
 };
 

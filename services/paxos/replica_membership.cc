@@ -1,5 +1,6 @@
 // Membership handling: incarnations, reconfiguration, leadership transfer, snapshots and log
-// repair. See replica_core.h for the terms "watermark" and "sealed".
+// repair. See replica_core.h for the terms "watermark" and "sealed". An incarnation is the random
+// ID of a node's log. Nodes exchange incarnations in Greeting messages (see incarnations.h).
 #include <algorithm>
 #include <utility>
 
@@ -12,9 +13,9 @@ namespace synod::paxos {
 void Replica::Core::CollectChosenValues() {
   bool configuration_changed = false;
   for (ChosenValue& chosen : learner_.TakeChosen()) {
-    const size_t epoch_count = history_.size();
+    const size_t previous_history_size = history_.size();
     configuration_changed |= history_.Choose(chosen.slot, chosen.value, options_.window);
-    configuration_changed |= history_.size() != epoch_count;
+    configuration_changed |= history_.size() != previous_history_size;
     undelivered_values_.push_back(std::move(chosen));
   }
   // Drop the proposer's state for the chosen slots, because the history may no longer contain their

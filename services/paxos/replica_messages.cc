@@ -1,6 +1,6 @@
 // The replica's message handlers. They also handle the messages that the replica sends to itself.
-// Such a message is delivered once the corresponding log records are durable. See replica_core.h
-// for the term "watermark".
+// Such a message is delivered once the corresponding log records are durable. The "watermark" is
+// the slot through which all slots are known to be chosen (see replica_core.h).
 #include <algorithm>
 #include <limits>
 #include <utility>
@@ -298,7 +298,7 @@ void Replica::Core::On(NodeId from, const ReadRequest& request) {
     Tally acks;
     acks.Add(options_.self);
     acks.Add(from);
-    if (acks.IsQuorum(*history_.FirstEpochAfterSlot(watermark)->configuration)) {
+    if (acks.IsQuorum(*history_.EpochOfNextSlot(watermark)->configuration)) {
       if (leadership_->announced_watermark < watermark) BroadcastHeartbeat(0);
       outbox_.Send(from, ReadReply{request.read_id, watermark});
       return;
@@ -311,8 +311,8 @@ void Replica::Core::On(NodeId from, const ReadReply& reply) {
   if (const auto read_id = pending_reads_.Complete(reply.read_id)) {
     outbox_.AddRead({*read_id, reply.slot});
   }
-  // The leader sent its watermark before this reply. The watermark message may have been lost, so
-  // catch up.
+  // The leader announced its watermark before it sent this reply. That announcement may have been
+  // lost, so catch up.
   if (from != options_.self && reply.slot > learner_.chosen_through()) {
     catch_up_.ObservePeer(from, reply.slot);
     MaybeRequestCatchUp();

@@ -53,7 +53,7 @@ class DialedConnection final : public PeerConnection, private ClientConnection::
     if (in_handshake() && StartStream(exchange_stream_, kExchangePath)) SendHello();
   }
 
-  void OnHello(absl::string_view bytes) {
+  void OnHello(absl::string_view bytes) {  // Handles the peer's handshake message (peer.proto).
     paxos::v1::Envelope envelope;
     if (!envelope.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
       return Close(absl::InvalidArgumentError("received a malformed hello message"));

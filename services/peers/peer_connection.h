@@ -55,8 +55,8 @@ inline constexpr absl::Duration kPingInterval = absl::Seconds(2);
 // A new connection is closed if it has not completed the handshake within this time.
 inline constexpr absl::Duration kHandshakeTimeout = absl::Seconds(4);
 
-// Dependencies shared by all links and connections of a transport. This struct must outlive the
-// links and connections.
+// Dependencies shared by all links (see peer_link.h) and connections of a transport. This struct
+// must outlive the links and connections.
 struct LinkDeps {
   const PeerTransportOptions& options;
   const PeerTransport::Receiver& receiver;

@@ -27,7 +27,7 @@ class AcceptedConnection;
 struct ServerState {
   const LinkDeps& deps;
   const LinkFinder find_link;
-  // Open connections whose hello has been accepted.
+  // Open connections whose hello message (see hello.h) has been accepted.
   std::map<ServerConnection*, AcceptedConnection*> connections = {};
 };
 
@@ -150,7 +150,7 @@ void AcceptedConnection::AttachExchange(AcceptedStream* stream, const paxos::v1:
 
 void AcceptedConnection::AttachSnapshots(AcceptedStream* stream) {
   streams_[kSnapshots] = stream;
-  http_connection_->MarkIdentified();
+  http_connection_->MarkIdentified();  // Stops the handshake timeout.
   LimitUnsentBytes(http_connection_->fd(), kMaxUnsentSocketBytes);
   Open();
 }

@@ -21,8 +21,8 @@
 
 namespace synod::peers {
 
-// Returns the PeerLink for the sender of `hello`, or an error to reject the connection. The message
-// has already passed CheckHello().
+// Returns the PeerLink (see peer_link.h) for the sender of `hello`, or an error to reject the
+// connection. The message has already passed CheckHello().
 using LinkFinder = std::function<absl::StatusOr<PeerLink*>(const paxos::v1::Hello& hello)>;
 
 // Returns the options of the HTTP server for the peer port.

@@ -12,7 +12,7 @@
 namespace synod::storage {
 namespace {
 
-constexpr size_t kMagicPrefixBytes = 7;
+constexpr size_t kMagicPrefixBytes = 7;  // The magic string without its final version digit.
 
 uint64_t FormatVersionOf(absl::string_view magic) {
   return static_cast<uint64_t>(magic[kMagicPrefixBytes] - '0');

@@ -99,7 +99,7 @@ void Hub::OnProgressTimer(Stream* stream) {
   stream->progress_due_ = true;
 }
 
-// Watcher state transitions.
+// Watcher state transitions. See hub.h for the states, and for groups, lanes and pages.
 
 void Hub::AssignToGroup(Watcher* watcher) {
   if (watcher->stream->full_) return SetState(watcher, State::kBlocked);
@@ -172,8 +172,8 @@ void Hub::AdmitWaitingWatchers(Lane& lane) {
       first_isolated = watcher;
     }
   });
-  // An isolated watcher catches up alone. Alternate between admitting one such watcher and
-  // admitting all non-isolated watchers.
+  // An isolated watcher must catch up in a group of its own (see watcher.h). Alternate between
+  // admitting one such watcher and admitting all non-isolated watchers.
   lane.isolated = first_isolated != nullptr && (admitted_watchers.empty() || !lane.isolated);
   if (lane.isolated) admitted_watchers = {first_isolated};
   kv::Revision first_revision =

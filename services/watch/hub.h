@@ -123,11 +123,11 @@ class Hub {
   // Delivers the watcher's events from the current page. If the stream is full, marks the watcher
   // for eviction from its group instead. The watcher later resumes at the first of these events.
   void DeliverTo(Watcher* watcher, const WatcherGroup& group);
-  void HandleEviction(Watcher* watcher);
+  void HandleEviction(Watcher* watcher);  // Cancels or reassigns a watcher marked for eviction.
   void CancelCompactedWatchers(WatcherGroup& group, kv::Revision compact_revision);
 
   void ThrottleMostExpensiveWatchers(WatcherGroup& group);
-  void AdmitWaitingWatchers(Lane& lane);
+  void AdmitWaitingWatchers(Lane& lane);  // Starts the lane's next unsynced group.
   void PromoteCaughtUpWatchers(Lane& lane);
   void SendPendingProgress();
   // Returns false if the notification must wait for unsynced watchers.

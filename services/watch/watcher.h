@@ -1,6 +1,7 @@
 // A watcher, and the stream interface that receives its events.
 //
-// Not thread-safe. These objects are accessed only on the hub's thread.
+// Not thread-safe. These objects are accessed only on the thread of the Hub, which dispatches
+// events to all watchers. hub.h also describes the watcher states and lanes.
 #ifndef SYNOD_SERVICES_WATCH_WATCHER_H_
 #define SYNOD_SERVICES_WATCH_WATCHER_H_
 

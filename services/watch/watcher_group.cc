@@ -99,7 +99,8 @@ std::vector<Watcher*> WatcherGroup::TakeMostExpensiveWatchers() {
   return most_expensive;
 }
 
-// `revision` is the revision of the next change.
+// Returns true if the current page must end before the next change, whose revision is `revision`. A
+// page is the set of changes that one call to Read() processes.
 bool WatcherGroup::IsPageFull(kv::Revision revision) {
   page_stats_.hit_visit_limit =
       page_stats_.changes > 0 && page_stats_.visits >= limits_.max_page_visits;
@@ -187,9 +188,9 @@ void WatcherGroup::Evict(Watcher* watcher, Watcher::Eviction reason, kv::Revisio
   watcher->eviction_revision = revision;
 }
 
-// Drops the events of an oversized revision and evicts the matching watchers. A synced watcher
-// retries in an unsynced group. An unsynced watcher retries in a group of its own, or is canceled
-// if it was already alone in its group.
+// Drops the events of an oversized revision and evicts the matching watchers from this group. A
+// synced watcher retries in an unsynced group. An unsynced watcher retries in a group of its own,
+// or is canceled if it was already alone in its group.
 void WatcherGroup::DropRevision(kv::Revision revision) {
   using enum Watcher::Eviction;
   const Watcher::Eviction reason = kind_ == Kind::kSynced ? kDeferred

@@ -119,7 +119,7 @@ class WatcherGroup final : private kv::ChangeReader {
   void Rewind();
   void MarkPending(Watcher* watcher);
   void Evict(Watcher* watcher, Watcher::Eviction reason, kv::Revision revision);
-  void DropRevision(kv::Revision revision);
+  void DropRevision(kv::Revision revision);  // Discards its events and evicts their watchers.
 
   const Kind kind_;
   const EventEncoder encode_;

@@ -1,6 +1,6 @@
 # Functions that start the Synod clusters, etcd clusters and proxies for tests/bench/compare.sh. All
 # processes listen on loopback and store their data under $work. Source this file after defining
-# $bin, $etcd, $work and the fail() function.
+# $root, $bin, $etcd, $work and the fail() function.
 
 declare -A members=()   # Member PIDs by side. A "side" is a system under test, e.g. synod or etcd.
 declare -A addresses=() # Comma-separated host:port list by side.

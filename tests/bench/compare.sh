@@ -41,8 +41,8 @@ for program in synod-node synod-balancer synod-bench bench-plot watch-bench; do
   [ -x "$bin/$program" ] || fail "$bin/$program is missing; run deploy/build.sh release"
 done
 "$root/deploy/packages.sh" bench
-PATH=$PATH:$root/build/peers/usr/bin:$root/build/peers/usr/sbin:/usr/sbin
-export LD_LIBRARY_PATH=${LD_LIBRARY_PATH:+$LD_LIBRARY_PATH:}$root/build/peers/usr/lib/$(uname -m)-linux-gnu
+PATH=$PATH:$root/build/third_party/usr/bin:$root/build/third_party/usr/sbin:/usr/sbin
+export LD_LIBRARY_PATH=${LD_LIBRARY_PATH:+$LD_LIBRARY_PATH:}$root/build/third_party/usr/lib/$(uname -m)-linux-gnu
 etcd=$("$here/newest_etcd.sh")
 
 mkdir -p "$root/build/bench" "$output"
@@ -58,8 +58,9 @@ numbers_to_json() { # numbers_to_json NUMBER...: prints a JSON array.
 }
 
 # measure LOAD SIDE CLUSTER X ENDPOINTS FLAG...: runs synod-bench and appends one line to $results.
-# LOAD is the name of the workload. SIDE is the system or proxy under test, and CLUSTER is the
-# cluster that serves the requests. X is the round number or the value of the scaling parameter.
+# LOAD is the name of the workload. SIDE is the system or proxy under test (a "plain-" proxy does
+# generic gRPC proxying; see clusters.sh), and CLUSTER is the cluster that serves the requests. X is
+# the round number or the value of the scaling parameter.
 measure() {
   local load=$1 side=$2 cluster=$3 x=$4 endpoints=$5 out=$work/out.json processes
   shift 5
@@ -83,7 +84,8 @@ half_rate() { # half_rate LOAD: prints half of etcd's throughput in the first ro
 }
 
 # Workloads that run against both systems, in the format name|target|flags. The target is either the
-# leader or all members.
+# leader or all members. A "-one" workload has one call in flight, and a "-half" workload is limited
+# to half of etcd's throughput.
 many='--connections=8 --in-flight=32'
 one='--connections=1 --in-flight=1'
 loads=(

@@ -24,7 +24,7 @@ struct Settings {
   LoadOptions load;
   std::string endpoints = "127.0.0.1:2379";
   std::string operation = "put";
-  std::string processes;
+  std::string pid_list;
   std::string format = "text";
   std::string json_path;
   std::string svg_path;
@@ -81,7 +81,7 @@ absl::Status ResolveSettings(Settings& settings) {
   if (!mix.ok())
     return absl::InvalidArgumentError(absl::StrCat("--operation: ", mix.status().message()));
   load.mix = *mix;
-  for (const absl::string_view text : absl::StrSplit(settings.processes, ',', absl::SkipEmpty())) {
+  for (const absl::string_view text : absl::StrSplit(settings.pid_list, ',', absl::SkipEmpty())) {
     if (!absl::SimpleAtoi(text, &load.pids.emplace_back())) {
       return absl::InvalidArgumentError(absl::StrCat("--processes: '", text, "' is not a number"));
     }
@@ -176,7 +176,7 @@ int Main(int argc, char** argv) {
   flags.Add("range-keys", &load.dataset.range_keys, "Number of keys per range request");
   flags.Add("txn-puts", &load.dataset.txn_puts, "Number of puts per transaction");
   flags.Add("fill", &load.preload_keys, "Preload all keys before the measurement");
-  flags.Add("processes", &settings.processes,
+  flags.Add("processes", &settings.pid_list,
             "Comma-separated PIDs of local processes for which to report CPU time per call");
   flags.AddChoice("format", &settings.format, {"text", "json"}, "Output format");
   flags.Add("json", &settings.json_path, "Write the results to this file as JSON");

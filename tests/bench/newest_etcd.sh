@@ -1,10 +1,11 @@
 #!/bin/bash
 # Prints the path of the latest available etcd binary. Builds etcd from its Go module if Go is
 # installed, and otherwise falls back to the Debian package unpacked by deploy/packages.sh. The
-# build is cached. To force a rebuild, remove build/peers/newest-etcd.
+# build is cached. To force a rebuild, remove build/third_party/newest-etcd. (build/third_party holds
+# third-party programs.)
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-dir=$root/build/peers/newest-etcd
+dir=$root/build/third_party/newest-etcd
 module=go.etcd.io/etcd/server/v3
 PATH=$PATH:/usr/local/go/bin
 
@@ -24,5 +25,5 @@ if [ -x "$dir/etcd" ] || build; then
   echo "$dir/etcd"
 else
   echo "falling back to Debian's etcd" >&2
-  PATH=$PATH:$root/build/peers/usr/bin command -v etcd
+  PATH=$PATH:$root/build/third_party/usr/bin command -v etcd
 fi

@@ -116,9 +116,9 @@ std::string CommandTable() {
 }
 
 std::string MethodTable() {
-  const std::string go = InstallDir("go");
+  const std::string go_dir = InstallDir("go");
   const testing::TempDir tally_dir;
-  Argv table_command = {go + "/compatibility", "table"};
+  Argv table_command = {go_dir + "/compatibility", "table"};
   const auto save_tally = [&](const std::string& name, const Argv& arguments) {
     table_command.push_back(tally_dir / name);
     testing::WriteFile(table_command.back(),
@@ -127,17 +127,17 @@ std::string MethodTable() {
   save_tally("compared", Argv{"compare", absl::StrCat(Seed()), absl::StrCat(kCallCount)} +
                              DifferentialTester(e2e::NewestEtcd()).addresses());
   const e2e::Cluster cluster({});
-  const Argv record_arguments = {"record", cluster.balancer_address()};
+  const Argv record_arguments = {"record", cluster.balancer_address()};  // Counts a client's calls.
   save_tally("etcdctl 3.4",
              record_arguments + Argv{Script("etcdctl.sh"), e2e::DebianEtcd().etcdctl});
   save_tally("etcdctl 3.7",
              record_arguments + Argv{Script("etcdctl.sh"), e2e::NewestEtcd().etcdctl});
-  save_tally("Go", record_arguments + Argv{go + "/etcd_client"});
+  save_tally("Go", record_arguments + Argv{go_dir + "/etcd_client"});
   save_tally("Java", record_arguments + JavaProgram("EtcdClient"));
   save_tally("Node", record_arguments + NodeProgram("etcd_client.js"));
   save_tally("Python", record_arguments + PythonProgram("etcd_client.py"));
   save_tally("Rust", record_arguments + Argv{InstallDir("rust") + "/etcd_client"});
-  save_tally("Kubernetes", record_arguments + Argv{go + "/kubernetes"});
+  save_tally("Kubernetes", record_arguments + Argv{go_dir + "/kubernetes"});
   return ExpectSuccess(table_command);
 }
 

@@ -159,7 +159,7 @@ std::string FirstHash(const std::string& hashes) {
 
 // Returns the errors in the endpoint's status. Spaces are removed because the spacing differs
 // between etcd releases.
-std::string StatusErrors(const std::string& endpoint) {
+std::string EndpointStatusErrors(const std::string& endpoint) {
   static const std::regex errors(R"re("errors":\[[^\]]*\])re");
   const std::string status = RunEtcdctl(endpoint, {{"endpoint", "status", "-w", "json"}, ""});
   std::smatch match;
@@ -270,8 +270,9 @@ TEST_P(EtcdctlComparisonTest, AlarmsMatchEtcd) {
           etcdserverpb::AlarmRequest::ACTIVATE, kMemberId, alarm, absl::Seconds(10), &response);
       ASSERT_TRUE(status.ok()) << status.error_message();
     }
-    EXPECT_EQ(StatusErrors(cluster_->balancer_address()), StatusErrors(etcd_->address()));
-    EXPECT_NE(StatusErrors(etcd_->address()), "");
+    EXPECT_EQ(EndpointStatusErrors(cluster_->balancer_address()),
+              EndpointStatusErrors(etcd_->address()));
+    EXPECT_NE(EndpointStatusErrors(etcd_->address()), "");
     ExpectSameOutputAsEtcd(StepsWithActiveAlarm());
   }
 }

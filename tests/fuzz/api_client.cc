@@ -59,7 +59,7 @@ void ParseGrpcResult(const test::RawStream& stream, ApiResult& result) {
   if (!stream.ended) return;
   const std::string code = stream.Header("grpc-status") + stream.Trailer("grpc-status");
   SYNOD_CHECK(!code.empty()) << "the call ended without a status";
-  if (code == "0") return;
+  if (code == "0") return;  // 0 is OK. Below, 4 is DEADLINE_EXCEEDED and 14 is UNAVAILABLE.
   result.outcome = code == "4" || code == "14" ? Outcome::kUnknown : Outcome::kRejected;
   result.error = stream.Header("grpc-message") + stream.Trailer("grpc-message");
 }

@@ -25,11 +25,11 @@ constexpr int kMaxSteps = 1 << 20;
 
 RemoteBehavior::RemoteBehavior(absl::string_view input) {
   constexpr std::array<size_t, 4> kChunkSizes = {64 << 10, 1, 9, 100};
-  const auto byte = static_cast<unsigned char>(input.empty() ? 0 : input.front());
-  bytes_per_step = kChunkSizes[byte & 3];
-  reads_responses = (byte & 4) == 0;
-  stays_connected = (byte & 8) != 0;
-  step_duration = (byte & 16) == 0 ? absl::Milliseconds(1) : absl::Seconds(1);
+  const auto behavior_bits = static_cast<unsigned char>(input.empty() ? 0 : input.front());
+  bytes_per_step = kChunkSizes[behavior_bits & 3];
+  reads_responses = (behavior_bits & 4) == 0;
+  stays_connected = (behavior_bits & 8) != 0;
+  step_duration = (behavior_bits & 16) == 0 ? absl::Milliseconds(1) : absl::Seconds(1);
 }
 
 void SteppedLoop::RunUntil(std::function<bool()> is_done) {

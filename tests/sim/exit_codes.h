@@ -5,7 +5,7 @@
 namespace synod::sim {
 
 inline constexpr int kExitSuccess = 0;
-inline constexpr int kExitViolation = 1;
+inline constexpr int kExitViolation = 1;  // A check failed.
 inline constexpr int kExitUsage = 2;
 
 }  // namespace synod::sim

@@ -57,8 +57,8 @@ int RunSeed(const RunSpec& spec, bool trace) {
             << " faults=" << result.faults << " messages_disturbed=" << result.disturbed_messages
             << " elections=" << result.elections << " chosen_slots=" << result.chosen_slots
             << " operations=" << result.operations << " succeeded=" << result.successful_operations
-            << " leader_timeouts=" << result.timeouts_until_leader
-            << " recovery_timeouts=" << result.timeouts_until_recovery << "\n";
+            << " timeouts_until_leader=" << result.timeouts_until_leader
+            << " timeouts_until_recovery=" << result.timeouts_until_recovery << "\n";
   if (result.failure.empty()) return kExitSuccess;
   PrintFailure(result, spec.bug);
   return kExitViolation;
@@ -67,7 +67,7 @@ int RunSeed(const RunSpec& spec, bool trace) {
 // Shrinks the fault schedule of a failing seed. Prints the shortest schedule that still fails, in
 // the format that --schedule accepts.
 int ShrinkSeed(const RunSpec& spec) {
-  const std::string rule = synod::sim::RunInSubprocess(spec);
+  const std::string rule = synod::sim::RunInSubprocess(spec);  // The violated rule, e.g. "O1".
   if (rule.empty()) return UsageError(Concat("seed ", spec.seed, " does not fail"));
   const Schedule original_schedule =
       spec.schedule ? *spec.schedule : synod::sim::ScheduleOf(spec.seed);
@@ -143,7 +143,7 @@ bool ParseSeedRange(const std::string& range, synod::sim::SweepOptions& options)
 }
 
 // Picks a random range of seeds. A fixed range would stop finding bugs once all of its seeds pass.
-void DrawSeedRange(int64_t runs, synod::sim::SweepOptions& options) {
+void PickRandomSeedRange(int64_t runs, synod::sim::SweepOptions& options) {
   std::random_device device;
   const uint64_t random_bits = uint64_t{device()} << 32 | device();
   options.first_seed = 1 + random_bits % kMaxRandomFirstSeed;
@@ -224,7 +224,7 @@ int main(int argc, char** argv) {
     return shrink ? ShrinkSeed(spec) : RunSeed(spec, trace);
   }
   if (num_random_seeds > 0) {
-    DrawSeedRange(num_random_seeds, options);
+    PickRandomSeedRange(num_random_seeds, options);
   } else if (!ParseSeedRange(seed_range, options)) {
     return UsageError(Concat("--seeds '", seed_range, "' is not a valid range (example: 1-1000)"));
   }

@@ -139,7 +139,7 @@ absl::Duration Cluster::QuiescentAt(NodeSet healed_nodes) const {
 
 bool Cluster::ExpectLeader(NodeSet healed_nodes) {
   const absl::Duration quiescent_time = QuiescentAt(healed_nodes);
-  absl::Duration adjusted_start = quiescent_time;  // Advanced to skip delays that L3 allows.
+  absl::Duration adjusted_start = quiescent_time;  // Moves forward to exclude allowed delays.
   uint64_t previous_num_promise_parts =
       world_.coverage.Count(CoveragePoint::kPromiseRemainderRequested);
   absl::Duration promise_part_start = quiescent_time;

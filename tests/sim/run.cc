@@ -9,7 +9,8 @@
 namespace synod::sim {
 namespace {
 
-// Salts for the separate random streams of balancers, lease holders, and the watcher.
+// These salts are XORed with the seed to create separate random streams for balancers, lease
+// holders, and the watcher.
 constexpr uint64_t kBalancerSalt = 0xd0045;
 constexpr uint64_t kLeaseSalt = 0x1ea5ed;
 constexpr uint64_t kWatcherSalt = 0x3a7c4;

@@ -33,7 +33,7 @@ struct RunResult {
   uint64_t seed = 0;
   std::string failure;  // Empty if the run passed.
   uint64_t trace_hash = 0;
-  uint64_t events = 0;
+  uint64_t events = 0;  // Number of actions that the event loop executed.
   absl::Duration simulated_time;
   Schedule schedule;  // The fault schedule that was used.
   Coverage coverage;

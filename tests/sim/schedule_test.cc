@@ -71,7 +71,7 @@ TEST(ShrinkTest, StopsAtMaxRuns) {
               HasFaultAt(shrunk_schedule, absl::Seconds(17)));
 }
 
-TEST(ShrinkTest, ExtractsRuleLabelFromFailureMessage) {
+TEST(ShrinkTest, ExtractsViolatedRuleFromFailureMessage) {
   EXPECT_EQ(ParseViolatedRule("node 2: A1: promise decreased"), "A1");
   EXPECT_EQ(ParseViolatedRule("L1: a majority makes no progress after the faults have ended"),
             "L1");

@@ -18,7 +18,7 @@ struct SweepOptions {
   uint64_t first_seed = 1;
   uint64_t last_seed = 1;  // Inclusive.
   int jobs = 1;
-  Bug bug = Bug::kNone;
+  Bug bug = Bug::kNone;  // The bug to inject into every run (bug.h).
   bool stop_at_failure = false;
   uint64_t repeat_every = 20;  // Every Nth seed is run twice to check determinism.
 };
@@ -32,21 +32,21 @@ struct SweepTotals {
   uint64_t combined_trace_hash = 0;  // XOR of the trace hashes of all runs.
   uint64_t events = 0;
   uint64_t faults = 0;
-  uint64_t disturbed_messages = 0;
+  uint64_t disturbed_messages = 0;  // Messages lost, duplicated, or delayed.
   uint64_t elections = 0;
   uint64_t chosen_slots = 0;
   uint64_t operations = 0;
   uint64_t successful_operations = 0;
   uint64_t verified_histories = 0;  // Histories verified by the linearizability search.
   uint64_t abandoned_searches = 0;  // Searches that reached their step limit.
-  uint64_t bootstrap_failures = 0;
-  uint64_t runs_with_adjusted_election_time = 0;
+  uint64_t bootstrap_failures = 0;  // Runs in which no quorum could form.
+  uint64_t runs_with_adjusted_election_time = 0;  // See RunResult::election_time_adjusted.
   absl::Duration simulated_time;
   absl::Duration cpu_time;  // Total CPU time of the runs, excluding repetitions.
   Coverage coverage;
-  double max_timeouts_until_leader = 0;
+  double max_timeouts_until_leader = 0;  // In election timeouts; see RunResult in run.h.
   uint64_t slowest_election_seed = 0;
-  double max_timeouts_until_recovery = 0;
+  double max_timeouts_until_recovery = 0;  // In election timeouts; see RunResult in run.h.
   uint64_t slowest_recovery_seed = 0;
 };
 

@@ -1,4 +1,4 @@
-// A persistent (copy-on-write) ordered map from strings to strings. Shared nodes are immutable, and
+// An in-memory, copy-on-write ordered map from strings to strings. Shared nodes are immutable, and
 // an update copies only the path to the changed key. Copying a tree therefore takes a snapshot in
 // O(1) time.
 //

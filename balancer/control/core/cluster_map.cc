@@ -22,8 +22,9 @@ bool HasVoter(const std::vector<Member>& members) {
 }
 
 // Adds the node that sent `view` to `members`, or updates its entry. `view` must be a restricted
-// view, which has no member list. Also removes any other member at `address`, as well as all
-// placeholders. A placeholder is an entry with ID 0 that stands for an unidentified member.
+// view, which has no member list (see NodeView::Restriction in observed.h). Also removes any other
+// member at `address`, as well as all placeholders. A placeholder is an entry with ID 0 that stands
+// for an unidentified member.
 void UpsertMember(const NodeView& view, const std::string& address, std::vector<Member>& members) {
   std::erase_if(members, [&](const Member& member) {
     return member.id == 0 || (member.id != view.member_id &&

@@ -1,5 +1,6 @@
 // Determines the cluster's identity, member list and leader from the reports of the individual
-// nodes. Each report is called a view (NodeView).
+// nodes. Each report is called a view (NodeView). A view is "restricted" if it omits the member
+// list, for example because the balancer lacks permission to list the members.
 //
 // Invariants:
 // 1. All merged views have the same cluster UUID. When the balancer switches clusters, all
@@ -12,7 +13,7 @@
 // - If a majority of the seeds report the same UUID, that UUID is selected and pinned.
 // - Without a majority, a UUID is selected only after every seed has responded or failed.
 // - After the seeds have reported two different UUIDs, only a pinned UUID can be selected.
-// - A pinned UUID changes only if Adopt() is called or a successor appears after a restore.
+// - A pinned UUID changes only on Adopt() or if a successor appears (after a backup is restored).
 // - A successor is a new UUID reported by the nodes at a majority of the members' addresses.
 //
 // Not thread-safe.
@@ -54,9 +55,8 @@ class ClusterMap {
   }
 
   // Returns the member list, which is empty until a node has reported it. If the nodes send only
-  // restricted views, which omit the member list, the list is inferred. It then consists of the
-  // previously known members, the nodes that have responded, and a placeholder with ID 0 for each
-  // unidentified member.
+  // restricted views, the list is inferred. It then consists of the previously known members, the
+  // nodes that have responded, and a placeholder with ID 0 for each unidentified member.
   const std::vector<Member>& members() const { return members_; }
 
   // Returns 0 if no leader is known.

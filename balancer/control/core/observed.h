@@ -46,7 +46,8 @@ struct NodeView {
   double errors_per_second = 0;
   std::vector<std::string> alarms;
 
-  // Set instead of `members` if the node withholds the member list from the balancer.
+  // `restriction` is set instead of `members` if the node withholds the member list from the
+  // balancer.
   struct Restriction {
     bool non_voting = false;
     size_t member_count = 0;

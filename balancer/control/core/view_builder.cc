@@ -126,8 +126,9 @@ class ViewBuilder {
     backend.is_unreachable =
         backend.state == BackendState::kConnecting && !observed.connected && observed.unreachable;
     // An unhealthy but reachable node of this cluster is safe to try as a last resort, because it
-    // rejects any request that it cannot serve. In generic mode, a backend is a last resort if its
-    // health checks time out, because it may still serve other calls.
+    // rejects any request that it cannot serve. In generic mode (--generic, for arbitrary gRPC
+    // servers), a backend is a last resort if its health checks time out, because it may still
+    // serve other calls.
     backend.is_last_resort = inputs_.generic
                                  ? backend.state == BackendState::kConnecting && observed.timed_out
                                  : backend.state == BackendState::kUnhealthy && observed.view &&
@@ -217,7 +218,8 @@ class ViewBuilder {
     if (newest_view != nullptr) view.alarms = newest_view->alarms;
   }
 
-  // Requires `observed.view` to be set.
+  // Returns the time since the node last had contact with a quorum. Requires `observed.view`, the
+  // node's own view of the cluster (see observed.h), to be set.
   absl::Duration QuorumContactAge(const ObservedBackend& observed) const {
     return observed.view->quorum_contact_age + (inputs_.now - observed.view_receive_time);
   }

@@ -30,7 +30,7 @@ struct DesiredState {
 };
 
 struct ViewInputs {
-  bool generic = false;
+  bool generic = false;  // True if the backends are arbitrary gRPC servers, not Synod nodes.
   DesiredState desired;
   ObservedBackends observed;
   ClusterMap cluster;

@@ -8,7 +8,7 @@ namespace synod::balancer {
 std::shared_ptr<const View> ViewUpdater::Update(const DesiredState& desired,
                                                 const ObservedBackends& observed,
                                                 absl::Duration now) {
-  if (!inputs_.generic) inputs_.cluster.Update(observed, desired.seeds);
+  if (!inputs_.generic) inputs_.cluster.Update(observed, desired.seeds);  // Synod backends only.
   load_weights_.Update(observed, now);
   SyncStats(desired.seeds);
   inputs_.desired = desired;

@@ -34,7 +34,7 @@ class ViewUpdater {
   // nil.
   void Adopt(ClusterUuid uuid) { inputs_.cluster.Adopt(uuid); }
 
-  // Returns the cluster map as of the last Update().
+  // Returns what is known about the cluster's members and leader as of the last Update().
   const ClusterMap& cluster() const { return inputs_.cluster; }
 
  private:

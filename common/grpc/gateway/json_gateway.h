@@ -30,8 +30,8 @@ class JsonGateway {
   // with status 403 unless `origins` allows its origin.
   explicit JsonGateway(const GrpcServerLimits* limits, AllowedOrigins origins = {});
 
-  // Returns the Exchange that handles a request for one of the gateway's URL paths. `methods` must
-  // outlive the Exchange.
+  // Returns the Exchange (the per-request handler, see http/server/server_connection.h) for a
+  // request for one of the gateway's URL paths. `methods` must outlive the Exchange.
   std::unique_ptr<Exchange> Begin(const HeaderList& headers, ServerConnection* connection,
                                   const GrpcMethods& methods);
 

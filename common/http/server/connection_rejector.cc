@@ -78,7 +78,7 @@ class ConnectionRejector::PendingConnection final : public EventLoop::Handler {
 
 ConnectionRejector::ConnectionRejector(EventLoop* loop, std::string text, size_t max_pending)
     : loop_(loop), text_(std::move(text)), max_pending_(max_pending) {
-  SYNOD_CHECK(text_.size() < 247) << text_;
+  SYNOD_CHECK(text_.size() < 247) << text_;  // The GOAWAY frame's length must fit in one byte.
 }
 
 ConnectionRejector::~ConnectionRejector() = default;

@@ -23,7 +23,7 @@ void EndpointExchange::OnHeaders(HeaderList&& request, bool) {
 }
 
 void EndpointExchange::Respond() {
-  response_time_ = connection_->loop().now();
+  response_start_time_ = connection_->loop().now();
   if (!connection_->ChargeBuffer(this, response_.body.size())) {
     response_ = {.status = 429, .body = "too many unread responses on this connection\n"};
     response_.body.shrink_to_fit();
@@ -49,7 +49,7 @@ void EndpointExchange::OnHeadersTooLarge() {
 }
 
 void EndpointExchange::CheckStall(absl::Duration limit) {
-  if (handler_running_ || connection_->loop().now() - response_time_ < limit) return;
+  if (handler_running_ || connection_->loop().now() - response_start_time_ < limit) return;
   connection_->session().Reset(this, NGHTTP2_CANCEL);
 }
 

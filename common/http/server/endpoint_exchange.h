@@ -50,7 +50,7 @@ class EndpointExchange final : public Exchange, private Http2Stream {
   HttpEndpoints* const endpoints_ = nullptr;
   HttpResponse response_;
   const HeaderList extra_headers_ = {};
-  absl::Duration response_time_;
+  absl::Duration response_start_time_;  // Event loop time at which Respond() was called.
   bool is_head_request_ = false;
   bool handler_running_ = false;  // A handler finishes even if the client disconnects.
   bool closed_ = false;

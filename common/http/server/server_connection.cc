@@ -11,7 +11,7 @@
 namespace synod {
 namespace {
 
-// Rate limit for rapid resets (CVE-2023-44487) and invalid frames. Handling one takes a few
+// Rate limit for misuse: rapid resets (CVE-2023-44487) and invalid frames. Handling one takes a few
 // microseconds, so the limit keeps an attacker below a few percent of a core. A much lower limit
 // would affect legitimate clients. If this process is paused, thousands of calls from a proxy may
 // time out. When the process resumes, it reads each call together with its cancellation, which

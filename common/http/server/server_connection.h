@@ -46,9 +46,9 @@ class Exchange {
 
  private:
   friend class ServerConnection;
-  size_t index_ = 0;  // Index in ServerConnection::exchanges_.
-  size_t fixed_charge_bytes_ = 0;
-  size_t buffer_charge_bytes_ = 0;
+  size_t index_ = 0;                // Index in ServerConnection::exchanges_.
+  size_t fixed_charge_bytes_ = 0;   // Memory charged for the exchange and its headers.
+  size_t buffer_charge_bytes_ = 0;  // Memory charged by ServerConnection::ChargeBuffer().
 };
 
 // Creates the exchanges of one event loop. GET and HEAD requests go to HttpEndpoints instead.
@@ -98,7 +98,8 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   // Closes the connection immediately. Must not be called from a session callback.
   void Close(absl::string_view reason);
 
-  // Exempts the connection from HttpServerOptions::identify_timeout.
+  // Records that the client has identified itself, which exempts the connection from
+  // HttpServerOptions::identify_timeout.
   void MarkIdentified() { identify_deadline_ = absl::InfiniteDuration(); }
 
   // Returns the socket, for setting options while the session is open.
@@ -109,7 +110,8 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   bool uses_http1() const { return http1_ != nullptr; }
   // Returns the time when the connection was opened or last received a request.
   absl::Duration last_used_time() const { return last_used_time_; }
-  // Returns whether the connection may be closed to admit another one. See ListenerRole.
+  // Returns whether the connection may be closed to admit another one. See ListenerRole in
+  // server_options.h.
   bool IsEvictable() const;
   // Returns the session that carries the streams of the exchanges.
   HttpSession& session() const;
@@ -128,7 +130,7 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
 
   Http2Stream* OnNewStream(const HeaderList& headers) override;
   void OnFrame(const nghttp2_frame& frame, bool sent) override;
-  void OnMisuse() override;
+  void OnMisuse() override;  // A stream violated the protocol or was reset right after opening.
   void OnOtherProtocol(std::unique_ptr<Transport> transport,
                        absl::string_view initial_bytes) override;
   void OnHandshakeFailed(absl::string_view reason) override;
@@ -144,7 +146,7 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   };
 
   // Set by the owner.
-  size_t index = 0;
+  size_t index = 0;  // Position in the owner's list of connections.
   HostUsage* host_usage = nullptr;
 
  private:

@@ -35,7 +35,7 @@ std::string RejectionMessage(const HttpServerOptions& options) {
 }
 
 size_t MaxPendingRejections(const HttpServerOptions& options) {
-  const size_t total = options.max_connections / kConnectionsPerRejection;
+  const size_t total = options.max_connections / kConnectionsPerPendingRejection;
   return std::clamp<size_t>(total / static_cast<size_t>(options.threads), 1, 64);
 }
 

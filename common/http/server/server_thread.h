@@ -47,7 +47,7 @@ class HttpServerThread final : public ServerConnection::Owner {
   void Start(absl::Span<const std::unique_ptr<HttpServerThread>> all_threads);
 
   // Starts draining. The thread exits when the last connection has closed. After `grace_period`, it
-  // aborts any unfinished exchanges and closes their connections.
+  // aborts any unfinished exchanges (requests in progress) and closes their connections.
   void Drain(absl::Duration grace_period);
   void Join();
 
@@ -83,8 +83,8 @@ class HttpServerThread final : public ServerConnection::Owner {
   std::vector<std::unique_ptr<Listener>> listeners_;  // Empty once draining has started.
   std::vector<std::unique_ptr<ServerConnection>> connections_;
   std::map<std::string, ServerConnection::HostUsage> usage_by_host_;
-  size_t eviction_cursor_ = 0;
-  size_t exchange_bytes_ = 0;  // Total memory counted against exchange_memory_bytes.
+  size_t eviction_cursor_ = 0;  // Where EvictConnectionFor() resumes its scan of `connections_`.
+  size_t exchange_bytes_ = 0;   // Counted against HttpServerOptions::exchange_memory_bytes.
   bool draining_ = false;
   std::thread thread_;
 };

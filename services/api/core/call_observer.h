@@ -11,7 +11,7 @@ namespace synod::api {
 
 using etcd::Method;
 
-// The first kObservedMethodCount RPCs in the Method enum are reported to the observer. The
+// Calls to the first kObservedMethodCount RPCs in the Method enum are reported to the observer. The
 // remaining RPCs are long-lived streams and are not reported.
 inline constexpr int kObservedMethodCount = static_cast<int>(Method::kSnapshot);
 

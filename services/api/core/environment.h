@@ -43,7 +43,7 @@ struct CallEnvironment {
   NodeId self;
   std::string name;
 
-  StartupGate startup_gate;
+  StartupGate startup_gate;  // See startup_gate.h.
 
   // Declaration order matters: each field may depend on earlier ones.
   MemoryBudget request_budget;
@@ -56,7 +56,7 @@ struct CallEnvironment {
   FairPool range_read_pool;
   FairPool full_scan_pool;  // Runs reads that scan the entire store.
   WriteScheduler write_scheduler;
-  FairPool password_pool;
+  FairPool password_pool;  // Hashes and verifies passwords.
 
   const SystemClock clock;
   const std::shared_ptr<const TokenProvider> tokens;

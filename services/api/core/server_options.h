@@ -63,7 +63,7 @@ struct ClientServerOptions {
   std::shared_ptr<const TokenProvider> tokens;
   // If true, a client without a token is authenticated by the common name of its certificate.
   bool cert_common_name_auth = false;
-  int password_cost = kDefaultPasswordCost;
+  int password_cost = kDefaultPasswordCost;  // The bcrypt cost factor.
   // Number of threads for password hashing, which takes about 50 ms per password.
   int password_threads = 1;
 

@@ -12,9 +12,9 @@ namespace {
 constexpr int64_t kMaxClientCostInFlight = kv::kMaxApplyCost;
 constexpr int64_t kMaxTotalCostInFlight = 4 * kv::kMaxApplyCost;
 
-// Expected apply time of a write that costs kv::kMaxApplyCost.
+// Expected apply time of a write that costs kv::kMaxApplyCost. See write_queue.h for costs.
 constexpr absl::Duration kMaxExpectedApplyTime = absl::Milliseconds(10);
-constexpr int kPauseFactor = 3;
+constexpr int kPauseFactor = 3;  // A client is paused for this multiple of the excess apply time.
 // Maximum time for which a client is paused after a slow write. A process or disk stall can make
 // one write look very slow. Without this limit, such a stall could lock the client out for a long
 // time.

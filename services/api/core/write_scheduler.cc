@@ -8,7 +8,8 @@ namespace {
 
 constexpr size_t kMaxWaitingWrites = 32'768;
 
-// How often the scheduler checks for expired writes and for paused clients that may resume.
+// How often the scheduler checks for expired writes and for paused clients that may resume (see
+// write_queue.h).
 constexpr absl::Duration kWritePollInterval = absl::Milliseconds(10);
 
 // After a write times out, it continues to count as in flight for at most this long.
@@ -78,7 +79,8 @@ void WriteScheduler::RunAfterApplierCatchesUp(std::function<void(absl::Duration)
   const absl::Duration start = backend_->Now();
   auto done = [this, alive = lifetime_.token(), release = std::move(release),
                start](group::Failure failure) {
-    // Any result other than these two means that the wait was for a quorum, not for the applier.
+    // Any result other than these two means that the wait was for a quorum, not for the applier
+    // (the thread that applies chosen slots).
     const bool waited_for_applier =
         failure == group::Failure::kNone || failure == group::Failure::kTimeoutNotApplied;
     alive.RunIfAlive(

@@ -47,10 +47,10 @@ class WriteScheduler {
   // calling either callback.
   bool Submit(WriteQueue::Write write);
 
-  // Reports the outcome of a started write. A write that timed out may still be in the log, waiting
-  // to be applied. It therefore counts as in flight until a linearizable read shows that this node
-  // has caught up with the log. Otherwise a client could use short deadlines to fill the log with
-  // slow writes.
+  // Reports the outcome of a write that was started from the queue. A write that timed out may
+  // still be in the log, waiting to be applied. It therefore counts as in flight until a
+  // linearizable read shows that this node has caught up with the log. Otherwise a client could use
+  // short deadlines to fill the log with slow writes.
   void Finish(const WriteQueue::Charge& charge, const group::ProposeOutcome& outcome);
   void FinishUnqueued(int64_t cost, const group::ProposeOutcome& outcome);
 

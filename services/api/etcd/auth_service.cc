@@ -93,8 +93,8 @@ class AuthenticateCall final
     return kv::RequiredAccessFor(kv::AuthStatusAction());
   }
 
-  // A cluster that was restored from a backup has no token key. The first login proposes a new key
-  // and then starts over.
+  // A cluster that was restored from a backup has no key for signing tokens. The first login
+  // proposes a new key and then starts over.
   void ProposeTokenKey() {
     kv::Command command{kv::AuthRequest{kv::InitTokenKey{NewTokenKey()}},
                         {.member = backend().Status().self}};
@@ -244,19 +244,19 @@ class SetPasswordCall final : public UnaryCall<Request, Response, PasswordHashin
 
 // --- Queries -----------------------------------------------------------------------------------
 
-kv::ApiAction ToAuthQuery(const pb::AuthStatusRequest&) {
+kv::ApiAction ToApiAction(const pb::AuthStatusRequest&) {
   return kv::AuthStatusAction();
 }
-kv::ApiAction ToAuthQuery(const pb::AuthUserGetRequest& request) {
+kv::ApiAction ToApiAction(const pb::AuthUserGetRequest& request) {
   return kv::GetUserAction{request.name()};
 }
-kv::ApiAction ToAuthQuery(const pb::AuthRoleGetRequest& request) {
+kv::ApiAction ToApiAction(const pb::AuthRoleGetRequest& request) {
   return kv::GetRoleAction{request.role()};
 }
-kv::ApiAction ToAuthQuery(const pb::AuthUserListRequest&) {
+kv::ApiAction ToApiAction(const pb::AuthUserListRequest&) {
   return kv::AdminAction();
 }
-kv::ApiAction ToAuthQuery(const pb::AuthRoleListRequest&) {
+kv::ApiAction ToApiAction(const pb::AuthRoleListRequest&) {
   return kv::AdminAction();
 }
 
@@ -324,7 +324,7 @@ class AuthQueryCall final : public UnaryCall<Request, Response> {
     this->Reply(view.revision());
   }
   kv::RequiredAccess RequiredAccess() const override {
-    return kv::RequiredAccessFor(ToAuthQuery(this->request_));
+    return kv::RequiredAccessFor(ToApiAction(this->request_));
   }
 };
 

@@ -125,7 +125,7 @@ absl::Status Translate(const pb::RequestOp& in, int max_ops, kv::Operation& out)
     case pb::RequestOp::REQUEST_NOT_SET:
       break;
   }
-  return ToStatus(kv::Error::kKeyNotFound);
+  return ToStatus(kv::Error::kKeyNotFound);  // etcd returns this error for an empty operation.
 }
 
 absl::Status Translate(const pb::TxnRequest& in, int max_ops, kv::TxnRequest& out) {

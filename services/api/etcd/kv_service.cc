@@ -111,7 +111,7 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
       chunk = view.Range(range_, {is_cancelled, max_response_bytes()});
     }
     if (chunk.error != kv::Error::kNone) return FailRead(chunk.error);
-    if (!range_.skip_count) {
+    if (!range_.skip_count) {  // This is the first chunk.
       revision_ = view.revision();
       total_key_count_ = chunk.response.count;
       if (range_.revision <= 0) range_.revision = revision_;

@@ -37,7 +37,7 @@ class SnapshotCall final : public AdmittedCall {
         backup_permit_(&environment_.backup_budget, client()) {}
 
  private:
-  enum class Phase : uint8_t { kWaiting, kWorking, kEnded };
+  enum class Phase : uint8_t { kWaiting, kWorking, kEnded };  // kWorking: a worker is active.
 
   void OnMessage(absl::string_view) override {}
   bool AllowsSlowReader() const override { return true; }
@@ -151,7 +151,7 @@ class SnapshotCall final : public AdmittedCall {
   CallEnvironment& environment_;
   ReadGate& read_gate_;
   // Accessed only by the active worker.
-  MemoryShare backup_permit_;
+  MemoryShare backup_permit_;  // Holds one unit of `backup_budget` while the backup runs.
   kv::Revision revision_ = 0;
   std::unique_ptr<backup::BackupStream> stream_;
 

@@ -23,9 +23,9 @@ constexpr size_t kNameCopies = 5;
 constexpr size_t kValueCopies = 3;
 constexpr size_t kLeaseSuffixBytes = 18;
 
-// A candidate withdraws from the queue by deleting its key. If the deletion fails, for example
-// because the cluster has no leader, the candidate retries. By the last attempt, the key's lease
-// has usually expired anyway.
+// A candidate is a Lock or Campaign call (see candidacy.h). It withdraws from the queue by deleting
+// its key. If the deletion fails, for example because the cluster has no leader, the candidate
+// retries. By the last attempt, the key's lease has usually expired anyway.
 constexpr int kMaxWithdrawAttempts = 60;
 constexpr absl::Duration kWithdrawRetryInterval = absl::Seconds(1);
 

@@ -11,7 +11,7 @@
 //      There are two such cases: a later call has overwritten the key, or the key was created by an
 //      earlier call and is now first in the queue.
 //
-// Thread safety: same as WaitingCall.
+// Thread safety: same as the base class, WaitingCall.
 #ifndef SYNOD_SERVICES_API_LOCKS_CANDIDACY_H_
 #define SYNOD_SERVICES_API_LOCKS_CANDIDACY_H_
 

@@ -37,8 +37,8 @@ class CampaignCall final : public UnaryCall<v3electionpb::CampaignRequest,
   absl::Status SessionExpiredError() const override { return NotLeaderError(); }
 };
 
-// Base class for Proclaim and Resign calls. They modify the leader key only if its creation
-// revision matches the revision in the request.
+// Base class for Proclaim and Resign calls. They modify the key of the election's leader only if
+// its creation revision matches the revision in the request.
 template <class Request, class Response>
 class LeaderKeyCall : public UnaryCall<Request, Response, WaitingCall> {
  public:

@@ -52,7 +52,7 @@ class WaitingCall : public Call {
 
   EventLoop& loop_;
   WatchService& watch_service_;
-  std::optional<uint64_t> wait_id_;  // Accessed only on the event loop.
+  std::optional<uint64_t> wait_id_;  // ID of the pending wait. Accessed only on the event loop.
 };
 
 }  // namespace synod::api

@@ -35,7 +35,7 @@ wire::View BuildFullView(const cluster::Backend& backend) {
   view.set_leading(status.is_leader);
   view.set_chosen_slot(status.chosen.value());
   view.set_applied_slot(status.applied.value());
-  const auto state = backend.View();
+  const auto state = backend.View();  // A read view of the store, not a wire::View.
   view.set_revision(state->revision());
   for (const std::string& alarm : ActiveAlarms(*state)) view.add_alarms(alarm);
   const int64_t contact_age_ms = absl::ToInt64Milliseconds(status.quorum_contact_age);

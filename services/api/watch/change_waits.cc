@@ -11,11 +11,11 @@ namespace synod::api {
 
 class ChangeWaitRegistry::Wait final : public watch::Stream {
  public:
-  Wait(uint64_t id, const ClientId& client, Callback callback, ChangeWaitRegistry* waits)
+  Wait(uint64_t id, const ClientId& client, Callback callback, ChangeWaitRegistry* registry)
       : callback_(std::move(callback)),
         id_(id),
-        triggered_wait_ids_(waits->triggered_wait_ids_),
-        memory_(waits->event_memory_, client, kMinChargedResponseBytes) {}
+        triggered_wait_ids_(registry->triggered_wait_ids_),
+        memory_(registry->event_memory_, client, kMinChargedResponseBytes) {}
 
   ClientId memory_owner() const override { return memory_.client(); }
 

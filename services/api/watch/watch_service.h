@@ -54,8 +54,8 @@ class WatchService final : private WatchStream::Owner {
   // Registers the Watch method. The service must outlive all Watch RPCs.
   void Register(const LoopEnvironment& environment, GrpcMethods& methods);
 
-  // Starts waiting for a change (see ChangeWaitRegistry::Begin()) and returns the ID of the wait.
-  // `callback` runs on the watch thread.
+  // Starts waiting for a key to change on behalf of an RPC such as Lock or Campaign (see
+  // change_waits.h). Returns the ID of the wait. `callback` runs on the watch thread.
   uint64_t AwaitChange(ChangeWaitRegistry::Request request, ChangeWaitRegistry::Callback callback);
   // Ends the wait with a CANCELLED status. Does nothing if the wait has already ended.
   void CancelWait(uint64_t wait_id);
@@ -71,7 +71,7 @@ class WatchService final : private WatchStream::Owner {
  private:
   struct StreamState {
     WatchStream* stream = nullptr;
-    absl::Duration next_progress_time;  // On the backend's clock.
+    absl::Duration next_progress_time;  // On the clock of CallEnvironment::backend.
     // The principal that created the watchers. Empty if authentication is disabled.
     kv::Principal creator{};
     // The version of the auth store at which the stream's token was rejected. Remembering the
@@ -110,8 +110,8 @@ class WatchService final : private WatchStream::Owner {
   void End(WatchStream& stream, const absl::Status& status);
   void EndAll(const absl::Status& status);
   absl::Duration NextProgressTime();
-  void Wake();
-  void RunOnce();
+  void Wake();     // Schedules RunOnce(), unless it is already scheduled.
+  void RunOnce();  // Rechecks permissions and delivers new events to the watchers.
 
   const CallEnvironment& environment_;
   MemoryBudget large_event_memory_;  // Budget for large events queued for slow clients.

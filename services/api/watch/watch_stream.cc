@@ -118,8 +118,8 @@ void WatchStream::OnAllSent() {
   owner_->OnWritable(id_);
 }
 
-// A slow reader is tolerated only while its unread events take up none of the memory budget that
-// all streams share.
+// A slow reader is tolerated only as long as its unread events do not use any of the memory budget
+// that all streams share.
 bool WatchStream::AllowsSlowReader() const {
   absl::MutexLock lock(&mutex_);
   return large_event_memory_.charged_bytes() == 0;

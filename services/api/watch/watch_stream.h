@@ -1,4 +1,5 @@
-// A client's Watch stream. Forwards requests to the service and buffers responses for the client.
+// A client's Watch stream. Forwards requests to the watch service (the stream's Owner) and buffers
+// responses for the client.
 //
 // The buffer is bounded. While it is full, Deliver() returns false. The stream's Owner is notified
 // when space becomes available. Large events count against a memory budget that all streams share.

@@ -2,7 +2,8 @@
 // in tests.
 //
 // Thread safety: all methods may be called from any thread. Each `done` callback runs exactly once,
-// on one of the node's completion threads. A callback may read from the store if the read is quick.
+// on one of the threads that the node dedicates to such callbacks. A callback may read from the
+// store if the read is quick.
 #ifndef SYNOD_SERVICES_CLUSTER_INTERFACE_BACKEND_H_
 #define SYNOD_SERVICES_CLUSTER_INTERFACE_BACKEND_H_
 

@@ -12,7 +12,7 @@
 namespace synod::cluster {
 
 struct LeaseQuery {
-  int64_t id = 0;
+  int64_t id = 0;        // The lease ID.
   bool renew = false;    // If true, restores the full TTL. Otherwise, the query is read-only.
   int64_t grant_id = 0;  // If nonzero, must equal kv::Lease::grant_id or the result is kNotFound.
 };

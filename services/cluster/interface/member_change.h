@@ -49,7 +49,7 @@ enum class MemberRejection : uint8_t {
   kNone = 0,
   kNotFound = 1,
   kPeerUrlExists = 2,
-  kIsVoter = 3,
+  kIsVoter = 3,           // The member to be promoted is already a voter.
   kNotReady = 4,          // The member is too far behind or has never connected.
   kTooManyNonVoting = 5,  // The limit on non-voting members or on cluster size was reached.
   kNotEnoughStarted = 6,  // The members that have started would not form a majority.

@@ -7,7 +7,7 @@
 namespace synod::cluster {
 namespace {
 
-// Maximum number of leases per checkpoint command.
+// Maximum number of leases per checkpoint command. A checkpoint replicates a lease's remaining TTL.
 constexpr size_t kCheckpointPageSize = 1000;
 
 // Minimum and maximum delay between granting or renewing a lease and checkpointing it.

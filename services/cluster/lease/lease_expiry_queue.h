@@ -30,7 +30,7 @@ namespace synod::cluster {
 // grant also gets a unique number (kv::Lease::grant_id). LeaseExpiryQueue ignores a reference to a
 // revoked lease, even if a new lease has the same ID.
 struct GrantRef {
-  int64_t id = 0;
+  int64_t id = 0;  // The lease ID.
   int64_t grant_id = 0;
 
   friend bool operator==(const GrantRef&, const GrantRef&) = default;

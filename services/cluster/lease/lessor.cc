@@ -12,7 +12,8 @@ namespace {
 
 // Maximum delay in detecting an expired lease.
 constexpr absl::Duration kExpiryPollInterval = absl::Milliseconds(200);
-// Minimum interval between two checkpoints.
+// Minimum interval between two checkpoints. A checkpoint writes lease deadlines and the current
+// value of the lease clock to the log (see lessor.h).
 constexpr absl::Duration kCheckpointInterval = absl::Seconds(1);
 // A new leader resumes the lease timers from the last checkpoint, so the leases gain the time that
 // has passed since that checkpoint. To limit this gain, the leader writes a checkpoint at least

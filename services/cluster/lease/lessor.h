@@ -63,11 +63,11 @@ class Lessor {
 
   // State that is reset on each takeover.
   struct TakeoverState {
-    absl::Duration start_time{};            // Monotonic time of the takeover.
-    absl::Duration lease_clock_origin{};    // Monotonic time when the replicated clock was 0.
-    absl::Duration last_checkpoint_time{};  // Monotonic time of the last checkpoint.
-    size_t small_revocations_in_flight = 0;
-    bool large_revocation_active = false;  // Also true during the pause after a revocation.
+    absl::Duration start_time{};             // Monotonic time of the takeover.
+    absl::Duration lease_clock_origin{};     // Monotonic time when the replicated clock was 0.
+    absl::Duration last_checkpoint_time{};   // Monotonic time of the last checkpoint.
+    size_t small_revocations_in_flight = 0;  // "Small" and "large" refer to a lease's key count.
+    bool large_revocation_active = false;    // Stays true for a short pause afterward.
     std::deque<GrantRef> large_revocation_queue{};  // Expired leases with many keys.
   };
 
@@ -82,7 +82,8 @@ class Lessor {
   void AllowNextLargeRevocation(const paxos::Ballot& ballot);
   // Writes the checkpoints that are due, page by page, starting at lease `first_id`.
   void WriteCheckpoints(const paxos::Ballot& ballot, int64_t first_id, DoneCallback done);
-  // Precondition: the checkpoint state of the leases in `request` is kPending.
+  // Precondition: `expiry_queue_` has marked the checkpoints of the leases in `request` as
+  // kPending.
   void ProposeCheckpoint(const paxos::Ballot& ballot, const kv::LeaseCheckpointRequest& request,
                          DoneCallback done);
   // Evaluates one query. If the lease cannot be renewed until its checkpoint is cleared, adds the

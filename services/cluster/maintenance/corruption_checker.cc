@@ -19,19 +19,19 @@ constexpr int kMaxAlarmAttempts = 10;
 std::vector<NodeId> FindDivergentMembers(absl::Span<const MemberHash> hashes, size_t voter_count) {
   struct HashGroup {
     std::vector<NodeId> members;
-    size_t voter_count_in_group = 0;
+    size_t num_voters = 0;
   };
   std::map<kv::Revision, std::map<uint32_t, HashGroup>> by_compact_revision;
   for (const MemberHash& entry : hashes) {
     HashGroup& hash_group = by_compact_revision[entry.hash.compact_revision][entry.hash.hash];
     hash_group.members.push_back(entry.member);
-    if (entry.is_voter) ++hash_group.voter_count_in_group;
+    if (entry.is_voter) ++hash_group.num_voters;
   }
   std::vector<NodeId> divergent;
   for (const auto& [compact_revision, by_hash] : by_compact_revision) {
     if (by_hash.size() == 1) continue;
     for (const auto& [hash, hash_group] : by_hash) {
-      if (2 * hash_group.voter_count_in_group > voter_count) continue;
+      if (2 * hash_group.num_voters > voter_count) continue;
       divergent.insert(divergent.end(), hash_group.members.begin(), hash_group.members.end());
     }
   }

@@ -63,9 +63,9 @@ ClusterIdentity::Verdict ClusterIdentity::Check(NodeId peer, const PeerIdentity&
                 !IsIncarnationMismatch(IncarnationOf(peer), remote.incarnation);
   if (is_same_cluster) return Verdict::kSameCluster;
   if (!own_incarnation_mismatch || options_.restored) return Verdict::kOtherCluster;
-  // If this node is the sole member of a new cluster, it needs no votes from peers. After a
-  // restart, it would go on to create a second cluster. kDuplicateCluster prevents this by stopping
-  // the node permanently.
+  // If this node is the sole member of a new cluster, it needs no votes from peers. If it were
+  // merely restarted, it would go on to create a second cluster. kDuplicateCluster prevents this by
+  // stopping the node permanently.
   if (!uuid_) return members_.size() == 1 ? Verdict::kDuplicateCluster : Verdict::kWiped;
   // The two nodes belong to different clusters. Keep running if each cluster lists both nodes as
   // members. The peer may be using an outdated data directory, so there is no way to tell which

@@ -76,10 +76,10 @@ bool IsRestoredClusterId(ClusterId id, ClusterId derived_id) {
 }
 
 std::vector<std::string> SortedUrlStrings(const std::vector<Url>& urls) {
-  std::vector<std::string> texts;
-  for (const Url& url : urls) texts.push_back(url.ToString());
-  std::sort(texts.begin(), texts.end());
-  return texts;
+  std::vector<std::string> url_strings;
+  for (const Url& url : urls) url_strings.push_back(url.ToString());
+  std::sort(url_strings.begin(), url_strings.end());
+  return url_strings;
 }
 
 }  // namespace synod::cluster

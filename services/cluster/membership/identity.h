@@ -38,8 +38,8 @@ Identity DeriveIdentity(absl::string_view name, const std::vector<ClusterMember>
 // Returns the first configuration of a new cluster, in which all members are voters.
 paxos::Configuration InitialConfiguration(const Identity& identity);
 
-// Returns the cluster token to use after a restore from a backup. The result differs from `token`,
-// which keeps out nodes that have the same flags but an empty or old data directory. Those nodes
+// Returns the cluster token to use after a restore from a backup. The result differs from `token`.
+// This keeps out nodes that have the same flags but an empty or old data directory. Those nodes
 // could otherwise join the restored cluster and form a quorum without the restored data.
 std::string RestoredClusterToken(absl::string_view token);
 

@@ -51,7 +51,7 @@ struct MemberChanges::Call final : LeaderCall {
 
   MemberChanges* const owner;
   MemberChange change;
-  bool forwarded = false;
+  bool forwarded = false;  // If true, the change must not be forwarded (again).
   MemberChangeCallback done;
   bool transfer_attempted = false;  // Set when the leader tries to step down before its removal.
 };

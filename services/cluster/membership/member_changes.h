@@ -41,7 +41,7 @@ class MemberChanges {
   struct Options {
     NodeId self;
     absl::Duration election_timeout;
-    int max_silent_ticks = 0;  // After this much silence, a member counts as disconnected.
+    int max_silent_ticks = 0;  // A member that is silent for longer counts as disconnected.
   };
 
   // All dependencies must outlive this object.

@@ -83,8 +83,8 @@ NextConfiguration AllowChange(std::vector<ConfigMember> members, NodeId added_id
   return {MemberRejection::kNone, Configuration(std::move(members)), added_id};
 }
 
-std::vector<ConfigMember> ReplaceMember(const Configuration& current,
-                                        const ConfigMember& replacement) {
+std::vector<ConfigMember> MembersWithReplacement(const Configuration& current,
+                                                 const ConfigMember& replacement) {
   std::vector<ConfigMember> members = current.members();
   for (ConfigMember& member : members) {
     if (member.id == replacement.id) member = replacement;
@@ -161,7 +161,7 @@ class ChangeVisitor {
     MemberAttributes attributes = AttributesOf(*member);
     attributes.peer_urls = change.peer_urls;
     updated.attributes = attributes.Encode();
-    return AllowChange(ReplaceMember(current_, updated));
+    return AllowChange(MembersWithReplacement(current_, updated));
   }
 
   NextConfiguration operator()(const PromoteMember& change) const {
@@ -189,7 +189,7 @@ class ChangeVisitor {
     const auto name = observed_.names.find(change.id);
     if (name != observed_.names.end()) attributes.name = name->second;
     voter.attributes = attributes.Encode();
-    return AllowChange(ReplaceMember(current_, voter));
+    return AllowChange(MembersWithReplacement(current_, voter));
   }
 
  private:
@@ -207,7 +207,7 @@ class ChangeVisitor {
 
   const Configuration& current_;
   const ObservedMembers& observed_;
-  const uint64_t id_seed_;
+  const uint64_t id_seed_;  // The first candidate for a new member's ID.
 };
 
 }  // namespace

@@ -32,7 +32,7 @@ bool MembershipTracker::AcceptIdentity(NodeId peer, const PeerIdentity& remote) 
   const Verdict verdict = identity_.Check(peer, remote);
   if (verdict == Verdict::kSameCluster) return true;
   if (verdict == Verdict::kOtherCluster || conflict_reported_.exchange(true)) return false;
-  if (verdict == Verdict::kWiped) {
+  if (verdict == Verdict::kWiped) {  // This node's data directory was lost.
     callbacks_.on_wiped();
   } else {
     // This node bootstrapped a second cluster, but `peer` belongs to the existing one.

@@ -106,7 +106,7 @@ class MembershipTracker {
   ClusterIdentity identity_;
   AppliedMembers members_;
   std::atomic<bool> removal_handled_{false};
-  std::atomic<bool> conflict_reported_{false};
+  std::atomic<bool> conflict_reported_{false};  // on_wiped or on_duplicate_cluster has run.
 };
 
 }  // namespace synod::cluster

@@ -36,7 +36,7 @@ class SnapshotFetcher {
     PeerClient* peers;
     Logger* logger;
     const Clock* clock;
-    std::function<void()> on_ready;      // See PeerClient::OpenSnapshot().
+    std::function<void()> on_ready;      // Signals stream activity (PeerClient::OpenSnapshot).
     std::function<bool()> is_cancelled;  // Polled while files are being verified.
   };
 

@@ -26,8 +26,9 @@ absl::Status VerifyIncomingSnapshot(const StateStorage& state_storage,
   const auto state =
       state_storage.store->OpenVerified(directories.incoming_dir(), std::move(stop_requested));
   if (!state.ok()) return state.status();
-  // A directory that has lost its files opens as an empty state. A later slot is valid, because the
-  // member may have applied more slots to the new state before it crashed.
+  // A directory that has lost its files opens as an empty state. A state that is ahead of the
+  // snapshot's slot is valid, because the member may have applied more slots to the new state
+  // before it crashed.
   const Slot applied = (*state)->machine->applied();
   const Slot expected = directories.incoming()->descriptor.slot;
   if (applied >= expected) return absl::OkStatus();

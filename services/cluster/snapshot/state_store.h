@@ -1,4 +1,5 @@
-// The interface for opening and discarding state directories. The production implementation uses
+// The interface for opening and discarding state directories. A state directory holds the database
+// (the "engine") to which a member applies chosen commands. The production implementation uses
 // RocksDB, and the simulator's implementation uses an in-memory engine.
 //
 // Thread safety: the methods may be called concurrently for different directories. They block on

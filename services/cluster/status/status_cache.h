@@ -33,10 +33,10 @@ class StatusCache {
   // callback.
   void SetMembers(uint64_t configuration_version, std::vector<Member> members);
 
-  // Sets the replica status. Runs the change callback if the leader has changed, or if this node
-  // has started or stopped serving as the leader. `last_contact` is a monotonic time. On the
-  // leader, it is the time of the last contact with a quorum. On a follower, it is the time of the
-  // last contact with the leader.
+  // Sets the status of the Paxos replica. Runs the change callback if the leader has changed, or if
+  // this node has started or stopped serving as the leader. `last_contact` is a monotonic time. On
+  // the leader, it is the time of the last contact with a quorum. On a follower, it is the time of
+  // the last contact with the leader.
   void Publish(const paxos::ReplicaStatus& status, absl::Duration last_contact);
 
   // Sets the replication progress of the other members. `progress` is empty unless this replica is
@@ -70,7 +70,7 @@ class StatusCache {
   void SetChangeCallback(std::function<void()> callback) { change_hook_.Set(std::move(callback)); }
 
  private:
-  std::atomic<uint64_t> ballot_round_{0};
+  std::atomic<uint64_t> ballot_round_{0};  // Round of the promised ballot.
 
   mutable absl::Mutex mutex_;
   NodeStatus base_status_ ABSL_GUARDED_BY(mutex_);  // Also holds the members.

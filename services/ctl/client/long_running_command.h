@@ -30,7 +30,8 @@ class LongRunningCommand {
   static void BlockSignals();
 
   // Creates a lease with the given TTL and starts the internal thread. No lease is created if
-  // `ttl_seconds` is 0. `session` must outlive the returned object.
+  // `ttl_seconds` is 0. `session` holds synodctl's connection settings and must outlive the
+  // returned object.
   static absl::StatusOr<std::unique_ptr<LongRunningCommand>> Start(const Session* session,
                                                                    int64_t ttl_seconds);
   ~LongRunningCommand();

@@ -63,7 +63,7 @@ ExitCode HoldUntilSignal(const Session& session, LongRunningCommand& command,
 
 struct LockFlags {
   std::string name;
-  std::vector<std::string> command;
+  std::vector<std::string> program_argv;  // The program to run while holding the lock, if any.
   int64_t ttl_seconds = 10;
 };
 
@@ -85,12 +85,12 @@ ExitCode Lock(const Session& session, const LockFlags& flags) {
     (*command)->Revoke().IgnoreError();  // If this fails, the lease will still expire.
     return Session::Fail(status);
   }
-  if (flags.command.empty()) {
+  if (flags.program_argv.empty()) {
     return HoldUntilSignal(session, **command, lock.key(), "session expired");
   }
   const ExitCode code =
-      RunProgram(flags.command, {absl::StrCat("ETCD_LOCK_KEY=", lock.key()),
-                                 absl::StrCat("ETCD_LOCK_REV=", lock.header().revision())});
+      RunProgram(flags.program_argv, {absl::StrCat("ETCD_LOCK_KEY=", lock.key()),
+                                      absl::StrCat("ETCD_LOCK_REV=", lock.header().revision())});
   const absl::Status revoke_status = (*command)->Revoke();
   return code != kOk || revoke_status.ok() ? code : Session::Fail(revoke_status);
 }
@@ -165,12 +165,12 @@ void AddLockCommands(CLI::App& app, const std::vector<std::string>& program, Act
       "Acquires a named lock and holds it until interrupted, or until the given command exits");
   const auto lock_flags = std::make_shared<LockFlags>();
   lock->add_option("name", lock_flags->name, "Lock name");
-  lock->add_option("program", lock_flags->command,
+  lock->add_option("program", lock_flags->program_argv,
                    "Command to run while holding the lock (after --)");
   lock->add_option("--ttl", lock_flags->ttl_seconds, "TTL of the lock's lease in seconds")
       ->capture_default_str();
   lock->callback([lock_flags, &program, &action] {
-    lock_flags->command.insert(lock_flags->command.end(), program.begin(), program.end());
+    lock_flags->program_argv.insert(lock_flags->program_argv.end(), program.begin(), program.end());
     LongRunningCommand::BlockSignals();
     action = [lock_flags](const Session& session) { return Lock(session, *lock_flags); };
   });

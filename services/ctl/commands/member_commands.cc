@@ -126,10 +126,10 @@ ExitCode MoveLeader(const Session& session, const MemberArguments& arguments) {
   return kOk;
 }
 
-using Command = ExitCode (*)(const Session&, const MemberArguments&);
+using CommandFunction = ExitCode (*)(const Session&, const MemberArguments&);
 
 CLI::App* AddCommand(CLI::App& app, Action& action, const char* name, const char* description,
-                     const std::shared_ptr<MemberArguments>& arguments, Command command) {
+                     const std::shared_ptr<MemberArguments>& arguments, CommandFunction command) {
   return app.add_subcommand(name, description)->callback([&action, arguments, command]() {
     action = [arguments, command](const Session& session) { return command(session, *arguments); };
   });

@@ -26,7 +26,8 @@ namespace synod::ctl {
 namespace {
 
 // Returns the node's current view of the cluster. The view is the first message of a WatchView
-// stream. Balancers use the same RPC.
+// stream. Balancers use the same RPC. The view has a `restriction` and omits the members if the
+// node is still starting or requires authentication.
 absl::StatusOr<cluster::v1::View> FetchView(const Session& session, const std::string& endpoint) {
   const auto channel = session.ConnectTo(endpoint);
   if (!channel.ok()) return channel.status();

@@ -176,7 +176,7 @@ absl::StatusOr<std::vector<std::string>> SplitWords(absl::string_view line) {
 
 absl::StatusOr<etcdserverpb::TxnRequest> ReadTxn(std::istream& input) {
   etcdserverpb::TxnRequest txn;
-  int section = 0;
+  int section = 0;  // 0: comparisons, 1: success operations, 2: failure operations.
   std::string line;
   while (section < 3 && std::getline(input, line)) {
     const absl::string_view text = absl::StripAsciiWhitespace(line);

@@ -19,7 +19,7 @@
 namespace synod::group {
 
 struct State {
-  std::string dir;
+  std::string dir;  // Directory that holds the engine's files.
   std::unique_ptr<storage::Engine> engine;
   std::unique_ptr<kv::StateMachine> machine;  // Stores its data in `engine`.
 };

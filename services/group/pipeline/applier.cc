@@ -133,7 +133,7 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
 }
 
 bool Applier::UpdateConfigurations(const paxos::ChosenValue& chosen, Results& results) {
-  const size_t epoch_count = configurations_.size();
+  const size_t history_size_before = configurations_.size();
   const bool took_effect = configurations_.Choose(chosen.slot, chosen.value, options_.window);
   if (chosen.value.kind() == paxos::Value::Kind::kConfiguration) {
     const paxos::CommandId id = chosen.value.configuration().id;
@@ -143,7 +143,7 @@ bool Applier::UpdateConfigurations(const paxos::ChosenValue& chosen, Results& re
       results.superseded_sequences.push_back(id.sequence);
     }
   }
-  return took_effect || configurations_.size() != epoch_count;
+  return took_effect || configurations_.size() != history_size_before;
 }
 
 // Advances the applied slot before notifying any waiter.

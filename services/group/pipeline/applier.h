@@ -4,8 +4,8 @@
 // configuration in the same atomic write as the slot that produced it.
 //
 // The applier regularly flushes the engine so that the log can be truncated. Flushes run on a
-// separate worker. If the engine fails, the applier calls Host::OnStateFailure() and applies no
-// further slots.
+// separate worker (see ../group.h for the pipeline). If the engine fails, the applier calls
+// Host::OnStateFailure() and applies no further slots.
 //
 // Thread safety: all public methods are thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_PIPELINE_APPLIER_H_

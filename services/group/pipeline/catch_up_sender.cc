@@ -6,9 +6,9 @@ namespace synod::group {
 namespace {
 
 constexpr size_t kMaxQueuedReplies = 64;
-constexpr size_t kMaxLearnedBytes = 1 << 20;  // Limit per reply.
+constexpr size_t kMaxValueBytesPerReply = 1 << 20;  // Limit per reply.
 
-size_t ReplyCost(const paxos::LearnReply&) {
+size_t ReplyCost(const paxos::LearnReply&) {  // The mailbox's backlog counts replies, not bytes.
   return 1;
 }
 
@@ -37,7 +37,7 @@ absl::Duration CatchUpSender::RunOnce() {
 void CatchUpSender::SendReply(const paxos::LearnReply& reply) {
   absl::StatusOr<std::vector<paxos::AcceptedValue>> values = std::vector<paxos::AcceptedValue>();
   if (reply.first_slot) {
-    values = deps_.log->ReadValues(reply.first_slot, reply.last_slot, kMaxLearnedBytes);
+    values = deps_.log->ReadValues(reply.first_slot, reply.last_slot, kMaxValueBytesPerReply);
   }
   if (!reply.first_slot || absl::IsOutOfRange(values.status())) {
     // The log no longer has the requested values, so offer a snapshot. If this node has applied

@@ -1,6 +1,7 @@
-// Serves catch-up requests from lagging members. The Paxos core lists these requests in
-// Ready::learn_replies. This class responds to each one with chosen values from the log, or offers
-// a snapshot if the log no longer has those values.
+// Serves catch-up requests from lagging members. For each request, the Paxos core adds a LearnReply
+// to Ready::learn_replies, which names the member and the slots to send. This class sends the
+// chosen values of those slots from the log, or offers a snapshot if the log no longer has those
+// values.
 //
 // Log reads can be slow, so they run on a dedicated worker. If too many requests are queued, new
 // ones are dropped. This is safe because a member retries when it gets no response.

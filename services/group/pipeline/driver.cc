@@ -126,7 +126,8 @@ void Driver::ProcessReady() {
     }
     if (!ready.rejected_sequences.empty())
       deps_.pending->Fail(ready.rejected_sequences, Failure::kOverloaded);
-    // Start confirming the reads that arrived during the previous round.
+    // Reads are confirmed with the leader in rounds. A round has just ended, so start the next one
+    // for the reads that arrived in the meantime.
     if (!ready.reads.empty()) StartReads();
   }
 }

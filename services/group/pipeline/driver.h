@@ -85,7 +85,7 @@ class Driver {
   void CheckNoLeaderTimeout(absl::Duration now);
   void OnNewLeader(const paxos::ReplicaStatus& status, absl::Duration now);
   void TruncateLog(const paxos::ReplicaStatus& status);
-  void CheckWipedOrRemoved(const paxos::ReplicaStatus& status);
+  void CheckWipedOrRemoved(const paxos::ReplicaStatus& status);  // Wiped: the node lost its log.
   void UpdateGauges(const paxos::ReplicaStatus& status, absl::Duration time_since_contact);
 
   const Options options_;
@@ -97,8 +97,8 @@ class Driver {
   absl::Duration last_tick_time_;
   bool ticked_ = false;            // The core was ticked in the current iteration.
   bool accepts_commands_ = false;  // Cached copy of ReplicaStatus::accepts_commands.
-  Slot durable_applied_slot_;
-  bool stop_requested_ = false;  // OnWiped() or OnRemoved() has been called.
+  Slot durable_applied_slot_;      // Last slot whose applied state is on disk.
+  bool stop_requested_ = false;    // Host::OnWiped() or Host::OnRemoved() has been called.
 
   paxos::ReplicaStatus last_status_;  // Status in the previous iteration.
   paxos::Ballot last_leader_ballot_;  // Ballot of the last known leader.

@@ -1,4 +1,5 @@
-// The interface between the group and the member that hosts it (cluster/local_member.h).
+// The interface between the Paxos group (group.h) and the member that hosts it
+// (cluster/local_member.h).
 //
 // All methods are called on the group's workers and must not block.
 #ifndef SYNOD_SERVICES_GROUP_PIPELINE_HOST_H_
@@ -55,7 +56,8 @@ class Host {
   // Called when `operation` fails on the acceptor log. The process must stop (fatal.h).
   virtual void OnLogFailure(absl::string_view operation, const absl::Status& error) = 0;
 
-  // Called when `operation` fails on `state`. The group does not retry the operation.
+  // Called when `operation` fails on `state`, the key-value state (applied_state.h). The group does
+  // not retry the operation.
   virtual void OnStateFailure(const State& state, absl::string_view operation,
                               const absl::Status& error) = 0;
 };

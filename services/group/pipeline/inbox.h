@@ -34,7 +34,7 @@ struct FetchResult {
 struct Inputs {
   std::vector<paxos::Message> messages;
   std::vector<paxos::Command> commands;
-  paxos::PersistToken persisted_token = 0;  // Identifies the latest synced Ready; 0 if none.
+  paxos::PersistToken persisted_token = 0;  // Latest synced Ready (paxos/ready.h), or 0.
   Slot durable_applied_slot;                // Latest durably applied slot, or Slot().
   NodeId transfer_target;                   // Requested new leader, or NodeId() if none.
   std::optional<FetchResult> fetch_result;  // Result of Ready::snapshot_fetch.

@@ -98,7 +98,7 @@ class LogWriter {
     size_t cost_bytes = 0;
   };
 
-  absl::Duration RunOnce();
+  absl::Duration RunOnce();  // Runs one iteration and returns the delay until the next one.
   // Executes the truncations in `pending_items_`, starting at `first_index`.
   absl::Status RunPendingTruncations(size_t first_index);
   // Makes the pending records durable, unless the disk is full.

@@ -35,7 +35,7 @@ std::vector<bool> PendingTable::ArePending(absl::Span<const paxos::CommandId> co
 }
 
 bool PendingTable::ReserveMemory(size_t bytes) {
-  if (reserved_bytes_.fetch_add(bytes) + bytes <= kMaxResultBytes) return true;
+  if (reserved_bytes_.fetch_add(bytes) + bytes <= kMaxUndeliveredResultBytes) return true;
   reserved_bytes_.fetch_sub(bytes);
   return false;
 }

@@ -31,7 +31,7 @@ namespace synod::group {
 class PendingTable {
  public:
   // Memory limit for results that have been produced but not yet delivered, in bytes.
-  static constexpr size_t kMaxResultBytes = 128 << 20;
+  static constexpr size_t kMaxUndeliveredResultBytes = 128 << 20;
 
   // Sequence numbers start at `first_sequence`, which should be random so that this node does not
   // reuse command IDs after a restart. `completions` must outlive the table.
@@ -52,8 +52,8 @@ class PendingTable {
   std::vector<bool> ArePending(absl::Span<const paxos::CommandId> commands) const;
 
   // Reserves memory for a result. The memory is released when the result is delivered. Returns
-  // false if the total would exceed kMaxResultBytes. That happens when results are produced faster
-  // than they are delivered.
+  // false if the total would exceed kMaxUndeliveredResultBytes. This happens when results are
+  // produced faster than they are delivered.
   bool ReserveMemory(size_t bytes);
 
   // Result of an applied command. Resolve() ignores commands that are no longer pending.

@@ -1,4 +1,5 @@
-// Prometheus metrics of a group. All metrics are thread-safe.
+// Prometheus metrics of a group. The help strings in metrics.cc describe each one. All metrics are
+// thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_RUNTIME_METRICS_H_
 #define SYNOD_SERVICES_GROUP_RUNTIME_METRICS_H_
 

@@ -44,7 +44,7 @@ enum class WorkerKind : uint8_t {
   kApply,        // State machine writes.
   kFlush,        // State engine flushes.
   kCatchUp,      // Catch-up responses to lagging members.
-  kLeaderTasks,  // Leader tasks (leader_tasks.h).
+  kLeaderTasks,  // Work that only the leader does (leader_tasks.h).
   kCompletion,   // Client completion callbacks.
   kSnapshot,     // Snapshot downloads and installation.
   kMaintenance,  // Slow background work, such as disk space checks and defragmentation.

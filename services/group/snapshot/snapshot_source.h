@@ -1,5 +1,5 @@
-// An interface for reading a snapshot of the applied state. A snapshot consists of a descriptor and
-// a list of files.
+// An interface for reading a snapshot of the applied state. A snapshot consists of a list of files
+// and a descriptor, which holds the snapshot's metadata.
 #ifndef SYNOD_SERVICES_GROUP_SNAPSHOT_SNAPSHOT_SOURCE_H_
 #define SYNOD_SERVICES_GROUP_SNAPSHOT_SNAPSHOT_SOURCE_H_
 

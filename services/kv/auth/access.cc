@@ -18,7 +18,7 @@ class AccessCollector {
   void operator()(const RangeRequest& request) { RequireKeys(PermissionType::kRead, request); }
   void operator()(const Compare& compare) { RequireKeys(PermissionType::kRead, compare); }
   void operator()(const WatchAction& watch) {
-    // As in etcd, "\0" is the smallest key.
+    // As in etcd, an empty key stands for the smallest key, which is "\0".
     RequireKeys(PermissionType::kRead,
                 WatchAction{watch.key.empty() ? std::string(1, '\0') : watch.key, watch.range_end});
   }
@@ -29,7 +29,7 @@ class AccessCollector {
     const Span key = SpanOf({put.key, {}});
     RequireKeys(PermissionType::kWrite, key);
     if (put.prev_kv) RequireKeys(PermissionType::kRead, key);
-    if (put.lease != 0) RequireLease(PermissionType::kWrite, put.lease);
+    if (put.lease != 0) RequireLeaseKeys(PermissionType::kWrite, put.lease);
   }
 
   void operator()(const DeleteRangeRequest& request) {
@@ -50,14 +50,16 @@ class AccessCollector {
   void operator()(const OpenSessionRequest&) { RequireAuthentication(); }
   void operator()(const LeaseGrantRequest&) { RequireAuthentication(); }
   void operator()(const LeaseRevokeRequest& revoke) {
-    RequireLease(PermissionType::kWrite, revoke.id, revoke.grant_id);
+    RequireLeaseKeys(PermissionType::kWrite, revoke.id, revoke.grant_id);
   }
-  void operator()(const RenewLeaseAction& renew) { RequireLease(PermissionType::kWrite, renew.id); }
+  void operator()(const RenewLeaseAction& renew) {
+    RequireLeaseKeys(PermissionType::kWrite, renew.id);
+  }
   void operator()(const GetLeaseAction& action) {
     RequireAuthentication();
-    if (action.include_keys) RequireLease(PermissionType::kRead, action.id);
+    if (action.include_keys) RequireLeaseKeys(PermissionType::kRead, action.id);
   }
-  void operator()(const ListLeasesAction&) { RequireLease(PermissionType::kRead, 0); }
+  void operator()(const ListLeasesAction&) { RequireLeaseKeys(PermissionType::kRead, 0); }
 
   void operator()(const GetUserAction& action) {
     RequireAuthentication();
@@ -89,7 +91,7 @@ class AccessCollector {
     access_.keys.push_back({type, std::move(span)});
   }
 
-  void RequireLease(PermissionType type, int64_t id, int64_t grant_id = 0) {
+  void RequireLeaseKeys(PermissionType type, int64_t id, int64_t grant_id = 0) {
     RequireAuthentication();
     const bool already_required =
         std::any_of(access_.leases.begin(), access_.leases.end(),
@@ -117,7 +119,7 @@ const KeySet& PermittedKeys(const User& user, PermissionType type) {
 absl::StatusOr<bool> CanAccessLeaseKeys(const User& user, const RequiredAccess::LeaseKeys& keys,
                                         const Versions& versions) {
   const KeySet& permitted_keys = PermittedKeys(user, keys.type);
-  if (keys.lease != 0)
+  if (keys.lease != 0)  // Lease ID 0 stands for all leases.
     return ContainsAllLeaseKeys(permitted_keys, versions, keys.lease, keys.grant_id);
   for (int64_t after_id = 0;;) {
     const auto leases = ListLeases(versions, after_id, kLeasesPerPage);

@@ -21,7 +21,7 @@
 
 namespace synod::kv {
 
-class Versions;
+class Versions;  // Reads the stored keys (see mvcc/versions.h).
 
 // The requirements that a principal (the caller of a request) must meet. A user with the root role
 // meets all of them.
@@ -33,7 +33,7 @@ struct RequiredAccess {
     PermissionType type = PermissionType::kRead;  // kRead or kWrite
     Span span{};
   };
-  // Permission on every key attached to a lease.
+  // Permission on every key attached to a lease. A grant ID distinguishes leases that reuse an ID.
   struct LeaseKeys {
     PermissionType type = PermissionType::kRead;
     int64_t lease = 0;     // 0 means all leases

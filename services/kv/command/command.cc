@@ -22,7 +22,7 @@ constexpr uint8_t kMemberTag = kHeaderTagBit | 4;
 constexpr uint8_t kSessionTag = kHeaderTagBit | 5;
 constexpr uint8_t kClientHashTag = kHeaderTagBit | 6;
 
-struct RequestKinds {
+struct RequestKinds {  // Maps each request type to the byte that identifies it (field_codec.h).
   template <class T>
   static constexpr uint8_t Of() {
     return static_cast<uint8_t>(KindOf<T>());

@@ -61,8 +61,8 @@ struct CommandHeader {
   // permissions.
   Principal principal{};
 
-  // The ID of the member that issued the command. This member need not be the leader. Not set for
-  // commands that came from a client.
+  // If a member issued the command on its own behalf, this field holds its ID. The member need not
+  // be the leader. Not set for commands that came from a client.
   NodeId member{};
 
   // Set if the write belongs to a session. In that case, request_id is ignored.

@@ -1,5 +1,7 @@
 // Defines the encoding of each request type. A request is encoded as a kind byte followed by its
-// fields in order. The same definitions serve both encoding and decoding. Internal to command.cc.
+// fields in order. The same Fields() overloads serve both encoding and decoding: `Codec` is either
+// a writer or a reader, and Of<Codec, T> is `const T` for a writer and `T` for a reader. The second
+// argument of Enum() is the highest valid value. Internal to command.cc.
 #ifndef SYNOD_SERVICES_KV_COMMAND_COMMAND_FIELDS_H_
 #define SYNOD_SERVICES_KV_COMMAND_COMMAND_FIELDS_H_
 

@@ -48,7 +48,7 @@ class FieldWriter {
   void Id(NodeId value) { AppendFixed(out_, value.value()); }
 
   template <class E>
-  void Enum(E value, E /*last*/) {
+  void Enum(E value, E /*max_value*/) {
     AppendFixed(out_, static_cast<uint8_t>(value));
   }
 

@@ -7,7 +7,7 @@
 // one share, and so does each group of anonymous connections. When the size limit is exceeded, the
 // largest shares lose their oldest responses.
 //
-// Not thread-safe. Read failures are reported through the RecordReader.
+// Not thread-safe. Read failures are reported through the RecordReader (records.h).
 #ifndef SYNOD_SERVICES_KV_DEDUP_LARGE_RESPONSES_H_
 #define SYNOD_SERVICES_KV_DEDUP_LARGE_RESPONSES_H_
 

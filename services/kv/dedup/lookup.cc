@@ -14,7 +14,7 @@
 namespace synod::kv {
 namespace {
 
-class RetryLookup {
+class RetryLookup {  // See table.h and records.h for accounts, sessions and horizons.
  public:
   RetryLookup(RecordReader& reader, const Command& command, Revision revision)
       : reader_(reader), command_(command), revision_(revision) {}
@@ -104,7 +104,7 @@ class RetryLookup {
     }
     if (bytes.empty()) {
       retry.result.error = Error::kResponseNotStored;
-    } else if (std::optional<Response> response = DecodeResponseTo(command_.request, bytes)) {
+    } else if (std::optional<Response> response = DecodeResponseFor(command_.request, bytes)) {
       retry.result.response = *std::move(response);
     } else {
       reader_.MarkCorrupt(command_.header.request_id);

@@ -28,10 +28,10 @@ struct RetryResult {
 //   kRequestIdTooOld    the write may have executed, but its entry has been removed
 //   kFutureRevision     the revision in the request ID is above the current `revision`
 //   kSessionNotFound    the principal has no such session; the write may have executed
-//   kSessionWindowFull  the sequence number is too far ahead of first_incomplete_sequence
+//   kSessionWindowFull  the sequence number is too far ahead of the oldest incomplete write
 // A request ID is easy to guess, so the caller's permissions for the request are checked. An
 // unauthorized caller gets the authorization error instead of any of these results. Writes in a
-// session need no such check, because only the session's owner knows its secret.
+// session (session.h) need no such check, because only the session's owner knows its secret.
 //
 // Precondition: command.header.is_deduplicated(). See mvcc/versions.h for status codes.
 absl::StatusOr<std::optional<RetryResult>> FindRetryResult(const Versions& versions,

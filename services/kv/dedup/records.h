@@ -1,6 +1,6 @@
 // Defines how the deduplication table is stored in the engine's meta column. Internal to this
-// directory. See table.h for the terms "account" and "horizon", and docs/storage.md describes the
-// layout. Numbers in keys are big-endian, so that keys sort numerically.
+// directory. See table.h for the terms "account" and "horizon", and docs/storage.md for the layout.
+// Numbers in keys are big-endian, so that keys sort numerically.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_DEDUP_RECORDS_H_
@@ -69,8 +69,8 @@ struct DedupAccount {
 
 // The stored outcome of one write that has a request ID or belongs to a session.
 struct DedupEntry {
-  std::string fingerprint{};
-  int64_t error = 0;  // numeric value of an Error
+  std::string fingerprint{};  // hash of the request; see request_id.h
+  int64_t error = 0;          // numeric value of an Error
   Revision revision = 0;
   // At most one of the next two fields is set. Both are empty if the response was too large.
   std::string response{};      // result of EncodeResponse()

@@ -15,7 +15,7 @@ std::string HashRequest(const Request& request) {
   return hash.Finish();
 }
 
-AuthRequest WithoutGeneratedValues(AuthRequest request) {
+AuthRequest WithoutServerGeneratedFields(AuthRequest request) {
   std::visit(
       [](auto& change) {
         if constexpr (requires { change.password_hash; }) change.password_hash.clear();
@@ -38,7 +38,7 @@ std::optional<RequestId> ParseRequestId(absl::string_view text) {
 
 std::string Fingerprint(const Request& request) {
   if (const auto* auth = std::get_if<AuthRequest>(&request)) {
-    return HashRequest(WithoutGeneratedValues(*auth));
+    return HashRequest(WithoutServerGeneratedFields(*auth));
   }
   if (const auto* grant = std::get_if<LeaseGrantRequest>(&request); grant && grant->generated_id) {
     return HashRequest(LeaseGrantRequest{.ttl = grant->ttl});

@@ -11,7 +11,8 @@
 namespace synod::kv {
 namespace {
 
-// These numbers are part of the storage format and must not change.
+// The tag that identifies each response type in the encoding (see command/field_codec.h). These
+// numbers are part of the storage format and must not change.
 struct ResponseKinds {
   template <class T>
   static constexpr uint8_t Of() {
@@ -120,7 +121,7 @@ std::string EncodeResponse(const Response& response) {
   return std::move(writer).Finish();
 }
 
-std::optional<Response> DecodeResponseTo(const Request& request, absl::string_view bytes) {
+std::optional<Response> DecodeResponseFor(const Request& request, absl::string_view bytes) {
   FieldReader<ResponseKinds> reader(bytes, kMaxTxnDepth);
   Response response;
   reader.OneOf(response);

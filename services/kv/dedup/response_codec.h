@@ -15,7 +15,7 @@ std::string EncodeResponse(const Response& response);
 
 // Decodes `bytes` as the response for `request`. Returns nullopt if `bytes` is malformed or if the
 // response type does not match the request type.
-std::optional<Response> DecodeResponseTo(const Request& request, absl::string_view bytes);
+std::optional<Response> DecodeResponseFor(const Request& request, absl::string_view bytes);
 
 }  // namespace synod::kv
 

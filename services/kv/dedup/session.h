@@ -40,8 +40,8 @@ struct SessionRecord {
     codec.Bytes(session.entries);
   }
 
-  int64_t secret = 0;
-  int64_t last_use = 0;  // value of DedupTotals::counter at the last use
+  int64_t secret = 0;    // random value that every write in the session must present
+  int64_t last_use = 0;  // logical time of the last use (a value of DedupTotals::counter)
   // The highest SessionWrite::first_incomplete_sequence received so far. The client never retries a
   // write with a lower sequence number.
   int64_t first_incomplete_sequence = 0;

@@ -127,8 +127,9 @@ std::string DedupTable::MakeEntry(const DedupAccount& account, const Command& co
   if (response.size() <= limits_.max_inline_response_bytes) {
     entry.response = std::move(response);
   } else if (response.size() <= limits_.max_response_bytes) {
-    // A retry may have a different client hash. That is harmless, because the hash affects only the
-    // order in which large responses are evicted (see large_responses.h).
+    // The client hash distinguishes unauthenticated clients. A retry may have a different hash.
+    // That is harmless, because the hash affects only the order in which large responses are
+    // evicted (see large_responses.h).
     const uint8_t client = command.header.principal.user.empty() ? command.header.client_hash : 0;
     entry.response_key = large_responses_.Add(account.number << 8 | client, std::move(response));
   }

@@ -68,8 +68,8 @@ class DedupTable {
   // cannot execute after the client has seen the error.
   absl::Status Record(const Command& command, Result& result);
 
-  // Opens a session for `user`. An empty `user` means an anonymous client. Returns the session ID,
-  // which is never reused.
+  // Opens a session for `user`. An empty `user` means an anonymous client. Later writes must
+  // present `secret` to use the session. Returns the session ID, which is never reused.
   absl::StatusOr<int64_t> OpenSession(absl::string_view user, int64_t secret);
 
   // Detaches a deleted user's entries from the user name, so that a new user with the same name

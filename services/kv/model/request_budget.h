@@ -21,7 +21,7 @@ class RequestBudget {
         remaining_keys_(max_keys),
         has_key_limit_(max_keys != kUnlimitedKeys) {}
 
-  // Returns true if the number of keys is limited. The limit then affects the result of the
+  // Returns true if the number of keys is limited. If so, the limit affects the result of the
   // request, so all replicas must pass the same amounts to ChargeKeys().
   bool has_key_limit() const { return has_key_limit_; }
 

@@ -288,11 +288,11 @@ enum class Error : uint8_t {
   kResponseDropped,   // the write was applied, but its response was discarded
 
   // Deduplication; see dedup/lookup.h.
-  kResponseNotStored,
-  kRequestIdInUse,
+  kResponseNotStored,  // the write was applied earlier, but its response is not available
+  kRequestIdInUse,     // the ID or sequence number was already used for a different request
   kRequestIdTooOld,
   kSessionNotFound,
-  kSessionWindowFull,
+  kSessionWindowFull,  // the sequence number is outside kSessionWindow (command/command.h)
 
   // Authentication and authorization; see auth_store.h and access.h.
   kRootUserNotFound,

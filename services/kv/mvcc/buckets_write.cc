@@ -1,4 +1,5 @@
-// The mutators of Buckets. The read-only methods are in buckets.cc.
+// The mutators of Buckets. See buckets.h for the terms "bucket", "chunk" and "deletion". The
+// read-only methods are in buckets.cc.
 #include <algorithm>
 #include <utility>
 

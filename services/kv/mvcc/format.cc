@@ -6,7 +6,7 @@
 namespace synod::kv {
 namespace {
 
-constexpr absl::string_view kBucketPrefix = "kv.bucket.";
+constexpr absl::string_view kBucketPrefix = "kv.bucket.";  // See format.h for the record types.
 constexpr absl::string_view kReplacedPrefix = "kv.replaced.";
 constexpr absl::string_view kLeasePrefix = "kv.lease.";
 constexpr absl::string_view kLeaseIndexPrefix = "kv.attached.";
@@ -147,7 +147,7 @@ bool DecodeHistory(absl::string_view bytes, HistoryRecord* record) {
   }
   record->skip_pointer = ReadPosition(reader);
   if (reader.ok() && !reader.done()) {
-    ReplacedVersion& replaced = record->replaced.emplace();
+    VersionLifetime& replaced = record->replaced.emplace();
     replaced.version.position = ReadPosition(reader);
     replaced.bulk_deleted_at = ReadPosition(reader);
     ReadVersionFields(reader, &replaced.version);

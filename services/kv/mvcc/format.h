@@ -70,21 +70,20 @@ inline KeyValue ToKeyValue(absl::string_view key, const Version& version) {
   return ToKeyValue(ViewOf(key, version));
 }
 
-struct NewestRecord {
+struct NewestRecord {  // a record in the kCurrent column
   Version version;
   absl::string_view skip_path;  // encoded SkipPath
 };
 std::string EncodeNewest(const NewestRecord& newest);
 bool DecodeNewest(absl::string_view bytes, NewestRecord* newest);
 
-// A version that was replaced by a newer one. It may have been removed by a bulk delete before it
-// was replaced.
-struct ReplacedVersion {
+// A version, together with the position of the bulk delete (buckets.h) that removed it, if any.
+struct VersionLifetime {
   Version version;
   Position bulk_deleted_at;  // position of the bulk delete that removed it, or Position()
 
-  // Returns the position at which the version became invisible to reads, or Position() if it was
-  // live until it was replaced.
+  // Returns the position at which the version became invisible to reads, or Position() if it is not
+  // a tombstone and no bulk delete removed it.
   Position dead_since() const { return version.is_live() ? bulk_deleted_at : version.position; }
 };
 
@@ -96,7 +95,7 @@ struct HistoryRecord {
 
   Kind kind = Kind::kPut;
   Position skip_pointer{};                    // see SkipPath::skip_pointer()
-  std::optional<ReplacedVersion> replaced{};  // unset if there is no readable older version
+  std::optional<VersionLifetime> replaced{};  // unset if there is no readable older version
   absl::string_view upper{};  // kDeleteRange and kDeleteKeys; exclusive, empty if unbounded
   absl::string_view keys{};   // kDeleteKeys only: sorted keys, encoded with AppendBytes()
 };

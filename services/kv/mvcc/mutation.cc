@@ -15,7 +15,8 @@ namespace {
 // The amount passed to RequestBudget::ChargeKeys() for each key that is deleted individually.
 constexpr int64_t kKeyDeleteCost = 4;
 // Maximum number of keys that a range delete removes individually. A key is deleted that way only
-// if its bucket lies partly outside the range.
+// if its bucket (a group of adjacent keys, see buckets.h) lies partly outside the range. The parts
+// of the range in such buckets are called its edges.
 constexpr int64_t kMaxIndividualDeletes = 1024;
 
 // Estimated number of bytes copied per deleted key, used when the value has not been read.
@@ -157,11 +158,11 @@ absl::Status Mutation::Write(absl::string_view key, const NewestRecord* current,
                              const Version& new_version) {
   HistoryRecord record{.kind = new_version.is_live() ? HistoryRecord::Kind::kPut
                                                      : HistoryRecord::Kind::kDelete};
-  SkipPath path;
+  SkipPath path;  // Speeds up searches of the key's history (see skip_path.h).
   if (current != nullptr) {
     const Deletions* deletions = writes_.buckets().DeletionsAt(key);
     const Version& old_version = current->version;
-    const ReplacedVersion replaced{old_version, FindDeletionPosition(deletions, old_version)};
+    const VersionLifetime replaced{old_version, FindDeletionPosition(deletions, old_version)};
     // A version that was deleted at or before the compaction revision may be garbage-collected at
     // any time, so treat it as absent.
     const bool is_readable = replaced.dead_since() == Position() ||

@@ -1,7 +1,7 @@
 // Executes the puts and deletes of one command. They are all assigned the next revision. The store
 // advances to that revision only if the command changes at least one key.
 //
-// Not thread-safe. See versions.h for status codes.
+// Not thread-safe. See versions.h for the errors that the methods can return.
 #ifndef SYNOD_SERVICES_KV_MVCC_MUTATION_H_
 #define SYNOD_SERVICES_KV_MVCC_MUTATION_H_
 

@@ -16,7 +16,7 @@ void SkipPath::Push(Position position, Revision compact_revision) {
   const size_t size = roots_.size();
   if (size >= 2 && roots_[size - 1].height == roots_[size - 2].height) {
     root.height = static_cast<uint8_t>(roots_.back().height + 1);
-    roots_.resize(size - 2);
+    roots_.resize(size - 2);  // The two newest trees merge under the new root (see skip_path.h).
   }
   roots_.push_back(root);
 }

@@ -45,7 +45,7 @@ absl::Status Sweeper::SweepKeys(Revision compact_revision, WriteSet& writes) {
 
 absl::StatusOr<bool> Sweeper::SweepBucket(Revision compact_revision, WriteSet& writes,
                                           int& remaining_records) {
-  Buckets::Segment bucket;
+  Buckets::Segment bucket;  // A contiguous range of keys (see buckets.h).
   if (!writes.buckets().FindBucketWithDeadKeys(key_pass_.next_key, &bucket)) return false;
   struct DeadKey {
     std::string key;
@@ -66,10 +66,10 @@ absl::StatusOr<bool> Sweeper::SweepBucket(Revision compact_revision, WriteSet& w
           decode_status = CorruptRecordError("version record", key);
           return false;
         }
-        const ReplacedVersion current{newest.version,
-                                      FindDeletionPosition(bucket.deletions, newest.version)};
-        if (current.dead_since() != Position() &&
-            current.dead_since().revision <= compact_revision) {
+        const VersionLifetime lifetime{newest.version,
+                                       FindDeletionPosition(bucket.deletions, newest.version)};
+        if (lifetime.dead_since() != Position() &&
+            lifetime.dead_since().revision <= compact_revision) {
           dead_keys.push_back({std::string(key), newest.version});
           dead_keys.back().version.value = {};
         }

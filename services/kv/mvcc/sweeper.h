@@ -1,6 +1,6 @@
 // Incrementally garbage-collects ("sweeps") data that compaction has made unreachable. A key is
-// unreachable if it was deleted at or before the compaction revision. So is a large value that was
-// overwritten at or before that revision.
+// unreachable if it was deleted at or before the compaction revision. So is a large value (one that
+// is stored in a separate record) that was overwritten at or before that revision.
 //
 // Sweeping does not change command results, hashes, or reads at or after the compaction revision.
 // Replicas may therefore sweep at different times, and it is safe to start from the beginning after
@@ -29,7 +29,8 @@ class Sweeper {
 
  private:
   absl::Status SweepKeys(Revision compact_revision, WriteSet& writes);
-  // Scans up to `remaining_records` keys of one bucket. Returns false if the pass is complete.
+  // Scans up to `remaining_records` keys of one bucket (see buckets.h). Returns false if the pass
+  // is complete.
   absl::StatusOr<bool> SweepBucket(Revision compact_revision, WriteSet& writes,
                                    int& remaining_records);
   absl::Status SweepValues(const storage::EngineReader& engine, Revision compact_revision,

@@ -70,7 +70,7 @@ class alignas(ABSL_CACHELINE_SIZE) VersionCache::Shard {
 
  private:
   struct Entry {
-    uint64_t batch_number = 0;
+    uint64_t batch_number = 0;  // The write batch that stored this version.
     std::string bytes;
   };
   struct Generation {

@@ -1,6 +1,6 @@
 // Caches the newest versions of recently written keys, so that these keys can be read or
-// overwritten without an engine lookup. Entries are encoded NewestRecords. The capacity of the
-// cache is measured in bytes.
+// overwritten without an engine lookup. Each entry is an encoded NewestRecord (format.h). The
+// capacity of the cache is measured in bytes.
 //
 // Invariant: all records of a batch are added to the cache before the batch is written to the
 // engine. An entry is therefore never older than the record in any engine snapshot. A reader of a
@@ -41,7 +41,7 @@ class VersionCache {
   Shard& ShardOf(absl::string_view key) const;
 
   const size_t shard_count_;
-  const size_t generation_bytes_;  // capacity of one generation (see Shard)
+  const size_t generation_bytes_;  // capacity of one generation (see version_cache.cc)
   const std::unique_ptr<Shard[]> shards_;
 };
 

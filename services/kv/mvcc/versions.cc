@@ -22,7 +22,7 @@ constexpr int64_t kHistoricalReadCost = 8;
 // walk visits only records that are newer than the compaction revision. `*found` points into
 // `*bytes`.
 absl::StatusOr<bool> FindOlderVersion(const Versions& versions, absl::string_view key,
-                                      Position start, ReadBound read_bound, ReplacedVersion* found,
+                                      Position start, ReadBound read_bound, VersionLifetime* found,
                                       std::string* bytes) {
   Position position = start;
   while (true) {
@@ -33,7 +33,7 @@ absl::StatusOr<bool> FindOlderVersion(const Versions& versions, absl::string_vie
       return CorruptRecordError("history record", HistoryKey(position, key));
     }
     if (record.skip_pointer >= read_bound) {
-      position = record.skip_pointer;
+      position = record.skip_pointer;  // A shortcut to an older version, as in a skip list.
     } else if (record.replaced && record.replaced->version.position >= read_bound) {
       position = record.replaced->version.position;
     } else {
@@ -50,11 +50,12 @@ class LiveKeyVisitor {
   LiveKeyVisitor(const Versions& versions, const ReadOptions& options, VersionVisitor visit)
       : versions_(versions), options_(options), visit_(visit) {}
 
-  // Returns false to end the walk. `deletions` lists the bulk deletes in the key's bucket.
+  // Returns false to end the walk. `deletions` lists the bulk deletes in the key's bucket (a key
+  // range; see buckets.h).
   bool operator()(absl::string_view key, absl::string_view bytes, const Deletions* deletions) {
     NewestRecord newest;
     if (!DecodeNewest(bytes, &newest)) return Fail(CorruptRecordError("version record", key));
-    ReplacedVersion visible{newest.version, FindDeletionPosition(deletions, newest.version)};
+    VersionLifetime visible{newest.version, FindDeletionPosition(deletions, newest.version)};
     const ReadBound read_bound = options_.read_bound;
     // Charge the same amount whether the key was deleted individually or in bulk. Replicas may
     // delete the same key in different ways, because their bucket boundaries may differ.

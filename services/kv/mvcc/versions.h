@@ -1,6 +1,7 @@
 // The interface for reading versions of keys. One implementation reads from the storage engine.
-// Another also sees a batch of pending writes (write_set.h). This file also declares the basic read
-// operation, which visits the keys that were live (present and not deleted) at a given revision.
+// Another also sees a batch of pending writes (write_set.h). The record types are defined in
+// format.h. This file also declares the basic read operation, which visits the keys that were live
+// (present and not deleted) at a given revision.
 //
 // All methods return DataLoss if stored data is missing or corrupt. They return OutOfRange if a
 // compaction has dropped the requested history since this object was created. Other errors come
@@ -69,7 +70,7 @@ class Versions {
 // Reads versions from an engine or an engine snapshot.
 class EngineVersions final : public Versions {
  public:
-  // An optional cache of the newest versions. `batch` is the number of the last batch that is
+  // An optional cache of the newest versions. `batch` is the number of the last write batch that is
   // visible through `reader`; cache entries from later batches are ignored.
   struct CacheRef {
     const VersionCache* cache = nullptr;
@@ -159,8 +160,8 @@ absl::StatusOr<int64_t> CountLiveKeys(const Versions& versions, KeyRange range,
 
 absl::Status WalkLiveKeysInSpan(const Versions& versions, const Span& span,
                                 const ReadOptions& options, VersionVisitor visit);
-// Returns the parts of `span` to the left and right of `covered`. `covered` must be the buckets
-// that lie entirely within `span`.
+// Returns the parts of `span` to the left and right of `covered`, which must be the key range of
+// the buckets that lie entirely within `span`.
 std::array<Span, 2> EdgesOf(const Span& span, const Buckets::CoveredRange& covered);
 
 absl::Status CorruptRecordError(absl::string_view what, absl::string_view key);

@@ -1,5 +1,6 @@
 // Buffers the writes of one call to StateMachine::Apply(), so that they can be committed to the
-// engine in one atomic batch. Each command sees the buffered writes of the earlier commands.
+// engine in one atomic batch. Each command sees the buffered writes of the earlier commands. See
+// format.h for the records and columns, and buckets.h for buckets and bulk deletes.
 //
 // Memory use depends on the commands being applied, not on the size of the store. Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_MVCC_WRITE_SET_H_
@@ -88,8 +89,9 @@ class WriteSet final : public Versions {
   // more than `max_bucket_keys` keys.
   absl::StatusOr<std::unique_ptr<storage::EngineBatch>> MakeBatch(const State& state,
                                                                   uint32_t max_bucket_keys);
-  // Moves the newest versions into `cache`. Must be called after MakeBatch() and before the batch
-  // is written. Keys cannot be read from this object afterward.
+  // Moves the newest versions into `cache`. `batch` is the batch number (State::batch_number). Must
+  // be called after MakeBatch() and before the batch is written. Keys cannot be read from this
+  // object afterward.
   void MoveVersionsTo(VersionCache& cache, uint64_t batch);
 
  private:
@@ -106,10 +108,10 @@ class WriteSet final : public Versions {
   Buckets& buckets_;
   const size_t large_value_threshold_;
   size_t buffered_bytes_ = 0;
-  PendingRecords newest_;
+  PendingRecords newest_;  // records for the kCurrent column
   PendingRecords meta_;
   Records history_;
-  Records values_;
+  Records values_;                                   // large values, stored out of line
   std::vector<std::string> replaced_values_;         // results of ReplacedValueKey()
   std::vector<std::string> erased_replaced_values_;  // ReplacedValueKey() records to erase
   std::vector<std::string> erased_values_;           // keys in kValues

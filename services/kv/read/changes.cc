@@ -36,7 +36,7 @@ class ChangeWalker {
       return status_.ok();
     }
     if (interest == Interest::kChangeWithPrevKv && record.replaced &&
-        record.replaced->dead_since() == Position()) {
+        record.replaced->dead_since() == Position()) {  // The key was live until this change.
       ReadPrevKv(position, key, record.replaced->version, change);
     }
     return Emit(std::move(change));

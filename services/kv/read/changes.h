@@ -45,8 +45,8 @@ class ChangeReader {
   // Called for each change before it is read.
   virtual Interest InterestIn(Revision revision, absl::string_view key) = 0;
 
-  // Called before the keys of a bulk delete in [lower, upper) are visited. An empty `upper` means
-  // no bound. Returning false skips these keys without reading them.
+  // Called before visiting the keys in [lower, upper) that a bulk delete (mvcc/buckets.h) removed.
+  // An empty `upper` means no bound. Returning false skips these keys without reading them.
   virtual bool WantsBulkDelete(Revision revision, absl::string_view lower,
                                absl::string_view upper) = 0;
 

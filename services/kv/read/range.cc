@@ -11,11 +11,11 @@ namespace {
 
 // The request budget counts this many bytes of a value as one key, because they take about as long
 // to read.
-constexpr size_t kValueBytesPerKeyCost = 128;
+constexpr size_t kValueBytesPerCostUnit = 128;
 
 // Returns the cost of reading a version and its value. The request budget measures cost in keys.
 int64_t CostOf(const Version& version) {
-  return 1 + static_cast<int64_t>(version.value.size() / kValueBytesPerKeyCost);
+  return 1 + static_cast<int64_t>(version.value.size() / kValueBytesPerCostUnit);
 }
 
 bool HasRevisionFilters(const RangeRequest& request) {
@@ -146,9 +146,9 @@ class RangeCollector {
   const RangeRequest& request_;
   RequestBudget& budget_;
   const KeyValueSink sink_;
-  const size_t fetch_limit_;
-  const bool in_storage_order_;
-  const bool is_streaming_;
+  const size_t fetch_limit_;     // the request's limit plus one
+  const bool in_storage_order_;  // the limit applies in storage order, before any sorting
+  const bool is_streaming_;      // pairs go straight to the sink, without buffering
   const bool drop_values_;
   size_t match_count_ = 0;     // number of pairs that passed the filters
   std::vector<KeyValue> kvs_;  // buffered pairs, if not streaming

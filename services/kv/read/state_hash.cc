@@ -37,7 +37,7 @@ class Hasher {
   const std::unique_ptr<XXH3_state_t, StateDeleter> state_{XXH3_createState()};
 };
 
-constexpr absl::string_view kAllKeys("\0", 1);
+constexpr absl::string_view kAllKeys("\0", 1);  // As both key and range_end, selects all keys.
 
 absl::Status HashLiveKeys(const Versions& versions, Revision revision, Hasher& hasher) {
   return WalkLiveKeys(versions, {kAllKeys, kAllKeys},
@@ -59,7 +59,7 @@ class HistoryHasher {
   absl::Status Add(Position position, absl::string_view key, const HistoryRecord& record) {
     using Kind = HistoryRecord::Kind;
     if (record.kind == Kind::kPut || record.kind == Kind::kDelete) {
-      std::optional<ReplacedVersion> replaced = record.replaced;
+      std::optional<VersionLifetime> replaced = record.replaced;
       absl::Status status;
       if (replaced && replaced->dead_since() == Position()) {
         status = FetchValue(versions_, key, &replaced->version, &value_buffer_);
@@ -69,7 +69,7 @@ class HistoryHasher {
     }
     const ReadOptions read_options{.read_bound = position, .fetch_values = true};
     const auto add_deleted_key = [&](absl::string_view deleted_key, const Version& version) {
-      AddChange(position, deleted_key, Kind::kDelete, ReplacedVersion{version, Position()});
+      AddChange(position, deleted_key, Kind::kDelete, VersionLifetime{version, Position()});
       return true;
     };
     if (record.kind == Kind::kDeleteRange) {
@@ -86,7 +86,7 @@ class HistoryHasher {
 
  private:
   void AddChange(Position position, absl::string_view key, HistoryRecord::Kind kind,
-                 const std::optional<ReplacedVersion>& replaced) {
+                 const std::optional<VersionLifetime>& replaced) {
     hasher_.Add(position.revision);
     hasher_.Add(position.sub);
     hasher_.Add(key);
@@ -94,8 +94,9 @@ class HistoryHasher {
     if (!replaced) return hasher_.Add(Version());
     const Position deleted_at = replaced->dead_since();
     if (deleted_at == Position()) return hasher_.Add(replaced->version);
-    // The replaced version is a tombstone. Treat it as absent if it is at or before the compaction
-    // revision, because some replicas may already have garbage-collected it.
+    // The key had already been deleted before this change. Treat the tombstone as absent if it is
+    // at or before the compaction revision, because some replicas may already have
+    // garbage-collected it.
     hasher_.Add(deleted_at.revision > compact_revision_ ? Version{.position = deleted_at}
                                                         : Version());
   }

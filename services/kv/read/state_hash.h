@@ -19,7 +19,7 @@ struct HashedRange {
 // Returns the lower 32 bits of an XXH3 hash of the two revision numbers in `range`, the keys that
 // are live at `revision`, and every change in (compact_revision, revision]. The hash does not
 // depend on log slot numbers, the progress of garbage collection, changes after `revision`, or
-// whether keys were deleted individually or in bulk. See versions.h for status codes.
+// whether keys were deleted individually or in bulk. See mvcc/versions.h for the possible errors.
 absl::StatusOr<uint32_t> HashStore(const Versions& versions, HashedRange range);
 
 }  // namespace synod::kv

@@ -11,7 +11,7 @@ namespace {
 
 constexpr absl::string_view kUuidFile = "cluster-uuid";
 constexpr absl::string_view kUuidMagic = "SYNDUID1";
-constexpr absl::string_view kDuplicateFile = "duplicate-cluster";
+constexpr absl::string_view kDuplicateClusterFile = "duplicate-cluster";
 
 absl::StatusOr<std::string> ReadSmallFile(storage::Env* env, const std::string& path) {
   constexpr size_t kMaxBytes = 4096;
@@ -41,11 +41,11 @@ absl::Status WriteClusterUuid(storage::Env* env, const std::string& data_dir, Cl
 
 absl::Status MarkDuplicateCluster(storage::Env* env, const std::string& data_dir,
                                   absl::string_view message) {
-  return storage::WriteDurably(env, data_dir, kDuplicateFile, message);
+  return storage::WriteDurably(env, data_dir, kDuplicateClusterFile, message);
 }
 
 absl::Status CheckNotDuplicateCluster(storage::Env* env, const std::string& data_dir) {
-  const std::string path = absl::StrCat(data_dir, "/", kDuplicateFile);
+  const std::string path = absl::StrCat(data_dir, "/", kDuplicateClusterFile);
   const auto message = ReadSmallFile(env, path);
   if (absl::IsNotFound(message.status())) return absl::OkStatus();
   if (!message.ok()) return message.status();

@@ -22,7 +22,7 @@ void LeaseLink::Query(NodeId leader, const cluster::LeaseQuery& query, ResultCal
       return;
     }
   }
-  done(cluster::LeaseResult());
+  done(cluster::LeaseResult());  // The queue is full. A default result tells the caller to retry.
 }
 
 void LeaseLink::SendBatches() {

@@ -70,8 +70,8 @@ class TransportClient final : public cluster::PeerClient {
   std::optional<PeerUpdate> pending_update_ ABSL_GUARDED_BY(mutex_);
 
   // These members own threads, so they are declared last and destroyed first.
-  WorkPool update_pool_{/*threads=*/1, /*max_tasks=*/2};
-  LeaseLink lease_link_;
+  WorkPool update_pool_{/*threads=*/1, /*max_tasks=*/2};  // Runs ApplyPeerUpdate().
+  LeaseLink lease_link_;                                  // Forwards lease queries to the leader.
   WorkPool call_pool_{/*threads=*/1, /*max_tasks=*/256};  // Runs membership and hash calls.
 };
 

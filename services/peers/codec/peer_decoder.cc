@@ -1,4 +1,5 @@
-// Decodes and validates Paxos messages, which are treated as untrusted input.
+// Decodes and validates Paxos messages, which are treated as untrusted input. The fields are
+// documented in services/paxos/message.h.
 #include <cstdint>
 #include <utility>
 

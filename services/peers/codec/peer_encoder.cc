@@ -1,4 +1,5 @@
-// Implements EncodeMessage() from peer_codec.h.
+// Implements EncodeMessage() from peer_codec.h. The messages and their fields are documented in
+// services/paxos/message.h.
 #include <variant>
 
 #include "services/peers/codec/peer_codec.h"

@@ -1,9 +1,9 @@
 // The RocksDB implementation of Engine.
 //
 // RocksDB's write-ahead log is disabled because lost writes can be replayed from the Paxos log. All
-// flushes, including background flushes, are atomic across columns (atomic_flush), so the on-disk
-// state never contains a partial write batch. Closing the engine does not flush. A shutdown without
-// Flush() is equivalent to a crash.
+// flushes, including background flushes, are atomic across column families (atomic_flush), so the
+// on-disk state never contains a partial write batch. Closing the engine does not flush. A shutdown
+// without Flush() is equivalent to a crash.
 //
 // Thread safety: see Engine. Flushes and compactions run on RocksDB's background threads.
 #ifndef SYNOD_SERVICES_STORAGE_ENGINE_ROCKSDB_ENGINE_H_
@@ -24,7 +24,7 @@ namespace synod::storage {
 struct RocksdbEngineOptions {
   std::string dir;  // Created if missing, along with its parents.
   size_t block_cache_bytes = 64 << 20;
-  // Size of each column's memtable. When one memtable is full, all columns are flushed.
+  // Size of each column family's memtable. When one memtable is full, all of them are flushed.
   size_t write_buffer_bytes = 16 << 20;
   bool verify_checksums = false;  // Whether to verify every block's checksum on open. This is slow.
 

@@ -1,4 +1,5 @@
-// The write path and bookkeeping of the acceptor log. See log_recovery.cc for recovery.
+// The write path and bookkeeping of the acceptor log. docs/storage.md describes the manifest, the
+// segments and their identifier files. See log_recovery.cc for recovery.
 #include "services/storage/log/acceptor_log.h"
 
 #include <algorithm>
@@ -124,8 +125,8 @@ class SegmentedLog final : public AcceptorLog {
 
   // Owned by the log writer thread.
   const std::unique_ptr<Manifest> manifest_;
-  AcceptorManifest acceptor_;        // The next Sync() stores this in the manifest.
-  bool has_pending_repair_ = false;  // Whether a RepairedRecord was appended but not yet synced.
+  AcceptorManifest acceptor_;                 // The next Sync() stores this in the manifest.
+  bool has_pending_repaired_record_ = false;  // Appended but not yet synced.
   std::vector<LogRecord> pending_records_;
   uint64_t next_sequence_;
   // Whether the last Sync() left records unwritten because the disk was full.
@@ -178,7 +179,7 @@ absl::Status SegmentedLog::Append(absl::Span<const paxos::Record> records) {
                        " bytes is too large for segment size ", segment_bytes_, " bytes"));
     }
     ApplyRecord(acceptor_, record);
-    if (std::holds_alternative<paxos::RepairedRecord>(record)) has_pending_repair_ = true;
+    if (std::holds_alternative<paxos::RepairedRecord>(record)) has_pending_repaired_record_ = true;
     if (log_record) pending_records_.push_back(*std::move(log_record));
   }
   return absl::OkStatus();
@@ -205,9 +206,9 @@ absl::Status SegmentedLog::SyncPending() {
   pending_records_.erase(pending_records_.begin(),
                          pending_records_.begin() + static_cast<ptrdiff_t>(num_written));
   if (!status.ok()) return status;
-  // Persist the `repaired` flag last. It is valid only once the learned values that replace the
-  // lost votes are durable.
-  if (std::exchange(has_pending_repair_, false)) acceptor_.repaired = true;
+  // Persist the `repaired` flag last. The flag says that votes lost to corruption no longer matter,
+  // which is true only once the learned values that replace them are durable.
+  if (std::exchange(has_pending_repaired_record_, false)) acceptor_.repaired = true;
   return StoreAcceptorState();
 }
 

@@ -65,7 +65,7 @@ struct LogState {
   Slot chosen_hint;
   Slot truncated_through;
 
-  bool may_vote = false;  // Set by a MayVoteRecord.
+  bool may_vote = false;  // Set by a MayVoteRecord (see paxos/incarnations.h).
   // The peers' incarnations (the unique IDs of their logs), from the latest PeerIncarnationsRecord
   // or MayVoteRecord.
   std::map<NodeId, uint64_t> incarnations;

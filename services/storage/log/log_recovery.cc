@@ -57,7 +57,8 @@ absl::Status RemoveOrphanFiles(Env* env, const std::string& dir, const ManifestS
 // Reads the segments listed in `log.manifest` and fills in the rest of `log`. The replayer indexes
 // the readable records, identifies lost votes, and detects lost batches whose contents are unknown.
 // A newly detected lost batch is recorded in the manifest. Such a batch may have held votes at any
-// ballot up to the promised one, so `lost_through` is raised to the promised ballot.
+// ballot up to the promised one, so `lost_through` (the highest ballot at which an unidentified
+// vote may be missing) is raised to the promised ballot.
 //
 // Fails with DataLoss if a record's ballot exceeds the promised ballot, which means that the
 // manifest is older than the segments.

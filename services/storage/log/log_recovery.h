@@ -19,11 +19,11 @@
 namespace synod::storage {
 
 struct RecoveredLog {
-  std::unique_ptr<Manifest> manifest;
+  std::unique_ptr<Manifest> manifest;             // Lists the segment files.
   std::deque<std::shared_ptr<Segment>> segments;  // In manifest order, oldest first.
   SlotIndex index;
   std::vector<std::string> damage;  // See AcceptorLog::damage().
-  uint64_t next_sequence = 1;
+  uint64_t next_sequence = 1;       // Sequence number of the next batch of records.
   uint64_t next_segment_id = 1;
 };
 

@@ -23,14 +23,15 @@ void SlotIndex::Add(uint64_t segment, const RecordDescriptor& record) {
 }
 
 void SlotIndex::MarkLost(const RecordDescriptor& record) {
-  // Only the value is lost. The descriptor is intact, so its chosen_through is still valid.
+  // Only the value is lost. The descriptor is intact, so its chosen_through field is still valid.
   UpdateChosenHint(record);
   if (record.key.slot <= truncated_through_) return;
   const auto existing = slots_.find(record.key.slot);
   if (existing != slots_.end() && existing->second.kind == RecordKind::kLearned) return;
   if (record.key.kind == RecordKind::kLearned) {
     // A learned record is not a vote. Any vote in this slot was written as a separate record. The
-    // vote can be missing only if that separate record was lost without a trace.
+    // vote can be missing only if that separate record was lost without a trace, which means that
+    // even its slot is unknown.
     paxos::Ballot& bound = lost_slots_[record.key.slot];
     bound = std::max(bound, max_unidentified_lost_ballot_);
   } else if (existing == slots_.end() || existing->second.ballot < record.key.ballot) {
@@ -61,7 +62,7 @@ void SlotIndex::MarkGapsLost(paxos::Ballot bound) {
 
 // When the node wrote `record`, it knew the chosen values of all slots up to record.chosen_through.
 // For each of those slots, the log held either the chosen value or no value. The slots therefore no
-// longer count as reopened (see reopened_slots()).
+// longer count as reopened (see reopened_slots() in slot_index.h).
 void SlotIndex::ClearReopenedSlots(const RecordDescriptor& record) {
   reopened_slots_.erase(reopened_slots_.begin(),
                         reopened_slots_.upper_bound(record.chosen_through));

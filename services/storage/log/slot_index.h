@@ -39,13 +39,14 @@ class SlotIndex {
   void MarkLost(const RecordDescriptor& record);
 
   // Called when records were lost without a trace, so that even their slots are unknown. The lost
-  // records either directly followed the last added record or were in freed segments. Their ballots
-  // were at most `bound`. They may have superseded any vote that is not known to be chosen, so this
-  // method marks the slots of all such votes as lost.
+  // records either directly followed the last added record or were in segments that truncation has
+  // since freed. Their ballots were at most `bound`. They may have superseded any vote that is not
+  // known to be chosen, so this method marks the slots of all such votes as lost.
   void MarkSuspectVotesLost(paxos::Ballot bound);
 
   // Marks a slot as lost if it is at or below chosen_hint() but has no record. Such a gap means
-  // that a record was lost without a trace. Must be called after the last record has been added.
+  // that a record, with a ballot of at most `bound`, was lost without a trace. Must be called after
+  // the last record has been added.
   void MarkGapsLost(paxos::Ballot bound);
 
   // Removes the slots at or below `slot`. Does nothing if they are already truncated.
@@ -62,7 +63,7 @@ class SlotIndex {
   // later record has chosen_through >= slot.
   std::vector<Slot> reopened_slots() const;
 
-  // See LogState::unknown_votes.
+  // Returns the slots whose newest record is lost. See LogState::unknown_votes in acceptor_log.h.
   std::vector<paxos::UnknownVote> unknown_votes() const;
 
   // Returns the records of consecutive slots in [first, last]. Stops at the first missing or lost

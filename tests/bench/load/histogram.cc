@@ -9,7 +9,7 @@ namespace {
 
 constexpr int kSubBucketBits = 7;  // 128 buckets per power of two
 constexpr uint64_t kSubBuckets = uint64_t{1} << kSubBucketBits;
-constexpr int kPowersOfTwo = 42 - kSubBucketBits;  // up to 2^42 ns, 73 minutes
+constexpr int kPowersOfTwo = 42 - kSubBucketBits;  // covers up to 2^42 ns (73 minutes)
 
 size_t BucketOf(uint64_t nanoseconds) {
   if (nanoseconds < kSubBuckets) return nanoseconds;

@@ -52,14 +52,15 @@ class Worker final : public ClientConnection::Observer {
   uint64_t failed_calls() const { return failed_calls_.load(std::memory_order_relaxed); }
 
   // These results are valid after Run() returns. latency() covers successful calls and is indexed
-  // by operation.
+  // by operation. failures() counts calls by error message. skipped_calls() counts the scheduled
+  // calls that were never started.
   const std::array<Histogram, kOperationCount>& latency() const { return latency_; }
   const std::map<std::string, uint64_t>& failures() const { return failures_; }
   uint64_t skipped_calls() const { return schedule_.remaining_calls(); }
 
  private:
-  class CallSlot;
-  class DueTimer;
+  class CallSlot;  // Runs one call at a time on a fixed connection.
+  class DueTimer;  // Wakes the event loop when the next call is due.
   struct DueCall {
     CallSpec spec = {};
     absl::Duration due_time;

@@ -24,7 +24,7 @@ namespace {
 
 constexpr size_t kWriteBytes = 4096;
 constexpr size_t kRecordOverheadBytes =
-    32 + 64 + 1 + 20;  // Batch header, descriptor, value framing.
+    32 + 64 + 1 + 20;  // Batch header, record descriptor, value framing.
 
 struct Latencies {
   double p50_us = 0;

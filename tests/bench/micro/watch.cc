@@ -48,7 +48,7 @@ void PrintMetric(const std::string& label, double value) {
 }
 
 // Counts the events received on all streams. A response without events counts as one event.
-class ResponseCounter {
+class EventCounter {
  public:
   void Add(int64_t count) {
     absl::MutexLock lock(&mutex_);
@@ -70,10 +70,10 @@ class ResponseCounter {
   int64_t target_count_ ABSL_GUARDED_BY(mutex_) = 0;
 };
 
-// A watch stream that creates its watchers sequentially and counts the responses.
+// A watch stream that creates its watchers sequentially and counts the events that it receives.
 class Stream final : public grpc::ClientBidiReactor<pb::WatchRequest, pb::WatchResponse> {
  public:
-  Stream(pb::Watch::Stub* stub, std::vector<pb::WatchRequest> requests, ResponseCounter* counter)
+  Stream(pb::Watch::Stub* stub, std::vector<pb::WatchRequest> requests, EventCounter* counter)
       : requests_(std::move(requests)), counter_(counter) {
     stub->async()->Watch(&context_, this);
     StartWrite(&requests_[0]);
@@ -104,7 +104,7 @@ class Stream final : public grpc::ClientBidiReactor<pb::WatchRequest, pb::WatchR
   const std::vector<pb::WatchRequest> requests_;
   size_t requests_written_ = 0;
   pb::WatchResponse response_;
-  ResponseCounter* const counter_;
+  EventCounter* const counter_;
   absl::Mutex mutex_;
   bool done_ ABSL_GUARDED_BY(mutex_) = false;
 };
@@ -197,7 +197,7 @@ class Bench {
   const std::string address_;
   const SystemClock clock_;
   Random random_{1};
-  ResponseCounter counter_;
+  EventCounter counter_;
   std::unique_ptr<pb::KV::Stub> kv_;
   std::vector<std::unique_ptr<pb::Watch::Stub>> stubs_;
   std::vector<std::unique_ptr<Stream>> streams_;

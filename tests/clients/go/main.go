@@ -1,6 +1,6 @@
 // This program tests a cluster with etcd's Go client. See ../support/clients.h for the arguments.
 //
-// It is built twice: with the newest client (go.mod) and with version 3.5.0 (client-3.5.0.mod).
+// It is built twice: with the latest client (go.mod) and with version 3.5.0 (client-3.5.0.mod).
 package main
 
 import (

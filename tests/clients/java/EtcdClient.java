@@ -29,7 +29,7 @@ import java.util.concurrent.TimeUnit;
 
 /** Tests a cluster with jetcd. See ../support/clients.h for the arguments. */
 public final class EtcdClient {
-  private static final ByteSequence A = bytes("java/a");
+  private static final ByteSequence KEY = bytes("java/a");
 
   private static ByteSequence bytes(String text) {
     return ByteSequence.from(text, UTF_8);
@@ -44,12 +44,12 @@ public final class EtcdClient {
   }
 
   private static void checkKeysAndValues(KV kv) throws Exception {
-    await(kv.put(A, bytes("1")));
-    var put = await(kv.put(A, bytes("2"), PutOption.builder().withPrevKV().build()));
+    await(kv.put(KEY, bytes("1")));
+    var put = await(kv.put(KEY, bytes("2"), PutOption.builder().withPrevKV().build()));
     expect(bytes("1"), put.getPrevKv().getValue());
-    expect(bytes("2"), await(kv.get(A)).getKvs().get(0).getValue());
-    expect(1L, await(kv.delete(A)).getDeleted());
-    expect(0L, await(kv.get(A)).getCount());
+    expect(bytes("2"), await(kv.get(KEY)).getKvs().get(0).getValue());
+    expect(1L, await(kv.delete(KEY)).getDeleted());
+    expect(0L, await(kv.get(KEY)).getCount());
   }
 
   private static void checkTransactions(KV kv) throws Exception {
@@ -57,9 +57,9 @@ public final class EtcdClient {
       TxnResponse response =
           await(
               kv.txn()
-                  .If(new Cmp(A, Cmp.Op.EQUAL, CmpTarget.version(0)))
-                  .Then(Op.put(A, bytes("new"), PutOption.DEFAULT))
-                  .Else(Op.get(A, GetOption.DEFAULT))
+                  .If(new Cmp(KEY, Cmp.Op.EQUAL, CmpTarget.version(0)))
+                  .Then(Op.put(KEY, bytes("new"), PutOption.DEFAULT))
+                  .Else(Op.get(KEY, GetOption.DEFAULT))
                   .commit());
       expect(absent, response.isSucceeded());
       if (!absent) {
@@ -87,13 +87,13 @@ public final class EtcdClient {
   }
 
   private static void checkCompaction(KV kv) throws Exception {
-    long old = await(kv.put(A, bytes("old"))).getHeader().getRevision();
-    long revision = await(kv.put(A, bytes("newer"))).getHeader().getRevision();
+    long old = await(kv.put(KEY, bytes("old"))).getHeader().getRevision();
+    long revision = await(kv.put(KEY, bytes("newer"))).getHeader().getRevision();
     GetOption atOldRevision = GetOption.builder().withRevision(old).build();
-    expect(bytes("old"), await(kv.get(A, atOldRevision)).getKvs().get(0).getValue());
+    expect(bytes("old"), await(kv.get(KEY, atOldRevision)).getKvs().get(0).getValue());
     await(kv.compact(revision));
     try {
-      await(kv.get(A, atOldRevision));
+      await(kv.get(KEY, atOldRevision));
       throw new AssertionError("read at a compacted revision succeeded");
     } catch (ExecutionException e) {
       expect(Status.Code.OUT_OF_RANGE, Status.fromThrowable(e).getCode());

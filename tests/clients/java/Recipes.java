@@ -24,9 +24,9 @@ record Recipes(Client client, String prefix) {
   void run() throws InterruptedException {
     checkConfigWatch();
     checkRegistration();
-    checkMutualExclusion("locked", lease -> retry(() -> client.getLockClient().lock(key("lock"), lease)));
+    checkMutualExclusion("lock-counter", lease -> retry(() -> client.getLockClient().lock(key("lock"), lease)));
     checkMutualExclusion(
-        "led",
+        "election-counter",
         lease ->
             retry(() -> client.getElectionClient().campaign(key("election"), lease, key("me"))));
     checkTransfers();

@@ -44,13 +44,13 @@ function incrementVersion(store, key, version) {
 // Checks that a watcher receives each version of a key exactly once and in order. The client can
 // skip events when it reconnects twice in a row, so each connection uses a new watcher.
 async function checkWatch(store) {
-  let next = Number((await retry(() => store.get('configuration').exec())).header.revision) + 1;
+  let nextRev = Number((await retry(() => store.get('configuration').exec())).header.revision) + 1;
   const received = [];
   const listening = retry(() => {
-    const watcher = store.watch().key('configuration').startRevision(next).watcher();
+    const watcher = store.watch().key('configuration').startRevision(nextRev).watcher();
     return new Promise((resolve, reject) => {
       watcher.on('disconnected', reject).on('error', reject).on('put', kv => {
-        next = Number(kv.mod_revision) + 1;
+        nextRev = Number(kv.mod_revision) + 1;
         if (received.push(Number(kv.version)) === 3) resolve();
       });
     }).finally(() => void watcher.removeAllListeners('put').cancel());

@@ -42,8 +42,8 @@ def acquire_and_release_leader_key(leader, other):
     retry_until_true(lambda: leader.attempt_to_acquire_leader() or leader_of(leader) == leader._name)
     retry_until_true(lambda: leader_of(other) == leader_of(leader) == leader._name)
     assert not retry(other.attempt_to_acquire_leader, DCSError)
-    leader_record = retry(leader.get_cluster, DCSError).leader
-    retry_until_true(lambda: leader.delete_leader(leader_record) or leader_of(leader) is None)
+    leader_info = retry(leader.get_cluster, DCSError).leader
+    retry_until_true(lambda: leader.delete_leader(leader_info) or leader_of(leader) is None)
     retry_until_true(lambda: leader_of(other) is None and leader_of(leader) is None)
 
 

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 import etcd3
 import grpc
 
-import rounds
+import rounds  # Local module with helpers that tolerate node failures.
 
 
 def retry(work):

@@ -17,7 +17,7 @@ def retry(work, *failures):
 
 
 def rounds(stop_file):
-    """Yields a unique name per round until `stop_file` exists (just one if it is None)."""
+    """Yields a unique name per round until `stop_file` exists (one round if it is None)."""
     for number in itertools.count():
         yield f"{os.getpid()}-{number}"
         print("round done", flush=True)

@@ -14,7 +14,7 @@ namespace {
 
 constexpr absl::Duration kRunTimeout = absl::Minutes(3);
 
-class RunningClient {
+class RunningClient {  // A client process that repeats its checks in rounds until told to stop.
  public:
   RunningClient(const Argv& client, const std::string& address)
       : process_({.argv = client + Argv{"http://" + address, "", directory_ / "stop"}},
@@ -66,7 +66,7 @@ void InjectFault(Fault fault, e2e::Cluster& cluster) {
 
 void EtcdClusters::ExpectClientPasses(const Argv& client) const {
   for (const e2e::LocalCluster* cluster : {&plaintext_cluster_, &tls_cluster_}) {
-    for (int node = 0; node <= 3; ++node) {
+    for (int node = 0; node <= 3; ++node) {  // 0 selects the balancer.
       ExpectSuccess(client + Argv{cluster->endpoint(node), cluster->ca_file()});
     }
   }

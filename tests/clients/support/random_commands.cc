@@ -101,7 +101,7 @@ class CommandGenerator {
 
   Random& random_;
   const int64_t revision_;
-  const bool use_newest_flags_;
+  const bool use_newest_flags_;  // Whether to use flags that older etcdctl versions lack.
 };
 
 }  // namespace

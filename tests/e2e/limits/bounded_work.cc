@@ -14,9 +14,9 @@
 namespace synod::e2e {
 namespace {
 
-// Setting SYNOD_E2E_KEYS also tells the test that the machine is idle, so the test enforces the
-// documented latency limit. By default, the test uses a longer timeout in case the machine is slow
-// or busy.
+// SYNOD_E2E_KEYS sets the number of keys for large-scale runs. Such runs are assumed to have an
+// idle machine, so the test enforces the documented latency limit. By default, the test uses a
+// longer timeout in case the machine is slow or busy.
 absl::Duration PutTimeout() {
   return absl::Seconds(getenv("SYNOD_E2E_KEYS") != nullptr ? 1 : 4);
 }

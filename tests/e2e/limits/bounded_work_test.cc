@@ -41,7 +41,7 @@ TEST(BoundedWorkTest, RejectsHugeResponsesAndThrottlesLargeOnes) {
       const grpc::Status status =
           Client(cluster.balancer_address()).List("big/", Read::kLinearizable, kTimeout, &response);
       EXPECT_EQ(StatusText(status), "0 ");
-      EXPECT_EQ(response.kvs_size(), 13);
+      EXPECT_EQ(response.kvs_size(), 13);  // All keys written by PutBigValues().
     });
   }
   for (std::thread& reader : readers) reader.join();

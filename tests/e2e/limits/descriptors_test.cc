@@ -27,7 +27,7 @@ constexpr int kFloodConnections = kDescriptorLimit + 50;
 
 class DescriptorsTest : public ::testing::Test {
  protected:
-  enum Port { kClient, kPeer, kMetrics, kBalancer, kAdmin, kAdminGrpc, kPortCount };
+  enum Port { kClient, kPeer, kMetrics, kBalancer, kAdminHttp, kAdminGrpc, kPortCount };
 
   void SetUp() override {
     if (DescriptorBudget::ForProcess().reserved < kPortCount * kFloodConnections / 2 + 100) {
@@ -41,8 +41,8 @@ class DescriptorsTest : public ::testing::Test {
     balancer_ = StartWithDescriptorLimit(
         "synod-balancer",
         {"--backends=" + Address(kClient), "--listen=" + Address(kBalancer), "--threads=2",
-         "--admin-listen=" + Address(kAdmin), "--admin-grpc-listen=" + Address(kAdminGrpc)});
-    ASSERT_TRUE(testing::Await(kTimeout, [&] { return HttpStatus(kAdmin, "/health") == 200; }));
+         "--admin-listen=" + Address(kAdminHttp), "--admin-grpc-listen=" + Address(kAdminGrpc)});
+    ASSERT_TRUE(testing::Await(kTimeout, [&] { return HttpStatus(kAdminHttp, "/health") == 200; }));
   }
 
   void TearDown() override {
@@ -88,8 +88,8 @@ class DescriptorsTest : public ::testing::Test {
 };
 
 TEST_F(DescriptorsTest, IdleConnectionFloodDoesNotBlockClients) {
-  for (const Port port : {kMetrics, kPeer, kClient, kAdminGrpc, kAdmin, kBalancer}) Flood(port);
-  for (const Port port : {kMetrics, kClient, kAdmin, kBalancer}) {
+  for (const Port port : {kMetrics, kPeer, kClient, kAdminGrpc, kAdminHttp, kBalancer}) Flood(port);
+  for (const Port port : {kMetrics, kClient, kAdminHttp, kBalancer}) {
     EXPECT_EQ(HttpStatus(port, "/health"), 200) << port;
   }
   EXPECT_EQ(HttpStatus(kPeer, "/"), 404);

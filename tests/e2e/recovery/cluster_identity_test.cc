@@ -68,7 +68,7 @@ class WipedFounderTest : public ::testing::Test {
 };
 
 TEST_F(WipedFounderTest, AlwaysExitsBeforeServingRequests) {
-  for (int start = 1; start <= 3; ++start) {
+  for (int attempt = 1; attempt <= 3; ++attempt) {
     cluster_.StartNode(1);
     ASSERT_TRUE(testing::Await(kTimeout, [&] {
       return CountKeys(balancer_, "original") == 0 || !cluster_.process(1).IsRunning();

@@ -82,7 +82,7 @@ TEST_F(CorruptionTest, DetectsAndRepairsCorruptMember) {
 
   ASSERT_TRUE(testing::Await(kTimeout, [&] { return !MembersWithAlarms().empty(); }));
   EXPECT_THAT(MembersWithAlarms(), ElementsAre(corrupt_id));
-  EXPECT_EQ(ReadValueFromNode(kCorruptNode), "wrong");
+  EXPECT_EQ(ReadValueFromNode(kCorruptNode), "wrong");  // Written by CorruptStoredValue().
   const grpc::Status put_status = client.Put("k", "new", kTimeout);
   EXPECT_EQ(put_status.error_code(), grpc::StatusCode::DATA_LOSS);
   EXPECT_EQ(put_status.error_message(), "etcdserver: corrupt cluster");

@@ -31,7 +31,7 @@ constexpr uint64_t kMiB = 1 << 20;
 // enough for a log segment, a storage engine flush and a compaction.
 constexpr uint64_t kReserveBytes = 256 * kMiB;
 constexpr uint64_t kDiskBytes = 768 * kMiB;
-constexpr uint64_t kWritableBytes = 64 * kMiB;
+constexpr uint64_t kWritableBytes = 64 * kMiB;  // Space left free in addition to the reserve.
 constexpr absl::Duration kTimeout = absl::Seconds(20);
 constexpr char kSpaceExceeded[] = "etcdserver: mvcc: database space exceeded";
 
@@ -111,11 +111,11 @@ class RecordingWriter {
   std::vector<std::string> acknowledged_keys_;
 };
 
-std::string StatusText(const grpc::Status& status) {
+std::string StatusText(const grpc::Status& status) {  // "<code> <message>", so OK is "0 ".
   return absl::StrCat(status.error_code(), " ", status.error_message());
 }
 
-std::vector<std::string> StatusErrors(const std::string& address) {
+std::vector<std::string> MemberStatusErrors(const std::string& address) {
   pb::StatusResponse status;
   const grpc::Status result = Client(address).MemberStatus(kTimeout, &status);
   EXPECT_TRUE(result.ok()) << result.error_message();
@@ -145,8 +145,8 @@ TEST(FullDiskTest, RejectsWritesButServesReadsAndLosesNoData) {
   const uint64_t member_id = status.header().member_id();
   const std::vector<std::string> expected_errors = {
       absl::StrCat("memberID:", member_id, " alarm:NOSPACE ")};
-  EXPECT_TRUE(testing::Await(kTimeout,
-                             [&] { return StatusErrors(small_disk_address) == expected_errors; }));
+  EXPECT_TRUE(testing::Await(
+      kTimeout, [&] { return MemberStatusErrors(small_disk_address) == expected_errors; }));
   const testing::HttpGetResult health = testing::HttpGet(cluster.metrics_address(1), "/health");
   EXPECT_EQ(health.status, 503);
   EXPECT_EQ(health.body, R"({"health":"false","reason":"ALARM NOSPACE"})");
@@ -167,8 +167,8 @@ TEST(FullDiskTest, RejectsWritesButServesReadsAndLosesNoData) {
                 Client(cluster.balancer_address()).Txn(delete_request, kTimeout, &delete_response)),
             "0 ");
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
-  EXPECT_TRUE(testing::Await(kTimeout,
-                             [&] { return StatusErrors(small_disk_address) == expected_errors; }));
+  EXPECT_TRUE(testing::Await(
+      kTimeout, [&] { return MemberStatusErrors(small_disk_address) == expected_errors; }));
   EXPECT_EQ(StatusText(writer.PutNext()), absl::StrCat("8 ", kSpaceExceeded));
 
   // The operator frees space and disarms the alarm.
@@ -183,7 +183,8 @@ TEST(FullDiskTest, RejectsWritesButServesReadsAndLosesNoData) {
   for (int i = 0; i < 10; ++i) ASSERT_EQ(StatusText(writer.PutNext()), "0 ");
   writer.ExpectAllReadable();
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
-  EXPECT_TRUE(testing::Await(kTimeout, [&] { return StatusErrors(small_disk_address).empty(); }));
+  EXPECT_TRUE(
+      testing::Await(kTimeout, [&] { return MemberStatusErrors(small_disk_address).empty(); }));
 }
 
 // Follows etcd's procedure for recovering from an exceeded quota. The disk itself is not full.

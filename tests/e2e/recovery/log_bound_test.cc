@@ -154,8 +154,8 @@ TEST(LogBoundTest, LogSizeStaysBoundedUnderSustainedWrites) {
 constexpr char kFetchingSnapshotMessage[] = "fetching a snapshot";
 constexpr char kSnapshotInstalledMessage[] = "snapshot installed";
 
-// Waits until `node` has received `bytes` of a snapshot. Returns false on timeout or if the
-// snapshot has already been installed.
+// Waits until `node` has received `bytes` of a snapshot. The node downloads it into its next state
+// directory, state-2. Returns false on timeout or if the snapshot has already been installed.
 bool AwaitPartialSnapshot(const Cluster& cluster, int node, uint64_t bytes) {
   return testing::Await(
              kTimeout,

@@ -120,7 +120,7 @@ class PeerLinksTest : public ::testing::Test {
   }
 
   // Grants a lease and renews it through every member.
-  void ExpectKeepAlivesToWork() const {
+  void ExpectLeaseKeepAlivesSucceed() const {
     const auto grant_response =
         nlohmann::json::parse(Etcdctl(0, {"lease", "grant", "60", "-w", "json"}).output);
     const std::string lease = absl::StrCat(absl::Hex(grant_response["ID"].get<int64_t>()));
@@ -142,7 +142,7 @@ TEST_F(PeerLinksTest, KeepAlivesAndMemberChangesReuseExistingConnections) {
   ASSERT_TRUE(testing::Await(kTimeout, [&] {
     for (int i = 0; i < kMemberCount; ++i) {
       const std::string log = LogOf(i);
-      if (log.find("peer connected") == log.rfind("peer connected")) return false;
+      if (log.find("peer connected") == log.rfind("peer connected")) return false;  // Both peers.
     }
     return true;
   }));
@@ -161,7 +161,7 @@ TEST_F(PeerLinksTest, KeepAlivesAndMemberChangesReuseExistingConnections) {
   const int old_leader = Leader();
   const int new_leader = (old_leader + 1) % kMemberCount;
   ASSERT_EQ(Etcdctl(old_leader, {"move-leader", MemberIdOf(new_leader)}).exit_code, 0);
-  ExpectKeepAlivesToWork();
+  ExpectLeaseKeepAlivesSucceed();
   EXPECT_EQ(
       Etcdctl(old_leader, {"member", "update", MemberIdOf(old_leader), "--peer-urls=https://a:1"})
           .error,
@@ -182,7 +182,7 @@ TEST_F(PeerLinksTest, MemberWithNewAddressRejoinsViaOutboundConnections) {
   members_[2].peer_port = testing::FreePorts(1)[0];
   Start(2);
   ASSERT_TRUE(AwaitSuccess(2, {"put", "key", "moved"}));
-  ExpectKeepAlivesToWork();
+  ExpectLeaseKeepAlivesSucceed();
   Stop(0);
   EXPECT_TRUE(AwaitSuccess(1, {"put", "key", "needs the moved member for a quorum"}));
 }
@@ -201,7 +201,7 @@ TEST_F(PeerLinksTest, SupportsRollingMigrationToHttps) {
         AwaitSuccess((member_index + 1) % kMemberCount, {"put", "key", "while one is down"}));
     Start(member_index);
     for (int i = 0; i < kMemberCount; ++i) ASSERT_TRUE(AwaitSuccess(i, {"put", "key", "value"}));
-    ExpectKeepAlivesToWork();
+    ExpectLeaseKeepAlivesSucceed();
   }
   for (int i = 0; i < kMemberCount; ++i) Stop(i);
   for (int i = 0; i < kMemberCount; ++i) Start(i);

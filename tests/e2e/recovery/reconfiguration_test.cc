@@ -45,7 +45,7 @@ TEST_P(MembershipTest, GrowsFromOneToFiveAndBackToThreeUnderLoad) {
   ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
   const absl::Time start_time = absl::Now();
   for (int size = 2; size <= 5; ++size) {
-    ASSERT_EQ(cluster.AddVoter(kTimeout), size);
+    ASSERT_EQ(cluster.AddVoter(kTimeout), size);  // Returns the number of the new node.
     ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout)) << "with " << size << " members";
   }
   // Remove the first member, and then the leader of the remaining members.

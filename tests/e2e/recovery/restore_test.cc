@@ -32,7 +32,7 @@ TEST_P(RestoreTest, RestoredClusterServesBackupDataAndAcceptsNewMembers) {
   ASSERT_EQ(cluster.AddVoter(kTimeout), 4);
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
   for (int node = 0; node <= cluster.size(); ++node) {
-    SCOPED_TRACE(node);
+    SCOPED_TRACE(node);  // 0 is the balancer.
     EXPECT_THAT(load.Verify(cluster.endpoint(node)), IsEmpty());
     Client client(cluster.endpoint(node));
     etcdserverpb::RangeResponse response;

@@ -63,8 +63,9 @@ void CheckLinearizable(const History& history, Violations& violations) {
   for (const WatchEvent& event : history.event_log) applied_values.insert(event.state_after.value);
   std::map<std::string, sim::History> operations_by_key;
   for (const KeyOperation& operation : history.operations) {
-    // To keep the search short, skip failed writes that are not in the event log. Skipping them
-    // cannot hide a violation, because a failed write is always allowed to have had no effect.
+    // To keep the search short, skip failed writes that are not in the event log (the complete list
+    // of watch events). Skipping them cannot hide a violation, because a failed write is always
+    // allowed to have had no effect.
     if (!HasResponse(operation) && !applied_values.contains(operation.value)) continue;
     operations_by_key[operation.key].push_back(ToSingleKeyOperation(operation));
   }

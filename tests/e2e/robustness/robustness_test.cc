@@ -158,7 +158,7 @@ class Scenario {
     cluster_.KillNode(node);
     std::filesystem::remove_all(cluster_.data_dir(node));
     cluster_.StartNode(node);
-    if (node <= last_restored_node_) {
+    if (node <= highest_restored_node_) {
       // A restore assigns IDs that differ from the IDs that the node derives from its flags. The
       // node therefore does not recognize the cluster and keeps running. Peer connections to and
       // from the node are rejected, and the balancer must not route to it.
@@ -205,7 +205,7 @@ class Scenario {
     AwaitWorkloadProgress();
     const History history = FinishWorkload();
     cluster_.RestoreFrom(backup);
-    last_restored_node_ = cluster_.size();
+    highest_restored_node_ = cluster_.size();
     ExpectNoAnonymousAccess(PickMember());
     ASSERT_NO_FATAL_FAILURE(AwaitAllEndpointsHealthy());
 
@@ -333,7 +333,7 @@ class Scenario {
   Random random_;
   Cluster cluster_;
   std::unique_ptr<Workload> workload_;
-  int last_restored_node_ = 0;  // Nodes with higher numbers were added after the restore.
+  int highest_restored_node_ = 0;  // Nodes with higher numbers were added after the restore.
 };
 
 void RunSeed(uint64_t seed) {

@@ -216,7 +216,7 @@ void Workload::Write(KeyOperation& operation, int64_t expected_version, Random& 
   }
   operation.outcome = Outcome::kNotExecuted;
   for (int attempt = 0; attempt < (options_.use_request_ids ? kMaxAttempts : 1); ++attempt) {
-    std::string outcome;
+    std::string outcome;  // Receives the synod-outcome trailer.
     call_options.outcome = &outcome;
     if (SendPut(*PickConnection(random)->root_client, expected_version, call_options, operation)
             .ok())

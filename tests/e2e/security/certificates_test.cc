@@ -19,7 +19,8 @@ using ::testing::HasSubstr;
 constexpr absl::Duration kTimeout = absl::Seconds(30);
 
 // Shell functions for managing test certificates. `issue CA NAME EXTENSION [FLAGS]` creates
-// NAME.key and NAME.crt. The certificate is signed by CA and has the given X.509 extension.
+// NAME.key and NAME.crt. The certificate is signed by CA and has the given X.509 extension. `at
+// OFFSET` formats a relative time, such as '-1 day', for openssl.
 constexpr char kPkiShellFunctions[] = R"sh(
   new_key() { openssl ecparam -name prime256v1 -genkey -noout -out $1.key; }
   ca() { openssl ca -batch -config ca.cnf -cert $1.crt -keyfile $1.key "${@:2}"; }

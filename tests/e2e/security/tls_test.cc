@@ -1,4 +1,6 @@
-// Tests the local cluster with TLS on every port (up.sh --tls).
+// Tests the local cluster with TLS on every port (up.sh --tls). The balancer's admin ports are its
+// client port + 2 (HTTP) and + 3 (gRPC). A node's peer port is its client port + 1, and its metrics
+// port is its client port + 2.
 #include <string>
 #include <vector>
 
@@ -71,7 +73,7 @@ TEST_F(TlsTest, ServesTlsAndRotatesCertificatesWithoutErrors) {
       "wait $load || cat load >&2; wait"));
   EXPECT_EQ(puts_result.exit_code, 0) << puts_result.error;
   EXPECT_THAT(puts_result.error, IsEmpty());
-  for (int node = 0; node < 2; ++node) {
+  for (int node = 0; node < 2; ++node) {  // 0 is the balancer, and 1 is the first node.
     EXPECT_TRUE(testing::Await(kTimeout, [&] {
       return CertificateSerialOnPort(cluster_.port(node)) != old_serials[node];
     }));

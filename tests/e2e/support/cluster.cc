@@ -255,7 +255,7 @@ void Cluster::StartNode(int node_number) {
   Append(command.argv, certificates_.NodeFlags());
   if (options_.security.auth) command.argv.push_back("--bcrypt-cost=4");
   Append(command.argv, options_.node_flags);
-  if (options_.use_peer_hostnames) {
+  if (options_.use_peer_hostnames) {  // Lets SetDnsFailing() break DNS; see faulty_resolver.cc.
     command.environment = {{"LD_PRELOAD", SYNOD_FAULTY_RESOLVER},
                            {"FAULTY_RESOLVER_FILE", TempPath("dns-fails")}};
   }

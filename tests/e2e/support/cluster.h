@@ -46,7 +46,7 @@ class Cluster {
   // Returns the number of nodes, including removed ones. Nodes are numbered from 1.
   int size() const { return static_cast<int>(nodes_.size()); }
   std::string balancer_address() const;
-  std::string admin_address() const;
+  std::string admin_address() const;  // The balancer's HTTP admin port.
   std::string admin_grpc_address() const;
   std::string node_address(int node) const;
   // Returns the address of the balancer, followed by the client address of each node.

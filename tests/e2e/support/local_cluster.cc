@@ -25,8 +25,9 @@ bool ClaimPorts(int base_port) {
   return true;
 }
 
-// Node N listens on the base port plus N * 10,000. The base port is limited so that the third
-// node's ports stay below 32768, where the ephemeral port range begins.
+// The balancer listens on the base port, and node N on the base port plus N * 10,000. The base port
+// is limited so that the third node's ports stay below 32768, where the ephemeral port range
+// begins.
 int FindFreeBasePort() {
   int port = 2400;
   for (; !ClaimPorts(port); port += kPortsPerProcess) SYNOD_CHECK(port < 2760) << "no free ports";

@@ -53,7 +53,7 @@ constexpr uint8_t kJsonBit = 0x04;
 constexpr uint8_t kMinRevisionBit = 0x08;
 constexpr uint8_t kRequireLeaderBit = 0x10;
 constexpr uint8_t kRenewTokenBit = 0x20;
-constexpr uint8_t kRepeatBits = 0xc0;  // if both are set, resend the previous call's requests
+constexpr uint8_t kResendBits = 0xc0;  // if both are set, resend the previous call's requests
 
 // Summarizes all state that a call can change, for comparison before and after the call.
 struct StateSummary {
@@ -73,10 +73,10 @@ struct StateSummary {
   friend bool operator==(const StateSummary&, const StateSummary&) = default;
 
   kv::Revision revision;
-  kv::Revision secret_revision = 0;
+  kv::Revision secret_revision = 0;  // mod_revision of the key "secret"
   bool auth_enabled;
   std::string encoded_auth;
-  std::string other_state;
+  std::string other_state;  // store hash, compaction revision, alarm count and leases
 };
 
 bool IsMethodOneOf(const ApiCall& call, const std::set<std::string>& names) {
@@ -117,16 +117,16 @@ class ApiSequence {
     const ApiMethod& method = ApiMethods()[input.ReadFixed<uint8_t>() % ApiMethods().size()];
     SentCall sent_call{.caller =
                            std::string(kCallers[input.ReadFixed<uint8_t>() % kCallers.size()])};
-    const auto flags = input.ReadFixed<uint8_t>();
+    const auto metadata_bits = input.ReadFixed<uint8_t>();
     std::string fields(input.ReadFixed<uint8_t>(), '\0');
     for (char& byte : fields) byte = static_cast<char>(input.ReadFixed<uint8_t>());
-    if ((flags & kRepeatBits) == kRepeatBits && !sent_calls_.empty()) {
+    if ((metadata_bits & kResendBits) == kResendBits && !sent_calls_.empty()) {
       sent_call.call = {sent_calls_.back().call.method, sent_calls_.back().call.requests};
     } else {
       sent_call.call = GenerateCall(method, fields);
     }
     const StateSummary before(*client_.state());
-    AddMetadata(flags, before, sent_call);
+    AddMetadata(metadata_bits, before, sent_call);
     sent_call.stream_id = client_.Send(sent_call.call);
     const ApiResult result = client_.GetResult(sent_call.call, sent_call.stream_id);
     const StateSummary after(*client_.state());
@@ -194,20 +194,20 @@ class ApiSequence {
     return token;
   }
 
-  void AddMetadata(uint8_t flags, const StateSummary& state, SentCall& sent_call) {
+  void AddMetadata(uint8_t metadata_bits, const StateSummary& state, SentCall& sent_call) {
     ApiCall& call = sent_call.call;
-    call.use_json = (flags & kJsonBit) != 0 && !call.method->json_path.empty();
-    call.token = GetToken(sent_call.caller, (flags & kRenewTokenBit) != 0);
-    if ((flags & kRequestIdBits) != 0) {
-      sent_call.request_id = absl::StrCat("1/", flags & kRequestIdBits);
+    call.use_json = (metadata_bits & kJsonBit) != 0 && !call.method->json_path.empty();
+    call.token = GetToken(sent_call.caller, (metadata_bits & kRenewTokenBit) != 0);
+    if ((metadata_bits & kRequestIdBits) != 0) {
+      sent_call.request_id = absl::StrCat("1/", metadata_bits & kRequestIdBits);
       call.metadata.emplace_back("synod-request-id", sent_call.request_id);
     }
-    if ((flags & kMinRevisionBit) != 0) {
-      const int revision_offset = (flags & kRequireLeaderBit) != 0 ? 1 : 0;
+    if ((metadata_bits & kMinRevisionBit) != 0) {
+      const int revision_offset = (metadata_bits & kRequireLeaderBit) != 0 ? 1 : 0;
       call.metadata.emplace_back("synod-min-revision",
                                  absl::StrCat(state.revision + revision_offset));
     }
-    if ((flags & kRequireLeaderBit) != 0) call.metadata.emplace_back("hasleader", "true");
+    if ((metadata_bits & kRequireLeaderBit) != 0) call.metadata.emplace_back("hasleader", "true");
   }
 
   void CheckAuthorization(const SentCall& sent_call, const ApiResult& result,

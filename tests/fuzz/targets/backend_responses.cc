@@ -91,9 +91,9 @@ std::shared_ptr<const View> MakeSingleBackendView(const std::shared_ptr<BackendS
   return view;
 }
 
-// Returns the fixed input for the balancer's client. The first byte selects a RemoteBehavior that
-// keeps the connection open. The remaining bytes encode three requests: a Range, a Put and a Watch
-// that never ends.
+// Returns the fixed input for the balancer's client. The first byte selects a RemoteBehavior (how
+// the simulated peer uses its socket) that keeps the connection open. The remaining bytes encode
+// three requests: a Range, a Put and a Watch that never ends.
 std::string MakeClientInput() {
   const std::string stay_connected_byte(1, '\x18');
   return absl::StrCat(stay_connected_byte, ClientPreface(),

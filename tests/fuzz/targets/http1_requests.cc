@@ -29,7 +29,7 @@ void Run(absl::string_view input) {
 }
 
 std::vector<std::string> Seeds() {
-  const std::string fast_client(1, '\0');
+  const std::string fast_client(1, '\0');    // The first byte selects the client's behavior.
   const std::string slow_client(1, '\x19');  // Sends one byte per second and stays connected.
   const std::string get_request =
       "GET /health?serializable=true&a=%41+b HTTP/1.1\r\nhost: a\r\n\r\n";

@@ -1,5 +1,5 @@
 // Fuzzes the HTTP/2 server used by nodes and the balancer, including framing, request header
-// validation and gRPC calls.
+// validation and gRPC calls. The first byte of the input selects how the client behaves.
 #include <nghttp2/nghttp2.h>
 
 #include "absl/strings/str_cat.h"

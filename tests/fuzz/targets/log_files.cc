@@ -70,8 +70,8 @@ void Run(absl::string_view input) {
 }
 
 // Returns the body of `file`, without the magic string, length and checksum that Seal() adds.
-std::string UnsealBody(const std::string& file, absl::string_view magic, uint64_t seed) {
-  return std::string(storage::Unseal("seed", magic, file, seed).value());
+std::string UnsealBody(const std::string& file, absl::string_view magic, uint64_t checksum_seed) {
+  return std::string(storage::Unseal("seed", magic, file, checksum_seed).value());
 }
 
 std::vector<std::string> Seeds() {

@@ -33,7 +33,7 @@ void Download(const SnapshotDescriptor& snapshot, ByteReader& chunks) {
                 absl::StartsWith(path, directories->incoming_dir() + "/"))
         << path;
   }
-  if ((*download)->next()) return;
+  if ((*download)->next()) return;  // the download is incomplete
   SYNOD_CHECK((*download)->Finish().ok());
   for (const storage::SnapshotFile& file : snapshot.files) {
     if (file.bytes == 0) continue;  // the checksum of an empty file is irrelevant

@@ -73,7 +73,7 @@ void Cluster::Deliver(const MessageFilter& filter) {
 void Cluster::Drop(const MessageFilter& filter) {
   while (auto message = network_.TakeFirst(
              [&](const paxos::Message& candidate) { return filter.Matches(candidate); })) {
-    transcript_.Add(Level::kMessage, FormatMessageLine(*message, "-x"));
+    transcript_.Add(Level::kMessage, FormatMessageLine(*message, "-x"));  // "-x" means dropped.
   }
 }
 

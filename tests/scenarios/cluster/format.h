@@ -1,6 +1,7 @@
 // One-line text formats for Paxos messages, log records, values and configurations. Scenarios and
 // simulator traces use them. To keep the output deterministic, randomly generated boot IDs, read
-// IDs and log incarnations are omitted. Incarnations that the scenario assigned are shown.
+// IDs and log incarnations (unique IDs of logs) are omitted. Incarnations that the scenario
+// assigned are shown.
 #ifndef SYNOD_TESTS_SCENARIOS_CLUSTER_FORMAT_H_
 #define SYNOD_TESTS_SCENARIOS_CLUSTER_FORMAT_H_
 
@@ -28,7 +29,7 @@ std::string FormatValue(const paxos::Value& value);
 
 // Example: "a vote record for slot 3 may be missing (ballot <= 1.1)".
 std::string FormatUnknownVote(const paxos::UnknownVote& vote);
-std::string FormatWithheldVotes(const paxos::WithheldVotes& votes);
+std::string FormatWithheldVotes(const paxos::WithheldVotes& votes);  // Votes that a promise omits.
 
 // Example: "voters n1 n2, non-voting n3".
 std::string FormatConfiguration(const paxos::Configuration& configuration);

@@ -126,7 +126,7 @@ class Node final : private group::Host {
   NodeId id() const { return options_.id; }
 
  private:
-  class ReportingReplica;
+  class ReportingReplica;  // wraps the Paxos replica and reports its actions to the transcript
   class RecordingStateMachine;
 
   void MakeGroup(paxos::RecoveredState recovered);

@@ -74,7 +74,7 @@ void CoverageTracker::OnPromise(NodeId from, const paxos::Promise& promise) {
     Slot& highest_slot = highest_reported_slot_[promise.ballot];
     highest_slot = std::max(highest_slot, accepted.slot);
   }
-  const bool has_withheld_votes = !promise.withheld.empty();
+  const bool has_withheld_votes = !promise.withheld.empty();  // The promise omits some votes.
   const bool is_truncated = has_withheld_votes && bytes >= max_promise_bytes_;
   if (is_truncated) truncated_promises_.insert({promise.ballot, from});
   if ((has_withheld_votes && !is_truncated) || promise.lost_through)

@@ -52,10 +52,10 @@ class CoverageTracker {
   std::set<std::pair<paxos::Ballot, Slot>>
       reported_slots_;  // Slots reported in promises, per ballot.
   std::map<paxos::Ballot, Slot> highest_reported_slot_;
-  std::set<std::pair<paxos::Ballot, NodeId>> truncated_promises_;
-  Slot last_counted_chosen_through_;
+  std::set<std::pair<paxos::Ballot, NodeId>> truncated_promises_;  // Cut off at the size limit.
+  Slot last_counted_chosen_through_;  // From the last Prepare that OnPrepare() counted.
   std::set<std::pair<NodeId, std::pair<paxos::Ballot, Slot>>> sent_accepts_;
-  std::set<std::pair<uint64_t, uint64_t>> received_forwards_;
+  std::set<std::pair<uint64_t, uint64_t>> received_forwards_;  // Boot ID and message number.
 };
 
 }  // namespace synod::sim

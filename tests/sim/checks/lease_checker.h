@@ -3,7 +3,7 @@
 //   T1. A lease lasts for at least its TTL after the last renewal that was acknowledged by a
 //       leader, unless its client revokes it.
 //   T2. No leader reports a lease as not found while the lease is still active.
-//   T3. Every lease eventually ends.
+//   T3. Every lease eventually ends (expires or is revoked).
 //   K1. A lock is not granted to a session that ended before the lock was requested.
 //   K2. A lock is granted only after all sessions queued earlier have ended. This implies mutual
 //       exclusion and FIFO order.

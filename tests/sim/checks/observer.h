@@ -2,7 +2,7 @@
 //
 // The observer considers a value chosen once a majority of acceptors has durably accepted it at the
 // same ballot (Paxos Made Simple, section 2.2), even if no replica knows this yet. It checks the
-// rules in ShadowAcceptor, as well as these:
+// per-acceptor rules in shadow_acceptor.h, as well as these:
 //   O1. Agreement: no slot has two chosen values.
 //   O2. Validity: a chosen value is a no-op or consists of unmodified proposed commands.
 //   O3. Exactly once: a command is chosen in at most one slot.
@@ -72,7 +72,7 @@ class Observer {
   // is called when the node's Paxos core is notified of the snapshot.
   void OnInstalled(NodeId node, Slot slot);
   void OnSkipToSnapshot(NodeId node, Slot slot) { snapshot_slots_[node] = slot; }
-  void OnWiped(NodeId node);
+  void OnWiped(NodeId node);  // Called when the node has lost its data.
   // Called when the node's applied state is durable up to and including `slot`.
   void OnDurableState(NodeId node, Slot slot) { durable_slots_[node] = slot; }
   void OnDelivered(NodeId node, const paxos::ChosenValue& chosen);
@@ -113,7 +113,7 @@ class Observer {
   };
 
   const Epoch& EpochAt(Slot slot) const;
-  bool IsInitialIncarnationChange(const paxos::Value& value) const;
+  bool IsInitialIncarnationChange(const paxos::Value& value) const;  // See paxos/incarnations.h.
   void AdvanceChosenPrefix();
   void RecordChangeCoverage(const Epoch& previous, const paxos::Configuration& next);
   ShadowAcceptor& AcceptorOf(NodeId node) { return acceptors_[node.value() - 1]; }

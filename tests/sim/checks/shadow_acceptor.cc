@@ -8,7 +8,9 @@
 namespace synod::sim {
 namespace {
 
-// Returns the highest slot N such that all slots up to N are chosen, according to `state`.
+// The labels A1 to A5 in this file's messages refer to the rules in shadow_acceptor.h.
+// ChosenThrough() returns the highest slot N such that all slots up to N are chosen, according to
+// `state`.
 Slot ChosenThrough(const paxos::RecoveredState& state) {
   Slot prefix = std::max(state.applied, state.votes_discarded_through);
   for (const paxos::ChosenValue& chosen : state.chosen) {

@@ -15,9 +15,9 @@
 namespace synod::sim {
 namespace {
 
-// A position in the linearization order. The nth command in the log has position 2n. A read that
-// falls between commands n and n + 1 has position 2n + 1. A read before the first command has
-// position 1.
+// A position in the linearization order (see witness.h, which also lists the rules W1 to W6). The
+// nth command in the log has position 2n. A read that falls between commands n and n + 1 has
+// position 2n + 1. A read before the first command has position 1.
 using Position = uint64_t;
 
 constexpr Position kNoPosition = 0;
@@ -76,8 +76,8 @@ class WitnessChecker {
   }
 
   // Applies the log to the model. Every command must be either a client write from the history or a
-  // lease command proposed by a leader. A separate checker (Observer) verifies that no command was
-  // modified.
+  // lease command proposed by a leader. A separate checker (observer.h) verifies that no command
+  // was modified.
   void Replay(const std::vector<paxos::Value>& log) {
     first_position_by_revision_[model_.revision()] = 1;
     Position position = 0;

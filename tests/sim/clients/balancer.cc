@@ -11,7 +11,7 @@
 namespace synod::sim {
 namespace {
 
-constexpr uint64_t kViewClusterId = 1;
+constexpr uint64_t kClusterIdInViews = 1;
 constexpr balancer::BackendMonitorOptions kMonitorOptions;
 
 std::string NameOf(NodeId node) {
@@ -36,8 +36,8 @@ balancer::DesiredState DesiredStateOf(const BalancerOptions& options) {
 balancer::NodeView ViewOf(const Node& node) {
   const paxos::ReplicaStatus status = *node.Status();
   balancer::NodeView view;
-  view.cluster_id = kViewClusterId;
-  view.cluster_uuid = ClusterUuid(0, kViewClusterId);
+  view.cluster_id = kClusterIdInViews;
+  view.cluster_uuid = ClusterUuid(0, kClusterIdInViews);
   view.member_id = node.id().value();
   view.name = NameOf(node.id());
   if (status.configuration != nullptr) {
@@ -57,7 +57,7 @@ balancer::NodeView ViewOf(const Node& node) {
 
 }  // namespace
 
-Balancer::BootState::BootState(uint64_t seed, const balancer::DesiredState& desired)
+Balancer::VolatileState::VolatileState(uint64_t seed, const balancer::DesiredState& desired)
     : view(view_updater.Update(desired, observed, absl::ZeroDuration())), router(view, seed) {}
 
 Balancer::Balancer(World& world, const Deps& deps, BalancerOptions options, Random random)
@@ -76,16 +76,17 @@ Balancer::~Balancer() = default;
 void Balancer::Start() {
   process_.Start();
   world_.Record(NodeId(), "balancer-start", {{"boot", process_.boot_id()}});
-  boot_ = std::make_unique<BootState>(random_.Next(), desired_);
-  boot_->last_alive_times.assign(nodes_.size(), world_.loop.now());
+  volatile_state_ = std::make_unique<VolatileState>(random_.Next(), desired_);
+  volatile_state_->last_alive_times.assign(nodes_.size(), world_.loop.now());
   Tick();
 }
 
 void Balancer::Crash() {
   world_.Record(NodeId(), "balancer-crash", {});
-  if (!boot_->calls.empty()) world_.coverage.Hit(CoveragePoint::kBalancerCrashedWithCalls);
+  if (!volatile_state_->calls.empty())
+    world_.coverage.Hit(CoveragePoint::kBalancerCrashedWithCalls);
   process_.Kill();
-  const std::unique_ptr<BootState> crashed_state = std::move(boot_);
+  const std::unique_ptr<VolatileState> crashed_state = std::move(volatile_state_);
   for (const auto& [operation_index, call] : crashed_state->calls) {
     call.done(EmptyReply(history_[operation_index], Outcome::kAmbiguous));
   }
@@ -107,7 +108,7 @@ void Balancer::Heal() {
 }
 
 bool Balancer::IsMonitoring(NodeId node) const {
-  return boot_->monitors.contains(AddressOf(node));
+  return volatile_state_->monitors.contains(AddressOf(node));
 }
 
 void Balancer::AddSeeds(const std::vector<NodeId>& nodes) {
@@ -131,27 +132,28 @@ absl::Duration Balancer::DrawDeliveryDelay(absl::Duration stalled_until,
 
 void Balancer::Tick() {
   process_.After(kTickInterval, [this] { Tick(); });
-  BootState& boot = *boot_;
+  VolatileState& state = *volatile_state_;
   const absl::Duration now = world_.loop.now();
   for (size_t i = 0; i < nodes_.size(); ++i) {
-    if (nodes_[i]->running()) boot.last_alive_times[i] = now;
+    if (nodes_[i]->running()) state.last_alive_times[i] = now;
   }
   UpdateMonitors();
   FailDisconnectedAttempts();
   const bool has_bug = options_.bug != Bug::kNone;
   const balancer::ObservedBackends buggy_observations =
       has_bug ? ObservationsWithBug() : balancer::ObservedBackends();
-  auto view = boot.view_updater.Update(desired_, has_bug ? buggy_observations : boot.observed, now);
-  const bool view_changed = view->version != boot.view->version;
-  if (view_changed) boot.router.SetView(view);
-  boot.view = std::move(view);
+  auto view =
+      state.view_updater.Update(desired_, has_bug ? buggy_observations : state.observed, now);
+  const bool view_changed = view->version != state.view->version;
+  if (view_changed) state.router.SetView(view);
+  state.view = std::move(view);
   CheckLeader();
   if (!view_changed) return;
   world_.Record(NodeId(), "balancer-view",
-                {{"version", boot.view->version},
-                 {"leader", boot.view_updater.cluster().leader_id()},
-                 {"round", boot.view->leader_ballot_round}});
-  for (const balancer::Backend& backend : boot.view->backends) {
+                {{"version", state.view->version},
+                 {"leader", state.view_updater.cluster().leader_id()},
+                 {"round", state.view->leader_ballot_round}});
+  for (const balancer::Backend& backend : state.view->backends) {
     if (backend.state == balancer::BackendState::kEjected) {
       world_.coverage.Hit(CoveragePoint::kBackendEjected);
     }
@@ -161,7 +163,7 @@ void Balancer::Tick() {
 
 // Returns a copy of the observed backend state, altered to simulate the injected bug.
 balancer::ObservedBackends Balancer::ObservationsWithBug() const {
-  balancer::ObservedBackends observed = boot_->observed;
+  balancer::ObservedBackends observed = volatile_state_->observed;
   for (auto& [address, backend] : observed) {
     if (!backend.view) continue;
     if (IsInjected(Bug::kKeepDeadBackends)) {
@@ -177,30 +179,30 @@ balancer::ObservedBackends Balancer::ObservationsWithBug() const {
   return observed;
 }
 
-void Balancer::CheckLeader() {
-  BootState& boot = *boot_;
-  if (!boot.view_updater.cluster().uuid())
+void Balancer::CheckLeader() {  // Checks rule B1 in balancer.h.
+  VolatileState& state = *volatile_state_;
+  if (!state.view_updater.cluster().uuid())
     return;  // Views are ignored until the balancer has identified its cluster.
-  for (const auto& [address, monitor] : boot.monitors) {
-    if (!boot.observed[address].connected || monitor.leader == 0) continue;
-    if (monitor.ballot > boot.highest_ballot) {
-      boot.highest_ballot = monitor.ballot;
-      boot.leader = monitor.leader;
+  for (const auto& [address, monitor] : state.monitors) {
+    if (!state.observed[address].connected || monitor.leader == 0) continue;
+    if (monitor.ballot > state.highest_ballot) {
+      state.highest_ballot = monitor.ballot;
+      state.leader = monitor.leader;
     }
   }
-  if (boot.view_updater.cluster().leader_id() != boot.leader) {
+  if (state.view_updater.cluster().leader_id() != state.leader) {
     world_.verdict.Fail(Concat("B1: a balancer considers node ",
-                               boot.view_updater.cluster().leader_id(),
-                               " the leader, but received a view with leader ", boot.leader,
-                               " at round ", boot.highest_ballot.round));
+                               state.view_updater.cluster().leader_id(),
+                               " the leader, but received a view with leader ", state.leader,
+                               " at round ", state.highest_ballot.round));
   }
 }
 
 void Balancer::TrackLeaderDisagreement() {
-  const uint64_t own_leader = boot_->view_updater.cluster().leader_id();
+  const uint64_t own_leader = volatile_state_->view_updater.cluster().leader_id();
   for (const auto& other : balancers_) {
     if (other.get() == this || !other->running()) continue;
-    const uint64_t other_leader = other->boot_->view_updater.cluster().leader_id();
+    const uint64_t other_leader = other->volatile_state_->view_updater.cluster().leader_id();
     if (own_leader != 0 && other_leader != 0 && own_leader != other_leader) {
       world_.coverage.Hit(CoveragePoint::kBalancersDisagree);
     }
@@ -208,20 +210,20 @@ void Balancer::TrackLeaderDisagreement() {
 }
 
 void Balancer::UpdateMonitors() {
-  BootState& boot = *boot_;
+  VolatileState& state = *volatile_state_;
   const absl::Duration now = world_.loop.now();
   const std::set<std::string> addresses =
-      balancer::AddressesToMonitor(boot.view_updater.cluster(), boot.observed, desired_.seeds);
+      balancer::AddressesToMonitor(state.view_updater.cluster(), state.observed, desired_.seeds);
   const auto should_monitor = [&addresses](const auto& entry) {
     return addresses.contains(entry.first);
   };
-  std::erase_if(boot.monitors, [&](const auto& entry) { return !should_monitor(entry); });
-  std::erase_if(boot.observed, [&](const auto& entry) { return !should_monitor(entry); });
+  std::erase_if(state.monitors, [&](const auto& entry) { return !should_monitor(entry); });
+  std::erase_if(state.observed, [&](const auto& entry) { return !should_monitor(entry); });
   for (const std::string& address : addresses) {
-    const auto [entry, is_new] = boot.monitors.try_emplace(address);
+    const auto [entry, is_new] = state.monitors.try_emplace(address);
     BackendMonitor& monitor = entry->second;
     if (is_new) monitor.last_activity_time = now;
-    boot.observed.try_emplace(address);
+    state.observed.try_emplace(address);
     const size_t node = NodeIndexOf(address);
     const bool has_restarted =
         monitor.stream_id != 0 && nodes_[node]->boot_id() != monitor.node_boot_id;
@@ -236,10 +238,10 @@ void Balancer::UpdateMonitors() {
 }
 
 void Balancer::Disconnect(const std::string& address, const std::string& error) {
-  BackendMonitor& monitor = boot_->monitors[address];
+  BackendMonitor& monitor = volatile_state_->monitors[address];
   monitor.stream_id = 0;
   monitor.last_activity_time = world_.loop.now();
-  balancer::ObservedBackend& observed = boot_->observed[address];
+  balancer::ObservedBackend& observed = volatile_state_->observed[address];
   observed.connected = false;
   observed.error = error;
 }
@@ -264,8 +266,8 @@ void Balancer::OpenViewStream(const std::string& address, BackendMonitor& monito
 // is closed.
 void Balancer::PublishView(const std::string& address, uint64_t stream_id) {
   if (!running()) return;
-  const auto monitor = boot_->monitors.find(address);
-  if (monitor == boot_->monitors.end() || monitor->second.stream_id != stream_id) return;
+  const auto monitor = volatile_state_->monitors.find(address);
+  if (monitor == volatile_state_->monitors.end() || monitor->second.stream_id != stream_id) return;
   const size_t node = NodeIndexOf(address);
   Link& link = links_[node];
   process_.After(DrawDeliveryDelay(std::max(link.stalled_until, link.views_delayed_until),
@@ -278,14 +280,14 @@ void Balancer::PublishView(const std::string& address, uint64_t stream_id) {
 }
 
 void Balancer::OnView(const std::string& address, uint64_t stream_id, balancer::NodeView view) {
-  const auto found = boot_->monitors.find(address);
-  if (found == boot_->monitors.end() || found->second.stream_id != stream_id) return;
-  boot_->last_alive_times[NodeIndexOf(address)] = world_.loop.now();
+  const auto found = volatile_state_->monitors.find(address);
+  if (found == volatile_state_->monitors.end() || found->second.stream_id != stream_id) return;
+  volatile_state_->last_alive_times[NodeIndexOf(address)] = world_.loop.now();
   BackendMonitor& monitor = found->second;
   monitor.last_activity_time = world_.loop.now();
   monitor.ballot = view.leader_ballot;
   monitor.leader = view.leader_id;
-  balancer::ObservedBackend& observed = boot_->observed[address];
+  balancer::ObservedBackend& observed = volatile_state_->observed[address];
   observed.connected = true;
   observed.error.clear();
   observed.view = std::move(view);

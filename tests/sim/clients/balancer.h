@@ -57,7 +57,7 @@ class Balancer {
   bool running() const { return process_.alive(); }
 
   // Stall() delays all traffic to and from the node for `duration`. DelayViews() delays only the
-  // cluster views that the node sends.
+  // cluster views that the node sends. Heal() ends all such delays and calls Restart().
   void Stall(NodeId node, absl::Duration duration);
   void DelayViews(NodeId node, absl::Duration duration);
   void Heal();
@@ -106,8 +106,8 @@ class Balancer {
     bool is_routed_to_stale_leader = false;  // Set only for writes.
   };
   // State that is lost when the process dies.
-  struct BootState {
-    explicit BootState(uint64_t seed, const balancer::DesiredState& desired);
+  struct VolatileState {
+    explicit VolatileState(uint64_t seed, const balancer::DesiredState& desired);
 
     balancer::ViewUpdater view_updater{/*generic=*/false};
     balancer::ObservedBackends observed;
@@ -118,7 +118,7 @@ class Balancer {
     std::map<size_t, PendingCall> calls;  // Keyed by index into the history.
     // For each node, the last time that it was running or that one of its views arrived.
     std::vector<absl::Duration> last_alive_times;
-    balancer::LeaderBallot highest_ballot;
+    balancer::LeaderBallot highest_ballot;  // Highest ballot in any view, for checking B1.
     uint64_t leader = 0;
   };
 
@@ -160,7 +160,7 @@ class Balancer {
   std::vector<Link> links_;  // One link per node.
   uint64_t next_stream_id_ = 1;
   uint64_t next_attempt_id_ = 1;
-  std::unique_ptr<BootState> boot_;
+  std::unique_ptr<VolatileState> volatile_state_;
 };
 
 }  // namespace synod::sim

@@ -30,7 +30,7 @@ bool HasRequestId(const Operation& operation) {
 }  // namespace
 
 void Balancer::StartCall(size_t operation_index, ReplyCallback done) {
-  PendingCall& call = boot_->calls[operation_index];
+  PendingCall& call = volatile_state_->calls[operation_index];
   call.done = std::move(done);
   call.retry =
       balancer::RetryState(etcd::IsIdempotent(etcd::FindMethod(PathOf(history_[operation_index])),
@@ -40,35 +40,37 @@ void Balancer::StartCall(size_t operation_index, ReplyCallback done) {
 }
 
 void Balancer::Cancel(size_t operation_index) {
-  if (running()) boot_->calls.erase(operation_index);
+  if (running()) volatile_state_->calls.erase(operation_index);
 }
 
 Balancer::PendingCall* Balancer::FindCall(size_t operation_index, uint64_t attempt_id) {
-  const auto found = boot_->calls.find(operation_index);
-  if (found == boot_->calls.end() || found->second.attempt_id != attempt_id) return nullptr;
+  const auto found = volatile_state_->calls.find(operation_index);
+  if (found == volatile_state_->calls.end() || found->second.attempt_id != attempt_id)
+    return nullptr;
   return &found->second;
 }
 
 void Balancer::CompleteCall(size_t operation_index, Reply&& reply) {
-  auto call = boot_->calls.extract(operation_index);
+  auto call = volatile_state_->calls.extract(operation_index);
   call.mapped().done(std::move(reply));
 }
 
 void Balancer::FailCall(size_t operation_index) {
-  const bool is_outcome_unknown = boot_->calls.at(operation_index).retry.maybe_executed() &&
-                                  !IsInjected(Bug::kReportUnknownAsNotExecuted);
+  const bool is_outcome_unknown =
+      volatile_state_->calls.at(operation_index).retry.maybe_executed() &&
+      !IsInjected(Bug::kReportUnknownAsNotExecuted);
   CompleteCall(operation_index,
                EmptyReply(history_[operation_index],
                           is_outcome_unknown ? Outcome::kAmbiguous : Outcome::kRejected));
 }
 
 void Balancer::StartAttempt(size_t operation_index) {
-  BootState& boot = *boot_;
-  PendingCall& call = boot.calls.at(operation_index);
+  VolatileState& state = *volatile_state_;
+  PendingCall& call = state.calls.at(operation_index);
   const absl::Duration now = world_.loop.now();
   call.attempt_id = next_attempt_id_++;
   call.start_time = now;
-  call.route = call.retry.Pick(boot.router, PathOf(history_[operation_index]), now);
+  call.route = call.retry.Pick(state.router, PathOf(history_[operation_index]), now);
   if (call.route.backend == nullptr) {
     world_.coverage.Hit(CoveragePoint::kNoBackendAvailable);
     return FailCall(operation_index);
@@ -98,7 +100,8 @@ void Balancer::StartAttempt(size_t operation_index) {
 // because a cluster view that it sent earlier may still arrive. Downtime is therefore measured from
 // the node's death or from the arrival of its last view, whichever is later.
 void Balancer::CheckBackendRecentlyAlive(const PendingCall& call) {
-  const absl::Duration downtime = world_.loop.now() - boot_->last_alive_times[call.node_index];
+  const absl::Duration downtime =
+      world_.loop.now() - volatile_state_->last_alive_times[call.node_index];
   if (downtime > balancer::BackendMonitorOptions().idle_timeout + kTickInterval) {
     world_.verdict.Fail(Concat("B2: a balancer sent a call to node ", call.node_index + 1,
                                ", which has been down for ", absl::FormatDuration(downtime)));
@@ -137,7 +140,7 @@ void Balancer::OnReply(size_t operation_index, uint64_t attempt_id, Reply&& repl
   PendingCall* const call = FindCall(operation_index, attempt_id);
   if (call == nullptr) return;
   const bool succeeded = OutcomeOf(reply) == Outcome::kOk;
-  if (succeeded) boot_->retry_budget.OnSuccess();
+  if (succeeded) volatile_state_->retry_budget.OnSuccess();
   if (succeeded && call->is_routed_to_stale_leader)
     world_.coverage.Hit(CoveragePoint::kWriteForwardedByStaleLeader);
   call->active_call.Finish(
@@ -149,7 +152,7 @@ void Balancer::OnReply(size_t operation_index, uint64_t attempt_id, Reply&& repl
   const balancer::FailedAttempt failed_attempt{.kind = OutcomeOf(reply) == Outcome::kRejected
                                                            ? FailureKind::kNotExecuted
                                                            : FailureKind::kUnknown};
-  if (call->retry.OnFailure(failed_attempt, call->route, boot_->retry_budget) !=
+  if (call->retry.OnFailure(failed_attempt, call->route, volatile_state_->retry_budget) !=
       RetryVerdict::kRetry) {
     return FailCall(operation_index);
   }
@@ -167,7 +170,7 @@ void Balancer::OnAttemptFailed(size_t operation_index, uint64_t attempt_id, bool
       .kind = unprocessed ? FailureKind::kUnprocessed : FailureKind::kConnectionLost,
       .time_until_close =
           unprocessed ? absl::ZeroDuration() : world_.loop.now() - call->start_time};
-  if (call->retry.OnFailure(failed_attempt, call->route, boot_->retry_budget) !=
+  if (call->retry.OnFailure(failed_attempt, call->route, volatile_state_->retry_budget) !=
       RetryVerdict::kRetry) {
     if (!unprocessed && !call->retry.idempotent()) {
       world_.coverage.Hit(CoveragePoint::kLostWriteNotRetried);
@@ -182,7 +185,7 @@ void Balancer::OnAttemptFailed(size_t operation_index, uint64_t attempt_id, bool
 // Marks an attempt as failed if its connection broke because the node died.
 void Balancer::FailDisconnectedAttempts() {
   std::vector<std::pair<size_t, uint64_t>> disconnected_attempts;
-  for (const auto& [operation_index, call] : boot_->calls) {
+  for (const auto& [operation_index, call] : volatile_state_->calls) {
     const Node& node = *nodes_[call.node_index];
     const bool connected = node.running() && node.boot_id() == call.node_boot_id;
     const bool stalled = links_[call.node_index].stalled_until > world_.loop.now();

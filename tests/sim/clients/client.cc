@@ -54,9 +54,9 @@ void Client::StartOperation() {
   operation.send_time = world_.loop.now();
   if (random_.Chance(options_.read_fraction)) {
     operation.body =
-        ReadOperation{DrawRead(), {}, options_.monotonic_reads ? max_seen_revision_ : 0};
+        ReadOperation{RandomRead(), {}, options_.monotonic_reads ? max_seen_revision_ : 0};
   } else {
-    WriteOperation write{DrawWrite(), {}, {}, {}};
+    WriteOperation write{RandomWrite(), {}, {}, {}};
     // Do not attach a request ID to a compaction. A compaction can fail, and the store does not
     // deduplicate failed requests.
     if (options_.retry_writes && !std::holds_alternative<kv::CompactRequest>(write.request)) {
@@ -164,7 +164,7 @@ bool Client::TryComplete(size_t index, Outcome outcome) {
   return true;
 }
 
-std::string Client::DrawKey() {
+std::string Client::RandomKey() {
   return absl::StrCat("k", random_.Below(static_cast<uint64_t>(options_.num_keys)));
 }
 
@@ -174,7 +174,7 @@ std::string Client::NextValue() {
   return value;
 }
 
-kv::Request Client::DrawWrite() {
+kv::Request Client::RandomWrite() {
   if (options_.compaction_fraction > 0 && random_.Chance(options_.compaction_fraction)) {
     return kv::CompactRequest{
         std::max<int64_t>(1, max_write_revision_ - static_cast<int64_t>(random_.Below(16)))};
@@ -182,22 +182,22 @@ kv::Request Client::DrawWrite() {
   const uint64_t kind = random_.Below(10);
   if (kind < 6) {
     kv::PutRequest put;
-    put.key = DrawKey();
+    put.key = RandomKey();
     put.value = NextValue();
     put.prev_kv = random_.Chance(0.3);
     return put;
   }
-  if (kind < 8) return DrawTxn();
+  if (kind < 8) return RandomTxn();
   kv::DeleteRangeRequest delete_range;
-  delete_range.key = DrawKey();
+  delete_range.key = RandomKey();
   if (kind == 9) delete_range.range_end.push_back('l');  // All client keys sort before "l".
   delete_range.prev_kv = random_.Chance(0.5);
   return delete_range;
 }
 
-kv::TxnRequest Client::DrawTxn() {
+kv::TxnRequest Client::RandomTxn() {
   kv::TxnRequest txn;
-  const std::string key = DrawKey();
+  const std::string key = RandomKey();
   kv::Compare compare;
   compare.key = key;
   compare.target = static_cast<kv::CompareTarget>(random_.Below(3));  // version, create, mod
@@ -212,10 +212,10 @@ kv::TxnRequest Client::DrawTxn() {
   put.value = NextValue();
   put.prev_kv = true;
   txn.success.emplace_back(put);
-  txn.success.emplace_back(DrawRead());
+  txn.success.emplace_back(RandomRead());
   kv::DeleteRangeRequest delete_range;
-  delete_range.key = DrawKey();
-  txn.failure.emplace_back(DrawRead());
+  delete_range.key = RandomKey();
+  txn.failure.emplace_back(RandomRead());
   if (random_.Chance(0.5)) txn.failure.emplace_back(delete_range);
   // Reads inside a transaction use the transaction's revision.
   for (auto* branch : {&txn.success, &txn.failure}) {
@@ -229,9 +229,9 @@ kv::TxnRequest Client::DrawTxn() {
   return txn;
 }
 
-kv::RangeRequest Client::DrawRead() {
+kv::RangeRequest Client::RandomRead() {
   kv::RangeRequest read;
-  read.key = DrawKey();
+  read.key = RandomKey();
   if (random_.Chance(0.3)) read.range_end = std::string(1, '\0');
   if (random_.Chance(0.2)) read.limit = static_cast<int64_t>(random_.Between(1, 4));
   read.count_only = random_.Chance(0.05);

@@ -66,10 +66,10 @@ class Client {
   // already completed or is being retried.
   bool TryComplete(size_t index, Outcome outcome);
   void MaybeSwitchEndpoint();
-  kv::Request DrawWrite();
-  kv::TxnRequest DrawTxn();
-  kv::RangeRequest DrawRead();
-  std::string DrawKey();
+  kv::Request RandomWrite();
+  kv::TxnRequest RandomTxn();
+  kv::RangeRequest RandomRead();
+  std::string RandomKey();
   std::string NextValue();
 
   World& world_;

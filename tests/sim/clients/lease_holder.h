@@ -60,9 +60,9 @@ class LeaseHolder {
   bool active_ = true;
   uint64_t step_ = 0;  // Incremented by ScheduleStep() to cancel the previous action.
   int64_t lease_id_ = 0;
-  int64_t grant_id_ = 0;
+  int64_t grant_id_ = 0;  // Distinguishes leases that reuse the same lease ID.
   int64_t ttl_seconds_ = 0;
-  const api::CandidateRange lock_{"lock"};
+  const api::CandidateRange lock_{"lock"};  // The keys of the lock's holder and waiters.
   kv::Revision lock_revision_ = 0;  // Revision of the client's lock key, or 0 if it has no key.
   absl::Duration last_renewal_time_;
   int renewals_left_ = 0;

@@ -14,7 +14,8 @@ namespace {
 
 constexpr absl::Duration kMeanActionInterval = absl::Milliseconds(100);
 
-// Returns the changes made at the model's latest revision, formatted as text and sorted.
+// Returns the changes made at the model's latest revision, formatted as text and sorted. They are
+// the events that rule W7 (see watcher.h) expects a watcher to receive.
 std::vector<std::string> LatestChanges(const kv::ReferenceModel& model) {
   std::vector<std::string> texts;
   for (const kv::Change& change : model.ChangesAt(model.revision())) {

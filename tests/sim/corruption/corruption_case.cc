@@ -40,9 +40,9 @@ Election ElectionOf(const MatrixCase& test_case, uint64_t round, bool (*predicat
   return election;
 }
 
-// Returns true if the node promised the ballot of `leadership` and then lost both a record and its
-// identifier. The lost record's slot is unknown, so the node may have voted at that ballot in any
-// slot.
+// Returns true if the node promised the ballot of `election` and then lost both a record and its
+// identifier (see LossKind in corruption_case.h). The lost record's slot is unknown, so the node
+// may have voted at that ballot in any slot.
 bool MayHaveVoted(const MatrixCase& test_case, int node, const Election& election) {
   const auto& contents = test_case.slot_contents[static_cast<size_t>(node - 1)];
   return test_case.loss == LossKind::kRecordAndIdentifier &&
@@ -84,7 +84,7 @@ bool IsDecidable(const MatrixCase& test_case, int slot) {
 }  // namespace
 
 std::string Describe(const MatrixCase& test_case) {
-  constexpr char kLetters[] = ".VvLlOo";
+  constexpr char kLetters[] = ".VvLlOo";  // Indexed by SlotContent. Lowercase means lost.
   std::string text;
   for (int node = 1; node <= kNumMatrixNodes; ++node) {
     absl::StrAppend(&text, node, test_case.IsUp(node) ? ":" : " down:");

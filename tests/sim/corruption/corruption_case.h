@@ -45,9 +45,9 @@ struct MatrixCase {
   std::array<std::vector<SlotContent>, kNumMatrixNodes>
       slot_contents;  // Each node's log, starting after the applied slots.
   std::array<PromiseState, kNumMatrixNodes> promises{};
-  std::array<bool, kNumMatrixNodes> state_lost{};
+  std::array<bool, kNumMatrixNodes> state_lost{};  // Whether each node lost its applied state.
   int num_applied_slots = 0;    // Slots applied by all nodes and no longer in their logs.
-  bool has_watermarks = false;  // Whether each vote record stores the chosen_through watermark.
+  bool has_watermarks = false;  // Whether vote records store the chosen_through watermark.
   LossKind loss = LossKind::kValue;
   unsigned up_mask = 7;  // Bit n - 1 is set if node n is up.
 

@@ -1,4 +1,5 @@
-// Builds the disk images for CorruptionMatrix.
+// Builds the disk images for CorruptionMatrix. See corruption_case.h for the "old" and "new"
+// ballots and for the ways in which records are lost.
 #include <algorithm>
 #include <vector>
 
@@ -17,8 +18,7 @@ constexpr size_t kMaxCachedImages = 512;
 
 // Returns the chosen watermark (chosen_through) to store in the node's vote for `slot`. The
 // watermark covers the contiguous chosen slots that were already in the node's log when the vote
-// was written. The node's votes for the old leader are written first, followed by its other
-// records.
+// was written. The node's votes at the old ballot are written first, followed by its other records.
 Slot WatermarkFor(const MatrixCase& test_case, int node, int slot) {
   int chosen_through = 0;
   while (test_case.has_watermarks && chosen_through + 1 < slot) {

@@ -1,5 +1,5 @@
 // synod-corruption-matrix runs every case of the corruption matrix and prints a table of the
-// outcomes.
+// outcomes. See corruption_case.h for the parameters of a case.
 #include <array>
 #include <functional>
 #include <iostream>
@@ -24,7 +24,7 @@ using synod::sim::Outcome;
 using synod::sim::PromiseState;
 using synod::sim::SlotContent;
 
-constexpr unsigned kAllNodesUp = 7;
+constexpr unsigned kAllNodesUpMask = 7;  // One bit for each of the three nodes.
 
 // A family of cases, consisting of all combinations of these parameters.
 struct Family {
@@ -110,8 +110,8 @@ void ForEachCase(const Family& family, bool long_mode,
     for (const bool has_watermarks : {false, true}) {
       if (has_watermarks && !family.vary_watermarks) continue;
       for (const LossKind loss : family.loss_kinds) {
-        for (unsigned up_mask = family.require_all_nodes_up ? kAllNodesUp : 1;
-             up_mask <= kAllNodesUp; ++up_mask) {
+        for (unsigned up_mask = family.require_all_nodes_up ? kAllNodesUpMask : 1;
+             up_mask <= kAllNodesUpMask; ++up_mask) {
           test_case.has_watermarks = has_watermarks;
           test_case.loss = loss;
           test_case.up_mask = up_mask;

@@ -27,7 +27,7 @@ paxos::ConfigurationHistory InitialConfiguration() {
   return paxos::ConfigurationHistory(testing::ConfigurationOf({IdOf(1), IdOf(2), IdOf(3)}));
 }
 
-scenarios::Node::State StateOf(const MatrixCase& test_case, int node) {
+scenarios::Node::State AppliedStateOf(const MatrixCase& test_case, int node) {
   scenarios::Node::State state{Slot(), InitialConfiguration(), {}};
   if (!test_case.HasState(node)) return state;
   state.slot = Slot(static_cast<uint64_t>(test_case.num_applied_slots));
@@ -145,13 +145,13 @@ Outcome CorruptionMatrix::Run(const MatrixCase& test_case) {
               .initial_configuration = InitialConfiguration(),
               .window = kPipelineWindow,
               .ignore_lost_votes = ignore_lost_votes_})
-        .Restore(DiskOf(test_case, node), StateOf(test_case, node));
+        .Restore(DiskOf(test_case, node), AppliedStateOf(test_case, node));
   }
   bool started_as_expected = StartNodes(test_case, /*up=*/true, cluster);
   const bool recovered = MakesProgress(cluster, kNewPayloadPrefix);
   const Outcome first_outcome = Classify(started_as_expected && IsSafe(test_case, cluster),
                                          recovered, IsRecoverable(test_case));
-  if (test_case.up_mask == 7) return first_outcome;
+  if (test_case.up_mask == 7) return first_outcome;  // All three nodes are already up.
   started_as_expected = StartNodes(test_case, /*up=*/false, cluster) && started_as_expected;
   MatrixCase all_up_case = test_case;
   all_up_case.up_mask = 7;

@@ -12,7 +12,7 @@
 namespace synod::sim {
 namespace {
 
-// Indexed by Fault.
+// Indexed by Fault. See fault.h for what each fault does.
 constexpr std::array<const char*, kNumFaults> kFaultNames = {
     "kill",           "power-loss",  "blackout",     "pause",         "clock-jump",
     "slow-disk",      "disk-errors", "disk-full",    "damage",        "wipe",

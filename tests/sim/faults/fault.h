@@ -29,7 +29,7 @@ enum class Fault {
   kSlowDisk,    // Syncs take 10 to 640 times as long.
   kDiskErrors,  // Writes or syncs fail.
   kDiskFull,    // Files cannot be created or extended.
-  kDamageLog,   // The log is corrupted (see enum Damage). The process may also be killed.
+  kDamageLog,   // The log is corrupted (see damage.h). The process may also be killed.
   kWipe,        // The whole disk is erased.
   kLoseEngine,  // The storage engine's files are erased, but the log is kept.
   // Administrative operations.

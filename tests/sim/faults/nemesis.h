@@ -38,7 +38,7 @@ class Nemesis {
 
  private:
   void Inject(const PlannedFault& fault);
-  void ArmSnapshotFault(Node& node, const PlannedFault& fault);
+  void ArmSnapshotFault(Node& node, const PlannedFault& fault);  // Fires during a later transfer.
   void InjectDiskFault(Node& node, const PlannedFault& fault);
   void InjectLinkFault(const PlannedFault& fault);
   void InjectAdminOperation(const PlannedFault& fault);

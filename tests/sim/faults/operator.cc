@@ -83,7 +83,7 @@ void Operator::AddMember(Random random) {
   }
   const Node& spare = *nodes_[last_spare];
   if (options_.propose_directly) {
-    members.push_back({spare.id(), false, 0, {}});
+    members.push_back({spare.id(), false, 0, {}});  // Joins as a non-voter.
     return leader->ProposeConfiguration(paxos::Configuration(std::move(members)));
   }
   ++num_pending_additions_;
@@ -100,7 +100,7 @@ void Operator::PromoteMember(Random random) {
         std::find_if(members.begin(), members.end(), [&](const paxos::ConfigMember& candidate) {
           return candidate.id == progress.id && !candidate.voter;
         });
-    if (member == members.end() || progress.incarnation == 0) continue;
+    if (member == members.end() || progress.incarnation == 0) continue;  // 0: not heard from yet.
     // A promotion needs no IsSafe() check, because nodes that join later have healthy disks.
     if (!options_.propose_directly)
       return RequestChange(cluster::PromoteMember{member->id}, random, [] {});
@@ -114,7 +114,7 @@ void Operator::RemoveMember(Random random) {
   Node* const leader = FindLeader();
   if (leader == nullptr) return;
   std::vector<paxos::ConfigMember> members = leader->Status()->configuration->members();
-  // Prefer removing a wiped node, as a real operator would.
+  // Prefer removing a node whose disk was wiped, as a real operator would.
   auto member = std::find_if(members.begin(), members.end(), [this](const auto& candidate) {
     return nodes_[candidate.id.value() - 1]->wiped();
   });

@@ -10,8 +10,8 @@ namespace synod::sim {
 namespace {
 
 // Seeds up to this value must always produce the same runs, because tests rely on them. These seeds
-// therefore never enable applier stalls, leases, or request IDs. A few higher seeds are also used
-// in regression tests.
+// therefore never enable applier stalls (pauses of the thread that applies the log), leases, or
+// request IDs. A few higher seeds are also used in regression tests.
 constexpr uint64_t kMaxPinnedSeed = 10'000;
 
 template <class T, size_t N>
@@ -116,8 +116,8 @@ void MergeIntoSchedule(const Schedule& extra_faults, Schedule& schedule) {
       [](const PlannedFault& a, const PlannedFault& b) { return a.start_time < b.start_time; });
 }
 
-// Adds faults that affect the stored state and snapshots. `random` is a separate random stream, so
-// adding these faults does not change the other faults that a seed produces.
+// Adds faults that affect the key-value store's files and snapshots. `random` is a separate random
+// stream, so adding these faults does not change the other faults that a seed produces.
 void AddStateFaults(ScheduleOptions faults, Random& random, Schedule& schedule) {
   faults.allowed_faults = random.Below(uint64_t{1} << (kFirstThreadFault - kFirstStateFault))
                           << kFirstStateFault;
@@ -145,7 +145,7 @@ RunOptions DrawRunOptions(Random random) {
   faults.mean_interval = DrawBetween(random, absl::Milliseconds(200), absl::Seconds(2));
   faults.mean_duration = DrawBetween(random, options.node.tick_interval, absl::Seconds(4));
   const uint64_t membership_faults =
-      (faults.allowed_faults >> static_cast<int>(Fault::kAddMember)) & 7;
+      (faults.allowed_faults >> static_cast<int>(Fault::kAddMember)) & 7;  // Add, promote, remove.
   if (membership_faults != 0) options.num_spares = static_cast<int>(random.Between(0, 3));
   faults.num_nodes = options.num_nodes + options.num_spares;
   if (random.Chance(0.5)) options.faulty_disks = DrawMinorityMask(random, options.num_nodes);

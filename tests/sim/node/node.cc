@@ -42,7 +42,7 @@ Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
                 }},
                [this](Slot slot) {
                  return IsInjected(Bug::kTruncateEarly) && HasJoined()
-                            ? boot_->core->status().chosen_through
+                            ? volatile_state_->core->status().chosen_through
                             : slot;
                }),
       snapshot_random_(random.Fork()),
@@ -59,7 +59,7 @@ Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
 Node::~Node() = default;
 
 void Node::Start() {
-  if (boot_) CleanUpProcess();
+  if (volatile_state_) CleanUpProcess();
   process_.Start();
   coverage_tracker_.OnStarted(id());
   world_.Record(id(), "start", {{"boot", process_.boot_id()}});
@@ -77,13 +77,13 @@ void Node::Recover() {
     OnStorageError(opened_storage.status());
     return;
   }
-  boot_ = std::make_unique<BootState>();
-  BootState& boot = *boot_;
-  boot.storage = *std::move(opened_storage);
-  process_.After(DrawSyncLatency(), [this] { Join(); });
+  volatile_state_ = std::make_unique<VolatileState>();
+  VolatileState& volatile_state = *volatile_state_;
+  volatile_state.storage = *std::move(opened_storage);
+  process_.After(RandomSyncLatency(), [this] { Join(); });
 }
 
-void Node::Join() {
+void Node::Join() {  // The second phase of startup: starts taking part in the cluster.
   // Complete the writes and syncs issued while opening the log. Until now, a crash could have
   // undone them.
   storage_.disk().Settle();
@@ -91,15 +91,15 @@ void Node::Join() {
   // the meantime (services/node/bootstrap.h).
   const std::optional<Slot> member_since = observer_.MemberSince(id());
   if (!member_since) return process_.After(options_.tick_interval, [this] { Join(); });
-  BootState& boot = *boot_;
-  paxos::RecoveredState recovered = std::move(boot.storage.recovered);
+  VolatileState& volatile_state = *volatile_state_;
+  paxos::RecoveredState recovered = std::move(volatile_state.storage.recovered);
   world_.Record(id(), "recover", {{"applied", recovered.applied.value()}},
                 world_.trace.is_printing() ? scenarios::FormatRecoveredState(recovered) : "");
   const bool was_state_corrupted = std::exchange(state_corrupted_before_open_, false);
   if (storage_.ConsumeStateLostFlag() || was_state_corrupted) {
     observer_.OnDurableState(id(), recovered.applied);
   }
-  observer_.OnRecovered(id(), recovered, !boot.storage.log->damage().empty());
+  observer_.OnRecovered(id(), recovered, !volatile_state.storage.log->damage().empty());
   CheckLogTruncation();
   InjectRecoveryBugs(recovered);
   if (!recovered.lost_votes.empty()) world_.coverage.Hit(CoveragePoint::kLostVotesInKnownSlots);
@@ -108,8 +108,8 @@ void Node::Join() {
   CreateLocalMember(std::move(recovered));
   coverage_tracker_.OnJoined(id());
   world_.Record(id(), "join", {{"applied", applied().value()}});
-  boot.member->SetApplyCallback([this] { OnApplied(); });
-  boot.member->Start();
+  volatile_state.member->SetApplyCallback([this] { OnApplied(); });
+  volatile_state.member->Start();
   StartSnapshotStore();
   ConnectToPeers();
 }
@@ -118,15 +118,15 @@ void Node::CreateMembershipTracker(uint64_t join_version) {
   cluster::NodeStatus status;
   status.cluster = kCluster;
   status.self = id();
-  boot_->status_cache = std::make_unique<cluster::StatusCache>(std::move(status));
+  volatile_state_->status_cache = std::make_unique<cluster::StatusCache>(std::move(status));
   const auto retire = [this](CoveragePoint reason) {
     world_.coverage.Hit(reason);
     Retire();
   };
-  boot_->membership = std::make_unique<cluster::MembershipTracker>(
+  volatile_state_->membership = std::make_unique<cluster::MembershipTracker>(
       cluster::MembershipTracker::Options{
           .cluster = kCluster, .self = id(), .join_version = join_version},
-      cluster::MembershipTracker::Deps{boot_->status_cache.get(),
+      cluster::MembershipTracker::Deps{volatile_state_->status_cache.get(),
                                        &testing::NullTelemetry::ForThisThread().logger, &clock_},
       cluster::MembershipTracker::Callbacks{
           .on_removed = [retire] { retire(CoveragePoint::kMemberRemoved); },
@@ -136,8 +136,8 @@ void Node::CreateMembershipTracker(uint64_t join_version) {
 
 void Node::CreateLocalMember(paxos::RecoveredState recovered) {
   testing::NullTelemetry& telemetry = testing::NullTelemetry::ForThisThread();
-  BootState& boot = *boot_;
-  boot.workers = std::make_unique<Workers>(
+  VolatileState& volatile_state = *volatile_state_;
+  volatile_state.workers = std::make_unique<Workers>(
       world_.loop, process_,
       Workers::Hooks{[this](group::WorkerKind worker_kind) { return WakeUpDelay(worker_kind); },
                      [this](group::WorkerKind worker_kind) { return BusyTime(worker_kind); },
@@ -164,15 +164,16 @@ void Node::CreateLocalMember(paxos::RecoveredState recovered) {
   auto core = std::make_unique<ObservedCore>(
       ObservedCore::Identity{id(), process_.boot_id(), options_.replica.election_ticks,
                              options_.bug},
-      ObservedCore::Deps{world_, observer_, coverage_tracker_, *boot.storage.log},
+      ObservedCore::Deps{world_, observer_, coverage_tracker_, *volatile_state.storage.log},
       paxos::Replica::New(std::move(replica), std::move(recovered)), random_.Fork());
-  boot.core = core.get();
-  boot.member = std::make_unique<cluster::LocalMember>(
+  volatile_state.core = core.get();
+  volatile_state.member = std::make_unique<cluster::LocalMember>(
       options,
-      cluster::LocalMember::Deps{boot.workers.get(), boot.storage.log.get(),
-                                 boot.storage.state.get(), storage_.StateStorageOf(boot.storage),
-                                 boot.membership.get(), boot.status_cache.get(), this,
-                                 &telemetry.metrics, &telemetry.logger, &clock_},
+      cluster::LocalMember::Deps{volatile_state.workers.get(), volatile_state.storage.log.get(),
+                                 volatile_state.storage.state.get(),
+                                 storage_.StateStorageOf(volatile_state.storage),
+                                 volatile_state.membership.get(), volatile_state.status_cache.get(),
+                                 this, &telemetry.metrics, &telemetry.logger, &clock_},
       cluster::LocalMember::Callbacks{.fatal = std::bind_front(&Node::OnFatalError, this),
                                       .measure_load = [] { return cluster::LoadReport(); },
                                       .random_member_id = [this] { return NextUnusedMemberId(); }},
@@ -194,7 +195,7 @@ void Node::Kill() {
   CleanUpProcess();
 }
 
-void Node::Retire() {
+void Node::Retire() {  // Stops the node permanently.
   retired_ = true;
   if (!process_.alive()) return;
   world_.Record(id(), "retire", {});
@@ -205,7 +206,7 @@ void Node::Retire() {
 
 void Node::Wipe() {
   if (process_.alive()) Kill();
-  if (boot_) CleanUpProcess();
+  if (volatile_state_) CleanUpProcess();
   world_.Record(id(), "wipe", {});
   storage_.Wipe();
   observer_.OnWiped(id());
@@ -215,7 +216,7 @@ void Node::Wipe() {
 
 void Node::WipeStateEngine() {
   if (process_.alive()) Kill();
-  if (boot_) CleanUpProcess();
+  if (volatile_state_) CleanUpProcess();
   world_.Record(id(), "lose-engine", {});
   world_.coverage.Hit(CoveragePoint::kStateEngineLost);
   observer_.OnDurableState(id(), Slot());
@@ -233,7 +234,7 @@ std::string Node::CorruptLog(Damage damage, Random random) {
 // write to the disk after the process has died.
 void Node::CleanUpProcess() {
   storage_.disk().KillProcess();
-  boot_.reset();
+  volatile_state_.reset();
 }
 
 // The state engine is in memory, so disk errors can affect only the log and snapshots. Any other
@@ -246,7 +247,7 @@ void Node::OnFatalError(absl::string_view operation, const absl::Status& error) 
 }
 
 // Stops the process, because a replica must not retry a failed write (acceptor_log.h). If the
-// simulator did not inject the error, the run fails too.
+// simulator did not inject the error, also fails the simulation run.
 void Node::OnStorageError(const absl::Status& status) {
   if (!storage_.disk().injects_errors()) {
     world_.verdict.Fail(Concat("node ", id(), " stopped: ", status.ToString()));
@@ -269,7 +270,7 @@ void Node::LosePower() {
   coverage_tracker_.OnDied(id());
   process_.Kill();
   storage_.disk().LosePower();
-  boot_.reset();
+  volatile_state_.reset();
 }
 
 void Node::Pause() {
@@ -311,9 +312,9 @@ absl::Duration Node::BusyTime(group::WorkerKind worker_kind) {
     world_.coverage.Hit(CoveragePoint::kApplyStalled);
     return apply_stalled_until_ - world_.loop.now();
   }
-  if (worker_kind != group::WorkerKind::kLog || !boot_->storage.log->has_pending_sync())
+  if (worker_kind != group::WorkerKind::kLog || !volatile_state_->storage.log->has_pending_sync())
     return absl::ZeroDuration();
-  const absl::Duration latency = DrawSyncLatency();
+  const absl::Duration latency = RandomSyncLatency();
   if (snapshot_step() == SnapshotStep::kTruncateLog) {
     process_.After(latency / 2, [this] { RunSnapshotHook(SnapshotStage::kTruncated); });
   }
@@ -331,9 +332,9 @@ void Node::BeforeWorkerRuns(group::WorkerKind worker_kind) {
 }
 
 void Node::CompleteLogSyncs() {
-  if (!boot_->storage.log->has_pending_sync()) return;
+  if (!volatile_state_->storage.log->has_pending_sync()) return;
   storage_.disk().Settle();
-  const std::vector<paxos::Record> durable_records = boot_->storage.log->Settle();
+  const std::vector<paxos::Record> durable_records = volatile_state_->storage.log->Settle();
   observer_.OnDurable(id(), durable_records);
   for (const paxos::Record& record : durable_records) {
     coverage_tracker_.OnDurable(id(), record);
@@ -343,7 +344,7 @@ void Node::CompleteLogSyncs() {
   }
 }
 
-absl::Duration Node::DrawSyncLatency() {
+absl::Duration Node::RandomSyncLatency() {
   const absl::Duration latency = DrawDuration(disk_random_, options_.sync_latency * disk_slowdown_);
   disk_busy_until_ = std::max(disk_busy_until_, world_.loop.now() + latency);
   return latency;
@@ -351,15 +352,15 @@ absl::Duration Node::DrawSyncLatency() {
 
 std::optional<paxos::ReplicaStatus> Node::Status() const {
   if (!HasJoined()) return std::nullopt;
-  return boot_->core->status();
+  return volatile_state_->core->status();
 }
 
 absl::Duration Node::quorum_contact_age() const {
-  return boot_->core->status().ticks_since_quorum_contact * options_.tick_interval;
+  return volatile_state_->core->status().ticks_since_quorum_contact * options_.tick_interval;
 }
 
 absl::StatusOr<uint32_t> Node::StateHash() const {
-  return boot_->storage.state->Get()->machine->Hash();
+  return volatile_state_->storage.state->Get()->machine->Hash();
 }
 
 }  // namespace synod::sim

@@ -69,7 +69,7 @@ class Node final : private cluster::PeerClient {
 
   NodeId id() const { return options_.replica.self; }
 
-  // Starts the process. The node joins the Paxos group after a simulated recovery delay.
+  // Starts the process. The node begins to participate after a simulated recovery delay.
   void Start();
   // Starts the process if it has run before, is currently down, and was not stopped by Retire().
   void Restart() {
@@ -122,7 +122,7 @@ class Node final : private cluster::PeerClient {
   // Overrides NodeOptions::request_timeout.
   void SetRequestTimeout(absl::Duration timeout) { request_timeout_ = timeout; }
 
-  // Sets the nodes from which a joining node requests a snapshot.
+  // Sets the nodes from which this node requests a snapshot if it is a new member.
   void SetContacts(std::vector<NodeId> contacts) { storage_.SetContacts(std::move(contacts)); }
   // Requests a membership change in the same way as a client. `done` runs exactly once, unless the
   // process dies first. Requires HasJoined().
@@ -139,8 +139,8 @@ class Node final : private cluster::PeerClient {
   // Returns true if the log has ever been corrupted, in which case the node may have lost votes.
   bool log_corrupted() const { return log_corrupted_; }
   bool running() const { return process_.alive(); }
-  // Returns true if the process is running and has finished recovery.
-  bool HasJoined() const { return process_.alive() && boot_ && boot_->member; }
+  // Returns true if the process is running and has finished recovery. Unrelated to membership.
+  bool HasJoined() const { return process_.alive() && volatile_state_ && volatile_state_->member; }
   // Returns true if the node has durably recorded in its log that it may vote
   // (paxos/incarnations.h).
   bool may_vote() const { return may_vote_; }
@@ -158,7 +158,8 @@ class Node final : private cluster::PeerClient {
   // runs exactly once, unless the process dies first.
   void QueryLease(const cluster::LeaseQuery& query, absl::Duration timeout,
                   cluster::LeaseResultCallback done);
-  // Performs a linearizable read and runs `on_granted` if the lock belongs to `own_key`.
+  // Performs a linearizable read and runs `on_granted` if `own_key` holds the lock. `candidates` is
+  // the range of the keys that compete for the lock.
   void RequestLock(const api::CandidateRange& candidates, const kv::KeyValue& own_key,
                    std::function<void()> on_granted);
 
@@ -174,7 +175,7 @@ class Node final : private cluster::PeerClient {
   void After(absl::Duration delay, EventLoop::Action action) {
     process_.After(delay, std::move(action));
   }
-  uint64_t boot_id() const { return process_.boot_id(); }
+  uint64_t boot_id() const { return process_.boot_id(); }  // Changes with every start.
 
   // Returns nullopt unless HasJoined().
   std::optional<paxos::ReplicaStatus> Status() const;
@@ -200,7 +201,7 @@ class Node final : private cluster::PeerClient {
     std::shared_ptr<group::State> old_state;  // Kept alive by a simulated slow read.
   };
   // State that is lost when the process dies. Each field may depend on the fields above it.
-  struct BootState {
+  struct VolatileState {
     OpenedStorage storage;
     std::unique_ptr<Workers> workers;
     std::unique_ptr<cluster::StatusCache> status_cache;
@@ -223,8 +224,8 @@ class Node final : private cluster::PeerClient {
   };
 
   Node& NodeOf(NodeId node) const { return *nodes_[node.value() - 1]; }
-  group::Group& replica_group() const { return boot_->member->group(); }
-  SnapshotStep snapshot_step() const { return boot_->member->snapshot_receiver().step(); }
+  group::Group& replica_group() const { return volatile_state_->member->group(); }
+  SnapshotStep snapshot_step() const { return volatile_state_->member->snapshot_receiver().step(); }
   absl::Duration election_timeout() const {
     return options_.replica.election_ticks * options_.tick_interval;
   }
@@ -235,14 +236,14 @@ class Node final : private cluster::PeerClient {
   paxos::Message InjectMessageBugs(paxos::Message message);
   bool ShouldSkipReadQuorum() const;
   void InjectOptionBugs(paxos::ReplicaOptions& options) const;
-  void ForgetDedupHorizon();
+  void ForgetDedupHorizon();  // kv/dedup/table.h defines the horizon.
   absl::StatusOr<Slot> WriteFaultyCheckpoint(const std::string& dir);
   void InstallObsoleteSnapshot();
   void ForgeResponse(const paxos::Message& sent, paxos::MessageBody response);
 
   // Startup and shutdown (node.cc).
   void Recover();
-  void Join();
+  void Join();  // Runs after Recover(). Makes HasJoined() true.
   void CreateMembershipTracker(uint64_t join_version);
   void CreateLocalMember(paxos::RecoveredState recovered);
   uint64_t NextUnusedMemberId() const;
@@ -250,7 +251,7 @@ class Node final : private cluster::PeerClient {
   void ScheduleCleanup();
   void OnFatalError(absl::string_view operation, const absl::Status& error);
   void OnStorageError(const absl::Status& status);
-  absl::Duration DrawSyncLatency();
+  absl::Duration RandomSyncLatency();
 
   // Hooks for the simulated worker threads.
   absl::Duration WakeUpDelay(group::WorkerKind worker_kind);
@@ -323,11 +324,11 @@ class Node final : private cluster::PeerClient {
   NodeClock clock_{world_.loop, clock_offset_};
   std::array<std::function<bool()>, kNumSnapshotStages> snapshot_hooks_;
   bool state_corrupted_since_open_ = false;
-  bool state_corrupted_before_open_ = false;  // Reset when the node joins the group.
+  bool state_corrupted_before_open_ = false;  // Reset when recovery finishes.
   // Slot of the last installed snapshot. The log must be durably truncated up to and including this
   // slot.
   Slot installed_snapshot_slot_;
-  std::unique_ptr<BootState> boot_;
+  std::unique_ptr<VolatileState> volatile_state_;
 };
 
 }  // namespace synod::sim

@@ -32,7 +32,7 @@ void Node::InjectOptionBugs(paxos::ReplicaOptions& options) const {
 }
 
 void Node::ForgetDedupHorizon() {  // services/kv/dedup/table.h defines the horizon.
-  storage::Engine& engine = *boot_->storage.state->Get()->engine;
+  storage::Engine& engine = *volatile_state_->storage.state->Get()->engine;
   const std::string key = kv::AccountKey("");
   std::string bytes;
   if (!engine.Get(storage::Column::kMeta, key, &bytes).value_or(false)) return;
@@ -47,8 +47,8 @@ void Node::ForgetDedupHorizon() {  // services/kv/dedup/table.h defines the hori
 }
 
 absl::StatusOr<Slot> Node::WriteFaultyCheckpoint(const std::string& dir) {
-  const group::State& state = *boot_->storage.state->Get();
-  const std::string active_dir_path = boot_->storage.directories->active_dir();
+  const group::State& state = *volatile_state_->storage.state->Get();
+  const std::string active_dir_path = volatile_state_->storage.directories->active_dir();
   const storage::MemoryImage image_before_flush = storage_.engine_disk().Load(active_dir_path);
   if (absl::Status status = state.engine->Flush(); !status.ok()) return status;
   storage::MemoryImage image = storage_.engine_disk().Load(active_dir_path);
@@ -65,7 +65,7 @@ absl::StatusOr<Slot> Node::WriteFaultyCheckpoint(const std::string& dir) {
 }
 
 void Node::InstallObsoleteSnapshot() {
-  const cluster::StateStorage state_storage = storage_.StateStorageOf(boot_->storage);
+  const cluster::StateStorage state_storage = storage_.StateStorageOf(volatile_state_->storage);
   const auto state = state_storage.store->Open(state_storage.directories->incoming_dir());
   if (!state.ok()) return;
   group::Applier& applier = replica_group().applier();
@@ -76,7 +76,7 @@ void Node::InstallObsoleteSnapshot() {
 
 bool Node::ShouldSkipReadQuorum() const {
   if (IsInjected(Bug::kReadWithoutQuorum)) return true;
-  return IsInjected(Bug::kReadAfterPause) && boot_->core->status().leader_serving &&
+  return IsInjected(Bug::kReadAfterPause) && volatile_state_->core->status().leader_serving &&
          world_.loop.now() - resumed_at_ < election_timeout();
 }
 

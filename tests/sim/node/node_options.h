@@ -20,7 +20,7 @@ struct SnapshotOptions {
   absl::Duration mean_chunk_interval = absl::Microseconds(100);  // Mean time between chunks.
   absl::Duration idle_timeout = absl::Seconds(30);               // Lifetime of an unused snapshot.
   absl::Duration stream_timeout = absl::Milliseconds(500);       // Timeout for an idle stream.
-  absl::Duration read_drain_time = absl::Milliseconds(1);  // How long reads use the old state.
+  absl::Duration read_drain_time = absl::Milliseconds(1);  // How long reads pin a replaced state.
 };
 
 struct NodeOptions {
@@ -43,7 +43,7 @@ struct NodeOptions {
   SnapshotOptions snapshot;
   uint64_t segment_bytes = 64 << 10;
   kv::DedupLimits dedup;
-  Bug bug = Bug::kNone;
+  Bug bug = Bug::kNone;  // A deliberately injected bug (see bug.h).
 };
 
 }  // namespace synod::sim

@@ -1,4 +1,4 @@
-// Implements cluster::PeerClient on the simulated network.
+// Implements cluster::PeerClient on the simulated network. See node.h for the Node class.
 #include <utility>
 
 #include "tests/sim/node/node.h"
@@ -19,9 +19,10 @@ void Node::ConnectToPeers() {
 }
 
 void Node::OnPeerConnected(NodeId peer) {
-  boot_->membership->OnLinkChanged(peer, absl::UnavailableError("the peer has restarted"));
-  boot_->membership->OnLinkChanged(peer, absl::OkStatus());
-  boot_->status_cache->SetIntroduction(peer, {Concat("n", peer), {}});
+  volatile_state_->membership->OnLinkChanged(peer,
+                                             absl::UnavailableError("the peer has restarted"));
+  volatile_state_->membership->OnLinkChanged(peer, absl::OkStatus());
+  volatile_state_->status_cache->SetIntroduction(peer, {Concat("n", peer), {}});
 }
 
 void Node::Receive(paxos::Message message) {
@@ -58,7 +59,7 @@ void Node::CallPeer(PeerCall<Result> call) {
   network_.SendBulk(id(), callee.id(), [&callee, handler = std::move(call.handler), respond] {
     // A paused callee handles the request when it resumes.
     callee.After(absl::ZeroDuration(), [&callee, handler, respond] {
-      if (callee.HasJoined()) handler(*callee.boot_->member, respond);
+      if (callee.HasJoined()) handler(*callee.volatile_state_->member, respond);
     });
   });
 }
@@ -101,7 +102,7 @@ void Node::FetchHash(cluster::HashQuery query, cluster::HashCallback done) {
 
 absl::StatusOr<kv::HashResponse> Node::HashStore(kv::Revision revision) const {
   if (!HasJoined()) return absl::UnavailableError("member is down");
-  const auto hash = boot_->member->View()->Hash(revision, [] { return false; });
+  const auto hash = volatile_state_->member->View()->Hash(revision, [] { return false; });
   if (hash.error != kv::Error::kNone) return absl::OutOfRangeError("revision is not available");
   world_.coverage.Hit(CoveragePoint::kStoreHashed);
   return hash.response;
@@ -110,19 +111,20 @@ absl::StatusOr<kv::HashResponse> Node::HashStore(kv::Revision revision) const {
 std::unique_ptr<cluster::SnapshotStream> Node::OpenSnapshot(NodeId sender,
                                                             const cluster::SnapshotRequest& request,
                                                             std::function<void()> on_ready) {
-  const bool is_first_stream = boot_->install.num_streams_opened++ == 0;
+  const bool is_first_stream = volatile_state_->install.num_streams_opened++ == 0;
   if (request.start_position.file > 0) {
     world_.coverage.Hit(is_first_stream ? CoveragePoint::kDownloadResumedByNewFetch
                                         : CoveragePoint::kDownloadResumed);
   }
   // The download is about to overwrite the incoming directory. The in-memory engine stores its data
   // outside that directory, so the old data has to be removed separately.
-  storage_.engine_disk().Remove(boot_->storage.directories->incoming_dir());
+  storage_.engine_disk().Remove(volatile_state_->storage.directories->incoming_dir());
 
   Node& peer = NodeOf(sender);
   return StartSnapshotTransfer(
       {world_, network_, options_.snapshot, peer.snapshot_random_, sender, peer.process_, id(),
-       process_, [&peer] { return peer.HasJoined() ? peer.boot_->snapshots.get() : nullptr; },
+       process_,
+       [&peer] { return peer.HasJoined() ? peer.volatile_state_->snapshots.get() : nullptr; },
        [&peer] { peer.RunSnapshotHook(SnapshotStage::kSent); }},
       request, std::move(on_ready));
 }

@@ -1,4 +1,5 @@
-// Client request handling for the simulated node.
+// Client request handling for the simulated node. The IsInjected() branches are deliberate bugs
+// that verify that the simulator's checks catch them (see "Injected bugs" in docs/testing.md).
 #include <utility>
 
 #include "services/kv/command/command.h"
@@ -59,9 +60,9 @@ void Node::Read(const kv::RangeRequest& request, kv::Revision min_revision, Read
   }
   if (IsInjected(Bug::kIgnoreMinRevision)) min_revision = 0;
   PendingRead read{request, min_revision, std::move(done), nullptr};
-  if (IsInjected(Bug::kReadOldView)) read.view = boot_->storage.state->View();
+  if (IsInjected(Bug::kReadOldView)) read.view = volatile_state_->storage.state->View();
   const bool is_behind =
-      min_revision > 0 && boot_->storage.state->View()->revision() < min_revision;
+      min_revision > 0 && volatile_state_->storage.state->View()->revision() < min_revision;
   if ((request.serializable && !is_behind) || ShouldSkipReadQuorum()) {
     ServeRead(read);
     return;
@@ -77,10 +78,11 @@ void Node::Read(const kv::RangeRequest& request, kv::Revision min_revision, Read
 void Node::QueryLease(const cluster::LeaseQuery& query, absl::Duration timeout,
                       cluster::LeaseResultCallback done) {
   if (!HasJoined() || paused()) return done({});
-  boot_->member->QueryLease(query, clock_.Monotonic() + timeout,
-                            [this, query, done = std::move(done)](cluster::LeaseOutcome outcome) {
-                              done(RecordRenewal(query, outcome.result));
-                            });
+  volatile_state_->member->QueryLease(
+      query, clock_.Monotonic() + timeout,
+      [this, query, done = std::move(done)](cluster::LeaseOutcome outcome) {
+        done(RecordRenewal(query, outcome.result));
+      });
 }
 
 cluster::LeaseResult Node::RecordRenewal(const cluster::LeaseQuery& query,
@@ -98,7 +100,7 @@ void Node::RequestLock(const api::CandidateRange& candidates, const kv::KeyValue
   const auto check_lock = [this, candidates, own_key, on_granted](group::Failure failure) {
     if (failure != group::Failure::kNone) return;
     auto [exists, predecessor] =
-        api::FindQueuePosition(*boot_->storage.state->View(), candidates, own_key, {[] {
+        api::FindQueuePosition(*volatile_state_->storage.state->View(), candidates, own_key, {[] {
           return false;
         }}).response;
     if (IsInjected(Bug::kLockWithoutSession)) exists = true;
@@ -111,13 +113,13 @@ void Node::RequestLock(const api::CandidateRange& candidates, const kv::KeyValue
 }
 
 void Node::ChangeMembers(cluster::MemberChange change, cluster::MemberChangeCallback done) {
-  boot_->member->ChangeMembers(std::move(change), clock_.Monotonic() + request_timeout_,
-                               std::move(done));
+  volatile_state_->member->ChangeMembers(std::move(change), clock_.Monotonic() + request_timeout_,
+                                         std::move(done));
 }
 
 void Node::ProposeConfiguration(paxos::Configuration next) {
   if (!HasJoined()) return;
-  const paxos::ConfigurationChange change{boot_->core->status().configuration_slot,
+  const paxos::ConfigurationChange change{volatile_state_->core->status().configuration_slot,
                                           std::move(next)};
   const auto command = replica_group().Propose(paxos::CommandKind::kConfiguration, change.Encode(),
                                                clock_.Monotonic() + request_timeout_,
@@ -126,18 +128,18 @@ void Node::ProposeConfiguration(paxos::Configuration next) {
 }
 
 bool Node::TransferLeadership(NodeId to) {
-  if (!HasJoined() || boot_->core->status().role != paxos::Role::kLeader) return false;
-  boot_->member->MoveLeader(to, clock_.Monotonic() + request_timeout_,
-                            [](cluster::TransferOutcome) {});
+  if (!HasJoined() || volatile_state_->core->status().role != paxos::Role::kLeader) return false;
+  volatile_state_->member->MoveLeader(to, clock_.Monotonic() + request_timeout_,
+                                      [](cluster::TransferOutcome) {});
   return true;
 }
 
 std::vector<paxos::MemberProgress> Node::Progress() const {
-  return HasJoined() ? boot_->core->progress() : std::vector<paxos::MemberProgress>();
+  return HasJoined() ? volatile_state_->core->progress() : std::vector<paxos::MemberProgress>();
 }
 
 void Node::ServeRead(const PendingRead& read) {
-  const auto view = read.view != nullptr ? read.view : boot_->storage.state->View();
+  const auto view = read.view != nullptr ? read.view : volatile_state_->storage.state->View();
   auto result = view->Range(read.request);
   if (view->revision() < read.min_revision) {
     read.done({Outcome::kRejected, {}, 0});
@@ -147,7 +149,7 @@ void Node::ServeRead(const PendingRead& read) {
     world_.coverage.Hit(CoveragePoint::kCompactedReadRejected);
     if (IsInjected(Bug::kReadCompactedRevision)) result.error = kv::Error::kNone;
   }
-  if (!read.request.serializable && boot_->core->status().role != paxos::Role::kLeader) {
+  if (!read.request.serializable && volatile_state_->core->status().role != paxos::Role::kLeader) {
     world_.coverage.Hit(CoveragePoint::kReadByFollower);
   }
   read.done({Outcome::kOk, std::move(result.response), view->revision(), result.error});

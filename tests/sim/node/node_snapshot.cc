@@ -1,6 +1,6 @@
 // Snapshot handling for the simulated node. The production snapshot receiver does the work, one
 // step at a time. The code in this file simulates the disk latency of each step, injects faults
-// between steps, and reports each installed snapshot to the observer.
+// between steps, and reports each installed snapshot to the observer, which checks the invariants.
 #include <utility>
 
 #include "absl/strings/match.h"
@@ -17,7 +17,7 @@ std::string SnapshotsDir() {
 }  // namespace
 
 void Node::StartSnapshotStore() {
-  boot_->snapshots = std::make_unique<group::SnapshotStore>(
+  volatile_state_->snapshots = std::make_unique<group::SnapshotStore>(
       group::SnapshotStore::Options{SnapshotsDir(), kCluster, options_.snapshot.chunk_bytes,
                                     options_.snapshot.idle_timeout, options_.snapshot.idle_timeout},
       &storage_.disk(),
@@ -30,17 +30,17 @@ void Node::StartSnapshotStore() {
 }
 
 void Node::RemoveIdleSnapshots() {
-  boot_->snapshots->RemoveIdle();
+  volatile_state_->snapshots->RemoveIdle();
   process_.After(options_.snapshot.idle_timeout / 4, [this] { RemoveIdleSnapshots(); });
 }
 
 void Node::BeforeSnapshotStep() {
-  InstallProgress& install = boot_->install;
+  InstallProgress& install = volatile_state_->install;
   if (std::exchange(install.is_syncing, false)) storage_.disk().Settle();
   install.step = snapshot_step();
   if (install.step != SnapshotStep::kVerify && install.step != SnapshotStep::kReplaceState) return;
 
-  const Slot slot = boot_->storage.directories->incoming()->descriptor.slot;
+  const Slot slot = volatile_state_->storage.directories->incoming()->descriptor.slot;
   if (install.step == SnapshotStep::kVerify) {
     world_.Record(id(), "fetched", {{"slot", slot.value()}});
     if (applied() >= slot) world_.coverage.Hit(CoveragePoint::kSnapshotObsolete);
@@ -52,15 +52,15 @@ void Node::BeforeSnapshotStep() {
   observer_.OnDurableState(id(), slot);
   installed_snapshot_slot_ = slot;
   // Simulate a read that keeps using the old state for a while.
-  install.old_state = boot_->storage.state->Get();
+  install.old_state = volatile_state_->storage.state->Get();
   process_.After(DrawDuration(snapshot_random_, options_.snapshot.read_drain_time),
-                 [this] { boot_->install.old_state.reset(); });
+                 [this] { volatile_state_->install.old_state.reset(); });
 }
 
 absl::Duration Node::AfterSnapshotStep() {
-  const SnapshotStep previous_step = boot_->install.step;
+  const SnapshotStep previous_step = volatile_state_->install.step;
   const SnapshotStep next_step = snapshot_step();
-  if (next_step == SnapshotStep::kIdle) boot_->install.num_streams_opened = 0;
+  if (next_step == SnapshotStep::kIdle) volatile_state_->install.num_streams_opened = 0;
   if (previous_step == SnapshotStep::kDownload && next_step == SnapshotStep::kVerify) {
     return StartSnapshotSync(SnapshotStage::kDownloaded);
   }
@@ -76,7 +76,7 @@ absl::Duration Node::StartSnapshotSync(SnapshotStage stage) {
       DrawDuration(snapshot_random_, options_.sync_latency * disk_slowdown_);
   process_.After(latency / 2, [this, stage] { RunSnapshotHook(stage); });
   if (IsInjected(Bug::kInstallSnapshotBeforeSync)) return absl::ZeroDuration();
-  boot_->install.is_syncing = true;
+  volatile_state_->install.is_syncing = true;
   return latency;
 }
 
@@ -96,17 +96,18 @@ std::string Node::CorruptState(Damage damage, Random random) {
 }
 
 std::string Node::CorruptSnapshot(SnapshotStage stage, Damage damage, Random random) {
-  const storage::StateDirectories& directories = *boot_->storage.directories;
+  const storage::StateDirectories& directories = *volatile_state_->storage.directories;
   std::string dir = directories.incoming_dir();
   if (stage == SnapshotStage::kSent) dir = SnapshotsDir();
   if (stage == SnapshotStage::kSwapped) dir = directories.active_dir();
   return storage_.disk().CorruptUnder(damage, dir, random);
 }
 
-// Checks that the log has been truncated up to and including the slot of the installed snapshot.
+// Checks invariant S1 (docs/testing.md): the log has been truncated up to and including the slot of
+// the installed snapshot.
 void Node::CheckLogTruncation() {
-  const Slot truncated_through = boot_->storage.log->State().truncated_through;
-  if (boot_->storage.state->Get()->machine->applied() >= installed_snapshot_slot_ &&
+  const Slot truncated_through = volatile_state_->storage.log->State().truncated_through;
+  if (volatile_state_->storage.state->Get()->machine->applied() >= installed_snapshot_slot_ &&
       truncated_through < installed_snapshot_slot_) {
     world_.verdict.Fail(Concat("S1: node ", id(), " has installed a snapshot at slot ",
                                installed_snapshot_slot_,

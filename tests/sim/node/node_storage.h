@@ -53,7 +53,7 @@ class NodeStorage final : private cluster::StateStore {
   };
 
   // `coverage` must outlive this object. `hooks` is passed to every ObservedMachine, and
-  // `map_truncation_slot` to every ObservedLog.
+  // `map_truncation_slot` to every ObservedLog (see observed_log.h).
   NodeStorage(Options options, Random random, Coverage& coverage, ObservedMachine::Hooks hooks,
               std::function<Slot(Slot)> map_truncation_slot);
 
@@ -79,7 +79,7 @@ class NodeStorage final : private cluster::StateStore {
   bool ConsumeStateLostFlag() { return std::exchange(state_lost_, false); }
 
   Disk& disk() { return disk_; }
-  // Used to implement injected bugs.
+  // Returns the durable data of the in-memory engine. Used to implement injected bugs.
   storage::MemoryDisk& engine_disk() { return *engine_disk_; }
 
  private:

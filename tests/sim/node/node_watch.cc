@@ -16,46 +16,46 @@ watch::Hub Node::MakeWatchHub() {
 }
 
 kv::Revision Node::Watch(watch::Stream* stream, kv::Revision start_revision) {
-  const kv::Revision current_revision = boot_->storage.state->View()->revision();
+  const kv::Revision current_revision = volatile_state_->storage.state->View()->revision();
   if (IsInjected(Bug::kWatchSkipsFirstRevision) && start_revision > 0) ++start_revision;
   if (IsInjected(Bug::kWatchStartsOneRevisionEarly) && start_revision > 1) --start_revision;
-  boot_->watch_hub.Create(stream,
-                          {.key = std::string(1, '\0'),
-                           .range_end = std::string(1, '\0'),
-                           .start_revision = start_revision},
-                          current_revision);
+  volatile_state_->watch_hub.Create(stream,
+                                    {.key = std::string(1, '\0'),
+                                     .range_end = std::string(1, '\0'),
+                                     .start_revision = start_revision},
+                                    current_revision);
   WakeWatchHub();
   return current_revision;
 }
 
 void Node::Unwatch(watch::Stream* stream) {
-  if (boot_) boot_->watch_hub.Close(stream);
+  if (volatile_state_) volatile_state_->watch_hub.Close(stream);
 }
 
 void Node::ResumeWatch(watch::Stream* stream) {
-  boot_->watch_hub.Resume(stream);
+  volatile_state_->watch_hub.Resume(stream);
   WakeWatchHub();
 }
 
 void Node::RequestWatchProgress(watch::Stream* stream) {
   if (IsInjected(Bug::kProgressAheadOfEvents)) {
-    return stream->OnProgress(nullptr, boot_->storage.state->View()->revision());
+    return stream->OnProgress(nullptr, volatile_state_->storage.state->View()->revision());
   }
-  boot_->watch_hub.RequestProgress(stream);
+  volatile_state_->watch_hub.RequestProgress(stream);
   WakeWatchHub();
 }
 
 void Node::OnApplied() {
   if (IsInjected(Bug::kForgetDedupHorizon)) ForgetDedupHorizon();
-  if (boot_->watch_hub.size() > 0) WakeWatchHub();
+  if (volatile_state_->watch_hub.size() > 0) WakeWatchHub();
 }
 
 void Node::WakeWatchHub() {
-  if (std::exchange(boot_->is_watch_hub_scheduled, true)) return;
+  if (std::exchange(volatile_state_->is_watch_hub_scheduled, true)) return;
   process_.After(DrawDuration(watch_random_, options_.apply_latency), [this] {
-    boot_->is_watch_hub_scheduled = false;
-    if (boot_->watch_hub.size() == 0) return;
-    const auto result = boot_->watch_hub.RunOnce(*boot_->storage.state->View());
+    volatile_state_->is_watch_hub_scheduled = false;
+    if (volatile_state_->watch_hub.size() == 0) return;
+    const auto result = volatile_state_->watch_hub.RunOnce(*volatile_state_->storage.state->View());
     if (result == watch::Hub::RunResult::kMore) WakeWatchHub();
   });
 }

@@ -7,10 +7,10 @@ namespace synod::sim {
 namespace {
 
 template <class T>
-void Prepend(std::vector<T>& target, std::vector<T>& prefix) {
-  target.insert(target.begin(), std::make_move_iterator(prefix.begin()),
-                std::make_move_iterator(prefix.end()));
-  prefix.clear();
+void Prepend(std::vector<T>& target, std::vector<T>& source) {
+  target.insert(target.begin(), std::make_move_iterator(source.begin()),
+                std::make_move_iterator(source.end()));
+  source.clear();
 }
 
 }  // namespace

@@ -24,7 +24,7 @@ class ObservedCore final : public testing::ForwardingReplica {
  public:
   struct Identity {
     NodeId node;
-    uint64_t boot_id = 0;
+    uint64_t boot_id = 0;  // Changes on every restart of the node.
     int election_ticks = 0;
     Bug bug = Bug::kNone;
   };
@@ -50,7 +50,7 @@ class ObservedCore final : public testing::ForwardingReplica {
   bool IsInjected(Bug bug) const { return identity_.bug == bug; }
   void ReportStatus(const paxos::ReplicaStatus& status);
 
-  // Bug injection (core_bugs.cc).
+  // Bug injection (core_bugs.cc). A revocation is a command that revokes a lease.
   static void StripBallotFromRevocation(paxos::Command& command);
   static void StripGrantIdFromRevocation(paxos::Command& command);
   void InjectReadyBugs(paxos::Ready& ready);

@@ -63,7 +63,7 @@ enum class CoveragePoint {
   kSnapshotObsolete,           // The node catches up while it is fetching a snapshot.
   kCrashBeforeTruncation,      // A crash after a download, but before log truncation.
   kCrashBeforeSwap,            // A crash after log truncation, but before the state is replaced.
-  kFetchFailed,
+  kFetchFailed,                // An attempt to fetch a snapshot fails.
   kStateCorrupted,             // A corrupt state directory is replaced with an empty one.
   kStateControlFileCorrupted,  // The file that names the active state directory is corrupt.
   kLostVotesInKnownSlots,      // Recovery finds that votes were lost and knows their slots.
@@ -71,7 +71,7 @@ enum class CoveragePoint {
   kLogRepaired,                // A node repairs its log and stops reporting lost votes.
   kLostVotesInPromise,         // A promise reports lost votes.
   kWipedNodeStopped,
-  kStateEngineLost,
+  kStateEngineLost,  // A node's key-value state is erased, but its log is kept.
   kApplyStalled,
   // Clients.
   kClientTimedOut,

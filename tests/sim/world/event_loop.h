@@ -35,7 +35,8 @@ class EventLoop {
   // same time run first.
   void After(absl::Duration delay, Action action) { Schedule(delay, nullptr, 0, action); }
   // Like the overload above, but calls owner.Run(boot_id, action) instead of running `action`
-  // directly. The loop does not interpret `boot_id`. `owner` must outlive the simulation run.
+  // directly. `boot_id` lets the owner recognize actions that were scheduled before it restarted;
+  // the loop does not interpret it. `owner` must outlive the simulation run.
   void After(absl::Duration delay, Owner& owner, uint64_t boot_id, Action action) {
     Schedule(delay, &owner, boot_id, action);
   }

@@ -55,7 +55,7 @@ void TraceMessage(World& world, NodeId node, absl::string_view event,
                 {"from", message.from.value()},
                 {"to", message.to.value()},
                 {"round", ballot.round},
-                {"of", ballot.node.value()},
+                {"of", ballot.node.value()},  // The node that owns the ballot.
                 {"slot", SlotOf(message.body).value()}},
                text);
 }

@@ -31,19 +31,19 @@ class Workers::Worker final : public group::Worker {
     const absl::Duration run_time = std::max(now + delay, busy_until_);
     if (run_time >= next_run_time_) return;
     next_run_time_ = run_time;
-    if (run_time == latest_event_time_) {
-      next_event_id_ = latest_event_id_;
+    if (run_time == furthest_event_time_) {
+      next_event_id_ = furthest_event_id_;
       return;
     }
     const uint32_t event_id = ++num_events_;
     next_event_id_ = event_id;
-    if (run_time > latest_event_time_) {
-      latest_event_time_ = run_time;
-      latest_event_id_ = event_id;
+    if (run_time > furthest_event_time_) {
+      furthest_event_time_ = run_time;
+      furthest_event_id_ = event_id;
     }
     // The closure is small enough to avoid a heap allocation.
     workers_.process_.After(run_time - now, [this, event_id] {
-      if (event_id == latest_event_id_) latest_event_time_ = -absl::InfiniteDuration();
+      if (event_id == furthest_event_id_) furthest_event_time_ = -absl::InfiniteDuration();
       if (event_id == next_event_id_) RunCallback();
     });
   }
@@ -73,10 +73,10 @@ class Workers::Worker final : public group::Worker {
   group::RunOnceFn callback_;
   absl::Duration next_run_time_ = absl::InfiniteDuration();  // Start time of the next iteration.
   // Due time of the scheduled event that fires last, even if its iteration has been replaced.
-  absl::Duration latest_event_time_ = -absl::InfiniteDuration();
-  uint32_t num_events_ = 0;     // Number of events scheduled so far.
-  uint32_t next_event_id_ = 0;  // ID of the event that starts the next iteration.
-  uint32_t latest_event_id_ = 0;
+  absl::Duration furthest_event_time_ = -absl::InfiniteDuration();
+  uint32_t num_events_ = 0;         // Number of events scheduled so far.
+  uint32_t next_event_id_ = 0;      // ID of the event that starts the next iteration.
+  uint32_t furthest_event_id_ = 0;  // ID of the scheduled event that fires last.
   absl::Duration busy_until_ = -absl::InfiniteDuration();
 };
 

@@ -41,6 +41,8 @@ std::string PickLogFile(const DiskImage& image, Damage damage, const std::string
 }
 
 // Returns true if the other copy of the manifest is intact and would survive a crash.
+// disk.visible() is the image that reads see, and disk.durable() is the image that survives a
+// crash.
 bool MayCorruptManifestCopy(const DiskState& disk, const std::string& path) {
   const auto other_copy = disk.visible().names.find(OtherManifestCopy(path));
   return other_copy != disk.visible().names.end() &&

@@ -53,7 +53,7 @@ void DiskState::Issue(DiskOperation operation) {
   }
   visible_.Apply(operation);
   in_flight_.push_back(std::move(operation));
-  if (!options_.asynchronous) Settle();
+  if (!options_.asynchronous) Settle();  // See disk_state.h for "in flight" and "settled".
 }
 
 void DiskState::Settle() {

@@ -1,5 +1,6 @@
-// The durability model of FaultEnv. It tracks the files that a process sees, the files that are
-// certain to survive a power loss, and the operations that are visible but not yet durable.
+// The durability model of FaultEnv, the fault-injecting file system for tests. It tracks the files
+// that a process sees, the files that are certain to survive a power loss, and the operations that
+// are visible but not yet durable.
 //
 // A write or a directory change is visible as soon as it is issued. It then goes through three
 // stages:

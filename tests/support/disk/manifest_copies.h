@@ -16,7 +16,7 @@ bool IsManifestCopy(const std::string& path);
 // Returns the path of the other copy. `path` must name a manifest copy.
 std::string OtherManifestCopy(std::string path);
 
-// Returns true if the manifest copy at `path` has been written and has no faults.
+// Returns true if the manifest copy at `path` has been written and is undamaged.
 bool IsIntactManifestCopy(const DiskImage& image, const std::string& path);
 
 // Returns true if `file` is the only intact copy of a manifest.

@@ -98,7 +98,7 @@ class RawPeer {
   int ping_count() const { return ping_count_; }
   int ping_ack_count() const { return ping_ack_count_; }
   bool has_received_settings() const { return settings_received_; }
-  bool ack_pings = true;
+  bool ack_pings = true;                // If false, incoming PINGs go unanswered.
   std::set<int32_t> responded_streams;  // Streams that the test has responded to.
   // Returns the bytes received while `parse_frames` was false.
   const std::string& raw_input() const { return raw_input_; }
@@ -109,7 +109,7 @@ class RawPeer {
     std::string bytes;
     bool end = false;
     Headers trailers;
-    bool deferred = false;
+    bool deferred = false;  // nghttp2 is waiting for more body data.
   };
   struct Callbacks;
 

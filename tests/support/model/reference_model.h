@@ -4,8 +4,8 @@
 // encoding.
 //
 // The model covers ranges, puts, deletes, transactions, compactions, alarms, leases and request
-// IDs. It does not cover authentication, sessions, size limits or the remaining TTLs of leases.
-// Requests must be valid (services/kv/command/validate.h).
+// IDs. It does not cover authentication, deduplication sessions, size limits or the remaining TTLs
+// of leases. Requests must be valid (services/kv/command/validate.h).
 //
 // This class is a thread-compatible value type. Copying it and calling digest() must stay cheap,
 // because the linearizability checker does both at every step of its search.

@@ -6,7 +6,7 @@
 namespace synod::kv {
 
 RequestIdModel::Key RequestIdModel::KeyOf(const std::string& request_id) {
-  return {std::stoll(request_id), request_id};
+  return {std::stoll(request_id), request_id};  // A request ID starts with a revision.
 }
 
 std::optional<Result> RequestIdModel::Find(const std::string& request_id, Revision revision) const {

@@ -44,7 +44,7 @@ struct Relay {
   int server_fd = -1;
   RelayBuffer to_server;
   RelayBuffer to_client;
-  bool frozen = false;
+  bool frozen = false;  // If true, the sockets stay open but no data is forwarded.
 };
 
 // Reads available data into `buffer`. Returns false if the connection is closed or broken.

@@ -114,7 +114,7 @@ ProcessResult RunToCompletion(const Command& command, absl::Duration timeout) {
 std::string FindProgram(const std::string& name) {
   const char* path = getenv("PATH");
   std::vector<std::string> search_path = absl::StrSplit(path == nullptr ? "" : path, ':');
-  search_path.push_back(SYNOD_SOURCE_DIR "/build/peers/usr/bin");
+  search_path.push_back(SYNOD_SOURCE_DIR "/build/third_party/usr/bin");  // Third-party programs.
   for (const std::string& directory : search_path) {
     const std::string candidate = absl::StrCat(directory, "/", name);
     if (access(candidate.c_str(), X_OK) == 0) return candidate;

@@ -104,12 +104,11 @@ TEST_F(AbandonedReadsTest, CancellationStopsScan) {
     second_call.context.TryCancel();
     second_call.done.get_future().wait();
     // The client observes the cancellation before the server does.
-    EXPECT_TRUE(
-        testing::Await(absl::Seconds(20), [&] { return harness.node.ranges_waiting() == 0; }));
+    EXPECT_TRUE(testing::Await(absl::Seconds(20), [&] { return harness.node.ranges_held() == 0; }));
   }
 }
 
-TEST_F(AbandonedReadsTest, ScanStopsAtDeadline) {
+TEST_F(AbandonedReadsTest, ScanStopsAtClientDeadline) {
   harness.node.HoldRanges(true);
   EXPECT_EQ(Text(StartRange(/*serializable=*/false, absl::Seconds(1)).done.get_future().get()),
             "14 etcdserver: request timed out");

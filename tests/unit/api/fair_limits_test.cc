@@ -114,12 +114,12 @@ TEST_F(FairLimitsTest, BackupLimitIsSharedFairlyAmongAuthorizedUsers) {
     for (int i = 0; i < 4; ++i) unauthorized_client.Start(Method::kSnapshot, "", /*end=*/false);
     ASSERT_TRUE(test::SyncWithServer(unauthorized_client.peer()));
   }
-  const test::RawOptions stalling_options{.auto_window_update = false};
+  const test::RawOptions slow_reader_options{.auto_window_update = false};
   for (int i = 0; i < 3; ++i)
-    EXPECT_EQ(StartBackup(NewClient("admin", stalling_options)), "started");
-  EXPECT_THAT(StartBackup(NewClient("admin", stalling_options)),
+    EXPECT_EQ(StartBackup(NewClient("admin", slow_reader_options)), "started");
+  EXPECT_THAT(StartBackup(NewClient("admin", slow_reader_options)),
               StartsWith("8 synod: too many backups"));
-  EXPECT_EQ(StartBackup(NewClient("root", stalling_options)), "started");
+  EXPECT_EQ(StartBackup(NewClient("root", slow_reader_options)), "started");
 }
 
 TEST_F(FairLimitsTest, OneUserCannotExhaustLongLivedCallLimit) {

@@ -30,7 +30,7 @@ std::string CompressedFrame(const std::string& message) {
                      reinterpret_cast<const Bytef*>(message.data()), message.size()),
             Z_OK);
   std::string frame = WithGrpcPrefix(compressed_bytes.substr(0, size));
-  frame[0] = 1;
+  frame[0] = 1;  // Set gRPC's compressed flag.
   return frame;
 }
 
@@ -41,8 +41,8 @@ class HostileRequestsTest : public AuthFixture {
     return client.Start(method, frames, /*end=*/false, {{"grpc-encoding", "deflate"}});
   }
 
-  const std::string empty_compare_{"\x0a\x00", 2};
-  const std::string unknown_field_{"\x7a\x00", 2};
+  const std::string empty_compare_{"\x0a\x00", 2};  // Field 1 (TxnRequest.compare), length 0.
+  const std::string unknown_field_{"\x7a\x00", 2};  // Field 15, length 0.
 };
 
 TEST_F(HostileRequestsTest, RejectsTxnWithTooManyComparesBeforeParsing) {

@@ -29,7 +29,7 @@ using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
 enum class Effect {
-  kNone,    // Returns no stored data (health checks, reflection, WatchView without members).
+  kNone,    // Reveals no stored data (health checks, reflection, an anonymous WatchView).
   kLogin,   // Available to anonymous clients.
   kRead,    // The permission check may use local, possibly stale state.
   kChange,  // The permission check must use up-to-date (linearizable) state.
@@ -197,7 +197,7 @@ TEST_F(MethodAccessTest, LaggingMemberRejectsAnonymousChangesAfterAuthEnable) {
   });
 }
 
-TEST_F(MethodAccessTest, LaggingMemberRejectsChangesByDeletedUser) {
+TEST_F(MethodAccessTest, LaggingMemberRejectsChangesFromDeletedUser) {
   ServeWithAuth();
   ForEachCase([&](const AccessCase& test_case, bool use_json) {
     if (test_case.effect != Effect::kChange) return;

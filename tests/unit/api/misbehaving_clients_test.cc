@@ -60,7 +60,7 @@ class MisbehavingClientsTest : public ::testing::Test {
     return RawPeer::Connect(harness_->server->ports().at(0), std::move(options));
   }
   // Opens a connection for sending and receiving raw bytes.
-  std::unique_ptr<RawPeer> ConnectRaw() {
+  std::unique_ptr<RawPeer> ConnectWithoutParsing() {
     auto client = Connect();
     client->parse_frames = false;
     return client;
@@ -87,7 +87,7 @@ class MisbehavingClientsTest : public ::testing::Test {
   // connection. Returns all bytes received from the server.
   std::string FloodUntilClosed(const std::string& prefix,
                                const std::function<std::string()>& next_frames) {
-    const auto client = ConnectRaw();
+    const auto client = ConnectWithoutParsing();
     client->WriteRaw(test::ClientPreface() + prefix);
     for (int i = 0; i < 1000 && !client->closed(); ++i) {
       client->WriteRaw(next_frames());
@@ -115,8 +115,8 @@ class MisbehavingClientsTest : public ::testing::Test {
 };
 
 TEST_F(MisbehavingClientsTest, ClosesConnectionThatSendsNoPreface) {
-  const auto silent_client = ConnectRaw();
-  const auto partial_preface_client = ConnectRaw();
+  const auto silent_client = ConnectWithoutParsing();
+  const auto partial_preface_client = ConnectWithoutParsing();
   partial_preface_client->WriteRaw("PRI * HTTP/2.0\r\n");
   AdvanceAndCheckServing(absl::ZeroDuration());  // Lets the server accept both connections.
   AdvanceAndCheckServing(absl::Seconds(9));
@@ -159,7 +159,7 @@ TEST_F(MisbehavingClientsTest, SendsGoawayIfHttp2HeadersArriveTooSlowly) {
 }
 
 TEST_F(MisbehavingClientsTest, Returns408IfHttp1HeadersArriveTooSlowly) {
-  const auto client = ConnectRaw();
+  const auto client = ConnectWithoutParsing();
   client->WriteRaw("GET /health HTTP/1.1\r\n");
   for (int i = 0; i < 10; ++i) {
     client->WriteRaw("x");
@@ -247,9 +247,9 @@ TEST_F(MisbehavingClientsTest, CleansUpAfterAbruptDisconnect) {
 }
 
 // A group of sockets that each send `payload` and then stay idle.
-class ConnectionGroup {
+class IdleSockets {
  public:
-  ConnectionGroup(uint16_t port, size_t count, absl::string_view payload) {
+  IdleSockets(uint16_t port, size_t count, absl::string_view payload) {
     sockaddr_in address{};
     address.sin_family = AF_INET;
     address.sin_port = htons(port);
@@ -261,7 +261,7 @@ class ConnectionGroup {
       sockets_.push_back(fd);
     }
   }
-  ~ConnectionGroup() {
+  ~IdleSockets() {
     for (const int fd : sockets_) close(fd);
   }
 
@@ -296,12 +296,12 @@ TEST_F(MisbehavingClientsTest, IdleConnectionsUseLittleMemory) {
   const size_t count = MaxTestConnections();
   const uint16_t port = harness_->server->ports().at(0);
   const size_t heap_bytes_before = mallinfo2().uordblks;
-  const ConnectionGroup idle_connections(port, count, test::ClientPreface());
+  const IdleSockets idle_connections(port, count, test::ClientPreface());
   idle_connections.AwaitResponses();
   EXPECT_LT(mallinfo2().uordblks - heap_bytes_before, count * kMaxBytesPerConnection);
   for (int i = 0; i < 3; ++i) AdvanceAndCheckServing(absl::Minutes(1));
 
-  const ConnectionGroup silent_connections(port, count / 2, "");
+  const IdleSockets silent_connections(port, count / 2, "");
   ASSERT_TRUE(SyncWithServer(*Connect())) << "the server must still accept new connections";
   AdvanceAndCheckServing(absl::Seconds(11));
   silent_connections.AwaitClosed();

@@ -25,7 +25,7 @@ TEST(ReadGateTest, OneClientCannotExhaustPendingReadLimit) {
   };
 
   while (try_add_read(1)) continue;
-  EXPECT_GT(num_pending_reads, ReadGate::kMaxUnchargedReads);
+  EXPECT_GT(num_pending_reads, ReadGate::kMaxUnchargedReads);  // Reads exempt from client quotas.
   EXPECT_TRUE(try_add_read(2));
   loop.Post([] {});  // Wakes the loop for its first iteration.
   loop.Run();

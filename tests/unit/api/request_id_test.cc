@@ -1,5 +1,7 @@
 // Tests how the API handles request IDs: which requests count as retries, and which requests are
-// written to the Paxos log.
+// written to the Paxos log. A request ID has the form "REVISION/NAME" (see
+// services/kv/dedup/table.h). Errors are compared as "CODE message", where CODE is the numeric gRPC
+// status code.
 #include <gtest/gtest.h>
 
 #include <memory>
@@ -108,8 +110,8 @@ TEST_F(ApiRequestIdTest, RetriedLeaseGrantCannotChangeLeaseId) {
     request.set_ttl(60);
     return Send(*lease_, &pb::Lease::Stub::LeaseGrant, id, request, &response);
   };
-  EXPECT_EQ(grant_lease("1/chosen", 666), "OK");
-  EXPECT_EQ(grant_lease("1/chosen", 777), kIdInUseError);
+  EXPECT_EQ(grant_lease("1/explicit", 666), "OK");
+  EXPECT_EQ(grant_lease("1/explicit", 777), kIdInUseError);
   EXPECT_EQ(grant_lease("1/generated", 0), "OK");
   const int64_t generated_id = response.id();
   EXPECT_EQ(grant_lease("1/generated", 0), "OK");

@@ -41,7 +41,7 @@ class WriteQueueTest : public ::testing::Test {
 
   static constexpr absl::Duration kTimeout = absl::Seconds(7);
 
-  WriteQueue queue_{100};
+  WriteQueue queue_{100};  // Holds at most 100 waiting writes.
   absl::Duration now_ = absl::Hours(1);
 };
 
@@ -72,15 +72,15 @@ TEST_F(WriteQueueTest, ServesClientsRoundRobinWhenTotalCostLimitIsReached) {
 }
 
 TEST_F(WriteQueueTest, UserCannotStartMoreWritesByForgingClientIds) {
-  const auto forged_client = [](uint64_t name) { return ClientId{1, 1, name, name}; };
-  for (uint64_t name = 1; name <= 4; ++name) Add(forged_client(name));
+  const auto forged_client = [](uint64_t fake_id) { return ClientId{1, 1, fake_id, fake_id}; };
+  for (uint64_t fake_id = 1; fake_id <= 4; ++fake_id) Add(forged_client(fake_id));
   EXPECT_THAT(StartReadyWrites(), SizeIs(4));
-  for (uint64_t name = 5; name <= 40; ++name) {
-    Add(forged_client(name));
-    if (name == 20) Add(2);
+  for (uint64_t fake_id = 5; fake_id <= 40; ++fake_id) {
+    Add(forged_client(fake_id));
+    if (fake_id == 20) Add(2);
   }
-  for (uint64_t name = 1; name <= 2; ++name) {
-    queue_.Finish({forged_client(name), kv::kMaxApplyCost}, absl::ZeroDuration(), now_);
+  for (uint64_t fake_id = 1; fake_id <= 2; ++fake_id) {
+    queue_.Finish({forged_client(fake_id), kv::kMaxApplyCost}, absl::ZeroDuration(), now_);
   }
   EXPECT_THAT(StartReadyWrites(), UnorderedElementsAre(1, 2));
 }
@@ -100,7 +100,7 @@ TEST_F(WriteQueueTest, CheapWritesDoNotStarveExpensiveWrite) {
 TEST_F(WriteQueueTest, PausesOnlyTheClientWhoseWriteWasSlowToApply) {
   Add(1);
   StartReadyWrites();
-  Finish(1, absl::Milliseconds(110));
+  Finish(1, absl::Milliseconds(110));  // 100 ms longer than expected, so the pause is 300 ms.
   Add(1);
   Add(2);
   now_ += absl::Milliseconds(299);
@@ -115,7 +115,7 @@ TEST_F(WriteQueueTest, ExpiresWaitingWritesAndRemovesIdleClients) {
   EXPECT_THAT(queue_.Poll(now_), IsEmpty());
   now_ += kTimeout;
   EXPECT_THAT(queue_.Poll(now_), SizeIs(2));
-  Finish(1, absl::Hours(1));
+  Finish(1, absl::Hours(1));  // Pauses the client, but the length of a pause is capped.
   EXPECT_FALSE(queue_.empty());
   queue_.Poll(now_ + absl::Seconds(3));
   EXPECT_TRUE(queue_.empty());

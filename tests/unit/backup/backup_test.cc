@@ -131,7 +131,7 @@ TEST_F(BackupTest, PreservesUsersAndRoles) {
 
 TEST_F(BackupTest, OmitsWritesMadeAfterBackup) {
   kv::Store store;
-  store.Put("a", std::string(10'000, 'x'));  // Large values are stored apart from their keys.
+  store.Put("a", std::string(10'000, 'x'));  // Large values are stored separately.
   const std::string file = CreateBackup(store);
   store.Put("a", "later");
   RestoredStore restored(file);

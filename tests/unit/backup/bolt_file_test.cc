@@ -23,7 +23,7 @@ using Records = std::map<std::string, std::string>;
 using Buckets = std::map<std::string, Records>;
 
 constexpr size_t kPageSize = BoltWriter::kPageBytes;
-constexpr size_t kFileHeaderBytes = 3 * kPageSize;
+constexpr size_t kFileHeaderBytes = 3 * kPageSize;  // Two meta pages and the freelist page.
 
 std::string Write(const Buckets& buckets) {
   std::string pages;

@@ -19,7 +19,7 @@ class ActiveCallTest : public ::testing::Test {
   ActiveCall StartCall(MethodClass method_class = kRead, absl::Duration now = kStartTime) {
     return ActiveCall(stats_, method_class, now);
   }
-  double EstimateMs(MethodClass method_class, absl::Duration now) {
+  double LatencyEstimateMs(MethodClass method_class, absl::Duration now) {
     const auto estimate = stats_->ForClass(method_class).latency.Estimate(now);
     return estimate ? absl::ToDoubleMilliseconds(*estimate) : -1;
   }
@@ -38,22 +38,22 @@ TEST_F(ActiveCallTest, TracksInFlightCallsByClass) {
   EXPECT_EQ(stats_->in_flight(), 1);
   EXPECT_EQ(stats_->calls_total.Sum(), 2);
   EXPECT_EQ(stats_->failures_total, 0);
-  EXPECT_NEAR(EstimateMs(kRead, kStartTime + absl::Milliseconds(2)), 2, 1e-3);
-  EXPECT_EQ(EstimateMs(kWrite, kStartTime), -1);
+  EXPECT_NEAR(LatencyEstimateMs(kRead, kStartTime + absl::Milliseconds(2)), 2, 1e-3);
+  EXPECT_EQ(LatencyEstimateMs(kWrite, kStartTime), -1);
 }
 
 TEST_F(ActiveCallTest, MeasuresLatencyToFirstResponseHeader) {
   ActiveCall call = StartCall();
   call.OnResponseStarted(kStartTime + absl::Milliseconds(4));
   call.Finish(CallResult::kCompleted, kStartTime + absl::Seconds(60));
-  EXPECT_NEAR(EstimateMs(kRead, kStartTime + absl::Milliseconds(4)), 4, 1e-3);
+  EXPECT_NEAR(LatencyEstimateMs(kRead, kStartTime + absl::Milliseconds(4)), 4, 1e-3);
   EXPECT_EQ(stats_->in_flight(), 0);
 }
 
 TEST_F(ActiveCallTest, SuccessResetsConsecutiveFailures) {
   for (int i = 0; i < 3; ++i) StartCall().Finish(CallResult::kFailed, kStartTime);
   EXPECT_EQ(stats_->consecutive_failures, 3);
-  EXPECT_GT(EstimateMs(kRead, kStartTime), 1000);
+  EXPECT_GT(LatencyEstimateMs(kRead, kStartTime), 1000);
   StartCall().Finish(CallResult::kCancelled, kStartTime);
   EXPECT_EQ(stats_->consecutive_failures, 3);
   StartCall().Finish(CallResult::kCompleted, kStartTime);
@@ -64,7 +64,7 @@ TEST_F(ActiveCallTest, SuccessResetsConsecutiveFailures) {
 TEST_F(ActiveCallTest, CancelingSlowCallRaisesLatencyEstimate) {
   StartCall().Finish(CallResult::kCompleted, kStartTime + absl::Milliseconds(1));
   StartCall().Finish(CallResult::kCancelled, kStartTime + absl::Seconds(1));
-  EXPECT_NEAR(EstimateMs(kRead, kStartTime + absl::Seconds(1)), 1000, 1);
+  EXPECT_NEAR(LatencyEstimateMs(kRead, kStartTime + absl::Seconds(1)), 1000, 1);
 }
 
 TEST_F(ActiveCallTest, CountsCallsStartedOnDifferentThreads) {

@@ -42,7 +42,7 @@ class Simulation {
     std::vector<double> counts(options_.servers.size());
     double total = 0;
     while (now_ < stop_time) {
-      EndCallsBefore(now_);
+      FinishCallsDueBy(now_);
       counts[StartCall()] += 1;
       total += 1;
       now_ += absl::Seconds(-std::log(1 - random_.NextDouble()) / options_.calls_per_second);
@@ -74,7 +74,7 @@ class Simulation {
     return index;
   }
 
-  void EndCallsBefore(absl::Duration now) {
+  void FinishCallsDueBy(absl::Duration now) {
     while (!in_flight_calls_.empty() && in_flight_calls_.top().end_time <= now) {
       in_flight_calls_.top().call->Finish(in_flight_calls_.top().result,
                                           in_flight_calls_.top().end_time);

@@ -54,7 +54,7 @@ TEST(PeakEwmaTest, ReadingEstimateDoesNotChangeIt) {
 TEST(PeakEwmaTest, FailureAddsPenalty) {
   PeakEwma latency;
   latency.ObserveFailure(absl::Microseconds(50), kFirstSampleTime);
-  EXPECT_NEAR(ToMs(latency.Estimate(kFirstSampleTime)), 1030, 1e-3);
+  EXPECT_NEAR(ToMs(latency.Estimate(kFirstSampleTime)), 1030, 1e-3);  // 30 ms minimum + 1 s.
   latency.ObserveFailure(absl::Milliseconds(500), kFirstSampleTime + absl::Milliseconds(1));
   EXPECT_NEAR(ToMs(latency.Estimate(kFirstSampleTime + absl::Milliseconds(1))), 1500, 1e-3);
 }

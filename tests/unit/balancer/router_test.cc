@@ -249,7 +249,7 @@ TEST_F(RouterTest, KeepsPolicyStateAcrossViewsAndAppliesNewPolicy) {
   for (int i = 0; i < 5; ++i) EXPECT_EQ(Pick({kRange}).backend->name, "a");
 }
 
-TEST(MinimumInUseTest, IsQuorumInClusterModeAndHalfInGenericMode) {
+TEST(MinActiveBackendsTest, IsQuorumInClusterModeAndHalfInGenericMode) {
   View view;
   const size_t expected_in_cluster_mode[] = {1, 2, 2, 3, 3};
   const size_t expected_in_generic_mode[] = {1, 1, 2, 2, 3};

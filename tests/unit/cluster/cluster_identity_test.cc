@@ -16,7 +16,8 @@ class ClusterIdentityTest : public ::testing::Test {
 
   // The node under test is member 1. An incarnation is an ID that a member's log receives when it
   // is created. In this cluster, member N has incarnation N. A second, foreign cluster uses the
-  // same member IDs, but its member N has incarnation 100 + N.
+  // same member IDs, but its member N has incarnation 100 + N. A PeerIdentity is written as
+  // {cluster UUID, the peer's incarnation, member 1's incarnation as known to the peer}.
   ClusterIdentity::Options BootstrapOptions(uint64_t member_count) const {
     ClusterIdentity::Options options{.incarnation = 1};
     for (uint64_t id = 1; id <= member_count; ++id) options.bootstrap_members.insert(NodeId(id));

@@ -100,7 +100,7 @@ class LessorTest : public ::testing::Test {
 
   static constexpr int64_t kUnknownLease = 9999;
 
-  uint64_t ballot_round_ = 0;
+  uint64_t ballot_round_ = 0;             // Round of the fake leader's latest ballot.
   size_t max_revocations_per_batch_ = 0;  // Counts only completed revocations.
   group::AppliedState state_{group::EmptyState()};
   group::GroupHarness group_{
@@ -236,7 +236,7 @@ TEST_F(LessorTest, InFlightCheckpointDoesNotAffectNewLeaseWithSameId) {
 
 TEST_F(LessorTest, RenewalOfRevokedLeaseDoesNotAffectNewLeaseWithSameId) {
   Grant(1, 10);
-  const int64_t old_grant_id = StoredLease(1).grant_id;
+  const int64_t old_grant_id = StoredLease(1).grant_id;  // Unlike a lease ID, never reused.
   Apply(kv::LeaseRevokeRequest{1});
   Grant(1, 10);
   EXPECT_EQ(Query(1, /*renew=*/true, old_grant_id).kind, Kind::kNotFound);

@@ -1,5 +1,6 @@
 // Tests for the forwarding and ordering of membership changes. The resulting configurations are
-// tested in membership_rules_test.cc.
+// tested in membership_rules_test.cc. Each entry passed to PublishProgress() is {member, log
+// incarnation, chosen_through, ticks since last contact}.
 #include "services/cluster/membership/member_changes.h"
 
 #include <gmock/gmock.h>
@@ -25,7 +26,7 @@ using paxos::ConfigurationHistory;
 using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 
-constexpr uint64_t kPipeliningWindow = 4;
+constexpr uint64_t kPipeliningWindow = 4;  // Slots until a chosen change takes effect.
 constexpr absl::Duration kTestElectionTimeout = absl::Seconds(1);
 constexpr absl::Duration kTestRequestTimeout = absl::Seconds(60);
 const NodeId kSelf(1);

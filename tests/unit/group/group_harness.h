@@ -44,7 +44,7 @@ class GroupHarness final {
   }
 
   void Run() { node_.workers().Run(); }
-  void Hold(WorkerKind worker_kind) { node_.workers().Hold(worker_kind); }
+  void Hold(WorkerKind worker_kind) { node_.workers().Hold(worker_kind); }  // Pauses the worker.
   void Release(WorkerKind worker_kind) { node_.workers().Release(worker_kind); }
   void AdvanceTime(absl::Duration duration) {
     node_.clock().Advance(duration);

@@ -31,9 +31,9 @@ TEST_F(InboxTest, TakeDrainsAllInputs) {
   EXPECT_TRUE(inbox.PostCommand(CommandWithPayloadSize(1)));
   inbox.PostMessages({AcceptMessageOfSize(1)});
   inbox.PostMessages({AcceptMessageOfSize(1), AcceptMessageOfSize(1)});
-  inbox.PostPersisted(3);
+  inbox.PostPersisted(3);  // The token identifies a log write that has been synced.
   inbox.PostPersisted(2);
-  inbox.PostDurableSlot(Slot(8));
+  inbox.PostDurableSlot(Slot(8));  // The state machine has been flushed through slot 8.
   inbox.Take(inputs);
   EXPECT_EQ(inputs.commands.size(), 1u);
   EXPECT_EQ(inputs.messages.size(), 3u);

@@ -59,7 +59,7 @@ TEST_F(PendingTableTest, ResolveDeliversResult) {
 }
 
 TEST_F(PendingTableTest, LimitsMemoryOfUndeliveredResults) {
-  constexpr size_t kLimitBytes = PendingTable::kMaxResultBytes;
+  constexpr size_t kLimitBytes = PendingTable::kMaxUndeliveredResultBytes;
   const uint64_t sequence = Add(absl::Seconds(1));
   EXPECT_TRUE(table_.ReserveMemory(kLimitBytes));
   EXPECT_FALSE(table_.ReserveMemory(1));

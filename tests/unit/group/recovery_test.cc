@@ -70,7 +70,7 @@ TEST(RecoveryTest, TreatsValuesUpToChosenHintAsChosen) {
 
 TEST(RecoveryTest, DoesNotTreatNewVoteAsChosenIfChosenValueWasLost) {
   storage::LogState log = MakeLogState(kNewBallot, /*chosen_hint=*/Slot(4));
-  log.reopened_slots = {Slot(2)};
+  log.reopened_slots = {Slot(2)};  // The node voted in slot 2 again after losing its chosen value.
   const auto state = RecoverState(
       log, Slot(), {ValueAt(1, kOldBallot), ValueAt(2, kNewBallot), ValueAt(3, kLearnedBallot)});
   EXPECT_EQ(ChosenSlots(state), (Slots{1, 3}));
@@ -128,7 +128,7 @@ TEST(RecoveryTest, IgnoresLostVotesInAppliedSlots) {
 
 TEST(RecoveryTest, DoesNotTreatVotesAsChosenIfLostVoteMayHaveHigherBallot) {
   storage::LogState log = MakeLogState(kNewBallot, Slot(5));
-  log.lost_through = kNewBallot;
+  log.lost_through = kNewBallot;  // Any slot may have lost a vote with a ballot up to this one.
   const auto state = RecoverState(
       log, Slot(), {ValueAt(1, kOldBallot), ValueAt(2, kLearnedBallot), ValueAt(5, kNewBallot)});
   EXPECT_EQ(ChosenSlots(state), (Slots{2, 5}));

@@ -72,7 +72,7 @@ TEST_F(SnapshotStoreTest, RemovesUsedSnapshotAfterIdleTimeout) {
   auto reader = store_.Open(kSnapshotSlot, 0);
   ASSERT_TRUE(reader.ok() && (*reader)->Read(0, 0).ok());
   for (int minute = 0; minute < 40; ++minute) AdvanceTime(absl::Minutes(1));
-  reader = absl::UnavailableError("the connection broke after a long time");
+  reader = absl::UnavailableError("the connection broke after a long time");  // Drops the reader.
   AdvanceTime(absl::Seconds(25));
   EXPECT_FALSE(IsEmptyOnDisk());
   AdvanceTime(absl::Seconds(10));

@@ -1,6 +1,6 @@
-// Runs random command sequences against both the store and the reference model. The two must return
-// the same results for all commands and reads, regardless of cache size, bucket size, slot
-// batching, flushes, crashes and replays.
+// Runs random command sequences against both the store and the reference model, a simple in-memory
+// implementation of the same operations. The two must return the same results for all commands and
+// reads, regardless of cache size, bucket size, slot batching, flushes, crashes and replays.
 #include "tests/support/model/reference_model.h"
 
 #include <gtest/gtest.h>

@@ -1,4 +1,7 @@
-// Tests transactions: comparisons, branch execution and rollback on errors.
+// Tests transactions: comparisons, branch execution and rollback on errors. Results are compared as
+// text (see support/text.cc). "then {...} at 5" means that the success branch ran and the store is
+// now at revision 5. A key-value pair is written as
+// key=value@mod_revision/c<create_revision>/v<version>/l<lease>.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

@@ -142,7 +142,7 @@ TEST_F(ClusterTest, OnlyLocalReadsSucceedWithoutQuorum) {
   EXPECT_FALSE(backend(2).Status().leader);
 }
 
-TEST_F(ClusterTest, ResignTransfersLeadership) {
+TEST_F(ClusterTest, LeaderTransfersLeadershipWhenItResigns) {
   DefineCluster(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   const size_t leader = AwaitLeader();

@@ -194,8 +194,8 @@ class InstallCrashTest : public ::testing::Test {
     ASSERT_TRUE(node.log()->Sync().ok());
   }
 
-  // Places all files of another member's snapshot in the node's incoming directory. The receiver
-  // can then finish the download without contacting the sender.
+  // Places all files of another member's snapshot in the node's download ("incoming") directory.
+  // The receiver can then finish the download without contacting the sender.
   void ReceiveSnapshot(DataDir& node) {
     const cluster::StateStorage state_storage = node.state_storage();
     {

@@ -1,4 +1,6 @@
-// Tests snapshot transfer, using the real storage engine, network connections, applier and log.
+// Tests snapshot transfer, using the real storage engine, network connections, applier and log. The
+// receiver downloads a snapshot into its "incoming" directory, verifies it, truncates its log,
+// replaces its state, and then makes that directory the active one (see receiver_harness.h).
 #include <gtest/gtest.h>
 
 #include <filesystem>
@@ -93,8 +95,8 @@ class SnapshotFetchTest : public ::testing::Test {
 
   const testing::TempDir dir_;
   const testing::ManualClock sender_clock_;
-  SenderGate creation_gate_;
-  SenderGate read_gate_;
+  SenderGate creation_gate_;  // Holds the sender after it has created the snapshot.
+  SenderGate read_gate_;      // Holds the sender when it reads a snapshot file.
   std::unique_ptr<TestSender> sender_;
   const std::unique_ptr<DataDir> data_dir_ =
       *DataDir::Open(ReceiverDataDirOptions(dir_ / "receiver", storage::Env::Posix()));

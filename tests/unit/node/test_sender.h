@@ -56,10 +56,11 @@ class HookedSource final : public group::SnapshotSource {
   const OnRead on_read_;
 };
 
-// Controls the behavior of a TestSender. The defaults produce a valid snapshot.
+// Controls the behavior of a TestSender. The defaults produce a valid snapshot. `on_created` runs
+// once the snapshot's files have been written to `dir`.
 struct TestSenderOptions {
   ClusterId cluster = kCluster;
-  Slot reported_slot = kSnapshotSlot;
+  Slot reported_slot = kSnapshotSlot;  // The slot that the snapshot claims to have.
   size_t value_bytes = 1000;
   std::function<void(const std::string& dir)> on_created = [](const std::string&) {};
   HookedSource::OnRead on_read = [](uint32_t, uint64_t) { return absl::OkStatus(); };

@@ -37,10 +37,10 @@ class ThreadsTest : public ::testing::TestWithParam<bool> {
   EventLoop loop_{&clock_};
   std::thread loop_thread_;
 };
-std::string WorkerKindName(const ::testing::TestParamInfo<bool>& param_info) {
+std::string TestParamName(const ::testing::TestParamInfo<bool>& param_info) {
   return param_info.param ? "EventLoop" : "DedicatedThread";
 }
-INSTANTIATE_TEST_SUITE_P(, ThreadsTest, ::testing::Bool(), WorkerKindName);
+INSTANTIATE_TEST_SUITE_P(, ThreadsTest, ::testing::Bool(), TestParamName);
 
 // A lost wakeup would leave the last items in the mailbox.
 TEST_P(ThreadsTest, DeliversAllPostedItems) {

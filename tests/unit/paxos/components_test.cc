@@ -1,4 +1,5 @@
-// Tests for the smaller Paxos components: catch-up, command queue, outbox, read rounds and tally.
+// Tests for the smaller Paxos components: acceptor, catch-up, command queue, election, outbox,
+// proposer, read index and vote tally.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

@@ -11,9 +11,9 @@
 namespace synod::paxos {
 namespace {
 
-// While a snapshot taken at slot 3 is being transferred, the node learns the values of slots 1 to
-// 4. When the snapshot is installed, these values are not yet durable, so the state machine has not
-//    received them. Once they are durable, the state machine must receive only the value of slot 4.
+// While a snapshot taken at slot 3 is being transferred, the node learns the values of slots 1-4.
+// When the snapshot is installed, these values are not yet durable, so the state machine has not
+// received them. Once they are durable, it must receive only the value of slot 4.
 TEST(SnapshotTest, SkipsChosenValuesCoveredBySnapshot) {
   ReplicaHarness replica(1);
   for (uint64_t slot = 1; slot <= 4; ++slot) {

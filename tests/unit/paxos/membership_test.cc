@@ -13,10 +13,10 @@ namespace {
 
 using ::testing::ElementsAre;
 
-Value MakeConfigurationChange(Slot based_on, const std::vector<NodeId>& voters) {
+Value MakeConfigurationChange(Slot base_slot, const std::vector<NodeId>& voters) {
   return Value::FromCommands(
       {{{NodeId(1), 1},
-        ConfigurationChange{based_on, testing::ConfigurationOf(voters)}.Encode(),
+        ConfigurationChange{base_slot, testing::ConfigurationOf(voters)}.Encode(),
         CommandKind::kConfiguration}});
 }
 
@@ -35,17 +35,17 @@ TEST(ConfigurationTest, RoundTripsAndRejectsMalformedInput) {
 
 TEST(ConfigurationHistoryTest, KeepsFirstChosenClusterUuid) {
   const Configuration initial_configuration = testing::ConfigurationOf({NodeId(1)});
-  const auto make_change = [&](Slot based_on, ClusterUuid uuid) {
-    const ConfigurationChange change{based_on,
+  const auto make_change_with_uuid = [&](Slot base_slot, ClusterUuid uuid) {
+    const ConfigurationChange change{base_slot,
                                      Configuration(initial_configuration.members(), uuid)};
     return Value::FromCommands({{{NodeId(1), 1}, change.Encode(), CommandKind::kConfiguration}});
   };
   ConfigurationHistory history(initial_configuration);
-  EXPECT_TRUE(history.Choose(Slot(2), make_change(Slot(), {1, 2}), 8));
-  EXPECT_FALSE(history.Choose(Slot(3), make_change(Slot(), {3, 4}), 8))
+  EXPECT_TRUE(history.Choose(Slot(2), make_change_with_uuid(Slot(), {1, 2}), 8));
+  EXPECT_FALSE(history.Choose(Slot(3), make_change_with_uuid(Slot(), {3, 4}), 8))
       << "a concurrent change from another leader must be ignored";
-  EXPECT_TRUE(history.Choose(Slot(20), make_change(Slot(2), {}), 8));
-  EXPECT_TRUE(history.Choose(Slot(30), make_change(Slot(20), {5, 6}), 8));
+  EXPECT_TRUE(history.Choose(Slot(20), make_change_with_uuid(Slot(2), {}), 8));
+  EXPECT_TRUE(history.Choose(Slot(30), make_change_with_uuid(Slot(20), {5, 6}), 8));
   const auto parsed = ConfigurationHistory::Parse(history.Encode());
   ASSERT_TRUE(parsed.ok());
   EXPECT_EQ(parsed->latest().configuration->cluster_uuid(), ClusterUuid(1, 2));

@@ -148,7 +148,7 @@ TEST(PaxosPaperTest, FillsGapsWithNoOps) {
                      Slot());
   std::vector<Accept> accepts;
   while (proposer.MustRepropose()) accepts.push_back(proposer.Repropose(Slot(2), 0));
-  ASSERT_THAT(accepts, SizeIs(4));  // Slots 3, 4, 5 and a final no-op (the barrier).
+  ASSERT_THAT(accepts, SizeIs(4));  // Slots 3, 4, 5 and a final no-op (Proposer::barrier()).
   EXPECT_EQ(accepts[0].slot, Slot(3));
   EXPECT_EQ(accepts[0].value, ValueOf("c"));
   EXPECT_TRUE(accepts[1].value.is_no_op());

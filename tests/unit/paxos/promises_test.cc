@@ -101,13 +101,13 @@ TEST(PromisesTest, ReportsChosenSlotAsWithheldIfAcceptorDidNotVote) {
 // be small.
 TEST(PromisesTest, LimitsNumberOfWithheldRanges) {
   Acceptor acceptor(BallotOf(3), {}, 100);
-  std::vector<UnknownVote> unknown_votes;
+  std::vector<UnknownVote> lost_votes;
   std::map<Slot, Value> chosen_values;
   for (uint64_t slot = 3; slot <= 20'000; ++slot) {
-    if (slot % 2 == 0) unknown_votes.push_back({Slot(slot), BallotOf(3)});
+    if (slot % 2 == 0) lost_votes.push_back({Slot(slot), BallotOf(3)});
     if (slot % 2 == 1) chosen_values.emplace(slot, ValueOf("a"));
   }
-  acceptor.SetLostVotes(std::move(unknown_votes), Ballot());
+  acceptor.SetLostVotes(std::move(lost_votes), Ballot());
   const auto result = acceptor.OnPrepare({BallotOf(9), Slot()}, Slot(), chosen_values, 100);
   const auto& promise = std::get<Promise>(result.reply);
   EXPECT_LE(promise.withheld.size(), 1024u);
@@ -133,7 +133,7 @@ TEST(PromisesTest, VoteInLatePromiseAdvancesBarrier) {
 
 // The promise reports votes only for slots 6 and above. As long as chosen_through is 4, the
 // proposer knows neither the chosen value nor the votes in slot 5, so it must ignore the promise.
-TEST(PromisesTest, IgnoresPromiseThatSkipsUnknownSlots) {
+TEST(PromisesTest, IgnoresPromiseThatSkipsSlotsNotYetLearned) {
   const ConfigurationHistory configurations(kThreeVoters);
   Proposer proposer(&configurations, BallotOf(9), 128, 1 << 20);
   const Promise promise_with_gap{BallotOf(9), Slot(3), {}, Slot(5), {}, {}};

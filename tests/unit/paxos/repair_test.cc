@@ -1,7 +1,8 @@
 // Tests for a single replica with a corrupt log. The rules are those of Alagappan et al.,
 // "Protocol-Aware Recovery for Consensus-Based Storage" (FAST 2018), section 3, adapted to ballots.
-// A slot is "suspect" if the log may have lost the slot's newest record. Whole clusters are covered
-// by tests/scenarios and tests/sim/corruption.
+// A slot is "suspect" if the log may have lost the slot's newest record. `lost_votes` lists such
+// slots. If the affected slots are unknown, `lost_through` is the highest ballot that a lost vote
+// may have had. Whole clusters are covered by tests/scenarios and tests/sim/corruption.
 #include <gtest/gtest.h>
 
 #include <utility>

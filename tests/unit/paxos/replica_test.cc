@@ -54,7 +54,7 @@ TEST(ReplicaTest, IgnoresBallotThatDoesNotBelongToSender) {
 
 // By the time a node loses its state, all members listed in its command-line flags may have left
 // the cluster. The node must therefore be able to catch up from any peer that contacts it.
-TEST(ReplicaTest, AddsSenderToContactsWhenStateIsMissing) {
+TEST(ReplicaTest, CatchesUpFromAnySenderWhenStateIsMissing) {
   RecoveredState empty_state;
   empty_state.contacts = {NodeId(2)};
   ReplicaHarness replica(1, std::move(empty_state));

@@ -13,7 +13,7 @@ namespace synod::peers {
 namespace {
 
 using cluster::LeaseResult;
-using Kind = LeaseResult::Kind;
+using Kind = LeaseResult::Kind;  // A default-constructed LeaseResult has kind kRetry.
 
 std::future<LeaseResult> Query(LeaseLink& link, NodeId leader, int64_t id) {
   const auto result = std::make_shared<std::promise<LeaseResult>>();

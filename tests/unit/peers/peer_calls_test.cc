@@ -81,8 +81,9 @@ class PeerCallsTest : public ::testing::TestWithParam<bool> {
   PeerNode callee_{2};
 };
 
-INSTANTIATE_TEST_SUITE_P(, PeerCallsTest, ::testing::Bool(),
-                         [](const auto& dials) { return dials.param ? "Dialed" : "Accepted"; });
+INSTANTIATE_TEST_SUITE_P(, PeerCallsTest, ::testing::Bool(), [](const auto& caller_dials) {
+  return caller_dials.param ? "Dialed" : "Accepted";
+});
 
 TEST_P(PeerCallsTest, SendsSnapshotFromAnyPosition) {
   std::string received_data;
@@ -107,7 +108,7 @@ TEST_P(PeerCallsTest, SendsSnapshotFromAnyPosition) {
   };
   ASSERT_TRUE(fetch({}).ok());
   EXPECT_EQ(received_data, "abcdefghij");
-  ASSERT_TRUE(fetch({5, 0, 4}).ok());
+  ASSERT_TRUE(fetch({5, 0, 4}).ok());  // {snapshot ID, file, offset}
   EXPECT_EQ(received_data, "efghij");
   ASSERT_TRUE(fetch({5, 2, 4}).ok());
   EXPECT_EQ(received_data, "");

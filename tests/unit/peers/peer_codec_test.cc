@@ -121,17 +121,24 @@ TEST(PeerCodecTest, RejectsInvalidMessages) {
   const MessageBody accept = paxos::Accept{kBallot, Slot(8), MakeBatch(), Slot(7)};
   const MessageBody promise = paxos::Promise{
       kBallot, Slot(6), {{Slot(8), kBallot, Value()}, {Slot(10), kBallot, Value()}}, Slot(7)};
-  const MessageBody promise_with_withheld_votes = paxos::Promise{
-      kBallot, Slot(6), {}, Slot(7), {{Slot(8), Slot(9), kBallot}, {Slot(10), Slot(10), kBallot}}};
+  const MessageBody promise_with_withheld_votes =
+      paxos::Promise{// See paxos::WithheldVotes.
+                     kBallot,
+                     Slot(6),
+                     {},
+                     Slot(7),
+                     {{Slot(8), Slot(9), kBallot}, {Slot(10), Slot(10), kBallot}}};
   const MessageBody learned = paxos::Learned{{{Slot(1), Value()}, {Slot(2), Value()}}, Slot(3)};
   const MessageBody forward = paxos::Forward{kBallot, 1, 3, {Command{{NodeId(5), 8}, "p"}}};
   const InvalidMessageCase cases[] = {
-      {"no group", accept, [](auto& m) { m.set_group(0); }},
-      {"other group", accept, [](auto& m) { m.set_group(2); }},
+      {"no Paxos group ID", accept, [](auto& m) { m.set_group(0); }},
+      {"wrong Paxos group ID", accept, [](auto& m) { m.set_group(2); }},
       {"no body", accept, [](auto& m) { m.clear_body(); }},
       {"no ballot", accept, [](auto& m) { m.mutable_accept()->clear_ballot(); }},
-      {"no round", accept, [](auto& m) { m.mutable_accept()->mutable_ballot()->set_round(0); }},
-      {"no node", accept, [](auto& m) { m.mutable_accept()->mutable_ballot()->set_node(0); }},
+      {"ballot without round", accept,
+       [](auto& m) { m.mutable_accept()->mutable_ballot()->set_round(0); }},
+      {"ballot without node", accept,
+       [](auto& m) { m.mutable_accept()->mutable_ballot()->set_node(0); }},
       {"huge round", accept,
        [](auto& m) { m.mutable_accept()->mutable_ballot()->set_round(kHugeNumber); }},
       {"no slot", accept, [](auto& m) { m.mutable_accept()->set_slot(0); }},
@@ -168,7 +175,8 @@ TEST(PeerCodecTest, RejectsInvalidMessages) {
       {"learned slot zero", learned,
        [](auto& m) { m.mutable_learned()->mutable_values(0)->set_slot(0); }},
       {"forward without commands", forward, [](auto& m) { m.mutable_forward()->clear_commands(); }},
-      {"forward without number", forward, [](auto& m) { m.mutable_forward()->set_number(0); }},
+      {"forward without sequence number", forward,
+       [](auto& m) { m.mutable_forward()->set_number(0); }},
       {"forward without origin", forward,
        [](auto& m) { m.mutable_forward()->mutable_commands(0)->set_origin(0); }},
       {"greeting without incarnation", paxos::Greeting{5, true, 6, true},

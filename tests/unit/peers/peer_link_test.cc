@@ -85,7 +85,7 @@ TEST(PeerLinkTest, AcceptsUnknownPeerAfterItIsAdded) {
   ASSERT_TRUE(a.AwaitLink(b.id(), absl::StatusCode::kOk));
 }
 
-TEST(PeerLinkTest, ExchangesIntroductionsOnConnect) {
+TEST(PeerLinkTest, ExchangesNamesAndClientUrlsOnConnect) {
   PeerNode a(1), b(2);
   ASSERT_TRUE(ConnectOneWay(a, b));
   EXPECT_EQ(a.introduction(b.id()).name, "n2");
@@ -93,7 +93,7 @@ TEST(PeerLinkTest, ExchangesIntroductionsOnConnect) {
   EXPECT_EQ(b.introduction(a.id()).client_urls, std::vector<std::string>{"http://n1:2379"});
 }
 
-TEST(PeerLinkTest, StopsWhileDialing) {
+TEST(PeerLinkTest, ShutsDownWhileDialing) {
   for (int round = 0; round < 200; ++round) {
     PeerNode a(1);
     a.transport().SetPeers({{NodeId(2), {a.url()}}}, 1);

@@ -158,7 +158,7 @@ class PeerNode {
   bool holds_changes_ = false;
   std::vector<cluster::MemberChangeCallback> held_changes_;
   std::deque<LeaseCall> lease_calls_;
-  absl::Duration change_timeout_;
+  absl::Duration change_timeout_;  // The timeout of the last membership change request.
   // Declared last so that it is destroyed first, because its callbacks use the other fields.
   std::unique_ptr<PeerTransport> transport_;
 };

@@ -68,7 +68,7 @@ class PeerPortTest : public ::testing::Test {
     return test::RunUntil({raw_client_.get()}, done, kPeerTestTimeout);
   }
 
-  static constexpr NodeId kCaller{1};
+  static constexpr NodeId kCaller{1};  // The member that the raw client claims to be.
   const std::shared_ptr<const HugeSnapshot> snapshot_ = std::make_shared<const HugeSnapshot>();
   PeerNode node_{2, [this](PeerTransportOptions& options) {
                    options.open_snapshot = [this](Slot, uint64_t) { return snapshot_; };

@@ -61,7 +61,7 @@ class CrashingLog {
 
   absl::Status Step() {
     if (random_.Chance(0.1)) {
-      const Slot truncation_slot(random_.Below(next_slot_ + 1));
+      const Slot truncation_slot(random_.Below(highest_slot_ + 1));
       requested_truncation_ = std::max(requested_truncation_, truncation_slot);
       return log_->TruncateThrough(
           truncation_slot, random_.Chance(0.3) ? TruncationKind::kDurable : TruncationKind::kLazy);
@@ -79,12 +79,13 @@ class CrashingLog {
   paxos::Record RandomRecord() {
     round_ += random_.Chance(0.05);
     if (random_.Chance(0.1)) return Promise(round_);
-    if (random_.Chance(0.03)) return MayVote({{NodeId(2), ++last_value_}});
-    if (random_.Chance(0.03)) return Repaired();
-    const uint64_t slot = random_.Chance(0.7) ? ++next_slot_ : 1 + random_.Below(next_slot_ + 3);
-    next_slot_ = std::max(next_slot_, slot);
+    if (random_.Chance(0.03)) return MayVote({{NodeId(2), ++value_counter_}});
+    if (random_.Chance(0.03)) return Repaired();  // See paxos/record.h for the record types.
+    const uint64_t slot =
+        random_.Chance(0.7) ? ++highest_slot_ : 1 + random_.Below(highest_slot_ + 3);
+    highest_slot_ = std::max(highest_slot_, slot);
     const paxos::Value value =
-        ValueOf(++last_value_, random_.Chance(0.1) ? 3000 : random_.Below(300));
+        ValueOf(++value_counter_, random_.Chance(0.1) ? 3000 : random_.Below(300));
     if (random_.Chance(0.2)) return Learned(slot, value);
     return Accepted(slot, round_, value, random_.Below(slot));
   }
@@ -130,11 +131,11 @@ class CrashingLog {
   std::unique_ptr<AcceptorLog> log_;
   LogModel model_;
   size_t num_acknowledged_ = 0;
-  uint64_t next_slot_ = 0;
+  uint64_t highest_slot_ = 0;
   Slot requested_truncation_;
   uint64_t round_ = 1;
-  uint64_t last_value_ = 0;
-  uint64_t failure_count_ = 0;
+  uint64_t value_counter_ = 0;
+  uint64_t failure_count_ = 0;  // Number of runs that reached the failing disk operation.
 };
 
 TEST(AcceptorLogCrashTest, AcknowledgedRecordsSurviveCrashAtEveryOperation) {

@@ -1,7 +1,8 @@
 // Corrupts each byte of a fully synced log, including values and headers. The log must still open.
 // Each record must either be read back intact or be reported as lost. LogState::unknown_votes
 // reports a lost record's slot and an upper bound on its ballot. If the slot is unknown,
-// LogState::lost_through reports only the bound. A stale vote must never be treated as chosen.
+// LogState::lost_through reports only the bound. A stale vote must never be treated as chosen. The
+// tests locate a record by its value, which is a number padded with dots, such as "5....".
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

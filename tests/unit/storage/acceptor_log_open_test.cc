@@ -1,5 +1,7 @@
 // Tests that Open() checks which node the directory belongs to, whether the format versions are
-// supported, and whether all files are present. Also tests how the log behaves on a full disk.
+// supported, and whether all files are present. Also tests how the log behaves on a full disk,
+// where it falls back on the reserve segment, an empty segment that it allocated in advance
+// (docs/storage.md).
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -24,14 +26,14 @@ TEST_F(AcceptorLogOpenTest, RejectsDirectoryOfAnotherNodeWithoutModifyingIt) {
   Write({Accepted(1, 1, ValueOf(1))});
   log_.reset();
   env_.FailFrom(1);  // Any write would fail with an Internal error.
-  AcceptorLogOptions foreign_options = Options();
-  foreign_options.cluster = ClusterId(0xc2);
-  absl::Status status = OpenStatus(foreign_options);
+  AcceptorLogOptions other_node_options = Options();
+  other_node_options.cluster = ClusterId(0xc2);
+  absl::Status status = OpenStatus(other_node_options);
   EXPECT_EQ(status.code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_THAT(std::string(status.message()), HasSubstr("node 7 of cluster c1"));
-  foreign_options = Options();
-  foreign_options.node = NodeId(8);
-  EXPECT_EQ(OpenStatus(foreign_options).code(), absl::StatusCode::kFailedPrecondition);
+  other_node_options = Options();
+  other_node_options.node = NodeId(8);
+  EXPECT_EQ(OpenStatus(other_node_options).code(), absl::StatusCode::kFailedPrecondition);
   ReplaceFormatLine(env_.Contents(IdentityPath("log")), "format 7");
   EXPECT_EQ(OpenStatus(Options()).code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_EQ(env_.operation_count(), 0);
@@ -42,9 +44,9 @@ TEST_F(AcceptorLogOpenTest, DoesNotTreatMissingFilesAsNewLog) {
   WriteSlots(1, 20);
   log_.reset();
   for (const std::string& path : env_.Paths()) {
-    const auto image = env_.Clone();
-    ASSERT_TRUE(image->Remove(path).ok());
-    const auto log = AcceptorLog::Open(image.get(), Options());
+    const auto cloned_env = env_.Clone();
+    ASSERT_TRUE(cloned_env->Remove(path).ok());
+    const auto log = AcceptorLog::Open(cloned_env.get(), Options());
     if (path == IdentityPath("log")) {
       EXPECT_EQ(log.status().code(), absl::StatusCode::kDataLoss) << path;
       continue;
@@ -116,9 +118,9 @@ TEST_F(AcceptorLogOpenTest, ErrorForUnsupportedFormatIncludesFileName) {
   WriteSlots(1, 3);
   log_.reset();
   const auto open_error = [&](const std::string& path, auto change) {
-    const auto image = env_.Clone();
-    change(image->Contents(path));
-    const absl::Status status = AcceptorLog::Open(image.get(), Options()).status();
+    const auto cloned_env = env_.Clone();
+    change(cloned_env->Contents(path));
+    const absl::Status status = AcceptorLog::Open(cloned_env.get(), Options()).status();
     EXPECT_TRUE(absl::IsFailedPrecondition(status)) << status;
     return std::string(status.message());
   };

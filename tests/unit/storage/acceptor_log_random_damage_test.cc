@@ -1,6 +1,7 @@
 // Writes random logs and injects several faults at once. Under any combination of faults, the log
-// must not lose a vote silently, return a record that was never written, or treat a stale vote as
-// chosen.
+// must not lose a vote silently, return a record that was never written, or treat a stale vote (a
+// vote for a value that was not chosen) as chosen. See LogState in acceptor_log.h for how the log
+// reports losses.
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -133,9 +134,8 @@ class RandomDamageScenario {
     const auto log = Open(env_);
     ASSERT_NE(log, nullptr);
     const LogState state = log->State();
-    std::map<uint64_t, paxos::Ballot> unknown_vote_bounds;
-    for (const auto& vote : state.unknown_votes)
-      unknown_vote_bounds[vote.slot.value()] = vote.bound;
+    std::map<uint64_t, paxos::Ballot> lost_vote_ballots;
+    for (const auto& vote : state.unknown_votes) lost_vote_ballots[vote.slot.value()] = vote.bound;
     std::map<uint64_t, paxos::AcceptedValue> recovered;
     const std::vector<paxos::AcceptedValue> values = log->ReadAbove(Slot()).value();
     for (const paxos::AcceptedValue& value : values) recovered[value.slot.value()] = value;
@@ -151,7 +151,7 @@ class RandomDamageScenario {
       }
       ++num_lost_values_;
       const bool is_reported =
-          unknown_vote_bounds.contains(slot) && unknown_vote_bounds[slot] >= newest.ballot;
+          lost_vote_ballots.contains(slot) && lost_vote_ballots[slot] >= newest.ballot;
       // A lost value may go unreported only if both the last batch and its entries in the .ids file
       // are damaged (see docs/storage.md).
       EXPECT_TRUE(is_reported || state.lost_through == state.promised || IsInLastBatch(slot))
@@ -160,7 +160,7 @@ class RandomDamageScenario {
     for (const auto& [slot, value] : recovered) {
       // Every value that recovery treats as chosen must be the chosen value.
       const bool is_treated_as_chosen =
-          slot <= state.chosen_hint.value() && !unknown_vote_bounds.contains(slot);
+          slot <= state.chosen_hint.value() && !lost_vote_ballots.contains(slot);
       if (is_treated_as_chosen) {
         EXPECT_EQ(value.value.Commands()[0].id.sequence, chosen_values_[slot])
             << "slot " << slot << ", hint " << state.chosen_hint;
@@ -169,9 +169,9 @@ class RandomDamageScenario {
                           value.value.Commands()[0].id.sequence != chosen_values_[slot];
     }
     EXPECT_LE(state.chosen_hint.value(), chosen_through_);
-    // Every slot up to the chosen hint must be either readable or reported as unknown.
+    // Every slot up to the chosen hint must be either readable or reported as lost.
     for (uint64_t slot = 1; slot <= state.chosen_hint.value(); ++slot) {
-      EXPECT_TRUE(recovered.contains(slot) || unknown_vote_bounds.contains(slot)) << slot;
+      EXPECT_TRUE(recovered.contains(slot) || lost_vote_ballots.contains(slot)) << slot;
     }
   }
 

@@ -24,8 +24,8 @@ class ReopenedSlotTest : public AcceptorLogTest {
   }
 
   // Logs the chosen values of slots 1 to 4, and then corrupts the value of slot 2. If
-  // `corrupt_header` is set, also corrupts that record's batch header and its entry in the
-  // identifiers file.
+  // `corrupt_header` is set, also corrupts that record's batch header and its identifier, the copy
+  // of the record's metadata in a separate file (docs/storage.md).
   void LearnAndCorrupt(bool corrupt_header) {
     Open();
     Write({Promise(3)});
@@ -38,16 +38,16 @@ class ReopenedSlotTest : public AcceptorLogTest {
     ASSERT_NE(value_offset, std::string::npos);
     records[value_offset] ^= 1;
     if (corrupt_header) {
-      records[value_offset / 512 * 512 + 9] ^= 1;
-      env_.Contents(IdentifiersPath("log", 1))[88 + 3] ^= 1;
+      records[value_offset / 512 * 512 + 9] ^= 1;  // The batch starts at a sector boundary.
+      env_.Contents(IdentifiersPath("log", 1))[88 + 3] ^= 1;  // Identifiers are 88 bytes each.
     }
     Open();
     ASSERT_THAT(log_->State().reopened_slots, IsEmpty());
-    ASSERT_EQ(log_->State().unknown_votes.size(), 1u);
+    ASSERT_EQ(log_->State().unknown_votes.size(), 1u);  // Votes whose values are unreadable.
     ASSERT_EQ(log_->State().unknown_votes[0].slot, Slot(2));
   }
 
-  void VoteAgain() {
+  void VoteAgainAndExpectReopened() {
     Write({Accepted(2, 7, ValueNamed("other"))});
     for (int restart = 0; restart < 2; ++restart) {
       EXPECT_EQ(log_->State().chosen_hint, Slot(4));
@@ -60,17 +60,17 @@ class ReopenedSlotTest : public AcceptorLogTest {
 
 TEST_F(ReopenedSlotTest, NewVoteIsNotTreatedAsChosen) {
   LearnAndCorrupt(/*corrupt_header=*/false);
-  VoteAgain();
+  VoteAgainAndExpectReopened();
 }
 
 TEST_F(ReopenedSlotTest, NewVoteIsNotTreatedAsChosenAfterBatchHeaderIsLost) {
   LearnAndCorrupt(/*corrupt_header=*/true);
-  VoteAgain();
+  VoteAgainAndExpectReopened();
 }
 
 TEST_F(ReopenedSlotTest, LaterChosenHintClearsReopenedSlot) {
   LearnAndCorrupt(/*corrupt_header=*/false);
-  VoteAgain();
+  VoteAgainAndExpectReopened();
   Write({Accepted(5, 9, ValueNamed("X5"), /*chosen_through=*/1)});
   EXPECT_THAT(log_->State().reopened_slots, ElementsAre(Slot(2)));
   Write({Accepted(6, 9, ValueNamed("X6"), /*chosen_through=*/4)});
@@ -81,7 +81,7 @@ TEST_F(ReopenedSlotTest, LaterChosenHintClearsReopenedSlot) {
 
 TEST_F(ReopenedSlotTest, LearnedRecordClearsReopenedSlot) {
   LearnAndCorrupt(/*corrupt_header=*/false);
-  VoteAgain();
+  VoteAgainAndExpectReopened();
   Write({Learned(2, ValueNamed("X2"))});
   EXPECT_THAT(log_->State().reopened_slots, IsEmpty());
   Open();

@@ -27,7 +27,7 @@ TEST_F(AcceptorLogTest, NewLogIsEmpty) {
 TEST_F(AcceptorLogTest, ReopenRecoversSyncedRecords) {
   Open();
   Write({Promise(5), Accepted(1, 5, ValueOf(10)), Learned(2, ValueOf(20)),
-         Accepted(4, 5, ValueOf(30), 3)});
+         Accepted(4, 5, ValueOf(30), 3)});  // Slot, ballot round, value, chosen_through.
   Open();
   EXPECT_EQ(log_->State().promised, (paxos::Ballot{5, NodeId(1)}));
   EXPECT_EQ(log_->State().chosen_hint, Slot(3))

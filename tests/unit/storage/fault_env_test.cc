@@ -245,7 +245,7 @@ TEST(FaultEnvTest, ReportsInjectedErrors) {
 
 TEST(FaultEnvTest, InjectedFailurePersistsUntilRestart) {
   FaultEnv disk;
-  disk.FailFrom(2);
+  disk.FailFrom(2);  // The second operation and all later ones fail.
   const auto file = disk.CreateZeroed("d/f", 3).value();
   EXPECT_TRUE(absl::IsInternal(file->WriteAt(0, "new")));
   EXPECT_TRUE(absl::IsInternal(file->Sync()));

@@ -1,4 +1,5 @@
 // Checks the exact bytes, including checksums, of an encoded batch, record identifier and manifest.
+// The fields are described in record_codec.h and manifest.h in services/storage/log/format.
 // Existing data directories contain these encodings, so a change to the expected bytes requires a
 // new format version (see docs/storage.md).
 #include <gmock/gmock.h>
@@ -26,8 +27,8 @@ namespace {
 
 constexpr LogIdentity kSampleLog{ClusterId(0xc1), NodeId(7)};
 constexpr SegmentIdentity kSampleSegment{kSampleLog.cluster, kSampleLog.node, 3};
-constexpr uint64_t kSampleSequence = 4;
-constexpr uint64_t kSampleOrdinal = 6;
+constexpr uint64_t kSampleSequence = 4;  // The batch's sequence number.
+constexpr uint64_t kSampleOrdinal = 6;   // The record's index in its segment.
 
 constexpr absl::string_view kDescriptorHex =
     "0100000000000000"                  // Kind.

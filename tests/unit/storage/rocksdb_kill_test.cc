@@ -47,7 +47,7 @@ std::unique_ptr<Engine> OpenOrDie(const std::string& dir) {
   return *std::move(engine);
 }
 
-uint64_t ParseAppliedIndex(const absl::StatusOr<bool>& found, const std::string& value) {
+uint64_t ParseAppliedIndexOrZero(const absl::StatusOr<bool>& found, const std::string& value) {
   Require(found.ok(), found.status().message());
   uint64_t applied_index = 0;
   Require(!*found || absl::SimpleAtoi(value, &applied_index), value);
@@ -56,12 +56,12 @@ uint64_t ParseAppliedIndex(const absl::StatusOr<bool>& found, const std::string&
 
 uint64_t AppliedIndex(const Engine& engine) {
   std::string value;
-  return ParseAppliedIndex(engine.Get(Column::kMeta, "applied", &value), value);
+  return ParseAppliedIndexOrZero(engine.Get(Column::kMeta, "applied", &value), value);
 }
 
 uint64_t DurableAppliedIndex(Engine& engine) {
   std::string value;
-  return ParseAppliedIndex(engine.GetDurableMeta("applied", &value), value);
+  return ParseAppliedIndexOrZero(engine.GetDurableMeta("applied", &value), value);
 }
 
 // Checks that every column reflects exactly the state after the last applied batch.

@@ -82,7 +82,7 @@ class SnapshotTest : public ::testing::Test {
   }
 
   // Runs the startup sequence of a node, then downloads and installs the snapshot if necessary.
-  absl::Status StartAndInstall(FaultEnv& env) {
+  absl::Status StartNodeAndInstall(FaultEnv& env) {
     auto directories = StateDirectories::Open(&env, "data");
     if (!directories.ok()) return directories.status();
     StateDirectories& dirs = **directories;
@@ -136,7 +136,7 @@ TEST_F(SnapshotTest, RejectsNewerFormatVersion) {
   EXPECT_EQ(SnapshotDescriptor::Parse(descriptor).status().message(),
             "snapshot descriptor: unsupported format version 3 (expected 2); use the newer "
             "release that wrote it");
-  ASSERT_TRUE(StartAndInstall(env_).ok());
+  ASSERT_TRUE(StartNodeAndInstall(env_).ok());
   BumpFormatVersion(env_.Contents("data/state-control"));
   EXPECT_EQ(StateDirectories::Open(&env_, "data").status().message(),
             "data/state-control: unsupported format version 3 (expected 2); use the newer "
@@ -296,7 +296,7 @@ TEST_F(SnapshotTest, ChoosesStartupActionForIncomingSnapshot) {
 }
 
 TEST_F(SnapshotTest, RejectsCorruptOrMissingControlFile) {
-  ASSERT_TRUE(StartAndInstall(env_).ok());
+  ASSERT_TRUE(StartNodeAndInstall(env_).ok());
   std::string& control = env_.Contents("data/state-control");
   for (size_t offset = 0; offset < control.size(); ++offset) {
     control[offset] ^= 1;
@@ -337,7 +337,7 @@ TEST_F(SnapshotTest, InstallationIsAtomicAcrossCrashes) {
       for (const uint64_t failing_operation :
            {crash_point, 1 + random.Below(40), uint64_t{1} << 40}) {
         env->FailFrom(failing_operation);
-        const absl::Status status = StartAndInstall(*env);
+        const absl::Status status = StartNodeAndInstall(*env);
         num_interrupted_runs += !status.ok();
         finished = finished || (failing_operation == crash_point && status.ok());
         if (random.Chance(0.5)) {
@@ -346,7 +346,7 @@ TEST_F(SnapshotTest, InstallationIsAtomicAcrossCrashes) {
           env->PowerCycle(random);
         }
       }
-      ASSERT_TRUE(StartAndInstall(*env).ok());
+      ASSERT_TRUE(StartNodeAndInstall(*env).ok());
       EXPECT_EQ(ReadFiles(*env, StateDirectories::Open(env.get(), "data").value()->active_dir()),
                 snapshot_files_);
       if (HasFailure()) return;

@@ -22,7 +22,7 @@
 namespace synod::watch {
 namespace {
 
-struct Client {
+struct WatchClient {
   RecordingStream stream;
   std::map<int64_t, WatchRequest> watchers;  // start_revision is always set explicitly.
 };
@@ -35,7 +35,7 @@ class HubModelTest : public ::testing::TestWithParam<uint64_t> {
     store_.Apply(request);
   }
 
-  void CreateRandomWatcher(Client& client) {
+  void CreateRandomWatcher(WatchClient& client) {
     WatchRequest request{.key = std::string(1, static_cast<char>('a' + random_.Below(6)))};
     if (random_.Chance(0.6)) request.range_end = random_.Chance(0.5) ? std::string(1, '\0') : "e";
     if (random_.Chance(0.5)) {
@@ -75,7 +75,7 @@ class HubModelTest : public ::testing::TestWithParam<uint64_t> {
     return expected;
   }
 
-  void VerifyEvents(const Client& client) {
+  void VerifyEvents(const WatchClient& client) {
     for (const auto& [id, request] : client.watchers) {
       const std::vector<ExpectedEvent> expected = ExpectedEventsFor(request);
       auto next = expected.begin();
@@ -110,16 +110,16 @@ class HubModelTest : public ::testing::TestWithParam<uint64_t> {
             .max_page_changes = 4,
             .max_page_visits = 1 + random_.Below(40),
             .max_synced_revision_bytes = 400}};
-  std::vector<std::unique_ptr<Client>> clients_;
+  std::vector<std::unique_ptr<WatchClient>> clients_;
 };
 
 TEST_P(HubModelTest, DeliveredEventsMatchModel) {
   for (uint64_t i = 0; i < 4; ++i) {
-    clients_.push_back(std::make_unique<Client>());
+    clients_.push_back(std::make_unique<WatchClient>());
     clients_.back()->stream.client.principal = i;
   }
   for (int step = 0; step < 600; ++step) {
-    Client& client = *clients_[random_.Below(clients_.size())];
+    WatchClient& client = *clients_[random_.Below(clients_.size())];
     if (random_.Chance(0.6)) ApplyRandomCommand();
     if (random_.Chance(0.1)) CreateRandomWatcher(client);
     if (random_.Chance(0.1)) client.stream.capacity = static_cast<int>(random_.Below(4));

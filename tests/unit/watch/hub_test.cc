@@ -1,4 +1,6 @@
 // Tests which watchers receive which events, and when. See hub_model_test.cc for randomized tests.
+// Responses are written as "<watch ID>: <events>". In an event, "a=1@4/c2/v3/l0" means key a, value
+// 1, mod revision 4, create revision 2, version 3 and lease 0.
 #include "services/watch/hub.h"
 
 #include <gmock/gmock.h>

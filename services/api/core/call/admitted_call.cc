@@ -98,9 +98,9 @@ void AdmittedCall::AdmitWhileStarting(std::optional<group::Failure> read_result)
     return TryAdmit(read_result);
   }
   if (is_status_call) return Accept(/*anonymous=*/true);  // StatusCall sends a minimal response.
-  const bool has_etcd_error =
+  const bool has_etcd_equivalent =
       *read_result == group::Failure::kNoLeader || *read_result == group::Failure::kStopped;
-  Reject(has_etcd_error ? ToStatus(*read_result) : StillStartingError());
+  Reject(has_etcd_equivalent ? ToStatus(*read_result) : StillStartingError());
 }
 
 void AdmittedCall::RetryAfterLinearizableRead(absl::Duration max_wait) {

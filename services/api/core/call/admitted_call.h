@@ -38,7 +38,7 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
 
   etcd::Method method() const { return method_; }
   CallEnvironment& environment() const { return loop_environment_.server; }
-  // Returns the read gate of the call's event loop.
+  // Returns the ReadGate (see read_gate.h) of the call's event loop.
   ReadGate& read_gate() const { return loop_environment_.read_gate; }
   const Authorizer& authorizer() const { return authorizer_; }
   using GrpcCall::cancelled;

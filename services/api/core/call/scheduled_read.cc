@@ -12,15 +12,15 @@ namespace {
 // files open, even if the node has since installed a snapshot and no longer needs those files. Full
 // scans have a dedicated thread and are limited only by the client's deadline.
 constexpr absl::Duration kMaxReadDuration = absl::Seconds(60);
-constexpr size_t kMaxSmallResponseBytes = 4 << 20;
+constexpr size_t kMaxSmallResponseBytes = 4 << 20;  // Above this, a read restarts as kLarge.
 constexpr size_t kMaxLargeResponseBytes = 128 << 20;
 
 }  // namespace
 
 bool ScheduledRead::Post(std::function<void()> read) {
-  CallEnvironment& server = call_.environment();
-  if (kind_ == ReadKind::kLarge) return server.large_reads.Post(call_.client(), std::move(read));
-  FairPool& pool = kind_ == ReadKind::kFullScan ? server.full_scan_pool : server.range_read_pool;
+  CallEnvironment& env = call_.environment();
+  if (kind_ == ReadKind::kLarge) return env.large_reads.Post(call_.client(), std::move(read));
+  FairPool& pool = kind_ == ReadKind::kFullScan ? env.full_scan_pool : env.range_read_pool;
   return pool.Post(call_.client(), std::move(read));
 }
 

@@ -76,7 +76,7 @@ void WriteSubmitter::HandleRetryDuringNoSpaceAlarm(kv::Request request) {
 
 absl::Status WriteSubmitter::Precheck(const kv::Request& request) {
   kv::Error error = backend().CheckAdmission(request, header_);
-  if (error != kv::Error::kUserEmpty) return ToStatus(error);
+  if (error != kv::Error::kUserEmpty) return ToStatus(error);  // kUserEmpty: a user is required.
   const std::shared_ptr<const kv::ReadView> view = backend().View();
   absl::StatusOr<kv::Principal> principal = call_.authorizer().Identify(view->auth());
   if (!principal.ok()) return principal.status();

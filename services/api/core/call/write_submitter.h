@@ -66,9 +66,9 @@ class WriteSubmitter {
   absl::Status Precheck(const kv::Request& request);
   // Repeats a failed Precheck() after a linearizable read.
   void Recheck(kv::Request request);
-  // Handles a write with a request ID while the NOSPACE alarm is active. Nothing is proposed. If an
-  // earlier attempt of the write was applied, responds with the stored result. Otherwise, fails
-  // with the alarm's error. Must be called after a linearizable read.
+  // Handles a write that has a request ID while the NOSPACE alarm is active. Nothing is proposed.
+  // If an earlier attempt of the write was applied, responds with the stored result. Otherwise,
+  // fails with the alarm's error. Must be called after a linearizable read.
   void HandleRetryDuringNoSpaceAlarm(kv::Request request);
   void Schedule(kv::Request request);
   void Propose(kv::Request request, group::ProposeCallback done);

@@ -30,7 +30,7 @@ struct ManifestCopy {
 
 // Returns the checksum seed for copy 0 or 1. Each copy has its own seed, so a write to the wrong
 // copy causes a checksum mismatch.
-uint64_t LocationSeed(const LogIdentity& identity, size_t copy) {
+uint64_t ChecksumSeed(const LogIdentity& identity, size_t copy) {
   const std::array<uint64_t, 3> location = {identity.cluster.value(), identity.node.value(), copy};
   return XXH3_64bits(location.data(), sizeof location);
 }
@@ -94,14 +94,14 @@ std::string EncodeBody(const ManifestCopy& contents) {
 }
 
 std::string EncodeManifest(const ManifestCopy& contents, const LogIdentity& identity, size_t copy) {
-  return Seal(kMagic, EncodeBody(contents), LocationSeed(identity, copy));
+  return Seal(kMagic, EncodeBody(contents), ChecksumSeed(identity, copy));
 }
 
 // Returns FailedPrecondition if the Paxos group number is not kStoredGroupNumber. See Unseal() in
 // sealed.h for other errors.
 absl::StatusOr<ManifestCopy> DecodeManifest(const std::string& path, absl::string_view bytes,
                                             const LogIdentity& identity, size_t copy) {
-  const auto body = Unseal(path, kMagic, bytes, LocationSeed(identity, copy));
+  const auto body = Unseal(path, kMagic, bytes, ChecksumSeed(identity, copy));
   if (!body.ok()) return body.status();
 
   ManifestCopy contents;

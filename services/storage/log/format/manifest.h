@@ -30,9 +30,9 @@ namespace synod::storage {
 
 struct AcceptorManifest {
   paxos::Ballot promised;
-  Slot truncated_through;
-  bool may_vote = false;
-  std::map<NodeId, uint64_t> incarnations;  // The incarnation of each other voter's log.
+  Slot truncated_through;  // The log has been truncated up to and including this slot.
+  bool may_vote = false;   // See paxos/incarnations.h.
+  std::map<NodeId, uint64_t> incarnations;  // The other voters' log IDs.
 
   // Set to the promised ballot when recovery detects lost batches whose contents are unknown. Until
   // `repaired` is set, any vote with this ballot or a lower one may be missing.

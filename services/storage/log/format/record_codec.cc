@@ -54,7 +54,7 @@ void AppendDescriptor(std::string& out, const RecordDescriptor& record) {
   AppendFixed(out, record.checksum);
 }
 
-// Returns nullopt if the descriptor has an invalid group number.
+// Returns nullopt if the descriptor's Paxos group number is not the expected constant.
 std::optional<RecordDescriptor> ReadDescriptor(ByteReader& reader) {
   RecordDescriptor record;
   record.key.kind = static_cast<RecordKind>(reader.ReadFixed<uint64_t>());
@@ -125,7 +125,7 @@ EncodedBatch EncodeBatch(const SegmentIdentity& segment, uint64_t offset, uint64
   AppendFixed(out, static_cast<uint32_t>(records.size()));
   AppendFixed(out, sequence);
   AppendFixed(out, batch.header.bytes);
-  AppendFixed<uint32_t>(out, 0);
+  AppendFixed<uint32_t>(out, 0);  // Unused field.
   for (const RecordDescriptor& descriptor : batch.header.records) AppendDescriptor(out, descriptor);
   std::string checksum;
   AppendFixed(checksum, HeaderChecksum(segment, offset, out, records.size()));

@@ -6,8 +6,8 @@
 // fails verification if it is in the wrong file, is at the wrong offset, or is left over in a
 // recycled segment.
 //
-// Batch headers and identifiers contain a Paxos group number. Any value other than
-// kStoredGroupNumber is treated as corruption.
+// Batch headers and identifiers contain a Paxos group number. Synod runs a single group, so any
+// value other than kStoredGroupNumber (identity.h) is treated as corruption.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_FORMAT_RECORD_CODEC_H_
 #define SYNOD_SERVICES_STORAGE_LOG_FORMAT_RECORD_CODEC_H_
 
@@ -42,7 +42,8 @@ struct SegmentIdentity {
 
 enum class RecordKind : uint8_t { kAccepted = 1, kLearned = 2 };
 
-// Identifies a record. Learned records have no ballot.
+// The key of a record. An accepted record holds a vote. A learned record holds a value that is
+// known to be chosen, and has no ballot.
 struct RecordKey {
   RecordKind kind = RecordKind::kAccepted;
   Slot slot;

@@ -70,7 +70,7 @@ absl::StatusOr<std::vector<RecordDescriptor>> Segment::WriteBatch(
     return status;
   if (absl::Status status = records_file_->Sync(); !status.ok()) return status;
 
-  std::string identifiers;
+  std::string identifiers;  // One per record, proving that it existed (format/record_codec.h).
   identifiers.reserve(records.size() * kIdentifierBytes);
   uint64_t ordinal = num_records_;
   for (const RecordDescriptor& record : batch.header.records) {

@@ -1,7 +1,7 @@
 // A segment of the acceptor log. It consists of a file of record batches and a file of record
 // identifiers (see format/record_codec.h). Both files are zero-filled at creation.
 //
-// The intact parts of a corrupt segment remain readable, but the segment is never written to again
+// The intact parts of a damaged segment remain readable, but the segment is never written to again
 // and its files are never recycled.
 //
 // Thread safety: ReadValue() and the accessors of const fields are thread-safe. All other methods
@@ -42,7 +42,7 @@ class Segment {
   bool damaged() const { return damaged_; }
 
   // Returns how many records from the front of `records` fit into this segment as one batch.
-  // Returns 0 if the segment is corrupt.
+  // Returns 0 if the segment is damaged.
   size_t CountRecordsThatFit(absl::Span<const LogRecord> records) const;
 
   // Appends a batch with one write and one sync, then writes its identifiers without syncing them.

@@ -1,6 +1,6 @@
-// Supplies the acceptor log with empty segments and recycles freed segments. A freed segment is
-// reused under a new ID. This is cheaper than creating a segment, because the disk blocks are
-// already allocated and written.
+// Supplies the acceptor log with empty segments (segment.h) and recycles freed segments. A freed
+// segment is reused under a new ID. This is cheaper than creating a segment, because the disk
+// blocks are already allocated and written.
 //
 // One segment is always preallocated as a reserve in case the disk fills up. So even if creating
 // another segment fails, the log still has one empty segment. That is enough room for the requests

@@ -10,13 +10,14 @@
 namespace synod::storage {
 namespace {
 
-// The readable contents of one of a segment's two files.
+// The readable contents of one of a segment's two files. The records file holds the batches of
+// records. The identifiers file holds a copy of each record's metadata (docs/storage.md).
 struct LoadedFile {
   std::string path;
   std::unique_ptr<File> file;   // Null if the file is missing.
   std::string bytes;            // Unreadable bytes are replaced with zeros.
   uint64_t unreadable_end = 0;  // End offset of the last unreadable range, or 0 if there is none.
-  std::vector<std::string> damage;
+  std::vector<std::string> damage;  // One message for each problem found.
 };
 
 absl::StatusOr<LoadedFile> ReadFile(Env* env, std::string path) {

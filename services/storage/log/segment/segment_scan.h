@@ -6,10 +6,10 @@
 // To distinguish a torn write at the end of the log from corruption, the scan follows Alagappan et
 // al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018, section 3.3. See
 // docs/storage.md for the cases. A batch is written only after the previous batch has been synced.
-// A batch's identifiers (see format/record_codec.h) are written only after that batch has been
-// synced. An unreadable batch therefore counts as acknowledged if the scan finds one of its
-// identifiers or the header of a later batch. Otherwise, the batch counts as a write that was torn
-// by a crash.
+// A batch's identifiers (small per-record markers in a separate file; see format/record_codec.h)
+// are written only after that batch has been synced. An unreadable batch therefore counts as
+// acknowledged if the scan finds one of its identifiers or the header of a later batch. Otherwise,
+// the batch counts as a write that was torn by a crash.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_SEGMENT_SEGMENT_SCAN_H_
 #define SYNOD_SERVICES_STORAGE_LOG_SEGMENT_SEGMENT_SCAN_H_
 
@@ -34,8 +34,8 @@ struct ScannedRecord {
 // the identifiers and may be incomplete. Consecutive batches with unknown contents are represented
 // by a single ScannedBatch that has no records.
 struct ScannedBatch {
-  SequenceRange sequences;
-  bool complete = false;  // Whether all of the batch's records are known.
+  SequenceRange sequences;  // Sequence numbers of the batch or batches.
+  bool complete = false;    // Whether all of the batch's records are known.
   std::vector<ScannedRecord> records;
 };
 

@@ -29,7 +29,7 @@ type side struct {
 type comparison struct {
 	etcd, synod side
 	gen         generator
-	matched     tally
+	matched     tally // Counts the requests whose results were identical.
 	differences int
 }
 
@@ -45,7 +45,7 @@ func (c *comparison) call(user, name string, request proto.Message) proto.Messag
 		}
 	}
 	if user == anonymous && c.synod.tokens[root] != "" && etcdErr != nil && isUserEmptyError(synodErr) {
-		synodErr = etcdErr
+		synodErr = etcdErr // An allowed difference (see deviations.go).
 	}
 	etcdResp, synodResp = normalize(request, etcdResp), normalize(request, synodResp)
 	if proto.Equal(synodResp, etcdResp) && fmt.Sprint(synodErr) == fmt.Sprint(etcdErr) {

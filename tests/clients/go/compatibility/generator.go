@@ -13,8 +13,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// weights holds the relative frequency of each method. The default is 2. AuthEnable and AuthDisable
-// are never generated because compare() calls them explicitly.
+// weights holds the relative frequency of each method. The default is 2, and Put must have the
+// highest weight. AuthEnable and AuthDisable are never generated because compare() calls them
+// explicitly.
 var weights = map[string]int{
 	"Range": 60, "RangeStream": 15, "Put": 60, "DeleteRange": 10, "Txn": 60, "Watch": 4,
 	"LeaseGrant": 8, "RoleAdd": 4, "RoleGrantPermission": 8, "UserGrantRole": 6, "Campaign": 4,

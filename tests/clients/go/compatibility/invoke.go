@@ -86,7 +86,8 @@ func watch(stream grpc.ClientStream, request *pb.WatchRequest) (proto.Message, e
 var identityFields = []protoreflect.Name{"cluster_id", "member_id", "raft_term", "members", "token"}
 
 // normalize prepares a response for comparison. It clears the fields in which Synod is known to
-// deviate from etcd, and the fields that would differ even between two etcd clusters.
+// deviate from etcd (see deviations.go), and the fields that would differ even between two etcd
+// clusters.
 func normalize(request, response proto.Message) proto.Message {
 	switch r := response.(type) {
 	case nil:

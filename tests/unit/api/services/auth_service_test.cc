@@ -106,8 +106,9 @@ TEST(AuthServiceTest, RejectsTokensUntilRestoredClusterHasTokenKey) {
   AuthEnabledNode member;
   RemoveTokenKey(member);
   const SystemClock clock;
-  const TokenProvider forger(SigningKey::FromSecret(""), absl::Hours(1), &clock);
-  const std::string forged_token = forger.Sign("root", member.harness.node.View()->auth());
+  const TokenProvider empty_key_provider(SigningKey::FromSecret(""), absl::Hours(1), &clock);
+  const std::string forged_token =
+      empty_key_provider.Sign("root", member.harness.node.View()->auth());
   EXPECT_EQ(member.Put(forged_token, "k"), kInvalidTokenError);
   EXPECT_EQ(member.Get(forged_token, "k"), kInvalidTokenError);
 }
@@ -127,7 +128,7 @@ TEST(AuthServiceTest, FirstLoginAfterRestoreGeneratesRandomTokenKey) {
   EXPECT_EQ(first_cluster.Put(token, "k"), "OK");
 }
 
-TEST(AuthServiceTest, TokenCarriesPermissionsOfItsUser) {
+TEST(AuthServiceTest, TokenGrantsPermissionsOfItsUser) {
   AuthEnabledNode member;
   std::string token;
   for (const auto& [user, password] :

@@ -1,5 +1,6 @@
-// Tests the v3lockpb.Lock service through a gRPC client. Errors are compared as strings of the form
-// "CODE message", where CODE is the numeric gRPC status code.
+// Tests the v3lockpb.Lock service through a gRPC client. The fixture extends CandidatesTest, in
+// which a candidate is a client that competes for a lock or in an election. Errors are compared as
+// strings of the form "CODE message", where CODE is the numeric gRPC status code.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

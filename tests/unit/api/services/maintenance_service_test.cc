@@ -35,6 +35,7 @@ class MaintenanceServiceTest : public ServedKvFixture {
     return maintenance->Alarm(&context, request, response);
   }
   // Returns the alarms in the form "161:NOSPACE 162:CORRUPT", or the error if the call fails.
+  // Member IDs are in decimal (161 is 0xa1).
   std::string Alarm(pb::AlarmRequest::AlarmAction action, uint64_t member, pb::AlarmType type) {
     pb::AlarmResponse response;
     if (const auto status = Alarm(action, member, type, &response); !status.ok()) {

@@ -86,9 +86,8 @@ TEST_F(SnapshotServiceTest, SucceedsWithoutQuorum) {
   EXPECT_TRUE(download->reader->Read(&response));
 }
 
-// Each connection is limited to two concurrent backups at a time. Stalled downloads count toward
-// this limit until they are canceled. A stalled download does not occupy a thread, so reads still
-// succeed.
+// Each connection is limited to two concurrent backups. Stalled downloads count toward this limit
+// until they are canceled. A stalled download does not occupy a thread, so reads still succeed.
 TEST_F(SnapshotServiceTest, LimitsConcurrentBackupsPerConnection) {
   FillStore();
   pb::SnapshotResponse response;

@@ -87,15 +87,16 @@ class WatchClient {
   std::unique_ptr<grpc::ClientReaderWriter<pb::WatchRequest, pb::WatchResponse>> stream_;
 };
 
-pb::WatchCreateRequest WatchOn(const std::string& key, const std::string& range_end = "") {
+pb::WatchCreateRequest CreateRequestFor(const std::string& key, const std::string& range_end = "") {
   pb::WatchCreateRequest create;
   create.set_key(key);
   create.set_range_end(range_end);
   return create;
 }
 
-pb::WatchCreateRequest WatchFrom(kv::Revision start_revision, const std::string& key) {
-  pb::WatchCreateRequest create = WatchOn(key);
+pb::WatchCreateRequest CreateRequestFromRevision(kv::Revision start_revision,
+                                                 const std::string& key) {
+  pb::WatchCreateRequest create = CreateRequestFor(key);
   create.set_start_revision(start_revision);
   return create;
 }
@@ -112,7 +113,7 @@ class WatchServiceTest : public ServedKvFixture {
 
 TEST_F(WatchServiceTest, DeliversNewEvents) {
   Set("a", "0");
-  client.Create(WatchOn("a"));
+  client.Create(CreateRequestFor("a"));
   EXPECT_EQ(client.Read(), "0@2 created");
   Set("a", "1");
   EXPECT_EQ(client.Read(), "0@3 PUT a=1");
@@ -123,13 +124,13 @@ TEST_F(WatchServiceTest, DeliversNewEvents) {
 TEST_F(WatchServiceTest, ReplaysFromStartRevision) {
   Set("a", "1");
   Set("a", "2");
-  client.Create(WatchFrom(2, "a"));
+  client.Create(CreateRequestFromRevision(2, "a"));
   EXPECT_EQ(client.Read(), "0@3 created");
   EXPECT_EQ(client.Read(), "0@3 PUT a=1 PUT a=2");
 }
 
 TEST_F(WatchServiceTest, SupportsPrevKvAndFilters) {
-  pb::WatchCreateRequest create = WatchOn("a");
+  pb::WatchCreateRequest create = CreateRequestFor("a");
   create.set_prev_kv(true);
   create.add_filters(pb::WatchCreateRequest::NODELETE);
   client.Create(create);
@@ -144,7 +145,7 @@ TEST_F(WatchServiceTest, SupportsPrevKvAndFilters) {
 }
 
 TEST_F(WatchServiceTest, DeliversEachRevisionInOneResponse) {
-  client.Create(WatchOn("a", "z"));
+  client.Create(CreateRequestFor("a", "z"));
   client.Read();
   kv::TxnRequest txn;
   for (const char* key : {"b", "a", "c"}) {
@@ -155,7 +156,7 @@ TEST_F(WatchServiceTest, DeliversEachRevisionInOneResponse) {
 }
 
 TEST_F(WatchServiceTest, FragmentsLargeRevisionOnRequest) {
-  pb::WatchCreateRequest create = WatchOn("a", "z");
+  pb::WatchCreateRequest create = CreateRequestFor("a", "z");
   create.set_fragment(true);
   client.Create(create);
   client.Read();
@@ -175,50 +176,50 @@ TEST_F(WatchServiceTest, FragmentsLargeRevisionOnRequest) {
 }
 
 TEST_F(WatchServiceTest, SupportsClientAndServerAssignedIds) {
-  pb::WatchCreateRequest create = WatchOn("a");
+  pb::WatchCreateRequest create = CreateRequestFor("a");
   create.set_watch_id(7);
   client.Create(create);
   EXPECT_EQ(client.Read(), "7@1 created");
   client.Create(create);
   EXPECT_EQ(client.Read(),
             "-1@1 created canceled: mvcc: duplicate watch ID provided on the WatchStream");
-  client.Create(WatchOn("a"));
+  client.Create(CreateRequestFor("a"));
   EXPECT_EQ(client.Read(), "0@1 created");
 }
 
 TEST_F(WatchServiceTest, RejectsInvalidCreateRequests) {
-  client.Create(WatchOn("b", "a"));
+  client.Create(CreateRequestFor("b", "a"));
   EXPECT_EQ(client.Read(), "-1@1 created canceled: mvcc: watcher range is empty");
-  client.Create(WatchFrom(-1, "a"));
+  client.Create(CreateRequestFromRevision(-1, "a"));
   EXPECT_EQ(client.Read(),
             "-1@1 created canceled: etcdserver: mvcc: required revision has been compacted");
 }
 
 TEST_F(WatchServiceTest, CancelsWatcherAndIgnoresUnknownId) {
-  client.Create(WatchOn("a"));
+  client.Create(CreateRequestFor("a"));
   client.Read();
   client.Cancel(5);
   client.Cancel(0);
   EXPECT_EQ(client.Read(), "0@1 canceled");
   Set("a", "1");
-  client.Create(WatchOn("a"));
+  client.Create(CreateRequestFor("a"));
   EXPECT_EQ(client.Read(), "1@2 created");
 }
 
 TEST_F(WatchServiceTest, CancelsWatcherWhoseStartRevisionIsCompacted) {
   for (const char* value : {"1", "2", "3"}) Set("a", value);
   Apply(kv::CompactRequest{.revision = 3});
-  client.Create(WatchFrom(2, "a"));
+  client.Create(CreateRequestFromRevision(2, "a"));
   EXPECT_EQ(client.Read(), "0@4 created");
   EXPECT_EQ(client.Read(), "0@0 canceled compacted 3");
-  client.Create(WatchFrom(3, "a"));
+  client.Create(CreateRequestFromRevision(3, "a"));
   EXPECT_EQ(client.Read(), "1@4 created");
   EXPECT_EQ(client.Read(), "1@4 PUT a=2 PUT a=3");
 }
 
 TEST_F(WatchServiceTest, SendsProgressNotificationOnRequest) {
   client.RequestProgress();  // Ignored because the stream has no watchers.
-  client.Create(WatchOn("a"));
+  client.Create(CreateRequestFor("a"));
   EXPECT_EQ(client.Read(), "0@1 created");
   Set("b", "1");
   client.RequestProgress();
@@ -226,7 +227,7 @@ TEST_F(WatchServiceTest, SendsProgressNotificationOnRequest) {
 }
 
 TEST_F(WatchServiceTest, SendsPeriodicProgressNotifications) {
-  pb::WatchCreateRequest create = WatchOn("a");
+  pb::WatchCreateRequest create = CreateRequestFor("a");
   create.set_progress_notify(true);
   client.Create(create);
   client.Read();
@@ -236,9 +237,9 @@ TEST_F(WatchServiceTest, SendsPeriodicProgressNotifications) {
 
 TEST_F(WatchServiceTest, EndsAllStreamsWhenNodeIsIsolated) {
   WatchClient require_leader_client(harness.channel, /*require_leader=*/true);
-  require_leader_client.Create(WatchOn("a"));
+  require_leader_client.Create(CreateRequestFor("a"));
   EXPECT_EQ(require_leader_client.Read(), "0@1 created");
-  client.Create(WatchOn("a"));
+  client.Create(CreateRequestFor("a"));
   client.Read();
   harness.node.SetLeader(NodeId());
   harness.node.Advance(absl::Seconds(4));
@@ -250,7 +251,7 @@ TEST_F(WatchServiceTest, EndsAllStreamsWhenNodeIsIsolated) {
 }
 
 TEST_F(WatchServiceTest, ContinuesAfterHalfClose) {
-  client.Create(WatchOn("a"));
+  client.Create(CreateRequestFor("a"));
   client.Read();
   client.CloseSend();
   Set("a", "1");
@@ -258,7 +259,7 @@ TEST_F(WatchServiceTest, ContinuesAfterHalfClose) {
 }
 
 TEST_F(WatchServiceTest, EndsOnShutdown) {
-  client.Create(WatchOn("a"));
+  client.Create(CreateRequestFor("a"));
   client.Read();
   harness.server->Shutdown(absl::Seconds(1));
   EXPECT_EQ(client.AwaitFinalStatus(), "14 etcdserver: server stopped");
@@ -269,9 +270,9 @@ TEST_F(WatchServiceTest, EndsOnShutdown) {
 TEST_F(WatchServiceTest, SlowClientMissesNoEvents) {
   constexpr int kPutCount = 400;
   WatchClient slow_client(harness.channel);
-  slow_client.Create(WatchOn("a"));
+  slow_client.Create(CreateRequestFor("a"));
   slow_client.Read();
-  client.Create(WatchOn("a"));
+  client.Create(CreateRequestFor("a"));
   client.Read();
   for (int i = 0; i < kPutCount; ++i) Set("a", absl::StrCat(i, " ", std::string(90'000, 'x')));
   for (WatchClient* reader : {&client, &slow_client}) {

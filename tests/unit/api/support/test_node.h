@@ -35,15 +35,15 @@ class TestNode final : public cluster::Backend {
   void SetStallDuration(absl::Duration duration);
   void SetMembers(std::vector<cluster::Member> members);
 
-  // Simulates a lagging member: `request` is not applied until the next call to AwaitReadable() or
-  // Propose().
+  // Simulates a lagging member: `request` is not applied until the member next syncs with the
+  // cluster, that is, until the next call to AwaitReadable() or Propose().
   void ApplyOnNextSync(const kv::Request& request);
 
   // These methods simulate long scans by blocking range reads (see range_hold.h).
   void HoldRanges(bool held) { range_hold_.Hold(held); }
   bool AwaitHeldRanges(size_t count) { return range_hold_.AwaitBlockedReads(count); }
   size_t ranges_started() const { return range_hold_.started_count(); }
-  size_t ranges_waiting() const { return range_hold_.blocked_count(); }
+  size_t ranges_held() const { return range_hold_.blocked_count(); }
 
   // Returns the latest deadline of any request so far.
   absl::Duration max_deadline() const { return requests_.max_deadline(); }

@@ -210,14 +210,15 @@ TEST_F(AdminTest, StateJsonHasExpectedFields) {
   const auto response = Get("/state");
   ASSERT_EQ(response.status, 200);
   const auto state = nlohmann::json::parse(response.body);
-  for (const char* key : {"version", "policy", "policies", "write_routing", "generic", "cluster_id",
-                          "leader", "leader_ballot_round", "minimum_in_use", "proxy", "backends"}) {
+  for (const char* key :
+       {"version", "policy", "policies", "write_routing", "generic", "cluster_id", "leader",
+        "leader_ballot_round", "min_active_backends", "proxy", "backends"}) {
     EXPECT_TRUE(state.contains(key)) << key;
   }
   EXPECT_EQ(state["cluster_id"], "00000000000000c1");
   EXPECT_EQ(state["proxy"]["calls_total"], 42);
   EXPECT_EQ(state["proxy"]["retries_total"], 7);
-  EXPECT_EQ(state["proxy"]["connections_refused_total"], 3);
+  EXPECT_EQ(state["proxy"]["connections_rejected_total"], 3);
   ASSERT_EQ(state["backends"].size(), 3);
   for (const auto& backend : state["backends"]) {
     for (const char* key : {"name", "address", "role", "state", "reason", "leader", "weight",
@@ -271,7 +272,7 @@ TEST_F(AdminTest, ServesMetricsAndHealthProbes) {
   EXPECT_THAT(Get("/metrics").body, HasSubstr("synod_balancer_backend_ready{backend=\"n1\""));
   EXPECT_THAT(Get("/metrics").body, HasSubstr("synod_balancer_calls_total 42"));
   EXPECT_THAT(Get("/metrics").body, HasSubstr("synod_balancer_retries_total 7"));
-  EXPECT_THAT(Get("/metrics").body, HasSubstr("synod_balancer_connections_refused_total 3"));
+  EXPECT_THAT(Get("/metrics").body, HasSubstr("synod_balancer_connections_rejected_total 3"));
   EXPECT_THAT(Get("/").body, HasSubstr("<title>Synod balancer</title>"));
   EXPECT_EQ(Get("/healthz").status, 200);
   EXPECT_EQ(Get("/readyz").status, 200);

@@ -103,8 +103,9 @@ TEST_F(ControlTest, GenericModeDetectsStoppedServerWithoutHealthService) {
   EXPECT_TRUE(AwaitState(address, BackendState::kConnecting));
 }
 
-// Simulates an unresponsive node with a TCP relay that stops forwarding data but keeps its
-// connections open.
+// Simulates an unresponsive node with a TCP relay that stops forwarding data on its existing
+// connections but keeps them open. The new applied slot can reach the balancer only over a new
+// connection.
 TEST_F(ControlTest, ReconnectsToUnresponsiveNode) {
   const auto nodes = StartFakeCluster(1);
   const int port = FreePorts(1)[0];

@@ -80,7 +80,7 @@ TEST(ClusterMapTest, InfersMembersAndLeaderFromRestrictedViews) {
                                {AddressOfNode(2), NodeWithRestrictedView(2, 3, 1)},
                                {AddressOfNode(3), UnreachableBackend()}};
   map.Update(observed, ThreeSeeds());
-  EXPECT_THAT(MemberIds(map), ElementsAre(1, 2, 0));
+  EXPECT_THAT(MemberIds(map), ElementsAre(1, 2, 0));  // The third member's ID is still unknown.
   EXPECT_EQ(map.leader_id(), 2);
 
   observed[AddressOfNode(3)] = NodeWithRestrictedView(3, 3, 1);

@@ -61,7 +61,7 @@ inline ObservedBackend UnreachableBackend() {
   return observed;
 }
 
-inline std::vector<std::string> ThreeSeeds() {
+inline std::vector<std::string> ThreeSeeds() {  // Seeds are the initially configured addresses.
   return {AddressOfNode(1), AddressOfNode(2), AddressOfNode(3)};
 }
 

@@ -20,7 +20,7 @@ class ViewUpdaterTest : public ::testing::Test {
   DesiredState desired_{.settings = {}, .seeds = ThreeSeeds(), .drained = {}};
   ObservedBackends observed_ = ThreeNodes();
   absl::Duration now_ = kNow;
-  ViewUpdater updater_{/*generic=*/false};
+  ViewUpdater updater_{/*generic=*/false};  // The backends are Synod nodes.
 };
 
 TEST_F(ViewUpdaterTest, VersionIncreasesOnlyOnRoutingChange) {

@@ -51,7 +51,7 @@ TEST_F(FramesTest, ForwardsRequestHeadersUnchanged) {
       "/a.B/C", {{"x-one", "1"}, {"x-data-bin", "AAEC/w"}, {"x-one", "2"}, {"grpc-timeout", "5S"}});
   client_->Request(headers, "body");
   AwaitRequest(1);
-  EXPECT_EQ(backend_->stream(1).Header("grpc-timeout").back(), 'u');
+  EXPECT_EQ(backend_->stream(1).Header("grpc-timeout").back(), 'u');  // Rewritten in microseconds.
   test::Headers actual_headers = backend_->stream(1).headers;
   std::erase_if(actual_headers, [](const auto& header) { return header.first == "grpc-timeout"; });
   test::Headers expected_headers = headers;
@@ -230,7 +230,7 @@ TEST_F(FramesTest, ClientDisconnectResetsBackendStreams) {
   ASSERT_TRUE(RunUntil({backend_.get()}, [&] {
     return backend_->stream(1).reset_code.has_value() && backend_->stream(3).reset_code.has_value();
   }));
-  const auto probe = SyncWithProxy(*proxy_);
+  const auto probe = SyncWithProxy(*proxy_);  // Opens a connection of its own.
   EXPECT_EQ(proxy_->stats(listener_.address()).in_flight(), 0u);
   EXPECT_EQ((*proxy_)->counters().connections.open, 1u)
       << "only the probe connection must remain open";

@@ -10,8 +10,8 @@ TEST(DescriptorBudgetTest, AllocationsSumToLessThanDescriptorLimit) {
     for (const int threads : {1, 2, 16}) {
       const DescriptorBudget budget = DescriptorBudget::Divide(descriptor_limit, threads);
       const size_t connection_count = budget.client_connections + 2 * budget.control_connections;
-      const size_t rejection_count = connection_count / kConnectionsPerRejection;
-      EXPECT_LT(connection_count + rejection_count + budget.reserved + 4 * threads,
+      const size_t rejected_connection_count = connection_count / kConnectionsPerPendingRejection;
+      EXPECT_LT(connection_count + rejected_connection_count + budget.reserved + 4 * threads,
                 descriptor_limit)
           << descriptor_limit;
       EXPECT_LT(2 * budget.engine_files, budget.reserved) << descriptor_limit;

@@ -12,8 +12,9 @@
 namespace synod {
 namespace {
 
-// Acquires one unit at a time until a request is rejected, and returns the number of units
-// acquired. The i-th unit is requested for the client `client_for(i)`.
+// A ClientId is {principal, connection, proxied_host, proxied_connection}, where the principal is a
+// user or an IP address. This function acquires one unit at a time until a request is rejected, and
+// returns the number of units acquired. The i-th unit is requested for the client `client_for(i)`.
 template <class ClientFor>
 size_t AcquireUntilRejected(FairShare& fair_share, ClientFor client_for) {
   size_t count = 0;

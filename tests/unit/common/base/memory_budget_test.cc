@@ -9,7 +9,7 @@ namespace {
 
 TEST(MemoryBudgetTest, EachClientLeavesMemoryForOthers) {
   MemoryBudget budget(800);
-  std::deque<MemoryShare> calls;
+  std::deque<MemoryShare> calls;  // Each element is the memory reserved by one RPC.
   const auto acquire_until_rejected = [&](ClientId client) {
     while (calls.emplace_back(&budget, client).Resize(10)) continue;
     return budget.HeldBy(client);

@@ -11,9 +11,10 @@
 namespace synod {
 namespace {
 
-constexpr size_t kNoOverheadLimit = 1 << 30;
+constexpr size_t kUnlimitedOverhead = 1 << 30;
 
-std::optional<size_t> TxnOverhead(const std::string& serialized, size_t limit = kNoOverheadLimit) {
+std::optional<size_t> TxnOverhead(const std::string& serialized,
+                                  size_t limit = kUnlimitedOverhead) {
   return DecodingOverhead(*etcdserverpb::TxnRequest::descriptor(), serialized, limit);
 }
 
@@ -22,7 +23,7 @@ void ExpectOverheadIsUpperBound(const Message& original) {
   const std::string serialized = original.SerializeAsString();
   Message parsed;
   ASSERT_TRUE(parsed.ParseFromString(serialized));
-  const auto overhead = DecodingOverhead(*Message::descriptor(), serialized, kNoOverheadLimit);
+  const auto overhead = DecodingOverhead(*Message::descriptor(), serialized, kUnlimitedOverhead);
   ASSERT_TRUE(overhead.has_value());
   EXPECT_GE(serialized.size() + *overhead, parsed.SpaceUsedLong() - sizeof(Message));
 }

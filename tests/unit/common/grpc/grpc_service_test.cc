@@ -1,5 +1,6 @@
 // Tests that the server in common/grpc implements the gRPC protocol correctly. Some tests use the
-// official gRPC client library, and others send raw HTTP/2 frames.
+// official gRPC client library, and others send raw HTTP/2 frames. A status is compared as the
+// string "<gRPC code> <message>", so "0 " means OK.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <zlib.h>

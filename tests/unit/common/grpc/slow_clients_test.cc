@@ -1,6 +1,7 @@
 // Tests how the gRPC server limits the time and memory that a slow client can use. To create memory
 // pressure, the tests try to reserve 2 MiB from the 1 MiB memory budget. The failed reservation
-// makes the server evict slow clients.
+// makes the server evict slow clients. Statuses are compared as "CODE message", where CODE is the
+// numeric gRPC status code.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

@@ -136,7 +136,7 @@ TEST_F(AuthStoreTest, KeepsPermissionsSortedAndReplacesPermissionOnSameRange) {
 TEST_F(AuthStoreTest, ChangesTakeEffectForNextCommand) {
   EnableAuthentication();
   const auto old_view = store.machine().View();
-  const CommandHeader user{.principal = {"u", 100}};
+  const CommandHeader user{.principal = {"u", 100}};  // Auth revision 100 is never too old here.
   const CommandHeader root{.principal = {"root", 100}};
   const std::string put = EncodeCommand(PutRequest{.key = "k"}, user);
   const std::string commands[] = {

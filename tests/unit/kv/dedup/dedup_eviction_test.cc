@@ -2,7 +2,8 @@
 // fairly, and a fresh request ID must never be rejected. A request ID has the form "REVISION/NAME",
 // where REVISION is the last revision that the client saw. IDs are evicted in REVISION order, which
 // works only if the revision keeps advancing. The store therefore increments the revision after
-// every few writes, even if they change no key. See services/kv/dedup/table.h for details.
+// every few writes, even if they change no key. See services/kv/dedup/table.h for details, and
+// large_responses.h in the same directory for the "response" and "share" records.
 #include <gtest/gtest.h>
 
 #include <map>

@@ -161,8 +161,8 @@ TEST_F(RequestIdTest, RetryOmitsResponseIfMemoryLimitIsExceeded) {
 
 TEST(ResponseCodecTest, RejectsResponseThatDoesNotMatchRequestType) {
   const std::string bytes = EncodeResponse(PutResponse());
-  EXPECT_TRUE(DecodeResponseTo(PutRequest(), bytes).has_value());
-  EXPECT_FALSE(DecodeResponseTo(DeleteRangeRequest(), bytes).has_value());
+  EXPECT_TRUE(DecodeResponseFor(PutRequest(), bytes).has_value());
+  EXPECT_FALSE(DecodeResponseFor(DeleteRangeRequest(), bytes).has_value());
 }
 
 TEST(ParseRequestIdTest, SplitsAtFirstSlash) {

@@ -66,7 +66,7 @@ class LargeLeasesTest : public ::testing::Test {
   // index seeks that the permission check performed.
   bool CanRenew(int64_t lease) {
     seek_count_ = 0;
-    const auto count_seek = [this] { return ++seek_count_ < 0; };
+    const auto count_seek = [this] { return ++seek_count_ < 0; };  // Never cancels the check.
     const auto view = store_.machine().View();
     const Principal user{"u", view->auth().revision()};
     return view->Authorize(user, RequiredAccessFor(RenewLeaseAction{lease}), count_seek) ==

@@ -1,6 +1,7 @@
 // Tests how the state machine grants, revokes and checkpoints leases, and how it recovers them
 // after a crash. Each lease has both a lease ID and a grant ID. The grant ID is a sequence number
-// that distinguishes leases with the same lease ID.
+// that distinguishes leases with the same lease ID. Expected leases are written as Lease{lease ID,
+// TTL, remaining TTL, grant ID}.
 #include "services/kv/lease/leases.h"
 
 #include <gmock/gmock.h>

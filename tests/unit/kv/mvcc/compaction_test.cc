@@ -1,6 +1,7 @@
 // Checks which revisions stay readable after a compaction, and when space is reclaimed. Space is
 // reclaimed in two ways. Calling DurableAppliedSlot() drops old history if the compaction is
-// durable. Sweep() garbage-collects the records of deleted keys.
+// durable. Sweep() garbage-collects the records of deleted keys. Text() formats a key-value pair as
+// key=value@mod_revision/cCREATE_REVISION/vVERSION/lLEASE.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

@@ -98,7 +98,7 @@ TEST_F(LargeRangesTest, DeleteUsesOneRevisionAndWritesFewRecords) {
 
 TEST_F(LargeRangesTest, RecreatingKeyLeavesOtherKeysDeleted) {
   store_.Delete("k/", "k0");
-  store_.Put(KeyOf(500), "new");  // revision 4
+  store_.Put(KeyOf(500), "new");  // Revision 4. Text() prints key=value@mod/create/version/lease.
   EXPECT_EQ(Text(store_.Get(KeyOf(500))[0]), KeyOf(500) + "=new@4/c4/v1/l0");
   EXPECT_THAT(store_.Get(KeyOf(500), 3), IsEmpty());
   EXPECT_EQ(Text(store_.Get(KeyOf(500), 2)[0]), KeyOf(500) + "=old@2/c2/v1/l0");

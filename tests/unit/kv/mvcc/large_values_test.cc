@@ -1,5 +1,5 @@
-// Tests for large values. They are stored in a column of their own, separately from their keys. A
-// large value must be written once, never copied, and removed when it becomes unreachable.
+// Tests for large values. They are stored in their own storage engine column, separately from their
+// keys. A large value must be written once, never copied, and removed when it becomes unreachable.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

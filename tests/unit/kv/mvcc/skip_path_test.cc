@@ -10,7 +10,8 @@ namespace {
 constexpr Revision kNotCompacted = -1;
 
 // Adds one record per revision, starting at revision 1, and returns their skip pointers. Element i
-// of the result is the target revision of the skip pointer in record i.
+// of the result is the target revision of the skip pointer in record i. See skip_path.h for how
+// skip pointers work.
 std::vector<Revision> SkipTargets(Revision record_count,
                                   Revision compact_revision = kNotCompacted) {
   std::vector<Revision> skip_targets = {0};

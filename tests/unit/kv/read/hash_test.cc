@@ -66,7 +66,7 @@ TEST(HashTest, IgnoresLaterRevisions) {
 }
 
 // A replica that applies the log in batches of random size. At random times, it flushes its engine
-// or drops compacted history.
+// or drops compacted history (a side effect of DurableAppliedSlot()).
 class RandomlyPacedReplica {
  public:
   RandomlyPacedReplica(const std::vector<std::string>& log, uint64_t seed)
@@ -198,7 +198,7 @@ TEST(HashTest, ReturnsCompactedErrorAfterConcurrentCompaction) {
   ASSERT_EQ(store.Compact(5), Error::kNone);
   EXPECT_EQ(view->Hash(0, NeverCanceled).error, Error::kNone) << "history has not been dropped yet";
   ASSERT_TRUE(store.engine().Flush().ok());
-  ASSERT_TRUE(store.machine().DurableAppliedSlot().ok());
+  ASSERT_TRUE(store.machine().DurableAppliedSlot().ok());  // Drops the compacted history.
   EXPECT_EQ(view->Hash(0, NeverCanceled).error, Error::kCompacted);
   EXPECT_EQ(TryHash(store).error, Error::kNone);
 }

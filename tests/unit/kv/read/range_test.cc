@@ -203,7 +203,8 @@ TEST_F(RangeTest, RejectsCompactedAndFutureRevisions) {
   EXPECT_EQ(store_.TryRange(range).response.count, 3);
 }
 
-// Wraps a Versions object and counts the history records that are read through it.
+// Wraps a Versions object (the interface for reading the MVCC store) and counts the history records
+// that are read through it.
 class CountingVersions final : public Versions {
  public:
   explicit CountingVersions(const Versions& base) : base_(base) {}

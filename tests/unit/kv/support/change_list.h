@@ -26,11 +26,11 @@ struct ChangeList final : public ChangeReader {
   }
   void OnChange(Change change) override { changes.push_back(Text(change)); }
 
-  std::string prefix{};
+  std::string prefix{};  // Only keys with this prefix are collected.
   bool wants_prev_kv = true;
   bool wants_bulk_deletes = true;
-  uint64_t remaining_changes = std::numeric_limits<uint64_t>::max();
-  int bulk_delete_count = 0;
+  uint64_t remaining_changes = std::numeric_limits<uint64_t>::max();  // Reading stops at 0.
+  int bulk_delete_count = 0;  // Number of calls to WantsBulkDelete().
   std::vector<std::string> changes{};
 };
 

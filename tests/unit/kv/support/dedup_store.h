@@ -1,5 +1,5 @@
-// A Store with a very small deduplication table. Its helper methods send writes on behalf of a
-// given user.
+// A test Store with a very small table for deduplicating request IDs. Its helper methods send
+// writes on behalf of a given user.
 #ifndef SYNOD_TESTS_UNIT_KV_SUPPORT_DEDUP_STORE_H_
 #define SYNOD_TESTS_UNIT_KV_SUPPORT_DEDUP_STORE_H_
 
@@ -59,7 +59,7 @@ class DedupStore : public Store {
     ChangeAuth(EnableAuth{"key"});
   }
 
-  size_t CountDedupRecords(const std::string& kind) {
+  size_t CountDedupRecords(const std::string& kind) {  // For the kinds, see kv/dedup/records.h.
     return CountRecords(storage::Column::kMeta, absl::StrCat("kv.dedup.", kind, "."));
   }
 

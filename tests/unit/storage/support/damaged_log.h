@@ -102,10 +102,10 @@ class DamagedLogTest : public testing::Test {
     for (const auto& value : *values) recovered[value.slot] = value;
 
     RecoveryOutcome outcome{true, state.lost_through, unknown_bounds.size()};
-    for (const auto& [slot, newest] : expected.slots) {
+    for (const auto& [slot, expected_vote] : expected.slots) {
       const auto it = recovered.find(slot);
-      const bool is_intact = it != recovered.end() && it->second.ballot == newest.ballot &&
-                             it->second.value == newest.value;
+      const bool is_intact = it != recovered.end() && it->second.ballot == expected_vote.ballot &&
+                             it->second.value == expected_vote.value;
       if (is_intact) continue;
       outcome.intact = false;
       const paxos::Ballot highest_vote_ballot = HighestVoteBallot(slot);

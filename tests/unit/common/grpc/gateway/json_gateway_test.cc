@@ -73,7 +73,7 @@ class WatchCall final : public GrpcCall {
   void OnMessage(absl::string_view bytes) override {
     etcdserverpb::WatchRequest request;
     EXPECT_TRUE(request.ParseFromArray(bytes.data(), static_cast<int>(bytes.size())));
-    if (request.has_cancel_request()) return Finish(absl::UnavailableError("over"));
+    if (request.has_cancel_request()) return Finish(absl::UnavailableError("done"));
     etcdserverpb::WatchResponse response;
     response.set_watch_id(request.create_request().watch_id());
     response.set_cancel_reason(request.create_request().key());
@@ -247,7 +247,7 @@ TEST_F(JsonGatewayTest, FormatsErrorsLikeEtcd) {
       {"/v3/kv/range", "null", "400", "expected an object\"}"},
       {"/v3/kv/nothing", "{}", "404", R"("code":5,"message":"Not Found"})"},
       {"/v3/kv/put", "{}", "501", "/etcdserverpb.KV/Put is not implemented\"}"},
-      {"/v3/watch", R"({"cancel_request":{}})", "503", R"({"error":{"code":14,"message":"over"}})"},
+      {"/v3/watch", R"({"cancel_request":{}})", "503", R"({"error":{"code":14,"message":"done"}})"},
       {"/v3/watch", "[", "400", "expected an object\"}}"},
   };
   for (const auto& test_case : kCases) {

@@ -1,6 +1,6 @@
 // Tests how the HTTP server divides its connection limit and its buffer memory among clients. A
-// control listener (the default) serves the peer port, the metrics port or the admin port. A client
-// listener serves the client port. An exchange is one request and its response.
+// control listener (the default ListenerRole) serves the peer port, the metrics port or the admin
+// port. A client listener serves the client port. An exchange is one request and its response.
 #include <gtest/gtest.h>
 
 #include <algorithm>
