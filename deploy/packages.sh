@@ -50,9 +50,9 @@ test_packages=(
   "zsh                         tests synodctl shell completion"
 )
 
-# These test dependencies are unpacked under build/third_party instead of being installed. Installing
-# etcd-server, for example, would start a daemon on the balancer's port 2379. Each entry consists of
-# the package, the executable that it provides ("-" if none), and the reason.
+# These test dependencies are unpacked under build/third_party instead of being installed.
+# Installing etcd-server, for example, would start a daemon on the balancer's port 2379. Each entry
+# consists of the package, the executable that it provides ("-" if none), and the reason.
 packages_to_unpack=(
   "etcd-server etcd            reference server for compatibility tests"
   "kubernetes-client kubectl   renders the manifests in deploy/kubernetes"

@@ -1,8 +1,7 @@
 #!/bin/bash
 # Prints the path of the latest available etcd binary. Builds etcd from its Go module if Go is
 # installed, and otherwise falls back to the Debian package unpacked by deploy/packages.sh. The
-# build is cached. To force a rebuild, remove build/third_party/newest-etcd. (build/third_party holds
-# third-party programs.)
+# build is cached. To force a rebuild, remove build/third_party/newest-etcd.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 dir=$root/build/third_party/newest-etcd
