@@ -152,8 +152,11 @@ std::unique_ptr<RawPeer> RawPeer::Connect(uint16_t port, RawOptions options) {
         << std::strerror(errno);
   }
   const sockaddr_in address = Loopback(port);
-  SYNOD_CHECK(connect(fd, reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0)
-      << std::strerror(errno);
+  int result = 0;
+  do {  // libFuzzer's timer signal can interrupt a blocking connect().
+    result = connect(fd, reinterpret_cast<const sockaddr*>(&address), sizeof address);
+  } while (result != 0 && errno == EINTR);
+  SYNOD_CHECK(result == 0) << std::strerror(errno);
   return std::make_unique<RawPeer>(fd, std::move(options));
 }
 
