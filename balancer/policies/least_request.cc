@@ -47,7 +47,7 @@ class LeastRequestPolicy final : public Policy {
 
 }  // namespace
 
-std::unique_ptr<Policy> MakeLeastRequest() {
+std::unique_ptr<Policy> MakeLeastRequestPolicy() {
   return std::make_unique<LeastRequestPolicy>();
 }
 

@@ -35,7 +35,7 @@ class PerformancePolicy final : public Policy {
 
 }  // namespace
 
-std::unique_ptr<Policy> MakePerformance() {
+std::unique_ptr<Policy> MakePerformancePolicy() {
   return std::make_unique<PerformancePolicy>();
 }
 

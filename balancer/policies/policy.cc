@@ -13,9 +13,9 @@ struct PolicyFactory {
 };
 
 constexpr PolicyFactory kPolicies[] = {
-    {"round_robin", MakeRoundRobin},     {"random", MakeRandom},
-    {"weighted", MakeWeighted},          {"performance", MakePerformance},
-    {"least_request", MakeLeastRequest},
+    {"round_robin", MakeRoundRobinPolicy},     {"random", MakeRandomPolicy},
+    {"weighted", MakeWeightedPolicy},          {"performance", MakePerformancePolicy},
+    {"least_request", MakeLeastRequestPolicy},
 };
 
 }  // namespace

@@ -12,7 +12,7 @@ class RandomPolicy final : public Policy {
 
 }  // namespace
 
-std::unique_ptr<Policy> MakeRandom() {
+std::unique_ptr<Policy> MakeRandomPolicy() {
   return std::make_unique<RandomPolicy>();
 }
 

@@ -47,7 +47,7 @@ class RoundRobinPolicy final : public Policy {
 
 }  // namespace
 
-std::unique_ptr<Policy> MakeRoundRobin() {
+std::unique_ptr<Policy> MakeRoundRobinPolicy() {
   return std::make_unique<RoundRobinPolicy>();
 }
 

@@ -54,7 +54,7 @@ class WeightedPolicy final : public Policy {
 
 }  // namespace
 
-std::unique_ptr<Policy> MakeWeighted() {
+std::unique_ptr<Policy> MakeWeightedPolicy() {
   return std::make_unique<WeightedPolicy>();
 }
 

@@ -166,7 +166,7 @@ record_memory() {
   for side in "${@:3}"; do
     for process in ${members[$side]}; do
       awk -v name="$1" -v side="$side" -v x="$2" '/^VmRSS/ { rss = $2 } /^RssFile/ { file = $2 }
-        END { printf "{\"load\":\"%s\",\"side\":\"%s\",\"x\":%d,\"rss\":%d,\"own\":%d}\n", name, side, x, rss * 1024, (rss - file) * 1024 }' \
+        END { printf "{\"load\":\"%s\",\"side\":\"%s\",\"x\":%d,\"rss\":%d,\"anonymous_rss\":%d}\n", name, side, x, rss * 1024, (rss - file) * 1024 }' \
         "/proc/$process/status" >> "$results"
     done
   done
@@ -178,7 +178,7 @@ measure_watchers() {
   start_cluster "$1" 1
   timeout 600 "$bin/watch-bench" "${addresses[$1]}" "${members[$1]}" "$max_keys" |
     jq -cR --arg side "$1" --argjson x "$2" \
-      'split("\t") | {load: "watch \(.[0])", $side, $x, figure: (.[1] | tonumber)}' >> "$results"
+      'split("\t") | {load: "watch \(.[0])", $side, $x, value: (.[1] | tonumber)}' >> "$results"
 }
 
 cpu_utilization() { # Prints the machine's CPU utilization over two seconds, in percent.

@@ -67,7 +67,7 @@ struct RangeRequest {
   Revision max_mod_revision = 0;
   Revision min_create_revision = 0;
   Revision max_create_revision = 0;
-  bool skip_count = false;  // read-only requests only: do not count the keys beyond `limit`
+  bool skip_count = false;  // do not count the keys beyond `limit`; not stored in the log
 };
 
 struct RangeResponse {
@@ -245,7 +245,7 @@ struct OpenSessionResponse {
 // different versions are not comparable.
 inline constexpr uint32_t kHashVersion = 2;
 
-// The hash of the readable data between `compact_revision` and `revision`.
+// The hash of all key-value versions that are visible between `compact_revision` and `revision`.
 struct HashResponse {
   uint32_t hash = 0;
   Revision compact_revision = 0;

@@ -113,7 +113,7 @@ TEST_F(TokensTest, RejectsTamperedAndMalformedTokens) {
 }
 
 TEST_F(TokensTest, DoesNotParseHeaderBeforeVerifyingSignature) {
-  constexpr size_t kNestingDepth = 1'000'000;  // A recursive copy would overflow the stack.
+  constexpr size_t kNestingDepth = 1'000'000;  // Deep enough to overflow the stack if parsed.
   const std::string header = absl::StrCat("{\"alg\":", std::string(kNestingDepth, '['),
                                           std::string(kNestingDepth, ']'), "}");
   EXPECT_FALSE(

@@ -35,10 +35,10 @@ test::Headers UnavailableResponse(const std::string& outcome) {
 class FailuresTest : public ::testing::Test {
  protected:
   // Starts a call and accepts the connection on the backend that the proxy picks.
-  void StartCall(const char* path, bool generic, ProxyOptions options = {}) {
+  void StartCall(const char* path, Mode mode, ProxyOptions options = {}) {
     proxy_ = std::make_unique<TestProxy>(
         std::vector{first_listener_.address(), second_listener_.address()}, std::move(options),
-        generic);
+        mode);
     client_ = RawPeer::Connect(proxy_->port());
     test::Headers headers = GrpcRequest(path);
     if (!request_id_.empty()) headers.push_back({"synod-request-id", request_id_});
@@ -239,7 +239,7 @@ TEST_F(FailuresTest, DoesNotRetryReadThatMayHaveCrashedBackend) {
 }
 
 TEST_F(FailuresTest, GenericModeDoesNotRetryAfterConnectionLoss) {
-  StartCall(kReadPath, /*generic=*/true);
+  StartCall(kReadPath, kGenericMode);
   backend_->Close(/*abort=*/true);
   ExpectUnavailable("lost");
 }

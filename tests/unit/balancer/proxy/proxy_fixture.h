@@ -18,7 +18,8 @@
 
 namespace synod::balancer {
 
-inline constexpr bool kClusterMode = false;  // Passed as `generic` to enable etcd routing.
+// Whether the backends are arbitrary gRPC servers (--generic) or the nodes of a Synod cluster.
+enum Mode { kGenericMode, kClusterMode };
 inline constexpr char kReadPath[] = "/etcdserverpb.KV/Range";
 inline constexpr char kWritePath[] = "/etcdserverpb.KV/Put";
 
@@ -28,9 +29,9 @@ inline const std::vector<std::string> kUnusedBackends = {"127.0.0.1:1"};
 class TestProxy {
  public:
   explicit TestProxy(const std::vector<std::string>& addresses, ProxyOptions options = {},
-                     bool generic = true) {
+                     Mode mode = kGenericMode) {
     options.listen = "127.0.0.1:0";
-    auto proxy = Proxy::Start(std::move(options), MakeView(addresses, generic), &clock_);
+    auto proxy = Proxy::Start(std::move(options), MakeView(addresses, mode), &clock_);
     SYNOD_CHECK(proxy.ok()) << proxy.status().ToString();
     proxy_ = *std::move(proxy);
   }
@@ -39,13 +40,13 @@ class TestProxy {
   Proxy* operator->() { return proxy_.get(); }
   uint16_t port() const { return proxy_->port(); }
 
-  void SetBackends(const std::vector<std::string>& addresses, bool generic = true) {
-    proxy_->SetView(MakeView(addresses, generic));
+  void SetBackends(const std::vector<std::string>& addresses, Mode mode = kGenericMode) {
+    proxy_->SetView(MakeView(addresses, mode));
   }
 
   // Switches the proxy to the cluster with the given UUID.
   void SetCluster(const std::string& uuid, const std::vector<std::string>& addresses) {
-    auto view = MakeView(addresses, /*generic=*/false);
+    auto view = MakeView(addresses, kClusterMode);
     view->cluster_uuid = uuid;
     proxy_->SetView(std::move(view));
   }
@@ -53,7 +54,7 @@ class TestProxy {
   // Sets the backends to `addresses` and tells the proxy that the control plane has lost its
   // connection to `unreachable_address`.
   void MarkUnreachable(const std::string& unreachable_address, std::vector<std::string> addresses) {
-    auto view = MakeView(std::move(addresses), /*generic=*/false);
+    auto view = MakeView(std::move(addresses), kClusterMode);
     for (Backend& backend : view->backends) {
       if (backend.address == unreachable_address) backend.state = BackendState::kConnecting;
     }
@@ -73,12 +74,12 @@ class TestProxy {
   void Stop() { proxy_.reset(); }
 
  private:
-  std::shared_ptr<View> MakeView(std::vector<std::string> addresses, bool generic) {
+  std::shared_ptr<View> MakeView(std::vector<std::string> addresses, Mode mode) {
     std::sort(addresses.begin(), addresses.end());
     auto view = std::make_shared<View>();
     view->version = ++version_;
     view->policy = "round_robin";
-    view->generic = generic;
+    view->generic = mode == kGenericMode;
     view->write_routing = WriteRouting::kPolicy;
     for (const std::string& address : addresses) {
       stats(address);
