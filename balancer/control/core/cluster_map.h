@@ -12,7 +12,7 @@
 // The seeds are the addresses given by --backends. They determine which cluster is selected:
 // - If a majority of the seeds report the same UUID, that UUID is selected and pinned.
 // - Without a majority, a UUID is selected only after every seed has responded or failed.
-// - After the seeds have reported two different UUIDs, only a pinned UUID can be selected.
+// - Once the seeds have reported two different UUIDs, selection requires a majority or Adopt().
 // - A pinned UUID changes only on Adopt() or if a successor appears (after a backup is restored).
 // - A successor is a new UUID reported by the nodes at a majority of the members' addresses.
 //

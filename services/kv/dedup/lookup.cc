@@ -14,7 +14,7 @@
 namespace synod::kv {
 namespace {
 
-class RetryLookup {  // See table.h and records.h for accounts, sessions and horizons.
+class RetryLookup {  // An account is one principal's part of the table (see table.h).
  public:
   RetryLookup(RecordReader& reader, const Command& command, Revision revision)
       : reader_(reader), command_(command), revision_(revision) {}

@@ -12,12 +12,12 @@ using storage::Column;
 
 namespace {
 
-// When a key is deleted individually, its value is copied to the history. The limit on the bytes
-// copied in one batch is this factor times the large-value threshold.
+// When a key is deleted individually, its value is copied to the history. This is the limit on the
+// bytes copied in one batch, as a multiple of the large-value threshold.
 constexpr size_t kBatchCopyLimitFactor = 1024;
-// A delete is small if it covers at most this factor times the large-value threshold, in bytes. A
-// small delete always removes its keys individually. The alternative, BulkDelete(), splits buckets
-// (buckets.h) and would create too many of them.
+// Maximum size of a small delete, as a multiple of the large-value threshold. A small delete always
+// removes its keys individually. The alternative, BulkDelete(), splits buckets (buckets.h) and
+// would create too many of them.
 constexpr size_t kSmallDeleteFactor = 8;
 
 // Approximate size of one kDeleteKeys record in the history.
