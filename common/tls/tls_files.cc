@@ -7,7 +7,7 @@
 namespace synod {
 namespace {
 
-std::string CertRuleFlagPrefix(const std::string& prefix) {  // As in --client-crl-file.
+std::string VerificationFlagPrefix(const std::string& prefix) {  // As in --client-crl-file.
   return prefix.empty() ? "client-" : prefix;
 }
 
@@ -30,7 +30,7 @@ void ServerTlsFlags::AddTo(Flags& flags, absl::string_view clients) {
   flags.Add(absl::StrCat(prefix, "trusted-ca-file"), &files.trusted_ca,
             absl::StrCat("Path to the CA certificate (PEM) used to verify ", clients, "; if set, ",
                          clients, " must present a certificate"));
-  const std::string rule_prefix = CertRuleFlagPrefix(prefix);
+  const std::string rule_prefix = VerificationFlagPrefix(prefix);
   flags.Add(rule_prefix + "crl-file", &files.crl,
             absl::StrCat("Certificate revocation list (PEM or DER) for ", clients,
                          "; reloaded on change"));
@@ -56,7 +56,7 @@ absl::Status ServerTlsFlags::Check(absl::string_view required_reason) const {
     return absl::InvalidArgumentError(
         absl::StrCat(flag("client-cert-auth"), " requires ", flag("trusted-ca-file")));
   }
-  const std::string rule_prefix = "--" + CertRuleFlagPrefix(prefix);
+  const std::string rule_prefix = "--" + VerificationFlagPrefix(prefix);
   if (!files.allowed_common_names.empty() && !files.allowed_hostnames.empty()) {
     return absl::InvalidArgumentError(absl::StrCat(rule_prefix, "cert-allowed-cn and ", rule_prefix,
                                                    "cert-allowed-hostname are mutually exclusive"));

@@ -24,8 +24,8 @@ void SetHandshakeHandlers(peers::PeerTransportOptions& transport, const PeerEndp
     return membership->identity().IdentityFor(peer);
   };
   transport.accept_identity = std::bind_front(&MembershipTracker::AcceptIdentity, membership);
-  transport.on_peer_introduced =
-      std::bind_front(&cluster::StatusCache::SetIntroduction, deps.status_cache);
+  transport.on_peer_metadata =
+      std::bind_front(&cluster::StatusCache::SetPeerMetadata, deps.status_cache);
   transport.on_link_changed = std::bind_front(&MembershipTracker::OnLinkChanged, membership);
   transport.join = std::bind_front(&MembershipTracker::HandleJoin, membership);
 }
@@ -51,11 +51,11 @@ absl::StatusOr<std::unique_ptr<PeerEndpoint>> PeerEndpoint::Listen(const NodeOpt
         ->Warn("the peer port is not encrypted; the peer TLS files apply only to https peer URLs")
         .With("listen_peer_url", options.listen_peer_url.ToString());
   }
-  transport.introduction.name = options.name;
+  transport.metadata.name = options.name;
   for (const Url& url : options.advertise_client_urls) {
-    transport.introduction.client_urls.push_back(url.ToString());
+    transport.metadata.client_urls.push_back(url.ToString());
   }
-  deps.status_cache->SetIntroduction(status.self, transport.introduction);
+  deps.status_cache->SetPeerMetadata(status.self, transport.metadata);
 
   std::unique_ptr<PeerEndpoint> endpoint(new PeerEndpoint(options, status.cluster, deps.clock));
   SetHandshakeHandlers(transport, deps);

@@ -67,7 +67,7 @@ class DialedConnection final : public PeerConnection, private ClientConnection::
     if (!StartStream(snapshot_stream_, kSnapshotsPath)) return;
     exchange_stream_.SetMaxMessageBytes(kMaxEnvelopeBytes);
     snapshot_stream_.SetMaxMessageBytes(kMaxEnvelopeBytes);
-    ReportPeerIntroduction(hello);
+    ReportPeerMetadata(hello);
     Open();
   }
 

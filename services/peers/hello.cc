@@ -40,8 +40,8 @@ paxos::v1::Hello MakeHello(const PeerTransportOptions& options, NodeId to) {
   hello.set_from(options.self.value());
   hello.set_to(to.value());
   hello.set_protocol_version(kPeerProtocolVersion);
-  for (const std::string& url : options.introduction.client_urls) hello.add_client_urls(url);
-  hello.set_name(options.introduction.name);
+  for (const std::string& url : options.metadata.client_urls) hello.add_client_urls(url);
+  hello.set_name(options.metadata.name);
   hello.set_configuration_version(options.configuration_version());
   const cluster::PeerIdentity identity = options.identity_for(to);
   hello.set_cluster_uuid(identity.cluster_uuid.ToString());

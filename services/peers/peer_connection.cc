@@ -44,8 +44,8 @@ void PeerConnection::SendHello() {
   Write(kExchange, GrpcFrame(envelope));
 }
 
-void PeerConnection::ReportPeerIntroduction(const paxos::v1::Hello& hello) {
-  deps_.options.on_peer_introduced(
+void PeerConnection::ReportPeerMetadata(const paxos::v1::Hello& hello) {
+  deps_.options.on_peer_metadata(
       peer_, {hello.name(), {hello.client_urls().begin(), hello.client_urls().end()}});
 }
 

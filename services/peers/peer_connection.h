@@ -108,9 +108,9 @@ class PeerConnection : public EventLoop::Handler {
 
   // Sends this node's hello message (see hello.h).
   void SendHello();
-  // Reports the peer's name and client URLs to PeerTransportOptions::on_peer_introduced. `hello`
+  // Reports the peer's name and client URLs to PeerTransportOptions::on_peer_metadata. `hello`
   // must have been validated.
-  void ReportPeerIntroduction(const paxos::v1::Hello& hello);
+  void ReportPeerMetadata(const paxos::v1::Hello& hello);
   // Completes the handshake. Both streams must exist.
   void Open();
 

@@ -51,8 +51,8 @@ class AcceptedConnection final : public PeerConnection {
   void Write(Channel channel, std::string frame) override;
   size_t UnsentBytes(Channel channel) const override;
   void EndStreams(const absl::Status& reason) override;
-  // After the streams end, the server keeps `http_connection_` alive for the rest of that event
-  // loop iteration.
+  // After the streams end, the server does not destroy `http_connection_` until the end of that
+  // event loop iteration.
   void CloseSocket() override { http_connection_->Close("closed by this node"); }
 
   ServerState* const server_;
@@ -144,7 +144,7 @@ class AcceptedStream final : public GrpcCall {
 
 void AcceptedConnection::AttachExchange(AcceptedStream* stream, const paxos::v1::Hello& hello) {
   streams_[kExchange] = stream;
-  ReportPeerIntroduction(hello);
+  ReportPeerMetadata(hello);
   SendHello();
 }
 

@@ -61,7 +61,7 @@ struct PeerTransportOptions {
 
   NameLookup::Resolver resolver = NameLookup::SystemResolver;
 
-  cluster::PeerIntroduction introduction;  // Sent in the hello message (see hello.h).
+  cluster::PeerMetadata metadata;  // Sent in the hello message (see hello.h).
 
   // Returns the version of the newest cluster configuration (membership) that includes this node.
   // The version is sent to peers in the hello.
@@ -78,7 +78,7 @@ struct PeerTransportOptions {
       [](NodeId, const cluster::PeerIdentity&) { return true; };
 
   // Called with the metadata that a peer advertised when it connected.
-  std::function<void(NodeId peer, cluster::PeerIntroduction introduction)> on_peer_introduced;
+  std::function<void(NodeId peer, cluster::PeerMetadata metadata)> on_peer_metadata;
 
   // Called when a connection to a peer opens, ends or cannot be established. The status is OK if
   // the connection has opened. It is NotFound if the peer says that this node has been removed from

@@ -30,7 +30,7 @@ struct PeerIdentity {
 };
 
 // The metadata that a node advertises when it connects.
-struct PeerIntroduction {
+struct PeerMetadata {
   std::string name;
   std::vector<std::string> client_urls;
 };

@@ -26,12 +26,12 @@ void StatusCache::SetMembers(uint64_t configuration_version, std::vector<Member>
   change_hook_.Call();
 }
 
-void StatusCache::SetIntroduction(NodeId node, PeerIntroduction introduction) {
+void StatusCache::SetPeerMetadata(NodeId node, PeerMetadata metadata) {
   {
     absl::MutexLock lock(&mutex_);
-    PeerIntroduction& known = introductions_[node];
-    if (known.name == introduction.name && known.client_urls == introduction.client_urls) return;
-    known = std::move(introduction);
+    PeerMetadata& known = peer_metadata_[node];
+    if (known.name == metadata.name && known.client_urls == metadata.client_urls) return;
+    known = std::move(metadata);
   }
   change_hook_.Call();
 }
@@ -63,7 +63,7 @@ std::vector<paxos::MemberProgress> StatusCache::progress() const {
 std::map<NodeId, std::string> StatusCache::names() const {
   absl::MutexLock lock(&mutex_);
   std::map<NodeId, std::string> names;
-  for (const auto& [node, introduction] : introductions_) names[node] = introduction.name;
+  for (const auto& [node, metadata] : peer_metadata_) names[node] = metadata.name;
   return names;
 }
 
@@ -71,10 +71,10 @@ NodeStatus StatusCache::Read(absl::Duration now) const {
   absl::MutexLock lock(&mutex_);
   NodeStatus status = base_status_;
   for (Member& member : status.members) {
-    const auto introduction = introductions_.find(member.id);
-    if (introduction == introductions_.end()) continue;
-    if (member.name.empty()) member.name = introduction->second.name;
-    member.client_urls = introduction->second.client_urls;
+    const auto metadata = peer_metadata_.find(member.id);
+    if (metadata == peer_metadata_.end()) continue;
+    if (member.name.empty()) member.name = metadata->second.name;
+    member.client_urls = metadata->second.client_urls;
   }
   status.leader = replica_status_.leader;
   const paxos::Ballot& ballot =

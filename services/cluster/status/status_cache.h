@@ -45,7 +45,7 @@ class StatusCache {
 
   // Sets the name and client URLs of `node`, which may be this node. Runs the change callback if
   // they have changed.
-  void SetIntroduction(NodeId node, PeerIntroduction introduction);
+  void SetPeerMetadata(NodeId node, PeerMetadata metadata);
 
   // Records that the connection to `peer` went up or down at time `now`.
   void SetLinkState(NodeId peer, bool up, absl::Duration now);
@@ -56,7 +56,7 @@ class StatusCache {
   // Returns the value from the last PublishProgress() call.
   std::vector<paxos::MemberProgress> progress() const;
 
-  // Returns the names received through SetIntroduction() since startup.
+  // Returns the names received through SetPeerMetadata() since startup.
   std::map<NodeId, std::string> names() const;
 
   // Returns the latest status. The caller must fill in the fields that are not cached: the applied
@@ -74,7 +74,7 @@ class StatusCache {
 
   mutable absl::Mutex mutex_;
   NodeStatus base_status_ ABSL_GUARDED_BY(mutex_);  // Also holds the members.
-  std::map<NodeId, PeerIntroduction> introductions_ ABSL_GUARDED_BY(mutex_);
+  std::map<NodeId, PeerMetadata> peer_metadata_ ABSL_GUARDED_BY(mutex_);
   paxos::ReplicaStatus replica_status_ ABSL_GUARDED_BY(mutex_);
   std::vector<paxos::MemberProgress> progress_ ABSL_GUARDED_BY(mutex_);
   std::map<NodeId, absl::Duration> link_up_times_ ABSL_GUARDED_BY(mutex_);

@@ -13,8 +13,8 @@
 //             "kv.alarms"              -> the alarms; absent until one is raised
 //             "kv.rights"              -> users and roles (auth_store.h); absent until modified
 //             "kv.bucket." key         -> the bucket that starts at this key (buckets.h)
-//             "kv.replaced." position, position, key
-//                                      -> empty; a large value was replaced at the first position
+//             "kv.replaced." position of the replacement, position of the old value, key
+//                                      -> empty; marks a large value that has been replaced
 //             "kv.lease." id           -> a lease
 //             "kv.attached." id, grant ID, key
 //                                      -> position of the key's newest version, which is

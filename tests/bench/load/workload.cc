@@ -18,7 +18,7 @@ constexpr absl::string_view kKeyPrefix = "bench/";
 constexpr size_t kKeyDigits = 10;
 
 // Returns the key with the given number. In a request template, keys are numbered from 0.
-// BuildFrame() later adds the number of the request's first key.
+// BuildFrame() later offsets them by the index of the request's first key.
 std::string KeyOf(int64_t number) {
   return absl::StrCat(kKeyPrefix, absl::Dec(number, absl::kZeroPad10));
 }

@@ -5,7 +5,7 @@
 // Rules (failure messages cite these labels):
 //   A1. The promised ballot never decreases, and no value is accepted at a lower ballot.
 //   A2. Prepare, Promise, and Accepted are sent only after their record is durable.
-//   A3. Above slot `reported_above`, a Promise reports every vote with a ballot below its own.
+//   A3. A Promise accounts for every earlier vote in the slots above Promise::reported_above.
 //       Each vote is either included or declared as omitted (see paxos::Promise).
 //   A4. Recovery restores all durable state or reports it as lost, and never yields a vote that
 //       was not cast. A crash may preserve any subset of the unsynced records, and corruption may

@@ -20,7 +20,7 @@ struct SnapshotOptions {
   absl::Duration mean_chunk_interval = absl::Microseconds(100);  // Mean time between chunks.
   absl::Duration idle_timeout = absl::Seconds(30);               // Lifetime of an unused snapshot.
   absl::Duration stream_timeout = absl::Milliseconds(500);       // Timeout for an idle stream.
-  absl::Duration read_drain_time = absl::Milliseconds(1);  // How long reads pin a replaced state.
+  absl::Duration read_drain_time = absl::Milliseconds(1);  // Duration of reads during an install.
 };
 
 struct NodeOptions {

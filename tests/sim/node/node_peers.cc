@@ -22,7 +22,7 @@ void Node::OnPeerConnected(NodeId peer) {
   volatile_state_->membership->OnLinkChanged(peer,
                                              absl::UnavailableError("the peer has restarted"));
   volatile_state_->membership->OnLinkChanged(peer, absl::OkStatus());
-  volatile_state_->status_cache->SetIntroduction(peer, {Concat("n", peer), {}});
+  volatile_state_->status_cache->SetPeerMetadata(peer, {Concat("n", peer), {}});
 }
 
 void Node::Receive(paxos::Message message) {

@@ -301,7 +301,7 @@ TEST_F(MemberChangesTest, AutoPromotesCaughtUpLearner) {
                                         NonVotingMember(4, /*auto_promote=*/true)})}};
   ApplyLastProposal();
   proposals_.clear();
-  status_cache_.SetIntroduction(NodeId(4), {"n4", {}});
+  status_cache_.SetPeerMetadata(NodeId(4), {"n4", {}});
   status_cache_.SetLinkState(NodeId(4), true, clock_.Monotonic());
   status_cache_.PublishProgress({{NodeId(4), 74, chosen_through_, 0}});
   AdvanceTime(kTestElectionTimeout / 4);

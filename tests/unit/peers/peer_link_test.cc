@@ -88,9 +88,9 @@ TEST(PeerLinkTest, AcceptsUnknownPeerAfterItIsAdded) {
 TEST(PeerLinkTest, ExchangesNamesAndClientUrlsOnConnect) {
   PeerNode a(1), b(2);
   ASSERT_TRUE(ConnectOneWay(a, b));
-  EXPECT_EQ(a.introduction(b.id()).name, "n2");
-  EXPECT_EQ(b.introduction(a.id()).name, "n1");
-  EXPECT_EQ(b.introduction(a.id()).client_urls, std::vector<std::string>{"http://n1:2379"});
+  EXPECT_EQ(a.metadata(b.id()).name, "n2");
+  EXPECT_EQ(b.metadata(a.id()).name, "n1");
+  EXPECT_EQ(b.metadata(a.id()).client_urls, std::vector<std::string>{"http://n1:2379"});
 }
 
 TEST(PeerLinkTest, ShutsDownWhileDialing) {

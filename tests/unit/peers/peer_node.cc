@@ -48,11 +48,11 @@ PeerNode::PeerNode(uint64_t id, const std::function<void(PeerTransportOptions&)>
   options.cluster = kCluster;
   options.self = id_;
   options.listen = "127.0.0.1:0";
-  options.introduction = {absl::StrCat("n", id), {absl::StrCat("http://n", id, ":2379")}};
+  options.metadata = {absl::StrCat("n", id), {absl::StrCat("http://n", id, ":2379")}};
   options.configuration_version = [] { return 1; };
-  options.on_peer_introduced = [this](NodeId peer, cluster::PeerIntroduction introduction) {
+  options.on_peer_metadata = [this](NodeId peer, cluster::PeerMetadata metadata) {
     absl::MutexLock lock(&mutex_);
-    introductions_[peer] = std::move(introduction);
+    peer_metadata_[peer] = std::move(metadata);
   };
   options.join =
       [](const std::vector<std::string>& peer_urls) -> absl::StatusOr<cluster::JoinResult> {

@@ -122,9 +122,9 @@ class PeerNode {
     absl::MutexLock lock(&mutex_);
     return change_timeout_;
   }
-  cluster::PeerIntroduction introduction(NodeId peer) {
+  cluster::PeerMetadata metadata(NodeId peer) {
     absl::MutexLock lock(&mutex_);
-    return introductions_[peer];
+    return peer_metadata_[peer];
   }
   // Waits until a membership change request is being held (see HoldChanges()) and returns its
   // callback. The test must run the callback.
@@ -152,7 +152,7 @@ class PeerNode {
   absl::Mutex mutex_;
   std::map<NodeId, std::vector<absl::Status>> link_reports_;
   std::vector<paxos::Message> received_;
-  std::map<NodeId, cluster::PeerIntroduction> introductions_;
+  std::map<NodeId, cluster::PeerMetadata> peer_metadata_;
   bool receive_blocked_ = false;
   bool is_leader_ = false;
   bool holds_changes_ = false;
