@@ -21,7 +21,7 @@ struct FlagValues {
   std::string admin_listen = "127.0.0.1:2381";
   std::string admin_grpc_listen = "127.0.0.1:2382";
   std::string backends;
-  std::string backend_user;
+  std::string backend_user;  // NAME:PASSWORD, used for member discovery.
   std::string policy = "round_robin";
   std::string weights;
   std::string write_routing = "leader";

@@ -100,7 +100,7 @@ absl::StatusOr<int> ConnectViaSocketPair(grpc::Server* server) {
 // routing view for that proxy. The backend's address is a placeholder and is never dialed.
 std::shared_ptr<const View> MakeAdminServiceView() {
   auto view = std::make_shared<View>();
-  view->generic = true;
+  view->generic = true;  // The backend is a plain gRPC server, not a Synod node.
   view->policy = "round_robin";
   Backend& backend = view->backends.emplace_back();
   backend.name = "admin service";

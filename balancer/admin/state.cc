@@ -106,7 +106,7 @@ std::string StateJson(const View& view, const ProxyCounters& counters, absl::Dur
         {"streams_open", counters.calls.open},
         {"calls_total", counters.calls.total},
         {"rejections_total", counters.calls.rejections_total},
-        {"replays_total", counters.calls.replays_total},
+        {"replays_total", counters.calls.replays_total},  // Retries of unprocessed attempts.
         {"retries_total", counters.calls.retries_total},
         {"preemptions_total", counters.calls.preemptions_total},
         {"connections_rejected_total", counters.connections.rejected_total},

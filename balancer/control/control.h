@@ -55,7 +55,7 @@ class Control {
   // returned object.
   static std::unique_ptr<Control> Start(ControlOptions options, Logger* log, const Clock* clock);
 
-  // Stops the loop and cancels all streams.
+  // Stops the loop and cancels the monitors' streams to the backends.
   virtual ~Control() = default;
 
   // Calls `publish` with the current View, and again whenever the routing changes. The callback

@@ -10,8 +10,9 @@ namespace {
 class RoundRobinPolicy final : public Policy {
  public:
   size_t Pick(absl::Span<const Backend* const> candidates, const PickContext& context) override {
-    // Each method class has its own rotation. With a shared rotation, a client that alternates
-    // between reads and streams would send all reads to the same half of the backends.
+    // Each class of RPC method, such as reads or streams, has its own rotation. With a shared
+    // rotation, a client that alternates between reads and streams would send all reads to the same
+    // half of the backends.
     Rotation& rotation = rotations_[static_cast<size_t>(context.method_class)];
     rotation.last_picks.Prune(candidates);
     size_t best_index = 0;

@@ -102,7 +102,7 @@ Route Router::Pick(const Attempt& attempt, absl::Duration now) {
   return route;
 }
 
-// Fills candidates_ with voters that this call has not tried. Uses the first group that has any:
+// Fills candidates_ with the voters not yet tried by this call, from the first non-empty group:
 // 1. Ready backends, plus ejected backends if fewer than MinActiveBackends() are ready.
 // 2. Ejected backends.
 // 3. Last-resort backends (see Backend::is_last_resort), unless the call is a write.

@@ -45,7 +45,7 @@ class WeightedPolicy final : public Policy {
  private:
   struct State {
     int64_t weight = 0;
-    int64_t credit = 0;  // nginx calls this current_weight. The highest credit wins.
+    int64_t credit = 0;  // current_weight in nginx's smooth weighted round robin. Highest wins.
   };
   using States = BackendStateMap<State>;
 

@@ -63,7 +63,7 @@ class BackendPool::ConnectionGroup final : public ClientConnection::Observer {
 
   void RequestStream(Waiter* waiter);
   void CancelRequest(Waiter* waiter);
-  void Retire();
+  void Retire();  // Retires all connections and fails the waiting calls.
   void CheckLiveness();
   const std::vector<std::unique_ptr<ClientConnection>>& connections() const { return connections_; }
   bool empty() const {
@@ -301,7 +301,8 @@ void BackendPool::CloseAll(absl::string_view reason) {
 }
 
 void BackendPool::SetView(const View& view) {
-  // Arbitrary gRPC servers may treat pings as abuse (gRFC A8). Synod nodes allow them.
+  // In generic mode, the backends are arbitrary gRPC servers, which may treat pings as abuse (gRFC
+  // A8). Synod nodes allow them.
   pings_enabled_ = !view.generic;
   // If the cluster has changed, no watch or keep-alive stream may stay connected to the old one.
   if (cluster_uuid_ != view.cluster_uuid &&

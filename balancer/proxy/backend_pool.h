@@ -75,7 +75,7 @@ class BackendPool {
   const ProxyOptions& options_;
   const size_t max_connections_;  // Derived from the file descriptor limit.
   size_t total_connections_ = 0;  // Total across all groups, including retired connections.
-  bool pings_enabled_ = true;     // False with --generic.
+  bool pings_enabled_ = true;     // False if the backends are not Synod nodes (--generic).
   std::string cluster_uuid_;      // Cluster UUID in the latest view.
   std::array<ConnectionGroupMap, 2> groups_;  // Indexed by TrafficClass.
 };

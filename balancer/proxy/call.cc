@@ -92,8 +92,8 @@ void Call::StartAttempt() {
                         : absl::StrCat(route_.error, "; previous attempt: ", last_failure_)));
   }
   SetExpectedCluster(route_.view->cluster_uuid, request_headers_);
-  // Each worker has its own copy of the view. Use that copy's reference count (via shared_ptr's
-  // aliasing constructor), so that workers do not contend for a shared counter.
+  // Each worker has its own copy of the cluster view (view/view.h). Use that copy's reference count
+  // (via shared_ptr's aliasing constructor), so that workers do not contend for a shared counter.
   attempt_stats_ = ActiveCall({route_.view, route_.backend->stats.get()}, route_.method_class);
   StartLatencyTimer();
   awaiting_connection_ = true;

@@ -2,10 +2,10 @@
 //
 // Once response headers have been forwarded, the call is committed and any failure is passed to the
 // client. Until then, RetryState (policies/retry.h) decides whether to retry. The decision depends
-// on how the stream ended and on whether the node executed the call. The node reports the latter in
-// the "outcome" header (common/etcd/outcome.h). A call can be retried only if its whole request is
-// still buffered (see ProxyOptions::replay_buffer_bytes). If a read is suspected of crashing
-// backends, it fails with ABORTED, which clients do not retry automatically.
+// on how the stream ended and on whether the backend executed the call. The backend reports the
+// latter in the "outcome" header (common/etcd/outcome.h). A call can be retried only if its whole
+// request is still buffered (see ProxyOptions::replay_buffer_bytes). If a read is suspected of
+// crashing backends, it fails with ABORTED, which clients do not retry automatically.
 //
 // Not thread-safe. Each call belongs to one worker.
 #ifndef SYNOD_BALANCER_PROXY_CALL_H_
@@ -113,7 +113,7 @@ class Call final : public Exchange, private BackendPool::Waiter {
 
   // Cancels the current attempt, whatever its state. Further data from the backend is discarded.
   void CancelAttempt(CallResult result);
-  void CommitToAttempt();
+  void CommitToAttempt();  // Rules out retries and stops keeping the request for replay.
   void EndResponse(const HeaderList& trailers);
   // Like Fail(), but takes the complete message and requires that no response headers have been
   // sent. A nonzero `http_status` overrides the status derived from `code` for non-gRPC clients.

@@ -42,7 +42,7 @@ void Call::ClientStream::OnHeaders(HeaderList&& headers, bool end_stream) {
   }
   call.retry_state_ = RetryState(
       etcd::IsIdempotent(call.method_, !call.request_headers_.Get(etcd::kRequestIdKey).empty()));
-  call.backend_stream_.body.StartRetaining();
+  call.backend_stream_.body.StartRetaining();  // Keep the sent bytes for a retry.
   if (end_stream) call.backend_stream_.body.End(HeaderList());
   if (call.request_headers_.Get(":path").data() == nullptr) {  // CONNECT
     return call.Reject(absl::StatusCode::kInvalidArgument,
@@ -184,7 +184,7 @@ void Call::BackendStream::OnSent(size_t n) {
 void Call::BackendStream::OnClose(const StreamEnd& end) {
   Call& call = *call_;
   call.attempt_open_ = false;
-  call.Unregister();
+  call.Unregister();  // See stream_shares.h.
   if (call.client_stream_closed_) {
     call.ReleaseRequestWindow();
     return call.client_connection_->End(call_);  // Deletes the call.

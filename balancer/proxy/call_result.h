@@ -1,6 +1,6 @@
 // Classifies the result of sending a call to a backend. The classification goes into the backend's
-// statistics. If a failure is not the backend's fault, it must not cause an ejection or inflate the
-// backend's latency estimate.
+// statistics. If a failure is not the backend's fault, it must not get the backend ejected from
+// load balancing or inflate the backend's latency estimate.
 //
 // Thread-safe.
 #ifndef SYNOD_BALANCER_PROXY_CALL_RESULT_H_

@@ -8,8 +8,9 @@
 namespace synod::balancer {
 namespace {
 
-// Returns whether the requester may take a stream from the victim. Without the factor of 2, two
-// clients with similar stream counts would keep preempting each other.
+// Returns whether a client that needs a backend stream (the requester) may take one from another
+// client (the victim). Without the factor of 2, two clients with similar stream counts would keep
+// preempting each other.
 bool ShouldPreempt(size_t victim_streams, size_t requester_streams) {
   return victim_streams >= 2 * (requester_streams + 1);
 }

@@ -9,8 +9,9 @@
 namespace synod::balancer {
 namespace {
 
-// Every proxied call holds a shared_ptr to the view. Each worker gets its own copy of the view, so
-// that workers do not contend on the reference count.
+// Every proxied call holds a shared_ptr to the view, a snapshot of the backends and routing
+// settings (view/view.h). Each worker gets its own copy of the view, so that workers do not contend
+// on the reference count.
 std::shared_ptr<const View> CopyViewForWorker(const View& view) {
   return std::make_shared<View>(view);
 }

@@ -9,9 +9,10 @@ namespace {
 
 constexpr int kStartTimeSumBits = 48;
 
-// Returns one call's contribution to MethodClassStats::awaiting_response. The sum of the start
-// times may overflow into the count. Such an error is only temporary, because each call subtracts
-// exactly the value that it added.
+// Returns one call's contribution to MethodClassStats::awaiting_response, which holds the number of
+// waiting calls in its high 16 bits and the sum of their start times (in ms) in its low 48 bits.
+// The sum of the start times may overflow into the count. Such an error is only temporary, because
+// each call subtracts exactly the value that it added.
 uint64_t PackWaitingCall(absl::Duration start_time) {
   return (uint64_t{1} << kStartTimeSumBits) +
          static_cast<uint64_t>(absl::ToInt64Milliseconds(start_time));

@@ -12,7 +12,8 @@ struct Sample {
   uint32_t timestamp_ms = 0;
 };
 
-// Never returns 0, which is reserved for "no samples".
+// Packs a sample into one word, so that it can be updated atomically. Never returns 0, which is
+// reserved for "no samples".
 uint64_t Pack(Sample sample) {
   const float value = std::max(sample.microseconds, 1e-3f);
   return static_cast<uint64_t>(std::bit_cast<uint32_t>(value)) << 32 | sample.timestamp_ms;
@@ -26,9 +27,9 @@ uint32_t ToTimestampMs(absl::Duration now) {
   return static_cast<uint32_t>(absl::ToInt64Milliseconds(now));
 }
 
-// Returns the fraction of the old estimate that remains at `now_ms`. Timestamps wrap around after
-// 50 days, so only their difference is used. If `now_ms` is slightly earlier than the last sample,
-// there is no decay.
+// Returns the fraction of the old estimate that remains at `now_ms`, where `tau` is the time
+// constant of the exponential decay. Timestamps wrap around after 50 days, so only their difference
+// is used. If `now_ms` is slightly earlier than the last sample, there is no decay.
 float DecayFactor(Sample last_sample, uint32_t now_ms, absl::Duration tau) {
   const auto age_ms = static_cast<int32_t>(now_ms - last_sample.timestamp_ms);
   if (age_ms <= 0) return 1;

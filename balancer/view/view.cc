@@ -30,7 +30,7 @@ size_t View::ReadyVoterCount() const {
 size_t MinActiveBackends(const View& view) {
   size_t voters = 0;
   for (const Backend& backend : view.backends) voters += backend.role == BackendRole::kVoter;
-  return view.generic ? (voters + 1) / 2 : voters / 2 + 1;  // Half, or a quorum.
+  return view.generic ? (voters + 1) / 2 : voters / 2 + 1;  // Half, or a quorum; see view.h.
 }
 
 }  // namespace synod::balancer

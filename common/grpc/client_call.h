@@ -37,7 +37,8 @@ class GrpcClientCall : private Http2Stream {
   // Changes the maximum size of a response message for the rest of the call.
   void SetMaxMessageBytes(size_t bytes) { reader_.set_max_message_bytes(bytes); }
 
-  // Returns the number of bytes passed to Send() but not yet written to the connection.
+  // Returns the number of bytes passed to Send() but not yet written to the connection. (`body` is
+  // inherited from Http2Stream.)
   size_t unsent_size() const { return body.unsent_size(); }
 
  protected:

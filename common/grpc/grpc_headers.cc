@@ -21,7 +21,7 @@ constexpr Unit kUnitsFinestFirst[] = {
     {'n', absl::Nanoseconds(1)}, {'u', absl::Microseconds(1)}, {'m', absl::Milliseconds(1)},
     {'S', absl::Seconds(1)},     {'M', absl::Minutes(1)},      {'H', absl::Hours(1)},
 };
-constexpr int64_t kMaxTimeoutValue = 99'999'999;
+constexpr int64_t kMaxTimeoutValue = 99'999'999;  // grpc-timeout allows at most 8 digits.
 
 }  // namespace
 

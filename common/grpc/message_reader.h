@@ -50,7 +50,8 @@ class GrpcMessageReader {
   size_t max_message_bytes_;
   bool compression_enabled_ = false;  // The encoding is gzip or deflate.
   std::string partial_message_;
-  // Total size of all compressed messages so far, before and after decompression.
+  // Total size of all compressed messages so far, before and after decompression. Used to limit the
+  // stream's compression ratio.
   size_t compressed_bytes_ = 0;
   size_t decompressed_bytes_ = 0;
 };

@@ -19,8 +19,8 @@ namespace synod {
 using GrpcMethods =
     absl::flat_hash_map<std::string, std::function<std::unique_ptr<GrpcCall>(const GrpcCallArgs&)>>;
 
-// Returns an Exchange that rejects a request by sending `response` as plain HTTP. A response header
-// tells the client that the request was not executed.
+// Returns an Exchange (a handler for one request) that rejects the request by sending `response` as
+// plain HTTP. A response header tells the client that the request was not executed.
 std::unique_ptr<Exchange> RejectRequest(ServerConnection* connection, HttpResponse response);
 
 class GrpcService final : public HttpService {

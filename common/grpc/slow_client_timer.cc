@@ -6,7 +6,7 @@ namespace {
 constexpr absl::Duration kSlowClientCheckInterval = absl::Seconds(1);
 
 absl::Duration TransferTimeoutUnderPressure(size_t bytes) {
-  return absl::Seconds(1) + absl::Seconds(1) * bytes / (2 << 20);
+  return absl::Seconds(1) + absl::Seconds(1) * bytes / (2 << 20);  // 1 s, plus 1 s per 2 MiB.
 }
 
 }  // namespace

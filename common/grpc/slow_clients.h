@@ -27,9 +27,9 @@ inline size_t BytesForTimeout(size_t response_bytes, size_t unsent_bytes) {
          std::min(unsent_bytes, kMaxCountedUnsentBytes);
 }
 
-// Messages below these sizes are not charged to the shared memory budgets, because the stream limit
-// already bounds the memory that they can use. As a result, a typical call never has to wait for
-// memory that a slow client is holding.
+// Messages below these sizes are not charged to the shared memory budgets, because the limit on
+// concurrent streams already bounds the memory that they can use. As a result, a typical call never
+// has to wait for memory that a slow client is holding.
 inline constexpr size_t kMinChargedRequestBytes = 4 << 10;
 inline constexpr size_t kMinChargedResponseBytes = 64 << 10;
 

@@ -7,7 +7,8 @@
 namespace synod {
 namespace {
 
-// Stream IDs are exhausted at 2^31. A connection is retired well before that.
+// Stream IDs are exhausted at 2^31. A connection is retired well before that: it accepts no new
+// streams and closes when its last stream ends.
 constexpr int32_t kRetirementStreamId = 1 << 30;
 
 // Rate limit on the stream resets sent over one connection. The values are half of the limits that

@@ -86,7 +86,7 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   void CheckLiveness();
 
   void OnStreamClosed() override;
-  void OnEarlyReset() override;
+  void OnEarlyReset() override;  // This side reset a stream soon after opening it.
   void OnFrame(const nghttp2_frame& frame, bool sent) override;
   void OnSessionClosed(absl::string_view reason) override;
 
@@ -108,7 +108,7 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   State state_ = State::kConnecting;
   bool established_ = false;
   uint32_t stream_count_ = 0;
-  TokenBucket early_reset_limiter_;  // Limits stream resets that the server may count as misuse.
+  TokenBucket early_reset_limiter_;  // Limits resets of new streams (HTTP/2 Rapid Reset).
   std::optional<absl::Duration> ping_send_time_;  // Send time of the outstanding PING, if any.
   absl::Duration pending_ping_timeout_;           // Timeout of the outstanding PING.
   EventLoop::TimerId timer_;                      // Connect timer, later reused as the ping timer.

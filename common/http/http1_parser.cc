@@ -97,7 +97,7 @@ class Http1Parser::Impl final : private http::basic_parser</*isRequest=*/true> {
 
   const size_t max_header_bytes_;
   Http1RequestHead head_;
-  size_t head_bytes_ = 0;
+  size_t head_bytes_ = 0;  // Bytes of the request line and headers consumed so far.
   bool has_content_length_ = false;
   bool has_host_ = false;
   Step step_;

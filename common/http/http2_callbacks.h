@@ -69,7 +69,7 @@ struct Http2Session::Callbacks {
       return 0;
     }
     if (stream->bytes_remaining_) *stream->bytes_remaining_ -= size;
-    const size_t excess_before = self->ExcessUnreleasedBytes();
+    const size_t excess_before = self->ExcessUnreleasedBytes();  // See http2_session.h.
     self->unreleased_bytes_ += size;
     self->ReleaseConnectionWindow(size - (self->ExcessUnreleasedBytes() - excess_before));
     stream->OnData(absl::string_view(reinterpret_cast<const char*>(data), size));

@@ -113,7 +113,8 @@ void Http2Session::Reset(Http2Stream* stream, uint32_t code) {
   if (closed() || stream->id_ == 0) return;
   nghttp2_submit_rst_stream(session_, NGHTTP2_FLAG_NONE, stream->id_, code);
   // The peer may count this as a rapid reset. If the peer read the HEADERS frame late, it
-  // underestimates the stream's age, so use a longer time threshold than the peer does.
+  // underestimates the stream's age, so use a longer time threshold than the peer does. A reset
+  // within that threshold is called "early".
   if (loop_->now() - stream->open_time_ < 4 * kRapidResetWindow) owner_->OnEarlyReset();
   ScheduleFlush();
 }

@@ -63,7 +63,8 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
     // peer resets a stream within kRapidResetWindow of opening it, before the response was sent.
     // Legitimate resets, e.g. for an expired deadline or a canceled watch, come later.
     virtual void OnMisuse() {}
-    // Called when this side resets a stream so early that the peer may count it as misuse.
+    // Called when this side resets a stream so soon after opening it that the peer may count the
+    // reset as misuse (see OnMisuse()).
     virtual void OnEarlyReset() {}
     // Server only. Called if the peer does not speak HTTP/2. The session has released the transport
     // and is closed. `initial_bytes` holds the bytes read so far.
@@ -184,7 +185,7 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   bool headers_too_large_ = false;
   absl::Duration last_read_time_;
   std::vector<Http2Stream*> streams_;
-  size_t unreleased_bytes_ = 0;  // Bytes delivered to streams and not yet released.
+  size_t unreleased_bytes_ = 0;  // Delivered to streams but not yet passed to Release().
   ByteQueue output_{kOutputSpareBytes};
   uint64_t bytes_serialized_ = 0;  // Total bytes appended to output_.
   uint64_t bytes_written_ = 0;     // Total bytes written to the socket.

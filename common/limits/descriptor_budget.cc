@@ -12,10 +12,10 @@ namespace {
 // An event loop needs descriptors for epoll, for wakeups, for its listening sockets, and for one
 // connection that has been accepted but not yet checked against the connection limit.
 constexpr size_t kDescriptorsPerEventLoop = 6;
-constexpr size_t kControlListenerCount = 2;
-constexpr size_t kMaxControlDescriptors = 272;
+constexpr size_t kControlListenerCount = 2;     // Peer and metrics ports, or the two admin ports.
+constexpr size_t kMaxControlDescriptors = 272;  // Per control listener.
 constexpr size_t kMinListenerDescriptors = 8;
-constexpr size_t kMaxEngineFiles = 512;
+constexpr size_t kMaxEngineFiles = 512;  // Open files per storage engine.
 
 size_t MaxConnectionsFor(size_t descriptors) {
   descriptors = std::max(descriptors, kMinListenerDescriptors);

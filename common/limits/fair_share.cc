@@ -5,7 +5,7 @@ namespace synod {
 bool FairShare::Resize(const ClientId& client, size_t old_amount, size_t new_amount) {
   if (new_amount > old_amount) {
     if (new_amount - old_amount > free_) return false;
-    const size_t remaining = free_ - (new_amount - old_amount);
+    const size_t remaining = free_ - (new_amount - old_amount);  // See fair_share.h for the rule.
     const ClientId::Groups groups = client.groups();
     for (size_t level = 0; level < groups.size(); ++level) {
       if (remaining < reserves_[level] &&

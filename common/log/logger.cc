@@ -86,7 +86,7 @@ LogEntry::LogEntry(Logger* logger, LogLevel level, absl::string_view event) : lo
   } else {
     absl::StrAppend(&line_, "\"level\":\"", name, "\",\"msg\":", ToJsonString(event));
   }
-  if (*suppressed_count > 0) With("left_out", *suppressed_count);
+  if (*suppressed_count > 0) With("left_out", *suppressed_count);  // Rate-limited repeats.
 }
 
 LogEntry::~LogEntry() {

@@ -53,7 +53,7 @@ struct ImportOptions {
   // have seen revisions newer than the backup, and the new cluster must not reuse those revisions.
   kv::Revision revision_bump = 1;
   Slot applied{};                // The imported state is treated as applied through this log slot.
-  std::string configurations{};  // See kv::StateMachine::configurations.
+  std::string configurations{};  // The new cluster's encoded membership history.
 };
 
 // Durably imports the latest state in the backup into `engine`, which must be empty. Alarms are not

@@ -53,7 +53,7 @@ class BoltFile {
   absl::Status WalkTree(absl::string_view bucket, WalkState& state) const;
 
   ReadAtFunction read_;
-  Meta meta_;
+  Meta meta_;  // The contents of the file's meta page (see bolt_page.h).
   std::map<std::string, std::string> buckets_;
 };
 

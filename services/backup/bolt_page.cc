@@ -5,7 +5,7 @@
 namespace synod::backup {
 namespace {
 
-constexpr uint32_t kMagic = 0xED0CDAED;
+constexpr uint32_t kMagic = 0xED0CDAED;  // Identifies a bbolt file.
 constexpr uint32_t kVersion = 2;
 
 // Returns the 64-bit FNV-1a hash that bbolt uses as the checksum of a meta page.

@@ -7,7 +7,7 @@
 namespace synod::backup {
 namespace {
 
-// The file header consists of two meta pages and an empty freelist page.
+// The header of a bbolt file consists of two meta pages and an empty freelist page.
 constexpr uint64_t kHeaderPageCount = 3;
 constexpr uint64_t kFreelistPageId = 2;
 
@@ -130,7 +130,7 @@ void BoltWriter::Finish() {
   for (const auto& [name, root] : finished_buckets_) {
     std::string value;
     AppendFixed(value, root);
-    AppendFixed(value, uint64_t{0});
+    AppendFixed(value, uint64_t{0});  // The bucket's sequence counter.
     AddToLevel(0, {.flags = kBucketElementFlag}, name, value);
   }
   SYNOD_CHECK(levels_.size() == 1) << finished_buckets_.size() << " buckets";

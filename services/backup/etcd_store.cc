@@ -4,9 +4,9 @@ namespace synod::backup {
 namespace {
 
 constexpr size_t kNumberBytes = 8;
-constexpr size_t kRevisionKeyBytes = 2 * kNumberBytes + 1;
+constexpr size_t kRevisionKeyBytes = 2 * kNumberBytes + 1;  // Revision, '_', sub-revision.
 constexpr char kSeparator = '_';
-constexpr char kTombstone = 't';
+constexpr char kTombstone = 't';  // etcd appends this to the revision key of a deletion.
 
 void AppendBigEndianInt64(std::string& out, int64_t number) {
   for (int shift = 56; shift >= 0; shift -= 8) out += static_cast<char>(number >> shift);

@@ -26,7 +26,7 @@ absl::Status TempFileError(absl::string_view what, absl::string_view dir) {
   return absl::ErrnoToStatus(errno, absl::StrCat(what, " a temporary file in ", dir));
 }
 
-// Creates an unlinked temporary file and returns its descriptor.
+// Creates an unlinked temporary file and returns its file descriptor.
 absl::StatusOr<int> CreateTempFile(const std::string& dir) {
   std::string path = dir + "/backup-XXXXXX";
   const int file = mkostemp(path.data(), O_CLOEXEC);

@@ -198,8 +198,8 @@ void LocalMember::OnLogFailure(absl::string_view operation, const absl::Status& 
 
 void LocalMember::OnStateFailure(const group::State& state, absl::string_view operation,
                                  const absl::Status& error) {
-  // Mark the state as corrupt, so that the next startup rebuilds it instead of failing on the same
-  // corrupt block again.
+  // Mark the state (the key-value database) as corrupt, so that the next startup rebuilds it
+  // instead of failing on the same corrupt block again.
   if (absl::IsDataLoss(error)) {
     const absl::Status mark_status =
         deps_.state_storage.store->MarkCorrupt(state.dir, error.message());

@@ -121,7 +121,8 @@ class LocalMember final : public Backend, private group::Host {
   const SnapshotReceiver& snapshot_receiver() const { return snapshot_receiver_; }
 
  private:
-  // group::Host implementation. The replication group calls these methods.
+  // group::Host implementation. The replication group calls these methods, which are documented in
+  // that interface.
   void Send(std::vector<paxos::Message> messages) override;
   void FetchSnapshot(const paxos::SnapshotFetch& request) override;
   void OnStatus(const paxos::ReplicaStatus& status, absl::Duration last_contact) override;

@@ -60,7 +60,7 @@ class Group final {
     WorkerFactory* workers;
     storage::AcceptorLog* log;
     AppliedState* state;
-    Host* host;
+    Host* host;  // The member that runs this group (see pipeline/host.h).
     GroupMetrics* metrics;
     Logger* logger;
     const Clock* clock;
@@ -129,7 +129,7 @@ class Group final {
   PendingTable pending_;  // Must outlive `completions_`, whose callbacks access it.
   CompletionPool completions_;
   ReadBatcher reads_;
-  LeaderTasks leader_tasks_;
+  LeaderTasks leader_tasks_;  // Background tasks that run only on the leader.
   const std::unique_ptr<Worker> driver_worker_;
   Inbox inbox_;
   Applier applier_;

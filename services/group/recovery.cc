@@ -19,9 +19,10 @@ paxos::RecoveredState Recover(const storage::LogState& log, uint64_t incarnation
   recovered.incarnations = log.incarnations;
   recovered.configurations = std::move(configurations);
 
-  // The log's value for an uncertain slot may be outdated or merely accepted. It must not be
-  // treated as chosen, even if the slot is at or below `log.chosen_hint`. See
-  // storage/log/acceptor_log.h for the fields of `log`.
+  // A slot is uncertain if log corruption destroyed one of its records. The value that the log
+  // still holds for such a slot may be outdated or merely accepted. It must not be treated as
+  // chosen, even if the slot is at or below `log.chosen_hint`. See storage/log/acceptor_log.h for
+  // the fields of `log`.
   std::set<Slot> uncertain_slots(log.reopened_slots.begin(), log.reopened_slots.end());
   for (const paxos::UnknownVote& vote : log.unknown_votes) {
     uncertain_slots.insert(vote.slot);

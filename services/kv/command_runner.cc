@@ -47,7 +47,7 @@ absl::StatusOr<Result> CommandRunner::Execute(const Command& command) {
   if (*auth_error != Error::kNone) return Reject(*auth_error);
   const Error error = CheckAlarms(alarms_.active(), command.request);
   if (error != Error::kNone) return Reject(error);
-  writes_.Begin();
+  writes_.Begin();  // Marks the point to which Undo() rolls back.
   header_ = command.header;
   const bool should_measure =
       clock_ != nullptr && !std::holds_alternative<PutRequest>(command.request);
@@ -173,7 +173,7 @@ absl::StatusOr<Result> CommandRunner::Handle(const LeaseGrantRequest& request) {
 absl::StatusOr<Result> CommandRunner::Handle(const LeaseRevokeRequest& request) {
   const absl::StatusOr<bool> is_from_lease_leader = IsFromLeaseLeader(writes_, header_);
   if (!is_from_lease_leader.ok()) return is_from_lease_leader.status();
-  if (!*is_from_lease_leader) return Reject(Error::kLeaderChanged);
+  if (!*is_from_lease_leader) return Reject(Error::kLeaderChanged);  // Sent by a stale leader.
   Mutation mutation(writes_, bounds());
   const auto revoke_response = RevokeLease(writes_, mutation, request);
   if (!revoke_response.ok()) return revoke_response.status();

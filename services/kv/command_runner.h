@@ -51,11 +51,12 @@ class CommandRunner {
   size_t response_bytes() const { return response_bytes_; }
 
  private:
-  // Returns the authorization error for the command's principal, or kNone.
+  // Returns the authorization error for the user who sent the command, or kNone.
   absl::StatusOr<Error> Authorize(const Command& command) const;
   // Authorizes and executes the command.
   absl::StatusOr<Result> Execute(const Command& command);
-  // Like Execute(), but returns the result from the deduplication table if there is one.
+  // Like Execute(), but if the command is a retry, returns its earlier result from the
+  // deduplication table (dedup/table.h).
   absl::StatusOr<Result> ExecuteDeduplicated(const Command& command);
 
   RevisionBounds bounds() const {
@@ -77,7 +78,7 @@ class CommandRunner {
   absl::StatusOr<Result> Handle(const LeaseRevokeRequest& request);
   absl::StatusOr<Result> Handle(const LeaseCheckpointRequest& request);
   absl::StatusOr<Result> Handle(const AuthRequest& request);
-  absl::StatusOr<Result> Handle(const OpenSessionRequest& request);
+  absl::StatusOr<Result> Handle(const OpenSessionRequest& request);  // see dedup/table.h
 
   const Clock* const clock_;
   WriteSet& writes_;

@@ -79,7 +79,7 @@ class CancellableVersions final : public Versions {
  private:
   const Versions& versions_;
   const IsCancelled is_cancelled_;
-  mutable int64_t visited_key_count_ = 0;  // keys visited by all walks of this read
+  mutable int64_t visited_key_count_ = 0;  // Keys visited by all walks of this read.
 };
 
 class SnapshotView final : public ReadView {
@@ -221,7 +221,7 @@ class SnapshotView final : public ReadView {
   const std::shared_ptr<const AuthStore> auth_;
   const std::shared_ptr<const VersionCache> cache_;
   const std::shared_ptr<const std::atomic<Revision>> dropped_revision_;  // See EngineVersions.
-  const State state_;
+  const State state_;  // The store's applied slot and revisions, as of the snapshot.
   const EngineVersions versions_{
       *snapshot_, *buckets_, *dropped_revision_, {cache_.get(), state_.batch_number}};
   const bool is_readable_;  // False if the State record is missing or corrupt.

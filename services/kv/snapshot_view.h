@@ -16,8 +16,8 @@ namespace synod::kv {
 
 // The in-memory part of the replicated state, as it was after a particular write batch.
 struct MemoryState {
-  uint64_t batch = 0;  // The number of that batch (State::batch_number).
-  std::shared_ptr<const Buckets> buckets;
+  uint64_t batch = 0;                      // The number of that batch (State::batch_number).
+  std::shared_ptr<const Buckets> buckets;  // See mvcc/buckets.h.
   std::shared_ptr<const AuthStore> auth;
   std::shared_ptr<const VersionCache> cache;  // may also contain entries of later batches
 };

@@ -202,7 +202,7 @@ class MvccStateMachine final : public StateMachine {
   std::shared_ptr<const Buckets> frozen_buckets_ = buckets_.Freeze();
   const std::shared_ptr<VersionCache> cache_;
   const EngineVersions stored_versions_{engine_, buckets_, *dropped_revision_, {cache_.get()}};
-  Sweeper sweeper_;
+  Sweeper sweeper_;  // garbage-collects records that compaction has made obsolete
   State state_;
   Alarms alarms_;
   std::atomic<ActiveAlarms> active_alarms_;  // mirrors alarms_.active()

@@ -70,7 +70,7 @@ class StateMachine {
 
   virtual ~StateMachine() = default;
 
-  virtual Slot applied() const = 0;
+  virtual Slot applied() const = 0;  // Returns the last applied slot.
 
   // Returns the cluster membership, which the state machine stores as opaque bytes. Empty until a
   // slot sets it.
@@ -99,8 +99,7 @@ class StateMachine {
   virtual Error Precheck(const Request& request, const CommandHeader& header) const = 0;
 
   // Returns the last applied slot that would survive a crash. As a side effect, drops the history
-  // below the last compaction revision that would survive a crash. Call periodically from the apply
-  // thread.
+  // below the most recent durable compaction revision. Call periodically from the apply thread.
   virtual absl::StatusOr<Slot> DurableAppliedSlot() = 0;
 
   // Garbage-collects one batch of the data that compaction has made unreachable. Returns true if

@@ -19,7 +19,7 @@ constexpr int64_t kImportedGrantId = 1;
 
 }  // namespace
 
-absl::Status StoreImporter::Put(const KeyValue& kv, uint32_t sub) {
+absl::Status StoreImporter::Put(const KeyValue& kv, uint32_t sub) {  // `sub` is the sub-revision.
   if (absl::Status status = EraseIfPresent(kv.key); !status.ok()) return status;
   const Version version{.position = {kv.mod_revision, sub},
                         .create_revision = kv.create_revision,

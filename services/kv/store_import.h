@@ -45,8 +45,8 @@ class StoreImporter {
   // kCompacted.
   struct InitialState {
     Revision revision = 0;
-    Slot applied;
-    std::string configurations;  // StateMachine::configurations
+    Slot applied;                // the last log slot that counts as applied
+    std::string configurations;  // the encoded cluster membership (see state_machine.h)
   };
   // Must be called last. All data is durable when it returns.
   absl::Status Finish(const InitialState& initial_state);

@@ -8,7 +8,8 @@
 namespace synod::kv {
 namespace {
 
-// Iterates over a TxnPath, which records the branch chosen for each nested transaction.
+// Iterates over a TxnPath, which records the branch (success or failure) chosen for a transaction
+// and for each transaction nested in it.
 class BranchCursor {
  public:
   explicit BranchCursor(const TxnPath& path) : next_(path.begin()) {}

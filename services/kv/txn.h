@@ -3,7 +3,8 @@
 //   2. Check the chosen operations. A failed check has no side effects.
 //   3. Run the operations. This fails only on an engine error or if the RequestBudget is exceeded.
 //
-// Thread safety: all functions are stateless. See versions.h for status codes.
+// Thread safety: all functions are stateless. See mvcc/versions.h for status codes and
+// model/request_budget.h for RequestBudget.
 #ifndef SYNOD_SERVICES_KV_TXN_H_
 #define SYNOD_SERVICES_KV_TXN_H_
 

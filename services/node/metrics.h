@@ -53,11 +53,11 @@ struct NodeMetrics {
   CallMetrics calls;
   group::GroupMetrics group;
 
-  prometheus::Gauge& log_bytes;
-  prometheus::Gauge& log_backlog_bytes;
+  prometheus::Gauge& log_bytes;          // Size of the Paxos log.
+  prometheus::Gauge& log_backlog_bytes;  // Paxos log records waiting to be synced.
   prometheus::Gauge& database_bytes;
-  prometheus::Gauge& cpu_seconds;  // CPU time of the whole process.
-  prometheus::Gauge& log_lines_dropped;
+  prometheus::Gauge& cpu_seconds;        // CPU time of the whole process.
+  prometheus::Gauge& log_lines_dropped;  // Lines that the logger has dropped.
 };
 
 }  // namespace synod::node

@@ -47,8 +47,8 @@ class PeerEndpoint {
   // Starts passing messages and requests to `member`, which must outlive the endpoint.
   void Serve(cluster::LocalMember* member) { member_.store(member); }
 
-  // Cancels all hash requests and forwarded membership changes that are in progress. Paxos messages
-  // are still delivered.
+  // Cancels all requests for a hash of the key-value store and all forwarded membership changes
+  // that are in progress. Paxos messages are still delivered.
   void CancelCalls();
 
   // Drops all further messages, rejects all further requests, and cancels any snapshot that is

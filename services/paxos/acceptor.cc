@@ -9,8 +9,9 @@ namespace synod::paxos {
 namespace {
 
 // Promise::withheld lists the slot ranges whose votes are omitted from a promise, for example
-// because they do not fit or were lost to log corruption. This limit keeps the list small compared
-// with the accepted values in the same message.
+// because they do not fit or were lost to log corruption. Each range has a `bound`, the highest
+// ballot that its votes may have. This limit keeps the list small compared with the accepted values
+// in the same message.
 constexpr size_t kMaxWithheldRanges = 1024;
 
 std::vector<WithheldVotes> ToWithheldRanges(const std::map<Slot, Ballot>& slots) {
@@ -45,7 +46,7 @@ Acceptor::Acceptor(Ballot promised, std::vector<AcceptedValue> accepted, uint64_
 }
 
 void Acceptor::SetLostVotes(std::vector<UnknownVote> lost_votes, Ballot lost_through) {
-  lost_through_ = lost_through;
+  lost_through_ = lost_through;  // Highest possible ballot of votes lost in unknown slots.
   for (const UnknownVote& vote : lost_votes) lost_vote_bounds_[vote.slot] = vote.bound;
 }
 

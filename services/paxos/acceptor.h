@@ -10,8 +10,8 @@
 //      highest ballot. At or below the watermark, the chosen value is known and the acceptor never
 //      votes again.
 //   3. If log corruption has destroyed a vote, every promise reports the loss until that vote is
-//      superseded by a later vote or by the chosen value (see UnknownVote and
-//      Promise::lost_through).
+//      superseded by a later vote or by the chosen value (see UnknownVote and Promise::lost_through
+//      in message.h).
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_ACCEPTOR_H_
@@ -38,7 +38,8 @@ class Acceptor {
   // fetch anyway when it catches up.
   Acceptor(Ballot promised, std::vector<AcceptedValue> accepted, uint64_t max_slots_ahead);
 
-  // Records which votes could not be recovered from the log at startup.
+  // Records which votes could not be recovered from the log at startup. `lost_votes` lists the
+  // losses whose slots are known. For the others, see lost_through().
   void SetLostVotes(std::vector<UnknownVote> lost_votes, Ballot lost_through);
 
   // The reply, and the record that must be durable before the reply is sent. There is no record for

@@ -119,7 +119,7 @@ class ConfigurationHistory {
   // Returns true if `tally` includes a quorum of every configuration that may govern a slot above
   // `chosen_through`.
   bool IsQuorumInAllConfigurations(const Tally& tally, Slot chosen_through) const;
-  bool IsVoterAfterSlot(NodeId node, Slot chosen_through) const;
+  bool IsVoterAfterSlot(NodeId node, Slot chosen_through) const;  // Votes in any later slot.
   // Returns the members of all configurations that may govern a slot above `chosen_through`. The
   // result is sorted and includes non-voting members.
   std::vector<NodeId> MembersAfterSlot(Slot chosen_through) const;

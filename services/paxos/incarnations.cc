@@ -8,7 +8,8 @@ std::vector<NodeId> Incarnations::UnacknowledgedVoters(
     const ConfigurationHistory& configurations) const {
   std::vector<NodeId> unacknowledged;
   // Acknowledgments matter only until the initial configuration is replaced. After that, a node may
-  // start voting only if a configuration lists the node's incarnation.
+  // start voting only if a configuration lists the node's incarnation (the ID of its log, see
+  // incarnations.h).
   if (may_vote_ || wiped_ || configurations.latest().chosen_at) return unacknowledged;
   const Configuration& initial = *configurations.latest().configuration;
   if (!initial.IsVoter(self_)) return unacknowledged;

@@ -16,7 +16,7 @@ void Learner::Choose(Slot slot, Value value) {
 
 void Learner::OnWatermark(Slot watermark, const Ballot& ballot, const Acceptor& acceptor) {
   AdvanceOverBufferedValues();
-  while (chosen_through_ < watermark) {
+  while (chosen_through_ < watermark) {  // All slots up to `watermark` are known to be chosen.
     const AcceptedValue* accepted = acceptor.Find(chosen_through_.next());
     if (accepted == nullptr || accepted->ballot != ballot) return;
     // Because the log is corrupt, this vote might not survive a restart. Fetch the value from a

@@ -29,7 +29,7 @@ struct ChosenValue {
   Value value;
 };
 
-// Identifies a slot in which an acceptor has lost votes to log corruption. The lost votes had
+// Identifies a slot for which an acceptor has lost records to log corruption. Any lost votes had
 // ballots no higher than `bound`. If `bound` is Ballot(), no vote was lost, but the acceptor no
 // longer knows whether its accepted value is the chosen one.
 struct UnknownVote {
@@ -118,7 +118,8 @@ struct Heartbeat {
   Slot truncated_through;   // No member still needs the log entries up to this slot.
   bool recovery_complete = false;  // See Proposer::IsRecoveryComplete().
   // The slot in which the latest configuration was chosen, or Slot() if that configuration is not
-  // sealed yet. A configuration is sealed once the members that it removed are no longer needed.
+  // sealed yet. A configuration is sealed once a quorum of its voters has durably recorded that all
+  // slots of earlier configurations are chosen. The members that it removed may then shut down.
   Slot sealed_slot = {};
   // True during a leadership transfer. Followers should stop forwarding commands and keep them for
   // the next leader.

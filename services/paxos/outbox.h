@@ -30,7 +30,7 @@ class Outbox {
   // true. (A node sends itself only new votes and promises, and each of them requires a new
   // record.)
   void SendAfterSync(NodeId to, MessageBody body);
-  // Queues a record. Returns a token that can be passed to IsDurable().
+  // Queues a record for the log. Returns a token (see ready.h) that can be passed to IsDurable().
   PersistToken Persist(Record record);
 
   // Returns true if any record is queued or not yet durable.

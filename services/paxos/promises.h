@@ -42,7 +42,8 @@ class Promises {
   }
 
   // Returns the highest slot above max_chosen_through() that has a reported or withheld vote, or
-  // Slot() if there is none. Promise::lost_through is not considered.
+  // Slot() if there is none. Votes lost in unknown slots (Promise::lost_through) are not
+  // considered.
   Slot last_voted_slot() const;
 
   // Returns true if a quorum of `configuration` has sent promises that are complete for `slot`.
@@ -60,7 +61,7 @@ class Promises {
   void DiscardThrough(Slot slot);
 
  private:
-  std::optional<Ballot> WithheldBound(NodeId node, Slot slot) const;
+  std::optional<Ballot> WithheldBound(NodeId node, Slot slot) const;  // See WithheldVotes::bound.
 
   Tally promised_by_;  // The nodes that have sent a promise.
   Slot max_chosen_through_;

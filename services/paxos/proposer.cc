@@ -121,10 +121,10 @@ void Proposer::DiscardThrough(Slot chosen_through) {
   promises_.DiscardThrough(chosen_through);
 }
 
-// Skips the slots before `next`, which are already chosen. If a promise reported lost votes,
-// another leader may have filled the barrier's slot before this leader could propose anything
-// there. The barrier then moves to `next`, because this leader must propose the barrier itself,
-// backed by a quorum of promises that omit no votes in that slot.
+// Skips the slots before `next`, which are already chosen. If a promise reported votes lost to log
+// corruption, another leader may have filled the barrier's slot before this leader could propose
+// anything there. The barrier then moves to `next`, because this leader must propose the barrier
+// itself, backed by a quorum of promises that omit no votes in that slot.
 void Proposer::SkipTo(Slot next) {
   if (next <= next_slot_) return;
   if (is_leader_ && next_slot_ <= barrier_ && barrier_ < next) barrier_ = next;

@@ -64,7 +64,7 @@ class Proposer {
 
   Slot max_chosen_through() const { return promises_.max_chosen_through(); }
 
-  // Returns true if the next slot may be proposed.
+  // Returns true if a value may be proposed in the next slot (see invariants 1 and 3).
   bool CanPropose(Slot chosen_through) const;
   // Returns true if a slot at or below barrier() has not been proposed yet. While this is the case,
   // new values must wait.
@@ -102,7 +102,7 @@ class Proposer {
  private:
   struct InFlightProposal {
     Value value;
-    Tally accepted_by;
+    Tally accepted_by;  // The nodes that have voted for `value`.
     uint64_t sent_tick = 0;
   };
 

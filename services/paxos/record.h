@@ -15,8 +15,9 @@
 
 namespace synod::paxos {
 
-// A promise not to accept any proposal below `ballot` (phase 1b). A candidate persists its own
-// promise before sending Prepare, so that a ballot is never reused after a restart.
+// A promise not to accept any proposal with a ballot lower than `ballot` (phase 1b). A candidate
+// persists its own promise before sending Prepare, so that a ballot is never reused after a
+// restart.
 struct PromiseRecord {
   Ballot ballot;
 };

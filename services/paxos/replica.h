@@ -75,14 +75,15 @@ struct ReplicaStatus {
   Slot configuration_slot;
   std::shared_ptr<const Configuration> configuration;
   // The slot of the latest configuration that is known to be sealed. A configuration is sealed once
-  // the members that it removed are no longer needed.
+  // a quorum of its voters has durably recorded that all slots of earlier configurations are
+  // chosen. The members that it removed may then shut down.
   Slot sealed_slot;
 };
 
 // The leader's view of another member.
 struct MemberProgress {
   NodeId id;
-  uint64_t incarnation = 0;  // Log incarnation, or 0 before the first heartbeat reply.
+  uint64_t incarnation = 0;  // ID of the member's log, or 0 before its first heartbeat reply.
   Slot chosen_through;
   int ticks_since_contact = 0;
 };
@@ -117,8 +118,8 @@ class Replica {
 
   // Transfers leadership to `to`. All members stop accepting commands for up to one election
   // timeout. To avoid losing commands, the leader waits for all earlier commands to be chosen
-  // before it sends TakeOver. It waits at most half an election timeout. Does nothing unless this
-  // node is the leader and `to` is another voter.
+  // before it sends TakeOver, which tells `to` to start an election. It waits at most half an
+  // election timeout. Does nothing unless this node is the leader and `to` is another voter.
   virtual void TransferLeadership(NodeId to) = 0;
 
   // Starts a linearizable read (the read index of Ongaro 2014, section 6.4, adapted to ballots).

@@ -202,7 +202,7 @@ ReplicaStatus Replica::Core::status() const {
   return status;
 }
 
-bool Replica::Core::is_serving() const {
+bool Replica::Core::is_serving() const {  // See proposer.h for barrier().
   return is_leader() && learner_.chosen_through() >= leadership_->proposer.barrier();
 }
 

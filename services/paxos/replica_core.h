@@ -74,11 +74,11 @@ class Replica::Core final : public Replica {
     std::map<NodeId, Peer> peers;
     // Sequence number of the last Forward message from each (node, boot ID).
     std::map<std::pair<NodeId, uint64_t>, uint64_t> last_forward_numbers;
-    uint64_t transfer_deadline = 0;         // A transfer blocks new commands until this tick.
-    NodeId successor;                       // Transfer target, until TakeOver is sent.
-    Tally paused_forwarders;                // Members that have paused command forwarding.
-    std::set<NodeId> attempted_successors;  // Transfer targets already tried.
-    bool incarnations_proposed = false;
+    uint64_t transfer_deadline = 0;              // A transfer blocks new commands until this tick.
+    NodeId successor;                            // Transfer target, until TakeOver is sent.
+    Tally paused_forwarders;                     // Members that have paused command forwarding.
+    std::set<NodeId> attempted_successors;       // Transfer targets already tried.
+    bool incarnations_proposed = false;          // See MaybeProposeIncarnations().
     std::optional<Value> incarnations_proposal;  // Proposed before any other new value.
     bool sealed = false;                         // The latest configuration is sealed.
     bool needs_no_op_to_seal = false;            // See MaybeSealConfiguration().
@@ -122,7 +122,7 @@ class Replica::Core final : public Replica {
 
   // Returns true if this node is allowed to vote (see incarnations.h).
   bool may_vote() const { return incarnations_.may_vote(); }
-  bool MayLead() const;
+  bool MayLead() const;  // True if this node is eligible to start an election.
   // Returns the highest slot in which this node no longer votes. Every slot up to that one is known
   // to be chosen or has been truncated from the log.
   Slot voting_closed_through() const {
@@ -134,7 +134,7 @@ class Replica::Core final : public Replica {
   void SendPrepare();
   void MaybeRequestMoreVotes();
   void OnElected();
-  void MaybeRaiseBallot();
+  void MaybeRaiseBallot();  // Moves to a higher ballot if a member's log has lost votes.
   void StepDown();
   void FollowLeader(const Ballot& ballot, Slot watermark);
   void OnWatermarkAdvanced();
@@ -150,7 +150,7 @@ class Replica::Core final : public Replica {
   void MaybeSendGreetings();  // Greetings exchange incarnations (log IDs; see incarnations.h).
   void MaybeMarkRepaired();   // The log is repaired once its lost votes no longer matter.
   void TransferLeadershipIfNotVoter();
-  bool ShouldSendTakeOver() const;
+  bool ShouldSendTakeOver() const;  // TakeOver tells the transfer target to start an election.
   void MaybeProposeIncarnations();
   void MaybeSealConfiguration();
 
@@ -194,7 +194,7 @@ class Replica::Core final : public Replica {
   size_t next_contact_index_ = 0;
   Incarnations incarnations_;
   Acceptor acceptor_;
-  Slot votes_discarded_through_;
+  Slot votes_discarded_through_;  // Votes up to this slot may no longer be in the log.
   // Log corruption may have destroyed some votes. They no longer matter once the local watermark
   // reaches this slot.
   std::optional<Slot> repaired_at_slot_;
@@ -215,8 +215,8 @@ class Replica::Core final : public Replica {
   std::map<Slot, PersistToken> persist_tokens_;  // One per undelivered value.
   std::deque<ChosenValue> undelivered_values_;   // Undelivered values, in slot order.
 
-  uint64_t boot_id_;  // Random ID of this run of the process.
-  uint64_t forward_number_ = 0;
+  uint64_t boot_id_;             // Random ID of this run of the process.
+  uint64_t forward_number_ = 0;  // Sequence number of the last Forward message sent.
   bool is_fetching_snapshot_ = false;
   Slot durable_applied_;  // Highest applied slot whose effects survive a crash.
   // The watermark that this node would recover after a crash. `watermark_hints_` holds a watermark

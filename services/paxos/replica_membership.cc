@@ -1,6 +1,7 @@
 // Membership handling: incarnations, reconfiguration, leadership transfer, snapshots and log
-// repair. See replica_core.h for the terms "watermark" and "sealed". An incarnation is the random
-// ID of a node's log. Nodes exchange incarnations in Greeting messages (see incarnations.h).
+// repair. A node's watermark is the slot through which it knows every chosen value.
+// MaybeSealConfiguration() explains "sealed". An incarnation is the random ID of a node's log.
+// Nodes exchange incarnations in Greeting messages (see incarnations.h).
 #include <algorithm>
 #include <utility>
 
@@ -62,10 +63,11 @@ void Replica::Core::On(NodeId from, const Greeting& greeting) {
   }
 }
 
-// Marks the log as repaired once the votes that were lost to corruption no longer matter. This
-// takes two steps. First, a leader must complete recovery at a ballot higher than those of the lost
-// votes. After that, the lost votes can matter only in the slots up to the watermark that the
-// leader had at that time. Second, this node must learn the values of all those slots.
+// Marks the log as repaired once the votes that were lost to corruption no longer matter
+// (Acceptor::lost_through() is an upper bound on their ballots). This takes two steps. First, a
+// leader must complete recovery at a ballot higher than those of the lost votes. After that, the
+// lost votes can matter only in the slots up to the watermark that the leader had at that time.
+// Second, this node must learn the values of all those slots.
 void Replica::Core::MaybeMarkRepaired() {
   if (!acceptor_.lost_through()) return;
   const Slot watermark = learner_.chosen_through();

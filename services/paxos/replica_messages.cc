@@ -1,6 +1,6 @@
 // The replica's message handlers. They also handle the messages that the replica sends to itself.
-// Such a message is delivered once the corresponding log records are durable. The "watermark" is
-// the slot through which all slots are known to be chosen (see replica_core.h).
+// Replies from its own acceptor are delivered once the corresponding log records are durable. The
+// "watermark" is the slot through which all slots are known to be chosen (see replica_core.h).
 #include <algorithm>
 #include <limits>
 #include <utility>
@@ -202,7 +202,7 @@ void Replica::Core::FollowLeader(const Ballot& ballot, Slot watermark) {
 void Replica::Core::OnWatermarkAdvanced() {
   CollectChosenValues();
   acceptor_.DiscardThrough(learner_.chosen_through());
-  MaybeProposeIncarnations();
+  MaybeProposeIncarnations();  // An incarnation is the random ID of a log (incarnations.h).
   MaybeMarkRepaired();
   MaybeRequestMoreVotes();
   MaybeRequestCatchUp();

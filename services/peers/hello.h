@@ -30,9 +30,10 @@ absl::Status CheckProtocolVersion(NodeId self, uint32_t version);
 // cluster, or if the hello is addressed to another node. Both sides of a connection run this check.
 absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::Hello& hello);
 
-// Returns the error to send in response to a hello from an unknown peer. NotFound tells the peer
-// that it has been removed from the cluster, and the peer then shuts down. `configuration_version`
-// is the version of this node's member list, or nullopt while this node is starting or stopping.
+// Returns the error to send in response to a hello from an unknown peer. If the peer's member list
+// is older than this node's, the error is NotFound. It tells the peer that it has been removed from
+// the cluster, and the peer then shuts down. `configuration_version` is the version of this node's
+// member list, or nullopt while this node is starting or stopping.
 absl::Status UnknownPeerError(NodeId self, std::optional<uint64_t> configuration_version,
                               const paxos::v1::Hello& hello);
 

@@ -54,7 +54,7 @@ void PeerConnection::Open() {
   observer_->OnOpen(this);
 }
 
-void PeerConnection::Retire() {
+void PeerConnection::Retire() {  // The peer has been removed from the cluster.
   state_ = State::kRetired;
   for (const auto& [id, call] : incoming_calls_) call->canceled.store(true);
 }

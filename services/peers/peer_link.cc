@@ -41,7 +41,7 @@ void PeerLink::OnDialFailed(const absl::Status& reason) {
 
 void PeerLink::Accept(std::unique_ptr<PeerConnection> connection) {
   Discard(std::exchange(accepting_connection_, std::move(connection)), ConnectionReplacedError());
-  if (dialing_connection_ != nullptr && deps_.options.self > peer_) {
+  if (dialing_connection_ != nullptr && deps_.options.self > peer_) {  // The lower ID's dial wins.
     Discard(std::move(dialing_connection_), ConnectionReplacedError());
     dialer_.Schedule();  // Redial if the peer does not complete the handshake.
   }

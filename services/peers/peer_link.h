@@ -72,12 +72,12 @@ class PeerLink final : public EventLoop::Handler, public PeerConnection::Observe
   // Closes and deletes a connection that has been detached from the link.
   void Discard(std::unique_ptr<PeerConnection> connection, const absl::Status& reason);
   void StopConnecting();
-  void SetQueueOpen(bool open);
+  void SetQueueOpen(bool open);  // While the queue is closed, Send() drops messages.
   std::vector<paxos::Message> TakeBatch();
 
   const LinkDeps& deps_;
   const NodeId peer_;
-  LinkReporter reporter_;
+  LinkReporter reporter_;  // Reports the link's status changes.
   PeerDialer dialer_;
   std::unique_ptr<PeerConnection> open_connection_;
   // The outbound connection whose handshake is in progress. Null while open_connection_ is set.
@@ -91,7 +91,7 @@ class PeerLink final : public EventLoop::Handler, public PeerConnection::Observe
   std::deque<paxos::Message> queue_ ABSL_GUARDED_BY(mutex_);
   size_t queued_bytes_ ABSL_GUARDED_BY(mutex_) = 0;
   std::atomic<bool> flush_scheduled_{false};
-  TaskScope scope_;
+  TaskScope scope_;  // Keeps posted tasks from running after the link is destroyed.
 };
 
 }  // namespace synod::peers

@@ -51,8 +51,8 @@ class AcceptedConnection final : public PeerConnection {
   void Write(Channel channel, std::string frame) override;
   size_t UnsentBytes(Channel channel) const override;
   void EndStreams(const absl::Status& reason) override;
-  // After the streams end, the server does not destroy `http_connection_` until the end of that
-  // event loop iteration.
+  // Safe to call right after EndStreams(), because the server does not destroy `http_connection_`
+  // until the end of the current event loop iteration.
   void CloseSocket() override { http_connection_->Close("closed by this node"); }
 
   ServerState* const server_;

@@ -43,7 +43,7 @@ class Hub {
         normal_lane_(encode, limits),
         throttled_lane_(encode, limits) {}
 
-  // Memory limit for all watchers. FairShare divides it among clients.
+  // Memory limit for all watchers. `memory_quota_` divides it among clients.
   static constexpr size_t kMaxWatcherBytes = 256 << 20;
 
   // kMemoryLimit means that the client has exhausted its share of the watcher memory.

@@ -7,7 +7,8 @@
 namespace synod::watch {
 namespace {
 
-// Returns true if a range with the upper bound `upper` extends past `key`.
+// Returns true if a range with the upper bound `upper` extends past `key`. An empty `upper` means
+// no bound.
 bool EndsAfter(absl::string_view upper, absl::string_view key) {
   return upper.empty() || upper > key;
 }

@@ -48,7 +48,7 @@ kv::Error WatcherGroup::Read(const kv::ReadView& view) {
     return end.error;
   }
   cursor_ = std::move(end.response);
-  mid_revision_ = cursor_.position.revision == current_revision_;
+  mid_revision_ = cursor_.position.revision == current_revision_;  // The page split a revision.
   if (!mid_revision_) SkipTo(cursor_.position.revision);
   return kv::Error::kNone;
 }

@@ -98,7 +98,7 @@ class WatcherGroup final : private kv::ChangeReader {
   void ClearEvents() { events_.clear(), event_bytes_ = 0; }
 
  private:
-  Interest InterestIn(kv::Revision revision, absl::string_view key) override;
+  Interest InterestIn(kv::Revision revision, absl::string_view key) override;  // See ChangeReader.
   bool WantsBulkDelete(kv::Revision revision, absl::string_view lower,
                        absl::string_view upper) override;
   void OnChange(kv::Change change) override;

@@ -8,7 +8,8 @@ output=$2
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 
 # jq functions shared by the tables. A result is shown as the median of its runs, with the minimum
-# and maximum. Ratios are computed per round. A ratio above 1 means that Synod did better.
+# and maximum. Ratios are computed per round. A ratio above 1 means that Synod did better. In each
+# result, `load` names the workload and `side` names the system under test.
 # shellcheck disable=SC2016 # These are jq's variables.
 functions='
   def median: sort | .[length / 2 | floor];

@@ -11,7 +11,7 @@ try() {
   "$program" "$@" 2>&1
   case $? in 0) echo succeeds ;; *) echo fails ;; esac
 }
-id_of() { "$program" member list 2> /dev/null | awk -F , "/, $1,/ { print \$1 }"; }
+id_of() { "$program" member list 2> /dev/null | awk -F , "/, $1,/ { print \$1 }"; }  # $1: status.
 
 try put from/key value
 try lease grant 100

@@ -117,7 +117,7 @@ std::string CommandTable() {
 
 std::string MethodTable() {
   const std::string go_dir = InstallDir("go");
-  const testing::TempDir tally_dir;
+  const testing::TempDir tally_dir;  // A tally holds the per-method call counts of one run.
   Argv table_command = {go_dir + "/compatibility", "table"};
   const auto save_tally = [&](const std::string& name, const Argv& arguments) {
     table_command.push_back(tally_dir / name);

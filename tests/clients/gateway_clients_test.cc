@@ -189,9 +189,9 @@ std::string SendRequest(const std::string& address, const Step& step) {
 }
 
 // Sends each request in kSteps to both etcd and Synod, and compares the responses. `program` is the
-// etcd binary. If `release` is kAllReleases, only the steps that work with all etcd releases run.
-// `node` is the number of the Synod node. If `node` is 0, the requests to Synod go through the
-// balancer.
+// etcd binary. If `release` is kAllReleases, the kNewestOnly steps are skipped; if it is
+// kNewestOnly, all steps run. `node` is the number of the Synod node. If `node` is 0, the requests
+// to Synod go through the balancer.
 void ExpectSameResponsesAsEtcd(const std::string& program, Release release, int node) {
   const e2e::Etcd etcd({.program = program});
   const e2e::Cluster cluster({});

@@ -54,7 +54,7 @@ struct ApiResult {
   // The responses received so far, as serialized protobuf messages even for JSON calls.
   std::vector<std::string> responses = {};
   std::string error = {};
-  bool ended = false;
+  bool ended = false;  // whether the server has ended the stream
 };
 
 class ApiClient {

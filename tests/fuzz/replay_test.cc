@@ -1,4 +1,5 @@
-// Runs every fuzz target on its seeds, its regression inputs and deterministic mutations of both.
+// Runs every fuzz target on its seed inputs, its regression inputs and deterministic mutations of
+// both.
 #include <gtest/gtest.h>
 
 #include <filesystem>

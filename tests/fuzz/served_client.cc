@@ -23,7 +23,7 @@ class EchoCall final : public GrpcCall {
 
  private:
   void OnMessage(absl::string_view bytes) override {
-    std::string framed(5, '\0');
+    std::string framed(5, '\0');  // gRPC prefix: compression flag and big-endian length.
     for (size_t i = 1; i < 5; ++i) framed[i] = static_cast<char>(bytes.size() >> (32 - 8 * i));
     Send(framed.append(bytes.data(), bytes.size()));
   }

@@ -10,7 +10,7 @@ namespace {
 
 bool PrintFirstFailingSeed(const BugInfo& info, uint64_t last_seed, std::ostream& out) {
   for (uint64_t seed = 1; seed <= last_seed; ++seed) {
-    if (RunInSubprocess({seed, info.bug, std::nullopt}).empty()) continue;
+    if (RunInSubprocess({seed, info.bug, std::nullopt}).empty()) continue;  // The run passed.
     out << info.name << " " << seed << std::endl;
     return true;
   }

@@ -1,6 +1,6 @@
-// For each injected bug, finds the first seed that exposes it. The results are kept in
-// tests/sim/bug_seeds.txt. Each seed runs in a forked process, so the caller must be
-// single-threaded.
+// For each bug that the simulator can inject (node/bug.h), finds the first seed that exposes it.
+// The results are kept in tests/sim/bug_seeds.txt. Each seed runs in a forked process, so the
+// caller must be single-threaded.
 #ifndef SYNOD_TESTS_SIM_BUG_TABLE_H_
 #define SYNOD_TESTS_SIM_BUG_TABLE_H_
 

@@ -92,7 +92,7 @@ class Cluster {
   const LivenessOracle oracle_{observer_, nodes_, options_.faulty_disks};
   Barriers barriers_;
   Operator operator_;
-  Nemesis nemesis_;
+  Nemesis nemesis_;  // Injects faults.
   std::vector<std::unique_ptr<Client>> clients_;
   std::vector<std::unique_ptr<LeaseHolder>> lease_holders_;
   Watcher watcher_;

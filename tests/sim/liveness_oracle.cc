@@ -49,8 +49,9 @@ bool LivenessOracle::HasBootstrapFailed() const {
   bool has_lost_voter = false;
   for (const NodeId voter : observer_.latest_epoch().voters) {
     const Node& node = *nodes_[voter.value() - 1];
-    // Bootstrap can still succeed if any node has applied a configuration. That node knows the
-    // incarnations of all logs and passes them on to the other nodes.
+    // Bootstrap can still succeed if any node has applied a configuration. That node knows the IDs
+    // of all members' logs (see services/paxos/incarnations.h) and passes them on to the other
+    // nodes.
     if (const auto status = node.Status(); status && status->configuration_slot) return false;
     has_lost_voter = has_lost_voter || (node.wiped() && node.retired());
     if (node.may_vote() && !node.wiped() && !node.log_corrupted()) ++num_usable_voters;

@@ -67,7 +67,7 @@ int RunSeed(const RunSpec& spec, bool trace) {
 // Shrinks the fault schedule of a failing seed. Prints the shortest schedule that still fails, in
 // the format that --schedule accepts.
 int ShrinkSeed(const RunSpec& spec) {
-  const std::string rule = synod::sim::RunInSubprocess(spec);  // The violated rule, e.g. "O1".
+  const std::string rule = synod::sim::RunInSubprocess(spec);  // ID of the violated invariant.
   if (rule.empty()) return UsageError(Concat("seed ", spec.seed, " does not fail"));
   const Schedule original_schedule =
       spec.schedule ? *spec.schedule : synod::sim::ScheduleOf(spec.seed);

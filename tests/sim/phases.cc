@@ -67,7 +67,7 @@ absl::Duration Cluster::MaxMessageDelay() const {
          options_.node.tick_interval;
 }
 
-absl::Duration Cluster::TimePerPromisePart() const {
+absl::Duration Cluster::TimePerPromisePart() const {  // A large Promise is sent in several parts.
   return 4 * MaxMessageDelay() + options_.node.sync_latency;
 }
 

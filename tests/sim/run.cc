@@ -41,7 +41,7 @@ Cluster::Cluster(const RunSpec& spec, std::ostream* trace)
       observer_(world_, options_.num_nodes + options_.num_spares, options_.num_nodes,
                 options_.node.replica.window),
       coverage_tracker_(world_, options_.node.replica.max_promise_bytes),
-      barriers_(world_, history_),
+      barriers_(world_, history_),  // Writes that check for progress after faults are healed.
       operator_(world_, observer_, nodes_,
                 {options_.faulty_disks, ShouldProposeDirectly(spec.seed)}),
       nemesis_(world_, network_, operator_, nodes_, balancers_),

@@ -1,7 +1,7 @@
 // Each simulation run builds a cluster from a seed, injects faults, heals the cluster, and checks
 // the result.
 //
-//   1. Safety phase: clients send requests while faults are injected (faults/nemesis.h).
+//   1. Fault phase: clients send requests while faults are injected (faults/nemesis.h).
 //   2. The clients stop, and a majority of the nodes is healed. The rest stay down or partitioned.
 //      Every node in the majority and every balancer must complete a write within a bounded time.
 //   3. All nodes are healed. Every node must apply every chosen slot.
@@ -49,9 +49,8 @@ struct RunResult {
   bool election_time_adjusted = false;
   // Result of the linearizability search. A violation is also reported in `failure`.
   SearchOutcome search_outcome = SearchOutcome::kHistoryTooLong;
-  // Both durations start when a majority is healed, and their unit is one election timeout. The
-  // first ends when a leader is ready to serve requests. The second ends when every node in the
-  // majority has completed a write.
+  // Time from healing a majority until a leader is ready to serve requests, and until every node in
+  // that majority has completed a write, respectively. Both are measured in election timeouts.
   double timeouts_until_leader = 0;
   double timeouts_until_recovery = 0;
 };

@@ -1,4 +1,5 @@
-// Tests parsing, replaying, and shrinking of fault schedules.
+// Tests parsing, replaying, and shrinking of fault schedules. ScheduleOf(n) returns the schedule
+// that seed n generates. Rule names such as A1 and L1 refer to the checks in docs/testing.md.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

@@ -1,5 +1,5 @@
-// Builds a configuration whose only members are the given voters. Their log incarnations are set to
-// zero, which means unknown.
+// Builds a configuration whose only members are the given voters. Their incarnations (log IDs; see
+// paxos/incarnations.h) are set to zero, which means unknown.
 #ifndef SYNOD_TESTS_SUPPORT_CONFIGURATION_OF_H_
 #define SYNOD_TESTS_SUPPORT_CONFIGURATION_OF_H_
 

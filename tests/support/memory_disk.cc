@@ -15,7 +15,7 @@ constexpr uint64_t kMagic = 0x32474d49444e5953;  // "SYNDIMG2"
 constexpr size_t kPartBytes = 8 << 10;
 constexpr size_t kChecksumBytes = sizeof(uint64_t);
 
-// An image (see memory_disk.h) is split into parts, one per file. Encodes a part in this format:
+// Encodes one part (one file) of an image (see memory_disk.h) in this format:
 //   magic (u64), part index (u32), part count (u32)
 //   for each entry: column (u8, starting at 1), key, value
 //   terminator (u8, 0)

@@ -5,9 +5,9 @@
 namespace synod::storage {
 namespace {
 
-// Computes FNV-1a followed by the MurmurHash3 finalizer. Priority comparisons depend mostly on the
-// high bits of the hash. The finalizer ensures that the last bytes of the key affect those bits
-// too.
+// Returns the treap priority of `key`, computed as FNV-1a followed by the MurmurHash3 finalizer.
+// Priority comparisons depend mostly on the high bits of the hash. The finalizer ensures that the
+// last bytes of the key affect those bits too.
 uint64_t Priority(absl::string_view key) {
   uint64_t hash = 0xcbf29ce484222325;
   for (const char c : key) hash = (hash ^ static_cast<unsigned char>(c)) * 0x100000001b3;

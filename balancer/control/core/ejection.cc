@@ -27,7 +27,7 @@ void OutlierDetector::UpdateEjections(const std::vector<Candidate>& candidates,
     if (active_count <= min_active_backends) return;
     --active_count;
     Record& record = records_[candidate->address];
-    ++record.multiplier;
+    ++record.multiplier;  // Repeated ejections last longer.
     record.ejected = true;
     record.ejection_end_time =
         now + std::min(record.multiplier * kBaseEjectionTime, kMaxEjectionTime);

@@ -27,7 +27,7 @@ void LoadWeights::Update(const ObservedBackends& observed, absl::Duration now) {
   last_update_time_ = now;
   std::erase_if(reports_, [&](const auto& report) { return observed.count(report.first) == 0; });
   for (const auto& [address, backend] : observed) {
-    if (!backend.connected) reports_.erase(address);  // Restart the blackout period on reconnect.
+    if (!backend.connected) reports_.erase(address);  // Wait kBlackoutPeriod again on reconnect.
     if (!backend.connected || !backend.view || WeightFromLoad(*backend.view) <= 0) continue;
     Report& report =
         reports_.try_emplace(address, Report{backend.view_receive_time, backend.view_receive_time})

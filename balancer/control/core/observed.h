@@ -1,5 +1,6 @@
-// The observed state of the backends. ClusterMap and BuildView() take this state as input. Fields
-// mirror those of synod.cluster.v1. Addresses have the form host:port.
+// The observed state of the backends. ClusterMap (cluster_map.h) and BuildView() (view_builder.h)
+// take this state as input. Fields mirror those of synod.cluster.v1. Addresses have the form
+// host:port.
 #ifndef SYNOD_BALANCER_CONTROL_CORE_OBSERVED_H_
 #define SYNOD_BALANCER_CONTROL_CORE_OBSERVED_H_
 
@@ -40,8 +41,8 @@ struct NodeView {
   uint64_t leader_id = 0;  // 0 if the node knows no leader.
   LeaderBallot leader_ballot;
   uint64_t applied_slot = 0;
-  absl::Duration quorum_contact_age;
-  double cpu_utilization = -1;  // Negative if unknown.
+  absl::Duration quorum_contact_age;  // Time since the node was last in contact with a quorum.
+  double cpu_utilization = -1;        // Negative if unknown.
   double requests_per_second = 0;
   double errors_per_second = 0;
   std::vector<std::string> alarms;

@@ -30,7 +30,7 @@ absl::StatusOr<HostPort> ParseBackendAddress(absl::string_view text) {
 }  // namespace
 
 absl::StatusOr<Seeds> ParseSeeds(absl::string_view text) {
-  Seeds seeds;
+  Seeds seeds;  // The backends from which the balancer discovers the cluster.
   if (absl::StartsWith(text, kDnsScheme)) {
     auto name = ParseBackendAddress(absl::StripPrefix(text, kDnsScheme));
     if (!name.ok()) return name.status();

@@ -42,7 +42,7 @@ absl::StatusOr<Seeds> ParseSeeds(absl::string_view text);
 // round-robin cycle short.
 absl::StatusOr<WeightMap> ParseWeights(absl::string_view text);
 
-// Parses "leader" or "policy".
+// Parses "leader" (prefer the leader for writes) or "policy" (let the balancing policy choose).
 absl::StatusOr<WriteRouting> ParseWriteRouting(absl::string_view text);
 absl::string_view WriteRoutingName(WriteRouting routing);
 

@@ -17,7 +17,7 @@ class ViewBuilder {
     View view;
     view.policy = inputs_.desired.settings.policy;
     view.write_routing = inputs_.desired.settings.write_routing;
-    view.generic = inputs_.generic;
+    view.generic = inputs_.generic;  // True if the backends are arbitrary gRPC servers.
     if (inputs_.generic || inputs_.cluster.members().empty()) {
       for (const std::string& seed : inputs_.desired.seeds)
         view.backends.push_back(MakeSeedBackend(seed));

@@ -48,8 +48,9 @@ struct ViewInputs {
 //   are listed but never receive calls.
 //
 // A drained backend is always reported as draining, unless its cluster UUID is missing or does not
-// match. A backend is reported as ejected only if it would otherwise be ready. View::version is
-// left at zero. Backends that are missing from `inputs.stats` get new, empty statistics.
+// match. A backend is reported as ejected (temporarily out of rotation, see ejection.h) only if it
+// would otherwise be ready. View::version is left at zero. Backends that are missing from
+// `inputs.stats` get new, empty statistics.
 View BuildView(const ViewInputs& inputs);
 
 // Returns true if `a` and `b` differ only in fields that do not affect routing, such as

@@ -22,7 +22,7 @@ namespace synod::balancer {
 
 class ViewUpdater {
  public:
-  explicit ViewUpdater(bool generic) { inputs_.generic = generic; }
+  explicit ViewUpdater(bool generic) { inputs_.generic = generic; }  // See the --generic flag.
 
   // Runs one iteration and returns the new View. The version starts at 1 and is incremented
   // whenever routing changes. If this iteration ejects a failing backend, the ejection does not

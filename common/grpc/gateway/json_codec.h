@@ -32,8 +32,8 @@ class JsonCodec {
                                     absl::string_view json) const;
 
   // Converts the serialized `message` to JSON and appends it to `out`. Resizes the `memory`
-  // reservation to match the size of `out`. Returns ResourceExhausted if the memory cannot be
-  // reserved.
+  // reservation (common/limits/memory_budget.h) to match the size of `out`. Returns
+  // ResourceExhausted if the memory cannot be reserved.
   absl::Status Print(const google::protobuf::Descriptor& type, absl::string_view message,
                      MemoryShare& memory, std::string& out) const;
 

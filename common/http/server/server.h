@@ -23,7 +23,7 @@ template <class Number>
 struct ConnectionCounters {
   Number open{0};
   Number rejected_total{0};          // Rejected because of max_connections.
-  Number closed_for_abuse_total{0};  // Closed for exceeding a reset or frame rate limit.
+  Number closed_for_abuse_total{0};  // Closed for sending stream resets or frames too fast.
 };
 
 class ConnectionLimit;

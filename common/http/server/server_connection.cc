@@ -148,7 +148,8 @@ void ServerConnection::Abort(absl::string_view reason) {
 }
 
 Http2Stream* ServerConnection::OnNewStream(const HeaderList& headers) {
-  // An exchange may still be running after the client has canceled its stream.
+  // An exchange (the handler of one request) may still be running after the client has canceled its
+  // stream.
   const bool too_many_exchanges =
       exchanges_.size() >= 2 * size_t{options_.max_streams_per_connection};
   if (drain_state_ == DrainState::kFinal || abuse_recorded_ || too_many_exchanges) return nullptr;

@@ -98,8 +98,8 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   // Closes the connection immediately. Must not be called from a session callback.
   void Close(absl::string_view reason);
 
-  // Records that the client has identified itself, which exempts the connection from
-  // HttpServerOptions::identify_timeout.
+  // Records that the client has identified itself (for example, a peer has completed its
+  // handshake), which exempts the connection from HttpServerOptions::identify_timeout.
   void MarkIdentified() { identify_deadline_ = absl::InfiniteDuration(); }
 
   // Returns the socket, for setting options while the session is open.

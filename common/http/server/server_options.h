@@ -50,7 +50,8 @@ struct HttpServerOptions {
   // A connection may buffer this many unread request bytes without using up its flow-control
   // window. Below this limit, one stream's unread data does not block the other streams.
   size_t early_release_bytes = 4 << 20;
-  // Time limit for receiving the preface, the SETTINGS frame, and each header section.
+  // Time limit for receiving the HTTP/2 connection preface, the SETTINGS frame, and each header
+  // section.
   absl::Duration header_timeout = absl::Seconds(10);
   // Maximum time that a write to a client may stay blocked. Also limits how long an exchange may
   // wait for its client.

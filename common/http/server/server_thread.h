@@ -77,7 +77,7 @@ class HttpServerThread final : public ServerConnection::Owner {
   ConnectionLimit* const connection_limit_;
   EventLoop loop_;
   ConnectionCounters<std::atomic<uint64_t>> counters_;
-  ConnectionRejector rejector_;
+  ConnectionRejector rejector_;  // Rejects connections that exceed the connection limit.
   std::unique_ptr<HttpService> service_;
   absl::Span<const std::unique_ptr<HttpServerThread>> all_threads_;
   std::vector<std::unique_ptr<Listener>> listeners_;  // Empty once draining has started.

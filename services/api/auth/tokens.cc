@@ -87,7 +87,7 @@ absl::StatusOr<std::shared_ptr<const TokenProvider>> TokenProvider::Create(absl:
 }
 
 std::shared_ptr<const SigningKey> TokenProvider::KeyFor(const kv::AuthStore& auth_store) const {
-  if (configured_key_ != nullptr) return configured_key_;
+  if (configured_key_ != nullptr) return configured_key_;  // From --auth-token=jwt.
   absl::MutexLock lock(&mutex_);
   if (cached_key_ == nullptr || cached_secret_ != auth_store.token_key()) {
     verified_tokens_.clear();

@@ -59,7 +59,7 @@ struct CallEnvironment {
   FairPool password_pool;  // Hashes and verifies passwords.
 
   const SystemClock clock;
-  const std::shared_ptr<const TokenProvider> tokens;
+  const std::shared_ptr<const TokenProvider> tokens;  // Issues and verifies auth tokens.
 };
 
 // Populates the header of an etcd response.

@@ -12,9 +12,9 @@ namespace {
 using enum absl::StatusCode;
 using etcd::Reason;
 
-// These two functions attach an outcome to an error. The outcome says why the request failed and
-// whether it may have been executed. An explicit outcome is needed where the status code alone
-// would be misleading.
+// These two functions attach an outcome (see etcd::WithOutcome()) to an error. The outcome says why
+// the request failed and whether it may have been executed. An explicit outcome is needed where the
+// status code alone would be misleading.
 absl::Status NotExecuted(Reason reason, absl::Status status) {
   return etcd::WithOutcome(std::move(status), reason, etcd::Execution::kNotExecuted);
 }

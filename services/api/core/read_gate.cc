@@ -7,7 +7,7 @@
 namespace synod::api {
 
 void ReadGate::Await(const ClientId& client, absl::Duration deadline, Callback done) {
-  if (uncharged_read_count_ < kMaxUnchargedReads) {  // Not counted against any client's share.
+  if (uncharged_read_count_ < kMaxUnchargedReads) {  // Exempt from the per-client limit.
     ++uncharged_read_count_;
     next_batch_.push_back({deadline, std::move(done), nullptr});
   } else if (charged_reads_.Acquire(client)) {

@@ -27,8 +27,8 @@ class ReadGate final : public EventLoop::Handler {
   using Callback = absl::AnyInvocable<void(group::Failure)>;
 
   // Limits on pending reads. To avoid the cost of accounting, the first kMaxUnchargedReads reads
-  // are not attributed to a client. Each further read is charged to its client. The
-  // kMaxChargedReads limit is divided fairly among the clients.
+  // are not attributed to a client. Each further read is charged to (counted against) its client.
+  // The kMaxChargedReads limit is divided fairly among the clients.
   static constexpr size_t kMaxUnchargedReads = 4 << 10;
   static constexpr size_t kMaxChargedReads = 60 << 10;
 

@@ -30,7 +30,7 @@ WriteScheduler::~WriteScheduler() {
   thread_.join();
 }
 
-bool WriteScheduler::TryStartUnqueued(int64_t cost) {
+bool WriteScheduler::TryStartUnqueued(int64_t cost) {  // `cost` is from kv::EstimateApplyCost().
   if (cost > kMaxCheapCost) return false;
   if (unqueued_cost_.fetch_add(cost, std::memory_order_relaxed) < kMaxUnqueuedCost) return true;
   unqueued_cost_.fetch_sub(cost, std::memory_order_relaxed);

@@ -345,7 +345,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   }
 
   void FinishIfDone() {
-    if (paused()) return;
+    if (paused()) return;  // The call is still awaiting admission.
     if (final_status_.has_value() && outstanding_renewal_count_ == 0 &&
         !std::exchange(finished_, true))
       Finish(*final_status_);

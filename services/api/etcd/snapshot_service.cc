@@ -149,7 +149,7 @@ class SnapshotCall final : public AdmittedCall {
   }
 
   CallEnvironment& environment_;
-  ReadGate& read_gate_;
+  ReadGate& read_gate_;  // Waits until a linearizable read can be served.
   // Accessed only by the active worker.
   MemoryShare backup_permit_;  // Holds one unit of `backup_budget` while the backup runs.
   kv::Revision revision_ = 0;

@@ -50,7 +50,7 @@ void CandidateCall::Enqueue(const std::string& name, int64_t lease,
     return Fail(ToStatus(errors::kRequestTooLarge));
   }
   if (lease_ != 0) return Propose(BuildEnqueueTxn());
-  lease_ = static_cast<int64_t>(RandomNumber() >> 1 | 1);
+  lease_ = static_cast<int64_t>(RandomNumber() >> 1 | 1);  // A random positive lease ID.
   Propose(kv::LeaseGrantRequest{
       lease_, std::max(kDefaultSessionTtlSeconds, options().min_lease_ttl_seconds)});
 }

@@ -31,7 +31,7 @@ void WaitingCall::OnChanged(const std::string&) {
   SYNOD_CHECK(false) << "a call that uses AwaitChange() must override OnChanged()";
 }
 
-void WaitingCall::Fail(const absl::Status& status) {
+void WaitingCall::Fail(const absl::Status& status) {  // Like etcd, maps most errors to UNKNOWN.
   switch (status.code()) {
     case absl::StatusCode::kUnavailable:
     case absl::StatusCode::kCancelled:

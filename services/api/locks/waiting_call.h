@@ -2,7 +2,8 @@
 // registers a watcher instead of blocking a thread. The server's request timeout does not apply to
 // the wait.
 //
-// Thread safety: same as Call. OnChanged() and OnAbandon() run on the event loop.
+// Thread safety: same as Call. OnChanged() runs on the event loop. So does OnAbandon(), which is
+// called if the client disconnects or the server stops.
 #ifndef SYNOD_SERVICES_API_LOCKS_WAITING_CALL_H_
 #define SYNOD_SERVICES_API_LOCKS_WAITING_CALL_H_
 

@@ -1,5 +1,6 @@
 // Runs a callback on a dedicated thread, both periodically and whenever the node's status changes.
-// The server uses it to update the health service and the WatchView streams.
+// The server uses it to update the health service and the WatchView streams, which send this node's
+// view of the cluster to balancers.
 #ifndef SYNOD_SERVICES_API_STATUS_STATUS_FEED_H_
 #define SYNOD_SERVICES_API_STATUS_STATUS_FEED_H_
 

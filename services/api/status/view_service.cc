@@ -47,7 +47,8 @@ wire::View BuildFullView(const cluster::Backend& backend) {
   return view;
 }
 
-// Removes the fields that only authorized clients may see. The MemberList and Status RPCs protect
+// A view is this node's report on the state of the cluster (see view_service.h). This function
+// removes the fields that only authorized clients may see. The MemberList and Status RPCs protect
 // the same information. The node's own ID and name are kept because they are not secret: every
 // response carries them, even the response to AuthStatus, which requires no authentication.
 wire::View ToRestrictedView(wire::View view, bool starting) {

@@ -9,7 +9,7 @@
 
 namespace synod::api {
 
-class ChangeWaitRegistry::Wait final : public watch::Stream {
+class ChangeWaitRegistry::Wait final : public watch::Stream {  // One RPC's wait for a key change.
  public:
   Wait(uint64_t id, const ClientId& client, Callback callback, ChangeWaitRegistry* registry)
       : callback_(std::move(callback)),

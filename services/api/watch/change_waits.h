@@ -33,8 +33,8 @@ class ChangeWaitRegistry {
   ChangeWaitRegistry(watch::Hub* hub, MemoryBudget* event_memory);
   ~ChangeWaitRegistry();
 
-  // Begin() waits for the first event that matches any of the requests. The wait fails with
-  // ResourceExhausted if the client has reached its memory limit for watchers.
+  // Begin() starts a wait for the first event that matches any of `watch_requests`. The wait fails
+  // with ResourceExhausted if the client has reached its memory limit for watchers.
   struct Request {
     ClientId client{};
     std::vector<watch::WatchRequest> watch_requests{};

@@ -311,7 +311,7 @@ absl::Duration WatchService::NextProgressTime() {
   return environment_.backend->Now() + interval * (1 + random_.NextDouble() / kJitterDivisor);
 }
 
-void WatchService::Wake() {
+void WatchService::Wake() {  // Schedules RunOnce(), unless it is already scheduled.
   if (!std::exchange(run_scheduled_, true)) thread_.Post([this] { RunOnce(); });
 }
 

@@ -2,8 +2,9 @@
 // them.
 //
 // The watch thread owns the watch::Hub, which holds all watchers on the node. The thread wakes up
-// after the state machine has applied entries. It reads the changes from the latest view and passes
-// the watch events to the event loops. As a result, watchers never block writes or the event loops.
+// after the state machine has applied entries. It reads the changes from the latest kv::ReadView
+// and passes the watch events to the event loops. As a result, watchers never block writes or the
+// event loops.
 //
 // When authentication is enabled, watchers are checked against the current permissions. Unlike in
 // etcd, a watcher is canceled when its permission is revoked. A stream is closed when its user is

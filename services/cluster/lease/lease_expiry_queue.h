@@ -80,7 +80,7 @@ class LeaseExpiryQueue {
       GrantRef ref;
       absl::Duration expiry;
     };
-    std::vector<DueLease> due_leases;
+    std::vector<DueLease> due_leases;  // Leases whose checkpoint is due.
     // Earliest expiry among this page's leases that already have a checkpoint.
     std::optional<absl::Duration> earliest_expiry;
     std::optional<int64_t> next_page_first_id;  // Unset on the last page.

@@ -124,7 +124,7 @@ void Lessor::OnApplied(absl::Span<const kv::Result> results) {
     } else if (grant_response != nullptr) {
       expiry_queue_->Grant({grant_response->id, grant_response->grant_id}, grant_response->ttl,
                            Now());
-    } else if (!revoke_response->more) {
+    } else if (!revoke_response->more) {  // `more` means that the lease still has keys to delete.
       expiry_queue_->Remove({revoke_response->id, revoke_response->grant_id});
     }
   }
@@ -302,7 +302,7 @@ LeaseResult Lessor::Evaluate(const LeaseQuery& query, const kv::ReadView& view,
   }
   // If the lease has expired, make the caller retry, so that "not found" is reported only after the
   // revocation has been applied.
-  if (lease->revoking || lease->expiry <= now) return {};
+  if (lease->revoking || lease->expiry <= now) return {};  // The default result is kRetry.
   if (lease->checkpoint_state == LeaseExpiryQueue::CheckpointState::kPending) return {};
   expiry_queue_->Renew(query.id, now);
   if (lease->checkpoint_state == LeaseExpiryQueue::CheckpointState::kNone)

@@ -51,7 +51,8 @@ class Lessor {
   // The lessor must remain alive until the group has stopped.
   Lessor(const Options& options, group::Group* group);
 
-  // Evaluates the queries and runs `done` exactly once, no later than `deadline`.
+  // Evaluates the queries (renewals and TTL lookups) and runs `done` exactly once, no later than
+  // `deadline`.
   void Query(std::vector<LeaseQuery> queries, absl::Duration deadline, LeaseResultsCallback done);
 
   // Must be called with the result of every applied command, in order (see group::Host::OnResults).

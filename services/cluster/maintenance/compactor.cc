@@ -9,7 +9,7 @@ namespace synod::cluster {
 namespace {
 
 constexpr absl::Duration kRevisionModeCheckInterval = absl::Minutes(5);
-constexpr absl::Duration kMaxCompactionPeriod = absl::Hours(1);
+constexpr absl::Duration kMaxCompactionPeriod = absl::Hours(1);  // Max time between compactions.
 constexpr absl::Duration kMinSampleInterval = absl::Milliseconds(10);
 constexpr int kSamplesPerPeriod = 10;
 

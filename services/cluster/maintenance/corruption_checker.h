@@ -53,8 +53,9 @@ class CorruptionChecker {
 
   void FetchNextHash(const std::shared_ptr<CheckRound>& round);
   void CompareHashes(const CheckRound& round);
-  // `ballot` is the ballot at which the mismatch was found. The number of attempts is limited,
-  // because an alarm raised after `member` has been replaced would be wrong.
+  // `ballot` is the ballot (the equivalent of a Raft term) at which the mismatch was found. The
+  // number of attempts is limited, because an alarm raised after `member` has been replaced would
+  // be wrong.
   void RaiseAlarm(NodeId member, const paxos::Ballot& ballot, int attempts_left);
 
   group::Group* const group_;

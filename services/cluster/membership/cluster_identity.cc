@@ -7,7 +7,7 @@
 namespace synod::cluster {
 namespace {
 
-bool IsIncarnationMismatch(uint64_t expected, uint64_t actual) {
+bool IsIncarnationMismatch(uint64_t expected, uint64_t actual) {  // Unique log IDs; 0 is unknown.
   return expected != 0 && expected != actual;
 }
 

@@ -58,7 +58,7 @@ paxos::Configuration InitialConfiguration(const Identity& identity) {
   std::vector<paxos::ConfigMember> members;
   for (const IdentifiedMember& member : identity.members) {
     const MemberAttributes attributes{member.name, member.peer_urls, false};
-    members.push_back({member.id, true, 0, attributes.Encode()});
+    members.push_back({member.id, true, 0, attributes.Encode()});  // All initial members vote.
   }
   return paxos::Configuration(std::move(members));
 }

@@ -93,7 +93,8 @@ void MemberChanges::AttemptAsLeader(const CallPtr& call) {
 
 void MemberChanges::ValidateAndPropose(const CallPtr& call) {
   const paxos::ConfigurationHistory history = deps_.members->Get();
-  // Only one change may be in progress. Wait until the previous change has taken effect.
+  // Only one change may be in progress. Wait until the previous change has taken effect, which
+  // happens when the log reaches slot `effective_from`.
   if (history.empty() ||
       deps_.status_cache->Read(Now()).chosen.next() < history.latest().effective_from) {
     return call->RetryLater(Failure::kSuperseded);

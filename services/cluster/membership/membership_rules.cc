@@ -109,8 +109,8 @@ class ChangeVisitor {
         return RejectChange(MemberRejection::kTooManyNonVoting);
       }
     } else if (const VoterCount count = CountVoters(current_, observed_, NodeId());
-               // A single-member cluster is exempt from this check, because adding a member is the
-               // only way to repair the cluster.
+               // A single-member cluster is exempt from this check. Otherwise it could never grow,
+               // for example after a restore from a backup.
                count.members > 1 && !IsQuorum(count.started, count.members + 1)) {
       return RejectChange(MemberRejection::kNotEnoughStarted);
     }
@@ -118,7 +118,7 @@ class ChangeVisitor {
       return RejectChange(MemberRejection::kUnhealthy);
     if (current_.members().size() >= Configuration::kMaxMembers ||
         current_.voters().size() >= Configuration::kMaxVoters) {
-      return RejectChange(MemberRejection::kTooManyNonVoting);
+      return RejectChange(MemberRejection::kTooManyNonVoting);  // etcd has no "cluster full" error.
     }
     ConfigMember new_member;
     new_member.id = NewMemberId();

@@ -42,7 +42,7 @@ struct ObservedMembers {
 struct NextConfiguration {
   MemberRejection rejection = MemberRejection::kNone;
   std::optional<paxos::Configuration> configuration;  // Set unless the change was rejected.
-  NodeId added_id;
+  NodeId added_id;  // ID of the new member, if the change adds one.
 };
 
 // Validates `change` and computes the next configuration. The ID of a new member is derived from

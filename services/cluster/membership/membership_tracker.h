@@ -88,8 +88,8 @@ class MembershipTracker {
   // Stops reporting removals. Called when the member is already shutting down.
   void IgnoreRemoval() { removal_handled_.store(true); }
 
-  // Returns the slot of the configuration in the join response, or Slot() if this node did not send
-  // a join request.
+  // Returns the slot in which the join response's configuration was chosen, or Slot() if this node
+  // did not send a join request. A configuration's version is that slot plus one.
   Slot join_slot() const {
     return Slot(options_.join_version == 0 ? 0 : options_.join_version - 1);
   }

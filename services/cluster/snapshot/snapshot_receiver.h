@@ -1,5 +1,5 @@
 // Fetches a snapshot from another member and installs it as this member's state. The receiver runs
-// on its own worker and goes through the steps listed in Step.
+// on its own worker (group/runtime/worker.h) and goes through the steps listed in Step.
 //
 // If the member crashes before the log is truncated, it restarts with its old state. After the
 // truncation, the log can no longer bring the old state up to date. A member that crashes after the

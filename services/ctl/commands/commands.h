@@ -23,12 +23,12 @@ using Action = std::function<ExitCode(const Session&)>;
 void AddKvCommands(CLI::App& app, Action& action);
 // Adds `lease {grant,revoke,timetolive,list,keep-alive}`.
 void AddLeaseCommands(CLI::App& app, Action& action);
-// Adds the watch command. Before the command line is parsed, the caller must store the arguments
-// that follow "--" in `program`.
+// Adds the watch command. Before the command line is parsed, the caller must set `program` to the
+// child command, which consists of the arguments after "--".
 void AddWatchCommand(CLI::App& app, const std::vector<std::string>& program, Action& action);
 // Adds the lock and elect commands. `program` is the same as for AddWatchCommand().
 void AddLockCommands(CLI::App& app, const std::vector<std::string>& program, Action& action);
-// Adds the member commands, `move-leader` and `endpoint {status,health,hashkv}`.
+// Adds `member list` and `endpoint {status,health,hashkv}`, and calls AddMemberCommands().
 void AddClusterCommands(CLI::App& app, Action& action);
 // Adds `alarm {list,disarm}`, `defrag` and `downgrade`.
 void AddMaintenanceCommands(CLI::App& app, Action& action);

@@ -1,4 +1,6 @@
-// The lock and elect commands. Flags and output match etcdctl.
+// The lock and elect commands. Flags and output match etcdctl. A Session holds synodctl's
+// connection settings; unlike an etcd session, it has no lease. The lease belongs to
+// LongRunningCommand.
 #include <CLI/CLI.hpp>
 #include <iostream>
 #include <memory>

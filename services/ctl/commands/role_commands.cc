@@ -28,7 +28,7 @@ struct RoleFlags {
 };
 using RoleCommand = ExitCode (*)(const Session&, const RoleFlags&);
 
-const std::string& OpenRangeEnd() {
+const std::string& OpenRangeEnd() {  // etcd's range_end for a range with no upper bound.
   static const auto& end = *new std::string(1, '\0');
   return end;
 }

@@ -204,7 +204,7 @@ absl::Status Applier::DropHistory() {
   while (has_more.ok() && *has_more) {
     absl::SleepFor(kGarbageCollectionPause);
     absl::MutexLock lock(&mutex_);
-    has_more = deps_.state->Get()->machine->Sweep();
+    has_more = deps_.state->Get()->machine->Sweep();  // One garbage collection step.
   }
   if (!has_more.ok()) return has_more.status();
   absl::MutexLock lock(&mutex_);

@@ -102,13 +102,13 @@ class Applier {
     std::vector<uint64_t> superseded_sequences;  // Membership changes that did not take effect.
   };
 
-  absl::Duration RunOnce();
+  absl::Duration RunOnce();  // One step of `worker_`. Returns the delay until the next step.
   std::vector<paxos::ChosenValue> TakeBatch();
   void Apply(const std::vector<paxos::ChosenValue>& slots) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Returns true if the configuration history changed.
   bool UpdateConfigurations(const paxos::ChosenValue& chosen, Results& results)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  void Publish(Slot applied, Results results);
+  void Publish(Slot applied, Results results);  // Completes the waiting writes and reads.
   void CheckDurableSlot(absl::Duration now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   absl::Duration Flush();
 

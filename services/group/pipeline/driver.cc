@@ -266,8 +266,8 @@ void Driver::OnNewLeader(const paxos::ReplicaStatus& status, absl::Duration now)
   // every command that survived the leader change has been applied locally. Any pending command
   // that was sent to the old leader has therefore been lost or is being resent. Fail these commands
   // with an unknown outcome instead of making their clients wait for the deadline. Do so even if
-  // the read fails, because commands from LeaderTasks have no deadline and would otherwise wait
-  // forever.
+  // the read fails, because the leader's internal commands (see LeaderTasks) have no deadline and
+  // would otherwise wait forever.
   ReadCallback barrier = [pending = deps_.pending,
                           last_sequence = last_sequence_to_old_leader_](Failure) {
     pending->FailThrough(last_sequence, Failure::kTimeoutLeaderFailed);

@@ -68,7 +68,7 @@ class Driver {
   Driver(Options options, const Deps& deps, std::unique_ptr<paxos::Replica> core,
          Slot truncated_through);
 
-  absl::Duration RunOnce();
+  absl::Duration RunOnce();  // Runs one iteration. Returns how long the worker may sleep.
 
  private:
   void ProcessInputs(Inputs& inputs);

@@ -55,7 +55,7 @@ void Inbox::PostPersisted(paxos::PersistToken token) {
   driver_->Wake();
 }
 
-void Inbox::PostDurableSlot(Slot applied) {
+void Inbox::PostDurableSlot(Slot applied) {  // Not urgent, so the driver is not woken.
   absl::MutexLock lock(&mutex_);
   inputs_.durable_applied_slot = std::max(inputs_.durable_applied_slot, applied);
 }

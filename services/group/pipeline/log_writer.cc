@@ -147,7 +147,8 @@ absl::Duration LogWriter::HandleSyncError(const absl::Status& status) {
   return disk_full_retry_interval_;
 }
 
-// Passes the deferred work of all pending items to `on_durable` in a single call.
+// Passes the deferred work of all pending items to `on_durable` in a single call. This is the work
+// that had to wait until the log was synced, such as sending replies.
 void LogWriter::ReleasePendingItems() {
   std::vector<Item> items = std::exchange(pending_items_, {});
   appended_count_ = 0;

@@ -78,7 +78,7 @@ class LogWriter {
 
   // Returns the size of the records that have been posted but are not yet durable.
   size_t backlog_bytes() const { return mailbox_.backlog(); }
-  uint64_t size_bytes() const { return size_bytes_.load(std::memory_order_relaxed); }
+  uint64_t size_bytes() const { return size_bytes_.load(std::memory_order_relaxed); }  // Log size.
 
   // Like size_bytes(), but returns nullopt while a pending truncation may still reduce the size.
   std::optional<uint64_t> size_bytes_if_stable() const;
@@ -101,7 +101,8 @@ class LogWriter {
   absl::Duration RunOnce();  // Runs one iteration and returns the delay until the next one.
   // Executes the truncations in `pending_items_`, starting at `first_index`.
   absl::Status RunPendingTruncations(size_t first_index);
-  // Makes the pending records durable, unless the disk is full.
+  // Makes the pending records durable, unless the disk is full. Like HandleSyncError() and Fail(),
+  // returns the delay until the next iteration.
   absl::Duration Persist();
   // Appends the pending records to the log. After a failed sync, the log accepts no records until a
   // sync succeeds.

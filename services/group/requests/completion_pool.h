@@ -35,7 +35,7 @@ class CompletionPool {
   void Post(std::vector<Completion> completions);
 
  private:
-  absl::Duration RunOnce(size_t worker);
+  absl::Duration RunOnce(size_t worker);  // Runs one batch. Returns how long the worker may sleep.
   void StopWorkers();
 
   std::vector<std::unique_ptr<Worker>> workers_;

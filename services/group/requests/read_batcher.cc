@@ -20,7 +20,7 @@ std::optional<uint64_t> ReadBatcher::StartRound() {
   if (round_in_flight_ || waiting_reads_.empty()) return std::nullopt;
   round_in_flight_ = true;
   round_reads_.swap(waiting_reads_);
-  return ++round_;
+  return ++round_;  // All reads in a round share one read index (see read_batcher.h).
 }
 
 void ReadBatcher::RequeueRound(uint64_t round) {

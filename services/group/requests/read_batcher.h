@@ -64,7 +64,7 @@ class ReadBatcher {
   // fail with kTimeout.
   void Expire(absl::Duration now);
 
-  size_t size() const;
+  size_t size() const;  // Number of pending reads.
 
  private:
   struct Read {

@@ -57,7 +57,7 @@ class Ticks {
  private:
   absl::Duration tick_;
   int election_ticks_;
-  int max_election_ticks_;
+  int max_election_ticks_;  // Upper bound of the randomized election timeout.
 };
 
 }  // namespace synod::group

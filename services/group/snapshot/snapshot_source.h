@@ -22,7 +22,7 @@ struct SnapshotPosition {
 struct SnapshotChunk {
   uint32_t file = 0;
   uint64_t offset = 0;
-  std::string data;
+  std::string data;  // Empty at the end of the snapshot.
 };
 
 // Thread safety: thread-safe.

@@ -27,7 +27,8 @@ namespace synod::group {
 
 class SnapshotStore {
  public:
-  // Copies the durable state to a directory and returns the applied slot of the copy.
+  // Copies the durable state to a directory and returns the last slot (log position) that the copy
+  // has applied.
   using CheckpointFn = std::function<absl::StatusOr<Slot>(const std::string& dir)>;
 
   struct Options {

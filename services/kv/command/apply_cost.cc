@@ -6,7 +6,7 @@
 namespace synod::kv {
 namespace {
 
-constexpr size_t kBytesPerCostUnit = 8 << 10;
+constexpr size_t kBytesPerCostUnit = 8 << 10;  // One unit is roughly the cost of one small key.
 // A value comparison must read the stored value, which may be large.
 constexpr int64_t kValueCompareCost = 8;
 // A range delete has a bounded cost because it deletes whole buckets of keys at once

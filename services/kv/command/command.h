@@ -51,9 +51,9 @@ struct CommandHeader {
   // Client-chosen ID that is the same in every attempt of a write (dedup/table.h). May be empty.
   std::string request_id{};
 
-  // If the leader issued the command itself, for example to revoke an expired lease, these fields
-  // hold its ballot. Otherwise, ballot_round is 0. The ballot is checked only for lease requests
-  // (model/types.h).
+  // If the leader issued the command itself, for example to revoke an expired lease, the next two
+  // fields hold its ballot. Otherwise, ballot_round is 0. The ballot is checked only for lease
+  // requests (model/types.h).
   uint64_t ballot_round = 0;
   NodeId ballot_node{};
 

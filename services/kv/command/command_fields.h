@@ -36,9 +36,9 @@ enum class Kind : uint8_t {
   kDeleteRole = 19,
   kGrantPermission = 20,
   kRevokePermission = 21,
-  kInitTokenKey = 22,
+  kInitTokenKey = 22,  // Sets the key that signs auth tokens.
   // Top-level requests, continued.
-  kOpenSession = 23,
+  kOpenSession = 23,  // Opens a session for exactly-once writes (dedup/table.h).
 };
 
 template <class T>

@@ -91,7 +91,7 @@ class RetryLookup {  // An account is one principal's part of the table (see tab
     return is_same_request ? Replay(entry) : Reject(Error::kRequestIdInUse);
   }
 
-  RetryResult Replay(const DedupEntry& entry) {
+  RetryResult Replay(const DedupEntry& entry) {  // Returns the stored result without re-executing.
     RetryResult retry{.result = {.error = static_cast<Error>(entry.error),
                                  .response = {},
                                  .revision = entry.revision,

@@ -27,7 +27,7 @@ struct RetryResult {
 //   kRequestIdInUse     the request ID or sequence number belongs to a different request
 //   kRequestIdTooOld    the write may have executed, but its entry has been removed
 //   kFutureRevision     the revision in the request ID is above the current `revision`
-//   kSessionNotFound    the principal has no such session; the write may have executed
+//   kSessionNotFound    the caller has no such session; the write may have executed
 //   kSessionWindowFull  the sequence number is too far ahead of the oldest incomplete write
 // A request ID is easy to guess, so the caller's permissions for the request are checked. An
 // unauthorized caller gets the authorization error instead of any of these results. Writes in a

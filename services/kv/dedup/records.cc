@@ -24,7 +24,7 @@ std::string NumberedKey(absl::string_view prefix, int64_t number) {
   return key;
 }
 
-std::string DeletedAccountKey(int64_t account) {
+std::string DeletedAccountKey(int64_t account) {  // See table.h for the term "account".
   return NumberedKey(absl::StrCat(kAccountPrefix, "deleted."), account);
 }
 

@@ -1,6 +1,6 @@
-// Defines how the deduplication table is stored in the engine's meta column. Internal to this
-// directory. See table.h for the terms "account" and "horizon", and docs/storage.md for the layout.
-// Numbers in keys are big-endian, so that keys sort numerically.
+// Defines how the deduplication table is stored in the storage engine's metadata column family.
+// Internal to this directory. See table.h for the terms "account" and "horizon", and
+// docs/storage.md for the layout. Numbers in keys are big-endian, so that keys sort numerically.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_DEDUP_RECORDS_H_
@@ -40,8 +40,8 @@ struct DedupTotals {
 
 // The usage and eviction state of one principal.
 struct DedupAccount {
-  int64_t number = 0;  // appears in the keys of the account's entries
-  int64_t id_entries = 0;
+  int64_t number = 0;      // appears in the keys of the account's entries
+  int64_t id_entries = 0;  // one per stored request ID
   int64_t session_count = 0;
   int64_t session_entries = 0;       // one per session, plus one per stored result
   Revision horizon = 0;              // highest revision of any evicted request ID

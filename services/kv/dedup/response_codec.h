@@ -1,4 +1,5 @@
-// The storage encoding of a response. All functions are stateless.
+// Encodes the responses that are stored for deduplicating retried requests. All functions are
+// stateless.
 #ifndef SYNOD_SERVICES_KV_DEDUP_RESPONSE_CODEC_H_
 #define SYNOD_SERVICES_KV_DEDUP_RESPONSE_CODEC_H_
 

@@ -20,8 +20,8 @@
 namespace synod::kv {
 
 struct SessionRecord {
-  // Returns the encoded DedupEntry for `sequence`, if there is one. The returned view is valid
-  // until the record changes.
+  // Returns the encoded DedupEntry (records.h) for `sequence`, if there is one. The returned view
+  // is valid until the record changes.
   std::optional<absl::string_view> Find(int64_t sequence) const;
 
   void ForEach(absl::FunctionRef<void(int64_t sequence, absl::string_view entry)> visit) const;

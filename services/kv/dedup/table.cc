@@ -55,7 +55,7 @@ absl::Status DedupTable::Update(absl::string_view user,
   totals_ = reader_.Get<DedupTotals>(kDedupTotalsKey).value_or(DedupTotals());
   std::string key = AccountKey(user);
   DedupAccount account = reader_.Get<DedupAccount>(key).value_or(DedupAccount());
-  if (account.number == 0) account.number = ++totals_.counter;
+  if (account.number == 0) account.number = ++totals_.counter;  // New account; see records.h.
   const int64_t entries_before = account.entries();
   change(account);
   if (account.deleted) writes_.EraseMeta(std::exchange(key, DeletedAccountKey(account.number)));
@@ -73,7 +73,8 @@ void DedupTable::SaveAccount(const std::string& key, DedupAccount account, int64
   totals_.entries += account.entries() - entries_before;
   if (account.evictable) --totals_.evictable_account_count;
   // An empty account is erased only if its user was deleted. Any other account must be kept,
-  // because its horizon (see table.h) is still needed to reject old request IDs.
+  // because its horizon (the highest revision of any evicted request ID) is still needed to reject
+  // old request IDs.
   if (account.deleted && account.entries() == 0) return writes_.EraseMeta(key);
   account.evictable =
       account.deleted || std::max(account.id_entries, account.session_entries) >=

@@ -4,7 +4,7 @@
 //
 // Each principal (user) has its own part of the table, called an account. An account holds two
 // kinds of entries:
-//   - Request IDs of the form "REVISION/NAME". They are evicted in REVISION order. The highest
+//   - Request IDs of the form "REVISION/TEXT". They are evicted in REVISION order. The highest
 //     evicted REVISION is the account's horizon. The horizon matters for IDs that are not in the
 //     table. If the ID's REVISION is above the horizon, the write has never executed. Otherwise,
 //     the write may have executed, so it is rejected.

@@ -73,8 +73,9 @@ absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes,
                                                                const LeaseRevokeRequest& request,
                                                                RevocationLimits limits = {});
 
-// The "lease leader" is the leader that most recently took over the leases. Returns true if
-// `header` has that leader's ballot. Always returns true for client commands, which have no ballot.
+// The "lease leader" is the leader that most recently took over the leases, which it does by
+// proposing a checkpoint. Returns true if `header` has that leader's ballot. Always returns true
+// for client commands, which have no ballot.
 absl::StatusOr<bool> IsFromLeaseLeader(const Versions& versions, const CommandHeader& header);
 
 // Applies a checkpoint. The leader that proposed it becomes the lease leader. Deadlines of leases

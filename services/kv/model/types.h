@@ -206,8 +206,8 @@ struct LeaseRevokeResponse {
 };
 
 // Records the remaining TTLs of leases so that they survive a leader change. Only the leader
-// proposes checkpoints. Once a checkpoint is applied, the leader that proposed it owns the leases.
-// Times refer to the lease clock (leases.h).
+// proposes checkpoints. Once a checkpoint is applied, the leader that proposed it owns the leases:
+// earlier leaders can no longer expire them. Times refer to the lease clock (leases.h).
 struct LeaseCheckpointRequest {
   struct Deadline {
     int64_t id = 0;
@@ -325,8 +325,8 @@ inline constexpr int64_t kMaxSmallLeaseKeys = 64;
 // Limits of the deduplication table (dedup/table.h). The limits affect command results, so all
 // replicas must use the same values.
 struct DedupLimits {
-  // Maximum number of entries across all principals. The table may grow beyond this limit as long
-  // as no principal has more than `guaranteed_entries` entries.
+  // Maximum number of entries across all principals (users). The table may grow beyond this limit
+  // as long as no principal has more than `guaranteed_entries` entries.
   int64_t max_entries = 1 << 19;
   int64_t guaranteed_entries = 1 << 13;  // per principal; at least 2
   int64_t eviction_batch_size = 256;     // request IDs evicted at a time

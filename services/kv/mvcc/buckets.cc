@@ -8,7 +8,8 @@
 namespace synod::kv {
 namespace {
 
-// The smallest possible key. (Keys are never empty.)
+// The smallest possible key (keys are never empty), and the lower bound of the first bucket. See
+// buckets.h for an overview of buckets and deletions.
 constexpr absl::string_view kMinKey("\0", 1);
 
 }  // namespace

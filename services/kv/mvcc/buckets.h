@@ -38,7 +38,7 @@ namespace synod::kv {
 class Versions;
 
 // Returns the position at which one of `deletions` deleted `version`, or Position() if none did.
-// Uses only the version's position and lease. `deletions` may be null.
+// Uses only the version's position and lease. See position.h for Position. `deletions` may be null.
 Position FindDeletionPosition(const Deletions* deletions, const Version& version);
 
 class Buckets {
@@ -121,7 +121,7 @@ class Buckets {
 
     void Add(const Bucket& bucket, int sign);
   };
-  // A group of buckets. It is copied when it is first modified after Freeze().
+  // A group of adjacent buckets. It is copied when it is first modified after Freeze().
   struct Chunk {
     std::vector<Bucket> buckets;  // never empty
     Totals totals;

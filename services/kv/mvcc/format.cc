@@ -56,7 +56,7 @@ void AppendVersionFields(std::string& out, const Version& version) {
   AppendNumber(out, version.lease);
   if (version.lease != 0) AppendNumber(out, version.grant_id);
   AppendBytes(out, version.value);
-  const bool is_out_of_line = version.value_position != Position();
+  const bool is_out_of_line = version.value_position != Position();  // Value stored separately.
   AppendFixed(out, static_cast<uint8_t>(is_out_of_line));
   if (is_out_of_line) AppendPosition(out, version.value_position);
 }

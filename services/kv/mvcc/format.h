@@ -11,7 +11,7 @@
 //   kMeta     "kv.format", "kv.state"  -> format number; applied slot, revision,
 //                                         compaction revision
 //             "kv.alarms"              -> the alarms; absent until one is raised
-//             "kv.rights"              -> users and roles (auth_store.h); absent until modified
+//             "kv.rights"              -> auth users and roles (auth_store.h); absent until set
 //             "kv.bucket." key         -> the bucket that starts at this key (buckets.h)
 //             "kv.replaced." position of the replacement, position of the old value, key
 //                                      -> empty; marks a large value that has been replaced
@@ -56,7 +56,7 @@ struct Version {
   Revision create_revision = 0;
   int64_t version = 0;  // zero for a tombstone, which has no lease and no value
   int64_t lease = 0;
-  int64_t grant_id = 0;       // Lease::grant_id of `lease`
+  int64_t grant_id = 0;       // distinguishes grants that reuse the same lease ID
   absl::string_view value{};  // empty if the value is stored out of line
   Position value_position{};  // location of a large value in kValues; Position() if inline
 

@@ -14,9 +14,9 @@ namespace {
 
 // The amount passed to RequestBudget::ChargeKeys() for each key that is deleted individually.
 constexpr int64_t kKeyDeleteCost = 4;
-// Maximum number of keys that a range delete removes individually. A key is deleted that way only
-// if its bucket (a group of adjacent keys, see buckets.h) lies partly outside the range. The parts
-// of the range in such buckets are called its edges.
+// Maximum number of keys that a range delete removes individually. Buckets (groups of adjacent
+// keys, see buckets.h) that lie entirely inside the range are deleted in bulk. Only the keys in the
+// partly covered buckets at either end, called the edges of the range, may be deleted individually.
 constexpr int64_t kMaxIndividualDeletes = 1024;
 
 // Estimated number of bytes copied per deleted key, used when the value has not been read.

@@ -24,8 +24,9 @@ class Mutation {
   // `bounds` holds the revision and the compaction revision of the store before the command.
   Mutation(WriteSet& writes, RevisionBounds bounds) : writes_(writes), bounds_(bounds) {}
 
-  // Put() may be called only after CheckPut() (txn.h) has succeeded. If `budget` is exceeded, the
-  // response is invalid and the caller must undo the command's writes.
+  // Put() may be called only after CheckPut() (txn.h) has succeeded. If `budget`
+  // (model/request_budget.h) is exceeded, the response is invalid and the caller must undo the
+  // command's writes.
   absl::StatusOr<PutResponse> Put(const PutRequest& request, RequestBudget& budget);
   absl::StatusOr<DeleteRangeResponse> DeleteRange(const DeleteRangeRequest& request,
                                                   RequestBudget& budget);
@@ -52,8 +53,9 @@ class Mutation {
   absl::StatusOr<int64_t> AttachToLease(int64_t lease, const std::string& key);
 
   // The buckets (see buckets.h) at the two ends of a deleted range may be only partly inside the
-  // range. This method deletes the live keys in such a part and returns how many it deleted. `span`
-  // overlaps at most two buckets.
+  // range. This method deletes the live keys in `span`, which covers such a part, and returns how
+  // many it deleted. `span` overlaps at most two buckets. `position` identifies the change (see
+  // position.h).
   absl::StatusOr<int64_t> DeleteRangeEdge(const Span& span, Position position);
   absl::Status Delete(absl::string_view key, Position position);
 

@@ -28,8 +28,9 @@ namespace synod::kv {
 
 class SkipPath {
  public:
-  // Adds the record at `position`, which must be newer than all previous records. Drops roots at or
-  // below `compact_revision`, because reads no longer visit them.
+  // Adds the record at `position` (a revision and sub-revision), which must be newer than all
+  // previous records. Drops roots at or below `compact_revision`, because reads no longer visit
+  // them.
   void Push(Position position, Revision compact_revision);
 
   // Returns the skip pointer of the newest record, that is, the position of the second newest root.

@@ -11,8 +11,8 @@
 namespace synod::kv {
 namespace {
 
-// Maximum number of keys, and separately of overwritten values, that one Sweep() call examines. The
-// limit is needed because writes are blocked during the call.
+// One Sweep() call examines at most this many keys and at most this many replaced values. The limit
+// is needed because writes are blocked during the call.
 constexpr int kSweepBatchSize = 1024;
 
 constexpr absl::string_view kFirstKey("\0", 1);

@@ -43,8 +43,8 @@ absl::StatusOr<bool> FindOlderVersion(const Versions& versions, absl::string_vie
   }
 }
 
-// Decodes the records of Column::kCurrent and visits the keys that were live at
-// `options.read_bound`.
+// Decodes the records of Column::kCurrent (the newest version of each key; see format.h) and visits
+// the keys that were live at `options.read_bound`.
 class LiveKeyVisitor {
  public:
   LiveKeyVisitor(const Versions& versions, const ReadOptions& options, VersionVisitor visit)

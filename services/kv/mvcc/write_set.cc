@@ -12,8 +12,9 @@ using storage::Column;
 
 namespace {
 
-// When a key is deleted individually, its value is copied to the history. This is the limit on the
-// bytes copied in one batch, as a multiple of the large-value threshold.
+// When a key is deleted individually, rather than by BulkDelete(), its value is copied to the
+// history. This is the limit on the bytes copied in one batch, as a multiple of the large-value
+// threshold.
 constexpr size_t kBatchCopyLimitFactor = 1024;
 // Maximum size of a small delete, as a multiple of the large-value threshold. A small delete always
 // removes its keys individually. The alternative, BulkDelete(), splits buckets (buckets.h) and
@@ -136,7 +137,7 @@ void WriteSet::PutNewest(absl::string_view key, const Version* old_version,
     values_.push_back({HistoryKey(version.position, key), std::string(version.value)});
     version.value_position = version.position;
   }
-  if (version.value_position != Position()) version.value = {};
+  if (version.value_position != Position()) version.value = {};  // Stored in Column::kValues.
   if (old_version != nullptr && old_version->value_position != Position() &&
       old_version->value_position != version.value_position) {
     replaced_values_.push_back(

@@ -57,8 +57,9 @@ class WriteSet final : public Versions {
   // Deletes the live keys of the buckets in `covered` and appends a history record.
   void DeleteCoveredRange(const Buckets::CoveredRange& covered, Position position);
 
-  // Deleting a key individually copies its version to the history. Returns true if there is room to
-  // copy versions with a total size of `bytes`. Otherwise the caller must use BulkDelete().
+  // Deleting a key individually copies its version to the history. Returns true if `bytes`, the
+  // total size of the versions to copy, is small or keeps this write set within its size limit.
+  // Otherwise the caller must use BulkDelete().
   bool CanDeleteIndividually(size_t bytes) const;
   // Splits the buckets at `lower` and `upper`, and then bulk-deletes the buckets in between.
   absl::Status BulkDelete(absl::string_view lower, absl::string_view upper, Position position);
@@ -76,7 +77,8 @@ class WriteSet final : public Versions {
   void PutMeta(absl::string_view key, std::string bytes) { meta_.Set(key, std::move(bytes)); }
   void EraseMeta(absl::string_view key) { meta_.Set(key, std::nullopt); }
 
-  // Erases a large value that is no longer readable, given its ReplacedValueKey().
+  // Erases a large value that is no longer readable, along with its garbage collection (GC) marker.
+  // The argument is the marker's key (see ReplacedValueKey() in format.h).
   void EraseReplacedValue(std::string replaced_value_key);
 
   // Returns the approximate number of bytes buffered.
@@ -112,9 +114,9 @@ class WriteSet final : public Versions {
   PendingRecords meta_;
   Records history_;
   Records values_;                                   // large values, stored out of line
-  std::vector<std::string> replaced_values_;         // results of ReplacedValueKey()
-  std::vector<std::string> erased_replaced_values_;  // ReplacedValueKey() records to erase
-  std::vector<std::string> erased_values_;           // keys in kValues
+  std::vector<std::string> replaced_values_;         // keys of GC markers to write
+  std::vector<std::string> erased_replaced_values_;  // keys of GC markers to erase
+  std::vector<std::string> erased_values_;           // keys to erase from kValues
 
   // Sizes of the vectors at the start of the current command.
   size_t history_size_at_begin_ = 0;

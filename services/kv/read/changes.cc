@@ -12,13 +12,15 @@ namespace {
 
 using Interest = ChangeReader::Interest;
 
-class ChangeWalker {
+class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for a ChangeReader.
  public:
   ChangeWalker(const Versions& versions, const ChangeCursor& from, Revision compact_revision,
                ChangeReader& reader)
       : versions_(versions), from_(from), compact_revision_(compact_revision), reader_(reader) {}
 
-  // Returns false to end the walk. In that case, either stopped() is true or status() is an error.
+  // Reports the changes in one history record. `position` is the record's revision and sub-revision
+  // (see mvcc/position.h). Returns false to end the walk. In that case, either stopped() is true or
+  // status() is an error.
   bool Visit(Position position, absl::string_view key, const HistoryRecord& record) {
     if (record.kind == HistoryRecord::Kind::kDeleteRange) {
       return VisitDeletedRange(position, key, record.upper);

@@ -9,11 +9,11 @@
 namespace synod::kv {
 namespace {
 
-// The request budget counts this many bytes of a value as one key, because they take about as long
-// to read.
+// RequestBudget limits the work of one request, measured in keys read. This many bytes of a value
+// count as one key, because they take about as long to read.
 constexpr size_t kValueBytesPerCostUnit = 128;
 
-// Returns the cost of reading a version and its value. The request budget measures cost in keys.
+// Returns the cost, in keys, of reading one version of a key, including its value.
 int64_t CostOf(const Version& version) {
   return 1 + static_cast<int64_t>(version.value.size() / kValueBytesPerCostUnit);
 }

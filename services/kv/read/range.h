@@ -1,6 +1,6 @@
 // Executes range requests and evaluates transaction comparisons, with the same semantics as etcd.
 //
-// Thread safety: all functions are stateless. The error statuses are described in versions.h.
+// Thread safety: all functions are stateless. The error statuses are described in mvcc/versions.h.
 #ifndef SYNOD_SERVICES_KV_READ_RANGE_H_
 #define SYNOD_SERVICES_KV_READ_RANGE_H_
 

@@ -61,7 +61,7 @@ class HistoryHasher {
     if (record.kind == Kind::kPut || record.kind == Kind::kDelete) {
       std::optional<VersionLifetime> replaced = record.replaced;
       absl::Status status;
-      if (replaced && replaced->dead_since() == Position()) {
+      if (replaced && replaced->dead_since() == Position()) {  // The replaced version was live.
         status = FetchValue(versions_, key, &replaced->version, &value_buffer_);
       }
       AddChange(position, key, record.kind, replaced);

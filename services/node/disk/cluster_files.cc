@@ -11,7 +11,7 @@ namespace {
 
 constexpr absl::string_view kUuidFile = "cluster-uuid";
 constexpr absl::string_view kUuidMagic = "SYNDUID1";
-constexpr absl::string_view kDuplicateClusterFile = "duplicate-cluster";
+constexpr absl::string_view kDuplicateClusterFile = "duplicate-cluster";  // See cluster_files.h.
 
 absl::StatusOr<std::string> ReadSmallFile(storage::Env* env, const std::string& path) {
   constexpr size_t kMaxBytes = 4096;
@@ -27,7 +27,7 @@ absl::StatusOr<ClusterUuid> ReadClusterUuid(storage::Env* env, const std::string
   const auto bytes = ReadSmallFile(env, path);
   if (absl::IsNotFound(bytes.status())) return ClusterUuid();
   if (!bytes.ok()) return bytes.status();
-  const auto text = storage::Unseal(path, kUuidMagic, *bytes);
+  const auto text = storage::Unseal(path, kUuidMagic, *bytes);  // Checks the magic and checksum.
   if (!text.ok()) return text.status();
   const std::optional<ClusterUuid> uuid = ClusterUuid::Parse(*text);
   if (!uuid) return absl::DataLossError(absl::StrCat(path, ": does not contain a valid UUID"));

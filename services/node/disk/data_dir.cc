@@ -97,8 +97,9 @@ absl::Status DataDir::Load() {
   if (auto status = LoadLog(); !status.ok()) return status;
   if (auto status = LoadState(); !status.ok()) return status;
   const Slot applied = state_->Get()->machine->applied();
-  // Delete old quarantined copies of the state only if they cannot be needed for recovery: the log
-  // is intact, and the current state includes every slot that was truncated from the log.
+  // Delete old quarantined copies of the state (corrupt copies that were set aside) only if they
+  // cannot be needed for recovery: the log is intact, and the current state includes every slot
+  // that was truncated from the log.
   if (log_->damage().empty() && applied >= log_->State().truncated_through) {
     for (std::string& warning : state_store_.PruneQuarantine()) {
       warnings_.push_back(std::move(warning));

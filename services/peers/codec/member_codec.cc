@@ -87,7 +87,7 @@ void EncodeMemberOutcome(const cluster::MemberOutcome& outcome,
 cluster::MemberOutcome DecodeMemberOutcome(const paxos::v1::ChangeMembersResponse& in) {
   if (in.failure() > static_cast<uint32_t>(group::Failure::kTimeoutNotApplied) ||
       in.rejection() > static_cast<uint32_t>(cluster::MemberRejection::kUnhealthy)) {
-    return {group::Failure::kTimeout, cluster::MemberRejection::kNone, {}, {}};
+    return {group::Failure::kTimeout, cluster::MemberRejection::kNone, {}, {}};  // Outcome unknown.
   }
   cluster::MemberOutcome outcome;
   outcome.failure = static_cast<group::Failure>(in.failure());

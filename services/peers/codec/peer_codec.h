@@ -22,7 +22,8 @@ namespace synod::peers {
 // cluster, so peers with a different version are rejected (docs/operations.md, "Rolling restart").
 inline constexpr uint32_t kPeerProtocolVersion = 8;
 
-// The only valid value of Message.group. Peers reject a message with any other group number.
+// The only valid value of Message.group, which identifies the Paxos group. Peers reject a message
+// with any other group number.
 inline constexpr uint64_t kWireGroupNumber = 1;
 
 // Encodes `message` into `out`, which must be empty. Values and commands are copied.

@@ -1,4 +1,4 @@
-// RocksDB tuning for the database and for each column.
+// RocksDB tuning for the database and for each column family (see Column in engine.h).
 #ifndef SYNOD_SERVICES_STORAGE_ENGINE_ROCKSDB_OPTIONS_H_
 #define SYNOD_SERVICES_STORAGE_ENGINE_ROCKSDB_OPTIONS_H_
 

@@ -121,14 +121,14 @@ class SegmentedLog final : public AcceptorLog {
                                         std::vector<paxos::AcceptedValue>& values);
 
   const uint64_t segment_bytes_;
-  const std::vector<std::string> damage_;
+  const std::vector<std::string> damage_;  // Describes the corruption found during recovery.
 
   // Owned by the log writer thread.
   const std::unique_ptr<Manifest> manifest_;
   AcceptorManifest acceptor_;                 // The next Sync() stores this in the manifest.
   bool has_pending_repaired_record_ = false;  // Appended but not yet synced.
   std::vector<LogRecord> pending_records_;
-  uint64_t next_sequence_;
+  uint64_t next_sequence_;  // Sequence number of the next batch.
   // Whether the last Sync() left records unwritten because the disk was full.
   bool awaiting_space_ = false;
   SegmentPool pool_;

@@ -12,7 +12,7 @@
 namespace synod::storage {
 namespace {
 
-constexpr size_t kMaxDamageLines = 100;
+constexpr size_t kMaxDamageLines = 100;  // Maximum number of corrupt regions to describe.
 
 // Creates a log in a directory that has no identity file. The identity file is written before the
 // first segment, so any existing segment means that the file was lost. In that case, this function
@@ -70,7 +70,8 @@ class LogReplayer {
   absl::Status Run() {
     log_.index.TruncateThrough(manifest_.acceptor.truncated_through);
     // Account for the losses that earlier recoveries found. The scan may not find them again,
-    // because the segments that contained the lost batches may have been freed.
+    // because the segments that contained the lost batches may have been freed. A vote is "suspect"
+    // if it is not known to be chosen, since a lost record may have superseded it.
     log_.index.MarkSuspectVotesLost(manifest_.acceptor.lost_through);
     for (size_t i = 0; i < manifest_.segments.size(); ++i) {
       if (absl::Status status = ReplaySegment(i); !status.ok()) return status;

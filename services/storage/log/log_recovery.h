@@ -21,14 +21,15 @@ namespace synod::storage {
 struct RecoveredLog {
   std::unique_ptr<Manifest> manifest;             // Lists the segment files.
   std::deque<std::shared_ptr<Segment>> segments;  // In manifest order, oldest first.
-  SlotIndex index;
-  std::vector<std::string> damage;  // See AcceptorLog::damage().
+  SlotIndex index;                                // Locates each slot's record in the segments.
+  std::vector<std::string> damage;  // Describes the corruption found. See AcceptorLog::damage().
   uint64_t next_sequence = 1;       // Sequence number of the next batch of records.
   uint64_t next_segment_id = 1;
 };
 
-// Recovers the log in `dir`, or creates it if there is none. See AcceptorLog::Open() for errors. A
-// directory that belongs to another cluster or node is not modified.
+// Recovers the log in `dir`, or creates it if there is none. A new log gets `new_incarnation` as
+// its unique ID (see paxos/incarnations.h). See AcceptorLog::Open() for errors. A directory that
+// belongs to another cluster or node is not modified.
 absl::StatusOr<RecoveredLog> RecoverLog(Env* env, const std::string& dir,
                                         const LogIdentity& identity, uint64_t new_incarnation);
 

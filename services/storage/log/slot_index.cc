@@ -42,7 +42,7 @@ void SlotIndex::MarkLost(const RecordDescriptor& record) {
 void SlotIndex::MarkSuspectVotesLost(paxos::Ballot bound) {
   max_unidentified_lost_ballot_ = std::max(max_unidentified_lost_ballot_, bound);
   for (auto it = slots_.upper_bound(chosen_hint_); it != slots_.end(); ++it) {
-    // If the slot is already marked as lost, keep its existing ballot. This is safe because
+    // If the slot is already marked as lost, keep its existing bound. This is safe because
     // LogState::lost_through reports the new bound for all slots until the log has been repaired.
     if (it->second.kind == RecordKind::kAccepted) lost_slots_.try_emplace(it->first, bound);
   }
@@ -69,7 +69,8 @@ void SlotIndex::ClearReopenedSlots(const RecordDescriptor& record) {
   if (record.key.kind == RecordKind::kLearned) reopened_slots_.erase(record.key.slot);
 }
 
-// A learned record proves that all earlier slots are chosen too (see paxos/record.h).
+// The chosen hint is the slot through which all slots are known to be chosen. A learned record
+// proves that its own slot and all earlier slots are chosen (see paxos/record.h).
 void SlotIndex::UpdateChosenHint(const RecordDescriptor& record) {
   chosen_hint_ = std::max(chosen_hint_, record.chosen_through);
   if (record.key.kind == RecordKind::kLearned) {

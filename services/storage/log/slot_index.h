@@ -1,9 +1,9 @@
 // An in-memory index from slots to the locations of their current records. The index also tracks
-// the slots whose newest record is lost. Its size is bounded by the size of the log. See
-// acceptor_log.h for the definition of chosen_hint().
+// the slots whose newest record is lost. Its size is bounded by the size of the log. All slots up
+// to chosen_hint() are known to be chosen (see acceptor_log.h).
 //
-// If a slot has several records, a learned record takes precedence. Otherwise the newest record
-// with the highest ballot wins.
+// If a slot has several records, a learned record (one that holds a value known to be chosen) takes
+// precedence. Otherwise the newest record with the highest ballot wins.
 //
 // Records must be added in the order in which they were written. An acceptor's ballots never
 // decrease from one record to the next, so the loss of a record does not matter if a newer record

@@ -39,7 +39,7 @@ std::string SnapshotDescriptor::Encode() const {
     AppendFixed(out, file.bytes);
     AppendFixed(out, file.checksum);
   }
-  return Seal(kSnapshotMagic, out);
+  return Seal(kSnapshotMagic, out);  // Adds the magic string and a checksum.
 }
 
 absl::StatusOr<SnapshotDescriptor> SnapshotDescriptor::Parse(absl::string_view bytes) {

@@ -68,8 +68,8 @@ absl::Status SnapshotDownload::CompleteFile() {
       "snapshot: ", file().name, " does not match its checksum; it will be downloaded again"));
 }
 
-// Advances to the first file that must be fetched. Partial files are deleted because they cannot be
-// verified.
+// Advances to the first file that must be fetched. A partially downloaded file is deleted, because
+// its checksum covers only the whole file.
 absl::Status SnapshotDownload::SkipCompleteFiles() {
   for (; position_.file < snapshot().files.size(); ++position_.file) {
     if (is_cancelled_()) return absl::CancelledError("snapshot: download canceled");

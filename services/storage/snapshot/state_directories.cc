@@ -18,6 +18,7 @@ constexpr absl::string_view kControlFileMagic = "SYNDTAT2";
 
 // Encodes the control file. It contains the index of the active directory (u8) and whether there is
 // an incoming snapshot (u8). If there is one, its `complete` flag (u8) and its descriptor follow.
+// Seal() adds the magic string, a length and a checksum.
 std::string Encode(size_t active_index, const std::optional<IncomingSnapshot>& incoming) {
   std::string body;
   AppendFixed(body, static_cast<uint8_t>(active_index));

@@ -12,8 +12,8 @@
 
 namespace synod::bench {
 
-// Starts each call of an open-loop run when it is due. Uses a timerfd because the event loop's
-// timers have only millisecond resolution.
+// Starts each call of an open-loop (fixed-rate) run when it is due. Uses a timerfd because the
+// event loop's timers have only millisecond resolution.
 class Worker::DueTimer final : public EventLoop::Handler {
  public:
   explicit DueTimer(Worker* worker)
@@ -43,8 +43,8 @@ class Worker::DueTimer final : public EventLoop::Handler {
   absl::Duration due_time_;  // Zero if the timer is not armed.
 };
 
-// A reusable object that runs one call at a time. The number of slots limits the number of calls in
-// flight.
+// A reusable object that runs one call at a time (unrelated to Paxos slots). The number of call
+// slots limits the number of calls in flight.
 class Worker::CallSlot final : public UnaryCall {
  public:
   using Headers = std::array<HeaderList, kOperationCount>;

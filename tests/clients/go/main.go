@@ -105,5 +105,5 @@ func main() {
 		checkCompaction(ctx, client)
 		checkMembersAndStatus(ctx, client)
 	}
-	Rounds(func() { runRecipes(ctx, client, 3, 2) })
+	Rounds(func() { runRecipes(ctx, client, 3, 2) }) // Locks, elections, etc.: 3 sessions, 2 rounds.
 }

@@ -140,7 +140,7 @@ public final class EtcdClient {
     ClientBuilder builder = Client.builder().endpoints(args[0]);
     if (!args[1].isEmpty()) builder.sslContext(ssl -> ssl.trustManager(new File(args[1])));
     try (Client client = builder.build()) {
-      boolean faultsEnabled = args.length > 2;
+      boolean faultsEnabled = args.length > 2; // If so, runs until the file args[2] exists.
       if (!faultsEnabled) {
         checkKeysAndValues(client.getKVClient());
         checkTransactions(client.getKVClient());

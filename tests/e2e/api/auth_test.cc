@@ -160,7 +160,7 @@ class AuthTest : public ::testing::TestWithParam<EtcdRelease> {
 
   // Runs every step against both etcd and Synod and expects the same output. `run_synod` runs one
   // step against Synod. Text that matches `ignored_pattern` is removed from etcd's output before
-  // the comparison.
+  // the comparison. The default pattern removes nothing.
   template <class RunSynod>
   void ExpectSameOutputAsEtcd(RunSynod run_synod, const std::string& ignored_pattern = "$^") {
     for (const auto& steps : {StepsWithAuthDisabled(), StepsWithAuthEnabled()}) {

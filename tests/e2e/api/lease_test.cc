@@ -1,5 +1,6 @@
 // Tests leases across leader failures. etcdctl sends keep-alives for a lease to a surviving node or
-// to the balancer. A lease that is no longer renewed must expire, and its key must be deleted.
+// to the balancer. A lease that is no longer renewed must expire, and its key must be deleted. The
+// bool test parameter is true if clients connect through the balancer.
 #include <fstream>
 #include <iterator>
 #include <memory>

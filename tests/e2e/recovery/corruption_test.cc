@@ -88,7 +88,7 @@ TEST_F(CorruptionTest, DetectsAndRepairsCorruptMember) {
   EXPECT_EQ(put_status.error_message(), "etcdserver: corrupt cluster");
 
   ASSERT_NO_FATAL_FAILURE(Stop(kCorruptNode));
-  for (const char* state : {"/state", "/state-2"}) {
+  for (const char* state : {"/state", "/state-2"}) {  // The database may be in either directory.
     std::filesystem::remove_all(cluster.data_dir(kCorruptNode) + state);
   }
   cluster.StartNode(kCorruptNode);

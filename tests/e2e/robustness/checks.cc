@@ -159,7 +159,7 @@ void CheckLeases(const History& history, Violations& violations) {
   std::map<std::string, absl::Duration> deletion_times;
   for (const std::vector<WatchEvent>& events : history.watcher_events) {
     for (const WatchEvent& event : events) {
-      if (event.state_after.version != 0) continue;
+      if (event.state_after.version != 0) continue;  // Not a deletion.
       absl::Duration& earliest_time =
           deletion_times.try_emplace(event.key, event.receive_time).first->second;
       earliest_time = std::min(earliest_time, event.receive_time);

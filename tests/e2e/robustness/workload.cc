@@ -135,7 +135,7 @@ Workload::Workload(const WorkloadOptions& options)
 
 Workload::~Workload() {
   JoinClients();
-  final_revision_ = 0;
+  final_revision_ = 0;  // Makes the watchers exit.
   for (std::thread& watcher : watcher_threads_) watcher.join();
 }
 

@@ -59,7 +59,7 @@ Cluster::Cluster(ClusterOptions options)
   SYNOD_CHECK(options_.nodes > 0 && options_.delayed_node <= options_.nodes);
   for (int node = 1; node <= options_.nodes; ++node) {
     const std::vector<int> ports = testing::FreePorts(4);
-    const bool is_delayed = node == options_.delayed_node;
+    const bool is_delayed = node == options_.delayed_node;  // Behind a proxy that adds latency.
     nodes_.push_back({ports[0], ports[1], ports[2], is_delayed ? ports[3] : ports[0]});
     if (is_delayed) delay_proxy_ = std::make_unique<testing::DelayProxy>(ports[3], ports[0]);
   }

@@ -9,9 +9,9 @@
 
 namespace synod::e2e {
 
-struct Step {
+struct Step {  // One invocation of the program.
   std::vector<std::string> arguments;
-  std::string input;
+  std::string input;  // Passed on stdin.
 };
 
 // Runs `step` and strips cluster IDs, member IDs, Raft terms and etcdctl's log lines from the

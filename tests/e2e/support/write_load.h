@@ -49,7 +49,8 @@ class WriteLoad {
     int writer = 0;
     std::string key;
   };
-  // The last acknowledged value of a counter, and the highest value known to have been written.
+  // The last acknowledged value of a counter, and the highest value known to have been written. The
+  // latter can be higher, because an increment may be applied even if its request returns an error.
   struct Counter {
     int64_t acknowledged_value = 0;
     int64_t known_value = 0;

@@ -1,7 +1,7 @@
 // Fuzzes the balancer's handling of cluster views. A view is a message in which a node reports the
 // member list, the leader and its own load. One malicious node sends the fuzz input, and two other
-// nodes send valid views. The balancer must still be able to serialize the merged view and to use
-// it for routing.
+// nodes send valid views. The balancer merges these reports into a balancer::View, and must still
+// be able to serialize the result and to use it for routing.
 #include <grpcpp/support/status.h>
 
 #include <array>

@@ -1,5 +1,6 @@
 // Fuzzes the HTTP/2 server used by nodes and the balancer, including framing, request header
-// validation and gRPC calls. The first byte of the input selects how the client behaves.
+// validation and gRPC calls. The first byte of the input selects how the client behaves (see
+// RemoteBehavior). "/e/E" is the path of a gRPC echo method.
 #include <nghttp2/nghttp2.h>
 
 #include "absl/strings/str_cat.h"

@@ -36,9 +36,9 @@ void CheckScan(const SegmentScan& scan, absl::string_view records) {
   SYNOD_CHECK(expected_sequence == scan.next_sequence);
 }
 
-// The first input byte selects whether the segment is closed. The next two bytes give the size of
-// the identifiers file. The contents of that file come next. The remaining bytes form the body of
-// the records file.
+// The first input byte selects whether the segment is closed (no longer being appended to). The
+// next two bytes give the size of the identifiers file. The contents of that file come next. The
+// remaining bytes form the body of the records file.
 void Run(absl::string_view input) {
   ByteReader reader(input);
   const bool closed = reader.ReadFixed<uint8_t>() % 2 == 1;

@@ -40,7 +40,7 @@ void Run(absl::string_view input) {
   DecodeAsMemberChange(input);
   const auto message = Decode(input);
   if (!message.ok()) return;
-  paxos::SizeOf(*message);
+  paxos::SizeOf(*message);  // Must not crash; the result is unused.
   const std::string bytes = Encode(*message);
   const auto decoded = Decode(bytes);
   SYNOD_CHECK(decoded.ok()) << decoded.status();

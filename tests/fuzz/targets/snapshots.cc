@@ -43,8 +43,9 @@ void Download(const SnapshotDescriptor& snapshot, ByteReader& chunks) {
   SYNOD_CHECK(directories->Install().ok());
 }
 
-// Input format: the body of the descriptor, followed by chunks. Run() adds a valid checksum to the
-// descriptor. Each chunk consists of a one-byte file index, a one-byte offset and the data.
+// Input format: the body of the descriptor, followed by chunks. Run() uses storage::Seal() to add a
+// magic string and a valid checksum to the descriptor. Each chunk consists of a one-byte file
+// index, a one-byte offset and the data.
 void Run(absl::string_view input) {
   SnapshotDescriptor::Parse(input).IgnoreError();
   ByteReader reader(input);

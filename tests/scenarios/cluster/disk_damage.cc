@@ -65,7 +65,7 @@ bool EraseRecord(const LogLocation& log, Slot slot, bool keep_identifiers) {
   if (!location) return false;
   ZeroRange(log.disk.Contents(storage::RecordsPath(log.dir, location->segment.id)),
             location->batch_offset, location->batch.bytes);
-  if (keep_identifiers) return true;
+  if (keep_identifiers) return true;  // Identifiers are backup copies of the records' metadata.
   std::string& identifiers =
       log.disk.Contents(storage::IdentifiersPath(log.dir, location->segment.id));
   for (uint64_t offset = 0; offset + storage::kIdentifierBytes <= identifiers.size();
@@ -81,7 +81,7 @@ bool EraseRecord(const LogLocation& log, Slot slot, bool keep_identifiers) {
 }
 
 void CorruptPromises(const LogLocation& log) {
-  for (const char copy : {'a', 'b'}) {
+  for (const char copy : {'a', 'b'}) {  // Promises are stored in both copies of the manifest.
     std::string& bytes = log.disk.Contents(storage::ManifestPath(log.dir, copy));
     bytes[bytes.find_first_not_of('\0')] ^= 1;
   }

@@ -149,7 +149,7 @@ class Node final : private group::Host {
   void OnStateFailure(const group::State&, absl::string_view, const absl::Status&) override;
 
   void InstallSnapshot(NodeId from, State snapshot);
-  void ReportChanges();
+  void ReportChanges();  // writes changes in the replica's status to the transcript
   void Report(Level level, const std::string& text);
 
   const Options options_;

@@ -1,4 +1,5 @@
-// Commands that inject faults and recover from them.
+// Scenario commands that inject faults and recover from them. FaultCommands() at the end of the
+// file describes each one. Arguments::Finish() returns true if all arguments were valid.
 #include "absl/strings/str_cat.h"
 #include "tests/scenarios/cluster/disk_damage.h"
 #include "tests/scenarios/cluster/format.h"

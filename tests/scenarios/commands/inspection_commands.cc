@@ -1,4 +1,4 @@
-// Commands that print state or set the output level.
+// Scenario commands that print state, set the output level, flush a node or truncate its log.
 #include <map>
 #include <string>
 

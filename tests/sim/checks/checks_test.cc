@@ -27,7 +27,8 @@ kv::PutRequest MakePut(std::string value) {
   return put;
 }
 
-// Sets up a history of two sequential puts followed by a read.
+// Sets up a history of two sequential puts followed by a read. The Paxos log is the "witness": it
+// gives the order of writes against which the history is checked.
 class WitnessTest : public ::testing::Test {
  protected:
   WitnessTest() {
@@ -189,7 +190,8 @@ paxos::Ballot BallotForRound(uint64_t round) {
   return {round, NodeId(1)};
 }
 
-// Returns a shadow acceptor that is allowed to vote.
+// Returns a shadow acceptor (the checker's model of a node's acceptor state) that is allowed to
+// vote.
 ShadowAcceptor NewVotingAcceptor() {
   ShadowAcceptor acceptor;
   acceptor.OnDurable(paxos::MayVoteRecord{});

@@ -39,7 +39,7 @@ void CoverageTracker::OnStarted(NodeId node) {
   nodes_[node].is_running = true;
 }
 
-void CoverageTracker::OnJoined(NodeId node) {
+void CoverageTracker::OnJoined(NodeId node) {  // The node has recovered and started its replica.
   nodes_[node].has_joined = true;
 }
 

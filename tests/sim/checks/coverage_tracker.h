@@ -50,7 +50,7 @@ class CoverageTracker {
   const size_t max_promise_bytes_;
   std::map<NodeId, NodeState> nodes_;
   std::set<std::pair<paxos::Ballot, Slot>>
-      reported_slots_;  // Slots reported in promises, per ballot.
+      reported_slots_;  // Slots for which a promise reported a vote, per ballot.
   std::map<paxos::Ballot, Slot> highest_reported_slot_;
   std::set<std::pair<paxos::Ballot, NodeId>> truncated_promises_;  // Cut off at the size limit.
   Slot last_counted_chosen_through_;  // From the last Prepare that OnPrepare() counted.

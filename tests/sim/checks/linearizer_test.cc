@@ -11,7 +11,7 @@
 namespace synod::sim {
 namespace {
 
-constexpr SearchLimits kLimits{300, 100'000};
+constexpr SearchLimits kLimits{300, 100'000};  // max_operations, max_steps
 
 // Builds a history. Responses come from a model that applies the operations in the order they are
 // added, regardless of their timestamps.

@@ -186,9 +186,9 @@ void Observer::MarkChosen(NodeId node, Slot slot, const paxos::Value& value) {
   }
 }
 
-// Returns true if `value` is the change that adds the members' incarnations (see incarnations.h) to
-// the initial configuration. This change is the only command that replicas generate on their own.
-// It does not add, remove, or promote members.
+// Returns true if `value` is the change that adds the members' incarnations (the IDs of their logs,
+// see incarnations.h) to the initial configuration. This change is the only command that replicas
+// generate on their own. It does not add, remove, or promote members.
 bool Observer::IsInitialIncarnationChange(const paxos::Value& value) const {
   if (value.kind() != paxos::Value::Kind::kConfiguration) return false;
   const auto change = paxos::ConfigurationChange::Parse(value.configuration().payload);

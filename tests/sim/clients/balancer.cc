@@ -11,7 +11,7 @@
 namespace synod::sim {
 namespace {
 
-constexpr uint64_t kClusterIdInViews = 1;
+constexpr uint64_t kClusterIdInViews = 1;  // The cluster ID that every simulated node reports.
 constexpr balancer::BackendMonitorOptions kMonitorOptions;
 
 std::string NameOf(NodeId node) {
@@ -170,7 +170,7 @@ balancer::ObservedBackends Balancer::ObservationsWithBug() const {
       backend.connected = true;
       backend.view_receive_time = world_.loop.now();
     }
-    if (IsInjected(Bug::kLatestViewWins)) {
+    if (IsInjected(Bug::kLatestViewWins)) {  // Ranks views by arrival time instead of by ballot.
       backend.view->leader_ballot = {
           static_cast<uint64_t>(absl::ToInt64Nanoseconds(backend.view_receive_time)),
           backend.view->leader_id};

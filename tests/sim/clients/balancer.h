@@ -131,7 +131,7 @@ class Balancer {
   void PublishView(const std::string& address, uint64_t stream_id);
   void OnView(const std::string& address, uint64_t stream_id, balancer::NodeView view);
   void Disconnect(const std::string& address, const std::string& error);
-  balancer::ObservedBackends ObservationsWithBug() const;
+  balancer::ObservedBackends ObservationsWithBug() const;  // Applies any injected bug.
   void CheckLeader();
   void TrackLeaderDisagreement();
   absl::Duration DrawDeliveryDelay(absl::Duration stalled_until, absl::Duration& last_arrival);

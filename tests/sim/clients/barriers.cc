@@ -32,7 +32,7 @@ bool Barriers::RecordReply(size_t operation, Reply&& reply) {
   return succeeded;
 }
 
-void Barriers::Begin(Node& node, absl::Duration timeout) {
+void Barriers::Begin(Node& node, absl::Duration timeout) {  // See barriers.h for "barrier".
   const size_t operation = AddWriteToHistory(Concat("barrier", node.id()));
   Deliver(node, history_, operation, [this, operation, &node](Reply&& reply) {
     if (RecordReply(operation, std::move(reply))) passed_nodes_.insert(node.id());

@@ -28,8 +28,8 @@ class Barriers {
   bool HasPassed(const Balancer& balancer) const { return passed_balancers_.contains(&balancer); }
 
  private:
-  size_t AddWriteToHistory(const std::string& key);
-  bool RecordReply(size_t operation, Reply&& reply);
+  size_t AddWriteToHistory(const std::string& key);   // Returns the index in `history_`.
+  bool RecordReply(size_t operation, Reply&& reply);  // Returns true if the write succeeded.
 
   World& world_;
   History& history_;

@@ -19,7 +19,7 @@ void Deliver(Node& node, History& history, size_t operation_index, ReplyCallback
   const paxos::CommandId command =
       node.Write({unsent_write.request, {.request_id = unsent_write.request_id}}, std::move(done));
   auto& write = std::get<WriteOperation>(history[operation_index].body);
-  if (!write.command.origin) {
+  if (!write.command.origin) {  // No earlier attempt was assigned a command ID.
     write.command = command;
   } else if (command.origin) {
     write.retries.push_back(command);

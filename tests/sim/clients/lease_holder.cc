@@ -21,7 +21,8 @@ void LeaseHolder::ScheduleStep(absl::Duration delay, std::function<void()> actio
 }
 
 void LeaseHolder::SendWithTimeout(Node& node, kv::Request request, WriteReplyCallback on_reply) {
-  // Start over with a new lease if the response is late or the node is down.
+  // Start over with a new lease if the response is late or the node is down. Each ScheduleStep()
+  // increments `step_`, which cancels the previously scheduled action and any pending `on_reply`.
   ScheduleStep(kLeaseRequestTimeout, [this] { RequestNewLease(); });
   Send(node, std::move(request), [this, step = step_, on_reply](const WriteReply& reply) {
     if (active_ && step == step_) on_reply(reply);

@@ -41,8 +41,8 @@ Election ElectionOf(const MatrixCase& test_case, uint64_t round, bool (*predicat
 }
 
 // Returns true if the node promised the ballot of `election` and then lost both a record and its
-// identifier (see LossKind in corruption_case.h). The lost record's slot is unknown, so the node
-// may have voted at that ballot in any slot.
+// identifier, the marker that proves the record existed (see LossKind in corruption_case.h). The
+// lost record's slot is unknown, so the node may have voted at that ballot in any slot.
 bool MayHaveVoted(const MatrixCase& test_case, int node, const Election& election) {
   const auto& contents = test_case.slot_contents[static_cast<size_t>(node - 1)];
   return test_case.loss == LossKind::kRecordAndIdentifier &&

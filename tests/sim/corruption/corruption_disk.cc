@@ -106,6 +106,7 @@ std::unique_ptr<FaultEnv> MakeImage(const MatrixCase& test_case, int node_number
   }
   // The promise is stored in both copies of the manifest, and recovery must succeed with either
   // copy. To test both, nodes with odd IDs lose one copy and nodes with even IDs lose the other.
+  // Flipping any bit that the checksum covers makes a copy unreadable.
   const PromiseState promises = test_case.promises[static_cast<size_t>(node_number - 1)];
   for (const char copy : {'a', 'b'}) {
     const bool is_lost =

@@ -164,7 +164,7 @@ void PrintRow(const std::string& name, const OutcomeCounts& counts) {
 
 int main(int argc, char** argv) {
   bool long_mode = false;
-  bool ignore_lost_votes = false;
+  bool ignore_lost_votes = false;  // Set by --forget.
   bool stop_at_failure = false;
   int max_examples = 3;
   synod::Flags flags("synod-corruption-matrix", "SYNOD_CORRUPTION_MATRIX",

@@ -17,7 +17,7 @@ namespace {
 constexpr int kMaxRecoveryTicks = 150;
 
 constexpr size_t kPipelineWindow = 16;
-constexpr char kNewPayloadPrefix[] = "fresh";
+constexpr char kNewPayloadPrefix[] = "fresh";  // Marks commands proposed after the corruption.
 
 NodeId IdOf(int node) {
   return NodeId(static_cast<uint64_t>(node));

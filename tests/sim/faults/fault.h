@@ -87,7 +87,7 @@ struct ScheduleOptions {
   bool Allows(Fault fault) const { return (allowed_faults >> static_cast<int>(fault) & 1) != 0; }
 };
 
-Schedule DrawSchedule(const ScheduleOptions& options, Random random);
+Schedule DrawSchedule(const ScheduleOptions& options, Random random);  // Generates a schedule.
 
 // The text format has one fault per line. A '#' starts a comment.
 std::string FormatSchedule(const Schedule& schedule);

@@ -64,14 +64,14 @@ void Nemesis::ClogNodesInRandomOrder(const PlannedFault& fault) {
     After(start_delay, [this, id = node->id(), clog_duration = end_delay - start_delay] {
       for (const auto& other : nodes_) {
         if (other->id() == id) continue;
-        network_.Clog(id, other->id(), clog_duration);
+        network_.Clog(id, other->id(), clog_duration);  // Delays messages without dropping them.
         network_.Clog(other->id(), id, clog_duration);
       }
     });
   }
 }
 
-void Nemesis::Inject(const PlannedFault& fault) {
+void Nemesis::Inject(const PlannedFault& fault) {  // fault.h describes each kind of fault.
   Node* const node = FindNode(fault.node);
   if (node == nullptr) return;
   ++num_injected_;

@@ -46,7 +46,7 @@ class Nemesis {
   void Crash(Node& node, absl::Duration downtime, bool power_loss);
   void InjectDiskErrors(Node& node, Disk::ErrorMode mode, absl::Duration duration);
   void CutLinks(absl::Duration duration, const std::function<bool(NodeId, NodeId)>& is_cut);
-  void ClogNodesInRandomOrder(const PlannedFault& fault);
+  void ClogNodesInRandomOrder(const PlannedFault& fault);  // See Network::Clog().
   void After(absl::Duration delay, std::function<void()> action);
   Node* FindNode(NodeId id);
 

@@ -9,9 +9,9 @@
 namespace synod::sim {
 namespace {
 
-// Seeds up to this value must always produce the same runs, because tests rely on them. These seeds
-// therefore never enable applier stalls (pauses of the thread that applies the log), leases, or
-// request IDs. A few higher seeds are also used in regression tests.
+// Seeds up to kMaxPinnedSeed must always produce the same runs, because tests rely on them. These
+// seeds therefore never enable applier stalls (pauses of the thread that applies the log), leases,
+// or request IDs. A few higher seeds are also used in regression tests.
 constexpr uint64_t kMaxPinnedSeed = 10'000;
 
 template <class T, size_t N>
@@ -19,7 +19,7 @@ T OneOf(Random& random, const std::array<T, N>& choices) {
   return choices[random.Below(N)];
 }
 
-NodeOptions DrawNodeOptions(Random& random) {
+NodeOptions DrawNodeOptions(Random& random) {  // To "draw" is to pick at random.
   NodeOptions node;
   node.tick_interval = absl::Milliseconds(OneOf<int>(random, std::array{10, 20, 50, 100}));
   node.replica.heartbeat_ticks = static_cast<int>(random.Between(1, 3));
@@ -51,7 +51,7 @@ NodeOptions DrawNodeOptions(Random& random) {
 }
 
 NetworkOptions DrawNetworkOptions(Random& random, absl::Duration tick_interval) {
-  NetworkOptions network;
+  NetworkOptions network;  // A "clog" is a long delay of one message.
   network.latency = DrawBetween(random, absl::Microseconds(100), tick_interval / 2);
   if (random.Chance(0.5))
     network.loss_probability = OneOf<double>(random, std::array{0.001, 0.02, 0.1});
@@ -75,7 +75,7 @@ ClientOptions DrawClientOptions(Random& random) {
   return client;
 }
 
-uint64_t DrawMinorityMask(Random& random, int nodes) {
+uint64_t DrawMinorityMask(Random& random, int nodes) {  // Bit N stands for node N.
   uint64_t minority = 0;
   for (int remaining = (nodes - 1) / 2; remaining > 0; --remaining) {
     minority |= uint64_t{1} << random.Between(1, static_cast<uint64_t>(nodes));
@@ -201,7 +201,7 @@ void MaybeAddApplierStalls(uint64_t seed, RunOptions& options) {
   MergeIntoSchedule(stalls, options.schedule);
 }
 
-bool ShouldProposeDirectly(uint64_t seed) {
+bool ShouldProposeDirectly(uint64_t seed) {  // Applies to membership changes (see swarm.h).
   constexpr uint64_t kSalt = 0xd12ec7;
   return Random(seed ^ kSalt).Chance(0.5);
 }

@@ -91,7 +91,7 @@ enum class Bug {
   kProgressAheadOfEvents,
   // Retried writes.
   kForgetRequestIds,
-  kForgetDedupHorizon,
+  kForgetDedupHorizon,  // Forgets which request IDs were evicted from the deduplication table.
 };
 
 struct BugInfo {

@@ -27,7 +27,7 @@ Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
                random.Fork(), world.coverage,
                {[this](Slot slot, absl::Span<const kv::Result> results) {
                   std::string serialized_results;
-                  for (const kv::Result& result : results) {
+                  for (const kv::Result& result : results) {  // For check E2, see docs/testing.md.
                     serialized_results += SerializeForComparison(result);
                     if (lease_checker_ != nullptr) lease_checker_->OnApplied(result);
                     if (std::holds_alternative<kv::AlarmResponse>(result.response)) {

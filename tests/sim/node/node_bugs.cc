@@ -31,7 +31,7 @@ void Node::InjectOptionBugs(paxos::ReplicaOptions& options) const {
   if (IsInjected(Bug::kWiderWindow) && id() == NodeId(1)) options.window *= 2;
 }
 
-void Node::ForgetDedupHorizon() {  // services/kv/dedup/table.h defines the horizon.
+void Node::ForgetDedupHorizon() {  // Forgets which request IDs were evicted (kv/dedup/table.h).
   storage::Engine& engine = *volatile_state_->storage.state->Get()->engine;
   const std::string key = kv::AccountKey("");
   std::string bytes;

@@ -20,7 +20,7 @@ struct SnapshotOptions {
   absl::Duration mean_chunk_interval = absl::Microseconds(100);  // Mean time between chunks.
   absl::Duration idle_timeout = absl::Seconds(30);               // Lifetime of an unused snapshot.
   absl::Duration stream_timeout = absl::Milliseconds(500);       // Timeout for an idle stream.
-  absl::Duration read_drain_time = absl::Milliseconds(1);  // Duration of reads during an install.
+  absl::Duration read_drain_time = absl::Milliseconds(1);  // Mean time reads hold the old database.
 };
 
 struct NodeOptions {
@@ -35,13 +35,13 @@ struct NodeOptions {
   absl::Duration driver_wake_up_delay;
   absl::Duration request_timeout = absl::Seconds(5);
   absl::Duration corruption_check_interval = absl::Seconds(5);
-  absl::Duration hash_latency = absl::Milliseconds(50);
+  absl::Duration hash_latency = absl::Milliseconds(50);  // Delay of a corruption check's query.
   // The next three fields are described in group::Driver::Options.
   uint64_t max_log_bytes = 1 << 30;
   size_t reject_commands_backlog_bytes = 32 << 20;
   size_t drop_messages_backlog_bytes = 128 << 20;
   SnapshotOptions snapshot;
-  uint64_t segment_bytes = 64 << 10;
+  uint64_t segment_bytes = 64 << 10;  // Size of one segment file of the acceptor log.
   kv::DedupLimits dedup;
   Bug bug = Bug::kNone;  // A deliberately injected bug (see bug.h).
 };

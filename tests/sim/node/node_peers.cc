@@ -37,7 +37,7 @@ void Node::Send(std::vector<paxos::Message> messages) {
     if (options_.bug != Bug::kNone) message = InjectMessageBugs(std::move(message));
     observer_.OnSend(message, process_.boot_id());
     coverage_tracker_.OnSend(message);
-    network_.Send(message);
+    network_.Send(message);  // Paxos messages only. Peer RPCs use SendBulk().
   }
 }
 

@@ -91,7 +91,7 @@ cluster::LeaseResult Node::RecordRenewal(const cluster::LeaseQuery& query,
     lease_checker_->OnRenewed(query.grant_id,
                               result.ttl_seconds + IsInjected(Bug::kOverstateRenewal));
   }
-  return {result.kind, 0};
+  return {result.kind, 0};  // The zero TTL keeps a forwarded renewal from being counted twice.
 }
 
 void Node::RequestLock(const api::CandidateRange& candidates, const kv::KeyValue& own_key,

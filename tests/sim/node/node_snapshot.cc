@@ -36,7 +36,7 @@ void Node::RemoveIdleSnapshots() {
 
 void Node::BeforeSnapshotStep() {
   InstallProgress& install = volatile_state_->install;
-  if (std::exchange(install.is_syncing, false)) storage_.disk().Settle();
+  if (std::exchange(install.is_syncing, false)) storage_.disk().Settle();  // Finish pending I/O.
   install.step = snapshot_step();
   if (install.step != SnapshotStep::kVerify && install.step != SnapshotStep::kReplaceState) return;
 
@@ -84,7 +84,7 @@ void Node::RunSnapshotHook(SnapshotStage stage) {
   std::function<bool()>& armed_hook = snapshot_hooks_[static_cast<size_t>(stage)];
   if (!armed_hook) return;
   const std::function<bool()> hook = std::exchange(armed_hook, nullptr);
-  if (!hook()) armed_hook = hook;
+  if (!hook()) armed_hook = hook;  // A hook that returns false stays armed.
 }
 
 std::string Node::CorruptState(Damage damage, Random random) {

@@ -28,7 +28,7 @@ absl::StatusOr<OpenedStorage> NodeStorage::Recover() {
       cluster::RecoverReplica(*opened.log, *opened.state->Get()->machine, InitialConfiguration());
   if (!recovered.ok()) return recovered.status();
   opened.recovered = *std::move(recovered);
-  opened.recovered.contacts = contacts_;
+  opened.recovered.contacts = contacts_;  // See SetContacts().
   return opened;
 }
 

@@ -91,7 +91,8 @@ class NodeStorage final : private cluster::StateStore {
   absl::StatusOr<std::shared_ptr<group::State>> Open(const std::string& dir) override;
   absl::StatusOr<std::shared_ptr<group::State>> OpenVerified(const std::string& dir,
                                                              std::function<bool()>) override;
-  // No marker is needed, because the in-memory engine detects all corruption when it is opened.
+  // Does nothing. There is no need to record the corruption on disk, because the in-memory engine
+  // detects all corruption when it is opened.
   absl::Status MarkCorrupt(const std::string&, absl::string_view) override {
     return absl::OkStatus();
   }
@@ -100,7 +101,7 @@ class NodeStorage final : private cluster::StateStore {
 
   const Options options_;
   std::vector<NodeId> contacts_;
-  Random incarnation_random_;
+  Random incarnation_random_;  // Generates the IDs of new logs (see paxos/incarnations.h).
   Coverage& coverage_;
   const ObservedMachine::Hooks hooks_;
   const std::function<Slot(Slot)> map_truncation_slot_;

@@ -45,7 +45,7 @@ void Node::RequestWatchProgress(watch::Stream* stream) {
   WakeWatchHub();
 }
 
-void Node::OnApplied() {
+void Node::OnApplied() {  // The injected bug forgets which request IDs were evicted.
   if (IsInjected(Bug::kForgetDedupHorizon)) ForgetDedupHorizon();
   if (volatile_state_->watch_hub.size() > 0) WakeWatchHub();
 }

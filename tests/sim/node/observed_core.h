@@ -1,5 +1,6 @@
 // Wraps the production Paxos core of a simulated node. Reports the core's inputs and outputs to the
-// observer and the coverage tracker. Injects bugs (bug.h) by modifying those inputs and outputs.
+// coverage tracker and to the observer, which checks invariants. Injects bugs (bug.h) by modifying
+// those inputs and outputs.
 //
 // Not thread-safe. Owned by a single simulation run.
 #ifndef SYNOD_TESTS_SIM_NODE_OBSERVED_CORE_H_

@@ -20,7 +20,8 @@
 
 namespace synod::sim {
 
-// The two ends of a transfer. All references must stay valid for the whole run.
+// The two ends of a transfer and the simulated environment that it runs in. All references must
+// stay valid for the whole run.
 struct SnapshotTransfer {
   World& world;
   Network& network;

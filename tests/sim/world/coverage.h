@@ -70,8 +70,8 @@ enum class CoveragePoint {
   kLostVotesInUnknownSlots,    // Votes were lost, and recovery cannot tell in which slots.
   kLogRepaired,                // A node repairs its log and stops reporting lost votes.
   kLostVotesInPromise,         // A promise reports lost votes.
-  kWipedNodeStopped,
-  kStateEngineLost,  // A node's key-value state is erased, but its log is kept.
+  kWipedNodeStopped,           // A node whose disk was wiped stops instead of rejoining.
+  kStateEngineLost,            // A node's key-value state is erased, but its log is kept.
   kApplyStalled,
   // Clients.
   kClientTimedOut,
@@ -96,7 +96,7 @@ enum class CoveragePoint {
   kLostWriteNotRetried,          // A write is not retried after its connection breaks.
   kBackendEjected,
   kNoBackendAvailable,
-  kBalancerCrashedWithCalls,
+  kBalancerCrashedWithCalls,  // A balancer crashes while calls are in flight.
   kReadWaitedForMinRevision,  // A serializable read waits for the node to catch up.
   // Watchers.
   kWatcherResumed,    // A watcher reconnects and resumes.

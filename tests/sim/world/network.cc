@@ -15,7 +15,7 @@
 namespace synod::sim {
 namespace {
 
-constexpr double kStormLossProbability = 0.5;
+constexpr double kStormLossProbability = 0.5;  // A storm is a period when a link is unreliable.
 constexpr double kStormDuplicationProbability = 0.3;
 constexpr int kStormDelayFactor = 10;
 
@@ -103,7 +103,7 @@ void Network::Send(const paxos::Message& message) {
   const bool duplicated =
       random_.Chance(in_storm ? kStormDuplicationProbability : options_.duplication_probability);
   TraceMessage(world_, message.from, lost ? "lose" : "send", message);
-  if (lost || duplicated) ++num_disturbed_;
+  if (lost || duplicated) ++num_disturbed_;  // Counts injected message faults.
   if (lost) return;
   ScheduleDelivery(message, link);
   if (duplicated) ScheduleDelivery(message, link);

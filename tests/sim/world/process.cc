@@ -10,7 +10,7 @@ void Process::Start() {
   SYNOD_CHECK(!alive_);
   alive_ = true;
   paused_ = false;
-  ++boot_id_;
+  ++boot_id_;  // Invalidates the actions that were scheduled before this start.
 }
 
 void Process::Kill() {

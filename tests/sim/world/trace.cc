@@ -12,7 +12,7 @@ uint64_t HashBytes(absl::string_view bytes) {
   return XXH3_64bits(bytes.data(), bytes.size());
 }
 
-void Trace::Mix(uint64_t word) {
+void Trace::Mix(uint64_t word) {  // Adds `word` to the running hash of the trace.
   hash_ = std::rotl(hash_ ^ (word * 0xff51afd7ed558ccd), 29) * 0xc4ceb9fe1a85ec53;
 }
 

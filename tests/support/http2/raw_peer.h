@@ -77,7 +77,7 @@ class RawPeer {
   void SendGoaway(int32_t last_stream_id, uint32_t code);
   void SendSettings(std::vector<nghttp2_settings_entry> settings);
   void SendPing();
-  void Consume(int32_t id, size_t n);
+  void Consume(int32_t id, size_t n);  // Returns `n` bytes of flow control credit to the sender.
   // Increases the connection's flow control window by `n` bytes, regardless of how much data was
   // consumed.
   void IncreaseConnectionWindow(size_t n);

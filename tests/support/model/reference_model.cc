@@ -213,7 +213,7 @@ Error ReferenceModel::ChangeAlarm(const AlarmRequest& request, AlarmResponse& re
 
 Error ReferenceModel::GrantLease(const LeaseGrantRequest& request, LeaseGrantResponse& response) {
   if (leases_.contains(request.id)) return Error::kLeaseExists;
-  ++last_grant_id_;
+  ++last_grant_id_;  // Grant IDs distinguish leases that reuse the same lease ID.
   leases_[request.id] = {.id = request.id, .ttl = request.ttl, .grant_id = last_grant_id_};
   response = {.id = request.id, .ttl = request.ttl, .grant_id = last_grant_id_};
   return Error::kNone;

@@ -26,8 +26,8 @@ class RequestIdModel {
 
   // Records a successful write and evicts old entries. Returns the revision of the write, normally
   // `result.revision`. Every request ID has the form "REVISION/NAME". When too many IDs have the
-  // prefix `result.revision`, the store must advance to the next revision, even for a write that
-  // changes no key. This method then returns `result.revision` + 1.
+  // revision prefix `result.revision`, the store must advance to the next revision, even for a
+  // write that changes no key. This method then returns `result.revision` + 1.
   Revision Record(const std::string& request_id, Result result);
 
  private:

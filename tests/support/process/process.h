@@ -45,7 +45,7 @@ class Process {
   std::optional<int> WaitForExit(absl::Duration timeout);
 
  private:
-  bool Reap(bool block);
+  bool Reap(bool block);  // Collects the exit code. Returns true if the process has exited.
 
   pid_t pid_ = -1;
   std::optional<int> exit_code_;

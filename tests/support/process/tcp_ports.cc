@@ -30,7 +30,8 @@ bool CanBind(int port) {
 
 }  // namespace
 
-// The lock file is deliberately left open, so the lock is held until this process exits.
+// Reserves `port` against other test processes by locking a file. The file is deliberately left
+// open, so the lock is held until this process exits.
 bool ClaimPort(int port) {
   const std::string path = absl::StrCat("/tmp/synod-test-port-", port);
   const int fd = open(path.c_str(), O_CREAT | O_RDWR | O_CLOEXEC, 0666);

@@ -1,5 +1,6 @@
 // Tests for behavior common to all unary calls: errors, deadlines, metadata, cancellation and
-// metrics.
+// metrics. Text() formats a status as "OK" or as "CODE message", where CODE is the numeric gRPC
+// status code.
 #include "services/api/core/call/call.h"
 
 #include <gtest/gtest.h>

@@ -33,7 +33,7 @@ class RawRequestsTest : public ::testing::Test {
     return absl::StrCat(trailer("grpc-status"), " ", trailer("grpc-message"));
   }
 
-  static std::string Frame(const std::string& message) {
+  static std::string Frame(const std::string& message) {  // Adds the gRPC length prefix.
     return std::string("\0\0\0\0", 4) + static_cast<char>(message.size()) + message;
   }
 

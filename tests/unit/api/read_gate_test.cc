@@ -13,7 +13,7 @@ TEST(ReadGateTest, OneClientCannotExhaustPendingReadLimit) {
   const SystemClock clock;
   EventLoop loop(&clock);
   TestNode node;
-  ReadGate gate(&node, &loop);
+  ReadGate gate(&node, &loop);  // Holds linearizable reads until the node is up to date.
   size_t num_pending_reads = 0;
   // Returns false if the read is rejected.
   const auto try_add_read = [&](uint64_t principal) {

@@ -127,7 +127,7 @@ TEST_F(WatchOrderTest, PreservesResponseOrderWhenPermissionIsRechecked) {
   for (const auto& response : client.AwaitMessages<WatchResponse>(id, 3)) {
     watch_ids.push_back(response.watch_id());
   }
-  EXPECT_THAT(watch_ids, ::testing::ElementsAre(1, -1, 3));
+  EXPECT_THAT(watch_ids, ::testing::ElementsAre(1, -1, 3));  // A denied watch has the ID -1.
 }
 
 }  // namespace

@@ -170,7 +170,7 @@ TEST(BoltFileTest, RejectsInvalidPageReferences) {
 TEST(BoltFileTest, ReadsInlineBuckets) {
   std::string inline_page(16, '\0');  // Bucket header: root page 0 (inline), sequence 0.
   AppendPageHeader({.kind = kLeafPage, .element_count = 1}, inline_page);
-  for (const uint32_t number : {0, 16, 3, 5}) AppendFixed(inline_page, number);
+  for (const uint32_t number : {0, 16, 3, 5}) AppendFixed(inline_page, number);  // Leaf element.
   inline_page += "keyvalue";
   // Write the inline bucket as the only record of a leaf, then make that leaf the root bucket.
   std::string file = Write({{"lease", {{"small", inline_page}}}});

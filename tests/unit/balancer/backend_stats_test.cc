@@ -130,7 +130,7 @@ TEST_F(ActiveCallTest, MeanWaitGrowsWhileCallsAreUnanswered) {
   ActiveCall first = StartCall(kRead, kStartTime);
   ActiveCall second = StartCall(kRead, kStartTime + absl::Milliseconds(100));
   const absl::Duration now = kStartTime + absl::Milliseconds(300);
-  EXPECT_EQ(reads.MeanWait(now), absl::Milliseconds(249));
+  EXPECT_EQ(reads.MeanWait(now), absl::Milliseconds(249));  // MeanWait() subtracts 1 ms.
   first.OnResponseStarted(now);
   EXPECT_EQ(reads.MeanWait(now), absl::Milliseconds(199));
   EXPECT_EQ(reads.MeanWait(now + absl::Hours(1)), MethodClassStats::kMaxMeanWait);

@@ -20,7 +20,7 @@ TEST(RetryBudgetTest, ThrottlesAfterFiveFailuresAndRecovers) {
 
 class RetryStateTest : public ::testing::Test {
  protected:
-  using Kind = FailedAttempt::Kind;
+  using Kind = FailedAttempt::Kind;  // kUnprocessed: never started. kNotExecuted: rejected.
   using Verdict = RetryState::Verdict;
 
   static std::shared_ptr<View> MakeViewWithThreeBackends() {

@@ -187,7 +187,8 @@ TEST_F(RouterTest, RejectsWritesButServesReadsWithoutQuorum) {
   EXPECT_THAT(Pick({kPut}).error, HasSubstr("start the nodes that are down, or wait"));
 }
 
-// A backend that responds to health checks too slowly may still serve calls promptly.
+// A backend that responds to health checks too slowly may still serve calls promptly. See
+// balancer/view/view.h for `generic` and `is_last_resort`.
 TEST_F(RouterTest, FallsBackToBackendWithTimedOutHealthChecks) {
   view_.generic = true;
   SetStates(kConnecting, kConnecting, kDraining);

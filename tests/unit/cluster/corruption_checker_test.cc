@@ -69,7 +69,8 @@ TEST(FindDivergentMembersTest, ComparesOnlyHashesWithSameCompactRevision) {
 constexpr absl::Duration kCheckInterval = absl::Minutes(1);
 
 // The checker runs on the group's only voter and compares that member's hash with the hashes of two
-// non-voting members. By default, member 3 reports a different hash.
+// non-voting members. By default, member 3 reports a different hash. The group rejects proposals
+// once its backlog reaches 5,000 bytes.
 class CorruptionCheckerTest : public ::testing::Test {
  protected:
   CorruptionCheckerTest() {

@@ -17,8 +17,8 @@ using group::Failure;
 using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 
-// A LeaderCall that only records whether it was run locally, forwarded, or failed. Tests trigger
-// retries explicitly with RetryLater().
+// A LeaderCall is a request that must run on the leader. This one only records whether it was run
+// locally, forwarded, or failed. Tests trigger retries explicitly with RetryLater().
 struct RecordingLeaderCall final : LeaderCall {
   using LeaderCall::LeaderCall;
 

@@ -15,7 +15,7 @@ using ::testing::SizeIs;
 constexpr absl::Duration kNow = absl::Hours(1);
 constexpr int64_t kLowestLeaseId = std::numeric_limits<int64_t>::min();
 
-GrantRef MakeGrantRef(int64_t id) {
+GrantRef MakeGrantRef(int64_t id) {  // A GrantRef identifies one grant of a lease ID.
   return {.id = id, .grant_id = id};
 }
 

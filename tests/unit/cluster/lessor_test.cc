@@ -91,8 +91,8 @@ class LessorTest : public ::testing::Test {
     while (results.empty()) group_.AdvanceTime(absl::Milliseconds(10));
     return results.front();
   }
-  // Renews the lease. If the lease has a checkpoint (its remaining TTL, recorded in the log), the
-  // first attempt only clears the checkpoint, and a second attempt is needed.
+  // Renews the lease. If the lease has a checkpoint (its deadline, recorded in the log), the first
+  // attempt only clears the checkpoint, and a second attempt is needed.
   LeaseResult Renew(int64_t id) {
     const LeaseResult first_result = Query(id, /*renew=*/true);
     return first_result.kind == Kind::kRetry ? Query(id, /*renew=*/true) : first_result;

@@ -1,6 +1,7 @@
 // Tests for the forwarding and ordering of membership changes. The resulting configurations are
-// tested in membership_rules_test.cc. Each entry passed to PublishProgress() is {member, log
-// incarnation, chosen_through, ticks since last contact}.
+// tested in membership_rules_test.cc. Each entry passed to PublishProgress() is {member,
+// incarnation, chosen_through, ticks since last contact}. An incarnation is the ID of a member's
+// log.
 #include "services/cluster/membership/member_changes.h"
 
 #include <gmock/gmock.h>
@@ -120,7 +121,7 @@ class MemberChangesTest : public ::testing::Test {
   std::vector<NodeId> transfer_targets_;
   std::vector<NodeId> forward_targets_;
   MemberChanges changes_{
-      {kSelf, kTestElectionTimeout, 10},
+      {kSelf, kTestElectionTimeout, 10},  // A member is unresponsive after 10 silent ticks.
       {&tasks_, &members_, &status_cache_, &log_, &clock_},
       {[this](absl::Duration, const group::ReadCallback& done) { on_read_(done); },
        [this](const std::string& payload, absl::Duration, const group::ProposeCallback& done) {
@@ -135,7 +136,7 @@ class MemberChangesTest : public ::testing::Test {
          forward_targets_.push_back(leader);
          done(on_forward_());
        },
-       [] { return uint64_t{0xf00d}; }}};
+       [] { return uint64_t{0xf00d}; }}};  // Stands in for the random source of member IDs.
 };
 
 TEST_F(MemberChangesTest, LeaderProposesChangeBasedOnLatestConfiguration) {

@@ -25,7 +25,8 @@ Configuration ConfigurationWithVoters(const std::vector<uint64_t>& ids) {
   return Configuration(std::move(members));
 }
 
-// Returns what the leader (node 1) observes when all members have started and are connected.
+// Returns what the leader (node 1) observes when all members have started and are connected. Every
+// non-voting member is caught up and reports 77 as its incarnation (the ID of its log).
 ObservedMembers AllHealthy(const Configuration& configuration) {
   ObservedMembers observed;
   observed.self = NodeId(1);

@@ -5,7 +5,7 @@
 namespace synod::group {
 namespace {
 
-constexpr uint64_t kMaxBytes = 1000;
+constexpr uint64_t kMaxBytes = 1000;  // Limit on the log size. See LogUsage in log_budget.h.
 
 TEST(LogBudgetTest, DoesNotTruncateWithinLimit) {
   EXPECT_EQ(TruncationSlotForLimit({Slot(3), Slot(90), kMaxBytes}, kMaxBytes), Slot(3));

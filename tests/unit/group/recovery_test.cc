@@ -23,7 +23,7 @@ AcceptedValue ValueAt(uint64_t slot, Ballot ballot) {
 storage::LogState MakeLogState(Ballot promised, Slot chosen_hint, Slot truncated_through = Slot()) {
   storage::LogState log;
   log.promised = promised;
-  log.chosen_hint = chosen_hint;
+  log.chosen_hint = chosen_hint;  // All slots up to this one are known to be chosen.
   log.truncated_through = truncated_through;
   return log;
 }

@@ -40,7 +40,7 @@ class SnapshotStoreTest : public ::testing::Test {
 };
 
 TEST_F(SnapshotStoreTest, SharesSnapshotBetweenCallers) {
-  const auto first = store_.Open(Slot(4), 0);
+  const auto first = store_.Open(Slot(4), 0);  // Any snapshot (ID 0) at slot 4 or later.
   ASSERT_TRUE(first.ok()) << first.status();
   EXPECT_EQ(*(*first)->Read(0, 0), "state");
   EXPECT_EQ(*store_.Open(kSnapshotSlot, 0), *first);

@@ -58,10 +58,10 @@ class Replica {
       ASSERT_TRUE(store_.engine().Flush().ok());
     }
     if (random_.Chance(0.2)) {
-      ASSERT_TRUE(store_.machine().DurableAppliedSlot().ok());
+      ASSERT_TRUE(store_.machine().DurableAppliedSlot().ok());  // May drop compacted history.
     }
     if (random_.Chance(0.2)) {
-      ASSERT_TRUE(store_.machine().Sweep().ok());
+      ASSERT_TRUE(store_.machine().Sweep().ok());  // Garbage-collects compacted data.
     }
     if (random_.Chance(0.05)) store_.Reopen();
   }

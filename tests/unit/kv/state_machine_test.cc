@@ -188,7 +188,8 @@ TEST(StateMachineTest, PersistsConfigurationsAtomicallyWithSlot) {
   ASSERT_TRUE(store.machine().Apply(first_slots).ok());
   EXPECT_EQ(store.machine().configurations(), "one");
   ASSERT_TRUE(store.engine().Flush().ok());
-  // The last configuration in an Apply() call wins. Replayed slots are ignored.
+  // A configuration is the cluster membership, stored as opaque bytes. The last configuration in an
+  // Apply() call wins. Replayed slots are ignored.
   const std::vector<SlotCommands> later_slots = {
       {Slot(2), {}, "old"}, {Slot(3), {}, "two"}, {Slot(4), {}, "three"}, {Slot(5), {}}};
   ASSERT_TRUE(store.machine().Apply(later_slots).ok());

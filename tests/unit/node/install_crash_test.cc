@@ -32,7 +32,7 @@ namespace fs = std::filesystem;
 using ::testing::ElementsAre;
 using ::testing::HasSubstr;
 using ::testing::IsEmpty;
-using Step = ReceiverHarness::Step;
+using Step = ReceiverHarness::Step;  // See SnapshotReceiver::Step.
 
 const paxos::Ballot kOldBallot{1, kSenderId};
 const paxos::Ballot kNewBallot{2, NodeId(3)};

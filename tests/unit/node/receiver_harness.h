@@ -43,7 +43,7 @@ inline const paxos::Configuration kMembers =
 inline constexpr absl::Duration kTransferTimeout = absl::Seconds(20);
 
 inline DataDir::Options ReceiverDataDirOptions(const std::string& path, storage::Env* env) {
-  DataDir::Options options{path, kCluster, kReceiverId, kMembers, 7};  // 7 is the incarnation.
+  DataDir::Options options{path, kCluster, kReceiverId, kMembers, 7};  // 7 is the ID of the log.
   options.env = env;
   options.log.segment_bytes = 16 << 10;
   options.log.spare_segments = 0;  // No background thread will modify files.

@@ -156,8 +156,9 @@ TEST_F(ReconfigurationTest, LaggingMemberReceivesSnapshotAfterLogTruncation) {
   }
   ASSERT_NO_FATAL_FAILURE(StartAll());
   const size_t offline_node = (AwaitLeader() + 1) % 3;
-  // The node writes `control_file` when it receives a snapshot. Triggering a snapshot may take
-  // several rounds, because members try to truncate their logs only about once per second.
+  // The node writes `control_file` when it receives a snapshot, so the file shows that one was
+  // sent. Triggering a snapshot may take several rounds, because members try to truncate their logs
+  // only about once per second.
   const std::string control_file = options_[offline_node].data_dir + "/state-control";
   int round = 0;
   do {

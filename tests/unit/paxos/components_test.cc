@@ -38,8 +38,8 @@ TEST(TallyTest, RequiresMajorityOfDistinctVoters) {
 
 // Each log record stores a chosen_through slot. After a restart, all logged values up to that slot
 // are treated as chosen. The acceptor must therefore store its own chosen_through. Storing the
-// leader's would be unsafe: in some of those slots, this node may have voted for a value that was
-// not chosen.
+// leader's chosen_through would be unsafe: in some of those slots, this node may have voted for a
+// value that was not chosen.
 TEST(AcceptorTest, RecordsItsOwnChosenThroughSlot) {
   Acceptor acceptor(Ballot(), {}, 100);
   const auto result =

@@ -1,5 +1,7 @@
 // Tests for reconfiguration. A configuration change takes effect α slots after the slot in which it
-// is chosen, where α is the size of the pipelining window (ReplicaOptions::window).
+// is chosen, where α is the size of the pipelining window (ReplicaOptions::window). These tests use
+// α = 8. Each change names the configuration that it replaces by `base_slot`, the slot in which
+// that configuration was chosen.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

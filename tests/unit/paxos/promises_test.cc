@@ -97,8 +97,8 @@ TEST(PromisesTest, ReportsChosenSlotAsWithheldIfAcceptorDidNotVote) {
   EXPECT_EQ(promise.withheld[0].bound, Ballot::Max());
 }
 
-// Thousands of slots alternate between having a lost vote and being chosen. The promise must still
-// be small.
+// Over thousands of slots, the acceptor has lost its votes in the even slots and knows the chosen
+// values of the odd slots. The promise must still be small.
 TEST(PromisesTest, LimitsNumberOfWithheldRanges) {
   Acceptor acceptor(BallotOf(3), {}, 100);
   std::vector<UnknownVote> lost_votes;
@@ -161,8 +161,8 @@ TEST(PromisesTest, PlacesBarrierAboveSlotsLearnedSincePrepare) {
   EXPECT_FALSE(proposer.IsRecoveryComplete(Slot(3)));
 }
 
-// Initially, no reachable node knows which slots are chosen. The proposer then learns from a peer
-// that some slots are chosen, including the slot that it had picked for its barrier.
+// Initially, no promise reports any chosen slots. The proposer then learns from a peer that some
+// slots are chosen, including the slot that it had picked for its barrier.
 TEST(PromisesTest, AdvancesBarrierIfItsSlotWasChosenAtAnotherBallot) {
   const ConfigurationHistory configurations(kThreeVoters);
   Proposer proposer(&configurations, BallotOf(9), 8, 1000);

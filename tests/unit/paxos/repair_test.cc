@@ -52,7 +52,7 @@ TEST(RepairTest, NewVoteReplacesLostVote) {
   ASSERT_TRUE(acceptor.OnAccept({BallotOf(5), Slot(1), ValueOf("a"), Slot()}, Slot()));
   const auto response = acceptor.OnPrepare({BallotOf(9), Slot()}, Slot(), {}, 100);
   const auto& promise = std::get<Promise>(response.reply);
-  ASSERT_EQ(promise.withheld.size(), 1u);
+  ASSERT_EQ(promise.withheld.size(), 1u);  // Slot ranges whose votes the promise omits.
   EXPECT_EQ(promise.withheld[0].first, Slot(2));
 }
 

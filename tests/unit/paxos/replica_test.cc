@@ -105,7 +105,7 @@ TEST(ReplicaTest, ReadRequestFromFollowerConfirmsLeadership) {
     replica.Receive(from, request);
     return MessagesSentTo<ReadReply>(replica.ProcessReady(), NodeId(from)).size();
   };
-  EXPECT_EQ(count_replies(2, {ballot, 1, true}), 1u);
+  EXPECT_EQ(count_replies(2, {ballot, 1, true}), 1u);  // {ballot, read_id, confirms_leader}
   EXPECT_EQ(count_replies(2, {ballot, 2, false}), 0u) << "the follower may have lost a promise";
   EXPECT_EQ(count_replies(2, {BallotOf(ballot.round + 1, 3), 3, true}), 0u)
       << "the follower has a different leader";

@@ -122,7 +122,7 @@ TEST(PeerCodecTest, RejectsInvalidMessages) {
   const MessageBody promise = paxos::Promise{
       kBallot, Slot(6), {{Slot(8), kBallot, Value()}, {Slot(10), kBallot, Value()}}, Slot(7)};
   const MessageBody promise_with_withheld_votes =
-      paxos::Promise{// See paxos::WithheldVotes.
+      paxos::Promise{// Withheld votes are reported only as slot ranges (paxos::WithheldVotes).
                      kBallot,
                      Slot(6),
                      {},

@@ -1,4 +1,5 @@
-// Tests which peers may connect, and how connections are opened, replaced and closed.
+// Tests which peers may connect, and how connections are opened, replaced and closed. The second
+// argument of SetPeers() is the configuration version.
 
 #include <gtest/gtest.h>
 

@@ -75,7 +75,7 @@ class PeerNode {
     receive_blocked_ = blocked;
   }
 
-  bool AwaitLink(NodeId peer, absl::StatusCode code) {
+  bool AwaitLink(NodeId peer, absl::StatusCode code) {  // Waits until link_status() has `code`.
     absl::MutexLock lock(&mutex_);
     const auto is_satisfied = [&] {
       const auto found = link_reports_.find(peer);
@@ -150,7 +150,7 @@ class PeerNode {
   Event hash_started_;
   Event hash_canceled_;
   absl::Mutex mutex_;
-  std::map<NodeId, std::vector<absl::Status>> link_reports_;
+  std::map<NodeId, std::vector<absl::Status>> link_reports_;  // Oldest first. OK means connected.
   std::vector<paxos::Message> received_;
   std::map<NodeId, cluster::PeerMetadata> peer_metadata_;
   bool receive_blocked_ = false;

@@ -47,7 +47,8 @@ class PeerPortTest : public ::testing::Test {
                                 body, end);
   }
 
-  // Completes the handshake and returns the Exchange stream.
+  // Completes the handshake and returns the ID of the Exchange stream, which carries the Paxos
+  // messages.
   int32_t Handshake() {
     const int32_t exchange_stream = Open(kExchangePath, GrpcFrame(Hello()));
     EXPECT_TRUE(RunUntil([&] { return !raw_client_->stream(exchange_stream).data.empty(); }));

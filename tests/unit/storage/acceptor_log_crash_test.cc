@@ -117,8 +117,8 @@ class CrashingLog {
     log_.reset();
   }
 
-  // Returns whether the recovered peer incarnations (the IDs of the peers' logs) match the last
-  // acknowledged record or a later record.
+  // Returns whether the recovered peer incarnations (the IDs of the peers' logs) match those in the
+  // last acknowledged record or in a later record.
   bool HasValidIncarnations(const LogState& state) const {
     for (size_t count = num_acknowledged_; count <= model_.records.size(); ++count) {
       if (model_.Replay(count).incarnations == state.incarnations) return true;

@@ -1,9 +1,10 @@
 // Tests how the log reports missing files, truncated files and unreadable sectors, and how the
 // reports are affected by restarts, repairs and crashes during recovery. A loss is "unidentified"
 // if the log cannot tell which slots it affected. The log reports such a loss in
-// LogState::lost_through. Each segment has a records file and an identifiers file. The latter holds
-// one small entry per record, which proves that the record existed (docs/storage.md). ValueOf(18)
-// is "18" padded with dots, so a test finds that value in a file by searching for "18....".
+// LogState::lost_through, the highest ballot that a lost vote may have had. Each segment has a
+// records file and an identifiers file. The latter holds one small entry per record, which proves
+// that the record existed (docs/storage.md). ValueOf(18) is "18" padded with dots, so a test finds
+// that value in a file by searching for "18....".
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

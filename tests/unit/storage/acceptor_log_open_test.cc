@@ -93,7 +93,7 @@ TEST_F(AcceptorLogOpenTest, StaleManifestIsDataLoss) {
 
 TEST_F(AcceptorLogOpenTest, PersistsVotingPermissionAndIncarnations) {
   Open();
-  EXPECT_EQ(log_->incarnation(), 0x1257);
+  EXPECT_EQ(log_->incarnation(), 0x1257);  // The log's ID (see paxos/incarnations.h).
   EXPECT_FALSE(log_->State().may_vote);
   Write({paxos::PeerIncarnationsRecord{{{NodeId(8), 17}}}});
   Open();

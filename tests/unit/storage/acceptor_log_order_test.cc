@@ -99,7 +99,7 @@ TEST(AcceptorLogOrderTest, IdentifiersOfFullSegmentSurvivePowerLoss) {
       ASSERT_TRUE(log->Sync().ok());
     }
     ASSERT_TRUE(env.Open(RecordsPath("log", 2)).ok()) << "the first segment is full";
-    env.FailFrom(1);
+    env.FailFrom(1);  // Fail all further writes and syncs.
     log.reset();
     Random random(seed);
     env.PowerCycle(random);

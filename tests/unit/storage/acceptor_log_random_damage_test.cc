@@ -169,7 +169,8 @@ class RandomDamageScenario {
                           value.value.Commands()[0].id.sequence != chosen_values_[slot];
     }
     EXPECT_LE(state.chosen_hint.value(), chosen_through_);
-    // Every slot up to the chosen hint must be either readable or reported as lost.
+    // Every slot up to chosen_hint (the highest slot that the log marks as chosen) must be either
+    // readable or reported as lost.
     for (uint64_t slot = 1; slot <= state.chosen_hint.value(); ++slot) {
       EXPECT_TRUE(recovered.contains(slot) || lost_vote_ballots.contains(slot)) << slot;
     }

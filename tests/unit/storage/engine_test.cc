@@ -1,4 +1,5 @@
-// Conformance tests that run against every Engine implementation.
+// Conformance tests that run against every Engine implementation. A Column is a separate key space,
+// like a RocksDB column family.
 #include "services/storage/engine/engine.h"
 
 #include <gmock/gmock.h>

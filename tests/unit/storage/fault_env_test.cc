@@ -1,5 +1,5 @@
-// Tests how FaultEnv simulates crashes, I/O errors and corruption. On an asynchronous disk,
-// operations remain in flight until Settle() completes them.
+// Tests how FaultEnv, an in-memory filesystem, simulates crashes, I/O errors and corruption. On an
+// asynchronous disk, operations remain in flight until Settle() completes them.
 #include "tests/support/disk/fault_env.h"
 
 #include <gmock/gmock.h>

@@ -39,7 +39,7 @@ constexpr absl::string_view kDescriptorHex =
     "6010000018000000"                  // Offset and length of the value.
     "2d50da4348d8800b";                 // Checksum of the value.
 
-// The same record as in kDescriptorHex, but for Paxos group 2.
+// The same record descriptor as in kDescriptorHex, but for Paxos group 2.
 constexpr absl::string_view kOtherGroupDescriptorHex =
     "0100000000000000020000000000000011000000000000000500000000000000"
     "020000000000000010000000000000006010000018000000aeb56775d341f25d";

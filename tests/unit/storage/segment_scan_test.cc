@@ -19,7 +19,7 @@ TEST(SegmentScanTest, ReportsSequenceGapInLastSegment) {
   const SegmentIdentity segment{ClusterId(1), NodeId(1), 1};
   const LogRecord record{{RecordKind::kAccepted, Slot(1), {1, NodeId(1)}}, Slot(), ValueOf(1)};
   std::string records(kSegmentHeaderBytes, '\0');
-  records += EncodeBatch(segment, records.size(), 7, {record}).bytes;
+  records += EncodeBatch(segment, records.size(), 7, {record}).bytes;  // Sequence number 7.
   EXPECT_THAT(ScanSegment(segment, 7, std::nullopt, records, "").damage, IsEmpty());
   const SegmentScan scan = ScanSegment(segment, 6, std::nullopt, records, "");
   EXPECT_EQ(scan.damage.size(), 1) << "batch 6 was lost";

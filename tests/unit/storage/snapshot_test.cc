@@ -1,5 +1,5 @@
-// Tests how snapshots are created, downloaded, verified and installed. The file system injects
-// faults.
+// Tests how snapshots are created, downloaded, verified and installed. The tests use FaultEnv, a
+// simulated file system that can inject faults.
 #include "services/storage/snapshot/snapshot.h"
 
 #include <gmock/gmock.h>

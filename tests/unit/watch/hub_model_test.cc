@@ -51,8 +51,8 @@ class HubModelTest : public ::testing::TestWithParam<uint64_t> {
   }
 
   struct ExpectedEvent {
-    // The event as text. It omits prev_kv, because a compaction may remove the previous version
-    // before the change is read.
+    // The event as text. It omits prev_kv (the " was ..." suffix), because a compaction may remove
+    // the previous version before the change is read.
     std::string text;
     bool may_be_missing;  // Overwritten within its revision, which is now compacted.
   };

@@ -132,7 +132,7 @@ TEST_F(HubTest, SendsPeriodicProgressOnlyToIdleWatchers) {
 }
 
 TEST_F(HubTest, ExpensiveWatchersOfOneUserDoNotDelayOtherUsers) {
-  Hub hub(EncodeText, {.max_page_visits = 200});
+  Hub hub(EncodeText, {.max_page_visits = 200});  // A visit checks one change against one watcher.
   RecordingStream expensive_stream;
   expensive_stream.client.principal = 1;
   kv::TxnRequest txn;

@@ -54,7 +54,7 @@ AdmittedCall::~AdmittedCall() {
   if (stream_reservation_.has_value()) loop_environment_.revocation_monitor.Remove(this);
 }
 
-void AdmittedCall::OnStart() {
+void AdmittedCall::OnStart() {  // See admitted_call.h for how admission works.
   TryAdmit(std::nullopt);
 }
 

@@ -71,7 +71,7 @@ void Call::ResetDeadline() {
 
 void Call::DetachFromClient() {
   deadline_.IgnoreClientDeadline();
-  write_submitter_.ActAsMember();
+  write_submitter_.ActAsMember();  // Later writes come from this member, not from the client.
   ResetDeadline();
 }
 
@@ -100,7 +100,7 @@ void Call::AwaitView(bool linearizable, ReadKind kind) {
 }
 
 void Call::DispatchRead() {
-  if (read_.kind() == ReadKind::kPoint) return RunWithLatestView();
+  if (read_.kind() == ReadKind::kPoint) return RunWithLatestView();  // See scheduled_read.h.
   if (!read_.Post([this] { RunWithLatestView(); }))
     Fail(FailureToStatus(group::Failure::kOverloaded));
 }

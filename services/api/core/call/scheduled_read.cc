@@ -12,7 +12,7 @@ namespace {
 // files open, even if the node has since installed a snapshot and no longer needs those files. Full
 // scans have a dedicated thread and are limited only by the client's deadline.
 constexpr absl::Duration kMaxReadDuration = absl::Seconds(60);
-constexpr size_t kMaxSmallResponseBytes = 4 << 20;  // Above this, a read restarts as kLarge.
+constexpr size_t kMaxSmallResponseBytes = 4 << 20;  // Larger reads restart as ReadKind::kLarge.
 constexpr size_t kMaxLargeResponseBytes = 128 << 20;
 
 }  // namespace

@@ -21,7 +21,7 @@ namespace synod::api {
 
 enum class ReadKind : uint8_t {
   kNone,      // The call has no current read.
-  kPoint,     // Runs on the event loop.
+  kPoint,     // A cheap read, such as a single-key lookup. Runs on the event loop.
   kRange,     // Runs on a thread pool, which bounds the number of concurrent reads.
   kLarge,     // A kPoint or kRange read that was restarted. Only one runs at a time.
   kFullScan,  // Reads the entire store. Only one runs at a time.

@@ -1,5 +1,5 @@
-// UnaryCall adds typed request and response messages to Call. RegisterCall() makes a subclass of
-// Call the handler of a gRPC method.
+// UnaryCall adds typed request and response messages to Call (see call.h). RegisterCall() makes a
+// subclass of Call the handler of a gRPC method.
 //
 // Thread safety: same as Call.
 #ifndef SYNOD_SERVICES_API_CORE_CALL_UNARY_CALL_H_

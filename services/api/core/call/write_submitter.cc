@@ -101,7 +101,7 @@ void WriteSubmitter::Schedule(kv::Request request) {
   }
   WriteScheduler& scheduler = call_.environment().write_scheduler;
   const int64_t cost = kv::EstimateApplyCost(request);
-  if (scheduler.TryStartUnqueued(cost)) {
+  if (scheduler.TryStartUnqueued(cost)) {  // Fast path that bypasses the write queue.
     return Propose(std::move(request), [this, cost](group::ProposeOutcome outcome) {
       call_.environment().write_scheduler.FinishUnqueued(cost, outcome);
       OnOutcome(std::move(outcome));

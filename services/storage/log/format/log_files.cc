@@ -10,7 +10,7 @@ namespace {
 
 constexpr absl::string_view kSegmentPrefix = "segment-";
 constexpr absl::string_view kRecordsSuffix = ".log";
-constexpr absl::string_view kIdentifiersSuffix = ".ids";
+constexpr absl::string_view kIdentifiersSuffix = ".ids";  // See RecordIdentifier (record_codec.h).
 
 std::string SegmentPath(const std::string& dir, uint64_t segment, absl::string_view suffix) {
   return absl::StrCat(dir, "/", kSegmentPrefix, absl::StrFormat("%016x", segment), suffix);

@@ -28,8 +28,8 @@ struct ManifestCopy {
   ManifestState state;
 };
 
-// Returns the checksum seed for copy 0 or 1. Each copy has its own seed, so a write to the wrong
-// copy causes a checksum mismatch.
+// Returns the checksum seed for copy 0 or 1. Each copy has its own seed, so a misdirected write
+// causes a checksum mismatch.
 uint64_t ChecksumSeed(const LogIdentity& identity, size_t copy) {
   const std::array<uint64_t, 3> location = {identity.cluster.value(), identity.node.value(), copy};
   return XXH3_64bits(location.data(), sizeof location);

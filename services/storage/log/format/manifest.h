@@ -32,7 +32,7 @@ struct AcceptorManifest {
   paxos::Ballot promised;
   Slot truncated_through;  // The log has been truncated up to and including this slot.
   bool may_vote = false;   // See paxos/incarnations.h.
-  std::map<NodeId, uint64_t> incarnations;  // The other voters' log IDs.
+  std::map<NodeId, uint64_t> incarnations;  // Each other voter's incarnation (unique log ID).
 
   // Set to the promised ballot when recovery detects lost batches whose contents are unknown. Until
   // `repaired` is set, any vote with this ballot or a lower one may be missing.
@@ -67,8 +67,8 @@ class Manifest {
                              uint64_t incarnation);
 
   // Reads both copies, selects the newer intact one and rewrites both. Returns DataLoss if neither
-  // copy is intact, and FailedPrecondition if either has a different format or an invalid group
-  // number.
+  // copy is intact, and FailedPrecondition if either has a different format or an unsupported Paxos
+  // group number.
   static absl::StatusOr<std::unique_ptr<Manifest>> Open(Env* env, const std::string& dir,
                                                         const LogIdentity& identity);
 

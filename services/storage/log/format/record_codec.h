@@ -58,7 +58,9 @@ struct LogRecord {
   paxos::Value value;
 };
 
-// A record's metadata and the location of its value in the segment.
+// A record's metadata and the location of its value in the segment. As in LogRecord,
+// `chosen_through` means that all slots up to it were known to be chosen when the record was
+// written.
 struct RecordDescriptor {
   RecordKey key;
   Slot chosen_through;

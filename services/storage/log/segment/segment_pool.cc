@@ -115,7 +115,7 @@ absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::Prepare(uint64_t id,
   const std::string& dir = options_.dir;
   const uint64_t bytes = options_.segment_bytes;
   std::optional<std::string> old_records_path;
-  std::optional<std::string> old_identifiers_path;
+  std::optional<std::string> old_identifiers_path;  // Record identifiers; see docs/storage.md.
   if (recycled_id) {
     old_records_path = RecordsPath(dir, *recycled_id);
     old_identifiers_path = IdentifiersPath(dir, *recycled_id);

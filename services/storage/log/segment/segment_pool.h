@@ -74,7 +74,7 @@ class SegmentPool {
                                                    std::optional<uint64_t> recycled_id);
   absl::StatusOr<std::unique_ptr<File>> PrepareFile(
       const std::string& path, uint64_t bytes, const std::optional<std::string>& recycled_path);
-  void RemoveFiles(uint64_t id);
+  void RemoveFiles(uint64_t id);  // `id` is a segment ID.
 
   Env* const env_;
   const SegmentPoolOptions options_;

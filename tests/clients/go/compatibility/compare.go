@@ -39,7 +39,7 @@ func (c *comparison) call(user, name string, request proto.Message) proto.Messag
 	m := methodNamed(name)
 	etcdResp, etcdErr := invoke(c.etcd.servers[0], c.etcd.tokens[user], m, request)
 	synodResp, synodErr := invoke(pick(&c.gen, c.synod.servers...), c.synod.tokens[user], m, request)
-	for _, server := range c.synod.servers { // Find the leader, because etcd's single member always leads.
+	for _, server := range c.synod.servers { // If a follower rejected the call, find the leader.
 		if errors.Is(synodErr, rpctypes.ErrGRPCNotLeader) {
 			synodResp, synodErr = invoke(server, c.synod.tokens[user], m, request)
 		}
@@ -80,7 +80,7 @@ func (c *comparison) makeRandomCalls(calls int, users ...string) {
 		m, user := c.gen.method(), pick(&c.gen, users...)
 		request := c.gen.request(m)
 		c.avoidDeviations(m, request)
-		if isDegenerate(request) {
+		if isDegenerate(request) { // Empty or invalid; authorized differently (see deviations.go).
 			user = root
 		}
 		if m.name() == "Observe" && c.call(user, "Leader", request) == nil {

@@ -18,7 +18,7 @@ import (
 type recorder struct {
 	target *grpc.ClientConn
 	mutex  sync.Mutex
-	counts tally
+	counts tally // Request counts by method and by option.
 }
 
 func (r *recorder) forward(_ any, client grpc.ServerStream) error {

@@ -35,9 +35,10 @@ func readTally(file string) (t tally) {
 	return
 }
 
-// printTable prints one Markdown table per service. Its arguments name tally files: comparison is
-// from the comparison with etcd, and recordings has one file per client. It exits the program if
-// the comparison with etcd never used one of the methods or options.
+// printTable prints one Markdown table per service. Its arguments name tally files: comparison
+// counts the requests that were sent to both Synod and etcd, and recordings has one file per
+// client. It exits the program if the comparison with etcd never used one of the methods or
+// options.
 func printTable(comparison string, recordings []string) {
 	compared, clients := readTally(comparison), map[string][]string{}
 	for _, file := range recordings {

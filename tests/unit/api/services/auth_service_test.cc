@@ -25,7 +25,7 @@ namespace {
 namespace pb = etcdserverpb;
 using ::testing::HasSubstr;
 
-constexpr char kEmptyUserNameError[] = "3 etcdserver: user name is empty";
+constexpr char kEmptyUserNameError[] = "3 etcdserver: user name is empty";  // gRPC code, message.
 constexpr char kPermissionDeniedError[] = "7 etcdserver: permission denied";
 constexpr char kInvalidTokenError[] = "16 etcdserver: invalid auth token";
 

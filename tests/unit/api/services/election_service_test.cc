@@ -1,5 +1,6 @@
 // Tests the v3electionpb.Election service through a gRPC client. Errors are compared as strings of
-// the form "CODE message", where CODE is the numeric gRPC status code.
+// the form "CODE message", where CODE is the numeric gRPC status code. The base fixture is in
+// api/support/candidates_fixture.h.
 #include <gtest/gtest.h>
 
 #include <memory>

@@ -134,7 +134,7 @@ TEST_F(LockServiceTest, CanceledWaiterDoesNotBlockOtherWaiters) {
 // delete the lock key.
 TEST_F(LockServiceTest, FailureOfDelayedRequestDoesNotReleaseLock) {
   ASSERT_EQ(Lock(1)->Wait(), "OK");
-  harness.node.HoldRanges(true);
+  harness.node.HoldRanges(true);  // Blocks range reads.
   const auto delayed_request = Lock(1);
   ASSERT_TRUE(harness.node.AwaitHeldRanges(1));
   harness.node.Advance(absl::Minutes(2));
@@ -149,7 +149,7 @@ TEST_F(LockServiceTest, KeyOfCanceledWaiterIsDeletedOnceClusterRecovers) {
   ASSERT_TRUE(AwaitKey("l/2"));
   harness.node.FailWith(group::Failure::kTimeoutLeaderFailed);
   canceled_waiter->Cancel();
-  for (int attempt = 0; attempt < 2; ++attempt) {
+  for (int attempt = 0; attempt < 2; ++attempt) {  // Waits for two attempts to delete the key.
     const absl::Duration previous_deadline = harness.node.max_deadline();
     ASSERT_TRUE(testing::Await(absl::Seconds(20),
                                [&] { return harness.node.max_deadline() > previous_deadline; }));

@@ -34,8 +34,8 @@ class MaintenanceServiceTest : public ServedKvFixture {
     request.set_alarm(type);
     return maintenance->Alarm(&context, request, response);
   }
-  // Returns the alarms in the form "161:NOSPACE 162:CORRUPT", or the error if the call fails.
-  // Member IDs are in decimal (161 is 0xa1).
+  // Returns the alarms in the form "161:NOSPACE 162:CORRUPT", or the numeric gRPC status code and
+  // message if the call fails. Member IDs are in decimal (161 is 0xa1).
   std::string Alarm(pb::AlarmRequest::AlarmAction action, uint64_t member, pb::AlarmType type) {
     pb::AlarmResponse response;
     if (const auto status = Alarm(action, member, type, &response); !status.ok()) {
@@ -134,7 +134,7 @@ TEST_F(MaintenanceServiceTest, LaggingMemberAcceptsWriteAfterAlarmIsDisarmed) {
   RaiseAlarm(0xa2, pb::NOSPACE);
   harness.node.ApplyOnNextSync(kv::AlarmRequest{.action = kv::AlarmAction::kDeactivate,
                                                 .alarm = {NodeId(0xa2), kv::AlarmType::kNoSpace}});
-  EXPECT_EQ(Text(Put("a", "1")), "OK");
+  EXPECT_EQ(Text(Put("a", "1")), "OK");  // The node catches up before it rejects a write.
 }
 
 TEST_F(MaintenanceServiceTest, DefragmentReturnsBackendResult) {

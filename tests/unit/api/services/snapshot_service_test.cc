@@ -72,7 +72,7 @@ TEST_F(SnapshotServiceTest, SendsFileFollowedByHash) {
 }
 
 TEST_F(SnapshotServiceTest, IncludesAcknowledgedWrites) {
-  harness_.node.ApplyOnNextSync(kv::PutRequest{.key = "a", .value = "1"});
+  harness_.node.ApplyOnNextSync(kv::PutRequest{.key = "a", .value = "1"});  // The member lags.
   const auto download = StartDownload();
   pb::SnapshotResponse response;
   ASSERT_TRUE(download->reader->Read(&response));

@@ -1,5 +1,6 @@
 // Fixture for a test server with three users: "root", "admin" (with the root role) and "u" (with
-// read-write access to all keys). All three have the password "pass".
+// read-write access to all keys). All three have the password "pass". Each expected error below is
+// a gRPC status code followed by the message.
 #ifndef SYNOD_TESTS_UNIT_API_SUPPORT_AUTH_FIXTURE_H_
 #define SYNOD_TESTS_UNIT_API_SUPPORT_AUTH_FIXTURE_H_
 

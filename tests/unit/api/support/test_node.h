@@ -32,7 +32,7 @@ class TestNode final : public cluster::Backend {
 
   void SetLeader(NodeId leader);
   void SetQuorumContactAge(absl::Duration age);
-  void SetStallDuration(absl::Duration duration);
+  void SetStallDuration(absl::Duration duration);  // Only sets NodeStatus::stall_duration.
   void SetMembers(std::vector<cluster::Member> members);
 
   // Simulates a lagging member: `request` is not applied until the member next syncs with the

@@ -27,7 +27,7 @@ using ::testing::HasSubstr;
 class AdminTest : public ::testing::Test {
  protected:
   AdminTest() : nodes_(StartFakeCluster(3)) {
-    nodes_[0]->SetView(FakeView(nodes_, 0, 2, 5));
+    nodes_[0]->SetView(FakeView(nodes_, 0, 2, 5));  // n2 is the leader, at ballot round 5.
     ControlOptions options;
     for (const auto& node : nodes_) options.seeds.addresses.push_back(node->address());
     std::sort(options.seeds.addresses.begin(), options.seeds.addresses.end());
@@ -124,7 +124,7 @@ TEST_F(AdminTest, StopsReportingUnconfirmedLeader) {
   const std::string leader_metric_prefix =
       absl::StrCat("backend_leader{backend=\"n2\",address=\"", nodes_[1]->address(), "\"} ");
   EXPECT_THAT(Get("/metrics").body, HasSubstr(leader_metric_prefix + "1"));
-  nodes_[0]->SetView(FakeView(nodes_, 0, 0, 5));
+  nodes_[0]->SetView(FakeView(nodes_, 0, 0, 5));  // n1 no longer reports a leader.
   ASSERT_TRUE(Await(absl::Seconds(10), [this] { return !control_->view()->leader_confirmed; }));
   grpc::ClientContext context;
   v1::State state;

@@ -1,4 +1,5 @@
 // Tests how the control plane tracks the connection to each backend and the health of the backend.
+// In generic mode (--generic), the backends are arbitrary gRPC servers rather than Synod nodes.
 #include <cstdint>
 #include <cstdlib>
 #include <memory>

@@ -26,7 +26,7 @@ class ControlTest : public ::testing::Test {
  protected:
   static constexpr absl::Duration kTimeout = absl::Seconds(10);
 
-  void Start(std::vector<std::string> seeds, ControlOptions options = {}) {
+  void Start(std::vector<std::string> seeds, ControlOptions options = {}) {  // Seed addresses.
     std::sort(seeds.begin(), seeds.end());
     options.seeds.addresses = std::move(seeds);
     options.tick_interval = absl::Milliseconds(5);

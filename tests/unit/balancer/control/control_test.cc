@@ -33,12 +33,12 @@ TEST_F(ControlTest, TracksLeaderAndIgnoresStaleBallots) {
   StartWithNodes(nodes);
   for (const char* name : {"n1", "n2", "n3"}) ASSERT_TRUE(AwaitState(name, kReady)) << name;
   EXPECT_EQ(LeaderName(), "");
-  nodes[0]->SetView(FakeView(nodes, 0, 2, 5));
+  nodes[0]->SetView(FakeView(nodes, 0, 2, 5));  // Node 0 reports leader ID 2 at ballot round 5.
   EXPECT_TRUE(AwaitLeader("n2"));
   nodes[2]->SetView(FakeView(nodes, 2, 3, 6));
   EXPECT_TRUE(AwaitLeader("n3"));
-  // A view with an older ballot must not change the leader. The distinctive applied slot lets the
-  // test detect when the balancer has processed this view.
+  // A node's view of the cluster must not change the leader if its ballot is older. The distinctive
+  // applied slot lets the test detect when the balancer has processed this view.
   auto stale_view = FakeView(nodes, 1, 1, 4);
   stale_view.set_applied_slot(777);
   nodes[1]->SetView(stale_view);

@@ -53,7 +53,7 @@ class FakeNode {
   };
 
   ClusterService cluster_service_{this};
-  synod::balancer::v1::Admin::Service placeholder_service_;
+  synod::balancer::v1::Admin::Service placeholder_service_;  // gRPC needs at least one service.
   int port_ = 0;
   std::unique_ptr<grpc::Server> server_;
 

@@ -96,7 +96,7 @@ TEST_F(ViewBuilderTest, DerivesBackendStateAndReason) {
     std::function<void(ViewInputs&, ObservedBackend&)> change;
     BackendState state;
     const char* reason;
-    bool is_last_resort;
+    bool is_last_resort;  // Whether reads may use the backend if there is no better one.
   };
   const Case cases[] = {
       {"disconnected",

@@ -36,8 +36,8 @@ TEST_F(ViewUpdaterTest, VersionIncreasesOnlyOnRoutingChange) {
 
 TEST_F(ViewUpdaterTest, StaleBallotDoesNotRestoreOldLeader) {
   observed_[AddressOfNode(3)].view->leader_id = 3;
-  observed_[AddressOfNode(3)].view->leader_ballot = {8, 3};
-  EXPECT_EQ(Update()->leader_index, 2);
+  observed_[AddressOfNode(3)].view->leader_ballot = {8, 3};  // Round 8, node 3.
+  EXPECT_EQ(Update()->leader_index, 2);                      // Index 2 is n3.
   observed_[AddressOfNode(3)] = UnreachableBackend();
   EXPECT_EQ(Update()->leader_index, 2) << "n1 and n2 still report ballot 7";
 }

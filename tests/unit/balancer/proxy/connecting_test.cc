@@ -1,4 +1,6 @@
 // Tests how the proxy handles calls when a backend is unreachable or has reached its stream limit.
+// A client's HTTP/2 stream IDs are 1, 3, 5 and so on. gRPC status 4 is DEADLINE_EXCEEDED, and 14 is
+// UNAVAILABLE.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

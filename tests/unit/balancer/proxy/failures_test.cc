@@ -31,7 +31,8 @@ test::Headers UnavailableResponse(const std::string& outcome) {
 }
 
 // Sets up two backends. The load-balancing policy may pick either backend for the first attempt of
-// a call.
+// a call. In the proxy's counters, a "replay" resends a call that no backend processed, and a
+// "retry" resends a call that may have reached a backend.
 class FailuresTest : public ::testing::Test {
  protected:
   // Starts a call and accepts the connection on the backend that the proxy picks.

@@ -46,7 +46,9 @@ TEST(StartTest, RejectsInvalidAddresses) {
   }
 }
 
-// Drains the proxy while a call is in flight. Drain() blocks, so it runs on a separate thread.
+// Drains the proxy while a call is in flight. Drain() blocks, so it runs on a separate thread. A
+// graceful HTTP/2 shutdown sends two GOAWAY frames, and the second one has the actual last stream
+// ID.
 class DrainTest : public ::testing::Test {
  protected:
   void StartCallAndDrain(absl::Duration drain_timeout) {

@@ -54,7 +54,7 @@ TEST(LimitsTest, IncompletePrefaceTimesOut) {
   proxy.Advance(kLongerThanHeaderTimeout);
   SyncWithProxy(proxy);
   EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
-  const auto probe = SyncWithProxy(proxy);  // Returns the connection that it used.
+  const auto probe = SyncWithProxy(proxy);  // Opens a connection to the proxy and returns it.
   EXPECT_EQ(proxy->counters().connections.open, 1u) << "only the probe connection must remain open";
 }
 

@@ -123,7 +123,7 @@ TEST(StreamResetsTest, AllowsResetsAfterShortDeadlines) {
   EXPECT_EQ(client->goaway_count(), 0);
   EXPECT_FALSE(client->stream(1).closed);
   EXPECT_GE(proxy.stats(listener.address()).consecutive_failures.load(), 5u)
-      << "the timeouts must reach the ejection threshold";
+      << "the timeouts must reach the ejection threshold";  // Failures that eject a backend.
 }
 
 // When the proxy resumes after a pause, it reads many calls and their cancellations all at once.

@@ -14,7 +14,7 @@ TEST(DescriptorBudgetTest, AllocationsSumToLessThanDescriptorLimit) {
       EXPECT_LT(connection_count + rejected_connection_count + budget.reserved + 4 * threads,
                 descriptor_limit)
           << descriptor_limit;
-      EXPECT_LT(2 * budget.engine_files, budget.reserved) << descriptor_limit;
+      EXPECT_LT(2 * budget.engine_files, budget.reserved) << descriptor_limit;  // Two open engines.
       EXPECT_GE(budget.control_connections, 30u) << descriptor_limit;
     }
   }

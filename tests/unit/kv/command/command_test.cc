@@ -182,7 +182,7 @@ TEST(CommandTest, RejectsNonCanonicalEncodings) {
   EXPECT_FALSE(is_decodable_with_byte(1, 99)) << "unknown kind";
   EXPECT_FALSE(is_decodable_with_byte(put.size() - 1, 2)) << "not a boolean";
   EXPECT_FALSE(is_decodable_with_byte(2, '\x7f')) << "length exceeds the input";
-  const std::string compact("\x04\x04", 2);
+  const std::string compact("\x04\x04", 2);  // format 4, kind 4 (CompactRequest)
   EXPECT_TRUE(DecodeCommand(compact + std::string("\x05\0", 2)).ok());
   EXPECT_FALSE(DecodeCommand(compact + std::string("\x85\0\0", 3)).ok()) << "overlong varint";
   EXPECT_FALSE(DecodeCommand(compact + std::string(9, '\xff') + std::string("\x02\0", 2)).ok())

@@ -21,7 +21,7 @@ class DedupEvictionTest : public ::testing::Test {
  protected:
   const std::string anonymous_user_ = DedupStore::kAnonymous;
   const PutRequest put_ = PutWithPrevKv("a");
-  DedupStore store_;
+  DedupStore store_;  // Uses kSmallDedupLimits; see tests/unit/kv/support/dedup_store.h.
 };
 
 TEST_F(DedupEvictionTest, RejectsEvictedIdInsteadOfReexecuting) {

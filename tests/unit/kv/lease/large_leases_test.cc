@@ -159,7 +159,7 @@ TEST_F(LargeLeasesTest, WatchersSeeEveryDeletedKeyOnce) {
   expect_changes();
 
   store_.Compact(revision);
-  store_.SweepAll();
+  store_.SweepAll();  // Garbage-collects the compacted data.
   EXPECT_EQ(store_.CountRecords(storage::Column::kMeta, LeaseIndexKey(1, 1)), 0u);
   for (Change& change : expected) change.prev_kv.reset();
   expect_changes();

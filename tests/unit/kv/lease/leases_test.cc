@@ -140,8 +140,8 @@ TEST_F(LeasesTest, RolledBackTxnAttachesNoKeys) {
   EXPECT_EQ(CountIndexRecords(7), 0u);
 }
 
-// A bulk delete does not visit individual keys, so it leaves stale entries in the lease index. A
-// new lease with the same ID must not inherit these entries.
+// A delete of a large range (a bulk delete) does not visit individual keys, so it leaves stale
+// entries in the lease index. A new lease with the same ID must not inherit these entries.
 TEST_F(LeasesTest, BulkDeletedKeysAreDetached) {
   Grant(7);
   for (int i = 0; i < 3000; ++i) Put(absl::StrCat("k", i), 7);
@@ -163,7 +163,7 @@ TEST_F(LeasesTest, GarbageCollectionRemovesIndexRecordsOfBulkDeletedKeys) {
   for (int i = 0; i < 3000; ++i) Put(absl::StrCat("k", i), 7);
   store_.Delete("k", "l");
   store_.Compact(store_.revision());
-  store_.SweepAll();
+  store_.SweepAll();  // Garbage-collects the compacted data.
   EXPECT_EQ(CountIndexRecords(7), 0u);
 }
 

@@ -26,7 +26,7 @@ constexpr uint32_t kMaxKeysPerBucket = 64;
 constexpr int kMaxKeysInEdgeBuckets = 2 * kMaxKeysPerBucket;
 
 std::string KeyOf(int i) {
-  return absl::StrFormat("k/%05d", i);
+  return absl::StrFormat("k/%05d", i);  // The range ["k/", "k0") covers all of these keys.
 }
 
 class LargeRangesTest : public ::testing::Test {

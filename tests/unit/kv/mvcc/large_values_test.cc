@@ -1,5 +1,6 @@
 // Tests for large values. They are stored in their own storage engine column, separately from their
 // keys. A large value must be written once, never copied, and removed when it becomes unreachable.
+// Sweep() and SweepAll() run the garbage collection that follows a compaction.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

@@ -1,7 +1,7 @@
 // Tests ReadView::Changes(), which provides the change history for watches. See also
 // reference_model_test.cc, which checks the history against the reference model. In the expected
 // strings, "a=1@3/c2/v2/l0" means key a, value 1, mod revision 3, create revision 2, version 2 and
-// lease 0.
+// lease 0. The text after "was" is the previous version of the key.
 #include "services/kv/read/changes.h"
 
 #include <gmock/gmock.h>
@@ -35,7 +35,7 @@ class ChangesTest : public ::testing::Test {
 
   void PurgeCompactedHistory() {
     ASSERT_TRUE(store_.engine().Flush().ok());
-    ASSERT_TRUE(store_.machine().DurableAppliedSlot().ok());
+    ASSERT_TRUE(store_.machine().DurableAppliedSlot().ok());  // Also drops compacted history.
     store_.SweepAll();
   }
 

@@ -23,7 +23,7 @@ inline AcceptorLogOptions Options(const std::string& dir = "log") {
   options.node = NodeId(7);
   options.segment_bytes = 64 << 10;
   options.spare_segments = 0;
-  options.new_incarnation = 0x1257;
+  options.new_incarnation = 0x1257;  // Arbitrary unique ID for a newly created log.
   return options;
 }
 

@@ -34,15 +34,15 @@ inline AcceptorLogOptions DamagedLogOptions() {
 inline std::string RecordsFile(uint64_t segment) {
   return RecordsPath("log", segment);
 }
-inline std::string IdentifiersFile(uint64_t segment) {
+inline std::string IdentifiersFile(uint64_t segment) {  // Holds a copy of each record's metadata.
   return IdentifiersPath("log", segment);
 }
 
 // The result of opening a damaged log.
 struct RecoveryOutcome {
-  bool intact = false;         // No record is missing.
-  paxos::Ballot lost_through;  // See LogState::lost_through.
-  size_t num_unknown_votes = 0;
+  bool intact = false;           // No record is missing.
+  paxos::Ballot lost_through;    // See LogState::lost_through.
+  size_t num_unknown_votes = 0;  // Number of slots that are reported to have lost a record.
 };
 
 class DamagedLogTest : public testing::Test {

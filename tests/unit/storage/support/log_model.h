@@ -1,5 +1,6 @@
 // A reference model of the acceptor log. The model keeps all appended records and replays them for
-// each query. This file also provides functions that build records for tests.
+// each query. This file also provides functions that build log records (see paxos/record.h) for
+// tests.
 #ifndef SYNOD_TESTS_UNIT_STORAGE_SUPPORT_LOG_MODEL_H_
 #define SYNOD_TESTS_UNIT_STORAGE_SUPPORT_LOG_MODEL_H_
 
@@ -48,8 +49,8 @@ inline paxos::Record Repaired() {
 struct ModelState {
   paxos::Ballot promised;
   bool may_vote = false;
-  std::map<NodeId, uint64_t> incarnations;
-  std::map<Slot, paxos::AcceptedValue> slots;
+  std::map<NodeId, uint64_t> incarnations;     // The other voters' log IDs (paxos/incarnations.h).
+  std::map<Slot, paxos::AcceptedValue> slots;  // A learned (chosen) value has an empty ballot.
 };
 
 class LogModel {
