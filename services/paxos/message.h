@@ -29,9 +29,10 @@ struct ChosenValue {
   Value value;
 };
 
-// Identifies a slot for which an acceptor has lost records to log corruption. Any lost votes had
-// ballots no higher than `bound`. If `bound` is Ballot(), no vote was lost, but the acceptor no
-// longer knows whether its accepted value is the chosen one.
+// Reports that log corruption destroyed some of an acceptor's records for a slot. `bound` is an
+// upper bound on the ballots of the destroyed votes. A default-constructed `bound` means that the
+// votes are intact, and that the only thing lost is the record of whether the accepted value was
+// chosen.
 struct UnknownVote {
   Slot slot;
   Ballot bound;

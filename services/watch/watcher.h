@@ -69,8 +69,9 @@ class Watcher final : public IndexedRange {
   Stream* const stream;
   const WatchRequest request;
 
-  // The watcher has received all matching events below this revision. It has also received all
-  // matching events below its WatcherGroup's first_undelivered_revision().
+  // The watcher has received all matching events below this revision. The field is not updated for
+  // every event, so the watcher's actual position is the maximum of this field and its
+  // WatcherGroup's first_undelivered_revision().
   kv::Revision next_revision;
 
   // The remaining fields are managed by WatcherGroup and Hub (see hub.h). A group reads history in

@@ -112,9 +112,9 @@ void Buckets::Visit(absl::string_view lower, absl::string_view upper, bool skip_
     const Bucket& bucket = At(location);
     if (!upper.empty() && *bucket.lower >= upper) break;
     const bool should_skip = skip_dead_buckets && bucket.live_keys == 0;
-    // A segment is a run of adjacent buckets that is visited at once. Also end it at each chunk
-    // boundary. Otherwise a read that needs only a few keys could iterate over all buckets before
-    // `visit` is first called.
+    // A segment is a run of adjacent buckets that is visited at once. A segment never crosses a
+    // chunk boundary. Without that limit, a read that needs only a few keys could iterate over all
+    // buckets before `visit` is first called.
     const bool ends_segment =
         should_skip || location.bucket == 0 || segment.deletions || bucket.deletions;
     if (has_segment && ends_segment) {

@@ -159,9 +159,9 @@ class Scenario {
     std::filesystem::remove_all(cluster_.data_dir(node));
     cluster_.StartNode(node);
     if (node <= highest_restored_node_) {
-      // A restore assigns IDs that differ from the IDs that the node derives from its flags. The
-      // node therefore does not recognize the cluster and keeps running. Peer connections to and
-      // from the node are rejected, and the balancer must not route to it.
+      // A restore assigns a new cluster ID and new member IDs, whereas the wiped node derives both
+      // from its flags. The node therefore does not recognize the cluster and keeps running. Its
+      // peer connections are rejected, and the balancer must not route to it.
       for (int i = 0; i < 5; ++i) AwaitWorkloadProgress();
       cluster_.KillNode(node);
     } else {

@@ -53,7 +53,7 @@ class CoverageTracker {
       reported_slots_;  // Slots for which a promise reported a vote, per ballot.
   std::map<paxos::Ballot, Slot> highest_reported_slot_;
   std::set<std::pair<paxos::Ballot, NodeId>> truncated_promises_;  // Cut off at the size limit.
-  Slot last_counted_chosen_through_;  // From the last Prepare that OnPrepare() counted.
+  Slot last_counted_chosen_through_;  // `chosen_through` of the last counted Prepare message.
   std::set<std::pair<NodeId, std::pair<paxos::Ballot, Slot>>> sent_accepts_;
   std::set<std::pair<uint64_t, uint64_t>> received_forwards_;  // Boot ID and message number.
 };
