@@ -5,9 +5,10 @@
 // calls and exits with status 0. A second signal makes it exit immediately. So does a signal that
 // arrives at startup, while the balancer is still waiting for the nodes.
 //
-// On SIGHUP, the process reloads the "policy", "weights" and "write-routing" keys from the
-// configuration file, except for keys that are overridden by a flag or an environment variable. If
-// the file is invalid, the current settings remain in effect.
+// On SIGHUP, the process rereads the configuration file and applies the reloadable keys whose
+// values have changed, except for keys that are overridden by a flag or an environment variable. A
+// setting made through the admin API therefore survives a reload. If the file is invalid, the
+// current settings remain in effect.
 #include <atomic>
 #include <csignal>
 #include <cstdio>
@@ -17,6 +18,7 @@
 #include <initializer_list>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <thread>
 #include <vector>
@@ -167,7 +169,9 @@ class Balancer {
     options.log = &log_;
     options.endpoints = std::make_shared<HttpEndpoints>(
         FilterClientPortHandlers(handlers),
-        "This port serves the etcd v3 gRPC API. Use a client such as etcdctl.");
+        options_.control.generic
+            ? "This port serves gRPC. Use a gRPC client."
+            : "This port serves the etcd v3 gRPC API. Use a client such as etcdctl.");
     auto proxy = Proxy::Start(std::move(options), control_->view(), &clock_);
     if (!proxy.ok()) return proxy.status();
     proxy_ = *std::move(proxy);
@@ -221,25 +225,34 @@ class Balancer {
     return signal;
   }
 
-  void Reload() {
-    auto values = flags_->ReadFile();
-    absl::Status status = values.status();
-    if (status.ok()) {
-      for (const std::string& key : KeysRequiringRestart(startup_file_values_, *values)) {
-        if (flags_->OverridesFile(key)) continue;
-        log_.Warn("config file change requires a restart").With("key", key);
-      }
-      std::erase_if(*values, [this](const auto& value) {
-        const bool overridden = flags_->OverridesFile(value.first);
-        if (overridden) {
-          log_.Warn("config file key ignored; overridden by a flag or environment variable")
-              .With("key", value.first);
-        }
-        return overridden;
-      });
-      auto settings = WithFileValues(control_->settings(), *values);
-      status = settings.ok() ? control_->ApplySettings(*settings) : settings.status();
+  absl::Status ApplyFileValues(const Flags::Values& values) {
+    for (const std::string& key : KeysRequiringRestart(startup_file_values_, values)) {
+      if (flags_->OverridesFile(key)) continue;
+      log_.Warn("config file change requires a restart").With("key", key);
     }
+    Flags::Values changed_values = ChangedValues(applied_file_values_, values);
+    for (const auto& [key, value] : values) {
+      if (!flags_->OverridesFile(key)) continue;
+      log_.Warn("config file key ignored; overridden by a flag or environment variable")
+          .With("key", key);
+      changed_values.erase(key);
+    }
+    const auto settings = WithFileValues(control_->settings(), changed_values);
+    if (!settings.ok()) return settings.status();
+    std::optional<Seeds> seeds;
+    if (const auto text = changed_values.find("backends"); text != changed_values.end()) {
+      auto parsed_seeds = ParseSeeds(text->second);
+      if (!parsed_seeds.ok()) return parsed_seeds.status();
+      seeds = *std::move(parsed_seeds);
+    }
+    const absl::Status status = control_->ApplySettings(*settings, seeds);
+    if (status.ok()) applied_file_values_ = values;
+    return status;
+  }
+
+  void Reload() {
+    const auto values = flags_->ReadFile();
+    const absl::Status status = values.ok() ? ApplyFileValues(*values) : values.status();
     if (status.ok()) {
       log_.Info("configuration reloaded").With("policy", control_->settings().policy);
     } else {
@@ -252,6 +265,7 @@ class Balancer {
   std::shared_ptr<TlsContext> admin_tls_;
   const Flags* const flags_;
   const std::map<std::string, std::string> startup_file_values_;
+  Flags::Values applied_file_values_ = startup_file_values_;  // As of the last successful reload.
   const SystemClock clock_;
   Logger log_{options_.log, &clock_};
   CertificateMonitor certificate_monitor_{TlsFlagGroups(options_), &clock_, &log_};

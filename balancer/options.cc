@@ -4,6 +4,7 @@
 #include <thread>
 #include <utility>
 
+#include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "balancer/policies/policy.h"
 #include "common/tls/tls_context.h"
@@ -12,6 +13,7 @@ namespace synod::balancer {
 namespace {
 
 constexpr int kMaxThreads = 256;
+constexpr int kMaxEjectionFailures = 1'000'000;
 
 absl::Status WithFlagName(absl::string_view flag, const absl::Status& status) {
   return {status.code(), absl::StrCat("--", flag, ": ", status.message())};
@@ -47,18 +49,73 @@ absl::Status CheckTls(const FlagValues& values) {
   return absl::OkStatus();
 }
 
-}  // namespace
-
-void AddFlags(Flags& flags, FlagValues* values) {
-  flags.Add("listen", &values->listen, "host:port to serve clients on");
-  flags.Add("backends", &values->backends,
-            "Seed addresses for member discovery: host:port,host:port or dns:///name:port");
+void AddRoutingFlags(Flags& flags, FlagValues* values) {
   flags.AddChoice("policy", &values->policy, PolicyNames(), "Load balancing policy");
   flags.Add("weights", &values->weights,
             "Static weights by node name or address (n1=5,n2=3), for the weighted and "
             "least_request policies");
+  flags.Add("hash-metadata-key", &values->hash_metadata_key,
+            "Request metadata whose value selects the backend under the ring_hash policy");
   flags.AddChoice("write-routing", &values->write_routing, {"leader", "policy"},
                   "Whether writes go to the leader or are balanced by --policy");
+  flags.Add("zone", &values->zone, "Zone of this balancer; backends in this zone are preferred");
+  flags.Add("backend-zones", &values->backend_zones,
+            "Zones of the backends by node name or address (n1=a,n2=b)");
+  flags.Add("slow-start", &values->slow_start,
+            "Time over which a read replica's share of the reads grows; 0 disables slow start");
+  flags.Add("ejection-failures", &values->ejection_failures,
+            "Number of consecutive failures after which a backend is ejected; 0 disables ejection");
+  flags.Add("ejection-time", &values->ejection_time,
+            "Duration of a backend's first ejection; repeated ejections last longer");
+  flags.Add("max-ejection-time", &values->max_ejection_time, "Maximum duration of an ejection");
+}
+
+// Sets `control.settings` and `control.ejection`. Requires `control.seeds` to be set.
+absl::Status SetRoutingOptions(const FlagValues& values, ControlOptions& control) {
+  Settings& settings = control.settings;
+  absl::Status status;
+  AssignOrRecordError("weights", ParseWeights(values.weights), settings.weights, status);
+  AssignOrRecordError("write-routing", ParseWriteRouting(values.write_routing),
+                      settings.write_routing, status);
+  AssignOrRecordError("backend-zones", ParseZones(values.backend_zones), settings.backend_zones,
+                      status);
+  if (!status.ok()) return status;
+  if (values.generic && !control.seeds.dns_target) {
+    status = CheckWeightNames(settings.weights, control.seeds.addresses);
+    if (!status.ok()) return WithFlagName("weights", status);
+  }
+  if (values.hash_metadata_key.empty()) {
+    return absl::InvalidArgumentError("--hash-metadata-key must not be empty");
+  }
+  if (values.ejection_failures < 0 || values.ejection_failures > kMaxEjectionFailures) {
+    return absl::InvalidArgumentError(
+        absl::StrCat("--ejection-failures: ", values.ejection_failures,
+                     " is out of range; must be between 0 and ", kMaxEjectionFailures));
+  }
+  if (values.ejection_time <= absl::ZeroDuration() ||
+      values.ejection_time > values.max_ejection_time) {
+    return absl::InvalidArgumentError(
+        absl::StrCat("--ejection-time must be positive and at most --max-ejection-time (",
+                     absl::FormatDuration(values.max_ejection_time), ")"));
+  }
+  settings.policy = values.policy;
+  settings.hash_metadata_key = absl::AsciiStrToLower(values.hash_metadata_key);
+  settings.zone = values.zone;
+  settings.slow_start = values.slow_start;
+  control.ejection = {.consecutive_failures = static_cast<uint32_t>(values.ejection_failures),
+                      .base_time = values.ejection_time,
+                      .max_time = values.max_ejection_time};
+  return CheckSettings(settings);
+}
+
+}  // namespace
+
+void AddFlags(Flags& flags, FlagValues* values) {
+  flags.Add("listen", &values->listen, "host:port to serve clients on");
+  flags.Add(
+      "backends", &values->backends,
+      "Backends, or seed addresses for member discovery: host:port,host:port or dns:///name:port");
+  AddRoutingFlags(flags, values);
   flags.Add("generic", &values->generic,
             "Proxy any gRPC service: disable member discovery and route all calls according to "
             "--policy");
@@ -81,10 +138,11 @@ void AddFlags(Flags& flags, FlagValues* values) {
             "Credentials (NAME:PASSWORD) for member discovery when authentication is enabled. "
             "The user does not need any permissions. "
             "Not required if the nodes accept the certificate in --backend-cert-file");
-  flags.Add("backend-trusted-ca-file", &values->backend_tls.trusted_ca,
-            "PEM file with the CA that signs the nodes' certificates; enables TLS to the nodes");
+  flags.Add(
+      "backend-trusted-ca-file", &values->backend_tls.trusted_ca,
+      "PEM file with the CA that signs the backends' certificates; enables TLS to the backends");
   flags.Add("backend-cert-file", &values->backend_tls.certificate,
-            "PEM file with the client certificate to present to the nodes");
+            "PEM file with the client certificate to present to the backends");
   flags.Add("backend-key-file", &values->backend_tls.key,
             "PEM file with the private key for --backend-cert-file");
   values->tls_policy.AddTo(flags);
@@ -104,22 +162,13 @@ absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values) {
   AssignOrRecordError("admin-grpc-listen", ParseHostPort(values.admin_grpc_listen),
                       options.admin_grpc_listen, status);
   AssignOrRecordError("backends", ParseSeeds(values.backends), options.control.seeds, status);
-  AssignOrRecordError("weights", ParseWeights(values.weights), options.control.settings.weights,
-                      status);
-  AssignOrRecordError("write-routing", ParseWriteRouting(values.write_routing),
-                      options.control.settings.write_routing, status);
   if (!status.ok()) return status;
   status = CheckNoAddressConflicts({{"listen", listen_address},
                                     {"admin-listen", options.admin_listen},
                                     {"admin-grpc-listen", options.admin_grpc_listen}});
   if (!status.ok()) return status;
 
-  options.control.settings.policy = values.policy;
-  if (status = CheckSettings(options.control.settings); !status.ok()) return status;
-  if (values.generic && !options.control.seeds.dns_target) {
-    status = CheckWeightNames(options.control.settings.weights, options.control.seeds.addresses);
-    if (!status.ok()) return WithFlagName("weights", status);
-  }
+  if (status = SetRoutingOptions(values, options.control); !status.ok()) return status;
   if (values.threads < 0 || values.threads > kMaxThreads) {
     return absl::InvalidArgumentError(absl::StrCat(
         "--threads: ", values.threads, " is out of range; must be between 0 and ", kMaxThreads));

@@ -22,8 +22,15 @@ struct FlagValues {
   std::string admin_grpc_listen = "127.0.0.1:2382";
   std::string backends;
   std::string backend_user;  // NAME:PASSWORD, used for member discovery.
-  std::string policy = "round_robin";
+  std::string policy = Settings().policy;
   std::string weights;
+  std::string hash_metadata_key = Settings().hash_metadata_key;
+  std::string zone;
+  std::string backend_zones;
+  absl::Duration slow_start = Settings().slow_start;
+  int64_t ejection_failures = EjectionOptions().consecutive_failures;
+  absl::Duration ejection_time = EjectionOptions().base_time;
+  absl::Duration max_ejection_time = EjectionOptions().max_time;
   std::string write_routing = "leader";
   std::string host_whitelist = "*";
   bool generic = false;  // The backends are arbitrary gRPC servers, not Synod or etcd members.

@@ -61,11 +61,11 @@ std::vector<MetricFamily> CollectMetrics(const View& view, const ProxyCounters& 
                          [](const Backend& b) { return b.applied_slot; });
   add_per_backend_metric(
       "synod_balancer_backend_read_latency_seconds",
-      "Estimated read latency (peak EWMA), or 0 if unknown", kGauge,
+      "Moving average of the read latency, or 0 if unknown", kGauge,
       [now](const Backend& b) { return LatencySeconds(b, MethodClass::kRead, now); });
   add_per_backend_metric(
       "synod_balancer_backend_write_latency_seconds",
-      "Estimated write latency (peak EWMA), or 0 if unknown", kGauge,
+      "Moving average of the write latency, or 0 if unknown", kGauge,
       [now](const Backend& b) { return LatencySeconds(b, MethodClass::kWrite, now); });
   add_metric("synod_balancer_calls_total", "Calls received from clients", kCounter,
              counters.calls.total);

@@ -11,8 +11,6 @@
 namespace synod::balancer {
 namespace {
 
-constexpr absl::Duration kMinReportedLatency = absl::Microseconds(10);
-
 std::optional<double> LatencyUs(const Backend& backend, MethodClass method_class,
                                 absl::Duration now) {
   const auto latency = EstimatedLatency(backend, method_class, now);
@@ -30,6 +28,7 @@ nlohmann::json BackendJson(const View& view, const Backend& backend, absl::Durat
       {"name", backend.name},
       {"address", backend.address},
       {"role", view.generic ? "" : std::string(BackendRoleName(backend.role))},
+      {"zone", backend.zone},
       {"state", std::string(BackendStateName(backend.state))},
       {"reason", backend.reason},
       {"unreachable", backend.is_unreachable},
@@ -50,8 +49,7 @@ nlohmann::json BackendJson(const View& view, const Backend& backend, absl::Durat
 
 std::optional<absl::Duration> EstimatedLatency(const Backend& backend, MethodClass method_class,
                                                absl::Duration now) {
-  const auto estimate = backend.stats->ForClass(method_class).latency.Estimate(now);
-  return estimate && *estimate >= kMinReportedLatency ? estimate : std::nullopt;
+  return backend.stats->ForClass(method_class).latency.Estimate(now);
 }
 
 void FillState(const View& view, absl::Duration now, v1::State* state) {
@@ -69,6 +67,8 @@ void FillState(const View& view, absl::Duration now, v1::State* state) {
     backend_proto->set_address(backend.address);
     const absl::string_view state_name = BackendStateName(backend.state);
     backend_proto->set_state(state_name.data(), state_name.size());
+    if (!view.generic) backend_proto->set_role(std::string(BackendRoleName(backend.role)));
+    backend_proto->set_zone(backend.zone);
     backend_proto->set_reason(backend.reason);
     backend_proto->set_cluster_uuid(backend.cluster_uuid);
     backend_proto->set_leader(&backend == view.ConfirmedLeader());
@@ -94,6 +94,7 @@ std::string StateJson(const View& view, const ProxyCounters& counters, absl::Dur
       {"policy", view.policy},
       {"policies", PolicyNames()},
       {"write_routing", std::string(WriteRoutingName(view.write_routing))},
+      {"zone", view.zone},
       {"generic", view.generic},  // True if the backends are arbitrary gRPC servers.
       {"cluster_id", absl::StrFormat("%016x", view.cluster_id)},
       {"cluster_uuid", view.cluster_uuid},

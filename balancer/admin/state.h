@@ -15,14 +15,13 @@
 
 namespace synod::balancer {
 
-// Returns the backend's estimated latency. Returns nullopt if there are no samples, or if the
-// backend has been idle so long that the estimate has decayed below any realistic value. `now` is
+// Returns the backend's average latency, or nullopt if there are no recent samples. `now` is
 // monotonic time.
 std::optional<absl::Duration> EstimatedLatency(const Backend& backend, MethodClass method_class,
                                                absl::Duration now);
 
-// Fills `state` from `view`, the balancer's view of its backends. Latency estimates decay over
-// time, so they are evaluated at the monotonic time `now`.
+// Fills `state` from `view`, the balancer's view of its backends. Latency estimates expire, so
+// they are evaluated at the monotonic time `now`.
 void FillState(const View& view, absl::Duration now, v1::State* state);
 
 // Returns the JSON object served at /state. It contains the routing settings, the cluster's

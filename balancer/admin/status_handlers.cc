@@ -36,6 +36,7 @@ constexpr absl::string_view kStatusPageHtml = R"html(<!doctype html>
   .unhealthy, .ejected { color: #c8372d; }
   .state::before { content: "\25CF\00A0"; }
   #error { color: #c8372d; min-height: 1.4em; }
+  .generic .cluster-only { display: none; }
   footer { color: var(--soft); font-size: .85rem; margin-top: 1.2rem; }
 </style>
 </head>
@@ -44,12 +45,13 @@ constexpr absl::string_view kStatusPageHtml = R"html(<!doctype html>
 <div id="facts"></div>
 <div class="scroll"><table>
 <thead><tr><th>backend<th>state<th class="n">calls/s<th class="n">in flight<th class="n">calls
-<th class="n">failures<th class="n">read<th class="n">write<th class="n">weight
-<th class="n">applied slot<th class="n">last quorum contact</tr></thead>
+<th class="n">failures<th class="n">weight<th class="n" id="latency">read
+<th class="n cluster-only">write<th class="n cluster-only">applied slot
+<th class="n cluster-only">last quorum contact</tr></thead>
 <tbody id="backends"></tbody>
 </table></div>
 <p id="error"></p>
-<footer>The read and write columns show the latency estimates used by the "performance" policy. They decay while a backend is
+<footer>Latencies are the moving averages used by the "performance" policy. They expire while a backend is
 idle. Weights are used only by the weighted and least_request policies.
 See also: <a href="/state">/state</a> <a href="/metrics">/metrics</a> <a href="/readyz">/readyz</a></footer>
 <noscript>This page requires JavaScript. The same data is available at <a href="/state">/state</a>.</noscript>
@@ -67,8 +69,8 @@ function element(tag, text, className) {
   return node;
 }
 
-function fact(label, value) {
-  const node = document.createElement("div");
+function fact(label, value, className) {
+  const node = element("div", "", className);
   node.append(element("span", label), value);
   return node;
 }
@@ -82,6 +84,7 @@ function backendRow(backend, previousTotal, seconds) {
   const name = element("td", "");
   name.append(element("strong", backend.name), backend.leader ? " leader" : "");
   if (backend.role && backend.role !== "voter") name.append(" " + backend.role);
+  if (backend.zone) name.append(" zone " + backend.zone);
   if (backend.name !== backend.address) name.append(element("div", backend.address, "reason"));
   const state = element("td", "");
   const color = backend.unreachable ? "unhealthy" : backend.state;
@@ -89,11 +92,14 @@ function backendRow(backend, previousTotal, seconds) {
   if (backend.reason) state.append(element("div", backend.reason, "reason"));
   node.append(name, state);
   for (const text of [formatRate(backend.calls_total, previousTotal, seconds), formatCount(backend.calls_in_flight),
-      formatCount(backend.calls_total), formatCount(backend.failures_total), formatMicros(backend.read_latency_us),
-      formatMicros(backend.write_latency_us), backend.weight === null ? "–" : formatCount(backend.weight),
+      formatCount(backend.calls_total), formatCount(backend.failures_total),
+      backend.weight === null ? "–" : formatCount(backend.weight), formatMicros(backend.read_latency_us)]) {
+    node.append(element("td", text, "n"));
+  }
+  for (const text of [formatMicros(backend.write_latency_us),
       backend.applied_slot ? formatCount(backend.applied_slot) : "–",
       backend.applied_slot ? formatMillis(backend.quorum_contact_age_ms) + " ago" : "–"]) {
-    node.append(element("td", text, "n"));
+    node.append(element("td", text, "n cluster-only"));
   }
   return node;
 }
@@ -102,14 +108,16 @@ function render(state, timeMs) {
   const seconds = previous ? (timeMs - previous.timeMs) / 1000 : 1;
   const previousTotals = {};
   for (const backend of previous ? previous.state.backends : []) previousTotals[backend.address] = backend.calls_total;
+  document.body.className = state.generic ? "generic" : "";
+  byId("latency").textContent = state.generic ? "latency" : "read";
   byId("facts").replaceChildren(
     fact("policy", state.policy),
     fact("backends ready", state.backends.filter(backend => backend.state === "ready").length
       + " of " + state.backends.length),
-    fact("writes go to", state.generic ? "any backend" : state.write_routing === "leader"
-      ? "the leader, " + (state.leader || "unknown") : "any backend"),
-    fact("cluster", state.generic ? "none (generic mode)"
-      : (state.cluster_uuid || "none selected") + ", ballot round " + state.leader_ballot_round),
+    fact("writes go to", state.write_routing === "leader"
+      ? "the leader, " + (state.leader || "unknown") : "any backend", "cluster-only"),
+    fact("cluster", (state.cluster_uuid || "none selected") + ", ballot round " + state.leader_ballot_round,
+      "cluster-only"),
     fact("calls/s", formatRate(state.proxy.calls_total, previous ? previous.state.proxy.calls_total : undefined, seconds)),
     fact("calls in flight", formatCount(state.proxy.streams_open)),
     fact("client connections", formatCount(state.proxy.client_connections)),
@@ -137,7 +145,8 @@ refresh();
 )html";
 
 bool CanServe(const Backend& backend) {
-  return backend.state == BackendState::kReady || backend.is_last_resort;
+  return backend.state == BackendState::kReady ||
+         (backend.is_last_resort && backend.role == BackendRole::kVoter);
 }
 
 HttpResponse ReadinessResponse(const View& view, bool draining) {
@@ -161,7 +170,7 @@ HttpResponse ReadinessResponse(const View& view, bool draining) {
 HttpResponse ClusterHealthResponse(const View& view, const HttpQuery& query) {
   return MakeHealthResponse(query, view.alarms, [&](bool serializable) -> std::string {
     if (std::none_of(view.backends.begin(), view.backends.end(), CanServe)) {
-      return "NO NODE AVAILABLE";
+      return view.generic ? "NO BACKEND AVAILABLE" : "NO NODE AVAILABLE";
     }
     return serializable || view.generic || view.ConfirmedLeader() != nullptr ? "" : "NO LEADER";
   });
@@ -190,7 +199,11 @@ std::map<std::string, HttpHandler> MakeStatusHandlers(StateSource source,
   handlers["/health"] = [source](const HttpQuery& query) {
     return ClusterHealthResponse(*source.view(), query);
   };
-  handlers["/version"] = [](const HttpQuery&) { return MakeVersionResponse(); };
+  handlers["/version"] = [source](const HttpQuery&) {
+    if (!source.view()->generic) return MakeVersionResponse();
+    return HttpResponse{.content_type = "application/json",
+                        .body = "{\"version\":\"" SYNOD_VERSION "\"}"};
+  };
   handlers["/readyz"] = [source, draining = std::move(is_draining)](const HttpQuery&) {
     return ReadinessResponse(*source.view(), draining());
   };

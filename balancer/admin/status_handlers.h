@@ -26,6 +26,7 @@ struct StateSource {  // Provides the data that the endpoints report.
 //   /readyz            200 if `is_draining` returns false and at least one backend is available.
 //                      Otherwise 503 with the reason. A quorum is not required.
 //   /health, /version  Same format as on a node. /health reports the health of the cluster.
+//                      In generic mode, /version reports the balancer's own version.
 //
 // `clock` and the objects referenced by `source` must outlive the handlers.
 std::map<std::string, HttpHandler> MakeStatusHandlers(StateSource source,

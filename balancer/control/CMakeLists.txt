@@ -7,7 +7,9 @@ synod_library(control_core
     core/cluster_map.cc
     core/ejection.cc
     core/load_weights.cc
+    core/replica_tracker.cc
     core/settings.cc
+    core/silence_detector.cc
     core/view_builder.cc
     core/view_updater.cc
   DEPS synod::policies synod::url)
@@ -29,3 +31,4 @@ synod_library(control
     gRPC::grpcpp_channelz
     nlohmann_json::nlohmann_json
     Threads::Threads)
+target_compile_definitions(synod_control PRIVATE SYNOD_VERSION="${PROJECT_VERSION}")

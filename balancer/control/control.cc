@@ -23,7 +23,10 @@ namespace {
 class LoopControl final : public Control {
  public:
   LoopControl(ControlOptions options, Logger* log, const Clock* clock)
-      : options_(std::move(options)), log_(log), clock_(clock), updater_(options_.generic) {
+      : options_(std::move(options)),
+        log_(log),
+        clock_(clock),
+        updater_(options_.generic, options_.ejection) {
     desired_.settings = options_.settings;
     desired_.seeds = options_.seeds.addresses;
     Step();
@@ -51,8 +54,12 @@ class LoopControl final : public Control {
     return desired_.settings;
   }
 
-  absl::Status ApplySettings(const Settings& settings) override {
-    return ModifySettings([&settings](Settings& current) { current = settings; });
+  absl::Status ApplySettings(const Settings& settings, const std::optional<Seeds>& seeds) override {
+    if (seeds && (seeds->dns_target || options_.seeds.dns_target)) {
+      return absl::InvalidArgumentError(
+          "changing --backends to or from a dns:/// name requires a restart");
+    }
+    return ModifySettings([&settings](Settings& current) { current = settings; }, seeds);
   }
   absl::Status SetPolicy(absl::string_view name) override {
     return ModifySettings([name](Settings& current) { current.policy = std::string(name); });
@@ -132,7 +139,7 @@ class LoopControl final : public Control {
   }
 
   template <class F>
-  absl::Status ModifySettings(F change) {
+  absl::Status ModifySettings(F change, const std::optional<Seeds>& seeds = std::nullopt) {
     absl::Status status;
     const uint64_t generation = ApplyChangeAndWake([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
       Settings new_settings = desired_.settings;
@@ -142,8 +149,13 @@ class LoopControl final : public Control {
       // not block other changes.
       WeightMap added_weights = new_settings.weights;
       for (const auto& [name, weight] : desired_.settings.weights) added_weights.erase(name);
+      if (seeds) {
+        for (const std::string& address : seeds->addresses) added_weights.erase(address);
+      }
       if (status.ok()) status = CheckWeightNames(added_weights, ValidWeightNames(*latest_view_));
-      if (status.ok()) desired_.settings = std::move(new_settings);
+      if (!status.ok()) return;
+      desired_.settings = std::move(new_settings);
+      if (seeds) desired_.seeds = seeds->addresses;
     });
     if (status.ok()) AwaitGeneration(generation);
     return status;
@@ -220,8 +232,6 @@ class LoopControl final : public Control {
     ResolveSeeds(now);
     error_log_.LogNewErrors(observed, *log_);
     std::shared_ptr<const View> view = updater_.Update(desired, observed, now);
-    SyncMonitors(AddressesToMonitor(updater_.cluster(), observed, desired.seeds));
-
     const bool routing_changed =
         published_view_ == nullptr || published_view_->version != view->version;
     if (routing_changed) LogTransitions(published_view_.get(), *view, *log_);
@@ -230,6 +240,8 @@ class LoopControl final : public Control {
       initial_view_published_ = true;
     }
     if (routing_changed) published_view_ = view;
+    // Stopping or reconnecting a monitor blocks, so it must not precede the publication.
+    SyncMonitors(AddressesToMonitor(updater_.cluster(), observed, desired.seeds));
     const absl::MutexLock lock(&mutex_);
     latest_view_ = std::move(view);
     processed_generation_ = generation;

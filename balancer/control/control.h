@@ -11,6 +11,7 @@
 
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -18,6 +19,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "balancer/control/backend_monitor.h"
+#include "balancer/control/core/ejection.h"
 #include "balancer/control/core/settings.h"
 #include "balancer/view/view.h"
 #include "common/base/clock.h"
@@ -40,6 +42,7 @@ struct ControlOptions {
   // Credentials from --backend-user. Empty if the balancer does not authenticate.
   std::string backend_user = {};
   std::string backend_password = {};
+  EjectionOptions ejection = {};
   BackendMonitorOptions monitor;
   std::shared_ptr<grpc::ChannelCredentials> backend_credentials = {};  // Null disables TLS.
   absl::Duration tick_interval = absl::Milliseconds(50);
@@ -71,7 +74,11 @@ class Control {
   // These methods return after the change has been published. They return InvalidArgument and
   // change nothing if the policy is unknown or a new weight refers to an unknown member. The error
   // lists the valid values.
-  virtual absl::Status ApplySettings(const Settings& settings) = 0;
+  //
+  // If `seeds` is set, ApplySettings() also replaces the seed addresses. It returns InvalidArgument
+  // if the old or the new seeds are a DNS name, because TLS connections are tied to that name.
+  virtual absl::Status ApplySettings(const Settings& settings,
+                                     const std::optional<Seeds>& seeds) = 0;
   virtual absl::Status SetPolicy(absl::string_view name) = 0;
   virtual absl::Status SetWeights(const WeightMap& weights) = 0;
 

@@ -2,9 +2,23 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "balancer/policies/policies.h"
+
+// The name and the factory function of each policy. The function is defined in the policy's own
+// source file.
+#define SYNOD_FOR_EACH_POLICY(X)             \
+  X("round_robin", MakeRoundRobinPolicy)     \
+  X("random", MakeRandomPolicy)              \
+  X("weighted", MakeWeightedPolicy)          \
+  X("performance", MakePerformancePolicy)    \
+  X("least_request", MakeLeastRequestPolicy) \
+  X("ring_hash", MakeRingHashPolicy)
 
 namespace synod::balancer {
+
+#define SYNOD_DECLARE_FACTORY(name, make) std::unique_ptr<Policy> make();
+SYNOD_FOR_EACH_POLICY(SYNOD_DECLARE_FACTORY)
+#undef SYNOD_DECLARE_FACTORY
+
 namespace {
 
 struct PolicyFactory {
@@ -12,11 +26,9 @@ struct PolicyFactory {
   std::unique_ptr<Policy> (*make)();
 };
 
-constexpr PolicyFactory kPolicies[] = {
-    {"round_robin", MakeRoundRobinPolicy},     {"random", MakeRandomPolicy},
-    {"weighted", MakeWeightedPolicy},          {"performance", MakePerformancePolicy},
-    {"least_request", MakeLeastRequestPolicy},
-};
+#define SYNOD_LIST_FACTORY(name, make) {name, make},
+constexpr PolicyFactory kPolicies[] = {SYNOD_FOR_EACH_POLICY(SYNOD_LIST_FACTORY)};
+#undef SYNOD_LIST_FACTORY
 
 }  // namespace
 

@@ -1,6 +1,7 @@
 // Interface of a load balancing policy, which picks one backend from a list of candidates. The
-// Router decides which backends are eligible, based on health, draining, leadership and voting
-// status.
+// Router decides which backends are eligible, based on health, draining, leadership, voting
+// status and zones. To add a policy, put its source file in this directory and add one line to the
+// list in policy.cc.
 //
 // Each worker thread has its own Policy object, which is replaced only when the configured policy
 // changes. A policy's state, such as the round-robin order, refers to backends by address. The
@@ -29,6 +30,7 @@ struct PickContext {
   MethodClass method_class = MethodClass::kRead;
   absl::Duration now;  // Monotonic time.
   Random* random = nullptr;
+  absl::string_view hash_key = {};  // Empty if the call has no key. See Policy::UsesHashKey().
 };
 
 class Policy {
@@ -37,14 +39,17 @@ class Policy {
 
   // Returns an index into `candidates`, which must be non-empty and belong to a single View.
   virtual size_t Pick(absl::Span<const Backend* const> candidates, const PickContext& context) = 0;
+
+  // Returns true if the policy reads PickContext::hash_key. Otherwise, the proxy does not look up
+  // the key.
+  virtual bool UsesHashKey() const { return false; }
 };
 
 // Creates the named policy. If `name` is unknown, returns an InvalidArgument error that lists the
 // valid names.
 absl::StatusOr<std::unique_ptr<Policy>> MakePolicy(absl::string_view name);
 
-// Returns the policy names in the order used by the documentation: round_robin, random, weighted,
-// performance and least_request.
+// Returns the policy names in the order used by the documentation.
 std::vector<std::string> PolicyNames();
 
 }  // namespace synod::balancer

@@ -1,4 +1,5 @@
-#include "balancer/policies/policies.h"
+// The `random` policy picks a candidate uniformly at random.
+#include "balancer/policies/policy.h"
 
 namespace synod::balancer {
 namespace {

@@ -1,8 +1,11 @@
+// The `round_robin` policy picks the least recently used candidate. This keeps the rotation intact
+// when a backend is added or removed, which a simple list index would not. Each worker thread
+// starts with a random order, so that the workers do not all begin with the same backend.
 #include <array>
 #include <limits>
 
 #include "balancer/policies/by_address.h"
-#include "balancer/policies/policies.h"
+#include "balancer/policies/policy.h"
 
 namespace synod::balancer {
 namespace {

@@ -11,6 +11,9 @@
 namespace synod::balancer {
 namespace {
 
+// Fraction of its full share that a read replica receives at the beginning of slow start.
+constexpr double kMinSlowStartFraction = 0.1;
+
 bool WasTried(const Attempt& attempt, const Backend& backend) {
   const auto& tried = attempt.tried_addresses;
   return std::find(tried.begin(), tried.end(), backend.address) != tried.end();
@@ -31,6 +34,13 @@ absl::string_view SuggestFix(const View& view, MethodClass method_class) {
   const auto any_backend = [&view](auto matches) {
     return std::any_of(view.backends.begin(), view.backends.end(), matches);
   };
+  const bool has_drained_backends =
+      any_backend([](const auto& b) { return b.state == BackendState::kDraining; });
+  if (view.generic) {
+    return has_drained_backends
+               ? "undrain a backend: synodctl lb undrain ADDRESS"
+               : "check that the backends are running and reachable from the balancer";
+  }
   const bool has_down_nodes =
       !view.members_without_address.empty() ||
       any_backend([](const auto& b) { return b.state == BackendState::kConnecting; });
@@ -41,7 +51,7 @@ absl::string_view SuggestFix(const View& view, MethodClass method_class) {
                  "recover"
                : "the nodes are reachable but not accepting writes; run synodctl doctor";
   }
-  if (any_backend([](const auto& b) { return b.state == BackendState::kDraining; })) {
+  if (has_drained_backends) {
     return has_down_nodes
                ? "start the nodes that are down, or undrain a node: synodctl lb undrain NAME"
                : "undrain a node: synodctl lb undrain NAME";
@@ -62,6 +72,13 @@ std::string NoBackendError(const View& view, const Attempt& attempt, MethodClass
 // Snapshots are expensive and any member can serve them, so keep them off the leader.
 bool ShouldAvoidLeader(absl::string_view path) {
   return etcd::FindMethod(path) == &etcd::GetMethodInfo(etcd::Method::kSnapshot);
+}
+
+// Lock and Campaign are streams, but they write keys.
+bool AllowsReadReplicas(absl::string_view path, MethodClass method_class) {
+  if (method_class != MethodClass::kStream) return method_class == MethodClass::kRead;
+  const etcd::Method method = etcd::FindMethod(path)->method;
+  return method != etcd::Method::kLock && method != etcd::Method::kCampaign;
 }
 
 }  // namespace
@@ -97,21 +114,27 @@ Route Router::Pick(const Attempt& attempt, absl::Duration now) {
   if (candidates_.empty()) {
     route.error = NoBackendError(*view_, attempt, route.method_class);
   } else {
-    route.backend = Choose({route.method_class, now, &random_});
+    route.backend = Choose({route.method_class, now, &random_, attempt.hash_key});
   }
   return route;
 }
 
-// Fills candidates_ with the voters not yet tried by this call, from the first non-empty group:
+// Fills candidates_ with the backends not yet tried by this call, from the first non-empty group:
 // 1. Ready backends, plus ejected backends if fewer than MinActiveBackends() are ready.
 // 2. Ejected backends.
 // 3. Last-resort backends (see Backend::is_last_resort), unless the call is a write.
+// A read replica can only be in the first group, and only if it is ready.
 void Router::FindCandidates(const Attempt& attempt, MethodClass method_class) {
   const bool include_ejected = view_->ReadyVoterCount() < MinActiveBackends(*view_);
+  const bool include_replicas = AllowsReadReplicas(attempt.path, method_class);
+  const auto has_eligible_role = [include_replicas](const Backend& backend) {
+    return backend.role == BackendRole::kVoter ||
+           (include_replicas && backend.role == BackendRole::kNonVoting &&
+            backend.state == BackendState::kReady);
+  };
   const auto collect = [&](auto is_eligible) {
     for (const Backend& backend : view_->backends) {
-      if (backend.role == BackendRole::kVoter && is_eligible(backend) &&
-          !WasTried(attempt, backend)) {
+      if (has_eligible_role(backend) && is_eligible(backend) && !WasTried(attempt, backend)) {
         candidates_.push_back(&backend);
       }
     }
@@ -140,10 +163,37 @@ const Backend* Router::Choose(const PickContext& context) {
   }
   // Send member-local calls, such as Defragment, to the first candidate, so that they consistently
   // reach the same member even if the leader is unavailable.
-  if (candidates_.size() == 1 || context.method_class == MethodClass::kMemberLocal) {
-    return candidates_.front();
+  if (context.method_class == MethodClass::kMemberLocal) return candidates_.front();
+  while (candidates_.size() > 1) {
+    const absl::Span<const Backend* const> preferred = PreferLocalZone();
+    const Backend* const backend = preferred[policy_->Pick(preferred, context)];
+    if (PassesSlowStart(*backend, context)) return backend;
+    std::erase(candidates_, backend);
   }
-  return candidates_[policy_->Pick(candidates_, context)];
+  return candidates_.front();
+}
+
+// Returns the usable candidates in the balancer's zone, or all candidates if there are none.
+absl::Span<const Backend* const> Router::PreferLocalZone() {
+  if (view_->zone.empty()) return candidates_;
+  local_candidates_.clear();
+  for (const Backend* backend : candidates_) {
+    if (backend->zone == view_->zone && backend->state == BackendState::kReady &&
+        backend->weight != 0u) {
+      local_candidates_.push_back(backend);
+    }
+  }
+  return local_candidates_.empty() ? candidates_ : local_candidates_;
+}
+
+// Decides whether to accept the policy's pick. Rejecting some picks at random scales the backend's
+// share under every policy.
+bool Router::PassesSlowStart(const Backend& backend, const PickContext& context) {
+  if (!backend.caught_up_time || context.method_class == MethodClass::kStream) return true;
+  const absl::Duration age = std::max(context.now - *backend.caught_up_time, absl::ZeroDuration());
+  return age >= view_->slow_start ||
+         random_.Chance(
+             std::max(kMinSlowStartFraction, absl::FDivDuration(age, view_->slow_start)));
 }
 
 }  // namespace synod::balancer

@@ -24,6 +24,8 @@ MethodClass ClassifyMethod(absl::string_view path);
 struct Attempt {
   absl::string_view path;                         // /package.Service/Method
   std::vector<std::string> tried_addresses = {};  // Backends used by earlier attempts of the call.
+  // Value of the request metadata named by View::hash_metadata_key, or empty.
+  absl::string_view hash_key = {};
 };
 
 struct Route {
@@ -46,13 +48,18 @@ class Router {
   // The candidates are the ready voters that have not yet been tried for this call. If fewer than
   // MinActiveBackends() voters are ready, ejected backends become candidates too. If there are
   // still no candidates, any call except a write may go to a backend that has lost contact with the
-  // quorum, so that serializable reads keep working.
+  // quorum, so that serializable reads keep working. Ready read replicas (non-voting members) are
+  // also candidates for reads and for streams that do not write keys.
   //
   // If the leader is a candidate, it receives writes (unless --write-routing=policy is set) and
   // member-specific calls (MethodClass::kMemberLocal). If the leader is not a candidate,
   // member-specific calls go to the candidate with the lowest address. Snapshot calls avoid the
   // leader unless there is no other candidate. The policy decides all other cases. In generic mode
   // (see View::generic), every call is treated as kRead.
+  //
+  // If some candidates are ready and in the balancer's zone, the policy chooses only among those. A
+  // read replica receives a reduced share of the reads during View::slow_start. Streams are exempt
+  // from slow start.
   Route Pick(const Attempt& attempt, absl::Duration now);
 
   const View& view() const { return *view_; }
@@ -60,12 +67,15 @@ class Router {
  private:
   void FindCandidates(const Attempt& attempt, MethodClass method_class);
   const Backend* Choose(const PickContext& context);
+  absl::Span<const Backend* const> PreferLocalZone();
+  bool PassesSlowStart(const Backend& backend, const PickContext& context);
 
   std::shared_ptr<const View> view_;
   std::string policy_name_;
   std::unique_ptr<Policy> policy_;
   Random random_;
-  std::vector<const Backend*> candidates_;  // Reused between picks.
+  std::vector<const Backend*> candidates_;        // Reused between picks.
+  std::vector<const Backend*> local_candidates_;  // Reused between picks.
 };
 
 }  // namespace synod::balancer

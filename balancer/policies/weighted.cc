@@ -1,9 +1,15 @@
+// The `weighted` policy is smooth weighted round robin, as in nginx's
+// ngx_http_upstream_round_robin. Weights a=5, b=1, c=1 yield the sequence "aabacaa", and any seven
+// consecutive picks match the weights exactly. A candidate whose weight is unknown gets the mean of
+// the known weights. A candidate with weight 0 receives no calls unless all weights are 0. Unlike
+// nginx, this policy does not lower a backend's weight after failures, because outlier detection
+// already ejects failing backends.
 #include <algorithm>
 #include <array>
 #include <utility>
 
 #include "balancer/policies/by_address.h"
-#include "balancer/policies/policies.h"
+#include "balancer/policies/policy.h"
 #include "balancer/policies/weights.h"
 
 namespace synod::balancer {

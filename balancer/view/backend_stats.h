@@ -2,8 +2,8 @@
 // View (view.h) that contains the backend, so they are kept when the View is replaced.
 //
 // The data plane updates them only through ActiveCall objects, one for each attempt. Counters that
-// change on every call are sharded by worker. The other fields are written only on failures and
-// latency peaks, or at most once per millisecond.
+// change on every call are sharded by worker. The other fields are written only on failures, or
+// at most once per millisecond.
 //
 // Thread-safe. All fields are relaxed atomics, so readers may see slightly inconsistent values.
 #ifndef SYNOD_BALANCER_VIEW_BACKEND_STATS_H_
@@ -15,7 +15,7 @@
 #include <memory>
 
 #include "absl/time/time.h"
-#include "balancer/view/peak_ewma.h"
+#include "balancer/view/latency_average.h"
 #include "balancer/view/sharded_counter.h"
 #include "common/etcd/methods.h"
 
@@ -29,7 +29,7 @@ inline constexpr int kMethodClassCount = 4;
 
 struct MethodClassStats {
   ShardedCounter in_flight;
-  PeakEwma latency;  // Time from the end of the request to the response headers.
+  LatencyAverage latency;  // Time from the end of the request to the response headers.
 
   // In-flight calls that have not received response headers. The high 16 bits hold their count, and
   // the low 48 bits hold the sum of their start times in milliseconds. Sharing one word lets both

@@ -19,10 +19,10 @@ namespace synod::balancer {
 
 enum class BackendState : uint8_t { kReady, kConnecting, kUnhealthy, kDraining, kEjected };
 
-// Only voters receive calls and count toward quorums.
+// Only voters count toward quorums and receive writes.
 enum class BackendRole : uint8_t {
   kVoter,
-  kNonVoting,  // A member that is catching up and cannot vote yet.
+  kNonVoting,  // A read replica. It is ready only if it has caught up with the voters.
   kNonMember,  // A configured address that is not known to be a member of this cluster.
 };
 
@@ -42,6 +42,9 @@ struct Backend {
   // True if the state is kConnecting because the backend cannot be reached. Not used for routing.
   bool is_unreachable = false;
   std::optional<uint32_t> weight;  // Static or load-based weight, or nullopt if unknown.
+  std::string zone = {};           // From --backend-zones. Empty if unknown.
+  // Monotonic time at which a read replica caught up. See View::slow_start.
+  std::optional<absl::Duration> caught_up_time = {};
   uint64_t applied_slot = 0;
   absl::Duration quorum_contact_age;    // Time since the node was last in contact with a quorum.
   std::shared_ptr<BackendStats> stats;  // Never null.
@@ -69,7 +72,13 @@ struct View {
   // Active alarms, such as "NOSPACE", as reported by the most up-to-date node.
   std::vector<std::string> alarms;
   std::string policy;  // One of PolicyNames().
+  // The request metadata whose value is passed as Attempt::hash_key. Empty unless the policy uses a
+  // key.
+  std::string hash_metadata_key = {};
   WriteRouting write_routing = WriteRouting::kLeader;
+  std::string zone = {};  // The balancer's own zone. Empty if no zone is preferred.
+  // A read replica's share of the reads grows linearly for this long after it has caught up.
+  absl::Duration slow_start = absl::ZeroDuration();
   bool generic = false;  // Generic mode: the backends are arbitrary gRPC servers with no leader.
 
   // Returns the leader, or null if no node confirms it.

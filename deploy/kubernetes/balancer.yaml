@@ -61,7 +61,7 @@ spec:
           args:
             - --listen=0.0.0.0:2379
             - --backends=dns:///synod-node.$(POD_NAMESPACE).svc:2379
-            - --policy=round_robin
+            - --policy=performance
             - --admin-listen=0.0.0.0:2381
             # Listen only on loopback, so that changing the policy requires kubectl exec or kubectl
             # port-forward.

@@ -89,7 +89,7 @@ start_node() {
 
 start_balancer() {
   # The policy is set in a file so that it can be edited and reloaded with SIGHUP.
-  [ -e "$state/balancer.json" ] || echo '{ "policy": "round_robin" }' > "$state/balancer.json"
+  [ -e "$state/balancer.json" ] || echo '{ "policy": "performance" }' > "$state/balancer.json"
   start balancer "$bin/synod-balancer" "--listen=$balancer_address" "--backends=$backends" \
     "--admin-listen=$admin" "--admin-grpc-listen=$admin_grpc" \
     "--config-file=$state/balancer.json" "${balancer_tls[@]}"
@@ -166,7 +166,7 @@ print_summary() {
   etcdctl put greeting hello && etcdctl get greeting
   ETCDCTL_ENDPOINTS=$scheme://$(client_address 1) etcdctl endpoint status -w table
   ${bin#"$PWD"/}/synodctl${ca_flag:-} --endpoints=$backends paxos status
-  ${bin#"$PWD"/}/synodctl${ca_flag:-} --admin=$admin_grpc lb policy performance
+  ${bin#"$PWD"/}/synodctl${ca_flag:-} --admin=$admin_grpc lb policy least_request
   kill -9 \$(cat ${state#"$PWD"/}/${leader:-n1}.pid); etcdctl put greeting again; deploy/local/up.sh
   deploy/local/down.sh            (--wipe removes the data too)
 TRY

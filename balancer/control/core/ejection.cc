@@ -16,21 +16,23 @@ void OutlierDetector::UpdateEjections(const std::vector<Candidate>& candidates,
     Record& record = records_[candidate.address];
     ExpireEjectionOrDecayMultiplier(record, *candidate.stats, now);
     if (record.ejected) continue;
-    ++active_count;
+    if (candidate.is_voter) ++active_count;
     const uint32_t failures = candidate.stats->consecutive_failures.load(std::memory_order_relaxed);
-    if (failures >= kConsecutiveFailureThreshold)
+    if (options_.consecutive_failures != 0 && failures >= options_.consecutive_failures)
       failing_backends.emplace_back(failures, &candidate);
   }
   std::stable_sort(failing_backends.begin(), failing_backends.end(),
                    [](const auto& a, const auto& b) { return a.first > b.first; });
   for (const auto& [failures, candidate] : failing_backends) {
-    if (active_count <= min_active_backends) return;
-    --active_count;
+    if (candidate->is_voter) {
+      if (active_count <= min_active_backends) continue;
+      --active_count;
+    }
     Record& record = records_[candidate->address];
     ++record.multiplier;  // Repeated ejections last longer.
     record.ejected = true;
     record.ejection_end_time =
-        now + std::min(record.multiplier * kBaseEjectionTime, kMaxEjectionTime);
+        now + std::min(record.multiplier * options_.base_time, options_.max_time);
   }
 }
 

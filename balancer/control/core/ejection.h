@@ -26,12 +26,15 @@
 
 namespace synod::balancer {
 
+struct EjectionOptions {
+  uint32_t consecutive_failures = 5;  // Failures that cause an ejection. 0 disables ejection.
+  // The nth ejection in quick succession lasts n * base_time, up to max_time.
+  absl::Duration base_time = absl::Seconds(5);
+  absl::Duration max_time = absl::Minutes(5);
+};
+
 class OutlierDetector {
  public:
-  static constexpr uint32_t kConsecutiveFailureThreshold = 5;
-  // An ejection lasts kBaseEjectionTime * Record::multiplier, up to kMaxEjectionTime.
-  static constexpr absl::Duration kBaseEjectionTime = absl::Seconds(5);
-  static constexpr absl::Duration kMaxEjectionTime = absl::Minutes(5);
   // Record::multiplier decreases by one after each kDecayInterval without an ejection.
   static constexpr absl::Duration kDecayInterval = absl::Seconds(10);
 
@@ -39,11 +42,15 @@ class OutlierDetector {
   struct Candidate {
     std::string address;
     std::shared_ptr<BackendStats> stats;
+    bool is_voter = true;
   };
+
+  explicit OutlierDetector(EjectionOptions options = {}) : options_(options) {}
 
   // Returns ejected backends to service once their ejection time has elapsed. Then ejects failing
   // backends, starting with the one with the most failures, as long as at least
-  // `min_active_backends` remain in service. Forgets any backend that is not in `candidates`.
+  // `min_active_backends` voters remain in service. Forgets any backend that is not in
+  // `candidates`.
   void UpdateEjections(const std::vector<Candidate>& candidates, size_t min_active_backends,
                        absl::Duration now);
 
@@ -59,6 +66,7 @@ class OutlierDetector {
 
   void ExpireEjectionOrDecayMultiplier(Record& record, BackendStats& stats, absl::Duration now);
 
+  EjectionOptions options_;
   std::map<std::string, Record> records_;
 };
 

@@ -3,6 +3,9 @@
 #include <algorithm>
 #include <cmath>
 #include <utility>
+#include <vector>
+
+#include "balancer/policies/slow_threshold.h"
 
 namespace synod::balancer {
 namespace {
@@ -20,9 +23,28 @@ double WeightFromLoad(const NodeView& view) {
   return std::isfinite(weight) ? weight : 0;
 }
 
+std::set<std::string> FindSlowAddresses(const StatsByAddress& stats, absl::Duration now) {
+  std::map<std::string, absl::Duration> latency_by_address;
+  std::vector<absl::Duration> latencies;
+  for (const auto& [address, backend_stats] : stats) {
+    const auto latency = backend_stats->ForClass(MethodClass::kRead).latency.Estimate(now);
+    if (!latency) continue;
+    latency_by_address[address] = *latency;
+    latencies.push_back(*latency);
+  }
+  if (latencies.empty()) return {};
+  const absl::Duration threshold = SlowThreshold(absl::MakeSpan(latencies));
+  std::set<std::string> slow_addresses;
+  for (const auto& [address, latency] : latency_by_address) {
+    if (latency > threshold) slow_addresses.insert(address);
+  }
+  return slow_addresses;
+}
+
 }  // namespace
 
-void LoadWeights::Update(const ObservedBackends& observed, absl::Duration now) {
+void LoadWeights::Update(const ObservedBackends& observed, const StatsByAddress& stats,
+                         absl::Duration now) {
   if (now - last_update_time_ < kUpdatePeriod) return;
   last_update_time_ = now;
   std::erase_if(reports_, [&](const auto& report) { return observed.count(report.first) == 0; });
@@ -37,6 +59,7 @@ void LoadWeights::Update(const ObservedBackends& observed, absl::Duration now) {
     report.last_report_time = backend.view_receive_time;
     report.weight = WeightFromLoad(*backend.view);
   }
+  slow_addresses_ = FindSlowAddresses(stats, now);
   MaybePublishWeights(now);
 }
 
@@ -68,7 +91,9 @@ std::map<std::string, uint32_t> LoadWeights::ComputeScaledWeights(absl::Duration
   if (usable_count < 2) return weights;
   for (const auto& [address, report] : reports_) {
     if (!is_usable(report)) continue;
-    const double scaled_weight = report.weight / (sum / usable_count) * kMeanScaledWeight;
+    const double scaled_weight = slow_addresses_.contains(address)
+                                     ? kMinScaledWeight
+                                     : report.weight / (sum / usable_count) * kMeanScaledWeight;
     weights[address] = static_cast<uint32_t>(
         std::lround(std::clamp(scaled_weight, kMinScaledWeight, kMaxScaledWeight)));
   }

@@ -7,6 +7,10 @@
 // 180 s after the node's last report. If fewer than two weights are known, none are published and
 // the policy falls back to round robin.
 //
+// The formula alone would favor a node that stalls, because such a node processes its backlog in
+// large batches and so uses little CPU time per request. A node whose reads are slow therefore gets
+// the minimum weight. The few calls that it still receives show when it has recovered.
+//
 // Weights are scaled to a mean of 1000 and clamped to the range [10, 10000]. The published weights
 // are updated only if at least one of them changes by more than 5%. Smaller changes are noise and
 // do not justify rebuilding the balancer's View of its backends.
@@ -17,12 +21,17 @@
 
 #include <cstdint>
 #include <map>
+#include <memory>
+#include <set>
 #include <string>
 
 #include "absl/time/time.h"
 #include "balancer/control/core/observed.h"
+#include "balancer/view/backend_stats.h"
 
 namespace synod::balancer {
+
+using StatsByAddress = std::map<std::string, std::shared_ptr<BackendStats>>;
 
 class LoadWeights {
  public:
@@ -33,8 +42,8 @@ class LoadWeights {
   static constexpr double kChangeThreshold = 0.05;
 
   // Recomputes the weights, at most once per kUpdatePeriod. Drops addresses that are no longer in
-  // `observed`.
-  void Update(const ObservedBackends& observed, absl::Duration now);
+  // `observed`. `stats` provides the read latencies.
+  void Update(const ObservedBackends& observed, const StatsByAddress& stats, absl::Duration now);
 
   // Returns the known weights, keyed by address.
   const std::map<std::string, uint32_t>& weights() const { return weights_; }
@@ -50,6 +59,7 @@ class LoadWeights {
   std::map<std::string, uint32_t> ComputeScaledWeights(absl::Duration now) const;
 
   std::map<std::string, Report> reports_;
+  std::set<std::string> slow_addresses_;
   std::map<std::string, uint32_t> weights_;
   absl::Duration last_update_time_ = -absl::InfiniteDuration();
 };

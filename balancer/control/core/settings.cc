@@ -12,12 +12,15 @@
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "balancer/policies/policy.h"
+#include "common/base/utf8.h"
 
 namespace synod::balancer {
 namespace {
 
 constexpr uint32_t kMaxWeight = 1000;
 constexpr absl::string_view kDnsScheme = "dns:///";
+constexpr absl::string_view kReloadableKeys[] = {"backend-zones", "backends", "policy", "weights",
+                                                 "write-routing"};
 
 absl::StatusOr<HostPort> ParseBackendAddress(absl::string_view text) {
   auto address = ParseHostPort(text);
@@ -74,6 +77,24 @@ absl::StatusOr<WeightMap> ParseWeights(absl::string_view text) {
   return weights;
 }
 
+absl::StatusOr<ZoneMap> ParseZones(absl::string_view text) {
+  ZoneMap zones;
+  if (absl::StripAsciiWhitespace(text).empty()) return zones;
+  for (const absl::string_view item : absl::StrSplit(text, ',')) {
+    const size_t equals_pos = item.rfind('=');
+    const absl::string_view name = absl::StripAsciiWhitespace(item.substr(0, equals_pos));
+    const absl::string_view zone = absl::StripAsciiWhitespace(item.substr(equals_pos + 1));
+    if (equals_pos == absl::string_view::npos || name.empty() || zone.empty() || !IsUtf8(zone)) {
+      return absl::InvalidArgumentError(
+          absl::StrCat("\"", item, "\" is not a valid zone; expected name=ZONE,name=ZONE"));
+    }
+    if (!zones.emplace(std::string(name), std::string(zone)).second) {
+      return absl::InvalidArgumentError(absl::StrCat("duplicate zone for \"", name, "\""));
+    }
+  }
+  return zones;
+}
+
 absl::StatusOr<WriteRouting> ParseWriteRouting(absl::string_view text) {
   if (text == "leader") return WriteRouting::kLeader;
   if (text == "policy") return WriteRouting::kPolicy;
@@ -106,6 +127,14 @@ absl::Status CheckSettings(const Settings& settings) {
   return MakePolicy(settings.policy).status();
 }
 
+std::map<std::string, std::string> ChangedValues(const std::map<std::string, std::string>& before,
+                                                 const std::map<std::string, std::string>& after) {
+  std::map<std::string, std::string> changed_entries;
+  std::set_difference(after.begin(), after.end(), before.begin(), before.end(),
+                      std::inserter(changed_entries, changed_entries.end()));
+  return changed_entries;
+}
+
 std::vector<std::string> KeysRequiringRestart(const std::map<std::string, std::string>& before,
                                               const std::map<std::string, std::string>& after) {
   std::map<std::string, std::string> changed_entries;
@@ -113,7 +142,7 @@ std::vector<std::string> KeysRequiringRestart(const std::map<std::string, std::s
                                 std::inserter(changed_entries, changed_entries.end()));
   std::vector<std::string> keys;
   for (const auto& [key, value] : changed_entries) {
-    if (key != "policy" && key != "weights" && key != "write-routing") keys.push_back(key);
+    if (std::ranges::count(kReloadableKeys, absl::string_view(key)) == 0) keys.push_back(key);
   }
   return keys;
 }
@@ -132,6 +161,11 @@ absl::StatusOr<Settings> WithFileValues(Settings current,
     auto routing = ParseWriteRouting(text->second);
     if (!routing.ok()) return routing.status();
     current.write_routing = *routing;
+  }
+  if (const auto text = values.find("backend-zones"); text != values.end()) {
+    auto zones = ParseZones(text->second);
+    if (!zones.ok()) return zones.status();
+    current.backend_zones = *std::move(zones);
   }
   if (auto status = CheckSettings(current); !status.ok()) return status;
   return current;

@@ -13,6 +13,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
+#include "absl/time/time.h"
 #include "balancer/view/view.h"
 #include "common/net/url.h"
 
@@ -22,11 +23,18 @@ namespace synod::balancer {
 // another backend has a nonzero weight.
 using WeightMap = std::map<std::string, uint32_t>;
 
-// Settings that can be changed at run time through the admin API or SIGHUP.
+using ZoneMap = std::map<std::string, std::string>;  // Zones keyed by node name or address.
+
+// Settings that determine the routing. The admin API and SIGHUP can change some of them at run
+// time.
 struct Settings {
-  std::string policy = "round_robin";
+  std::string policy = "performance";
   WriteRouting write_routing = WriteRouting::kLeader;
-  WeightMap weights;  // If empty, the weighted policy uses each node's reported load.
+  WeightMap weights;      // If empty, the weighted policy uses each node's reported load.
+  std::string zone = {};  // The balancer's own zone. Empty if no zone is preferred.
+  ZoneMap backend_zones = {};
+  std::string hash_metadata_key = "x-hash-key";   // Lowercase. Used by the ring_hash policy.
+  absl::Duration slow_start = absl::Seconds(10);  // See View::slow_start.
 };
 
 // Starting points for discovery: either fixed addresses or a periodically resolved DNS name.
@@ -42,6 +50,9 @@ absl::StatusOr<Seeds> ParseSeeds(absl::string_view text);
 // round-robin cycle short.
 absl::StatusOr<WeightMap> ParseWeights(absl::string_view text);
 
+// Parses "n1=a,n2=b". An empty string yields no zones.
+absl::StatusOr<ZoneMap> ParseZones(absl::string_view text);
+
 // Parses "leader" (prefer the leader for writes) or "policy" (let the balancing policy choose).
 absl::StatusOr<WriteRouting> ParseWriteRouting(absl::string_view text);
 absl::string_view WriteRoutingName(WriteRouting routing);
@@ -54,10 +65,15 @@ absl::Status CheckWeightNames(const WeightMap& weights,
 // Returns InvalidArgument if the policy is unknown or a weight is out of range.
 absl::Status CheckSettings(const Settings& settings);
 
-// Applies the configuration file's `values` to a copy of `current`. Only "policy", "weights" and
-// "write-routing" are used. Other keys are ignored, because changing them requires a restart.
+// Applies the configuration file's `values` to a copy of `current`. Only "policy", "weights",
+// "write-routing" and "backend-zones" are used. Other keys are ignored.
 absl::StatusOr<Settings> WithFileValues(Settings current,
                                         const std::map<std::string, std::string>& values);
+
+// Compares two versions of the configuration file. Returns the entries of `after` that are new or
+// have a different value.
+std::map<std::string, std::string> ChangedValues(const std::map<std::string, std::string>& before,
+                                                 const std::map<std::string, std::string>& after);
 
 // Compares two versions of the configuration file. Returns the changed keys that take effect only
 // after a restart, in sorted order.

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "balancer/policies/policy.h"
 
 namespace synod::balancer {
 namespace {
@@ -15,8 +16,14 @@ class ViewBuilder {
 
   View Build() {
     View view;
-    view.policy = inputs_.desired.settings.policy;
-    view.write_routing = inputs_.desired.settings.write_routing;
+    const Settings& settings = inputs_.desired.settings;
+    view.policy = settings.policy;
+    if (const auto policy = MakePolicy(settings.policy); policy.ok() && (*policy)->UsesHashKey()) {
+      view.hash_metadata_key = settings.hash_metadata_key;
+    }
+    view.write_routing = settings.write_routing;
+    view.zone = settings.zone;
+    view.slow_start = settings.slow_start;
     view.generic = inputs_.generic;  // True if the backends are arbitrary gRPC servers.
     if (inputs_.generic || inputs_.cluster.members().empty()) {
       for (const std::string& seed : inputs_.desired.seeds)
@@ -96,6 +103,7 @@ class ViewBuilder {
     const auto stats = inputs_.stats.find(address);
     backend.stats = stats == inputs_.stats.end() ? std::make_shared<BackendStats>() : stats->second;
     backend.weight = WeightOf(backend);
+    backend.zone = ZoneOf(backend);
     const ObservedBackend& observed = ObservedStateOf(address);
     if (observed.view) {
       backend.cluster_uuid = observed.view->cluster_uuid.ToString();
@@ -118,6 +126,13 @@ class ViewBuilder {
     const auto found = inputs_.load_weights.find(backend.address);
     if (found == inputs_.load_weights.end()) return std::nullopt;
     return found->second;
+  }
+
+  std::string ZoneOf(const Backend& backend) const {
+    const ZoneMap& zones = inputs_.desired.settings.backend_zones;
+    auto found = zones.find(backend.name);
+    if (found == zones.end()) found = zones.find(backend.address);
+    return found == zones.end() ? "" : found->second;
   }
 
   void SetState(Backend& backend) const {
@@ -153,6 +168,7 @@ class ViewBuilder {
       return {kUnhealthy,
               "is not a Synod node (no synod.cluster.v1); use --generic for other services"};
     }
+    if (inputs_.silent.contains(backend.address)) return {kUnhealthy, "not responding"};
     if (observed.health == Health::kNotServing) return {kUnhealthy, "reports NOT_SERVING"};
     if (!inputs_.generic && !observed.view) return {kConnecting, "has not reported its view yet"};
     if (!inputs_.generic && backend.quorum_contact_age > kQuorumContactTimeout) {
@@ -200,7 +216,7 @@ class ViewBuilder {
     view.leader_confirmed =
         std::any_of(inputs_.observed.begin(), inputs_.observed.end(), [this](const auto& entry) {
           const ObservedBackend& observed = entry.second;
-          return observed.connected && observed.view &&
+          return observed.connected && observed.view && !inputs_.silent.contains(entry.first) &&
                  inputs_.cluster.IsFromCluster(*observed.view) &&
                  observed.view->leader_id == inputs_.cluster.leader_id() &&
                  QuorumContactAge(observed) <= kQuorumContactTimeout;
@@ -235,8 +251,8 @@ class ViewBuilder {
 };
 
 auto RoutingFields(const Backend& b) {
-  return std::tie(b.name, b.address, b.state, b.reason, b.role, b.is_last_resort, b.weight,
-                  b.stats);
+  return std::tie(b.name, b.address, b.state, b.reason, b.role, b.is_last_resort, b.weight, b.zone,
+                  b.caught_up_time, b.stats);
 }
 
 }  // namespace
@@ -247,8 +263,9 @@ View BuildView(const ViewInputs& inputs) {
 
 bool HasSameRouting(const View& a, const View& b) {
   const auto fields = [](const View& v) {
-    return std::tie(v.leader_index, v.leader_ballot_round, v.cluster_id, v.cluster_uuid, v.policy,
-                    v.write_routing, v.generic);
+    return std::tie(v.leader_index, v.leader_confirmed, v.leader_ballot_round, v.cluster_id,
+                    v.cluster_uuid, v.policy, v.hash_metadata_key, v.write_routing, v.zone,
+                    v.slow_start, v.generic);
   };
   return fields(a) == fields(b) &&
          std::equal(a.backends.begin(), a.backends.end(), b.backends.begin(), b.backends.end(),

@@ -36,6 +36,7 @@ struct ViewInputs {
   ClusterMap cluster;
   std::map<std::string, uint32_t> load_weights;                // Keyed by address.
   std::set<std::string> ejected;                               // Addresses.
+  std::set<std::string> silent = {};                           // Addresses. See silence_detector.h.
   std::map<std::string, std::shared_ptr<BackendStats>> stats;  // Keyed by address.
   absl::Duration now;
 };
@@ -44,8 +45,8 @@ struct ViewInputs {
 // - In generic mode, every seed is a backend. It is ready if it responds and does not report
 //   NOT_SERVING.
 // - Until the members are known, every seed is a backend. It is ready once it has sent its status.
-// - Otherwise there is one backend per member. Non-voting members and seeds that are not members
-//   are listed but never receive calls.
+// - Otherwise there is one backend per member. Seeds that are not members are listed but never
+//   receive calls. Whether a non-voting member has caught up is decided later, by ReplicaTracker.
 //
 // A drained backend is always reported as draining, unless its cluster UUID is missing or does not
 // match. A backend is reported as ejected (temporarily out of rotation, see ejection.h) only if it

@@ -9,8 +9,9 @@ std::shared_ptr<const View> ViewUpdater::Update(const DesiredState& desired,
                                                 const ObservedBackends& observed,
                                                 absl::Duration now) {
   if (!inputs_.generic) inputs_.cluster.Update(observed, desired.seeds);  // Synod backends only.
-  load_weights_.Update(observed, now);
   SyncStats(desired.seeds);
+  load_weights_.Update(observed, inputs_.stats, now);
+  UpdateSilentNodes(observed);
   inputs_.desired = desired;
   inputs_.observed = observed;
   inputs_.load_weights = load_weights_.weights();
@@ -20,6 +21,7 @@ std::shared_ptr<const View> ViewUpdater::Update(const DesiredState& desired,
     if (outlier_detector_.IsEjected(address)) inputs_.ejected.insert(address);
   }
   auto view = std::make_shared<View>(BuildView(inputs_));
+  replica_tracker_.Update(observed, now, *view);
   if (latest_view_ != nullptr) ResetFailuresOnReconnect(*view);
   UpdateEjections(*view, now);
   const bool same_routing = latest_view_ != nullptr && HasSameRouting(*latest_view_, *view);
@@ -42,6 +44,18 @@ void ViewUpdater::SyncStats(const std::vector<std::string>& seeds) {
   }
 }
 
+// Also clears the failure count of each node whose silence has ended, so that the node is not
+// ejected for the calls that timed out in the meantime.
+void ViewUpdater::UpdateSilentNodes(const ObservedBackends& observed) {
+  std::set<std::string> silent = silence_detector_.Update(observed);
+  for (const auto& [address, stats] : inputs_.stats) {
+    if (inputs_.silent.contains(address) && !silent.contains(address)) {
+      stats->consecutive_failures.store(0, std::memory_order_relaxed);
+    }
+  }
+  inputs_.silent = std::move(silent);
+}
+
 // Clears the failure count of each backend that has just reconnected. Otherwise, the backend would
 // be ejected for calls that failed while it was down or unresponsive.
 void ViewUpdater::ResetFailuresOnReconnect(const View& view) {
@@ -57,15 +71,15 @@ void ViewUpdater::ResetFailuresOnReconnect(const View& view) {
   }
 }
 
-// Runs outlier detection on the voters. The result does not affect `view`. It takes effect at the
+// Runs outlier detection. The result does not affect `view`. It takes effect at the
 // next Update().
 void ViewUpdater::UpdateEjections(const View& view, absl::Duration now) {
   std::vector<OutlierDetector::Candidate> candidates;
   for (const Backend& backend : view.backends) {
     const bool is_ready_or_ejected =
         backend.state == BackendState::kReady || backend.state == BackendState::kEjected;
-    if (is_ready_or_ejected && backend.role == BackendRole::kVoter) {
-      candidates.push_back({backend.address, backend.stats});
+    if (is_ready_or_ejected) {
+      candidates.push_back({backend.address, backend.stats, backend.role == BackendRole::kVoter});
     }
   }
   outlier_detector_.UpdateEjections(candidates, MinActiveBackends(view), now);

@@ -15,6 +15,8 @@
 #include "balancer/control/core/ejection.h"
 #include "balancer/control/core/load_weights.h"
 #include "balancer/control/core/observed.h"
+#include "balancer/control/core/replica_tracker.h"
+#include "balancer/control/core/silence_detector.h"
 #include "balancer/control/core/view_builder.h"
 #include "balancer/view/view.h"
 
@@ -22,7 +24,10 @@ namespace synod::balancer {
 
 class ViewUpdater {
  public:
-  explicit ViewUpdater(bool generic) { inputs_.generic = generic; }  // See the --generic flag.
+  // `generic` is the value of the --generic flag.
+  explicit ViewUpdater(bool generic, EjectionOptions ejection = {}) : outlier_detector_(ejection) {
+    inputs_.generic = generic;
+  }
 
   // Runs one iteration and returns the new View. The version starts at 1 and is incremented
   // whenever routing changes. If this iteration ejects a failing backend, the ejection does not
@@ -39,11 +44,14 @@ class ViewUpdater {
 
  private:
   void SyncStats(const std::vector<std::string>& seeds);
+  void UpdateSilentNodes(const ObservedBackends& observed);
   void ResetFailuresOnReconnect(const View& view);
   void UpdateEjections(const View& view, absl::Duration now);
 
   LoadWeights load_weights_;
   OutlierDetector outlier_detector_;
+  ReplicaTracker replica_tracker_;
+  SilenceDetector silence_detector_;
   ViewInputs inputs_;  // Inputs of the last Update(). Owns the cluster map and the stats.
   std::shared_ptr<const View> latest_view_;
 };

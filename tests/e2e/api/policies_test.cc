@@ -126,7 +126,8 @@ TEST(PoliciesTest, SwitchingPoliciesUnderLoadLosesNoRequest) {
   Cluster cluster({});
   AdminClient admin(cluster);
   ReadLoad load(cluster.balancer_address(), kReaders);
-  for (const char* policy : {"random", "performance", "weighted", "least_request", "round_robin"}) {
+  for (const char* policy :
+       {"random", "performance", "weighted", "least_request", "ring_hash", "round_robin"}) {
     const grpc::Status status = admin.SetPolicy(policy);
     ASSERT_TRUE(status.ok()) << policy << ": " << status.error_message();
     EXPECT_EQ(admin.Policy(), policy);
@@ -149,7 +150,7 @@ TEST(PoliciesTest, AdminRejectsUnknownPolicyAndBackend) {
   const grpc::Status weight_status = admin.SetWeight("bogus", 3);
   EXPECT_EQ(weight_status.error_code(), grpc::StatusCode::INVALID_ARGUMENT);
   EXPECT_THAT(weight_status.error_message(), HasSubstr("bogus"));
-  EXPECT_EQ(admin.Policy(), "round_robin");
+  EXPECT_EQ(admin.Policy(), "performance");
 }
 
 }  // namespace

@@ -35,7 +35,7 @@ test::Headers KvCallHeaders(const std::string& method) {
 
 TEST(BoundedWorkTest, UnreadResponsesBlockOnlyTheirClient) {
   // With only one balancer thread, all clients share the same backend connections.
-  Cluster cluster({.balancer_flags = {"--threads=1"}});
+  Cluster cluster({.balancer_flags = {"--threads=1", "--policy=round_robin"}});
   Client client(cluster.balancer_address());
   PutBigValues(client);
   const auto stalled_client = ConnectStalledClient(cluster.balancer_address());

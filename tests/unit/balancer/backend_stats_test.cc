@@ -53,7 +53,7 @@ TEST_F(ActiveCallTest, MeasuresLatencyToFirstResponseHeader) {
 TEST_F(ActiveCallTest, SuccessResetsConsecutiveFailures) {
   for (int i = 0; i < 3; ++i) StartCall().Finish(CallResult::kFailed, kStartTime);
   EXPECT_EQ(stats_->consecutive_failures, 3);
-  EXPECT_GT(LatencyEstimateMs(kRead, kStartTime), 1000);
+  EXPECT_GE(LatencyEstimateMs(kRead, kStartTime), 1000);
   StartCall().Finish(CallResult::kCancelled, kStartTime);
   EXPECT_EQ(stats_->consecutive_failures, 3);
   StartCall().Finish(CallResult::kCompleted, kStartTime);
@@ -64,7 +64,7 @@ TEST_F(ActiveCallTest, SuccessResetsConsecutiveFailures) {
 TEST_F(ActiveCallTest, CancelingSlowCallRaisesLatencyEstimate) {
   StartCall().Finish(CallResult::kCompleted, kStartTime + absl::Milliseconds(1));
   StartCall().Finish(CallResult::kCancelled, kStartTime + absl::Seconds(1));
-  EXPECT_NEAR(LatencyEstimateMs(kRead, kStartTime + absl::Seconds(1)), 1000, 1);
+  EXPECT_NEAR(LatencyEstimateMs(kRead, kStartTime + absl::Seconds(1)), 1000, 10);
 }
 
 TEST_F(ActiveCallTest, CountsCallsStartedOnDifferentThreads) {

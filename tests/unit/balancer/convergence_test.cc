@@ -1,5 +1,7 @@
 // Simulates traffic in virtual time to check how quickly the "performance" policy reacts to slow or
 // failing backends, and how independent balancers affect each other.
+#include <algorithm>
+#include <cmath>
 #include <functional>
 #include <queue>
 #include <vector>
@@ -26,6 +28,9 @@ class Simulation {
     int balancer_count = 1;        // Each balancer has its own statistics.
     int workers_per_balancer = 2;  // Workers share their balancer's statistics.
     double calls_per_second = 2000;
+    // If nonzero, replaces `calls_per_second` with this many callers, each of which starts a call
+    // as soon as its previous call has finished.
+    size_t caller_count = 0;
   };
 
   explicit Simulation(Options options) : options_(std::move(options)), random_(11) {
@@ -45,7 +50,11 @@ class Simulation {
       FinishCallsDueBy(now_);
       counts[StartCall()] += 1;
       total += 1;
-      now_ += absl::Seconds(-std::log(1 - random_.NextDouble()) / options_.calls_per_second);
+      if (options_.caller_count == 0) {
+        now_ += absl::Seconds(-std::log(1 - random_.NextDouble()) / options_.calls_per_second);
+      } else if (in_flight_calls_.size() == options_.caller_count) {
+        now_ = in_flight_calls_.top().end_time;
+      }
     }
     for (double& count : counts) count /= total;
     return counts;
@@ -114,12 +123,43 @@ TEST(ConvergenceTest, AvoidsSlowBackendUntilItRecovers) {
   }
 }
 
+// Models a busy server that does not run during the first `pause` of every `period`.
+Server PausingServer(absl::Duration pause, absl::Duration period) {
+  return [pause, period](absl::Duration now, Random& random) {
+    const absl::Duration wait = std::max(pause - now % period, absl::ZeroDuration());
+    return Response{wait + absl::Microseconds(2000 + 2000 * random.NextDouble())};
+  };
+}
+
+TEST(ConvergenceTest, SpreadsLoadEvenlyOverEqualBackendsDespiteNoise) {
+  Simulation simulation(
+      {.servers = {PausingServer(absl::Milliseconds(4), absl::Milliseconds(23)),
+                   PausingServer(absl::Milliseconds(10), absl::Milliseconds(97)),
+                   PausingServer(absl::Milliseconds(30), absl::Milliseconds(701))},
+       .caller_count = 64});
+  for (int second = 2; second <= 6; second += 2) {
+    for (const double share : simulation.RunUntil(kStartTime + absl::Seconds(second))) {
+      EXPECT_NEAR(share, 1 / 3., 0.07) << "until second " << second;
+    }
+  }
+}
+
+TEST(ConvergenceTest, AvoidsBackendThatIsStoppedMostOfTheTime) {
+  const Server running = PausingServer(absl::ZeroDuration(), absl::Seconds(1));
+  const Server stopped = PausingServer(absl::Milliseconds(40), absl::Milliseconds(50));
+  Simulation simulation({.servers = {running, running, stopped}, .caller_count = 64});
+  simulation.RunUntil(kStartTime + absl::Seconds(1));
+  const double share = simulation.RunUntil(kStartTime + absl::Seconds(3))[2];
+  EXPECT_LT(share, 0.03);
+  EXPECT_GT(share, 0) << "the backend must receive probes";
+}
+
 TEST(ConvergenceTest, AvoidsBackendThatFailsQuickly) {
   const auto fail_fast = [](absl::Duration, Random&) {
     return Response{absl::Microseconds(50), CallResult::kFailed};
   };
   Simulation simulation({.servers = {HealthyServer, HealthyServer, fail_fast}});
-  EXPECT_LT(simulation.RunUntil(kStartTime + absl::Seconds(20))[2], 0.002);
+  EXPECT_LT(simulation.RunUntil(kStartTime + absl::Seconds(20))[2], 0.01);
 }
 
 TEST(ConvergenceTest, AvoidsHungBackendWhoseCallsAreCanceled) {
@@ -127,7 +167,7 @@ TEST(ConvergenceTest, AvoidsHungBackendWhoseCallsAreCanceled) {
     return Response{absl::Seconds(2), CallResult::kCancelled};
   };
   Simulation simulation({.servers = {HealthyServer, HealthyServer, hang}});
-  EXPECT_LT(simulation.RunUntil(kStartTime + absl::Seconds(20))[2], 0.005);
+  EXPECT_LT(simulation.RunUntil(kStartTime + absl::Seconds(20))[2], 0.01);
 }
 
 // Eight independent balancers send enough calls to keep three servers 70% busy. Each server

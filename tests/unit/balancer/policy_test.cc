@@ -32,7 +32,7 @@ class Worker {
   }
   std::string PickAmong(const std::vector<const Backend*>& candidates,
                         MethodClass method_class = MethodClass::kRead) {
-    return candidates[policy_->Pick(candidates, {method_class, kNow, &random_})]->name;
+    return candidates[policy_->Pick(candidates, {method_class, kNow, &random_, hash_key})]->name;
   }
   std::string PickSequence(int count) {
     std::vector<std::string> names;
@@ -51,7 +51,13 @@ class Worker {
     calls.Add(count - calls.Sum());
   }
 
+  void SetLatency(size_t backend, absl::Duration latency,
+                  MethodClass method_class = MethodClass::kRead) {
+    backends[backend].stats->ForClass(method_class).latency.Observe(latency, kNow);
+  }
+
   std::vector<Backend> backends;
+  std::string hash_key;
 
  private:
   Random random_;
@@ -63,8 +69,8 @@ MATCHER_P(IsShareNear, expected, "") {
 }
 
 TEST(PolicyTest, ListsDocumentedNames) {
-  EXPECT_THAT(PolicyNames(),
-              ElementsAre("round_robin", "random", "weighted", "performance", "least_request"));
+  EXPECT_THAT(PolicyNames(), ElementsAre("round_robin", "random", "weighted", "performance",
+                                         "least_request", "ring_hash"));
   for (const std::string& name : PolicyNames()) EXPECT_TRUE(MakePolicy(name).ok()) << name;
 }
 
@@ -238,59 +244,48 @@ TEST(LeastRequestTest, NeverPicksBusiestBackend) {
   for (const size_t i : {0, 1, 2, 4, 5}) EXPECT_THAT(shares[i], IsShareNear(.2)) << i;
 }
 
-TEST(PerformanceTest, ScalesLatencyByNumberOfCallsInFlight) {
-  Worker worker("performance", 2);
-  worker.backends[0]
-      .stats->ForClass(MethodClass::kRead)
-      .latency.Observe(absl::Milliseconds(1), kNow);
-  worker.backends[1]
-      .stats->ForClass(MethodClass::kRead)
-      .latency.Observe(absl::Milliseconds(5), kNow);
-  EXPECT_EQ(worker.Pick(), "a");
-  worker.SetInFlight(0, 3);  // Cost of "a": (3 + 1) * 1 ms. Cost of "b": 5 ms.
-  EXPECT_EQ(worker.Pick(), "a");
-  worker.SetInFlight(0, 5);  // Cost of "a": (5 + 1) * 1 ms. Cost of "b": 5 ms.
-  EXPECT_EQ(worker.Pick(), "b");
+TEST(PerformanceTest, RotatesOverBackendsWithSimilarLatency) {
+  Worker worker("performance", 3);
+  worker.SetLatency(0, absl::Microseconds(300));  // Such as the leader.
+  worker.SetLatency(1, absl::Milliseconds(4));
+  worker.SetLatency(2, absl::Milliseconds(10));
+  EXPECT_THAT(worker.MeasureShares(),
+              ElementsAre(IsShareNear(1 / 3.), IsShareNear(1 / 3.), IsShareNear(1 / 3.)));
+}
+
+TEST(PerformanceTest, SendsOnlyProbesToSlowBackend) {
+  Worker worker("performance", 3);
+  for (const size_t i : {0, 1}) worker.SetLatency(i, absl::Milliseconds(1));
+  worker.SetLatency(2, absl::Milliseconds(20));
+  EXPECT_THAT(worker.MeasureShares(),
+              ElementsAre(IsShareNear(.5), IsShareNear(.5), DoubleNear(.005, 1e-4)));
 }
 
 TEST(PerformanceTest, TracksLatencyPerMethodClass) {
   Worker worker("performance", 2);
-  for (const MethodClass method_class : {MethodClass::kRead, MethodClass::kWrite}) {
-    const bool is_read = method_class == MethodClass::kRead;
-    for (size_t i = 0; i < 2; ++i) {
-      const bool is_slow = (i == 0) == is_read;
-      worker.backends[i]
-          .stats->ForClass(method_class)
-          .latency.Observe(absl::Milliseconds(is_slow ? 9 : 1), kNow);
-    }
+  worker.SetLatency(0, absl::Milliseconds(9), MethodClass::kRead);
+  worker.SetLatency(1, absl::Milliseconds(1), MethodClass::kRead);
+  worker.SetLatency(0, absl::Milliseconds(1), MethodClass::kWrite);
+  worker.SetLatency(1, absl::Milliseconds(9), MethodClass::kWrite);
+  for (int i = 0; i < 10; ++i) {
+    EXPECT_EQ(worker.Pick(MethodClass::kRead), "b");
+    EXPECT_EQ(worker.Pick(MethodClass::kWrite), "a");
   }
-  EXPECT_EQ(worker.Pick(MethodClass::kRead), "b");
-  EXPECT_EQ(worker.Pick(MethodClass::kWrite), "a");
 }
 
-TEST(PerformanceTest, BalancesStreamsIndependentlyOfUnaryCalls) {
-  Worker worker("performance", 2);
+TEST(PerformanceTest, SendsStreamToBackendWithFewestStreamsUnlessItIsSlow) {
+  Worker worker("performance", 3);
   worker.backends[0].stats->ForClass(MethodClass::kStream).in_flight.Add(1000);
-  worker.backends[0]
-      .stats->ForClass(MethodClass::kRead)
-      .latency.Observe(absl::Milliseconds(1), kNow);
-  worker.backends[1]
-      .stats->ForClass(MethodClass::kRead)
-      .latency.Observe(absl::Milliseconds(2), kNow);
-  EXPECT_EQ(worker.Pick(MethodClass::kRead), "a");
+  worker.backends[1].stats->ForClass(MethodClass::kStream).in_flight.Add(10);
+  EXPECT_EQ(worker.Pick(MethodClass::kStream), "c");
+  worker.SetLatency(2, absl::Milliseconds(20));
   EXPECT_EQ(worker.Pick(MethodClass::kStream), "b");
 }
 
-TEST(PerformanceTest, ProbesNewBackendWithSingleCall) {
+TEST(PerformanceTest, IncludesBackendWithoutSamplesInRotation) {
   Worker worker("performance", 3);
-  for (const size_t i : {0, 1}) {
-    worker.backends[i]
-        .stats->ForClass(MethodClass::kRead)
-        .latency.Observe(absl::Milliseconds(1), kNow);
-  }
-  EXPECT_EQ(worker.Pick(), "c");
-  worker.SetInFlight(2, 1);
-  EXPECT_NE(worker.Pick(), "c");
+  for (const size_t i : {0, 1}) worker.SetLatency(i, absl::Milliseconds(5));
+  EXPECT_EQ((std::set<std::string>{worker.Pick(), worker.Pick(), worker.Pick()}).size(), 3);
 }
 
 TEST(PerformanceTest, DetectsHangBeforeAnyCallCompletes) {
@@ -306,7 +301,26 @@ TEST(PerformanceTest, DetectsHangBeforeAnyCallCompletes) {
     calls.emplace_back(worker.backends[1].stats, MethodClass::kRead, kNow);
   }
   calls.emplace_back(worker.backends[1].stats, MethodClass::kRead, kNow);
-  EXPECT_EQ(worker.Pick(), "b");
+  EXPECT_EQ(worker.PickSequence(4), "b b b b");
+}
+
+TEST(RingHashTest, SpreadsKeysEvenlyAndMovesOnlyKeysOfRemovedBackend) {
+  Worker worker("ring_hash", 4, /*seed=*/1);
+  Worker other_worker("ring_hash", 3, /*seed=*/2);  // Does not have backend "d".
+  std::map<std::string, int> counts;
+  for (int i = 0; i < 4000; ++i) {
+    worker.hash_key = other_worker.hash_key = absl::StrCat("tenant-", i);
+    const std::string name = worker.Pick();
+    ++counts[name];
+    if (name == "d") continue;
+    ASSERT_EQ(other_worker.Pick(), name) << worker.hash_key;
+  }
+  for (const char* name : {"a", "b", "c", "d"}) EXPECT_NEAR(counts[name], 1000, 120) << name;
+}
+
+TEST(RingHashTest, RotatesCallsWithoutKey) {
+  Worker worker("ring_hash", 3);
+  EXPECT_EQ((std::set<std::string>{worker.Pick(), worker.Pick(), worker.Pick()}).size(), 3);
 }
 
 }  // namespace

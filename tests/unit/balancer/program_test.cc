@@ -42,13 +42,17 @@ class ProgramTest : public ::testing::Test {
   }
 
   void StartBalancer(std::vector<std::string> flags) {
+    flags.push_back("--backends=" + BackendAddresses());
+    StartWithoutBackendsFlag(flags);
+  }
+
+  void StartWithoutBackendsFlag(const std::vector<std::string>& flags) {
     std::vector<std::string> argv = {SYNOD_BALANCER_PROGRAM,
                                      "--listen=" + Loopback(ports_[0]),
                                      "--admin-listen=" + Loopback(ports_[1]),
                                      "--admin-grpc-listen=" + Loopback(ports_[2]),
                                      "--generic",
-                                     "--threads=1",
-                                     "--backends=" + BackendAddresses()};
+                                     "--threads=1"};
     argv.insert(argv.end(), flags.begin(), flags.end());
     process_ = std::make_unique<Process>(synod::testing::Command{argv, {}, {}}, log_file_path());
     ASSERT_TRUE(Await(kTimeout, [this] {
@@ -124,9 +128,8 @@ TEST_F(ProgramTest, WeightedPolicyFollowsStaticWeights) {
   EXPECT_NEAR(fractions[2], 1 / 9., 0.01);
 }
 
-// The `performance` policy favors whichever backend happens to be a few microseconds faster, so the
-// distribution of calls across identical backends is unpredictable. Check only that every backend
-// receives calls.
+// On a busy machine, a backend can be slow for the whole of this short test. Check only that every
+// backend receives calls. convergence_test.cc checks the distribution in virtual time.
 TEST_F(ProgramTest, PerformancePolicySendsCallsToEveryBackend) {
   StartBalancer({"--policy=performance"});
   for (const double fraction : MeasureCallFractions(1000)) EXPECT_GT(fraction, 0);
@@ -193,6 +196,51 @@ TEST_F(ProgramTest, ReloadDoesNotOverrideFlags) {
       << "the flag would still override the key after a restart";
 }
 
+TEST_F(ProgramTest, ReloadKeepsPolicySetAtRunTimeUnlessFileChangesIt) {
+  const std::string config_path = directory_.path() + "/balancer.json";
+  synod::testing::WriteFile(config_path, R"({"policy": "random"})");
+  StartBalancer({"--config-file=" + config_path});
+  const auto admin = v1::Admin::NewStub(
+      grpc::CreateChannel(Loopback(ports_[2]), grpc::InsecureChannelCredentials()));
+  grpc::ClientContext context;
+  context.set_wait_for_ready(true);
+  v1::SetPolicyRequest request;
+  request.set_policy("weighted");
+  v1::State state;
+  ASSERT_TRUE(admin->SetPolicy(&context, request, &state).ok());
+  synod::testing::WriteFile(config_path, R"({"policy": "random", "write-routing": "policy"})");
+  process_->Signal(SIGHUP);
+  ASSERT_TRUE(Await(kTimeout, [&] { return FetchState()["write_routing"] == "policy"; }));
+  EXPECT_EQ(FetchState()["policy"], "weighted");
+  synod::testing::WriteFile(config_path, R"({"policy": "round_robin"})");
+  process_->Signal(SIGHUP);
+  EXPECT_TRUE(Await(kTimeout, [&] { return FetchState()["policy"] == "round_robin"; }));
+}
+
+TEST_F(ProgramTest, ReloadReplacesBackends) {
+  const std::string config_path = directory_.path() + "/balancer.json";
+  const auto write_config = [&](const std::string& address) {
+    const nlohmann::json config = {{"backends", address}, {"weights", address + "=2"}};
+    synod::testing::WriteFile(config_path, config.dump());
+  };
+  write_config(nodes_[0]->address());
+  StartWithoutBackendsFlag({"--config-file=" + config_path});
+  write_config(nodes_[1]->address());
+  process_->Signal(SIGHUP);
+  EXPECT_TRUE(Await(kTimeout, [&] { return CallOnce().ok() && CallCount(1) > 0; }));
+  EXPECT_EQ(CallCount(0), -1);
+}
+
+TEST_F(ProgramTest, GenericModeDoesNotMentionEtcd) {
+  StartBalancer({});
+  for (const char* path : {"/", "/version", "/health", "/state", "/missing"}) {
+    for (const int port : {ports_[0], ports_[1]}) {
+      EXPECT_THAT(HttpGet(Loopback(port), path).body, Not(HasSubstr("etcd"))) << path;
+    }
+  }
+  EXPECT_THAT(HttpGet(Loopback(ports_[0]), "/version").body, HasSubstr("\"version\""));
+}
+
 TEST_F(ProgramTest, SigtermDrainsAndExitsSuccessfully) {
   StartBalancer({});
   EXPECT_EQ(FetchState()["backends"][0]["role"], "") << "generic backends have no role";
@@ -250,6 +298,9 @@ TEST_F(ProgramTest, ExitsWithOneLineErrorOnInvalidFlags) {
       {{"--backends=a:1", "--listen=here"}, "--listen"},
       {{"--backends=a:1", "--weights=a"}, "--weights"},
       {{"--backends=a:1", "--generic", "--weights=b:1=2"}, "unknown backend \"b:1\""},
+      {{"--backends=a:1", "--backend-zones=a"}, "--backend-zones"},
+      {{"--backends=a:1", "--ejection-failures=-1"}, "--ejection-failures"},
+      {{"--backends=a:1", "--ejection-time=1h"}, "--max-ejection-time"},
       {{"--backends=a:1", "--threads=-1"}, "--threads"},
       {{"--backends=a:1", "--fast"}, "unknown flag --fast"},
       {{"--backends=" + address_in_use, "--generic", "--listen=" + address_in_use},

@@ -139,16 +139,73 @@ TEST_F(RouterTest, GenericModeIgnoresMethodClassAndLeader) {
   EXPECT_EQ(Pick({kPut}).method_class, MethodClass::kRead);
 }
 
-TEST_F(RouterTest, OnlyReadyVotersAreEligible) {
+TEST_F(RouterTest, OnlyReadyMembersAreEligible) {
   for (const BackendState state : {kConnecting, kUnhealthy, kDraining, kEjected}) {
     SetStates(state, kReady, kReady);
     EXPECT_THAT(PickedBackends({kRange}), UnorderedElementsAre("b", "c"))
         << BackendStateName(state);
   }
   SetStates(kReady, kReady, kReady);
-  for (const BackendRole role : {BackendRole::kNonVoting, BackendRole::kNonMember}) {
-    view_.backends[0].role = role;
-    EXPECT_THAT(PickedBackends({kRange}), UnorderedElementsAre("b", "c")) << BackendRoleName(role);
+  view_.backends[0].role = BackendRole::kNonMember;
+  EXPECT_THAT(PickedBackends({kRange}), UnorderedElementsAre("b", "c"));
+}
+
+TEST_F(RouterTest, ReadReplicaServesOnlyReadsAndStreamsThatDoNotWrite) {
+  view_.backends[0].role = BackendRole::kNonVoting;
+  view_.leader_index = std::nullopt;
+  EXPECT_THAT(PickedBackends({kRange}), UnorderedElementsAre("a", "b", "c"));
+  EXPECT_THAT(PickedBackends({kWatch}), UnorderedElementsAre("a", "b", "c"));
+  EXPECT_THAT(PickedBackends({kPut}), UnorderedElementsAre("b", "c"));
+  EXPECT_THAT(PickedBackends({"/v3lockpb.Lock/Lock"}), UnorderedElementsAre("b", "c"));
+  EXPECT_THAT(PickedBackends({kStatus}), UnorderedElementsAre("b"));
+  view_.backends[0].is_last_resort = true;
+  for (const BackendState state : {kUnhealthy, kEjected}) {
+    SetStates(state, kConnecting, kConnecting);
+    EXPECT_THAT(PickedBackends({kRange}), UnorderedElementsAre());
+  }
+}
+
+TEST_F(RouterTest, SlowStartRampsUpReadsButNotStreams) {
+  view_.slow_start = absl::Seconds(10);
+  view_.backends[0].role = BackendRole::kNonVoting;
+  view_.backends[0].caught_up_time = absl::Seconds(100);
+  Router router(std::make_shared<View>(view_), /*seed=*/1);
+  const auto replica_share = [&router](absl::string_view path, int second) {
+    int count = 0;
+    for (int i = 0; i < 3000; ++i) {
+      count += router.Pick({path}, absl::Seconds(second)).backend->name == "a";
+    }
+    return count / 3000.;
+  };
+  EXPECT_NEAR(replica_share(kRange, 100), 0.1 / 2.1, 0.02);
+  EXPECT_NEAR(replica_share(kRange, 105), 0.5 / 2.5, 0.03);
+  EXPECT_NEAR(replica_share(kRange, 110), 1 / 3., 0.01);
+  EXPECT_NEAR(replica_share(kWatch, 100), 1 / 3., 0.01);
+}
+
+TEST_F(RouterTest, PrefersOwnZoneAndSpillsOver) {
+  view_.zone = view_.backends[0].zone = "east";
+  view_.backends[1].zone = "west";
+  EXPECT_THAT(PickedBackends({kRange}), UnorderedElementsAre("a"));
+  EXPECT_THAT(PickedBackends({kWatch}), UnorderedElementsAre("a"));
+  EXPECT_THAT(PickedBackends({kPut}), UnorderedElementsAre("b")) << "writes go to the leader";
+  EXPECT_THAT(PickedBackends({kRange, {view_.backends[0].address}}),
+              UnorderedElementsAre("b", "c"));
+  SetStates(kDraining, kReady, kReady);
+  EXPECT_THAT(PickedBackends({kRange}), UnorderedElementsAre("b", "c"));
+}
+
+TEST_F(RouterTest, PassesHashKeyToPolicy) {
+  view_.policy = "ring_hash";
+  EXPECT_EQ(PickedBackends({.path = kRange, .hash_key = "tenant"}).size(), 1);
+}
+
+TEST_F(RouterTest, GenericModeErrorDoesNotMentionNodes) {
+  view_.generic = true;
+  for (const BackendState state : {kConnecting, kDraining}) {
+    router_ = nullptr;
+    SetStates(state, kConnecting, kConnecting);
+    EXPECT_THAT(Pick({"/a.B/C"}).error, AllOf(HasSubstr("backend"), Not(HasSubstr("node"))));
   }
 }
 

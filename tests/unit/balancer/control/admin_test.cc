@@ -79,7 +79,7 @@ TEST_F(AdminTest, GetsAndUpdatesState) {
   {
     grpc::ClientContext context;
     ASSERT_TRUE(stub_->GetState(&context, {}, &state).ok());
-    EXPECT_EQ(state.policy(), "round_robin");
+    EXPECT_EQ(state.policy(), "performance");
     EXPECT_EQ(state.leader(), "n2");
     EXPECT_EQ(state.leader_ballot_round(), 5);
     ASSERT_EQ(state.backends_size(), 3);
@@ -246,8 +246,7 @@ TEST_F(AdminTest, StateJsonMarksUnreachableBackend) {
   EXPECT_THAT(Get("/").body, HasSubstr("backend.unreachable"));
 }
 
-// While a backend is idle, its latency estimate decays toward zero. Reporting "0.00 ms" would be
-// misleading, so no latency is reported at all.
+// While a backend is idle, its latency estimate expires. An old value would be misleading.
 TEST(StateTest, ReportsNoLatencyForIdleBackend) {
   constexpr absl::Duration kSampleTime = absl::Seconds(100);
   View view;

@@ -47,6 +47,25 @@ TEST_F(ControlTest, TracksLeaderAndIgnoresStaleBallots) {
   EXPECT_EQ(control_->view()->leader_ballot_round, 6);
 }
 
+TEST_F(ControlTest, ReactsToNewLeaderAndLostStreamWithoutTick) {
+  const auto nodes = StartFakeCluster(1);
+  ControlOptions options;
+  options.seeds.addresses = {nodes[0]->address()};
+  options.tick_interval = absl::Hours(1);
+  control_ = Control::Start(std::move(options), &log_, &clock_);
+  ASSERT_TRUE(AwaitState("n1", kReady));
+  nodes[0]->SetView(FakeView(nodes, 0, 1, 5));
+  EXPECT_TRUE(AwaitLeader("n1"));
+  nodes[0]->EndViewStreams(grpc::Status::CANCELLED);
+  EXPECT_TRUE(AwaitState("n1", kConnecting));
+}
+
+TEST_F(ControlTest, RejectsSwitchToDnsNameAtRunTime) {
+  const auto nodes = StartFakeCluster(1);
+  StartWithNodes(nodes);
+  EXPECT_TRUE(absl::IsInvalidArgument(control_->ApplySettings({}, *ParseSeeds("dns:///a:1"))));
+}
+
 TEST_F(ControlTest, DiscoversNewMemberAndItsPromotion) {
   auto nodes = StartFakeCluster(3);
   StartWithNodes(nodes);
@@ -145,12 +164,12 @@ TEST_F(ControlTest, InvalidSettingsHaveNoEffect) {
   EXPECT_THAT(std::string(status.message()), HasSubstr("n3"));
   EXPECT_EQ(control_->SetWeights({{"n1", 1001}}).code(), absl::StatusCode::kInvalidArgument);
   EXPECT_EQ(control_->SetDrained("n9", true).code(), absl::StatusCode::kNotFound);
-  EXPECT_EQ(control_->settings().policy, "round_robin");
+  EXPECT_EQ(control_->settings().policy, "performance");
   EXPECT_TRUE(control_->settings().weights.empty());
   // The rejected calls must not increment the view's version. It may still rise slightly, because
   // the balancer may still have been connecting to n2 and n3.
   EXPECT_LE(control_->view()->version, version + 4);
-  EXPECT_EQ(control_->view()->policy, "round_robin");
+  EXPECT_EQ(control_->view()->policy, "performance");
 }
 
 TEST_F(ControlTest, RejectsWeightForUnknownBackendOnceMembersAreKnown) {

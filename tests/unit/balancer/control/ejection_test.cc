@@ -75,7 +75,7 @@ TEST_F(EjectionTest, EjectionTimeIsCapped) {
   for (int i = 0; i < 100; ++i) {
     AddFailures(0, 5);
     ASSERT_EQ(UpdateEjections(now), "0");
-    now += OutlierDetector::kMaxEjectionTime;
+    now += EjectionOptions().max_time;
     ASSERT_EQ(UpdateEjections(now), "") << "ejection " << i;
   }
 }
@@ -86,6 +86,24 @@ TEST_F(EjectionTest, DropsStateOfRemovedBackend) {
   const auto removed_candidate = candidates_.front();
   candidates_.erase(candidates_.begin());
   EXPECT_EQ(UpdateEjections(absl::Seconds(2)), "");
+}
+
+TEST_F(EjectionTest, UsesConfiguredThresholdAndTime) {
+  detector_ =
+      OutlierDetector(EjectionOptions{.consecutive_failures = 2, .base_time = absl::Seconds(1)});
+  AddFailures(0, 2);
+  EXPECT_EQ(UpdateEjections(absl::Seconds(1)), "0");
+  EXPECT_EQ(UpdateEjections(absl::Seconds(2)), "");
+  detector_ = OutlierDetector(EjectionOptions{.consecutive_failures = 0});
+  AddFailures(0, 100);
+  EXPECT_EQ(UpdateEjections(absl::Seconds(3)), "");
+}
+
+TEST_F(EjectionTest, ReadReplicaDoesNotCountTowardMinimum) {
+  candidates_[2].is_voter = false;
+  AddFailures(0, 9);
+  AddFailures(2, 5);
+  EXPECT_EQ(UpdateEjections(absl::Seconds(1)), "2");
 }
 
 }  // namespace

@@ -28,12 +28,13 @@ class LoadWeightsTest : public ::testing::Test {
     for (int i = 0; i < seconds; ++i) {
       now_ += absl::Seconds(1);
       for (auto& [address, observed] : observed_) observed.view_receive_time = now_;
-      weights_.Update(observed_, now_);
+      weights_.Update(observed_, stats_, now_);
     }
     return weights_.weights();
   }
 
   ObservedBackends observed_;
+  StatsByAddress stats_;
   LoadWeights weights_;
   absl::Duration now_ = absl::Hours(1);
 };
@@ -116,8 +117,23 @@ TEST_F(LoadWeightsTest, WeightsExpireAfterThreeMinutesWithoutReports) {
   ReportLoad("b", 100, 0.5);
   WeightsAfterSeconds(20);
   now_ += absl::Seconds(181);
-  weights_.Update(observed_, now_);
+  weights_.Update(observed_, stats_, now_);
   EXPECT_THAT(weights_.weights(), IsEmpty());
+}
+
+TEST_F(LoadWeightsTest, StalledBackendGetsMinimumWeightDespiteLowUtilization) {
+  ReportLoad("a", 100, 0.5);
+  ReportLoad("b", 100, 0.5);
+  ReportLoad("c", 100, 0.25);
+  WeightsAfterSeconds(11);
+  for (const auto& [address, latency_ms] :
+       std::map<std::string, int>{{"a", 1}, {"b", 1}, {"c", 30}}) {
+    stats_[address] = std::make_shared<BackendStats>();
+    stats_[address]
+        ->ForClass(MethodClass::kRead)
+        .latency.Observe(absl::Milliseconds(latency_ms), now_);
+  }
+  EXPECT_THAT(WeightsAfterSeconds(1), ElementsAre(Pair("a", 750), Pair("b", 750), Pair("c", 10)));
 }
 
 }  // namespace

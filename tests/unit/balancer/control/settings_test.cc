@@ -82,5 +82,23 @@ TEST(SettingsTest, RejectsInvalidValuesInConfigFile) {
               HasSubstr("leader, policy"));
 }
 
+TEST(SettingsTest, ParsesZones) {
+  EXPECT_THAT(*ParseZones("n1=a, 10.0.0.1:2379=b"),
+              ElementsAre(Pair("10.0.0.1:2379", "b"), Pair("n1", "a")));
+  EXPECT_THAT(*ParseZones(""), IsEmpty());
+  for (const char* text : {"n1", "n1=", "=a", "n1=a,"}) {
+    EXPECT_THAT(ErrorMessage(ParseZones(text).status()), HasSubstr("name=ZONE")) << text;
+  }
+  EXPECT_THAT(ErrorMessage(ParseZones("n1=a,n1=b").status()), HasSubstr("duplicate zone"));
+  EXPECT_THAT(WithFileValues({}, {{"backend-zones", "n1=a"}})->backend_zones,
+              ElementsAre(Pair("n1", "a")));
+}
+
+TEST(SettingsTest, FindsChangedValues) {
+  EXPECT_THAT(
+      ChangedValues({{"a", "1"}, {"b", "1"}, {"c", "1"}}, {{"a", "1"}, {"b", "2"}, {"d", "1"}}),
+      ElementsAre(Pair("b", "2"), Pair("d", "1")));
+}
+
 }  // namespace
 }  // namespace synod::balancer

@@ -316,5 +316,21 @@ TEST_F(ViewBuilderTest, AllowsWeightForMemberWithoutAddress) {
   EXPECT_FALSE(CheckWeightNames({{"n4", 1}}, ValidWeightNames(view)).ok());
 }
 
+TEST_F(ViewBuilderTest, AssignsZonesByNameOrAddress) {
+  inputs_.desired.settings.zone = "a";
+  inputs_.desired.settings.backend_zones = {{"n1", "a"}, {AddressOfNode(2), "b"}};
+  const View view = Build();
+  EXPECT_EQ(view.zone, "a");
+  EXPECT_EQ(FindBackend(view, "n1").zone, "a");
+  EXPECT_EQ(FindBackend(view, "n2").zone, "b");
+  EXPECT_EQ(FindBackend(view, "n3").zone, "");
+}
+
+TEST_F(ViewBuilderTest, SetsHashMetadataKeyOnlyIfPolicyUsesIt) {
+  EXPECT_EQ(Build().hash_metadata_key, "");
+  inputs_.desired.settings.policy = "ring_hash";
+  EXPECT_EQ(Build().hash_metadata_key, "x-hash-key");
+}
+
 }  // namespace
 }  // namespace synod::balancer

@@ -1,6 +1,8 @@
 #include "balancer/control/core/view_updater.h"
 
 #include <memory>
+#include <set>
+#include <string>
 
 #include "gtest/gtest.h"
 #include "tests/unit/balancer/control/observed_for_tests.h"
@@ -12,13 +14,32 @@ class ViewUpdaterTest : public ::testing::Test {
  protected:
   std::shared_ptr<const View> Update() {
     now_ += absl::Milliseconds(50);
-    for (auto& [address, observed] : observed_) observed.view_receive_time = now_;
+    for (auto& [address, observed] : observed_) {
+      if (!paused_.contains(address)) observed.view_receive_time = now_;
+    }
     return updater_.Update(desired_, observed_, now_);
+  }
+  std::shared_ptr<const View> UpdateFor(absl::Duration duration) {
+    const absl::Duration end_time = now_ + duration;
+    std::shared_ptr<const View> view;
+    while (now_ < end_time) view = Update();
+    return view;
+  }
+  void AddReadReplica() {  // The replica is n4.
+    observed_[AddressOfNode(4)] = ReachableBackend(MakeNodeView(4));
+    for (auto& [address, observed] : observed_) {
+      observed.view->members.push_back(MakeMember(4));
+      observed.view->members.back().non_voting = true;
+    }
+  }
+  void SetAppliedSlot(uint64_t id, uint64_t slot) {
+    observed_[AddressOfNode(id)].view->applied_slot = slot;
   }
   static const Backend& BackendOf(const View& view, uint64_t id) { return view.backends[id - 1]; }
 
   DesiredState desired_{.settings = {}, .seeds = ThreeSeeds(), .drained = {}};
   ObservedBackends observed_ = ThreeNodes();
+  std::set<std::string> paused_;  // Addresses from which no views arrive.
   absl::Duration now_ = kNow;
   ViewUpdater updater_{/*generic=*/false};  // The backends are Synod nodes.
 };
@@ -44,14 +65,13 @@ TEST_F(ViewUpdaterTest, StaleBallotDoesNotRestoreOldLeader) {
 
 TEST_F(ViewUpdaterTest, StatsAndEjectionsPersistAcrossViews) {
   const auto first_view = Update();
-  BackendOf(*first_view, 1).stats->consecutive_failures =
-      OutlierDetector::kConsecutiveFailureThreshold;
+  BackendOf(*first_view, 1).stats->consecutive_failures = EjectionOptions().consecutive_failures;
   Update();
   const auto view_with_ejection = Update();
   EXPECT_EQ(BackendOf(*view_with_ejection, 1).stats, BackendOf(*first_view, 1).stats);
   EXPECT_EQ(BackendOf(*view_with_ejection, 1).state, BackendState::kEjected);
   EXPECT_EQ(view_with_ejection->version, first_view->version + 1);
-  now_ += OutlierDetector::kBaseEjectionTime;
+  now_ += EjectionOptions().base_time;
   EXPECT_EQ(BackendOf(*Update(), 1).state, BackendState::kEjected)
       << "the end of the ejection takes effect only in the next view";
   EXPECT_EQ(BackendOf(*Update(), 1).state, BackendState::kReady);
@@ -61,8 +81,7 @@ TEST_F(ViewUpdaterTest, ResetsFailureCountOnReconnect) {
   Update();
   const ObservedBackend reachable_backend = observed_[AddressOfNode(1)];
   observed_[AddressOfNode(1)] = UnreachableBackend();
-  BackendOf(*Update(), 1).stats->consecutive_failures =
-      OutlierDetector::kConsecutiveFailureThreshold;
+  BackendOf(*Update(), 1).stats->consecutive_failures = EjectionOptions().consecutive_failures;
   observed_[AddressOfNode(1)] = reachable_backend;
   EXPECT_EQ(BackendOf(*Update(), 1).state, BackendState::kReady);
   const auto later_view = Update();
@@ -74,6 +93,59 @@ TEST_F(ViewUpdaterTest, DrainTakesEffectImmediately) {
   Update();
   desired_.drained.insert("n2");
   EXPECT_EQ(BackendOf(*Update(), 2).state, BackendState::kDraining);
+}
+
+TEST_F(ViewUpdaterTest, LosingLeaderConfirmationChangesRouting) {
+  const uint64_t version = Update()->version;
+  for (auto& [address, observed] : observed_) observed.view->leader_id = 0;
+  EXPECT_EQ(Update()->version, version + 1);
+}
+
+TEST_F(ViewUpdaterTest, SilentNodeIsUnhealthyUntilItsNextView) {
+  Update();
+  paused_ = {AddressOfNode(1)};
+  EXPECT_EQ(BackendOf(*UpdateFor(absl::Milliseconds(650)), 1).state, BackendState::kReady);
+  const Backend silent_backend = BackendOf(*Update(), 1);
+  EXPECT_EQ(silent_backend.state, BackendState::kUnhealthy);
+  EXPECT_EQ(silent_backend.reason, "not responding");
+  EXPECT_TRUE(silent_backend.is_last_resort);
+  silent_backend.stats->consecutive_failures = EjectionOptions().consecutive_failures;
+  paused_.clear();
+  EXPECT_EQ(BackendOf(*Update(), 1).state, BackendState::kReady);
+  EXPECT_EQ(BackendOf(*Update(), 1).state, BackendState::kReady) << "the node is not ejected";
+}
+
+TEST_F(ViewUpdaterTest, PauseOfAllViewsMarksNoNode) {
+  const uint64_t version = Update()->version;
+  paused_ = {AddressOfNode(1), AddressOfNode(2), AddressOfNode(3)};
+  UpdateFor(absl::Milliseconds(1500));
+  paused_.erase(AddressOfNode(1));  // The views of the other nodes resume slightly later.
+  EXPECT_EQ(UpdateFor(absl::Milliseconds(200))->version, version);
+}
+
+TEST_F(ViewUpdaterTest, ReadReplicaIsReadyOnlyAfterQuickRound) {
+  AddReadReplica();
+  SetAppliedSlot(4, 10);
+  const Backend lagging_replica = BackendOf(*UpdateFor(absl::Seconds(2)), 4);
+  EXPECT_EQ(lagging_replica.state, BackendState::kUnhealthy);
+  EXPECT_FALSE(lagging_replica.is_last_resort);
+  SetAppliedSlot(2, 5000);
+  SetAppliedSlot(4, 100);
+  EXPECT_EQ(BackendOf(*Update(), 4).state, BackendState::kUnhealthy) << "the round took 2 s";
+  SetAppliedSlot(2, 6000);
+  SetAppliedSlot(4, 5000);
+  const Backend replica = BackendOf(*Update(), 4);
+  EXPECT_EQ(replica.state, BackendState::kReady);
+  EXPECT_EQ(replica.caught_up_time, now_);
+}
+
+TEST_F(ViewUpdaterTest, ReadReplicaStaysReadyUntilItIsFarBehind) {
+  AddReadReplica();
+  const auto first_view = Update();
+  ASSERT_EQ(BackendOf(*first_view, 4).state, BackendState::kReady);
+  SetAppliedSlot(2, 5000);
+  EXPECT_EQ(UpdateFor(ReplicaTracker::kFallenBehindLag)->version, first_view->version);
+  EXPECT_EQ(BackendOf(*UpdateFor(absl::Milliseconds(200)), 4).state, BackendState::kUnhealthy);
 }
 
 }  // namespace
