@@ -25,7 +25,8 @@ void AddGlobalFlags(CLI::App& app, GlobalFlags& flags) {
       ->envname("SYNODCTL_ENDPOINTS")
       ->capture_default_str();
   app.add_option("--admin", flags.admin,
-                 "Address (host:port) of the balancer's gRPC admin listener")
+                 "Comma-separated gRPC admin listeners of the balancers, each as host:port or as "
+                 "dns:///name:port for all addresses of a name")
       ->envname("SYNODCTL_ADMIN")
       ->capture_default_str();
   app.add_option("--cacert", flags.tls.trusted_ca,

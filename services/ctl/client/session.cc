@@ -9,6 +9,7 @@
 #include "absl/strings/strip.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/credentials.h"
+#include "common/net/socket.h"
 #include "common/net/url.h"
 #include "common/tls/tls_context.h"
 #include "etcd/auth.grpc.pb.h"
@@ -44,6 +45,23 @@ absl::StatusOr<std::string> ParseEndpoint(absl::string_view text, bool tls) {
   const absl::StatusOr<HostPort> address = ParseHostPort(text);
   if (!address.ok()) return address.status();
   return absl::StrCat(tls ? kTlsScheme : "", address->ToString());
+}
+
+// Parses a comma-separated list whose entries are endpoints or have the form dns:///name:port.
+absl::StatusOr<std::vector<AdminEndpoint>> ParseAdminEndpoints(absl::string_view list, bool tls) {
+  std::vector<AdminEndpoint> admins;
+  for (absl::string_view text : absl::StrSplit(list, ',')) {
+    AdminEndpoint& admin = admins.emplace_back();
+    if (absl::ConsumePrefix(&text, "dns:///")) {
+      const absl::StatusOr<HostPort> address = ParseHostPort(text);
+      if (!address.ok()) return address.status();
+      admin.dns_name = address->host;
+    }
+    absl::StatusOr<std::string> endpoint = ParseEndpoint(text, tls);
+    if (!endpoint.ok()) return endpoint.status();
+    admin.endpoint = *std::move(endpoint);
+  }
+  return admins;
 }
 
 // Returns a troubleshooting hint to append to a connection error. The hint can only guess at the
@@ -101,9 +119,9 @@ absl::StatusOr<Session> Session::Make(const GlobalFlags& flags) {
   if (session.endpoints_.empty()) {
     return absl::InvalidArgumentError("--endpoints is empty; expected host:port[,host:port...]");
   }
-  absl::StatusOr<std::string> admin = ParseEndpoint(flags.admin, tls);
-  if (!admin.ok()) return admin.status();
-  session.admin_endpoint_ = *std::move(admin);
+  auto admins = ParseAdminEndpoints(flags.admin, tls);
+  if (!admins.ok()) return admins.status();
+  session.admin_endpoints_ = *std::move(admins);
   const auto dial_timeout = ParseTimeout("dial-timeout", flags.dial_timeout);
   if (!dial_timeout.ok()) return dial_timeout.status();
   session.dial_timeout_ = *dial_timeout;
@@ -138,9 +156,27 @@ absl::StatusOr<Session> Session::WithAllMembers() const {
 absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::ConnectTo(
     const std::string& endpoint) const {
   auto channel = Dial(endpoint);
-  if (!channel.ok() || endpoint == admin_endpoint_) return channel;
+  if (!channel.ok()) return channel;
   if (const absl::Status status = EnsureToken(*channel); !status.ok()) return status;
   return channel;
+}
+
+absl::StatusOr<std::vector<AdminEndpoint>> Session::ResolveAdminEndpoints() const {
+  std::vector<AdminEndpoint> admins;
+  for (const AdminEndpoint& admin : admin_endpoints_) {
+    if (admin.dns_name.empty()) {
+      admins.push_back(admin);
+      continue;
+    }
+    absl::string_view host_port = admin.endpoint;
+    const absl::string_view scheme = absl::ConsumePrefix(&host_port, kTlsScheme) ? kTlsScheme : "";
+    const auto addresses = Resolve(host_port, /*numeric_only=*/false);
+    if (!addresses.ok()) return addresses.status();
+    for (const SocketAddress& address : *addresses) {
+      admins.push_back({absl::StrCat(scheme, address.ToString()), admin.dns_name});
+    }
+  }
+  return admins;
 }
 
 absl::Status Session::EnsureToken(const std::shared_ptr<grpc::Channel>& channel) const {
@@ -177,7 +213,8 @@ absl::Status Session::CallWithTokenRefresh(const std::shared_ptr<grpc::Channel>&
   return status.ok() ? attempt(channel) : status;
 }
 
-absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::Dial(const std::string& endpoint) const {
+absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::Dial(const std::string& endpoint,
+                                                             const std::string& dns_name) const {
   grpc::ChannelArguments arguments;
   arguments.SetMaxReceiveMessageSize(-1);
   // By default, gRPC honors the proxy environment variables even for localhost.
@@ -190,6 +227,7 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::Dial(const std::string& 
   arguments.SetInt(GRPC_ARG_HTTP2_MAX_PINGS_WITHOUT_DATA, 0);
   absl::string_view address = absl::StripPrefix(endpoint, "http://");
   const bool tls = absl::ConsumePrefix(&address, kTlsScheme);
+  if (tls && !dns_name.empty()) arguments.SetSslTargetNameOverride(dns_name);
   auto channel = grpc::CreateCustomChannel(
       std::string(address), tls ? tls_credentials_ : grpc::InsecureChannelCredentials(), arguments);
   if (!channel->WaitForConnected(DeadlineAfter(dial_timeout_))) {

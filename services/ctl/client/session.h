@@ -43,13 +43,19 @@ ExitCode ExitCodeOf(const absl::Status& status);
 
 struct GlobalFlags {
   std::string endpoints = "127.0.0.1:2379";
-  std::string admin = "127.0.0.1:2382";  // The balancer's gRPC admin listener.
+  std::string admin = "127.0.0.1:2382";  // The balancers' gRPC admin listeners.
   std::string dial_timeout = "2s";
   std::string command_timeout = "5s";
   std::string output = "simple";  // One of simple, json or table.
   std::string user;               // NAME or NAME:PASSWORD. Empty for no authentication.
   std::string password;
   TlsFiles tls;  // If any file is set, endpoints without a scheme use TLS.
+};
+
+// The gRPC admin listener of one balancer.
+struct AdminEndpoint {
+  std::string endpoint;
+  std::string dns_name = {};  // The name that was resolved to `endpoint`, if any.
 };
 
 class Session {
@@ -66,7 +72,6 @@ class Session {
   absl::StatusOr<Session> WithAllMembers() const;
 
   const std::vector<std::string>& endpoints() const { return endpoints_; }
-  const std::string& admin_endpoint() const { return admin_endpoint_; }
   const std::string& output_format() const { return output_format_; }
   bool json() const { return output_format_ == "json"; }
 
@@ -81,6 +86,14 @@ class Session {
   // Like Connect(), but for a specific endpoint. The error message does not name the endpoint, so
   // callers should add it.
   absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectTo(const std::string& endpoint) const;
+
+  // Returns the balancers that --admin specifies. An entry of the form dns:///name:port stands for
+  // every address of the name. Returns Unavailable if a name cannot be resolved.
+  absl::StatusOr<std::vector<AdminEndpoint>> ResolveAdminEndpoints() const;
+  // Like ConnectTo(), but does not authenticate.
+  absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectToAdmin(const AdminEndpoint& admin) const {
+    return Dial(admin.endpoint, admin.dns_name);
+  }
 
   // Returns a channel to the first endpoint whose member has `role`, or null if there is none.
   enum class Role { kLeader, kFollower };
@@ -127,14 +140,16 @@ class Session {
 
   Session() = default;
 
-  absl::StatusOr<std::shared_ptr<grpc::Channel>> Dial(const std::string& endpoint) const;
+  // If `dns_name` is not empty, the server's certificate must match that name.
+  absl::StatusOr<std::shared_ptr<grpc::Channel>> Dial(const std::string& endpoint,
+                                                      const std::string& dns_name = "") const;
   // Calls Authenticate() if a user is set and there is no token yet.
   absl::Status EnsureToken(const std::shared_ptr<grpc::Channel>& channel) const;
   // Replaces the token with a new one, or clears the token if authentication is disabled.
   absl::Status Authenticate(const std::shared_ptr<grpc::Channel>& channel) const;
 
   std::vector<std::string> endpoints_;
-  std::string admin_endpoint_;
+  std::vector<AdminEndpoint> admin_endpoints_;  // Entries with a `dns_name` are not yet resolved.
   std::string output_format_;
   std::shared_ptr<grpc::ChannelCredentials> tls_credentials_;  // Used for https endpoints.
   TlsFiles tls_files_;

@@ -3,11 +3,13 @@
 #include <iostream>
 #include <memory>
 #include <string>
+#include <type_traits>
 #include <vector>
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
+#include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
@@ -23,6 +25,14 @@ using balancer::v1::State;
 // A latency of zero means that there is no recent measurement.
 std::string FormatLatency(double microseconds) {
   return microseconds == 0 ? "-" : absl::StrFormat("%.2f ms", microseconds / 1000);
+}
+
+std::string BackendLabel(const balancer::v1::Backend& backend) {
+  std::string label = backend.name();
+  if (backend.leader()) label += " *";
+  if (!backend.role().empty() && backend.role() != "voter") label += " (" + backend.role() + ")";
+  if (!backend.zone().empty()) label += " in " + backend.zone();
+  return label;
 }
 
 void PrintState(const State& state) {
@@ -41,8 +51,8 @@ void PrintState(const State& state) {
   for (const auto& backend : state.backends()) {
     ready_count += backend.state() == "ready";
     has_weights = has_weights || backend.has_weight();
-    rows.push_back({backend.name() + (backend.leader() ? " *" : ""), backend.address(),
-                    backend.state(), backend.has_weight() ? absl::StrCat(backend.weight()) : "-",
+    rows.push_back({BackendLabel(backend), backend.address(), backend.state(),
+                    backend.has_weight() ? absl::StrCat(backend.weight()) : "-",
                     absl::StrCat(backend.calls_in_flight()), absl::StrCat(backend.calls_total()),
                     absl::StrCat(backend.failures_total()),
                     FormatLatency(backend.read_latency_us()),
@@ -57,17 +67,49 @@ void PrintState(const State& state) {
                            rows);
 }
 
-// Calls an admin method and prints the balancer state that it returns.
+template <class Request>
+absl::StatusOr<State> CallBalancer(const Session& session, const AdminEndpoint& admin,
+                                   UnaryMethod<Admin, Request, State> method,
+                                   const Request& request) {
+  const auto channel = session.ConnectToAdmin(admin);
+  if (!channel.ok()) {
+    return absl::UnavailableError(
+        absl::StrCat(admin.endpoint, ": ", channel.status().message(),
+                     "; --admin must be the balancer's gRPC admin listener, not its client port"));
+  }
+  auto state = Call<Admin>(session, channel, method, request);
+  if (state.ok()) return state;
+  return absl::Status(state.status().code(),
+                      absl::StrCat(admin.endpoint, ": ", state.status().message()));
+}
+
+// Calls an admin method on every balancer in --admin and prints the states that they return. If the
+// method makes a change, also lists the balancers that were updated. Continues after a failure, and
+// returns the exit code of the last failure.
 template <class Request>
 ExitCode CallAdmin(const Session& session, UnaryMethod<Admin, Request, State> method,
                    const Request& request) {
-  auto channel = session.ConnectTo(session.admin_endpoint());
-  if (!channel.ok()) {
-    channel = absl::UnavailableError(
-        absl::StrCat(session.admin_endpoint(), ": ", channel.status().message(),
-                     "; --admin must be the balancer's gRPC admin listener, not its client port"));
+  const auto admins = session.ResolveAdminEndpoints();
+  if (!admins.ok()) return Session::Fail(admins.status());
+  std::ostream& notes = session.json() ? std::cerr : std::cout;
+  ExitCode exit_code = kOk;
+  std::vector<std::string> succeeded;
+  for (const AdminEndpoint& admin : *admins) {
+    const absl::StatusOr<State> state = CallBalancer(session, admin, method, request);
+    if (!state.ok()) {
+      exit_code = Session::Fail(state.status());
+      continue;
+    }
+    succeeded.push_back(admin.endpoint);
+    if (admins->size() > 1) notes << "balancer " << admin.endpoint << "\n";
+    PrintResponse(session, state, PrintState);
   }
-  return PrintResponse(session, Call<Admin>(session, channel, method, request), PrintState);
+  if (!std::is_same_v<Request, balancer::v1::GetStateRequest> && !succeeded.empty()) {
+    notes << "updated " << succeeded.size() << " of " << admins->size()
+          << " balancers: " << absl::StrJoin(succeeded, ", ")
+          << "\nthe change lasts until the balancer restarts\n";
+  }
+  return exit_code;
 }
 
 absl::StatusOr<balancer::v1::SetWeightsRequest> ParseWeights(const std::string& text) {
@@ -116,7 +158,7 @@ void AddAdoptCommand(CLI::App& lb, Action& action) {
 }  // namespace
 
 void AddBalancerCommands(CLI::App& app, Action& action) {
-  auto* lb = app.add_subcommand("lb", "Inspects and configures the balancer (see --admin)")
+  auto* lb = app.add_subcommand("lb", "Inspects and configures the balancers (see --admin)")
                  ->require_subcommand(1);
   lb->add_subcommand("status", "Prints the balancing policy and backend status")
       ->callback([&action] {
@@ -129,8 +171,9 @@ void AddBalancerCommands(CLI::App& app, Action& action) {
   auto* set_policy =
       lb->add_subcommand("policy", "Changes the balancing policy without dropping requests");
   set_policy
-      ->add_option("name", *policy,
-                   "Policy name: round_robin, random, weighted, performance or least_request")
+      ->add_option(
+          "name", *policy,
+          "Policy name, such as performance or round_robin; an unknown name lists all policies")
       ->required();
   set_policy->callback([policy, &action] {
     action = [policy](const Session& session) {

@@ -118,6 +118,11 @@ class FakeBalancer final : public balancer::v1::Admin::Service {
     *out = state;
     return grpc::Status::OK;
   }
+  grpc::Status SetPolicy(grpc::ServerContext*, const balancer::v1::SetPolicyRequest* request,
+                         balancer::v1::State* out) override {
+    out->set_policy(request->policy());
+    return grpc::Status::OK;
+  }
 
   int port_ = 0;
   std::unique_ptr<grpc::Server> server_;
@@ -263,6 +268,18 @@ TEST_F(ProgramTest, BalancerStatusOmitsInapplicableFields) {
   balancer.state.set_generic(true);
   EXPECT_THAT(RunAgainstNode({"lb", "status", admin_flag}).output,
               HasSubstr("policy random, generic mode (all requests are routed by the policy)\n"));
+}
+
+TEST_F(ProgramTest, ListsUpdatedBalancersAndContinuesAfterFailure) {
+  FakeBalancer first;
+  FakeBalancer second;
+  // The node does not implement the admin service.
+  const std::string admin_flag =
+      absl::StrCat("--admin=", first.address(), ",", node.address(), ",dns:///", second.address());
+  const Outcome outcome = RunAgainstNode({"lb", "policy", "random", admin_flag});
+  EXPECT_EQ(outcome.code, kServerError);
+  EXPECT_THAT(outcome.output, HasSubstr(absl::StrCat("updated 2 of 3 balancers: ", first.address(),
+                                                     ", ", second.address(), "\n")));
 }
 
 TEST_F(ProgramTest, CombinesMultipleEndpointsFlags) {
