@@ -19,7 +19,7 @@ LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks cal
                          deps.workers->New(group::WorkerKind::kSnapshot),
                          {std::bind_front(&LocalMember::OnFetchDone, this), callbacks_.fatal}),
       member_changes_({options.group.self, options.election_timeout,
-                       options.group.driver.ticks.election_ticks()},
+                       options.group.driver.ticks.election_ticks(), options.max_learners},
                       {&group_.leader_tasks(), &deps.membership->members(), deps.status_cache,
                        deps.logger, deps.clock},
                       MakeMemberChangeCallbacks()),

@@ -42,6 +42,7 @@ class LocalMember final : public Backend, private group::Host {
     absl::Duration election_timeout;
     absl::Duration corruption_check_interval = {};  // Zero disables the corruption check.
     Compactor::Retention retention = {};            // Zero disables auto-compaction.
+    int max_learners = 1;                           // Limit on the members that stay non-voting.
   };
 
   // All dependencies must outlive the member.

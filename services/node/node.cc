@@ -211,7 +211,8 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
                 .completion_worker_count = static_cast<size_t>(std::clamp(CpuCoreCount(), 2, 8))},
       .election_timeout = options_.election_timeout,
       .corruption_check_interval = options_.corrupt_check_time,
-      .retention = {options_.retention_period, options_.retention_revisions}};
+      .retention = {options_.retention_period, options_.retention_revisions},
+      .max_learners = options_.max_learners};
   group::Group::Recovered group_state{recovered.votes_discarded_through, recovered.configurations};
   threads_.emplace(peer_endpoint_->loop());
   member_ = std::make_unique<cluster::LocalMember>(

@@ -49,6 +49,8 @@ void DefineFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
                   "Initial cluster state; use \"existing\" to join a running cluster");
   flags.Add("initial-cluster-token", &options.initial_cluster_token,
             "Initial cluster token, used to distinguish clusters that have the same URLs");
+  flags.Add("max-learners", &options.max_learners,
+            "Maximum number of learners (non-voting members) in the cluster");
   flags.Add("heartbeat-interval", &options.heartbeat_interval,
             "Interval between leader heartbeats");
   flags.Add("election-timeout", &options.election_timeout,
@@ -225,6 +227,10 @@ absl::Status ValidateAndClampNumericOptions(NodeOptions& options) {
   }
   if (options.election_timeout > absl::Seconds(50)) {
     return FlagError("election-timeout", "must be at most 50s");
+  }
+  constexpr int kLearnersLimit = 64;  // Leaves room for the voters in a paxos::Configuration.
+  if (options.max_learners < 0 || options.max_learners > kLearnersLimit) {
+    return FlagError("max-learners", absl::StrCat("must be from 0 to ", kLearnersLimit));
   }
   if (options.snapshot_count < 1) return FlagError("snapshot-count", "must be at least 1");
   options.quota_backend_bytes = std::max<int64_t>(0, options.quota_backend_bytes);

@@ -38,6 +38,9 @@ struct NodeOptions {
   std::string initial_cluster_token = kDefaultClusterToken;
   bool join_existing = false;  // --initial-cluster-state=existing
 
+  // Limit on the members that stay non-voting (read replicas). The leader's value applies.
+  int max_learners = 1;
+
   absl::Duration heartbeat_interval = absl::Milliseconds(100);
 
   // Maximum time that a follower waits for the leader before starting an election. The actual

@@ -42,6 +42,7 @@ class MemberChanges {
     NodeId self;
     absl::Duration election_timeout;
     int max_silent_ticks = 0;  // A member that is silent for longer counts as disconnected.
+    int max_learners = 1;      // Limit on the members that stay non-voting.
   };
 
   // All dependencies must outlive this object.

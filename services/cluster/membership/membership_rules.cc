@@ -11,9 +11,6 @@ namespace {
 using paxos::ConfigMember;
 using paxos::Configuration;
 
-// etcd's default for --max-learners.
-constexpr int kMaxNonVotingMembers = 1;
-
 // A member can be promoted only after it has replicated at least 90% of the chosen slots. A voter
 // that is further behind could stall the cluster while it catches up.
 constexpr uint64_t kMinProgressNumerator = 9;
@@ -105,7 +102,7 @@ class ChangeVisitor {
         return !IsOrWillBeVoter(member);
       };
       if (std::count_if(current_.members().begin(), current_.members().end(), stays_non_voting) >=
-          kMaxNonVotingMembers) {
+          observed_.max_learners) {
         return RejectChange(MemberRejection::kTooManyNonVoting);
       }
     } else if (const VoterCount count = CountVoters(current_, observed_, NodeId());

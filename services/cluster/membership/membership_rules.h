@@ -36,6 +36,8 @@ struct ObservedMembers {
   std::set<NodeId> stably_connected;    // Connected for at least etcd's HealthInterval.
   std::map<NodeId, NonVotingProgress> non_voting_progress;
   Slot chosen_through;
+  // The leader's --max-learners. Members that await automatic promotion do not count toward it.
+  int max_learners = 1;
 };
 
 // Result of validating a membership change.

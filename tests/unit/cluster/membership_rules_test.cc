@@ -228,6 +228,22 @@ TEST(MembershipTest, AllowsRemovingDeadMemberAndGrowingSingleNodeCluster) {
                   .configuration);
 }
 
+TEST(MembershipTest, MaxLearnersLimitsReadReplicasButNotNewVoters) {
+  Configuration current = ConfigurationWithVoters({1, 2, 3, 4, 5});
+  const auto add_member = [&](uint64_t id, bool non_voting) {
+    ObservedMembers observed = AllHealthy(ConfigurationWithVoters({1, 2, 3, 4, 5}));
+    observed.max_learners = 8;  // None of the learners has started.
+    const NextConfiguration next =
+        ApplyChange(current, AddMember{{PeerUrlOf(id)}, non_voting}, observed, id);
+    if (next.configuration) current = *next.configuration;
+    return next.rejection;
+  };
+  for (uint64_t id = 6; id <= 13; ++id) EXPECT_EQ(add_member(id, true), MemberRejection::kNone);
+  EXPECT_EQ(add_member(14, true), MemberRejection::kTooManyNonVoting);
+  EXPECT_EQ(add_member(14, false), MemberRejection::kNone);
+  EXPECT_EQ(FindPromotableMember(current, AllHealthy(current)), NodeId(14));
+}
+
 TEST(MembershipTest, NewMemberIdIsUniqueAndNonZero) {
   const Configuration current = ConfigurationWithVoters({1, 2, 3});
   EXPECT_EQ(ApplyChange(current, AddMember{{PeerUrlOf(4)}, false}, AllHealthy(current), 0).added_id,

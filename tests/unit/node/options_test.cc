@@ -25,6 +25,7 @@ TEST(NodeOptionsTest, DefaultsMatchEtcd) {
   EXPECT_EQ(options.initial_cluster_token, "etcd-cluster");
   EXPECT_EQ(options.heartbeat_interval, absl::Milliseconds(100));
   EXPECT_EQ(options.election_timeout, absl::Seconds(1));
+  EXPECT_EQ(options.max_learners, 1);
   EXPECT_EQ(options.max_txn_ops, 128);
   EXPECT_EQ(options.max_request_bytes, 1'572'864u);
   EXPECT_TRUE(options.listen_metrics_urls.empty());
@@ -126,6 +127,7 @@ TEST(NodeOptionsTest, ErrorMessageNamesInvalidFlag) {
       {{"--election-timeout=499"}, "--election-timeout: must be at least five times"},
       {{"--election-timeout=51s"}, "--election-timeout: must be at most 50s"},
       {{"--snapshot-count=0"}, "--snapshot-count: must be at least 1"},
+      {{"--max-learners=-1"}, "--max-learners: must be from 0 to 64"},
       {{"--max-txn-ops=0"}, "--max-txn-ops: must be at least 1"},
       {{"--max-request-bytes=-1"}, "--max-request-bytes: must be from 1 to"},
       {{"--auto-compaction-mode=never"}, "--auto-compaction-mode: \"never\" is not one of"},

@@ -230,5 +230,26 @@ TEST_F(ReconfigurationTest, WritesDoNotFailDuringLeadershipTransfer) {
   EXPECT_EQ(failed_writes, 0) << "acknowledged writes: " << acknowledged_writes;
 }
 
+TEST_F(ClusterTest, ReadReplicasServeReadsAndAreNotNeededForWritesOrChanges) {
+  DefineCluster(1);
+  options_[0].max_learners = 2;
+  ASSERT_NO_FATAL_FAILURE(StartAll());
+  for (int i = 0; i < 2; ++i) {
+    const size_t replica = DefineJoiningNode();
+    ASSERT_EQ(
+        ChangeMembershipWhenHealthy(0, cluster::AddMember{{PeerUrl(replica)}, true}).rejection,
+        cluster::MemberRejection::kNone);
+    ASSERT_NO_FATAL_FAILURE(Start(replica));
+    AwaitServing(replica);
+  }
+  EXPECT_EQ(ChangeMembership(0, cluster::AddMember{{"http://127.0.0.1:1"}, true}).rejection,
+            cluster::MemberRejection::kTooManyNonVoting);
+
+  nodes_[2].reset();
+  MustPut(0, "key", "value");
+  EXPECT_EQ(Get(1, "key"), "value");
+  ASSERT_NO_FATAL_FAILURE(AddVoter());
+}
+
 }  // namespace
 }  // namespace synod::node
