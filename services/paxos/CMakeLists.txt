@@ -15,6 +15,7 @@ synod_library(paxos
     proposer.cc
     read_index.cc
     replica_core.cc
+    replica_failover.cc
     replica_messages.cc
     replica_membership.cc
     value.cc

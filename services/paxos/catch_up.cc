@@ -10,7 +10,7 @@ void CatchUp::ObservePeer(NodeId peer, Slot chosen_through) {
 }
 
 std::optional<NodeId> CatchUp::PeerToQuery(Slot chosen_through, uint64_t now) {
-  if (max_peer_chosen_through_ <= chosen_through || peers_.empty()) {
+  if (!IsBehind(chosen_through) || peers_.empty()) {
     OnResponse();
     return std::nullopt;
   }

@@ -26,6 +26,9 @@ class CatchUp {
   // Records that `peer` knows the chosen value of every slot up to `chosen_through`.
   void ObservePeer(NodeId peer, Slot chosen_through);
 
+  // Returns true if a peer has reported chosen slots above `chosen_through`.
+  bool IsBehind(Slot chosen_through) const { return max_peer_chosen_through_ > chosen_through; }
+
   // Returns the peer to query for the slots above `chosen_through`, or nullopt if no request is due
   // at `now` (in ticks).
   std::optional<NodeId> PeerToQuery(Slot chosen_through, uint64_t now);

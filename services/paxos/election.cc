@@ -6,6 +6,10 @@
 namespace synod::paxos {
 namespace {
 
+// An early pre-vote is denied by the followers that have not yet noticed the leader's failure, so
+// it is repeated up to this many times.
+constexpr int kMaxEarlyPreVotes = 8;
+
 int RandomizedTimeout(int election_ticks, Random& random) {
   const auto ticks = static_cast<uint64_t>(election_ticks);
   return static_cast<int>(random.Between(ticks, ticks + (ticks + 1) / 2));
@@ -30,7 +34,17 @@ bool Election::Tick() {
   if (role_ == Role::kLeader) return false;
   ++ticks_since_contact_;
   ++elapsed_ticks_;
+  if (early_pre_votes_left_ > 0 && elapsed_ticks_ >= early_timeout_ticks_) {
+    --early_pre_votes_left_;
+    early_timeout_ticks_ = 1;
+    return true;
+  }
   return elapsed_ticks_ >= timeout_ticks_;
+}
+
+void Election::ScheduleEarlyPreVotes(int delay_ticks) {
+  early_pre_votes_left_ = kMaxEarlyPreVotes;
+  early_timeout_ticks_ = delay_ticks;
 }
 
 void Election::ObserveBallot(const Ballot& ballot) {
@@ -58,6 +72,7 @@ Ballot Election::StartPrepare() {
   role_ = Role::kPreparing;
   leader_ballot_ = Ballot();
   elapsed_ticks_ = 0;
+  CancelEarlyPreVotes();
   ++highest_round_;
   return {highest_round_, self_};
 }
@@ -71,6 +86,7 @@ void Election::OnElected(const Ballot& ballot) {
 void Election::OnLeaderMessage(const Ballot& ballot) {
   ObserveBallot(ballot);
   ticks_since_contact_ = 0;
+  CancelEarlyPreVotes();
   BecomeFollower(ballot);
 }
 
@@ -78,6 +94,7 @@ void Election::OnPromised(const Ballot& ballot) {
   ObserveBallot(ballot);
   if (ballot.node == self_) return;
   ticks_since_contact_ = 0;
+  CancelEarlyPreVotes();
   BecomeFollower(ballot == leader_ballot_ ? ballot : Ballot());
 }
 

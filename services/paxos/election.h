@@ -5,6 +5,8 @@
 //   1. A candidate must win a pre-vote before sending Prepare, so it cannot disrupt a live leader.
 //   2. Each attempt uses a new random timeout from a seeded generator, so that dueling proposers do
 //      not livelock.
+//   3. If the leader is reported down, its followers start early pre-votes instead of waiting for
+//      the timeout.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_ELECTION_H_
@@ -39,8 +41,17 @@ class Election {
   // rejected in that case.
   bool HasLiveLeader() const;
 
-  // Advances time by one tick. Returns true if the election timeout has expired.
+  // Advances time by one tick. Returns true if the election timeout has expired or an early
+  // pre-vote is due.
   bool Tick();
+  // Restarts the election timer with the same timeout.
+  void ResetTimer() { elapsed_ticks_ = 0; }
+
+  // Schedules a limited number of early pre-votes, one per tick. The first is due `delay_ticks`
+  // after the election timer was last reset. The rest are canceled once this node follows a leader,
+  // promises a ballot or starts phase 1.
+  void ScheduleEarlyPreVotes(int delay_ticks);
+  void CancelEarlyPreVotes() { early_pre_votes_left_ = 0; }
 
   // Ensures that this node's next ballot has a higher round than `ballot`.
   void ObserveBallot(const Ballot& ballot);
@@ -76,6 +87,8 @@ class Election {
   int ticks_since_contact_ = 0;
   int elapsed_ticks_ = 0;  // Ticks since the election timer was last reset.
   int timeout_ticks_;
+  int early_pre_votes_left_ = 0;
+  int early_timeout_ticks_ = 0;  // Replaces `timeout_ticks_` while early pre-votes are left.
   uint64_t highest_round_;
   Ballot pre_vote_ballot_;
   Tally granted_by_;  // Nodes that have granted the current pre-vote.

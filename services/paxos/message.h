@@ -140,6 +140,9 @@ struct HeartbeatReply {
   Ballot lost_through = {};
   // Echoes Heartbeat::transferring. If true, the sender has stopped forwarding to this leader.
   bool forwarding_paused = false;
+  // The duration of the sender's last log sync or the age of its oldest pending sync, whichever is
+  // greater.
+  uint64_t sync_ticks = 0;
 };
 
 // Asks the leader for the slot that the follower must apply before it can serve a linearizable

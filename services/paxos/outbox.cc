@@ -26,14 +26,16 @@ PersistToken Outbox::Persist(Record record) {
   return TokenForAllRecords();
 }
 
-std::optional<uint64_t> Outbox::OldestPendingSyncTick() const {
-  if (pending_syncs_.empty()) return std::nullopt;
-  return pending_syncs_.front().start_tick;
+uint64_t Outbox::PendingSyncTicks(uint64_t now) const {
+  return pending_syncs_.empty() ? 0 : now - pending_syncs_.front().start_tick;
 }
 
-void Outbox::OnPersisted(PersistToken token) {
+void Outbox::OnPersisted(PersistToken token, uint64_t now) {
   SYNOD_CHECK(token <= last_issued_token_) << "token=" << token << " was never issued";
-  last_persisted_token_ = std::max(last_persisted_token_, token);
+  if (IsDurable(token)) return;
+  last_persisted_token_ = token;
+  last_sync_ticks_ = std::min(PendingSyncTicks(now), now - last_sync_end_tick_);
+  last_sync_end_tick_ = now;
   while (!pending_syncs_.empty() && pending_syncs_.front().token <= last_persisted_token_) {
     pending_syncs_.pop_front();
   }

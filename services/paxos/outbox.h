@@ -38,11 +38,14 @@ class Outbox {
     return !ready_.records.empty() || last_persisted_token_ < last_issued_token_;
   }
   bool IsDurable(PersistToken token) const { return token <= last_persisted_token_; }
-  // Returns the tick at which Take() requested the oldest unfinished sync, or nullopt if all syncs
-  // have finished.
-  std::optional<uint64_t> OldestPendingSyncTick() const;
+  // Returns the number of ticks since Take() requested the oldest unfinished sync, or 0 if all
+  // syncs have finished. `now` is the current tick.
+  uint64_t PendingSyncTicks(uint64_t now) const;
+  // Returns the duration of the last finished sync, excluding its wait for the previous sync.
+  uint64_t last_sync_ticks() const { return last_sync_ticks_; }
 
-  void OnPersisted(PersistToken token);
+  // Records that the records through `token` became durable at tick `now`.
+  void OnPersisted(PersistToken token, uint64_t now);
   // Returns the next self-addressed message whose preceding records are durable.
   std::optional<MessageBody> TakeSelfMessage();
 
@@ -76,6 +79,8 @@ class Outbox {
   PersistToken last_issued_token_ = 0;
   PersistToken last_persisted_token_ = 0;
   std::deque<PendingSync> pending_syncs_;
+  uint64_t last_sync_end_tick_ = 0;
+  uint64_t last_sync_ticks_ = 0;
   std::deque<SelfMessage> self_messages_;
 };
 

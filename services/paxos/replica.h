@@ -31,8 +31,12 @@ struct ReplicaOptions {
 
   // Timeouts in ticks. The driver defines the length of a tick.
   int heartbeat_ticks = 1;
-  int election_ticks = 10;   // The actual timeout is random, from 1 to 1.5 times this value.
-  int log_stall_ticks = 20;  // A leader steps down if a log sync takes longer than this.
+  int election_ticks = 10;  // The actual timeout is random, from 1 to 1.5 times this value.
+  // A leader steps down if a log sync takes longer than this, unless the other voters are slow too.
+  int log_stall_ticks = 20;
+  // A leader transfers leadership if its log syncs keep taking at least this long and a quorum of
+  // other voters is much faster.
+  int slow_sync_ticks = 4;
 
   // The pipelining window (α in Paxos Made Simple). The leader proposes at most this many slots
   // beyond the chosen prefix of the log. A configuration chosen in slot N takes effect in slot N +
@@ -66,6 +70,7 @@ struct ReplicaStatus {
   bool accepts_commands = false;  // Propose() would not return kNoLeader.
   Slot chosen_through;
   int ticks_since_quorum_contact = 0;  // On a follower, ticks since contact with the leader.
+  uint64_t slow_log_transfers = 0;  // Leadership transfers started because the local log was slow.
 
   bool may_vote = false;  // This node may vote (see incarnations.h).
   bool wiped = false;     // This node's log was wiped or replaced. The node must stop.
@@ -102,6 +107,13 @@ class Replica {
 
   // Advances the logical clock by one tick.
   virtual void Tick() = 0;
+
+  // Reports that the process of `peer` has probably died, because its connection was closed and
+  // could not be reestablished. If `peer` is the leader, this node stops following it and starts a
+  // pre-vote without waiting for the election timeout. A false report is harmless. The nodes that
+  // still follow the leader deny the pre-vote, and the leader's next Heartbeat or Accept makes this
+  // node follow it again.
+  virtual void OnPeerDown(NodeId peer) = 0;
 
   // Queues a command to be proposed or forwarded to the leader. The outcome is known only when the
   // command appears in a chosen value. If the leader fails, an admitted command may be lost or may

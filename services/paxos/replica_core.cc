@@ -73,10 +73,8 @@ void Replica::Core::Tick() {
   }
   if (is_leader()) {
     TickLeader();
-  } else if (election_.Tick()) {
-    // Forget an unresponsive leader even if this node cannot become the leader itself.
-    StepDown();
-    if (MayLead()) StartPreVote();
+  } else {
+    TickFollower();
   }
   MaybeSendGreetings();
   if (now_ % static_cast<uint64_t>(2 * options_.heartbeat_ticks) == 0) ResendReadRequests();
@@ -109,7 +107,7 @@ Admission Replica::Core::Read(uint64_t read_id) {
 }
 
 void Replica::Core::OnPersisted(PersistToken token) {
-  outbox_.OnPersisted(token);
+  outbox_.OnPersisted(token, now_);
   while (!watermark_hints_.empty() && outbox_.IsDurable(watermark_hints_.front().first)) {
     durable_chosen_ = std::max(durable_chosen_, watermark_hints_.front().second);
     watermark_hints_.pop_front();
@@ -117,6 +115,7 @@ void Replica::Core::OnPersisted(PersistToken token) {
   while (std::optional<MessageBody> body = outbox_.TakeSelfMessage()) {
     std::visit([&](auto& self_message) { On(options_.self, self_message); }, *body);
   }
+  if (is_leader()) TransferLeadershipIfLogIsSlow();
 }
 
 void Replica::Core::OnApplied(Slot durable_slot) {
@@ -136,10 +135,7 @@ Ready Replica::Core::TakeReady() {
   if (is_leader()) {
     ProposeAll();
     if (ShouldStartReadRound()) {
-      leadership_->reads.Start(learner_.chosen_through(),
-                               history_.EpochOfNextSlot(learner_.chosen_through())->configuration);
-      BroadcastHeartbeat(leadership_->reads.round());
-      ConfirmRead(options_.self, leadership_->reads.round());
+      StartReadRound();
     } else if (MustAnnounceWatermark()) {
       BroadcastHeartbeat(0);
     }
@@ -187,6 +183,7 @@ ReplicaStatus Replica::Core::status() const {
   status.chosen_through = learner_.chosen_through();
   status.ticks_since_quorum_contact =
       is_leader() ? TicksSinceQuorumContact() : election_.ticks_since_contact();
+  status.slow_log_transfers = slow_log_transfers_;
   status.may_vote = incarnations_.may_vote();
   status.wiped = incarnations_.wiped();
   if (history_.empty()) return status;
@@ -216,9 +213,8 @@ bool Replica::Core::ShouldStartReadRound() const {
 
 void Replica::Core::TickLeader() {
   const bool lost_quorum = TicksSinceQuorumContact() > options_.election_ticks;
-  const std::optional<uint64_t> sync_start_tick = outbox_.OldestPendingSyncTick();
   const bool log_stalled =
-      sync_start_tick && now_ - *sync_start_tick > static_cast<uint64_t>(options_.log_stall_ticks);
+      outbox_.PendingSyncTicks(now_) > TimeoutForSyncs(options_.log_stall_ticks);
   if (lost_quorum || log_stalled || IsStuck()) {
     StepDown();
     return;
@@ -254,7 +250,8 @@ bool Replica::Core::IsStuck() {
     leadership_->watermark = watermark;
     leadership_->watermark_change_tick = now_;
   }
-  if (now_ - leadership_->watermark_change_tick <= static_cast<uint64_t>(options_.election_ticks)) {
+  // A peer sends chosen values only after its pending records are durable.
+  if (now_ - leadership_->watermark_change_tick <= TimeoutForSyncs(options_.election_ticks)) {
     return false;
   }
   const Proposer& proposer = leadership_->proposer;
@@ -355,12 +352,19 @@ void Replica::Core::Broadcast(const Accept& accept) {
   On(options_.self, accept);
 }
 
+Heartbeat Replica::Core::MakeHeartbeat(uint64_t read_round) const {
+  return Heartbeat{leadership_->proposer.ballot(),
+                   learner_.chosen_through(),
+                   read_round,
+                   truncated_through_,
+                   leadership_->proposer.IsRecoveryComplete(learner_.chosen_through()),
+                   leadership_->sealed ? history_.latest().chosen_at : Slot(),
+                   !AcceptsCommands()};
+}
+
 void Replica::Core::BroadcastHeartbeat(uint64_t read_round) {
   leadership_->announced_watermark = learner_.chosen_through();
-  SendToOthers(Heartbeat{
-      leadership_->proposer.ballot(), learner_.chosen_through(), read_round, truncated_through_,
-      leadership_->proposer.IsRecoveryComplete(learner_.chosen_through()),
-      leadership_->sealed ? history_.latest().chosen_at : Slot(), !AcceptsCommands()});
+  SendToOthers(MakeHeartbeat(read_round));
 }
 
 void Replica::Core::SendReadRequest(uint64_t wire_id) {

@@ -1,9 +1,9 @@
 // The implementation of Replica. It dispatches inputs to the Paxos roles and acts on the results.
-// Inputs and outputs are handled in replica_core.cc, messages in replica_messages.cc, and
-// membership changes and snapshots in replica_membership.cc. These files use two terms from
-// docs/protocol.md. A node's "watermark" is the highest slot N such that the node knows the chosen
-// value of every slot up to N. A configuration change is "sealed" once the cluster no longer needs
-// the removed members.
+// Inputs and outputs are handled in replica_core.cc, messages in replica_messages.cc, failed and
+// slow leaders in replica_failover.cc, and membership changes and snapshots in
+// replica_membership.cc. These files use two terms from docs/protocol.md. A node's "watermark" is
+// the highest slot N such that the node knows the chosen value of every slot up to N. A
+// configuration change is "sealed" once the cluster no longer needs the removed members.
 #ifndef SYNOD_SERVICES_PAXOS_REPLICA_CORE_H_
 #define SYNOD_SERVICES_PAXOS_REPLICA_CORE_H_
 
@@ -35,6 +35,7 @@ class Replica::Core final : public Replica {
 
   void Step(Message message) override;
   void Tick() override;
+  void OnPeerDown(NodeId peer) override;
   Admission Propose(Command command) override;
   void SetRejectCommands(bool reject) override { reject_commands_ = reject; }
   Admission Read(uint64_t read_id) override;
@@ -66,6 +67,7 @@ class Replica::Core final : public Replica {
       std::optional<Slot> durable_applied;  // The peer's durable_applied_.
       Slot durable_chosen;                  // The peer's durable_chosen_.
       bool is_log_intact = false;           // The peer's log has no lost votes.
+      uint64_t sync_ticks = 0;              // See HeartbeatReply::sync_ticks.
     };
 
     Proposer proposer;
@@ -86,6 +88,8 @@ class Replica::Core final : public Replica {
     Slot prepare_watermark;                      // Watermark sent in the last Prepare.
     Slot watermark;                              // Local watermark as of watermark_change_tick.
     uint64_t watermark_change_tick = 0;
+    int slow_sync_count = 0;       // Consecutive syncs much slower than the other voters' syncs.
+    uint64_t slow_since_tick = 0;  // When the first of these syncs finished.
   };
 
   void On(NodeId from, const PreVote& pre_vote);
@@ -141,7 +145,23 @@ class Replica::Core final : public Replica {
   void MaybeRequestCatchUp();
   Leadership::Peer& RecordContact(NodeId peer);
   uint64_t LastContactTick(NodeId member) const;
+  void StartReadRound();
   void ConfirmRead(NodeId voter, uint64_t round);
+
+  // Failed and slow leaders.
+  void TickFollower();        // Also used for a candidate.
+  bool IsLogDelayed() const;  // True if this node could not make a promise durable in time.
+  // Returns how long a sync takes on the fastest quorum that excludes this node, or nullopt if the
+  // responsive voters form no such quorum.
+  std::optional<uint64_t> SyncTicksOfOtherVoters() const;
+  // Returns how long the leader waits for a step that involves log syncs. The result is
+  // `normal_ticks` unless the disks of the cluster are slow.
+  uint64_t TimeoutForSyncs(int normal_ticks) const;
+  void TransferLeadershipIfLogIsSlow();
+  NodeId ChooseFastestSuccessor() const;  // Returns NodeId() if no voter is suitable.
+  bool IsResponsive(const Leadership::Peer& peer) const {
+    return now_ - peer.last_contact_tick <= static_cast<uint64_t>(options_.election_ticks);
+  }
 
   // Membership.
   void CollectChosenValues();
@@ -166,6 +186,7 @@ class Replica::Core final : public Replica {
   void ProposeAll();
   void ForwardAll();
   void Broadcast(const Accept& accept);
+  Heartbeat MakeHeartbeat(uint64_t read_round) const;
   void BroadcastHeartbeat(uint64_t read_round);
   void ResendReadRequests();
   void SendReadRequest(uint64_t wire_id);  // `wire_id` identifies the read in messages.
@@ -207,6 +228,7 @@ class Replica::Core final : public Replica {
   Ballot transferring_ballot_;  // Ballot of the leader, if it is transferring leadership.
   ReadRequests pending_reads_;
   std::optional<Leadership> leadership_;
+  uint64_t slow_log_transfers_ = 0;
 
   // The applied state must never become durable ahead of the log. Otherwise, after a crash, the log
   // could hold a stale value for an applied slot, and this node could send that value to a peer

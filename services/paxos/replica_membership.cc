@@ -151,7 +151,7 @@ void Replica::Core::TransferLeadershipIfNotVoter() {
   // become the leader. Try all other voters before retrying that target.
   const std::pair<const NodeId, Leadership::Peer>* best_peer = nullptr;
   for (const auto& peer : leadership_->peers) {
-    if (!latest.IsVoter(peer.first) || now_ - peer.second.last_contact_tick > timeout_ticks ||
+    if (!latest.IsVoter(peer.first) || !IsResponsive(peer.second) ||
         leadership_->attempted_successors.count(peer.first) != 0) {
       continue;
     }

@@ -39,7 +39,9 @@ void Replica::Core::StartPreVote() {
 void Replica::Core::On(NodeId from, const PreVote& pre_vote) {
   catch_up_.ObservePeer(from, pre_vote.chosen_through);
   if (!may_vote()) return;
-  outbox_.Send(from, PreVoteReply{pre_vote.ballot, !election_.HasLiveLeader(), acceptor_.promised(),
+  const bool granted = !election_.HasLiveLeader() && !IsLogDelayed();
+  if (granted) election_.CancelEarlyPreVotes();  // Do not compete with the sender.
+  outbox_.Send(from, PreVoteReply{pre_vote.ballot, granted, acceptor_.promised(),
                                   learner_.chosen_through()});
 }
 
@@ -183,10 +185,11 @@ void Replica::Core::On(NodeId from, const Heartbeat& heartbeat) {
   // If this node is not allowed to vote, it replies with round 0, which does not confirm any read.
   // Such a node may have made a promise to a newer leader and then lost its log.
   const uint64_t confirmed_round = may_vote() ? heartbeat.read_round : 0;
+  const uint64_t sync_ticks = std::max(outbox_.last_sync_ticks(), outbox_.PendingSyncTicks(now_));
   outbox_.Send(from,
                HeartbeatReply{heartbeat.ballot, confirmed_round, learner_.chosen_through(),
                               durable_applied_, incarnations_.local_incarnation(), durable_chosen_,
-                              acceptor_.lost_through(), heartbeat.transferring});
+                              acceptor_.lost_through(), heartbeat.transferring, sync_ticks});
 }
 
 void Replica::Core::FollowLeader(const Ballot& ballot, Slot watermark) {
@@ -229,6 +232,7 @@ void Replica::Core::On(NodeId from, const HeartbeatReply& reply) {
   peer.incarnation = reply.incarnation;
   peer.durable_chosen = std::max(peer.durable_chosen, reply.durable_chosen);
   peer.chosen_through = reply.chosen_through;
+  peer.sync_ticks = reply.sync_ticks;
   peer.durable_applied = std::max(peer.durable_applied.value_or(Slot()), reply.durable_applied);
   UpdateTruncationPoint();
   ConfirmRead(from, reply.read_round);
@@ -250,9 +254,7 @@ void Replica::Core::MaybeRaiseBallot() {
   Tally intact_members;
   if (!acceptor_.lost_through()) intact_members.Add(options_.self);
   for (const auto& [node, peer] : leadership_->peers) {
-    const bool is_reachable =
-        now_ - peer.last_contact_tick <= static_cast<uint64_t>(options_.election_ticks);
-    if (is_reachable && peer.is_log_intact) intact_members.Add(node);
+    if (IsResponsive(peer) && peer.is_log_intact) intact_members.Add(node);
   }
   if (!history_.IsQuorumInAllConfigurations(intact_members, watermark)) return;
   StepDown();
@@ -317,6 +319,23 @@ void Replica::Core::On(NodeId from, const ReadReply& reply) {
     catch_up_.ObservePeer(from, reply.slot);
     MaybeRequestCatchUp();
   }
+}
+
+void Replica::Core::StartReadRound() {
+  const Slot watermark = learner_.chosen_through();
+  leadership_->reads.Start(watermark, history_.EpochOfNextSlot(watermark)->configuration);
+  const uint64_t round = leadership_->reads.round();
+  const bool is_watermark_new =
+      std::exchange(leadership_->announced_watermark, watermark) < watermark;
+  Heartbeat heartbeat = MakeHeartbeat(round);
+  for (const NodeId member : other_members_) {
+    // A non-voting member cannot confirm the round, but its reads wait for the watermark.
+    const bool is_non_voting = !history_.IsVoterAfterSlot(member, watermark) &&
+                               history_.latest().configuration->Contains(member);
+    heartbeat.read_round = is_non_voting ? 0 : round;
+    if (!is_non_voting || is_watermark_new) outbox_.Send(member, heartbeat);
+  }
+  ConfirmRead(options_.self, round);
 }
 
 void Replica::Core::ConfirmRead(NodeId voter, uint64_t round) {

@@ -17,6 +17,7 @@ class ForwardingReplica : public paxos::Replica {
 
   void Step(paxos::Message message) override { core_->Step(std::move(message)); }
   void Tick() override { core_->Tick(); }
+  void OnPeerDown(NodeId peer) override { core_->OnPeerDown(peer); }
   paxos::Admission Propose(paxos::Command command) override {
     return core_->Propose(std::move(command));
   }

@@ -5,10 +5,9 @@
 // election_ticks is two thirds of --election-timeout, so a randomized timeout never exceeds the
 // value of that flag.
 //
-// With etcd's defaults (100 ms and 1000 ms), a leader failure is detected after 0.65 to 0.98 s. The
-// new leader must then complete the pre-vote, Paxos phase 1, and phase 2 for the first slot. In
-// total, these steps take three round trips and two syncs, or about 10 ms. Writes therefore resume
-// after about one second, well within the two-second goal for a failover.
+// With etcd's defaults (100 ms and 1000 ms), a tick lasts 25 ms, and a silent leader is detected
+// after 0.65 to 0.98 s. If the leader's process dies, its followers start their pre-votes without
+// waiting for this timeout, one tick apart (see Replica::OnPeerDown()).
 #ifndef SYNOD_SERVICES_GROUP_RUNTIME_TICKS_H_
 #define SYNOD_SERVICES_GROUP_RUNTIME_TICKS_H_
 
@@ -41,6 +40,7 @@ class Ticks {
     options.heartbeat_ticks = kTicksPerHeartbeat;
     options.election_ticks = election_ticks_;
     options.log_stall_ticks = max_election_ticks_;
+    options.slow_sync_ticks = kTicksPerHeartbeat;
   }
 
   // Returns the number of ticks that are due between `last_tick_time` and `now`, and advances

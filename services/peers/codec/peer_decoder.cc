@@ -147,7 +147,8 @@ paxos::HeartbeatReply Decoder::DecodeHeartbeatReply(const wire::HeartbeatReply& 
           in.incarnation(),
           DecodeOptionalSlot(in.durable_chosen(), "heartbeat_reply.durable_chosen"),
           DecodeOptionalBallot(in.lost_through(), "heartbeat_reply.lost_through"),
-          in.forwarding_paused()};
+          in.forwarding_paused(),
+          in.sync_ticks()};
 }
 
 paxos::MessageBody Decoder::DecodeBody(wire::Message& in) {

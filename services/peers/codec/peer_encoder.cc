@@ -97,6 +97,7 @@ class Encoder {
     out->set_durable_chosen(body.durable_chosen.value());
     if (body.lost_through) EncodeField(body.lost_through, out->mutable_lost_through());
     out->set_forwarding_paused(body.forwarding_paused);
+    out->set_sync_ticks(body.sync_ticks);
   }
   void operator()(const paxos::ReadRequest& body) {
     auto* out = out_.mutable_read_request();

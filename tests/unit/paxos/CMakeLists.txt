@@ -7,5 +7,6 @@ synod_test(paxos_test
     promises_test.cc
     repair_test.cc
     replica_test.cc
+    slow_log_test.cc
     value_test.cc
   DEPS synod::paxos)

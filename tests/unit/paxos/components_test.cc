@@ -121,7 +121,7 @@ TEST(OutboxTest, DeliversMessageToSelfOnlyAfterSync) {
   const Ready ready = outbox.Take(0);
   EXPECT_NE(ready.token, 0u);
   EXPECT_FALSE(outbox.TakeSelfMessage());
-  outbox.OnPersisted(ready.token);
+  outbox.OnPersisted(ready.token, 0);
   EXPECT_TRUE(outbox.TakeSelfMessage());
   EXPECT_FALSE(outbox.TakeSelfMessage());
 }
@@ -136,7 +136,7 @@ TEST(OutboxTest, RepeatedResponseWaitsForPendingSync) {
   EXPECT_EQ(second.token, 0u);
   EXPECT_THAT(second.messages, IsEmpty());
   EXPECT_THAT(second.messages_after_sync, SizeIs(1));
-  outbox.OnPersisted(first.token);
+  outbox.OnPersisted(first.token, 0);
   outbox.SendAfterSync(NodeId(2), Promise{});
   EXPECT_THAT(outbox.Take(0).messages, SizeIs(1));
 }
@@ -156,17 +156,19 @@ TEST(ProposerTest, LimitsBytesInFlightButAllowsOneOversizedValue) {
   EXPECT_TRUE(proposer.CanPropose(Slot()));
 }
 
-TEST(OutboxTest, TracksOldestPendingSync) {
+TEST(OutboxTest, MeasuresSyncs) {
   Outbox outbox(NodeId(1));
-  EXPECT_FALSE(outbox.OldestPendingSyncTick());
+  EXPECT_EQ(outbox.PendingSyncTicks(3), 0u);
   outbox.Persist(PromiseRecord{});
   const Ready first = outbox.Take(5);
   outbox.Persist(PromiseRecord{});
   const Ready second = outbox.Take(9);
-  EXPECT_EQ(outbox.OldestPendingSyncTick(), 5u);
-  outbox.OnPersisted(first.token);
-  EXPECT_EQ(outbox.OldestPendingSyncTick(), 9u);
-  outbox.OnPersisted(second.token);
+  EXPECT_EQ(outbox.PendingSyncTicks(12), 7u);
+  outbox.OnPersisted(first.token, 12);
+  EXPECT_EQ(outbox.last_sync_ticks(), 7u);
+  EXPECT_EQ(outbox.PendingSyncTicks(12), 3u);
+  outbox.OnPersisted(second.token, 14);
+  EXPECT_EQ(outbox.last_sync_ticks(), 2u) << "the wait for the first sync does not count";
   EXPECT_FALSE(outbox.IsSyncing());
 }
 

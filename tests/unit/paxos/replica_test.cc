@@ -128,5 +128,83 @@ TEST(ReplicaTest, LeaderStepsDownWhenCatchUpStalls) {
   EXPECT_NE(replica->status().role, Role::kLeader);
 }
 
+// Returns a replica that follows node 1.
+ReplicaHarness FollowerOfNode1(uint64_t self) {
+  ReplicaHarness replica(self, VoterState(BallotOf(1)));
+  replica.Receive(1, Heartbeat{BallotOf(1), Slot(), 0, Slot()});
+  return replica;
+}
+
+// Advances the clock and returns the number of pre-votes that the replica has started.
+size_t CountPreVotes(ReplicaHarness& replica, int ticks) {
+  for (int tick = 0; tick < ticks; ++tick) replica->Tick();
+  return MessagesSentTo<PreVote>(replica.ProcessReady(), NodeId(1)).size();
+}
+
+TEST(ReplicaTest, FollowersOfDeadLeaderStartPreVotesInOrderOfId) {
+  ReplicaHarness first = FollowerOfNode1(2);
+  ReplicaHarness second = FollowerOfNode1(3);
+  first->OnPeerDown(NodeId(1));
+  second->OnPeerDown(NodeId(1));
+  EXPECT_EQ(CountPreVotes(first, 0), 1u);
+  EXPECT_EQ(CountPreVotes(second, 0), 0u);
+  EXPECT_EQ(CountPreVotes(second, 1), 1u);
+}
+
+TEST(ReplicaTest, LaggingFollowerOfDeadLeaderStartsPreVoteLast) {
+  ReplicaHarness replica = FollowerOfNode1(2);
+  replica.Receive(1, Heartbeat{BallotOf(1), Slot(9), 0, Slot()});
+  replica->OnPeerDown(NodeId(1));
+  EXPECT_EQ(CountPreVotes(replica, 2), 0u);
+  EXPECT_EQ(CountPreVotes(replica, 1), 1u);
+}
+
+TEST(ReplicaTest, RepeatsEarlyPreVoteOnlyForLimitedTime) {
+  ReplicaHarness replica = FollowerOfNode1(3);
+  replica->OnPeerDown(NodeId(1));
+  EXPECT_EQ(CountPreVotes(replica, 8), 8u);
+  EXPECT_EQ(CountPreVotes(replica, 8), 0u);
+}
+
+TEST(ReplicaTest, GrantsPreVoteOnlyWhileLeaderIsReportedDown) {
+  ReplicaHarness replica = FollowerOfNode1(3);
+  const auto grants_pre_vote = [&] {
+    replica.Receive(2, PreVote{BallotOf(2, 2), Slot()});
+    return MessagesSentTo<PreVoteReply>(replica.ProcessReady(), NodeId(2)).at(0).granted;
+  };
+  replica->OnPeerDown(NodeId(2));
+  EXPECT_FALSE(grants_pre_vote()) << "node 2 is not the leader";
+  replica->OnPeerDown(NodeId(1));
+  EXPECT_TRUE(grants_pre_vote());
+  EXPECT_EQ(CountPreVotes(replica, 5), 0u) << "node 3 must not compete with node 2";
+  replica.Receive(1, Heartbeat{BallotOf(1), Slot(), 0, Slot()});
+  EXPECT_FALSE(grants_pre_vote());
+}
+
+TEST(ReplicaTest, ReadRoundsSkipNonVotingMembers) {
+  std::vector<ConfigMember> members = kThreeVoters.members();
+  members.push_back({NodeId(4), false, 0, ""});
+  RecoveredState recovered = VoterState();
+  recovered.configurations = ConfigurationHistory(Configuration(std::move(members)));
+  ReplicaHarness replica(1, std::move(recovered));
+  const Ballot ballot = replica.BecomeLeader(2, Promise());
+  replica.ProcessReady();
+  replica.Receive(2, Accepted{ballot, Slot(1)});
+
+  // The first round also announces the new watermark, which node 4 needs for its read.
+  replica.Receive(4, ReadRequest{ballot, 1, false});
+  const auto announcements = MessagesSentTo<Heartbeat>(replica.ProcessReady(), NodeId(4));
+  ASSERT_EQ(announcements.size(), 1u);
+  EXPECT_EQ(announcements[0].chosen_through, Slot(1));
+  EXPECT_EQ(announcements[0].read_round, 0u);
+  replica.Receive(2, HeartbeatReply{ballot, 2, Slot(1), Slot()});
+  EXPECT_EQ(MessagesSentTo<ReadReply>(replica.ProcessReady(), NodeId(4)).size(), 1u);
+
+  replica.Receive(4, ReadRequest{ballot, 2, false});
+  const std::vector<Message> sent = replica.ProcessReady();
+  EXPECT_EQ(MessagesSentTo<Heartbeat>(sent, NodeId(2)).size(), 1u);
+  EXPECT_EQ(MessagesSentTo<Heartbeat>(sent, NodeId(4)).size(), 0u);
+}
+
 }  // namespace
 }  // namespace synod::paxos
