@@ -99,6 +99,8 @@ class Group final {
   // Queues messages from peers. Forwarded requests that cannot be decoded are dropped, so the
   // clients that sent them time out.
   void Receive(std::vector<paxos::Message> messages);
+  // Reports that the process of `peer` has probably died (see paxos::Replica::OnPeerDown()).
+  void OnPeerDown(NodeId peer) { inbox_.PostPeerDown(peer); }
   void TransferLeadership(NodeId to) { inbox_.PostLeadershipTransfer(to); }
   // Reports the result of Host::FetchSnapshot().
   void OnFetchDone(FetchResult result) { inbox_.PostFetchResult(std::move(result)); }

@@ -85,6 +85,10 @@ PeerEndpoint::PeerEndpoint(const NodeOptions& options, ClusterId cluster_id, con
           clock) {}
 
 void PeerEndpoint::SetRequestHandlers(peers::PeerTransportOptions& transport) {
+  transport.on_peer_down = [this](NodeId peer) {
+    cluster::LocalMember* const member = member_.load();
+    if (member != nullptr) member->group().OnPeerDown(peer);
+  };
   transport.open_snapshot = std::bind_front(&group::SnapshotStore::Open, &snapshots_);
   transport.hash_store = std::bind_front(&PeerEndpoint::HashStore, this);
   transport.change_members = [this](cluster::MemberChange change, absl::Duration timeout,

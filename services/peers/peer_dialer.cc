@@ -45,10 +45,15 @@ void PeerDialer::Schedule() {
                                 [this] { Dial(); });
 }
 
+void PeerDialer::Redial() {
+  if (deps_.loop->now() - last_attempt_time_ >= kMaxBackoff) backoff_.Reset();
+  Schedule();
+}
+
 void PeerDialer::Cancel() {
   CancelTimer();
   for (const auto& dialer : dialers_) dialer->Cancel();
-  // Restart at the minimum delay. Only the first attempt after SetUrls() is immediate.
+  // Restart at the minimum delay. Only SetUrls() and Redial() allow an immediate attempt.
   backoff_.Reset();
   backoff_.Increase();
 }
@@ -61,6 +66,7 @@ void PeerDialer::Dial() {
     url_index_ = (url_index_ + 1) % urls_.size();
   }
   backoff_.Increase();
+  last_attempt_time_ = deps_.loop->now();
   timer_ = deps_.loop->AddTimer(kSlowLookupThreshold, [this] {
     callbacks_.on_failed(absl::UnavailableError(absl::StrCat(
         "name resolution has not finished within ", absl::FormatDuration(kSlowLookupThreshold))));

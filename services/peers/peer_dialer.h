@@ -46,6 +46,9 @@ class PeerDialer {
 
   // Schedules a connection attempt after the backoff delay, unless an attempt is already pending.
   void Schedule();
+  // Like Schedule(), for use when an open connection has ended. Skips the delay unless the previous
+  // attempt was recent, so that connections that keep ending cannot cause a busy loop.
+  void Redial();
   // Cancels the pending attempt and resets the backoff.
   void Cancel();
 
@@ -61,6 +64,7 @@ class PeerDialer {
   size_t url_index_ = 0;
   Backoff backoff_;  // The delay is zero before the first attempt.
   Random random_;
+  absl::Duration last_attempt_time_ = -absl::InfiniteDuration();
   // Set while an attempt is pending. The timer is used first for the backoff delay and then to
   // detect a slow DNS lookup.
   std::optional<EventLoop::TimerId> timer_;

@@ -37,6 +37,11 @@ void PeerLink::OnDialed(DialedTransport dialed) {
 void PeerLink::OnDialFailed(const absl::Status& reason) {
   reporter_.Update({reason.code(), absl::StrCat(dialer_.url().ToString(), ": ", reason.message())},
                    deps_.loop->now());
+  // Any failure counts, not only a refused connection. A dying process may close its listener last,
+  // in which case the new connection is reset instead. A peer that is dialing this node is alive.
+  if (accepting_connection_ == nullptr && std::exchange(is_connection_lost_, false)) {
+    deps_.options.on_peer_down(peer_);
+  }
 }
 
 void PeerLink::Accept(std::unique_ptr<PeerConnection> connection) {
@@ -53,6 +58,7 @@ void PeerLink::OnOpen(PeerConnection* connection) {
   if (open_connection_ != nullptr) open_connection_->Close(ConnectionReplacedError());
   StopConnecting();
   open_connection_ = std::move(new_connection);
+  is_connection_lost_ = false;
   awaiting_drain_ = false;
   SetQueueOpen(true);
   reporter_.Update(absl::OkStatus(), deps_.loop->now());
@@ -69,7 +75,8 @@ void PeerLink::OnClosed(PeerConnection* connection, const absl::Status& reason) 
     deps_.loop->DeleteLater(std::move(open_connection_));
     SetQueueOpen(false);
     reporter_.Update(reason, deps_.loop->now());
-    if (!is_retired_) dialer_.Schedule();
+    is_connection_lost_ = true;
+    if (!is_retired_) dialer_.Redial();
   }
 }
 

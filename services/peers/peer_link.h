@@ -83,7 +83,8 @@ class PeerLink final : public EventLoop::Handler, public PeerConnection::Observe
   // The outbound connection whose handshake is in progress. Null while open_connection_ is set.
   std::unique_ptr<PeerConnection> dialing_connection_;
   std::unique_ptr<PeerConnection> accepting_connection_;  // Inbound, still in its handshake.
-  bool awaiting_drain_ = false;  // Whether sending is paused until OnDrained().
+  bool awaiting_drain_ = false;      // Whether sending is paused until OnDrained().
+  bool is_connection_lost_ = false;  // If true, the next failed dial reports the peer as down.
   bool is_retired_ = false;
 
   absl::Mutex mutex_;

@@ -3,8 +3,8 @@
 // keep-alives, membership changes, store hashes and snapshots (synod/paxos/v1/peer.proto).
 //
 // Paxos messages are dropped while a peer is unreachable or its queue is full. If a connection is
-// lost, the transport keeps redialing with jittered backoff. See calls/peer_calls.h for typed
-// wrappers around Call().
+// lost, the transport redials at once and then with jittered backoff. See calls/peer_calls.h for
+// typed wrappers around Call().
 //
 // Thread safety: all methods are thread-safe, but SetPeers() must not run concurrently with itself.
 // Unless noted otherwise, callbacks run on the transport's event loop and must not block.
@@ -84,6 +84,11 @@ struct PeerTransportOptions {
   // the connection has opened. It is NotFound if the peer says that this node has been removed from
   // the cluster. A failure is reported again only if its reason changes.
   std::function<void(NodeId peer, const absl::Status&)> on_link_changed;
+
+  // Called when the connection to a peer has ended and the next attempt to dial the peer has
+  // failed. This usually means that the peer's process has died. Called at most once per lost
+  // connection, regardless of which side had dialed it.
+  std::function<void(NodeId peer)> on_peer_down = [](NodeId) {};
 
   // Handles a request from a joining node by looking up the member that has these peer URLs.
   // Returns NotFound if there is none.

@@ -71,6 +71,9 @@ void Driver::ProcessInputs(Inputs& inputs) {
     }
   }
   if (dropped_count > 0) deps_.inbox->CountDropped(dropped_count);
+  // Report failed peers after the messages. Otherwise, the last messages of a dead leader would
+  // make the core follow that leader again.
+  for (const NodeId peer : inputs.down_peers) core_->OnPeerDown(peer);
   if (inputs.transfer_target) core_->TransferLeadership(inputs.transfer_target);
   UpdateLeader();
   for (paxos::Command& command : inputs.commands) Propose(std::move(command));
@@ -149,6 +152,10 @@ void Driver::ProcessStatus(absl::Duration now) {
         .With("was", RoleName(last_status_.role))
         .With("ballot", status.promised)
         .With("slot", status.chosen_through);
+  }
+  if (status.slow_log_transfers != last_status_.slow_log_transfers) {
+    deps_.logger->Warn(
+        "log syncs are much slower than on the other voters; transferring leadership");
   }
   if (status.leader_ballot != last_status_.leader_ballot) {
     if (status.leader_ballot) {
@@ -256,7 +263,8 @@ void Driver::OnNewLeader(const paxos::ReplicaStatus& status, absl::Duration now)
       .With("leader", HexId(status.leader))
       .With("ballot", status.leader_ballot)
       .With("slot", status.chosen_through);
-  deps_.metrics->leader_changes.Increment();
+  // After a broken connection, this node may follow the same leader as before.
+  if (status.leader_ballot != last_leader_ballot_) deps_.metrics->leader_changes.Increment();
   no_leader_timeout_expired_ = false;
   const bool leader_changed = last_leader_ballot_ && last_leader_ballot_ != status.leader_ballot;
   last_leader_ballot_ = status.leader_ballot;

@@ -8,6 +8,7 @@ namespace synod::group {
 void Inputs::Clear() {
   messages.clear();
   commands.clear();
+  down_peers.clear();
   persisted_token = 0;
   durable_applied_slot = Slot();
   transfer_target = NodeId();
@@ -58,6 +59,15 @@ void Inbox::PostPersisted(paxos::PersistToken token) {
 void Inbox::PostDurableSlot(Slot applied) {  // Not urgent, so the driver is not woken.
   absl::MutexLock lock(&mutex_);
   inputs_.durable_applied_slot = std::max(inputs_.durable_applied_slot, applied);
+}
+
+void Inbox::PostPeerDown(NodeId peer) {
+  {
+    absl::MutexLock lock(&mutex_);
+    std::erase(inputs_.down_peers, peer);
+    inputs_.down_peers.push_back(peer);
+  }
+  driver_->Wake();
 }
 
 void Inbox::PostLeadershipTransfer(NodeId to) {

@@ -34,14 +34,15 @@ struct FetchResult {
 struct Inputs {
   std::vector<paxos::Message> messages;
   std::vector<paxos::Command> commands;
+  std::vector<NodeId> down_peers;           // Distinct. See paxos::Replica::OnPeerDown().
   paxos::PersistToken persisted_token = 0;  // Latest synced Ready (paxos/ready.h), or 0.
   Slot durable_applied_slot;                // Latest durably applied slot, or Slot().
   NodeId transfer_target;                   // Requested new leader, or NodeId() if none.
   std::optional<FetchResult> fetch_result;  // Result of Ready::snapshot_fetch.
 
   bool empty() const {
-    return messages.empty() && commands.empty() && persisted_token == 0 && !durable_applied_slot &&
-           !transfer_target && !fetch_result;
+    return messages.empty() && commands.empty() && down_peers.empty() && persisted_token == 0 &&
+           !durable_applied_slot && !transfer_target && !fetch_result;
   }
   // Resets all fields but retains the capacity of the vectors.
   void Clear();
@@ -73,6 +74,7 @@ class Inbox {
   // Does not wake the driver because the update is not latency-sensitive.
   void PostDurableSlot(Slot applied);
 
+  void PostPeerDown(NodeId peer);
   void PostLeadershipTransfer(NodeId to);
   void PostFetchResult(FetchResult result);
 

@@ -172,6 +172,17 @@ TEST_F(DriverTest, FailsCommandSentToOldLeaderIfReadFromNewLeaderTimesOut) {
   EXPECT_EQ(*old_command_result, Failure::kTimeoutLeaderFailed);
 }
 
+TEST_F(DriverTest, LastMessagesOfDeadLeaderDoNotDelayPreVote) {
+  BecomeFollower(ballot_);
+  group_.Receive(kLeader, {paxos::Heartbeat{ballot_, Slot(), 0, Slot()}});
+  group_->OnPeerDown(kLeader);
+  const auto result = Propose();
+  group_.Run();
+  EXPECT_EQ(group_.TakeSent<paxos::PreVote>().size(), 2u);
+  EXPECT_TRUE(group_.TakeSent<paxos::Forward>().empty());
+  EXPECT_EQ(*result, std::nullopt) << "the command must wait for the next leader";
+}
+
 TEST_F(DriverTest, RejectsCallsIfNoLeaderIsFoundInTime) {
   const auto write_result = Propose();
   std::optional<Failure> read_result;

@@ -42,6 +42,20 @@ TEST(PeerLinkTest, ReconnectsToRestartedPeerPromptly) {
   EXPECT_EQ(RoundOf(b->received()[0]), 2u);
 }
 
+TEST(PeerLinkTest, ReportsDeadPeerWhicheverSideDialed) {
+  for (const bool survivor_dials : {true, false}) {
+    Event peer_down;
+    PeerNode survivor(1, [&](PeerTransportOptions& options) {
+      options.on_peer_down = [&](NodeId) { peer_down.Notify(); };
+    });
+    auto peer = std::make_unique<PeerNode>(2);
+    ASSERT_TRUE(survivor_dials ? ConnectOneWay(survivor, *peer) : ConnectOneWay(*peer, survivor));
+    EXPECT_FALSE(peer_down.WaitWithTimeout(absl::ZeroDuration())) << "no connection was lost yet";
+    peer.reset();
+    EXPECT_TRUE(peer_down.WaitWithTimeout(kPeerTestTimeout));
+  }
+}
+
 TEST(PeerLinkTest, RejectsClusterIdMismatch) {
   PeerNode a(1), b(2, [](auto& options) { options.cluster = ClusterId(0xbad); });
   ConnectBothWays(a, b);
