@@ -2,6 +2,8 @@
 # latencies and deadlines.
 add_library(faulty_resolver MODULE support/faulty_resolver.cc)
 target_link_libraries(faulty_resolver PRIVATE ${CMAKE_DL_LIBS})
+add_library(slow_disk MODULE support/slow_disk.cc)
+target_link_libraries(slow_disk PRIVATE ${CMAKE_DL_LIBS})
 
 synod_test_library(e2e_support
   SOURCES
@@ -11,8 +13,9 @@ synod_test_library(e2e_support
   DEPS synod::base synod::stubs synod::test_support absl::synchronization GTest::gtest)
 target_compile_definitions(synod_e2e_support PRIVATE
   SYNOD_BIN_DIR="${CMAKE_RUNTIME_OUTPUT_DIRECTORY}" SYNOD_LOG_DIR="${CMAKE_BINARY_DIR}/e2e-logs"
-  SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}" SYNOD_FAULTY_RESOLVER="$<TARGET_FILE:faulty_resolver>")
-add_dependencies(synod_e2e_support faulty_resolver)
+  SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}" SYNOD_FAULTY_RESOLVER="$<TARGET_FILE:faulty_resolver>"
+  SYNOD_SLOW_DISK="$<TARGET_FILE:slow_disk>")
+add_dependencies(synod_e2e_support faulty_resolver slow_disk)
 
 function(synod_e2e_test name)
   synod_test(${name} SOURCES ${name}.cc DEPS synod::e2e_support nlohmann_json::nlohmann_json

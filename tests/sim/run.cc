@@ -28,6 +28,7 @@ RunOptions DrawOptions(uint64_t seed, Random random) {
   RunOptions options = DrawRunOptions(std::move(random));
   MaybeAddBalancers(seed, options);
   MaybeAddApplierStalls(seed, options);
+  ConfigureFailover(seed, options.node);
   return options;
 }
 

@@ -230,6 +230,11 @@ void Cluster::SetDnsFailing(bool is_failing) const {
   }
 }
 
+void Cluster::SetSyncDelay(int node, absl::Duration delay) const {
+  testing::WriteFile(data_dir(node) + ".sync-delay",
+                     absl::StrCat(absl::ToInt64Milliseconds(delay)));
+}
+
 void Cluster::UpdateInitialClusterIfStale(int node_number) {
   Node& node = nodes_.at(node_number - 1);
   for (const int other_node : members()) {
@@ -258,6 +263,9 @@ void Cluster::StartNode(int node_number) {
   if (options_.use_peer_hostnames) {  // Lets SetDnsFailing() break DNS; see faulty_resolver.cc.
     command.environment = {{"LD_PRELOAD", SYNOD_FAULTY_RESOLVER},
                            {"FAULTY_RESOLVER_FILE", TempPath("dns-fails")}};
+  } else if (options_.allow_sync_delays) {  // See slow_disk.cc.
+    command.environment = {{"LD_PRELOAD", SYNOD_SLOW_DISK},
+                           {"SLOW_DISK_FILE", data_dir(node_number) + ".sync-delay"}};
   }
   node.process =
       std::make_unique<testing::Process>(command, TempPath(NodeName(node_number) + ".log"));

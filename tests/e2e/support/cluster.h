@@ -34,6 +34,8 @@ struct ClusterOptions {
   Security security = {};
   // If true, peer URLs use a host name instead of an IP address. Required for SetDnsFailing().
   bool use_peer_hostnames = false;
+  // Required for SetSyncDelay(). Cannot be combined with `use_peer_hostnames`.
+  bool allow_sync_delays = false;
 };
 
 class Cluster {
@@ -85,6 +87,8 @@ class Cluster {
   void RotateCertificates() const { certificates_.IssueServerCertificates(); }
   // Starts or ends a simulated DNS outage, during which every DNS lookup by a node fails.
   void SetDnsFailing(bool is_failing) const;
+  // Delays every later fdatasync() call of the node by `delay`.
+  void SetSyncDelay(int node, absl::Duration delay) const;
   // Returns the log output of the node.
   std::string LogOf(int node) const;
   testing::Process& process(int node) { return *nodes_.at(node - 1).process; }

@@ -134,6 +134,11 @@ void Node::TransferLeadership(NodeId to) {
   workers_.Run();
 }
 
+void Node::OnPeerDown(NodeId peer) {
+  group_->OnPeerDown(peer);
+  workers_.Run();
+}
+
 void Node::TruncateLog() {
   Flush();
   group_->log_writer().TruncateDurably(state_.slot, [] {});

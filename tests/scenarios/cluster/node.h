@@ -101,6 +101,7 @@ class Node final : private group::Host {
   void Propose(const std::string& payload, paxos::CommandKind kind = paxos::CommandKind::kRequest);
   void Read(uint64_t read_id);
   void TransferLeadership(NodeId to);
+  void OnPeerDown(NodeId peer);
   // Makes the state durable. The group notices the new durable state on the next tick.
   void Flush() { durable_state_ = state_; }
   // Calls Flush() and truncates the log up to and including the applied slot.

@@ -43,6 +43,10 @@ class Node::ReportingReplica final : public testing::ForwardingReplica {
     core_->Tick();
     node_.ReportChanges();
   }
+  void OnPeerDown(NodeId peer) override {
+    core_->OnPeerDown(peer);
+    node_.ReportChanges();
+  }
   void TransferLeadership(NodeId to) override {
     core_->TransferLeadership(to);
     if (core_->HasReady()) return;  // success: a heartbeat announces the transfer

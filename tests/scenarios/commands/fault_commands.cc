@@ -29,6 +29,12 @@ void Crash(Cluster& cluster, Arguments& arguments) {
   if (arguments.Finish()) cluster.at(node).Crash();
 }
 
+void ReportPeerDown(Cluster& cluster, Arguments& arguments) {
+  const NodeId node = arguments.TakeRunningNode();
+  const NodeId peer = arguments.TakeExistingNode();
+  if (arguments.Finish()) cluster.at(node).OnPeerDown(peer);
+}
+
 void Restart(Cluster& cluster, Arguments& arguments) {
   const NodeId node = arguments.TakeCrashedNode();
   if (arguments.Finish()) cluster.at(node).Start().IgnoreError();
@@ -100,6 +106,8 @@ std::vector<Command> FaultCommands() {
       {"cut NODE|FROM->TO", "drop all messages to and from NODE, or from FROM to TO", Cut},
       {"heal [FROM->TO]", "restore all links, or one link", Heal},
       {"crash NODE", "kill the node; its unsynced log records are lost", Crash},
+      {"peer-down NODE PEER",
+       "report to NODE that it lost its connection to PEER and cannot redial", ReportPeerDown},
       {"restart NODE", "restart a crashed node from its log", Restart},
       {"pause NODE", "suspend the node; messages to it are queued", Pause},
       {"resume NODE", "resume a paused node without advancing its clock", Resume},

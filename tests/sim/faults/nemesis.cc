@@ -49,7 +49,10 @@ void Nemesis::CutLinks(absl::Duration duration, const std::function<bool(NodeId,
       if (from != to && is_cut(from->id(), to->id())) links.emplace_back(from->id(), to->id());
     }
   }
-  for (const auto& [from, to] : links) network_.Cut(from, to);
+  for (const auto& [from, to] : links) {
+    network_.Cut(from, to);
+    FindNode(to)->MaybeReportPeerDown(from);
+  }
   After(duration, [this, links = std::move(links)] {
     for (const auto& [from, to] : links) network_.Restore(from, to);
   });
@@ -273,6 +276,7 @@ void Nemesis::InjectLinkFault(const PlannedFault& fault) {
     case Fault::kStorm:
       network_.StartStorm(node, other, fault.duration);
       network_.StartStorm(other, node, fault.duration);
+      FindNode(node)->MaybeReportPeerDown(other);
       break;
     default:
       break;

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <array>
+#include <limits>
 
 #include "balancer/policies/policy.h"
 #include "tests/sim/world/format.h"
@@ -199,6 +200,16 @@ void MaybeAddApplierStalls(uint64_t seed, RunOptions& options) {
   for (PlannedFault& stall : stalls)
     stall.duration = std::min(stall.duration, faults.length - stall.start_time);
   MergeIntoSchedule(stalls, options.schedule);
+}
+
+void ConfigureFailover(uint64_t seed, NodeOptions& node) {
+  if (seed <= kMaxPinnedSeed) {
+    node.replica.slow_sync_ticks = std::numeric_limits<int>::max();
+    return;
+  }
+  constexpr uint64_t kSalt = 0xfa110;
+  Random random(seed ^ kSalt);
+  node.peer_down_probability = OneOf<double>(random, std::array{0.0, 0.5, 1.0});
 }
 
 bool ShouldProposeDirectly(uint64_t seed) {  // Applies to membership changes (see swarm.h).

@@ -45,6 +45,10 @@ void MaybeAddBalancers(uint64_t seed, RunOptions& options);
 // seeds produce.
 void MaybeAddApplierStalls(uint64_t seed, RunOptions& options);
 
+// Chooses how often nodes are told about dead or unreachable peers. For seeds up to 10,000, they
+// never are, and leaders do not transfer leadership because of a slow log.
+void ConfigureFailover(uint64_t seed, NodeOptions& node);
+
 // Returns true if the simulated operator (operator.h) should submit membership changes straight to
 // the leader's Paxos core, bypassing the safety checks that client requests go through.
 bool ShouldProposeDirectly(uint64_t seed);

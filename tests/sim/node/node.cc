@@ -46,6 +46,7 @@ Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
                             : slot;
                }),
       snapshot_random_(random.Fork()),
+      peer_down_random_(random.Fork()),
       request_timeout_(options_.request_timeout) {
   network_.Attach(id(), [this](paxos::Message message) {
     if (process_.responsive()) return Receive(std::move(message));
@@ -192,6 +193,7 @@ void Node::Kill() {
   world_.Record(id(), "kill", {});
   coverage_tracker_.OnDied(id());
   process_.Kill();
+  CloseConnections();
   CleanUpProcess();
 }
 
@@ -201,6 +203,7 @@ void Node::Retire() {  // Stops the node permanently.
   world_.Record(id(), "retire", {});
   coverage_tracker_.OnDied(id());
   process_.Kill();
+  CloseConnections();
   ScheduleCleanup();
 }
 
@@ -255,6 +258,7 @@ void Node::OnStorageError(const absl::Status& status) {
   world_.Record(id(), "stop", {});
   coverage_tracker_.OnDied(id());
   process_.Kill();
+  CloseConnections();
   ScheduleCleanup();
 }
 

@@ -101,6 +101,9 @@ class Node final : private cluster::PeerClient {
   void SetSnapshotHook(SnapshotStage stage, std::function<bool()> hook) {
     snapshot_hooks_[static_cast<size_t>(stage)] = std::move(hook);
   }
+  // With probability NodeOptions::peer_down_probability, reports `peer` as down to this node after
+  // a random delay. The report may be false.
+  void MaybeReportPeerDown(NodeId peer);
   void Pause();
   void Resume();
   // Advances the node's clock by `offset`.
@@ -263,6 +266,7 @@ class Node final : private cluster::PeerClient {
   // Communication with other nodes (node_peers.cc).
   void ConnectToPeers();
   void OnPeerConnected(NodeId peer);
+  void CloseConnections();  // Called when the process dies but its machine keeps running.
   void Receive(paxos::Message message);
   template <class Result>
   void CallPeer(PeerCall<Result> call);
@@ -310,6 +314,7 @@ class Node final : private cluster::PeerClient {
   Process process_;
   NodeStorage storage_;
   Random snapshot_random_;
+  Random peer_down_random_;
   Random watch_random_{id().value()};
   absl::Duration request_timeout_;
   double disk_slowdown_ = 1;

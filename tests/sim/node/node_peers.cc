@@ -8,8 +8,8 @@
 namespace synod::sim {
 
 // Simulates the handshake with every running node. A simulated connection stays up until one of the
-// two nodes restarts. The only sign that a peer is unreachable is therefore that it stops
-// responding.
+// two nodes restarts. Apart from MaybeReportPeerDown(), the only sign that a peer is unreachable is
+// therefore that it stops responding.
 void Node::ConnectToPeers() {
   for (const auto& peer : nodes_) {
     if (peer.get() == this || !peer->HasJoined()) continue;
@@ -23,6 +23,21 @@ void Node::OnPeerConnected(NodeId peer) {
                                              absl::UnavailableError("the peer has restarted"));
   volatile_state_->membership->OnLinkChanged(peer, absl::OkStatus());
   volatile_state_->status_cache->SetPeerMetadata(peer, {Concat("n", peer), {}});
+}
+
+void Node::CloseConnections() {
+  for (const auto& peer : nodes_) {
+    if (peer.get() != this) peer->MaybeReportPeerDown(id());
+  }
+}
+
+void Node::MaybeReportPeerDown(NodeId peer) {
+  if (!HasJoined() || !peer_down_random_.Chance(options_.peer_down_probability)) return;
+  After(DrawDuration(peer_down_random_, options_.tick_interval), [this, peer] {
+    world_.Record(id(), "peer-down", {{"peer", peer.value()}});
+    if (Status()->leader == peer) world_.coverage.Hit(CoveragePoint::kLeaderReportedDown);
+    replica_group().OnPeerDown(peer);
+  });
 }
 
 void Node::Receive(paxos::Message message) {

@@ -15,6 +15,7 @@ constexpr std::array<const char*, kNumCoveragePoints> kNames = {
     "dueling proposers",
     "Prepare rejected",
     "leader crashed",
+    "leader reported as down",
     "votes that did not fit in a Promise requested",
     "value re-proposed by a new leader",
     "gap filled with a no-op",
