@@ -10,11 +10,11 @@ synod_library(kv
     lease/leases.cc
     auth/access.cc auth/auth_store.cc
     dedup/large_responses.cc dedup/lookup.cc dedup/records.cc dedup/request_id.cc
-    dedup/response_codec.cc dedup/session.cc dedup/table.cc
+    dedup/response_codec.cc dedup/table.cc
     alarms.cc command_runner.cc read_view.cc snapshot_view.cc state_machine.cc store_import.cc
     txn.cc
   DEPS
-    synod::base synod::engine absl::btree absl::flat_hash_map absl::function_ref
+    synod::base synod::engine synod::etcd absl::btree absl::flat_hash_map absl::function_ref
     absl::inlined_vector absl::synchronization
   PRIVATE_DEPS synod::sha256 PkgConfig::xxhash)
 synod_raise_inlining_limit(synod_kv)

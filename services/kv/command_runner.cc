@@ -8,7 +8,6 @@
 #include "absl/strings/str_cat.h"
 #include "services/kv/auth/access.h"
 #include "services/kv/dedup/lookup.h"
-#include "services/kv/dedup/table.h"
 #include "services/kv/lease/leases.h"
 #include "services/kv/txn.h"
 
@@ -59,7 +58,7 @@ absl::StatusOr<Result> CommandRunner::Execute(const Command& command) {
 }
 
 absl::StatusOr<Result> CommandRunner::ExecuteDeduplicated(const Command& command) {
-  auto retry = FindRetryResult(writes_, *auth_, state_.revision, command);
+  auto retry = dedup_table_.Find(*auth_, command);
   if (!retry.ok()) return retry.status();
   if (retry->has_value()) {
     response_bytes_ = (*retry)->large_response_bytes;
@@ -67,7 +66,7 @@ absl::StatusOr<Result> CommandRunner::ExecuteDeduplicated(const Command& command
   }
   absl::StatusOr<Result> result = Execute(command);
   if (!result.ok()) return result;
-  const absl::Status status = DedupTable(writes_, state_, dedup_limits_).Record(command, *result);
+  const absl::Status status = dedup_table_.Record(command, *result);
   if (!status.ok()) return status;
   return result;
 }
@@ -147,16 +146,15 @@ absl::StatusOr<Result> CommandRunner::Handle(const AuthRequest& request) {
   writes_.PutMeta(kAuthKey, std::move(bytes));
   auth_ = updated_auth;
   if (const auto* delete_user = std::get_if<DeleteUser>(&request.change)) {
-    const absl::Status status =
-        DedupTable(writes_, state_, dedup_limits_).RemoveUser(delete_user->name);
+    const absl::Status status = dedup_table_.RemoveUser(delete_user->name);
     if (!status.ok()) return status;
   }
   return MakeResult(AuthResponse{PasswordHashOf(request.change)});
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const OpenSessionRequest& request) {
-  const absl::StatusOr<int64_t> id = DedupTable(writes_, state_, dedup_limits_)
-                                         .OpenSession(header_.principal.user, request.secret);
+  const absl::StatusOr<int64_t> id =
+      dedup_table_.OpenSession(header_.principal.user, request.secret);
   if (!id.ok()) return id.status();
   return MakeResult(OpenSessionResponse{*id});
 }

@@ -14,6 +14,7 @@
 #include "services/kv/alarms.h"
 #include "services/kv/auth/auth_store.h"
 #include "services/kv/command/command.h"
+#include "services/kv/dedup/table.h"
 #include "services/kv/model/request_budget.h"
 #include "services/kv/model/types.h"
 #include "services/kv/mvcc/format.h"
@@ -41,11 +42,14 @@ class CommandRunner {
         state_(deps.state),
         alarms_(deps.alarms),
         auth_(deps.auth),
-        dedup_limits_(deps.dedup_limits) {}
+        dedup_table_(deps.writes, deps.state, deps.dedup_limits) {}
 
   // Returns FailedPrecondition if the command cannot be decoded. Engine errors are returned
   // unchanged.
   absl::StatusOr<Result> Run(absl::string_view command);
+
+  // Must be called after the slot's last command. Engine errors are returned unchanged.
+  absl::Status Finish() { return dedup_table_.Flush(); }
 
   // Returns the total size, in bytes, of the key-value pairs in the most recent response.
   size_t response_bytes() const { return response_bytes_; }
@@ -85,7 +89,7 @@ class CommandRunner {
   State& state_;
   Alarms& alarms_;
   std::shared_ptr<const AuthStore>& auth_;
-  const DedupLimits& dedup_limits_;
+  DedupTable dedup_table_;
   CommandHeader header_;  // header of the current command
   size_t response_bytes_ = 0;
 };

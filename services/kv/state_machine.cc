@@ -138,6 +138,7 @@ class MvccStateMachine final : public StateMachine {
         }
         results.push_back(*std::move(result));
       }
+      if (absl::Status status = runner.Finish(); !status.ok()) return status;
       if (!slot.configurations.empty()) configurations = slot.configurations;
       state.applied = slot.slot;
     }

@@ -20,6 +20,7 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "common/base/ids.h"
+#include "common/etcd/session_write.h"
 #include "services/kv/model/types.h"
 
 namespace synod::kv {
@@ -32,19 +33,7 @@ struct Principal {
   friend bool operator==(const Principal&, const Principal&) = default;
 };
 
-// A session accepts a write only if its sequence number is at least first_incomplete_sequence and
-// less than first_incomplete_sequence + kSessionWindow.
-inline constexpr int64_t kSessionWindow = 1024;
-
-// Identifies a write within a session (dedup/table.h).
-struct SessionWrite {
-  int64_t session = 0;                    // OpenSessionResponse::id
-  int64_t secret = 0;                     // OpenSessionRequest::secret
-  int64_t sequence = 0;                   // nonnegative; the same in every retry of a write
-  int64_t first_incomplete_sequence = 0;  // the client never retries a lower sequence number
-
-  friend bool operator==(const SessionWrite&, const SessionWrite&) = default;
-};
+using etcd::SessionWrite;
 
 // Metadata that accompanies the request in a command.
 struct CommandHeader {

@@ -40,19 +40,26 @@ class RetryLookup {  // An account is one principal's part of the table (see tab
     return std::nullopt;
   }
 
-  std::optional<RetryResult> FindInSession(const SessionWrite& write) {
+  std::optional<SessionRecord> ReadSession() {
     const auto account = reader_.Get<DedupAccount>(AccountKey(user()));
-    if (!account) return Reject(Error::kSessionNotFound);
-    const std::string key = SessionKey(account->number, write.session);
-    const auto session = reader_.Get<SessionRecord>(key);
-    if (!session || session->secret != write.secret) return Reject(Error::kSessionNotFound);
-    const int64_t min_sequence =
-        std::max(session->first_incomplete_sequence, write.first_incomplete_sequence);
-    if (write.sequence < min_sequence) return Reject(Error::kRequestIdTooOld);
-    if (write.sequence - min_sequence >= kSessionWindow) return Reject(Error::kSessionWindowFull);
-    const std::optional<absl::string_view> entry = session->Find(write.sequence);
-    if (!entry) return std::nullopt;
-    return ReplayIfSameRequest(reader_.Decode<DedupEntry>(key, *entry).value_or(DedupEntry()));
+    if (!account) return std::nullopt;
+    return reader_.Get<SessionRecord>(
+        SessionKey(account->number, command_.header.session->session));
+  }
+
+  std::optional<RetryResult> FindInSession(const SessionRecord* session) {
+    const SessionWrite& write = *command_.header.session;
+    if (session == nullptr || session->secret != write.secret) {
+      return Reject(Error::kSessionNotFound);
+    }
+    if (write.sequence <
+        std::max(session->first_incomplete_sequence, write.first_incomplete_sequence)) {
+      return Reject(Error::kRequestIdTooOld);
+    }
+    if (write.slot() >= session->slots.size()) return std::nullopt;
+    const SessionSlot& slot = session->slots[write.slot()];
+    if (!slot.in_use || write.sequence > slot.sequence) return std::nullopt;
+    return write.sequence == slot.sequence ? Replay(slot.entry) : Reject(Error::kRequestIdTooOld);
   }
 
   RetryResult Reject(Error error) const {
@@ -106,6 +113,8 @@ class RetryLookup {  // An account is one principal's part of the table (see tab
       retry.result.error = Error::kResponseNotStored;
     } else if (std::optional<Response> response = DecodeResponseFor(command_.request, bytes)) {
       retry.result.response = *std::move(response);
+    } else if (command_.header.session) {  // The owner reused the sequence number.
+      return Reject(Error::kRequestIdInUse);
     } else {
       reader_.MarkCorrupt(command_.header.request_id);
     }
@@ -119,16 +128,28 @@ class RetryLookup {  // An account is one principal's part of the table (see tab
 
 }  // namespace
 
+absl::StatusOr<std::optional<RetryResult>> FindResultInSession(RecordReader& reader,
+                                                               const SessionRecord* session,
+                                                               Revision revision,
+                                                               const Command& command) {
+  std::optional<RetryResult> retry = RetryLookup(reader, command, revision).FindInSession(session);
+  if (!reader.status().ok()) return reader.status();
+  return retry;
+}
+
 absl::StatusOr<std::optional<RetryResult>> FindRetryResult(const Versions& versions,
                                                            const AuthStore& auth, Revision revision,
                                                            const Command& command) {
   const CommandHeader& header = command.header;
   RecordReader reader(versions);
   RetryLookup lookup(reader, command, revision);
-  std::optional<RetryResult> retry =
-      header.session ? lookup.FindInSession(*header.session) : lookup.FindByRequestId();
+  if (header.session) {
+    const std::optional<SessionRecord> session = lookup.ReadSession();
+    return FindResultInSession(reader, session ? &*session : nullptr, revision, command);
+  }
+  std::optional<RetryResult> retry = lookup.FindByRequestId();
   if (!reader.status().ok()) return reader.status();
-  if (!retry || header.session || !auth.enabled()) return retry;
+  if (!retry || !auth.enabled()) return retry;
   const absl::StatusOr<Error> auth_error =
       CheckAccess(auth, header.principal, RequiredAccessFor(command.request), versions);
   if (!auth_error.ok()) return auth_error.status();

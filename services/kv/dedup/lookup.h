@@ -10,6 +10,8 @@
 #include "absl/status/statusor.h"
 #include "services/kv/auth/auth_store.h"
 #include "services/kv/command/command.h"
+#include "services/kv/dedup/records.h"
+#include "services/kv/dedup/session.h"
 #include "services/kv/model/types.h"
 #include "services/kv/mvcc/versions.h"
 
@@ -28,7 +30,6 @@ struct RetryResult {
 //   kRequestIdTooOld    the write may have executed, but its entry has been removed
 //   kFutureRevision     the revision in the request ID is above the current `revision`
 //   kSessionNotFound    the caller has no such session; the write may have executed
-//   kSessionWindowFull  the sequence number is too far ahead of the oldest incomplete write
 // A request ID is easy to guess, so the caller's permissions for the request are checked. An
 // unauthorized caller gets the authorization error instead of any of these results. Writes in a
 // session (session.h) need no such check, because only the session's owner knows its secret.
@@ -37,6 +38,13 @@ struct RetryResult {
 absl::StatusOr<std::optional<RetryResult>> FindRetryResult(const Versions& versions,
                                                            const AuthStore& auth, Revision revision,
                                                            const Command& command);
+
+// Like FindRetryResult(), for a write whose session has already been read. `session` is null if
+// the caller has no session with the ID in `command`.
+absl::StatusOr<std::optional<RetryResult>> FindResultInSession(RecordReader& reader,
+                                                               const SessionRecord* session,
+                                                               Revision revision,
+                                                               const Command& command);
 
 }  // namespace synod::kv
 

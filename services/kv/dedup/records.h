@@ -23,7 +23,7 @@ namespace synod::kv {
 inline constexpr char kDedupTotalsKey[] = "kv.dedup.totals";
 
 struct DedupTotals {
-  int64_t counter = 0;  // source of account numbers, session IDs, and session LRU stamps
+  int64_t counter = 0;  // source of account numbers and session IDs
   int64_t entries = 0;  // sum over all accounts
   int64_t evictable_account_count = 0;
   Revision restore_horizon = 0;     // lower bound on each account's horizon; set by a restore
@@ -43,7 +43,7 @@ struct DedupAccount {
   int64_t number = 0;      // appears in the keys of the account's entries
   int64_t id_entries = 0;  // one per stored request ID
   int64_t session_count = 0;
-  int64_t session_entries = 0;       // one per session, plus one per stored result
+  int64_t session_entries = 0;       // one per session, plus one per reserved slot
   Revision horizon = 0;              // highest revision of any evicted request ID
   std::string last_evicted_key{};    // where the next eviction of request IDs starts
   Revision last_revision = 0;        // store revision after the last write with a request ID

@@ -22,13 +22,36 @@ void DedupTable::InitAfterRestore(WriteSet& writes, Revision revision) {
   writes.PutMeta(kDedupTotalsKey, EncodeRecord(DedupTotals{.restore_horizon = revision - 1}));
 }
 
+absl::StatusOr<std::optional<RetryResult>> DedupTable::Find(const AuthStore& auth,
+                                                            const Command& command) {
+  if (!command.header.session) return FindRetryResult(writes_, auth, state_.revision, command);
+  const LoadedSession* const session = LoadSession(command.header);
+  return FindResultInSession(reader_, session == nullptr ? nullptr : &session->record,
+                             state_.revision, command);
+}
+
 absl::Status DedupTable::Record(const Command& command, Result& result) {
-  const CommandHeader& header = command.header;
-  if (!header.session && result.error != Error::kNone) return absl::OkStatus();
-  return Update(header.principal.user, [&](DedupAccount& account) {
-    header.session ? AddToSession(account, command, result)
-                   : AddRequestId(account, command, result);
-  });
+  if (command.header.session) return AddToSession(command, result);
+  if (result.error != Error::kNone) return absl::OkStatus();
+  return Update(command.header.principal.user,
+                [&](DedupAccount& account) { AddRequestId(account, command, result); });
+}
+
+absl::Status DedupTable::Flush() {
+  for (auto& [id, session] : sessions_) {
+    if (!session.modified) continue;
+    std::vector<SessionSlot>& slots = session.record.slots;
+    for (SessionSlot& slot : slots) {
+      if (!slot.in_use || slot.sequence >= session.record.first_incomplete_sequence) continue;
+      ReleaseEntry(slot.entry);
+      slot.in_use = false;
+    }
+    while (!slots.empty() && !slots.back().in_use) slots.pop_back();
+    session.record.last_use = static_cast<int64_t>(state_.applied.value());
+    writes_.PutMeta(SessionKey(session.account, id), EncodeRecord(session.record));
+  }
+  sessions_.clear();
+  return reader_.status();
 }
 
 absl::StatusOr<int64_t> DedupTable::OpenSession(absl::string_view user, int64_t secret) {
@@ -36,8 +59,10 @@ absl::StatusOr<int64_t> DedupTable::OpenSession(absl::string_view user, int64_t 
   const absl::Status status = Update(user, [&](DedupAccount& account) {
     if (account.session_count >= limits_.max_sessions_per_principal) EvictLruSession(account);
     id = ++totals_.counter;
-    writes_.PutMeta(SessionKey(account.number, id),
-                    EncodeRecord(SessionRecord{.secret = secret, .last_use = id}));
+    writes_.PutMeta(
+        SessionKey(account.number, id),
+        EncodeRecord(SessionRecord{.secret = secret,
+                                   .last_use = static_cast<int64_t>(state_.applied.value())}));
     ++account.session_count;
     ++account.session_entries;
   });
@@ -46,7 +71,7 @@ absl::StatusOr<int64_t> DedupTable::OpenSession(absl::string_view user, int64_t 
 }
 
 absl::Status DedupTable::RemoveUser(absl::string_view user) {
-  if (!reader_.GetBytes(AccountKey(user))) return reader_.status();
+  if (!Flush().ok() || !reader_.GetBytes(AccountKey(user))) return reader_.status();
   return Update(user, [](DedupAccount& account) { account.deleted = true; });
 }
 
@@ -60,9 +85,8 @@ absl::Status DedupTable::Update(absl::string_view user,
   change(account);
   if (account.deleted) writes_.EraseMeta(std::exchange(key, DeletedAccountKey(account.number)));
   SaveAccount(key, std::move(account), entries_before);
-  // One eviction is enough, because an update adds at most one entry and an eviction removes at
-  // least one.
-  if (totals_.entries > limits_.max_entries && totals_.evictable_account_count > 0) {
+  while (totals_.entries > limits_.max_entries && totals_.evictable_account_count > 0 &&
+         reader_.status().ok()) {
     EvictFromLargestAccount();
   }
   writes_.PutMeta(kDedupTotalsKey, EncodeRecord(totals_));
@@ -97,33 +121,54 @@ void DedupTable::AddRequestId(DedupAccount& account, const Command& command, Res
   }
   account.last_revision = state_.revision;
   if (!command.header.principal.user.empty()) totals_.last_user_revision = state_.revision;
-  writes_.PutMeta(RequestIdKey(account.number, id), MakeEntry(account, command, result));
+  DedupEntry entry = MakeEntry(account.number, command.header, result);
+  entry.fingerprint = Fingerprint(command.request);
+  writes_.PutMeta(RequestIdKey(account.number, id), EncodeRecord(entry));
   ++account.id_entries;
 }
 
-void DedupTable::AddToSession(DedupAccount& account, const Command& command, const Result& result) {
-  const SessionWrite& write = *command.header.session;
-  const std::string key = SessionKey(account.number, write.session);
-  std::optional<SessionRecord> session = reader_.Get<SessionRecord>(key);
-  // The command itself may have removed the session. For example, it may have deleted the session's
-  // user, or opened a new session and thereby evicted this one.
-  if (!session) return;
-  session->ReleaseBelow(write.first_incomplete_sequence, [&](absl::string_view entry) {
-    ReleaseEntry(key, entry);
-    --account.session_entries;
-  });
-  session->Add(write.sequence, MakeEntry(account, command, result));
-  ++account.session_entries;
-  session->last_use = ++totals_.counter;
-  writes_.PutMeta(key, EncodeRecord(*session));
+DedupTable::LoadedSession* DedupTable::LoadSession(const CommandHeader& header) {
+  const int64_t id = header.session->session;
+  const std::string& user = header.principal.user;
+  if (const auto loaded = sessions_.find(id); loaded != sessions_.end()) {
+    return loaded->second.user == user ? &loaded->second : nullptr;
+  }
+  const auto account = reader_.Get<DedupAccount>(AccountKey(user));
+  if (!account) return nullptr;
+  auto record = reader_.Get<SessionRecord>(SessionKey(account->number, id));
+  if (!record) return nullptr;
+  return &(sessions_[id] = {user, account->number, *std::move(record)});
 }
 
-std::string DedupTable::MakeEntry(const DedupAccount& account, const Command& command,
-                                  const Result& result) {
-  DedupEntry entry{.fingerprint = Fingerprint(command.request),
-                   .error = static_cast<int64_t>(result.error),
-                   .revision = result.revision};
-  if (result.error != Error::kNone) return EncodeRecord(entry);
+absl::Status DedupTable::AddToSession(const Command& command, const Result& result) {
+  LoadedSession* const session = LoadSession(command.header);
+  // The command itself may have removed the session. For example, it may have deleted the session's
+  // user, or opened a new session and thereby evicted this one.
+  if (session == nullptr) return reader_.status();
+
+  const SessionWrite& write = *command.header.session;
+  SessionRecord& record = session->record;
+  session->modified = true;
+  record.first_incomplete_sequence =
+      std::max(record.first_incomplete_sequence, write.first_incomplete_sequence);
+  if (write.slot() >= record.slots.size()) record.slots.resize(write.slot() + 1);
+  SessionSlot& slot = record.slots[write.slot()];
+  if (slot.in_use) ReleaseEntry(slot.entry);
+  slot = {.in_use = true,
+          .sequence = write.sequence,
+          .entry = MakeEntry(session->account, command.header, result)};
+
+  const int64_t new_slots = std::ssize(record.slots) - record.reserved_slots;
+  if (new_slots <= 0) return reader_.status();
+  record.reserved_slots += new_slots;
+  return Update(command.header.principal.user,
+                [new_slots](DedupAccount& account) { account.session_entries += new_slots; });
+}
+
+DedupEntry DedupTable::MakeEntry(int64_t account, const CommandHeader& header,
+                                 const Result& result) {
+  DedupEntry entry{.error = static_cast<int64_t>(result.error), .revision = result.revision};
+  if (result.error != Error::kNone) return entry;
   std::string response = EncodeResponse(result.response);
   if (response.size() <= limits_.max_inline_response_bytes) {
     entry.response = std::move(response);
@@ -131,15 +176,14 @@ std::string DedupTable::MakeEntry(const DedupAccount& account, const Command& co
     // The client hash distinguishes unauthenticated clients. A retry may have a different hash.
     // That is harmless, because the hash affects only the order in which large responses are
     // evicted (see large_responses.h).
-    const uint8_t client = command.header.principal.user.empty() ? command.header.client_hash : 0;
-    entry.response_key = large_responses_.Add(account.number << 8 | client, std::move(response));
+    const uint8_t client = header.principal.user.empty() ? header.client_hash : 0;
+    entry.response_key = large_responses_.Add(account << 8 | client, std::move(response));
   }
-  return EncodeRecord(entry);
+  return entry;
 }
 
-void DedupTable::ReleaseEntry(absl::string_view key, absl::string_view entry) {
-  const std::optional<DedupEntry> decoded = reader_.Decode<DedupEntry>(key, entry);
-  if (decoded && !decoded->response_key.empty()) large_responses_.Erase(decoded->response_key);
+void DedupTable::ReleaseEntry(const DedupEntry& entry) {
+  if (!entry.response_key.empty()) large_responses_.Erase(entry.response_key);
 }
 
 void DedupTable::EvictFromLargestAccount() {
@@ -171,7 +215,7 @@ void DedupTable::EvictOldestRequestIds(DedupAccount& account) {
                });
   if (evicted_entries.empty()) return reader_.MarkCorrupt(RequestIdPrefix(account.number));
   for (const auto& [key, entry] : evicted_entries) {
-    ReleaseEntry(key, entry);
+    ReleaseEntry(reader_.Decode<DedupEntry>(key, entry).value_or(DedupEntry()));
     writes_.EraseMeta(key);
   }
   account.id_entries -= std::ssize(evicted_entries);
@@ -180,6 +224,7 @@ void DedupTable::EvictOldestRequestIds(DedupAccount& account) {
 }
 
 void DedupTable::EvictLruSession(DedupAccount& account) {
+  if (!Flush().ok()) return;
   std::string victim_key;
   std::optional<SessionRecord> victim;
   reader_.Walk(SessionPrefix(account.number), "",
@@ -192,13 +237,10 @@ void DedupTable::EvictLruSession(DedupAccount& account) {
                  return true;
                });
   if (!victim) return reader_.MarkCorrupt(SessionPrefix(account.number));
-  victim->ForEach([&](int64_t, absl::string_view entry) {
-    ReleaseEntry(victim_key, entry);
-    --account.session_entries;
-  });
+  for (const SessionSlot& slot : victim->slots) ReleaseEntry(slot.entry);
   writes_.EraseMeta(victim_key);
   --account.session_count;
-  --account.session_entries;
+  account.session_entries -= 1 + victim->reserved_slots;
 }
 
 }  // namespace synod::kv

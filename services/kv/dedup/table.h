@@ -26,8 +26,8 @@
 // Without authentication, all clients share one principal, because a retry may arrive on another
 // connection, from another address, or at another member.
 //
-// The table keeps no state in memory and uses no clock, so it is identical on all replicas and is
-// included in snapshots.
+// A DedupTable object is used for a single log slot. Between slots, the table keeps no state in
+// memory. It uses no clock, so it is identical on all replicas and is included in snapshots.
 //
 // Not thread-safe. See mvcc/versions.h for status codes. After an error, the WriteSet must be
 // discarded.
@@ -35,6 +35,8 @@
 #define SYNOD_SERVICES_KV_DEDUP_TABLE_H_
 
 #include <cstdint>
+#include <map>
+#include <optional>
 #include <string>
 
 #include "absl/functional/function_ref.h"
@@ -43,7 +45,9 @@
 #include "absl/strings/string_view.h"
 #include "services/kv/command/command.h"
 #include "services/kv/dedup/large_responses.h"
+#include "services/kv/dedup/lookup.h"
 #include "services/kv/dedup/records.h"
+#include "services/kv/dedup/session.h"
 #include "services/kv/model/types.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/mvcc/write_set.h"
@@ -59,8 +63,11 @@ class DedupTable {
   // table, so all request IDs with earlier revisions are rejected.
   static void InitAfterRestore(WriteSet& writes, Revision revision);
 
+  // See FindRetryResult() in lookup.h.
+  absl::StatusOr<std::optional<RetryResult>> Find(const AuthStore& auth, const Command& command);
+
   // Stores the result of a command that has just been executed. Precondition: the command is not a
-  // retry, that is, FindRetryResult() returned nullopt. May increment the store revision and
+  // retry, that is, Find() returned nullopt. May increment the store revision and
   // `result.revision` to maintain invariant 2.
   //
   // If a write with a request ID fails, the error is not stored, so that the client can retry after
@@ -76,7 +83,21 @@ class DedupTable {
   // does not inherit them.
   absl::Status RemoveUser(absl::string_view user);
 
+  // Adds the modified sessions to the WriteSet. Must be called after the slot's last command.
+  absl::Status Flush();
+
  private:
+  // A session that has been read since the last Flush().
+  struct LoadedSession {
+    std::string user;
+    int64_t account = 0;
+    SessionRecord record;
+    bool modified = false;
+  };
+
+  // Returns the session of a write, or null if the write's principal has no such session. The
+  // pointer is valid until the next call to Update() or Flush().
+  LoadedSession* LoadSession(const CommandHeader& header);
   // Runs `change` on the account of `user`, creating the account if necessary. Then evicts entries
   // if the table is full.
   absl::Status Update(absl::string_view user, absl::FunctionRef<void(DedupAccount&)> change);
@@ -85,9 +106,9 @@ class DedupTable {
   void SaveAccount(const std::string& key, DedupAccount account, int64_t entries_before);
 
   void AddRequestId(DedupAccount& account, const Command& command, Result& result);
-  void AddToSession(DedupAccount& account, const Command& command, const Result& result);
-  std::string MakeEntry(const DedupAccount& account, const Command& command, const Result& result);
-  void ReleaseEntry(absl::string_view key, absl::string_view entry);
+  absl::Status AddToSession(const Command& command, const Result& result);
+  DedupEntry MakeEntry(int64_t account, const CommandHeader& header, const Result& result);
+  void ReleaseEntry(const DedupEntry& entry);
 
   void EvictFromLargestAccount();
   void EvictOldestRequestIds(DedupAccount& account);
@@ -98,7 +119,8 @@ class DedupTable {
   const DedupLimits& limits_;
   RecordReader reader_;
   LargeResponses large_responses_;
-  DedupTotals totals_;  // valid only within a single public method call
+  DedupTotals totals_;                         // valid only within a single public method call
+  std::map<int64_t, LoadedSession> sessions_;  // keyed by session ID
 };
 
 }  // namespace synod::kv

@@ -292,7 +292,6 @@ enum class Error : uint8_t {
   kRequestIdInUse,     // the ID or sequence number was already used for a different request
   kRequestIdTooOld,
   kSessionNotFound,
-  kSessionWindowFull,  // the sequence number is outside kSessionWindow (command/command.h)
 
   // Authentication and authorization; see auth_store.h and access.h.
   kRootUserNotFound,

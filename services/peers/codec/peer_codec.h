@@ -20,7 +20,7 @@ namespace synod::peers {
 // Increment this when the meaning of a message changes or when a message type or command format
 // (kv/command/command.h) is added. Replicas that interpret the log differently must not form a
 // cluster, so peers with a different version are rejected (docs/operations.md, "Rolling restart").
-inline constexpr uint32_t kPeerProtocolVersion = 8;
+inline constexpr uint32_t kPeerProtocolVersion = 9;
 
 // The only valid value of Message.group, which identifies the Paxos group. Peers reject a message
 // with any other group number.

@@ -71,11 +71,20 @@ TEST_F(SessionTest, DiscardsResultsOfCompletedWrites) {
   EXPECT_EQ(store_.revision(), 2) << "a write that changes no key should not advance the revision";
 }
 
-TEST_F(SessionTest, RejectsSequenceTooFarAheadOfFirstIncompleteWrite) {
+TEST_F(SessionTest, LaterWriteInSameSlotFencesDelayedAttempt) {
+  constexpr auto kSlots = static_cast<int64_t>(etcd::kSessionSlots);
   const Session session = OpenSession();
-  EXPECT_EQ(Write(session, kSessionWindow, 0).error, Error::kSessionWindowFull);
-  EXPECT_EQ(Write(session, INT64_MAX, INT64_MIN).error, Error::kSessionWindowFull);
-  EXPECT_EQ(Write(session, kSessionWindow, 1).error, Error::kNone);
+  EXPECT_EQ(Write(session, 1 + 2 * kSlots, 0).error, Error::kNone);
+  EXPECT_EQ(Write(session, 1 + kSlots, 0).error, Error::kRequestIdTooOld);
+  EXPECT_EQ(Write(session, 0, 0).error, Error::kNone) << "other slots are not affected";
+  EXPECT_EQ(store_.Get("a")[0].version, 2);
+}
+
+TEST_F(SessionTest, HandlesExtremeSequenceNumbers) {
+  const Session session = OpenSession();
+  EXPECT_EQ(Write(session, INT64_MIN, INT64_MIN).error, Error::kRequestIdTooOld);
+  EXPECT_EQ(Write(session, 1, 2).error, Error::kRequestIdTooOld);
+  EXPECT_EQ(Write(session, INT64_MAX, INT64_MIN).error, Error::kNone);
 }
 
 TEST_F(SessionTest, DelayedAttemptOfRejectedWriteDoesNotExecute) {
