@@ -19,6 +19,26 @@ inline constexpr char kClientKey[] = "synod-client";
 // Set by a balancer so that the node does not treat the balancer's client certificate as the
 // caller's identity.
 inline constexpr char kForwardedKey[] = "synod-forwarded";
+// Set by a balancer to the percent-encoded common name in the client's certificate. A node ignores
+// the name unless the balancer's own certificate is listed in --trusted-balancer-cn.
+inline constexpr char kForwardedNameKey[] = "synod-forwarded-name";
+// Set by a balancer to the comma-separated URLs that replace the members' client URLs in the
+// responses of the Cluster service.
+inline constexpr char kClientUrlsKey[] = "synod-client-urls";
+// Identifies a write within a session (see session_write.h).
+inline constexpr char kSessionKey[] = "synod-session";
+// Set by a balancer on Lock and Campaign calls. If the request names no lease, the node grants one
+// with this ID, so that all attempts of the call use the same key.
+inline constexpr char kLockLeaseKey[] = "synod-lock-lease";
+// Set by a balancer on a Watch stream that it can resume. The value is "COUNT/NEXT_ID", and both
+// numbers are 0 on a new stream. The first COUNT requests restore existing watchers, which keep
+// their IDs even if the ID is 0. Automatically assigned IDs start at NEXT_ID.
+//
+// The node also sends checkpoints on such a stream. A checkpoint is a progress notification for the
+// whole stream that has `fragment` set. The balancer does not forward checkpoints.
+inline constexpr char kResumeWatchKey[] = "synod-resume-watch";
+// Set by a balancer on a resumed Observe stream. The node starts at this revision.
+inline constexpr char kResumeRevisionKey[] = "synod-resume-revision";
 // A balancer sets this to the UUID of its cluster. A node that belongs to a different cluster
 // resets the stream with REFUSED_STREAM.
 inline constexpr char kClusterKey[] = "synod-cluster";

@@ -14,8 +14,7 @@ using enum MethodKind;
 using enum RetryPolicy;
 
 // The gateway paths come from the annotations in etcd's api/etcdserverpb/rpc.proto. Membership
-// changes are never retried (kNever) because the state machine does not deduplicate them. Lock and
-// Campaign are never retried because they do not accept a request ID.
+// changes are never retried (kNever) because the state machine does not deduplicate them.
 constexpr MethodInfo kMethods[] = {
     {kRange, "/etcdserverpb.KV/Range", "kv/range", kRead, kAlways},
     {kRangeStream, "/etcdserverpb.KV/RangeStream", "", kStream, kAlways},
@@ -42,9 +41,9 @@ constexpr MethodInfo kMethods[] = {
     {kLeaseRevoke, "/etcdserverpb.Lease/LeaseRevoke", "lease/revoke", kWrite, kWithRequestId},
     {kLeaseTimeToLive, "/etcdserverpb.Lease/LeaseTimeToLive", "lease/timetolive", kRead, kAlways},
     {kLeaseLeases, "/etcdserverpb.Lease/LeaseLeases", "lease/leases", kRead, kAlways},
-    {kLock, "/v3lockpb.Lock/Lock", "lock/lock", kStream, kNever},
+    {kLock, "/v3lockpb.Lock/Lock", "lock/lock", kStream, kWithSession},
     {kUnlock, "/v3lockpb.Lock/Unlock", "lock/unlock", kWrite, kWithRequestId},
-    {kCampaign, "/v3electionpb.Election/Campaign", "election/campaign", kStream, kNever},
+    {kCampaign, "/v3electionpb.Election/Campaign", "election/campaign", kStream, kWithSession},
     {kProclaim, "/v3electionpb.Election/Proclaim", "election/proclaim", kWrite, kWithRequestId},
     {kLeader, "/v3electionpb.Election/Leader", "election/leader", kRead, kAlways},
     {kObserve, "/v3electionpb.Election/Observe", "election/observe", kStream, kNever},
@@ -70,10 +69,12 @@ constexpr MethodInfo kMethods[] = {
      kWithRequestId},
     {kRoleRevokePermission, "/etcdserverpb.Auth/RoleRevokePermission", "auth/role/revoke", kWrite,
      kWithRequestId},
-    {kSnapshot, "/etcdserverpb.Maintenance/Snapshot", "maintenance/snapshot", kStream, kNever},
+    {kSnapshot, "/etcdserverpb.Maintenance/Snapshot", "maintenance/snapshot", kStream, kAlways},
     {kLeaseKeepAlive, "/etcdserverpb.Lease/LeaseKeepAlive", "lease/keepalive", kStream, kNever},
     {kWatch, "/etcdserverpb.Watch/Watch", "watch", kStream, kNever},
     {kWatchView, "/synod.cluster.v1.Cluster/WatchView", "", kMemberLocal, kNever},  // Not in etcd.
+    {kIdentify, "/synod.cluster.v1.Cluster/Identify", "", kRead, kAlways},
+    {kOpenSession, "/synod.cluster.v1.Cluster/OpenSession", "", kWrite, kAlways},
     {kHealthCheck, "/grpc.health.v1.Health/Check", "", kRead, kAlways},
     {kHealthWatch, "/grpc.health.v1.Health/Watch", "", kStream, kNever},
     {kReflection, "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", "", kStream, kNever},

@@ -63,6 +63,8 @@ enum class Method : uint8_t {
   kLeaseKeepAlive,
   kWatch,
   kWatchView,  // Not part of etcd. Streams the cluster's members and leader to balancers.
+  kIdentify,   // Not part of etcd. Balancers use this method and the next to make writes retryable.
+  kOpenSession,
   kHealthCheck,
   kHealthWatch,
   kReflection,
@@ -79,8 +81,9 @@ enum class MethodKind : uint8_t {
 
 // Whether a call can be retried if an earlier attempt might have been executed.
 enum class RetryPolicy : uint8_t {
-  kAlways,         // The call has no side effects.
-  kWithRequestId,  // Nodes deduplicate the call if it carries a request ID.
+  kAlways,         // The call has no side effects, or repeating them is harmless.
+  kWithRequestId,  // Nodes deduplicate the call if it carries a request ID or belongs to a session.
+  kWithSession,    // A later attempt in the same session slot supersedes the earlier attempts.
   kNever,
 };
 

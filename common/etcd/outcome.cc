@@ -17,8 +17,9 @@ namespace {
 constexpr absl::string_view kExecutionNames[] = {"not-executed", "unknown"};
 constexpr absl::string_view kFaultNames[] = {"client", "node", "cluster"};
 constexpr absl::string_view kReasonNames[] = {
-    "rejected", "limit",   "deadline", "cancelled", "other",          "unavailable", "stopping",
-    "isolated", "lagging", "internal", "no-leader", "leader-changed", "timeout",     "unhealthy"};
+    "rejected", "limit",       "deadline",       "cancelled", "no-session",
+    "other",    "unavailable", "stopping",       "isolated",  "lagging",
+    "internal", "no-leader",   "leader-changed", "timeout",   "unhealthy"};
 static_assert(std::size(kReasonNames) == static_cast<size_t>(Reason::kUnhealthy) + 1);
 
 template <class Enum, size_t kSize>

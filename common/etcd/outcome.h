@@ -35,6 +35,7 @@ enum class Reason : uint8_t {
   kLimit,      // A size, memory or queue limit was reached.
   kDeadline,   // The client's deadline left too little time, or the client was too slow.
   kCancelled,  // The client canceled the call.
+  kNoSession,  // The write belongs to a session that has been evicted or has another owner.
   kOther,      // Nothing more specific is known.
   // Node faults.
   kUnavailable,  // The node cannot serve the call right now.

@@ -348,6 +348,7 @@ void GrpcCall::OnClose(const StreamEnd& end) {
   stream_closed_ = true;
   session_ = &connection_->session();            // A JSON gateway session may be deleted first.
   if (finished_) return connection_->End(this);  // Deletes this.
+  cancelled_explicitly_ = end.reset_by_peer && end.code == NGHTTP2_CANCEL;
   if (end.connection_lost) OnConnectionLost(end.reason);
   Cancel();
 }

@@ -102,6 +102,10 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   absl::Duration timeout() const { return timeout_; }
   // Returns true if the client has disconnected or the server has aborted the call.
   bool cancelled() const { return cancelled_.load(std::memory_order_relaxed); }
+  // Returns true if the client canceled the call with the CANCEL error code. A balancer uses
+  // another code when it intends to continue the call elsewhere. Valid once cancelled() is true.
+  bool cancelled_explicitly() const { return cancelled_explicitly_.load(); }
+
   // Returns the number of bytes passed to Send() but not yet written to the connection. `body` is
   // inherited from Http2Stream.
   size_t unsent_size() const { return body.unsent_size(); }
@@ -205,6 +209,7 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   size_t retained_bytes_ = 0;   // Total size of the messages that the handler keeps.
   MemoryShare request_memory_;  // Charged to limits_.request_budget.
   std::atomic<bool> cancelled_{false};
+  std::atomic<bool> cancelled_explicitly_{false};
   std::atomic<bool> dispatched_{false};
   SlowClientTimer slow_client_timer_;
   // The values of unsent_size() and HttpSession::bytes_written() when the call started waiting for

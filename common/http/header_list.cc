@@ -52,6 +52,10 @@ void HeaderList::Set(absl::string_view name, absl::string_view value) {
   SYNOD_CHECK(false) << "no field " << name;
 }
 
+void HeaderList::SetOrAdd(absl::string_view name, absl::string_view value, bool never_index) {
+  Get(name).data() == nullptr ? Add(name, value, never_index) : Set(name, value);
+}
+
 void HeaderList::Clear() {
   text_.clear();
   fields_.clear();

@@ -45,6 +45,15 @@ class HeaderList {
   // Replaces the value of the first field named `name`. Precondition: the field exists.
   void Set(absl::string_view name, absl::string_view value);
 
+  // Like Set(), but appends the field if it does not exist.
+  void SetOrAdd(absl::string_view name, absl::string_view value, bool never_index = false);
+
+  // Removes every field for which `matches(name)` returns true.
+  template <class Predicate>
+  void RemoveIf(Predicate matches) {
+    std::erase_if(fields_, [&](const Field& field) { return matches(NameOf(field)); });
+  }
+
   void Clear();
 
   // The fields in the format required by nghttp2's submit functions. The entries point into this

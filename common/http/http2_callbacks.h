@@ -21,7 +21,8 @@ namespace synod {
 // fifth of the CPU time.
 inline bool IsPerCallHeader(absl::string_view name) {
   return name == "grpc-timeout" || name == etcd::kRevisionKey || name == etcd::kRequestIdKey ||
-         name == "traceparent" || name == "grpc-trace-bin";
+         name == etcd::kSessionKey || name == etcd::kMinRevisionKey || name == "traceparent" ||
+         name == "grpc-trace-bin";
 }
 
 struct Http2Session::Callbacks {

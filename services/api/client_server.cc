@@ -78,6 +78,7 @@ class LoopService final : public HttpService {
     RegisterAuthService(environment_, methods_);
     RegisterLockService(environment_, watch, methods_);
     RegisterElectionService(environment_, watch, methods_);
+    RegisterSessionMethods(environment_, methods_);
     RegisterSnapshotMethod(environment_, methods_);
     watch->Register(environment_, methods_);
     view->Register(methods_);
@@ -172,6 +173,7 @@ class GrpcClientServer final : public ClientServer {
   bool ready() const override { return environment_.startup_gate.is_open(); }
 
   void Shutdown(absl::Duration grace_period) override {
+    environment_.stopping = true;
     health_service_.Shutdown();
     view_service_.Shutdown();
     watch_service_.Shutdown();

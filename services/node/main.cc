@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
 #include "absl/synchronization/mutex.h"
 #include "common/base/clock.h"
 #include "common/grpc/library_logging.h"
@@ -155,6 +156,8 @@ void StopServing(api::ClientServer& client_server, Node& node) {
 api::ClientServerOptions MakeClientServerOptions(const NodeOptions& options) {
   api::ClientServerOptions client_options;
   client_options.cert_common_name_auth = options.client_cert_auth;
+  client_options.trusted_balancer_names =
+      absl::StrSplit(options.trusted_balancer_names, ',', absl::SkipEmpty());
   client_options.password_cost = options.bcrypt_cost;
   client_options.password_threads =
       std::max(1, static_cast<int>(std::thread::hardware_concurrency()) / 2);

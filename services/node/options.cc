@@ -82,6 +82,9 @@ void DefineFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
   flags.Add("auth-token", &options.auth_token,
             "Authentication token type and options: \"simple\", or "
             "\"jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m\"");
+  flags.Add("trusted-balancer-cn", &options.trusted_balancer_names,
+            "Comma-separated common names of the balancers that may authenticate users by their "
+            "client certificates; requires --client-cert-auth");
   flags.Add("auth-token-ttl", &options.auth_token_ttl, "Lifetime of simple tokens in seconds");
   flags.Add("bcrypt-cost", &options.bcrypt_cost,
             "bcrypt cost factor for hashing passwords, from 4 to 31; each increment doubles "
@@ -185,6 +188,9 @@ absl::Status ParseTlsFlags(const RawOptions& raw, NodeOptions& options) {
   }
   options.client_tls = raw.client_tls.files;
   options.client_cert_auth = raw.client_tls.client_cert_auth;
+  if (!options.trusted_balancer_names.empty() && !options.client_cert_auth) {
+    return FlagError("trusted-balancer-cn", "requires --client-cert-auth");
+  }
   options.peer_tls = raw.peer_tls.files;
   options.client_tls.policy = options.peer_tls.policy = raw.tls_policy;
   for (const TlsFiles* files : {&options.client_tls, &options.peer_tls}) {

@@ -29,10 +29,11 @@ struct NodeOptions {
   Url listen_peer_url;
   std::vector<Url> listen_metrics_urls;  // If empty, there is no metrics listener.
 
-  TlsFiles client_tls;            // Used for client and metrics URLs with the https scheme.
-  bool client_cert_auth = false;  // Authenticate users by their client certificates.
-  TlsFiles peer_tls;              // Used for both incoming and outgoing peer connections.
-  bool may_dial_tls = false;      // Whether this node may use TLS to connect to peers.
+  TlsFiles client_tls;                 // Used for client and metrics URLs with the https scheme.
+  bool client_cert_auth = false;       // Authenticate users by their client certificates.
+  std::string trusted_balancer_names;  // Comma-separated common names.
+  TlsFiles peer_tls;                   // Used for both incoming and outgoing peer connections.
+  bool may_dial_tls = false;           // Whether this node may use TLS to connect to peers.
 
   std::vector<ClusterMember> initial_cluster;  // Includes this node.
   std::string initial_cluster_token = kDefaultClusterToken;

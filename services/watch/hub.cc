@@ -38,10 +38,11 @@ Hub::CreateResult Hub::Create(Stream* stream, WatchRequest request, kv::Revision
   }
   auto& watchers = stream->watchers_;
   int64_t id = request.id;
-  if (id != 0 && watchers.contains(id)) return {Rejection::kDuplicateId};
+  const bool needs_id = id == 0 && !request.is_resumed;
+  if (!needs_id && watchers.contains(id)) return {Rejection::kDuplicateId};
   if (!memory_quota_.Acquire(stream->memory_owner(), MemoryUsageOf(request)))
     return {Rejection::kMemoryLimit};
-  if (id == 0) {
+  if (needs_id) {
     while (watchers.contains(stream->next_id_)) ++stream->next_id_;
     id = stream->next_id_++;
   }
@@ -88,15 +89,21 @@ void Hub::Resume(Stream* stream) {
 }
 
 void Hub::RequestProgress(Stream* stream) {
-  if (stream->watchers_.empty()) return;
-  if (!stream->progress_requested_ && !stream->progress_due_) progress_queue_.push_back(stream);
-  stream->progress_requested_ = true;
+  QueueProgress(stream, stream->progress_requested_);
 }
 
 void Hub::OnProgressTimer(Stream* stream) {
+  QueueProgress(stream, stream->progress_due_);
+}
+
+void Hub::RequestCheckpoint(Stream* stream) {
+  QueueProgress(stream, stream->checkpoint_requested_);
+}
+
+void Hub::QueueProgress(Stream* stream, bool& reason) {
   if (stream->watchers_.empty()) return;
-  if (!stream->progress_requested_ && !stream->progress_due_) progress_queue_.push_back(stream);
-  stream->progress_due_ = true;
+  if (!stream->is_in_progress_queue()) progress_queue_.push_back(stream);
+  reason = true;
 }
 
 // Watcher state transitions. See hub.h for the states, and for groups, lanes and pages.
@@ -154,8 +161,8 @@ void Hub::Destroy(Watcher* watcher) {
   Stream& stream = *watcher->stream;
   const int64_t id = watcher->request.id;
   stream.watchers_.erase(id);
-  if (stream.watchers_.empty() && (stream.progress_requested_ || stream.progress_due_)) {
-    stream.progress_requested_ = stream.progress_due_ = false;
+  if (stream.watchers_.empty() && stream.is_in_progress_queue()) {
+    stream.progress_requested_ = stream.progress_due_ = stream.checkpoint_requested_ = false;
     std::erase(progress_queue_, &stream);
   }
 }
@@ -330,7 +337,8 @@ void Hub::SendPendingProgress() {
 bool Hub::TrySendProgress(Stream* stream) {
   bool all_watchers_started = true;  // No watcher starts at a future revision.
   for (const auto& [id, watcher] : stream->watchers_) {
-    const bool has_started = watcher->request.start_revision <= current_revision_;
+    const bool has_started = watcher->request.start_revision <=
+                             current_revision_ + (watcher->request.is_resumed ? 1 : 0);
     all_watchers_started = all_watchers_started && has_started;
     if (!stream->progress_due_ || !watcher->request.progress_notify) continue;
     const bool sent_events_since_timer = std::exchange(watcher->sent_events_since_timer, false);
@@ -339,10 +347,10 @@ bool Hub::TrySendProgress(Stream* stream) {
     }
   }
   stream->progress_due_ = false;
-  if (stream->progress_requested_ && all_watchers_started && stream->unsynced_watcher_count_ > 0)
-    return false;
-  if (std::exchange(stream->progress_requested_, false) && all_watchers_started &&
-      !stream->watchers_.empty()) {
+  if (!all_watchers_started) stream->progress_requested_ = false;
+  if (stream->unsynced_watcher_count_ > 0) return !stream->is_in_progress_queue();
+  if (std::exchange(stream->checkpoint_requested_, false)) stream->OnCheckpoint(current_revision_);
+  if (std::exchange(stream->progress_requested_, false) && !stream->watchers_.empty()) {
     stream->OnProgress(nullptr, current_revision_);
   }
   return true;

@@ -74,9 +74,11 @@ class Hub {
   // RequestProgress() sends one notification for the whole stream once all of its watchers are
   // synced. The request is dropped if any watcher starts at a future revision. OnProgressTimer()
   // notifies each synced watcher that has asked for progress notifications and has received no
-  // events since the timer last fired.
+  // events since the timer last fired. RequestCheckpoint() is like RequestProgress(), but
+  // calls Stream::OnCheckpoint() and is never dropped.
   void RequestProgress(Stream* stream);
   void OnProgressTimer(Stream* stream);
+  void RequestCheckpoint(Stream* stream);
 
   enum class RunResult : uint8_t { kIdle, kMore, kUnreadable };
   // Reads one page for the synced group and one for each lane. `view` must not be older than the
@@ -129,6 +131,7 @@ class Hub {
   void ThrottleMostExpensiveWatchers(WatcherGroup& group);
   void AdmitWaitingWatchers(Lane& lane);  // Starts the lane's next unsynced group.
   void PromoteCaughtUpWatchers(Lane& lane);
+  void QueueProgress(Stream* stream, bool& reason);  // Sets `reason`, a flag of `stream`.
   void SendPendingProgress();
   // Returns false if the notification must wait for unsynced watchers.
   bool TrySendProgress(Stream* stream);

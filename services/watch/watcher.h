@@ -34,6 +34,9 @@ struct WatchRequest {
   bool include_deletes = true;
   bool progress_notify = false;  // Send periodic progress notifications.
   bool fragment = false;         // Allow the stream to split a revision across responses.
+  // The watcher continues one that existed on another node. It keeps `id` even if that is 0, and it
+  // has already received all events below `start_revision`.
+  bool is_resumed = false;
 };
 
 // A change to one key. It is encoded in the wire format once and shared by all watchers that match
@@ -111,6 +114,9 @@ class Stream {
   // report applies to all watchers of the stream.
   virtual void OnProgress(const Watcher* watcher, kv::Revision revision) = 0;
 
+  // Responds to Hub::RequestCheckpoint(). All watchers have received all events through `revision`.
+  virtual void OnCheckpoint(kv::Revision /*revision*/) {}
+
   // Reports that the watcher was canceled because its next revision has been compacted.
   // `compact_revision` is the oldest revision that can still be watched.
   virtual void OnCompacted(const Watcher& watcher, kv::Revision compact_revision) = 0;
@@ -118,15 +124,23 @@ class Stream {
   // Reports that the watcher was canceled because its events in `revision` exceed the memory limit.
   virtual void OnRevisionTooLarge(const Watcher& watcher, kv::Revision revision) = 0;
 
+  // Makes automatically assigned watcher IDs start at `id`. Precondition: 0 <= id <= 2^62.
+  void set_next_watcher_id(int64_t id) { next_id_ = id; }
+
  private:
   friend class Hub;
+
+  bool is_in_progress_queue() const {
+    return progress_requested_ || progress_due_ || checkpoint_requested_;
+  }
 
   std::map<int64_t, std::unique_ptr<Watcher>> watchers_;
   int64_t next_id_ = 0;
   size_t unsynced_watcher_count_ = 0;  // Number of watchers in any state but kSynced.
   bool full_ = false;
-  bool progress_requested_ = false;  // Set by Hub::RequestProgress().
-  bool progress_due_ = false;        // Set by Hub::OnProgressTimer().
+  bool progress_requested_ = false;    // Set by Hub::RequestProgress().
+  bool progress_due_ = false;          // Set by Hub::OnProgressTimer().
+  bool checkpoint_requested_ = false;  // Set by Hub::RequestCheckpoint().
 };
 
 }  // namespace synod::watch

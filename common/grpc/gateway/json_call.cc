@@ -340,11 +340,12 @@ void JsonCall::RunOrOffload(size_t bytes, const std::function<void()>& work,
 
 void JsonCall::CloseInnerCall() {
   if (Http2Stream* const inner_stream = std::exchange(inner_stream_, nullptr)) {
-    inner_stream->OnClose({.code = NGHTTP2_CANCEL, .reset_by_peer = true});
+    inner_stream->OnClose({.code = inner_reset_code_, .reset_by_peer = true});
   }
 }
 
-void JsonCall::OnClose(const StreamEnd&) {
+void JsonCall::OnClose(const StreamEnd& end) {
+  if (!end.reset_by_peer || end.code != NGHTTP2_CANCEL) inner_reset_code_ = NGHTTP2_NO_ERROR;
   client_stream_closed_ = true;
   connection_->session().Release(this, std::exchange(unreleased_bytes_, 0));
   MaybeDelete();

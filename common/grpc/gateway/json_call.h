@@ -120,9 +120,10 @@ class JsonCall final : public Exchange,
   const google::protobuf::MethodDescriptor& method_;
   const GrpcMethods::mapped_type& factory_;
   ServerConnection* const connection_;
-  GrpcCall* inner_call_ = nullptr;       // Valid while inner_stream_ is not null.
-  Http2Stream* inner_stream_ = nullptr;  // Null once the inner call is closed.
-  bool conversion_offloaded_ = false;    // Work is running on the conversion pool.
+  GrpcCall* inner_call_ = nullptr;              // Valid while inner_stream_ is not null.
+  Http2Stream* inner_stream_ = nullptr;         // Null once the inner call is closed.
+  uint32_t inner_reset_code_ = NGHTTP2_CANCEL;  // See GrpcCall::cancelled_explicitly().
+  bool conversion_offloaded_ = false;           // Work is running on the conversion pool.
   bool processing_scheduled_ = false;
   bool client_stream_closed_ = false;
 

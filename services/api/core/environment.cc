@@ -3,7 +3,9 @@
 #include <cstddef>
 #include <utility>
 
+#include "absl/algorithm/container.h"
 #include "common/etcd/metadata.h"
+#include "common/grpc/grpc_headers.h"
 #include "common/limits/fair_share.h"
 
 namespace synod::api {
@@ -53,14 +55,16 @@ CallEnvironment::CallEnvironment(ClientServerOptions server_options, cluster::Ba
   name = status.name;
 }
 
-// Ignores the certificate if a proxy forwarded the request, because the certificate then identifies
-// the proxy rather than the client.
+// If a proxy forwarded the request, the certificate identifies the proxy rather than the client.
 std::string CallEnvironment::CertificateName(const GrpcCallArgs& args) const {
   if (!options.cert_common_name_auth) return "";
-  for (const char* proxy_header : {etcd::kForwardedKey, "grpcgateway-accept"}) {
-    if (args.headers.Get(proxy_header).data() != nullptr) return "";
-  }
-  return (args.session != nullptr ? args.session : &args.connection->session())->PeerName();
+  if (args.headers.Get("grpcgateway-accept").data() != nullptr) return "";
+  std::string peer_name =
+      (args.session != nullptr ? args.session : &args.connection->session())->PeerName();
+  if (args.headers.Get(etcd::kForwardedKey).data() == nullptr) return peer_name;
+  const bool is_trusted_balancer =
+      !peer_name.empty() && absl::c_linear_search(options.trusted_balancer_names, peer_name);
+  return is_trusted_balancer ? PercentDecode(args.headers.Get(etcd::kForwardedNameKey)) : "";
 }
 
 void FillHeader(const CallEnvironment& environment, kv::Revision revision,

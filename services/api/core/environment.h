@@ -5,6 +5,7 @@
 #ifndef SYNOD_SERVICES_API_CORE_ENVIRONMENT_H_
 #define SYNOD_SERVICES_API_CORE_ENVIRONMENT_H_
 
+#include <atomic>
 #include <memory>
 #include <string>
 
@@ -43,7 +44,8 @@ struct CallEnvironment {
   NodeId self;
   std::string name;
 
-  StartupGate startup_gate;  // See startup_gate.h.
+  StartupGate startup_gate;           // See startup_gate.h.
+  std::atomic<bool> stopping{false};  // Set when the server begins to shut down.
 
   // Declaration order matters: each field may depend on earlier ones.
   MemoryBudget request_budget;

@@ -126,11 +126,9 @@ absl::Status ToStatus(kv::Error error) {
            "the keys to find out, and build new IDs from the revision of a recent response"});
     case kv::Error::kSessionNotFound:
       return MaybeExecuted(
-          Reason::kRejected,
+          Reason::kNoSession,
           {kFailedPrecondition,
            "synod: session not found; an earlier attempt of this write may have been applied"});
-    case kv::Error::kSessionWindowFull:
-      return {kResourceExhausted, "synod: too many unacknowledged writes in the session"};
     default:
       return AuthErrorToStatus(error);
   }

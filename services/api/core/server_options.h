@@ -63,6 +63,8 @@ struct ClientServerOptions {
   std::shared_ptr<const TokenProvider> tokens;
   // If true, a client without a token is authenticated by the common name of its certificate.
   bool cert_common_name_auth = false;
+  // The common names of the balancers that may vouch for the certificates of their clients.
+  std::vector<std::string> trusted_balancer_names;
   int password_cost = kDefaultPasswordCost;  // The bcrypt cost factor.
   // Number of threads for password hashing, which takes about 50 ms per password.
   int password_threads = 1;

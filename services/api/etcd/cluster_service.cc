@@ -5,6 +5,10 @@
 #include <utility>
 #include <vector>
 
+#include "absl/algorithm/container.h"
+#include "absl/strings/ascii.h"
+#include "absl/strings/str_split.h"
+#include "common/etcd/metadata.h"
 #include "common/net/url.h"
 #include "etcd/cluster.pb.h"
 #include "services/api/core/call/unary_call.h"
@@ -19,11 +23,19 @@ namespace pb = etcdserverpb;
 // As in etcd, the headers of membership responses carry no revision.
 constexpr kv::Revision kNoRevision = 0;
 
-void FillMember(const cluster::Member& member, pb::Member& out) {
+// If `balancer_urls` is a valid value of etcd::kClientUrlsKey, it replaces the member's client
+// URLs.
+void FillMember(const cluster::Member& member, absl::string_view balancer_urls, pb::Member& out) {
   out.set_id(member.id.value());
   out.set_name(member.name);
   for (const std::string& url : member.peer_urls) out.add_peerurls(url);
-  for (const std::string& url : member.client_urls) out.add_clienturls(url);
+  if (balancer_urls.empty() || member.client_urls.empty() ||
+      !absl::c_all_of(balancer_urls, absl::ascii_isgraph)) {
+    for (const std::string& url : member.client_urls) out.add_clienturls(url);
+  } else {
+    for (const absl::string_view url : absl::StrSplit(balancer_urls, ',', absl::SkipEmpty()))
+      out.add_clienturls(std::string(url));
+  }
   out.set_islearner(member.non_voting);
 }
 
@@ -39,7 +51,7 @@ class MemberListCall final : public UnaryCall<pb::MemberListRequest, pb::MemberL
  private:
   void Read(const kv::ReadView& view) override {
     for (const cluster::Member& member : backend().Status().members)
-      FillMember(member, *response_.add_members());
+      FillMember(member, Metadata(etcd::kClientUrlsKey), *response_.add_members());
     FillHeader(kNoRevision, response_.mutable_header());
     Complete(view.revision());
   }
@@ -91,10 +103,12 @@ class MemberChangeCall final : public UnaryCall<Request, Response> {
     if (outcome.rejection != cluster::MemberRejection::kNone) {
       return this->Fail(ToStatus(outcome.rejection));
     }
+    const absl::string_view balancer_urls = this->Metadata(etcd::kClientUrlsKey);
     for (const cluster::Member& member : outcome.members) {
-      FillMember(member, *this->response_.add_members());
+      FillMember(member, balancer_urls, *this->response_.add_members());
       if constexpr (std::is_same_v<Response, pb::MemberAddResponse>) {
-        if (member.id == outcome.added_id) FillMember(member, *this->response_.mutable_member());
+        if (member.id == outcome.added_id)
+          FillMember(member, balancer_urls, *this->response_.mutable_member());
       }
     }
     this->FillHeader(kNoRevision, this->response_.mutable_header());

@@ -24,6 +24,9 @@ void RegisterAuthService(const LoopEnvironment& environment, GrpcMethods& method
 // other methods apply to this member.
 void RegisterMaintenanceService(const LoopEnvironment& environment, GrpcMethods& methods);
 
+// The Identify and OpenSession methods, which extend etcd's API for balancers.
+void RegisterSessionMethods(const LoopEnvironment& environment, GrpcMethods& methods);
+
 // The Snapshot method of the Maintenance service (see services/backup).
 void RegisterSnapshotMethod(const LoopEnvironment& environment, GrpcMethods& methods);
 

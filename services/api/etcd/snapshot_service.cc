@@ -13,6 +13,7 @@
 #include "absl/synchronization/mutex.h"
 #include "common/base/utf8.h"
 #include "common/etcd/metadata.h"
+#include "common/etcd/outcome.h"
 #include "common/grpc/message_reader.h"
 #include "etcd/maintenance.pb.h"
 #include "services/api/core/call/admitted_call.h"
@@ -132,7 +133,11 @@ class SnapshotCall final : public AdmittedCall {
   }
 
   void Fail(const absl::Status& status) {
-    End({status.code(), absl::StrCat("synod: backup failed: ", status.message())});
+    absl::Status error(status.code(), absl::StrCat("synod: backup failed: ", status.message()));
+    if (absl::IsResourceExhausted(error)) {  // Another member may have enough disk space.
+      error = etcd::WithOutcome(error, etcd::Reason::kUnavailable, etcd::Execution::kNotExecuted);
+    }
+    End(error);
   }
 
   // Finishes the call. The object may be destroyed by the time this returns.

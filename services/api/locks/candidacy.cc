@@ -4,6 +4,7 @@
 #include <utility>
 #include <variant>
 
+#include "absl/strings/numbers.h"
 #include "common/base/random.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/outcome.h"
@@ -29,6 +30,9 @@ constexpr size_t kLeaseSuffixBytes = 18;
 constexpr int kMaxWithdrawAttempts = 60;
 constexpr absl::Duration kWithdrawRetryInterval = absl::Seconds(1);
 
+// How long a candidate keeps its place after a balancer has abandoned the attempt.
+constexpr absl::Duration kResumeGracePeriod = absl::Seconds(10);
+
 watch::WatchRequest WatchForDeletion(std::string key, kv::Revision start_revision) {
   return {.key = std::move(key), .start_revision = start_revision, .include_puts = false};
 }
@@ -49,14 +53,18 @@ void CandidateCall::Enqueue(const std::string& name, int64_t lease,
       options().max_request_bytes) {
     return Fail(ToStatus(errors::kRequestTooLarge));
   }
+  session_ = ExchangeSession(std::nullopt);  // The session applies to the key, not to the lease.
   if (lease_ != 0) return Propose(BuildEnqueueTxn());
-  lease_ = static_cast<int64_t>(RandomNumber() >> 1 | 1);  // A random positive lease ID.
+  if (!absl::SimpleAtoi(Metadata(etcd::kLockLeaseKey), &lease_) || lease_ <= 0) {
+    lease_ = static_cast<int64_t>(RandomNumber() >> 1 | 1);  // A random positive lease ID.
+  }
   Propose(kv::LeaseGrantRequest{
       lease_, std::max(kDefaultSessionTtlSeconds, options().min_lease_ttl_seconds)});
 }
 
 kv::TxnRequest CandidateCall::BuildEnqueueTxn() {
   key_ = candidates_->KeyForLease(lease_);
+  ExchangeSession(session_);
   const kv::PutRequest put{.key = key_, .value = value_.value_or(""), .lease = lease_};
   kv::TxnRequest txn = TxnIfCreatedAt(0, key_, put);
   txn.failure.emplace_back(kv::RangeRequest{.key = key_, .keys_only = true});
@@ -73,6 +81,8 @@ void CandidateCall::OnApplied(kv::Result result) {
   if (std::holds_alternative<kv::LeaseGrantResponse>(result.response)) {
     return ProposeFollowUp(BuildEnqueueTxn());
   }
+  // Every attempt has its own sequence number, so a stored result belongs to some other write.
+  if (result.is_duplicate) return Fail(ToStatus(kv::Error::kRequestIdInUse));
   const auto& txn = std::get<kv::TxnResponse>(result.response);
   enqueue_revision_ = result.revision;
   create_revision_ = txn.succeeded
@@ -105,11 +115,17 @@ void CandidateCall::Read(const kv::ReadView& view) {
 }
 
 void CandidateCall::Fail(const absl::Status& status) {
+  if (session_ && key_.empty() && absl::IsFailedPrecondition(status)) {
+    return ProposeFollowUp(BuildEnqueueTxn());  // An earlier attempt has already granted the lease.
+  }
   if (create_revision_ == 0 || (reuses_existing_key() && !predecessor_.has_value()))
     return WaitingCall::Fail(status);
   if (!failure_.has_value()) {
     failure_ = status;
-    return Withdraw();
+    if (!session_ || cancelled_explicitly()) return Withdraw();
+    if (cancelled()) return PostToLoop([this] { WithdrawAfterGracePeriod(kResumeGracePeriod); });
+    const bool is_retried = etcd::OutcomeOf(status).fault != etcd::Fault::kClient;
+    return is_retried ? WaitingCall::Fail(status) : Withdraw();
   }
   // The withdrawal failed. Retry only if the client is no longer waiting for a response.
   const bool is_server_stopping = etcd::OutcomeOf(status).reason == etcd::Reason::kStopping;
@@ -117,6 +133,14 @@ void CandidateCall::Fail(const absl::Status& status) {
     return WaitingCall::Fail(*failure_);
   }
   PostToLoop([this] { loop().AddTimer(kWithdrawRetryInterval, [this] { Withdraw(); }); });
+}
+
+void CandidateCall::WithdrawAfterGracePeriod(absl::Duration remaining) {
+  if (environment().stopping) return WaitingCall::Fail(*failure_);
+  if (remaining <= absl::ZeroDuration()) return Withdraw();
+  loop().AddTimer(kWithdrawRetryInterval, [this, remaining] {
+    WithdrawAfterGracePeriod(remaining - kWithdrawRetryInterval);
+  });
 }
 
 void CandidateCall::Withdraw() {

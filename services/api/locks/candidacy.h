@@ -10,6 +10,11 @@
 //   3. As an exception, a key is never deleted if another call with the same lease may be using it.
 //      There are two such cases: a later call has overwritten the key, or the key was created by an
 //      earlier call and is now first in the queue.
+//   4. A call that belongs to a session comes from a balancer, which continues the call on another
+//      member if this member fails. The key therefore keeps its place in the queue unless the
+//      client itself ends the call. The next attempt overwrites the key, and the session prevents
+//      a delayed earlier attempt from writing it again. If the balancer disconnects and no other
+//      attempt follows, the key is deleted after a grace period.
 //
 // Thread safety: same as the base class, WaitingCall.
 #ifndef SYNOD_SERVICES_API_LOCKS_CANDIDACY_H_
@@ -54,11 +59,12 @@ class CandidateCall : public WaitingCall {
   void Fail(const absl::Status& status) final;
 
  private:
-  kv::TxnRequest BuildEnqueueTxn();
+  kv::TxnRequest BuildEnqueueTxn();  // Also attaches the session to the next write.
   void OnApplied(kv::Result result) final;
   void Read(const kv::ReadView& view) final;
   kv::RequiredAccess RequiredAccess() const final { return candidates_->RequiredAccess(); }
   void OnChanged(const std::string& events) final;
+  void WithdrawAfterGracePeriod(absl::Duration remaining);
   void Withdraw();
   // Returns whether the key was created by an earlier call with the same name and lease.
   bool reuses_existing_key() const { return create_revision_ != enqueue_revision_; }
@@ -67,6 +73,7 @@ class CandidateCall : public WaitingCall {
   std::optional<std::string> value_;
   std::string key_;
   int64_t lease_ = 0;
+  std::optional<kv::SessionWrite> session_;
   kv::Revision enqueue_revision_ = 0;
   kv::Revision create_revision_ = 0;         // 0 if this call has no key to delete.
   std::optional<kv::KeyValue> predecessor_;  // The candidate ahead in the queue, as last read.

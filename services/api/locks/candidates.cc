@@ -30,16 +30,17 @@ std::string CandidateRange::KeyForLease(int64_t lease) const {
 }
 
 CandidateResult FindHolder(const kv::ReadView& view, const CandidateRange& candidates,
-                           kv::ReadLimits limits) {
+                           kv::ReadLimits limits, kv::Revision revision) {
   const CandidateResult oldest = FirstKeyValue(view.Range({.key = candidates.begin,
                                                            .range_end = candidates.end,
                                                            .limit = 1,
+                                                           .revision = revision,
                                                            .sort_order = kv::SortOrder::kAscend,
                                                            .sort_target = kv::SortTarget::kCreate,
                                                            .keys_only = true},
                                                           limits));
   if (!oldest.response.has_value()) return oldest;
-  return FirstKeyValue(view.Range({.key = oldest.response->key}, limits));
+  return FirstKeyValue(view.Range({.key = oldest.response->key, .revision = revision}, limits));
 }
 
 kv::ReadResult<QueuePosition> FindQueuePosition(const kv::ReadView& view,

@@ -34,9 +34,10 @@ struct CandidateRange {
 
 using CandidateResult = kv::ReadResult<std::optional<kv::KeyValue>>;
 
-// Returns the key-value pair of the lock holder, or nullopt if the lock is not held.
+// Returns the key-value pair of the lock holder, or nullopt if the lock is not held. A nonzero
+// `revision` selects a past revision.
 CandidateResult FindHolder(const kv::ReadView& view, const CandidateRange& candidates,
-                           kv::ReadLimits limits);
+                           kv::ReadLimits limits, kv::Revision revision = 0);
 
 // A candidate's position in the queue. The candidate holds the lock if its key exists and has no
 // predecessor.

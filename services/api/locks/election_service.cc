@@ -3,6 +3,8 @@
 #include <utility>
 #include <variant>
 
+#include "absl/strings/numbers.h"
+#include "common/etcd/metadata.h"
 #include "etcd/election.pb.h"
 #include "etcd/watch.pb.h"
 #include "services/api/core/call/unary_call.h"
@@ -132,18 +134,29 @@ class ObserveCall final
 
   void Read(const kv::ReadView& view) override {
     const auto is_cancelled = [this] { return IsReadCancelled(); };
-    CandidateResult leader =
-        FindHolder(view, CandidateRange(request_.name()), {is_cancelled, max_response_bytes()});
+    const kv::Revision revision = RevisionToRead(view);
+    CandidateResult leader = FindHolder(view, CandidateRange(request_.name()),
+                                        {is_cancelled, max_response_bytes()}, revision);
     if (leader.error != kv::Error::kNone) return FailRead(leader.error);
-    next_revision_ = view.revision() + 1;
+    next_revision_ = revision + 1;
     leader_key_.clear();
     if (!leader.response.has_value()) return WatchLeader();
     leader_key_ = leader.response->key;
     mvccpb::KeyValue kv;
     ToProto(*std::move(leader.response), kv);
-    std::string message = EncodeResponse(std::move(kv), view.revision());
+    std::string message = EncodeResponse(std::move(kv), revision);
     if (!ReserveResponseMemory(message.size())) return OnResponseDropped();
     SendChunk(std::move(message));
+  }
+
+  // A stream that a balancer has resumed starts where it left off, unless that revision has been
+  // compacted.
+  kv::Revision RevisionToRead(const kv::ReadView& view) const {
+    kv::Revision revision = 0;
+    const bool can_resume =
+        next_revision_ == 0 && absl::SimpleAtoi(Metadata(etcd::kResumeRevisionKey), &revision) &&
+        revision > 0 && revision >= view.compact_revision() && revision <= view.revision();
+    return can_resume ? revision : view.revision();
   }
 
   // Watches the leader's key. If there is no leader, waits for the first candidate.

@@ -23,14 +23,18 @@ constexpr size_t kLargeEventBudgetBytes = 192 << 20;
 // once.
 constexpr int kJitterDivisor = 10;
 
-watch::WatchRequest FromProto(const pb::WatchCreateRequest& in) {
+// Checkpoints are sent at this interval while the store changes, and also after each compaction.
+constexpr absl::Duration kCheckpointInterval = absl::Seconds(5);
+
+watch::WatchRequest FromProto(const pb::WatchCreateRequest& in, bool is_resumed) {
   watch::WatchRequest out{.id = in.watch_id(),
                           .key = in.key(),
                           .range_end = in.range_end(),
                           .start_revision = in.start_revision(),
                           .prev_kv = in.prev_kv(),
                           .progress_notify = in.progress_notify(),
-                          .fragment = in.fragment()};
+                          .fragment = in.fragment(),
+                          .is_resumed = is_resumed};
   for (const int filter : in.filters()) {
     if (filter == pb::WatchCreateRequest::NOPUT) out.include_puts = false;
     if (filter == pb::WatchCreateRequest::NODELETE) out.include_deletes = false;
@@ -159,8 +163,7 @@ void WatchService::Post(uint64_t stream_id, std::function<void(WatchStream&)> ta
 
 void WatchService::HandleBacklog(StreamState& state, size_t caught_up_count) {
   for (size_t handled = 0; !state.backlog.empty(); ++handled) {
-    if (!TryHandleRequest(*state.stream, state.backlog.front().message, handled < caught_up_count))
-      break;
+    if (!TryHandleRequest(*state.stream, state.backlog.front(), handled < caught_up_count)) break;
     state.stream->OnRequestHandled(state.backlog.front());
     state.backlog.pop_front();
   }
@@ -175,25 +178,28 @@ void WatchService::HandleBacklog(StreamState& state, size_t caught_up_count) {
       });
 }
 
-bool WatchService::TryHandleRequest(WatchStream& stream, const pb::WatchRequest& request,
+bool WatchService::TryHandleRequest(WatchStream& stream, const WatchStream::Request& request,
                                     bool caught_up) {
-  if (request.has_create_request())
-    return TryCreateWatcher(stream, request.create_request(), caught_up);
-  if (request.has_cancel_request()) {
+  const pb::WatchRequest& message = request.message;
+  if (message.has_create_request()) {
+    return TryCreateWatcher(stream, FromProto(message.create_request(), request.is_resumed),
+                            caught_up);
+  }
+  if (message.has_cancel_request()) {
     pb::WatchResponse response;
-    response.set_watch_id(request.cancel_request().watch_id());
+    response.set_watch_id(message.cancel_request().watch_id());
     response.set_canceled(true);
     // As in etcd, no response is sent if the watcher does not exist.
     if (!hub_.Cancel(&stream, response.watch_id())) return true;
     stream.SendResponse(environment_.backend->View()->revision(), std::move(response));
-  } else if (request.has_progress_request()) {
+  } else if (message.has_progress_request()) {
     hub_.RequestProgress(&stream);
     Wake();
   }
   return true;
 }
 
-bool WatchService::TryCreateWatcher(WatchStream& stream, const pb::WatchCreateRequest& request,
+bool WatchService::TryCreateWatcher(WatchStream& stream, watch::WatchRequest request,
                                     bool caught_up) {
   const std::shared_ptr<const kv::ReadView> view = environment_.backend->View();
   const kv::Revision current_revision = view->revision();
@@ -206,7 +212,7 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, const pb::WatchCreateRe
     stream.SendResponse(current_revision, std::move(response));
     return true;
   };
-  if (request.start_revision() < 0) return reject(ToStatus(kv::Error::kCompacted).message());
+  if (request.start_revision < 0) return reject(ToStatus(kv::Error::kCompacted).message());
   StreamState& state = streams_[stream.id()];
   const AuthVersion version = VersionOf(view->auth());
   std::optional<kv::Principal> principal;
@@ -216,11 +222,11 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, const pb::WatchCreateRe
     state.token_rejected_at_version = principal.has_value() ? std::nullopt : std::optional(version);
   }
   const absl::Status rejection =
-      principal.has_value() ? AuthorizeWatch(*view, *principal, request.key(), request.range_end())
+      principal.has_value() ? AuthorizeWatch(*view, *principal, request.key, request.range_end)
                             : ToStatus(errors::kInvalidAuthToken);
   if (!rejection.ok()) return caught_up && reject(FormatAsGoRpcError(rejection));
   const watch::Hub::CreateResult create_result =
-      hub_.Create(&stream, FromProto(request), current_revision);
+      hub_.Create(&stream, std::move(request), current_revision);
   switch (create_result.rejection) {
     case watch::Hub::Rejection::kNone:
       break;
@@ -292,6 +298,20 @@ void WatchService::SendDueProgressNotifications() {
     hub_.OnProgressTimer(state.stream);
     Wake();
   }
+  SendDueCheckpoints();
+}
+
+void WatchService::SendDueCheckpoints() {
+  const absl::Duration now = environment_.backend->Now();
+  const std::shared_ptr<const kv::ReadView> view = environment_.backend->View();
+  const bool is_due = view->revision() != last_checkpoint_.revision &&
+                      now - last_checkpoint_.time >= kCheckpointInterval;
+  if (!is_due && view->compact_revision() == last_checkpoint_.compact_revision) return;
+  last_checkpoint_ = {now, view->revision(), view->compact_revision()};
+  for (const auto& [id, state] : streams_) {
+    if (state.stream->is_resumable()) hub_.RequestCheckpoint(state.stream);
+  }
+  Wake();
 }
 
 void WatchService::End(WatchStream& stream, const absl::Status& status) {

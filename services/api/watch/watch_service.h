@@ -99,14 +99,16 @@ class WatchService final : private WatchStream::Owner {
   // A lagging node may deny a request because its auth state is stale. These methods therefore deny
   // a request only if `caught_up` is true. Otherwise they return false without responding, and the
   // caller must retry after a linearizable read.
-  bool TryHandleRequest(WatchStream& stream, const etcdserverpb::WatchRequest& request,
-                        bool caught_up);
-  bool TryCreateWatcher(WatchStream& stream, const etcdserverpb::WatchCreateRequest& request,
-                        bool caught_up);
+  bool TryHandleRequest(WatchStream& stream, const WatchStream::Request& request, bool caught_up);
+  bool TryCreateWatcher(WatchStream& stream, watch::WatchRequest request, bool caught_up);
+
   // Checks the `creator` of each stream. Ends the stream if that user's credentials have been
   // revoked. Cancels a watcher if that user may no longer read the watched keys.
   void RecheckPermissions(const kv::ReadView& view);
   void SendDueProgressNotifications();
+  // Tells balancers how far their idle watchers have advanced. Without checkpoints, such a watcher
+  // would be resumed at an old revision, which may have been compacted.
+  void SendDueCheckpoints();
   void EndAllAfterLosingContact();
   void End(WatchStream& stream, const absl::Status& status);
   void EndAll(const absl::Status& status);
@@ -121,6 +123,11 @@ class WatchService final : private WatchStream::Owner {
   std::map<uint64_t, StreamState> streams_;
   Random random_;
   AuthVersion checked_auth_version_;  // Auth store version at the last permission check.
+  struct {
+    absl::Duration time = -absl::InfiniteDuration();
+    kv::Revision revision = 0;
+    kv::Revision compact_revision = 0;
+  } last_checkpoint_;
   bool shut_down_ = false;
   bool run_scheduled_ = false;               // A call to RunOnce() has been posted.
   std::atomic<bool> awaiting_apply_{false};  // If set, applying an entry wakes the watch thread.

@@ -3,7 +3,9 @@
 #include <atomic>
 #include <utility>
 
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
 #include "common/base/utf8.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/message_reader.h"
@@ -68,6 +70,13 @@ void WatchStream::OnAdmitted() {
       memory->Reassign(client());
     }
   }
+  const std::pair<absl::string_view, absl::string_view> resume =
+      absl::StrSplit(Metadata(etcd::kResumeWatchKey), '/');
+  uint32_t next_id = 0;
+  if (absl::SimpleAtoi(resume.first, &watchers_to_restore_) &&
+      absl::SimpleAtoi(resume.second, &next_id)) {
+    set_next_watcher_id(next_id);
+  }
   opened_ = true;
   owner_->OnOpen(this);
   if (!IsUtf8(Metadata(etcd::kClientApiVersionKey))) {
@@ -87,6 +96,8 @@ void WatchStream::OnMessage(absl::string_view bytes) {
     return AbortWithStatus(absl::ResourceExhaustedError(
         "synod: too many pending requests on the watch stream; wait for the responses"));
   }
+  request.is_resumed = watchers_to_restore_ > 0;
+  if (request.is_resumed) --watchers_to_restore_;
   owner_->OnRequest(id_, std::move(request));
 }
 
@@ -227,6 +238,13 @@ bool WatchStream::CheckAndClearOutOfMemory() {
 void WatchStream::OnProgress(const watch::Watcher* watcher, kv::Revision revision) {
   pb::WatchResponse response;
   response.set_watch_id(watcher == nullptr ? -1 : watcher->request.id);
+  SendResponse(revision, std::move(response));
+}
+
+void WatchStream::OnCheckpoint(kv::Revision revision) {
+  pb::WatchResponse response;
+  response.set_watch_id(-1);
+  response.set_fragment(true);
   SendResponse(revision, std::move(response));
 }
 

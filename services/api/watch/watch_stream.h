@@ -37,7 +37,8 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
  public:
   struct Request {
     etcdserverpb::WatchRequest message;
-    size_t bytes = 0;  // Memory reserved for the request until OnRequestHandled() is called.
+    size_t bytes = 0;         // Memory reserved for the request until OnRequestHandled() is called.
+    bool is_resumed = false;  // The request restores a watcher (see watch::WatchRequest).
   };
 
   // Receives notifications from the stream. The methods run on the event loop and must not block.
@@ -63,6 +64,9 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   // Returns whether the client requires a leader, as with etcd's clientv3.WithRequireLeader().
   bool needs_leader() const { return Metadata(etcd::kHasLeaderKey) == "true"; }
 
+  // Returns whether a balancer may resume the stream on another node (see etcd::kResumeWatchKey).
+  bool is_resumable() const { return Metadata(etcd::kResumeWatchKey).data() != nullptr; }
+
   // Sends a control response (a response without events) with `revision` in its header. The
   // response is sent even if the event buffer is full.
   void SendResponse(kv::Revision revision, etcdserverpb::WatchResponse response);
@@ -78,6 +82,7 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   bool Deliver(const watch::Watcher& watcher,
                absl::Span<const watch::Event* const> events) override;
   void OnProgress(const watch::Watcher* watcher, kv::Revision revision) override;
+  void OnCheckpoint(kv::Revision revision) override;
   void OnCompacted(const watch::Watcher& watcher, kv::Revision compact_revision) override;
   void OnRevisionTooLarge(const watch::Watcher& watcher, kv::Revision revision) override;
 
@@ -108,6 +113,8 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   Owner* const owner_;
   const uint64_t id_;
   bool opened_ = false;  // OnOpen() has been called. Accessed only on the event loop.
+  // Number of upcoming requests that restore watchers. Accessed only on the event loop.
+  uint32_t watchers_to_restore_ = 0;
 
   mutable absl::Mutex mutex_;
   Frames buffered_frames_ ABSL_GUARDED_BY(mutex_);

@@ -98,6 +98,8 @@ constexpr AccessCase kCases[] = {
     {kLeaseKeepAlive, Effect::kChange, R"({"ID":7})"},
     {kWatch, Effect::kRead, R"({"create_request":{"key":"aw=="}})"},
     {kWatchView, Effect::kNone},
+    {kIdentify, Effect::kRead},
+    {kOpenSession, Effect::kChange},
     {kHealthCheck, Effect::kNone},
     {kHealthWatch, Effect::kNone},
     {kReflection, Effect::kNone, R"({"list_services":""})"},

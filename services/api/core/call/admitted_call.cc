@@ -5,6 +5,8 @@
 #include <utility>
 
 #include "absl/hash/hash.h"
+#include "absl/strings/numbers.h"
+#include "common/etcd/metadata.h"
 #include "common/etcd/outcome.h"
 #include "services/api/core/error_table.h"
 
@@ -63,6 +65,11 @@ void AdmittedCall::TryAdmit(std::optional<group::Failure> read_result) {
   if (!server.startup_gate.is_open()) return AdmitWhileStarting(read_result);
   if (IsPublic(method_)) return Accept(/*anonymous=*/true);
   const std::shared_ptr<const kv::ReadView> view = server.backend->View();
+  if (method_ == Method::kWatch && IsBehindClient(*view)) {
+    if (!read_result.has_value()) return RetryAfterLinearizableRead(server.options.request_timeout);
+    return Reject(*read_result == group::Failure::kNone ? ToStatus(kv::Error::kFutureRevision)
+                                                        : ToStatus(*read_result));
+  }
   if (!view->auth().enabled()) return Accept(/*anonymous=*/false);
 
   absl::StatusOr<kv::Principal> principal = authorizer_.Authenticate(view->auth());
@@ -83,6 +90,12 @@ void AdmittedCall::TryAdmit(std::optional<group::Failure> read_result) {
   // caller without valid credentials could make this member appear unhealthy.
   Reject(etcd::WithOutcome(ToStatus(*read_result), etcd::Reason::kDeadline,
                            etcd::Execution::kNotExecuted));
+}
+
+bool AdmittedCall::IsBehindClient(const kv::ReadView& view) const {
+  kv::Revision min_revision = 0;
+  return absl::SimpleAtoi(Metadata(etcd::kMinRevisionKey), &min_revision) &&
+         view.revision() < min_revision;
 }
 
 void AdmittedCall::AdmitWhileStarting(std::optional<group::Failure> read_result) {

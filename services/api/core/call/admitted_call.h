@@ -60,6 +60,10 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   // Admits or rejects the call, or schedules another attempt. `read_result` is nullopt on the first
   // attempt. On a retry, it is the result of the linearizable read that the call waited for.
   void TryAdmit(std::optional<group::Failure> read_result);
+  // Returns true if `view` is older than the client's synod-min-revision. A Watch stream is not
+  // admitted until the member has caught up, so that its responses never report an older revision.
+  bool IsBehindClient(const kv::ReadView& view) const;
+
   // Handles a call that arrives before the member has completed its first linearizable read. The
   // call waits briefly for that read to succeed, so that clients do not get errors during the first
   // election.

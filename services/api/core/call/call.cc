@@ -61,6 +61,11 @@ absl::Status Call::ParseMetadata() {
     return absl::InvalidArgumentError(absl::StrCat("synod: invalid synod-min-revision '",
                                                    min_revision, "'; must be a decimal integer"));
   }
+  if (const absl::string_view text = Metadata(etcd::kSessionKey); text.data() != nullptr) {
+    const std::optional<kv::SessionWrite> session = etcd::ParseSessionWrite(text);
+    if (!session) return absl::InvalidArgumentError("synod: malformed synod-session metadata");
+    ExchangeSession(session);
+  }
   return write_submitter_.SetRequestId(Metadata(etcd::kRequestIdKey));
 }
 

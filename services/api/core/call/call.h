@@ -22,6 +22,7 @@
 #define SYNOD_SERVICES_API_CORE_CALL_CALL_H_
 
 #include <cstddef>
+#include <optional>
 #include <string>
 #include <utility>
 
@@ -61,6 +62,7 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
   //   hasleader: true       Fails the call immediately if no leader is known.
   //   synod-min-revision    See BeginRead().
   //   synod-request-id      Client-chosen ID for deduplicating a write. Stored in the log entry.
+  //   synod-session         Like synod-request-id, but assigned by a balancer.
   absl::Status ParseMetadata();
 
   // --- Authorization ---
@@ -109,6 +111,12 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
   void Propose(kv::Request request) { write_submitter_.Submit(std::move(request)); }
   void ProposeFollowUp(kv::Request request) { write_submitter_.SubmitFollowUp(std::move(request)); }
   void OnApplied(kv::Result result) override;
+
+  // By default, the call's session applies to its first write. See
+  // WriteSubmitter::ExchangeSession().
+  std::optional<kv::SessionWrite> ExchangeSession(std::optional<kv::SessionWrite> session) {
+    return write_submitter_.ExchangeSession(session);
+  }
 
   // --- Deadlines ---
 

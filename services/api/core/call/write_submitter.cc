@@ -129,12 +129,13 @@ void WriteSubmitter::Schedule(kv::Request request) {
 }
 
 void WriteSubmitter::Propose(kv::Request request, group::ProposeCallback done) {
-  // The request ID applies only to this write. The principal is copied rather than moved, because
-  // the RPC may propose more writes for the same client.
+  // The request ID and the session apply only to this write. The principal is copied rather than
+  // moved, because the RPC may propose more writes for the same client.
   kv::Command command{std::move(request),
                       {.request_id = std::exchange(header_.request_id, {}),
                        .principal = header_.principal,
-                       .member = header_.member}};
+                       .member = header_.member,
+                       .session = ExchangeSession(std::nullopt)}};
   if (command.header.is_deduplicated() && header_.principal.user.empty()) {
     command.header.client_hash = static_cast<uint8_t>(absl::HashOf(call_.client().groups().back()));
   }

@@ -9,6 +9,7 @@
 #ifndef SYNOD_SERVICES_API_CORE_CALL_WRITE_SUBMITTER_H_
 #define SYNOD_SERVICES_API_CORE_CALL_WRITE_SUBMITTER_H_
 
+#include <optional>
 #include <utility>
 
 #include "absl/status/status.h"
@@ -42,6 +43,11 @@ class WriteSubmitter {
   // null if the client sent no ID. Returns InvalidArgument if the ID is malformed or too long.
   absl::Status SetRequestId(absl::string_view request_id);
 
+  // Sets the session that the next write belongs to, and returns the previous setting.
+  std::optional<kv::SessionWrite> ExchangeSession(std::optional<kv::SessionWrite> session) {
+    return std::exchange(header_.session, session);
+  }
+
   // Causes all later writes to be submitted on behalf of this member rather than the client. Such
   // writes are exempt from permission checks.
   void ActAsMember() { header_.member = call_.environment().self; }
@@ -66,7 +72,7 @@ class WriteSubmitter {
   absl::Status Precheck(const kv::Request& request);
   // Repeats a failed Precheck() after a linearizable read.
   void Recheck(kv::Request request);
-  // Handles a write that has a request ID while the NOSPACE alarm is active. Nothing is proposed.
+  // Handles a deduplicated write while the NOSPACE alarm is active. Nothing is proposed.
   // If an earlier attempt of the write was applied, responds with the stored result. Otherwise,
   // fails with the alarm's error. Must be called after a linearizable read.
   void HandleRetryDuringNoSpaceAlarm(kv::Request request);
