@@ -97,7 +97,8 @@ std::string TlsServerName(absl::string_view host_port, absl::string_view resolve
   return address.ok() ? address->host : std::string(host_port);
 }
 
-absl::StatusOr<std::vector<int>> ListenAll(const std::string& host_port, int count) {
+absl::StatusOr<std::vector<int>> ListenAll(const std::string& host_port, int count,
+                                           bool share_port) {
   auto resolved = Resolve(host_port, /*numeric_only=*/false);
   if (!resolved.ok()) return absl::InvalidArgumentError(resolved.status().message());
   SocketAddress& address = resolved->front();
@@ -113,9 +114,10 @@ absl::StatusOr<std::vector<int>> ListenAll(const std::string& host_port, int cou
     }
     sockets.push_back(fd);
     SetOption(fd, SOL_SOCKET, SO_REUSEADDR, 1);
-    // Bind the first socket without SO_REUSEPORT, so that bind() fails if the port is already in
-    // use. Then enable the option on that socket, so that the remaining sockets can share the port.
-    if (i > 0) SetOption(fd, SOL_SOCKET, SO_REUSEPORT, 1);
+    // By default, bind the first socket without SO_REUSEPORT, so that bind() fails if the port is
+    // already in use. Then enable the option on that socket, so that the remaining sockets can
+    // share the port.
+    if (i > 0 || share_port) SetOption(fd, SOL_SOCKET, SO_REUSEPORT, 1);
     if (bind(fd, reinterpret_cast<sockaddr*>(&address.storage), address.size) != 0) {
       return CannotListen(host_port, std::strerror(errno));
     }

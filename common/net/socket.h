@@ -32,10 +32,11 @@ absl::StatusOr<std::vector<SocketAddress>> Resolve(absl::string_view host_port, 
 std::string TlsServerName(absl::string_view host_port, absl::string_view resolved_from);
 
 // Returns `count` sockets listening on the same address. The kernel distributes connections among
-// them. Fails if another socket is already listening on the port, even if that socket has
-// SO_REUSEPORT set. Returns FailedPrecondition if the address is in use or not local, and
-// Unavailable if a socket cannot be created. The caller must close the sockets.
-absl::StatusOr<std::vector<int>> ListenAll(const std::string& host_port, int count);
+// them. Fails if another socket is already listening on the port, unless `share_port` is true and
+// that socket has SO_REUSEPORT set. Returns FailedPrecondition if the address is in use or not
+// local, and Unavailable if a socket cannot be created. The caller must close the sockets.
+absl::StatusOr<std::vector<int>> ListenAll(const std::string& host_port, int count,
+                                           bool share_port = false);
 
 // Checks that a server could listen on `address` (host:port) now. If not, returns
 // FailedPrecondition with the address and the reason. Even if the check succeeds, another process

@@ -66,7 +66,7 @@ absl::StatusOr<std::unique_ptr<HttpServer>> HttpServer::Start(HttpServerOptions 
     SYNOD_CHECK(!tls || server->options_.tls != nullptr) << address;
     absl::ConsumePrefix(&address, "http://");
     absl::StatusOr<std::vector<int>> listeners =
-        ListenAll(std::string(address), server->options_.threads);
+        ListenAll(std::string(address), server->options_.threads, server->options_.share_port);
     if (!listeners.ok()) return listeners.status();
     server->ports_.push_back(LocalPort(listeners->front()));
     for (size_t i = 0; i < thread_count; ++i) sockets[i].push_back({(*listeners)[i], tls});

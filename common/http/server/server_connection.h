@@ -7,6 +7,7 @@
 #ifndef SYNOD_COMMON_HTTP_SERVER_SERVER_CONNECTION_H_
 #define SYNOD_COMMON_HTTP_SERVER_SERVER_CONNECTION_H_
 
+#include <any>
 #include <cstddef>
 #include <cstdint>
 #include <memory>
@@ -148,6 +149,9 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   // Set by the owner.
   size_t index = 0;  // Position in the owner's list of connections.
   HostUsage* host_usage = nullptr;
+
+  // State that the HttpService keeps for this connection. It outlives the exchanges.
+  std::any service_state;
 
  private:
   enum class DrainState { kNotStarted, kAnnounced, kFinal };

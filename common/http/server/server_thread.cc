@@ -52,7 +52,9 @@ class HttpServerThread::Listener final : public EventLoop::Handler {
 
   int fd() const { return socket_.fd; }
   bool tls() const { return socket_.tls; }
-  void OnEvents(uint32_t) override { thread_->Accept(*this); }
+  void OnEvents(uint32_t) override {
+    if (!thread_->draining_) thread_->Accept(*this, kMaxAcceptsPerIteration);
+  }
 
  private:
   HttpServerThread* const thread_;
@@ -91,8 +93,8 @@ void HttpServerThread::Join() {
   if (thread_.joinable()) thread_.join();
 }
 
-void HttpServerThread::Accept(const Listener& listener) {
-  for (int i = 0; i < kMaxAcceptsPerIteration && !draining_; ++i) {
+void HttpServerThread::Accept(const Listener& listener, int max_connections) {
+  for (int i = 0; i < max_connections; ++i) {
     const int fd = accept4(listener.fd(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (fd < 0) {
       if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
@@ -116,7 +118,7 @@ void HttpServerThread::Accept(const Listener& listener) {
       }
       continue;
     }
-    HttpServerThread* thread = LeastLoadedThread();
+    HttpServerThread* thread = draining_ ? this : LeastLoadedThread();  // Others may have stopped.
     // Count the connection before the handoff, so that the next LeastLoadedThread() call sees it.
     ++thread->counters_.open;
     SetConnectionOptions(fd);
@@ -227,6 +229,8 @@ void HttpServerThread::OnConnectionClosed(ServerConnection* connection) {
 void HttpServerThread::BeginDrain(absl::Duration grace_period) {
   if (std::exchange(draining_, true)) return;
   for (auto& listener : listeners_) {
+    // Closing a listener resets the connections in its backlog, so accept them first.
+    Accept(*listener, SOMAXCONN);
     loop_.Remove(listener->fd());
     loop_.DeleteLater(std::move(listener));
   }

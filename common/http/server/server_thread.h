@@ -61,7 +61,7 @@ class HttpServerThread final : public ServerConnection::Owner {
   bool ChargeMemory(const ServerConnection& connection, size_t old_bytes,
                     size_t new_bytes) override;
 
-  void Accept(const Listener& listener);
+  void Accept(const Listener& listener, int max_connections);
   // Makes room for a new connection from `host` by closing the least recently used candidate. A
   // connection is a candidate if its IsEvictable() is true and it comes from `host` or from a host
   // with more connections. Returns false if no candidate is found on this thread.
