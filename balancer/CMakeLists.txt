@@ -1,5 +1,6 @@
 add_subdirectory(view)
 add_subdirectory(policies)
+add_subdirectory(failover)
 add_subdirectory(proxy)
 add_subdirectory(control)
 

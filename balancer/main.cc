@@ -191,12 +191,14 @@ class Balancer {
          .tls = admin_tls_,
          .endpoints = std::make_shared<HttpEndpoints>(handlers, "This port is for administration."),
          .logger = &log_,
-         .allowed_hosts = options_.proxy.allowed_hosts},
+         .allowed_hosts = options_.proxy.allowed_hosts,
+         .share_port = options_.proxy.share_port},
         &clock_);
     if (!http.ok()) return http.status();
     http_server_ = *std::move(http);
     auto admin =
-        AdminServer::Start(options_.admin_grpc_listen, admin_tls_, control_.get(), &log_, &clock_);
+        AdminServer::Start({options_.admin_grpc_listen, admin_tls_, options_.proxy.share_port},
+                           control_.get(), &log_, &clock_);
     if (!admin.ok()) return admin.status();
     admin_server_ = *std::move(admin);
     log_.Info("serving")

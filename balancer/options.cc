@@ -6,6 +6,7 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "balancer/policies/policy.h"
 #include "common/tls/tls_context.h"
 
@@ -108,6 +109,48 @@ absl::Status SetRoutingOptions(const FlagValues& values, ControlOptions& control
   return CheckSettings(settings);
 }
 
+void AddFailoverFlags(Flags& flags, FlagValues* values) {
+  flags.Add("socket-reuse-port", &values->socket_reuse_port,
+            "Share the listening ports with another balancer (SO_REUSEPORT), so that a replacement "
+            "can start before this one stops");
+  flags.Add("advertise-client-urls", &values->advertise_client_urls,
+            "Comma-separated URLs that replace the members' client URLs in the member list, so "
+            "that clients stay behind the balancer");
+  flags.Add("retry-max-wait", &values->retry_max_wait,
+            "Maximum time that a call waits for the cluster to recover; 0s passes node failures on "
+            "to clients");
+  flags.Add("retry-max-request-bytes", &values->retry_max_request_bytes,
+            "Size of the largest request that is kept for a retry");
+  flags.Add("retry-memory-bytes", &values->retry_memory_bytes,
+            "Total memory for large requests and responses that are kept for retries");
+  flags.Add("retry-budget", &values->retry_budget,
+            "Size of each worker's retry budget in tokens; a failure costs 1, a success returns "
+            "0.1, and immediate retries stop at half");
+}
+
+absl::Status ApplyFailoverFlags(const FlagValues& values, ProxyOptions& options) {
+  for (const auto& [flag, is_negative] :
+       {std::pair("retry-max-wait", values.retry_max_wait < absl::ZeroDuration()),
+        std::pair("retry-max-request-bytes", values.retry_max_request_bytes < 0),
+        std::pair("retry-memory-bytes", values.retry_memory_bytes < 0),
+        std::pair("retry-budget", values.retry_budget < 0)}) {
+    if (is_negative) return WithFlagName(flag, absl::InvalidArgumentError("must not be negative"));
+  }
+  if (!values.advertise_client_urls.empty()) {
+    const auto urls = ParseUrlList(values.advertise_client_urls);
+    if (!urls.ok()) return WithFlagName("advertise-client-urls", urls.status());
+    options.advertised_urls =
+        absl::StrJoin(*urls, ",", [](std::string* out, const Url& url) { *out += url.ToString(); });
+  }
+  options.share_port = values.socket_reuse_port;
+  options.forward_client_names = values.client_tls.client_cert_auth;
+  options.max_wait = values.retry_max_wait;
+  options.replay_buffer_bytes = static_cast<size_t>(values.retry_max_request_bytes);
+  options.retry_memory_bytes = static_cast<size_t>(values.retry_memory_bytes);
+  options.retry_budget.max_tokens = values.retry_budget;
+  return absl::OkStatus();
+}
+
 }  // namespace
 
 void AddFlags(Flags& flags, FlagValues* values) {
@@ -129,6 +172,7 @@ void AddFlags(Flags& flags, FlagValues* values) {
   flags.Add("threads", &values->threads, "Number of proxy worker threads; 0 means one per core");
   flags.Add("drain-timeout", &values->drain_timeout,
             "Maximum time to wait for in-flight calls after SIGTERM");
+  AddFailoverFlags(flags, values);
   flags.AddChoice("log-level", &values->log_level, {"debug", "info", "warn", "error"},
                   "Minimum log level; debug is currently equivalent to info");
   flags.AddChoice("log-format", &values->log_format, {"text", "json"}, "Format of log lines");
@@ -174,6 +218,7 @@ absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values) {
         "--threads: ", values.threads, " is out of range; must be between 0 and ", kMaxThreads));
   }
   if (status = CheckTls(values); !status.ok()) return status;
+  if (status = ApplyFailoverFlags(values, options.proxy); !status.ok()) return status;
   options.client_tls = values.client_tls.files;
   options.admin_tls = values.admin_tls.files;
   options.backend_tls = values.backend_tls;

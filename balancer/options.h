@@ -2,6 +2,7 @@
 #ifndef SYNOD_BALANCER_OPTIONS_H_
 #define SYNOD_BALANCER_OPTIONS_H_
 
+#include <cstdint>
 #include <string>
 
 #include "absl/status/statusor.h"
@@ -36,6 +37,12 @@ struct FlagValues {
   bool generic = false;  // The backends are arbitrary gRPC servers, not Synod or etcd members.
   int threads = 0;
   absl::Duration drain_timeout = absl::Seconds(10);
+  bool socket_reuse_port = false;
+  std::string advertise_client_urls;
+  absl::Duration retry_max_wait = absl::Seconds(15);
+  int64_t retry_max_request_bytes = 16 << 20;
+  int64_t retry_memory_bytes = 256 << 20;
+  int retry_budget = 10;
   std::string log_level = "info";
   std::string log_format = "text";
   ServerTlsFlags client_tls{.prefix = ""};

@@ -112,8 +112,7 @@ std::shared_ptr<const View> MakeAdminServiceView() {
 
 }  // namespace
 
-absl::StatusOr<std::unique_ptr<AdminServer>> AdminServer::Start(const HostPort& listen_address,
-                                                                std::shared_ptr<TlsContext> tls,
+absl::StatusOr<std::unique_ptr<AdminServer>> AdminServer::Start(const Listener& listener,
                                                                 Control* control, Logger* log,
                                                                 const Clock* clock) {
   grpc::EnableDefaultHealthCheckService(true);
@@ -130,8 +129,9 @@ absl::StatusOr<std::unique_ptr<AdminServer>> AdminServer::Start(const HostPort& 
   if (admin->server_ == nullptr)
     return absl::InternalError("failed to start the gRPC admin service");
   ProxyOptions options;
-  options.listen = listen_address.ToString();
-  options.tls = std::move(tls);
+  options.listen = listener.address.ToString();
+  options.tls = listener.tls;
+  options.share_port = listener.share_port;
   options.log = log;
   options.role = ListenerRole::kControl;
   options.connect = [server = admin->server_.get()](const SocketAddress&) {

@@ -26,11 +26,15 @@ namespace synod::balancer {
 
 class AdminServer {
  public:
+  struct Listener {
+    HostPort address;
+    std::shared_ptr<TlsContext> tls = {};  // Null disables TLS.
+    bool share_port = false;               // See HttpServerOptions::share_port.
+  };
+
   // Starts the server. Port 0 selects a free port. Returns FailedPrecondition if the address cannot
-  // be bound. `control`, `log` and `clock` must outlive the server. TLS is disabled if `tls` is
-  // null.
-  static absl::StatusOr<std::unique_ptr<AdminServer>> Start(const HostPort& listen_address,
-                                                            std::shared_ptr<TlsContext> tls,
+  // be bound. `control`, `log` and `clock` must outlive the server.
+  static absl::StatusOr<std::unique_ptr<AdminServer>> Start(const Listener& listener,
                                                             Control* control, Logger* log,
                                                             const Clock* clock);
 

@@ -79,6 +79,11 @@ std::vector<MetricFamily> CollectMetrics(const View& view, const ProxyCounters& 
   add_metric("synod_balancer_preemptions_total",
              "Calls preempted to free a stream for another client", kCounter,
              counters.calls.preemptions_total);
+  add_metric("synod_balancer_moves_total", "Calls and streams moved to another backend", kCounter,
+             counters.calls.moves_total);
+  add_metric("synod_balancer_unprotected_writes_total",
+             "Writes sent without a session, which cannot be retried safely", kCounter,
+             counters.calls.unprotected_writes_total);
   add_metric("synod_balancer_connections_rejected_total",
              "Client connections rejected at the connection limit", kCounter,
              counters.connections.rejected_total);

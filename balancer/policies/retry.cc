@@ -1,33 +1,142 @@
 #include "balancer/policies/retry.h"
 
-namespace synod::balancer {
+#include <algorithm>
 
-Route RetryState::Pick(Router& router, absl::string_view path, absl::Duration now) {
+#include "absl/algorithm/container.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+
+namespace synod::balancer {
+namespace {
+
+constexpr absl::Duration kMinRetryBackoff = absl::Milliseconds(10);
+constexpr absl::Duration kMaxRetryBackoff = absl::Milliseconds(500);
+// A tenth of the client's timeout, up to this limit, is reserved for delivering an error.
+constexpr absl::Duration kMaxErrorDeliveryTime = absl::Milliseconds(250);
+constexpr int kMaxExpiredSessions = 3;
+
+const Backend* FindBackendByAddress(const View& view, absl::string_view address) {
+  const auto found =
+      absl::c_find_if(view.backends, [address](const Backend& b) { return b.address == address; });
+  return found == view.backends.end() ? nullptr : &*found;
+}
+
+// Drained and ejected backends receive no new calls, but they are working members of the cluster.
+bool IsWorking(const Backend& backend) {
+  return backend.state != BackendState::kConnecting && backend.state != BackendState::kUnhealthy;
+}
+
+bool IsReplacedLeader(const Route& route, const View& view) {
+  const std::optional<size_t> old_leader = route.view->leader_index;
+  return old_leader && route.backend == &route.view->backends[*old_leader] &&
+         view.ConfirmedLeader() != nullptr &&
+         view.ConfirmedLeader()->address != route.backend->address;
+}
+
+}  // namespace
+
+bool HasQuorum(const View& view) {
+  const auto working_voters = absl::c_count_if(view.backends, [](const Backend& b) {
+    return b.role == BackendRole::kVoter && IsWorking(b);
+  });
+  return static_cast<size_t>(working_voters) >= MinActiveBackends(view);
+}
+
+std::string DescribeMissingQuorum(const View& view) {
+  size_t voters = 0;
+  std::vector<std::string> missing;
+  for (const Backend& backend : view.backends) {
+    if (backend.role != BackendRole::kVoter) continue;
+    ++voters;
+    if (!IsWorking(backend) && !backend.is_last_resort) missing.push_back(backend.name);
+  }
+  if (missing.empty()) return "no quorum: the voters are reachable but have no leader";
+  return absl::StrCat("no quorum: ", missing.size(), " of ", voters, " voters are unavailable (",
+                      absl::StrJoin(missing, ", "), ")");
+}
+
+bool IsReady(const View& view, absl::string_view address) {
+  const Backend* const backend = FindBackendByAddress(view, address);
+  return backend != nullptr && backend->state == BackendState::kReady;
+}
+
+RetryState::RetryState(const RetryRules& rules, absl::Duration now)
+    : rules_(rules), last_useful_time_(rules.timeout) {
+  if (rules.timeout != absl::InfiniteDuration()) {
+    last_useful_time_ += now - std::min(rules.timeout / 10, kMaxErrorDeliveryTime);
+  }
+  ResetLimits(now);
+}
+
+void RetryState::ResetLimits(absl::Duration now) {
+  wait_deadline_ = std::min(last_useful_time_, now + rules_.max_wait);
+  backoff_ = absl::ZeroDuration();
+  attempt_count_ = 0;
+  tried_all_backends_ = false;
+  tried_addresses_.clear();
+}
+
+Route RetryState::Pick(Router& router, absl::string_view path, absl::Duration now,
+                       absl::string_view hash_key) {
   ++attempt_count_;
-  Route route = router.Pick({.path = path, .tried_addresses = tried_addresses_}, now);
+  Route route =
+      router.Pick({.path = path, .tried_addresses = tried_addresses_, .hash_key = hash_key}, now);
   if (route.backend != nullptr || tried_addresses_.empty()) return route;
   // Every backend has been tried, so start over. A backend that closed one connection may still
   // serve the call on a new connection.
   tried_all_backends_ = true;
   tried_addresses_.clear();
-  return router.Pick({.path = path}, now);
+  return router.Pick({.path = path, .hash_key = hash_key}, now);
 }
 
 RetryState::Verdict RetryState::OnFailure(const FailedAttempt& attempt, const Route& route,
-                                          RetryBudget& budget) {
+                                          RetryBudget& budget, absl::Duration now) {
   using enum FailedAttempt::Kind;
-  const bool is_first_connection_loss = attempt.kind == kConnectionLost && !maybe_executed_;
+  const bool is_free =
+      attempt.kind == kUnprocessed || (attempt.kind == kConnectionLost && !maybe_executed_);
   if (attempt.kind == kUnknown || attempt.kind == kConnectionLost) {
     maybe_executed_ = true;
-    if (!idempotent_) return Verdict::kFail;
-    if (attempt.time_until_close >= kSuspectedCrashThreshold) return Verdict::kSuspectedCrash;
+    if (!rules_.idempotent) return Verdict::kFail;
+    if (rules_.may_crash_backend && attempt.time_until_close >= kSuspectedCrashThreshold) {
+      return Verdict::kSuspectedCrash;
+    }
   }
-  if (!attempt.request_buffered || attempt_count_ > route.view->backends.size())
-    return Verdict::kFail;
-  if (attempt.kind != kUnprocessed && !is_first_connection_loss && !budget.OnFailure())
-    return Verdict::kFail;
+  if (!attempt.request_buffered) return Verdict::kFail;
   tried_addresses_.push_back(route.backend->address);
-  return Verdict::kRetry;
+  if (attempt.remedy != FailedAttempt::Remedy::kWait &&
+      attempt_count_ <= route.view->backends.size() && (is_free || budget.OnFailure())) {
+    return Verdict::kRetry;
+  }
+  return attempt.remedy != FailedAttempt::Remedy::kOtherBackend && CanWait(now) ? Verdict::kWait
+                                                                                : Verdict::kFail;
+}
+
+absl::Duration RetryState::NextWait(absl::Duration now) {
+  backoff_ = std::clamp(2 * backoff_, kMinRetryBackoff, kMaxRetryBackoff);
+  return std::min(backoff_, wait_deadline_ - now);
+}
+
+bool RetryState::ShouldMove(const Route& route, const View& view, bool is_sent) const {
+  if (rules_.max_wait == absl::ZeroDuration() || (is_sent && !rules_.idempotent)) return false;
+  const Backend* const backend = FindBackendByAddress(view, route.backend->address);
+  const bool is_write = route.method_class == MethodClass::kWrite;
+  const bool is_usable = backend != nullptr && (route.method_class == MethodClass::kStream
+                                                    ? backend->state == BackendState::kReady
+                                                    : IsWorking(*backend));
+  if (is_usable && !(is_write && IsReplacedLeader(route, view))) return false;
+  return absl::c_any_of(view.backends, [&](const Backend& other) {
+    return &other != backend && other.state == BackendState::kReady &&
+           (!is_write || other.role == BackendRole::kVoter);
+  });
+}
+
+void RetryState::OnMoved(const Route& route, bool is_sent) {
+  maybe_executed_ = maybe_executed_ || is_sent;
+  tried_addresses_ = {route.backend->address};
+}
+
+bool RetryState::OnSessionExpired() {
+  return !maybe_executed_ && ++expired_sessions_ <= kMaxExpiredSessions;
 }
 
 }  // namespace synod::balancer

@@ -18,23 +18,31 @@
 
 namespace synod::balancer {
 
-// Implements gRFC A6, "Throttling retry attempts and hedged RPCs", with the recommended values. The
-// budget holds up to ten tokens. A retryable failure costs one token, and a success adds 0.1
-// tokens. Retries are allowed while more than half of the tokens remain.
+// Implements gRFC A6, "Throttling retry attempts and hedged RPCs". A retryable failure costs one
+// token. Immediate retries are allowed while more than half of the tokens remain.
 class RetryBudget {
  public:
-  void OnSuccess() { tokens_ = std::min(kMaxTokens, tokens_ + kTokensPerSuccess); }
+  struct Options {
+    double max_tokens = 10;
+    double tokens_per_success = 0.1;
+  };
+
+  RetryBudget() : RetryBudget(Options()) {}
+  explicit RetryBudget(const Options& options) : options_(options), tokens_(options.max_tokens) {}
+
+  void OnSuccess() {
+    tokens_ = std::min(options_.max_tokens, tokens_ + options_.tokens_per_success);
+  }
 
   // Records a failure. Returns true if a retry is allowed.
   bool OnFailure() {
     tokens_ = std::max(0.0, tokens_ - 1);
-    return tokens_ > kMaxTokens / 2;
+    return tokens_ > options_.max_tokens / 2;
   }
 
  private:
-  static constexpr double kMaxTokens = 10;
-  static constexpr double kTokensPerSuccess = 0.1;
-  double tokens_ = kMaxTokens;
+  Options options_;
+  double tokens_;
 };
 
 // If a backend dies after working on a read for this long, the read may have exhausted the
@@ -51,48 +59,111 @@ struct FailedAttempt {
     kUnknown,         // The backend failed the call and may have executed it.
     kConnectionLost,  // The connection ended after the request was written.
   };
+  enum class Remedy : uint8_t {
+    kAny,           // Another backend may succeed now, and this backend may succeed later.
+    kWait,          // The cluster has no leader, so other backends would fail too.
+    kOtherBackend,  // The backend had an internal error, which waiting does not fix.
+  };
+
   Kind kind;
+  Remedy remedy = Remedy::kAny;
   bool request_buffered = true;  // The whole request is buffered and the client is still waiting.
   absl::Duration time_until_close{};  // Attempt duration, if the backend closed the connection.
 };
 
-// Retry state of one call.
+// Returns true if a majority of the voters in `view` are in contact with a quorum.
+bool HasQuorum(const View& view);
+
+// Returns one line that says which voters are missing. Precondition: !HasQuorum(view).
+std::string DescribeMissingQuorum(const View& view);
+
+// Returns true if the backend with this address is ready in `view`.
+bool IsReady(const View& view, absl::string_view address);
+
+struct RetryRules {
+  bool idempotent = false;        // Executing the call twice has the same effect as once.
+  bool may_crash_backend = true;  // kSuspectedCrashThreshold applies.
+  // How long the call may wait for the cluster to recover. Zero disables waiting and moving.
+  absl::Duration max_wait{};
+  absl::Duration timeout = absl::InfiniteDuration();  // The client's timeout.
+};
+
+// Retry state of one call. All times are monotonic.
 class RetryState {
  public:
   enum class Verdict : uint8_t {
     kRetry,
+    kWait,  // Retry after NextWait(), or earlier if the view changes.
     kFail,
     kSuspectedCrash,  // Do not retry, because the call may have crashed its backend.
   };
 
-  // `idempotent` means that executing the call twice has the same effect as executing it once.
-  explicit RetryState(bool idempotent = false) : idempotent_(idempotent) {}
+  RetryState() = default;
+  RetryState(const RetryRules& rules, absl::Duration now);
 
-  // Routes the next attempt, preferring backends that the call has not tried.
-  Route Pick(Router& router, absl::string_view path, absl::Duration now);
+  // Routes the next attempt, preferring backends that the call has not tried. For `hash_key`, see
+  // Attempt in router.h.
+  Route Pick(Router& router, absl::string_view path, absl::Duration now,
+             absl::string_view hash_key = {});
 
   // Records that the attempt on `route` failed. Precondition: `route` has a backend.
   //
-  // The number of attempts is limited to the number of backends plus one. An attempt that may have
-  // been executed is retried only if the call is idempotent.
+  // An attempt that may have been executed is retried only if the call is idempotent. The number
+  // of immediate attempts is limited to the number of backends plus one. After that, the call waits
+  // before each attempt, for as long as CanWait() is true.
   //
-  // Retries are charged to `budget`, with two exceptions. Retrying an unprocessed attempt is free
-  // (gRFC A6, "transparent retries"). The retry is also free the first time that a call loses its
-  // connection. When a backend dies, all of its calls fail at once, and their retries would
-  // otherwise exhaust the budget. One free retry per call cannot cause a retry storm.
-  Verdict OnFailure(const FailedAttempt& attempt, const Route& route, RetryBudget& budget);
+  // Immediate retries are charged to `budget`, with two exceptions. Retrying an unprocessed attempt
+  // is free (gRFC A6, "transparent retries"). The retry is also free the first time that a call
+  // loses its connection. When a backend dies, all of its calls fail at once, and their retries
+  // would otherwise exhaust the budget. One free retry per call cannot cause a retry storm.
+  Verdict OnFailure(const FailedAttempt& attempt, const Route& route, RetryBudget& budget,
+                    absl::Duration now);
 
-  bool idempotent() const { return idempotent_; }
+  // Returns true until `max_wait` has elapsed or the client's deadline is close. A call that stops
+  // waiting shortly before its deadline can still tell the client why it failed.
+  bool CanWait(absl::Duration now) const { return now < wait_deadline_; }
+
+  // Returns the time to wait before the next attempt. The delay grows exponentially and ends no
+  // later than the moment when CanWait() becomes false.
+  absl::Duration NextWait(absl::Duration now);
+  absl::Duration wait_deadline() const { return wait_deadline_; }
+
+  // Must be called if the view changes during a wait. Makes all backends eligible again.
+  void OnViewChanged() { tried_addresses_.clear(); }
+
+  // Returns true if the attempt on `route` should be abandoned for one on another backend. That is
+  // the case if the backend is not ready in `view`, or if a write went to a leader that has been
+  // replaced. Draining and ejection move only streams. `is_sent` is true if the backend may have
+  // received the request.
+  bool ShouldMove(const Route& route, const View& view, bool is_sent) const;
+  void OnMoved(const Route& route, bool is_sent);
+
+  // Resets the limits on attempts and on waiting. A stream may outlive any number of backends, so
+  // each failure after a healthy period counts as the first one.
+  void ResetLimits(absl::Duration now);
+
+  // Records that the backend did not know the write's session. Returns true if the write may be
+  // sent again in a new session. That is safe only if no earlier attempt may have been executed.
+  bool OnSessionExpired();
+
+  const RetryRules& rules() const { return rules_; }
+  void set_idempotent(bool idempotent) { rules_.idempotent = idempotent; }
+
   // Returns true if a failed attempt may have been executed. In that case the call must never be
   // reported as not executed, regardless of later attempts.
   bool maybe_executed() const { return maybe_executed_; }
+
   // Returns true if every eligible backend has been tried.
   bool has_tried_all_backends() const { return tried_all_backends_; }
 
  private:
-  bool idempotent_;
+  RetryRules rules_;
+  absl::Duration last_useful_time_;  // The client's deadline minus a margin.
+  absl::Duration wait_deadline_;
+  absl::Duration backoff_;
   bool maybe_executed_ = false;
   bool tried_all_backends_ = false;
+  uint8_t expired_sessions_ = 0;
   size_t attempt_count_ = 0;
   std::vector<std::string> tried_addresses_;
 };

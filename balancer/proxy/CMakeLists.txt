@@ -1,13 +1,17 @@
 # The data plane, which forwards HTTP/2 frames between clients and backends.
 synod_library(proxy
   SOURCES
+    backend_call.cc
     backend_pool.cc
-    call.cc call_ends.cc
-    call_result.cc
+    call.cc
+    call_metadata.cc
+    forwarded_call.cc
     proxy.cc
+    resumable_call.cc
+    session_broker.cc
     stream_shares.cc
     worker.cc
   DEPS
-    synod::etcd synod::view synod::policies synod::http synod::grpc_text
+    synod::base synod::etcd synod::failover synod::view synod::policies synod::http synod::grpc_text
     absl::flat_hash_map absl::inlined_vector absl::statusor absl::strings Threads::Threads
-  PRIVATE_DEPS synod::gateway_text)
+  PRIVATE_DEPS synod::gateway_text synod::grpc_service synod::protos)

@@ -1,12 +1,12 @@
 #include "balancer/proxy/call.h"
 
 #include <algorithm>
-#include <optional>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "balancer/proxy/call_result.h"
+#include "balancer/failover/resumable_stream.h"
 #include "common/etcd/metadata.h"
+#include "common/etcd/outcome.h"
 #include "common/grpc/gateway/gateway_errors.h"
 #include "common/grpc/grpc_headers.h"
 
@@ -23,301 +23,276 @@ constexpr absl::Duration kHighWatermarkStallTimeout = absl::Seconds(1);
 // clients reject oversized headers.
 constexpr size_t kMaxErrorMessageBytes = 4 << 10;
 
-// Tells the node which cluster the request is meant for. A node may restart as a member of another
-// cluster and accept connections before the control plane notices the change. This header lets such
-// a node reject the request.
-void SetExpectedCluster(const std::string& uuid, HeaderList& headers) {
-  if (uuid.empty()) return;
-  if (headers.Get(etcd::kClusterKey).data() != nullptr) return headers.Set(etcd::kClusterKey, uuid);
-  headers.Add(etcd::kClusterKey, uuid);
+// A client that requires a leader wants to learn of an outage. Like etcd, the balancer tolerates
+// three election timeouts without a leader.
+constexpr absl::Duration kMaxWaitIfLeaderRequired = absl::Seconds(3);
+
+bool RequiresLeader(const HeaderList& headers) {
+  return headers.Get(etcd::kHasLeaderKey) == "true";
+}
+
+bool IsMethod(const etcd::MethodInfo* info, etcd::Method method) {
+  return info != nullptr && info->method == method;
+}
+
+// Returns true if a call to `info` may last indefinitely.
+bool IsEndless(const etcd::MethodInfo* info) {
+  if (info == nullptr || IsMethod(info, etcd::Method::kSnapshot) ||
+      IsMethod(info, etcd::Method::kRangeStream))
+    return false;
+  return info->kind == etcd::MethodKind::kStream || IsMethod(info, etcd::Method::kWatchView);
+}
+
+// Calls that diagnose the cluster or save its data must not wait for the cluster to recover.
+bool WaitsForRecovery(const etcd::MethodInfo* info) {
+  if (info == nullptr || IsMethod(info, etcd::Method::kHealthCheck)) return false;
+  return info->kind == etcd::MethodKind::kRead || info->kind == etcd::MethodKind::kWrite ||
+         info->retry_policy == etcd::RetryPolicy::kWithSession ||
+         IsMethod(info, etcd::Method::kRangeStream) || ResumableStream::Supports(info->method);
 }
 
 }  // namespace
 
-Call::Call(Worker* worker, ServerConnection* client, bool is_grpc)
-    : Waiter(client),
-      worker_(worker),
+Call::Call(Worker* worker, ServerConnection* client, const etcd::MethodInfo* method, bool is_grpc)
+    : worker_(*worker),
+      client_state_(ClientState::Of(*client)),
+      method_(method),
+      backend_(worker, client, method, this),
       client_connection_(client),
       client_session_(&client->session()),
       is_grpc_(is_grpc),
-      arrival_time_(worker->loop.now()) {
-  ++worker_->counters.total;
-  ++worker_->counters.open;
+      retry_memory_(&worker->retry_memory, client_state_.id()) {
+  ++worker_.counters.total;
+  ++worker_.counters.open;
 }
 
 Call::~Call() {
-  // The client's timer started slightly before ours. If the client cancels during the last 10% of
-  // the timeout, assume that its deadline has expired.
-  const bool deadline_expired = worker_->loop.now() - arrival_time_ >= timeout_ * 0.9;
-  CancelAttempt(deadline_expired ? CallResult::kDeadlineExceeded : CallResult::kClientCancelled);
-  worker_->unread_bytes -= buffered_response_bytes_;
-  --worker_->counters.open;
+  backend_.Cancel(backend_.IsPastDeadline() ? CallResult::kDeadlineExceeded
+                                            : CallResult::kClientCancelled);
+  worker_.unread_bytes -= unread_bytes_;
+  --worker_.counters.open;
+}
+
+// --- The request ---------------------------------------------------------------------------------
+
+void Call::OnHeaders(HeaderList&& headers, bool end_stream) {
+  request_ended_ = end_stream;
+  if (headers.Get(":path").data() == nullptr) {
+    return Fail({absl::StatusCode::kInvalidArgument, "the request has no :path",
+                 "CONNECT is not supported"});
+  }
+  // The HTTP/1.1 server does not send trailers, so a failed gRPC call would look like a success.
+  if (client_connection_->uses_http1() && IsGrpcContentType(headers.Get("content-type"))) {
+    return Fail({absl::StatusCode::kInvalidArgument, "gRPC requires HTTP/2", "use HTTP/2"}, 415);
+  }
+  client_state_.PrepareRequest(worker_.options, method_, is_grpc_, headers);
+  const RetryRules rules = ChooseRetryRules(headers);
+  backend_.Init(std::move(headers), rules);
+  if (end_stream) backend_.request_body().End(HeaderList());
+  Begin();
+}
+
+RetryRules Call::ChooseRetryRules(const HeaderList& headers) const {
+  RetryRules rules{
+      .idempotent = etcd::IsIdempotent(method_, !headers.Get(etcd::kRequestIdKey).empty()),
+      .may_crash_backend =
+          method_ != nullptr && method_->retry_policy == etcd::RetryPolicy::kAlways,
+      .timeout = ParseGrpcTimeout(headers.Get("grpc-timeout")).value_or(absl::InfiniteDuration())};
+  if (worker_.hides_failures() && WaitsForRecovery(method_)) {
+    rules.max_wait = worker_.options.max_wait;
+    if (RequiresLeader(headers))
+      rules.max_wait = std::min(rules.max_wait, kMaxWaitIfLeaderRequired);
+  }
+  return rules;
+}
+
+void Call::OnData(absl::string_view bytes) {
+  unreleased_request_bytes_ += bytes.size();
+  discarding_request_ ? ReleaseRequestWindow(0) : OnRequestData(bytes);
+}
+
+void Call::OnEnd(HeaderList&& trailers) {
+  request_ended_ = true;
+  if (!discarding_request_) OnRequestEnd(std::move(trailers));
+}
+
+void Call::OnHeadersTooLarge() {
+  Fail({absl::StatusCode::kResourceExhausted,
+        absl::StrCat("the request's headers exceed ", worker_.options.max_header_bytes, " bytes"),
+        "send less metadata"},
+       431);
+}
+
+void Call::DiscardRemainingRequest() {
+  discarding_request_ = true;
+  backend_.request_body().Discard();
+  ReleaseRequestWindow(0);
+  if (phase_ == Phase::kSent) OnSendComplete();
+}
+
+// The last `unsent_bytes` bytes of the request keep occupying the client's flow-control window.
+void Call::ReleaseRequestWindow(size_t unsent_bytes) {
+  if (unreleased_request_bytes_ <= unsent_bytes) return;
+  const size_t released_bytes = unreleased_request_bytes_ - unsent_bytes;
+  unreleased_request_bytes_ = unsent_bytes;
+  client_session_->Release(this, released_bytes);
+}
+
+// --- The response --------------------------------------------------------------------------------
+
+void Call::StartResponse(const HeaderList& headers, bool end_stream) {
+  phase_ = body.ended() || end_stream ? Phase::kComplete : Phase::kResponding;
+  if (end_stream) body.End(HeaderList());
+  client_session_->SubmitResponse(headers, this);
+  if (phase_ == Phase::kComplete) OnFinished();
+}
+
+void Call::EndResponse(HeaderList trailers) {
+  phase_ = Phase::kComplete;
+  body.End(std::move(trailers));
+  client_session_->Resume(this);
+  OnFinished();
+}
+
+void Call::OnResponseBodyChanged(Memory memory) {
+  if (memory == Memory::kExhausted) return client_session_->Reset(this, NGHTTP2_ENHANCE_YOUR_CALM);
+  if (response_started()) client_session_->Resume(this);
+}
+
+void Call::OnSent(size_t) {
+  last_read_time_ = worker_.loop.now();
+  UpdateBuffers();
+}
+
+void Call::OnSendComplete() {
+  // If the rest of the request would be discarded, tell the client to stop sending by resetting the
+  // stream with NO_ERROR (RFC 9113, section 8.1).
+  phase_ = Phase::kSent;
+  if (discarding_request_ && !request_ended_) client_session_->Reset(this, NGHTTP2_NO_ERROR);
+}
+
+Call::Memory Call::UpdateBuffers() {
+  if (unread_bytes_ == 0) last_read_time_ = worker_.loop.now();
+  worker_.unread_bytes -= unread_bytes_;
+  unread_bytes_ = response_started() ? body.unsent_size() : 0;
+  worker_.unread_bytes += unread_bytes_;
+  backend_.ReleaseResponseWindow(unread_bytes_);
+  const OutgoingBody& request = backend_.request_body();
+  ReleaseRequestWindow(request.unsent_size());
+
+  // Flow control alone allows one window in each direction. Anything more is kept for a retry.
+  const size_t total_bytes = request.buffered_bytes() + body.unsent_size() + extra_buffered_bytes();
+  const size_t window_bytes = std::min(total_bytes, 2 * worker_.options.stream_buffer_bytes);
+  const bool can_keep = retry_memory_.Resize(total_bytes - window_bytes);
+  if (!client_connection_->ChargeBuffer(this, window_bytes)) return Memory::kExhausted;
+  return can_keep ? Memory::kAvailable : Memory::kScarce;
+}
+
+// --- Ending the call -----------------------------------------------------------------------------
+
+void Call::OnBackendDone(const CallFailure* failure) {
+  if (client_stream_closed_) return End();
+  if (phase_ >= Phase::kComplete || failure == nullptr) return DiscardRemainingRequest();
+  if (!failure->reset_code) return Fail(*failure);
+  discarding_request_ = true;
+  client_session_->Reset(this, *failure->reset_code);
+}
+
+void Call::Fail(const CallFailure& failure, int http_status) {
+  if (phase_ >= Phase::kComplete) return;
+  HeaderList headers;
+  if (!response_started()) {
+    const int status = is_grpc_           ? 200
+                       : http_status != 0 ? http_status
+                                          : HttpStatusFor(failure.code);
+    headers.Add(":status", absl::StrCat(status));
+    headers.Add("content-type", is_grpc_ ? "application/grpc" : "application/json");
+  }
+  const std::string message = AddErrorHeaders(failure, headers);
+  backend_.Cancel(CallResult::kCancelled, failure.reset_code.value_or(NGHTTP2_CANCEL));
+  DiscardRemainingRequest();
+  if (!response_started()) {
+    ++worker_.counters.rejections_total;
+    body = OutgoingBody();  // Drops a response that was being held.
+    if (!is_grpc_) body.Append(GatewayError({failure.code, message}));
+    return StartResponse(headers, /*end_stream=*/true);
+  }
+  if (is_grpc_) return EndResponse(std::move(headers));
+  phase_ = Phase::kComplete;
+  client_session_->Reset(this, NGHTTP2_INTERNAL_ERROR);
+}
+
+// The message says what failed, whether the call was executed, and whether a retry is safe.
+std::string Call::AddErrorHeaders(const CallFailure& failure, HeaderList& headers) const {
+  const bool maybe_executed = backend_.may_have_executed() || response_started();
+  // A session does not make it safe for the client to retry, because the client's retry is a new
+  // write.
+  const bool is_retryable =
+      !maybe_executed || (method_ != nullptr && method_->kind == etcd::MethodKind::kStream) ||
+      etcd::IsIdempotent(method_, !backend_.request_headers().Get(etcd::kRequestIdKey).empty());
+  const absl::string_view default_advice =
+      is_retryable ? "safe to retry" : "check whether it took effect before retrying";
+  std::string message =
+      absl::StrCat("synod-balancer: ", failure.reason,
+                   response_started() ? "; the call was executed, at least in part: "
+                   : maybe_executed   ? "; the call may or may not have been executed: "
+                                      : "; the call was not executed: ",
+                   failure.advice.empty() ? default_advice : failure.advice);
+  etcd::Outcome outcome = etcd::OutcomeOf(absl::Status(failure.code, ""));
+  if (failure.is_missing_quorum) {
+    outcome = {.reason = etcd::Reason::kNoLeader, .fault = etcd::Fault::kCluster};
+    if (RequiresLeader(backend_.request_headers())) message = "etcdserver: no leader";
+  }
+  outcome.execution = maybe_executed ? etcd::Execution::kUnknown : etcd::Execution::kNotExecuted;
+  if (is_grpc_) {
+    headers.Add("grpc-status", absl::StrCat(static_cast<int>(failure.code)));
+    headers.Add("grpc-message", PercentEncode(message.substr(0, kMaxErrorMessageBytes)));
+  }
+  headers.Add(etcd::kOutcomeKey, etcd::FormatOutcome(outcome));
+  return message;
+}
+
+// The reset code lets a Lock or Campaign call keep its place until the client has reconnected.
+void Call::OnDrain() {
+  if (IsEndless(method_))
+    Fail({.reason = "shutting down", .advice = "reconnect", .reset_code = NGHTTP2_NO_ERROR});
 }
 
 void Call::Abort(absl::string_view reason) {
-  if (client_stream_closed_) return client_connection_->End(this);  // Deletes the call.
-  Fail(absl::StatusCode::kUnavailable, reason);
+  client_stream_closed_ ? End() : Fail({.reason = std::string(reason)});
 }
 
 // Ends the call if it has stalled. A call can stall in two ways: the backend has responded but does
 // not finish reading the request, or the client stops reading the response. Each stalled call holds
 // little memory, but a single client may have a thousand stalled calls.
 void Call::CheckStall(absl::Duration stall_timeout) {
-  const absl::Duration now = worker_->loop.now();
+  const absl::Duration stall_duration = worker_.loop.now() - last_read_time_;
   if (client_stream_closed_) {
-    if (now - arrival_time_ >= stall_timeout) client_connection_->End(this);
+    if (stall_duration >= stall_timeout) End();
     return;
   }
-  const bool above_watermark = worker_->unread_bytes > kUnreadBytesHighWatermark;
-  if (buffered_response_bytes_ == 0 ||
-      now - last_read_time_ <
-          (above_watermark ? std::min(stall_timeout, kHighWatermarkStallTimeout) : stall_timeout))
-    return;
-  client_session_->Reset(&client_stream_, NGHTTP2_ENHANCE_YOUR_CALM);
-}
-
-void Call::StartAttempt() {
-  if (retry_state_.maybe_executed() &&
-      route_.view->cluster_uuid != worker_->router.view().cluster_uuid) {
-    // The balancer has switched clusters since the last attempt. The new cluster has never seen the
-    // request ID, so it would execute the call again.
-    return Reject(absl::StatusCode::kUnavailable, FormatError(last_failure_));
+  if (worker_.unread_bytes > kUnreadBytesHighWatermark) {
+    stall_timeout = std::min(stall_timeout, kHighWatermarkStallTimeout);
   }
-  route_ = retry_state_.Pick(worker_->router, request_headers_.Get(":path"), worker_->loop.now());
-  if (route_.backend == nullptr) {
-    return Reject(
-        absl::StatusCode::kUnavailable,
-        FormatError(last_failure_.empty()
-                        ? route_.error
-                        : absl::StrCat(route_.error, "; previous attempt: ", last_failure_)));
-  }
-  SetExpectedCluster(route_.view->cluster_uuid, request_headers_);
-  // Each worker has its own copy of the cluster view (view/view.h). Use that copy's reference count
-  // (via shared_ptr's aliasing constructor), so that workers do not contend for a shared counter.
-  attempt_stats_ = ActiveCall({route_.view, route_.backend->stats.get()}, route_.method_class);
-  StartLatencyTimer();
-  awaiting_connection_ = true;
-  worker_->pool.RequestStream(route_.backend->address, traffic_class(), this);
+  // A backup may be written to a slow destination. Nodes allow only a few backups at a time.
+  if (IsMethod(method_, etcd::Method::kSnapshot) && backend_.is_open()) return;
+  if (unread_bytes_ > 0 && stall_duration >= stall_timeout)
+    client_session_->Reset(this, NGHTTP2_ENHANCE_YOUR_CALM);
 }
 
-// The timer starts only after the whole request has arrived, because the upload time depends on the
-// client. Authenticate is never timed, because its duration depends on the bcrypt cost.
-void Call::StartLatencyTimer() {
-  if (!backend_stream_.body.ended() || response_started_) return;
-  if (method_ != nullptr && method_->method == etcd::Method::kAuthenticate) return;
-  attempt_stats_.StartLatencyTimer(worker_->loop.now());
+void Call::OnClose(const StreamEnd& end) {
+  client_stream_closed_ = true;
+  // After a clean close, keep forwarding the rest of the request to the backend. NO_ERROR alone
+  // does not prove a clean close, because some clients cancel with that code. The whole response
+  // must also have been sent.
+  const bool clean_close =
+      !end.connection_lost && end.code == NGHTTP2_NO_ERROR && phase_ == Phase::kSent;
+  if (!clean_close || !backend_.is_open() || !request_ended_) End();
 }
 
-void Call::OnConnection(ClientConnection* connection) {
-  awaiting_connection_ = false;
-  const absl::Duration elapsed = worker_->loop.now() - arrival_time_;
-  if (timeout_ != absl::InfiniteDuration() && elapsed > absl::ZeroDuration()) {
-    if (elapsed >= timeout_) {
-      return Reject(
-          absl::StatusCode::kDeadlineExceeded,
-          FormatError(absl::StrCat("deadline exceeded before backend ",
-                                   route_.backend->NameAndAddress(), " could be reached")));
-    }
-    request_headers_.Set("grpc-timeout", FormatGrpcTimeout(timeout_ - elapsed));
-  }
-  backend_connection_ = connection;
-  attempt_start_time_ = worker_->loop.now();
-  attempt_sent_bytes_ = 0;
-  attempt_open_ = connection->Submit(request_headers_, &backend_stream_);
-  if (!attempt_open_) {
-    Unregister();
-    attempt_stats_.Finish(CallResult::kCancelled, worker_->loop.now());
-    OnAttemptFailed({.kind = FailedAttempt::Kind::kUnprocessed},
-                    absl::StrCat("backend ", route_.backend->NameAndAddress(),
-                                 " is not accepting new streams"));
-  }
-}
-
-void Call::OnNoConnection(bool unreachable, absl::string_view reason) {
-  awaiting_connection_ = false;
-  attempt_stats_.Finish(unreachable ? CallResult::kFailed : CallResult::kCancelled,
-                        worker_->loop.now());
-  OnAttemptFailed({.kind = FailedAttempt::Kind::kUnprocessed},
-                  absl::StrCat(unreachable ? "cannot reach backend " : "backend ",
-                               route_.backend->NameAndAddress(), ": ", reason));
-}
-
-void Call::Preempt() {
-  ++worker_->counters.preemptions_total;
-  if (worker_->options.log != nullptr) {
-    worker_->options.log->Warn("backend stream limit reached; preempting a call")
-        .With("backend", route_.backend->address)
-        .With("client", client_connection_->host());
-  }
-  if (client_stream_closed_) return client_connection_->End(this);  // Deletes the call.
-  if (response_complete_) {
-    CancelAttempt(CallResult::kCancelled);
-    return DiscardRemainingRequest();
-  }
-  Fail(absl::StatusCode::kUnavailable,
-       absl::StrCat(
-           "all streams to backend ", route_.backend->NameAndAddress(),
-           " are in use and this client holds the most streams, so the call was preempted"));
-}
-
-bool Call::MaybeRetry(const HeaderList& response) {
-  if (worker_->loop.now() - arrival_time_ >= timeout_ / 2) return false;
-  const std::optional<etcd::Outcome> outcome = FindOutcome(response);
-  const bool not_executed = outcome && outcome->execution == etcd::Execution::kNotExecuted;
-  const FailedAttempt attempt{.kind = not_executed ? FailedAttempt::Kind::kNotExecuted
-                                                   : FailedAttempt::Kind::kUnknown};
-  if (RecordFailure(attempt) != RetryState::Verdict::kRetry) return false;
-  const std::string reason =
-      absl::StrCat("backend ", route_.backend->NameAndAddress(),
-                   " responded: ", PercentDecode(response.Get("grpc-message")));
-  CancelAttempt(CallResult::kFailed);
-  Retry(attempt, reason);
-  return true;
-}
-
-RetryState::Verdict Call::RecordFailure(FailedAttempt attempt) {
-  attempt.request_buffered = backend_stream_.body.can_rewind() && !client_session_->closed();
-  return retry_state_.OnFailure(attempt, route_, worker_->retry_budget);
-}
-
-void Call::OnAttemptFailed(FailedAttempt attempt, const std::string& reason) {
-  const RetryState::Verdict verdict = RecordFailure(attempt);
-  if (verdict == RetryState::Verdict::kRetry) return Retry(attempt, reason);
-  if (verdict == RetryState::Verdict::kFail ||
-      method_->retry_policy != etcd::RetryPolicy::kAlways) {
-    return Reject(absl::StatusCode::kUnavailable, FormatError(reason));
-  }
-  Reject(absl::StatusCode::kAborted,
-         FormatError(
-             absl::StrCat(
-                 reason, " after ",
-                 absl::FormatDuration(absl::Trunc(attempt.time_until_close, absl::Milliseconds(1))),
-                 " of work on this read; it may have caused the failure and was not "
-                 "retried"),
-             "paginate the read"));
-}
-
-void Call::Retry(const FailedAttempt& attempt, const std::string& reason) {
-  const bool is_transparent_retry = attempt.kind == FailedAttempt::Kind::kUnprocessed;
-  ++(is_transparent_retry ? worker_->counters.replays_total : worker_->counters.retries_total);
-  backend_stream_.body.Rewind();
-  last_failure_ = reason;
-  StartAttempt();
-}
-
-BackendPool::TrafficClass Call::traffic_class() const {
-  const bool long_lived = route_.method_class == MethodClass::kStream ||
-                          route_.method_class == MethodClass::kMemberLocal;
-  return long_lived ? BackendPool::TrafficClass::kLongLived : BackendPool::TrafficClass::kUnary;
-}
-
-std::string Call::FormatError(absl::string_view reason, absl::string_view advice) const {
-  const bool maybe_executed = MayHaveExecuted();
-  if (advice.empty()) {
-    const bool retryable =
-        !maybe_executed || retry_state_.idempotent() || route_.method_class == MethodClass::kStream;
-    advice = retryable ? "safe to retry" : "check whether it took effect before retrying";
-  }
-  return absl::StrCat("synod-balancer: ", reason,
-                      response_started_ ? "; the call was executed, at least in part: "
-                      : maybe_executed  ? "; the call may or may not have been executed: "
-                                        : "; the call was not executed: ",
-                      advice);
-}
-
-void Call::AccountForEarlierAttempts(HeaderList& headers) const {
-  if (!retry_state_.maybe_executed()) return;
-  std::optional<etcd::Outcome> outcome = FindOutcome(headers);
-  if (!outcome) return;
-  outcome->execution = etcd::Execution::kUnknown;
-  headers.Set(etcd::kOutcomeKey, etcd::FormatOutcome(*outcome));
-}
-
-void Call::CancelAttempt(CallResult result) {
-  attempt_stats_.Finish(result, worker_->loop.now());
-  Unregister();
-  if (awaiting_connection_) {
-    awaiting_connection_ = false;
-    worker_->pool.CancelRequest(route_.backend->address, traffic_class(), this);
-  }
-  if (attempt_open_) {
-    attempt_open_ = false;
-    backend_connection_->session().Reset(&backend_stream_, NGHTTP2_CANCEL);
-    backend_connection_->session().Detach(&backend_stream_);
-  }
-}
-
-void Call::CommitToAttempt() {
-  response_started_ = true;
-  request_headers_.Clear();
-  backend_stream_.body.StopRetaining();
-}
-
-void Call::EndResponse(const HeaderList& trailers) {
-  response_complete_ = true;
-  if (error_in_response_headers_) return;
-  const CallResult result = ClassifyResult(trailers);
-  if (result == CallResult::kCompleted) worker_->retry_budget.OnSuccess();
-  attempt_stats_.Finish(result, worker_->loop.now());
-}
-
-void Call::Fail(absl::StatusCode code, absl::string_view reason, absl::string_view advice) {
-  if (response_complete_) return;
-  if (!response_started_) return Reject(code, FormatError(reason, advice));
-  CancelAttempt(CallResult::kCancelled);
-  discarding_request_ = true;
-  ReleaseRequestWindow();
-  response_complete_ = true;
-  if (!is_grpc_) return client_session_->Reset(&client_stream_, NGHTTP2_INTERNAL_ERROR);
-  HeaderList trailers;
-  AddErrorHeaders(code, FormatError(reason, advice), trailers);
-  client_stream_.body.End(std::move(trailers));
-  client_session_->Resume(&client_stream_);
-}
-
-void Call::AddErrorHeaders(absl::StatusCode code, absl::string_view message,
-                           HeaderList& headers) const {
-  if (is_grpc_) {
-    headers.Add("grpc-status", absl::StrCat(static_cast<int>(code)));
-    headers.Add("grpc-message", PercentEncode(message.substr(0, kMaxErrorMessageBytes)));
-  }
-  etcd::Outcome outcome = etcd::OutcomeOf(absl::Status(code, ""));
-  outcome.execution = MayHaveExecuted() ? etcd::Execution::kUnknown : etcd::Execution::kNotExecuted;
-  headers.Add(etcd::kOutcomeKey, etcd::FormatOutcome(outcome));
-}
-
-void Call::Reject(absl::StatusCode code, absl::string_view message, int http_status) {
-  ++worker_->counters.rejections_total;
-  HeaderList headers;
-  if (is_grpc_) {
-    headers.Add(":status", "200");
-    headers.Add("content-type", "application/grpc");
-  } else {
-    headers.Add(":status", absl::StrCat(http_status != 0 ? http_status : HttpStatusFor(code)));
-    headers.Add("content-type", "application/json");
-    client_stream_.body.Append(GatewayError({code, message}));
-  }
-  AddErrorHeaders(code, message, headers);
-  CancelAttempt(CallResult::kCancelled);
-  response_started_ = true;
-  response_complete_ = true;
-  discarding_request_ = true;
-  backend_stream_.body.Discard();
-  ReleaseRequestWindow();
-  client_stream_.body.End(HeaderList());
-  client_session_->SubmitResponse(headers, &client_stream_);
-}
-
-void Call::DiscardRemainingRequest() {
-  discarding_request_ = true;
-  backend_stream_.body.Discard();
-  ReleaseRequestWindow();
-  if (response_sent_) client_stream_.OnSendComplete();
-}
-
-void Call::ReleaseRequestWindow() {
-  const size_t unreleased_bytes = std::exchange(unreleased_request_bytes_, 0);
-  client_session_->Release(&client_stream_, unreleased_bytes);
+void Call::End() {
+  ReleaseRequestWindow(0);
+  client_connection_->End(this);
 }
 
 }  // namespace synod::balancer

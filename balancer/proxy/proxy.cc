@@ -20,6 +20,7 @@ HttpServerOptions ServerOptions(const ProxyOptions& options) {
   server.endpoints = options.endpoints;
   server.logger = options.log;
   server.allowed_hosts = options.allowed_hosts;
+  server.share_port = options.share_port;
   server.role = options.role;
   server.threads = options.threads;
   server.max_connections = options.max_client_connections;
@@ -34,7 +35,9 @@ HttpServerOptions ServerOptions(const ProxyOptions& options) {
 }  // namespace
 
 Proxy::Proxy(ProxyOptions options)
-    : options_(std::move(options)), resolver_(/*threads=*/1, kMaxPendingDnsLookups) {}
+    : options_(std::move(options)),
+      retry_memory_(options_.retry_memory_bytes),
+      resolver_(/*threads=*/1, kMaxPendingDnsLookups) {}
 
 Proxy::~Proxy() {
   if (server_ != nullptr) Drain();  // server_ is null if Start() failed.
@@ -46,8 +49,9 @@ absl::StatusOr<std::unique_ptr<Proxy>> Proxy::Start(ProxyOptions options,
   auto proxy = absl::WrapUnique(new Proxy(std::move(options)));
   Random seed_generator(static_cast<uint64_t>(absl::ToUnixNanos(clock->Wall())));
   auto server = HttpServer::Start(ServerOptions(proxy->options_), clock, [&](EventLoop* loop) {
-    auto worker = std::make_unique<Worker>(loop, proxy->options_, &proxy->resolver_, view,
-                                           seed_generator.Next());
+    auto worker = std::make_unique<Worker>(
+        loop, Worker::Shared{proxy->options_, proxy->resolver_, proxy->retry_memory_}, view,
+        seed_generator.Next());
     proxy->workers_.push_back(worker.get());
     return worker;
   });
@@ -69,6 +73,8 @@ ProxyCounters Proxy::counters() const {
     sum.calls.replays_total += worker->counters.replays_total;
     sum.calls.retries_total += worker->counters.retries_total;
     sum.calls.preemptions_total += worker->counters.preemptions_total;
+    sum.calls.moves_total += worker->counters.moves_total;
+    sum.calls.unprotected_writes_total += worker->counters.unprotected_writes_total;
   }
   return sum;
 }

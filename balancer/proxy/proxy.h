@@ -1,4 +1,5 @@
-// The data plane: a thread-per-core HTTP/2 proxy that forwards frames without parsing messages.
+// The data plane: a thread-per-core HTTP/2 proxy that forwards frames. It parses only the messages
+// of the streams that it can resume (see resumable_call.h).
 //
 // The proxy reads the state of the backends from the View, an immutable routing table that the
 // control plane publishes (balancer/view/view.h). It writes its own measurements to each backend's
@@ -15,9 +16,11 @@
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
+#include "balancer/policies/retry.h"
 #include "balancer/view/view.h"
 #include "common/base/clock.h"
 #include "common/http/server/server.h"
+#include "common/limits/memory_budget.h"
 #include "common/log/logger.h"
 #include "common/net/name_lookup.h"
 #include "common/net/socket.h"
@@ -37,6 +40,11 @@ struct ProxyOptions {
   // `synod-forwarded` header to each call, so that nodes do not treat the certificate as the
   // client's identity.
   bool has_backend_client_cert = false;
+  // If true, the common name in a client's certificate is passed on as the client's user name.
+  bool forward_client_names = false;
+  // Comma-separated URLs that clients see in the member list instead of the nodes' client URLs.
+  std::string advertised_urls = {};
+  bool share_port = false;                        // See HttpServerOptions::share_port.
   std::shared_ptr<HttpEndpoints> endpoints = {};  // HTTP GET endpoints on the same port.
   int threads = 1;                                // At least 1.
   Logger* log = nullptr;  // Receives warnings, such as lost connections. May be null.
@@ -52,8 +60,11 @@ struct ProxyOptions {
   //
   // Per client connection, the proxy buffers at most:
   // - 4 MiB + connection_buffer_bytes of requests not yet sent to a backend (5 MiB by default)
-  // - replay_buffer_bytes of the request per stream (63 MiB in total by default)
+  // - stream_buffer_bytes of the request per stream, kept for retries (63 MiB in total by default)
   // - stream_buffer_bytes of unread response per stream (63 MiB in total by default)
+  //
+  // Anything more that a call keeps in order to be retried counts against retry_memory_bytes, which
+  // all clients share. If that memory runs out, the call continues but cannot be retried.
   //
   // max_streams_per_client_connection is high because a client may open many watches on one
   // connection. A call is reset if its client stops reading the response for 30 seconds. This
@@ -64,8 +75,15 @@ struct ProxyOptions {
   size_t max_header_bytes = 16 << 10;
   size_t stream_buffer_bytes = 64 << 10;     // Stream flow-control window, per direction.
   size_t connection_buffer_bytes = 1 << 20;  // Connection flow-control window.
-  size_t replay_buffer_bytes = 64 << 10;     // Request bytes kept for retries.
-  int max_connections_per_backend = 16;      // Per worker. Connections open on demand.
+  size_t replay_buffer_bytes = 64 << 10;     // Per call, for the request and for the response.
+  size_t retry_memory_bytes = 256 << 20;
+  int max_connections_per_backend = 16;  // Per worker. Connections open on demand.
+  RetryBudget::Options retry_budget = {};
+  // How long a call may wait for the cluster to recover. If zero, the proxy also does not use
+  // sessions, resume streams or move calls.
+  absl::Duration max_wait = absl::ZeroDuration();
+  // When a backend becomes ready, its share of the streams moves to it over this period.
+  absl::Duration rebalance_period = absl::Seconds(10);
   // Time allowed for connecting to a backend and receiving its HTTP/2 SETTINGS frame.
   absl::Duration connect_timeout = absl::Seconds(2);
   // A backend connection is pinged after being idle for this long. No pings are sent in generic
@@ -84,10 +102,12 @@ template <class Number>
 struct CallCounters {
   Number open{0};
   Number total{0};
-  Number rejections_total{0};   // Calls that the balancer itself rejected.
-  Number replays_total{0};      // Transparent retries of attempts that were never processed.
-  Number retries_total{0};      // Retries of attempts that may have reached a backend.
-  Number preemptions_total{0};  // Calls preempted to free a stream for another client.
+  Number rejections_total{0};          // Calls that the balancer itself rejected.
+  Number replays_total{0};             // Transparent retries of attempts that were never processed.
+  Number retries_total{0};             // Retries of attempts that may have reached a backend.
+  Number preemptions_total{0};         // Calls preempted to free a stream for another client.
+  Number moves_total{0};               // Attempts abandoned in favor of another backend.
+  Number unprotected_writes_total{0};  // Writes sent without a session, which are not retried.
 };
 
 struct ProxyCounters {
@@ -109,21 +129,24 @@ class Proxy {
   // Returns the bound port.
   uint16_t port() const { return server_->ports().front(); }
 
-  // Sets the view that is used to route new calls. In-flight calls are not rerouted. Thread-safe.
+  // Sets the view that is used to route new calls. Calls on backends that are no longer usable move
+  // to other backends if possible. Thread-safe.
   void SetView(std::shared_ptr<const View> view);
 
   ProxyCounters counters() const;
 
   // Stops accepting connections, performs HTTP/2's graceful shutdown (two GOAWAY frames) and waits
-  // up to drain_timeout for open streams to finish. Then fails the remaining streams with
-  // UNAVAILABLE, closes the connections and joins the workers. Idempotent, and also called by the
-  // destructor. Must not be called from a worker thread.
+  // up to drain_timeout for open calls to finish. Streams that would never finish, such as watches,
+  // end at once. Then fails the remaining streams with UNAVAILABLE, closes the connections and
+  // joins the workers. Idempotent, and also called by the destructor. Must not be called from a
+  // worker thread.
   void Drain() { server_->Drain(options_.drain_timeout); }
 
  private:
   explicit Proxy(ProxyOptions options);
 
   const ProxyOptions options_;
+  MemoryBudget retry_memory_;
   std::unique_ptr<HttpServer> server_;
   std::vector<Worker*> workers_;  // Owned by server_.
   // Declared after server_ so that it is destroyed before the event loops that it posts to.

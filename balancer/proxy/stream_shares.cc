@@ -20,7 +20,7 @@ bool ShouldPreempt(size_t victim_streams, size_t requester_streams) {
 void StreamShares::Holder::Unregister() {
   if (shares_ == nullptr) return;
   auto& hosts = std::exchange(shares_, nullptr)->hosts_;
-  const auto host = hosts.find(client_->host());
+  const auto host = hosts.find(client_host());
   if (--host->second.stream_count == 0) return hosts.erase(host);
   const auto client = host->second.clients.find(client_);
   Holders& client_holders = client->second;
@@ -32,7 +32,7 @@ void StreamShares::Holder::Unregister() {
 
 void StreamShares::Register(Holder* holder) {
   SYNOD_CHECK(holder->shares_ == nullptr);
-  Host& host = hosts_[holder->client_->host()];
+  Host& host = hosts_[holder->client_host()];
   Holders& client_holders = host.clients[holder->client_];
   holder->shares_ = this;
   holder->index_ = client_holders.size();
@@ -45,7 +45,7 @@ StreamShares::Holder* StreamShares::FindVictim(const Holder& requester) const {
   const Host& largest_host = absl::c_max_element(hosts_, [](const auto& a, const auto& b) {
                                return a.second.stream_count < b.second.stream_count;
                              })->second;
-  const auto requester_host = hosts_.find(requester.client_->host());
+  const auto requester_host = hosts_.find(requester.client_host());
   const bool is_new_host = requester_host == hosts_.end();
   if (ShouldPreempt(largest_host.stream_count,
                     is_new_host ? 0 : requester_host->second.stream_count))

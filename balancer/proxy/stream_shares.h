@@ -17,6 +17,7 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "absl/container/inlined_vector.h"
+#include "absl/strings/string_view.h"
 #include "common/http/client_connection.h"
 #include "common/http/server/server_connection.h"
 
@@ -28,6 +29,7 @@ class StreamShares {
   // connection must remain valid until Unregister().
   class Holder {
    public:
+    // `client` is null for a call that the balancer makes itself.
     explicit Holder(const ServerConnection* client) : client_(client) {}
     Holder(const Holder&) = delete;
     Holder& operator=(const Holder&) = delete;
@@ -42,6 +44,10 @@ class StreamShares {
 
    private:
     friend class StreamShares;
+    absl::string_view client_host() const {
+      return client_ == nullptr ? absl::string_view("") : absl::string_view(client_->host());
+    }
+
     const ServerConnection* const client_;
     StreamShares* shares_ = nullptr;
     size_t index_ = 0;  // Index of this holder in its client's Holders vector.

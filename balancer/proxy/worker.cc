@@ -2,7 +2,11 @@
 
 #include <utility>
 
-#include "balancer/proxy/call.h"
+#include "absl/algorithm/container.h"
+#include "balancer/failover/resumable_stream.h"
+#include "balancer/proxy/backend_call.h"
+#include "balancer/proxy/forwarded_call.h"
+#include "balancer/proxy/resumable_call.h"
 #include "common/etcd/methods.h"
 #include "common/grpc/grpc_headers.h"
 
@@ -16,31 +20,54 @@ std::shared_ptr<const View> CopyViewForWorker(const View& view) {
   return std::make_shared<View>(view);
 }
 
+bool HasNewlyReadyBackend(const View& before, const View& after) {
+  return absl::c_any_of(after.backends, [&before](const Backend& backend) {
+    return backend.state == BackendState::kReady && !IsReady(before, backend.address);
+  });
+}
+
 }  // namespace
 
-Worker::Worker(EventLoop* event_loop, const ProxyOptions& proxy_options, WorkPool* resolver,
-               std::shared_ptr<const View> view, uint64_t seed)
-    : options(proxy_options),
+Worker::Worker(EventLoop* event_loop, const Shared& shared,
+               const std::shared_ptr<const View>& initial_view, uint64_t seed)
+    : options(shared.options),
+      retry_memory(shared.retry_memory),
       loop(*event_loop),
-      router(CopyViewForWorker(*view), seed),
-      pool(event_loop, resolver, proxy_options) {
+      view(CopyViewForWorker(*initial_view)),
+      random(~seed),
+      router(view, seed),
+      pool(event_loop, &shared.resolver, options),
+      retry_budget(options.retry_budget) {
   pool.SetView(*view);
 }
 
-void Worker::SetView(std::shared_ptr<const View> view) {
-  loop.Post([this, view = std::move(view)] {
-    router.SetView(CopyViewForWorker(*view));
+void Worker::SetView(std::shared_ptr<const View> new_view) {
+  loop.Post([this, published_view = std::move(new_view)] {
+    const std::shared_ptr<const View> previous =
+        std::exchange(view, CopyViewForWorker(*published_view));
+    router.SetView(view);
     pool.SetView(*view);
+    const bool should_rebalance = HasNewlyReadyBackend(*previous, *view);
+    for (BackendCall* call : backend_calls) {
+      call->OnViewChanged();
+      if (should_rebalance) call->ScheduleRebalance(previous);
+    }
   });
 }
 
 std::unique_ptr<Exchange> Worker::Begin(const HeaderList& headers, ServerConnection* client) {
+  const absl::string_view path = headers.Get(":path");
+  const etcd::MethodInfo* const method = view->generic ? nullptr : etcd::FindMethod(path);
   // If the URL path belongs to the JSON gateway, nodes respond with JSON regardless of the
   // request's content type.
-  const bool is_gateway_path = !router.view().generic && etcd::IsGatewayPath(headers.Get(":path"));
+  const bool is_gateway_path = !view->generic && etcd::IsGatewayPath(path);
   const bool is_grpc =
       IsGrpcContentType(headers.Get("content-type")) && !is_gateway_path && !client->uses_http1();
-  return std::make_unique<Call>(this, client, is_grpc);
+  if (is_grpc && method != nullptr && ResumableStream::Supports(method->method) &&
+      hides_failures()) {
+    return std::make_unique<ResumableCall>(this, client, *method);
+  }
+  return std::make_unique<ForwardedCall>(this, client, method, is_grpc);
 }
 
 }  // namespace synod::balancer

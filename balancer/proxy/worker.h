@@ -1,5 +1,5 @@
-// State shared by all RPCs that one proxy thread handles: the router, the backend connections and
-// the counters.
+// State shared by all RPCs that one proxy thread handles: the router, the backend connections, the
+// sessions and the counters.
 //
 // Thread safety: `counters` and SetView() may be used from any thread. All other members are
 // confined to the event loop thread.
@@ -9,35 +9,58 @@
 #include <atomic>
 #include <cstdint>
 #include <memory>
+#include <vector>
 
 #include "balancer/policies/retry.h"
 #include "balancer/policies/router.h"
 #include "balancer/proxy/backend_pool.h"
 #include "balancer/proxy/proxy.h"
+#include "balancer/proxy/session_broker.h"
 #include "balancer/view/view.h"
+#include "common/base/random.h"
 #include "common/http/server/server_connection.h"
+#include "common/limits/memory_budget.h"
 #include "common/net/event_loop.h"
 #include "common/sync/work_pool.h"
 
 namespace synod::balancer {
 
-struct Worker final : public HttpService {
-  // `proxy_options` must outlive the worker. `resolver` runs DNS lookups and must be destroyed
-  // before the worker.
-  Worker(EventLoop* event_loop, const ProxyOptions& proxy_options, WorkPool* resolver,
-         std::shared_ptr<const View> view, uint64_t seed);
+class BackendCall;
 
-  void SetView(std::shared_ptr<const View> view);
+struct Worker final : public HttpService {
+  // What the workers of a proxy have in common. `resolver` runs DNS lookups and must be destroyed
+  // before the worker. The other objects must outlive the worker.
+  struct Shared {
+    const ProxyOptions& options;
+    WorkPool& resolver;
+    MemoryBudget& retry_memory;
+  };
+
+  Worker(EventLoop* event_loop, const Shared& shared,
+         const std::shared_ptr<const View>& initial_view, uint64_t seed);
+
+  void SetView(std::shared_ptr<const View> new_view);
 
   std::unique_ptr<Exchange> Begin(const HeaderList& headers, ServerConnection* client) override;
 
+  // Returns true if calls wait for a leader, writes get sessions, and streams are resumed. All of
+  // that requires the backends to be nodes of a known cluster.
+  bool hides_failures() const {
+    return options.max_wait > absl::ZeroDuration() && !view->cluster_uuid.empty();
+  }
+
   const ProxyOptions& options;
+  MemoryBudget& retry_memory;
   EventLoop& loop;
+  std::shared_ptr<const View> view;
+  Random random;
   Router router;
   BackendPool pool;
   RetryBudget retry_budget;
   CallCounters<std::atomic<uint64_t>> counters;
   size_t unread_bytes = 0;  // Buffered response bytes that clients have not read yet.
+  std::vector<BackendCall*> backend_calls;  // Maintained by BackendCall.
+  SessionBroker sessions{this};             // Owns calls, so it must be destroyed first.
 };
 
 }  // namespace synod::balancer

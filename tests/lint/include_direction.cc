@@ -57,7 +57,9 @@ const std::vector<Rule>& Rules() {
         "services/cluster/membership/identity.h"}},
       {"balancer/view", {"common"}},
       {"balancer/policies", {"common", "balancer/view"}},
-      {"balancer/proxy", {"common", "balancer/view", "balancer/policies"}},
+      {"balancer/failover", {"common", "protos", "balancer/view", "balancer/policies"}},
+      {"balancer/proxy",
+       {"common", "protos", "balancer/view", "balancer/policies", "balancer/failover"}},
       {"balancer/control/core", {"common", "balancer/view", "balancer/policies"}},
       {"balancer/control", {"common", "protos", "balancer/view", "balancer/policies"}},
       {"balancer/admin", {"common", "protos", "balancer"}},
@@ -77,7 +79,8 @@ const std::vector<RestrictedLibrary>& RestrictedLibraries() {
       {"grpc/", {"common/grpc", "services/api", "services/ctl", "balancer/control"}},
       {"grpcpp/", {"common/grpc", "services/ctl", "balancer/control", "balancer/admin"}},
       {"google/protobuf/",
-       {"common/grpc", "services/peers", "services/api", "services/ctl", "balancer/control"}},
+       {"common/grpc", "services/peers", "services/api", "services/ctl", "balancer/control",
+        "balancer/failover"}},
       {"rocksdb/", {"services/storage"}},
       {"nghttp2/", {"common/http"}},
       {"spdlog/", {"common/log"}},
@@ -90,8 +93,8 @@ const std::vector<RestrictedLibrary>& RestrictedLibraries() {
 // seed.
 const std::vector<std::string>& DeterministicDirectories() {
   static const auto& directories = *new std::vector<std::string>{
-      "services/paxos",   "services/kv",   "services/watch",   "services/group",
-      "services/cluster", "balancer/view", "balancer/policies"};
+      "services/paxos",   "services/kv",   "services/watch",    "services/group",
+      "services/cluster", "balancer/view", "balancer/policies", "balancer/failover"};
   return directories;
 }
 

@@ -34,15 +34,16 @@ class RetryStateTest : public ::testing::Test {
   // decision on whether to retry.
   Verdict FailAttempt(RetryState& call, const FailedAttempt& failure) {
     const Route route = call.Pick(router_, "/etcdserverpb.KV/Put", absl::ZeroDuration());
-    return call.OnFailure(failure, route, budget_);
+    return call.OnFailure(failure, route, budget_, now_);
   }
   Verdict FailFirstAttempt(bool idempotent, const FailedAttempt& failure) {
-    RetryState call(idempotent);
+    RetryState call({.idempotent = idempotent}, now_);
     return FailAttempt(call, failure);
   }
 
   Router router_{MakeViewWithThreeBackends(), /*seed=*/1};
   RetryBudget budget_;
+  absl::Duration now_;
 };
 
 TEST_F(RetryStateTest, RetriesPossiblyExecutedCallOnlyIfIdempotent) {
@@ -57,7 +58,7 @@ TEST_F(RetryStateTest, RetriesPossiblyExecutedCallOnlyIfIdempotent) {
 
 TEST_F(RetryStateTest, RemembersThatEarlierAttemptMayHaveExecuted) {
   for (const Kind kind : {Kind::kUnknown, Kind::kConnectionLost}) {
-    RetryState call(/*idempotent=*/true);
+    RetryState call({.idempotent = true}, now_);
     FailAttempt(call, {Kind::kUnprocessed});
     EXPECT_FALSE(call.maybe_executed());
     FailAttempt(call, {kind});
@@ -93,7 +94,7 @@ TEST_F(RetryStateTest, UnprocessedAttemptsAndFirstConnectionLossCostNoTokens) {
   EXPECT_EQ(FailFirstAttempt(true, {Kind::kUnknown}), Verdict::kFail);
   EXPECT_EQ(FailFirstAttempt(true, {Kind::kNotExecuted}), Verdict::kFail);
   EXPECT_EQ(FailFirstAttempt(true, {Kind::kUnprocessed}), Verdict::kRetry);
-  RetryState call(/*idempotent=*/true);
+  RetryState call({.idempotent = true}, now_);
   EXPECT_EQ(FailAttempt(call, {Kind::kConnectionLost}), Verdict::kRetry);
   EXPECT_EQ(FailAttempt(call, {Kind::kConnectionLost}), Verdict::kFail);
 }

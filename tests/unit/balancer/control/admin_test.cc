@@ -32,7 +32,7 @@ class AdminTest : public ::testing::Test {
     for (const auto& node : nodes_) options.seeds.addresses.push_back(node->address());
     std::sort(options.seeds.addresses.begin(), options.seeds.addresses.end());
     control_ = Control::Start(std::move(options), &log_, &clock_);
-    auto admin = AdminServer::Start({"127.0.0.1", 0}, nullptr, control_.get(), &log_, &clock_);
+    auto admin = AdminServer::Start({.address = {"127.0.0.1", 0}}, control_.get(), &log_, &clock_);
     EXPECT_TRUE(admin.ok()) << admin.status();
     admin_ = *std::move(admin);
     const StateSource source{[this] { return control_->view(); },
@@ -200,7 +200,7 @@ TEST_F(AdminTest, ReflectionListsAdminAndChannelz) {
 
 TEST_F(AdminTest, ReportsPortInUse) {
   const auto second_server =
-      AdminServer::Start({"127.0.0.1", admin_->port()}, nullptr, control_.get(), &log_, &clock_);
+      AdminServer::Start({.address = {"127.0.0.1", admin_->port()}}, control_.get(), &log_, &clock_);
   EXPECT_EQ(second_server.status().code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_THAT(std::string(second_server.status().message()),
               HasSubstr(absl::StrCat("127.0.0.1:", admin_->port())));

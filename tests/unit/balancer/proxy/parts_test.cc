@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "absl/strings/string_view.h"
-#include "balancer/proxy/call_result.h"
+#include "balancer/failover/call_result.h"
 #include "common/base/random.h"
 #include "common/grpc/grpc_headers.h"
 #include "common/http/header_list.h"

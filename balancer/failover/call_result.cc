@@ -1,4 +1,4 @@
-#include "balancer/proxy/call_result.h"
+#include "balancer/failover/call_result.h"
 
 #include "common/etcd/metadata.h"
 #include "common/grpc/grpc_headers.h"
@@ -32,6 +32,20 @@ CallResult ClassifyResult(const HeaderList& headers) {
   if (http_status.empty() || http_status.front() < '4') return CallResult::kCompleted;
   const bool unavailable = http_status == "502" || http_status == "503" || http_status == "504";
   return unavailable ? CallResult::kFailed : CallResult::kClientError;
+}
+
+std::optional<FailedAttempt> FindRetryableFailure(const HeaderList& headers, CallResult result) {
+  if (result != CallResult::kFailed && result != CallResult::kCancelled) return std::nullopt;
+  FailedAttempt failure{.kind = FailedAttempt::Kind::kUnknown};
+  const std::optional<etcd::Outcome> outcome = FindOutcome(headers);
+  if (!outcome) return failure;
+  if (outcome->reason == etcd::Reason::kUnhealthy) return std::nullopt;
+  if (outcome->execution == etcd::Execution::kNotExecuted)
+    failure.kind = FailedAttempt::Kind::kNotExecuted;
+  if (outcome->fault == etcd::Fault::kCluster) failure.remedy = FailedAttempt::Remedy::kWait;
+  if (outcome->reason == etcd::Reason::kInternal)
+    failure.remedy = FailedAttempt::Remedy::kOtherBackend;
+  return failure;
 }
 
 CallResult ClassifyResult(const StreamEnd& end) {

@@ -3,11 +3,12 @@
 // load balancing or inflate the backend's latency estimate.
 //
 // Thread-safe.
-#ifndef SYNOD_BALANCER_PROXY_CALL_RESULT_H_
-#define SYNOD_BALANCER_PROXY_CALL_RESULT_H_
+#ifndef SYNOD_BALANCER_FAILOVER_CALL_RESULT_H_
+#define SYNOD_BALANCER_FAILOVER_CALL_RESULT_H_
 
 #include <optional>
 
+#include "balancer/policies/retry.h"
 #include "balancer/view/backend_stats.h"
 #include "common/etcd/outcome.h"
 #include "common/http/header_list.h"
@@ -24,9 +25,13 @@ std::optional<etcd::Outcome> FindOutcome(const HeaderList& headers);
 // INTERNAL and HTTP 500 and 501 do not count, because a malformed request can also cause them.
 CallResult ClassifyResult(const HeaderList& headers);
 
+// Returns the failure that a response reports, or nullopt if another attempt cannot help because
+// the call succeeded or the client is at fault. `result` is ClassifyResult(headers).
+std::optional<FailedAttempt> FindRetryableFailure(const HeaderList& headers, CallResult result);
+
 // Classifies a stream that was closed before its response was complete.
 CallResult ClassifyResult(const StreamEnd& end);
 
 }  // namespace synod::balancer
 
-#endif  // SYNOD_BALANCER_PROXY_CALL_RESULT_H_
+#endif  // SYNOD_BALANCER_FAILOVER_CALL_RESULT_H_

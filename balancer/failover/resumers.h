@@ -1,0 +1,69 @@
+// A resumer follows the messages of one stream, so that it can recreate the stream's state on
+// another node. There is one kind of resumer for each method.
+//
+// Not thread-safe.
+#ifndef SYNOD_BALANCER_FAILOVER_RESUMERS_H_
+#define SYNOD_BALANCER_FAILOVER_RESUMERS_H_
+
+#include <cstddef>
+#include <memory>
+#include <string>
+
+#include "absl/strings/string_view.h"
+#include "balancer/failover/message_splitter.h"
+#include "common/http/header_list.h"
+
+namespace synod::balancer {
+
+class Resumer {
+ public:
+  virtual ~Resumer() = default;
+
+  // Records a request. Requests are always forwarded unchanged. Precondition: is_tracking().
+  virtual void OnRequest(absl::string_view message) = 0;
+
+  // Records a response and decides whether the client sees it. See MessageSplitter::Visitor.
+  virtual MessageAction OnResponse(absl::string_view message, bool is_complete) = 0;
+
+  // Prepares a new stream to a node. Updates `headers` and returns the framed requests to send
+  // first. Precondition: is_tracking().
+  virtual std::string Restart(HeaderList& headers) = 0;
+
+  // Returns the approximate size of the recorded state.
+  virtual size_t state_bytes() const = 0;
+
+  // Discards the recorded state. The stream continues but can no longer be resumed.
+  void StopTracking() {
+    is_tracking_ = false;
+    Clear();
+  }
+  bool is_tracking() const { return is_tracking_; }
+
+  // Returns why the new node refused to recreate the state, or an empty string if it did not.
+  const std::string& error() const { return error_; }
+
+ protected:
+  // Approximate memory use of a recorded request, in addition to its encoding.
+  static constexpr size_t kBytesPerRequest = 96;
+
+  static void AppendFrame(absl::string_view message, std::string& frames);
+  virtual void Clear() = 0;
+
+  std::string error_;
+
+ private:
+  bool is_tracking_ = true;
+};
+
+// Recreates each watcher at the revision after its last event, and repeats unanswered requests.
+std::unique_ptr<Resumer> MakeWatchResumer();
+
+// Repeats the renewals that have not been answered.
+std::unique_ptr<Resumer> MakeKeepAliveResumer();
+
+// Repeats the request, and continues at the revision of the last response.
+std::unique_ptr<Resumer> MakeObserveResumer();
+
+}  // namespace synod::balancer
+
+#endif  // SYNOD_BALANCER_FAILOVER_RESUMERS_H_

@@ -1,0 +1,184 @@
+// Resumes Watch streams. Events are never parsed. The resumer relies on these properties of a node:
+//   - Requests are handled in order, and every request to create a watcher gets a response.
+//   - The events are the last field of a response, and the header has the last event's revision.
+//   - The fragments of a response are consecutive.
+// See etcd::kResumeWatchKey for how a node recreates watchers.
+#include <algorithm>
+#include <cstdint>
+#include <deque>
+#include <map>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "balancer/failover/resumers.h"
+#include "common/etcd/metadata.h"
+#include "etcd/watch.pb.h"
+#include "google/protobuf/io/coded_stream.h"
+#include "google/protobuf/wire_format_lite.h"
+
+namespace synod::balancer {
+namespace {
+
+constexpr int64_t kAllWatchers = -1;  // The watch ID of a progress notification for the stream.
+
+// Parses the fields of a WatchResponse that precede its events. Sets `has_events` accordingly.
+// Returns false if the message is malformed.
+bool ParseEnvelope(absl::string_view message, etcdserverpb::WatchResponse& envelope,
+                   bool& has_events) {
+  using google::protobuf::internal::WireFormatLite;
+  google::protobuf::io::CodedInputStream input(reinterpret_cast<const uint8_t*>(message.data()),
+                                               static_cast<int>(message.size()));
+  while (true) {
+    const int envelope_bytes = input.CurrentPosition();
+    const uint32_t tag = input.ReadTag();
+    has_events =
+        WireFormatLite::GetTagFieldNumber(tag) == etcdserverpb::WatchResponse::kEventsFieldNumber;
+    if (tag == 0 || has_events) return envelope.ParseFromArray(message.data(), envelope_bytes);
+    if (!WireFormatLite::SkipField(&input, tag)) return false;
+  }
+}
+
+class WatchResumer final : public Resumer {
+ public:
+  void OnRequest(absl::string_view message) override {
+    etcdserverpb::WatchRequest request;
+    if (!request.ParseFromArray(message.data(), static_cast<int>(message.size())))
+      return StopTracking();
+    if (request.has_progress_request()) awaits_progress_ = true;
+    if (!request.has_create_request() && !request.has_cancel_request()) return;
+    const bool is_create = request.has_create_request();
+    unanswered_.push_back({.message = std::string(message),
+                           .is_create = is_create,
+                           .watch_id = is_create ? request.create_request().watch_id()
+                                                 : request.cancel_request().watch_id(),
+                           .start_revision = request.create_request().start_revision()});
+    state_bytes_ += kBytesPerRequest + message.size();
+    DiscardFinishedCancels();
+  }
+
+  MessageAction OnResponse(absl::string_view message, bool) override {
+    bool has_events = false;
+    if (!ParseEnvelope(message, response_, has_events)) {
+      StopTracking();
+      return MessageAction::kForward;
+    }
+    if (response_.created() && unconfirmed_restores_ > 0) {
+      --unconfirmed_restores_;
+      if (response_.canceled())
+        error_ = absl::StrCat("watcher rejected: ", response_.cancel_reason());
+      return MessageAction::kDrop;
+    }
+    if (response_.fragment() && has_events) return MessageAction::kHold;
+    if (is_tracking()) RecordResponse();
+    const bool is_checkpoint = response_.fragment();
+    return is_checkpoint ? MessageAction::kDrop : MessageAction::kForward;
+  }
+
+  std::string Restart(HeaderList& headers) override {
+    unconfirmed_restores_ = watchers_.size();
+    headers.SetOrAdd(etcd::kResumeWatchKey, absl::StrCat(watchers_.size(), "/", next_watch_id_));
+    if (max_revision_ != 0)
+      headers.SetOrAdd(etcd::kMinRevisionKey, absl::StrCat(max_revision_), /*never_index=*/true);
+    std::string frames;
+    for (const auto& [id, watcher] : watchers_) {
+      // When two protobuf encodings are concatenated, the fields of the second take precedence.
+      etcdserverpb::WatchRequest position;
+      position.mutable_create_request()->set_watch_id(id);
+      position.mutable_create_request()->set_start_revision(watcher.next_revision);
+      AppendFrame(watcher.create_message + position.SerializeAsString(), frames);
+    }
+    for (const Request& request : unanswered_) AppendFrame(request.message, frames);
+    if (awaits_progress_) {
+      etcdserverpb::WatchRequest request;
+      request.mutable_progress_request();
+      AppendFrame(request.SerializeAsString(), frames);
+    }
+    return frames;
+  }
+
+  size_t state_bytes() const override { return state_bytes_; }
+
+ private:
+  struct Request {  // A request to create or cancel a watcher.
+    std::string message;
+    bool is_create = false;
+    int64_t watch_id = 0;
+    int64_t start_revision = 0;
+  };
+  struct Watcher {
+    std::string create_message;
+    int64_t next_revision = 0;  // The client has received all matching events below this revision.
+  };
+
+  void RecordResponse() {
+    const int64_t revision = std::clamp<int64_t>(response_.header().revision(), 0, INT64_MAX - 1);
+    max_revision_ = std::max(max_revision_, revision);
+    const auto advance = [revision](Watcher& watcher) {
+      watcher.next_revision = std::max(watcher.next_revision, revision + 1);
+    };
+    if (response_.created()) return RecordCreated(revision);
+    if (response_.watch_id() == kAllWatchers) {
+      if (!response_.fragment()) awaits_progress_ = false;
+      // The notification does not cover the watchers that the node has not recreated yet.
+      if (unconfirmed_restores_ > 0) return;
+      for (auto& [id, watcher] : watchers_) advance(watcher);
+      return;
+    }
+    const auto found = watchers_.find(response_.watch_id());
+    if (found == watchers_.end()) return;
+    if (!response_.canceled()) return advance(found->second);
+    state_bytes_ -= kBytesPerRequest + found->second.create_message.size();
+    watchers_.erase(found);
+    DiscardFinishedCancels();
+  }
+
+  void RecordCreated(int64_t revision) {
+    if (unanswered_.empty() || !unanswered_.front().is_create) return StopTracking();
+    Request request = std::move(unanswered_.front());
+    unanswered_.pop_front();
+    const int64_t id = response_.watch_id();
+    if (response_.canceled()) {
+      state_bytes_ -= kBytesPerRequest + request.message.size();
+    } else {
+      // The responses for a watcher with a negative ID could be mistaken for notifications.
+      if (id < 0 || id == INT64_MAX || watchers_.contains(id)) return StopTracking();
+      if (request.watch_id == 0) next_watch_id_ = id + 1;
+      watchers_[id] = {std::move(request.message),
+                       request.start_revision == 0 ? revision + 1 : request.start_revision};
+    }
+    DiscardFinishedCancels();
+  }
+
+  // A node does not respond to a request to cancel a watcher that does not exist.
+  void DiscardFinishedCancels() {
+    while (!unanswered_.empty() && !unanswered_.front().is_create &&
+           !watchers_.contains(unanswered_.front().watch_id)) {
+      state_bytes_ -= kBytesPerRequest + unanswered_.front().message.size();
+      unanswered_.pop_front();
+    }
+  }
+
+  void Clear() override {
+    watchers_.clear();
+    unanswered_.clear();
+    state_bytes_ = 0;
+  }
+
+  std::map<int64_t, Watcher> watchers_;  // The watchers that the client knows, by ID.
+  std::deque<Request> unanswered_;       // In the order in which the client sent them.
+  size_t state_bytes_ = 0;
+  bool awaits_progress_ = false;  // The client has requested a progress notification.
+  int64_t next_watch_id_ = 0;     // The node never assigns a lower ID again.
+  int64_t max_revision_ = 0;      // The highest revision in any response.
+  // The number of recreated watchers that the node has not confirmed yet.
+  size_t unconfirmed_restores_ = 0;
+  etcdserverpb::WatchResponse response_;  // The current response, without its events.
+};
+
+}  // namespace
+
+std::unique_ptr<Resumer> MakeWatchResumer() {
+  return std::make_unique<WatchResumer>();
+}
+
+}  // namespace synod::balancer

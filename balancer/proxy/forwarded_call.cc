@@ -1,0 +1,148 @@
+#include "balancer/proxy/forwarded_call.h"
+
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "balancer/failover/call_result.h"
+#include "common/base/random.h"
+#include "common/etcd/metadata.h"
+#include "common/etcd/session_write.h"
+
+namespace synod::balancer {
+
+void ForwardedCall::Begin() {
+  backend_.request_body().StartRetaining();  // Keep the sent bytes for a retry.
+  if (method_ == nullptr || !worker_.hides_failures()) return backend_.Start();
+  using enum etcd::Method;
+  if (method_->method == kRange || method_->method == kRangeStream || method_->method == kTxn) {
+    client_state_.RequireRevision(worker_.view->cluster_uuid, backend_.request_headers());
+  }
+  if (is_long_lived()) {
+    backend_.request_headers().Add(etcd::kLockLeaseKey, absl::StrCat(RandomNumber() >> 1 | 1),
+                                   /*never_index=*/true);
+  }
+  NeedsSession() ? AcquireSessionSlot() : backend_.Start();
+}
+
+void ForwardedCall::OnRequestData(absl::string_view bytes) {
+  OutgoingBody& request = backend_.request_body();
+  request.Append(bytes);
+  const bool has_room = UpdateBuffers() == Memory::kAvailable;
+  if (!has_room || request.buffered_bytes() > worker_.options.replay_buffer_bytes)
+    request.StopRetaining();
+  backend_.OnRequestBodyChanged();
+}
+
+void ForwardedCall::OnRequestEnd(HeaderList&& trailers) {
+  backend_.request_body().End(std::move(trailers));
+  backend_.OnRequestBodyChanged();
+}
+
+bool ForwardedCall::CanRetry() const {
+  return !response_started() && backend_.request_body().can_rewind() && is_client_connected();
+}
+
+void ForwardedCall::PrepareRetry() {
+  backend_.request_body().Rewind();
+  response_body() = OutgoingBody();
+  if (slot_ && is_long_lived()) {
+    slot_->Supersede();
+    SetSessionHeader();
+  }
+}
+
+// --- Sessions ------------------------------------------------------------------------------------
+
+// A write with the client's own request ID is already deduplicated, even across balancers.
+bool ForwardedCall::NeedsSession() const {
+  if (method_->retry_policy != etcd::RetryPolicy::kWithRequestId && !is_long_lived()) return false;
+  return request_headers().Get(etcd::kRequestIdKey).data() == nullptr &&
+         request_headers().Get("grpc-metadata-synod-request-id").data() == nullptr;
+}
+
+void ForwardedCall::AcquireSessionSlot() {
+  worker_.sessions.Acquire(this);
+  if (is_waiting_for_session()) backend_.AwaitStart();
+}
+
+void ForwardedCall::OnSessionSlot(std::optional<SessionPool::Slot> slot) {
+  backend_.retry_state().set_idempotent(slot.has_value());
+  if (slot) {
+    slot_.emplace(*std::move(slot));
+    SetSessionHeader();
+  } else {
+    ++worker_.counters.unprotected_writes_total;
+  }
+  backend_.Start();
+}
+
+void ForwardedCall::SetSessionHeader() {
+  backend_.request_headers().SetOrAdd(etcd::kSessionKey, etcd::FormatSessionWrite(slot_->Id()),
+                                      /*never_index=*/true);
+}
+
+void ForwardedCall::OnSessionExpired() {
+  slot_->MarkExpired();
+  slot_.reset();
+  worker_.sessions.ForgetUser(request_headers());
+  backend_.Cancel(CallResult::kClientError);
+  if (!CanRetry() || !backend_.retry_state().OnSessionExpired()) {
+    return Fail({.reason = "the cluster has evicted the session of this write"});
+  }
+  backend_.request_headers().RemoveIf(
+      [](absl::string_view name) { return name == etcd::kSessionKey; });
+  PrepareRetry();
+  AcquireSessionSlot();
+}
+
+void ForwardedCall::OnFinished() {
+  worker_.sessions.Cancel(this);
+  slot_.reset();
+}
+
+// --- The response --------------------------------------------------------------------------------
+
+// A client can repeat a read by itself, so a large read is streamed instead of being delayed.
+std::optional<size_t> ForwardedCall::MaxHeldResponseBytes() const {
+  const RetryRules& rules = backend_.retry_state().rules();
+  if (!rules.idempotent || rules.max_wait == absl::ZeroDuration()) return std::nullopt;
+  return method_->retry_policy == etcd::RetryPolicy::kAlways ? worker_.options.stream_buffer_bytes
+                                                             : worker_.options.replay_buffer_bytes;
+}
+
+void ForwardedCall::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
+  if (slot_) {
+    const std::optional<etcd::Outcome> outcome = FindOutcome(headers);
+    if (outcome && outcome->reason == etcd::Reason::kNoSession) return OnSessionExpired();
+  }
+  if (end_stream || !MaxHeldResponseBytes()) return Commit(headers, end_stream);
+  held_headers_ = std::move(headers);
+}
+
+void ForwardedCall::OnResponseData(absl::string_view bytes) {
+  response_body().Append(bytes);
+  Memory memory = UpdateBuffers();
+  if (!response_started() &&
+      (memory != Memory::kAvailable || response_body().unsent_size() > MaxHeldResponseBytes())) {
+    Commit(held_headers_, /*end_stream=*/false);
+    memory = UpdateBuffers();
+  }
+  OnResponseBodyChanged(memory);
+}
+
+void ForwardedCall::OnResponseEnd(HeaderList&& trailers) {
+  if (method_ != nullptr)
+    client_state_.RecordRevision(backend_.route().view->cluster_uuid, trailers);
+  if (!response_started()) {
+    Commit(held_headers_, /*end_stream=*/false);
+    UpdateBuffers();
+  }
+  EndResponse(std::move(trailers));
+}
+
+void ForwardedCall::Commit(const HeaderList& headers, bool end_stream) {
+  backend_.request_body().StopRetaining();
+  StartResponse(headers, end_stream);
+}
+
+}  // namespace synod::balancer

@@ -1,0 +1,61 @@
+// A call whose bytes are forwarded without being parsed.
+//
+// The call can be retried while its whole request is buffered and the client has not received any
+// part of the response. The response to a unary call is therefore held until it is complete, unless
+// it is too large. A write first obtains a slot in a session (session_broker.h), which makes it
+// safe to retry even if an earlier attempt was executed.
+//
+// Not thread-safe. Each call belongs to one worker.
+#ifndef SYNOD_BALANCER_PROXY_FORWARDED_CALL_H_
+#define SYNOD_BALANCER_PROXY_FORWARDED_CALL_H_
+
+#include <cstddef>
+#include <optional>
+
+#include "absl/strings/string_view.h"
+#include "balancer/failover/session_pool.h"
+#include "balancer/proxy/call.h"
+#include "balancer/proxy/session_broker.h"
+#include "common/http/header_list.h"
+
+namespace synod::balancer {
+
+class ForwardedCall final : public Call, private SessionBroker::Waiter {
+ public:
+  using Call::Call;
+  ~ForwardedCall() override { worker_.sessions.Cancel(this); }
+
+ private:
+  void Begin() override;
+  void OnRequestData(absl::string_view bytes) override;
+  void OnRequestEnd(HeaderList&& trailers) override;
+  void OnFinished() override;
+
+  bool CanRetry() const override;
+  void PrepareRetry() override;
+  void OnResponseHeaders(HeaderList&& headers, bool end_stream) override;
+  void OnResponseData(absl::string_view bytes) override;
+  void OnResponseEnd(HeaderList&& trailers) override;
+
+  const HeaderList& request_headers() const override { return backend_.request_headers(); }
+  bool is_long_lived() const override {
+    return method_->retry_policy == etcd::RetryPolicy::kWithSession;
+  }
+  void OnSessionSlot(std::optional<SessionPool::Slot> slot) override;
+
+  bool NeedsSession() const;
+  void AcquireSessionSlot();
+  void SetSessionHeader();
+  void OnSessionExpired();
+  // Returns how much of the response may be held, or nullopt if even the headers are sent at once.
+  std::optional<size_t> MaxHeldResponseBytes() const;
+  // Starts the response, which rules out further attempts.
+  void Commit(const HeaderList& headers, bool end_stream);
+
+  std::optional<SessionPool::Slot> slot_;
+  HeaderList held_headers_;  // The headers of a response that is being held.
+};
+
+}  // namespace synod::balancer
+
+#endif  // SYNOD_BALANCER_PROXY_FORWARDED_CALL_H_

@@ -1,0 +1,94 @@
+#include "balancer/proxy/resumable_call.h"
+
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "common/etcd/metadata.h"
+#include "common/grpc/grpc_headers.h"
+
+namespace synod::balancer {
+
+void ResumableCall::Begin() {
+  const HeaderList& headers = backend_.request_headers();
+  // A token may expire while its stream stays valid, and the next node would reject that token.
+  // Such a stream therefore moves only if it has to.
+  if (headers.Get(etcd::kTokenKey).empty() && headers.Get(etcd::kAuthorizationKey).empty())
+    backend_.EnableRebalancing();
+  backend_.retry_state().set_idempotent(true);
+  PrepareRetry();
+  backend_.Start();
+}
+
+void ResumableCall::OnRequestData(absl::string_view bytes) {
+  std::string to_node;
+  stream_.OnRequestBytes(bytes, to_node);
+  backend_.request_body().Append(std::move(to_node));
+  const Memory memory = UpdateBuffers();
+  if (memory == Memory::kExhausted ||
+      (memory == Memory::kScarce && stream_.state_bytes() > worker_.options.stream_buffer_bytes)) {
+    stream_.StopTracking();
+  }
+  backend_.OnRequestBodyChanged();
+}
+
+void ResumableCall::OnRequestEnd(HeaderList&&) {
+  std::string to_node;
+  stream_.OnRequestEnd(to_node);
+  backend_.request_body().Append(std::move(to_node));
+  backend_.request_body().End(HeaderList());
+  backend_.OnRequestBodyChanged();
+}
+
+void ResumableCall::PrepareRetry() {
+  is_resuming_ = response_started();
+  OutgoingBody& request = backend_.request_body();
+  request = OutgoingBody();
+  request.Append(stream_.Restart(backend_.request_headers()));
+  if (request_ended()) request.End(HeaderList());
+}
+
+void ResumableCall::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
+  if (!response_started()) return StartResponse(headers, end_stream);
+  if (!end_stream) return;
+  // The client already has response headers, so a trailers-only response must become trailers.
+  headers.RemoveIf(
+      [](absl::string_view name) { return absl::StartsWith(name, ":") || name == "content-type"; });
+  OnResponseEnd(std::move(headers));
+}
+
+void ResumableCall::OnResponseData(absl::string_view bytes) {
+  std::string to_client;
+  const absl::Status status = stream_.OnResponseBytes(bytes, to_client);
+  if (!to_client.empty()) is_resuming_ = false;
+  response_body().Append(std::move(to_client));
+  if (!status.ok()) return FailToResume(status.message());
+  const Memory memory = UpdateBuffers();
+  if (memory != Memory::kAvailable || !stream_.can_resume() ||
+      stream_.held_response_bytes() > worker_.options.replay_buffer_bytes) {
+    std::string released;
+    stream_.ReleaseResponse(released);
+    response_body().Append(std::move(released));
+    UpdateBuffers();
+  }
+  OnResponseBodyChanged(memory);
+}
+
+void ResumableCall::OnResponseEnd(HeaderList&& trailers) {
+  using enum absl::StatusCode;
+  const std::optional<absl::StatusCode> code = ParseGrpcStatus(trailers.Get("grpc-status"));
+  if (is_resuming_ && code != kOk && code != kUnavailable && code != kDeadlineExceeded) {
+    return FailToResume(PercentDecode(trailers.Get("grpc-message")));
+  }
+  EndResponse(std::move(trailers));
+}
+
+void ResumableCall::FailToResume(absl::string_view reason) {
+  Fail({.reason = absl::StrCat("cannot resume the stream on backend ",
+                               backend_.route().backend->NameAndAddress(), ": ", reason),
+        .advice = "reopen the stream"});
+}
+
+}  // namespace synod::balancer

@@ -1,0 +1,49 @@
+// A gRPC Watch, LeaseKeepAlive or Observe call that continues on another node if its node fails or
+// is drained. failover/resumable_stream.h has the protocol logic.
+//
+// If the new node refuses to continue the stream, for example because the client's token has
+// expired, the call ends with UNAVAILABLE. etcd's clients then reopen the stream.
+//
+// Not thread-safe. Each call belongs to one worker.
+#ifndef SYNOD_BALANCER_PROXY_RESUMABLE_CALL_H_
+#define SYNOD_BALANCER_PROXY_RESUMABLE_CALL_H_
+
+#include <cstddef>
+
+#include "absl/strings/string_view.h"
+#include "balancer/failover/resumable_stream.h"
+#include "balancer/proxy/call.h"
+#include "common/http/header_list.h"
+
+namespace synod::balancer {
+
+class ResumableCall final : public Call {
+ public:
+  // Precondition: ResumableStream::Supports(method.method).
+  ResumableCall(Worker* worker, ServerConnection* client, const etcd::MethodInfo& method)
+      : Call(worker, client, &method, /*is_grpc=*/true), stream_(method.method) {}
+
+ private:
+  void Begin() override;
+  void OnRequestData(absl::string_view bytes) override;
+  void OnRequestEnd(HeaderList&& trailers) override;
+  size_t extra_buffered_bytes() const override {
+    return stream_.state_bytes() + stream_.held_response_bytes();
+  }
+
+  bool CanRetry() const override { return stream_.can_resume() && is_client_connected(); }
+  void PrepareRetry() override;
+  void OnResponseHeaders(HeaderList&& headers, bool end_stream) override;
+  void OnResponseData(absl::string_view bytes) override;
+  void OnResponseEnd(HeaderList&& trailers) override;
+
+  void FailToResume(absl::string_view reason);
+
+  ResumableStream stream_;
+  // True from the loss of an established stream until the client receives another message.
+  bool is_resuming_ = false;
+};
+
+}  // namespace synod::balancer
+
+#endif  // SYNOD_BALANCER_PROXY_RESUMABLE_CALL_H_

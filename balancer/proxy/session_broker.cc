@@ -1,0 +1,198 @@
+#include "balancer/proxy/session_broker.h"
+
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
+#include "balancer/proxy/backend_call.h"
+#include "balancer/proxy/worker.h"
+#include "common/etcd/metadata.h"
+#include "common/grpc/message_reader.h"
+#include "synod/cluster/v1/cluster.pb.h"
+
+namespace synod::balancer {
+namespace {
+
+// When a cache exceeds its limit, it is cleared.
+constexpr size_t kMaxUserCacheBytes = 4 << 20;
+constexpr size_t kBytesPerCachedUser = 80;
+constexpr size_t kMaxUsersWithSessions = 4096;
+
+constexpr size_t kMaxBrokerResponseBytes = 64 << 10;
+
+// Returns the token that a node would use, or a null view if there is none.
+absl::string_view FindToken(const HeaderList& headers) {
+  absl::string_view token = headers.Get(etcd::kTokenKey);
+  if (token.data() == nullptr && etcd::IsGatewayPath(headers.Get(":path")))
+    token = headers.Get("grpc-metadata-token");
+  return token.data() != nullptr ? token : headers.Get(etcd::kAuthorizationKey);
+}
+
+// Returns a string that identifies the credentials of a request. It is empty if there are none.
+std::string CredentialsOf(const HeaderList& headers) {
+  if (const absl::string_view token = FindToken(headers); token.data() != nullptr)
+    return absl::StrCat("token:", token);
+  const absl::string_view name = headers.Get(etcd::kForwardedNameKey);
+  return name.empty() ? std::string() : absl::StrCat("certificate:", name);
+}
+
+// Returns the headers for a call to `method` on behalf of the sender of `original`.
+HeaderList MakeBrokerRequestHeaders(const etcd::MethodInfo& method, const HeaderList& original) {
+  HeaderList headers;
+  const auto copy = [&](absl::string_view name) {
+    if (const absl::string_view value = original.Get(name); value.data() != nullptr)
+      headers.Add(name, value);
+  };
+  headers.Add(":method", "POST");
+  headers.Add(":path", method.path);
+  for (const char* name : {":scheme", ":authority", "host", etcd::kForwardedKey,
+                           etcd::kForwardedNameKey, etcd::kClientKey})
+    copy(name);
+  headers.Add("content-type", "application/grpc");
+  headers.Add("te", "trailers");
+  if (const absl::string_view token = FindToken(original); token.data() != nullptr) {
+    headers.Add(etcd::kTokenKey, token, /*never_index=*/true);
+  }
+  return headers;
+}
+
+}  // namespace
+
+// A call to Identify or OpenSession, and the writes that are waiting for it.
+class SessionBroker::Request final : public EventLoop::Handler, private BackendCall::Owner {
+ public:
+  Request(SessionBroker* broker, etcd::Method rpc, const Waiter& first_waiter)
+      : method(rpc),
+        credentials(CredentialsOf(first_waiter.request_headers())),
+        is_long_lived(first_waiter.is_long_lived()),
+        call(&broker->worker_, /*client=*/nullptr, &etcd::GetMethodInfo(rpc), this),
+        broker_(*broker) {
+    call.Init(
+        MakeBrokerRequestHeaders(etcd::GetMethodInfo(rpc), first_waiter.request_headers()),
+        {.idempotent = true, .may_crash_backend = false, .max_wait = absl::InfiniteDuration()});
+    call.request_body().StartRetaining();
+    call.request_body().Append(std::string(kGrpcPrefixBytes, '\0'));  // An empty message.
+    call.request_body().End(HeaderList());
+  }
+
+  const etcd::Method method;
+  const std::string credentials;
+  const bool is_long_lived;
+  std::string key;      // In SessionBroker::requests_. Empty once the request is done.
+  std::string subject;  // The credentials to identify, or the user who needs a session.
+  std::list<Waiter*> waiters;
+  BackendCall call;
+
+ private:
+  bool CanRetry() const override { return true; }
+  void PrepareRetry() override {
+    call.request_body().Rewind();
+    response_.clear();
+  }
+  void OnResponseHeaders(HeaderList&&, bool end_stream) override {
+    if (end_stream) broker_.OnRequestDone(*this, std::nullopt);
+  }
+  void OnResponseData(absl::string_view bytes) override {
+    response_.append(bytes.data(), bytes.size());
+    call.ReleaseResponseWindow(0);
+    if (response_.size() > kMaxBrokerResponseBytes) broker_.OnRequestDone(*this, std::nullopt);
+  }
+  void OnResponseEnd(HeaderList&& trailers) override {
+    const bool ok = trailers.Get("grpc-status") == "0" && response_.size() >= kGrpcPrefixBytes;
+    broker_.OnRequestDone(*this,
+                          ok ? std::optional(response_.substr(kGrpcPrefixBytes)) : std::nullopt);
+  }
+  void OnBackendDone(const CallFailure* failure) override {
+    if (failure != nullptr) broker_.OnRequestDone(*this, std::nullopt);
+  }
+
+  SessionBroker& broker_;
+  std::string response_;
+};
+
+SessionBroker::SessionBroker(Worker* worker) : worker_(*worker) {}
+
+SessionBroker::~SessionBroker() = default;
+
+void SessionBroker::Acquire(Waiter* waiter) {
+  const std::string credentials = CredentialsOf(waiter->request_headers());
+  std::string user;
+  if (!credentials.empty()) {
+    const auto found = users_.find(credentials);
+    if (found == users_.end()) return Await(waiter, etcd::Method::kIdentify, credentials);
+    user = found->second;
+  }
+  if (pools_.size() > kMaxUsersWithSessions) pools_.clear();
+  SessionPool& pool = pools_[user][waiter->is_long_lived()];
+  std::optional<SessionPool::Slot> slot = pool.Acquire();
+  if (!slot && pool.can_add_session()) return Await(waiter, etcd::Method::kOpenSession, user);
+  waiter->OnSessionSlot(std::move(slot));
+}
+
+void SessionBroker::Await(Waiter* waiter, etcd::Method method, const std::string& subject) {
+  const std::string key =
+      absl::StrCat(static_cast<int>(method), waiter->is_long_lived() ? "+" : "-", subject);
+  std::unique_ptr<Request>& entry = requests_[key];
+  const bool is_new = entry == nullptr;
+  if (is_new) entry = std::make_unique<Request>(this, method, *waiter);
+  Request& request = *entry;
+  waiter->request_ = &request;
+  waiter->position_ = request.waiters.insert(request.waiters.end(), waiter);
+  if (!is_new) return;
+  request.key = key;
+  request.subject = subject;
+  request.call.Start();
+}
+
+// A request to open a session continues without waiters, so that clients with very short deadlines
+// eventually get a session. The number of such requests is limited by the number of users.
+void SessionBroker::Cancel(Waiter* waiter) {
+  Request* const request = std::exchange(waiter->request_, nullptr);
+  if (request == nullptr) return;
+  request->waiters.erase(waiter->position_);
+  if (request->waiters.empty() && request->method == etcd::Method::kIdentify) Remove(*request);
+}
+
+void SessionBroker::ForgetUser(const HeaderList& headers) {
+  users_.erase(CredentialsOf(headers));
+}
+
+void SessionBroker::OnRequestDone(Request& request, const std::optional<std::string>& response) {
+  Remove(request);
+  const bool succeeded = response && RecordResponse(request, *response);
+  if (!succeeded) users_.erase(request.credentials);
+  while (!request.waiters.empty()) {
+    Waiter* const waiter = request.waiters.front();
+    Cancel(waiter);
+    // One expired token must not deprive the user's other writes of their session.
+    const bool is_refused =
+        !succeeded && CredentialsOf(waiter->request_headers()) == request.credentials;
+    is_refused ? waiter->OnSessionSlot(std::nullopt) : Acquire(waiter);
+  }
+}
+
+bool SessionBroker::RecordResponse(const Request& request, const std::string& response) {
+  if (request.method == etcd::Method::kOpenSession) {
+    cluster::v1::OpenSessionResponse session;
+    if (!session.ParseFromString(response)) return false;
+    pools_[request.subject][request.is_long_lived].AddSession(session.id(), session.secret());
+    return true;
+  }
+  cluster::v1::IdentifyResponse identity;
+  if (!identity.ParseFromString(response)) return false;
+  if (users_bytes_ > kMaxUserCacheBytes) {
+    users_.clear();
+    users_bytes_ = 0;
+  }
+  users_bytes_ += kBytesPerCachedUser + request.subject.size() + identity.user().size();
+  users_[request.subject] = identity.user();
+  return true;
+}
+
+void SessionBroker::Remove(Request& request) {
+  if (request.key.empty()) return;
+  request.call.Cancel(CallResult::kCancelled);
+  worker_.loop.DeleteLater(std::move(requests_.extract(std::exchange(request.key, {})).mapped()));
+}
+
+}  // namespace synod::balancer

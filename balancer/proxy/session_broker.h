@@ -1,0 +1,84 @@
+// Provides the writes of one worker with session slots (see common/etcd/session_write.h).
+//
+// A session belongs to a user, and the balancer has no credentials of its own for that user. The
+// broker therefore uses the credentials of a waiting write, first to find out who the user is and
+// then to open a session. Both results are cached, so most writes get a slot immediately.
+//
+// Not thread-safe. Each broker belongs to one worker.
+#ifndef SYNOD_BALANCER_PROXY_SESSION_BROKER_H_
+#define SYNOD_BALANCER_PROXY_SESSION_BROKER_H_
+
+#include <array>
+#include <cstddef>
+#include <list>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "absl/container/flat_hash_map.h"
+#include "balancer/failover/session_pool.h"
+#include "common/etcd/methods.h"
+#include "common/http/header_list.h"
+
+namespace synod::balancer {
+
+struct Worker;
+
+class SessionBroker {
+ private:
+  class Request;
+
+ public:
+  class Waiter {
+   public:
+    virtual ~Waiter() = default;
+
+    virtual const HeaderList& request_headers() const = 0;
+    // Returns true if the write may keep its slot indefinitely. Such writes have separate sessions,
+    // because a session retains all results that are newer than its oldest incomplete write.
+    virtual bool is_long_lived() const = 0;
+    // `slot` is nullopt if the cluster refused to open a session for the write's credentials, or if
+    // all sessions are full. The write is then sent without a session.
+    virtual void OnSessionSlot(std::optional<SessionPool::Slot> slot) = 0;
+
+    bool is_waiting_for_session() const { return request_ != nullptr; }
+
+   private:
+    friend class SessionBroker;
+
+    Request* request_ = nullptr;
+    std::list<Waiter*>::iterator position_;  // In the list of `request_`.
+  };
+
+  explicit SessionBroker(Worker* worker);
+  ~SessionBroker();
+
+  // Calls OnSessionSlot() once, possibly before returning. While the cluster has no quorum, the
+  // wait lasts until Cancel().
+  void Acquire(Waiter* waiter);
+  // Does nothing if `waiter` is not waiting.
+  void Cancel(Waiter* waiter);
+
+  // Discards the cached user of the credentials in `headers`. The user changes when authentication
+  // is enabled or disabled.
+  void ForgetUser(const HeaderList& headers);
+
+ private:
+  // Adds `waiter` to the request for `method` and `subject`, and starts that request if necessary.
+  void Await(Waiter* waiter, etcd::Method method, const std::string& subject);
+  // `response` is nullopt if the request failed.
+  void OnRequestDone(Request& request, const std::optional<std::string>& response);
+  bool RecordResponse(const Request& request, const std::string& response);
+  void Remove(Request& request);
+
+  Worker& worker_;
+  absl::flat_hash_map<std::string, std::string> users_;  // Keyed by credentials.
+  size_t users_bytes_ = 0;                               // Bytes added since users_ was last empty.
+  absl::flat_hash_map<std::string, std::array<SessionPool, 2>>
+      pools_;  // By user, then is_long_lived().
+  absl::flat_hash_map<std::string, std::unique_ptr<Request>> requests_;
+};
+
+}  // namespace synod::balancer
+
+#endif  // SYNOD_BALANCER_PROXY_SESSION_BROKER_H_
