@@ -5,6 +5,7 @@
 
 #include <atomic>
 #include <csignal>
+#include <string>
 #include <thread>
 #include <vector>
 
@@ -153,9 +154,12 @@ TEST(FailoverTest, WritesRetriedWithRequestIdAreAppliedOnceDespiteLeaderCrashes)
   }
 }
 
-// Matches the errors that are expected when there is no quorum.
-const auto kIsNoQuorumError = AnyOf(HasSubstr("no leader"), HasSubstr("request timed out"),
-                                    HasSubstr("no backend available for"));
+// Matches the errors that are expected when only one of three voters is running. The balancer holds
+// a call until shortly before its deadline and then reports how many voters are missing.
+::testing::Matcher<const std::string&> IsNoQuorumError(bool through_balancer) {
+  if (through_balancer) return HasSubstr("no quorum: 2 of 3 voters are unavailable");
+  return AnyOf(HasSubstr("no leader"), HasSubstr("request timed out"));
+}
 
 class NoQuorumTest : public ::testing::TestWithParam<bool> {};
 
@@ -176,10 +180,10 @@ TEST_P(NoQuorumTest, OnlySerializableReadsSucceed) {
   const grpc::Status write_status = client.Put("k", "w", kDeadline);
   EXPECT_EQ(write_status.error_code(), grpc::StatusCode::UNAVAILABLE)
       << write_status.error_message();
-  EXPECT_THAT(write_status.error_message(), kIsNoQuorumError);
+  EXPECT_THAT(write_status.error_message(), IsNoQuorumError(through_balancer));
   const grpc::Status read_status = client.Get("k", Read::kLinearizable, kDeadline, &response);
   EXPECT_EQ(read_status.error_code(), grpc::StatusCode::UNAVAILABLE) << read_status.error_message();
-  EXPECT_THAT(read_status.error_message(), kIsNoQuorumError);
+  EXPECT_THAT(read_status.error_message(), IsNoQuorumError(through_balancer));
 
   response.Clear();
   const grpc::Status serializable_status =

@@ -26,10 +26,10 @@ class MalformedRequestsTest : public ::testing::Test {
 };
 
 TEST_F(MalformedRequestsTest, BalancerOrNodeRejectsOversizedHeadersWith431) {
-  // The balancer adds a header of its own, so some requests are within the balancer's size limit
+  // The balancer adds headers of its own, so some requests are within the balancer's size limit
   // but exceed the node's.
   int successful_puts = 0;
-  for (size_t size = 15'600; size <= 16'100; size += 25) {
+  for (size_t size = 15'400; size <= 16'100; size += 25) {
     const std::string status = Put({"-H", "cookie: " + std::string(size, 'c')});
     EXPECT_THAT(status, ::testing::AnyOf("200", "431")) << size;
     successful_puts += status == "200";

@@ -13,6 +13,7 @@
 #include "absl/strings/str_cat.h"
 #include "balancer/proxy/worker.h"
 #include "common/base/check.h"
+#include "common/limits/memory_budget.h"
 #include "common/net/socket.h"
 #include "tests/fuzz/connection.h"
 #include "tests/fuzz/target.h"
@@ -111,7 +112,9 @@ void Run(absl::string_view input) {
   const SocketPair sockets;
   SteppedLoop stepped_loop(RemoteBehavior(client_input).step_duration);
   MaliciousBackend backend(&stepped_loop.loop(), input);
-  Worker worker(&stepped_loop.loop(), options, &resolver, MakeSingleBackendView(stats), /*seed=*/1);
+  MemoryBudget retry_memory(options.retry_memory_bytes);
+  Worker worker(&stepped_loop.loop(), {options, resolver, retry_memory},
+                MakeSingleBackendView(stats), /*seed=*/1);
   CloseObserver owner;
   ServerConnection connection(&stepped_loop.loop(), std::make_unique<Transport>(sockets.local_fd),
                               "host", server_options, &worker, &owner);
