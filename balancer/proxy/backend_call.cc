@@ -70,6 +70,7 @@ void BackendCall::Start() {
 void BackendCall::StartAttempt(Route route) {
   route_ = std::move(route);
   response_ = Response::kNone;
+  connection_ = nullptr;
   unreleased_bytes_ = 0;
   if (route_.backend == nullptr) {
     if (retry_state_.CanWait(worker_.loop.now())) return Wait();
@@ -280,6 +281,7 @@ void BackendCall::Proceed(Verdict verdict, const FailedAttempt& attempt, std::st
 
 void BackendCall::ResetLimitsIfStreamWasHealthy() {
   if (route_.method_class != MethodClass::kStream || connection_ == nullptr) return;
+  if (method_->retry_policy == etcd::RetryPolicy::kAlways) return;  // Slow, but not endless.
   const absl::Duration now = worker_.loop.now();
   const absl::Duration min_duration =
       HasQuorum(*worker_.view) ? kMinHealthyDuration : kMinHealthyDurationWithoutQuorum;

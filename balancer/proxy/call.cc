@@ -94,9 +94,10 @@ void Call::OnHeaders(HeaderList&& headers, bool end_stream) {
 
 RetryRules Call::ChooseRetryRules(const HeaderList& headers) const {
   RetryRules rules{
-      .idempotent = etcd::IsIdempotent(method_, !headers.Get(etcd::kRequestIdKey).empty()),
-      .may_crash_backend =
-          method_ != nullptr && method_->retry_policy == etcd::RetryPolicy::kAlways,
+      .idempotent = etcd::IsIdempotent(method_, HasRequestId(headers)),
+      .may_crash_backend = method_ != nullptr &&
+                           method_->retry_policy == etcd::RetryPolicy::kAlways &&
+                           !IsMethod(method_, etcd::Method::kSnapshot),
       .timeout = ParseGrpcTimeout(headers.Get("grpc-timeout")).value_or(absl::InfiniteDuration())};
   if (worker_.hides_failures() && WaitsForRecovery(method_)) {
     rules.max_wait = worker_.options.max_wait;
@@ -173,8 +174,11 @@ void Call::OnSendComplete() {
 
 Call::Memory Call::UpdateBuffers() {
   if (unread_bytes_ == 0) last_read_time_ = worker_.loop.now();
+  // Bytes beyond one window are charged to the retry memory instead, so counting them here would
+  // let a few large responses shorten the stall timeout for all clients.
   worker_.unread_bytes -= unread_bytes_;
-  unread_bytes_ = response_started() ? body.unsent_size() : 0;
+  unread_bytes_ =
+      response_started() ? std::min(body.unsent_size(), worker_.options.stream_buffer_bytes) : 0;
   worker_.unread_bytes += unread_bytes_;
   backend_.ReleaseResponseWindow(unread_bytes_);
   const OutgoingBody& request = backend_.request_body();
@@ -227,9 +231,9 @@ std::string Call::AddErrorHeaders(const CallFailure& failure, HeaderList& header
   const bool maybe_executed = backend_.may_have_executed() || response_started();
   // A session does not make it safe for the client to retry, because the client's retry is a new
   // write.
-  const bool is_retryable =
-      !maybe_executed || (method_ != nullptr && method_->kind == etcd::MethodKind::kStream) ||
-      etcd::IsIdempotent(method_, !backend_.request_headers().Get(etcd::kRequestIdKey).empty());
+  const bool is_retryable = !maybe_executed ||
+                            (method_ != nullptr && method_->kind == etcd::MethodKind::kStream) ||
+                            etcd::IsIdempotent(method_, HasRequestId(backend_.request_headers()));
   const absl::string_view default_advice =
       is_retryable ? "safe to retry" : "check whether it took effect before retrying";
   std::string message =

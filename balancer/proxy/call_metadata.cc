@@ -30,6 +30,12 @@ bool IsFromProxy(const HeaderList& headers) {
 
 }  // namespace
 
+bool HasRequestId(const HeaderList& headers) {
+  return headers.Get(etcd::kRequestIdKey).data() != nullptr ||
+         (etcd::IsGatewayPath(headers.Get(":path")) &&
+          headers.Get("grpc-metadata-synod-request-id").data() != nullptr);
+}
+
 ClientState& ClientState::Of(ServerConnection& connection) {
   ClientState* const state = std::any_cast<ClientState>(&connection.service_state);
   return state != nullptr ? *state : connection.service_state.emplace<ClientState>(connection);

@@ -15,6 +15,9 @@
 
 namespace synod::balancer {
 
+// Returns true if the client has assigned its own ID to a write.
+bool HasRequestId(const HeaderList& headers);
+
 // What the balancer knows about one client connection.
 class ClientState {
  public:

@@ -56,8 +56,7 @@ void ForwardedCall::PrepareRetry() {
 // A write with the client's own request ID is already deduplicated, even across balancers.
 bool ForwardedCall::NeedsSession() const {
   if (method_->retry_policy != etcd::RetryPolicy::kWithRequestId && !is_long_lived()) return false;
-  return request_headers().Get(etcd::kRequestIdKey).data() == nullptr &&
-         request_headers().Get("grpc-metadata-synod-request-id").data() == nullptr;
+  return !HasRequestId(request_headers());
 }
 
 void ForwardedCall::AcquireSessionSlot() {

@@ -59,7 +59,7 @@ HeaderList MakeBrokerRequestHeaders(const etcd::MethodInfo& method, const Header
 }  // namespace
 
 // A call to Identify or OpenSession, and the writes that are waiting for it.
-class SessionBroker::Request final : public EventLoop::Handler, private BackendCall::Owner {
+class SessionBroker::Request final : private BackendCall::Owner {
  public:
   Request(SessionBroker* broker, etcd::Method rpc, const Waiter& first_waiter)
       : method(rpc),
@@ -192,7 +192,10 @@ bool SessionBroker::RecordResponse(const Request& request, const std::string& re
 void SessionBroker::Remove(Request& request) {
   if (request.key.empty()) return;
   request.call.Cancel(CallResult::kCancelled);
-  worker_.loop.DeleteLater(std::move(requests_.extract(std::exchange(request.key, {})).mapped()));
+  if (finished_requests_.empty())
+    worker_.loop.AddTimer(absl::ZeroDuration(), [this] { finished_requests_.clear(); });
+  finished_requests_.push_back(
+      std::move(requests_.extract(std::exchange(request.key, {})).mapped()));
 }
 
 }  // namespace synod::balancer

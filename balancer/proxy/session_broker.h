@@ -14,6 +14,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "absl/container/flat_hash_map.h"
 #include "balancer/failover/session_pool.h"
@@ -77,6 +78,8 @@ class SessionBroker {
   absl::flat_hash_map<std::string, std::array<SessionPool, 2>>
       pools_;  // By user, then is_long_lived().
   absl::flat_hash_map<std::string, std::unique_ptr<Request>> requests_;
+  // A request may finish in one of its own callbacks, so a timer deletes it later.
+  std::vector<std::unique_ptr<Request>> finished_requests_;
 };
 
 }  // namespace synod::balancer

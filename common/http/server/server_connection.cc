@@ -4,6 +4,7 @@
 #include <string>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "common/http/server/endpoint_exchange.h"
 #include "common/net/socket.h"
@@ -188,7 +189,10 @@ void ServerConnection::OnFrame(const nghttp2_frame& frame, bool sent) {
     if (frame.hd.type == NGHTTP2_DATA || frame.hd.type == NGHTTP2_HEADERS)
       control_frame_limiter_.Refund(1);
     if (frame.hd.type == NGHTTP2_GOAWAY && frame.goaway.error_code != NGHTTP2_NO_ERROR) {
-      RecordAbuse(GoawayReason(frame.goaway));
+      // When gRPC-Go closes a connection, it sends a GOAWAY that nghttp2 rejects because of its
+      // last stream ID. The client is leaving anyway, so that is not worth a warning.
+      const std::string reason = GoawayReason(frame.goaway);
+      if (!absl::StrContains(reason, "GOAWAY: invalid last_stream_id")) RecordAbuse(reason);
     }
     // Send the PING after the first GOAWAY, so that the PING acknowledgment proves that the client
     // has read the GOAWAY.

@@ -30,8 +30,9 @@ constexpr size_t kLeaseSuffixBytes = 18;
 constexpr int kMaxWithdrawAttempts = 60;
 constexpr absl::Duration kWithdrawRetryInterval = absl::Seconds(1);
 
-// How long a candidate keeps its place after a balancer has abandoned the attempt.
-constexpr absl::Duration kResumeGracePeriod = absl::Seconds(10);
+// How long a candidate keeps its place after a balancer has abandoned the attempt. By default, a
+// balancer stops retrying after 15 seconds.
+constexpr absl::Duration kResumeGracePeriod = absl::Seconds(20);
 
 watch::WatchRequest WatchForDeletion(std::string key, kv::Revision start_revision) {
   return {.key = std::move(key), .start_revision = start_revision, .include_puts = false};
@@ -122,10 +123,14 @@ void CandidateCall::Fail(const absl::Status& status) {
     return WaitingCall::Fail(status);
   if (!failure_.has_value()) {
     failure_ = status;
-    if (!session_ || cancelled_explicitly()) return Withdraw();
-    if (cancelled()) return PostToLoop([this] { WithdrawAfterGracePeriod(kResumeGracePeriod); });
-    const bool is_retried = etcd::OutcomeOf(status).fault != etcd::Fault::kClient;
-    return is_retried ? WaitingCall::Fail(status) : Withdraw();
+    const bool may_be_retried =
+        session_ && (cancelled() ? !cancelled_explicitly()
+                                 : etcd::OutcomeOf(status).fault != etcd::Fault::kClient);
+    if (!may_be_retried) return Withdraw();
+    return PostToLoop([this] {
+      AbortWithStatus(*failure_);
+      WithdrawAfterGracePeriod(kResumeGracePeriod);
+    });
   }
   // The withdrawal failed. Retry only if the client is no longer waiting for a response.
   const bool is_server_stopping = etcd::OutcomeOf(status).reason == etcd::Reason::kStopping;

@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "tests/support/http2/frame_bytes.h"
 #include "tests/unit/balancer/proxy/proxy_fixture.h"
 
 namespace synod::balancer {
@@ -17,6 +18,16 @@ using test::RawPeer;
 using test::RunUntil;
 using test::SyncWithServer;
 using ::testing::HasSubstr;
+
+// gRPC-Go puts the ID of its own last stream in the GOAWAY that it sends when it disconnects.
+TEST(StreamResetsTest, GoawayWithClientStreamIdIsNotAbuse) {
+  TestProxy proxy(kUnusedBackends);
+  auto client = RawPeer::Connect(proxy.port());
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->has_received_settings(); }));
+  client->WriteRaw(test::Frame(NGHTTP2_GOAWAY, 0, 0, std::string("\0\0\0\1\0\0\0\0", 8)));
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
+  EXPECT_EQ(proxy->counters().connections.closed_for_abuse_total, 0u);
+}
 
 TEST(StreamResetsTest, RapidResetClosesConnection) {
   const SystemClock clock;
