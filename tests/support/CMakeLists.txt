@@ -19,6 +19,7 @@ synod_library(fault_env
 # that it checks.
 synod_library(reference_model
   SOURCES model/key_space.cc model/queries.cc model/reference_model.cc model/request_id_model.cc
+    model/session_model.cc
   DEPS synod::base absl::statusor absl::strings
   PRIVATE_DEPS PkgConfig::xxhash)
 # GCC 12 wrongly reports the inactive alternative of a moved std::variant as uninitialized.

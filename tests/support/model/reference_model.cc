@@ -29,7 +29,10 @@ bool NeedsSpace(const Request& request) {
 }  // namespace
 
 Result ReferenceModel::Apply(const Request& request, const CommandHeader& header) {
-  if (!header.request_id.empty()) {
+  if (header.session) {
+    if (auto stored_result = sessions_.Find(*header.session, revision_))
+      return *std::move(stored_result);
+  } else if (!header.request_id.empty()) {
     if (auto stored_result = request_ids_.Find(header.request_id, revision_))
       return *std::move(stored_result);
   }
@@ -39,7 +42,9 @@ Result ReferenceModel::Apply(const Request& request, const CommandHeader& header
   if (result.error == Error::kNone) result.error = Execute(request, header, result.response);
   if (keys_.num_changes() != num_changes_before) ++revision_;
   result.revision = revision_;
-  if (!header.request_id.empty() && result.error == Error::kNone) {
+  if (header.session) {
+    sessions_.Record(*header.session, result);
+  } else if (!header.request_id.empty() && result.error == Error::kNone) {
     revision_ = result.revision = request_ids_.Record(header.request_id, result);
   }
   return result;
@@ -112,6 +117,11 @@ Error ReferenceModel::Execute(const Request& request, const CommandHeader& heade
   }
   if (const auto* revoke = std::get_if<LeaseRevokeRequest>(&request)) {
     return RevokeLease(*revoke, header, response.emplace<LeaseRevokeResponse>());
+  }
+  if (const auto* open = std::get_if<OpenSessionRequest>(&request)) {
+    sessions_.Open(open->secret);
+    response = OpenSessionResponse();
+    return Error::kNone;
   }
   SYNOD_CHECK(std::holds_alternative<LeaseCheckpointRequest>(request))
       << "the model does not support request type " << request.index();

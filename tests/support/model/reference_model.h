@@ -3,8 +3,8 @@
 // the model shares no code with the state machine. The model also uses no storage engine or
 // encoding.
 //
-// The model covers ranges, puts, deletes, transactions, compactions, alarms, leases and request
-// IDs. It does not cover authentication, deduplication sessions, size limits or the remaining TTLs
+// The model covers ranges, puts, deletes, transactions, compactions, alarms, leases, request IDs
+// and deduplication sessions. It does not cover authentication, size limits or the remaining TTLs
 // of leases. Requests must be valid (services/kv/command/validate.h).
 //
 // This class is a thread-compatible value type. Copying it and calling digest() must stay cheap,
@@ -26,15 +26,19 @@
 #include "services/kv/state_machine.h"
 #include "tests/support/model/key_space.h"
 #include "tests/support/model/request_id_model.h"
+#include "tests/support/model/session_model.h"
 
 namespace synod::kv {
 
 class ReferenceModel {
  public:
   ReferenceModel() : ReferenceModel(DedupLimits()) {}
-  explicit ReferenceModel(const DedupLimits& limits) : request_ids_(limits) {}
+  explicit ReferenceModel(const DedupLimits& limits) : request_ids_(limits), sessions_(limits) {}
 
-  // Applies a command. `request` must not be an AuthRequest or an OpenSessionRequest.
+  // If the commands use sessions, this method must be called before the commands of each log slot.
+  void BeginLogSlot() { sessions_.BeginLogSlot(); }
+
+  // Applies a command. `request` must not be an AuthRequest.
   Result Apply(const Request& request, const CommandHeader& header = {});
 
   // The following methods mirror those of ReadView.
@@ -57,7 +61,7 @@ class ReferenceModel {
   Revision compact_revision() const { return compact_revision_; }
 
   // Returns a hash that covers the compaction revision and the history of all keys. The hash does
-  // not cover leases, alarms or request IDs.
+  // not cover leases, alarms, request IDs or sessions.
   uint64_t digest() const { return keys_.digest() + static_cast<uint64_t>(compact_revision_); }
 
  private:
@@ -88,6 +92,7 @@ class ReferenceModel {
   int64_t last_grant_id_ = 0;                 // Distinguishes grants of the same lease ID.
   std::pair<uint64_t, NodeId> lease_ballot_;  // Ballot of the leader that manages the leases.
   RequestIdModel request_ids_;
+  SessionModel sessions_;
 };
 
 }  // namespace synod::kv
