@@ -4,8 +4,9 @@ synod_library(sim
     bug_table.cc liveness_oracle.cc phases.cc run.cc shrink.cc sweep.cc
     checks/coverage_tracker.cc checks/linearizer.cc checks/observer.cc checks/serialize_result.cc
     checks/shadow_acceptor.cc checks/witness.cc
-    clients/balancer.cc clients/balancer_calls.cc clients/barriers.cc clients/client.cc
-    clients/deliver.cc clients/lease_holder.cc clients/watcher.cc
+    clients/balancer.cc clients/balancer_calls.cc clients/balancer_sessions.cc clients/barriers.cc
+    clients/client.cc clients/deliver.cc clients/lease_holder.cc clients/proxied_watch.cc
+    clients/watcher.cc
     faults/fault.cc faults/nemesis.cc faults/operator.cc faults/swarm.cc
     node/bug.cc node/core_bugs.cc node/node.cc node/node_bugs.cc node/node_peers.cc
     node/node_requests.cc node/node_snapshot.cc node/node_storage.cc node/node_watch.cc
@@ -14,8 +15,9 @@ synod_library(sim
     world/process.cc world/trace.cc world/workers.cc world/world.cc
   DEPS synod::base synod::control_core synod::memory_engine synod::kv synod::paxos synod::cluster
     synod::candidates synod::fault_env synod::reference_model synod::storage synod::watch
-    absl::any_invocable absl::synchronization
-  PRIVATE_DEPS PkgConfig::xxhash synod::peer_codec synod::scenario_format)
+    synod::failover absl::any_invocable absl::synchronization
+  PRIVATE_DEPS PkgConfig::xxhash synod::grpc_service synod::peer_codec synod::protos
+    synod::scenario_format)
 # GCC 12 reports the inactive alternative of a moved std::variant as uninitialized.
 target_compile_options(synod_sim PRIVATE $<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)
 

@@ -48,12 +48,17 @@ Cluster::Cluster(const RunSpec& spec, std::ostream* trace)
       nemesis_(world_, network_, operator_, nodes_, balancers_),
       watcher_(world_, nodes_, Random(spec.seed ^ kWatcherSalt)) {
   options_.node.bug = spec.bug;
-  if (trace != nullptr) *trace << "seed=" << spec.seed << " " << DescribeRun(options_) << "\n";
   const bool use_leases = ShouldUseLeases(spec.seed) || RequiresLeases(spec.bug);
   if (use_leases) lease_checker_.emplace(world_);
   options_.client.retry_writes = ShouldUseRequestIds(spec.seed) || RequiresRequestIds(spec.bug);
   if (options_.client.retry_writes) small_dedup_limits_ = DrawSmallDedupLimits(spec.seed);
   if (small_dedup_limits_) options_.node.dedup = *small_dedup_limits_;
+  if (ShouldHideFailures(spec.seed) || RequiresFailureHiding(spec.bug)) {
+    // The reference model does not cover sessions that compete with request IDs for a full table.
+    EnableFailureHiding(spec.seed, /*use_sessions=*/!small_dedup_limits_, options_);
+    watcher_.UseResumableStream();
+  }
+  if (trace != nullptr) *trace << "seed=" << spec.seed << " " << DescribeRun(options_) << "\n";
   MakeNodes();
   MakeBalancers(Random(spec.seed ^ kBalancerSalt));
   if (spec.schedule) options_.schedule = *spec.schedule;

@@ -89,6 +89,31 @@ TEST_F(WitnessTest, DetectsRetryAppliedTwice) {
   EXPECT_THAT(Check(), StartsWith("W1"));
 }
 
+TEST_F(WitnessTest, DetectsRetryAppliedAgainInAnotherSession) {
+  const auto encode_write = [this](int64_t secret) {
+    return kv::EncodeCommand(GetWrite(1).request, {.session = kv::SessionWrite{.secret = secret}});
+  };
+  const auto append_retry = [&](int64_t secret) {
+    const paxos::CommandId id{NodeId(3), log_.size()};
+    GetWrite(1).retries.push_back(id);
+    log_.push_back(paxos::Value::FromCommands({{id, encode_write(secret)}}));
+  };
+  const auto open_session = [this](int64_t secret) {
+    const paxos::CommandId id{NodeId(2), log_.size()};
+    log_.push_back(
+        paxos::Value::FromCommands({{id, kv::EncodeCommand(kv::OpenSessionRequest{secret})}}));
+  };
+  log_.pop_back();
+  open_session(1);
+  append_retry(1);
+  append_retry(1);
+  append_retry(2);
+  EXPECT_THAT(Check(), IsEmpty()) << "one retry is a duplicate, and the other has no session";
+  open_session(2);
+  append_retry(2);
+  EXPECT_THAT(Check(), StartsWith("W1"));
+}
+
 TEST_F(WitnessTest, DetectsReadBelowMinRevision) {
   ReadOperation stale_read = MakeReadAtRevision(model_.revision() - 1);
   stale_read.request.serializable = true;

@@ -64,7 +64,10 @@ void AppendResponse(std::string& out, const kv::LeaseRevokeResponse& response) {
 
 void AppendResponse(std::string&, const kv::LeaseCheckpointResponse&) {}
 void AppendResponse(std::string&, const kv::AuthResponse&) {}
-void AppendResponse(std::string&, const kv::OpenSessionResponse&) {}
+
+void AppendResponse(std::string& out, const kv::OpenSessionResponse& response) {
+  AppendNumber(out, response.id);
+}
 
 void AppendResponse(std::string& out, const kv::TxnResponse& response) {
   AppendNumber(out, response.succeeded ? 1 : 0);

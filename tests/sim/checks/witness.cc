@@ -38,6 +38,12 @@ bool IsRejectedAsTooOld(const WriteOperation& write) {
          write.reply.result.error == kv::Error::kRequestIdTooOld;
 }
 
+// The history does not record sessions, because a balancer chooses one for each attempt.
+std::optional<kv::SessionWrite> SessionOf(absl::string_view payload) {
+  const auto command = kv::DecodeCommand(payload);
+  return command.ok() ? command->header.session : std::nullopt;
+}
+
 class WitnessChecker {
  public:
   WitnessChecker(const History& history, const kv::DedupLimits& dedup_limits)
@@ -75,20 +81,20 @@ class WitnessChecker {
     }
   }
 
-  // Applies the log to the model. Every command must be either a client write from the history or a
-  // lease command proposed by a leader. A separate checker (observer.h) verifies that no command
-  // was modified.
+  // Applies the log to the model. Every command must be either a client write from the history or
+  // an internal command. A separate checker (observer.h) verifies that no command was modified.
   void Replay(const std::vector<paxos::Value>& log) {
     first_position_by_revision_[model_.revision()] = 1;
     Position position = 0;
     for (const paxos::Value& value : log) {
       if (value.kind() == paxos::Value::Kind::kConfiguration) continue;
+      model_.BeginLogSlot();
       for (const paxos::CommandView& command : value.Commands()) {
         position += 2;
         const auto found = writes_.find(command.id);
         if (found != writes_.end()) {
-          ReplayWrite(*found->second, position);
-        } else if (!ReplayLeaseCommand(command.payload, position)) {
+          ReplayWrite(*found->second, SessionOf(command.payload), position);
+        } else if (!ReplayInternalCommand(command.payload, position)) {
           violation_ = "W1: the log holds a command that no client sent";
           return;
         }
@@ -97,25 +103,30 @@ class WitnessChecker {
     last_position_ = position + 1;
   }
 
-  // Replays a lease command proposed by a leader. Returns false for any other command.
-  bool ReplayLeaseCommand(absl::string_view payload, Position position) {
+  // Replays a leader's lease command or a balancer's command to open a session. Returns false for
+  // any other command.
+  bool ReplayInternalCommand(absl::string_view payload, Position position) {
     const auto command = kv::DecodeCommand(payload);
-    const bool is_lease_command =
+    const bool is_internal =
         command.ok() && (std::holds_alternative<kv::LeaseRevokeRequest>(command->request) ||
-                         std::holds_alternative<kv::LeaseCheckpointRequest>(command->request));
-    if (!is_lease_command) return false;
+                         std::holds_alternative<kv::LeaseCheckpointRequest>(command->request) ||
+                         std::holds_alternative<kv::OpenSessionRequest>(command->request));
+    if (!is_internal) return false;
     first_position_by_revision_.emplace(model_.Apply(command->request, command->header).revision,
                                         position + 1);
     return true;
   }
 
-  void ReplayWrite(const Operation& operation, Position position) {
+  void ReplayWrite(const Operation& operation, const std::optional<kv::SessionWrite>& session,
+                   Position position) {
     const auto& write = std::get<WriteOperation>(operation.body);
     const kv::Revision previous_compact_revision = model_.compact_revision();
-    const kv::Result result = model_.Apply(write.request, {.request_id = write.request_id});
-    if (result.is_duplicate) return;
+    const kv::Result result =
+        model_.Apply(write.request, {.request_id = write.request_id, .session = session});
+    if (result.is_duplicate || result.error == kv::Error::kSessionNotFound) return;
     if (result.error == kv::Error::kRequestIdTooOld) {
-      too_old_writes_.insert(&operation);
+      // In a session, only abandoned attempts are too old, so no client may see this error.
+      if (!session) too_old_writes_.insert(&operation);
       return;
     }
     if (model_.compact_revision() != previous_compact_revision)

@@ -7,6 +7,7 @@
 //   W1. An acknowledged write appears in the log exactly once, and a rejected write does not
 //       appear. A write with a request ID may appear more than once but takes effect only once.
 //       If the ID is rejected as too old, the model must agree. An earlier attempt may have run.
+//       A write that a balancer retries takes effect only once, whichever sessions it uses.
 //   W2. Every response matches the model's result, including the revision.
 //   W3. If operation A completed before operation B was sent, A is ordered before B.
 //   W4. A serializable read returns the state at the revision it reports. W3 does not apply.

@@ -88,6 +88,7 @@ void Balancer::Crash() {
   process_.Kill();
   const std::unique_ptr<VolatileState> crashed_state = std::move(volatile_state_);
   for (const auto& [operation_index, call] : crashed_state->calls) {
+    if (operation_index == kOpenSessionCall) continue;
     call.done(EmptyReply(history_[operation_index], Outcome::kAmbiguous));
   }
 }
@@ -159,6 +160,7 @@ void Balancer::Tick() {
     }
   }
   TrackLeaderDisagreement();
+  ReconsiderCalls();
 }
 
 // Returns a copy of the observed backend state, altered to simulate the injected bug.

@@ -1,23 +1,28 @@
-// A simulated balancer. It runs the production code of the control plane, the router, and the retry
-// policy. Streams and sockets are replaced by messages in virtual time. Each node periodically
-// sends the balancer its "view" of the cluster, which includes the members and the leader.
+// A simulated balancer. It runs the production code of the control plane, the router, the retry
+// policy, and the session pool. Streams and sockets are replaced by messages in virtual time. Each
+// node periodically sends the balancer its "view" of the cluster, which includes the members and
+// the leader.
 //
 // Messages between the balancer and a node stay in order, as over TCP. If a connection stalls, its
 // messages arrive when the stall ends. The balancer has no persistent state and restarts with only
 // its seed addresses. The simulator checks these rules:
 //   B1. The balancer takes the leader from the view with the highest ballot so far.
 //   B2. The balancer sends no calls to a node that has been down for longer than the idle timeout.
+//   B3. The call that opens a session is retried until it succeeds or is canceled.
 #ifndef SYNOD_TESTS_SIM_CLIENTS_BALANCER_H_
 #define SYNOD_TESTS_SIM_CLIENTS_BALANCER_H_
 
 #include <cstdint>
+#include <limits>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
 
 #include "balancer/control/core/view_updater.h"
+#include "balancer/failover/session_pool.h"
 #include "balancer/policies/retry.h"
 #include "balancer/policies/router.h"
 #include "common/base/random.h"
@@ -33,6 +38,8 @@ struct BalancerOptions {
   balancer::Settings settings;
   int num_seed_nodes = 3;                            // Nodes 1 to N are in --backends.
   absl::Duration latency = absl::Microseconds(200);  // One-way latency to a node.
+  absl::Duration max_wait;    // See RetryRules. If zero, calls neither wait nor move.
+  bool use_sessions = false;  // Applies to writes without a request ID. Requires a `max_wait`.
   Bug bug = Bug::kNone;
 };
 
@@ -75,6 +82,8 @@ class Balancer {
 
  private:
   static constexpr absl::Duration kTickInterval = absl::Milliseconds(50);  // As in ControlOptions.
+  // Takes the place of an index into the history for the call that opens a session.
+  static constexpr size_t kOpenSessionCall = std::numeric_limits<size_t>::max();
 
   // One connection to a node.
   struct Link {
@@ -94,16 +103,32 @@ class Balancer {
     uint64_t leader = 0;
   };
   struct PendingCall {
-    ReplyCallback done;
+    enum class State { kAwaitingSession, kWaiting, kSent };
+
+    ReplyCallback done;  // Null for kOpenSessionCall.
+    absl::string_view path;
     balancer::RetryState retry;
-    // State of the current attempt.
+    std::optional<balancer::SessionPool::Slot> slot;
+    State state = State::kWaiting;
+    // Changes with every attempt and every wait, which invalidates earlier replies and timers.
     uint64_t attempt_id = 0;
+    // State of the current attempt.
+    int64_t secret = 0;  // Set only for kOpenSessionCall.
     absl::Duration start_time;
     balancer::Route route;
     balancer::ActiveCall active_call;
     size_t node_index = 0;                   // Index into nodes_.
     uint64_t node_boot_id = 0;               // Zero if the node was not accepting connections.
     bool is_routed_to_stale_leader = false;  // Set only for writes.
+  };
+  // An attempt on its way to a node. It may outlive its call.
+  struct Request {
+    size_t operation_index = 0;
+    uint64_t attempt_id = 0;
+    size_t node_index = 0;
+    uint64_t node_boot_id = 0;
+    int64_t secret = 0;
+    std::optional<kv::SessionWrite> session = std::nullopt;
   };
   // State that is lost when the process dies.
   struct VolatileState {
@@ -115,6 +140,7 @@ class Balancer {
     std::shared_ptr<const balancer::View> view;
     balancer::Router router;
     balancer::RetryBudget retry_budget;
+    balancer::SessionPool sessions;
     std::map<size_t, PendingCall> calls;  // Keyed by index into the history.
     // For each node, the last time that it was running or that one of its views arrived.
     std::vector<absl::Duration> last_alive_times;
@@ -139,15 +165,23 @@ class Balancer {
 
   // Data plane (balancer_calls.cc).
   void StartAttempt(size_t operation_index);
-  void OnRequestArrived(size_t operation_index, uint64_t attempt_id, size_t node_index,
-                        uint64_t node_boot_id);
+  void OnRequestArrived(const Request& request);
   void OnReply(size_t operation_index, uint64_t attempt_id, Reply&& reply);
   void OnAttemptFailed(size_t operation_index, uint64_t attempt_id, bool unprocessed);
+  void Proceed(size_t operation_index, balancer::RetryState::Verdict verdict);
+  void Wait(size_t operation_index, PendingCall::State state, absl::Duration delay);
+  void ReconsiderCalls();  // Called when the view changes.
   void FailCall(size_t operation_index);
   void FailDisconnectedAttempts();
   void CheckBackendRecentlyAlive(const PendingCall& call);
   PendingCall* FindCall(size_t operation_index, uint64_t attempt_id);
   void CompleteCall(size_t operation_index, Reply&& reply);
+
+  // Sessions (balancer_sessions.cc).
+  void AcquireSessionSlot(size_t operation_index);
+  void OnSessionOpened(const WriteReply& reply);
+  void OnSessionExpired(size_t operation_index);
+  std::vector<size_t> CallsAwaitingSession() const;
 
   World& world_;
   const std::vector<std::unique_ptr<Node>>& nodes_;

@@ -9,15 +9,17 @@ Reply EmptyReply(const Operation& operation, Outcome outcome) {
   return ReadReply{outcome, {}, 0};
 }
 
-void Deliver(Node& node, History& history, size_t operation_index, ReplyCallback done) {
+void Deliver(Node& node, History& history, size_t operation_index, ReplyCallback done,
+             const std::optional<kv::SessionWrite>& session) {
   history[operation_index].node = node.id();
   if (const auto* read = std::get_if<ReadOperation>(&history[operation_index].body)) {
     node.Read(read->request, read->min_revision, std::move(done));
     return;
   }
   const auto& unsent_write = std::get<WriteOperation>(history[operation_index].body);
-  const paxos::CommandId command =
-      node.Write({unsent_write.request, {.request_id = unsent_write.request_id}}, std::move(done));
+  const paxos::CommandId command = node.Write(
+      {unsent_write.request, {.request_id = unsent_write.request_id, .session = session}},
+      std::move(done));
   auto& write = std::get<WriteOperation>(history[operation_index].body);
   if (!write.command.origin) {  // No earlier attempt was assigned a command ID.
     write.command = command;

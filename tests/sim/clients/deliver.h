@@ -5,6 +5,7 @@
 
 #include <cstddef>
 #include <functional>
+#include <optional>
 #include <variant>
 
 #include "tests/sim/checks/history.h"
@@ -24,7 +25,9 @@ Reply EmptyReply(const Operation& operation, Outcome outcome);
 
 // Sends the operation at `operation_index` in `history` to the node. For a write, also records the
 // command ID in the history. See Node::Write() and Node::Read() for when `done` is called.
-void Deliver(Node& node, History& history, size_t operation_index, ReplyCallback done);
+// `session` is set if a balancer has assigned the write to a session.
+void Deliver(Node& node, History& history, size_t operation_index, ReplyCallback done,
+             const std::optional<kv::SessionWrite>& session = std::nullopt);
 
 }  // namespace synod::sim
 

@@ -67,11 +67,20 @@ Watcher::Watcher(World& world, const std::vector<std::unique_ptr<Node>>& nodes, 
 
 Watcher::~Watcher() = default;
 
+void Watcher::UseResumableStream() {
+  ProxiedWatch::Owner& owner = *this;
+  proxied_watch_ = std::make_unique<ProxiedWatch>(world_, nodes_, owner, random_.Fork());
+}
+
 void Watcher::Start() {
   world_.loop.After(DrawDuration(random_, kMeanActionInterval), [this] { Step(); });
 }
 
 void Watcher::Step() {
+  if (proxied_watch_ != nullptr) {
+    proxied_watch_->Step();
+    return Start();
+  }
   const bool is_disconnected = connection_ == nullptr || connection_->has_ended ||
                                nodes_[node_index_]->boot_id() != node_boot_id_ ||
                                !nodes_[node_index_]->HasJoined();
@@ -93,9 +102,11 @@ void Watcher::Connect() {
   if (!node.HasJoined() || node.paused()) return;
   node_boot_id_ = node.boot_id();
   connection_ = std::make_unique<Connection>(*this);
-  const kv::Revision current_revision = node.Watch(connection_.get(), next_revision_);
   if (next_revision_ != 0) world_.coverage.Hit(CoveragePoint::kWatcherResumed);
-  if (next_revision_ == 0) first_revision_ = next_revision_ = current_revision + 1;
+  const watch::WatchRequest request{.key = std::string(1, '\0'),
+                                    .range_end = std::string(1, '\0'),
+                                    .start_revision = next_revision_};
+  OnCreated(node.Watch(connection_.get(), request).current_revision);
 }
 
 void Watcher::Disconnect() {
@@ -103,6 +114,10 @@ void Watcher::Disconnect() {
   if (nodes_[node_index_]->boot_id() == node_boot_id_)
     nodes_[node_index_]->Unwatch(connection_.get());
   connection_.reset();
+}
+
+void Watcher::OnCreated(kv::Revision current_revision) {
+  if (next_revision_ == 0) first_revision_ = next_revision_ = current_revision + 1;
 }
 
 void Watcher::OnEvents(kv::Revision revision, std::vector<std::string> changes) {
@@ -136,6 +151,7 @@ std::string Watcher::Check(const std::vector<paxos::Value>& chosen_log,
   };
   for (const paxos::Value& value : chosen_log) {
     if (value.kind() == paxos::Value::Kind::kConfiguration) continue;
+    model.BeginLogSlot();
     for (const paxos::CommandView& command : value.Commands()) {
       const kv::Revision previous_revision = model.revision();
       const auto decoded = kv::DecodeCommand(command.payload);

@@ -18,16 +18,21 @@
 #include "services/kv/model/types.h"
 #include "services/paxos/value.h"
 #include "services/watch/watcher.h"
+#include "tests/sim/clients/proxied_watch.h"
 #include "tests/sim/node/node.h"
 #include "tests/sim/world/world.h"
 
 namespace synod::sim {
 
-class Watcher final {
+class Watcher final : private ProxiedWatch::Owner {
  public:
   // `world` and `nodes` must outlive the watcher.
   Watcher(World& world, const std::vector<std::unique_ptr<Node>>& nodes, Random random);
-  ~Watcher();
+  ~Watcher() override;
+
+  // Makes the watcher keep a single stream, which a balancer moves between the nodes. By default,
+  // the watcher reconnects by itself. Must be called before Start().
+  void UseResumableStream();
 
   void Start();
 
@@ -42,9 +47,11 @@ class Watcher final {
   void Connect();
   void Disconnect();
 
-  void OnEvents(kv::Revision revision, std::vector<std::string> changes);
-  void OnProgress(kv::Revision revision);
-  void OnCompacted(kv::Revision compact_revision);
+  kv::Revision next_revision() const override { return next_revision_; }
+  void OnCreated(kv::Revision current_revision) override;
+  void OnEvents(kv::Revision revision, std::vector<std::string> changes) override;
+  void OnProgress(kv::Revision revision) override;
+  void OnCompacted(kv::Revision compact_revision) override;
 
   World& world_;
   const std::vector<std::unique_ptr<Node>>& nodes_;
@@ -52,6 +59,7 @@ class Watcher final {
   size_t node_index_ = 0;
   uint64_t node_boot_id_ = 0;  // The node's boot ID when the watch was created.
   std::unique_ptr<Connection> connection_;
+  std::unique_ptr<ProxiedWatch> proxied_watch_;  // If set, `connection_` is not used.
 
   kv::Revision first_revision_ = 0;  // First watched revision, or zero until it is known.
   kv::Revision next_revision_ = 0;   // All earlier revisions have been received.

@@ -12,7 +12,7 @@ namespace {
 
 // Seeds up to kMaxPinnedSeed must always produce the same runs, because tests rely on them. These
 // seeds therefore never enable applier stalls (pauses of the thread that applies the log), leases,
-// or request IDs. A few higher seeds are also used in regression tests.
+// request IDs, or sessions. A few higher seeds are also used in regression tests.
 constexpr uint64_t kMaxPinnedSeed = 10'000;
 
 template <class T, size_t N>
@@ -236,9 +236,24 @@ std::optional<kv::DedupLimits> DrawSmallDedupLimits(uint64_t seed) {
                          .eviction_batch_size = static_cast<int64_t>(random.Between(1, 4))};
 }
 
+bool ShouldHideFailures(uint64_t seed) {
+  // This salt is chosen so that the result is false for the regression seeds in CMakeLists.txt.
+  constexpr uint64_t kSalt = 0x5e5504e;
+  return seed > kMaxPinnedSeed && Random(seed ^ kSalt).Chance(0.5);
+}
+
+void EnableFailureHiding(uint64_t seed, bool use_sessions, RunOptions& options) {
+  constexpr uint64_t kSalt = 0xe71c7;
+  Random random(seed ^ kSalt);
+  options.balancer.max_wait = absl::Seconds(OneOf<int>(random, std::array{1, 15}));
+  options.balancer.use_sessions = use_sessions;
+  options.node.dedup.max_sessions_per_principal = OneOf<int>(random, std::array{1, 1, 2, 1024});
+}
+
 std::string DescribeRun(const RunOptions& options) {
   return Concat("nodes=", options.num_nodes, " clients=", options.num_clients,
                 " balancers=", options.num_balancers, " policy=", options.balancer.settings.policy,
+                " max_wait=", absl::FormatDuration(options.balancer.max_wait),
                 " tick=", absl::FormatDuration(options.node.tick_interval),
                 " election_ticks=", options.node.replica.election_ticks,
                 " window=", options.node.replica.window,

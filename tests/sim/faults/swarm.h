@@ -64,6 +64,14 @@ bool ShouldUseRequestIds(uint64_t seed);
 // evict request IDs constantly. Returns nullopt for the other seeds.
 std::optional<kv::DedupLimits> DrawSmallDedupLimits(uint64_t seed);
 
+// Returns true if balancers should hide node failures, and if the watcher should use a stream that
+// a balancer resumes. Always returns false for seeds up to 10,000.
+bool ShouldHideFailures(uint64_t seed);
+
+// Lets the calls of balancers wait and move. If `use_sessions` is true, balancers also use
+// sessions, and in most runs the nodes keep so few sessions that evictions are common.
+void EnableFailureHiding(uint64_t seed, bool use_sessions, RunOptions& options);
+
 // Returns a one-line, human-readable summary of `options`.
 std::string DescribeRun(const RunOptions& options);
 

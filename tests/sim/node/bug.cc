@@ -134,6 +134,12 @@ const std::vector<BugInfo>& Bugs() {
        "a node forgets which request IDs it has evicted, so a retried write is executed twice"},
       {Bug::kLossySnapshot, "lossy-snapshot",
        "a snapshot is missing a key but has valid checksums"},
+      {Bug::kRetryUnderNewId, "retry-under-new-id",
+       "a balancer gives each attempt of a write a new sequence number"},
+      {Bug::kRenewEvictedSession, "renew-evicted-session",
+       "a balancer repeats a write in a new session although the write may have been executed"},
+      {Bug::kResumeOneRevisionLate, "resume-one-revision-late",
+       "a watcher that a balancer restores on another node starts one revision too late"},
   };
   return *bugs;
 }

@@ -92,6 +92,10 @@ enum class Bug {
   // Retried writes.
   kForgetRequestIds,
   kForgetDedupHorizon,  // Forgets which request IDs were evicted from the deduplication table.
+  // Failover in the balancer.
+  kRetryUnderNewId,
+  kRenewEvictedSession,
+  kResumeOneRevisionLate,
 };
 
 struct BugInfo {
@@ -113,6 +117,11 @@ inline bool RequiresLeases(Bug bug) {
 // Returns true if the bug can only be detected in a run with request IDs.
 inline bool RequiresRequestIds(Bug bug) {
   return bug == Bug::kForgetRequestIds || bug == Bug::kForgetDedupHorizon;
+}
+
+// Returns true if the bug can only be detected in a run in which balancers hide node failures.
+inline bool RequiresFailureHiding(Bug bug) {
+  return bug >= Bug::kRetryUnderNewId && bug <= Bug::kResumeOneRevisionLate;
 }
 
 }  // namespace synod::sim

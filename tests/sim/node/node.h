@@ -166,13 +166,22 @@ class Node final : private cluster::PeerClient {
   void RequestLock(const api::CandidateRange& candidates, const kv::KeyValue& own_key,
                    std::function<void()> on_granted);
 
-  // Watch() delivers all changes since `start_revision` to `stream`, until Unwatch() is called or
-  // the process dies. A `start_revision` of zero means the next revision. Watch() returns the
-  // current revision. All of these methods except Unwatch() require HasJoined().
-  kv::Revision Watch(watch::Stream* stream, kv::Revision start_revision);
+  // Calls `done` with true once the store has reached `min_revision`, or with false if the node
+  // cannot catch up. Mirrors the admission of a Watch stream (api/core/call/admitted_call.h).
+  // Requires HasJoined().
+  void AwaitRevision(kv::Revision min_revision, std::function<void(bool)> done);
+
+  struct CreatedWatcher {
+    int64_t id = 0;
+    kv::Revision current_revision = 0;
+  };
+  // Watch() delivers the requested changes to `stream`, until Unwatch() is called or the process
+  // dies. All of these methods except Unwatch() require HasJoined().
+  CreatedWatcher Watch(watch::Stream* stream, watch::WatchRequest request);
   void Unwatch(watch::Stream* stream);
   void ResumeWatch(watch::Stream* stream);
   void RequestWatchProgress(watch::Stream* stream);
+  void RequestWatchCheckpoint(watch::Stream* stream);
 
   // Runs `action` after `delay`, unless the process dies first.
   void After(absl::Duration delay, EventLoop::Action action) {

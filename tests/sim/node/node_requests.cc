@@ -38,13 +38,17 @@ paxos::CommandId Node::Write(kv::Command command, WriteCallback done) {
   const auto command_id = std::make_shared<paxos::CommandId>();
   const auto proposed_id = replica_group().Propose(
       paxos::CommandKind::kRequest, bytes, clock_.Monotonic() + request_timeout_,
-      [this, command_id, done = std::move(done)](group::ProposeOutcome outcome) {
+      [this, command_id, in_session = command.header.session.has_value(),
+       done = std::move(done)](group::ProposeOutcome outcome) {
         if (outcome.failure == group::Failure::kOverloaded) {
           world_.coverage.Hit(CoveragePoint::kOverloaded);
         }
         if (outcome.failure == group::Failure::kNone) observer_.OnAcknowledged(id(), *command_id);
-        if (outcome.result.is_duplicate) world_.coverage.Hit(CoveragePoint::kRetryDeduplicated);
-        if (outcome.result.error == kv::Error::kRequestIdTooOld) {
+        if (outcome.result.is_duplicate) {
+          world_.coverage.Hit(in_session ? CoveragePoint::kSessionWriteDeduplicated
+                                         : CoveragePoint::kRetryDeduplicated);
+        }
+        if (outcome.result.error == kv::Error::kRequestIdTooOld && !in_session) {
           world_.coverage.Hit(CoveragePoint::kEvictedRequestIdRejected);
         }
         done({OutcomeOf(outcome.failure), std::move(outcome.result)});

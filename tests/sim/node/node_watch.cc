@@ -15,17 +15,27 @@ watch::Hub Node::MakeWatchHub() {
   });
 }
 
-kv::Revision Node::Watch(watch::Stream* stream, kv::Revision start_revision) {
+void Node::AwaitRevision(kv::Revision min_revision, std::function<void(bool)> done) {
+  const auto has_caught_up = [this, min_revision] {
+    return volatile_state_->storage.state->View()->revision() >= min_revision;
+  };
+  if (has_caught_up()) return done(true);
+  replica_group().AwaitReadable(clock_.Monotonic() + request_timeout_,
+                                [has_caught_up, done = std::move(done)](group::Failure failure) {
+                                  done(failure == group::Failure::kNone && has_caught_up());
+                                });
+}
+
+Node::CreatedWatcher Node::Watch(watch::Stream* stream, watch::WatchRequest request) {
   const kv::Revision current_revision = volatile_state_->storage.state->View()->revision();
+  kv::Revision& start_revision = request.start_revision;
   if (IsInjected(Bug::kWatchSkipsFirstRevision) && start_revision > 0) ++start_revision;
   if (IsInjected(Bug::kWatchStartsOneRevisionEarly) && start_revision > 1) --start_revision;
-  volatile_state_->watch_hub.Create(stream,
-                                    {.key = std::string(1, '\0'),
-                                     .range_end = std::string(1, '\0'),
-                                     .start_revision = start_revision},
-                                    current_revision);
+  if (IsInjected(Bug::kResumeOneRevisionLate) && request.is_resumed) ++start_revision;
+  const watch::Hub::CreateResult result =
+      volatile_state_->watch_hub.Create(stream, std::move(request), current_revision);
   WakeWatchHub();
-  return current_revision;
+  return {result.id, current_revision};
 }
 
 void Node::Unwatch(watch::Stream* stream) {
@@ -42,6 +52,11 @@ void Node::RequestWatchProgress(watch::Stream* stream) {
     return stream->OnProgress(nullptr, volatile_state_->storage.state->View()->revision());
   }
   volatile_state_->watch_hub.RequestProgress(stream);
+  WakeWatchHub();
+}
+
+void Node::RequestWatchCheckpoint(watch::Stream* stream) {
+  volatile_state_->watch_hub.RequestCheckpoint(stream);
   WakeWatchHub();
 }
 

@@ -99,7 +99,12 @@ enum class CoveragePoint {
   kNoBackendAvailable,
   kBalancerCrashedWithCalls,  // A balancer crashes while calls are in flight.
   kReadWaitedForMinRevision,  // A serializable read waits for the node to catch up.
+  kCallWaited,                // A call waits before its next attempt.
+  kCallMoved,                 // An attempt is abandoned for one on another backend.
+  kSessionWriteDeduplicated,
+  kSessionExpired,  // A balancer learns that its session has been evicted.
   // Watchers.
+  kWatcherRestored,   // A balancer recreates a watcher on another node.
   kWatcherResumed,    // A watcher reconnects and resumes.
   kWatcherBlocked,    // A watcher temporarily stops reading.
   kWatcherCompacted,  // A watcher needs a revision that has been compacted.
