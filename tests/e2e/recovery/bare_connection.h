@@ -1,0 +1,39 @@
+// A connection for tests that use gRPC stubs directly. It never retries a call, reopens a stream or
+// renews its auth token, so the test sees every failure that the balancer passes on.
+//
+// Thread-safe.
+#ifndef SYNOD_TESTS_E2E_RECOVERY_BARE_CONNECTION_H_
+#define SYNOD_TESTS_E2E_RECOVERY_BARE_CONNECTION_H_
+
+#include <grpcpp/grpcpp.h>
+
+#include <memory>
+#include <string>
+
+#include "absl/time/time.h"
+#include "tests/e2e/support/client.h"
+
+namespace synod::e2e {
+
+class BareConnection {
+ public:
+  // Authenticates if the endpoint has a user name.
+  explicit BareConnection(const Endpoint& endpoint);
+
+  const std::shared_ptr<grpc::Channel>& channel() const { return channel_; }
+
+  // Returns a context that carries the auth token. The timeout only keeps a failing test from
+  // hanging.
+  std::unique_ptr<grpc::ClientContext> NewContext(absl::Duration timeout = absl::Minutes(1)) const;
+
+ private:
+  std::shared_ptr<grpc::Channel> channel_;
+  std::string token_;
+};
+
+// Returns "OK", or the code and the message of the error.
+std::string StatusText(const grpc::Status& status);
+
+}  // namespace synod::e2e
+
+#endif  // SYNOD_TESTS_E2E_RECOVERY_BARE_CONNECTION_H_
