@@ -21,6 +21,7 @@ synod_library(fuzz_targets
     targets/log_files.cc
     targets/log_segments.cc
     targets/peer_messages.cc
+    targets/resumable_streams.cc
     targets/snapshots.cc
     targets/tokens.cc
     targets/txn_scripts.cc
@@ -30,7 +31,8 @@ synod_library(fuzz_targets
     synod::api synod::backup synod::config synod::control synod::ctl synod::fault_env synod::gateway_text
     synod::grpc_service synod::grpc_text synod::kv synod::member_codec synod::memory_engine
     synod::peer_codec synod::proxy synod::storage synod::test_http2 synod::url PkgConfig::xxhash
-    synod::api_test_node synod::etcd synod::test_support OpenSSL::Crypto ZLIB::ZLIB Boost::headers)
+    synod::api_test_node synod::etcd synod::test_support OpenSSL::Crypto ZLIB::ZLIB Boost::headers
+    synod::failover synod::protos)
 
 synod_test(fuzz_replay_test SOURCES mutation.cc replay_test.cc DEPS synod::fuzz_targets
   LABELS integration)

@@ -40,6 +40,7 @@ extern const Target kHttp2Requests;
 extern const Target kLogFiles;
 extern const Target kLogSegments;
 extern const Target kPeerMessages;
+extern const Target kResumableStreams;
 extern const Target kSnapshots;
 extern const Target kTokens;
 extern const Target kTxnScripts;
