@@ -13,6 +13,13 @@
 #include "services/api/core/error_table.h"
 
 namespace synod::api {
+namespace {
+
+bool IsObserved(const ClientServerOptions& options, Method method) {
+  return options.observer != nullptr && static_cast<int>(method) < kObservedMethodCount;
+}
+
+}  // namespace
 
 Call::Call(const LoopEnvironment& environment, Method method, const GrpcCallArgs& args)
     : AdmittedCall(environment, method, args),
@@ -20,7 +27,7 @@ Call::Call(const LoopEnvironment& environment, Method method, const GrpcCallArgs
       read_(this, &deadline_),
       write_submitter_(this, &deadline_, this),
       response_memory_(&environment.server.response_budget, client()) {
-  if (options().observer != nullptr) options().observer->OnCallStarted(method);
+  if (IsObserved(options(), method)) options().observer->OnCallStarted(method);
 }
 
 Call::~Call() {
@@ -203,7 +210,7 @@ void Call::Complete(kv::Revision revision) {
 
 void Call::SendResponse(const absl::Status& status, std::string message, HeaderList trailers) {
   trailers.Add(etcd::kMemberKey, environment().name);
-  if (options().observer != nullptr) {
+  if (IsObserved(options(), method())) {
     options().observer->OnCallFinished(method(), status, backend().Now() - deadline_.start_time());
   }
   // A call may fail after one of its writes has been applied. In that case, the error must not
