@@ -233,8 +233,8 @@ TEST_F(CandidateFailoverTest, PausedNodeDoesNotDeleteKeyThatAnotherNodeGranted) 
   Unlock(holder.key);
   EXPECT_EQ(StatusText(waiter.result.get()), "OK");
   cluster_.process(node).Signal(SIGCONT);
-  // The node tries to withdraw its abandoned attempt after a grace period of ten seconds.
-  EXPECT_FALSE(testing::Await(absl::Seconds(12), [&] { return VersionOf(waiter.key) == 0; }));
+  // The node tries to withdraw its abandoned attempt after a grace period of 20 seconds.
+  EXPECT_FALSE(testing::Await(absl::Seconds(22), [&] { return VersionOf(waiter.key) == 0; }));
 }
 
 TEST_F(CandidateFailoverTest, CanceledCampaignLeavesNoKeyAfterItsNodeWasKilled) {

@@ -80,7 +80,7 @@ TEST(MethodTableTest, ClassifiesMethods) {
       {"/etcdserverpb.Cluster/MemberAdd", kWrite, false},
       {kStatus, kMemberLocal, true},
       {"/etcdserverpb.Maintenance/MoveLeader", kMemberLocal, false},
-      {"/etcdserverpb.Maintenance/Snapshot", kStream, false},
+      {"/etcdserverpb.Maintenance/Snapshot", kStream, true},
       {"/etcdserverpb.Maintenance/Alarm", kWrite, false},
       {"/etcdserverpb.Auth/Authenticate", kRead, true},
       {"/etcdserverpb.Auth/UserList", kRead, true},
