@@ -117,8 +117,8 @@ void AddFailoverFlags(Flags& flags, FlagValues* values) {
             "Comma-separated URLs that replace the members' client URLs in the member list, so "
             "that clients stay behind the balancer");
   flags.Add("retry-max-wait", &values->retry_max_wait,
-            "Maximum time that a call waits for the cluster to recover; 0s passes node failures on "
-            "to clients");
+            "Maximum time that a call waits for the cluster to recover; 0s disables waiting, "
+            "sessions and stream resumption");
   flags.Add("retry-max-request-bytes", &values->retry_max_request_bytes,
             "Size of the largest request that is kept for a retry");
   flags.Add("retry-memory-bytes", &values->retry_memory_bytes,

@@ -39,7 +39,7 @@ class ResumableStream {
   // Each of the following methods appends the bytes to forward to its last argument.
   void OnRequestBytes(absl::string_view bytes, std::string& to_node);
   void OnRequestEnd(std::string& to_node);
-  // Returns Unavailable if the node refused to continue the stream. The stream must then be ended.
+  // Returns Unavailable if the node rejected the resumed stream. The stream must then be ended.
   absl::Status OnResponseBytes(absl::string_view bytes, std::string& to_client);
   // Stops holding the current response in order to save memory. can_resume() is false until the
   // response is complete.

@@ -16,21 +16,21 @@ namespace {
 class KeepAliveResumer final : public Resumer {
  public:
   void OnRequest(absl::string_view message) override {
-    unanswered_.emplace_back(message);
+    pending_requests_.emplace_back(message);
     state_bytes_ += kBytesPerRequest + message.size();
   }
 
   MessageAction OnResponse(absl::string_view, bool) override {
-    if (!unanswered_.empty()) {
-      state_bytes_ -= kBytesPerRequest + unanswered_.front().size();
-      unanswered_.pop_front();
+    if (!pending_requests_.empty()) {
+      state_bytes_ -= kBytesPerRequest + pending_requests_.front().size();
+      pending_requests_.pop_front();
     }
     return MessageAction::kForward;
   }
 
   std::string Restart(HeaderList&) override {
     std::string frames;
-    for (const std::string& message : unanswered_) AppendFrame(message, frames);
+    for (const std::string& message : pending_requests_) AppendFrame(message, frames);
     return frames;
   }
 
@@ -38,11 +38,11 @@ class KeepAliveResumer final : public Resumer {
 
  private:
   void Clear() override {
-    unanswered_.clear();
+    pending_requests_.clear();
     state_bytes_ = 0;
   }
 
-  std::deque<std::string> unanswered_;
+  std::deque<std::string> pending_requests_;
   size_t state_bytes_ = 0;
 };
 

@@ -39,7 +39,8 @@ class Resumer {
   }
   bool is_tracking() const { return is_tracking_; }
 
-  // Returns why the new node refused to recreate the state, or an empty string if it did not.
+  // Returns the reason why the new node rejected the resumed stream, or an empty string if it did
+  // not.
   const std::string& error() const { return error_; }
 
  protected:
@@ -55,10 +56,10 @@ class Resumer {
   bool is_tracking_ = true;
 };
 
-// Recreates each watcher at the revision after its last event, and repeats unanswered requests.
+// Recreates each watcher at the revision after its last event, and repeats the pending requests.
 std::unique_ptr<Resumer> MakeWatchResumer();
 
-// Repeats the renewals that have not been answered.
+// Repeats the renewals that have not received a response.
 std::unique_ptr<Resumer> MakeKeepAliveResumer();
 
 // Repeats the request, and continues at the revision of the last response.

@@ -47,11 +47,11 @@ class WatchResumer final : public Resumer {
     if (request.has_progress_request()) awaits_progress_ = true;
     if (!request.has_create_request() && !request.has_cancel_request()) return;
     const bool is_create = request.has_create_request();
-    unanswered_.push_back({.message = std::string(message),
-                           .is_create = is_create,
-                           .watch_id = is_create ? request.create_request().watch_id()
-                                                 : request.cancel_request().watch_id(),
-                           .start_revision = request.create_request().start_revision()});
+    pending_requests_.push_back({.message = std::string(message),
+                                 .is_create = is_create,
+                                 .watch_id = is_create ? request.create_request().watch_id()
+                                                       : request.cancel_request().watch_id(),
+                                 .start_revision = request.create_request().start_revision()});
     state_bytes_ += kBytesPerRequest + message.size();
     DiscardFinishedCancels();
   }
@@ -87,7 +87,7 @@ class WatchResumer final : public Resumer {
       position.mutable_create_request()->set_start_revision(watcher.next_revision);
       AppendFrame(watcher.create_message + position.SerializeAsString(), frames);
     }
-    for (const Request& request : unanswered_) AppendFrame(request.message, frames);
+    for (const Request& request : pending_requests_) AppendFrame(request.message, frames);
     if (awaits_progress_) {
       etcdserverpb::WatchRequest request;
       request.mutable_progress_request();
@@ -133,9 +133,9 @@ class WatchResumer final : public Resumer {
   }
 
   void RecordCreated(int64_t revision) {
-    if (unanswered_.empty() || !unanswered_.front().is_create) return StopTracking();
-    Request request = std::move(unanswered_.front());
-    unanswered_.pop_front();
+    if (pending_requests_.empty() || !pending_requests_.front().is_create) return StopTracking();
+    Request request = std::move(pending_requests_.front());
+    pending_requests_.pop_front();
     const int64_t id = response_.watch_id();
     if (response_.canceled()) {
       state_bytes_ -= kBytesPerRequest + request.message.size();
@@ -151,21 +151,21 @@ class WatchResumer final : public Resumer {
 
   // A node does not respond to a request to cancel a watcher that does not exist.
   void DiscardFinishedCancels() {
-    while (!unanswered_.empty() && !unanswered_.front().is_create &&
-           !watchers_.contains(unanswered_.front().watch_id)) {
-      state_bytes_ -= kBytesPerRequest + unanswered_.front().message.size();
-      unanswered_.pop_front();
+    while (!pending_requests_.empty() && !pending_requests_.front().is_create &&
+           !watchers_.contains(pending_requests_.front().watch_id)) {
+      state_bytes_ -= kBytesPerRequest + pending_requests_.front().message.size();
+      pending_requests_.pop_front();
     }
   }
 
   void Clear() override {
     watchers_.clear();
-    unanswered_.clear();
+    pending_requests_.clear();
     state_bytes_ = 0;
   }
 
-  std::map<int64_t, Watcher> watchers_;  // The watchers that the client knows, by ID.
-  std::deque<Request> unanswered_;       // In the order in which the client sent them.
+  std::map<int64_t, Watcher> watchers_;   // The watchers that the client knows, by ID.
+  std::deque<Request> pending_requests_;  // In the order in which the client sent them.
   size_t state_bytes_ = 0;
   bool awaits_progress_ = false;  // The client has requested a progress notification.
   int64_t next_watch_id_ = 0;     // The node never assigns a lower ID again.

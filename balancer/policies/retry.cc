@@ -124,9 +124,10 @@ bool RetryState::ShouldMove(const Route& route, const View& view, bool is_sent) 
                                                     ? backend->state == BackendState::kReady
                                                     : IsWorking(*backend));
   if (is_usable && !(is_write && IsReplacedLeader(route, view))) return false;
+  // Only a voter can serve every kind of call.
   return absl::c_any_of(view.backends, [&](const Backend& other) {
     return &other != backend && other.state == BackendState::kReady &&
-           (!is_write || other.role == BackendRole::kVoter);
+           other.role == BackendRole::kVoter;
   });
 }
 

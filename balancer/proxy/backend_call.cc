@@ -74,7 +74,7 @@ void BackendCall::StartAttempt(Route route) {
   unreleased_bytes_ = 0;
   if (route_.backend == nullptr) {
     if (retry_state_.CanWait(worker_.loop.now())) return Wait();
-    return GiveUp(last_failure_);
+    return FailAfterRetries(last_failure_);
   }
   // A node may restart as a member of another cluster before the control plane notices. This header
   // lets such a node reject the request.
@@ -262,7 +262,7 @@ Verdict BackendCall::Decide(FailedAttempt attempt) {
 
 void BackendCall::Proceed(Verdict verdict, const FailedAttempt& attempt, std::string reason) {
   if (verdict == Verdict::kFail)
-    return IsQuorumMissing() ? GiveUp(reason) : Fail({.reason = std::move(reason)});
+    return IsQuorumMissing() ? FailAfterRetries(reason) : Fail({.reason = std::move(reason)});
   if (verdict == Verdict::kSuspectedCrash) {
     return Fail(
         {.code = absl::StatusCode::kAborted,
@@ -281,7 +281,7 @@ void BackendCall::Proceed(Verdict verdict, const FailedAttempt& attempt, std::st
 
 void BackendCall::ResetLimitsIfStreamWasHealthy() {
   if (route_.method_class != MethodClass::kStream || connection_ == nullptr) return;
-  if (method_->retry_policy == etcd::RetryPolicy::kAlways) return;  // Slow, but not endless.
+  if (method_->retry_policy == etcd::RetryPolicy::kAlways) return;  // The call is finite.
   const absl::Duration now = worker_.loop.now();
   const absl::Duration min_duration =
       HasQuorum(*worker_.view) ? kMinHealthyDuration : kMinHealthyDurationWithoutQuorum;
@@ -292,7 +292,7 @@ bool BackendCall::IsQuorumMissing() const {
   return retry_state_.rules().max_wait > absl::ZeroDuration() && !HasQuorum(*worker_.view);
 }
 
-void BackendCall::GiveUp(const std::string& reason) {
+void BackendCall::FailAfterRetries(const std::string& reason) {
   if (IsQuorumMissing())
     return Fail({.reason = DescribeMissingQuorum(*worker_.view), .is_missing_quorum = true});
   if (route_.error.empty()) return Fail({.reason = reason});
@@ -338,8 +338,9 @@ void BackendCall::ScheduleRebalance(const std::shared_ptr<const View>& before) {
 void BackendCall::OnTimer() {
   timer_.reset();
   if (state_ >= State::kConnecting) return MoveOrRebalance();
-  state_ == State::kWaiting&& retry_state_.CanWait(worker_.loop.now()) ? Start()
-                                                                       : GiveUp(last_failure_);
+  state_ == State::kWaiting&& retry_state_.CanWait(worker_.loop.now())
+      ? Start()
+      : FailAfterRetries(last_failure_);
 }
 
 void BackendCall::MoveOrRebalance() {

@@ -103,7 +103,7 @@ class BackendCall final : private Http2Stream, private BackendPool::Waiter {
 
   RetryState& retry_state() { return retry_state_; }
   const RetryState& retry_state() const { return retry_state_; }
-  const Route& route() const { return route_; }  // Of the latest attempt.
+  const Route& route() const { return route_; }  // Route of the latest attempt.
   bool is_open() const { return state_ == State::kOpen; }
   bool may_have_executed() const { return retry_state_.maybe_executed() || is_open(); }
   // Returns true if the client's timeout has probably expired.
@@ -143,7 +143,7 @@ class BackendCall final : private Http2Stream, private BackendPool::Waiter {
   void SetTimer(absl::Duration delay);
   void CancelTimer();
   bool IsQuorumMissing() const;
-  void GiveUp(const std::string& reason);
+  void FailAfterRetries(const std::string& reason);
   void Fail(const CallFailure& failure);
   absl::string_view hash_key() const;
   BackendPool::TrafficClass traffic_class() const;

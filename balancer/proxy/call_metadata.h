@@ -18,7 +18,7 @@ namespace synod::balancer {
 // Returns true if the client has assigned its own ID to a write.
 bool HasRequestId(const HeaderList& headers);
 
-// What the balancer knows about one client connection.
+// The balancer's state for one client connection.
 class ClientState {
  public:
   // Returns the state of `connection`. It is valid for as long as the connection.

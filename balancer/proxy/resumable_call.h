@@ -1,7 +1,7 @@
 // A gRPC Watch, LeaseKeepAlive or Observe call that continues on another node if its node fails or
 // is drained. failover/resumable_stream.h has the protocol logic.
 //
-// If the new node refuses to continue the stream, for example because the client's token has
+// If the new node rejects the resumed stream, for example because the client's token has
 // expired, the call ends with UNAVAILABLE. etcd's clients then reopen the stream.
 //
 // Not thread-safe. Each call belongs to one worker.

@@ -38,8 +38,8 @@ class SessionBroker {
     // Returns true if the write may keep its slot indefinitely. Such writes have separate sessions,
     // because a session retains all results that are newer than its oldest incomplete write.
     virtual bool is_long_lived() const = 0;
-    // `slot` is nullopt if the cluster refused to open a session for the write's credentials, or if
-    // all sessions are full. The write is then sent without a session.
+    // `slot` is nullopt if the cluster rejected the request to open a session for the write's
+    // credentials, or if all sessions are full. The write is then sent without a session.
     virtual void OnSessionSlot(std::optional<SessionPool::Slot> slot) = 0;
 
     bool is_waiting_for_session() const { return request_ != nullptr; }

@@ -28,8 +28,8 @@ namespace synod::balancer {
 class BackendCall;
 
 struct Worker final : public HttpService {
-  // What the workers of a proxy have in common. `resolver` runs DNS lookups and must be destroyed
-  // before the worker. The other objects must outlive the worker.
+  // Dependencies shared by the workers of a proxy. `resolver` runs DNS lookups and must be
+  // destroyed before the worker. The other objects must outlive the worker.
   struct Shared {
     const ProxyOptions& options;
     WorkPool& resolver;

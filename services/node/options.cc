@@ -50,7 +50,8 @@ void DefineFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
   flags.Add("initial-cluster-token", &options.initial_cluster_token,
             "Initial cluster token, used to distinguish clusters that have the same URLs");
   flags.Add("max-learners", &options.max_learners,
-            "Maximum number of learners (non-voting members) in the cluster");
+            "Maximum number of learners (read replicas); members that await automatic promotion do "
+            "not count");
   flags.Add("heartbeat-interval", &options.heartbeat_interval,
             "Interval between leader heartbeats");
   flags.Add("election-timeout", &options.election_timeout,
@@ -83,8 +84,8 @@ void DefineFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
             "Authentication token type and options: \"simple\", or "
             "\"jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m\"");
   flags.Add("trusted-balancer-cn", &options.trusted_balancer_names,
-            "Comma-separated common names of the balancers that may authenticate users by their "
-            "client certificates; requires --client-cert-auth");
+            "Comma-separated common names of the balancers that may forward the user name from a "
+            "client's certificate; requires --client-cert-auth");
   flags.Add("auth-token-ttl", &options.auth_token_ttl, "Lifetime of simple tokens in seconds");
   flags.Add("bcrypt-cost", &options.bcrypt_cost,
             "bcrypt cost factor for hashing passwords, from 4 to 31; each increment doubles "

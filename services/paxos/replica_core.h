@@ -89,7 +89,7 @@ class Replica::Core final : public Replica {
     Slot watermark;                              // Local watermark as of watermark_change_tick.
     uint64_t watermark_change_tick = 0;
     int slow_sync_count = 0;       // Consecutive syncs much slower than the other voters' syncs.
-    uint64_t slow_since_tick = 0;  // When the first of these syncs finished.
+    uint64_t slow_since_tick = 0;  // Tick at which the first of these syncs finished.
   };
 
   void On(NodeId from, const PreVote& pre_vote);

@@ -35,7 +35,7 @@ class SilenceDetector {
   };
 
   std::map<std::string, Record> records_;  // Keyed by address.
-  absl::Duration latest_receive_time_;     // Of any node's view.
+  absl::Duration latest_receive_time_;     // Arrival time of the latest view from any node.
 };
 
 }  // namespace synod::balancer

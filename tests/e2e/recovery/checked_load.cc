@@ -203,7 +203,7 @@ void CheckedLoad::RunKeepAlive(Worker& worker) {
     ASSERT_GT(response.ttl(), 0) << "the lease has expired";
   }
   stream->WritesDone();
-  ASSERT_FALSE(stream->Read(&response)) << "a renewal was answered twice";
+  ASSERT_FALSE(stream->Read(&response)) << "a renewal received two responses";
   EXPECT_EQ(StatusText(stream->Finish()), "OK");
 }
 

@@ -45,7 +45,7 @@ void MaybeAddBalancers(uint64_t seed, RunOptions& options);
 // seeds produce.
 void MaybeAddApplierStalls(uint64_t seed, RunOptions& options);
 
-// Chooses how often nodes are told about dead or unreachable peers. For seeds up to 10,000, they
+// Chooses how often nodes are notified of dead or unreachable peers. For seeds up to 10,000, they
 // never are, and leaders do not transfer leadership because of a slow log.
 void ConfigureFailover(uint64_t seed, NodeOptions& node);
 

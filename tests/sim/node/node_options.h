@@ -40,7 +40,7 @@ struct NodeOptions {
   uint64_t max_log_bytes = 1 << 30;
   size_t reject_commands_backlog_bytes = 32 << 20;
   size_t drop_messages_backlog_bytes = 128 << 20;
-  // Probability that the node is told about a peer that has died or has become unreachable.
+  // Probability that the node is notified of a peer that has died or has become unreachable.
   double peer_down_probability = 0;
   SnapshotOptions snapshot;
   uint64_t segment_bytes = 64 << 10;  // Size of one segment file of the acceptor log.

@@ -23,7 +23,7 @@ enum class CoveragePoint {
   kDuelingProposers,           // Two nodes run phase 1 at the same time.
   kPrepareRejected,            // A candidate learns of a higher ballot.
   kLeaderCrashed,
-  kLeaderReportedDown,  // A follower is told that its leader is down.
+  kLeaderReportedDown,  // A follower is notified that its leader is down.
   // A promise was too large for one message, and the candidate requests the next part.
   kPromiseRemainderRequested,
   // Phase 2 and learning.
