@@ -256,10 +256,15 @@ std::string Call::AddErrorHeaders(const CallFailure& failure, HeaderList& header
   return message;
 }
 
-// The reset code lets a Lock or Campaign call keep its place until the client has reconnected.
 void Call::OnDrain() {
-  if (IsEndless(method_))
+  if (IsEndless(method_)) {
+    // The reset code lets a Lock or Campaign call keep its place until the client has reconnected.
     Fail({.reason = "shutting down", .advice = "reconnect", .reset_code = NGHTTP2_NO_ERROR});
+  } else if (backend_.retry_state().rules().max_wait > absl::ZeroDuration() &&
+             !response_started() && !HasQuorum(*worker_.view)) {
+    // Waiting for a quorum would delay the shutdown for the whole drain timeout.
+    Fail({.reason = DescribeMissingQuorum(*worker_.view), .is_missing_quorum = true});
+  }
 }
 
 void Call::Abort(absl::string_view reason) {

@@ -119,8 +119,7 @@ void CandidateCall::Fail(const absl::Status& status) {
   if (session_ && key_.empty() && absl::IsFailedPrecondition(status)) {
     return ProposeFollowUp(BuildEnqueueTxn());  // An earlier attempt has already granted the lease.
   }
-  if (create_revision_ == 0 || (reuses_existing_key() && !predecessor_.has_value()))
-    return WaitingCall::Fail(status);
+  if (create_revision_ == 0) return WaitingCall::Fail(status);
   if (!failure_.has_value()) {
     failure_ = status;
     const bool may_be_retried =
@@ -153,12 +152,21 @@ void CandidateCall::Withdraw() {
   kv::TxnRequest txn;
   txn.compare.push_back(
       {.target = kv::CompareTarget::kMod, .key = key_, .number = enqueue_revision_});
+  kv::DeleteRangeRequest delete_key{.key = key_};
   if (reuses_existing_key()) {
-    txn.compare.push_back({.target = kv::CompareTarget::kCreate,
-                           .key = predecessor_->key,
-                           .number = predecessor_->create_revision});
+    // Delete the key only if some other key is older. Any older key will do, because the
+    // predecessor may be withdrawing at the same time.
+    kv::TxnRequest unless_first;
+    unless_first.compare.push_back({.result = kv::CompareResult::kGreater,
+                                    .target = kv::CompareTarget::kCreate,
+                                    .key = candidates_->begin,
+                                    .range_end = candidates_->end,
+                                    .number = create_revision_ - 1});
+    unless_first.failure.emplace_back(std::move(delete_key));
+    txn.success.emplace_back(std::move(unless_first));
+  } else {
+    txn.success.emplace_back(std::move(delete_key));
   }
-  txn.success.emplace_back(kv::DeleteRangeRequest{.key = key_});
   ProposeFollowUp(std::move(txn));
 }
 

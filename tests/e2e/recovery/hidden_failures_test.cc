@@ -249,6 +249,20 @@ TEST_F(CandidateFailoverTest, CanceledCampaignLeavesNoKeyAfterItsNodeWasKilled) 
   EXPECT_GT(VersionOf(winner.key), 0);
 }
 
+TEST_F(CandidateFailoverTest, MovedWaitersThatCancelTogetherLeaveNoKeys) {
+  const Candidate& holder = Enqueue(Method::kLock, /*lease=*/1);
+  const int node = AwaitFollower(cluster_);
+  for (int64_t lease = 2; lease <= 7; ++lease) EnqueueOn(node, Method::kLock, lease);
+  SetDrained(cluster_, node, true);
+  for (const Candidate& waiter : candidates_) {
+    if (&waiter == &holder) continue;
+    ASSERT_TRUE(testing::Await(kRecoveryTimeout, [&] { return VersionOf(waiter.key) > 1; }));
+  }
+  for (Candidate& candidate : candidates_) candidate.context->TryCancel();
+  EXPECT_TRUE(testing::Await(kRecoveryTimeout, [&] { return Queue().size() == 1; }));
+  EXPECT_GT(VersionOf(holder.key), 0);
+}
+
 TEST_F(CandidateFailoverTest, ObserveReportsEachValueOnceWhileEveryNodeIsKilled) {
   Candidate& winner = Enqueue(Method::kCampaign, /*lease=*/1);
   ASSERT_EQ(StatusText(winner.result.get()), "OK");
