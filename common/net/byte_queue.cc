@@ -18,10 +18,12 @@ void ByteQueue::Consume(size_t n) {
 }
 
 // Grows the buffer manually, because std::string's geometric growth could double the memory use
-// that flow control is meant to limit.
+// that flow control is meant to limit. A large queue must still grow in proportion to its size, or
+// filling it would take quadratic time.
 void ByteQueue::Grow(size_t needed_bytes) {
   std::string new_buffer;
-  new_buffer.reserve(needed_bytes + std::min(needed_bytes, max_spare_bytes_));
+  new_buffer.reserve(needed_bytes +
+                     std::max(std::min(needed_bytes, max_spare_bytes_), needed_bytes / 4));
   new_buffer.append(buffer_, consumed_bytes_);
   buffer_ = std::move(new_buffer);
   consumed_bytes_ = 0;

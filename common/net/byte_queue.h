@@ -1,7 +1,8 @@
 // A FIFO buffer of bytes waiting to be sent.
 //
 // The bytes are stored contiguously. The capacity exceeds the peak size by at most
-// `max_spare_bytes`. The peak size is the largest size since the queue was last empty.
+// `max_spare_bytes` or a quarter of the peak size, whichever is larger. The peak size is the
+// largest size since the queue was last empty.
 //
 // Thread safety: none; each queue belongs to one event loop.
 #ifndef SYNOD_COMMON_NET_BYTE_QUEUE_H_
