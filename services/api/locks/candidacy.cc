@@ -107,12 +107,12 @@ void CandidateCall::Read(const kv::ReadView& view) {
     create_revision_ = 0;
     return Fail(SessionExpiredError());
   }
-  predecessor_ = std::move(position.response.predecessor);
+  const std::optional<kv::KeyValue>& predecessor = position.response.predecessor;
   if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
-  if (!predecessor_.has_value()) return OnGranted(view.revision());
+  if (!predecessor.has_value()) return OnGranted(view.revision());
   const kv::Revision watch_start_revision = view.revision() + 1;
   AwaitChange({WatchForDeletion(key_, watch_start_revision),
-               WatchForDeletion(predecessor_->key, watch_start_revision)});
+               WatchForDeletion(predecessor->key, watch_start_revision)});
 }
 
 void CandidateCall::Fail(const absl::Status& status) {

@@ -13,8 +13,8 @@
 //   4. A call that belongs to a session comes from a balancer, which continues the call on another
 //      member if this member fails. The key therefore keeps its place in the queue unless the
 //      client itself ends the call. The next attempt overwrites the key, and the session prevents
-//      a delayed earlier attempt from writing it again. If the balancer disconnects and no other
-//      attempt follows, the key is deleted after a grace period.
+//      a delayed earlier attempt from writing it again. If no other attempt follows,
+//      the key is deleted after a grace period.
 //
 // Thread safety: same as the base class, WaitingCall.
 #ifndef SYNOD_SERVICES_API_LOCKS_CANDIDACY_H_
@@ -75,9 +75,8 @@ class CandidateCall : public WaitingCall {
   int64_t lease_ = 0;
   std::optional<kv::SessionWrite> session_;
   kv::Revision enqueue_revision_ = 0;
-  kv::Revision create_revision_ = 0;         // 0 if this call has no key to delete.
-  std::optional<kv::KeyValue> predecessor_;  // The candidate ahead in the queue, as last read.
-  std::optional<absl::Status> failure_;      // Status to return after leaving the queue.
+  kv::Revision create_revision_ = 0;     // 0 if this call has no key to delete.
+  std::optional<absl::Status> failure_;  // Status to return after leaving the queue.
   int withdraw_attempts_ = 0;
 };
 
