@@ -82,7 +82,7 @@ endforeach()
 
 # Minimized fault schedules. Each schedule passes with the unmodified code and fails when the
 # corresponding bug is injected.
-foreach(bug_and_seed "lowest-vote-wins:225" "reuse-ballot:12" "durable-early:12" "truncate-after-swap:3")
+foreach(bug_and_seed "lowest-vote-wins:454" "reuse-ballot:12" "durable-early:12" "truncate-after-swap:3")
   string(REPLACE ":" ";" bug_and_seed ${bug_and_seed})
   list(GET bug_and_seed 0 bug)
   list(GET bug_and_seed 1 seed)

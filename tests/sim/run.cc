@@ -24,6 +24,14 @@ void RemoveClockJumps(RunOptions& options) {
                 [](const PlannedFault& fault) { return fault.fault == Fault::kClockJump; });
 }
 
+// Makes two busy balancers evict each other's sessions. Otherwise, a session is rarely evicted
+// between two attempts of a write that has already been applied.
+void MakeSessionsScarce(RunOptions& options) {
+  options.num_balancers = 2;
+  options.node.dedup.max_sessions_per_principal = 1;
+  options.client.think_time = absl::Milliseconds(5);
+}
+
 RunOptions DrawOptions(uint64_t seed, Random random) {
   RunOptions options = DrawRunOptions(std::move(random));
   MaybeAddBalancers(seed, options);
@@ -58,6 +66,7 @@ Cluster::Cluster(const RunSpec& spec, std::ostream* trace)
     EnableFailureHiding(spec.seed, /*use_sessions=*/!small_dedup_limits_, options_);
     watcher_.UseResumableStream();
   }
+  if (spec.bug == Bug::kRenewEvictedSession) MakeSessionsScarce(options_);
   if (trace != nullptr) *trace << "seed=" << spec.seed << " " << DescribeRun(options_) << "\n";
   MakeNodes();
   MakeBalancers(Random(spec.seed ^ kBalancerSalt));

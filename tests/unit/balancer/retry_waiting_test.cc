@@ -122,12 +122,13 @@ TEST_F(RetryWaitingTest, WriteLeavesReplacedLeaderOnlyIfThatIsSafe) {
   EXPECT_FALSE(call_.ShouldMove(write, view, /*is_sent=*/false));
 }
 
-TEST_F(RetryWaitingTest, MovesOnlyIfAnotherBackendCanServeCall) {
+TEST_F(RetryWaitingTest, MovesOnlyIfAnotherVoterIsReady) {
   View view = HealthyView();
   view.backends[0].state = view.backends[1].state = BackendState::kUnhealthy;
-  view.backends[2].role = BackendRole::kNonVoting;
   EXPECT_TRUE(call_.ShouldMove(RouteToLeader(MethodClass::kRead), view, true));
+  view.backends[2].role = BackendRole::kNonVoting;
   EXPECT_FALSE(call_.ShouldMove(RouteToLeader(MethodClass::kWrite), view, true));
+  view.backends[2].role = BackendRole::kVoter;
   view.backends[2].state = BackendState::kConnecting;
   EXPECT_FALSE(call_.ShouldMove(RouteToLeader(MethodClass::kRead), view, true));
 }

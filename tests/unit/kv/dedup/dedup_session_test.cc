@@ -12,6 +12,8 @@
 namespace synod::kv {
 namespace {
 
+constexpr auto kSlots = static_cast<int64_t>(etcd::kSessionSlots);
+
 class SessionTest : public ::testing::Test {
  protected:
   struct Session {
@@ -63,7 +65,9 @@ TEST_F(SessionTest, DiscardsResultsOfCompletedWrites) {
   store_.Put("large", std::string(500, 'x'));
   const Session session = OpenSession();
   for (int i = 0; i < 200; ++i) {
-    ASSERT_EQ(Write(session, i, i, WriteTxnThatReads("large")).error, Error::kNone) << i;
+    ASSERT_EQ(Write(session, i * kSlots, i * kSlots, WriteTxnThatReads("large")).error,
+              Error::kNone)
+        << i;
   }
   EXPECT_EQ(store_.CountDedupRecords("session"), 1u);
   EXPECT_EQ(store_.CountDedupRecords("response"), 1u);
@@ -72,7 +76,6 @@ TEST_F(SessionTest, DiscardsResultsOfCompletedWrites) {
 }
 
 TEST_F(SessionTest, LaterWriteInSameSlotFencesDelayedAttempt) {
-  constexpr auto kSlots = static_cast<int64_t>(etcd::kSessionSlots);
   const Session session = OpenSession();
   EXPECT_EQ(Write(session, 1 + 2 * kSlots, 0).error, Error::kNone);
   EXPECT_EQ(Write(session, 1 + kSlots, 0).error, Error::kRequestIdTooOld);
