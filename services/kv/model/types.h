@@ -330,8 +330,10 @@ struct DedupLimits {
   int64_t guaranteed_entries = 1 << 13;  // per principal; at least 2
   int64_t eviction_batch_size = 256;     // request IDs evicted at a time
   int64_t max_sessions_per_principal = 1024;
-  size_t max_inline_response_bytes = 96;              // larger responses are stored separately
-  size_t max_response_bytes = 64 << 10;               // larger responses are not stored at all
+  size_t max_inline_response_bytes = 96;  // larger responses are stored separately
+  // Larger responses are not stored at all. The limit leaves room for a previous value of the
+  // default maximum request size (1.5 MiB).
+  size_t max_response_bytes = 2 << 20;
   int64_t max_total_large_response_bytes = 64 << 20;  // total size of separately stored responses
 };
 

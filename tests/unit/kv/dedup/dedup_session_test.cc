@@ -75,6 +75,20 @@ TEST_F(SessionTest, DiscardsResultsOfCompletedWrites) {
   EXPECT_EQ(store_.revision(), 2) << "a write that changes no key should not advance the revision";
 }
 
+TEST(DefaultDedupLimitsTest, RetryReturnsPreviousValueOfMaximumRequestSize) {
+  DedupStore store((DedupLimits()));
+  const std::string large_value(1536 << 10, 'x');
+  store.Put("a", large_value);
+  const int64_t id = std::get<OpenSessionResponse>(store.Apply(OpenSessionRequest{1}).response).id;
+  const CommandHeader header{.session = SessionWrite{id, 1, 0, 0}};
+  ASSERT_EQ(store.Apply(PutWithPrevKv("a"), header).error, Error::kNone);
+
+  const Result retry = store.Apply(PutWithPrevKv("a"), header);
+  ASSERT_EQ(retry.error, Error::kNone);
+  EXPECT_TRUE(retry.is_duplicate);
+  EXPECT_TRUE(std::get<PutResponse>(retry.response).prev_kv->value == large_value);
+}
+
 TEST_F(SessionTest, LaterWriteInSameSlotFencesDelayedAttempt) {
   const Session session = OpenSession();
   EXPECT_EQ(Write(session, 1 + 2 * kSlots, 0).error, Error::kNone);
