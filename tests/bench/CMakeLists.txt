@@ -17,6 +17,8 @@ synod_test(bench_test
   LABELS integration)
 target_compile_definitions(bench_test PRIVATE SYNOD_BENCH_PROGRAM="$<TARGET_FILE:synod-bench>")
 add_dependencies(bench_test synod-bench)
+synod_command_test(fault_checks_test
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/faults/test.sh LABELS clients TIMEOUT 900)
 
 # Microbenchmarks that are only run manually (see docs/benchmarks.md).
 synod_binary(log-sync-bench SOURCES micro/log_sync.cc DEPS synod::storage)
