@@ -1,6 +1,6 @@
-# Functions that start the Synod clusters, etcd clusters and proxies for tests/bench/compare.sh. All
-# processes listen on loopback and store their data under $work. Source this file after defining
-# $root, $bin, $etcd, $work and the fail() function.
+# Functions that start the Synod clusters, etcd clusters and proxies for compare.sh and
+# balancing.sh. All processes listen on loopback and store their data under $work. Source this file
+# after defining $root, $bin, $work, the fail() function and, to run etcd, $etcd.
 
 declare -A members=()   # Member PIDs by side. A "side" is a system under test, e.g. synod or etcd.
 declare -A addresses=() # Comma-separated host:port list by side.
@@ -8,11 +8,15 @@ declare -A proxies=()   # PIDs by proxy name.
 declare -A running=()   # Names of all running processes by PID.
 tls=                    # Certificate directory. If set, new clusters serve clients over TLS.
 client_flags=()         # synod-bench flags needed to connect to the clusters.
+member_flags=()         # Additional flags for members that are started afterward.
+
+# Member N serves clients on port <prefix>N0 and peers on port <prefix>N1.
+declare -A port_prefixes=([synod]=47 [etcd]=48)
 
 run() { # run NAME PROGRAM ARGUMENT...: starts PROGRAM in the background and sets $pid.
   local name=$1
   shift
-  "$@" > "$work/$name.log" 2>&1 < /dev/null &
+  "$@" >> "$work/$name.log" 2>&1 < /dev/null &
   pid=$!
   running[$pid]=$name
 }
@@ -34,36 +38,46 @@ enable_tls() { # Enables TLS for all clusters and clients started afterward.
   client_flags=("--trusted-ca-file=$tls/ca.crt")
 }
 
+# start_member SIDE NUMBER CLUSTER STATE: starts the member mNUMBER and sets $pid and $address.
+# CLUSTER and STATE are the values of --initial-cluster and --initial-cluster-state.
+start_member() {
+  local side=$1 i=$2 cluster=$3 state=$4 port=${port_prefixes[$1]} program=$bin/synod-node
+  local scheme=http${tls:+s}
+  [ "$side" = synod ] || program=$etcd
+  address=127.0.0.1:$port${i}0
+  run "$side-m$i" "$program" "--name=m$i" "--data-dir=$work/$side/m$i" \
+    "--listen-client-urls=$scheme://$address" "--advertise-client-urls=$scheme://$address" \
+    "--listen-peer-urls=http://127.0.0.1:$port${i}1" \
+    "--initial-advertise-peer-urls=http://127.0.0.1:$port${i}1" \
+    "--initial-cluster=$cluster" "--initial-cluster-state=$state" "--initial-cluster-token=$side" \
+    "--quota-backend-bytes=$((16 << 30))" "${member_flags[@]}" \
+    ${tls:+"--cert-file=$tls/member.crt" "--key-file=$tls/member.key"}
+}
+
+initial_cluster() { # initial_cluster SIDE COUNT: prints the names and peer URLs of COUNT members.
+  local i cluster=
+  for ((i = 1; i <= $2; i++)); do
+    cluster+=${cluster:+,}m$i=http://127.0.0.1:${port_prefixes[$1]}${i}1
+  done
+  echo "$cluster"
+}
+
 start_cluster() { # start_cluster SIDE COUNT: replaces the side's cluster with an empty one.
-  local side=$1 count=$2 port i cluster='' pid arguments scheme=http${tls:+s}
+  local side=$1 count=$2 port=${port_prefixes[$1]} i pid address
   # shellcheck disable=SC2086 # Word splitting is intended.
   stop ${members[$side]:-}
   rm -rf "${work:?}/$side"
   mkdir -p "$work/$side"
-  [ "$side" = synod ] && port=47 || port=48
   for ((i = 1; i <= count; i++)); do
     (exec 3<> "/dev/tcp/127.0.0.1/$port${i}1") 2> /dev/null &&
       fail "port $port${i}1, needed by $side, is already in use"
-    cluster+=${cluster:+,}m$i=http://127.0.0.1:$port${i}1
   done
   members[$side]=
   addresses[$side]=
   for ((i = 1; i <= count; i++)); do
-    arguments=("--name=m$i" "--data-dir=$work/$side/m$i"
-      "--listen-client-urls=$scheme://127.0.0.1:$port${i}0"
-      "--advertise-client-urls=$scheme://127.0.0.1:$port${i}0"
-      "--listen-peer-urls=http://127.0.0.1:$port${i}1"
-      "--initial-advertise-peer-urls=http://127.0.0.1:$port${i}1"
-      "--initial-cluster=$cluster" --initial-cluster-state=new "--initial-cluster-token=$side$count"
-      "--quota-backend-bytes=$((16 << 30))"
-      ${tls:+"--cert-file=$tls/member.crt" "--key-file=$tls/member.key"})
-    if [ "$side" = synod ]; then
-      run "synod-m$i" "$bin/synod-node" "${arguments[@]}"
-    else
-      run "etcd-m$i" "$etcd" "${arguments[@]}"
-    fi
+    start_member "$side" "$i" "$(initial_cluster "$side" "$count")" new
     members[$side]+="$pid "
-    addresses[$side]+=${addresses[$side]:+,}127.0.0.1:$port${i}0
+    addresses[$side]+=${addresses[$side]:+,}$address
   done
   await "${addresses[$side]}"
 }
@@ -134,11 +148,17 @@ $(for address in "$@"; do echo "    server $address;"; done)
 END
 }
 
-start_proxies() { # Starts all proxies. Both clusters must be running.
-  local etcd_members=${addresses[etcd]//,/ } synod_members=${addresses[synod]//,/ } pid
+start_balancer() { # Starts a balancer with default settings in front of the Synod cluster.
+  local pid
   run synod-balancer "$bin/synod-balancer" --listen=127.0.0.1:4700 "--backends=${addresses[synod]}" \
     --admin-listen=127.0.0.1:4701 --admin-grpc-listen=127.0.0.1:4702
   proxies[synod-balancer]=$pid
+  addresses[synod-balancer]=127.0.0.1:4700
+}
+
+start_proxies() { # Starts all proxies. Both clusters must be running.
+  local etcd_members=${addresses[etcd]//,/ } synod_members=${addresses[synod]//,/ } pid
+  start_balancer
   # shellcheck disable=SC2086 # Word splitting is intended.
   haproxy_configuration 4800 $etcd_members > "$work/haproxy.cfg"
   run haproxy haproxy -db -f "$work/haproxy.cfg"
@@ -156,7 +176,6 @@ start_proxies() { # Starts all proxies. Both clusters must be running.
   # shellcheck disable=SC2086
   nginx_configuration 4801 $etcd_members > "$work/nginx.cfg"
   run nginx nginx -e "$work/nginx/errors" -c "$work/nginx.cfg"
-  addresses[synod-balancer]=127.0.0.1:4700
   addresses[haproxy]=127.0.0.1:4800
   addresses[nginx]=127.0.0.1:4801
   addresses[plain-balancer]=127.0.0.1:4703

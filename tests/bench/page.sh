@@ -163,6 +163,22 @@ tests/bench/compare.sh                   # --quick: takes three minutes but is n
 build/release/bin/synod-bench --help     # run a single workload against a cluster
 \`\`\`
 
+## Failover, read replicas and traffic shares
+
+\`tests/bench/balancing.sh EXPERIMENT...\` runs Synod behind its balancer with default timers. It
+prints medians and ranges, and it exits with a nonzero status if a call fails or a target is missed.
+
+| Experiment | Measures | Target |
+|---|---|---|
+| \`failover\` | The slowest write around each of 20 leader kills | A median of at most 100 ms |
+| \`stability\` | Elections during ten minutes of full load | None |
+| \`replicas\` | Linearizable gets with 3 voters and 4 read replicas, each limited to 10% of a core | 1.9 times the gets of the voters alone |
+| \`shares\` | Each node's share of the reads under \`performance\`, in 2 s windows | 33 ± 7% for equal nodes, and under 3% for a stalled node |
+
+\`replicas\` needs root privileges to create cgroups. Its ratio is meaningful only if the client and
+the balancer have CPU time to spare, so it prints their CPU use. It also measures puts without CPU
+limits: with no replicas, with four, and with one of the four paused.
+
 ## Microbenchmarks
 
 \`build/release/bin/log-sync-bench DIRECTORY\` compares durable 4 KiB writes to the acceptor log with appends to a growing file.
