@@ -41,7 +41,7 @@ class LocalScriptsTest : public ::testing::Test {
 };
 
 TEST_F(LocalScriptsTest, HelpHasNoSideEffects) {
-  for (const char* script : {"up.sh", "down.sh"}) {
+  for (const char* script : {"up.sh", "down.sh", "demo.sh"}) {
     const auto result = RunScript(script, {"--help"});
     EXPECT_EQ(result.exit_code, 0) << result.error;
     EXPECT_THAT(result.output, HasSubstr(std::string("deploy/local/") + script));
