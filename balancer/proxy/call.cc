@@ -257,6 +257,7 @@ std::string Call::AddErrorHeaders(const CallFailure& failure, HeaderList& header
 }
 
 void Call::OnDrain() {
+  is_draining_ = true;
   if (IsEndless(method_)) {
     // The reset code lets a Lock or Campaign call keep its place until the client has reconnected.
     Fail({.reason = "shutting down", .advice = "reconnect", .reset_code = NGHTTP2_NO_ERROR});

@@ -74,6 +74,7 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
 
   bool request_ended() const { return request_ended_; }
   bool response_started() const { return phase_ != Phase::kAwaitingResponse; }
+  bool is_draining() const { return is_draining_; }  // The balancer is shutting down.
   bool is_client_connected() const { return !client_session_->closed(); }
 
   Worker& worker_;
@@ -112,6 +113,7 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   bool request_ended_ = false;
   bool discarding_request_ = false;
   bool client_stream_closed_ = false;
+  bool is_draining_ = false;
   size_t unreleased_request_bytes_ = 0;  // Request bytes that occupy the flow-control window.
   size_t unread_bytes_ = 0;              // This call's part of Worker::unread_bytes.
   absl::Duration last_read_time_;        // When the client last read, or buffering started.

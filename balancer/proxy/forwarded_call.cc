@@ -2,13 +2,25 @@
 
 #include <utility>
 
+#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "balancer/failover/call_result.h"
 #include "common/base/random.h"
 #include "common/etcd/metadata.h"
+#include "common/etcd/queue_entry.h"
 #include "common/etcd/session_write.h"
+#include "common/grpc/message_reader.h"
 
 namespace synod::balancer {
+
+// During a shutdown, the key keeps its place, so that the client can repeat the call elsewhere.
+ForwardedCall::~ForwardedCall() {
+  worker_.sessions.Cancel(this);
+  if (queued_key_ != nullptr && !is_draining() &&
+      backend_.route().view->cluster_uuid == worker_.view->cluster_uuid) {
+    worker_.sessions.SendWithdrawal(request_headers(), GrpcFrame(queued_key_->BuildWithdrawal()));
+  }
+}
 
 void ForwardedCall::Begin() {
   backend_.request_body().StartRetaining();  // Keep the sent bytes for a retry.
@@ -49,6 +61,7 @@ void ForwardedCall::PrepareRetry() {
     slot_->Supersede();
     SetSessionHeader();
   }
+  if (queued_key_ != nullptr) backend_.request_headers().SetOrAdd(etcd::kAlreadyQueuedKey, "1");
 }
 
 // --- Sessions ------------------------------------------------------------------------------------
@@ -61,7 +74,7 @@ bool ForwardedCall::NeedsSession() const {
 
 void ForwardedCall::AcquireSessionSlot() {
   worker_.sessions.Acquire(this);
-  if (is_waiting_for_session()) backend_.AwaitStart();
+  if (worker_.sessions.IsWaiting(this)) backend_.AwaitStart();
 }
 
 void ForwardedCall::OnSessionSlot(std::optional<SessionPool::Slot> slot) {
@@ -115,10 +128,23 @@ void ForwardedCall::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
     if (outcome && outcome->reason == etcd::Reason::kNoSession) return OnSessionExpired();
   }
   if (end_stream || !MaxHeldResponseBytes()) return Commit(headers, end_stream);
+  if (is_long_lived()) TakeQueueEntry(headers);
   held_headers_ = std::move(headers);
 }
 
+void ForwardedCall::TakeQueueEntry(HeaderList& headers) {
+  std::string bytes;
+  mvccpb::KeyValue entry;
+  if (absl::Base64Unescape(headers.Get(etcd::kQueueEntryKey), &bytes) &&
+      entry.ParseFromString(bytes) && !entry.key().empty()) {
+    if (queued_key_ == nullptr) queued_key_ = std::make_unique<QueuedKey>();
+    queued_key_->OnWritten(std::move(entry));
+  }
+  headers.RemoveIf([](absl::string_view name) { return name == etcd::kQueueEntryKey; });
+}
+
 void ForwardedCall::OnResponseData(absl::string_view bytes) {
+  queued_key_.reset();  // The call has been granted, so the client may rely on the key.
   response_body().Append(bytes);
   Memory memory = UpdateBuffers();
   if (!response_started() &&

@@ -3,18 +3,21 @@
 // The call can be retried while its whole request is buffered and the client has not received any
 // part of the response. The response to a unary call is therefore held until it is complete, unless
 // it is too large. A write first obtains a slot in a session (session_broker.h), which makes it
-// safe to retry even if an earlier attempt was executed.
+// safe to retry even if an earlier attempt was executed. If a Lock or Campaign call ends without
+// success, its key is withdrawn from the queue (queued_key.h).
 //
 // Not thread-safe. Each call belongs to one worker.
 #ifndef SYNOD_BALANCER_PROXY_FORWARDED_CALL_H_
 #define SYNOD_BALANCER_PROXY_FORWARDED_CALL_H_
 
 #include <cstddef>
+#include <memory>
 #include <optional>
 
 #include "absl/strings/string_view.h"
 #include "balancer/failover/session_pool.h"
 #include "balancer/proxy/call.h"
+#include "balancer/proxy/queued_key.h"
 #include "balancer/proxy/session_broker.h"
 #include "common/http/header_list.h"
 
@@ -23,7 +26,7 @@ namespace synod::balancer {
 class ForwardedCall final : public Call, private SessionBroker::Waiter {
  public:
   using Call::Call;
-  ~ForwardedCall() override { worker_.sessions.Cancel(this); }
+  ~ForwardedCall() override;
 
  private:
   void Begin() override;
@@ -47,13 +50,16 @@ class ForwardedCall final : public Call, private SessionBroker::Waiter {
   void AcquireSessionSlot();
   void SetSessionHeader();
   void OnSessionExpired();
+  // Records the queue entry in `headers`, if there is one, and removes it from them.
+  void TakeQueueEntry(HeaderList& headers);
   // Returns how much of the response may be held, or nullopt if even the headers are sent at once.
   std::optional<size_t> MaxHeldResponseBytes() const;
   // Starts the response, which rules out further attempts.
   void Commit(const HeaderList& headers, bool end_stream);
 
   std::optional<SessionPool::Slot> slot_;
-  HeaderList held_headers_;  // The headers of a response that is being held.
+  HeaderList held_headers_;                // The headers of a response that is being held.
+  std::unique_ptr<QueuedKey> queued_key_;  // Null unless the call has a key to withdraw.
 };
 
 }  // namespace synod::balancer

@@ -20,6 +20,11 @@ constexpr size_t kMaxUsersWithSessions = 4096;
 
 constexpr size_t kMaxBrokerResponseBytes = 64 << 10;
 
+// A withdrawal must outlast the outage that made its Lock or Campaign call fail.
+constexpr absl::Duration kMaxWithdrawalWait = absl::Minutes(5);
+constexpr size_t kMaxRequestsForWithdrawal =
+    1024;  // With this many requests pending, it is dropped.
+
 // Returns the token that a node would use, or a null view if there is none.
 absl::string_view FindToken(const HeaderList& headers) {
   absl::string_view token = headers.Get(etcd::kTokenKey);
@@ -58,26 +63,29 @@ HeaderList MakeBrokerRequestHeaders(const etcd::MethodInfo& method, const Header
 
 }  // namespace
 
-// A call to Identify or OpenSession, and the writes that are waiting for it.
+// A call to Identify or OpenSession, and the writes that are waiting for it. A withdrawal is a call
+// to Txn that has no waiters.
 class SessionBroker::Request final : private BackendCall::Owner {
  public:
-  Request(SessionBroker* broker, etcd::Method rpc, const Waiter& first_waiter)
+  // `original` holds the headers of the client's call. `message` has gRPC framing.
+  Request(SessionBroker* broker, etcd::Method rpc, const HeaderList& original, std::string message)
       : method(rpc),
-        credentials(CredentialsOf(first_waiter.request_headers())),
-        is_long_lived(first_waiter.is_long_lived()),
+        credentials(CredentialsOf(original)),
         call(&broker->worker_, /*client=*/nullptr, &etcd::GetMethodInfo(rpc), this),
         broker_(*broker) {
-    call.Init(
-        MakeBrokerRequestHeaders(etcd::GetMethodInfo(rpc), first_waiter.request_headers()),
-        {.idempotent = true, .may_crash_backend = false, .max_wait = absl::InfiniteDuration()});
+    const absl::Duration max_wait = is_withdrawal() ? kMaxWithdrawalWait : absl::InfiniteDuration();
+    call.Init(MakeBrokerRequestHeaders(etcd::GetMethodInfo(rpc), original),
+              {.idempotent = true, .may_crash_backend = false, .max_wait = max_wait});
     call.request_body().StartRetaining();
-    call.request_body().Append(std::string(kGrpcPrefixBytes, '\0'));  // An empty message.
+    call.request_body().Append(std::move(message));
     call.request_body().End(HeaderList());
   }
 
+  bool is_withdrawal() const { return method == etcd::Method::kTxn; }
+
   const etcd::Method method;
   const std::string credentials;
-  const bool is_long_lived;
+  bool is_long_lived = false;
   std::string key;      // In SessionBroker::requests_. Empty once the request is done.
   std::string subject;  // The credentials to identify, or the user who needs a session.
   std::list<Waiter*> waiters;
@@ -134,22 +142,25 @@ void SessionBroker::Await(Waiter* waiter, etcd::Method method, const std::string
       absl::StrCat(static_cast<int>(method), waiter->is_long_lived() ? "+" : "-", subject);
   std::unique_ptr<Request>& entry = requests_[key];
   const bool is_new = entry == nullptr;
-  if (is_new) entry = std::make_unique<Request>(this, method, *waiter);
+  if (is_new) {
+    entry = std::make_unique<Request>(this, method, waiter->request_headers(),
+                                      std::string(kGrpcPrefixBytes, '\0'));  // An empty message.
+  }
   Request& request = *entry;
-  waiter->request_ = &request;
-  waiter->position_ = request.waiters.insert(request.waiters.end(), waiter);
+  waits_[waiter] = {&request, request.waiters.insert(request.waiters.end(), waiter)};
   if (!is_new) return;
   request.key = key;
   request.subject = subject;
+  request.is_long_lived = waiter->is_long_lived();
   request.call.Start();
 }
 
 // A request to open a session continues without waiters, so that clients with very short deadlines
 // eventually get a session. The number of such requests is limited by the number of users.
 void SessionBroker::Cancel(Waiter* waiter) {
-  Request* const request = std::exchange(waiter->request_, nullptr);
-  if (request == nullptr) return;
-  request->waiters.erase(waiter->position_);
+  if (!IsWaiting(waiter)) return;
+  const auto [request, position] = waits_.extract(waiter).mapped();
+  request->waiters.erase(position);
   if (request->waiters.empty() && request->method == etcd::Method::kIdentify) Remove(*request);
 }
 
@@ -157,8 +168,26 @@ void SessionBroker::ForgetUser(const HeaderList& headers) {
   users_.erase(CredentialsOf(headers));
 }
 
+void SessionBroker::SendWithdrawal(const HeaderList& headers, std::string txn) {
+  if (requests_.size() >= kMaxRequestsForWithdrawal) return;
+  auto owned = std::make_unique<Request>(this, etcd::Method::kTxn, headers, std::move(txn));
+  Request& request = *owned;
+  request.key = absl::StrCat("withdrawal ", ++withdrawals_sent_);
+  requests_[request.key] = std::move(owned);
+  request.call.Start();
+}
+
+void SessionBroker::CancelWithdrawals() {
+  std::vector<Request*> withdrawals;
+  for (const auto& [key, request] : requests_) {
+    if (request->is_withdrawal()) withdrawals.push_back(request.get());
+  }
+  for (Request* request : withdrawals) Remove(*request);
+}
+
 void SessionBroker::OnRequestDone(Request& request, const std::optional<std::string>& response) {
   Remove(request);
+  if (request.is_withdrawal()) return;
   const bool succeeded = response && RecordResponse(request, *response);
   if (!succeeded) users_.erase(request.credentials);
   while (!request.waiters.empty()) {

@@ -4,12 +4,16 @@
 // broker therefore uses the credentials of a waiting write, first to find out who the user is and
 // then to open a session. Both results are cached, so most writes get a slot immediately.
 //
+// The broker also sends the only other call that the balancer makes with a client's credentials:
+// the transaction that withdraws the key of a Lock or Campaign call (see queued_key.h).
+//
 // Not thread-safe. Each broker belongs to one worker.
 #ifndef SYNOD_BALANCER_PROXY_SESSION_BROKER_H_
 #define SYNOD_BALANCER_PROXY_SESSION_BROKER_H_
 
 #include <array>
 #include <cstddef>
+#include <cstdint>
 #include <list>
 #include <memory>
 #include <optional>
@@ -26,9 +30,6 @@ namespace synod::balancer {
 struct Worker;
 
 class SessionBroker {
- private:
-  class Request;
-
  public:
   class Waiter {
    public:
@@ -41,14 +42,6 @@ class SessionBroker {
     // `slot` is nullopt if the cluster rejected the request to open a session for the write's
     // credentials, or if all sessions are full. The write is then sent without a session.
     virtual void OnSessionSlot(std::optional<SessionPool::Slot> slot) = 0;
-
-    bool is_waiting_for_session() const { return request_ != nullptr; }
-
-   private:
-    friend class SessionBroker;
-
-    Request* request_ = nullptr;
-    std::list<Waiter*>::iterator position_;  // In the list of `request_`.
   };
 
   explicit SessionBroker(Worker* worker);
@@ -59,12 +52,25 @@ class SessionBroker {
   void Acquire(Waiter* waiter);
   // Does nothing if `waiter` is not waiting.
   void Cancel(Waiter* waiter);
+  bool IsWaiting(const Waiter* waiter) const { return !waits_.empty() && waits_.contains(waiter); }
 
   // Discards the cached user of the credentials in `headers`. The user changes when authentication
   // is enabled or disabled.
   void ForgetUser(const HeaderList& headers);
 
+  // Sends `txn`, an idempotent TxnRequest with gRPC framing, with the credentials in `headers`, and
+  // ignores the result. Retries for a limited time. Does nothing if too many calls are pending.
+  void SendWithdrawal(const HeaderList& headers, std::string txn);
+  // Must be called when the balancer switches to another cluster, whose revisions are unrelated.
+  void CancelWithdrawals();
+
  private:
+  class Request;
+  struct Wait {
+    Request* request;
+    std::list<Waiter*>::iterator position;  // In the list of `request`.
+  };
+
   // Adds `waiter` to the request for `method` and `subject`, and starts that request if necessary.
   void Await(Waiter* waiter, etcd::Method method, const std::string& subject);
   // `response` is nullopt if the request failed.
@@ -78,6 +84,8 @@ class SessionBroker {
   absl::flat_hash_map<std::string, std::array<SessionPool, 2>>
       pools_;  // By user, then is_long_lived().
   absl::flat_hash_map<std::string, std::unique_ptr<Request>> requests_;
+  absl::flat_hash_map<const Waiter*, Wait> waits_;
+  uint64_t withdrawals_sent_ = 0;
   // A request may finish in one of its own callbacks, so a timer deletes it later.
   std::vector<std::unique_ptr<Request>> finished_requests_;
 };

@@ -46,6 +46,7 @@ void Worker::SetView(std::shared_ptr<const View> new_view) {
     const std::shared_ptr<const View> previous =
         std::exchange(view, CopyViewForWorker(*published_view));
     router.SetView(view);
+    if (view->cluster_uuid != previous->cluster_uuid) sessions.CancelWithdrawals();
     pool.SetView(*view);
     const bool should_rebalance = HasNewlyReadyBackend(*previous, *view);
     for (BackendCall* call : backend_calls) {

@@ -4,10 +4,13 @@
 #include <utility>
 #include <variant>
 
+#include "absl/strings/escaping.h"
 #include "absl/strings/numbers.h"
 #include "common/base/random.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/outcome.h"
+#include "common/etcd/queue_entry.h"
+#include "etcd/mvcc.pb.h"
 #include "services/api/core/error_table.h"
 
 namespace synod::api {
@@ -55,12 +58,20 @@ void CandidateCall::Enqueue(const std::string& name, int64_t lease,
     return Fail(ToStatus(errors::kRequestTooLarge));
   }
   session_ = ExchangeSession(std::nullopt);  // The session applies to the key, not to the lease.
-  if (lease_ != 0) return Propose(BuildEnqueueTxn());
+  if (lease_ != 0) {
+    if (Metadata(etcd::kAlreadyQueuedKey).empty()) return Propose(BuildEnqueueTxn());
+    return BeginAuthorization(/*linearizable=*/true);  // Confirms that there is a quorum.
+  }
   if (!absl::SimpleAtoi(Metadata(etcd::kLockLeaseKey), &lease_) || lease_ <= 0) {
     lease_ = static_cast<int64_t>(RandomNumber() >> 1 | 1);  // A random positive lease ID.
   }
   Propose(kv::LeaseGrantRequest{
       lease_, std::max(kDefaultSessionTtlSeconds, options().min_lease_ttl_seconds)});
+}
+
+void CandidateCall::OnAuthorized() {
+  ResetDeadline();
+  Propose(BuildEnqueueTxn());
 }
 
 kv::TxnRequest CandidateCall::BuildEnqueueTxn() {
@@ -86,11 +97,31 @@ void CandidateCall::OnApplied(kv::Result result) {
   if (result.is_duplicate) return Fail(ToStatus(kv::Error::kRequestIdInUse));
   const auto& txn = std::get<kv::TxnResponse>(result.response);
   enqueue_revision_ = result.revision;
-  create_revision_ = txn.succeeded
-                         ? enqueue_revision_
-                         : std::get<kv::RangeResponse>(txn.responses[0]).kvs.at(0).create_revision;
-  // This node has already applied the transaction, so a serializable read is sufficient.
-  PostToLoop([this] { BeginRead(/*linearizable=*/false, ReadKind::kRange); });
+  create_revision_ = enqueue_revision_;
+  int64_t version = 1;
+  if (!txn.succeeded) {
+    const kv::KeyValue& previous = std::get<kv::RangeResponse>(txn.responses[0]).kvs.at(0);
+    create_revision_ = previous.create_revision;
+    version = previous.version + 1;
+  }
+  PostToLoop([this, version] {
+    ReportQueueEntry(version);
+    // This node has already applied the transaction, so a serializable read is sufficient.
+    BeginRead(/*linearizable=*/false, ReadKind::kRange);
+  });
+}
+
+void CandidateCall::ReportQueueEntry(int64_t version) {
+  if (!session_ || !wants_messages() || key_.size() > etcd::kMaxQueueEntryKeyBytes) return;
+  mvccpb::KeyValue entry;
+  entry.set_key(key_);
+  entry.set_create_revision(create_revision_);
+  entry.set_mod_revision(enqueue_revision_);
+  entry.set_version(version);
+  HeaderList metadata;
+  metadata.Add(etcd::kQueueEntryKey, absl::Base64Escape(entry.SerializeAsString()),
+               /*never_index=*/true);
+  SendHeaders(metadata);
 }
 
 void CandidateCall::OnChanged(const std::string&) {

@@ -13,8 +13,9 @@
 //   4. A call that belongs to a session comes from a balancer, which continues the call on another
 //      member if this member fails. The key therefore keeps its place in the queue unless the
 //      client itself ends the call. The next attempt overwrites the key, and the session prevents
-//      a delayed earlier attempt from writing it again. If no other attempt follows,
-//      the key is deleted after a grace period.
+//      a delayed earlier attempt from writing it again. If no other attempt follows, the key is
+//      deleted after a grace period. This member may not survive to do that, so it also reports the
+//      key to the balancer (see common/etcd/queue_entry.h).
 //
 // Thread safety: same as the base class, WaitingCall.
 #ifndef SYNOD_SERVICES_API_LOCKS_CANDIDACY_H_
@@ -60,7 +61,9 @@ class CandidateCall : public WaitingCall {
 
  private:
   kv::TxnRequest BuildEnqueueTxn();  // Also attaches the session to the next write.
+  void OnAuthorized() final;
   void OnApplied(kv::Result result) final;
+  void ReportQueueEntry(int64_t version);  // Must run on the event loop.
   void Read(const kv::ReadView& view) final;
   kv::RequiredAccess RequiredAccess() const final { return candidates_->RequiredAccess(); }
   void OnChanged(const std::string& events) final;

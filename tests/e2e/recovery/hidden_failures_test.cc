@@ -263,6 +263,25 @@ TEST_F(CandidateFailoverTest, MovedWaitersThatCancelTogetherLeaveNoKeys) {
   EXPECT_GT(VersionOf(holder.key), 0);
 }
 
+// The leader survives, so the calls move to a node that does not yet know that the quorum is lost.
+TEST_F(CandidateFailoverTest, CallsThatEndWithoutQuorumLeaveNoKeys) {
+  const Candidate& holder = Enqueue(Method::kLock, /*lease=*/1);
+  const int node = AwaitFollower(cluster_);
+  Candidate& lock = EnqueueOn(node, Method::kLock, /*lease=*/2);
+  Candidate& campaign = EnqueueOn(node, Method::kCampaign, /*lease=*/3);
+  const int other = node % 3 + 1;
+  for (const int follower : {other, node}) cluster_.KillNode(follower);
+  EXPECT_THAT(StatusText(client_.Get(kName, Read::kLinearizable, absl::Seconds(3), nullptr)),
+              ::testing::Ne("OK"));
+  for (Candidate* waiter : {&lock, &campaign}) {
+    waiter->context->TryCancel();
+    EXPECT_FALSE(waiter->result.get().ok());
+  }
+  for (const int follower : {other, node}) cluster_.StartNode(follower);
+  EXPECT_TRUE(testing::Await(kRecoveryTimeout, [&] { return Queue().size() == 1; }));
+  EXPECT_GT(VersionOf(holder.key), 0);
+}
+
 TEST_F(CandidateFailoverTest, ObserveReportsEachValueOnceWhileEveryNodeIsKilled) {
   Candidate& winner = Enqueue(Method::kCampaign, /*lease=*/1);
   ASSERT_EQ(StatusText(winner.result.get()), "OK");
