@@ -11,7 +11,7 @@ GroupMetrics::GroupMetrics(prometheus::Registry& registry)
           registry, "synod_proposals_failed_total",
           "Total number of proposals that were rejected, timed out or had an unknown outcome")),
       reads(NewCounter(registry, "synod_linearizable_reads_total",
-                       "Total number of linearizable reads received")),
+                       "Total number of batches of linearizable reads received")),
       read_rounds(NewCounter(
           registry, "synod_read_rounds_total",
           "Total number of read index rounds; each round serves a batch of linearizable reads")),
