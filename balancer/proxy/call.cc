@@ -281,11 +281,12 @@ void Call::CheckStall(absl::Duration stall_timeout) {
     if (stall_duration >= stall_timeout) End();
     return;
   }
-  if (worker_.unread_bytes > kUnreadBytesHighWatermark) {
-    stall_timeout = std::min(stall_timeout, kHighWatermarkStallTimeout);
-  }
-  // A backup may be written to a slow destination. Nodes allow only a few backups at a time.
-  if (IsMethod(method_, etcd::Method::kSnapshot) && backend_.is_open()) return;
+  const bool is_memory_scarce = worker_.unread_bytes > kUnreadBytesHighWatermark;
+  if (is_memory_scarce) stall_timeout = std::min(stall_timeout, kHighWatermarkStallTimeout);
+  // A backup may be written to a slow destination. Nodes allow only a few backups at a time, but
+  // that limit does not cover a backup whose last bytes the node has already sent.
+  if (IsMethod(method_, etcd::Method::kSnapshot) && (backend_.is_open() || !is_memory_scarce))
+    return;
   if (unread_bytes_ > 0 && stall_duration >= stall_timeout)
     client_session_->Reset(this, NGHTTP2_ENHANCE_YOUR_CALM);
 }

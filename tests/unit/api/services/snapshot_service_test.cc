@@ -21,7 +21,7 @@ constexpr size_t kHashBytes = 32;
 class SnapshotServiceTest : public ::testing::Test {
  protected:
   struct Download {
-    Context context;
+    Context context{absl::Hours(1)};  // Must not expire when a test advances the clock.
     std::unique_ptr<grpc::ClientReader<pb::SnapshotResponse>> reader;
   };
 
@@ -113,6 +113,24 @@ TEST_F(SnapshotServiceTest, LimitsConcurrentBackupsPerConnection) {
   stalled_downloads[0]->context.TryCancel();
   EXPECT_TRUE(
       testing::Await(absl::Seconds(20), [&] { return StartDownload()->reader->Read(&response); }));
+}
+
+TEST_F(SnapshotServiceTest, ToleratesReaderThatPauses) {
+  FillStore();
+  const auto download = StartDownload();
+  pb::SnapshotResponse response;
+  ASSERT_TRUE(download->reader->Read(&response));
+  const auto kv = pb::KV::NewStub(harness_.channel);
+  pb::RangeRequest request;
+  request.set_key("missing");
+  for (int i = 0; i < 70; ++i) {
+    harness_.node.Advance(absl::Seconds(1));
+    Context context;  // The read makes the server notice the new time.
+    pb::RangeResponse range;
+    ASSERT_EQ(Text(kv->Range(&context, request, &range)), "OK");
+  }
+  while (download->reader->Read(&response)) continue;
+  EXPECT_EQ(Text(download->reader->Finish()), "OK");
 }
 
 TEST_F(SnapshotServiceTest, EndsOnShutdown) {

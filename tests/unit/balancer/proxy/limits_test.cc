@@ -124,9 +124,9 @@ TEST(LimitsTest, Http1NotFoundResponseMentionsGrpc) {
 // Sets up a client that never reads its responses. Each response fills a flow control window.
 class UnreadResponsesTest : public ::testing::Test {
  protected:
-  void SendResponses(int calls) {
+  void SendResponses(int calls, const std::string& path = "/a.B/C", size_t bytes = 128 << 10) {
     client_ = RawPeer::Connect(proxy_.port(), {.auto_window_update = false});
-    for (int i = 0; i < calls; ++i) client_->Request(GrpcRequest("/a.B/C"));
+    for (int i = 0; i < calls; ++i) client_->Request(GrpcRequest(path));
     client_->Step(0);
     backend_ = listener_.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1000}}});
     ASSERT_NE(backend_, nullptr);
@@ -134,11 +134,11 @@ class UnreadResponsesTest : public ::testing::Test {
     ASSERT_TRUE(Run([&] { return backend_->stream(last_stream_id_).ended; }));
     for (int32_t id = 1; id <= last_stream_id_; id += 2) {
       backend_->Respond(id, GrpcResponse(), /*end=*/false);
-      backend_->Send(id, std::string(size_t{128} << 10, 'a'), /*end=*/true);
+      backend_->Send(id, std::string(bytes, 'a'), /*end=*/true);
     }
     // Wait until the proxy's buffers are full. The client accepts only one window's worth of data
     // on the whole connection. The proxy buffers one window's worth per call.
-    ASSERT_TRUE(Run([&] { return backend_->bytes_unsent(last_stream_id_) <= size_t{64} << 10; }));
+    ASSERT_TRUE(Run([&] { return backend_->bytes_unsent(last_stream_id_) <= bytes - (64 << 10); }));
     SyncWithProxy(proxy_);
   }
 
@@ -168,6 +168,34 @@ TEST_F(UnreadResponsesTest, ResetsStreamsAfterStallTimeout) {
   EXPECT_EQ(client_->stream(last_stream_id_).reset_code, NGHTTP2_ENHANCE_YOUR_CALM);
   ASSERT_TRUE(Run([&] { return proxy_->counters().calls.open == 0; }));
 }
+
+// The parameter is the size of the snapshot. The node can send all of the smaller one, because it
+// fits into the flow-control windows of the client and the proxy.
+class PausedSnapshotReaderTest : public UnreadResponsesTest,
+                                 public ::testing::WithParamInterface<size_t> {};
+
+TEST_P(PausedSnapshotReaderTest, ReceivesWholeSnapshotAfterLongPause) {
+  proxy_.SetBackends({listener_.address()}, kClusterMode);
+  SyncWithProxy(proxy_);
+  SendResponses(1, "/etcdserverpb.Maintenance/Snapshot", GetParam());
+  ASSERT_TRUE(Run([&] { return GetParam() > (128 << 10) || backend_->stream(1).closed; }));
+  for (int i = 0; i < 70; ++i) {
+    AdvanceTime(absl::Seconds(1));
+    ASSERT_TRUE(test::SyncWithServer(*backend_));  // Responds to the proxy's pings.
+  }
+  size_t consumed_bytes = 0;
+  const test::RawStream& snapshot = client_->stream(1);
+  ASSERT_TRUE(Run([&] {
+    client_->Consume(1, snapshot.data.size() - consumed_bytes);
+    consumed_bytes = snapshot.data.size();
+    return snapshot.ended || snapshot.reset_code.has_value();
+  }));
+  EXPECT_FALSE(snapshot.reset_code.has_value());
+  EXPECT_EQ(snapshot.data.size(), GetParam());
+}
+
+INSTANTIATE_TEST_SUITE_P(Bytes, PausedSnapshotReaderTest,
+                         ::testing::Values(size_t{96} << 10, size_t{1} << 20));
 
 // The proxy resets stalled streams sooner when it is buffering a lot of unread data. Otherwise, a
 // few stalled clients could force the proxy to buffer hundreds of megabytes.
