@@ -236,12 +236,14 @@ std::string Call::AddErrorHeaders(const CallFailure& failure, HeaderList& header
                             etcd::IsIdempotent(method_, HasRequestId(backend_.request_headers()));
   const absl::string_view default_advice =
       is_retryable ? "safe to retry" : "check whether it took effect before retrying";
-  std::string message =
-      absl::StrCat("synod-balancer: ", failure.reason,
-                   response_started() ? "; the call was executed, at least in part: "
-                   : maybe_executed   ? "; the call may or may not have been executed: "
-                                      : "; the call was not executed: ",
-                   failure.advice.empty() ? default_advice : failure.advice);
+  absl::string_view effect =
+      maybe_executed ? "the call may or may not have been executed" : "the call was not executed";
+  if (response_started()) {
+    effect =
+        IsEndless(method_) ? "the stream has ended" : "the call was executed, at least in part";
+  }
+  std::string message = absl::StrCat("synod-balancer: ", failure.reason, "; ", effect, ": ",
+                                     failure.advice.empty() ? default_advice : failure.advice);
   etcd::Outcome outcome = etcd::OutcomeOf(absl::Status(failure.code, ""));
   if (failure.is_missing_quorum) {
     outcome = {.reason = etcd::Reason::kNoLeader, .fault = etcd::Fault::kCluster};
