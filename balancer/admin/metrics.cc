@@ -53,20 +53,10 @@ std::vector<MetricFamily> CollectMetrics(const View& view, const ProxyCounters& 
                          kGauge, [](const Backend& b) { return b.stats->in_flight(); });
   add_per_backend_metric("synod_balancer_backend_ready", "1 if the backend is ready, otherwise 0",
                          kGauge, [](const Backend& b) { return b.state == BackendState::kReady; });
-  add_per_backend_metric("synod_balancer_backend_leader",
-                         "1 if the backend is the confirmed leader, otherwise 0", kGauge,
-                         [&](const Backend& b) { return &b == view.ConfirmedLeader(); });
-  add_per_backend_metric("synod_balancer_backend_applied_slot",
-                         "Last applied slot reported by the backend", kGauge,
-                         [](const Backend& b) { return b.applied_slot; });
   add_per_backend_metric(
       "synod_balancer_backend_read_latency_seconds",
       "Moving average of the read latency, or 0 if unknown", kGauge,
       [now](const Backend& b) { return LatencySeconds(b, MethodClass::kRead, now); });
-  add_per_backend_metric(
-      "synod_balancer_backend_write_latency_seconds",
-      "Moving average of the write latency, or 0 if unknown", kGauge,
-      [now](const Backend& b) { return LatencySeconds(b, MethodClass::kWrite, now); });
   add_metric("synod_balancer_calls_total", "Calls received from clients", kCounter,
              counters.calls.total);
   add_metric("synod_balancer_rejections_total", "Calls rejected by the balancer", kCounter,
@@ -79,11 +69,6 @@ std::vector<MetricFamily> CollectMetrics(const View& view, const ProxyCounters& 
   add_metric("synod_balancer_preemptions_total",
              "Calls preempted to free a stream for another client", kCounter,
              counters.calls.preemptions_total);
-  add_metric("synod_balancer_moves_total", "Calls and streams moved to another backend", kCounter,
-             counters.calls.moves_total);
-  add_metric("synod_balancer_unprotected_writes_total",
-             "Writes sent without a session, which cannot be retried safely", kCounter,
-             counters.calls.unprotected_writes_total);
   add_metric("synod_balancer_connections_rejected_total",
              "Client connections rejected at the connection limit", kCounter,
              counters.connections.rejected_total);
@@ -96,6 +81,23 @@ std::vector<MetricFamily> CollectMetrics(const View& view, const ProxyCounters& 
   add_metric("synod_balancer_view_version",
              "Version of the routing view; increases with every routing change", kGauge,
              view.version);
+  if (view.generic) return families;
+
+  add_per_backend_metric("synod_balancer_backend_leader",
+                         "1 if the backend is the confirmed leader, otherwise 0", kGauge,
+                         [&](const Backend& b) { return &b == view.ConfirmedLeader(); });
+  add_per_backend_metric("synod_balancer_backend_applied_slot",
+                         "Last applied slot reported by the backend", kGauge,
+                         [](const Backend& b) { return b.applied_slot; });
+  add_per_backend_metric(
+      "synod_balancer_backend_write_latency_seconds",
+      "Moving average of the write latency, or 0 if unknown", kGauge,
+      [now](const Backend& b) { return LatencySeconds(b, MethodClass::kWrite, now); });
+  add_metric("synod_balancer_moves_total", "Calls and streams moved to another backend", kCounter,
+             counters.calls.moves_total);
+  add_metric("synod_balancer_unprotected_writes_total",
+             "Writes sent without a session, which cannot be retried safely", kCounter,
+             counters.calls.unprotected_writes_total);
   return families;
 }
 

@@ -27,7 +27,7 @@ nlohmann::json BackendJson(const View& view, const Backend& backend, absl::Durat
   return {
       {"name", backend.name},
       {"address", backend.address},
-      {"role", view.generic ? "" : std::string(BackendRoleName(backend.role))},
+      {"role", std::string(BackendRoleName(backend.role))},
       {"zone", backend.zone},
       {"state", std::string(BackendStateName(backend.state))},
       {"reason", backend.reason},
@@ -43,6 +43,16 @@ nlohmann::json BackendJson(const View& view, const Backend& backend, absl::Durat
       {"applied_slot", backend.applied_slot},
       {"quorum_contact_age_ms", absl::ToInt64Milliseconds(backend.quorum_contact_age)},
   };
+}
+
+void RemoveClusterFields(nlohmann::json& state) {
+  for (const char* key : {"cluster_id", "cluster_uuid", "leader", "leader_ballot_round", "alarms"})
+    state.erase(key);
+  for (nlohmann::json& backend : state["backends"]) {
+    for (const char* key : {"role", "cluster_uuid", "leader", "write_latency_us", "applied_slot",
+                            "quorum_contact_age_ms"})
+      backend.erase(key);
+  }
 }
 
 }  // namespace
@@ -89,7 +99,7 @@ std::string StateJson(const View& view, const ProxyCounters& counters, absl::Dur
   const Backend* const leader = view.ConfirmedLeader();
   nlohmann::json backends = nlohmann::json::array();
   for (const Backend& backend : view.backends) backends.push_back(BackendJson(view, backend, now));
-  const nlohmann::json state = {
+  nlohmann::json state = {
       {"version", view.version},
       {"policy", view.policy},
       {"policies", PolicyNames()},
@@ -114,6 +124,7 @@ std::string StateJson(const View& view, const ProxyCounters& counters, absl::Dur
         {"connections_closed_for_abuse_total", counters.connections.closed_for_abuse_total}}},
       {"backends", std::move(backends)},
   };
+  if (view.generic) RemoveClusterFields(state);
   // Backends report their own names, which may be invalid UTF-8. Replace invalid bytes instead of
   // throwing.
   return state.dump(2, ' ', false, nlohmann::json::error_handler_t::replace) + "\n";

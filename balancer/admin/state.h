@@ -28,9 +28,9 @@ void FillState(const View& view, absl::Duration now, v1::State* state);
 // identity and leader, the proxy counters and one entry per backend.
 //
 // `cluster_id` is hexadecimal, and `leader` is empty if no leader is confirmed. For a backend,
-// `role` is empty in generic mode (--generic), `weight` is null if unknown, and the latencies are
-// null if there are no recent samples. `unreachable` is true if the backend is in the "connecting"
-// state because it cannot be reached.
+// `weight` is null if unknown, and the latencies are null if there are no recent samples.
+// `unreachable` is true if the backend is in the "connecting" state because it cannot be reached.
+// In generic mode (--generic), the fields that describe a cluster or its members are omitted.
 std::string StateJson(const View& view, const ProxyCounters& counters, absl::Duration now);
 
 // Returns the synod_balancer_* metrics served at /metrics: the per-backend statistics and the proxy

@@ -58,7 +58,7 @@ See also: <a href="/state">/state</a> <a href="/metrics">/metrics</a> <a href="/
 <script>
 const byId = id => document.getElementById(id);
 const formatCount = n => Number(n).toLocaleString("en");
-const formatMicros = v => v === null ? "–" : v < 1000 ? v.toFixed(0) + " µs" : (v / 1000).toFixed(1) + " ms";
+const formatMicros = v => v === null || v === undefined ? "–" : v < 1000 ? v.toFixed(0) + " µs" : (v / 1000).toFixed(1) + " ms";
 const formatMillis = v => v < 1000 ? v + " ms" : (v / 1000).toFixed(1) + " s";
 let previous = null;
 

@@ -36,12 +36,10 @@ void LogTransitions(const View* old_view, const View& new_view, Logger& log) {
     if (old_backend != nullptr && old_backend->state == backend.state &&
         old_backend->role == backend.role)
       continue;
-    log.Info("backend state")
-        .With("backend", backend.name)
-        .With("address", backend.address)
-        .With("role", BackendRoleName(backend.role))
-        .With("state", BackendStateName(backend.state))
-        .With("reason", backend.reason);
+    LogEntry entry = log.Info("backend state");
+    entry.With("backend", backend.name).With("address", backend.address);
+    if (!new_view.generic) entry.With("role", BackendRoleName(backend.role));
+    entry.With("state", BackendStateName(backend.state)).With("reason", backend.reason);
   }
   if (old_view == nullptr) return;
   for (const Backend& backend : old_view->backends) {

@@ -239,11 +239,26 @@ TEST_F(ProgramTest, GenericModeDoesNotMentionEtcd) {
     }
   }
   EXPECT_THAT(HttpGet(Loopback(ports_[0]), "/version").body, HasSubstr("\"version\""));
+  nodes_.clear();
+  const grpc::Status status = CallOnce();
+  EXPECT_FALSE(status.ok());
+  EXPECT_THAT(status.error_message(), Not(HasSubstr("etcd")));
+}
+
+TEST_F(ProgramTest, GenericModeReportsNoLeaderOrRoles) {
+  StartBalancer({});
+  const auto log = [this] { return synod::testing::ReadFile(log_file_path()); };
+  ASSERT_TRUE(Await(kTimeout, [&] { return log().find("state=ready") != std::string::npos; }));
+  for (const std::string& text :
+       {log(), FetchState()["backends"].dump(), HttpGet(Loopback(ports_[1]), "/metrics").body}) {
+    for (const char* word : {"role", "leader", "applied_slot", "session"})
+      EXPECT_THAT(text, Not(HasSubstr(word)));
+  }
+  EXPECT_FALSE(FetchState().contains("leader"));
 }
 
 TEST_F(ProgramTest, SigtermDrainsAndExitsSuccessfully) {
   StartBalancer({});
-  EXPECT_EQ(FetchState()["backends"][0]["role"], "") << "generic backends have no role";
   ASSERT_TRUE(CallOnce().ok());
   process_->Signal(SIGTERM);
   EXPECT_EQ(process_->WaitForExit(kTimeout), 0);
