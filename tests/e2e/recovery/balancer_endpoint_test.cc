@@ -1,12 +1,16 @@
 // Tests the balancer as the clients' only endpoint: its errors without a quorum, its restart, the
 // addresses and identities that it passes on, and its use of read replicas.
+#include <atomic>
 #include <csignal>
+#include <cstdint>
+#include <filesystem>
 #include <future>
 #include <list>
 #include <map>
 #include <string>
 #include <vector>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
@@ -58,6 +62,22 @@ TEST(MissingQuorumTest, CallsFailBeforeTheirDeadlineWithOneShortLine) {
   }
 }
 
+// etcdctl repeats a read that fails with UNAVAILABLE up to 100 times, and logs a line each time.
+TEST(MissingQuorumTest, EtcdctlGetPrintsOnlyFewLines) {
+  const std::string etcdctl = testing::FindProgram("etcdctl");
+  ASSERT_NE(etcdctl, "") << "etcdctl not found; install it with 'deploy/packages.sh test'";
+  Cluster cluster({.nodes = 3});
+  cluster.KillNode(1);
+  cluster.KillNode(2);
+  ASSERT_TRUE(
+      testing::Await(kStepTimeout, [&] { return !HasReadyBackend(cluster.admin_address()); }));
+  const testing::ProcessResult result =
+      testing::RunToCompletion(cluster.CtlCommand(etcdctl, 0, {"get", "key"}), kStepTimeout);
+  EXPECT_NE(result.exit_code, 0);
+  EXPECT_THAT(result.error, HasSubstr("no quorum"));
+  EXPECT_LT(absl::c_count(result.error, '\n'), 20) << result.error;
+}
+
 TEST(BalancerRestartTest, SigtermEndsWatchAndDoesNotWaitForDrainTimeout) {
   Cluster cluster({.nodes = 1, .balancer_flags = {"--drain-timeout=600s"}});
   Client client(cluster.endpoint());
@@ -66,6 +86,7 @@ TEST(BalancerRestartTest, SigtermEndsWatchAndDoesNotWaitForDrainTimeout) {
     return true;
   });
   EXPECT_EQ(status.error_code(), grpc::StatusCode::UNAVAILABLE) << StatusText(status);
+  EXPECT_THAT(status.error_message(), HasSubstr("shutting down; the stream has ended: reconnect"));
   EXPECT_EQ(cluster.balancer().WaitForExit(kStepTimeout), 0);
 }
 
@@ -90,6 +111,76 @@ TEST(BalancerRestartTest, ReplacementListensBeforeOldBalancerStops) {
   EXPECT_TRUE(testing::IsListening(cluster.balancer_address()));
   ASSERT_EQ(cluster.balancer().WaitForExit(kStepTimeout), 0);
   EXPECT_EQ(StatusText(Client(cluster.endpoint()).Put("key", "value", kStepTimeout)), "OK");
+}
+
+// Writes `key` until `stop` is set, and counts the writes in `writes`. Returns the first error.
+grpc::Status WriteUntil(const Endpoint& endpoint, const std::string& key,
+                        const std::atomic<bool>& stop, std::atomic<int64_t>& writes) {
+  Client client(endpoint);
+  for (; !stop; ++writes) {
+    if (grpc::Status status = client.Put(key, "value", kStepTimeout); !status.ok()) return status;
+  }
+  return grpc::Status::OK;
+}
+
+// Watches "load/" from `revision` until the key "load/last" is written. Like etcd's clients,
+// reopens a stream that ends with UNAVAILABLE. Returns the number of streams.
+int WatchUntilLastKey(const Endpoint& endpoint, std::atomic<int64_t>& revision) {
+  Client client(endpoint);
+  bool is_done = false;
+  for (int streams = 1;; ++streams) {
+    const grpc::Status status =
+        client.Watch("load/", revision, 4 * kStepTimeout, [&](const auto& response) {
+          for (const mvccpb::Event& event : response.events()) {
+            EXPECT_EQ(event.kv().mod_revision(), revision++);
+            is_done = event.kv().key() == "load/last";
+          }
+          return !is_done;
+        });
+    if (is_done) return streams;
+    EXPECT_EQ(status.error_code(), grpc::StatusCode::UNAVAILABLE) << StatusText(status);
+    if (status.error_code() != grpc::StatusCode::UNAVAILABLE || streams == 10) return streams;
+  }
+}
+
+TEST(BalancerRestartTest, ReplacementUnderWriteLoadCausesNoErrors) {
+  Cluster cluster({.nodes = 1, .balancer_flags = {"--socket-reuse-port", "--drain-timeout=600s"}});
+  constexpr int64_t kFirstRevision = 2;
+  std::atomic<int64_t> next_watched_revision = kFirstRevision;
+  std::atomic<int64_t> writes = 0;
+  std::atomic<bool> stop = false;
+  auto watcher = std::async(std::launch::async, [&] {
+    return WatchUntilLastKey(cluster.endpoint(), next_watched_revision);
+  });
+  std::vector<std::future<grpc::Status>> writers;
+  for (int i = 0; i < 8; ++i) {
+    writers.push_back(std::async(std::launch::async, [&, i] {
+      return WriteUntil(cluster.endpoint(), absl::StrCat("load/", i), stop, writes);
+    }));
+  }
+  const auto await_progress = [&] {
+    const int64_t goal = next_watched_revision + 200;
+    return testing::Await(kStepTimeout, [&] { return next_watched_revision >= goal; });
+  };
+  EXPECT_TRUE(await_progress());
+
+  const testing::TempDir directory;
+  const std::string admin_address = FreeAddress();
+  const testing::Process replacement(
+      {.argv = {Program("synod-balancer"), "--listen=" + cluster.balancer_address(),
+                "--backends=" + cluster.node_address(1), "--admin-listen=" + admin_address,
+                "--admin-grpc-listen=" + FreeAddress(), "--socket-reuse-port"}},
+      directory / "log");
+  EXPECT_TRUE(testing::Await(kStepTimeout, [&] { return HasReadyBackend(admin_address); }));
+  cluster.balancer().Signal(SIGTERM);
+  EXPECT_EQ(cluster.balancer().WaitForExit(kStepTimeout), 0);
+  EXPECT_TRUE(await_progress());
+
+  stop = true;
+  for (std::future<grpc::Status>& writer : writers) EXPECT_EQ(StatusText(writer.get()), "OK");
+  EXPECT_EQ(StatusText(Client(cluster.endpoint()).Put("load/last", "", kStepTimeout)), "OK");
+  EXPECT_EQ(watcher.get(), 2) << "the watch must be reopened exactly once";
+  EXPECT_EQ(next_watched_revision - kFirstRevision, writes + 1) << "each write is applied once";
 }
 
 TEST(AdvertisedUrlsTest, MemberListThroughBalancerReturnsBalancerUrls) {
@@ -160,7 +251,7 @@ TEST(ForwardedNameTest, NodeIgnoresNameFromBalancerThatIsNotTrusted) {
 
 class ReadReplicaTest : public ::testing::Test {
  protected:
-  void AddReplica() {
+  void AddReplica(const std::vector<std::string>& flags = {}) {
     const std::string name = absl::StrCat("replica", replicas_.size());
     const std::string peer_url = "http://" + FreeAddress();
     const std::string client_url = "http://" + FreeAddress();
@@ -174,13 +265,14 @@ class ReadReplicaTest : public ::testing::Test {
     })) << StatusText(status);
     absl::StrAppend(&initial_cluster_, ",", name, "=", peer_url);
     metrics_addresses_.push_back(FreeAddress());
-    const testing::Command command{
+    testing::Command command{
         .argv = {Program("synod-node"), "--name=" + name, "--data-dir=" + directory_ / name,
                  "--listen-client-urls=" + client_url, "--advertise-client-urls=" + client_url,
                  "--listen-peer-urls=" + peer_url, "--initial-advertise-peer-urls=" + peer_url,
                  "--listen-metrics-urls=http://" + metrics_addresses_.back(),
                  "--initial-cluster=" + initial_cluster_, "--initial-cluster-token=e2e",
                  "--initial-cluster-state=existing", "--max-learners=2"}};
+    command.argv.insert(command.argv.end(), flags.begin(), flags.end());
     replicas_.emplace_back(command, directory_ / "log");
   }
 
@@ -224,6 +316,20 @@ TEST_F(ReadReplicaTest, ReplicasServeReadsAndDoNotBlockWritesWhenPaused) {
   }
   for (testing::Process& replica : replicas_) replica.Signal(SIGSTOP);
   for (int i = 0; i < 20; ++i) ASSERT_NO_FATAL_FAILURE(WriteAndReadBack(absl::StrCat(++writes)));
+}
+
+// The balancer keeps backups off the leader if it can, so it tries the replica first.
+TEST_F(ReadReplicaTest, BackupUsesAnotherMemberIfOneIsShortOfDiskSpace) {
+  // A backup needs twice the reserve, so this value prevents backups without raising an alarm.
+  const uintmax_t reserve_bytes = std::filesystem::space(directory_.path()).available / 4 * 3;
+  ASSERT_NO_FATAL_FAILURE(AddReplica({absl::StrCat("--disk-reserve-bytes=", reserve_bytes)}));
+  ASSERT_TRUE(testing::Await(kStepTimeout, [&] {
+    WriteAndReadBack("value");
+    return HasFailure() || HasServedReads(metrics_addresses_.back());
+  })) << testing::ReadFile(directory_ / "log");
+  EXPECT_TRUE(std::filesystem::exists(cluster_.SaveBackup()));
+  EXPECT_THAT(testing::HttpGet(cluster_.admin_address(), "/metrics").body,
+              ::testing::ContainsRegex("backend_failures_total.[^\n]*replica0[^\n]* 1\n"));
 }
 
 }  // namespace

@@ -280,6 +280,7 @@ TEST_F(ProgramTest, ListsUpdatedBalancersAndContinuesAfterFailure) {
   EXPECT_EQ(outcome.code, kServerError);
   EXPECT_THAT(outcome.output, HasSubstr(absl::StrCat("updated 2 of 3 balancers: ", first.address(),
                                                      ", ", second.address(), "\n")));
+  EXPECT_THAT(outcome.output, HasSubstr("the change lasts until the balancer restarts"));
 }
 
 TEST_F(ProgramTest, CombinesMultipleEndpointsFlags) {
