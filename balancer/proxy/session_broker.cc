@@ -22,8 +22,8 @@ constexpr size_t kMaxBrokerResponseBytes = 64 << 10;
 
 // A withdrawal must outlast the outage that made its Lock or Campaign call fail.
 constexpr absl::Duration kMaxWithdrawalWait = absl::Minutes(5);
-constexpr size_t kMaxRequestsForWithdrawal =
-    1024;  // With this many requests pending, it is dropped.
+// A withdrawal is dropped if this many requests are already pending.
+constexpr size_t kMaxRequestsForWithdrawal = 1024;
 
 // Returns the token that a node would use, or a null view if there is none.
 absl::string_view FindToken(const HeaderList& headers) {

@@ -81,8 +81,8 @@ class SessionBroker {
   Worker& worker_;
   absl::flat_hash_map<std::string, std::string> users_;  // Keyed by credentials.
   size_t users_bytes_ = 0;                               // Bytes added since users_ was last empty.
-  absl::flat_hash_map<std::string, std::array<SessionPool, 2>>
-      pools_;  // By user, then is_long_lived().
+  // Indexed by user and then by is_long_lived().
+  absl::flat_hash_map<std::string, std::array<SessionPool, 2>> pools_;
   absl::flat_hash_map<std::string, std::unique_ptr<Request>> requests_;
   absl::flat_hash_map<const Waiter*, Wait> waits_;
   uint64_t withdrawals_sent_ = 0;
