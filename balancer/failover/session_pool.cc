@@ -18,8 +18,8 @@ struct SessionPool::Session {
   int64_t secret = 0;
   int64_t sequences_issued = 0;
   bool expired = false;
-  std::vector<int64_t> sequences =
-      {};  // The sequence number in each slot. Never ends in kFreeSlot.
+  // The sequence number in each slot. Never ends in kFreeSlot.
+  std::vector<int64_t> sequences = {};
 };
 
 SessionPool::Slot::Slot(std::shared_ptr<Session> session, size_t index)
