@@ -16,13 +16,14 @@ namespace synod {
 static_assert(std::endian::native == std::endian::little,
               "AppendFixed and ByteReader assume a little-endian machine");
 
+// In both functions, `out` is a std::string or a ByteBuffer (byte_buffer.h).
 template <std::unsigned_integral T>
-void AppendFixed(std::string& out, T value) {
+void AppendFixed(auto& out, T value) {
   out.append(reinterpret_cast<const char*>(&value), sizeof value);
 }
 
 // Appends a 32-bit length followed by the bytes.
-inline void AppendBytes(std::string& out, absl::string_view bytes) {
+void AppendBytes(auto& out, absl::string_view bytes) {
   AppendFixed(out, static_cast<uint32_t>(bytes.size()));
   out.append(bytes.data(), bytes.size());
 }
@@ -46,7 +47,7 @@ class ByteReader {
   absl::string_view ReadBytes() {
     const auto size = ReadFixed<uint32_t>();
     if (!CheckAvailable(size)) return {};
-    const absl::string_view bytes = remaining_.substr(0, size);
+    const absl::string_view bytes(remaining_.data(), size);
     remaining_.remove_prefix(size);
     return bytes;
   }
