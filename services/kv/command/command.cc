@@ -22,6 +22,8 @@ constexpr uint8_t kMemberTag = kHeaderTagBit | 4;
 constexpr uint8_t kSessionTag = kHeaderTagBit | 5;
 constexpr uint8_t kClientHashTag = kHeaderTagBit | 6;
 
+constexpr size_t kTypicalCommandBytes = 255;
+
 struct RequestKinds {  // Maps each request type to the byte that identifies it (field_codec.h).
   template <class T>
   static constexpr uint8_t Of() {
@@ -31,8 +33,8 @@ struct RequestKinds {  // Maps each request type to the byte that identifies it 
 
 class Encoder final : public FieldWriter<RequestKinds> {
  public:
-  explicit Encoder(const CommandHeader& header)
-      : FieldWriter(std::string(1, static_cast<char>(kCommandFormatVersion))) {
+  explicit Encoder(const CommandHeader& header) : FieldWriter(kTypicalCommandBytes) {
+    AppendFixed<uint8_t>(out_, kCommandFormatVersion);
     if (!header.request_id.empty()) WriteField(kRequestIdTag, header.request_id);
     if (header.ballot_round != 0) {
       std::string ballot;
@@ -51,12 +53,12 @@ class Encoder final : public FieldWriter<RequestKinds> {
       WriteField(kMemberTag, member);
     }
     if (const std::optional<SessionWrite>& write = header.session) {
-      std::string session;
+      AppendFixed(out_, kSessionTag);
+      AppendFixed<uint32_t>(out_, 4 * sizeof(uint64_t));
       for (const int64_t number :
            {write->session, write->secret, write->sequence, write->first_incomplete_sequence}) {
-        AppendFixed(session, static_cast<uint64_t>(number));
+        AppendFixed(out_, static_cast<uint64_t>(number));
       }
-      WriteField(kSessionTag, session);
     }
     if (header.client_hash != 0) {
       WriteField(kClientHashTag, std::string(1, static_cast<char>(header.client_hash)));

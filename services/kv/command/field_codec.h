@@ -9,6 +9,7 @@
 #ifndef SYNOD_SERVICES_KV_COMMAND_FIELD_CODEC_H_
 #define SYNOD_SERVICES_KV_COMMAND_FIELD_CODEC_H_
 
+#include <cstddef>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -18,6 +19,7 @@
 #include <vector>
 
 #include "absl/strings/string_view.h"
+#include "common/base/byte_buffer.h"
 #include "common/base/bytes.h"
 #include "common/base/ids.h"
 
@@ -32,7 +34,7 @@ class FieldWriter {
  public:
   static constexpr bool kIsWriter = true;
 
-  explicit FieldWriter(std::string out) : out_(std::move(out)) {}
+  explicit FieldWriter(size_t expected_bytes) : out_(expected_bytes) {}
 
   void Bytes(const std::string& value) { AppendBytes(out_, value); }
   void Bool(bool value) { AppendFixed(out_, static_cast<uint8_t>(value)); }
@@ -77,10 +79,10 @@ class FieldWriter {
   void BeginNested() {}
   void EndNested() {}
 
-  std::string Finish() && { return std::move(out_); }
+  std::string Finish() && { return out_.Release(); }
 
  protected:
-  std::string out_;
+  ByteBuffer out_;
 };
 
 // Parses the output of FieldWriter and never reads out of bounds. If the input is malformed, done()
@@ -105,16 +107,15 @@ class FieldReader {
   }
 
   void Number(int64_t& value) {
-    uint64_t number = 0;
-    for (int shift = 0;; shift += 7) {
-      const auto byte = reader_.ReadFixed<uint8_t>();
+    auto byte = reader_.ReadFixed<uint8_t>();
+    uint64_t number = byte & 0x7f;
+    for (int shift = 7; byte >= 0x80; shift += 7) {
+      byte = reader_.ReadFixed<uint8_t>();
       // Accept only the canonical varint encoding. The tenth byte must not overflow 64 bits, and
       // the last byte of a multibyte varint must not be zero.
-      Expect(shift < 63 || byte <= 1);
-      Expect(shift == 0 || byte != 0);
+      Expect(byte != 0 && (shift < 63 || byte == 1));
       if (!ok()) return;
       number |= static_cast<uint64_t>(byte & 0x7f) << shift;
-      if (byte < 0x80) break;
     }
     value = static_cast<int64_t>(number);
   }

@@ -102,8 +102,8 @@ std::string SessionKey(int64_t account, int64_t session);
 std::string NumberedKey(absl::string_view prefix, int64_t number);
 
 template <class Record>
-std::string EncodeRecord(const Record& record) {
-  FieldWriter<void> writer{std::string()};
+std::string EncodeRecord(const Record& record, size_t expected_bytes = 63) {
+  FieldWriter<void> writer(expected_bytes);
   Record::Fields(writer, record);
   return std::move(writer).Finish();
 }

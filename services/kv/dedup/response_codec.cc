@@ -116,7 +116,7 @@ void Fields(Codec& codec, Of<Codec, OpenSessionResponse>& response) {
 }  // namespace
 
 std::string EncodeResponse(const Response& response) {
-  FieldWriter<ResponseKinds> writer{std::string()};
+  FieldWriter<ResponseKinds> writer(/*expected_bytes=*/15);  // Most responses need no allocation.
   writer.OneOf(response);
   return std::move(writer).Finish();
 }

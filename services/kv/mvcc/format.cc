@@ -1,6 +1,7 @@
 #include "services/kv/mvcc/format.h"
 
 #include "absl/strings/str_cat.h"
+#include "common/base/byte_buffer.h"
 #include "common/base/bytes.h"
 
 namespace synod::kv {
@@ -14,10 +15,9 @@ constexpr size_t kPositionBytes = 12;
 constexpr size_t kVersionOverheadBytes = 49;  // excluding the value
 
 template <std::unsigned_integral T>
-void AppendBigEndian(std::string& out, T value) {
-  for (int shift = 8 * (sizeof value - 1); shift >= 0; shift -= 8) {
-    out.push_back(static_cast<char>(value >> shift));
-  }
+void AppendBigEndian(auto& out, T value) {
+  // Reverses the bytes of `value`, because AppendFixed() writes little-endian numbers.
+  AppendFixed(out, static_cast<T>(__builtin_bswap64(value) >> (64 - 8 * sizeof value)));
 }
 
 template <std::unsigned_integral T>
@@ -29,7 +29,7 @@ T ReadBigEndian(absl::string_view bytes) {
   return value;
 }
 
-void AppendNumber(std::string& out, int64_t value) {
+void AppendNumber(auto& out, int64_t value) {
   AppendFixed(out, static_cast<uint64_t>(value));
 }
 
@@ -37,7 +37,7 @@ int64_t ReadNumber(ByteReader& reader) {
   return static_cast<int64_t>(reader.ReadFixed<uint64_t>());
 }
 
-void AppendPosition(std::string& out, Position position) {
+void AppendPosition(auto& out, Position position) {
   AppendNumber(out, position.revision);
   AppendFixed(out, position.sub);
 }
@@ -50,7 +50,7 @@ Position ReadPosition(ByteReader& reader) {
 }
 
 // Appends all fields of `version` except its position.
-void AppendVersionFields(std::string& out, const Version& version) {
+void AppendVersionFields(ByteBuffer& out, const Version& version) {
   AppendNumber(out, version.create_revision);
   AppendNumber(out, version.version);
   AppendNumber(out, version.lease);
@@ -91,12 +91,11 @@ KeyValue ToKeyValue(const KeyValueView& view) {
 }
 
 std::string EncodeNewest(const NewestRecord& newest) {
-  std::string out;
-  out.reserve(kVersionOverheadBytes + newest.version.value.size() + newest.skip_path.size());
+  ByteBuffer out(kVersionOverheadBytes + newest.version.value.size() + newest.skip_path.size());
   AppendPosition(out, newest.version.position);
   AppendVersionFields(out, newest.version);
   out.append(newest.skip_path.data(), newest.skip_path.size());
-  return out;
+  return out.Release();
 }
 
 bool DecodeNewest(absl::string_view bytes, NewestRecord* newest) {
@@ -108,18 +107,17 @@ bool DecodeNewest(absl::string_view bytes, NewestRecord* newest) {
 }
 
 std::string EncodeHistory(const HistoryRecord& record) {
-  std::string out;
-  out.reserve(1 + 2 * kPositionBytes + kVersionOverheadBytes + record.upper.size() +
-              (record.replaced ? record.replaced->version.value.size() : 0));
+  ByteBuffer out(1 + 2 * kPositionBytes + kVersionOverheadBytes + record.upper.size() +
+                 (record.replaced ? record.replaced->version.value.size() : 0));
   AppendFixed(out, static_cast<uint8_t>(record.kind));
   if (record.kind == HistoryRecord::Kind::kDeleteRange) {
     out.append(record.upper.data(), record.upper.size());
-    return out;
+    return out.Release();
   }
   if (record.kind == HistoryRecord::Kind::kDeleteKeys) {
     AppendBytes(out, record.upper);
     out.append(record.keys.data(), record.keys.size());
-    return out;
+    return out.Release();
   }
   AppendPosition(out, record.skip_pointer);
   if (record.replaced) {
@@ -127,7 +125,7 @@ std::string EncodeHistory(const HistoryRecord& record) {
     AppendPosition(out, record.replaced->bulk_deleted_at);
     AppendVersionFields(out, record.replaced->version);
   }
-  return out;
+  return out.Release();
 }
 
 bool DecodeHistory(absl::string_view bytes, HistoryRecord* record) {
@@ -156,12 +154,11 @@ bool DecodeHistory(absl::string_view bytes, HistoryRecord* record) {
 }
 
 std::string HistoryKey(Position position, absl::string_view key) {
-  std::string out;
-  out.reserve(kPositionBytes + key.size());
+  ByteBuffer out(kPositionBytes + key.size());
   AppendBigEndian(out, static_cast<uint64_t>(position.revision));
   AppendBigEndian(out, position.sub);
   out.append(key.data(), key.size());
-  return out;
+  return out.Release();
 }
 
 bool DecodeHistoryKey(absl::string_view bytes, Position* position, absl::string_view* key) {

@@ -174,8 +174,7 @@ absl::Status Mutation::Write(absl::string_view key, const NewestRecord* current,
   }
   path.Push(new_version.position, bounds_.compact_revision);
   record.skip_pointer = path.skip_pointer();
-  std::string path_bytes;
-  path.AppendTo(path_bytes);
+  const std::string path_bytes = path.Encode();
 
   writes_.AppendHistory(new_version.position, key, record);
   writes_.PutNewest(key, current == nullptr ? nullptr : &current->version,

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "common/base/byte_buffer.h"
 #include "common/base/bytes.h"
 
 namespace synod::kv {
@@ -25,12 +26,15 @@ Position SkipPath::skip_pointer() const {
   return roots_.size() < 2 ? Position() : roots_[roots_.size() - 2].position;
 }
 
-void SkipPath::AppendTo(std::string& out) const {
+std::string SkipPath::Encode() const {
+  constexpr size_t kRootBytes = sizeof(uint64_t) + sizeof(uint32_t) + sizeof(uint8_t);
+  ByteBuffer out(roots_.size() * kRootBytes);
   for (const Root& root : roots_) {
     AppendFixed(out, static_cast<uint64_t>(root.position.revision));
     AppendFixed(out, root.position.sub);
     AppendFixed(out, root.height);
   }
+  return out.Release();
 }
 
 bool SkipPath::Parse(absl::string_view bytes) {

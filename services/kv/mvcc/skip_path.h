@@ -37,7 +37,7 @@ class SkipPath {
   // Returns Position() if there are fewer than two roots.
   Position skip_pointer() const;
 
-  void AppendTo(std::string& out) const;  // Appends the encoded path.
+  std::string Encode() const;
 
   // Returns false unless `bytes` is exactly one encoded path.
   bool Parse(absl::string_view bytes);

@@ -58,8 +58,7 @@ TEST(SkipPathTest, EncodingStaysSmall) {
   SkipPath path;
   for (Revision revision = 1; revision <= 100000; ++revision)
     path.Push({revision, 0}, kNotCompacted);
-  std::string bytes;
-  path.AppendTo(bytes);
+  std::string bytes = path.Encode();
   EXPECT_LE(bytes.size(), 17u * 13u);
 }
 
@@ -76,8 +75,7 @@ TEST(SkipPathTest, DropsRootsAtOrBelowCompactRevision) {
 TEST(SkipPathTest, RoundTripsAndRejectsTruncatedEncoding) {
   SkipPath path;
   for (uint32_t sub = 0; sub < 9; ++sub) path.Push({5, sub}, kNotCompacted);
-  std::string bytes;
-  path.AppendTo(bytes);
+  std::string bytes = path.Encode();
   SkipPath copy;
   ASSERT_TRUE(copy.Parse(bytes));
   EXPECT_EQ(copy.skip_pointer(), path.skip_pointer());
