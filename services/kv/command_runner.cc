@@ -47,7 +47,7 @@ absl::StatusOr<Result> CommandRunner::Execute(const Command& command) {
   const Error error = CheckAlarms(alarms_.active(), command.request);
   if (error != Error::kNone) return Reject(error);
   writes_.Begin();  // Marks the point to which Undo() rolls back.
-  header_ = command.header;
+  header_ = &command.header;
   const bool should_measure =
       clock_ != nullptr && !std::holds_alternative<PutRequest>(command.request);
   const absl::Duration start = should_measure ? clock_->Monotonic() : absl::ZeroDuration();
@@ -154,7 +154,7 @@ absl::StatusOr<Result> CommandRunner::Handle(const AuthRequest& request) {
 
 absl::StatusOr<Result> CommandRunner::Handle(const OpenSessionRequest& request) {
   const absl::StatusOr<int64_t> id =
-      dedup_table_.OpenSession(header_.principal.user, request.secret);
+      dedup_table_.OpenSession(header_->principal.user, request.secret);
   if (!id.ok()) return id.status();
   return MakeResult(OpenSessionResponse{*id});
 }
@@ -169,7 +169,7 @@ absl::StatusOr<Result> CommandRunner::Handle(const LeaseGrantRequest& request) {
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const LeaseRevokeRequest& request) {
-  const absl::StatusOr<bool> is_from_lease_leader = IsFromLeaseLeader(writes_, header_);
+  const absl::StatusOr<bool> is_from_lease_leader = IsFromLeaseLeader(writes_, *header_);
   if (!is_from_lease_leader.ok()) return is_from_lease_leader.status();
   if (!*is_from_lease_leader) return Reject(Error::kLeaderChanged);  // Sent by a stale leader.
   Mutation mutation(writes_, bounds());
@@ -181,7 +181,7 @@ absl::StatusOr<Result> CommandRunner::Handle(const LeaseRevokeRequest& request) 
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const LeaseCheckpointRequest& request) {
-  const auto response = CheckpointLeases(writes_, header_, request);
+  const auto response = CheckpointLeases(writes_, *header_, request);
   if (!response.ok()) return response.status();
   if (!response->has_value()) return Reject(Error::kLeaderChanged);
   return MakeResult(**response);

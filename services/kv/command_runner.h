@@ -33,6 +33,7 @@ class CommandRunner {
     Alarms& alarms;
     std::shared_ptr<const AuthStore>& auth;  // copy-on-write, so older views are unaffected
     const DedupLimits& dedup_limits;
+    SessionCache& session_cache;
   };
 
   // `clock` measures Result::apply_time and may be null.
@@ -42,7 +43,7 @@ class CommandRunner {
         state_(deps.state),
         alarms_(deps.alarms),
         auth_(deps.auth),
-        dedup_table_(deps.writes, deps.state, deps.dedup_limits) {}
+        dedup_table_(deps.writes, deps.state, deps.dedup_limits, deps.session_cache) {}
 
   // Returns FailedPrecondition if the command cannot be decoded. Engine errors are returned
   // unchanged.
@@ -90,7 +91,7 @@ class CommandRunner {
   Alarms& alarms_;
   std::shared_ptr<const AuthStore>& auth_;
   DedupTable dedup_table_;
-  CommandHeader header_;  // header of the current command
+  const CommandHeader* header_ = nullptr;  // header of the command that is being executed
   size_t response_bytes_ = 0;
 };
 

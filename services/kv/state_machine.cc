@@ -127,7 +127,8 @@ class MvccStateMachine final : public StateMachine {
       SYNOD_CHECK(slot.slot == state.applied.next())
           << "slot " << slot.slot.value() << " does not follow applied slot "
           << state.applied.value();
-      CommandRunner runner({writes, state, alarms, auth, options_.dedup}, options_.clock);
+      CommandRunner runner({writes, state, alarms, auth, options_.dedup, session_cache_},
+                           options_.clock);
       for (const absl::string_view command : slot.commands) {
         absl::StatusOr<Result> result = runner.Run(command);
         if (!result.ok()) return result.status();
@@ -204,6 +205,7 @@ class MvccStateMachine final : public StateMachine {
   const std::shared_ptr<VersionCache> cache_;
   const EngineVersions stored_versions_{engine_, buckets_, *dropped_revision_, {cache_.get()}};
   Sweeper sweeper_;  // garbage-collects records that compaction has made obsolete
+  SessionCache session_cache_;
   State state_;
   Alarms alarms_;
   std::atomic<ActiveAlarms> active_alarms_;  // mirrors alarms_.active()

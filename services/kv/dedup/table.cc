@@ -11,10 +11,12 @@
 
 namespace synod::kv {
 
-DedupTable::DedupTable(WriteSet& writes, State& state, const DedupLimits& limits)
+DedupTable::DedupTable(WriteSet& writes, State& state, const DedupLimits& limits,
+                       SessionCache& cache)
     : writes_(writes),
       state_(state),
       limits_(limits),
+      cache_(cache),
       reader_(writes),
       large_responses_(reader_, writes, limits.max_total_large_response_bytes) {}
 
@@ -44,11 +46,14 @@ absl::Status DedupTable::Flush() {
     for (SessionSlot& slot : slots) {
       if (!slot.in_use || slot.sequence >= session.record.first_incomplete_sequence) continue;
       ReleaseEntry(slot.entry);
-      slot.in_use = false;
+      slot = {};
     }
     while (!slots.empty() && !slots.back().in_use) slots.pop_back();
     session.record.last_use = static_cast<int64_t>(state_.applied.value());
-    writes_.PutMeta(SessionKey(session.account, id), EncodeRecord(session.record));
+    std::string encoded =
+        EncodeRecord(session.record, /*expected_bytes=*/session.encoded_bytes + 256);
+    writes_.PutMeta(SessionKey(session.account, id), encoded);
+    cache_.Put(id, std::move(encoded), std::move(session.record));
   }
   sessions_.clear();
   return reader_.status();
@@ -135,9 +140,13 @@ DedupTable::LoadedSession* DedupTable::LoadSession(const CommandHeader& header) 
   }
   const auto account = reader_.Get<DedupAccount>(AccountKey(user));
   if (!account) return nullptr;
-  auto record = reader_.Get<SessionRecord>(SessionKey(account->number, id));
+  const std::string key = SessionKey(account->number, id);
+  const std::optional<std::string> encoded = reader_.GetBytes(key);
+  if (!encoded) return nullptr;
+  std::optional<SessionRecord> record = cache_.Take(id, *encoded);
+  if (!record) record = reader_.Decode<SessionRecord>(key, *encoded);
   if (!record) return nullptr;
-  return &(sessions_[id] = {user, account->number, *std::move(record)});
+  return &(sessions_[id] = {user, account->number, *std::move(record), encoded->size()});
 }
 
 absl::Status DedupTable::AddToSession(const Command& command, const Result& result) {

@@ -26,8 +26,8 @@
 // Without authentication, all clients share one principal, because a retry may arrive on another
 // connection, from another address, or at another member.
 //
-// A DedupTable object is used for a single log slot. Between slots, the table keeps no state in
-// memory. It uses no clock, so it is identical on all replicas and is included in snapshots.
+// A DedupTable object is used for a single log slot. All of the table's state is in the storage
+// engine. It uses no clock, so it is identical on all replicas and is included in snapshots.
 //
 // Not thread-safe. See mvcc/versions.h for status codes. After an error, the WriteSet must be
 // discarded.
@@ -48,6 +48,7 @@
 #include "services/kv/dedup/lookup.h"
 #include "services/kv/dedup/records.h"
 #include "services/kv/dedup/session.h"
+#include "services/kv/dedup/session_cache.h"
 #include "services/kv/model/types.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/mvcc/write_set.h"
@@ -57,7 +58,7 @@ namespace synod::kv {
 class DedupTable {
  public:
   // All arguments must outlive the table.
-  DedupTable(WriteSet& writes, State& state, const DedupLimits& limits);
+  DedupTable(WriteSet& writes, State& state, const DedupLimits& limits, SessionCache& cache);
 
   // Initializes the table of a store that was restored at `revision`. A backup does not include the
   // table, so all request IDs with earlier revisions are rejected.
@@ -92,6 +93,7 @@ class DedupTable {
     std::string user;
     int64_t account = 0;
     SessionRecord record;
+    size_t encoded_bytes = 0;  // size of the stored record
     bool modified = false;
   };
 
@@ -117,6 +119,7 @@ class DedupTable {
   WriteSet& writes_;
   State& state_;
   const DedupLimits& limits_;
+  SessionCache& cache_;
   RecordReader reader_;
   LargeResponses large_responses_;
   DedupTotals totals_;                         // valid only within a single public method call

@@ -6,6 +6,7 @@
 
 #include <string>
 
+#include "services/kv/dedup/session_cache.h"
 #include "tests/unit/kv/support/dedup_store.h"
 #include "tests/unit/kv/support/text.h"
 
@@ -73,6 +74,16 @@ TEST_F(SessionTest, DiscardsResultsOfCompletedWrites) {
   EXPECT_EQ(store_.CountDedupRecords("response"), 1u);
   EXPECT_EQ(store_.CountDedupRecords("id"), 0u);
   EXPECT_EQ(store_.revision(), 2) << "a write that changes no key should not advance the revision";
+}
+
+TEST(SessionCacheTest, ReturnsRecordOnlyForMatchingEncoding) {
+  SessionCache cache;
+  cache.Put(1, "old", {.secret = 7});
+  EXPECT_FALSE(cache.Take(1, "new").has_value());
+  cache.Put(1, "new", {.secret = 8});
+  EXPECT_FALSE(cache.Take(2, "new").has_value());
+  EXPECT_EQ(cache.Take(1, "new").value_or(SessionRecord()).secret, 8);
+  EXPECT_FALSE(cache.Take(1, "new").has_value());
 }
 
 TEST(DefaultDedupLimitsTest, RetryReturnsPreviousValueOfMaximumRequestSize) {
