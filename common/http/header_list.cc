@@ -16,6 +16,7 @@ void HeaderList::Add(absl::string_view name, absl::string_view value, bool never
     text_.reserve(kTypicalTextBytes);
     fields_.reserve(kTypicalFieldCount);
   }
+  name_sizes_ |= SizeBit(name.size());
   const uint32_t name_offset = static_cast<uint32_t>(text_.size());
   text_.append(name.data(), name.size());
   text_.append(value.data(), value.size());
@@ -26,7 +27,8 @@ void HeaderList::Add(absl::string_view name, absl::string_view value, bool never
 
 void HeaderList::Append(const HeaderList& other) {
   const uint32_t base_offset = static_cast<uint32_t>(text_.size());
-  text_.append(other.text_);
+  text_.append(other.text_.data(), other.text_.size());
+  name_sizes_ |= other.name_sizes_;
   for (Field field : other.fields_) {
     field.name_offset += base_offset;
     field.value_offset += base_offset;
@@ -34,7 +36,7 @@ void HeaderList::Append(const HeaderList& other) {
   }
 }
 
-absl::string_view HeaderList::Get(absl::string_view name) const {
+absl::string_view HeaderList::Search(absl::string_view name) const {
   for (const Field& field : fields_) {
     if (NameOf(field) == name) return ValueOf(field);
   }
@@ -59,6 +61,7 @@ void HeaderList::SetOrAdd(absl::string_view name, absl::string_view value, bool 
 void HeaderList::Clear() {
   text_.clear();
   fields_.clear();
+  name_sizes_ = 0;
 }
 
 HeaderList::NvArray HeaderList::ToNv() const {

@@ -16,6 +16,7 @@
 
 #include "absl/container/inlined_vector.h"
 #include "absl/strings/string_view.h"
+#include "common/base/byte_buffer.h"
 
 namespace synod {
 
@@ -40,7 +41,9 @@ class HeaderList {
 
   // Returns the value of the first field named `name`, or a null view (data() == nullptr) if there
   // is none.
-  absl::string_view Get(absl::string_view name) const;
+  absl::string_view Get(absl::string_view name) const {
+    return (name_sizes_ & SizeBit(name.size())) == 0 ? absl::string_view() : Search(name);
+  }
 
   // Replaces the value of the first field named `name`. Precondition: the field exists.
   void Set(absl::string_view name, absl::string_view value);
@@ -77,8 +80,13 @@ class HeaderList {
     return absl::string_view(text_.data() + field.value_offset, field.value_size);
   }
 
-  std::string text_;
+  static uint64_t SizeBit(size_t name_size) { return uint64_t{1} << (name_size % 64); }
+  absl::string_view Search(absl::string_view name) const;
+
+  ByteBuffer text_;
   std::vector<Field> fields_;
+  // Includes SizeBit() of every name. Most lookups are for absent fields and need no search.
+  uint64_t name_sizes_ = 0;
 };
 
 }  // namespace synod
