@@ -82,9 +82,27 @@ void Http2Session::Start() {
   ScheduleFlush();
 }
 
+// The values of per-call headers are not indexed (see IsPerCallHeader), so their names would be
+// encoded anew in every call. To prevent that, a few sections do index those that hold no client
+// data. Later sections then refer to the names in the HPACK table.
+HeaderList::NvArray Http2Session::PrepareHeaders(const HeaderList& headers) {
+  constexpr uint32_t kSectionsPerCycle = 1024;
+  constexpr uint32_t kIndexedSectionsPerCycle = 4;
+  HeaderList::NvArray nv = headers.ToNv();
+  if (header_sections_sent_++ % kSectionsPerCycle >= kIndexedSectionsPerCycle) return nv;
+  for (size_t i = 0; i < nv.size(); ++i) {
+    const absl::string_view name = headers.name(i);
+    if (name == "grpc-timeout" || name == etcd::kRevisionKey || name == etcd::kMinRevisionKey ||
+        name == etcd::kSessionKey || name == etcd::kClientKey) {
+      nv[i].flags = NGHTTP2_NV_FLAG_NONE;
+    }
+  }
+  return nv;
+}
+
 bool Http2Session::SubmitRequest(const HeaderList& headers, Http2Stream* stream) {
   if (closed()) return false;
-  const HeaderList::NvArray nv = headers.ToNv();
+  const HeaderList::NvArray nv = PrepareHeaders(headers);
   const int32_t id =
       nghttp2_submit_request(session_, nullptr, nv.data(), nv.size(),
                              stream->body.is_ended_and_empty() ? nullptr : &kBodyProvider, stream);
@@ -96,7 +114,7 @@ bool Http2Session::SubmitRequest(const HeaderList& headers, Http2Stream* stream)
 
 void Http2Session::SubmitResponse(const HeaderList& headers, Http2Stream* stream) {
   if (closed() || stream->id_ == 0) return;
-  const HeaderList::NvArray nv = headers.ToNv();
+  const HeaderList::NvArray nv = PrepareHeaders(headers);
   nghttp2_submit_response(session_, stream->id_, nv.data(), nv.size(),
                           stream->body.is_ended_and_empty() ? nullptr : &kBodyProvider);
   ScheduleFlush();

@@ -155,6 +155,8 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   void Register(Http2Stream* stream, int32_t id);
   void Unregister(Http2Stream* stream);
   Http2Stream* Find(int32_t id) const;
+  // Converts a header section that is about to be sent. See HeaderList::ToNv().
+  HeaderList::NvArray PrepareHeaders(const HeaderList& headers);
   void ScheduleFlush() { loop_->ScheduleFlush(this); }
 
   // Called for each field of a header section once the section has exceeded max_header_bytes.
@@ -183,6 +185,7 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   absl::Duration headers_start_time_;
   HeaderList headers_;  // The header section being received. Sections cannot interleave.
   bool headers_too_large_ = false;
+  uint32_t header_sections_sent_ = 0;
   absl::Duration last_read_time_;
   std::vector<Http2Stream*> streams_;
   size_t unreleased_bytes_ = 0;  // Delivered to streams but not yet passed to Release().

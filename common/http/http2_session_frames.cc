@@ -120,7 +120,7 @@ ssize_t Http2Session::ReadBody(int32_t id, size_t length, uint32_t* flags) {
     *flags |= NGHTTP2_DATA_FLAG_EOF;
     if (!stream->body.trailers().empty()) {
       *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
-      const HeaderList::NvArray nv = stream->body.trailers().ToNv();
+      const HeaderList::NvArray nv = PrepareHeaders(stream->body.trailers());
       nghttp2_submit_trailer(session_, id, nv.data(), nv.size());
     }
   }
