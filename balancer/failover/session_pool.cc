@@ -11,6 +11,9 @@ namespace {
 // Marks a free slot. It is higher than any sequence number, so it never affects their minimum.
 constexpr int64_t kFreeSlot = std::numeric_limits<int64_t>::max();
 
+// Bounds the amortized cost of finding the lowest sequence number in a busy session.
+constexpr size_t kSlotsScannedPerWrite = 16;
+
 }  // namespace
 
 struct SessionPool::Session {
@@ -20,6 +23,9 @@ struct SessionPool::Session {
   bool expired = false;
   // The sequence number in each slot. Never ends in kFreeSlot.
   std::vector<int64_t> sequences = {};
+  // A lower bound on `sequences`. New sequence numbers are higher, so it remains valid.
+  int64_t first_incomplete_sequence = 0;
+  size_t uses_until_update = 0;  // Of `first_incomplete_sequence`.
 };
 
 SessionPool::Slot::Slot(std::shared_ptr<Session> session, size_t index)
@@ -35,10 +41,14 @@ SessionPool::Slot::~Slot() {
 }
 
 etcd::SessionWrite SessionPool::Slot::Id() const {
+  if (session_->uses_until_update-- == 0) {
+    session_->first_incomplete_sequence = *absl::c_min_element(session_->sequences);
+    session_->uses_until_update = session_->sequences.size() / kSlotsScannedPerWrite;
+  }
   return {.session = session_->id,
           .secret = session_->secret,
           .sequence = session_->sequences[index_],
-          .first_incomplete_sequence = *absl::c_min_element(session_->sequences)};
+          .first_incomplete_sequence = session_->first_incomplete_sequence};
 }
 
 void SessionPool::Slot::Supersede() {

@@ -3,13 +3,18 @@
 #include <charconv>
 #include <system_error>
 
-#include "absl/strings/str_cat.h"
-
 namespace synod::etcd {
 
 std::string FormatSessionWrite(const SessionWrite& write) {
-  return absl::StrCat(absl::Hex(write.session), "/", absl::Hex(write.secret), "/",
-                      absl::Hex(write.sequence), "/", absl::Hex(write.first_incomplete_sequence));
+  char text[4 * 17];  // Each field has at most 16 digits and a slash.
+  char* position = text;
+  for (const int64_t field :
+       {write.session, write.secret, write.sequence, write.first_incomplete_sequence}) {
+    position =
+        std::to_chars(position, position + 16, static_cast<uint64_t>(field), /*base=*/16).ptr;
+    *position++ = '/';
+  }
+  return std::string(text, position - 1);
 }
 
 std::optional<SessionWrite> ParseSessionWrite(absl::string_view text) {

@@ -2,6 +2,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <deque>
 #include <limits>
 #include <optional>
 #include <set>
@@ -111,6 +112,18 @@ TEST_F(SessionPoolTest, LimitsNumberOfSessions) {
     pool_.AddSession(static_cast<int64_t>(count + 1), /*secret=*/0);
   }
   EXPECT_FALSE(pool_.can_add_session());
+}
+
+TEST_F(SessionPoolTest, FirstIncompleteSequenceFollowsOldestWriteInBusySession) {
+  std::deque<SessionPool::Slot> slots;
+  for (int i = 0; i < 2000; ++i) {
+    if (slots.size() == 200) slots.pop_front();
+    const int64_t first_incomplete =
+        slots.emplace_back(*pool_.Acquire()).Id().first_incomplete_sequence;
+    const int64_t oldest = slots.front().Id().sequence;
+    ASSERT_LE(first_incomplete, oldest);
+    ASSERT_GE(first_incomplete, oldest - 16 * int64_t{etcd::kSessionSlots});
+  }
 }
 
 }  // namespace
