@@ -6,6 +6,7 @@
 #include <array>
 #include <cstddef>
 #include <cstdint>
+#include <cstring>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
@@ -18,11 +19,24 @@ const uint8_t* AsBytes(absl::string_view text) {
   return reinterpret_cast<const uint8_t*>(text.data());
 }
 
+// Values are long and almost never contain control characters, so this function skips eight bytes
+// at a time until it finds one (see "Bit Twiddling Hacks", "Determine if a word has a byte less
+// than n"). nghttp2 checks the rest.
+bool IsValidValue(absl::string_view value) {
+  constexpr uint64_t kEachByte = 0x0101010101010101;
+  for (uint64_t word; value.size() >= sizeof word; value.remove_prefix(sizeof word)) {
+    std::memcpy(&word, value.data(), sizeof word);
+    const uint64_t below_space = word - 0x20 * kEachByte;
+    const uint64_t equal_to_delete = (word ^ (0x7f * kEachByte)) - kEachByte;
+    if (((below_space | equal_to_delete) & ~word & (0x80 * kEachByte)) != 0) break;
+  }
+  return nghttp2_check_header_value(AsBytes(value), value.size()) != 0;
+}
+
 bool IsValidRegularField(absl::string_view name, absl::string_view value) {
   uint64_t length;
-  return nghttp2_check_header_name(AsBytes(name), name.size()) != 0 &&
-         nghttp2_check_header_value(AsBytes(value), value.size()) != 0 && !IsHopByHopHeader(name) &&
-         (name != "te" || absl::EqualsIgnoreCase(value, "trailers")) &&
+  return nghttp2_check_header_name(AsBytes(name), name.size()) != 0 && IsValidValue(value) &&
+         !IsHopByHopHeader(name) && (name != "te" || absl::EqualsIgnoreCase(value, "trailers")) &&
          (name != "content-length" || absl::SimpleAtoi(value, &length));
 }
 
@@ -58,7 +72,7 @@ struct PseudoHeaders {
 
   bool IsValid() const {
     if (nghttp2_check_method(AsBytes(method), method.size()) == 0) return false;
-    if (nghttp2_check_header_value(AsBytes(authority), authority.size()) == 0) return false;
+    if (!IsValidValue(authority)) return false;
     if (method == "CONNECT") return scheme.data() == nullptr && path.data() == nullptr;
     return IsValidScheme(scheme) && IsValidPath(path);
   }

@@ -98,5 +98,17 @@ TEST(RequestValidationTest, RequiresEachPseudoHeaderOnceBeforeRegularHeaders) {
   EXPECT_FALSE(AreValidRequestHeaders(MakeHeaderList({{":method", "CONNECT"}, {":path", "/"}})));
 }
 
+TEST(RequestValidationTest, ChecksEveryByteOfLongValue) {
+  for (int byte = 0; byte < 256; ++byte) {
+    const bool is_allowed = byte == '\t' || (byte >= ' ' && byte != 0x7f);
+    for (size_t position = 0; position < 19; ++position) {
+      std::string value(19, 'v');
+      value[position] = static_cast<char>(byte);
+      ASSERT_EQ(AreValidRequestHeaders(RequestWith("name", value)), is_allowed)
+          << "byte " << byte << " at position " << position;
+    }
+  }
+}
+
 }  // namespace
 }  // namespace synod
