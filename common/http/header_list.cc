@@ -11,24 +11,27 @@ constexpr size_t kTypicalFieldCount = 12;
 
 }  // namespace
 
+// Not inlined, so that the common path of Add() stays short.
+[[gnu::noinline]] void HeaderList::ReserveTypicalSize() {
+  text_.reserve(kTypicalTextBytes);
+  fields_.reserve(kTypicalFieldCount);
+}
+
 void HeaderList::Add(absl::string_view name, absl::string_view value, bool never_index) {
-  if (fields_.empty()) {
-    text_.reserve(kTypicalTextBytes);
-    fields_.reserve(kTypicalFieldCount);
-  }
-  name_sizes_ |= SizeBit(name.size());
+  if (fields_.empty()) ReserveTypicalSize();
+  name_filter_ |= FilterBit(name);
   const uint32_t name_offset = static_cast<uint32_t>(text_.size());
-  text_.append(name.data(), name.size());
-  text_.append(value.data(), value.size());
   fields_.push_back({name_offset, static_cast<uint32_t>(name.size()),
                      static_cast<uint32_t>(name_offset + name.size()),
                      static_cast<uint32_t>(value.size()), never_index});
+  text_.append(name.data(), name.size());
+  text_.append(value.data(), value.size());
 }
 
 void HeaderList::Append(const HeaderList& other) {
   const uint32_t base_offset = static_cast<uint32_t>(text_.size());
   text_.append(other.text_.data(), other.text_.size());
-  name_sizes_ |= other.name_sizes_;
+  name_filter_ |= other.name_filter_;
   for (Field field : other.fields_) {
     field.name_offset += base_offset;
     field.value_offset += base_offset;
@@ -61,18 +64,17 @@ void HeaderList::SetOrAdd(absl::string_view name, absl::string_view value, bool 
 void HeaderList::Clear() {
   text_.clear();
   fields_.clear();
-  name_sizes_ = 0;
+  name_filter_ = 0;
 }
 
 HeaderList::NvArray HeaderList::ToNv() const {
-  NvArray nv;
-  nv.reserve(fields_.size());
+  NvArray nv(fields_.size());
+  nghttp2_nv* next = nv.data();
   auto* base = reinterpret_cast<uint8_t*>(const_cast<char*>(text_.data()));
   for (const Field& field : fields_) {
-    nv.push_back({base + field.name_offset, base + field.value_offset, field.name_size,
-                  field.value_size,
-                  static_cast<uint8_t>(field.never_index ? NGHTTP2_NV_FLAG_NO_INDEX
-                                                         : NGHTTP2_NV_FLAG_NONE)});
+    *next++ = {
+        base + field.name_offset, base + field.value_offset, field.name_size, field.value_size,
+        static_cast<uint8_t>(field.never_index ? NGHTTP2_NV_FLAG_NO_INDEX : NGHTTP2_NV_FLAG_NONE)};
   }
   return nv;
 }

@@ -42,7 +42,7 @@ class HeaderList {
   // Returns the value of the first field named `name`, or a null view (data() == nullptr) if there
   // is none.
   absl::string_view Get(absl::string_view name) const {
-    return (name_sizes_ & SizeBit(name.size())) == 0 ? absl::string_view() : Search(name);
+    return (name_filter_ & FilterBit(name)) == 0 ? absl::string_view() : Search(name);
   }
 
   // Replaces the value of the first field named `name`. Precondition: the field exists.
@@ -80,13 +80,17 @@ class HeaderList {
     return absl::string_view(text_.data() + field.value_offset, field.value_size);
   }
 
-  static uint64_t SizeBit(size_t name_size) { return uint64_t{1} << (name_size % 64); }
+  static uint64_t FilterBit(absl::string_view name) {
+    const size_t hash = name.empty() ? 0 : 5 * name.size() + static_cast<uint8_t>(name.back());
+    return uint64_t{1} << (hash % 64);
+  }
+  void ReserveTypicalSize();
   absl::string_view Search(absl::string_view name) const;
 
   ByteBuffer text_;
   std::vector<Field> fields_;
-  // Includes SizeBit() of every name. Most lookups are for absent fields and need no search.
-  uint64_t name_sizes_ = 0;
+  // A Bloom filter of the names. Most lookups are for absent fields, and so they need no search.
+  uint64_t name_filter_ = 0;
 };
 
 }  // namespace synod
