@@ -18,12 +18,12 @@ static_assert(std::endian::native == std::endian::little,
 
 // In both functions, `out` is a std::string or a ByteBuffer (byte_buffer.h).
 template <std::unsigned_integral T>
-void AppendFixed(auto& out, T value) {
+inline void AppendFixed(auto& out, T value) {
   out.append(reinterpret_cast<const char*>(&value), sizeof value);
 }
 
 // Appends a 32-bit length followed by the bytes.
-void AppendBytes(auto& out, absl::string_view bytes) {
+inline void AppendBytes(auto& out, absl::string_view bytes) {
   AppendFixed(out, static_cast<uint32_t>(bytes.size()));
   out.append(bytes.data(), bytes.size());
 }

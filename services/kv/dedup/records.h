@@ -78,6 +78,9 @@ struct DedupEntry {
 
   static void Fields(auto& codec, auto& entry) {
     codec.Bytes(entry.fingerprint);
+    ResultFields(codec, entry);
+  }
+  static void ResultFields(auto& codec, auto& entry) {
     codec.Number(entry.error);
     codec.Number(entry.revision);
     codec.Bytes(entry.response);

@@ -28,7 +28,7 @@ void Fields(Codec& codec, Of<Codec, SessionSlot>& slot) {
   codec.Bool(slot.in_use);
   if (!slot.in_use) return;
   codec.Number(slot.sequence);
-  DedupEntry::Fields(codec, slot.entry);
+  DedupEntry::ResultFields(codec, slot.entry);
 }
 
 struct SessionRecord {
