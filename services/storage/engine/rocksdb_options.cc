@@ -92,9 +92,13 @@ std::vector<rocksdb::ColumnFamilyDescriptor> ColumnDescriptors(
   // existing keys.
   rocksdb::BlockBasedTableOptions table_without_filter = table;
   table_without_filter.filter_policy = nullptr;
+  rocksdb::ColumnFamilyOptions history_column_options =
+      ColumnOptions(options, table_without_filter);
+  // History records are appended in key order, which the memtable detects without a hint.
+  history_column_options.memtable_insert_with_hint_prefix_extractor = nullptr;
   return {{rocksdb::kDefaultColumnFamilyName, common_options},
           {"current", current_column_options},
-          {"history", ColumnOptions(options, table_without_filter)},
+          {"history", history_column_options},
           {"values", common_options}};
 }
 
