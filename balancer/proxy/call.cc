@@ -55,7 +55,7 @@ bool WaitsForRecovery(const etcd::MethodInfo* info) {
 
 Call::Call(Worker* worker, ServerConnection* client, const etcd::MethodInfo* method, bool is_grpc)
     : worker_(*worker),
-      client_state_(ClientState::Of(*client)),
+      client_state_(ClientState::Of(*client, worker->client_counter)),
       method_(method),
       backend_(worker, client, method, this),
       client_connection_(client),

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <any>
+#include <utility>
 
 #include "absl/hash/hash.h"
 #include "absl/strings/match.h"
@@ -13,6 +14,10 @@
 
 namespace synod::balancer {
 namespace {
+
+// The IDs of this many clients fit in the HPACK table of a backend connection. With more clients,
+// indexing the IDs would keep evicting other entries.
+constexpr int kMaxIndexedClients = 32;
 
 bool IsReservedForBalancer(absl::string_view name) {
   absl::ConsumePrefix(&name, "grpc-metadata-");  // The JSON gateway removes this prefix.
@@ -36,13 +41,16 @@ bool HasRequestId(const HeaderList& headers) {
           headers.Get("grpc-metadata-synod-request-id").data() != nullptr);
 }
 
-ClientState& ClientState::Of(ServerConnection& connection) {
+ClientState& ClientState::Of(ServerConnection& connection,
+                             const std::shared_ptr<const void>& counter) {
   ClientState* const state = std::any_cast<ClientState>(&connection.service_state);
-  return state != nullptr ? *state : connection.service_state.emplace<ClientState>(connection);
+  return state != nullptr ? *state
+                          : connection.service_state.emplace<ClientState>(connection, counter);
 }
 
-ClientState::ClientState(const ServerConnection& connection)
-    : id_{.principal = absl::HashOf(connection.host()), .connection = absl::HashOf(&connection)},
+ClientState::ClientState(const ServerConnection& connection, std::shared_ptr<const void> counter)
+    : counter_(std::move(counter)),
+      id_{.principal = absl::HashOf(connection.host()), .connection = absl::HashOf(&connection)},
       id_header_(absl::StrCat(absl::Hex(static_cast<uint32_t>(id_.principal)), "/",
                               absl::Hex(static_cast<uint32_t>(id_.connection)))),
       certificate_name_(PercentEncode(connection.session().PeerName())) {}
@@ -62,7 +70,8 @@ void ClientState::PrepareRequest(const ProxyOptions& options, const etcd::Method
   // clients arrive on one connection.
   const absl::string_view path = headers.Get(":path");
   if (absl::StartsWith(path, "/etcdserverpb.") || absl::StartsWith(path, "/v3")) {
-    headers.SetOrAdd(etcd::kClientKey, id_header_, /*never_index=*/true);
+    headers.SetOrAdd(etcd::kClientKey, id_header_,
+                     /*never_index=*/counter_.use_count() > kMaxIndexedClients);
   }
   if (!options.advertised_urls.empty() && method != nullptr &&
       absl::StartsWith(method->path, "/etcdserverpb.Cluster/")) {

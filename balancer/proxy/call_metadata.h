@@ -5,6 +5,7 @@
 #define SYNOD_BALANCER_PROXY_CALL_METADATA_H_
 
 #include <cstdint>
+#include <memory>
 #include <string>
 
 #include "balancer/proxy/proxy.h"
@@ -22,9 +23,9 @@ bool HasRequestId(const HeaderList& headers);
 class ClientState {
  public:
   // Returns the state of `connection`. It is valid for as long as the connection.
-  static ClientState& Of(ServerConnection& connection);
+  static ClientState& Of(ServerConnection& connection, const std::shared_ptr<const void>& counter);
 
-  explicit ClientState(const ServerConnection& connection);
+  ClientState(const ServerConnection& connection, std::shared_ptr<const void> counter);
 
   // Removes the metadata that only a balancer may set, and adds this balancer's own. `method` is
   // null if the method is unknown.
@@ -40,6 +41,7 @@ class ClientState {
   const ClientId& id() const { return id_; }
 
  private:
+  std::shared_ptr<const void> counter_;  // See Worker::client_counter.
   ClientId id_;
   std::string id_header_;         // The value of etcd::kClientKey.
   std::string certificate_name_;  // Percent-encoded. Empty unless the certificate was verified.

@@ -59,6 +59,8 @@ struct Worker final : public HttpService {
   RetryBudget retry_budget;
   CallCounters<std::atomic<uint64_t>> counters;
   size_t unread_bytes = 0;  // Buffered response bytes that clients have not read yet.
+  // Every ClientState holds a reference, so the use count follows the number of client connections.
+  const std::shared_ptr<const void> client_counter = std::make_shared<char>();
   std::vector<BackendCall*> backend_calls;  // Maintained by BackendCall.
   SessionBroker sessions{this};             // Owns calls, so it must be destroyed first.
 };
