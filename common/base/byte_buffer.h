@@ -36,9 +36,6 @@ class ByteBuffer {
   const char* data() const { return storage_.data(); }
   size_t size() const { return size_; }
   void clear() { size_ = 0; }
-  void reserve(size_t capacity) {
-    if (capacity > storage_.size()) storage_.resize(capacity);
-  }
   void append(const char* bytes, size_t count) {
     if (count > storage_.size() - size_) [[unlikely]] {
       return GrowAndAppend(bytes, count);

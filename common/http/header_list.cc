@@ -1,5 +1,7 @@
 #include "common/http/header_list.h"
 
+#include <algorithm>
+
 #include "common/base/check.h"
 
 namespace synod {
@@ -13,7 +15,8 @@ constexpr size_t kTypicalFieldCount = 12;
 
 // Not inlined, so that the common path of Add() stays short.
 [[gnu::noinline]] void HeaderList::ReserveTypicalSize() {
-  text_.reserve(kTypicalTextBytes);
+  if (fields_.capacity() > 0) return;
+  text_ = ByteBuffer(kTypicalTextBytes);
   fields_.reserve(kTypicalFieldCount);
 }
 
@@ -40,10 +43,10 @@ void HeaderList::Append(const HeaderList& other) {
 }
 
 absl::string_view HeaderList::Search(absl::string_view name) const {
-  for (const Field& field : fields_) {
-    if (NameOf(field) == name) return ValueOf(field);
-  }
-  return absl::string_view();
+  const auto found = std::find_if(fields_.begin(), fields_.end(), [&](const Field& field) {
+    return field.name_size == name.size() && NameOf(field) == name;
+  });
+  return found == fields_.end() ? absl::string_view() : ValueOf(*found);
 }
 
 void HeaderList::Set(absl::string_view name, absl::string_view value) {
