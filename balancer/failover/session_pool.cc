@@ -1,5 +1,6 @@
 #include "balancer/failover/session_pool.h"
 
+#include <algorithm>
 #include <limits>
 #include <utility>
 
@@ -23,6 +24,7 @@ struct SessionPool::Session {
   bool expired = false;
   // The sequence number in each slot. Never ends in kFreeSlot.
   std::vector<int64_t> sequences = {};
+  size_t min_free_index = 0;  // No slot below this index is free.
   // A lower bound on `sequences`. New sequence numbers are higher, so it remains valid.
   int64_t first_incomplete_sequence = 0;
   size_t uses_until_update = 0;  // Of `first_incomplete_sequence`.
@@ -37,6 +39,7 @@ SessionPool::Slot::~Slot() {
   if (session_ == nullptr) return;
   std::vector<int64_t>& sequences = session_->sequences;
   sequences[index_] = kFreeSlot;
+  session_->min_free_index = std::min(session_->min_free_index, index_);
   while (!sequences.empty() && sequences.back() == kFreeSlot) sequences.pop_back();
 }
 
@@ -66,7 +69,8 @@ std::optional<SessionPool::Slot> SessionPool::Acquire() {
     sessions_.clear();
   for (const std::shared_ptr<Session>& session : sessions_) {
     std::vector<int64_t>& sequences = session->sequences;
-    const auto index = static_cast<size_t>(absl::c_find(sequences, kFreeSlot) - sequences.begin());
+    size_t& index = session->min_free_index;
+    while (index < sequences.size() && sequences[index] != kFreeSlot) ++index;
     if (index == etcd::kSessionSlots) continue;
     if (index == sequences.size()) sequences.push_back(kFreeSlot);
     return Slot(session, index);
