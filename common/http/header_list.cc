@@ -1,7 +1,5 @@
 #include "common/http/header_list.h"
 
-#include <algorithm>
-
 #include "common/base/check.h"
 
 namespace synod {
@@ -43,10 +41,10 @@ void HeaderList::Append(const HeaderList& other) {
 }
 
 absl::string_view HeaderList::Search(absl::string_view name) const {
-  const auto found = std::find_if(fields_.begin(), fields_.end(), [&](const Field& field) {
-    return field.name_size == name.size() && NameOf(field) == name;
-  });
-  return found == fields_.end() ? absl::string_view() : ValueOf(*found);
+  for (const Field& field : fields_) {
+    if (NameOf(field) == name) return ValueOf(field);
+  }
+  return absl::string_view();
 }
 
 void HeaderList::Set(absl::string_view name, absl::string_view value) {
