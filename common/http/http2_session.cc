@@ -94,7 +94,7 @@ HeaderList::NvArray Http2Session::PrepareHeaders(const HeaderList& headers) {
     const absl::string_view name = headers.name(i);
     if (name == "grpc-timeout" || name == etcd::kRevisionKey || name == etcd::kMinRevisionKey ||
         name == etcd::kSessionKey || name == etcd::kClientKey) {
-      nv[i].flags = NGHTTP2_NV_FLAG_NONE;
+      nv[i].flags &= static_cast<uint8_t>(~NGHTTP2_NV_FLAG_NO_INDEX);
     }
   }
   return nv;
