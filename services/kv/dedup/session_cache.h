@@ -8,6 +8,7 @@
 #ifndef SYNOD_SERVICES_KV_DEDUP_SESSION_CACHE_H_
 #define SYNOD_SERVICES_KV_DEDUP_SESSION_CACHE_H_
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <map>
@@ -22,11 +23,13 @@ namespace synod::kv {
 
 class SessionCache {
  public:
-  // `encoded` must be the encoding of `record`. If the cache is full, the lowest session ID, which
-  // belongs to the oldest session, is dropped.
+  // `encoded` must be the encoding of `record`. If the cache is full, the least recently used
+  // session is dropped.
   void Put(int64_t id, std::string encoded, SessionRecord record) {
     entries_.insert_or_assign(id, Entry{std::move(encoded), std::move(record)});
-    if (entries_.size() > kMaxEntries) entries_.erase(entries_.begin());
+    if (entries_.size() <= kMaxEntries) return;
+    const auto last_use = [](const auto& entry) { return entry.second.record.last_use; };
+    entries_.erase(std::ranges::min_element(entries_, {}, last_use));
   }
 
   // Removes the entry of a session. Returns its record if that is the decoded form of `encoded`.

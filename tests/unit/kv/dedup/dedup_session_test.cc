@@ -86,6 +86,14 @@ TEST(SessionCacheTest, ReturnsRecordOnlyForMatchingEncoding) {
   EXPECT_FALSE(cache.Take(1, "new").has_value());
 }
 
+TEST(SessionCacheTest, KeepsOldSessionThatIsStillInUse) {
+  SessionCache cache;
+  for (int64_t id = 2; id < 1000; ++id) cache.Put(id, "idle", {.last_use = id});
+  cache.Put(1, "busy", {.last_use = 1000});
+  EXPECT_TRUE(cache.Take(1, "busy").has_value());
+  EXPECT_FALSE(cache.Take(2, "idle").has_value());
+}
+
 TEST(DefaultDedupLimitsTest, RetryReturnsPreviousValueOfMaximumRequestSize) {
   DedupStore store((DedupLimits()));
   const std::string large_value(1536 << 10, 'x');
