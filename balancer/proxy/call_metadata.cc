@@ -10,13 +10,14 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "common/etcd/metadata.h"
+#include "common/etcd/queue_entry.h"
 #include "common/grpc/grpc_headers.h"
 
 namespace synod::balancer {
 namespace {
 
-// The IDs of this many clients fit in the HPACK table of a backend connection. With more clients,
-// indexing the IDs would keep evicting other entries.
+// The IDs of about this many clients fit in the HPACK table of a backend connection. With more
+// clients, indexing the IDs would keep evicting other entries.
 constexpr int kMaxIndexedClients = 32;
 
 bool IsReservedForBalancer(absl::string_view name) {
@@ -24,7 +25,8 @@ bool IsReservedForBalancer(absl::string_view name) {
   if (!absl::StartsWith(name, "synod-")) return false;
   return name == etcd::kSessionKey || name == etcd::kLockLeaseKey ||
          name == etcd::kForwardedNameKey || name == etcd::kClientUrlsKey ||
-         name == etcd::kResumeWatchKey || name == etcd::kResumeRevisionKey;
+         name == etcd::kResumeWatchKey || name == etcd::kResumeRevisionKey ||
+         name == etcd::kAlreadyQueuedKey;
 }
 
 // The certificate of a proxy does not identify the proxy's clients.

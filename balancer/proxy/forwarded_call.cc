@@ -13,7 +13,8 @@
 
 namespace synod::balancer {
 
-// During a shutdown, the key keeps its place, so that the client can repeat the call elsewhere.
+// Withdraws the key of a Lock or Campaign call that did not succeed. During a shutdown, the key
+// keeps its place, so that the client can repeat the call on another balancer.
 ForwardedCall::~ForwardedCall() {
   worker_.sessions.Cancel(this);
   if (queued_key_ != nullptr && !is_draining() &&
@@ -144,7 +145,7 @@ void ForwardedCall::TakeQueueEntry(HeaderList& headers) {
 }
 
 void ForwardedCall::OnResponseData(absl::string_view bytes) {
-  queued_key_.reset();  // The call has been granted, so the client may rely on the key.
+  if (response_started()) queued_key_.reset();  // See Commit().
   response_body().Append(bytes);
   Memory memory = UpdateBuffers();
   if (!response_started() &&
@@ -166,6 +167,8 @@ void ForwardedCall::OnResponseEnd(HeaderList&& trailers) {
 }
 
 void ForwardedCall::Commit(const HeaderList& headers, bool end_stream) {
+  // A response message grants a Lock or Campaign call, so the client may now rely on the key.
+  if (response_body().unsent_size() > 0) queued_key_.reset();
   backend_.request_body().StopRetaining();
   StartResponse(headers, end_stream);
 }
