@@ -27,7 +27,8 @@ struct SessionPool::Session {
   size_t min_free_index = 0;  // No slot below this index is free.
   // A lower bound on `sequences`. New sequence numbers are higher, so it remains valid.
   int64_t first_incomplete_sequence = 0;
-  size_t uses_until_update = 0;  // Of `first_incomplete_sequence`.
+  // The calls to Id() that remain before `first_incomplete_sequence` is recomputed.
+  size_t uses_until_update = 0;
 };
 
 SessionPool::Slot::Slot(std::shared_ptr<Session> session, size_t index)

@@ -23,7 +23,7 @@ constexpr size_t kMaxBrokerResponseBytes = 64 << 10;
 // A withdrawal must outlast the outage that made its Lock or Campaign call fail.
 constexpr absl::Duration kMaxWithdrawalWait = absl::Minutes(5);
 // A withdrawal is dropped if this many requests are already pending.
-constexpr size_t kMaxRequestsForWithdrawal = 1024;
+constexpr size_t kMaxPendingRequests = 1024;
 
 // Returns the token that a node would use, or a null view if there is none.
 absl::string_view FindToken(const HeaderList& headers) {
@@ -169,7 +169,7 @@ void SessionBroker::ForgetUser(const HeaderList& headers) {
 }
 
 void SessionBroker::SendWithdrawal(const HeaderList& headers, std::string txn) {
-  if (requests_.size() >= kMaxRequestsForWithdrawal) return;
+  if (requests_.size() >= kMaxPendingRequests) return;
   auto owned = std::make_unique<Request>(this, etcd::Method::kTxn, headers, std::move(txn));
   Request& request = *owned;
   request.key = absl::StrCat("withdrawal ", ++withdrawals_sent_);

@@ -21,7 +21,8 @@ class CommonNames {
     for (const std::string_view name : names) table_[IndexOf(name)] = name;
   }
 
-  // Returns the static copy of `name`, or null. Of two names with the same index, one is not found.
+  // Returns the static copy of `name`, or null. If two names have the same index, only the later
+  // one is found.
   const char* Find(std::string_view name) const {
     if (name.empty()) return nullptr;
     const std::string_view candidate = table_[IndexOf(name)];
@@ -121,8 +122,7 @@ HeaderList::NvArray HeaderList::ToNv() const {
     *next = {
         base + field.name_offset, base + field.value_offset, field.name_size, field.value_size,
         static_cast<uint8_t>(field.never_index ? NGHTTP2_NV_FLAG_NO_INDEX : NGHTTP2_NV_FLAG_NONE)};
-    // nghttp2 copies a name and converts it to lowercase, unless it is told that the name is
-    // static.
+    // nghttp2 copies a name and converts it to lowercase, unless NO_COPY_NAME is set.
     if (const char* name = kCommonNames.Find({text_.data() + field.name_offset, field.name_size})) {
       next->name = reinterpret_cast<uint8_t*>(const_cast<char*>(name));
       next->flags |= NGHTTP2_NV_FLAG_NO_COPY_NAME;

@@ -82,9 +82,13 @@ void Http2Session::Start() {
   ScheduleFlush();
 }
 
-// The values of per-call headers are not indexed (see IsPerCallHeader), so their names would be
-// encoded anew in every call. To prevent that, a few sections do index those that hold no client
-// data. Later sections then refer to the names in the HPACK table.
+// Per-call headers are not indexed (see IsPerCallHeader), so their names would be encoded again in
+// every call. A few sections therefore do index some of them, and later sections refer to the names
+// in the HPACK table.
+//
+// For these headers only, this overrides a sender's "never indexed" flag (RFC 7541, section 6.2.3).
+// The flag prevents a client from guessing table entries. That is not a risk here: timeouts and
+// revisions are not secret, and a balancer discards the other two headers if a client sends them.
 HeaderList::NvArray Http2Session::PrepareHeaders(const HeaderList& headers) {
   constexpr uint32_t kSectionsPerCycle = 1024;
   constexpr uint32_t kIndexedSectionsPerCycle = 4;

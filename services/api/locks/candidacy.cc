@@ -178,6 +178,7 @@ void CandidateCall::WithdrawAfterGracePeriod(absl::Duration remaining) {
   });
 }
 
+// A balancer builds an equivalent transaction (balancer/proxy/queued_key.h). Keep the two in sync.
 void CandidateCall::Withdraw() {
   DetachFromClient();
   kv::TxnRequest txn;
