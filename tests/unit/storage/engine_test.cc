@@ -72,6 +72,26 @@ class EngineTest : public ::testing::TestWithParam<EngineKind> {
   std::unique_ptr<EngineUnderTest> under_test_;
 };
 
+TEST_P(EngineTest, OrdersKeysOfEveryLengthByUnsignedBytes) {
+  std::map<std::string, std::string> expected;
+  for (size_t size = 1; size <= 42; ++size) {
+    for (size_t position = 0; position < size; ++position) {
+      for (const char byte : {'\0', 'k', '\x80', '\xff'}) {
+        std::string key(size, 'k');
+        key[position] = byte;
+        Put(Column::kCurrent, key, key);
+        expected[key] = key;
+      }
+    }
+  }
+  EXPECT_EQ(Collect(engine(), Column::kCurrent), Entries(expected.begin(), expected.end()));
+  ASSERT_TRUE(engine().Flush().ok());
+  EXPECT_EQ(Collect(engine(), Column::kCurrent), Entries(expected.begin(), expected.end()));
+  for (const auto& [key, value] : expected) {
+    ASSERT_EQ(GetOr(engine(), Column::kCurrent, key, ""), value);
+  }
+}
+
 TEST_P(EngineTest, ColumnsAreIndependent) {
   Put(Column::kMeta, "k", "meta");
   Put(Column::kCurrent, "k", "current");
