@@ -199,8 +199,8 @@ TEST_F(AdminTest, ReflectionListsAdminAndChannelz) {
 }
 
 TEST_F(AdminTest, ReportsPortInUse) {
-  const auto second_server =
-      AdminServer::Start({.address = {"127.0.0.1", admin_->port()}}, control_.get(), &log_, &clock_);
+  const auto second_server = AdminServer::Start({.address = {"127.0.0.1", admin_->port()}},
+                                                control_.get(), &log_, &clock_);
   EXPECT_EQ(second_server.status().code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_THAT(std::string(second_server.status().message()),
               HasSubstr(absl::StrCat("127.0.0.1:", admin_->port())));
