@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	streamCount     = 12 // Of each kind.
+	streamCount     = 12 // The number of streams of each kind.
 	leaseTTLSeconds = 10
 	renewalInterval = time.Second
 	// The key whose creation marks the final revision.
