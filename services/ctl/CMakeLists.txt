@@ -4,7 +4,7 @@
 #   commands/   the flags and the implementation of each command
 #   client/     connections, authentication and retries
 #   output/     JSON and table formatting
-#   restore/    creates a data directory from a backup, without a running cluster
+#   files/      writing backup files
 synod_library(ctl
   SOURCES
     client/http_get.cc
@@ -26,16 +26,17 @@ synod_library(ctl
     commands/node_commands.cc
     commands/role_commands.cc
     commands/snapshot_commands.cc
+    commands/snapshot_save.cc
     commands/txn_script.cc
     commands/user_commands.cc
     commands/watch_command.cc
+    files/atomic_file_writer.cc
     output/json.cc
     output/table.cc
     program.cc
-    restore/restore.cc
   DEPS synod::base synod::tls absl::status absl::statusor absl::strings absl::time synod::stubs
   PRIVATE_DEPS
-    synod::backup synod::grpc_credentials synod::membership synod::net synod::rocksdb_engine
+    synod::backup synod::grpc_credentials synod::net synod::recovery
     synod::storage synod::url absl::str_format CLI11::CLI11 nlohmann_json::nlohmann_json)
 target_compile_definitions(synod_ctl PRIVATE SYNOD_VERSION="${PROJECT_VERSION}")
 # Most files in commands/ include CLI11, which is header-only and slow to compile, so this library

@@ -32,8 +32,10 @@ void AddLockCommands(CLI::App& app, const std::vector<std::string>& program, Act
 void AddClusterCommands(CLI::App& app, Action& action);
 // Adds `alarm {list,disarm}`, `defrag` and `downgrade`.
 void AddMaintenanceCommands(CLI::App& app, Action& action);
-// Adds `snapshot {save,status,restore}`.
+// Adds `snapshot {status,restore}`, and calls AddSnapshotSaveCommand().
 void AddSnapshotCommands(CLI::App& app, Action& action);
+// Adds `snapshot save`.
+void AddSnapshotSaveCommand(CLI::App& snapshot, Action& action);
 // Adds `auth {enable,disable,status}`.
 void AddAuthCommands(CLI::App& app, Action& action);
 // Adds `user {add,delete,get,list,passwd,grant-role,revoke-role}`.

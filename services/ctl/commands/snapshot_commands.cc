@@ -1,36 +1,25 @@
-// The `snapshot save`, `snapshot status` and `snapshot restore` commands. Backups use etcd's
-// snapshot format. Only `snapshot save` connects to a server.
-#include <fcntl.h>
-#include <unistd.h>
-
+// The `snapshot status` and `snapshot restore` commands. Backups use etcd's snapshot format.
+// Neither command connects to a server.
 #include <CLI/CLI.hpp>
-#include <cerrno>
-#include <cstdio>
-#include <filesystem>
 #include <iostream>
 #include <memory>
 #include <string>
-#include <utility>
 #include <vector>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
-#include "absl/time/clock.h"
-#include "common/base/sha256.h"
 #include "common/process/private_files.h"
-#include "etcd/maintenance.grpc.pb.h"
 #include "services/backup/backup_file.h"
-#include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
+#include "services/ctl/output/progress_meter.h"
 #include "services/ctl/output/table.h"
-#include "services/ctl/restore/restore.h"
-#include "services/storage/env.h"
+#include "services/recovery/restore.h"
 
 namespace synod::ctl {
 namespace {
 
-using etcdserverpb::Maintenance;
+using recovery::RestoreOptions;
 
 // By default, a restore adds this amount to the backup's revision. The new revision should exceed
 // every revision that clients of the old cluster have seen, even if the backup is years old.
@@ -54,140 +43,6 @@ constexpr NodeFlag kNodeFlags[] = {
     {"--initial-cluster-token", &RestoreOptions::initial_cluster_token},
     {"--initial-advertise-peer-urls", &RestoreOptions::initial_advertise_peer_urls},
 };
-
-// A progress line on stderr that is updated in place. Shown only if stderr is a terminal.
-class ProgressMeter {
- public:
-  explicit ProgressMeter(std::string label) : label_(std::move(label)) {}
-  ~ProgressMeter() {
-    if (has_printed_) std::cerr << "\n";
-  }
-
-  void Add(uint64_t bytes, uint64_t remaining_bytes = 0) {
-    bytes_done_ += bytes;
-    const absl::Time now = absl::Now();
-    if (!is_terminal_ || now < next_update_) return;
-    next_update_ = now + absl::Milliseconds(200);
-    has_printed_ = true;
-    std::cerr << "\r" << label_ << " " << FormatBytes(bytes_done_)
-              << (remaining_bytes > 0
-                      ? absl::StrCat(" of ", FormatBytes(bytes_done_ + remaining_bytes))
-                      : "")
-              << "   " << std::flush;
-  }
-
- private:
-  const std::string label_;
-  const bool is_terminal_ = isatty(STDERR_FILENO) != 0;
-  bool has_printed_ = false;
-  uint64_t bytes_done_ = 0;
-  absl::Time next_update_;
-};
-
-// --- save --------------------------------------------------------------------------------------
-
-// Writes a temporary file and renames it in Finish(), so that `path` never holds a partial file.
-class AtomicFileWriter {
- public:
-  explicit AtomicFileWriter(std::string path)
-      : path_(std::move(path)), temp_path_(path_ + ".part") {}
-  ~AtomicFileWriter() {
-    if (fd_ < 0) return;
-    close(fd_);
-    unlink(temp_path_.c_str());
-  }
-
-  absl::Status Create() {
-    std::error_code ignored;
-    const auto file_status = std::filesystem::status(path_, ignored);
-    if (std::filesystem::exists(file_status) && !std::filesystem::is_regular_file(file_status)) {
-      return absl::InvalidArgumentError(
-          absl::StrCat(path_, " exists and is not a regular file; choose another path"));
-    }
-    unlink(temp_path_.c_str());  // A leftover file might be readable by other users.
-    fd_ = open(temp_path_.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    return fd_ >= 0 ? absl::OkStatus() : IoError("create");
-  }
-
-  absl::Status Write(absl::string_view bytes) {
-    while (!bytes.empty()) {
-      const ssize_t n = write(fd_, bytes.data(), bytes.size());
-      if (n < 0 && errno == EINTR) continue;
-      if (n <= 0) return IoError("write");
-      bytes.remove_prefix(static_cast<size_t>(n));
-    }
-    return absl::OkStatus();
-  }
-
-  absl::Status Finish() {
-    if (fsync(fd_) != 0 || std::rename(temp_path_.c_str(), path_.c_str()) != 0)
-      return IoError("sync and rename");
-    close(std::exchange(fd_, -1));
-    // The rename is not durable until the directory is synced.
-    const std::filesystem::path dir = std::filesystem::path(path_).parent_path();
-    return storage::Env::Posix()->SyncDir(dir.empty() ? "." : dir.string());
-  }
-
- private:
-  absl::Status IoError(absl::string_view operation) const {
-    return absl::ErrnoToStatus(errno, absl::StrCat("cannot ", operation, " ", temp_path_));
-  }
-
-  const std::string path_;
-  const std::string temp_path_;
-  int fd_ = -1;
-};
-
-// Connects to a follower if there is one, to keep the backup load off the leader.
-absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectToFollower(const Session& session) {
-  if (session.endpoints().size() > 1) {
-    if (auto channel = session.ConnectToMemberWithRole(Session::Role::kFollower)) return channel;
-  }
-  return session.Connect();
-}
-
-// Downloads the snapshot into `file` and verifies its checksum. Returns the storage version
-// reported by the server, which may be empty.
-absl::StatusOr<std::string> DownloadSnapshot(const Session& session, Maintenance::Stub& stub,
-                                             AtomicFileWriter& file) {
-  grpc::ClientContext context;  // No deadline, as in etcdctl.
-  session.AddToken(context);
-  const auto stream = stub.Snapshot(&context, {});
-  etcdserverpb::SnapshotResponse response;
-  Sha256 hash;
-  ProgressMeter progress("received");
-  std::string last_chunk;  // The last chunk is the SHA-256 hash of all preceding chunks.
-  absl::Status status;
-  while (status.ok() && stream->Read(&response)) {
-    hash.Add(last_chunk);
-    last_chunk = std::move(*response.mutable_blob());
-    progress.Add(last_chunk.size(), response.remaining_bytes());
-    status = file.Write(last_chunk);
-  }
-  if (!status.ok()) context.TryCancel();
-  const grpc::Status stream_status = stream->Finish();
-  if (!status.ok()) return status;
-  if (!stream_status.ok()) return ToAbslStatus(stream_status);
-  if (last_chunk != hash.Finish()) {
-    return absl::DataLossError("snapshot SHA-256 checksum mismatch; retry the download");
-  }
-  return response.version();
-}
-
-ExitCode SaveSnapshot(const Session& session, const SnapshotArguments& arguments) {
-  const auto channel = ConnectToFollower(session);
-  if (!channel.ok()) return Session::Fail(channel.status());
-  AtomicFileWriter file(arguments.file);
-  if (auto create_status = file.Create(); !create_status.ok()) return Session::Fail(create_status);
-  const auto version = DownloadSnapshot(session, *Maintenance::NewStub(*channel), file);
-  if (!version.ok()) return Session::Fail(version.status());
-  if (auto finish_status = file.Finish(); !finish_status.ok()) return Session::Fail(finish_status);
-  std::cout << "Snapshot saved at " << arguments.file << "\n";
-  if (!version->empty()) std::cout << "Server version " << *version << "\n";
-  return kOk;
-}
-
-// --- status and restore ------------------------------------------------------------------------
 
 ExitCode FailWithFileError(const SnapshotArguments& arguments, const absl::Status& status) {
   return Session::Fail({status.code(), absl::StrCat(arguments.file, ": ", status.message())});
@@ -236,7 +91,7 @@ ExitCode RestoreSnapshot(const Session&, const SnapshotArguments& arguments) {
       backup::OpenBackup(arguments.file, check, [&](uint64_t bytes) { progress.Add(bytes); });
   if (!file.ok()) return FailWithFileError(arguments, file.status());
   SetPrivateUmask();
-  const auto dir = RestoreDataDir(*file, arguments.restore);
+  const auto dir = recovery::RestoreDataDir(*file, arguments.restore);
   if (!dir.ok()) return Session::Fail(dir.status());
   std::cout
       << "Restored into " << *dir << "\n"
@@ -261,7 +116,7 @@ void AddSnapshotCommands(CLI::App& app, Action& action) {
     subcommand->add_option("file", arguments->file, "Snapshot file")->required();
     return subcommand;
   };
-  add_command("save", "Saves a snapshot to a file. --command-timeout does not apply", SaveSnapshot);
+  AddSnapshotSaveCommand(*snapshot, action);
   add_command("status", "Verifies an etcd or Synod snapshot file and prints its status",
               PrintSnapshotStatus);
   auto* restore = add_command(

@@ -23,5 +23,5 @@ synod_test(node_leases_test SOURCES leases_test.cc
   DEPS synod::node synod::stubs synod::test_support
   LABELS integration)
 synod_test(node_restore_test SOURCES restore_test.cc
-  DEPS synod::backup synod::ctl synod::memory_engine synod::node synod::stubs synod::test_support
+  DEPS synod::backup synod::recovery synod::memory_engine synod::node synod::stubs synod::test_support
   LABELS integration)

@@ -1,6 +1,6 @@
 // Tests for in-process clusters that are restored from a backup. A restored cluster must serve
 // requests, recover lost members, and exclude members that were not restored from the same backup.
-#include "services/ctl/restore/restore.h"
+#include "services/recovery/restore.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -40,12 +40,12 @@ class RestoreTest : public ClusterTest {
         absl::StrJoin(node.initial_cluster, ",", [](std::string* out, const ClusterMember& member) {
           absl::StrAppend(out, member.name, "=", member.peer_urls[0].ToString());
         });
-    return ctl::RestoreDataDir(backup::OpenInMemory(backup_).value(),
-                               {.name = node.name,
-                                .data_dir = node.data_dir,
-                                .initial_cluster = cluster,
-                                .initial_advertise_peer_urls = PeerUrl(i),
-                                .bump_revision = 1000})
+    return recovery::RestoreDataDir(backup::OpenInMemory(backup_).value(),
+                                    {.name = node.name,
+                                     .data_dir = node.data_dir,
+                                     .initial_cluster = cluster,
+                                     .initial_advertise_peer_urls = PeerUrl(i),
+                                     .bump_revision = 1000})
         .status();
   }
 

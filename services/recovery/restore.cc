@@ -1,4 +1,4 @@
-#include "services/ctl/restore/restore.h"
+#include "services/recovery/restore.h"
 
 #include "absl/strings/str_cat.h"
 #include "common/base/random.h"
@@ -10,7 +10,7 @@
 #include "services/storage/log/acceptor_log.h"
 #include "services/storage/snapshot/snapshot.h"
 
-namespace synod::ctl {
+namespace synod::recovery {
 namespace {
 
 // The restored state is treated as the result of applying the log up to and including this slot.
@@ -80,4 +80,4 @@ absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
   return dir;
 }
 
-}  // namespace synod::ctl
+}  // namespace synod::recovery

@@ -6,8 +6,8 @@
 // fetch a snapshot from another member.
 //
 // Thread safety: RestoreDataDir() keeps no shared state. It blocks on disk I/O.
-#ifndef SYNOD_SERVICES_CTL_RESTORE_RESTORE_H_
-#define SYNOD_SERVICES_CTL_RESTORE_RESTORE_H_
+#ifndef SYNOD_SERVICES_RECOVERY_RESTORE_H_
+#define SYNOD_SERVICES_RECOVERY_RESTORE_H_
 
 #include <cstdint>
 #include <string>
@@ -15,7 +15,7 @@
 #include "absl/status/statusor.h"
 #include "services/backup/bolt_file.h"
 
-namespace synod::ctl {
+namespace synod::recovery {
 
 struct RestoreOptions {
   // The values of the synod-node flags with the same names. An empty string selects synod-node's
@@ -36,6 +36,6 @@ struct RestoreOptions {
 absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
                                            const RestoreOptions& options);
 
-}  // namespace synod::ctl
+}  // namespace synod::recovery
 
-#endif  // SYNOD_SERVICES_CTL_RESTORE_RESTORE_H_
+#endif  // SYNOD_SERVICES_RECOVERY_RESTORE_H_

@@ -1,0 +1,44 @@
+// Writes a temporary file and renames it in Finish(), so that the destination never holds a partial
+// file. Only the owner can read the file. Error messages include the path.
+//
+// Not thread-safe.
+#ifndef SYNOD_SERVICES_CTL_FILES_ATOMIC_FILE_WRITER_H_
+#define SYNOD_SERVICES_CTL_FILES_ATOMIC_FILE_WRITER_H_
+
+#include <string>
+
+#include "absl/status/status.h"
+#include "absl/strings/string_view.h"
+
+namespace synod::ctl {
+
+class AtomicFileWriter {
+ public:
+  static constexpr char kTempSuffix[] = ".part";
+
+  explicit AtomicFileWriter(std::string path);
+  // Removes the temporary file unless Finish() has renamed it.
+  ~AtomicFileWriter();
+  AtomicFileWriter(const AtomicFileWriter&) = delete;
+  AtomicFileWriter& operator=(const AtomicFileWriter&) = delete;
+
+  // Creates the temporary file, replacing any leftover. Returns InvalidArgument if the destination
+  // exists and is not a regular file.
+  absl::Status Create();
+  absl::Status Write(absl::string_view bytes);
+  // Durably replaces the destination with the bytes that were written.
+  absl::Status Finish();
+
+  const std::string& temp_path() const { return temp_path_; }
+
+ private:
+  absl::Status IoError(absl::string_view operation) const;
+
+  const std::string path_;
+  const std::string temp_path_;
+  int fd_ = -1;
+};
+
+}  // namespace synod::ctl
+
+#endif  // SYNOD_SERVICES_CTL_FILES_ATOMIC_FILE_WRITER_H_
