@@ -6,5 +6,5 @@ add_subdirectory(control)
 
 synod_binary(synod-balancer
   SOURCES main.cc options.cc
-  DEPS synod::allocator synod::control synod::grpc_credentials synod::proxy synod::config
-    synod::log synod::metrics)
+  DEPS synod::allocator synod::commit synod::control synod::grpc_credentials synod::proxy
+    synod::config synod::log synod::metrics)

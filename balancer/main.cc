@@ -31,6 +31,7 @@
 #include "balancer/options.h"
 #include "balancer/proxy/proxy.h"
 #include "common/base/clock.h"
+#include "common/base/version.h"
 #include "common/config/flags.h"
 #include "common/grpc/credentials.h"
 #include "common/grpc/library_logging.h"
@@ -106,6 +107,7 @@ class Balancer {
         startup_file_values_(flags->ReadFile().value_or(std::map<std::string, std::string>())) {}
 
   absl::Status Start() {
+    log_.Info("starting").With("release", BuildRelease()).With("commit", BuildCommit());
     if (auto status = LoadTls(); !status.ok()) return status;
     control_ = Control::Start(options_.control, &log_, &clock_);
     absl::Status startup_status;

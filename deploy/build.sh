@@ -34,6 +34,7 @@ show_progress() {
     match($0, /^\[[0-9]+\/[0-9]+\]/) {
       split(substr($0, 2, RLENGTH - 2), step, "/")
       if (step[2] <= 2) next # These steps check whether CMake must run again.
+      if ($0 ~ /Checking the commit$/) next # This step runs in every build.
       percent = int(step[1] * 20 / step[2]) * 5
       if (percent > shown) { printf "building: %3d %% (%d of %d)\n", percent, step[1], step[2]; shown = percent; fflush() }
     }'

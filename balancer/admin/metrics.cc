@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "balancer/admin/state.h"
+#include "common/metrics/metrics_endpoint.h"
 
 namespace synod::balancer {
 namespace {
@@ -29,7 +30,7 @@ ClientMetric MakeMetric(MetricType type, double value) {
 
 std::vector<MetricFamily> CollectMetrics(const View& view, const ProxyCounters& counters,
                                          absl::Duration now) {
-  std::vector<MetricFamily> families;
+  std::vector<MetricFamily> families = {BuildInfoMetric("synod_balancer_build_info")};
   const auto add_per_backend_metric = [&](std::string name, std::string help, MetricType type,
                                           auto value) {
     MetricFamily family{std::move(name), std::move(help), type, {}};

@@ -7,6 +7,7 @@
 #include "absl/strings/str_format.h"
 #include "balancer/control/core/settings.h"
 #include "balancer/policies/policy.h"
+#include "common/base/version.h"
 
 namespace synod::balancer {
 namespace {
@@ -33,6 +34,8 @@ nlohmann::json BackendJson(const View& view, const Backend& backend, absl::Durat
       {"reason", backend.reason},
       {"unreachable", backend.is_unreachable},
       {"cluster_uuid", backend.cluster_uuid},
+      {"release", backend.release},
+      {"commit", backend.commit},
       {"leader", &backend == view.ConfirmedLeader()},
       {"weight", ToJsonOrNull(backend.weight)},
       {"calls_in_flight", backend.stats->in_flight()},
@@ -50,7 +53,7 @@ void RemoveClusterFields(nlohmann::json& state) {
     state.erase(key);
   for (nlohmann::json& backend : state["backends"]) {
     for (const char* key : {"role", "cluster_uuid", "leader", "write_latency_us", "applied_slot",
-                            "quorum_contact_age_ms"})
+                            "quorum_contact_age_ms", "release", "commit"})
       backend.erase(key);
   }
 }
@@ -63,6 +66,8 @@ std::optional<absl::Duration> EstimatedLatency(const Backend& backend, MethodCla
 }
 
 void FillState(const View& view, absl::Duration now, v1::State* state) {
+  state->set_release(BuildRelease());
+  state->set_commit(BuildCommit());
   state->set_policy(view.policy);
   state->set_generic(view.generic);
   const absl::string_view routing = WriteRoutingName(view.write_routing);
@@ -81,6 +86,8 @@ void FillState(const View& view, absl::Duration now, v1::State* state) {
     backend_proto->set_zone(backend.zone);
     backend_proto->set_reason(backend.reason);
     backend_proto->set_cluster_uuid(backend.cluster_uuid);
+    backend_proto->set_release(backend.release);
+    backend_proto->set_commit(backend.commit);
     backend_proto->set_leader(&backend == view.ConfirmedLeader());
     if (backend.weight) backend_proto->set_weight(*backend.weight);
     backend_proto->set_calls_in_flight(backend.stats->in_flight());
@@ -100,6 +107,8 @@ std::string StateJson(const View& view, const ProxyCounters& counters, absl::Dur
   nlohmann::json backends = nlohmann::json::array();
   for (const Backend& backend : view.backends) backends.push_back(BackendJson(view, backend, now));
   nlohmann::json state = {
+      {"release", BuildRelease()},
+      {"commit", BuildCommit()},
       {"version", view.version},
       {"policy", view.policy},
       {"policies", PolicyNames()},

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/version.h"
 #include "common/http/server/health_endpoint.h"
 #include "common/http/server/version_endpoint.h"
 #include "common/metrics/metrics_endpoint.h"
@@ -202,7 +203,7 @@ std::map<std::string, HttpHandler> MakeStatusHandlers(StateSource source,
   handlers["/version"] = [source](const HttpQuery&) {
     if (!source.view()->generic) return MakeVersionResponse();
     return HttpResponse{.content_type = "application/json",
-                        .body = "{\"version\":\"" SYNOD_VERSION "\"}"};
+                        .body = absl::StrCat("{\"version\":\"", BuildRelease(), "\"}")};
   };
   handlers["/readyz"] = [source, draining = std::move(is_draining)](const HttpQuery&) {
     return ReadinessResponse(*source.view(), draining());

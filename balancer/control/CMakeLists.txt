@@ -31,4 +31,3 @@ synod_library(control
     gRPC::grpcpp_channelz
     nlohmann_json::nlohmann_json
     Threads::Threads)
-target_compile_definitions(synod_control PRIVATE SYNOD_VERSION="${PROJECT_VERSION}")

@@ -28,6 +28,8 @@ NodeView FromProto(const cluster::v1::View& message) {
   view.cluster_uuid = ClusterUuid::Parse(message.cluster_uuid()).value_or(ClusterUuid());
   view.member_id = message.member_id();
   view.name = message.name();
+  view.release = message.release();
+  view.commit = message.commit();
   for (const cluster::v1::Member& member_proto : message.members()) {
     Member member;
     member.id = member_proto.id();

@@ -32,6 +32,8 @@ struct Backend {
   BackendState state = BackendState::kConnecting;
   std::string reason;             // Why the backend is not ready.
   std::string cluster_uuid = {};  // UUID reported by the backend, or empty.
+  std::string release = {};       // Build reported by the backend, or empty.
+  std::string commit = {};
   BackendRole role = BackendRole::kVoter;
   // True if the backend is not ready but is worth trying when no other backend is. This flag is set
   // for a reachable node that is unhealthy, for example because it has lost contact with a quorum.

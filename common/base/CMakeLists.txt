@@ -3,11 +3,22 @@
 # are too small for targets of their own.
 synod_library(base
   SOURCES
-    check.cc cluster_uuid.cc random.cc utf8.cc
+    check.cc cluster_uuid.cc random.cc utf8.cc version.cc
     ../limits/descriptor_budget.cc ../limits/fair_pool.cc ../limits/fair_share.cc
     ../limits/memory_budget.cc
     ../sync/work_pool.cc
   DEPS absl::status absl::statusor absl::strings absl::synchronization absl::time
     Threads::Threads)
+target_compile_definitions(synod_base PRIVATE SYNOD_RELEASE="${PROJECT_VERSION}")
+
+# Defines BuildCommit() (see version.h). Only programs link this library.
+add_custom_target(synod_write_commit
+  COMMAND ${CMAKE_COMMAND} -DOUTPUT=${CMAKE_CURRENT_BINARY_DIR}/commit.cc
+    -P ${CMAKE_SOURCE_DIR}/cmake/WriteCommit.cmake
+  BYPRODUCTS commit.cc COMMENT "Checking the commit" VERBATIM)
+add_library(synod_commit OBJECT ${CMAKE_CURRENT_BINARY_DIR}/commit.cc)
+set_target_properties(synod_commit PROPERTIES UNITY_BUILD OFF)
+add_dependencies(synod_commit synod_write_commit)
+add_library(synod::commit ALIAS synod_commit)
 
 synod_library(sha256 DEPS absl::strings OpenSSL::Crypto)

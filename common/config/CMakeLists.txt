@@ -2,4 +2,3 @@ synod_library(config
   SOURCES flags.cc flag_value.cc
   DEPS absl::status absl::statusor absl::strings absl::time
   PRIVATE_DEPS synod::base CLI11::CLI11 nlohmann_json::nlohmann_json)
-target_compile_definitions(synod_config PRIVATE SYNOD_VERSION="${PROJECT_VERSION}")

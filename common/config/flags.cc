@@ -20,6 +20,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "common/base/check.h"
+#include "common/base/version.h"
 #include "common/config/flag_value.h"
 
 namespace synod {
@@ -167,7 +168,7 @@ absl::StatusOr<FlagsOutcome> Flags::ParseCommandLine(int argc, const char* const
                                                      Values& values) const {
   if (auto status = CheckNoMissingValues(argc, argv); !status.ok()) return status;
   CLI::App app(description_, program_);
-  app.set_version_flag("--version", absl::StrCat(program_, " ", SYNOD_VERSION));
+  app.set_version_flag("--version", absl::StrCat(program_, " ", BuildDescription()));
   bool check_config = false;
   app.add_flag("--check-config", check_config, "Validate the configuration and exit");
   std::map<std::string, std::pair<CLI::Option*, std::string>> options;

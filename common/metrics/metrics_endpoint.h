@@ -4,6 +4,7 @@
 
 #include <prometheus/metric_family.h>
 
+#include <string>
 #include <vector>
 
 #include "common/http/server/endpoints.h"
@@ -11,6 +12,9 @@
 namespace synod {
 
 HttpResponse MakeMetricsResponse(const std::vector<prometheus::MetricFamily>& metrics);
+
+// Returns a gauge with the value 1 whose labels are the release and the commit of this program.
+prometheus::MetricFamily BuildInfoMetric(std::string name);
 
 }  // namespace synod
 

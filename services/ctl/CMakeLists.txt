@@ -38,10 +38,9 @@ synod_library(ctl
   PRIVATE_DEPS
     synod::backup synod::grpc_credentials synod::net synod::recovery
     synod::storage synod::url absl::str_format CLI11::CLI11 nlohmann_json::nlohmann_json)
-target_compile_definitions(synod_ctl PRIVATE SYNOD_VERSION="${PROJECT_VERSION}")
 # Most files in commands/ include CLI11, which is header-only and slow to compile, so this library
 # always uses a unity build. Compiler optimization is off, because the program mostly waits for the
 # network.
 set_target_properties(synod_ctl PROPERTIES UNITY_BUILD ON)
 target_compile_options(synod_ctl PRIVATE -O0)
-synod_binary(synodctl SOURCES main.cc DEPS synod::ctl)
+synod_binary(synodctl SOURCES main.cc DEPS synod::commit synod::ctl)

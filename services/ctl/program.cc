@@ -11,6 +11,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "common/base/version.h"
 #include "common/etcd/etcd_version.h"
 #include "services/ctl/commands/commands.h"
 
@@ -140,11 +141,11 @@ ExitCode Run(int argc, const char* const* argv) {
   AddGlobalFlags(app, flags);
   app.fallthrough();  // Allow global flags after the subcommand, as etcdctl does.
   app.require_subcommand(1);
-  app.set_version_flag("--version", "synodctl " SYNOD_VERSION);
+  app.set_version_flag("--version", "synodctl " + BuildDescription());
   app.add_subcommand("version", "Prints the version of synodctl")->callback([&action] {
     action = [](const Session&) {
-      std::cout << "synodctl version: " SYNOD_VERSION "\nAPI version: " << kEtcdMajor << "."
-                << kEtcdMinor << "\n";
+      std::cout << "synodctl version: " << BuildDescription() << "\nAPI version: " << kEtcdMajor
+                << "." << kEtcdMinor << "\n";
       return kOk;
     };
   });

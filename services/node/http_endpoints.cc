@@ -42,6 +42,12 @@ HttpResponse HandleHealth(cluster::Backend& backend, const HttpQuery& query) {
   });
 }
 
+HttpResponse HandleMetrics(Node& node) {
+  std::vector<prometheus::MetricFamily> metrics = node.metrics();
+  metrics.push_back(BuildInfoMetric("synod_build_info"));
+  return MakeMetricsResponse(metrics);
+}
+
 HttpResponse HandleLivez(cluster::Backend& backend) {
   backend.View();  // Checks only that the state can be accessed without blocking forever.
   return {.body = "ok\n"};
@@ -57,7 +63,7 @@ HttpResponse HandleReadyz(cluster::Backend& backend) {
 
 std::map<std::string, HttpHandler> NodeEndpoints(Node* node) {
   return {
-      {"/metrics", [node](const HttpQuery&) { return MakeMetricsResponse(node->metrics()); }},
+      {"/metrics", [node](const HttpQuery&) { return HandleMetrics(*node); }},
       {"/health", [node](const HttpQuery& query) { return HandleHealth(node->backend(), query); }},
       {"/livez", [node](const HttpQuery&) { return HandleLivez(node->backend()); }},
       {"/readyz", [node](const HttpQuery&) { return HandleReadyz(node->backend()); }},

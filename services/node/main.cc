@@ -17,6 +17,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/synchronization/mutex.h"
 #include "common/base/clock.h"
+#include "common/base/version.h"
 #include "common/grpc/library_logging.h"
 #include "common/http/server/endpoints.h"
 #include "common/http/server/server.h"
@@ -195,7 +196,11 @@ int Run(const NodeOptions& options) {
 
   SystemClock clock;
   Logger log(options.log, &clock);
-  log.Info("starting").With("name", options.name).With("data_dir", options.data_dir);
+  log.Info("starting")
+      .With("name", options.name)
+      .With("data_dir", options.data_dir)
+      .With("release", BuildRelease())
+      .With("commit", BuildCommit());
   for (const std::string& warning : PeerPortWarnings(options)) log.Warn(warning);
   CertificateMonitor certificates(TlsFlagGroupsOf(options), &clock, &log);
   auto node =

@@ -5,7 +5,8 @@ synod_library(bench
   DEPS synod::base synod::http synod::net synod::tls absl::status absl::statusor absl::strings absl::time
   PRIVATE_DEPS
     synod::grpc_service synod::grpc_text synod::protos synod::url absl::str_format nlohmann_json::nlohmann_json)
-synod_binary(synod-bench SOURCES main.cc DEPS synod::allocator synod::bench synod::config)
+synod_binary(synod-bench SOURCES main.cc
+  DEPS synod::allocator synod::bench synod::commit synod::config)
 synod_binary(bench-plot SOURCES report/plot_main.cc DEPS synod::bench nlohmann_json::nlohmann_json)
 synod_binary(watch-bench SOURCES micro/watch.cc DEPS synod::bench synod::stubs absl::synchronization)
 synod_test(bench_test

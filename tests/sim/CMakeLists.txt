@@ -21,7 +21,7 @@ synod_library(sim
 # GCC 12 reports the inactive alternative of a moved std::variant as uninitialized.
 target_compile_options(synod_sim PRIVATE $<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)
 
-synod_binary(synod-sim SOURCES main.cc DEPS synod::allocator synod::sim synod::config)
+synod_binary(synod-sim SOURCES main.cc DEPS synod::allocator synod::commit synod::sim synod::config)
 
 # Enumerates combinations of storage corruption on three nodes (docs/testing.md).
 synod_library(corruption_matrix

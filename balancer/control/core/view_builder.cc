@@ -107,6 +107,8 @@ class ViewBuilder {
     const ObservedBackend& observed = ObservedStateOf(address);
     if (observed.view) {
       backend.cluster_uuid = observed.view->cluster_uuid.ToString();
+      backend.release = observed.view->release;
+      backend.commit = observed.view->commit;
       backend.applied_slot = observed.view->applied_slot;
       backend.quorum_contact_age = QuorumContactAge(observed);
     }

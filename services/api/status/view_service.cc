@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/version.h"
 #include "common/http/server/server_connection.h"
 #include "services/api/core/environment.h"
 #include "services/api/core/error_table.h"
@@ -26,6 +27,8 @@ wire::View BuildFullView(const cluster::Backend& backend) {
   view.set_cluster_uuid(status.cluster_uuid.ToString());
   view.set_member_id(status.self.value());
   view.set_name(status.name);
+  view.set_release(BuildRelease());
+  view.set_commit(BuildCommit());
   for (const cluster::Member& member : status.members)
     peers::EncodeMember(member, *view.add_members());
   view.set_configuration_version(status.configuration_version);

@@ -50,6 +50,11 @@ std::string LeaderName(const cluster::v1::View& view) {
   return view.leader_id() == 0 ? "unknown" : absl::StrCat(absl::Hex(view.leader_id()));
 }
 
+std::string DescribeBuild(const cluster::v1::View& view) {
+  if (view.release().empty()) return "unknown";
+  return absl::StrCat(view.release(), " (", view.commit(), ")");
+}
+
 ExitCode PaxosStatus(const Session& session) {
   std::vector<Row> rows;
   absl::Status last_error;
@@ -68,11 +73,11 @@ ExitCode PaxosStatus(const Session& session) {
                     LeaderName(*view), absl::StrCat(view->leader_ballot().round()),
                     absl::StrCat(view->chosen_slot()), absl::StrCat(view->applied_slot()),
                     absl::StrCat(view->revision()),
-                    absl::StrCat(view->quorum_contact_age_ms(), " ms")});
+                    absl::StrCat(view->quorum_contact_age_ms(), " ms"), DescribeBuild(*view)});
   }
   if (!rows.empty()) {
     std::cout << FormatTable({"NODE", "ENDPOINT", "ROLE", "LEADER", "BALLOT", "CHOSEN", "APPLIED",
-                              "REVISION", "LAST QUORUM CONTACT"},
+                              "REVISION", "LAST QUORUM CONTACT", "RELEASE"},
                              rows);
   }
   return ExitCodeOf(last_error);
