@@ -2,25 +2,20 @@
 // admin listeners, and then waits for signals.
 //
 // On SIGTERM or SIGINT, the process sets its health status to NOT_SERVING, drains the in-flight
-// calls and exits with status 0. A second signal makes it exit immediately. So does a signal that
-// arrives at startup, while the balancer is still waiting for the nodes.
+// calls and exits with status 0. A signal that arrives before the balancer serves clients makes it
+// exit immediately. common/process/stop_signals.h describes how a blocked shutdown is ended.
 //
 // On SIGHUP, the process rereads the configuration file and applies the reloadable keys whose
 // values have changed, except for keys that are overridden by a flag or an environment variable. A
 // setting made through the admin API therefore survives a reload. If the file is invalid, the
 // current settings remain in effect.
 #include <atomic>
-#include <csignal>
 #include <cstdio>
 #include <cstdlib>
-#include <ctime>
-#include <functional>
-#include <initializer_list>
 #include <map>
 #include <memory>
 #include <optional>
 #include <string>
-#include <thread>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -40,6 +35,7 @@
 #include "common/log/logger.h"
 #include "common/metrics/certificate_endpoints.h"
 #include "common/process/core_files.h"
+#include "common/process/stop_signals.h"
 #include "common/tls/certificates.h"
 #include "common/tls/tls_context.h"
 
@@ -52,14 +48,8 @@ namespace {
 constexpr absl::Duration kNodeDiscoveryTimeout = absl::Seconds(5);
 constexpr absl::Duration kBackendReadyTimeout = absl::Seconds(2);
 
-sigset_t MakeSignalSet(std::initializer_list<int> signals) {
-  sigset_t set;
-  sigemptyset(&set);
-  for (const int signal : signals) sigaddset(&set, signal);
-  return set;
-}
-
-const sigset_t kHandledSignals = MakeSignalSet({SIGTERM, SIGINT, SIGHUP});
+// Time allowed for a whole shutdown, in addition to --drain-timeout.
+constexpr absl::Duration kExitTimeout = absl::Seconds(3);
 
 int ReportFailure(const absl::Status& status) {
   std::fprintf(stderr, "synod-balancer: %s\n", std::string(status.message()).c_str());
@@ -82,50 +72,39 @@ int CheckConfig(const Options& options) {
   return EXIT_SUCCESS;
 }
 
-// Runs `work` on a separate thread. Exits the process with `exit_code` if SIGTERM or SIGINT arrives
-// in the meantime.
-void RunAndExitOnSignal(int exit_code, const std::function<void()>& work) {
-  const sigset_t signals = MakeSignalSet({SIGTERM, SIGINT});
-  std::atomic<bool> done{false};
-  std::thread worker([&] {
-    work();
-    done = true;
-  });
-  while (!done) {
-    const timespec poll_interval{.tv_sec = 0, .tv_nsec = 20'000'000};
-    if (sigtimedwait(&signals, nullptr, &poll_interval) > 0) std::_Exit(exit_code);
-  }
-  worker.join();
-}
-
 // The running balancer. Members are destroyed in reverse order of declaration.
 class Balancer {
  public:
-  Balancer(Options options, const Flags* flags)
+  Balancer(Options options, const Flags* flags, StopSignals* signals)
       : options_(std::move(options)),
         flags_(flags),
+        signals_(signals),
         startup_file_values_(flags->ReadFile().value_or(std::map<std::string, std::string>())) {}
 
   absl::Status Start() {
     log_.Info("starting").With("release", BuildRelease()).With("commit", BuildCommit());
     if (auto status = LoadTls(); !status.ok()) return status;
     control_ = Control::Start(options_.control, &log_, &clock_);
-    absl::Status startup_status;
-    // Exit immediately on a signal, because there are no calls to drain yet.
-    RunAndExitOnSignal(EXIT_SUCCESS, [&] { startup_status = AwaitNodes(); });
-    return startup_status.ok() ? StartServing() : startup_status;
+    if (auto status = AwaitNodes(); !status.ok()) return status;
+    signals_->SetGracePeriod(options_.proxy.drain_timeout + kExitTimeout);
+    return StartServing();
   }
 
-  // Handles SIGHUP until SIGTERM or SIGINT arrives.
+  // Handles SIGHUP and polls the certificate monitor until SIGTERM or SIGINT arrives.
   void Run() {
-    while (WaitForSignal() == SIGHUP) Reload();
+    while (true) {
+      const StopSignals::Request request = signals_->Wait(CertificateMonitor::kPollInterval);
+      if (request == StopSignals::Request::kStop) return;
+      if (request == StopSignals::Request::kReload) Reload();
+      certificate_monitor_.Poll();
+    }
   }
 
   void Drain() {
     log_.Info("draining").With("timeout", options_.proxy.drain_timeout);
     draining_ = true;
     admin_server_->SetServing(false);
-    RunAndExitOnSignal(EXIT_FAILURE, [this] { proxy_->Drain(); });
+    proxy_->Drain();
     log_.Info("stopped");
   }
 
@@ -219,16 +198,6 @@ class Balancer {
     return listen_address.substr(0, listen_address.rfind(':') + 1) + std::to_string(port);
   }
 
-  // Blocks until a signal arrives and returns it. While waiting, periodically polls the certificate
-  // monitor.
-  int WaitForSignal() {
-    const timespec interval = absl::ToTimespec(CertificateMonitor::kPollInterval);
-    int signal = 0;
-    while ((signal = sigtimedwait(&kHandledSignals, nullptr, &interval)) < 0)
-      certificate_monitor_.Poll();
-    return signal;
-  }
-
   absl::Status ApplyFileValues(const Flags::Values& values) {
     for (const std::string& key : KeysRequiringRestart(startup_file_values_, values)) {
       if (flags_->OverridesFile(key)) continue;
@@ -268,6 +237,7 @@ class Balancer {
   Options options_;
   std::shared_ptr<TlsContext> admin_tls_;
   const Flags* const flags_;
+  StopSignals* const signals_;
   const std::map<std::string, std::string> startup_file_values_;
   Flags::Values applied_file_values_ = startup_file_values_;  // As of the last successful reload.
   const SystemClock clock_;
@@ -282,6 +252,7 @@ class Balancer {
 };
 
 int Main(int argc, const char* const* argv) {
+  StopSignals& signals = StopSignals::Install("synod-balancer");
   FlagValues values;
   Flags flags("synod-balancer", "SYNOD_BALANCER",
               "Load-balances individual calls to a Synod cluster or any other gRPC service.");
@@ -293,13 +264,11 @@ int Main(int argc, const char* const* argv) {
   if (!options.ok()) return ReportFailure(options.status());
   if (*outcome == FlagsOutcome::kCheckConfig) return CheckConfig(*options);
 
-  // Block these signals before starting any thread, so that only WaitForSignal() receives them.
-  pthread_sigmask(SIG_BLOCK, &kHandledSignals, nullptr);
-  std::signal(SIGPIPE, SIG_IGN);
+  signals.SetGracePeriod(absl::ZeroDuration());  // There are no calls to drain yet.
   ExcludeMemoryFromCoreDumps();
   DisableGrpcLogging();
 
-  Balancer balancer(*std::move(options), &flags);
+  Balancer balancer(*std::move(options), &flags, &signals);
   if (auto status = balancer.Start(); !status.ok()) return ReportFailure(status);
   balancer.Run();
   balancer.Drain();

@@ -6,3 +6,5 @@ if(NOT SYNOD_SANITIZER)
   target_sources(synod_allocator INTERFACE allocator.cc)
   target_link_libraries(synod_allocator INTERFACE PkgConfig::jemalloc)
 endif()
+
+synod_library(stop_signals SOURCES stop_signals.cc DEPS synod::base absl::synchronization)

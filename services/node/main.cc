@@ -1,12 +1,7 @@
 // The synod-node program, which runs one member of a cluster and serves the etcd v3 gRPC API.
 
-#include <pthread.h>
-#include <unistd.h>
-
 #include <algorithm>
-#include <csignal>
 #include <cstdio>
-#include <initializer_list>
 #include <memory>
 #include <string>
 #include <thread>
@@ -26,6 +21,7 @@
 #include "common/net/socket.h"
 #include "common/process/core_files.h"
 #include "common/process/private_files.h"
+#include "common/process/stop_signals.h"
 #include "common/sync/steady_wait.h"
 #include "common/tls/certificates.h"
 #include "services/api/client_server.h"
@@ -41,6 +37,10 @@ constexpr absl::Duration kShutdownGracePeriod = absl::Seconds(3);
 
 // Additional time for sending error responses to the RPCs that did not finish.
 constexpr absl::Duration kErrorResponseGracePeriod = absl::Milliseconds(500);
+
+// Time allowed for a whole shutdown, in addition to one election timeout for the leadership
+// transfer. With default flags, the total stays below the 10 s after which Docker sends SIGKILL.
+constexpr absl::Duration kExitTimeout = absl::Seconds(8);
 
 int Fail(absl::string_view reason) {
   const std::string line = absl::StrCat("synod-node: ", reason, "\n");
@@ -85,47 +85,26 @@ int CheckConfig(const NodeOptions& options) {
   return 0;
 }
 
-// Prints the error and exits immediately, bypassing the logger and skipping all cleanup. It is not
-// safe to keep running after an error such as a failed disk sync.
-void ExitOnFatalError(absl::string_view operation, const absl::Status& reason) {
-  Fail(absl::StrCat("stopped: ", operation, " failed: ", reason.message()));
-  _exit(1);
+Node::Callbacks MakeNodeCallbacks(StopSignals* signals) {
+  // It is not safe to keep running, or to clean up, after an error such as a failed disk sync.
+  const auto fatal = [signals](absl::string_view operation, const absl::Status& reason) {
+    signals->ExitWithError(absl::StrCat("stopped: ", operation, " failed: ", reason.message()));
+  };
+  return {.fatal = fatal,
+          .on_removed = [signals] { signals->RequestStop(); },
+          .stop_requested = [signals] { return signals->stop_requested(); }};
 }
 
-// The signal used to tell the main thread that this member was removed from the cluster. Unlike
-// SIGTERM, this signal stays blocked during shutdown, so it cannot terminate the process early.
-const int kRemovedSignal = SIGRTMIN;
-
-sigset_t MakeSignalSet(std::initializer_list<int> signal_numbers) {
-  sigset_t signals;
-  sigemptyset(&signals);
-  for (const int number : signal_numbers) sigaddset(&signals, number);
-  return signals;
-}
-
-// Returns whether SIGTERM or SIGINT is pending. Both signals must be blocked.
-bool IsStopRequested() {
-  sigset_t pending;
-  sigpending(&pending);
-  return sigismember(&pending, SIGTERM) == 1 || sigismember(&pending, SIGINT) == 1;
-}
-
-// Waits for SIGTERM, SIGINT or kRemovedSignal, and returns the signal number. While waiting, it
-// periodically polls the certificate monitor. After this function returns, another SIGTERM or
-// SIGINT terminates the process immediately.
-int WaitForStopSignal(Logger& log, CertificateMonitor& certificates) {
-  const sigset_t signals = MakeSignalSet({SIGTERM, SIGINT, SIGHUP, kRemovedSignal});
-  int signal = 0;
-  const timespec interval = absl::ToTimespec(CertificateMonitor::kPollInterval);
-  while ((signal = sigtimedwait(&signals, nullptr, &interval)) < 0 || signal == SIGHUP) {
+// Waits for a stop request. While waiting, it periodically polls the certificate monitor.
+void WaitForStopRequest(StopSignals& signals, Logger& log, CertificateMonitor& certificates) {
+  while (true) {
+    const StopSignals::Request request = signals.Wait(CertificateMonitor::kPollInterval);
+    if (request == StopSignals::Request::kStop) return;
     certificates.Poll();
-    if (signal == SIGHUP) log.Warn("ignoring SIGHUP; flags are read only at startup");
+    if (request == StopSignals::Request::kReload) {
+      log.Warn("ignoring SIGHUP; flags are read only at startup");
+    }
   }
-  const sigset_t stop_signals = MakeSignalSet({SIGTERM, SIGINT});
-  std::signal(SIGTERM, SIG_DFL);
-  std::signal(SIGINT, SIG_DFL);
-  pthread_sigmask(SIG_UNBLOCK, &stop_signals, nullptr);
-  return signal;
 }
 
 // Called before the data directory is created, so that a port conflict leaves no files behind.
@@ -185,12 +164,9 @@ api::ClientServerOptions MakeClientServerOptions(const NodeOptions& options) {
   return client_options;
 }
 
-int Run(const NodeOptions& options) {
+int Run(const NodeOptions& options, StopSignals& signals) {
+  signals.SetGracePeriod(absl::ZeroDuration());
   if (auto status = CheckPortsAvailable(options); !status.ok()) return Fail(status.message());
-  // Block the signals before starting any thread, so that only WaitForStopSignal() receives them.
-  const sigset_t signals = MakeSignalSet({SIGTERM, SIGINT, SIGHUP, kRemovedSignal});
-  pthread_sigmask(SIG_BLOCK, &signals, nullptr);
-  std::signal(SIGPIPE, SIG_IGN);
   ExcludeMemoryFromCoreDumps();
   SetPrivateUmask();
 
@@ -203,9 +179,8 @@ int Run(const NodeOptions& options) {
       .With("commit", BuildCommit());
   for (const std::string& warning : PeerPortWarnings(options)) log.Warn(warning);
   CertificateMonitor certificates(TlsFlagGroupsOf(options), &clock, &log);
-  auto node =
-      Node::Start(options, &log, &clock,
-                  {ExitOnFatalError, [] { kill(getpid(), kRemovedSignal); }, IsStopRequested});
+  signals.SetGracePeriod(options.election_timeout + kExitTimeout);
+  auto node = Node::Start(options, &log, &clock, MakeNodeCallbacks(&signals));
   if (absl::IsCancelled(node.status())) {
     log.Info("stopped").With("reason", node.status().message());
     return 0;
@@ -250,8 +225,8 @@ int Run(const NodeOptions& options) {
   }
 
   log.Info("serving").With("name", options.name);
-  const int signal = WaitForStopSignal(log, certificates);
-  log.Info("stopping").With("signal", signal);
+  WaitForStopRequest(signals, log, certificates);
+  log.Info("stopping");
   StopServing(**client_server, **node);
   metrics_server.reset();
   client_server->reset();
@@ -261,6 +236,7 @@ int Run(const NodeOptions& options) {
 }
 
 int Main(int argc, char** argv) {
+  StopSignals& signals = StopSignals::Install("synod-node");
   const auto parsed = ParseNodeOptions(argc, argv, ProcessEnvironment());
   if (!parsed.ok()) return Fail(parsed.status().message());
   switch (parsed->outcome) {
@@ -271,7 +247,7 @@ int Main(int argc, char** argv) {
     case FlagsOutcome::kRun:
       break;
   }
-  return Run(parsed->options);
+  return Run(parsed->options, signals);
 }
 
 }  // namespace

@@ -1,0 +1,125 @@
+#include "common/process/stop_signals.h"
+
+#include <pthread.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <csignal>
+#include <cstdlib>
+#include <ctime>
+#include <thread>
+#include <tuple>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "common/base/clock.h"
+
+namespace synod {
+namespace {
+
+// How long a forced exit waits for its message to be written.
+constexpr absl::Duration kMessageTimeout = absl::Milliseconds(250);
+
+// The signal by which RequestStop() reaches the signal thread.
+int StopRequestSignal() {
+  return SIGRTMIN;
+}
+
+sigset_t HandledSignals() {
+  sigset_t signals;
+  sigemptyset(&signals);
+  for (const int number : {SIGTERM, SIGINT, SIGHUP, StopRequestSignal()})
+    sigaddset(&signals, number);
+  return signals;
+}
+
+// Returns the next handled signal, or -1 if the wait timed out or was interrupted.
+int NextSignal(absl::Duration timeout) {
+  const sigset_t signals = HandledSignals();
+  const timespec limit = absl::ToTimespec(std::max(timeout, absl::ZeroDuration()));
+  return sigtimedwait(&signals, nullptr, timeout == absl::InfiniteDuration() ? nullptr : &limit);
+}
+
+bool IsStopSignal(int number) {
+  return number == SIGTERM || number == SIGINT;
+}
+
+}  // namespace
+
+StopSignals& StopSignals::Install(absl::string_view program) {
+  // Threads inherit the mask, so the signals stay pending until the signal thread receives them.
+  const sigset_t signals = HandledSignals();
+  pthread_sigmask(SIG_BLOCK, &signals, nullptr);
+  std::signal(SIGPIPE, SIG_IGN);
+  auto* const instance = new StopSignals(program);
+  std::thread([instance] { instance->ReceiveSignals(); }).detach();
+  return *instance;
+}
+
+void StopSignals::SetGracePeriod(absl::Duration grace_period) {
+  absl::MutexLock lock(&mutex_);
+  grace_period_ = grace_period;
+}
+
+void StopSignals::RequestStop() {
+  kill(getpid(), StopRequestSignal());
+}
+
+bool StopSignals::stop_requested() const {
+  absl::MutexLock lock(&mutex_);
+  return request_ == Request::kStop;
+}
+
+StopSignals::Request StopSignals::Wait(absl::Duration timeout) {
+  absl::MutexLock lock(&mutex_);
+  changed_.Await(&mutex_, timeout, [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+    return request_ != Request::kNone;
+  });
+  return request_ == Request::kStop ? request_ : std::exchange(request_, Request::kNone);
+}
+
+void StopSignals::ExitWithError(absl::string_view reason) const {
+  // A write to stderr blocks if it is a full pipe or a file on a hung disk, so another thread does
+  // it. That thread avoids stdio, whose lock the logger may be holding.
+  const std::string line = absl::StrCat(program_, ": ", reason, "\n");
+  Event written;
+  std::thread([&] {
+    std::ignore = write(STDERR_FILENO, line.data(), line.size());
+    written.Notify();
+  }).detach();
+  written.WaitWithTimeout(kMessageTimeout);
+  _exit(EXIT_FAILURE);
+}
+
+void StopSignals::ReceiveSignals() {
+  int number = 0;
+  while (!IsStopSignal(number) && number != StopRequestSignal()) {
+    number = NextSignal(absl::InfiniteDuration());
+    if (number != SIGHUP) continue;
+    absl::MutexLock lock(&mutex_);
+    request_ = Request::kReload;
+    changed_.SignalAll();
+  }
+
+  const SystemClock clock;
+  const absl::Duration grace_period = BeginStop();
+  const auto deadline = clock.Monotonic() + grace_period;
+  bool was_signaled = IsStopSignal(number);
+  while (clock.Monotonic() < deadline) {
+    if (!IsStopSignal(NextSignal(deadline - clock.Monotonic()))) continue;
+    if (std::exchange(was_signaled, true)) ExitWithError("received a second signal; exiting now");
+  }
+  ExitWithError(absl::StrCat("shutdown did not finish within ", absl::FormatDuration(grace_period),
+                             "; exiting now (check for a hung disk, DNS server or log reader)"));
+}
+
+absl::Duration StopSignals::BeginStop() {
+  absl::MutexLock lock(&mutex_);
+  if (!grace_period_) ExitWithError("interrupted while reading the configuration");
+  if (*grace_period_ == absl::ZeroDuration()) _exit(EXIT_SUCCESS);
+  request_ = Request::kStop;
+  changed_.SignalAll();
+  return *grace_period_;
+}
+
+}  // namespace synod
