@@ -46,6 +46,9 @@ test_packages=(
   "clang-16                    thread-safety analysis, which g++ lacks"
   "clang-format-16             checks the formatting of C++ sources"
   "libclang-rt-16-dev          libFuzzer and its sanitizers, for tests/fuzz.sh"
+  "python3                     runs the commands in the operator's guide"
+  "iproute2                    connects the network namespaces in which those commands run"
+  "jq                          used by the commands in the operator's guide"
   "fish                        tests synodctl shell completion"
   "zsh                         tests synodctl shell completion"
 )

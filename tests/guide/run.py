@@ -1,0 +1,97 @@
+#!/usr/bin/python3 -B
+"""Runs the commands in a page of the operator's guide and compares their output with the page."""
+import argparse
+import os
+import pathlib
+import subprocess
+import sys
+import tempfile
+import time
+
+import machines
+import page
+
+_SKIPPED = 77  # See synod_command_test in cmake/SynodTesting.cmake.
+_RETRY_TIMEOUT_SECONDS = 60
+_RETRY_INTERVAL_SECONDS = 0.1
+
+
+def _run_step(step, cluster, verbose):
+    """Runs the step on all of its machines at the same time. Raises PageError on a mismatch."""
+    for host in step.hosts:
+        if host not in cluster:
+            cluster[host] = machines.Machine(host)
+    pending = [cluster[host] for host in step.hosts]
+    started = time.monotonic()
+    while True:
+        for machine in pending:
+            machine.start(step.command)
+        results = {machine: machine.wait() for machine in pending}
+        pending = [machine for machine in pending if not step.accepts(*results[machine])]
+        elapsed = time.monotonic() - started
+        if not pending or "retry" not in step.options or elapsed > _RETRY_TIMEOUT_SECONDS:
+            break
+        time.sleep(_RETRY_INTERVAL_SECONDS)
+    if pending:
+        status, output = results[pending[0]]
+        expected = "".join(line + "\n" for line in step.expected)
+        outcome = "failure" if "fails" in step.options else "success"
+        raise page.PageError(f"{pending[0].host}# {step.command}\n"
+                             f"--- expected {outcome} and this output:\n{expected}"
+                             f"--- got exit status {status} and this output:\n{output}")
+    if verbose:
+        print(f"[{elapsed:.1f} s] {','.join(step.hosts)}# {step.command}")
+        for line in results.popitem()[1][1].splitlines():
+            print(line, flush=True)
+
+
+def _run_steps(steps, verbose):
+    cluster = {}
+    for step in steps:
+        try:
+            _run_step(step, cluster, verbose)
+        except page.PageError as error:
+            for log in sorted(machines.ROOT.glob("*/units/*.log")):
+                print(f"--- end of the log of {log.stem} on {log.parent.parent.name}:")
+                print(*log.read_text(errors="replace").splitlines()[-10:], sep="\n")
+            raise page.PageError(f"{step.location}: {error}") from None
+    print(f"{len(steps)} commands passed")
+
+
+def _restart_in_namespaces():
+    """Runs this program as process 1 of a new PID namespace, whose exit stops all processes."""
+    unshare = ["unshare", "--net", "--mount", "--pid", "--mount-proc", "--kill-child"]
+    if os.geteuid() != 0:
+        unshare.append("--map-root-user")
+    probe = subprocess.run([*unshare, "true"], stderr=subprocess.PIPE, text=True, check=False)
+    if probe.returncode != 0:
+        print(f"skipped: the guide's tests need Linux namespaces: {probe.stderr}", end="")
+        return _SKIPPED
+    with tempfile.TemporaryDirectory(prefix="synod-guide-") as scratch:
+        return subprocess.call(["setpriv", "--pdeathsig=KILL", *unshare, sys.executable, "-B",
+                                *sys.argv, f"--scratch={scratch}"])
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("page", help="a Markdown file in docs/operating")
+    parser.add_argument("--programs", type=pathlib.Path, help="the directory that holds synod-node",
+                        default=page.REPOSITORY / "build/release/bin")
+    parser.add_argument("-v", "--verbose", action="store_true", help="print commands and output")
+    parser.add_argument("--scratch", type=pathlib.Path, help=argparse.SUPPRESS)
+    arguments = parser.parse_args()
+    try:
+        if not arguments.scratch:
+            return _restart_in_namespaces()
+        steps = page.parse(arguments.page)
+        os.umask(0o022)
+        machines.prepare(arguments.scratch, arguments.programs.resolve())
+        _run_steps(steps, arguments.verbose)
+    except (page.PageError, OSError) as error:
+        print(error)
+        return 1
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
