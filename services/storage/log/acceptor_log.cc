@@ -162,6 +162,8 @@ LogState SegmentedLog::State() const {
   state.truncated_through = index_.truncated_through();
   state.unknown_votes = index_.unknown_votes();
   state.reopened_slots = index_.reopened_slots();
+  state.overruled_ballot = index_.overruled_ballot();
+  state.overruled_slot = index_.overruled_slot();
   return state;
 }
 

@@ -83,6 +83,13 @@ struct LogState {
   // Set if corruption destroyed records that cannot be identified. Any slot above truncated_through
   // may then have lost a vote with this ballot or a lower one. A RepairedRecord clears this field.
   paxos::Ballot lost_through;
+
+  // The highest ballot with a vote that a different value later replaced, and the lowest slot of
+  // such a vote. The proposal of that ballot was not chosen in that slot. Best effort: truncation
+  // removes the evidence, and values of equal length count as equal. Used only to recover a cluster
+  // from one member.
+  paxos::Ballot overruled_ballot;
+  Slot overruled_slot;
 };
 
 enum class TruncationKind {

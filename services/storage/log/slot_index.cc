@@ -18,6 +18,11 @@ void SlotIndex::Add(uint64_t segment, const RecordDescriptor& record) {
       inserted || is_learned ||
       (old_entry.kind != RecordKind::kLearned && new_entry.ballot >= old_entry.ballot);
   if (!supersedes) return;
+  // Checksums depend on the record's location, so only the lengths can be compared. That covers the
+  // usual case, because the first value of a new leader that is not a reproposal is a no-op.
+  if (old_entry.kind == RecordKind::kAccepted && old_entry.length != new_entry.length) {
+    NoteOverruledVote(record.key.slot, old_entry.ballot);
+  }
   found->second = new_entry;
   if (!is_learned && record.key.slot <= chosen_hint_) reopened_slots_.insert(record.key.slot);
 }
@@ -67,6 +72,13 @@ void SlotIndex::ClearReopenedSlots(const RecordDescriptor& record) {
   reopened_slots_.erase(reopened_slots_.begin(),
                         reopened_slots_.upper_bound(record.chosen_through));
   if (record.key.kind == RecordKind::kLearned) reopened_slots_.erase(record.key.slot);
+}
+
+void SlotIndex::NoteOverruledVote(Slot slot, paxos::Ballot ballot) {
+  if (ballot > overruled_ballot_ || (ballot == overruled_ballot_ && slot < overruled_slot_)) {
+    overruled_ballot_ = ballot;
+    overruled_slot_ = slot;
+  }
 }
 
 // The chosen hint is the slot through which all slots are known to be chosen. A learned record

@@ -63,6 +63,10 @@ class SlotIndex {
   // later record has chosen_through >= slot.
   std::vector<Slot> reopened_slots() const;
 
+  // See the fields of LogState with the same names.
+  paxos::Ballot overruled_ballot() const { return overruled_ballot_; }
+  Slot overruled_slot() const { return overruled_slot_; }
+
   // Returns the slots whose newest record is lost. See LogState::unknown_votes in acceptor_log.h.
   std::vector<paxos::UnknownVote> unknown_votes() const;
 
@@ -87,6 +91,7 @@ class SlotIndex {
   };
 
   void ClearReopenedSlots(const RecordDescriptor& record);
+  void NoteOverruledVote(Slot slot, paxos::Ballot ballot);
   void UpdateChosenHint(const RecordDescriptor& record);
   static RecordLocation MakeLocation(Slot slot, const Entry& entry);
 
@@ -97,6 +102,8 @@ class SlotIndex {
   paxos::Ballot max_unidentified_lost_ballot_;  // Bound for lost votes whose slots are unknown.
   Slot truncated_through_;
   Slot chosen_hint_;
+  paxos::Ballot overruled_ballot_;
+  Slot overruled_slot_;
 };
 
 }  // namespace synod::storage
