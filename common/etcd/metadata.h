@@ -42,6 +42,8 @@ inline constexpr char kResumeRevisionKey[] = "synod-resume-revision";
 // A balancer sets this to the UUID of its cluster. A node that belongs to a different cluster
 // resets the stream with REFUSED_STREAM.
 inline constexpr char kClusterKey[] = "synod-cluster";
+// Set on a Snapshot call to accept the member's local data if a linearizable read fails.
+inline constexpr char kAllowStaleKey[] = "synod-allow-stale";
 
 // Response metadata: the member that responded, that member's revision, and whether a failed call
 // may have taken effect (see outcome.h).

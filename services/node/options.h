@@ -37,7 +37,8 @@ struct NodeOptions {
 
   std::vector<ClusterMember> initial_cluster;  // Includes this node.
   std::string initial_cluster_token = kDefaultClusterToken;
-  bool join_existing = false;  // --initial-cluster-state=existing
+  bool join_existing = false;      // --initial-cluster-state=existing
+  bool force_new_cluster = false;  // See force_new_cluster.h.
 
   // Limit on the members that stay non-voting (read replicas). The leader's value applies.
   int max_learners = 1;
