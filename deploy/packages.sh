@@ -27,6 +27,7 @@ build_packages=(
   "libssl-dev                  TLS, and SHA-1 for cluster IDs"
   "libcrypt-dev                bcrypt for user passwords"
   "openssl                     generates certificates for local clusters and tests"
+  "ca-certificates             public CAs for the container image"
   "libnghttp2-dev              HTTP/2 framing"
   "zlib1g-dev                  decompresses gRPC messages"
   "libxxhash-dev               checksums of log records"

@@ -1,28 +1,39 @@
-# Builds an image that contains the node, the balancer and synodctl, using only Debian packages:
-#
-#   docker build -f deploy/docker/Dockerfile -t synod:0.1.0 .
-#   docker run --rm synod:0.1.0 synod-balancer --help
-FROM debian:12 AS build
+# Builds an image that contains the node, the balancer, synodctl and the libraries that they load.
+# The image has no shell and no package manager. Use build.sh, which sets the arguments below.
+
+# The stage that provides the file system: "source" or "prebuilt".
+ARG ROOT=source
+ARG BASE_IMAGE=debian:12
+
+FROM ${BASE_IMAGE} AS source
 WORKDIR /src
 COPY deploy/packages.sh deploy/
-RUN deploy/packages.sh build
+# The image gets its C library from this stage, so install the pending security updates too.
+RUN deploy/packages.sh build && DEBIAN_FRONTEND=noninteractive apt-get -qq upgrade > /dev/null
 COPY . .
+# The build context does not contain .git.
+ARG SYNOD_COMMIT
 RUN cmake --preset release -DBUILD_TESTING=OFF \
  && deploy/build.sh release synod-node synod-balancer synodctl \
- && mkdir /out \
- && install -s -t /out build/release/bin/synod-node build/release/bin/synod-balancer \
-      build/release/bin/synodctl
+ && deploy/docker/make-root.sh build/release/bin /out
 
-FROM debian:12-slim
-# Runtime libraries for the -dev packages in deploy/packages.sh.
-RUN apt-get -qq update \
- && DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends \
-      libgrpc++1.51 libprotobuf32 libjemalloc2 libnghttp2-14 libssl3 libxxhash0 \
-      libspdlog1.10 libfmt9 libprometheus-cpp-core1.0 \
-      libgflags2.2 libsnappy1v5 libbz2-1.0 liblz4-1 libzstd1 \
- && rm -rf /var/lib/apt/lists/* \
- && install -d -o 65532 -g 65532 /var/lib/synod
-COPY --from=build /out/ /usr/bin/
+# With build.sh --programs, the build context is the output of make-root.sh.
+FROM scratch AS prebuilt
+COPY . /out/
+
+FROM ${ROOT} AS root
+
+FROM scratch
+COPY --from=root /out/system/ /
+COPY --from=root --chown=65532:65532 /out/state/ /var/lib/
+ARG SYNOD_RELEASE
+ARG SYNOD_COMMIT
+LABEL org.opencontainers.image.title="Synod" \
+      org.opencontainers.image.description="An etcd-compatible key-value store and its load balancer" \
+      org.opencontainers.image.licenses="Apache-2.0" \
+      org.opencontainers.image.version="${SYNOD_RELEASE}" \
+      org.opencontainers.image.revision="${SYNOD_COMMIT}"
+ENV PATH=/usr/local/bin
 USER 65532:65532
 WORKDIR /var/lib/synod
 EXPOSE 2379 2380 2381
