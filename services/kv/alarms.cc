@@ -30,9 +30,9 @@ bool ConsumesSpace(const Request& request) {
 
 }  // namespace
 
-AlarmResponse Alarms::Activate(Alarm alarm) {
+AlarmResponse Alarms::Activate(Alarm alarm, size_t max_alarms) {
   if (alarm.type == AlarmType::kNone) return {};
-  if (alarms_.size() >= kMaxAlarms && alarms_.count(alarm) == 0) return {};
+  if (alarms_.size() >= max_alarms && alarms_.count(alarm) == 0) return {};
   alarms_.insert(alarm);
   return {{alarm}};
 }
@@ -85,7 +85,7 @@ bool Alarms::Decode(absl::string_view bytes) {
     const bool is_known_type = type == AlarmType::kNoSpace || type == AlarmType::kCorrupt;
     if (!is_known_type || !alarms_.insert({member, type}).second) return false;
   }
-  return reader.done() && alarms_.size() <= kMaxAlarms;
+  return reader.done() && alarms_.size() <= kNewestRules.max_alarms;
 }
 
 Error CheckAlarms(ActiveAlarms active, const Request& request) {

@@ -27,14 +27,10 @@ struct ActiveAlarms {
 
 class Alarms {
  public:
-  // Maximum number of stored alarms. A limit is needed because a client can raise an alarm for any
-  // member ID. Alarms beyond the limit are ignored. All alarms of one type block the same requests,
-  // so one per type is enough.
-  static constexpr size_t kMaxAlarms = 1024;
-
   // Activate() returns the alarm if it is active after the call. Deactivate() returns the alarm if
-  // it was active before the call. Otherwise the response is empty.
-  AlarmResponse Activate(Alarm alarm);
+  // it was active before the call. Otherwise the response is empty. Activate() ignores a new
+  // alarm if `max_alarms` alarms are already stored.
+  AlarmResponse Activate(Alarm alarm, size_t max_alarms);
   AlarmResponse Deactivate(Alarm alarm);
 
   // Returns the alarms of `type`, or all alarms for kNone, sorted by member ID.

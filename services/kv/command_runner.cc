@@ -46,6 +46,9 @@ absl::StatusOr<Result> CommandRunner::Execute(const Command& command) {
   if (*auth_error != Error::kNone) return Reject(*auth_error);
   const Error error = CheckAlarms(alarms_.active(), command.request);
   if (error != Error::kNone) return Reject(error);
+  if (MinClusterVersion(command.request) > cluster_version_) {
+    return Reject(Error::kClusterVersionTooLow);
+  }
   writes_.Begin();  // Marks the point to which Undo() rolls back.
   header_ = &command.header;
   const bool should_measure =
@@ -88,7 +91,7 @@ absl::StatusOr<Result> CommandRunner::FinishMutation(const Mutation& mutation,
     writes_.Undo();
     return Reject(budget.error());
   }
-  response_bytes_ = kMaxResultBytes - budget.remaining_response_bytes();
+  response_bytes_ = rules_.max_result_bytes - budget.remaining_response_bytes();
   state_.revision = mutation.revision();
   return MakeResult(*std::move(response));
 }
@@ -98,18 +101,18 @@ absl::StatusOr<Result> CommandRunner::Handle(const PutRequest& request) {
   if (!error.ok()) return error.status();
   if (*error != Error::kNone) return Reject(*error);
   Mutation mutation(writes_, bounds());
-  RequestBudget budget(kMaxResultBytes);
+  RequestBudget budget = RequestBudget::ForWrite(rules_);
   return FinishMutation(mutation, mutation.Put(request, budget), budget);
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const DeleteRangeRequest& request) {
   Mutation mutation(writes_, bounds());
-  RequestBudget budget(kMaxResultBytes);
+  RequestBudget budget = RequestBudget::ForWrite(rules_);
   return FinishMutation(mutation, mutation.DeleteRange(request, budget), budget);
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const TxnRequest& request) {
-  RequestBudget budget(kMaxResultBytes, kMaxKeysPerCommand);
+  RequestBudget budget = RequestBudget::ForTxn(rules_);
   const absl::StatusOr<TxnPath> path = ChooseBranches(writes_, request, budget);
   if (!path.ok()) return path.status();
   if (budget.error() != Error::kNone) return Reject(budget.error());
@@ -131,7 +134,7 @@ absl::StatusOr<Result> CommandRunner::Handle(const CompactRequest& request) {
 
 absl::StatusOr<Result> CommandRunner::Handle(const AlarmRequest& request) {
   AlarmResponse response = request.action == AlarmAction::kActivate
-                               ? alarms_.Activate(request.alarm)
+                               ? alarms_.Activate(request.alarm, rules_.max_alarms)
                                : alarms_.Deactivate(request.alarm);
   if (!response.alarms.empty()) writes_.PutMeta(kAlarmsKey, alarms_.Encode());
   return MakeResult(std::move(response));
@@ -142,7 +145,7 @@ absl::StatusOr<Result> CommandRunner::Handle(const AuthRequest& request) {
   const Error error = updated_auth->Apply(request.change);
   if (error != Error::kNone) return Reject(error);
   std::string bytes = updated_auth->Encode();
-  if (bytes.size() > AuthStore::kMaxEncodedBytes) return Reject(Error::kAuthStoreTooLarge);
+  if (bytes.size() > rules_.max_auth_bytes) return Reject(Error::kAuthStoreTooLarge);
   writes_.PutMeta(kAuthKey, std::move(bytes));
   auth_ = updated_auth;
   if (const auto* delete_user = std::get_if<DeleteUser>(&request.change)) {
@@ -173,7 +176,7 @@ absl::StatusOr<Result> CommandRunner::Handle(const LeaseRevokeRequest& request) 
   if (!is_from_lease_leader.ok()) return is_from_lease_leader.status();
   if (!*is_from_lease_leader) return Reject(Error::kLeaderChanged);  // Sent by a stale leader.
   Mutation mutation(writes_, bounds());
-  const auto revoke_response = RevokeLease(writes_, mutation, request);
+  const auto revoke_response = RevokeLease(writes_, mutation, request, rules_);
   if (!revoke_response.ok()) return revoke_response.status();
   if (!revoke_response->has_value()) return Reject(Error::kLeaseNotFound);
   state_.revision = mutation.revision();
@@ -185,6 +188,22 @@ absl::StatusOr<Result> CommandRunner::Handle(const LeaseCheckpointRequest& reque
   if (!response.ok()) return response.status();
   if (!response->has_value()) return Reject(Error::kLeaderChanged);
   return MakeResult(**response);
+}
+
+absl::StatusOr<Result> CommandRunner::Handle(const RaiseClusterVersionRequest& request) {
+  if (request.version > state_.cluster_version) {
+    state_.cluster_version = request.version;
+    writes_.PutMeta(kFormatKey, EncodeFormat(request.version));
+  }
+  return MakeResult(RaiseClusterVersionResponse{state_.cluster_version});
+}
+
+// The latest report wins even if its time is earlier, so that a report from a member with a wrong
+// clock cannot hide later ones.
+absl::StatusOr<Result> CommandRunner::Handle(const RecordBackupRequest& request) {
+  if (request.backup.revision > state_.revision) return Reject(Error::kFutureRevision);
+  writes_.PutMeta(kLastBackupKey, EncodeBackupRecord(request.backup));
+  return MakeResult(RecordBackupResponse());
 }
 
 }  // namespace synod::kv

@@ -29,7 +29,7 @@ class CommandRunner {
   // The state that commands modify. Must outlive the runner.
   struct Deps {
     WriteSet& writes;
-    State& state;  // the runner updates the revision and the compaction revision
+    State& state;  // the runner updates the revisions and the cluster version
     Alarms& alarms;
     std::shared_ptr<const AuthStore>& auth;  // copy-on-write, so older views are unaffected
     const DedupLimits& dedup_limits;
@@ -39,6 +39,8 @@ class CommandRunner {
   // `clock` measures Result::apply_time and may be null.
   CommandRunner(const Deps& deps, const Clock* clock)
       : clock_(clock),
+        cluster_version_(deps.state.cluster_version),
+        rules_(RulesOf(cluster_version_)),
         writes_(deps.writes),
         state_(deps.state),
         alarms_(deps.alarms),
@@ -84,8 +86,12 @@ class CommandRunner {
   absl::StatusOr<Result> Handle(const LeaseCheckpointRequest& request);
   absl::StatusOr<Result> Handle(const AuthRequest& request);
   absl::StatusOr<Result> Handle(const OpenSessionRequest& request);  // see dedup/table.h
+  absl::StatusOr<Result> Handle(const RaiseClusterVersionRequest& request);
+  absl::StatusOr<Result> Handle(const RecordBackupRequest& request);
 
   const Clock* const clock_;
+  const ClusterVersion cluster_version_;  // at the start of the slot; governs all of its commands
+  const ClusterVersionRules& rules_;
   WriteSet& writes_;
   State& state_;
   Alarms& alarms_;

@@ -47,6 +47,7 @@ class ReadView {
   virtual Slot applied() const = 0;  // The last log slot that this view reflects.
   virtual Revision revision() const = 0;
   virtual Revision compact_revision() const = 0;
+  virtual ClusterVersion cluster_version() const = 0;
 
   // Executes `request`. The key-value pairs are passed to `sink` instead of being stored in the
   // response. On error, the caller must discard both the pairs and the response. Precondition:
@@ -86,6 +87,9 @@ class ReadView {
 
   // Returns the alarms of `type`, or all alarms for kNone, sorted by member ID.
   virtual ReadResult<AlarmResponse> Alarms(AlarmType type) const = 0;
+
+  // Returns the backup that was reported last, or an empty record if there is none.
+  virtual ReadResult<BackupRecord> LastBackup() const = 0;
 
   // Returns the users and roles.
   virtual const AuthStore& auth() const = 0;

@@ -91,6 +91,7 @@ class SnapshotView final : public ReadView {
         buckets_(memory.buckets),
         auth_(memory.auth),
         cache_(memory.cache),
+        cluster_version_(memory.cluster_version),
         dropped_revision_(std::move(dropped_revision)),
         state_(state == nullptr ? State() : *state),
         is_readable_(state != nullptr) {}
@@ -98,6 +99,7 @@ class SnapshotView final : public ReadView {
   Slot applied() const override { return state_.applied; }
   Revision revision() const override { return state_.revision; }
   Revision compact_revision() const override { return state_.compact_revision; }
+  ClusterVersion cluster_version() const override { return cluster_version_; }
 
   ReadResult<RangeResponse> Range(const RangeRequest& request, ReadLimits limits,
                                   KeyValueSink sink) const override {
@@ -155,6 +157,15 @@ class SnapshotView final : public ReadView {
     const absl::StatusOr<kv::Alarms> alarms = kv::Alarms::Load(*snapshot_);
     if (!alarms.ok()) return {Error::kCorrupt, {}};
     return {Error::kNone, {alarms->List(type)}};
+  }
+
+  ReadResult<BackupRecord> LastBackup() const override {
+    std::string bytes;
+    const absl::StatusOr<bool> found = versions_.GetMeta(kLastBackupKey, &bytes);
+    BackupRecord backup;
+    if (!found.ok() || (*found && !DecodeBackupRecord(bytes, &backup)))
+      return {Error::kCorrupt, {}};
+    return {Error::kNone, backup};
   }
 
   const AuthStore& auth() const override { return *auth_; }
@@ -220,6 +231,7 @@ class SnapshotView final : public ReadView {
   const std::shared_ptr<const Buckets> buckets_;
   const std::shared_ptr<const AuthStore> auth_;
   const std::shared_ptr<const VersionCache> cache_;
+  const ClusterVersion cluster_version_;
   const std::shared_ptr<const std::atomic<Revision>> dropped_revision_;  // See EngineVersions.
   const State state_;  // The store's applied slot and revisions, as of the snapshot.
   const EngineVersions versions_{

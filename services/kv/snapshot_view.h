@@ -20,6 +20,7 @@ struct MemoryState {
   std::shared_ptr<const Buckets> buckets;  // See mvcc/buckets.h.
   std::shared_ptr<const AuthStore> auth;
   std::shared_ptr<const VersionCache> cache;  // may also contain entries of later batches
+  ClusterVersion cluster_version = kInitialClusterVersion;
 };
 
 // Takes an engine snapshot and returns a view of it. `newest` is the in-memory state after the last

@@ -44,12 +44,13 @@ class MvccStateMachine final : public StateMachine {
         buckets_(std::move(buckets)),
         cache_(std::make_shared<VersionCache>(options.cache_bytes)),
         state_(state),
+        cluster_version_(state.cluster_version),
         alarms_(std::move(metadata.alarms)),
         active_alarms_(alarms_.active()),
         auth_(std::make_shared<const AuthStore>(std::move(metadata.auth))),
         auth_enabled_(auth_->enabled()),
         configurations_(std::move(metadata.configurations)),
-        newest_state_{state.batch_number, frozen_buckets_, auth_, cache_},
+        newest_state_{state.batch_number, frozen_buckets_, auth_, cache_, state.cluster_version},
         next_state_(newest_state_) {}
 
   Slot applied() const override { return state_.applied; }
@@ -73,9 +74,14 @@ class MvccStateMachine final : public StateMachine {
 
   Error Precheck(const Request& request, const CommandHeader& header) const override {
     const Error error = CheckAlarms(active_alarms_.load(std::memory_order_relaxed), request);
-    if (error != Error::kNone || !auth_enabled_.load(std::memory_order_relaxed)) return error;
-    return header.is_internal() || !header.principal.user.empty() ? Error::kNone
-                                                                  : Error::kUserEmpty;
+    if (error != Error::kNone) return error;
+    if (auth_enabled_.load(std::memory_order_relaxed) && !header.is_internal() &&
+        header.principal.user.empty()) {
+      return Error::kUserEmpty;
+    }
+    return MinClusterVersion(request) > cluster_version_.load(std::memory_order_relaxed)
+               ? Error::kClusterVersionTooLow
+               : Error::kNone;
   }
 
   absl::StatusOr<Slot> DurableAppliedSlot() override {
@@ -127,8 +133,9 @@ class MvccStateMachine final : public StateMachine {
       SYNOD_CHECK(slot.slot == state.applied.next())
           << "slot " << slot.slot.value() << " does not follow applied slot "
           << state.applied.value();
-      CommandRunner runner({writes, state, alarms, auth, options_.dedup, session_cache_},
-                           options_.clock);
+      const DedupLimits& dedup =
+          options_.dedup ? *options_.dedup : RulesOf(state.cluster_version).dedup;
+      CommandRunner runner({writes, state, alarms, auth, dedup, session_cache_}, options_.clock);
       for (const absl::string_view command : slot.commands) {
         absl::StatusOr<Result> result = runner.Run(command);
         if (!result.ok()) return result.status();
@@ -152,7 +159,12 @@ class MvccStateMachine final : public StateMachine {
     active_alarms_.store(alarms_.active(), std::memory_order_relaxed);
     auth_enabled_.store(auth_->enabled(), std::memory_order_relaxed);
     if (!configurations.empty()) configurations_ = std::string(configurations);
-    return absl::OkStatus();
+    if (cluster_version_.exchange(state.cluster_version) == state.cluster_version) {
+      return absl::OkStatus();
+    }
+    // Make the new format number durable now, so that an older release rejects the data directory
+    // at startup even after a crash.
+    return engine_.Flush();
   }
 
   // Commits `writes` and `state` to the engine. A view that is opened during the commit may see
@@ -164,7 +176,8 @@ class MvccStateMachine final : public StateMachine {
     const auto batch = writes.MakeBatch(state, options_.max_bucket_keys);
     if (!batch.ok()) return batch.status();
     if (buckets_changed) frozen_buckets_ = buckets_.Freeze();
-    const MemoryState next{state.batch_number, frozen_buckets_, auth_, cache_};
+    const MemoryState next{state.batch_number, frozen_buckets_, auth_, cache_,
+                           state.cluster_version};
     {
       absl::MutexLock lock(&mutex_);
       next_state_ = next;
@@ -207,6 +220,7 @@ class MvccStateMachine final : public StateMachine {
   Sweeper sweeper_;  // garbage-collects records that compaction has made obsolete
   SessionCache session_cache_;
   State state_;
+  std::atomic<ClusterVersion> cluster_version_;  // mirrors state_.cluster_version
   Alarms alarms_;
   std::atomic<ActiveAlarms> active_alarms_;  // mirrors alarms_.active()
   std::shared_ptr<const AuthStore> auth_;
@@ -231,7 +245,7 @@ absl::StatusOr<State> LoadState(storage::Engine* engine) {
   State state;
   if (!*has_format && !*has_state) {
     const std::unique_ptr<storage::EngineBatch> batch = engine->NewBatch();
-    batch->Put(Column::kMeta, kFormatKey, EncodeFormat());
+    batch->Put(Column::kMeta, kFormatKey, EncodeFormat(state.cluster_version));
     batch->Put(Column::kMeta, kStateKey, EncodeState(state));
     const absl::Status status = engine->Write(*batch);
     if (!status.ok()) return status;
@@ -241,7 +255,13 @@ absl::StatusOr<State> LoadState(storage::Engine* engine) {
   if (!*has_format || !DecodeFormat(format_bytes, &format)) {
     return CorruptRecordError("format number", kFormatKey);
   }
-  if (auto status = CheckFormat("state", format, kStateFormat); !status.ok()) return status;
+  // Find the version that has this format. If there is none, the closest one is reported.
+  while (state.cluster_version < kNewestClusterVersion &&
+         RulesOf(state.cluster_version).state_format < format) {
+    ++state.cluster_version;
+  }
+  const uint32_t supported_format = RulesOf(state.cluster_version).state_format;
+  if (auto status = CheckFormat("state", format, supported_format); !status.ok()) return status;
   if (!*has_state || !DecodeState(state_bytes, &state))
     return CorruptRecordError("state", kStateKey);
   return state;

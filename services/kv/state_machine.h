@@ -6,6 +6,7 @@
 //   1. Each atomic engine write covers whole log slots and includes the new value of applied().
 //   2. A view shows the state after such a write, never an intermediate state.
 //   3. Applying a slot at or below applied() is a no-op, so replay after a crash is safe.
+//   4. A change of the cluster version is durable when Apply() returns.
 //
 // Thread safety: View(), Precheck(), and Hash() may be called from any thread. View() and
 // Precheck() never wait for Apply(). All other methods must be called from a single thread.
@@ -15,6 +16,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -52,9 +54,9 @@ class StateMachine {
     // only once and never copied to the history.
     size_t large_value_threshold = 4096;
 
-    // These limits affect results and must be the same on all replicas. Only tests change the
-    // defaults.
-    DedupLimits dedup{};
+    // Replaces the limits of the cluster version. They affect results and must be the same on all
+    // replicas. Only tests set this option.
+    std::optional<DedupLimits> dedup{};
 
     // Used only to measure Result::apply_time; it never affects the state. May be null.
     const Clock* clock = nullptr;
@@ -93,9 +95,10 @@ class StateMachine {
 
   virtual std::shared_ptr<const ReadView> View() const = 0;
 
-  // Returns an error if an active alarm blocks `request` or if credentials are missing
-  // (kUserEmpty). Otherwise returns kNone. This check is cheap, and lets the caller reject such
-  // writes before they are added to the log.
+  // Returns an error if an active alarm blocks `request`, if credentials are missing (kUserEmpty),
+  // or if the cluster version does not permit the request. Otherwise returns kNone. This check is
+  // cheap, and lets the caller reject such writes before they are added to the log. A request that
+  // fails with kClusterVersionTooLow must not be proposed, because it would stop older members.
   virtual Error Precheck(const Request& request, const CommandHeader& header) const = 0;
 
   // Returns the last applied slot that would survive a crash. As a side effect, drops the history

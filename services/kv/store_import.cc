@@ -48,7 +48,7 @@ absl::Status StoreImporter::AddLease(const Lease& lease) {
 
 absl::Status StoreImporter::SetAuthStore(const AuthStore& auth) {
   std::string bytes = auth.Encode();
-  if (bytes.size() > AuthStore::kMaxEncodedBytes) {
+  if (bytes.size() > RulesOf(kInitialClusterVersion).max_auth_bytes) {
     return absl::InvalidArgumentError("users and roles exceed the 4 MiB limit");
   }
   writes().PutMeta(kAuthKey, std::move(bytes));
@@ -89,7 +89,7 @@ absl::Status StoreImporter::Write(const State& state) {
 }
 
 absl::Status StoreImporter::Finish(const InitialState& initial_state) {
-  writes().PutMeta(kFormatKey, EncodeFormat());
+  writes().PutMeta(kFormatKey, EncodeFormat(kInitialClusterVersion));
   writes().PutMeta(kLeaseStateKey, EncodeLeaseState({.last_grant_id = kImportedGrantId}));
   writes().PutMeta(kConfigurationsKey, initial_state.configurations);
   DedupTable::InitAfterRestore(writes(), initial_state.revision);

@@ -1,6 +1,8 @@
 // Builds a store in an empty engine, for example when restoring a backup. The importer adds the
 // leases, the users and roles, and the newest version of each key. Keys retain their create and mod
 // revisions. Older versions are discarded, so the store starts as if it had just been compacted.
+// Like an empty store, it starts at kInitialClusterVersion, so members that are restored by
+// different releases agree on the version.
 //
 // Errors come from the engine unless noted otherwise. Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_STORE_IMPORT_H_
@@ -37,7 +39,7 @@ class StoreImporter {
   absl::Status Put(const KeyValue& kv, uint32_t sub);
   absl::Status Delete(absl::string_view key);
   absl::Status AddLease(const Lease& lease);
-  // Returns InvalidArgument if the encoded size exceeds AuthStore::kMaxEncodedBytes.
+  // Returns InvalidArgument if the encoded size exceeds ClusterVersionRules::max_auth_bytes.
   absl::Status SetAuthStore(const AuthStore& auth);
 
   // The state of the store after the import. `revision` must be above the revisions of all keys.

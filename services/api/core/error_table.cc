@@ -4,7 +4,6 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/etcd/outcome.h"
-#include "services/kv/auth/auth_store.h"
 
 namespace synod::api {
 namespace {
@@ -54,7 +53,7 @@ absl::Status AuthErrorToStatus(kv::Error error) {
     case kv::Error::kAuthStoreTooLarge:
       return {kResourceExhausted,
               absl::StrCat("synod: users and roles would exceed the size limit of ",
-                           kv::AuthStore::kMaxEncodedBytes >> 20,
+                           kv::kNewestRules.max_auth_bytes >> 20,
                            " MiB; delete unused users or roles")};
     default:
       return {kDataLoss, "etcdserver: corrupt cluster"};
@@ -100,11 +99,11 @@ absl::Status ToStatus(kv::Error error) {
     case kv::Error::kCancelled:
       return {kCancelled, "etcdserver: request canceled"};
     case kv::Error::kResponseTooLarge:
-      return ResponseTooLargeError(kv::kMaxResultBytes);
+      return ResponseTooLargeError(kv::kNewestRules.max_result_bytes);
     case kv::Error::kTooManyKeys:
       return {kResourceExhausted,
               absl::StrCat(
-                  "synod: write would scan more than ", kv::kMaxKeysPerCommand,
+                  "synod: write would scan more than ", kv::kNewestRules.max_keys_per_command,
                   " keys or 128 MiB of values; use a smaller range or a read-only transaction")};
     case kv::Error::kResponseDropped:
       return {kUnknown,
@@ -129,6 +128,10 @@ absl::Status ToStatus(kv::Error error) {
           Reason::kNoSession,
           {kFailedPrecondition,
            "synod: session not found; an earlier attempt of this write may have been applied"});
+    case kv::Error::kClusterVersionTooLow:
+      return {kFailedPrecondition,
+              "synod: the request requires a higher cluster version; upgrade all members and run "
+              "'synodctl cluster-version finalize'"};
     default:
       return AuthErrorToStatus(error);
   }

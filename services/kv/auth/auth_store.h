@@ -46,10 +46,6 @@ class AuthStore {
   // the root role, which has all permissions.
   static constexpr char kRoot[] = "root";
 
-  // Maximum size of the encoded auth store. The size is limited because every change rewrites the
-  // whole record.
-  static constexpr size_t kMaxEncodedBytes = 4 << 20;
-
   template <class T>
   using NameMap = std::map<std::string, T, std::less<>>;
 

@@ -15,7 +15,7 @@ constexpr int64_t kRangeDeleteCost = kMaxApplyCost / 4;
 // The cost of revoking a lease with few keys. It is deliberately low, so that closing a session or
 // releasing a lock does not wait behind expensive writes. Most leases have very few keys, and each
 // key was already charged for when it was written.
-constexpr int64_t kSmallRevocationCost = kMaxSmallLeaseKeys / 4;
+constexpr int64_t kSmallRevocationCost = kNewestRules.max_small_lease_keys / 4;
 // A request that returns more stored values than this is assigned kMaxApplyCost, because its
 // response may be very large.
 constexpr int64_t kMaxCheapReturnedValues = 4;

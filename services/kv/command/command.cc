@@ -1,6 +1,7 @@
 #include "services/kv/command/command.h"
 
 #include <utility>
+#include <variant>
 
 #include "common/base/bytes.h"
 #include "services/kv/command/command_fields.h"
@@ -147,6 +148,13 @@ bool IsDecodable(absl::string_view bytes) {
   decoder.ValidateOnly();
   Command unused;
   return decoder.Read(unused);
+}
+
+// RaiseClusterVersionRequest is the only request that is proposed before the version that added it.
+// Its proposer checks that all members support the new version.
+ClusterVersion MinClusterVersion(const Request& request) {
+  if (std::holds_alternative<RecordBackupRequest>(request)) return 2;
+  return kInitialClusterVersion;
 }
 
 }  // namespace synod::kv

@@ -5,11 +5,10 @@
 // a node also replays commands written by the older release. The encoding can therefore be extended
 // in only two ways:
 //   1. A new header field that affects neither the state nor any result. Older releases skip it.
-//   2. A new format, which is required for any other change, such as a new request type or a field
-//      that affects execution (like the principal). Commands in older formats keep their meaning.
-//      The versions of the peer protocol (peers/codec/peer_codec.h) and the log directory
-//      (storage/log/format/identity.h) must be incremented too, so that no release applies a
-//      command that it would misinterpret.
+//   2. A new request type, which is required for any other change, such as a field that affects
+//      execution (like the principal). Existing request types keep their encoding. The new type
+//      belongs to a new cluster version (model/cluster_version.h), and MinClusterVersion() keeps it
+//      out of the log until all members can decode it.
 #ifndef SYNOD_SERVICES_KV_COMMAND_COMMAND_H_
 #define SYNOD_SERVICES_KV_COMMAND_COMMAND_H_
 
@@ -85,6 +84,10 @@ absl::StatusOr<Command> DecodeCommand(absl::string_view bytes);
 // values.
 bool IsDecodable(absl::string_view bytes);
 
+// Returns the lowest cluster version at which `request` may be proposed.
+ClusterVersion MinClusterVersion(const Request& request);
+
+// Part of the encoding, so it must not change.
 inline constexpr int kMaxTxnDepth = 8;
 
 }  // namespace synod::kv

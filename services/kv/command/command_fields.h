@@ -39,6 +39,9 @@ enum class Kind : uint8_t {
   kInitTokenKey = 22,  // Sets the key that signs auth tokens.
   // Top-level requests, continued.
   kOpenSession = 23,  // Opens a session for exactly-once writes (dedup/table.h).
+  // Added with cluster version 2.
+  kRaiseClusterVersion = 24,
+  kRecordBackup = 25,
 };
 
 template <class T>
@@ -54,6 +57,8 @@ constexpr Kind KindOf() {
   if constexpr (std::is_same_v<T, LeaseCheckpointRequest>) return Kind::kLeaseCheckpoint;
   if constexpr (std::is_same_v<T, AuthRequest>) return Kind::kAuth;
   if constexpr (std::is_same_v<T, OpenSessionRequest>) return Kind::kOpenSession;
+  if constexpr (std::is_same_v<T, RaiseClusterVersionRequest>) return Kind::kRaiseClusterVersion;
+  if constexpr (std::is_same_v<T, RecordBackupRequest>) return Kind::kRecordBackup;
   if constexpr (std::is_same_v<T, EnableAuth>) return Kind::kEnableAuth;
   if constexpr (std::is_same_v<T, DisableAuth>) return Kind::kDisableAuth;
   if constexpr (std::is_same_v<T, AddUser>) return Kind::kAddUser;
@@ -242,6 +247,18 @@ void Fields(Codec& codec, Of<Codec, AuthRequest>& request) {
 template <class Codec>
 void Fields(Codec& codec, Of<Codec, OpenSessionRequest>& open) {
   codec.Number(open.secret);
+}
+
+// An unsupported version makes the command undecodable, like an unknown enum value.
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, RaiseClusterVersionRequest>& raise) {
+  codec.Enum(raise.version, kNewestClusterVersion);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, RecordBackupRequest>& request) {
+  codec.Number(request.backup.unix_time_ms);
+  codec.Number(request.backup.revision);
 }
 
 }  // namespace synod::kv

@@ -13,11 +13,6 @@ constexpr char kResponseUsageKey[] = "kv.dedup.responses";
 constexpr absl::string_view kSharePrefix = "kv.dedup.share.";
 constexpr absl::string_view kResponsePrefix = "kv.dedup.response.";
 
-// Responses are grouped into shares, roughly one per user (see large_responses.h). Every eviction
-// has to scan all shares. To make evictions rare, each eviction frees an extra
-// 1/kExtraEvictionDivisor of the size limit.
-constexpr int64_t kExtraEvictionDivisor = 256;
-
 // Returns the common key prefix of a share's responses. Like `share_key`, the prefix ends with the
 // share number.
 std::string ResponsePrefixOf(absl::string_view share_key) {
@@ -55,8 +50,8 @@ std::string LargeResponses::Add(int64_t share_number, std::string response) {
   total.bytes += ChargedBytes(key, response);
   SaveShare(share_key, share);
   writes_.PutMeta(key, std::move(response));
-  if (total.bytes > max_bytes_) {
-    total.bytes -= Evict(total.bytes - max_bytes_ + max_bytes_ / kExtraEvictionDivisor);
+  if (const int64_t max_bytes = limits_.max_total_large_response_bytes; total.bytes > max_bytes) {
+    total.bytes -= Evict(total.bytes - max_bytes + max_bytes / limits_.extra_eviction_divisor);
   }
   writes_.PutMeta(kResponseUsageKey, EncodeRecord(total));
   return key;

@@ -22,9 +22,9 @@ namespace synod::kv {
 
 class LargeResponses {
  public:
-  // `reader` must read from `writes`. Both must outlive this object.
-  LargeResponses(RecordReader& reader, WriteSet& writes, int64_t max_bytes)
-      : reader_(reader), writes_(writes), max_bytes_(max_bytes) {}
+  // `reader` must read from `writes`. All arguments must outlive this object.
+  LargeResponses(RecordReader& reader, WriteSet& writes, const DedupLimits& limits)
+      : reader_(reader), writes_(writes), limits_(limits) {}
 
   // Stores `response`, adds it to the given share, and returns the key of its record. The record
   // exists until it is erased or evicted, and its key is never reused.
@@ -43,7 +43,7 @@ class LargeResponses {
 
   RecordReader& reader_;
   WriteSet& writes_;
-  const int64_t max_bytes_;
+  const DedupLimits& limits_;
 };
 
 }  // namespace synod::kv

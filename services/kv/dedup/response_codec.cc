@@ -27,6 +27,8 @@ struct ResponseKinds {
     if constexpr (std::is_same_v<T, LeaseCheckpointResponse>) return 9;
     if constexpr (std::is_same_v<T, AuthResponse>) return 10;
     if constexpr (std::is_same_v<T, OpenSessionResponse>) return 11;
+    if constexpr (std::is_same_v<T, RaiseClusterVersionResponse>) return 12;
+    if constexpr (std::is_same_v<T, RecordBackupResponse>) return 13;
   }
 };
 
@@ -112,6 +114,14 @@ template <class Codec>
 void Fields(Codec& codec, Of<Codec, OpenSessionResponse>& response) {
   codec.Number(response.id);
 }
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, RaiseClusterVersionResponse>& response) {
+  codec.Enum(response.version, kNewestClusterVersion);
+}
+
+template <class Codec>
+void Fields(Codec&, Of<Codec, RecordBackupResponse>&) {}
 
 }  // namespace
 

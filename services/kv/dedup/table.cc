@@ -18,7 +18,7 @@ DedupTable::DedupTable(WriteSet& writes, State& state, const DedupLimits& limits
       limits_(limits),
       cache_(cache),
       reader_(writes),
-      large_responses_(reader_, writes, limits.max_total_large_response_bytes) {}
+      large_responses_(reader_, writes, limits) {}
 
 void DedupTable::InitAfterRestore(WriteSet& writes, Revision revision) {
   writes.PutMeta(kDedupTotalsKey, EncodeRecord(DedupTotals{.restore_horizon = revision - 1}));

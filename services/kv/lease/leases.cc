@@ -165,7 +165,7 @@ absl::StatusOr<LeaseGrantResponse> GrantLease(WriteSet& writes, const LeaseGrant
 
 absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes, Mutation& mutation,
                                                                const LeaseRevokeRequest& request,
-                                                               RevocationLimits limits) {
+                                                               const ClusterVersionRules& rules) {
   absl::StatusOr<std::optional<LeaseRecord>> found =
       ReadLeaseIfGrantMatches(writes, request.id, request.grant_id);
   if (!found.ok()) return found.status();
@@ -174,13 +174,14 @@ absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes,
     return LeaseRevokeResponse{.id = request.id, .grant_id = request.grant_id};
   }
   LeaseRecord& lease = **found;
-  if (!request.allow_large) limits.max_keys = kMaxSmallLeaseKeys;
+  const int64_t max_keys =
+      request.allow_large ? rules.max_keys_per_command : rules.max_small_lease_keys;
 
   std::vector<std::string> keys;
   size_t key_bytes = 0;
   std::string first_remaining_key;  // the first key that does not fit in this batch
   absl::Status status = WalkLeaseIndex(writes, lease, {}, [&](absl::string_view key) {
-    if (std::ssize(keys) == limits.max_keys || key_bytes >= limits.max_key_bytes) {
+    if (std::ssize(keys) == max_keys || key_bytes >= rules.max_revoked_key_bytes) {
       first_remaining_key = std::string(key);
       return false;
     }

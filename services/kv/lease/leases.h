@@ -58,20 +58,15 @@ absl::StatusOr<bool> ContainsAllLeaseKeys(const KeySet& allowed_keys, const Vers
 // Creates a lease. Precondition: no lease has this ID.
 absl::StatusOr<LeaseGrantResponse> GrantLease(WriteSet& writes, const LeaseGrantRequest& request);
 
-// Limits on how much a single revoke command deletes. They must be the same on all replicas.
-struct RevocationLimits {
-  int64_t max_keys = kMaxKeysPerCommand;
-  size_t max_key_bytes = 64 << 20;
-};
-
 // Revokes a lease and deletes its keys. Returns nullopt if the request has no grant ID and the
 // lease does not exist. In the following two cases, the lease is kept and `more` is set in the
 // response:
-//   - The key count exceeds kMaxSmallLeaseKeys and `allow_large` is false. No key is deleted.
-//   - The keys do not all fit within `limits`. Only those that fit are deleted.
+//   - The key count exceeds `rules.max_small_lease_keys` and `allow_large` is false. No key is
+//     deleted.
+//   - The keys exceed the limits in `rules` for one command. Only those that fit are deleted.
 absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes, Mutation& mutation,
                                                                const LeaseRevokeRequest& request,
-                                                               RevocationLimits limits = {});
+                                                               const ClusterVersionRules& rules);
 
 // The "lease leader" is the leader that most recently took over the leases, which it does by
 // proposing a checkpoint. Returns true if `header` has that leader's ballot. Always returns true

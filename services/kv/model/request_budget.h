@@ -16,10 +16,21 @@ namespace synod::kv {
 
 class RequestBudget {
  public:
-  explicit RequestBudget(size_t max_response_bytes, int64_t max_keys = kUnlimitedKeys)
-      : remaining_response_bytes_(max_response_bytes),
-        remaining_keys_(max_keys),
-        has_key_limit_(max_keys != kUnlimitedKeys) {}
+  // Creates the budget of a local read, which may examine any number of keys.
+  explicit RequestBudget(size_t max_response_bytes)
+      : RequestBudget(kNewestRules, max_response_bytes, kUnlimitedKeys) {}
+
+  // These functions create the budget of a command. Only a transaction has a key limit. `rules`
+  // must outlive the budget.
+  static RequestBudget ForWrite(const ClusterVersionRules& rules) {
+    return {rules, rules.max_result_bytes, kUnlimitedKeys};
+  }
+  static RequestBudget ForTxn(const ClusterVersionRules& rules) {
+    return {rules, rules.max_result_bytes, rules.max_keys_per_command};
+  }
+
+  // Returns the amounts to pass to ChargeKeys().
+  const OperationCosts& costs() const { return rules_.costs; }
 
   // Returns true if the number of keys is limited. If so, the limit affects the result of the
   // request, so all replicas must pass the same amounts to ChargeKeys().
@@ -55,16 +66,21 @@ class RequestBudget {
 
  private:
   static constexpr int64_t kUnlimitedKeys = std::numeric_limits<int64_t>::max();
-  // Memory overhead per key-value pair. It dominates the cost when keys and values are small.
-  static constexpr size_t kKeyValueOverheadBytes = 128;
 
-  static size_t CostOf(absl::string_view key, absl::string_view value) {
-    return kKeyValueOverheadBytes + key.size() + value.size();
+  RequestBudget(const ClusterVersionRules& rules, size_t max_response_bytes, int64_t max_keys)
+      : rules_(rules),
+        remaining_response_bytes_(max_response_bytes),
+        remaining_keys_(max_keys),
+        has_key_limit_(max_keys != kUnlimitedKeys) {}
+
+  size_t CostOf(absl::string_view key, absl::string_view value) const {
+    return rules_.key_value_overhead_bytes + key.size() + value.size();
   }
   void SetError(Error error) {
     if (error_ == Error::kNone) error_ = error;
   }
 
+  const ClusterVersionRules& rules_;
   size_t remaining_response_bytes_;
   int64_t remaining_keys_;
   const bool has_key_limit_;

@@ -19,6 +19,7 @@
 #include "absl/time/time.h"
 #include "common/base/ids.h"
 #include "services/kv/model/auth_change.h"
+#include "services/kv/model/cluster_version.h"
 
 namespace synod::kv {
 
@@ -193,8 +194,9 @@ struct LeaseRevokeRequest {
   // The Lease::grant_id of the lease to revoke. Zero matches any lease with this `id`. If the grant
   // ID is nonzero and no lease matches it, the request succeeds and has no effect.
   int64_t grant_id = 0;
-  // Must be set to revoke a lease with more than kMaxSmallLeaseKeys keys. If this flag is set, the
-  // proposer treats the command as expensive to apply (command/apply_cost.h).
+  // Must be set to revoke a lease with more than `max_small_lease_keys` keys (cluster_version.h).
+  // If this flag is set, the proposer treats the command as expensive to apply
+  // (command/apply_cost.h).
   bool allow_large = false;
 };
 
@@ -241,6 +243,33 @@ struct OpenSessionResponse {
   int64_t id = 0;
 };
 
+// Raises the cluster version (cluster_version.h). The new version governs the slots after the one
+// that holds this request. Has no effect if the cluster version is already at least `version`. A
+// release cannot decode this request unless it supports `version`, so a member that is too old
+// stops before it applies the slot.
+struct RaiseClusterVersionRequest {
+  ClusterVersion version = 0;
+};
+
+struct RaiseClusterVersionResponse {
+  ClusterVersion version = 0;  // the cluster version after the command
+};
+
+// A backup that a client has stored and verified.
+struct BackupRecord {
+  int64_t unix_time_ms = 0;  // when the backup was reported; zero if there has been no backup
+  Revision revision = 0;     // the revision that the backup contains
+
+  friend bool operator==(const BackupRecord&, const BackupRecord&) = default;
+};
+
+// Replaces the record of the last backup. Requires cluster version 2.
+struct RecordBackupRequest {
+  BackupRecord backup{};
+};
+
+struct RecordBackupResponse {};
+
 // Version of the store's hash algorithm. Increment it whenever state_hash.cc changes. Hashes with
 // different versions are not comparable.
 inline constexpr uint32_t kHashVersion = 2;
@@ -254,12 +283,14 @@ struct HashResponse {
 
 // The requests that are replicated through the log. Range requests and read-only transactions do
 // not go through the log.
-using Request = std::variant<PutRequest, DeleteRangeRequest, TxnRequest, CompactRequest,
-                             AlarmRequest, LeaseGrantRequest, LeaseRevokeRequest,
-                             LeaseCheckpointRequest, AuthRequest, OpenSessionRequest>;
-using Response = std::variant<PutResponse, DeleteRangeResponse, TxnResponse, CompactResponse,
-                              AlarmResponse, LeaseGrantResponse, LeaseRevokeResponse,
-                              LeaseCheckpointResponse, AuthResponse, OpenSessionResponse>;
+using Request =
+    std::variant<PutRequest, DeleteRangeRequest, TxnRequest, CompactRequest, AlarmRequest,
+                 LeaseGrantRequest, LeaseRevokeRequest, LeaseCheckpointRequest, AuthRequest,
+                 OpenSessionRequest, RaiseClusterVersionRequest, RecordBackupRequest>;
+using Response =
+    std::variant<PutResponse, DeleteRangeResponse, TxnResponse, CompactResponse, AlarmResponse,
+                 LeaseGrantResponse, LeaseRevokeResponse, LeaseCheckpointResponse, AuthResponse,
+                 OpenSessionResponse, RaiseClusterVersionResponse, RecordBackupResponse>;
 
 // Reasons why the state machine rejects a request. api/core/error_table.h maps each to etcd's
 // status code and message. The numeric values are persisted in deduplication sessions, so
@@ -283,8 +314,8 @@ enum class Error : uint8_t {
   kNoSpace,           // a NOSPACE alarm is active (alarms.h)
   kCorrupt,           // a CORRUPT alarm is active, or an engine read failed (which stops the node)
   kCancelled,         // reads only: the caller canceled the read (IsCancelled, read_view.h)
-  kResponseTooLarge,  // the response exceeds kMaxResultBytes or the limit in ReadLimits
-  kTooManyKeys,       // the write would examine more than kMaxKeysPerCommand keys
+  kResponseTooLarge,  // the response exceeds `max_result_bytes` or the limit in ReadLimits
+  kTooManyKeys,       // the write would examine more than `max_keys_per_command` keys
   kResponseDropped,   // the write was applied, but its response was discarded
 
   // Deduplication; see dedup/lookup.h.
@@ -307,34 +338,9 @@ enum class Error : uint8_t {
   kInvalidAuthManagement,
   kPermissionDenied,
   kAuthOldRevision,    // the user was recreated or the password changed after authentication
-  kAuthStoreTooLarge,  // users and roles would exceed AuthStore::kMaxEncodedBytes
-};
+  kAuthStoreTooLarge,  // users and roles would exceed `max_auth_bytes`
 
-// Per-command limits on the response size and on the number of keys examined. The response size
-// includes a fixed overhead per key-value pair (request_budget.h). A command that examines
-// kMaxKeysPerCommand keys will block other writes for about a second. These limits affect command
-// results, so they must be the same on all replicas.
-inline constexpr size_t kMaxResultBytes = 16 << 20;
-inline constexpr int64_t kMaxKeysPerCommand = 1 << 20;
-
-// Maximum number of keys that a revocation may delete unless LeaseRevokeRequest::allow_large is
-// set. Must be the same on all replicas.
-inline constexpr int64_t kMaxSmallLeaseKeys = 64;
-
-// Limits of the deduplication table (dedup/table.h). The limits affect command results, so all
-// replicas must use the same values.
-struct DedupLimits {
-  // Maximum number of entries across all principals (users). The table may grow beyond this limit
-  // as long as no principal has more than `guaranteed_entries` entries.
-  int64_t max_entries = 1 << 19;
-  int64_t guaranteed_entries = 1 << 13;  // per principal; at least 2
-  int64_t eviction_batch_size = 256;     // request IDs evicted at a time
-  int64_t max_sessions_per_principal = 1024;
-  size_t max_inline_response_bytes = 96;  // larger responses are stored separately
-  // Larger responses are not stored at all. The limit leaves room for a previous value of the
-  // default maximum request size (1.5 MiB).
-  size_t max_response_bytes = 2 << 20;
-  int64_t max_total_large_response_bytes = 64 << 20;  // total size of separately stored responses
+  kClusterVersionTooLow,  // the request type requires a higher cluster version
 };
 
 // The outcome of one applied command. It is the same on every replica, except that `apply_time`

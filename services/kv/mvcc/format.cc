@@ -310,9 +310,23 @@ bool DecodeState(absl::string_view bytes, State* state) {
   return reader.done();
 }
 
-std::string EncodeFormat() {
+std::string EncodeBackupRecord(const BackupRecord& backup) {
   std::string out;
-  AppendFixed(out, kStateFormat);
+  AppendNumber(out, backup.unix_time_ms);
+  AppendNumber(out, backup.revision);
+  return out;
+}
+
+bool DecodeBackupRecord(absl::string_view bytes, BackupRecord* backup) {
+  ByteReader reader(bytes);
+  backup->unix_time_ms = ReadNumber(reader);
+  backup->revision = ReadNumber(reader);
+  return reader.done();
+}
+
+std::string EncodeFormat(ClusterVersion version) {
+  std::string out;
+  AppendFixed(out, RulesOf(version).state_format);
   return out;
 }
 

@@ -8,8 +8,8 @@
 //             position, key            -> for a bulk delete: the upper bound of the range
 //             position, key            -> for a bulk lease revocation: a page of the deleted keys
 //   kValues   position, key            -> a large value, keyed by the position of its put
-//   kMeta     "kv.format", "kv.state"  -> format number; applied slot, revision,
-//                                         compaction revision
+//   kMeta     "kv.format", "kv.state"  -> format number, which implies the cluster version;
+//                                         applied slot, revision, compaction revision
 //             "kv.alarms"              -> the alarms; absent until one is raised
 //             "kv.rights"              -> auth users and roles (auth_store.h); absent until set
 //             "kv.bucket." key         -> the bucket that starts at this key (buckets.h)
@@ -22,6 +22,7 @@
 //             "kv.lease_state"         -> the leader's ballot, last grant ID, lease clock
 //             "kv.dedup." ...          -> the deduplication table (dedup/records.h)
 //             "kv.configurations"      -> cluster membership (StateMachine::configurations)
+//             "kv.last_backup"         -> time and revision of the last backup (cluster version 2)
 //
 // Numbers in values are little-endian (common/base/bytes.h). Positions in keys are big-endian, so
 // that bytewise order matches numeric order. Decoders never read out of bounds and return false for
@@ -42,13 +43,13 @@
 
 namespace synod::kv {
 
-inline constexpr uint32_t kStateFormat = 6;
 inline constexpr char kFormatKey[] = "kv.format";
 inline constexpr char kStateKey[] = "kv.state";
 inline constexpr char kAlarmsKey[] = "kv.alarms";
 inline constexpr char kAuthKey[] = "kv.rights";
 inline constexpr char kLeaseStateKey[] = "kv.lease_state";
 inline constexpr char kConfigurationsKey[] = "kv.configurations";
+inline constexpr char kLastBackupKey[] = "kv.last_backup";
 
 // One version of a key: either the value written by a put or the tombstone left by a delete.
 struct Version {
@@ -179,11 +180,16 @@ struct State {
   Revision revision = 1;
   Revision compact_revision = -1;    // -1 before the first compaction
   Revision last_empty_revision = 0;  // newest revision that changed no key (dedup/table.h)
+  // Not encoded in the state record, because the format record determines it.
+  ClusterVersion cluster_version = kInitialClusterVersion;
 };
 std::string EncodeState(const State& state);
 bool DecodeState(absl::string_view bytes, State* state);
 
-std::string EncodeFormat();
+std::string EncodeBackupRecord(const BackupRecord& backup);
+bool DecodeBackupRecord(absl::string_view bytes, BackupRecord* backup);
+
+std::string EncodeFormat(ClusterVersion version);
 bool DecodeFormat(absl::string_view bytes, uint32_t* format);
 
 }  // namespace synod::kv

@@ -12,13 +12,6 @@
 namespace synod::kv {
 namespace {
 
-// The amount passed to RequestBudget::ChargeKeys() for each key that is deleted individually.
-constexpr int64_t kKeyDeleteCost = 4;
-// Maximum number of keys that a range delete removes individually. Buckets (groups of adjacent
-// keys, see buckets.h) that lie entirely inside the range are deleted in bulk. Only the keys in the
-// partly covered buckets at either end, called the edges of the range, may be deleted individually.
-constexpr int64_t kMaxIndividualDeletes = 1024;
-
 // Estimated number of bytes copied per deleted key, used when the value has not been read.
 constexpr size_t kAssumedVersionBytes = 4096;
 
@@ -94,7 +87,7 @@ absl::StatusOr<DeleteRangeResponse> Mutation::DeleteRange(const DeleteRangeReque
   }
 
   const Span span = SpanOf(range);
-  if (span.empty() || !budget.ChargeKeys(kRangeBaseCost)) return response;
+  if (span.empty() || !budget.ChargeKeys(budget.costs().range)) return response;
   const Buckets::CoveredRange covered = writes_.buckets().FindCoveredRange(span.lower, span.upper);
   const auto [left_edge, right_edge] = EdgesOf(span, covered);
   const absl::StatusOr<int64_t> left_deleted_count = DeleteRangeEdge(left_edge, next_position());
@@ -106,7 +99,8 @@ absl::StatusOr<DeleteRangeResponse> Mutation::DeleteRange(const DeleteRangeReque
   if (response.deleted > 0) ++change_count_;
   // All replicas must charge the same amount to the budget. Their bucket boundaries may differ, so
   // estimate the number of individual deletes instead of counting them.
-  budget.ChargeKeys(kKeyDeleteCost * std::min(response.deleted, kMaxIndividualDeletes));
+  const OperationCosts& costs = budget.costs();
+  budget.ChargeKeys(costs.key_delete * std::min(response.deleted, costs.max_charged_deletes));
   return response;
 }
 

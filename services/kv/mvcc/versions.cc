@@ -14,9 +14,6 @@ namespace {
 
 using storage::Column;
 
-// Reading a historical version counts as this many keys against the request budget.
-constexpr int64_t kHistoricalReadCost = 8;
-
 // Finds the newest version of `key` before `read_bound` by walking the history backward from
 // `start`. Returns false if there is no such version. Precondition: `start` >= `read_bound`. The
 // walk visits only records that are newer than the compaction revision. `*found` points into
@@ -62,7 +59,7 @@ class LiveKeyVisitor {
     const bool changed_after_read_bound =
         std::max(visible.version.position, visible.dead_since()) >= read_bound;
     stopped_ = changed_after_read_bound && options_.budget != nullptr &&
-               !options_.budget->ChargeKeys(kHistoricalReadCost);
+               !options_.budget->ChargeKeys(options_.budget->costs().historical_read);
     if (stopped_) return false;
     if (visible.version.position >= read_bound) {
       const absl::StatusOr<bool> found = FindOlderVersion(versions_, key, visible.version.position,

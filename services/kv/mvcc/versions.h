@@ -135,10 +135,6 @@ absl::StatusOr<std::optional<LeaseRecord>> ReadLease(const Versions& versions, i
 absl::Status WalkDeletedKeys(const HistoryRecord& record,
                              absl::FunctionRef<bool(absl::string_view key)> visit);
 
-// The fixed cost of a range operation, in keys. It is deducted from the RequestBudget, which limits
-// the work done by one request, and covers the scan of the two buckets at the ends of the range.
-inline constexpr int64_t kRangeBaseCost = 128;
-
 // Options for WalkLiveKeys() and WalkLiveKeysInSpan().
 struct ReadOptions {
   ReadBound read_bound = kNewest;   // must not be below the compaction revision

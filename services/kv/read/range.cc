@@ -9,13 +9,9 @@
 namespace synod::kv {
 namespace {
 
-// RequestBudget limits the work of one request, measured in keys read. This many bytes of a value
-// count as one key, because they take about as long to read.
-constexpr size_t kValueBytesPerCostUnit = 128;
-
 // Returns the cost, in keys, of reading one version of a key, including its value.
-int64_t CostOf(const Version& version) {
-  return 1 + static_cast<int64_t>(version.value.size() / kValueBytesPerCostUnit);
+int64_t CostOf(const Version& version, const RequestBudget& budget) {
+  return 1 + static_cast<int64_t>(version.value.size() / budget.costs().value_bytes_per_key);
 }
 
 bool HasRevisionFilters(const RangeRequest& request) {
@@ -100,7 +96,7 @@ class RangeCollector {
     } else {
       status_ = FetchValue(versions_, key, &version, &value_buffer_);
     }
-    if (!status_.ok() || !budget_.ChargeKeys(CostOf(version))) return false;
+    if (!status_.ok() || !budget_.ChargeKeys(CostOf(version, budget_))) return false;
     if (!is_streaming_ && (kvs_.size() / 2 >= std::max(fetch_limit_, kMinSortBatch) ||
                            !budget_.FitsInResponse(key, version.value))) {
       TrimToLimit();
@@ -210,7 +206,7 @@ absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const Range
   const ReadBound read_bound = is_historical ? ReadBoundAfter(request.revision) : kNewest;
   RangeResponse response;
   RangeCollector collector(versions, request, budget, sink);
-  if (!IsPointRead(request) && !budget.ChargeKeys(kRangeBaseCost)) return response;
+  if (!IsPointRead(request) && !budget.ChargeKeys(budget.costs().range)) return response;
   bool visited_all_keys = true;
   absl::Status status = WalkLiveKeys(versions, range, {.read_bound = read_bound, .budget = &budget},
                                      [&](absl::string_view key, const Version& version) {
@@ -243,7 +239,7 @@ absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const Range
 absl::StatusOr<bool> EvaluateCompares(const Versions& versions,
                                       const std::vector<Compare>& compares, RequestBudget& budget) {
   for (const Compare& compare : compares) {
-    if (!budget.ChargeKeys(compare.range_end.empty() ? 0 : kRangeBaseCost)) return false;
+    if (!budget.ChargeKeys(compare.range_end.empty() ? 0 : budget.costs().range)) return false;
     bool compare_holds = true;
     bool is_key_missing = true;
     const ReadOptions options{.fetch_values = compare.target == CompareTarget::kValue};
@@ -251,7 +247,7 @@ absl::StatusOr<bool> EvaluateCompares(const Versions& versions,
         versions, {compare.key, compare.range_end}, options,
         [&](absl::string_view, const Version& version) {
           is_key_missing = false;
-          compare_holds = budget.ChargeKeys(options.fetch_values ? CostOf(version) : 1) &&
+          compare_holds = budget.ChargeKeys(options.fetch_values ? CostOf(version, budget) : 1) &&
                           CompareHolds(compare, version);
           return compare_holds;
         });

@@ -64,6 +64,11 @@ void AppendResponse(std::string& out, const kv::LeaseRevokeResponse& response) {
 
 void AppendResponse(std::string&, const kv::LeaseCheckpointResponse&) {}
 void AppendResponse(std::string&, const kv::AuthResponse&) {}
+void AppendResponse(std::string&, const kv::RecordBackupResponse&) {}
+
+void AppendResponse(std::string& out, const kv::RaiseClusterVersionResponse& response) {
+  AppendNumber(out, response.version);
+}
 
 void AppendResponse(std::string& out, const kv::OpenSessionResponse& response) {
   AppendNumber(out, response.id);

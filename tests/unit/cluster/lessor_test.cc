@@ -268,7 +268,7 @@ TEST_F(LessorTest, LimitsConcurrentRevocations) {
 TEST_F(LessorTest, RevokesLeasesWithManyKeysOneAtATime) {
   for (int64_t id = 1; id <= 4; ++id) {
     Apply(kv::LeaseGrantRequest{id, 10});
-    for (int key = 0; key <= kv::kMaxSmallLeaseKeys; ++key) {
+    for (int key = 0; key <= kv::kNewestRules.max_small_lease_keys; ++key) {
       Apply(kv::PutRequest{.key = absl::StrCat(id, "/", key), .lease = id});
     }
     Renew(id);

@@ -158,25 +158,25 @@ TEST(AlarmsTest, AlarmDoesNotAffectHashOrOlderViews) {
 
 TEST(AlarmsTest, LimitsNumberOfAlarms) {
   Store store;
-  for (uint64_t member = 1; member <= Alarms::kMaxAlarms; ++member) {
+  for (uint64_t member = 1; member <= kNewestRules.max_alarms; ++member) {
     store.Apply(Activate({NodeId(member), AlarmType::kCorrupt}));
   }
   EXPECT_THAT(ApplyAlarm(store, Activate({NodeId(9999), AlarmType::kCorrupt})), IsEmpty());
   EXPECT_THAT(ApplyAlarm(store, Activate(kCorruptOnNode1)), ElementsAre(kCorruptOnNode1))
       << "already active";
-  EXPECT_EQ(ListAlarms(store).size(), Alarms::kMaxAlarms);
+  EXPECT_EQ(ListAlarms(store).size(), kNewestRules.max_alarms);
   store.Apply(Deactivate(kCorruptOnNode1));
   EXPECT_THAT(ApplyAlarm(store, Activate({NodeId(9999), AlarmType::kCorrupt})),
               ElementsAre(Alarm{NodeId(9999), AlarmType::kCorrupt}));
   ASSERT_TRUE(store.engine().Flush().ok());
   store.Reopen();
-  EXPECT_EQ(ListAlarms(store).size(), Alarms::kMaxAlarms);
+  EXPECT_EQ(ListAlarms(store).size(), kNewestRules.max_alarms);
 }
 
 TEST(AlarmsTest, LoadReturnsDataLossForCorruptRecord) {
   const Alarms no_alarms;
   Alarms one_alarm;
-  one_alarm.Activate(kNoSpaceOnNode1);
+  one_alarm.Activate(kNoSpaceOnNode1, /*max_alarms=*/1);
   const auto load = [](const std::string& bytes) {
     const auto engine = storage::OpenMemoryEngine(std::make_shared<storage::MemoryDisk>()).value();
     const auto batch = engine->NewBatch();

@@ -144,7 +144,7 @@ TEST_F(LeaseServiceTest, RetriedRevokeOfLargeLeaseDoesNotAffectNewLeaseWithSameI
     return Text(lease->LeaseRevoke(&context, request, &response));
   };
   Grant(7, 60);
-  for (int i = 0; i <= kv::kMaxSmallLeaseKeys; ++i) {
+  for (int i = 0; i <= kv::kNewestRules.max_small_lease_keys; ++i) {
     harness.node.Apply(kv::PutRequest{.key = absl::StrCat(i), .lease = 7});
   }
   const kv::Revision revision_before = harness.node.View()->revision();

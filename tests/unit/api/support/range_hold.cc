@@ -21,6 +21,8 @@ class RangeHold::BlockingView final : public kv::ReadView {
   Slot applied() const override { return view_->applied(); }
   kv::Revision revision() const override { return view_->revision(); }
   kv::Revision compact_revision() const override { return view_->compact_revision(); }
+  kv::ClusterVersion cluster_version() const override { return view_->cluster_version(); }
+  kv::ReadResult<kv::BackupRecord> LastBackup() const override { return view_->LastBackup(); }
 
   kv::ReadResult<kv::RangeResponse> Range(const kv::RangeRequest& request, kv::ReadLimits limits,
                                           kv::KeyValueSink sink) const override {

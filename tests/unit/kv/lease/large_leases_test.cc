@@ -171,18 +171,18 @@ TEST_F(LargeLeasesTest, RevokesInBatchesWhenLeaseExceedsLimits) {
   const EngineVersions stored_versions(store_.engine(), buckets, dropped_revision, {});
   WriteSet writes(store_.engine(), stored_versions, buckets, 4096);
   Revision revision = store_.revision();
-  const auto revoke = [&](RevocationLimits limits) {
+  const auto revoke = [&](const ClusterVersionRules& rules) {
     Mutation mutation(writes, {.revision = revision++});
-    return **RevokeLease(writes, mutation, {.id = 1, .allow_large = true}, limits);
+    return **RevokeLease(writes, mutation, {.id = 1, .allow_large = true}, rules);
   };
-  RequestBudget budget(kMaxResultBytes);
+  RequestBudget budget(kNewestRules.max_result_bytes);
   const auto count_live_keys = [&] {
     return *CountLiveKeys(writes, {"k/", "k0"}, kNewest, budget);
   };
 
-  EXPECT_TRUE(revoke({.max_keys = 1111}).more);
+  EXPECT_TRUE(revoke({.max_keys_per_command = 1111}).more);
   EXPECT_EQ(count_live_keys(), 2 * kKeysPerLease - 1111);
-  EXPECT_EQ(revoke({.max_key_bytes = 10 * NumberedKey(0).size()}).keys, 10);
+  EXPECT_EQ(revoke({.max_revoked_key_bytes = 10 * NumberedKey(0).size()}).keys, 10);
   // Between two batches, attach a key that sorts before the lease's remaining keys. The next batch
   // must delete it too.
   Mutation put(writes, {.revision = revision++});

@@ -130,7 +130,7 @@ TEST_F(LeasesTest, KeyIsAttachedOnlyToLeaseOfItsLatestPut) {
 
 TEST_F(LeasesTest, RolledBackTxnAttachesNoKeys) {
   Grant(7);
-  const std::string large_value(kMaxResultBytes / 2, 'v');
+  const std::string large_value(kNewestRules.max_result_bytes / 2, 'v');
   for (const char* key : {"x", "y"}) store_.Put(key, large_value);
   TxnRequest txn;
   txn.success = {PutRequest{.key = "a", .lease = 7}, RangeRequest{.key = "x"},

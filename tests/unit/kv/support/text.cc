@@ -76,6 +76,14 @@ std::string Text(const OpenSessionResponse& response) {
   return absl::StrCat("session ", response.id);
 }
 
+std::string Text(const RaiseClusterVersionResponse& response) {
+  return absl::StrCat("cluster version ", response.version);
+}
+
+std::string Text(const RecordBackupResponse&) {
+  return "backup recorded";
+}
+
 std::string Text(const Change& change) {
   return absl::StrCat(change.deleted ? "delete " : "put ", Text(change.kv),
                       change.prev_kv ? " was " : "", change.prev_kv ? Text(*change.prev_kv) : "");
