@@ -75,6 +75,8 @@ constexpr MethodInfo kMethods[] = {
     {kWatchView, "/synod.cluster.v1.Cluster/WatchView", "", kMemberLocal, kNever},  // Not in etcd.
     {kIdentify, "/synod.cluster.v1.Cluster/Identify", "", kRead, kAlways},
     {kOpenSession, "/synod.cluster.v1.Cluster/OpenSession", "", kWrite, kAlways},
+    {kFinalizeUpgrade, "/synod.cluster.v1.Cluster/FinalizeUpgrade", "", kWrite, kAlways},
+    {kRecordBackup, "/synod.cluster.v1.Cluster/RecordBackup", "", kWrite, kAlways},
     {kHealthCheck, "/grpc.health.v1.Health/Check", "", kRead, kAlways},
     {kHealthWatch, "/grpc.health.v1.Health/Watch", "", kStream, kNever},
     {kReflection, "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", "", kStream, kNever},

@@ -65,6 +65,8 @@ enum class Method : uint8_t {
   kWatchView,  // Not part of etcd. Streams the cluster's members and leader to balancers.
   kIdentify,   // Not part of etcd. Balancers use this method and the next to make writes retryable.
   kOpenSession,
+  kFinalizeUpgrade,  // Not part of etcd.
+  kRecordBackup,     // Not part of etcd.
   kHealthCheck,
   kHealthWatch,
   kReflection,

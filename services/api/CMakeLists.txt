@@ -13,8 +13,8 @@ synod_library(api
     core/call/admitted_call.cc core/call/authorizer.cc core/call/call.cc core/call/call_deadline.cc
     core/call/scheduled_read.cc core/call/write_submitter.cc
     etcd/auth_service.cc etcd/cluster_service.cc etcd/etcd_codec.cc etcd/kv_service.cc
-    etcd/lease_service.cc etcd/maintenance_service.cc etcd/session_service.cc
-    etcd/snapshot_service.cc
+    etcd/lease_service.cc etcd/maintenance_service.cc etcd/operator_service.cc
+    etcd/session_service.cc etcd/snapshot_service.cc
     locks/candidacy.cc locks/election_service.cc locks/lock_service.cc locks/waiting_call.cc
     status/health_service.cc status/status_feed.cc status/view_service.cc
     watch/change_waits.cc watch/watch_service.cc watch/watch_stream.cc

@@ -79,6 +79,7 @@ class LoopService final : public HttpService {
     RegisterLockService(environment_, watch, methods_);
     RegisterElectionService(environment_, watch, methods_);
     RegisterSessionMethods(environment_, methods_);
+    RegisterOperatorMethods(environment_, methods_);
     RegisterSnapshotMethod(environment_, methods_);
     watch->Register(environment_, methods_);
     view->Register(methods_);

@@ -4,7 +4,8 @@
 #   local_member.h   connects the components listed here to the Paxos group (services/group)
 #   membership/      member IDs, the current member list and membership changes
 #   lease/           lease renewal and expiry
-#   maintenance/     auto-compaction, defragmentation, the corruption check and the NOSPACE alarm
+#   maintenance/     auto-compaction, defragmentation, the corruption check, the NOSPACE alarm
+#                    and the finalization of upgrades
 #   snapshot/        snapshot download and installation, and recovery at startup
 #   status/          the cached node status, and forwarding of requests to the leader
 #   interface/       the types and interfaces that the API and the peer transport use
@@ -21,7 +22,7 @@ synod_library(cluster
     local_member.cc
     lease/lease_expiry_queue.cc lease/lease_router.cc lease/lessor.cc
     maintenance/compactor.cc maintenance/corruption_checker.cc maintenance/defragmenter.cc
-    maintenance/disk_space_monitor.cc maintenance/store_hash.cc
+    maintenance/disk_space_monitor.cc maintenance/store_hash.cc maintenance/upgrade_finalizer.cc
     membership/cluster_identity.cc membership/member_changes.cc membership/membership_rules.cc
     membership/membership_tracker.cc
     snapshot/snapshot_fetcher.cc snapshot/snapshot_receiver.cc snapshot/state_recovery.cc

@@ -33,6 +33,11 @@ LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks cal
   if (options.retention.period > absl::ZeroDuration() || options.retention.revisions > 0) {
     compactor_.emplace(options.retention, &group_);
   }
+  if (options.finalize_delay) {
+    upgrade_finalizer_.emplace(
+        UpgradeFinalizer::Options{*options.finalize_delay, options.election_timeout / 10},
+        UpgradeFinalizer::Deps{&group_, deps.status_cache, &deps.membership->identity()});
+  }
   if (!recovered.configurations.empty()) PublishMembers(recovered.configurations);
 }
 

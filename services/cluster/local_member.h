@@ -26,6 +26,7 @@
 #include "services/cluster/maintenance/compactor.h"
 #include "services/cluster/maintenance/corruption_checker.h"
 #include "services/cluster/maintenance/defragmenter.h"
+#include "services/cluster/maintenance/upgrade_finalizer.h"
 #include "services/cluster/membership/member_changes.h"
 #include "services/cluster/membership/membership_tracker.h"
 #include "services/cluster/snapshot/snapshot_receiver.h"
@@ -43,6 +44,8 @@ class LocalMember final : public Backend, private group::Host {
     absl::Duration corruption_check_interval = {};  // Zero disables the corruption check.
     Compactor::Retention retention = {};            // Zero disables auto-compaction.
     int max_learners = 1;                           // Limit on the members that stay non-voting.
+    // See UpgradeFinalizer. If unset, this member never raises the cluster version by itself.
+    std::optional<absl::Duration> finalize_delay = {};
   };
 
   // All dependencies must outlive the member.
@@ -153,6 +156,7 @@ class LocalMember final : public Backend, private group::Host {
   Defragmenter defragmenter_;
   std::optional<CorruptionChecker> corruption_checker_;
   std::optional<Compactor> compactor_;
+  std::optional<UpgradeFinalizer> upgrade_finalizer_;
 };
 
 }  // namespace synod::cluster

@@ -73,6 +73,26 @@ NodeMetrics::NodeMetrics()
                            "Total user and system CPU time in seconds")),
       log_lines_dropped(
           NewGauge(registry, "synod_log_lines_dropped_total",
-                   "Total number of log lines dropped because the log output was too slow")) {}
+                   "Total number of log lines dropped because the log output was too slow")),
+      cluster_version(NewGauge(registry, "synod_cluster_version",
+                               "Cluster version, which determines the formats and limits in use")),
+      max_cluster_version(NewGauge(registry, "synod_cluster_version_max_supported",
+                                   "Highest cluster version that this member supports")),
+      last_backup_time(
+          NewGauge(registry, "synod_backup_last_success_timestamp_seconds",
+                   "Unix time of the cluster's last successful backup, or 0 if there is none")),
+      last_backup_revision(
+          NewGauge(registry, "synod_backup_last_success_revision",
+                   "Revision of the cluster's last successful backup, or 0 if there is none")) {
+  max_cluster_version.Set(kv::kNewestClusterVersion);
+}
+
+void NodeMetrics::Update(const kv::ReadView& view) {
+  cluster_version.Set(view.cluster_version());
+  const kv::ReadResult<kv::BackupRecord> backup = view.LastBackup();
+  if (backup.error != kv::Error::kNone) return;
+  last_backup_time.Set(static_cast<double>(backup.response.unix_time_ms) / 1000);
+  last_backup_revision.Set(static_cast<double>(backup.response.revision));
+}
 
 }  // namespace synod::node

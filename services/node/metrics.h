@@ -14,6 +14,7 @@
 
 #include "services/api/core/call_observer.h"
 #include "services/group/runtime/metrics.h"
+#include "services/kv/read_view.h"
 
 namespace synod::node {
 
@@ -48,6 +49,9 @@ class CallMetrics final : public api::CallObserver {
 struct NodeMetrics {
   NodeMetrics();
 
+  // Sets the metrics that are part of the replicated state.
+  void Update(const kv::ReadView& view);
+
   prometheus::Registry registry;  // Owns the metrics below.
 
   CallMetrics calls;
@@ -58,6 +62,10 @@ struct NodeMetrics {
   prometheus::Gauge& database_bytes;
   prometheus::Gauge& cpu_seconds;        // CPU time of the whole process.
   prometheus::Gauge& log_lines_dropped;  // Lines that the logger has dropped.
+  prometheus::Gauge& cluster_version;
+  prometheus::Gauge& max_cluster_version;  // Highest version that this release supports.
+  prometheus::Gauge& last_backup_time;
+  prometheus::Gauge& last_backup_revision;
 };
 
 }  // namespace synod::node

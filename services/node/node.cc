@@ -185,6 +185,7 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
       .With("node", HexId(status.self))
       .With("cluster", HexId(status.cluster))
       .With("cluster_uuid", membership_.identity().uuid().ToString())
+      .With("cluster_version", data_dir_->state()->View()->cluster_version())
       .With("promised", recovered.promised)
       .With("applied", recovered.applied)
       .With("chosen_unapplied", recovered.chosen.size())
@@ -212,7 +213,10 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
       .election_timeout = options_.election_timeout,
       .corruption_check_interval = options_.corrupt_check_time,
       .retention = {options_.retention_period, options_.retention_revisions},
-      .max_learners = options_.max_learners};
+      .max_learners = options_.max_learners,
+      .finalize_delay = options_.auto_finalize_delay > absl::ZeroDuration()
+                            ? options_.auto_finalize_delay
+                            : absl::InfiniteDuration()};
   group::Group::Recovered group_state{recovered.votes_discarded_through, recovered.configurations};
   threads_.emplace(peer_endpoint_->loop());
   member_ = std::make_unique<cluster::LocalMember>(
@@ -279,6 +283,7 @@ std::vector<prometheus::MetricFamily> Node::metrics() {
   metrics_.database_bytes.Set(static_cast<double>(data_dir_->state()->Get()->engine->SizeBytes()));
   metrics_.cpu_seconds.Set(absl::ToDoubleSeconds(ProcessCpuTime()));
   metrics_.log_lines_dropped.Set(static_cast<double>(logger_->dropped_total()));
+  metrics_.Update(*member_->View());
   return metrics_.registry.Collect();
 }
 

@@ -71,6 +71,9 @@ void DefineFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
             "snapshot");
   flags.Add("corrupt-check-time", &options.corrupt_check_time,
             "Interval between cluster corruption checks; 0 disables them");
+  flags.Add("auto-finalize-delay", &options.auto_finalize_delay,
+            "Time after all members have been upgraded until the cluster version is raised, which "
+            "rules out a rollback; 0 waits for 'synodctl cluster-version finalize'");
   flags.AddChoice("auto-compaction-mode", &raw.auto_compaction_mode, {"periodic", "revision"},
                   "Interpret --auto-compaction-retention as a duration (periodic) or a number of "
                   "revisions (revision)");

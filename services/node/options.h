@@ -71,6 +71,10 @@ struct NodeOptions {
   // seconds per gigabyte of data.
   absl::Duration corrupt_check_time = absl::Hours(12);
 
+  // How long all members must have supported a newer cluster version before the leader raises the
+  // version (cluster/maintenance/upgrade_finalizer.h). Zero leaves it to the operator.
+  absl::Duration auto_finalize_delay = absl::Hours(24);
+
   // How much history auto-compaction keeps (cluster/maintenance/compactor.h). If both are zero, all
   // history is kept.
   absl::Duration retention_period;

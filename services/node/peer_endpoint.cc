@@ -89,6 +89,10 @@ void PeerEndpoint::SetRequestHandlers(peers::PeerTransportOptions& transport) {
     cluster::LocalMember* const member = member_.load();
     if (member != nullptr) member->group().OnPeerDown(peer);
   };
+  transport.cluster_version = [this] {
+    cluster::LocalMember* const member = member_.load();
+    return member == nullptr ? kv::kInitialClusterVersion : member->View()->cluster_version();
+  };
   transport.open_snapshot = std::bind_front(&group::SnapshotStore::Open, &snapshots_);
   transport.hash_store = std::bind_front(&PeerEndpoint::HashStore, this);
   transport.change_members = [this](cluster::MemberChange change, absl::Duration timeout,

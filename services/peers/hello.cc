@@ -1,5 +1,6 @@
 #include "services/peers/hello.h"
 
+#include <algorithm>
 #include <string>
 
 #include "absl/strings/str_cat.h"
@@ -12,6 +13,11 @@ template <class... Reason>
 absl::Status HelloRejectedError(NodeId self, const Reason&... reason) {
   return absl::FailedPreconditionError(
       absl::StrCat("node ", absl::Hex(self.value()), " rejected the connection: ", reason...));
+}
+
+// Releases that support only the initial cluster version do not announce it.
+kv::ClusterVersion AnnouncedVersion(uint32_t field) {
+  return std::max(field, kv::kInitialClusterVersion);
 }
 
 absl::Status CheckHelloIdentity(const PeerTransportOptions& options,
@@ -42,6 +48,8 @@ paxos::v1::Hello MakeHello(const PeerTransportOptions& options, NodeId to) {
   hello.set_protocol_version(kPeerProtocolVersion);
   for (const std::string& url : options.metadata.client_urls) hello.add_client_urls(url);
   hello.set_name(options.metadata.name);
+  hello.set_min_cluster_version(options.metadata.supported_versions.min);
+  hello.set_max_cluster_version(options.metadata.supported_versions.max);
   hello.set_configuration_version(options.configuration_version());
   const cluster::PeerIdentity identity = options.identity_for(to);
   hello.set_cluster_uuid(identity.cluster_uuid.ToString());
@@ -55,6 +63,23 @@ absl::Status CheckProtocolVersion(NodeId self, uint32_t version) {
   return absl::FailedPreconditionError(absl::StrCat(
       "peer protocol mismatch: node ", absl::Hex(self.value()), " uses version ",
       kPeerProtocolVersion, " and its peer uses version ", version, "; upgrade the older member"));
+}
+
+absl::Status CheckClusterVersion(const PeerTransportOptions& options,
+                                 uint32_t announced_max_version) {
+  const kv::ClusterVersion version = options.cluster_version();
+  const kv::ClusterVersion max_version = AnnouncedVersion(announced_max_version);
+  if (max_version >= version) return absl::OkStatus();
+  return HelloRejectedError(options.self, "the cluster version is ", version,
+                            ", but the other node runs a release that supports at most version ",
+                            max_version, "; upgrade that node");
+}
+
+cluster::PeerMetadata MetadataOf(const paxos::v1::Hello& hello) {
+  return {hello.name(),
+          {hello.client_urls().begin(), hello.client_urls().end()},
+          {AnnouncedVersion(hello.min_cluster_version()),
+           AnnouncedVersion(hello.max_cluster_version())}};
 }
 
 absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::Hello& hello) {
@@ -75,7 +100,8 @@ absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::He
     return HelloRejectedError(self, "the connection is meant for node ", absl::Hex(hello.to()),
                               "; check the peer URLs in --initial-cluster");
   }
-  return CheckHelloIdentity(options, hello);
+  if (auto status = CheckHelloIdentity(options, hello); !status.ok()) return status;
+  return CheckClusterVersion(options, hello.max_cluster_version());
 }
 
 absl::Status UnknownPeerError(NodeId self, std::optional<uint64_t> configuration_version,

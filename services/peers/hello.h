@@ -26,8 +26,17 @@ paxos::v1::Hello MakeHello(const PeerTransportOptions& options, NodeId to);
 // message includes both versions.
 absl::Status CheckProtocolVersion(NodeId self, uint32_t version);
 
-// Returns FailedPrecondition if the sender uses another protocol version or belongs to another
-// cluster, or if the hello is addressed to another node. Both sides of a connection run this check.
+// Returns FailedPrecondition if this node's cluster version is above `announced_max_version`, which
+// is the max_cluster_version field of a hello or a join request.
+absl::Status CheckClusterVersion(const PeerTransportOptions& options,
+                                 uint32_t announced_max_version);
+
+// Returns the metadata that the sender of `hello` has announced.
+cluster::PeerMetadata MetadataOf(const paxos::v1::Hello& hello);
+
+// Returns FailedPrecondition if the sender uses another protocol version, belongs to another
+// cluster or does not support the cluster version, or if the hello is addressed to another node.
+// Both sides of a connection run this check.
 absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::Hello& hello);
 
 // Returns the error to send in response to a hello from an unknown peer. If the peer's member list

@@ -45,8 +45,7 @@ void PeerConnection::SendHello() {
 }
 
 void PeerConnection::ReportPeerMetadata(const paxos::v1::Hello& hello) {
-  deps_.options.on_peer_metadata(
-      peer_, {hello.name(), {hello.client_urls().begin(), hello.client_urls().end()}});
+  deps_.options.on_peer_metadata(peer_, MetadataOf(hello));
 }
 
 void PeerConnection::Open() {

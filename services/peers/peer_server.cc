@@ -184,8 +184,8 @@ class JoinServerCall final : public GrpcCall {
   void OnHalfClose() override {
     if (!is_request_valid_)
       return Finish(absl::InvalidArgumentError("the request cannot be parsed"));
-    const absl::Status version_status =
-        CheckProtocolVersion(options_.self, request_.protocol_version());
+    absl::Status version_status = CheckProtocolVersion(options_.self, request_.protocol_version());
+    version_status.Update(CheckClusterVersion(options_, request_.max_cluster_version()));
     if (!version_status.ok()) return Finish(version_status);
     const auto join_result =
         options_.join({request_.peer_urls().begin(), request_.peer_urls().end()});

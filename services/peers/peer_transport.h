@@ -67,6 +67,9 @@ struct PeerTransportOptions {
   // The version is sent to peers in the hello.
   std::function<uint64_t()> configuration_version;
 
+  // Returns this node's cluster version. Peers that do not support it are rejected.
+  std::function<kv::ClusterVersion()> cluster_version = [] { return kv::kInitialClusterVersion; };
+
   // Returns the identity to include in the hello message for `peer`.
   std::function<cluster::PeerIdentity(NodeId peer)> identity_for = [](NodeId) {
     return cluster::PeerIdentity();

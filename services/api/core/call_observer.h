@@ -12,7 +12,7 @@ namespace synod::api {
 using etcd::Method;
 
 // Calls to the first kObservedMethodCount RPCs in the Method enum are reported to the observer. The
-// remaining RPCs are long-lived streams or serve balancers, and are not reported.
+// remaining RPCs are long-lived streams or extend etcd's API, and are not reported.
 inline constexpr int kObservedMethodCount = static_cast<int>(Method::kSnapshot);
 
 // Returns the method's path without the leading slash, e.g. "etcdserverpb.KV/Range".

@@ -40,6 +40,7 @@ wire::View BuildFullView(const cluster::Backend& backend) {
   view.set_applied_slot(status.applied.value());
   const auto state = backend.View();  // A read view of the store, not a wire::View.
   view.set_revision(state->revision());
+  view.set_cluster_version(state->cluster_version());
   for (const std::string& alarm : ActiveAlarms(*state)) view.add_alarms(alarm);
   const int64_t contact_age_ms = absl::ToInt64Milliseconds(status.quorum_contact_age);
   view.set_quorum_contact_age_ms(static_cast<uint64_t>(std::max<int64_t>(contact_age_ms, 0)));

@@ -10,6 +10,7 @@
 
 #include "common/base/ids.h"
 #include "services/group/requests/outcome.h"
+#include "services/kv/model/cluster_version.h"
 
 namespace synod::cluster {
 
@@ -19,6 +20,9 @@ struct Member {
   std::vector<std::string> peer_urls;
   std::vector<std::string> client_urls;  // Empty until the member has reported them.
   bool non_voting = false;
+  // Unknown while there is no connection to the member, because it may restart with another
+  // release.
+  kv::ClusterVersionRange supported_versions = {};
 };
 
 // Adds a member. Every new member starts as a non-voting member (a learner in etcd). Unless

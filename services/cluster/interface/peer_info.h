@@ -33,6 +33,9 @@ struct PeerIdentity {
 struct PeerMetadata {
   std::string name;
   std::vector<std::string> client_urls;
+  kv::ClusterVersionRange supported_versions = kv::kSupportedClusterVersions;
+
+  friend bool operator==(const PeerMetadata&, const PeerMetadata&) = default;
 };
 
 // The IDs and cluster membership returned to a joining node.

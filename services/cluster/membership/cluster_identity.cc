@@ -29,6 +29,11 @@ ClusterUuid ClusterIdentity::uuid() const {
   return uuid_;
 }
 
+bool ClusterIdentity::IsNewCluster() const {
+  absl::MutexLock lock(&mutex_);
+  return !options_.uuid && uuid_ && clock_->Wall() - uuid_.generated_at() < kNewClusterPeriod;
+}
+
 absl::Status ClusterIdentity::Update(const paxos::Configuration& configuration) {
   absl::MutexLock lock(&mutex_);
   if (const ClusterUuid chosen_uuid = configuration.cluster_uuid()) {

@@ -68,6 +68,10 @@ class ClusterIdentity {
   // Returns the cluster UUID, or nil if it is not known yet. Once set, the UUID never changes.
   ClusterUuid uuid() const;
 
+  // Returns whether this process took part in bootstrapping or restoring the cluster, and the
+  // cluster is less than kNewClusterPeriod old.
+  bool IsNewCluster() const;
+
   // Takes the UUID and the member list from the latest applied configuration. Returns DataLoss, and
   // changes nothing, if the configuration's UUID differs from the known UUID.
   absl::Status Update(const paxos::Configuration& configuration);

@@ -30,7 +30,7 @@ void StatusCache::SetPeerMetadata(NodeId node, PeerMetadata metadata) {
   {
     absl::MutexLock lock(&mutex_);
     PeerMetadata& known = peer_metadata_[node];
-    if (known.name == metadata.name && known.client_urls == metadata.client_urls) return;
+    if (known == metadata) return;
     known = std::move(metadata);
   }
   change_hook_.Call();
@@ -75,6 +75,9 @@ NodeStatus StatusCache::Read(absl::Duration now) const {
     if (metadata == peer_metadata_.end()) continue;
     if (member.name.empty()) member.name = metadata->second.name;
     member.client_urls = metadata->second.client_urls;
+    if (member.id == status.self || link_up_times_.contains(member.id)) {
+      member.supported_versions = metadata->second.supported_versions;
+    }
   }
   status.leader = replica_status_.leader;
   const paxos::Ballot& ballot =

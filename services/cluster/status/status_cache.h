@@ -43,8 +43,8 @@ class StatusCache {
   // the leader.
   void PublishProgress(std::vector<paxos::MemberProgress> progress);
 
-  // Sets the name and client URLs of `node`, which may be this node. Runs the change callback if
-  // they have changed.
+  // Sets the metadata of `node`, which may be this node. Runs the change callback if it has
+  // changed.
   void SetPeerMetadata(NodeId node, PeerMetadata metadata);
 
   // Records that the connection to `peer` went up or down at time `now`.

@@ -95,6 +95,7 @@ absl::StatusOr<cluster::JoinResult> RequestJoin(const Url& url, TlsContext* tls,
                                                 absl::Duration timeout) {
   paxos::v1::JoinRequest request;
   request.set_protocol_version(kPeerProtocolVersion);
+  request.set_max_cluster_version(kv::kNewestClusterVersion);
   request.mutable_peer_urls()->Assign(peer_urls.begin(), peer_urls.end());
   const auto response = JoinCall(url, tls, request).Run(timeout);
   if (!response.ok()) return response.status();

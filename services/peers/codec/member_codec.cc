@@ -41,11 +41,14 @@ void EncodeMember(const cluster::Member& member, cluster::v1::Member& out) {
   out.mutable_peer_urls()->Assign(member.peer_urls.begin(), member.peer_urls.end());
   out.mutable_client_urls()->Assign(member.client_urls.begin(), member.client_urls.end());
   out.set_non_voting(member.non_voting);
+  out.set_min_cluster_version(member.supported_versions.min);
+  out.set_max_cluster_version(member.supported_versions.max);
 }
 
 cluster::Member DecodeMember(const cluster::v1::Member& in) {
-  return {NodeId(in.id()), in.name(), ToVector(in.peer_urls()), ToVector(in.client_urls()),
-          in.non_voting()};
+  return {NodeId(in.id()),          in.name(),
+          ToVector(in.peer_urls()), ToVector(in.client_urls()),
+          in.non_voting(),          {in.min_cluster_version(), in.max_cluster_version()}};
 }
 
 void EncodeMemberChange(const cluster::MemberChange& change, paxos::v1::ChangeMembersRequest& out) {

@@ -17,9 +17,9 @@
 
 namespace synod::peers {
 
-// Increment this when the meaning of a message changes or when a message type or command format
-// (kv/command/command.h) is added. Replicas that interpret the log differently must not form a
-// cluster, so peers with a different version are rejected (docs/operations.md, "Rolling restart").
+// Peers with a different version are rejected, so changing it would rule out a rolling upgrade.
+// Extend the protocol with fields and calls that older releases ignore or reject, and use anything
+// else only from a new cluster version on (kv/model/cluster_version.h).
 inline constexpr uint32_t kPeerProtocolVersion = 9;
 
 // The only valid value of Message.group, which identifies the Paxos group. Peers reject a message

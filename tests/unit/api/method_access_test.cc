@@ -100,6 +100,8 @@ constexpr AccessCase kCases[] = {
     {kWatchView, Effect::kNone},
     {kIdentify, Effect::kRead},
     {kOpenSession, Effect::kChange},
+    {kFinalizeUpgrade, Effect::kChange},
+    {kRecordBackup, Effect::kChange, R"({"revision":1})"},
     {kHealthCheck, Effect::kNone},
     {kHealthWatch, Effect::kNone},
     {kReflection, Effect::kNone, R"({"list_services":""})"},
