@@ -248,6 +248,10 @@ void Cluster::CompareStates() {
       world_.verdict.Fail(Concat("E1: nodes ", first_node->id(), " and ", node->id(),
                                  " have different state hashes"));
     }
+    if (first_node->cluster_version() != node->cluster_version()) {
+      world_.verdict.Fail(Concat("E1: nodes ", first_node->id(), " and ", node->id(),
+                                 " have different cluster versions"));
+    }
   }
 }
 

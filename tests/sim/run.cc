@@ -37,6 +37,7 @@ RunOptions DrawOptions(uint64_t seed, Random random) {
   MaybeAddBalancers(seed, options);
   MaybeAddApplierStalls(seed, options);
   ConfigureFailover(seed, options.node);
+  options.node.finalize_delay = DrawFinalizeDelay(seed);
   return options;
 }
 

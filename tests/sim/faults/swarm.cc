@@ -250,6 +250,14 @@ void EnableFailureHiding(uint64_t seed, bool use_sessions, RunOptions& options) 
   options.node.dedup.max_sessions_per_principal = OneOf<int>(random, std::array{1, 1, 2, 1024});
 }
 
+std::optional<absl::Duration> DrawFinalizeDelay(uint64_t seed) {
+  // This salt is chosen so that the result is nullopt for the regression seeds in CMakeLists.txt.
+  constexpr uint64_t kSalt = 0xf17a9;
+  Random random(seed ^ kSalt);
+  if (seed <= kMaxPinnedSeed || !random.Chance(0.3)) return std::nullopt;
+  return DrawBetween(random, absl::Milliseconds(500), absl::Seconds(10));
+}
+
 std::string DescribeRun(const RunOptions& options) {
   return Concat("nodes=", options.num_nodes, " clients=", options.num_clients,
                 " balancers=", options.num_balancers, " policy=", options.balancer.settings.policy,

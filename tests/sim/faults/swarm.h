@@ -72,6 +72,10 @@ bool ShouldHideFailures(uint64_t seed);
 // sessions, and in most runs the nodes keep so few sessions that evictions are common.
 void EnableFailureHiding(uint64_t seed, bool use_sessions, RunOptions& options);
 
+// Returns the delay after which the leader raises the cluster version, or nullopt if the run stays
+// at the initial version. Always returns nullopt for seeds up to 10,000.
+std::optional<absl::Duration> DrawFinalizeDelay(uint64_t seed);
+
 // Returns a one-line, human-readable summary of `options`.
 std::string DescribeRun(const RunOptions& options);
 

@@ -30,6 +30,9 @@ Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
                   for (const kv::Result& result : results) {  // For check E2, see docs/testing.md.
                     serialized_results += SerializeForComparison(result);
                     if (lease_checker_ != nullptr) lease_checker_->OnApplied(result);
+                    if (std::holds_alternative<kv::RaiseClusterVersionResponse>(result.response)) {
+                      world_.coverage.Hit(CoveragePoint::kClusterVersionRaised);
+                    }
                     if (std::holds_alternative<kv::AlarmResponse>(result.response)) {
                       world_.verdict.Fail("E2: the leader raised a false corruption alarm");
                     }
@@ -158,7 +161,8 @@ void Node::CreateLocalMember(paxos::RecoveredState recovered) {
                 .first_sequence = IsInjected(Bug::kReuseCommandIds) ? 1 : random_.Next(),
                 .disk_full_retry_interval = options_.tick_interval},
       .election_timeout = election_timeout(),
-      .corruption_check_interval = options_.corruption_check_interval};
+      .corruption_check_interval = options_.corruption_check_interval,
+      .finalize_delay = options_.finalize_delay};
   options.group.applier.self = id();
   options.group.applier.window = options_.replica.window;
   group::Group::Recovered group_state{recovered.votes_discarded_through, recovered.configurations};
@@ -365,6 +369,10 @@ absl::Duration Node::quorum_contact_age() const {
 
 absl::StatusOr<uint32_t> Node::StateHash() const {
   return volatile_state_->storage.state->Get()->machine->Hash();
+}
+
+kv::ClusterVersion Node::cluster_version() const {
+  return volatile_state_->storage.state->View()->cluster_version();
 }
 
 }  // namespace synod::sim

@@ -196,6 +196,7 @@ class Node final : private cluster::PeerClient {
   absl::Duration quorum_contact_age() const;
   Slot applied() const { return HasJoined() ? replica_group().applier().applied() : Slot(); }
   absl::StatusOr<uint32_t> StateHash() const;
+  kv::ClusterVersion cluster_version() const;
 
  private:
   struct PendingRead {

@@ -4,6 +4,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <optional>
 #include <vector>
 
 #include "absl/time/time.h"
@@ -45,7 +46,8 @@ struct NodeOptions {
   SnapshotOptions snapshot;
   uint64_t segment_bytes = 64 << 10;  // Size of one segment file of the acceptor log.
   kv::DedupLimits dedup;
-  Bug bug = Bug::kNone;  // A deliberately injected bug (see bug.h).
+  std::optional<absl::Duration> finalize_delay;  // See cluster::LocalMember::Options.
+  Bug bug = Bug::kNone;                          // A deliberately injected bug (see bug.h).
 };
 
 }  // namespace synod::sim

@@ -11,6 +11,7 @@ namespace synod::sim {
 // two nodes restarts. Apart from MaybeReportPeerDown(), the only sign that a peer is unreachable is
 // therefore that it stops responding.
 void Node::ConnectToPeers() {
+  volatile_state_->status_cache->SetPeerMetadata(id(), {});
   for (const auto& peer : nodes_) {
     if (peer.get() == this || !peer->HasJoined()) continue;
     OnPeerConnected(peer->id());

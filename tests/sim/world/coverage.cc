@@ -92,6 +92,7 @@ constexpr std::array<const char*, kNumCoveragePoints> kNames = {
     "watcher resumed on another node",
     "watcher blocked by flow control",
     "watcher missed compacted revisions",
+    "cluster version raised",
 };
 
 }  // namespace

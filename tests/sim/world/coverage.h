@@ -108,9 +108,11 @@ enum class CoveragePoint {
   kWatcherResumed,    // A watcher reconnects and resumes.
   kWatcherBlocked,    // A watcher temporarily stops reading.
   kWatcherCompacted,  // A watcher needs a revision that has been compacted.
+
+  kClusterVersionRaised,
 };
 inline constexpr size_t kNumCoveragePoints =
-    static_cast<size_t>(CoveragePoint::kWatcherCompacted) + 1;
+    static_cast<size_t>(CoveragePoint::kClusterVersionRaised) + 1;
 
 absl::string_view NameOf(CoveragePoint point);
 

@@ -123,6 +123,10 @@ Error ReferenceModel::Execute(const Request& request, const CommandHeader& heade
     response = OpenSessionResponse();
     return Error::kNone;
   }
+  if (std::holds_alternative<RaiseClusterVersionRequest>(request)) {
+    response = RaiseClusterVersionResponse();  // The modeled requests are the same in all versions.
+    return Error::kNone;
+  }
   SYNOD_CHECK(std::holds_alternative<LeaseCheckpointRequest>(request))
       << "the model does not support request type " << request.index();
   response = LeaseCheckpointResponse();
