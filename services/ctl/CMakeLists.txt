@@ -7,6 +7,7 @@
 #   files/      writing backup files
 synod_library(ctl
   SOURCES
+    client/cluster_view.cc
     client/http_get.cc
     client/lease_renewer.cc
     client/long_running_command.cc
@@ -17,6 +18,7 @@ synod_library(ctl
     commands/balancer_commands.cc
     commands/child_program.cc
     commands/cluster_commands.cc
+    commands/cluster_version.cc
     commands/completion.cc
     commands/kv_commands.cc
     commands/lease_commands.cc

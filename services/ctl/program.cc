@@ -162,6 +162,7 @@ ExitCode Run(int argc, const char* const* argv) {
   AddRoleCommands(app, action);
   AddBalancerCommands(app, action);
   AddNodeCommands(app, action);
+  AddClusterVersionCommand(app, action);
   AddHelpCommand(app, action);
   AddCompletionCommand(app, action);
   absl::Span<const char* const> words(argv, static_cast<size_t>(argc));

@@ -16,6 +16,7 @@
 #include "absl/time/clock.h"
 #include "common/tls/certificates.h"
 #include "etcd/maintenance.grpc.pb.h"
+#include "services/ctl/client/cluster_view.h"
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/output/json.h"
@@ -24,23 +25,6 @@
 
 namespace synod::ctl {
 namespace {
-
-// Returns the node's current view of the cluster. The view is the first message of a WatchView
-// stream. Balancers use the same RPC. The view has a `restriction` and omits the members if the
-// node is still starting or requires authentication.
-absl::StatusOr<cluster::v1::View> FetchView(const Session& session, const std::string& endpoint) {
-  const auto channel = session.ConnectTo(endpoint);
-  if (!channel.ok()) return channel.status();
-  const auto context = session.NewContext();
-  const auto stub = cluster::v1::Cluster::NewStub(*channel);
-  const auto reader = stub->WatchView(context.get(), {});
-  cluster::v1::View view;
-  if (reader->Read(&view)) {
-    context->TryCancel();
-    return view;
-  }
-  return ToAbslStatus(reader->Finish());
-}
 
 std::string LeaderName(const cluster::v1::View& view) {
   for (const auto& member : view.members()) {
@@ -59,7 +43,7 @@ ExitCode PaxosStatus(const Session& session) {
   std::vector<Row> rows;
   absl::Status last_error;
   for (const std::string& endpoint : session.endpoints()) {
-    const auto view = FetchView(session, endpoint);
+    const auto view = FetchView(session, session.ConnectTo(endpoint));
     if (!view.ok()) {
       std::cerr << endpoint << ": " << view.status().message() << "\n";
       last_error = view.status();
@@ -137,7 +121,7 @@ class ClusterDoctor {
   // expiring certificates. If the TLS connection fails, the error includes the reason, such as an
   // expired certificate.
   absl::StatusOr<cluster::v1::View> CheckEndpoint(const std::string& endpoint) {
-    auto view = FetchView(session_, endpoint);
+    auto view = FetchView(session_, session_.ConnectTo(endpoint));
     if (!view.ok() && !absl::StartsWith(endpoint, "https://")) return view;
     if (!certificate_checked_endpoints_.insert(endpoint).second) return view;
     const absl::StatusOr<std::string> body = session_.FetchHttp(endpoint, "/certificates");
