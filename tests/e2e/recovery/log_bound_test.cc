@@ -35,7 +35,7 @@ using ::testing::IsEmpty;
 
 constexpr uint64_t kMiB = 1 << 20;
 constexpr uint64_t kMaxLogBytes = 128 * kMiB;  // The minimum that a node accepts.
-// The log may exceed --max-log-bytes by this amount, as documented in docs/operations.md.
+// The log may exceed --max-log-bytes by this amount (see docs/operating/hardware.md).
 constexpr uint64_t kSlackBytes = 288 * kMiB;
 constexpr size_t kValueBytes = 256 << 10;
 constexpr int kWriters = 4;

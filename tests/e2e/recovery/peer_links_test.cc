@@ -187,7 +187,7 @@ TEST_F(PeerLinksTest, MemberWithNewAddressRejoinsViaOutboundConnections) {
   EXPECT_TRUE(AwaitSuccess(1, {"put", "key", "needs the moved member for a quorum"}));
 }
 
-// Follows the procedure in docs/operations.md.
+// Follows the procedure in docs/operating/tls.md.
 TEST_F(PeerLinksTest, SupportsRollingMigrationToHttps) {
   ASSERT_NO_FATAL_FAILURE(StartCluster(/*tls=*/false));
   for (int member_index = 0; member_index < kMemberCount; ++member_index) {
