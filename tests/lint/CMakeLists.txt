@@ -15,6 +15,8 @@ target_compile_definitions(lint_test PRIVATE SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DI
 synod_command_test(format COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/format.sh
   LABELS lint TIMEOUT 300 PROPERTIES PROCESSORS 2)
 
+synod_command_test(links COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/links.py LABELS lint)
+
 synod_command_test(lock_annotations
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/lock_annotations.sh ${CMAKE_BINARY_DIR}/protos
   BUILD synod_stubs LABELS lint TIMEOUT 600 PROPERTIES PROCESSORS 2)
