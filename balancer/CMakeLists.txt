@@ -7,4 +7,4 @@ add_subdirectory(control)
 synod_binary(synod-balancer
   SOURCES main.cc options.cc
   DEPS synod::allocator synod::commit synod::control synod::grpc_credentials synod::proxy
-    synod::config synod::log synod::metrics synod::stop_signals)
+    synod::config synod::log synod::metrics synod::service_manager synod::stop_signals)

@@ -35,6 +35,7 @@
 #include "common/log/logger.h"
 #include "common/metrics/certificate_endpoints.h"
 #include "common/process/core_files.h"
+#include "common/process/service_manager.h"
 #include "common/process/stop_signals.h"
 #include "common/tls/certificates.h"
 #include "common/tls/tls_context.h"
@@ -92,6 +93,7 @@ class Balancer {
 
   // Handles SIGHUP and polls the certificate monitor until SIGTERM or SIGINT arrives.
   void Run() {
+    NotifyServiceManager(ServiceState::kReady, "serving", log_);
     while (true) {
       const StopSignals::Request request = signals_->Wait(CertificateMonitor::kPollInterval);
       if (request == StopSignals::Request::kStop) return;
@@ -102,6 +104,7 @@ class Balancer {
 
   void Drain() {
     log_.Info("draining").With("timeout", options_.proxy.drain_timeout);
+    NotifyServiceManager(ServiceState::kStopping, "draining", log_);
     draining_ = true;
     admin_server_->SetServing(false);
     proxy_->Drain();
@@ -224,6 +227,7 @@ class Balancer {
   }
 
   void Reload() {
+    NotifyServiceManager(ServiceState::kReloading, "reloading", log_);
     const auto values = flags_->ReadFile();
     const absl::Status status = values.ok() ? ApplyFileValues(*values) : values.status();
     if (status.ok()) {
@@ -232,6 +236,9 @@ class Balancer {
       log_.Error("failed to reload configuration; keeping the previous settings")
           .With("error", status.message());
     }
+    NotifyServiceManager(
+        ServiceState::kReady,
+        status.ok() ? "serving" : "serving with the previous settings; reload failed", log_);
   }
 
   Options options_;

@@ -8,3 +8,4 @@ if(NOT SYNOD_SANITIZER)
 endif()
 
 synod_library(stop_signals SOURCES stop_signals.cc DEPS synod::base absl::synchronization)
+synod_library(service_manager SOURCES service_manager.cc DEPS synod::log)

@@ -10,4 +10,5 @@ synod_library(node
     synod::url absl::synchronization prometheus-cpp::core
   PRIVATE_DEPS synod::rocksdb_engine)
 
-synod_binary(synod-node SOURCES main.cc DEPS synod::allocator synod::commit synod::node)
+synod_binary(synod-node SOURCES main.cc
+  DEPS synod::allocator synod::commit synod::node synod::service_manager synod::stop_signals)

@@ -21,6 +21,7 @@
 #include "common/net/socket.h"
 #include "common/process/core_files.h"
 #include "common/process/private_files.h"
+#include "common/process/service_manager.h"
 #include "common/process/stop_signals.h"
 #include "common/sync/steady_wait.h"
 #include "common/tls/certificates.h"
@@ -225,8 +226,10 @@ int Run(const NodeOptions& options, StopSignals& signals) {
   }
 
   log.Info("serving").With("name", options.name);
+  NotifyServiceManager(ServiceState::kReady, "serving", log);
   WaitForStopRequest(signals, log, certificates);
   log.Info("stopping");
+  NotifyServiceManager(ServiceState::kStopping, "stopping", log);
   StopServing(**client_server, **node);
   metrics_server.reset();
   client_server->reset();
