@@ -4,6 +4,7 @@
 #
 #   deploy/packages.sh build      build and runtime dependencies (called by up.sh)
 #   deploy/packages.sh test       build and test dependencies (called by tests/run.sh)
+#   deploy/packages.sh debian     build dependencies and the tools for deploy/debian/build.sh
 #   deploy/packages.sh bench      build and benchmark dependencies (for tests/bench/compare.sh)
 #   deploy/packages.sh analysis   build dependencies and the tools for static analysis and coverage
 #   deploy/packages.sh list       print all packages and why they are needed
@@ -43,6 +44,10 @@ build_packages=(
   "etcd-client                 etcdctl, used by the tutorial and the tests"
 )
 
+debian_packages=(
+  "debhelper                   builds the Debian package"
+)
+
 test_packages=(
   "clang-16                    thread-safety analysis, which g++ lacks"
   "clang-format-16             checks the formatting of C++ sources"
@@ -52,6 +57,8 @@ test_packages=(
   "jq                          used by the commands in the operator's guide"
   "fish                        tests synodctl shell completion"
   "zsh                         tests synodctl shell completion"
+  "mmdebstrap                  creates a bare Debian root for tests/package"
+  "systemd-container           boots that root with systemd-nspawn"
 )
 
 # These test dependencies are unpacked under build/third_party instead of being installed.
@@ -142,8 +149,12 @@ unpack_packages() {
 
 case "${1:-}" in
   build) install_missing ;;
+  debian)
+    build_packages+=("${debian_packages[@]}")
+    install_missing
+    ;;
   test)
-    build_packages+=("${test_packages[@]}")
+    build_packages+=("${debian_packages[@]}" "${test_packages[@]}")
     install_missing
     unpack_packages
     ;;
@@ -158,8 +169,9 @@ case "${1:-}" in
     install_missing
     ;;
   list)
-    printf '%s\n' "${build_packages[@]}" "${test_packages[@]}" "${packages_to_unpack[@]}" \
-      "${analysis_packages[@]}" "${bench_packages[@]}" "${bench_packages_to_unpack[@]}"
+    printf '%s\n' "${build_packages[@]}" "${debian_packages[@]}" "${test_packages[@]}" \
+      "${packages_to_unpack[@]}" "${analysis_packages[@]}" "${bench_packages[@]}" \
+      "${bench_packages_to_unpack[@]}"
     ;;
-  *) fail "expected one of: build, test, bench, analysis, list" ;;
+  *) fail "expected one of: build, debian, test, bench, analysis, list" ;;
 esac

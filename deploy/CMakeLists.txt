@@ -1,0 +1,17 @@
+# Rules for `cmake --install`. docs/operating/install.md lists the result. Nothing is installed in
+# /etc, so that a second installation cannot overwrite the configuration of a running cluster.
+include(GNUInstallDirs)
+
+install(TARGETS synod-node synod-balancer synodctl)
+install(DIRECTORY config/ DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
+install(DIRECTORY ../docs DESTINATION ${CMAKE_INSTALL_DOCDIR})
+install(FILES ../CHANGELOG.md ../LICENSE ../README.md ../SECURITY.md TYPE DOC)
+install(FILES systemd/sysusers.conf DESTINATION lib/sysusers.d RENAME synod.conf)
+install(FILES systemd/tmpfiles.conf DESTINATION lib/tmpfiles.d RENAME synod.conf)
+
+# The remaining files are generated during the installation, when --prefix is known.
+install(CODE "
+  set(program_dir [[${CMAKE_RUNTIME_OUTPUT_DIRECTORY}]])
+  set(bin_dir [[${CMAKE_INSTALL_BINDIR}]])
+  set(data_dir [[${CMAKE_INSTALL_DATAROOTDIR}]])")
+install(SCRIPT ${CMAKE_SOURCE_DIR}/cmake/InstallGenerated.cmake)
