@@ -42,7 +42,7 @@ void AddAuthCommands(CLI::App& app, Action& action);
 void AddUserCommands(CLI::App& app, Action& action);
 // Adds `role {add,delete,get,list,grant-permission,revoke-permission}`.
 void AddRoleCommands(CLI::App& app, Action& action);
-// Adds `member {add,remove,update,promote}` and `move-leader`.
+// Adds `member {add,remove,update,promote,prune}` and `move-leader`.
 void AddMemberCommands(CLI::App& app, CLI::App& member, Action& action);
 // Adds `lb {status,policy,weights,drain,undrain,adopt}`.
 void AddBalancerCommands(CLI::App& app, Action& action);

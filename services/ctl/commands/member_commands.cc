@@ -1,17 +1,23 @@
-// Implements `member add`, `member remove`, `member update`, `member promote` and `move-leader`.
+// Implements `member {add,remove,update,promote,prune}` and `move-leader`.
 #include <CLI/CLI.hpp>
+#include <algorithm>
 #include <iostream>
 #include <memory>
 #include <string>
+#include <tuple>
 #include <vector>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
+#include "absl/time/clock.h"
+#include "common/base/clock.h"
 #include "etcd/cluster.grpc.pb.h"
 #include "etcd/maintenance.grpc.pb.h"
+#include "services/ctl/client/retry.h"
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
 
@@ -26,6 +32,9 @@ struct MemberArguments {
   std::string id;
   std::string peer_urls;
   bool learner = false;
+  std::string keep;
+  bool ignore_missing = false;
+  std::string timeout = "2m";
 };
 
 absl::StatusOr<uint64_t> ParseMemberId(const std::string& text) {
@@ -107,6 +116,94 @@ ExitCode MemberPromote(const Session& session, const MemberArguments& arguments)
                       pb::MemberPromoteRequest(), "promoted in");
 }
 
+// Returns the members whose names are not in --keep. Returns InvalidArgument if --keep is probably
+// a mistake.
+absl::StatusOr<std::vector<pb::Member>> SelectMembersToPrune(const pb::MemberListResponse& list,
+                                                             const MemberArguments& arguments) {
+  const std::vector<std::string> keep = absl::StrSplit(arguments.keep, ',', absl::SkipEmpty());
+  std::vector<std::string> missing = keep;
+  std::vector<pb::Member> selected;
+  bool keeps_voter = false;
+  for (const pb::Member& member : list.members()) {
+    std::erase(missing, member.name());
+    if (!absl::c_linear_search(keep, member.name())) {
+      selected.push_back(member);
+    } else if (!member.islearner()) {
+      keeps_voter = true;
+    }
+  }
+  if (!keeps_voter) return absl::InvalidArgumentError("--keep must name at least one voter");
+  if (!selected.empty() && !missing.empty() && !arguments.ignore_missing) {
+    return absl::InvalidArgumentError(absl::StrCat("--keep: unknown member ",
+                                                   absl::StrJoin(missing, ", "),
+                                                   "; correct the list or pass --ignore-missing"));
+  }
+  return selected;
+}
+
+// Removes one member that is not in --keep. Returns the number of such members that remain.
+absl::StatusOr<size_t> PruneOneMember(const Session& session, const MemberArguments& arguments) {
+  const auto channel = session.Connect();
+  pb::MemberListRequest list_request;
+  list_request.set_linearizable(true);
+  const auto list =
+      Call<pb::Cluster>(session, channel, &pb::Cluster::Stub::MemberList, list_request);
+  if (!list.ok()) return list.status();
+  auto selected = SelectMembersToPrune(*list, arguments);
+  if (!selected.ok()) return selected.status();
+  if (selected->empty()) return 0;
+  const auto status = Call<pb::Maintenance>(session, channel, &pb::Maintenance::Stub::Status, {});
+  if (!status.ok()) return status.status();
+  // The member that serves these requests goes last, because it may be the only endpoint. The
+  // leader goes late, so that it hands leadership to a member that stays.
+  std::ranges::sort(*selected, {}, [&](const pb::Member& member) {
+    return std::tuple(member.id() == status->header().member_id(), member.id() == status->leader(),
+                      member.name());
+  });
+  // The cluster may refuse to remove a running voter until a failed one has been removed.
+  absl::Status error;
+  for (const pb::Member& member : *selected) {
+    pb::MemberRemoveRequest request;
+    request.set_id(member.id());
+    error = Call<pb::Cluster>(session, channel, &pb::Cluster::Stub::MemberRemove, request).status();
+    if (error.ok()) {
+      std::cout << "Member " << Hex(member.id())
+                << (member.name().empty() ? "" : absl::StrCat(" (", member.name(), ")"))
+                << " removed from cluster " << Hex(list->header().cluster_id()) << std::endl;
+      return selected->size() - 1;
+    }
+    if (!absl::IsUnavailable(error)) break;
+  }
+  return error;
+}
+
+// etcd's "not enough started members" has the code Unknown. NotFound means that an earlier attempt
+// or another client has removed the member.
+bool ShouldRetryPrune(const absl::Status& error) {
+  return absl::IsUnavailable(error) || absl::IsDeadlineExceeded(error) || absl::IsUnknown(error) ||
+         absl::IsResourceExhausted(error) || absl::IsNotFound(error);
+}
+
+ExitCode MemberPrune(const Session& session, const MemberArguments& arguments) {
+  absl::Duration timeout;
+  if (!absl::ParseDuration(arguments.timeout, &timeout) || timeout <= absl::ZeroDuration()) {
+    return Session::FailInput(absl::InvalidArgumentError(absl::StrCat(
+        "--timeout: \"", arguments.timeout, "\" is not a positive duration such as 30s or 2m")));
+  }
+  const SystemClock clock;
+  const absl::Duration deadline = clock.Monotonic() + timeout;
+  while (true) {
+    const absl::StatusOr<size_t> remaining = PruneOneMember(session, arguments);
+    if (remaining.ok()) {
+      if (*remaining == 0) return kOk;
+    } else if (ShouldRetryPrune(remaining.status()) && clock.Monotonic() < deadline) {
+      absl::SleepFor(kRetryInterval);
+    } else {
+      return Session::Fail(remaining.status());
+    }
+  }
+}
+
 // Connects to the leader, because only the leader can transfer leadership.
 absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectToLeader(const Session& session) {
   if (auto channel = session.ConnectToMemberWithRole(Session::Role::kLeader)) return channel;
@@ -162,6 +259,17 @@ void AddMemberCommands(CLI::App& app, CLI::App& member, Action& action) {
              MemberPromote)
       ->add_option("id", arguments->id, id_description)
       ->required();
+  CLI::App* prune = AddCommand(member, action, "prune",
+                               "Removes all members except the named ones, one at a time",
+                               arguments, MemberPrune);
+  prune->add_option("--keep", arguments->keep, "Comma-separated names of the members to keep")
+      ->required();
+  prune->add_flag("--ignore-missing", arguments->ignore_missing,
+                  "Accept names in --keep that are not members");
+  prune
+      ->add_option("--timeout", arguments->timeout,
+                   "How long to retry while the cluster is unavailable or rejects a removal")
+      ->capture_default_str();
   AddCommand(app, action, "move-leader", "Transfers leadership to another member", arguments,
              MoveLeader)
       ->add_option("id", arguments->id, id_description)
