@@ -35,6 +35,8 @@ namespace synod::peers {
 inline constexpr char kExchangePath[] = "/synod.paxos.v1.Peer/Exchange";
 inline constexpr char kSnapshotsPath[] = "/synod.paxos.v1.Peer/Snapshots";
 inline constexpr char kJoinPath[] = "/synod.paxos.v1.Peer/Join";
+inline constexpr char kDiscoverPath[] = "/synod.paxos.v1.Peer/Discover";
+inline constexpr char kAutoJoinPath[] = "/synod.paxos.v1.Peer/AutoJoin";
 
 // An envelope is the gRPC message that carries a batch of Paxos messages. Its target size is large
 // enough to amortize framing and small enough to bound latency.

@@ -40,7 +40,7 @@ bool PeerDialer::SetUrls(std::vector<Url> urls) {
 }
 
 void PeerDialer::Schedule() {
-  if (timer_) return;
+  if (timer_ || urls_.empty()) return;
   timer_ = deps_.loop->AddTimer(backoff_.delay() * (0.5 + 0.5 * random_.NextDouble()),
                                 [this] { Dial(); });
 }

@@ -38,7 +38,8 @@ class PeerDialer {
   ~PeerDialer() { CancelTimer(); }
 
   // Replaces the URLs and returns whether they changed. If they did, the pending attempt is
-  // canceled, and the next attempt starts without a backoff delay. `urls` must not be empty.
+  // canceled, and the next attempt starts without a backoff delay. If `urls` is empty, no further
+  // attempts are made.
   bool SetUrls(std::vector<Url> urls);
 
   // Returns the URL of the latest attempt.

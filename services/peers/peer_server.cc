@@ -6,11 +6,10 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "common/grpc/message_reader.h"
 #include "common/grpc/service.h"
 #include "common/net/socket.h"
-#include "services/peers/codec/member_codec.h"
 #include "services/peers/hello.h"
+#include "services/peers/join_server.h"
 
 namespace synod::peers {
 namespace {
@@ -98,6 +97,9 @@ class AcceptedStream final : public GrpcCall {
       return absl::InvalidArgumentError("the hello cannot be parsed");
     }
     const paxos::v1::Hello& hello = envelope.hello();
+    const absl::Status screened = server_->deps.options.screen_hello(
+        hello.name(), ClusterUuid::Parse(hello.cluster_uuid()).value_or(ClusterUuid()));
+    if (!screened.ok()) return screened;
     if (absl::Status status = CheckHello(server_->deps.options, hello); !status.ok()) return status;
     const absl::StatusOr<PeerLink*> link = server_->find_link(hello);
     if (!link.ok()) return link.status();
@@ -170,42 +172,6 @@ void AcceptedConnection::EndStreams(const absl::Status& reason) {
   }
 }
 
-class JoinServerCall final : public GrpcCall {
- public:
-  JoinServerCall(const GrpcCallArgs& args, const PeerTransportOptions& options)
-      : GrpcCall(args), options_(options) {}
-
- private:
-  void OnMessage(absl::string_view bytes) override {
-    is_request_valid_ = request_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
-  }
-  void OnCancel() override { Finish(absl::CancelledError()); }
-
-  void OnHalfClose() override {
-    if (!is_request_valid_)
-      return Finish(absl::InvalidArgumentError("the request cannot be parsed"));
-    absl::Status version_status = CheckProtocolVersion(options_.self, request_.protocol_version());
-    version_status.Update(CheckClusterVersion(options_, request_.max_cluster_version()));
-    if (!version_status.ok()) return Finish(version_status);
-    const auto join_result =
-        options_.join({request_.peer_urls().begin(), request_.peer_urls().end()});
-    if (!join_result.ok()) return Finish(join_result.status());
-    paxos::v1::JoinResponse response;
-    response.set_cluster_id(join_result->cluster.value());
-    response.set_cluster_uuid(join_result->cluster_uuid.ToString());
-    response.set_member_id(join_result->member.value());
-    response.set_configuration_version(join_result->configuration_version);
-    for (const cluster::Member& member : join_result->members) {
-      EncodeMember(member, *response.add_members());
-    }
-    Finish(absl::OkStatus(), {}, GrpcFrame(response));
-  }
-
-  const PeerTransportOptions& options_;
-  paxos::v1::JoinRequest request_;
-  bool is_request_valid_ = false;
-};
-
 class PeerServer final : public HttpService {
  public:
   PeerServer(const LinkDeps& deps, LinkFinder find_link) : state_{deps, std::move(find_link)} {
@@ -217,9 +183,7 @@ class PeerServer final : public HttpService {
     methods_[kSnapshotsPath] = [this](const GrpcCallArgs& args) {
       return std::make_unique<AcceptedStream>(args, &state_, PeerConnection::kSnapshots);
     };
-    methods_[kJoinPath] = [this](const GrpcCallArgs& args) {
-      return std::make_unique<JoinServerCall>(args, state_.deps.options);
-    };
+    RegisterJoinMethods(deps.options, methods_);
   }
 
   std::unique_ptr<Exchange> Begin(const HeaderList& headers,

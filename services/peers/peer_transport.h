@@ -98,6 +98,21 @@ struct PeerTransportOptions {
   std::function<absl::StatusOr<cluster::JoinResult>(const std::vector<std::string>& peer_urls)>
       join;
 
+  // Describes this node and its cluster to a node that has these peer URLs and no data.
+  std::function<absl::StatusOr<cluster::DiscoveryResult>(const std::vector<std::string>& peer_urls)>
+      discover = [](const auto&) { return absl::UnimplementedError("discovery is not supported"); };
+
+  // Starts adding a node that has asked to join the cluster `uuid`. If the request is not allowed,
+  // returns an error without calling `done`.
+  std::function<absl::Status(cluster::JoinMember member, ClusterUuid uuid, absl::Duration timeout,
+                             cluster::MemberChangeCallback done)>
+      auto_join = [](auto&&...) { return absl::UnavailableError("this node is not a member"); };
+
+  // Called first for each incoming hello, with the sender's name and cluster UUID. The hello is
+  // rejected if the result is an error.
+  std::function<absl::Status(const std::string& name, ClusterUuid uuid)> screen_hello =
+      [](const std::string&, ClusterUuid) { return absl::OkStatus(); };
+
   // Opens a snapshot of the state at `min_slot` or later. If `id` is nonzero, opens the snapshot
   // with that ID, or returns NotFound if it no longer exists. Runs on a worker thread and may
   // block.
@@ -137,7 +152,7 @@ class PeerTransport {
 
   // Closes all connections, fails the RPCs in progress, and waits for `open_snapshot` and
   // `hash_store` to return. No callback runs afterward. It remains safe to call the `done`
-  // functions that were passed to `change_members` and `query_leases`.
+  // functions that were passed to `change_members`, `auto_join` and `query_leases`.
   virtual ~PeerTransport() = default;
 
   // Returns the event loop that sends and receives messages. It runs for the transport's lifetime.
@@ -145,8 +160,8 @@ class PeerTransport {
 
   // Replaces the set of peers. `configuration_version` identifies the cluster configuration that
   // `peers` comes from. `peers` must not contain this node. A connection stays open even if the
-  // peer's URLs change. This method blocks until the new set is in effect, so it must not be called
-  // from a callback.
+  // peer's URLs change. A peer without URLs is not dialed but may connect. This method blocks until
+  // the new set is in effect, so it must not be called from a callback.
   virtual void SetPeers(cluster::PeerUrls peers, uint64_t configuration_version) = 0;
 
   // Sends the messages without blocking. Messages to unknown peers are dropped.

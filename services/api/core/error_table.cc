@@ -144,6 +144,7 @@ absl::Status ToStatus(cluster::MemberRejection rejection) {
     case cluster::MemberRejection::kNotFound:
       return {kNotFound, "etcdserver: member not found"};
     case cluster::MemberRejection::kPeerUrlExists:
+    case cluster::MemberRejection::kPredecessorAlive:
       return {kFailedPrecondition, "etcdserver: Peer URLs already exists"};
     case cluster::MemberRejection::kIsVoter:
       return {kFailedPrecondition, "etcdserver: can only promote a learner member"};

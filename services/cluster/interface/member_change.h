@@ -45,7 +45,20 @@ struct PromoteMember {
   NodeId id;
 };
 
-using MemberChange = std::variant<AddMember, RemoveMember, UpdateMember, PromoteMember>;
+// Adds a member at its own request, and removes its predecessor in the same change. The predecessor
+// is the member that has the same name or peer URLs, typically the same node before it lost its
+// disk. Like AddMember, this change adds a non-voting member.
+struct JoinMember {
+  NodeId id;  // A random ID that the node has never used with a log.
+  std::string name;
+  std::vector<std::string> peer_urls;
+  bool non_voting = false;
+  // The predecessor that the node expects, or NodeId() for none. If the expectation is wrong, the
+  // change is rejected. A delayed request therefore cannot undo a later join.
+  NodeId replaced_id = {};
+};
+
+using MemberChange = std::variant<AddMember, RemoveMember, UpdateMember, PromoteMember, JoinMember>;
 
 // The reason why a membership change was rejected. services/api/core/error_table.h maps each value
 // to an etcd error. The numeric values are part of the peer protocol.
@@ -58,6 +71,7 @@ enum class MemberRejection : uint8_t {
   kTooManyNonVoting = 5,  // The limit on non-voting members or on cluster size was reached.
   kNotEnoughStarted = 6,  // The members that have started would not form a majority.
   kUnhealthy = 7,         // Too few members are connected for the change to be safe.
+  kPredecessorAlive = 8,  // The member that a JoinMember would replace may still be running.
 };
 
 struct MemberOutcome {

@@ -14,7 +14,7 @@
 
 namespace synod::cluster {
 
-// The peer URLs of each member. Every member has at least one URL.
+// The peer URLs of each member. A former member has no URLs, because it is no longer dialed.
 using PeerUrls = std::map<NodeId, std::vector<Url>>;
 
 // The values that two members compare to verify that they belong to the same cluster. See
@@ -45,6 +45,18 @@ struct JoinResult {
   uint64_t configuration_version = 0;
   std::vector<Member> members;  // All members of the cluster.
   ClusterUuid cluster_uuid = {};
+};
+
+// What a seed reports to a node that has no data. If the seed has no data either, `members` is
+// empty, and the IDs are those that the seed would have in the cluster that it is waiting to found.
+struct DiscoveryResult {
+  ClusterId cluster;
+  NodeId seed;
+  uint64_t configuration_version = 0;
+  std::vector<Member> members = {};
+  ClusterUuid cluster_uuid = {};  // Nil until the cluster has had a leader.
+  // Whether the seed has seen a log of the member that has the caller's peer URLs.
+  bool knows_caller = false;
 };
 
 }  // namespace synod::cluster

@@ -86,4 +86,13 @@ NodeId FindByPeerUrls(const paxos::Configuration& configuration,
   return NodeId();
 }
 
+std::vector<Member> FindByNameOrPeerUrl(std::vector<Member> members, absl::string_view name,
+                                        const std::vector<std::string>& peer_urls) {
+  std::erase_if(members, [&](const Member& member) {
+    return member.name != name &&
+           std::ranges::find_first_of(member.peer_urls, peer_urls) == member.peer_urls.end();
+  });
+  return members;
+}
+
 }  // namespace synod::cluster

@@ -17,10 +17,10 @@
 
 namespace synod::cluster {
 
-// The contents of ConfigMember::attributes. It does not include client URLs or the names of
-// non-voting members. Those are exchanged in the peer handshake.
+// The contents of ConfigMember::attributes. It does not include client URLs or the names of the
+// non-voting members that an operator has added. Those are exchanged in the peer handshake.
 struct MemberAttributes {
-  std::string name;                    // Empty until the member is a voter.
+  std::string name;                    // May be empty until the member is a voter.
   std::vector<std::string> peer_urls;  // Sorted and nonempty.
   bool auto_promote = false;           // Whether to promote the member once it has caught up.
 
@@ -32,8 +32,8 @@ struct MemberAttributes {
 // Returns the attributes of `member`, or empty attributes if they cannot be parsed.
 MemberAttributes AttributesOf(const paxos::ConfigMember& member);
 
-// Returns the member list in the format that clients see. Client URLs and the names of non-voting
-// members are left empty.
+// Returns the member list in the format that clients see. Client URLs are left empty, and so are
+// the names that the configuration does not record.
 std::vector<Member> MembersOf(const paxos::Configuration& configuration);
 
 // Parses peer URLs and omits those that are malformed.
@@ -46,6 +46,10 @@ PeerUrls PeerUrlsOf(const paxos::ConfigurationHistory& history);
 // the URLs does not matter.
 NodeId FindByPeerUrls(const paxos::Configuration& configuration,
                       std::vector<std::string> peer_urls);
+
+// Returns the members that have the name `name` or any of `peer_urls`. `name` must not be empty.
+std::vector<Member> FindByNameOrPeerUrl(std::vector<Member> members, absl::string_view name,
+                                        const std::vector<std::string>& peer_urls);
 
 }  // namespace synod::cluster
 

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <map>
 #include <utility>
+#include <variant>
 
 #include "services/cluster/status/leader_call.h"
 
@@ -14,6 +15,14 @@ using group::Failure;
 // Maximum number of concurrent change requests. Further requests are rejected, because every
 // waiting request consumes CPU time by retrying periodically.
 constexpr int kMaxChangesInFlight = 256;
+
+// Join requests come from nodes that are not members. This lower limit keeps them from crowding
+// out an operator's changes.
+constexpr int kMaxChangesInFlightForJoin = 8;
+
+// A member is considered absent once it has been silent for this multiple of
+// Options::max_silent_ticks. By default, the total is about one minute.
+constexpr int kAbsentSilenceFactor = 90;
 
 // How often to check whether the new leader has taken over during a leadership transfer.
 constexpr absl::Duration kSuccessorPollInterval = absl::Milliseconds(10);
@@ -67,7 +76,9 @@ MemberChanges::MemberChanges(Options options, Deps deps, Callbacks callbacks)
 
 void MemberChanges::Change(MemberChange change, absl::Duration deadline, bool forwarded,
                            MemberChangeCallback done) {
-  if (changes_in_flight_.fetch_add(1) >= kMaxChangesInFlight) {
+  const int limit =
+      std::holds_alternative<JoinMember>(change) ? kMaxChangesInFlightForJoin : kMaxChangesInFlight;
+  if (changes_in_flight_.fetch_add(1) >= limit) {
     changes_in_flight_.fetch_sub(1);
     return done(FailedOutcome(Failure::kOverloaded));
   }
@@ -117,6 +128,12 @@ void MemberChanges::ValidateAndPropose(const CallPtr& call) {
       [this, call, new_member_id = next.added_id](const group::ProposeOutcome& outcome) {
         if (outcome.failure == Failure::kSuperseded) return call->RetryLater(outcome.failure);
         if (outcome.failure != Failure::kNone) return call->Fail(outcome.failure);
+        if (const auto* join = std::get_if<JoinMember>(&call->change)) {
+          deps_.logger->Info("member joined")
+              .With("name", join->name)
+              .With("member", HexId(join->id))
+              .With("replaces", join->replaced_id ? HexId(join->replaced_id) : "none");
+        }
         call->done({Failure::kNone, MemberRejection::kNone, new_member_id,
                     deps_.status_cache->Read(Now()).members});
       });
@@ -216,6 +233,9 @@ ObservedMembers MemberChanges::ObserveMembers() const {
     if (link != connected_since.end() && member.ticks_since_contact <= options_.max_silent_ticks) {
       observed.connected.insert(member.id);
       if (link->second <= stable_cutoff) observed.stably_connected.insert(member.id);
+    }
+    if (member.ticks_since_contact > kAbsentSilenceFactor * options_.max_silent_ticks) {
+      observed.absent.insert(member.id);
     }
     observed.non_voting_progress[member.id] = {member.incarnation, member.chosen_through};
   }

@@ -19,6 +19,10 @@ constexpr uint64_t kMinProgressDenominator = 10;
 // A member is promoted automatically only if it is at most this many slots behind the leader.
 constexpr uint64_t kMaxAutoPromoteLagSlots = 1024;
 
+// Limit on the members that have joined by themselves and await promotion. It bounds the effect of
+// nodes that join and then disappear.
+constexpr size_t kMaxPendingVoters = 4;
+
 bool IsOrWillBeVoter(const ConfigMember& member) {
   return member.voter || AttributesOf(member).auto_promote;
 }
@@ -189,7 +193,57 @@ class ChangeVisitor {
     return AllowChange(MembersWithReplacement(current_, voter));
   }
 
+  NextConfiguration operator()(const JoinMember& change) const {
+    if (const MemberRejection rejection = CheckPredecessor(change);
+        rejection != MemberRejection::kNone) {
+      return RejectChange(rejection);
+    }
+    std::vector<ConfigMember> members = current_.members();
+    std::erase_if(members, [&](const ConfigMember& m) { return m.id == change.replaced_id; });
+    size_t voters = 0;
+    size_t connected_voters = 0;
+    size_t pending_voters = 0;
+    for (const ConfigMember& member : members) {
+      voters += member.voter;
+      connected_voters += member.voter && IsConnected(member.id, observed_);
+      pending_voters += !member.voter && IsOrWillBeVoter(member);
+    }
+    if (!IsQuorum(connected_voters, voters)) return RejectChange(MemberRejection::kUnhealthy);
+    const size_t read_replicas = members.size() - voters - pending_voters;
+    const bool has_room = change.non_voting ? std::cmp_less(read_replicas, observed_.max_learners)
+                                            : voters + pending_voters < Configuration::kMaxVoters &&
+                                                  (pending_voters < kMaxPendingVoters ||
+                                                   current_.IsVoter(change.replaced_id));
+    if (!has_room || members.size() >= Configuration::kMaxMembers) {
+      return RejectChange(MemberRejection::kTooManyNonVoting);
+    }
+    const MemberAttributes attributes{change.name, change.peer_urls, !change.non_voting};
+    members.push_back({change.id, /*voter=*/false, /*incarnation=*/0, attributes.Encode()});
+    return AllowChange(std::move(members), change.id);
+  }
+
  private:
+  // Checks that `change` conflicts only with the member that it may replace.
+  MemberRejection CheckPredecessor(const JoinMember& change) const {
+    if (!change.id || current_.Contains(change.id)) return MemberRejection::kPeerUrlExists;
+    const std::vector<Member> conflicts =
+        FindByNameOrPeerUrl(MembersOf(current_), change.name, change.peer_urls);
+    if (conflicts.empty()) {
+      return change.replaced_id ? MemberRejection::kNotFound : MemberRejection::kNone;
+    }
+    const Member& predecessor = conflicts.front();
+    if (conflicts.size() > 1 || (!predecessor.name.empty() && predecessor.name != change.name)) {
+      return MemberRejection::kPeerUrlExists;
+    }
+    if (predecessor.id != change.replaced_id) return MemberRejection::kNotFound;
+    // A node at the predecessor's address is evidence that the predecessor is gone. A node at
+    // another address may merely have a duplicate name, and must not displace a restarting member.
+    const bool is_gone =
+        !IsConnected(predecessor.id, observed_) &&
+        (predecessor.peer_urls == change.peer_urls || observed_.absent.contains(predecessor.id));
+    return is_gone ? MemberRejection::kNone : MemberRejection::kPredecessorAlive;
+  }
+
   size_t CountStablyConnectedVoters() const {
     return static_cast<size_t>(
         std::count_if(current_.voters().begin(), current_.voters().end(),

@@ -6,6 +6,10 @@
 // quorum. The quorum checks, which come from etcd, treat such a member as a voter even before its
 // promotion.
 //
+// JoinMember has no counterpart in etcd. Unlike AddMember, it does not require all voters to be
+// connected, because several members may need to be replaced at once. It replaces a member only if
+// that member is unreachable and a majority of the remaining voters is connected.
+//
 // Thread safety: all functions are pure.
 #ifndef SYNOD_SERVICES_CLUSTER_MEMBERSHIP_MEMBERSHIP_RULES_H_
 #define SYNOD_SERVICES_CLUSTER_MEMBERSHIP_MEMBERSHIP_RULES_H_
@@ -38,6 +42,7 @@ struct ObservedMembers {
   Slot chosen_through;
   // The leader's --max-learners. Members that await automatic promotion do not count toward it.
   int max_learners = 1;
+  std::set<NodeId> absent;  // Silent for much longer than a restart takes.
 };
 
 // Result of validating a membership change.
@@ -48,8 +53,8 @@ struct NextConfiguration {
 };
 
 // Validates `change` and computes the next configuration. The ID of a new member is derived from
-// the random number `id_seed`. Member IDs are therefore never reused, so a removed member cannot
-// rejoin with its old data directory.
+// the random number `id_seed`, unless the change carries its own random ID. Member IDs are
+// therefore never reused, so a removed member cannot rejoin with its old data directory.
 NextConfiguration ApplyChange(const paxos::Configuration& current, const MemberChange& change,
                               const ObservedMembers& observed, uint64_t id_seed);
 

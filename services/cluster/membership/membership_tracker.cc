@@ -24,6 +24,10 @@ absl::Status MembershipTracker::Update(const paxos::ConfigurationHistory& config
 PeerUrls MembershipTracker::PeersOf(const paxos::ConfigurationHistory& configurations) const {
   PeerUrls peers = configurations.empty() ? options_.join_peers : PeerUrlsOf(configurations);
   peers.erase(options_.self);
+  if (configurations.empty()) return peers;
+  for (auto& [peer, urls] : peers) {
+    if (!configurations.latest().configuration->Contains(peer)) urls.clear();
+  }
   return peers;
 }
 
@@ -66,9 +70,33 @@ absl::StatusOr<JoinResult> MembershipTracker::HandleJoin(
                     identity_.uuid()};
 }
 
+absl::StatusOr<DiscoveryResult> MembershipTracker::HandleDiscover(
+    const std::vector<std::string>& peer_urls) const {
+  const paxos::ConfigurationHistory configurations = members_.Get();
+  if (configurations.empty()) {
+    return absl::UnavailableError("this node has no membership information yet");
+  }
+  const paxos::Configuration& latest = *configurations.latest().configuration;
+  const NodeId caller = FindByPeerUrls(latest, peer_urls);
+  // `identity_` lacks the incarnations that this node's log has recorded since startup. Those
+  // belong to peers that have completed a handshake.
+  const bool knows_caller = identity_.IdentityFor(caller).receiver_incarnation != 0 ||
+                            deps_.status_cache->names().contains(caller);
+  return DiscoveryResult{options_.cluster,  options_.self,    VersionOf(configurations),
+                         MembersOf(latest), identity_.uuid(), knows_caller};
+}
+
+bool MembershipTracker::AwaitsPromotion() const {
+  const paxos::ConfigurationHistory configurations = members_.Get();
+  if (configurations.empty()) return false;
+  const paxos::ConfigMember* self = configurations.latest().configuration->Find(options_.self);
+  return self != nullptr && AttributesOf(*self).auto_promote;
+}
+
 void MembershipTracker::ReportRemoval(absl::string_view reason) {
   if (removal_handled_.exchange(true)) return;
   deps_.logger->Warn("member removed from cluster; shutting down").With("reason", reason);
+  removed_.store(true);
   callbacks_.on_removed();
 }
 

@@ -67,7 +67,8 @@ class MembershipTracker {
   absl::Status Update(const paxos::ConfigurationHistory& configurations);
 
   // Returns the other members that this member must connect to. Until a configuration has been
-  // applied, returns the members from the join response.
+  // applied, returns the members from the join response. A recently removed member is included
+  // without URLs. It is never dialed, but it can connect to finish voting and learn of its removal.
   PeerUrls PeersOf(const paxos::ConfigurationHistory& configurations) const;
 
   // Returns whether `peer` belongs to this cluster. May run `on_wiped` or `on_duplicate_cluster`.
@@ -81,9 +82,19 @@ class MembershipTracker {
   // if there is no such member, and Unavailable if this member does not know the membership yet.
   absl::StatusOr<JoinResult> HandleJoin(const std::vector<std::string>& peer_urls) const;
 
+  // Describes this member and its cluster to a node that has `peer_urls` and no data. Returns
+  // Unavailable if this member does not know the membership yet.
+  absl::StatusOr<DiscoveryResult> HandleDiscover(const std::vector<std::string>& peer_urls) const;
+
+  // Returns true if this member is going to be a voter but has not been promoted yet.
+  bool AwaitsPromotion() const;
+
   // Handlers for the group::Host notifications with the same names.
   void OnWiped() { callbacks_.on_wiped(); }
   void OnRemoved() { ReportRemoval("applied the membership change that removes this member"); }
+
+  // Returns true once `on_removed` has been called.
+  bool removed() const { return removed_.load(); }
 
   // Stops reporting removals. Called when the member is already shutting down.
   void IgnoreRemoval() { removal_handled_.store(true); }
@@ -106,6 +117,7 @@ class MembershipTracker {
   ClusterIdentity identity_;
   AppliedMembers members_;
   std::atomic<bool> removal_handled_{false};
+  std::atomic<bool> removed_{false};
   std::atomic<bool> conflict_reported_{false};  // on_wiped or on_duplicate_cluster has run.
 };
 

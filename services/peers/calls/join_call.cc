@@ -19,17 +19,22 @@ namespace {
 
 constexpr size_t kMaxJoinResponseBytes = 1 << 20;
 
-// Sends one join request on a dedicated event loop, trying the host's addresses in order.
+// Longer than the time after which the receiver reports why it cannot add the member.
+constexpr absl::Duration kAutoJoinCallTimeout = absl::Seconds(3);
+
+// Sends one request on a dedicated event loop, trying the host's addresses in order.
+template <class Request, class Response>
 class JoinCall final : private GrpcClientCall, private ClientConnection::Observer {
  public:
-  JoinCall(const Url& url, TlsContext* tls, const paxos::v1::JoinRequest& request)
+  JoinCall(const Url& url, TlsContext* tls, const char* path, const Request& request)
       : GrpcClientCall(kMaxJoinResponseBytes),
         url_(url),
+        path_(path),
         request_(request),
         dialer_(&loop_, PeerPortDialerOptions(url, tls),
                 [this](Dialer::Result transport) { OnDialed(std::move(transport)); }) {}
 
-  absl::StatusOr<paxos::v1::JoinResponse> Run(absl::Duration timeout) {
+  absl::StatusOr<Response> Run(absl::Duration timeout) {
     loop_.AddTimer(timeout, [this, timeout] {
       Stop(absl::DeadlineExceededError(
           absl::StrCat(dialer_.is_resolving() ? "name resolution has not finished" : "no response",
@@ -54,7 +59,7 @@ class JoinCall final : private GrpcClientCall, private ClientConnection::Observe
   }
 
   void OnReady() override {
-    if (!Start(connection_.get(), url_.address.ToString(), kJoinPath)) {
+    if (!Start(connection_.get(), url_.address.ToString(), path_)) {
       return Stop(absl::UnavailableError("the peer is not accepting new streams"));
     }
     Send(GrpcFrame(request_));
@@ -78,26 +83,38 @@ class JoinCall final : private GrpcClientCall, private ClientConnection::Observe
   }
 
   const Url& url_;
-  const paxos::v1::JoinRequest& request_;
+  const char* const path_;
+  const Request& request_;
   const SystemClock clock_;
   EventLoop loop_{&clock_};
   Dialer dialer_;
   std::unique_ptr<ClientConnection> connection_;
-  paxos::v1::JoinResponse response_;
+  Response response_;
   bool has_response_ = false;
   std::optional<absl::Status> result_;
 };
+
+paxos::v1::JoinRequest MakeJoinRequest(const std::vector<std::string>& peer_urls) {
+  paxos::v1::JoinRequest request;
+  request.set_protocol_version(kPeerProtocolVersion);
+  request.set_max_cluster_version(kv::kNewestClusterVersion);
+  request.mutable_peer_urls()->Assign(peer_urls.begin(), peer_urls.end());
+  return request;
+}
+
+template <class Response, class Request>
+absl::StatusOr<Response> CallPeerPort(const Url& url, TlsContext* tls, const char* path,
+                                      const Request& request, absl::Duration timeout) {
+  return JoinCall<Request, Response>(url, tls, path, request).Run(timeout);
+}
 
 }  // namespace
 
 absl::StatusOr<cluster::JoinResult> RequestJoin(const Url& url, TlsContext* tls,
                                                 const std::vector<std::string>& peer_urls,
                                                 absl::Duration timeout) {
-  paxos::v1::JoinRequest request;
-  request.set_protocol_version(kPeerProtocolVersion);
-  request.set_max_cluster_version(kv::kNewestClusterVersion);
-  request.mutable_peer_urls()->Assign(peer_urls.begin(), peer_urls.end());
-  const auto response = JoinCall(url, tls, request).Run(timeout);
+  const auto response = CallPeerPort<paxos::v1::JoinResponse>(url, tls, kJoinPath,
+                                                              MakeJoinRequest(peer_urls), timeout);
   if (!response.ok()) return response.status();
   cluster::JoinResult join_result{ClusterId(response->cluster_id()),
                                   NodeId(response->member_id()),
@@ -108,6 +125,37 @@ absl::StatusOr<cluster::JoinResult> RequestJoin(const Url& url, TlsContext* tls,
   }
   join_result.cluster_uuid = ClusterUuid::Parse(response->cluster_uuid()).value_or(ClusterUuid());
   return join_result;
+}
+
+absl::StatusOr<cluster::DiscoveryResult> RequestDiscovery(const Url& url, TlsContext* tls,
+                                                          const std::vector<std::string>& peer_urls,
+                                                          absl::Duration timeout) {
+  const auto response = CallPeerPort<paxos::v1::DiscoverResponse>(
+      url, tls, kDiscoverPath, MakeJoinRequest(peer_urls), timeout);
+  if (!response.ok()) return response.status();
+  const std::optional<ClusterUuid> uuid = ClusterUuid::Parse(response->cluster_uuid());
+  if (!uuid) return absl::InternalError("the response has a malformed cluster UUID");
+  cluster::DiscoveryResult result{.cluster = ClusterId(response->cluster_id()),
+                                  .seed = NodeId(response->member_id()),
+                                  .configuration_version = response->configuration_version(),
+                                  .cluster_uuid = *uuid,
+                                  .knows_caller = response->knows_caller()};
+  for (const cluster::v1::Member& member : response->members()) {
+    result.members.push_back(DecodeMember(member));
+  }
+  return result;
+}
+
+absl::Status RequestAutoJoin(const Url& url, TlsContext* tls, const cluster::JoinMember& member,
+                             ClusterUuid uuid) {
+  paxos::v1::AutoJoinRequest request;
+  request.set_protocol_version(kPeerProtocolVersion);
+  request.set_max_cluster_version(kv::kNewestClusterVersion);
+  request.set_cluster_uuid(uuid.ToString());
+  EncodeJoinMember(member, *request.mutable_member());
+  return CallPeerPort<paxos::v1::AutoJoinResponse>(url, tls, kAutoJoinPath, request,
+                                                   kAutoJoinCallTimeout)
+      .status();
 }
 
 }  // namespace synod::peers

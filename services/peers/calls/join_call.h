@@ -1,6 +1,6 @@
-// The RPC that a starting node uses to obtain its cluster ID and member ID from a running cluster.
-// The handshake of a regular peer connection requires those IDs, so this RPC uses a separate,
-// short-lived connection.
+// The RPCs that a starting node uses to obtain its cluster ID and member ID from a running cluster.
+// The handshake of a regular peer connection requires those IDs, so each of these RPCs uses a
+// separate, short-lived connection.
 //
 // Thread safety: may be called from any thread.
 #ifndef SYNOD_SERVICES_PEERS_CALLS_JOIN_CALL_H_
@@ -26,6 +26,19 @@ namespace synod::peers {
 absl::StatusOr<cluster::JoinResult> RequestJoin(const Url& url, TlsContext* tls,
                                                 const std::vector<std::string>& peer_urls,
                                                 absl::Duration timeout);
+
+// Asks the node at `url` to describe itself and its cluster. The arguments and errors are those of
+// RequestJoin(), except that NotFound is never returned. A release that does not support discovery
+// returns Unimplemented.
+absl::StatusOr<cluster::DiscoveryResult> RequestDiscovery(const Url& url, TlsContext* tls,
+                                                          const std::vector<std::string>& peer_urls,
+                                                          absl::Duration timeout);
+
+// Asks the member at `url` to add `member` to the cluster `uuid`. Blocks for at most three seconds.
+// The error message explains a rejection. After Unavailable or DeadlineExceeded, the member may
+// have been added.
+absl::Status RequestAutoJoin(const Url& url, TlsContext* tls, const cluster::JoinMember& member,
+                             ClusterUuid uuid);
 
 }  // namespace synod::peers
 

@@ -2,10 +2,13 @@
 
 #include <utility>
 
+#include "absl/strings/str_cat.h"
 #include "common/net/url.h"
 
 namespace synod::peers {
 namespace {
+
+constexpr size_t kMaxMemberNameBytes = 255;
 
 template <class Urls>
 std::vector<std::string> ToVector(const Urls& urls) {
@@ -28,6 +31,9 @@ class ChangeEncoder {
     out->mutable_peer_urls()->Assign(change.peer_urls.begin(), change.peer_urls.end());
   }
   void operator()(const cluster::PromoteMember& change) { out_.set_promote_id(change.id.value()); }
+  void operator()(const cluster::JoinMember& change) {
+    EncodeJoinMember(change, *out_.mutable_join());
+  }
 
  private:
   paxos::v1::ChangeMembersRequest& out_;
@@ -49,6 +55,27 @@ cluster::Member DecodeMember(const cluster::v1::Member& in) {
   return {NodeId(in.id()),          in.name(),
           ToVector(in.peer_urls()), ToVector(in.client_urls()),
           in.non_voting(),          {in.min_cluster_version(), in.max_cluster_version()}};
+}
+
+void EncodeJoinMember(const cluster::JoinMember& member, paxos::v1::JoinMember& out) {
+  out.set_id(member.id.value());
+  out.set_name(member.name);
+  out.mutable_peer_urls()->Assign(member.peer_urls.begin(), member.peer_urls.end());
+  out.set_non_voting(member.non_voting);
+  out.set_replaced_id(member.replaced_id.value());
+}
+
+absl::StatusOr<cluster::JoinMember> DecodeJoinMember(const paxos::v1::JoinMember& in) {
+  if (in.id() == 0) return absl::InvalidArgumentError("the member ID is zero");
+  if (in.name().empty() || in.name().size() > kMaxMemberNameBytes) {
+    return absl::InvalidArgumentError(absl::StrCat("the member name is ", in.name().size(),
+                                                   " bytes long; it must have 1 to ",
+                                                   kMaxMemberNameBytes, " bytes"));
+  }
+  auto urls = NormalizePeerUrls(ToVector(in.peer_urls()));
+  if (!urls.ok()) return urls.status();
+  return cluster::JoinMember{NodeId(in.id()), in.name(), *std::move(urls), in.non_voting(),
+                             NodeId(in.replaced_id())};
 }
 
 void EncodeMemberChange(const cluster::MemberChange& change, paxos::v1::ChangeMembersRequest& out) {
@@ -73,6 +100,11 @@ absl::StatusOr<cluster::MemberChange> DecodeMemberChange(
     }
     case Request::kPromoteId:
       return cluster::PromoteMember{NodeId(in.promote_id())};
+    case Request::kJoin: {
+      auto member = DecodeJoinMember(in.join());
+      if (!member.ok()) return member.status();
+      return *std::move(member);
+    }
     case Request::CHANGE_NOT_SET:
       break;
   }
@@ -89,7 +121,7 @@ void EncodeMemberOutcome(const cluster::MemberOutcome& outcome,
 
 cluster::MemberOutcome DecodeMemberOutcome(const paxos::v1::ChangeMembersResponse& in) {
   if (in.failure() > static_cast<uint32_t>(group::Failure::kTimeoutNotApplied) ||
-      in.rejection() > static_cast<uint32_t>(cluster::MemberRejection::kUnhealthy)) {
+      in.rejection() > static_cast<uint32_t>(cluster::MemberRejection::kPredecessorAlive)) {
     return {group::Failure::kTimeout, cluster::MemberRejection::kNone, {}, {}};  // Outcome unknown.
   }
   cluster::MemberOutcome outcome;

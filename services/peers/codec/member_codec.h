@@ -26,6 +26,10 @@ void EncodeMemberOutcome(const cluster::MemberOutcome& outcome,
 // the change may or may not have been applied.
 cluster::MemberOutcome DecodeMemberOutcome(const paxos::v1::ChangeMembersResponse& in);
 
+void EncodeJoinMember(const cluster::JoinMember& member, paxos::v1::JoinMember& out);
+// Returns InvalidArgument if the ID, the name or the peer URLs are invalid.
+absl::StatusOr<cluster::JoinMember> DecodeJoinMember(const paxos::v1::JoinMember& in);
+
 }  // namespace synod::peers
 
 #endif  // SYNOD_SERVICES_PEERS_CODEC_MEMBER_CODEC_H_
