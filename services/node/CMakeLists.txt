@@ -2,6 +2,7 @@
 # process.
 synod_library(node
   SOURCES
+    auto_bootstrap.cc
     bootstrap.cc http_endpoints.cc load_meter.cc metrics.cc node.cc options.cc peer_endpoint.cc
     threads.cc
     disk/cluster_files.cc disk/data_dir.cc disk/rocksdb_state_store.cc

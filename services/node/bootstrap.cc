@@ -1,5 +1,6 @@
 #include "services/node/bootstrap.h"
 
+#include <algorithm>
 #include <future>
 #include <set>
 #include <utility>
@@ -10,6 +11,7 @@
 #include "absl/time/clock.h"
 #include "services/cluster/membership/identity.h"
 #include "services/cluster/membership/member_attributes.h"
+#include "services/node/disk/cluster_files.h"
 #include "services/node/disk/data_dir.h"
 #include "services/peers/calls/join_call.h"
 #include "services/storage/env.h"
@@ -23,13 +25,6 @@ constexpr absl::Duration kJoinCallTimeout = absl::Seconds(3);
 
 constexpr absl::Duration kJoinRetryDelay = absl::Milliseconds(200);
 constexpr absl::Duration kJoinTimeout = absl::Seconds(20);
-
-std::vector<std::string> LocalPeerUrls(const NodeOptions& options) {
-  for (const ClusterMember& member : options.initial_cluster) {
-    if (member.name == options.name) return cluster::SortedUrlStrings(member.peer_urls);
-  }
-  return {};
-}
 
 RunningCluster ToRunningCluster(const cluster::JoinResult& result) {
   RunningCluster running_cluster{result.cluster, result.member, result.configuration_version, {}};
@@ -90,6 +85,47 @@ DiscoveryRound QueryAllMembers(const NodeOptions& options, const JoinCallbacks& 
 
 }  // namespace
 
+std::vector<std::string> LocalPeerUrls(const NodeOptions& options) {
+  const auto self = std::ranges::find(options.initial_cluster, options.name, &ClusterMember::name);
+  const bool is_listed =
+      options.unlisted_peer_urls.empty() && self != options.initial_cluster.end();
+  return cluster::SortedUrlStrings(is_listed ? self->peer_urls : options.unlisted_peer_urls);
+}
+
+std::optional<cluster::Identity> FoundingIdentity(const NodeOptions& options) {
+  if (std::ranges::count(options.initial_cluster, options.name, &ClusterMember::name) == 0) {
+    return std::nullopt;
+  }
+  return cluster::DeriveIdentity(options.name, options.initial_cluster,
+                                 options.initial_cluster_token);
+}
+
+NodeIdentity FounderIdentity(const cluster::Identity& identity) {
+  return {identity.cluster, identity.self, cluster::InitialConfiguration(identity), {}};
+}
+
+NodeIdentity JoinedIdentity(const cluster::JoinResult& result) {
+  return {result.cluster, result.member, {}, ToRunningCluster(result)};
+}
+
+NodeIdentity StoredIdentity(const NodeOptions& options, const storage::LogIdentity& stored) {
+  NodeIdentity identity{stored.cluster, stored.node, {}, {}};
+  const std::optional<cluster::Identity> founded = FoundingIdentity(options);
+  if (!founded) return identity;
+  if (stored.node == founded->self && stored.cluster == founded->cluster) {
+    return FounderIdentity(*founded);
+  }
+  const cluster::Identity restored =
+      cluster::DeriveIdentity(options.name, options.initial_cluster,
+                              cluster::RestoredClusterToken(options.initial_cluster_token));
+  if (stored.node == restored.self &&
+      cluster::IsRestoredClusterId(stored.cluster, restored.cluster)) {
+    identity.initial_configuration = cluster::InitialConfiguration(restored);
+    identity.restored = true;
+  }
+  return identity;
+}
+
 JoinCallbacks NetworkJoinCallbacks(const Clock* clock, std::function<bool()> stop_requested,
                                    std::shared_ptr<TlsContext> tls) {
   return {[tls](const Url& url, const std::vector<std::string>& peer_urls) {
@@ -107,7 +143,9 @@ absl::StatusOr<RunningCluster> DiscoverCluster(const NodeOptions& options,
                                                const JoinCallbacks& callbacks,
                                                ClusterUuid expected_uuid) {
   const std::vector<std::string> local_urls = LocalPeerUrls(options);
-  if (options.initial_cluster.size() < 2) {
+  if (std::ranges::all_of(options.initial_cluster, [&](const ClusterMember& member) {
+        return member.name == options.name;
+      })) {
     return absl::FailedPreconditionError(
         "--initial-cluster lists no other member; add the members of the running cluster, or start "
         "a new cluster with --initial-cluster-state=new");
@@ -138,34 +176,18 @@ absl::StatusOr<RunningCluster> DiscoverCluster(const NodeOptions& options,
 }
 
 absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCallbacks& callbacks) {
-  const std::string& token = options.initial_cluster_token;
-  const cluster::Identity derived_identity =
-      cluster::DeriveIdentity(options.name, options.initial_cluster, token);
-  const auto stored_identity =
-      storage::ReadIdentity(storage::Env::Posix(), absl::StrCat(options.data_dir, "/log"));
-  if (stored_identity.ok()) {
-    const cluster::Identity restored_identity = cluster::DeriveIdentity(
-        options.name, options.initial_cluster, cluster::RestoredClusterToken(token));
-    if (stored_identity->node == derived_identity.self &&
-        stored_identity->cluster == derived_identity.cluster) {
-      return NodeIdentity{stored_identity->cluster,
-                          stored_identity->node,
-                          cluster::InitialConfiguration(derived_identity),
-                          {}};
-    }
-    if (stored_identity->node == restored_identity.self &&
-        cluster::IsRestoredClusterId(stored_identity->cluster, restored_identity.cluster)) {
-      return NodeIdentity{stored_identity->cluster,
-                          stored_identity->node,
-                          cluster::InitialConfiguration(restored_identity),
-                          {},
-                          /*restored=*/true};
-    }
-    if (options.join_existing)
-      return NodeIdentity{stored_identity->cluster, stored_identity->node, {}, {}};
-  } else if (absl::IsNotFound(stored_identity.status()) && options.join_existing) {
+  storage::Env* const env = storage::Env::Posix();
+  if (auto status = CheckNotRemoved(env, options.data_dir); !status.ok()) return status;
+  const std::optional<cluster::Identity> founding_identity = FoundingIdentity(options);
+  const bool may_found = founding_identity && !options.join_existing && !options.auto_join.enabled;
+  const auto stored = storage::ReadIdentity(env, absl::StrCat(options.data_dir, "/log"));
+  if (stored.ok()) {
+    NodeIdentity identity = StoredIdentity(options, *stored);
+    const absl::StatusOr<ClusterUuid> uuid = ReadClusterUuid(env, options.data_dir);
+    const bool needs_flags = may_found && uuid.ok() && !*uuid;
+    if (identity.initial_configuration || !needs_flags) return identity;
+  } else if (absl::IsNotFound(stored.status()) && options.join_existing) {
     // Check for a lost log before contacting the cluster.
-    storage::Env* const env = storage::Env::Posix();
     if (auto status = CheckLogNotLost(env, options.data_dir); !status.ok()) return status;
     auto running_cluster = DiscoverCluster(options, callbacks);
     if (!running_cluster.ok()) return running_cluster.status();
@@ -173,10 +195,34 @@ absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCal
         running_cluster->cluster, running_cluster->self, {}, *std::move(running_cluster)};
   }
   // If the directory is corrupt or belongs to another member, DataDir::Open() reports the error.
-  return NodeIdentity{derived_identity.cluster,
-                      derived_identity.self,
-                      cluster::InitialConfiguration(derived_identity),
-                      {}};
+  if (founding_identity) return FounderIdentity(*founding_identity);
+  return stored.status();
+}
+
+absl::Status CheckDataDirOwner(const NodeOptions& options, const NodeIdentity& identity,
+                               const paxos::Configuration& configuration) {
+  if (identity.initial_configuration) return absl::OkStatus();  // The flags match exactly.
+  const std::vector<cluster::Member> members = cluster::MembersOf(configuration);
+  const auto self = std::ranges::find(members, identity.self, &cluster::Member::id);
+  if (self == members.end()) return absl::OkStatus();  // The node will learn of its removal.
+  if (!self->name.empty() &&
+      cluster::FindByNameOrPeerUrl({*self}, options.name, LocalPeerUrls(options)).empty()) {
+    return absl::FailedPreconditionError(
+        absl::StrCat("--data-dir ", options.data_dir, " belongs to member ", self->name,
+                     ", not to ", options.name, "; correct --name or --data-dir"));
+  }
+  const auto is_member = [&](const ClusterMember& listed) {
+    return static_cast<bool>(
+        cluster::FindByPeerUrls(configuration, cluster::SortedUrlStrings(listed.peer_urls)));
+  };
+  if (options.initial_cluster.size() > 1 && !options.join_existing && !options.auto_join.enabled &&
+      std::ranges::none_of(options.initial_cluster, is_member)) {
+    return absl::FailedPreconditionError(absl::StrCat(
+        "--data-dir ", options.data_dir, " belongs to cluster ", HexId(identity.cluster),
+        ", which has none of the peer URLs in --initial-cluster; correct --data-dir, or set "
+        "--initial-cluster-state=existing to run the stored member"));
+  }
+  return absl::OkStatus();
 }
 
 }  // namespace synod::node

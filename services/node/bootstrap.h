@@ -3,10 +3,13 @@
 //   data directory  state     identity
 //   empty           new       a member of a new cluster, derived from the flags
 //   empty           existing  the member of the running cluster that has this node's peer URLs
-//   initialized     new       the stored member, if it matches the flags
-//   initialized     existing  the stored member
+//   initialized     any       the stored member
 //
-// The "state" column is the value of --initial-cluster-state.
+// The "state" column is the value of --initial-cluster-state. See auto_bootstrap.h for "auto".
+//
+// As in etcd, a node with data ignores the initial flags. The exception is a node with state "new"
+// whose cluster has never had a leader. Its first configuration is defined only by those flags, so
+// the flags must still match the data directory.
 //
 // Thread safety: all functions are stateless. They may block on network I/O.
 #ifndef SYNOD_SERVICES_NODE_BOOTSTRAP_H_
@@ -21,9 +24,11 @@
 #include "absl/status/statusor.h"
 #include "common/base/clock.h"
 #include "common/base/ids.h"
+#include "services/cluster/membership/identity.h"
 #include "services/node/options.h"
 #include "services/paxos/configuration.h"
 #include "services/peers/peer_transport.h"
+#include "services/storage/log/format/identity.h"
 
 namespace synod::node {
 
@@ -35,6 +40,9 @@ struct RunningCluster {
   cluster::PeerUrls peers;  // Excludes this node.
   ClusterUuid cluster_uuid = {};
 };
+
+// Returns this node's advertised peer URLs, sorted.
+std::vector<std::string> LocalPeerUrls(const NodeOptions& options);
 
 // Callbacks used to query the members of a running cluster.
 struct JoinCallbacks {
@@ -82,9 +90,27 @@ struct NodeIdentity {
   bool restored = false;
 };
 
+// Returns the new cluster that the flags describe, or nullopt if this node is not one of its
+// members.
+std::optional<cluster::Identity> FoundingIdentity(const NodeOptions& options);
+
+// Return the identity of an initial member of a new cluster, and of a member that a running cluster
+// has added.
+NodeIdentity FounderIdentity(const cluster::Identity& identity);
+NodeIdentity JoinedIdentity(const cluster::JoinResult& result);
+
+// Returns the identity of a node that has data. The flags supply the cluster's first configuration
+// if they are the flags that the cluster was founded or restored with.
+NodeIdentity StoredIdentity(const NodeOptions& options, const storage::LogIdentity& stored);
+
 // Determines the identity according to the table above. Fails if DiscoverCluster() fails or the
 // data directory cannot be read.
 absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCallbacks& callbacks);
+
+// Returns FailedPrecondition if the data directory evidently belongs to another member or to
+// another cluster. `configuration` is the latest configuration that the directory holds.
+absl::Status CheckDataDirOwner(const NodeOptions& options, const NodeIdentity& identity,
+                               const paxos::Configuration& configuration);
 
 }  // namespace synod::node
 

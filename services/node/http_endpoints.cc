@@ -53,10 +53,15 @@ HttpResponse HandleLivez(cluster::Backend& backend) {
   return {.body = "ok\n"};
 }
 
-HttpResponse HandleReadyz(cluster::Backend& backend) {
-  const std::string reason = CheckLinearizableRead(backend);
-  if (reason.empty()) return {.body = "ok\n"};
-  return {.status = 503, .body = absl::StrCat("[-]linearizable_read: ", reason, "\n")};
+HttpResponse HandleReadyz(const Node& node) {
+  if (const std::string reason = CheckLinearizableRead(node.backend()); !reason.empty()) {
+    return {.status = 503, .body = absl::StrCat("[-]linearizable_read: ", reason, "\n")};
+  }
+  // A rolling restart must not move on to the next voter while this one is still missing.
+  if (node.membership().AwaitsPromotion()) {
+    return {.status = 503, .body = "[-]non_learner: AWAITING PROMOTION\n"};
+  }
+  return {.body = "ok\n"};
 }
 
 }  // namespace
@@ -66,9 +71,21 @@ std::map<std::string, HttpHandler> NodeEndpoints(Node* node) {
       {"/metrics", [node](const HttpQuery&) { return HandleMetrics(*node); }},
       {"/health", [node](const HttpQuery& query) { return HandleHealth(node->backend(), query); }},
       {"/livez", [node](const HttpQuery&) { return HandleLivez(node->backend()); }},
-      {"/readyz", [node](const HttpQuery&) { return HandleReadyz(node->backend()); }},
+      {"/readyz", [node](const HttpQuery&) { return HandleReadyz(*node); }},
       {"/version", [](const HttpQuery&) { return MakeVersionResponse(); }},
   };
+}
+
+std::map<std::string, HttpHandler> StartupEndpoints() {
+  const auto health = [](const HttpQuery& query) {
+    return MakeHealthResponse(query, {}, [](bool) { return std::string("NOT STARTED"); });
+  };
+  const auto ready = [](const HttpQuery&) {
+    return HttpResponse{.status = 503, .body = "[-]member: NOT STARTED\n"};
+  };
+  return {{"/health", health},
+          {"/livez", [](const HttpQuery&) { return HttpResponse{.body = "ok\n"}; }},
+          {"/readyz", ready}};
 }
 
 }  // namespace synod::node

@@ -16,8 +16,12 @@ namespace synod::node {
 //   is healthy if it has a leader and can serve a linearizable read within one second. With
 //   ?serializable=true, it only has to serve a local read.
 // - /livez checks that the node can serve a local read. Restart the node if this check fails.
-// - /readyz checks that the node can serve a linearizable read. If not, route clients elsewhere.
+// - /readyz checks that the node can serve a linearizable read and is not waiting to be promoted to
+//   a voter. If the check fails, route clients elsewhere.
 std::map<std::string, HttpHandler> NodeEndpoints(Node* node);
+
+// Returns the handlers for a process that does not run a member yet. It is live but not ready.
+std::map<std::string, HttpHandler> StartupEndpoints();
 
 }  // namespace synod::node
 

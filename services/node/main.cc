@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cstdio>
+#include <map>
 #include <memory>
 #include <string>
 #include <thread>
@@ -26,6 +27,7 @@
 #include "common/sync/steady_wait.h"
 #include "common/tls/certificates.h"
 #include "services/api/client_server.h"
+#include "services/node/disk/cluster_files.h"
 #include "services/node/http_endpoints.h"
 #include "services/node/node.h"
 #include "services/node/options.h"
@@ -165,6 +167,76 @@ api::ClientServerOptions MakeClientServerOptions(const NodeOptions& options) {
   return client_options;
 }
 
+// The objects that exist for the whole run of the program.
+struct Process {
+  const NodeOptions& options;
+  StopSignals& signals;
+  const Clock& clock;
+  Logger& log;
+  CertificateMonitor& certificates;
+  std::shared_ptr<TlsContext> client_tls = {};
+};
+
+std::shared_ptr<HttpEndpoints> MakeEndpoints(const Process& process,
+                                             std::map<std::string, HttpHandler> handlers) {
+  return std::make_shared<HttpEndpoints>(
+      WithCertificateEndpoints(std::move(handlers), &process.certificates),
+      "This port serves the etcd v3 gRPC API. Use etcdctl or an etcd client.");
+}
+
+// Returns null if there are no --listen-metrics-urls. The server has its own handler threads, so
+// that client traffic cannot delay health checks.
+absl::StatusOr<std::unique_ptr<HttpServer>> StartMetricsServer(
+    const Process& process, std::map<std::string, HttpHandler> handlers) {
+  if (process.options.listen_metrics_urls.empty()) return nullptr;
+  HttpServerOptions server_options{.program = "synod-node",
+                                   .tls = process.client_tls,
+                                   .endpoints = MakeEndpoints(process, std::move(handlers)),
+                                   .logger = &process.log};
+  for (const Url& url : process.options.listen_metrics_urls)
+    server_options.listen.push_back(url.ToString());
+  return HttpServer::Start(std::move(server_options), &process.clock);
+}
+
+// With --initial-cluster-state=auto, starting a node can take arbitrarily long. In the meantime,
+// the process reports that it is alive, so that its supervisor does not restart it.
+absl::StatusOr<std::unique_ptr<Node>> StartNode(const Process& process) {
+  absl::StatusOr<std::unique_ptr<HttpServer>> startup_server = nullptr;
+  if (process.options.auto_join.enabled) {
+    startup_server = StartMetricsServer(process, StartupEndpoints());
+    if (!startup_server.ok()) return startup_server.status();
+    NotifyServiceManager(ServiceState::kReady, "not serving yet; see the log", process.log);
+  }
+  return Node::Start(process.options, &process.log, &process.clock,
+                     MakeNodeCallbacks(&process.signals));
+}
+
+// Serves clients until a stop is requested.
+absl::Status Serve(const Process& process, Node& node) {
+  const NodeOptions& options = process.options;
+  auto tokens = api::TokenProvider::Create(options.auth_token,
+                                           absl::Seconds(options.auth_token_ttl), &process.clock);
+  if (!tokens.ok()) return tokens.status();
+  api::ClientServerOptions client_options = MakeClientServerOptions(options);
+  client_options.tokens = *std::move(tokens);
+  client_options.http_endpoints = MakeEndpoints(process, NodeEndpoints(&node));
+  client_options.tls = process.client_tls;
+  client_options.observer = node.call_observer();
+  client_options.logger = &process.log;
+  auto client_server = api::ClientServer::Start(std::move(client_options), &node.backend());
+  if (!client_server.ok()) return client_server.status();
+  auto metrics_server = StartMetricsServer(process, NodeEndpoints(&node));
+  if (!metrics_server.ok()) return metrics_server.status();
+
+  process.log.Info("serving").With("name", options.name);
+  NotifyServiceManager(ServiceState::kReady, "serving", process.log);
+  WaitForStopRequest(process.signals, process.log, process.certificates);
+  process.log.Info("stopping");
+  NotifyServiceManager(ServiceState::kStopping, "stopping", process.log);
+  StopServing(**client_server, node);
+  return absl::OkStatus();
+}
+
 int Run(const NodeOptions& options, StopSignals& signals) {
   signals.SetGracePeriod(absl::ZeroDuration());
   if (auto status = CheckPortsAvailable(options); !status.ok()) return Fail(status.message());
@@ -180,60 +252,28 @@ int Run(const NodeOptions& options, StopSignals& signals) {
       .With("commit", BuildCommit());
   for (const std::string& warning : PeerPortWarnings(options)) log.Warn(warning);
   CertificateMonitor certificates(TlsFlagGroupsOf(options), &clock, &log);
+  Process process{options, signals, clock, log, certificates};
+  if (!options.client_tls.empty()) {
+    auto tls = TlsContext::Load(TlsContext::Side::kServer, options.client_tls, &clock, &log);
+    if (!tls.ok()) return Fail(tls.status().message());
+    process.client_tls = *std::move(tls);
+  }
   signals.SetGracePeriod(options.election_timeout + kExitTimeout);
-  auto node = Node::Start(options, &log, &clock, MakeNodeCallbacks(&signals));
+  auto node = StartNode(process);
   if (absl::IsCancelled(node.status())) {
     log.Info("stopped").With("reason", node.status().message());
     return 0;
   }
   if (!node.ok()) return Fail(node.status().message());
+  if (auto status = Serve(process, **node); !status.ok()) return Fail(status.message());
 
-  // The client-facing server and the metrics server each get their own HTTP handler threads, so
-  // that client traffic cannot delay health checks on the metrics port.
-  const auto make_endpoints = [&] {
-    return std::make_shared<HttpEndpoints>(
-        WithCertificateEndpoints(NodeEndpoints(node->get()), &certificates),
-        "This port serves the etcd v3 gRPC API. Use etcdctl or an etcd client.");
-  };
-  std::shared_ptr<TlsContext> tls;
-  if (!options.client_tls.empty()) {
-    auto tls_context =
-        TlsContext::Load(TlsContext::Side::kServer, options.client_tls, &clock, &log);
-    if (!tls_context.ok()) return Fail(tls_context.status().message());
-    tls = *std::move(tls_context);
-  }
-  auto tokens =
-      api::TokenProvider::Create(options.auth_token, absl::Seconds(options.auth_token_ttl), &clock);
-  if (!tokens.ok()) return Fail(tokens.status().message());
-  api::ClientServerOptions client_options = MakeClientServerOptions(options);
-  client_options.tokens = *std::move(tokens);
-  client_options.http_endpoints = make_endpoints();
-  client_options.tls = tls;
-  client_options.observer = (*node)->call_observer();
-  client_options.logger = &log;
-  auto client_server = api::ClientServer::Start(std::move(client_options), &(*node)->backend());
-  if (!client_server.ok()) return Fail(client_server.status().message());
-
-  std::unique_ptr<HttpServer> metrics_server;
-  if (!options.listen_metrics_urls.empty()) {
-    HttpServerOptions server_options{
-        .program = "synod-node", .tls = tls, .endpoints = make_endpoints(), .logger = &log};
-    for (const Url& url : options.listen_metrics_urls)
-      server_options.listen.push_back(url.ToString());
-    auto server = HttpServer::Start(std::move(server_options), &clock);
-    if (!server.ok()) return Fail(server.status().message());
-    metrics_server = *std::move(server);
-  }
-
-  log.Info("serving").With("name", options.name);
-  NotifyServiceManager(ServiceState::kReady, "serving", log);
-  WaitForStopRequest(signals, log, certificates);
-  log.Info("stopping");
-  NotifyServiceManager(ServiceState::kStopping, "stopping", log);
-  StopServing(**client_server, **node);
-  metrics_server.reset();
-  client_server->reset();
+  const bool removed = (*node)->membership().removed();
   node->reset();
+  if (removed && options.auto_join.enabled) {
+    const absl::Status status = EraseRemovedMember(storage::Env::Posix(), options.data_dir);
+    if (!status.ok()) return Fail(status.message());
+    log.Info("erased the data of the removed member").With("data_dir", options.data_dir);
+  }
   log.Info("stopped");
   return 0;
 }

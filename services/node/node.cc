@@ -9,6 +9,7 @@
 #include "common/base/random.h"
 #include "common/sync/steady_wait.h"
 #include "common/tls/tls_context.h"
+#include "services/node/auto_bootstrap.h"
 #include "services/node/disk/cluster_files.h"
 
 namespace synod::node {
@@ -35,8 +36,7 @@ absl::StatusOr<RunningCluster> RediscoverCluster(const NodeOptions& options,
     return absl::UnavailableError(absl::StrCat(
         "this member has no database and must fetch one from a peer, but ",
         discovered.status().message(),
-        "; if the membership has changed, list the current members in --initial-cluster and set "
-        "--initial-cluster-state=existing"));
+        "; if the membership has changed, list the current members in --initial-cluster"));
   }
   if (discovered.ok() &&
       (discovered->cluster != identity.cluster || discovered->self != identity.self)) {
@@ -45,6 +45,22 @@ absl::StatusOr<RunningCluster> RediscoverCluster(const NodeOptions& options,
                      " belongs to a member that is no longer in the cluster; start this node with "
                      "an empty data directory"));
   }
+  return discovered;
+}
+
+// Calls RediscoverCluster(). With --initial-cluster-state=auto, retries until shutdown.
+absl::StatusOr<RunningCluster> FetchMembers(const NodeOptions& options,
+                                            const AutoBootstrapDeps& deps,
+                                            const NodeIdentity& identity, ClusterUuid uuid) {
+  absl::StatusOr<RunningCluster> discovered;
+  const auto attempt = [&] {
+    discovered = RediscoverCluster(
+        options, NetworkJoinCallbacks(deps.clock, deps.stop_requested, deps.client_tls), identity,
+        uuid);
+    return discovered.status();
+  };
+  const absl::Status status = options.auto_join.enabled ? WaitForCluster(deps, attempt) : attempt();
+  if (!status.ok()) return status;
   return discovered;
 }
 
@@ -128,12 +144,11 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
     if (!tls_context.ok()) return tls_context.status();
     client_tls = *std::move(tls_context);
   }
-  // The timeout for joining the cluster starts when the callbacks are created. Opening the data
-  // directory may take minutes, so create new callbacks for each use.
-  const auto make_join_callbacks = [&] {
-    return NetworkJoinCallbacks(clock, callbacks.stop_requested, client_tls);
-  };
-  auto identity = Bootstrap(options, make_join_callbacks());
+  const AutoBootstrapDeps deps{client_tls, callbacks.stop_requested, logger, clock};
+  auto identity =
+      options.auto_join.enabled
+          ? AutoBootstrap(options, deps)
+          : Bootstrap(options, NetworkJoinCallbacks(clock, callbacks.stop_requested, client_tls));
   if (!identity.ok()) return identity.status();
   auto opened_data_dir =
       DataDir::Open({options.data_dir, identity->cluster, identity->self,
@@ -143,9 +158,11 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
   for (const std::string& warning : data_dir->warnings()) logger->Warn(warning);
 
   paxos::RecoveredState recovered = data_dir->TakeRecoveredState();
-  if (recovered.configurations.empty() && !identity->running_cluster) {
-    auto discovered =
-        RediscoverCluster(options, make_join_callbacks(), *identity, data_dir->cluster_uuid());
+  if (!recovered.configurations.empty()) {
+    const paxos::Configuration& latest = *recovered.configurations.latest().configuration;
+    if (auto status = CheckDataDirOwner(options, *identity, latest); !status.ok()) return status;
+  } else if (!identity->running_cluster) {
+    auto discovered = FetchMembers(options, deps, *identity, data_dir->cluster_uuid());
     if (!discovered.ok()) return discovered.status();
     identity->running_cluster = *std::move(discovered);
   }

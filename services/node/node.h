@@ -52,6 +52,8 @@ class Node {
   // Returns the backend that the etcd API services call into.
   cluster::Backend& backend() const { return *member_; }
 
+  const cluster::MembershipTracker& membership() const { return membership_; }
+
   // Transfers leadership if this node is the leader and a successor is available. Blocks for at
   // most one election timeout.
   void Resign();

@@ -6,6 +6,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "common/tls/tls_context.h"
+#include "services/storage/log/format/identity.h"
 
 namespace synod::node {
 namespace {
@@ -45,8 +46,15 @@ void DefineFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
   flags.Add("initial-cluster", &raw.initial_cluster,
             "Initial cluster configuration for bootstrapping, as name=url,name=url (default: this "
             "member only)");
-  flags.AddChoice("initial-cluster-state", &raw.initial_cluster_state, {"new", "existing"},
-                  "Initial cluster state; use \"existing\" to join a running cluster");
+  flags.AddChoice(
+      "initial-cluster-state", &raw.initial_cluster_state, {"new", "existing", "auto"},
+      "What a node without data does: found a cluster (new), join as a member that was added "
+      "(existing), or ask the members of --initial-cluster and found or join by itself (auto)");
+  flags.Add("allow-auto-join", &options.auto_join.allow_others,
+            "Let nodes that run with --initial-cluster-state=auto add themselves to the cluster "
+            "through this member");
+  flags.Add("read-replica", &options.auto_join.read_replica,
+            "Join as a member that never votes; requires --initial-cluster-state=auto");
   flags.Add("initial-cluster-token", &options.initial_cluster_token,
             "Initial cluster token, used to distinguish clusters that have the same URLs");
   flags.Add("max-learners", &options.max_learners,
@@ -157,13 +165,52 @@ absl::Status ParseListenerFlags(const RawOptions& raw, NodeOptions& options) {
 }
 
 absl::Status ParseClusterFlags(const RawOptions& raw, NodeOptions& options) {
-  auto members =
-      ParseInitialCluster({.name = options.name,
-                           .initial_cluster = raw.initial_cluster,
-                           .initial_advertise_peer_urls = raw.initial_advertise_peer_urls,
-                           .listen_peer_urls = raw.listen_peer_urls});
-  if (!members.ok()) return members.status();
-  options.initial_cluster = *std::move(members);
+  InitialClusterFlags flags{.name = options.name,
+                            .initial_cluster = raw.initial_cluster,
+                            .initial_advertise_peer_urls = raw.initial_advertise_peer_urls,
+                            .listen_peer_urls = raw.listen_peer_urls};
+  auto members = ParseInitialCluster(flags);
+  if (members.ok()) {
+    options.initial_cluster = *std::move(members);
+    return absl::OkStatus();
+  }
+  // Two kinds of nodes accept a well-formed list that does not describe them: a node that has data,
+  // and a node that joins by itself and uses the list only to find the cluster.
+  auto seeds = ParseCluster(raw.initial_cluster);
+  flags.initial_cluster = {};
+  const auto self = ParseInitialCluster(flags);
+  if (!seeds.ok() || !self.ok()) return members.status();
+  if (!storage::ReadIdentity(storage::Env::Posix(), options.data_dir + "/log").ok()) {
+    if (!options.auto_join.enabled ||
+        std::ranges::count(*seeds, options.name, &ClusterMember::name) != 0) {
+      return members.status();
+    }
+    if (raw.initial_advertise_peer_urls.empty()) {
+      return FlagError(
+          "initial-advertise-peer-urls",
+          absl::StrCat("is required because --initial-cluster has no entry for --name=",
+                       options.name));
+    }
+  }
+  options.initial_cluster = *std::move(seeds);
+  options.unlisted_peer_urls = self->front().peer_urls;
+  return absl::OkStatus();
+}
+
+absl::Status ValidateAutoJoinFlags(const NodeOptions& options) {
+  if (options.auto_join.read_replica && !options.auto_join.enabled) {
+    return FlagError("read-replica", "requires --initial-cluster-state=auto");
+  }
+  if (options.auto_join.read_replica && options.unlisted_peer_urls.empty()) {
+    return FlagError("read-replica",
+                     "requires an --initial-cluster that lists voters and not this node");
+  }
+  if (options.auto_join.allow_others && !options.peer_tls.empty() &&
+      options.peer_tls.trusted_ca.empty()) {
+    return FlagError("allow-auto-join",
+                     "requires --peer-trusted-ca-file when peer TLS is configured; otherwise a "
+                     "node could join without a certificate");
+  }
   return absl::OkStatus();
 }
 
@@ -289,11 +336,13 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
   if (options.name.empty()) return FlagError("name", "must not be empty");
   if (options.data_dir.empty()) options.data_dir = DefaultDataDir(options.name);
   options.join_existing = raw.initial_cluster_state == "existing";
+  options.auto_join.enabled = raw.initial_cluster_state == "auto";
   options.log.level = *ParseLogLevel(raw.log_level);
   options.log.format = raw.log_format == "json" ? LogFormat::kJson : LogFormat::kText;
   if (auto status = ParseListenerFlags(raw, options); !status.ok()) return status;
   if (auto status = ParseClusterFlags(raw, options); !status.ok()) return status;
   if (auto status = ParseTlsFlags(raw, options); !status.ok()) return status;
+  if (auto status = ValidateAutoJoinFlags(options); !status.ok()) return status;
   if (auto status = ParseRetentionFlags(raw, options); !status.ok()) return status;
   if (auto status = ValidateAndClampNumericOptions(options); !status.ok()) return status;
   return parsed;

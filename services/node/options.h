@@ -20,6 +20,13 @@
 
 namespace synod::node {
 
+// See auto_bootstrap.h.
+struct AutoJoinOptions {
+  bool enabled = false;       // --initial-cluster-state=auto
+  bool read_replica = false;  // Join as a member that stays non-voting.
+  bool allow_others = false;  // --allow-auto-join
+};
+
 struct NodeOptions {
   std::string name = kDefaultMemberName;
   std::string data_dir;
@@ -35,7 +42,11 @@ struct NodeOptions {
   TlsFiles peer_tls;                   // Used for both incoming and outgoing peer connections.
   bool may_dial_tls = false;           // Whether this node may use TLS to connect to peers.
 
-  std::vector<ClusterMember> initial_cluster;  // Includes this node.
+  // Includes this node, unless the node has data or `auto_join` is enabled.
+  std::vector<ClusterMember> initial_cluster;
+  // Set only if `initial_cluster` does not list this node's URLs. See LocalPeerUrls().
+  std::vector<Url> unlisted_peer_urls;
+  AutoJoinOptions auto_join;
   std::string initial_cluster_token = kDefaultClusterToken;
   bool join_existing = false;      // --initial-cluster-state=existing
   bool force_new_cluster = false;  // See force_new_cluster.h.

@@ -28,29 +28,37 @@ void SetHandshakeHandlers(peers::PeerTransportOptions& transport, const PeerEndp
       std::bind_front(&cluster::StatusCache::SetPeerMetadata, deps.status_cache);
   transport.on_link_changed = std::bind_front(&MembershipTracker::OnLinkChanged, membership);
   transport.join = std::bind_front(&MembershipTracker::HandleJoin, membership);
+  transport.discover = std::bind_front(&MembershipTracker::HandleDiscover, membership);
 }
 
 }  // namespace
 
-absl::StatusOr<std::unique_ptr<PeerEndpoint>> PeerEndpoint::Listen(const NodeOptions& options,
-                                                                   const Deps& deps) {
-  const cluster::NodeStatus status = deps.status_cache->Read(deps.clock->Monotonic());
+absl::StatusOr<peers::PeerTransportOptions> PeerListenerOptions(const NodeOptions& options,
+                                                                Logger* logger,
+                                                                const Clock* clock) {
   peers::PeerTransportOptions transport;
-  transport.cluster = status.cluster;
-  transport.self = status.self;
   transport.listen = options.listen_peer_url.address.ToString();
-  transport.logger = deps.logger;
-  transport.client_tls = deps.client_tls;
+  transport.logger = logger;
   if (options.listen_peer_url.scheme == "https") {
-    auto tls =
-        TlsContext::Load(TlsContext::Side::kServer, options.peer_tls, deps.clock, deps.logger);
+    auto tls = TlsContext::Load(TlsContext::Side::kServer, options.peer_tls, clock, logger);
     if (!tls.ok()) return tls.status();
     transport.server_tls = *std::move(tls);
   } else if (!options.peer_tls.empty()) {
-    deps.logger
-        ->Warn("the peer port is not encrypted; the peer TLS files apply only to https peer URLs")
+    logger->Warn("the peer port is not encrypted; the peer TLS files apply only to https peer URLs")
         .With("listen_peer_url", options.listen_peer_url.ToString());
   }
+  return transport;
+}
+
+absl::StatusOr<std::unique_ptr<PeerEndpoint>> PeerEndpoint::Listen(const NodeOptions& options,
+                                                                   const Deps& deps) {
+  const cluster::NodeStatus status = deps.status_cache->Read(deps.clock->Monotonic());
+  auto listener_options = PeerListenerOptions(options, deps.logger, deps.clock);
+  if (!listener_options.ok()) return listener_options.status();
+  peers::PeerTransportOptions transport = *std::move(listener_options);
+  transport.cluster = status.cluster;
+  transport.self = status.self;
+  transport.client_tls = deps.client_tls;
   transport.metadata.name = options.name;
   for (const Url& url : options.advertise_client_urls) {
     transport.metadata.client_urls.push_back(url.ToString());
@@ -75,7 +83,8 @@ absl::StatusOr<std::unique_ptr<PeerEndpoint>> PeerEndpoint::Listen(const NodeOpt
 }
 
 PeerEndpoint::PeerEndpoint(const NodeOptions& options, ClusterId cluster_id, const Clock* clock)
-    : snapshots_(
+    : allow_auto_join_(options.auto_join.allow_others),
+      snapshots_(
           {options.data_dir + "/snapshots", cluster_id}, storage::Env::Posix(),
           [this](const std::string& dir) -> absl::StatusOr<Slot> {
             cluster::LocalMember* const member = member_.load();
@@ -101,12 +110,28 @@ void PeerEndpoint::SetRequestHandlers(peers::PeerTransportOptions& transport) {
     return member != nullptr &&
            member->HandleForwardedChange(std::move(change), timeout, std::move(done));
   };
+  transport.auto_join = std::bind_front(&PeerEndpoint::AutoJoin, this);
   transport.query_leases = [this](std::vector<cluster::LeaseQuery> queries, absl::Duration timeout,
                                   cluster::LeaseResultsCallback done) {
     cluster::LocalMember* const member = member_.load();
     if (member == nullptr) return done(std::vector<cluster::LeaseResult>(queries.size()));
     member->HandleForwardedQueries(std::move(queries), timeout, std::move(done));
   };
+}
+
+absl::Status PeerEndpoint::AutoJoin(cluster::JoinMember joiner, ClusterUuid uuid,
+                                    absl::Duration timeout, cluster::MemberChangeCallback done) {
+  if (!allow_auto_join_) {
+    return absl::PermissionDeniedError(
+        "the member does not accept automatic joins; restart it with --allow-auto-join");
+  }
+  cluster::LocalMember* const member = member_.load();
+  if (member == nullptr) return NotServingError();
+  if (member->Status().cluster_uuid != uuid) {
+    return absl::FailedPreconditionError("the member belongs to another cluster");
+  }
+  member->ChangeMembers(std::move(joiner), member->Now() + timeout, std::move(done));
+  return absl::OkStatus();
 }
 
 absl::StatusOr<kv::HashResponse> PeerEndpoint::HashStore(kv::Revision revision,

@@ -25,6 +25,11 @@
 
 namespace synod::node {
 
+// Returns transport options that listen on --listen-peer-urls with the peer TLS settings. Fails if
+// the TLS files cannot be loaded. `logger` and `clock` must outlive the transport.
+absl::StatusOr<peers::PeerTransportOptions> PeerListenerOptions(const NodeOptions& options,
+                                                                Logger* logger, const Clock* clock);
+
 class PeerEndpoint {
  public:
   // All pointers must outlive the endpoint.
@@ -66,8 +71,11 @@ class PeerEndpoint {
 
   // Sets the transport callbacks that pass requests to the member.
   void SetRequestHandlers(peers::PeerTransportOptions& transport);
+  absl::Status AutoJoin(cluster::JoinMember joiner, ClusterUuid uuid, absl::Duration timeout,
+                        cluster::MemberChangeCallback done);
   absl::StatusOr<kv::HashResponse> HashStore(kv::Revision revision, kv::IsCancelled is_cancelled);
 
+  const bool allow_auto_join_;
   std::atomic<cluster::LocalMember*> member_{nullptr};  // Null unless the endpoint is serving.
   std::atomic<bool> canceled_{false};
   group::SnapshotStore snapshots_;

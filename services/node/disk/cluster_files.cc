@@ -1,7 +1,10 @@
 #include "services/node/disk/cluster_files.h"
 
+#include <filesystem>
 #include <optional>
+#include <system_error>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/storage/durable_file.h"
 #include "services/storage/sealed.h"
@@ -12,6 +15,13 @@ namespace {
 constexpr absl::string_view kUuidFile = "cluster-uuid";
 constexpr absl::string_view kUuidMagic = "SYNDUID1";
 constexpr absl::string_view kDuplicateClusterFile = "duplicate-cluster";  // See cluster_files.h.
+constexpr absl::string_view kRemovedFile = "removed";
+
+// Returns whether a node creates the entry `name` in its data directory. See data_dir.h.
+bool IsMemberData(absl::string_view name) {
+  return name == "log" || name == "snapshots" || name == "state" || name == "state-2" ||
+         absl::StartsWith(name, "state-control") || absl::StartsWith(name, "state.damaged-");
+}
 
 absl::StatusOr<std::string> ReadSmallFile(storage::Env* env, const std::string& path) {
   constexpr size_t kMaxBytes = 4096;
@@ -52,6 +62,34 @@ absl::Status CheckNotDuplicateCluster(storage::Env* env, const std::string& data
   return absl::FailedPreconditionError(
       absl::StrCat(*message, ". To keep the new cluster instead, stop all members of the existing ",
                    "cluster and delete ", path));
+}
+
+absl::Status EraseRemovedMember(storage::Env* env, const std::string& data_dir) {
+  if (CheckNotRemoved(env, data_dir).ok()) {
+    const absl::Status status = storage::WriteDurably(
+        env, data_dir, kRemovedFile,
+        "This member was removed from its cluster. Delete this file to let the node join again.\n");
+    if (!status.ok()) return status;
+  }
+  const auto names = env->List(data_dir);
+  if (!names.ok()) return names.status();
+  for (const std::string& name : *names) {
+    if (!IsMemberData(name)) continue;
+    const std::string path = absl::StrCat(data_dir, "/", name);
+    std::error_code error;
+    std::filesystem::remove_all(path, error);
+    if (error) return absl::ErrnoToStatus(error.value(), absl::StrCat("cannot delete ", path));
+  }
+  return env->SyncDir(data_dir);
+}
+
+absl::Status CheckNotRemoved(storage::Env* env, const std::string& data_dir) {
+  const std::string path = absl::StrCat(data_dir, "/", kRemovedFile);
+  // DataDir::Open() reports a directory that cannot be read.
+  if (!env->Open(path).ok()) return absl::OkStatus();
+  return absl::FailedPreconditionError(absl::StrCat(
+      "this member was removed from its cluster and has erased its data; to join again, delete ",
+      path, " and restart the node"));
 }
 
 }  // namespace synod::node

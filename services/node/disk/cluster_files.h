@@ -1,9 +1,10 @@
-// Two files record which cluster a data directory belongs to:
+// These files record which cluster a data directory belongs to:
 //
 //   log/cluster-uuid    A copy of the cluster UUID, so that a member that loses its state can
 //                       still identify its cluster before it connects to a peer.
 //   duplicate-cluster   Present if the node stopped because it had accidentally bootstrapped a
 //                       second copy of an existing cluster. Holds the error message.
+//   removed             Present if the member was removed from its cluster and has erased its data.
 //
 // Thread safety: all functions are stateless. They block on disk I/O.
 #ifndef SYNOD_SERVICES_NODE_DISK_CLUSTER_FILES_H_
@@ -33,6 +34,14 @@ absl::Status MarkDuplicateCluster(storage::Env* env, const std::string& data_dir
 
 // Returns FailedPrecondition, with the recorded message, if the duplicate-cluster file exists.
 absl::Status CheckNotDuplicateCluster(storage::Env* env, const std::string& data_dir);
+
+// Durably creates the `removed` file and then deletes the member's log, state and snapshots. Other
+// files are left alone. May be called again to complete an interrupted call. Precondition: the
+// member has been removed from its cluster and has closed the directory.
+absl::Status EraseRemovedMember(storage::Env* env, const std::string& data_dir);
+
+// Returns FailedPrecondition if the `removed` file exists.
+absl::Status CheckNotRemoved(storage::Env* env, const std::string& data_dir);
 
 }  // namespace synod::node
 

@@ -1,0 +1,210 @@
+#include "services/node/auto_bootstrap.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <future>
+#include <optional>
+#include <string>
+#include <utility>
+#include <variant>
+#include <vector>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/strings/str_cat.h"
+#include "absl/synchronization/mutex.h"
+#include "absl/time/clock.h"
+#include "common/base/random.h"
+#include "services/cluster/membership/join_decision.h"
+#include "services/node/disk/cluster_files.h"
+#include "services/node/disk/data_dir.h"
+#include "services/node/disk/wal_dir.h"
+#include "services/node/peer_endpoint.h"
+#include "services/peers/calls/join_call.h"
+#include "services/storage/log/format/identity.h"
+
+namespace synod::node {
+namespace {
+
+using cluster::JoinDecision;
+
+constexpr absl::Duration kDiscoveryTimeout = absl::Seconds(2);
+constexpr absl::Duration kMinWaitDelay = absl::Milliseconds(50);
+constexpr absl::Duration kMaxWaitDelay = absl::Milliseconds(500);
+constexpr absl::Duration kWaitReminderInterval = absl::Seconds(30);
+
+// A member redials a disconnected peer about three times per second. A node listens for this long
+// before it founds a cluster, so that it notices an existing cluster that still lists it.
+constexpr absl::Duration kMinListenTime = absl::Seconds(1);
+// How long one such dial keeps the node from founding a cluster.
+constexpr absl::Duration kDialMemory = absl::Seconds(10);
+
+// The peer port of a node that has no data. It reports that the node is empty, and it records
+// whether a member of an existing cluster dials the node. Thread-safe.
+class EmptyPeerPort {
+ public:
+  explicit EmptyPeerPort(const AutoBootstrapDeps& deps) : deps_(deps) {}
+
+  absl::Status Listen(const NodeOptions& options,
+                      const std::optional<cluster::Identity>& founding_identity) {
+    auto transport_options = PeerListenerOptions(options, deps_.logger, deps_.clock);
+    if (!transport_options.ok()) return transport_options.status();
+    cluster::DiscoveryResult self;
+    if (founding_identity) self = {founding_identity->cluster, founding_identity->self};
+    transport_options->discover = [self](const auto&) { return self; };
+    transport_options->join = [](const auto&) { return NoDataError(); };
+    transport_options->screen_hello = [this](const std::string& name, ClusterUuid uuid) {
+      absl::MutexLock lock(&mutex_);
+      if (uuid) last_dial_ = {name, deps_.clock->Monotonic()};
+      return NoDataError();
+    };
+    auto transport = peers::PeerTransport::Start(*std::move(transport_options), nullptr);
+    if (!transport.ok()) return transport.status();
+    transport_ = *std::move(transport);
+    return absl::OkStatus();
+  }
+
+  // See cluster::JoinInputs::dialed_by.
+  std::optional<std::string> dialed_by() const {
+    absl::MutexLock lock(&mutex_);
+    if (deps_.clock->Monotonic() - last_dial_.time > kDialMemory) return std::nullopt;
+    return last_dial_.name;
+  }
+
+ private:
+  struct Dial {
+    std::string name;
+    absl::Duration time = -absl::InfiniteDuration();
+  };
+
+  static absl::Status NoDataError() {
+    return absl::UnavailableError("the node has no data and is waiting to found or join a cluster");
+  }
+
+  const AutoBootstrapDeps& deps_;
+  mutable absl::Mutex mutex_;
+  Dial last_dial_ ABSL_GUARDED_BY(mutex_);
+  std::unique_ptr<peers::PeerTransport> transport_;  // Last, because its callbacks use the above.
+};
+
+std::vector<cluster::SeedReport> QuerySeeds(const NodeOptions& options, TlsContext* tls) {
+  std::vector<cluster::SeedReport> reports;
+  std::vector<std::future<absl::StatusOr<cluster::DiscoveryResult>>> calls;
+  for (const ClusterMember& seed : options.initial_cluster) {
+    if (seed.name == options.name) continue;
+    reports.push_back({seed.name, seed.peer_urls.front(), cluster::DiscoveryResult()});
+    calls.push_back(std::async(std::launch::async, peers::RequestDiscovery, seed.peer_urls.front(),
+                               tls, LocalPeerUrls(options), kDiscoveryTimeout));
+  }
+  for (size_t i = 0; i < calls.size(); ++i) reports[i].result = calls[i].get();
+  return reports;
+}
+
+// Returns the reason to keep waiting. Even an accepted request leaves the node waiting, until a
+// seed reports a configuration that includes the node.
+absl::Status SendJoinRequest(const JoinDecision::Request& request, const AutoBootstrapDeps& deps) {
+  std::string errors;
+  for (const Url& seed : request.seeds) {
+    if (deps.stop_requested()) break;
+    const absl::Status status =
+        peers::RequestAutoJoin(seed, deps.client_tls.get(), request.member, request.cluster_uuid);
+    if (status.ok()) return absl::UnavailableError("the cluster has accepted this node");
+    absl::StrAppend(&errors, errors.empty() ? "" : "; ", seed.ToString(), ": ", status.message());
+  }
+  return absl::UnavailableError(errors);
+}
+
+absl::StatusOr<NodeIdentity> FoundOrJoin(const NodeOptions& options,
+                                         const AutoBootstrapDeps& deps) {
+  // Each process picks a new ID and creates at most one log under it.
+  cluster::JoinInputs inputs{.self = {NodeId(std::max<uint64_t>(1, RandomNumber())), options.name,
+                                      LocalPeerUrls(options), options.auto_join.read_replica},
+                             .founding_identity = FoundingIdentity(options)};
+  EmptyPeerPort peer_port(deps);
+  if (auto status = peer_port.Listen(options, inputs.founding_identity); !status.ok()) {
+    return status;
+  }
+  const absl::Duration may_found_at = deps.clock->Monotonic() + kMinListenTime;
+  NodeIdentity identity;
+  const absl::Status status = WaitForCluster(deps, [&] {
+    const bool may_found = deps.clock->Monotonic() >= may_found_at;
+    inputs.seeds = QuerySeeds(options, deps.client_tls.get());
+    inputs.dialed_by = peer_port.dialed_by();
+    const auto step = cluster::DecideJoin(inputs).step;
+    if (const auto* wait = std::get_if<JoinDecision::Wait>(&step)) {
+      return absl::UnavailableError(wait->reason);
+    }
+    if (const auto* request = std::get_if<JoinDecision::Request>(&step)) {
+      return SendJoinRequest(*request, deps);
+    }
+    if (const auto* joined = std::get_if<cluster::JoinResult>(&step)) {
+      deps.logger->Info("joined the cluster").With("node", HexId(joined->member));
+      identity = JoinedIdentity(*joined);
+      return absl::OkStatus();
+    }
+    if (!may_found) return absl::UnavailableError("listening for members of an existing cluster");
+    deps.logger->Info("founding a cluster").With("voters", options.initial_cluster.size());
+    identity = FounderIdentity(*inputs.founding_identity);
+    return absl::OkStatus();
+  });
+  if (!status.ok()) return status;
+  return identity;
+}
+
+// Creates the directory early, so that a local problem stops the node before it changes the
+// cluster's membership.
+absl::Status PrepareEmptyDataDir(storage::Env* env, const NodeOptions& options) {
+  const std::string& path = options.data_dir;
+  absl::Status status = CheckLogNotLost(env, path);
+  if (status.ok() && !options.wal_dir.empty()) status = LinkWalDir(path, options.wal_dir);
+  if (!status.ok()) return status;
+  status = env->CreateDirs(path);
+  if (status.ok() && access(path.c_str(), R_OK | W_OK | X_OK) != 0) {
+    status = absl::ErrnoToStatus(errno, "cannot use the directory");
+  }
+  if (status.ok()) return status;
+  return absl::PermissionDeniedError(absl::StrCat("--data-dir ", path, ": ", status.message()));
+}
+
+}  // namespace
+
+absl::Status WaitForCluster(const AutoBootstrapDeps& deps,
+                            absl::FunctionRef<absl::Status()> attempt) {
+  absl::Status logged_reason;
+  absl::Duration logged_at;
+  for (absl::Duration delay = kMinWaitDelay;; delay = std::min(2 * delay, kMaxWaitDelay)) {
+    const absl::Status reason = attempt();
+    if (reason.ok()) return reason;
+    if (deps.stop_requested()) {
+      return absl::CancelledError("stop requested while waiting for the cluster");
+    }
+    const absl::Duration now = deps.clock->Monotonic();
+    if (reason != logged_reason || now - logged_at >= kWaitReminderInterval) {
+      deps.logger->Info("waiting for the cluster").With("reason", reason.message());
+      logged_reason = reason;
+      logged_at = now;
+    }
+    absl::SleepFor(delay);
+  }
+}
+
+absl::StatusOr<NodeIdentity> AutoBootstrap(const NodeOptions& options,
+                                           const AutoBootstrapDeps& deps) {
+  storage::Env* const env = storage::Env::Posix();
+  const std::string& path = options.data_dir;
+  if (const absl::Status removal = CheckNotRemoved(env, path); !removal.ok()) {
+    // The previous process may have been stopped before it had erased everything.
+    if (auto status = EraseRemovedMember(env, path); !status.ok()) return status;
+    deps.logger->Warn("idle until stopped").With("reason", removal.message());
+    while (!deps.stop_requested()) absl::SleepFor(kMinWaitDelay);
+    return absl::CancelledError("stop requested");
+  }
+  const auto stored = storage::ReadIdentity(env, path + "/log");
+  if (stored.ok()) return StoredIdentity(options, *stored);
+  if (!absl::IsNotFound(stored.status())) return stored.status();
+  if (auto status = PrepareEmptyDataDir(env, options); !status.ok()) return status;
+  return FoundOrJoin(options, deps);
+}
+
+}  // namespace synod::node

@@ -1,0 +1,46 @@
+// Determines the identity of a node that runs with --initial-cluster-state=auto.
+//
+//   data directory  behavior
+//   initialized     as for "existing" (bootstrap.h)
+//   empty           waits until the node can found or join a cluster
+//                   (cluster/membership/join_decision.h)
+//   removed         waits for shutdown, so that a restart does not undo the member's removal
+//
+// Thread safety: all functions are stateless. They block on network and disk I/O.
+#ifndef SYNOD_SERVICES_NODE_AUTO_BOOTSTRAP_H_
+#define SYNOD_SERVICES_NODE_AUTO_BOOTSTRAP_H_
+
+#include <functional>
+#include <memory>
+
+#include "absl/functional/function_ref.h"
+#include "absl/status/statusor.h"
+#include "common/base/clock.h"
+#include "common/log/logger.h"
+#include "common/tls/tls_context.h"
+#include "services/node/bootstrap.h"
+#include "services/node/options.h"
+
+namespace synod::node {
+
+struct AutoBootstrapDeps {
+  std::shared_ptr<TlsContext> client_tls;  // Used to dial https URLs. May be null.
+  std::function<bool()> stop_requested;
+  Logger* logger;
+  const Clock* clock;
+};
+
+// Determines the identity according to the table above. While the data directory is empty, listens
+// on the peer port so that other empty nodes can discover this one. Returns Cancelled on shutdown.
+// All other errors are local, such as a port in use. An unavailable peer is never an error.
+absl::StatusOr<NodeIdentity> AutoBootstrap(const NodeOptions& options,
+                                           const AutoBootstrapDeps& deps);
+
+// Runs `attempt` with backoff until it returns OK, and logs its errors as the reason for waiting.
+// Returns Cancelled on shutdown.
+absl::Status WaitForCluster(const AutoBootstrapDeps& deps,
+                            absl::FunctionRef<absl::Status()> attempt);
+
+}  // namespace synod::node
+
+#endif  // SYNOD_SERVICES_NODE_AUTO_BOOTSTRAP_H_
