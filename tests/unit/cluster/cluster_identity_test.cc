@@ -34,6 +34,16 @@ class ClusterIdentityTest : public ::testing::Test {
   const PeerIdentity foreign_peer_{ClusterUuid::Generate(clock_.Wall()), 102, 101};
 };
 
+TEST_F(ClusterIdentityTest, ClusterIsNewOnlyForProcessThatBootstrappedIt) {
+  ClusterIdentity founder(BootstrapOptions(3), &clock_);
+  EXPECT_FALSE(founder.IsNewCluster());
+  ASSERT_TRUE(founder.Update(MakeConfiguration(3, uuid_)).ok());
+  EXPECT_TRUE(founder.IsNewCluster());
+  EXPECT_FALSE(ClusterIdentity({.uuid = uuid_}, &clock_).IsNewCluster());
+  clock_.Advance(ClusterIdentity::kNewClusterPeriod);
+  EXPECT_FALSE(founder.IsNewCluster());
+}
+
 TEST_F(ClusterIdentityTest, BootstrapMembersAcceptEachOtherBeforeUuidIsKnown) {
   const ClusterIdentity identity(BootstrapOptions(3), &clock_);
   EXPECT_EQ(identity.Check(NodeId(2), {{}, 2, 0}), Verdict::kSameCluster);

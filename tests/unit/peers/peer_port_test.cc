@@ -1,6 +1,7 @@
 // Tests for the peer port, using a raw client that violates the protocol.
 #include <gtest/gtest.h>
 
+#include <atomic>
 #include <functional>
 #include <memory>
 #include <string>
@@ -71,8 +72,10 @@ class PeerPortTest : public ::testing::Test {
 
   static constexpr NodeId kCaller{1};  // The member that the raw client claims to be.
   const std::shared_ptr<const HugeSnapshot> snapshot_ = std::make_shared<const HugeSnapshot>();
+  std::atomic<kv::ClusterVersion> cluster_version_{kv::kInitialClusterVersion};
   PeerNode node_{2, [this](PeerTransportOptions& options) {
                    options.open_snapshot = [this](Slot, uint64_t) { return snapshot_; };
+                   options.cluster_version = [this] { return cluster_version_.load(); };
                  }};
   int32_t snapshot_stream_ = 0;  // ID of the snapshot stream. Set by Handshake().
   const std::unique_ptr<test::RawPeer> raw_client_ =
@@ -126,6 +129,22 @@ TEST_F(PeerPortTest, RejectsProtocolVersionMismatch) {
   paxos::v1::JoinRequest join;
   join.set_protocol_version(3);
   EXPECT_EQ(AwaitStatus(Open(kJoinPath, GrpcFrame(join), /*end=*/true)), expected);
+}
+
+// A release that supports only cluster version 1 does not announce any version.
+TEST_F(PeerPortTest, RejectsPeerThatDoesNotSupportClusterVersion) {
+  cluster_version_ = 2;
+  const absl::Status expected = absl::FailedPreconditionError(
+      "node 2 rejected the connection: the cluster version is 2, but the other node runs a release "
+      "that supports at most version 1; upgrade that node");
+  EXPECT_EQ(AwaitStatus(Open(kExchangePath, GrpcFrame(Hello()))), expected);
+  paxos::v1::JoinRequest join;
+  join.set_protocol_version(kPeerProtocolVersion);
+  EXPECT_EQ(AwaitStatus(Open(kJoinPath, GrpcFrame(join), /*end=*/true)), expected);
+
+  cluster_version_ = 1;
+  Handshake();
+  EXPECT_EQ(node_.metadata(kCaller).supported_versions, (kv::ClusterVersionRange{1, 1}));
 }
 
 TEST_F(PeerPortTest, DiscardsEntireEnvelopeIfOneMessageIsInvalid) {
