@@ -12,6 +12,7 @@
 #include "absl/strings/str_replace.h"
 #include "common/base/check.h"
 #include "gtest/gtest.h"
+#include "tests/support/await.h"
 #include "tests/support/process/tcp_ports.h"
 
 namespace synod::e2e {
@@ -245,11 +246,15 @@ void Cluster::UpdateInitialClusterIfStale(int node_number) {
   node.join_existing = true;
 }
 
+std::string Cluster::ServerProgram(const std::string& name) const {
+  return options_.bin_dir.empty() ? Program(name) : absl::StrCat(options_.bin_dir, "/", name);
+}
+
 void Cluster::StartNode(int node_number) {
   Node& node = nodes_.at(node_number - 1);
   testing::Command command{
       .argv = {
-          Program("synod-node"),
+          ServerProgram("synod-node"),
           "--listen-client-urls=" + Url(node.client_port),
           "--advertise-client-urls=" + Url(node.advertised_port),
           "--listen-peer-urls=" + Url(node.peer_port),
@@ -294,7 +299,7 @@ void Cluster::StopNodes() {
 
 void Cluster::StartBalancer() {
   testing::Command command{.argv = {
-                               Program("synod-balancer"),
+                               ServerProgram("synod-balancer"),
                                "--listen=" + balancer_address(),
                                "--backends=" + BackendsFlagValue(),
                                "--admin-listen=" + admin_address(),
@@ -307,6 +312,18 @@ void Cluster::StartBalancer() {
   }
   Append(command.argv, options_.balancer_flags);
   balancer_ = std::make_unique<testing::Process>(command, TempPath("balancer.log"));
+}
+
+void Cluster::ReplaceBalancer() {
+  const std::string log_path = TempPath("balancer.log");
+  const size_t log_offset = testing::ReadFile(log_path).size();
+  const std::unique_ptr<testing::Process> old_balancer = std::move(balancer_);
+  StartBalancer();
+  EXPECT_TRUE(testing::Await(kStartTimeout, [&] {
+    return testing::ReadFile(log_path).find("serving", log_offset) != std::string::npos;
+  }));
+  old_balancer->Signal(SIGTERM);
+  EXPECT_EQ(old_balancer->WaitForExit(kStopTimeout), 0);
 }
 
 void Cluster::KillBalancer() {

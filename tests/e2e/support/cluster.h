@@ -10,6 +10,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/time/time.h"
@@ -36,6 +37,8 @@ struct ClusterOptions {
   bool use_peer_hostnames = false;
   // Required for SetSyncDelay(). Cannot be combined with `use_peer_hostnames`.
   bool allow_sync_delays = false;
+  // Directory of the node and balancer programs. If empty, Program() locates them.
+  std::string bin_dir = {};
 };
 
 class Cluster {
@@ -103,6 +106,11 @@ class Cluster {
   void StopNodes();
   void StartBalancer();
   void KillBalancer();
+  // Starts a second balancer on the same ports and then stops the first with SIGTERM. Requires
+  // --socket-reuse-port.
+  void ReplaceBalancer();
+  // Overrides ClusterOptions::bin_dir for the processes that are started from now on.
+  void set_bin_dir(std::string bin_dir) { options_.bin_dir = std::move(bin_dir); }
   testing::Process& balancer() { return *balancer_; }
   testing::DelayProxy& delay_proxy() { return *delay_proxy_; }
 
@@ -143,7 +151,9 @@ class Cluster {
   void RestoreNode(int node_number, const std::string& backup) const;
   std::string BackendsFlagValue() const;
 
-  const ClusterOptions options_;
+  std::string ServerProgram(const std::string& name) const;
+
+  ClusterOptions options_;
   testing::TempDir directory_;
   const Certificates certificates_;
   Credentials root_credentials_;

@@ -12,8 +12,6 @@
 namespace synod::e2e {
 namespace {
 
-// A write that times out may still take effect.
-constexpr absl::Duration kWriteTimeout = absl::Milliseconds(500);
 constexpr absl::Duration kReadBackTimeout = absl::Seconds(20);
 constexpr size_t kMaxReportedViolations = 10;
 
@@ -23,8 +21,8 @@ std::string CounterKey(int writer) {
 
 }  // namespace
 
-WriteLoad::WriteLoad(Endpoint endpoint, int writers)
-    : endpoint_(std::move(endpoint)), counters_(writers) {
+WriteLoad::WriteLoad(Endpoint endpoint, int writers, absl::Duration write_timeout)
+    : endpoint_(std::move(endpoint)), write_timeout_(write_timeout), counters_(writers) {
   for (int writer = 0; writer < writers; ++writer) {
     threads_.emplace_back([this, writer] { RunWriter(writer); });
   }
@@ -50,7 +48,7 @@ void WriteLoad::RunWriter(int writer) {
 }
 
 void WriteLoad::PutNewKey(Client& client, int writer, const std::string& key) {
-  const grpc::Status status = client.Put(key, "value of " + key, kWriteTimeout);
+  const grpc::Status status = client.Put(key, "value of " + key, write_timeout_);
   // Avoid spinning while the server is down.
   if (!status.ok()) absl::SleepFor(absl::Milliseconds(10));
   absl::MutexLock lock(&mutex_);
@@ -80,7 +78,7 @@ void WriteLoad::IncrementCounter(Client& client, const std::string& key, Counter
   put->set_value(absl::StrCat(counter.known_value + 1));
   request.add_failure()->mutable_request_range()->set_key(key);
   etcdserverpb::TxnResponse response;
-  if (!client.Txn(request, kWriteTimeout, &response).ok()) return;
+  if (!client.Txn(request, write_timeout_, &response).ok()) return;
   if (response.succeeded()) {
     counter.acknowledged_value = ++counter.known_value;
     return;

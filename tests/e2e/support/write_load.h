@@ -22,8 +22,9 @@ namespace synod::e2e {
 
 class WriteLoad {
  public:
-  // Starts `writers` threads that write through `endpoint` until Stop() is called.
-  WriteLoad(Endpoint endpoint, int writers);
+  // Starts `writers` threads that write through `endpoint` until Stop() is called. A write fails
+  // after `write_timeout`, but may still take effect.
+  WriteLoad(Endpoint endpoint, int writers, absl::Duration write_timeout = absl::Milliseconds(500));
   ~WriteLoad();
 
   void Stop();
@@ -61,6 +62,7 @@ class WriteLoad {
   void IncrementCounter(Client& client, const std::string& key, Counter& counter);
 
   const Endpoint endpoint_;
+  const absl::Duration write_timeout_;
   std::atomic<bool> is_stopping_{false};
   std::vector<Counter> counters_;  // One per writer. Other threads read it only after Stop().
   mutable absl::Mutex mutex_;

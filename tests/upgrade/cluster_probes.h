@@ -1,0 +1,44 @@
+// Functions with which the upgrade tests observe a cluster.
+#ifndef SYNOD_TESTS_UPGRADE_CLUSTER_PROBES_H_
+#define SYNOD_TESTS_UPGRADE_CLUSTER_PROBES_H_
+
+#include <algorithm>
+#include <cstdlib>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "tests/e2e/support/cluster.h"
+#include "tests/support/await.h"
+#include "tests/support/process/http_get.h"
+
+namespace synod::e2e {
+
+inline constexpr absl::Duration kUpgradeTimeout = absl::Seconds(60);
+
+// Returns the value of a metric without labels, or 0 if the node does not export it.
+inline double MetricOf(const Cluster& cluster, int node, const std::string& name) {
+  const std::string text = testing::HttpGet(cluster.metrics_address(node), "/metrics").body;
+  const size_t offset = text.find("\n" + name + " ");
+  return offset == std::string::npos ? 0 : std::strtod(&text[offset + 1 + name.size()], nullptr);
+}
+
+// Waits until all members export `value` for the metric. Returns false on timeout.
+inline bool AwaitMetric(const Cluster& cluster, const std::string& name, double value) {
+  return testing::Await(kUpgradeTimeout, [&] {
+    return std::ranges::all_of(cluster.members(),
+                               [&](int node) { return MetricOf(cluster, node, name) == value; });
+  });
+}
+
+// Runs this build's synodctl as root against `node`, or against the balancer if `node` is 0.
+inline testing::ProcessResult RunSynodctl(const Cluster& cluster, int node,
+                                          std::vector<std::string> arguments) {
+  arguments.insert(arguments.begin(), {"--dial-timeout=30s", "--command-timeout=30s"});
+  return testing::RunToCompletion(
+      cluster.CtlCommand(Program("synodctl"), node, std::move(arguments)), kUpgradeTimeout);
+}
+
+}  // namespace synod::e2e
+
+#endif  // SYNOD_TESTS_UPGRADE_CLUSTER_PROBES_H_

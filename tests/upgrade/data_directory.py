@@ -1,0 +1,315 @@
+#!/usr/bin/python3 -B
+"""Creates and checks the data directories in tests/upgrade/data, one per cluster version.
+
+    data_directory.py create --programs=DIR   adds the newest version that the programs support
+    data_directory.py check --programs=DIR    checks that the programs read every version
+
+Each version has an archive with the directory of a one-member cluster that was killed, and a JSON
+file with the contents that the release that wrote the directory served from it. Neither file may
+change once it has been committed.
+"""
+import argparse
+import base64
+import contextlib
+import difflib
+import json
+import pathlib
+import re
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.error
+import urllib.request
+
+_DATA = pathlib.Path(__file__).resolve().parent / "data"
+_TIMEOUT_SECONDS = 60
+_PASSWORDS = {"root": "root-password", "alice": "alice-password"}
+_LEASE_TTL_SECONDS = 1_000_000
+_ALL_KEYS = {"key": "AA==", "range_end": "AA=="}
+_HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+
+class CheckError(Exception):
+    pass
+
+
+def _free_port():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def _encode(text):
+    return base64.b64encode(text.encode()).decode()
+
+
+def _await(description, condition):
+    deadline = time.monotonic() + _TIMEOUT_SECONDS
+    while not condition():
+        if time.monotonic() > deadline:
+            raise CheckError(f"timed out waiting for {description}")
+        time.sleep(0.02)
+
+
+class Server:
+    """A node or a balancer. Leaving the `with` block kills it."""
+
+    def __init__(self, command, port):
+        self.address = f"127.0.0.1:{port}"
+        self._tokens = {}
+        self._log = tempfile.TemporaryFile("w+")
+        self._process = subprocess.Popen(command, stdout=self._log, stderr=self._log)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, error_type, *_):
+        self._process.kill()
+        self._process.wait()
+        if error_type:
+            self._log.seek(0)
+            sys.stderr.write(self._log.read())
+
+    def stop(self):
+        self._process.terminate()
+        self._process.wait(_TIMEOUT_SECONDS)
+
+    def await_health(self):
+        def is_healthy():
+            if self._process.poll() is not None:
+                raise CheckError(f"the server exited with status {self._process.returncode}")
+            with contextlib.suppress(OSError):
+                return self._fetch("/health")
+            return False
+        _await("the server to become healthy", is_healthy)
+
+    def metric(self, name):
+        """Returns the value of a metric, or None if the server does not export it."""
+        match = re.search(f"^{name} (.*)$", self._fetch("/metrics"), re.MULTILINE)
+        return float(match[1]) if match else None
+
+    def cluster_version(self):
+        return int(self.metric("synod_cluster_version") or 1)
+
+    def try_call(self, path, request, user="root", request_id=None):
+        """Calls the JSON gateway. Returns the response, or {"error": message}."""
+        headers = {"Authorization": self._token(user)} if user else {}
+        if request_id:
+            headers["Grpc-Metadata-synod-request-id"] = request_id
+        try:
+            response = json.loads(self._fetch("/v3/" + path, json.dumps(request).encode(), headers))
+        except urllib.error.HTTPError as error:
+            return {"error": json.load(error)["message"]}
+        # The rest of the header depends on the number of elections.
+        response["header"] = {"revision": response.get("header", {}).get("revision")}
+        return response
+
+    def call(self, path, request, **options):
+        response = self.try_call(path, request, **options)
+        if "error" in response:
+            raise CheckError(f"{path}: {response['error']}")
+        return response
+
+    def put(self, key, value, **fields):
+        return self.call("kv/put", {"key": _encode(key), "value": _encode(value), **fields})
+
+    def _token(self, user):
+        if user not in self._tokens:
+            credentials = {"name": user, "password": _PASSWORDS[user]}
+            self._tokens[user] = self.call("auth/authenticate", credentials, user=None)["token"]
+        return self._tokens[user]
+
+    def _fetch(self, path, body=None, headers=None):
+        request = urllib.request.Request(f"http://{self.address}{path}", body, headers or {})
+        with _HTTP.open(request, timeout=_TIMEOUT_SECONDS) as response:
+            return response.read().decode()
+
+
+@contextlib.contextmanager
+def _run_node(programs, directory, *flags):
+    port = _free_port()
+    # The advertised peer URL determines the member ID, so it is fixed. Nothing connects to it.
+    with Server([programs / "synod-node", "--name=n1", f"--data-dir={directory}",
+                 "--initial-advertise-peer-urls=http://127.0.0.1:2380",
+                 "--initial-cluster=n1=http://127.0.0.1:2380",
+                 f"--listen-peer-urls=http://127.0.0.1:{_free_port()}",
+                 f"--listen-client-urls=http://127.0.0.1:{port}",
+                 f"--advertise-client-urls=http://127.0.0.1:{port}", "--bcrypt-cost=4",
+                 "--heartbeat-interval=20", "--election-timeout=200", *flags], port) as node:
+        node.await_health()
+        yield node
+
+
+@contextlib.contextmanager
+def _run_balancer(programs, node):
+    port = _free_port()
+    with Server([programs / "synod-balancer", f"--listen=127.0.0.1:{port}",
+                 f"--backends={node.address}", f"--backend-user=root:{_PASSWORDS['root']}",
+                 f"--admin-listen=127.0.0.1:{_free_port()}",
+                 f"--admin-grpc-listen=127.0.0.1:{_free_port()}"], port) as balancer:
+        balancer.await_health()
+        yield balancer
+
+
+def _deduplicated_put(node, prefix):
+    """Overwrites a key on the first call. Later calls return the stored response of the first."""
+    request = {"key": _encode(prefix + "once"), "value": _encode("new"), "prev_kv": True}
+    return node.call("kv/put", request, request_id="1/" + prefix)
+
+
+def _write_data(programs, node, prefix, lease):
+    """Writes every kind of record under `prefix`. Uses the lease IDs `lease` and `lease + 1`."""
+    for lease_id in (lease, lease + 1):
+        node.call("lease/grant", {"ID": lease_id, "TTL": _LEASE_TTL_SECONDS})
+        node.put(f"{prefix}leased/{lease_id}", "value", lease=lease_id)
+    node.put(prefix + "history", "compacted")
+    revision = node.put(prefix + "history", "oldest")["header"]["revision"]
+    node.call("kv/compaction", {"revision": revision})
+    node.put(prefix + "history", "newest")
+    node.call("lease/revoke", {"ID": lease + 1})
+    node.put(prefix + "large", "x" * 4200)  # Stored in a separate record.
+    puts = [{"request_put": {"key": _encode(f"{prefix}range/{i}")}} for i in range(5)]
+    node.call("kv/txn", {"compare": [{"key": _encode(prefix + "missing")}], "success": puts})
+    node.call("kv/deleterange", {"key": _encode(prefix + "range/1"),
+                                 "range_end": _encode(prefix + "range/4")})
+    node.put(prefix + "once", "old " * 30)  # Makes the deduplicated response a large one.
+    _deduplicated_put(node, prefix)
+    permission = {"permType": "READ", "key": _encode(prefix + "history")}
+    node.call("auth/role/grant", {"name": "reader", "perm": permission})
+    with _run_balancer(programs, node) as balancer:  # Opens a session.
+        balancer.put(prefix + "session", "value")
+
+
+def _enable_auth(node):
+    node.call("auth/role/add", {"name": "reader"}, user=None)
+    for user, role in (("root", "root"), ("alice", "reader")):
+        node.call("auth/user/add", {"name": user, "password": _PASSWORDS[user]}, user=None)
+        node.call("auth/user/grant", {"user": user, "role": role}, user=None)
+    node.call("auth/enable", {}, user=None)
+
+
+def _save_backup(programs, node, path):
+    subprocess.run([programs / "synodctl", f"--endpoints={node.address}",
+                    f"--user=root:{_PASSWORDS['root']}", "snapshot", "save", path],
+                   check=True, stdout=subprocess.DEVNULL, timeout=_TIMEOUT_SECONDS)
+
+
+def _read_contents(node):
+    """Returns everything that clients can observe, except for what depends on time."""
+    store_hash = node.call("maintenance/hashkv", {})
+    compacted = int(store_hash["compact_revision"])
+    leases = node.call("lease/leases", {})["leases"]
+    lease_states = [node.call("lease/timetolive", {**lease, "keys": True}) for lease in leases]
+    return {
+        "retries": [_deduplicated_put(node, prefix) for prefix in ("state/", "log/")],
+        "keys": node.call("kv/range", _ALL_KEYS),
+        "oldest keys": node.call("kv/range", {**_ALL_KEYS, "revision": compacted,
+                                              "keys_only": True}),
+        "compacted keys": node.try_call("kv/range", {**_ALL_KEYS, "revision": compacted - 1}),
+        "hash": store_hash,
+        "leases": [{name: state[name] for name in ("ID", "grantedTTL", "keys")}
+                   for state in lease_states],
+        "users": node.call("auth/user/list", {}),
+        "role": node.call("auth/role/get", {"role": "reader"}),
+        "permitted": node.call("kv/range", {"key": _encode("log/history")}, user="alice"),
+        "denied": node.try_call("kv/range", _ALL_KEYS, user="alice"),
+        "anonymous": node.try_call("kv/range", _ALL_KEYS, user=None),
+        "last backup": [node.metric("synod_backup_last_success_" + name) or 0
+                        for name in ("revision", "timestamp_seconds")],
+    }
+
+
+def _format_contents(node):
+    return json.dumps(_read_contents(node), indent=1, sort_keys=True) + "\n"
+
+
+def _newest_version(node):
+    return int(node.metric("synod_cluster_version_max_supported") or 1)
+
+
+def _await_newest_version(node):
+    _await("the newest cluster version", lambda: node.cluster_version() == _newest_version(node))
+
+
+def create(programs, work):
+    directory = work / "n1"
+    # The first half of the data is flushed to the state by a clean shutdown.
+    with _run_node(programs, directory) as node:
+        version = _newest_version(node)
+        archive = _DATA / f"version-{version}.tar.xz"
+        if archive.exists():
+            raise CheckError(f"{archive} exists; a released format must not change")
+        _await_newest_version(node)
+        _enable_auth(node)
+        _write_data(programs, node, "state/", lease=10)
+        _save_backup(programs, node, work / "backup.db")
+        node.stop()
+    # The second half exists only in the log.
+    with _run_node(programs, directory) as node:
+        _write_data(programs, node, "log/", lease=20)
+        _save_backup(programs, node, work / "backup.db")
+        node.put("log/last", "accepted, but not yet recorded as chosen")
+    for path in directory.glob("state*/LOG*"):  # RocksDB's diagnostic output.
+        path.unlink()
+    for path in directory.glob("log/segment-*"):  # Mostly preallocated space.
+        subprocess.run(["fallocate", "--dig-holes", path], check=True)
+    subprocess.run(["tar", "--create", "--xz", "--sparse", "--numeric-owner", "--owner=0",
+                    "--group=0", f"--file={archive}", f"--directory={work}", "n1"], check=True)
+    with _run_node(programs, directory) as node:
+        (_DATA / f"version-{version}.json").write_text(_format_contents(node))
+    print(f"created {archive}")
+
+
+def _expect_contents(node, version, expected):
+    if node.cluster_version() != version:
+        raise CheckError(f"the cluster version is {node.cluster_version()}, expected {version}")
+    actual = _format_contents(node)
+    if actual != expected:
+        difference = difflib.unified_diff(expected.splitlines(True), actual.splitlines(True))
+        raise CheckError("the contents have changed:\n" + "".join(difference))
+
+
+def _check_version(programs, work, version):
+    """Checks one archive before and after an upgrade. Returns the newest cluster version."""
+    archive = _DATA / f"version-{version}.tar.xz"
+    if not archive.exists():
+        raise CheckError(f"{archive} is missing; add it with '{sys.argv[0]} create'")
+    work.mkdir()
+    subprocess.run(["tar", "--extract", "--no-same-owner", f"--file={archive}",
+                    f"--directory={work}"], check=True)
+    expected = (_DATA / f"version-{version}.json").read_text()
+    with _run_node(programs, work / "n1") as node:
+        _expect_contents(node, version, expected)
+    with _run_node(programs, work / "n1", "--auto-finalize-delay=1ms") as node:
+        _await_newest_version(node)
+        newest = _newest_version(node)
+    with _run_node(programs, work / "n1") as node:
+        _expect_contents(node, newest, expected)
+    print(f"version {version}: same contents when opened, and after the upgrade to {newest}")
+    return newest
+
+
+def check(programs, work):
+    newest = _check_version(programs, work / "1", 1)
+    for version in range(2, newest + 1):
+        _check_version(programs, work / str(version), version)
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__,
+                                     formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("action", choices=("create", "check"))
+    parser.add_argument("--programs", type=pathlib.Path, required=True,
+                        help="directory with synod-node, synod-balancer and synodctl")
+    arguments = parser.parse_args()
+    action = create if arguments.action == "create" else check
+    with tempfile.TemporaryDirectory() as work:
+        try:
+            action(arguments.programs, pathlib.Path(work))
+        except CheckError as error:
+            sys.exit(f"data_directory.py: {error}")
+
+
+if __name__ == "__main__":
+    main()
