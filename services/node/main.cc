@@ -158,10 +158,6 @@ api::ClientServerOptions MakeClientServerOptions(const NodeOptions& options) {
   client_options.quorum_contact_timeout = 3 * options.election_timeout;
   client_options.leaderless_timeout = options.election_timeout;
   client_options.stall_timeout = client_options.quorum_contact_timeout;
-  // To avoid triggering the NOSPACE alarm, a backup requires free disk space of at least twice
-  // --disk-reserve-bytes.
-  client_options.backups = {options.data_dir,
-                            2 * static_cast<uint64_t>(options.disk_reserve_bytes)};
   client_options.serving_threads =
       std::max(1, static_cast<int>(std::thread::hardware_concurrency()));
   return client_options;
@@ -222,6 +218,7 @@ absl::Status Serve(const Process& process, Node& node) {
   client_options.http_endpoints = MakeEndpoints(process, NodeEndpoints(&node));
   client_options.tls = process.client_tls;
   client_options.observer = node.call_observer();
+  client_options.backups = {options.data_dir, node.disk_budget().backup_reserve_bytes()};
   client_options.logger = &process.log;
   auto client_server = api::ClientServer::Start(std::move(client_options), &node.backend());
   if (!client_server.ok()) return client_server.status();

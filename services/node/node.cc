@@ -18,12 +18,36 @@ namespace {
 // How long a client request waits for a leader, as a multiple of the election timeout.
 constexpr int kNoLeaderTimeoutFactor = 3;
 
-// Interval between disk space checks. It must be short: even at this interval, a fast disk can
-// write tens of MiB between two checks.
-constexpr absl::Duration kMaintenanceInterval = absl::Milliseconds(250);
-
 int CpuCoreCount() {
   return std::max(1, static_cast<int>(std::thread::hardware_concurrency()));
+}
+
+// Returns the budget for the volume of the data directory, with the sizes that flags override.
+absl::StatusOr<storage::DiskBudget> MakeDiskBudget(const NodeOptions& options) {
+  const absl::StatusOr<storage::VolumeSpace> volume = storage::MeasureVolume(options.data_dir);
+  if (!volume.ok()) {
+    return absl::Status(volume.status().code(),
+                        absl::StrCat("--data-dir ", volume.status().message()));
+  }
+  storage::DiskBudget budget = storage::DiskBudgetFor(volume->total_bytes);
+  budget.reserve_bytes = options.disk_reserve_bytes.value_or(budget.reserve_bytes);
+  budget.max_log_bytes = options.max_log_bytes.value_or(budget.max_log_bytes);
+  return budget;
+}
+
+DataDir::Options MakeDataDirOptions(const NodeOptions& options, const NodeIdentity& identity,
+                                    const storage::DiskBudget& budget,
+                                    const Node::Callbacks& callbacks) {
+  DataDir::Options data_dir{.path = options.data_dir,
+                            .cluster = identity.cluster,
+                            .self = identity.self,
+                            .initial_configuration = identity.initial_configuration,
+                            .new_incarnation = RandomNumber(),
+                            .stop_requested = callbacks.stop_requested,
+                            .write_buffer_bytes = budget.write_buffer_bytes};
+  data_dir.log.segment_bytes = budget.segment_bytes;
+  data_dir.log.large_segment_bytes = storage::kLargeSegmentBytes;
+  return data_dir;
 }
 
 // Fetches the member list from the running cluster. The list is normally stored in the database, so
@@ -150,9 +174,10 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
           ? AutoBootstrap(options, deps)
           : Bootstrap(options, NetworkJoinCallbacks(clock, callbacks.stop_requested, client_tls));
   if (!identity.ok()) return identity.status();
+  const auto disk_budget = MakeDiskBudget(options);
+  if (!disk_budget.ok()) return disk_budget.status();
   auto opened_data_dir =
-      DataDir::Open({options.data_dir, identity->cluster, identity->self,
-                     identity->initial_configuration, RandomNumber(), callbacks.stop_requested});
+      DataDir::Open(MakeDataDirOptions(options, *identity, *disk_budget, callbacks));
   if (!opened_data_dir.ok()) return opened_data_dir.status();
   std::unique_ptr<DataDir> data_dir = *std::move(opened_data_dir);
   for (const std::string& warning : data_dir->warnings()) logger->Warn(warning);
@@ -174,7 +199,7 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
   }
 
   std::unique_ptr<Node> node(
-      new Node(options, *identity, std::move(data_dir), logger, clock, callbacks));
+      new Node(options, *identity, std::move(data_dir), *disk_budget, logger, clock, callbacks));
   auto peer_endpoint = PeerEndpoint::Listen(
       options, {&node->membership_, &node->status_cache_, client_tls, logger, clock});
   if (!peer_endpoint.ok()) return peer_endpoint.status();
@@ -185,9 +210,10 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
 }
 
 Node::Node(const NodeOptions& options, const NodeIdentity& identity,
-           std::unique_ptr<DataDir> data_dir, Logger* logger, const Clock* clock,
-           const Callbacks& callbacks)
+           std::unique_ptr<DataDir> data_dir, const storage::DiskBudget& disk_budget,
+           Logger* logger, const Clock* clock, const Callbacks& callbacks)
     : options_(options),
+      disk_budget_(disk_budget),
       logger_(logger),
       clock_(clock),
       data_dir_(std::move(data_dir)),
@@ -220,11 +246,11 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
       .group = {.self = status.self,
                 .driver = {.ticks = ticks,
                            .no_leader_timeout = kNoLeaderTimeoutFactor * options_.election_timeout,
-                           .max_log_bytes = static_cast<uint64_t>(options_.max_log_bytes)},
+                           .max_log_bytes = disk_budget_.max_log_bytes},
                 .applier = {.self = status.self,
                             .window = replica_options.window,
-                            .flush_threshold_slots =
-                                static_cast<uint64_t>(options_.snapshot_count)},
+                            .flush_threshold_slots = static_cast<uint64_t>(options_.snapshot_count),
+                            .flush_threshold_bytes = disk_budget_.flush_threshold_bytes},
                 .first_sequence = RandomNumber(),
                 .completion_worker_count = static_cast<size_t>(std::clamp(CpuCoreCount(), 2, 8))},
       .election_timeout = options_.election_timeout,
@@ -252,10 +278,19 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
 }
 
 void Node::StartMaintenance() {
+  logger_->Info("disk budget")
+      .With("reserve_bytes", disk_budget_.reserve_bytes)
+      .With("max_log_bytes", disk_budget_.max_log_bytes)
+      .With("segment_bytes", disk_budget_.segment_bytes);
+  const auto free_bytes = [this]() -> absl::StatusOr<uint64_t> {
+    const auto volume = storage::MeasureVolume(options_.data_dir);
+    if (!volume.ok()) return volume.status();
+    return volume->free_bytes;
+  };
   disk_space_monitor_.emplace(
-      cluster::DiskSpaceMonitor::Limits{static_cast<uint64_t>(options_.disk_reserve_bytes),
+      cluster::DiskSpaceMonitor::Limits{disk_budget_.reserve_bytes,
                                         static_cast<uint64_t>(options_.quota_backend_bytes)},
-      cluster::DiskSpaceMonitor::Probes{[this] { return FreeBytes(options_.data_dir); },
+      cluster::DiskSpaceMonitor::Probes{free_bytes,
                                         [this] { return data_dir_->log()->low_on_space(); }},
       member_.get(), logger_);
   maintenance_worker_ = threads_->New(group::WorkerKind::kMaintenance);
@@ -263,7 +298,7 @@ void Node::StartMaintenance() {
     disk_space_monitor_->Poll();
     peer_endpoint_->RemoveIdleSnapshots();
     RecordClusterUuid();
-    return kMaintenanceInterval;
+    return disk_budget_.check_interval;
   });
 }
 

@@ -22,6 +22,7 @@
 #include "services/node/options.h"
 #include "services/node/peer_endpoint.h"
 #include "services/node/threads.h"
+#include "services/storage/disk_budget.h"
 
 namespace synod::node {
 
@@ -53,6 +54,7 @@ class Node {
   cluster::Backend& backend() const { return *member_; }
 
   const cluster::MembershipTracker& membership() const { return membership_; }
+  const storage::DiskBudget& disk_budget() const { return disk_budget_; }
 
   // Transfers leadership if this node is the leader and a successor is available. Blocks for at
   // most one election timeout.
@@ -69,7 +71,8 @@ class Node {
 
  private:
   Node(const NodeOptions& options, const NodeIdentity& identity, std::unique_ptr<DataDir> data_dir,
-       Logger* logger, const Clock* clock, const Callbacks& callbacks);
+       const storage::DiskBudget& disk_budget, Logger* logger, const Clock* clock,
+       const Callbacks& callbacks);
 
   void StartMember(paxos::RecoveredState recovered, group::FatalHandler fatal);
   void StartMaintenance();  // Starts periodic housekeeping, such as disk space checks.
@@ -77,6 +80,7 @@ class Node {
   void RecordClusterUuid();  // Stores the UUID in the data directory.
 
   const NodeOptions options_;
+  const storage::DiskBudget disk_budget_;
   Logger* const logger_;
   const Clock* const clock_;
 

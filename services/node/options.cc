@@ -6,6 +6,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "common/tls/tls_context.h"
+#include "services/storage/disk_budget.h"
 #include "services/storage/log/format/identity.h"
 
 namespace synod::node {
@@ -20,6 +21,8 @@ struct RawOptions {
   std::string listen_metrics_urls;
   std::string initial_cluster;
   std::string initial_cluster_state = "new";
+  std::string disk_reserve_bytes = "auto";
+  std::string max_log_bytes = "auto";
   std::string auto_compaction_mode = "periodic";
   std::string auto_compaction_retention = "0";
   std::string log_level = "info";
@@ -70,13 +73,13 @@ void DefineFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
   flags.Add(
       "quota-backend-bytes", &options.quota_backend_bytes,
       "Raise the NOSPACE alarm when the database reaches this size; 0 or less means no limit");
-  flags.Add("disk-reserve-bytes", &options.disk_reserve_bytes,
+  flags.Add("disk-reserve-bytes", &raw.disk_reserve_bytes,
             "Raise the NOSPACE alarm when free space on the data directory's file system falls "
-            "below this many bytes; "
-            "0 disables the check");
-  flags.Add("max-log-bytes", &options.max_log_bytes,
+            "below this many bytes; 0 disables the check; auto is a quarter of the volume, up to "
+            "512 MiB");
+  flags.Add("max-log-bytes", &raw.max_log_bytes,
             "Maximum log size retained for lagging members; members further behind catch up from a "
-            "snapshot");
+            "snapshot; auto is an eighth of the volume, up to 1 GiB");
   flags.Add("corrupt-check-time", &options.corrupt_check_time,
             "Interval between cluster corruption checks; 0 disables them");
   flags.Add("auto-finalize-delay", &options.auto_finalize_delay,
@@ -272,6 +275,23 @@ absl::Status ParseRetentionFlags(const RawOptions& raw, NodeOptions& options) {
                    is_revision_mode ? "revisions" : "hours or a duration such as 30m"));
 }
 
+absl::Status ParseDiskSizes(const RawOptions& raw, NodeOptions& options) {
+  const auto parse = [](absl::string_view flag, const std::string& text, int64_t min_bytes,
+                        std::optional<int64_t>& bytes) {
+    if (text == "auto" || (absl::SimpleAtoi(text, &bytes.emplace()) && *bytes >= min_bytes)) {
+      return absl::OkStatus();
+    }
+    return FlagError(flag, absl::StrCat("must be at least ", min_bytes, ", or auto"));
+  };
+  absl::Status status =
+      parse("disk-reserve-bytes", raw.disk_reserve_bytes, 0, options.disk_reserve_bytes);
+  // The limit must be at least the size of two log segments, because truncation removes only whole
+  // segments.
+  status.Update(parse("max-log-bytes", raw.max_log_bytes, 2 * storage::kLargeSegmentBytes,
+                      options.max_log_bytes));
+  return status;
+}
+
 absl::Status ValidateAndClampNumericOptions(NodeOptions& options) {
   if (options.heartbeat_interval < absl::Milliseconds(1)) {
     return FlagError("heartbeat-interval", "must be at least 1ms");
@@ -291,15 +311,6 @@ absl::Status ValidateAndClampNumericOptions(NodeOptions& options) {
   }
   if (options.snapshot_count < 1) return FlagError("snapshot-count", "must be at least 1");
   options.quota_backend_bytes = std::max<int64_t>(0, options.quota_backend_bytes);
-  if (options.disk_reserve_bytes < 0) {
-    return FlagError("disk-reserve-bytes", "must not be negative");
-  }
-  // The limit must be at least the size of two log segments, because truncation removes only whole
-  // segments.
-  constexpr int64_t kMinLogBytes = 128 << 20;
-  if (options.max_log_bytes < kMinLogBytes) {
-    return FlagError("max-log-bytes", absl::StrCat("must be at least ", kMinLogBytes));
-  }
   // As in etcd, an interval below the minimum is silently raised to the minimum.
   options.watch_progress_notify_interval =
       std::max(options.watch_progress_notify_interval, absl::Milliseconds(100));
@@ -344,6 +355,7 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
   if (auto status = ParseTlsFlags(raw, options); !status.ok()) return status;
   if (auto status = ValidateAutoJoinFlags(options); !status.ok()) return status;
   if (auto status = ParseRetentionFlags(raw, options); !status.ok()) return status;
+  if (auto status = ParseDiskSizes(raw, options); !status.ok()) return status;
   if (auto status = ValidateAndClampNumericOptions(options); !status.ok()) return status;
   return parsed;
 }

@@ -5,12 +5,14 @@
 
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "common/config/flags.h"
+#include "common/limits/request_size.h"
 #include "common/log/logger.h"
 #include "common/net/initial_cluster.h"
 #include "common/net/url.h"
@@ -68,14 +70,10 @@ struct NodeOptions {
   // default of 2 GiB reflects the limits of its own storage engine.)
   int64_t quota_backend_bytes = 0;
 
-  // The member also raises NOSPACE when free space in the data directory falls below this size.
-  // Zero disables the check. The default leaves room for two log segments, one storage engine flush
-  // with its compactions, and the data written between two checks.
-  int64_t disk_reserve_bytes = 512 << 20;
-
-  // A log that exceeds this size is truncated to half of it, even if an unavailable member still
-  // needs the truncated slots. That member then catches up from a snapshot.
-  int64_t max_log_bytes = 1 << 30;
+  // If set, these replace the sizes that are derived from the volume (storage/disk_budget.h). A
+  // reserve of zero disables the check of the free space.
+  std::optional<int64_t> disk_reserve_bytes;
+  std::optional<int64_t> max_log_bytes;
 
   // Interval between corruption checks (cluster/maintenance/corruption_checker.h). Zero disables
   // the checks. (In etcd, they are disabled by default.) A check costs each member about four CPU
@@ -103,7 +101,7 @@ struct NodeOptions {
   std::string cors;
 
   int max_txn_ops = 128;
-  int64_t max_request_bytes = 1'572'864;
+  int64_t max_request_bytes = kDefaultMaxRequestBytes;
 
   LogOptions log;
 };

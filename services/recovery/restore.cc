@@ -6,6 +6,7 @@
 #include "services/backup/backup_file.h"
 #include "services/cluster/membership/identity.h"
 #include "services/paxos/configuration.h"
+#include "services/storage/disk_budget.h"
 #include "services/storage/engine/rocksdb_engine.h"
 #include "services/storage/log/acceptor_log.h"
 #include "services/storage/snapshot/snapshot.h"
@@ -33,10 +34,15 @@ absl::Status ImportState(const backup::BoltFile& backup, const std::string& dir,
 }
 
 absl::Status CreateLog(const std::string& dir, const cluster::Identity& identity) {
-  auto log = storage::AcceptorLog::Open(storage::Env::Posix(), {.dir = dir,
-                                                                .cluster = identity.cluster,
-                                                                .node = identity.self,
-                                                                .new_incarnation = RandomNumber()});
+  const absl::StatusOr<storage::VolumeSpace> volume = storage::MeasureVolume(dir);
+  if (!volume.ok()) return volume.status();
+  auto log = storage::AcceptorLog::Open(
+      storage::Env::Posix(),
+      {.dir = dir,
+       .cluster = identity.cluster,
+       .node = identity.self,
+       .segment_bytes = storage::DiskBudgetFor(volume->total_bytes).segment_bytes,
+       .new_incarnation = RandomNumber()});
   if (!log.ok()) return log.status();
   return (*log)->TruncateThrough(kRestoredSlot, storage::TruncationKind::kDurable);
 }

@@ -2,7 +2,6 @@
 
 #include <fcntl.h>
 #include <sys/file.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -41,14 +40,6 @@ absl::StatusOr<int> LockDirectory(const std::string& path) {
 }
 
 }  // namespace
-
-absl::StatusOr<uint64_t> FreeBytes(const std::string& path) {
-  struct statvfs info {};
-  if (statvfs(path.c_str(), &info) != 0) {
-    return absl::ErrnoToStatus(errno, absl::StrCat("cannot get the free space of ", path));
-  }
-  return static_cast<uint64_t>(info.f_bavail) * info.f_frsize;
-}
 
 // A node writes to its Paxos log before it applies anything to the state machine. So if there is a
 // state directory but no log, the log must have been lost.

@@ -33,10 +33,6 @@
 
 namespace synod::node {
 
-// Returns the space available to unprivileged users on the file system that contains `path`. Error
-// messages include the path.
-absl::StatusOr<uint64_t> FreeBytes(const std::string& path);
-
 // Returns DataLoss, with recovery instructions, if the directory has a state but no log.
 absl::Status CheckLogNotLost(storage::Env* env, const std::string& data_dir);
 
@@ -58,6 +54,7 @@ class DataDir {
     // File system for the log and the state directories. The storage engine does not use it.
     storage::Env* env = storage::Env::Posix();
     storage::AcceptorLogOptions log = {};  // Segment options. Open() sets the other fields.
+    size_t write_buffer_bytes = storage::kDefaultWriteBufferBytes;  // For the storage engine.
   };
 
   // Opens and locks the directory. Errors:
@@ -103,7 +100,7 @@ class DataDir {
   DataDir(Options options, int lock_fd)
       : options_(std::move(options)),
         lock_fd_(lock_fd),
-        state_store_(options_.env, options_.path) {}
+        state_store_(options_.env, options_.path, options_.write_buffer_bytes) {}
   absl::Status Load();
   absl::Status LoadLog();
   absl::Status LoadState();

@@ -70,12 +70,12 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenStateWithOptions(
 }  // namespace
 
 absl::StatusOr<std::shared_ptr<group::State>> RocksdbStateStore::Open(const std::string& dir) {
-  return OpenStateWithOptions({dir});
+  return OpenStateWithOptions({.dir = dir, .write_buffer_bytes = write_buffer_bytes_});
 }
 
 absl::StatusOr<std::shared_ptr<group::State>> RocksdbStateStore::OpenVerified(
     const std::string& dir, std::function<bool()> is_cancelled) {
-  storage::RocksdbEngineOptions options{dir};
+  storage::RocksdbEngineOptions options{.dir = dir, .write_buffer_bytes = write_buffer_bytes_};
   options.verify_checksums = true;
   options.is_cancelled = std::move(is_cancelled);
   return OpenStateWithOptions(options);

@@ -5,6 +5,7 @@
 #ifndef SYNOD_SERVICES_NODE_DISK_ROCKSDB_STATE_STORE_H_
 #define SYNOD_SERVICES_NODE_DISK_ROCKSDB_STATE_STORE_H_
 
+#include <cstddef>
 #include <functional>
 #include <memory>
 #include <string>
@@ -12,6 +13,7 @@
 #include <vector>
 
 #include "services/cluster/snapshot/state_store.h"
+#include "services/storage/engine/rocksdb_engine.h"
 #include "services/storage/env.h"
 
 namespace synod::node {
@@ -20,8 +22,9 @@ class RocksdbStateStore final : public cluster::StateStore {
  public:
   // `env` must outlive the store. The store uses `env` only for file management, such as moving and
   // deleting directories. RocksDB does its own I/O.
-  RocksdbStateStore(storage::Env* env, std::string data_dir)
-      : env_(env), data_dir_(std::move(data_dir)) {}
+  RocksdbStateStore(storage::Env* env, std::string data_dir,
+                    size_t write_buffer_bytes = storage::kDefaultWriteBufferBytes)
+      : env_(env), data_dir_(std::move(data_dir)), write_buffer_bytes_(write_buffer_bytes) {}
 
   absl::StatusOr<std::shared_ptr<group::State>> Open(const std::string& dir) override;
   absl::StatusOr<std::shared_ptr<group::State>> OpenVerified(
@@ -33,6 +36,7 @@ class RocksdbStateStore final : public cluster::StateStore {
  private:
   storage::Env* const env_;
   const std::string data_dir_;
+  const size_t write_buffer_bytes_;
 };
 
 }  // namespace synod::node

@@ -19,13 +19,15 @@
 
 namespace synod::storage {
 
+inline constexpr size_t kDefaultWriteBufferBytes = 16 << 20;
+
 // Memory usage is about block_cache_bytes + 4 * write_buffer_bytes, regardless of the number of
 // keys. The defaults are suitable for running several nodes on one machine.
 struct RocksdbEngineOptions {
   std::string dir;  // Created if missing, along with its parents.
   size_t block_cache_bytes = 64 << 20;
   // Size of each column family's memtable. When one memtable is full, all of them are flushed.
-  size_t write_buffer_bytes = 16 << 20;
+  size_t write_buffer_bytes = kDefaultWriteBufferBytes;
   bool verify_checksums = false;  // Whether to verify every block's checksum on open. This is slow.
 
   // Polled between SST files during verification. If it returns true, OpenRocksdbEngine() fails

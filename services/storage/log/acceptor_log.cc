@@ -59,6 +59,7 @@ class SegmentedLog final : public AcceptorLog {
  public:
   SegmentedLog(Env* env, const AcceptorLogOptions& options, RecoveredLog recovered)
       : segment_bytes_(options.segment_bytes),
+        large_segment_bytes_(std::max(options.segment_bytes, options.large_segment_bytes)),
         damage_(std::move(recovered.damage)),
         manifest_(std::move(recovered.manifest)),
         acceptor_(manifest_->state().acceptor),
@@ -107,7 +108,7 @@ class SegmentedLog final : public AcceptorLog {
   absl::Status SyncPending();
   absl::Status StoreAcceptorState();
   absl::Status WriteOneBatch(absl::Span<const LogRecord> records);
-  absl::Status Rotate();
+  absl::Status Rotate(size_t first_value_bytes = 0);
   absl::Status Truncate(Slot slot, TruncationKind kind);
   ManifestState NextManifest() const;
 
@@ -121,6 +122,7 @@ class SegmentedLog final : public AcceptorLog {
                                         std::vector<paxos::AcceptedValue>& values);
 
   const uint64_t segment_bytes_;
+  const uint64_t large_segment_bytes_;
   const std::vector<std::string> damage_;  // Describes the corruption found during recovery.
 
   // Owned by the log writer thread.
@@ -175,10 +177,10 @@ absl::Status SegmentedLog::Append(absl::Span<const paxos::Record> records) {
   }
   for (const paxos::Record& record : records) {
     auto log_record = ToLogRecord(record);
-    if (log_record && log_record->value.bytes().size() > MaxValueBytes(segment_bytes_)) {
+    if (log_record && log_record->value.bytes().size() > MaxValueBytes(large_segment_bytes_)) {
       return absl::InvalidArgumentError(
           absl::StrCat("acceptor log: value size ", log_record->value.bytes().size(),
-                       " bytes is too large for segment size ", segment_bytes_, " bytes"));
+                       " bytes is too large for segment size ", large_segment_bytes_, " bytes"));
     }
     ApplyRecord(acceptor_, record);
     if (std::holds_alternative<paxos::RepairedRecord>(record)) has_pending_repaired_record_ = true;
@@ -202,7 +204,8 @@ absl::Status SegmentedLog::SyncPending() {
   while (status.ok() && num_written < pending_records_.size()) {
     const auto remaining_records = absl::MakeConstSpan(pending_records_).subspan(num_written);
     const size_t batch_size = segments_.back()->CountRecordsThatFit(remaining_records);
-    status = batch_size == 0 ? Rotate() : WriteOneBatch(remaining_records.first(batch_size));
+    status = batch_size == 0 ? Rotate(remaining_records.front().value.bytes().size())
+                             : WriteOneBatch(remaining_records.first(batch_size));
     if (status.ok()) num_written += batch_size;
   }
   pending_records_.erase(pending_records_.begin(),
@@ -240,11 +243,13 @@ absl::Status SegmentedLog::WriteOneBatch(absl::Span<const LogRecord> records) {
 
 // Starts a new segment. The old segment, including its identifier file, is made durable first. The
 // new segment is added to the manifest before any batch is written to it.
-absl::Status SegmentedLog::Rotate() {
+absl::Status SegmentedLog::Rotate(size_t first_value_bytes) {
   if (!segments_.empty()) {
     if (absl::Status status = segments_.back()->SyncIdentifiers(); !status.ok()) return status;
   }
-  auto segment = pool_.Take();
+  auto segment = first_value_bytes <= MaxValueBytes(segment_bytes_)
+                     ? pool_.Take()
+                     : pool_.TakeWithSize(large_segment_bytes_);
   if (!segment.ok()) {
     awaiting_space_ = absl::IsResourceExhausted(segment.status());
     return segment.status();

@@ -42,9 +42,11 @@ struct AcceptorLogOptions {
   std::string dir;
   ClusterId cluster;
   NodeId node;
-  // Segment size. Must be a multiple of 4096 between 16 KiB and 1 GiB. A value must fit into one
-  // segment.
+  // Segment size. Must be a multiple of 4096 between 16 KiB and 1 GiB.
   uint64_t segment_bytes = 64 << 20;
+  // A value must fit into one segment. If this size exceeds `segment_bytes`, it is used for a new
+  // segment whose first value would not fit otherwise. It has the same constraints.
+  uint64_t large_segment_bytes = 0;
 
   // Number of segments that a background thread preallocates. If this is 0, there is no background
   // thread, and Sync() preallocates one segment instead.

@@ -204,14 +204,5 @@ TEST_F(DataDirTest, CanceledOpenDefersSnapshotInstallation) {
   EXPECT_EQ(AppliedSlotOf(**data_dir), Slot(10));
 }
 
-TEST(FreeBytesTest, ReportsFreeSpaceOrNotFound) {
-  const auto free_bytes = FreeBytes("/");
-  ASSERT_TRUE(free_bytes.ok()) << free_bytes.status();
-  EXPECT_GT(*free_bytes, 0u);
-  const absl::Status missing_path_status = FreeBytes("/no such place").status();
-  EXPECT_EQ(missing_path_status.code(), absl::StatusCode::kNotFound);
-  EXPECT_THAT(std::string(missing_path_status.message()), HasSubstr("/no such place"));
-}
-
 }  // namespace
 }  // namespace synod::node

@@ -30,7 +30,7 @@ TEST(NodeOptionsTest, DefaultsMatchEtcd) {
   EXPECT_EQ(options.max_request_bytes, 1'572'864u);
   EXPECT_TRUE(options.listen_metrics_urls.empty());
   EXPECT_EQ(options.quota_backend_bytes, 0u);
-  EXPECT_EQ(options.disk_reserve_bytes, 512u << 20);
+  EXPECT_EQ(options.disk_reserve_bytes, std::nullopt);
   EXPECT_EQ(options.corrupt_check_time, absl::Hours(12));
 }
 
@@ -60,7 +60,7 @@ TEST(NodeOptionsTest, AcceptsEtcdFlags) {
   EXPECT_EQ(options.election_timeout, absl::Milliseconds(500));
   EXPECT_EQ(options.listen_metrics_urls.size(), 1u);
   EXPECT_EQ(options.quota_backend_bytes, 8'589'934'592u);
-  EXPECT_EQ(options.disk_reserve_bytes, 0u);
+  EXPECT_EQ(options.disk_reserve_bytes, 0);
   EXPECT_EQ(options.corrupt_check_time, absl::Hours(12));
   EXPECT_EQ(options.log.format, LogFormat::kJson);
   EXPECT_EQ(options.log.level, LogLevel::kDebug);
@@ -99,7 +99,7 @@ TEST(NodeOptionsTest, ErrorMessageNamesInvalidFlag) {
     const char* expected_error;
   } cases[] = {
       {{"--name", ""}, "--name: must not be empty"},
-      {{"--disk-reserve-bytes=-1"}, "--disk-reserve-bytes: must not be negative"},
+      {{"--disk-reserve-bytes=-1"}, "--disk-reserve-bytes: must be at least 0, or auto"},
       {{"--corrupt-check-time=-1s"}, "--corrupt-check-time: \"-1s\" is a negative duration"},
       {{"--listen-client-urls=127.0.0.1:1"}, "--listen-client-urls: \"127.0.0.1:1\" is not a URL"},
       {{"--listen-client-urls=https://a:1"},

@@ -8,7 +8,7 @@ synod_test(storage_kill_test
   LABELS integration)
 
 synod_test(storage_env_test
-  SOURCES fault_env_test.cc posix_env_test.cc
+  SOURCES disk_budget_test.cc fault_env_test.cc posix_env_test.cc
   DEPS synod::fault_env synod::storage synod::test_support)
 
 synod_test(storage_log_test

@@ -190,6 +190,21 @@ TEST_F(AcceptorLogTest, SegmentSizeMayChangeBetweenRuns) {
   EXPECT_EQ(SlotsOf(log_->ReadAbove(Slot(30))).size(), 170);
 }
 
+TEST_F(AcceptorLogTest, ValueLargerThanSegmentGetsLargeSegment) {
+  AcceptorLogOptions options = Options();
+  options.large_segment_bytes = 256 << 10;
+  log_ = AcceptorLog::Open(&env_, options).value();
+  WriteSlots(1, 20);
+  Write({Accepted(21, 1, ValueOf(21, 10)), Accepted(22, 1, ValueOf(22, 200'000)),
+         Accepted(23, 1, ValueOf(23, 200'000))});
+  WriteSlots(24, 80);
+  EXPECT_EQ(log_->Append({Accepted(81, 1, ValueOf(81, 300'000))}).code(),
+            absl::StatusCode::kInvalidArgument);
+  Open();
+  EXPECT_TRUE(log_->damage().empty());
+  EXPECT_EQ(SlotsOf(log_->ReadAbove(Slot(0))).size(), 80);
+}
+
 // Uses the real filesystem and the background thread that preallocates segments.
 TEST(AcceptorLogPosixTest, ReadsConcurrentlyWithWritesAndTruncation) {
   testing::TempDir dir;

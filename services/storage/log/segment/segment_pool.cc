@@ -31,7 +31,7 @@ void SegmentPool::Reserve() {
   absl::MutexLock lock(&mutex_);
   if (worker_.joinable() || !ready_segments_.empty()) return;
   // If this fails, the log keeps using its current segment, and Take() tries again later.
-  auto segment = PrepareNextSegment();
+  auto segment = PrepareNextSegment(options_.segment_bytes);
   if (segment.ok()) ready_segments_.push_back(*std::move(segment));
 }
 
@@ -40,10 +40,17 @@ absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::Take() {
   mutex_.Await(absl::Condition(this, &SegmentPool::IsIdle));
   last_attempt_failed_ = false;
   work_available_.Signal();
-  if (ready_segments_.empty()) return PrepareNextSegment();
+  if (ready_segments_.empty()) return PrepareNextSegment(options_.segment_bytes);
   std::shared_ptr<Segment> segment = std::move(ready_segments_.front());
   ready_segments_.pop_front();
   return segment;
+}
+
+absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::TakeWithSize(uint64_t bytes) {
+  absl::MutexLock lock(&mutex_);
+  mutex_.Await(absl::Condition(this, &SegmentPool::IsIdle));
+  for (const auto& segment : std::exchange(ready_segments_, {})) RemoveFiles(segment->id());
+  return PrepareNextSegment(bytes);
 }
 
 void SegmentPool::Recycle(const Segment& segment) {
@@ -81,23 +88,23 @@ void SegmentPool::WorkerLoop() {
       last_attempt_failed_ = false;
       continue;
     }
-    auto segment = PrepareNextSegment();
+    auto segment = PrepareNextSegment(options_.segment_bytes);
     last_attempt_failed_ = !segment.ok();
     if (segment.ok()) ready_segments_.push_back(*std::move(segment));
   }
 }
 
 // Releases the mutex during file operations. `preparing_` prevents concurrent calls.
-absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::PrepareNextSegment() {
+absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::PrepareNextSegment(uint64_t bytes) {
   const uint64_t id = next_id_++;
   std::optional<uint64_t> recycled_id;
-  if (!recyclable_ids_.empty()) {
+  if (!recyclable_ids_.empty() && bytes == options_.segment_bytes) {
     recycled_id = recyclable_ids_.front();
     recyclable_ids_.pop_front();
   }
   preparing_ = true;
   mutex_.Unlock();
-  auto segment = Prepare(id, recycled_id);
+  auto segment = Prepare(id, bytes, recycled_id);
   if (!segment.ok()) {
     RemoveFiles(id);
     if (recycled_id) RemoveFiles(*recycled_id);
@@ -109,11 +116,10 @@ absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::PrepareNextSegment() {
   return segment;
 }
 
-absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::Prepare(uint64_t id,
+absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::Prepare(uint64_t id, uint64_t bytes,
                                                               std::optional<uint64_t> recycled_id) {
   const SegmentIdentity identity{options_.identity.cluster, options_.identity.node, id};
   const std::string& dir = options_.dir;
-  const uint64_t bytes = options_.segment_bytes;
   std::optional<std::string> old_records_path;
   std::optional<std::string> old_identifiers_path;  // Record identifiers; see docs/storage.md.
   if (recycled_id) {

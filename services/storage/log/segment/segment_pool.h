@@ -11,8 +11,8 @@
 // 0, there is no background thread. In that mode, Reserve(), Take() and Recycle() do all the work
 // themselves and keep one segment preallocated. The single-threaded simulator uses this mode.
 //
-// Thread safety: Reserve(), Take() and Recycle() must be called from the log writer thread.
-// low_on_space() is thread-safe.
+// Thread safety: low_on_space() is thread-safe. The other methods must be called from the log
+// writer thread.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_SEGMENT_SEGMENT_POOL_H_
 #define SYNOD_SERVICES_STORAGE_LOG_SEGMENT_SEGMENT_POOL_H_
 
@@ -56,6 +56,10 @@ class SegmentPool {
   // if the disk is full.
   absl::StatusOr<std::shared_ptr<Segment>> Take();
 
+  // Like Take(), but creates a segment of `bytes` bytes. The preallocated segments are discarded,
+  // because segments must be used in the order of their IDs.
+  absl::StatusOr<std::shared_ptr<Segment>> TakeWithSize(uint64_t bytes);
+
   // Recycles a segment that has been durably removed from the manifest. If the segment is corrupt
   // or the pool already has enough segments to reuse, deletes the segment's files instead. A failed
   // deletion only wastes space and is retried by the next AcceptorLog::Open().
@@ -68,9 +72,9 @@ class SegmentPool {
   void WorkerLoop();
   bool HasWork() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   bool IsIdle() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return !preparing_; }
-  absl::StatusOr<std::shared_ptr<Segment>> PrepareNextSegment()
+  absl::StatusOr<std::shared_ptr<Segment>> PrepareNextSegment(uint64_t bytes)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  absl::StatusOr<std::shared_ptr<Segment>> Prepare(uint64_t id,
+  absl::StatusOr<std::shared_ptr<Segment>> Prepare(uint64_t id, uint64_t bytes,
                                                    std::optional<uint64_t> recycled_id);
   absl::StatusOr<std::unique_ptr<File>> PrepareFile(
       const std::string& path, uint64_t bytes, const std::optional<std::string>& recycled_path);
