@@ -23,6 +23,7 @@ set(messages_only
   etcd/header
   etcd/mvcc
   etcd/stored_lease
+  etcd/stored_wal
   synod/paxos/v1/peer)
 
 # Defines the library synod::NAME by running protoc with GENERATOR (cpp or grpc) on the given .proto

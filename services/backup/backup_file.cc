@@ -116,23 +116,6 @@ absl::StatusOr<std::string> FindValue(const BoltFile& backup, const std::string&
   return found_value;
 }
 
-// Returns the revision of the last compaction, or 0 if there was none. The store's revision is at
-// least the compaction revision, even if all remaining records are older.
-absl::StatusOr<kv::Revision> ReadCompactRevision(const BoltFile& backup) {
-  kv::Revision max_revision = 0;
-  for (const char* name : {kFinishedCompactionKey, kScheduledCompactionKey}) {
-    const absl::StatusOr<std::string> bytes = FindValue(backup, kMetaBucket, name);
-    if (!bytes.ok()) return bytes.status();
-    if (bytes->empty()) continue;
-    RevisionKey key;
-    if (!DecodeRevisionKey(*bytes, &key) || key.revision > kMaxRevision) {
-      return CorruptionError("invalid compaction revision");
-    }
-    max_revision = std::max(max_revision, key.revision);
-  }
-  return max_revision;
-}
-
 // Visits all key versions in revision order. `kv.key()` is empty for the placeholder record that
 // etcdutl writes to bump the revision.
 absl::Status WalkVersions(
@@ -191,12 +174,7 @@ absl::Status ReadBucket(const BoltFile& backup, const char* bucket, StoredAuth::
 }
 
 absl::Status ImportAuthStore(const BoltFile& backup, kv::StoreImporter& store) {
-  StoredAuth stored;
-  absl::Status status = ReadBucket(backup, kAuthBucket, stored.auth);
-  if (status.ok()) status = ReadBucket(backup, kRoleBucket, stored.roles);
-  if (status.ok()) status = ReadBucket(backup, kUserBucket, stored.users);
-  if (!status.ok()) return status;
-  const absl::StatusOr<kv::AuthStore> auth = FromStoredAuth(stored);
+  const absl::StatusOr<kv::AuthStore> auth = ReadAuthStore(backup);
   return auth.ok() ? store.SetAuthStore(*auth) : auth.status();
 }
 
@@ -244,6 +222,37 @@ absl::StatusOr<uint32_t> HashRecords(const BoltFile& backup) {
     if (!status.ok()) return status;
   }
   return hash.value();
+}
+
+absl::Status WalkChanges(const BoltFile& backup, absl::FunctionRef<void(const KeyChange&)> visit) {
+  return WalkVersions(backup, [&](const RevisionKey& revision_key, const mvccpb::KeyValue& kv) {
+    if (!kv.key().empty()) visit({kv.key(), kv.value(), kv.lease(), revision_key.is_tombstone});
+    return absl::OkStatus();
+  });
+}
+
+absl::StatusOr<kv::Revision> ReadCompactRevision(const BoltFile& backup) {
+  kv::Revision max_revision = 0;
+  for (const char* name : {kFinishedCompactionKey, kScheduledCompactionKey}) {
+    const absl::StatusOr<std::string> bytes = FindValue(backup, kMetaBucket, name);
+    if (!bytes.ok()) return bytes.status();
+    if (bytes->empty()) continue;
+    RevisionKey key;
+    if (!DecodeRevisionKey(*bytes, &key) || key.revision > kMaxRevision) {
+      return CorruptionError("invalid compaction revision");
+    }
+    max_revision = std::max(max_revision, key.revision);
+  }
+  return max_revision;
+}
+
+absl::StatusOr<kv::AuthStore> ReadAuthStore(const BoltFile& backup) {
+  StoredAuth stored;
+  absl::Status status = ReadBucket(backup, kAuthBucket, stored.auth);
+  if (status.ok()) status = ReadBucket(backup, kRoleBucket, stored.roles);
+  if (status.ok()) status = ReadBucket(backup, kUserBucket, stored.users);
+  if (!status.ok()) return status;
+  return FromStoredAuth(stored);
 }
 
 absl::StatusOr<BackupStatus> GetBackupStatus(const BoltFile& backup) {

@@ -12,10 +12,13 @@
 #include <functional>
 #include <string>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
 #include "common/base/ids.h"
 #include "services/backup/bolt_file.h"
+#include "services/kv/auth/auth_store.h"
 #include "services/kv/model/types.h"
 #include "services/storage/engine/engine.h"
 
@@ -35,6 +38,23 @@ absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check,
 
 // Returns the CRC-32C of all records.
 absl::StatusOr<uint32_t> HashRecords(const BoltFile& backup);
+
+// A put or a delete in the backup's history. The views are valid only during the visit.
+struct KeyChange {
+  absl::string_view key;
+  absl::string_view value;
+  int64_t lease = 0;
+  bool is_delete = false;
+};
+// Visits all changes in revision order.
+absl::Status WalkChanges(const BoltFile& backup, absl::FunctionRef<void(const KeyChange&)> visit);
+
+// Returns the revision of the last compaction, or 0 if there was none. The store's revision is at
+// least the compaction revision, even if all remaining records are older.
+absl::StatusOr<kv::Revision> ReadCompactRevision(const BoltFile& backup);
+
+// Returns the users and roles.
+absl::StatusOr<kv::AuthStore> ReadAuthStore(const BoltFile& backup);
 
 // The information reported by `etcdutl snapshot status`. Unlike etcdutl, Synod does not count the
 // records with an empty key that etcdutl writes to bump the revision. GetBackupStatus() uses about

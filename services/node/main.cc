@@ -28,6 +28,7 @@
 #include "common/tls/certificates.h"
 #include "services/api/client_server.h"
 #include "services/node/disk/cluster_files.h"
+#include "services/node/disk/etcd_data_dir.h"
 #include "services/node/http_endpoints.h"
 #include "services/node/node.h"
 #include "services/node/options.h"
@@ -236,6 +237,7 @@ absl::Status Serve(const Process& process, Node& node) {
 
 int Run(const NodeOptions& options, StopSignals& signals) {
   signals.SetGracePeriod(absl::ZeroDuration());
+  if (auto status = CheckNotEtcdDataDir(options); !status.ok()) return Fail(status.message());
   if (auto status = CheckPortsAvailable(options); !status.ok()) return Fail(status.message());
   ExcludeMemoryFromCoreDumps();
   SetPrivateUmask();

@@ -68,8 +68,9 @@ absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
   if (!hash.ok()) return AnnotateBackupError(hash.status());
   cluster::Identity identity =
       cluster::DeriveIdentity(name, *members, cluster::RestoredClusterToken(token));
-  identity.cluster =
-      cluster::RestoredClusterId(identity.cluster, absl::StrCat(*hash, " ", options.bump_revision));
+  identity.cluster = cluster::RestoredClusterId(
+      identity.cluster,
+      absl::StrCat(options.fingerprint.value_or(*hash), " ", options.bump_revision));
   const paxos::ConfigurationHistory configurations(cluster::InitialConfiguration(identity));
   // Create the log last. A node does not start without a log, so a partial restore is never used.
   const std::string state_dir = dir + "/state";

@@ -10,6 +10,7 @@
 #define SYNOD_SERVICES_RECOVERY_RESTORE_H_
 
 #include <cstdint>
+#include <optional>
 #include <string>
 
 #include "absl/status/statusor.h"
@@ -28,6 +29,9 @@ struct RestoreOptions {
 
   // Amount added to the backup's revision. Must be at least 1 (see backup/backup_file.h).
   int64_t bump_revision = 1;
+
+  // If set, identifies the data in the new cluster's ID instead of backup::HashRecords().
+  std::optional<uint64_t> fingerprint = {};
 };
 
 // Restores `backup` and returns the path of the data directory. Invalid options cause the same

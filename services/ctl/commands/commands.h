@@ -32,7 +32,7 @@ void AddLockCommands(CLI::App& app, const std::vector<std::string>& program, Act
 void AddClusterCommands(CLI::App& app, Action& action);
 // Adds `alarm {list,disarm}`, `defrag` and `downgrade`.
 void AddMaintenanceCommands(CLI::App& app, Action& action);
-// Adds `snapshot {status,restore}`, and calls AddSnapshotSaveCommand().
+// Adds `snapshot {status,restore}` and `migrate`, and calls AddSnapshotSaveCommand().
 void AddSnapshotCommands(CLI::App& app, Action& action);
 // Adds `snapshot save`.
 void AddSnapshotSaveCommand(CLI::App& snapshot, Action& action);

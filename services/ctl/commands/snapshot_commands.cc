@@ -1,5 +1,5 @@
-// The `snapshot status` and `snapshot restore` commands. Backups use etcd's snapshot format.
-// Neither command connects to a server.
+// The `snapshot status`, `snapshot restore` and `migrate` commands. Backups use etcd's snapshot
+// format. None of these commands connects to a server.
 #include <CLI/CLI.hpp>
 #include <iostream>
 #include <memory>
@@ -9,11 +9,14 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
+#include "common/net/initial_cluster.h"
 #include "common/process/private_files.h"
 #include "services/backup/backup_file.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/output/progress_meter.h"
 #include "services/ctl/output/table.h"
+#include "services/migration/data_limits.h"
+#include "services/migration/etcd_source.h"
 #include "services/recovery/restore.h"
 
 namespace synod::ctl {
@@ -31,7 +34,15 @@ struct SnapshotArguments {
   RestoreOptions restore = {.bump_revision = kDefaultRevisionBump};
 };
 
-// A synod-node flag that `snapshot restore` also accepts.
+struct MigrateArguments {
+  migration::EtcdSourceOptions source;
+  migration::DataLimits limits;
+  RestoreOptions restore = {.name = kDefaultMemberName, .bump_revision = kDefaultRevisionBump};
+  bool dry_run = false;
+  bool ignore_limits = false;
+};
+
+// A synod-node flag that `snapshot restore` and `migrate` also accept.
 struct NodeFlag {
   const char* name;
   std::string RestoreOptions::*value;
@@ -100,9 +111,86 @@ ExitCode RestoreSnapshot(const Session&, const SnapshotArguments& arguments) {
   return kOk;
 }
 
+// Prints the data that exceeds a limit. Returns an error if the migration must not proceed.
+absl::Status ReportLimits(const backup::BoltFile& database, const MigrateArguments& arguments) {
+  const auto report = migration::CheckDataLimits(database, arguments.limits);
+  if (!report.ok()) return report.status();
+  std::cout << "Keys: " << report->key_count << " (about " << FormatBytes(report->estimated_bytes)
+            << ")\n";
+  for (const std::string& violation : report->violations) {
+    std::cout << "Exceeds a limit: " << violation << "\n";
+  }
+  if (report->violations.empty() || (report->can_import && arguments.ignore_limits)) {
+    return absl::OkStatus();
+  }
+  return absl::FailedPreconditionError(
+      absl::StrCat("the data exceeds Synod's limits, so nothing was written; change it in etcd",
+                   report->can_import ? ", or add --ignore-limits to migrate it as it is" : ""));
+}
+
+ExitCode Migrate(MigrateArguments arguments) {
+  RestoreOptions& restore = arguments.restore;
+  const auto members =
+      ParseInitialCluster({.name = restore.name,
+                           .initial_cluster = restore.initial_cluster,
+                           .initial_advertise_peer_urls = restore.initial_advertise_peer_urls});
+  if (!members.ok()) return Session::FailInput(members.status());
+  if (restore.data_dir.empty()) restore.data_dir = DefaultDataDir(restore.name);
+  arguments.source.new_member_count = members->size();
+  arguments.limits.data_dir = restore.data_dir;
+
+  const auto database = migration::OpenEtcdSource(arguments.source);
+  if (!database.ok()) return Session::Fail(database.status());
+  if (auto status = ReportLimits(*database, arguments); !status.ok()) return Session::Fail(status);
+  const absl::StatusOr<uint64_t> fingerprint = migration::Fingerprint(*database);
+  if (!fingerprint.ok()) return Session::Fail(fingerprint.status());
+  std::cout << "Fingerprint: " << absl::StrCat(absl::Hex(*fingerprint, absl::kZeroPad16))
+            << " (must be the same on all members)" << std::endl;
+  if (arguments.dry_run) return kOk;
+
+  restore.fingerprint = *fingerprint;
+  SetPrivateUmask();
+  const auto dir = recovery::RestoreDataDir(*database, restore);
+  if (!dir.ok()) return Session::Fail(dir.status());
+  std::cout << "Migrated. Start synod-node with --data-dir=" << *dir << "\n";
+  return kOk;
+}
+
+void AddNodeFlags(CLI::App& command, RestoreOptions& options) {
+  for (const NodeFlag& flag : kNodeFlags) {
+    command.add_option(flag.name, options.*flag.value,
+                       absl::StrCat("Value of the restored member's ", flag.name, " flag"));
+  }
+}
+
+void AddMigrateCommand(CLI::App& app, Action& action) {
+  const auto arguments = std::make_shared<MigrateArguments>();
+  auto* migrate = app.add_subcommand(
+      "migrate", "Checks etcd's data against Synod's limits and copies it into a data directory");
+  migrate->callback([&action, arguments] {
+    action = [arguments](const Session&) { return Migrate(*arguments); };
+  });
+  migrate
+      ->add_option("source", arguments->source.path,
+                   "Data directory of a stopped etcd member, or an etcd snapshot file")
+      ->required();
+  migrate->add_option("--wal-dir", arguments->source.wal_dir, "Value of etcd's --wal-dir flag");
+  AddNodeFlags(*migrate, arguments->restore);
+  migrate
+      ->add_option("--max-request-bytes", arguments->limits.max_request_bytes,
+                   "Value of the restored member's --max-request-bytes flag")
+      ->capture_default_str();
+  migrate->add_option("--quota-backend-bytes", arguments->limits.quota_backend_bytes,
+                      "Value of the restored member's --quota-backend-bytes flag");
+  migrate->add_flag("--dry-run", arguments->dry_run, "Run the checks, but write nothing");
+  migrate->add_flag("--ignore-limits", arguments->ignore_limits,
+                    "Migrate even if data exceeds a limit");
+}
+
 }  // namespace
 
 void AddSnapshotCommands(CLI::App& app, Action& action) {
+  AddMigrateCommand(app, action);
   auto* snapshot = app.add_subcommand("snapshot", "Saves and restores snapshots in etcd's format")
                        ->require_subcommand(1);
   const auto arguments = std::make_shared<SnapshotArguments>();
@@ -123,10 +211,7 @@ void AddSnapshotCommands(CLI::App& app, Action& action) {
       "restore",
       "Restores an etcd or Synod snapshot into the data directory of a new cluster member",
       RestoreSnapshot);
-  for (const NodeFlag& flag : kNodeFlags) {
-    restore->add_option(flag.name, arguments->restore.*flag.value,
-                        absl::StrCat("Value of the restored member's ", flag.name, " flag"));
-  }
+  AddNodeFlags(*restore, arguments->restore);
   restore->add_flag(
       "--skip-hash-check", arguments->skip_hash_check,
       "Skip the integrity hash check (required for a file copied from a data directory)");

@@ -1,0 +1,5 @@
+# The checks that `synodctl migrate` runs on etcd's data before it imports the data.
+synod_library(migration
+  SOURCES data_limits.cc etcd_source.cc etcd_wal.cc
+  DEPS synod::backup
+  PRIVATE_DEPS synod::protos synod::storage absl::flat_hash_map PkgConfig::xxhash)
