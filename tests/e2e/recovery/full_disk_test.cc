@@ -9,10 +9,14 @@
 #include <cerrno>
 #include <cstring>
 #include <filesystem>
+#include <list>
+#include <random>
 #include <string>
 #include <vector>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/bytes.h"
 #include "common/base/check.h"
 #include "gtest/gtest.h"
 #include "tests/e2e/support/client.h"
@@ -42,14 +46,14 @@ bool EnterMountNamespace() {
          mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) == 0;
 }
 
-// Mounts a tmpfs of kDiskBytes at `path`, preserving the directory's contents.
+// Mounts a tmpfs of `bytes` bytes at `path`, preserving the directory's contents.
 class SmallDisk {
  public:
-  explicit SmallDisk(const std::string& path) : path_(path) {
+  SmallDisk(const std::string& path, uint64_t bytes) : path_(path) {
     const std::string saved_path = path + ".before";
     fs::rename(path, saved_path);
     fs::create_directory(path);
-    const std::string size = absl::StrCat("size=", kDiskBytes);
+    const std::string size = absl::StrCat("size=", bytes);
     SYNOD_CHECK(mount("small", path.c_str(), "tmpfs", 0, size.c_str()) == 0) << strerror(errno);
     fs::copy(saved_path, path, fs::copy_options::recursive);
     fs::remove_all(saved_path);
@@ -97,14 +101,21 @@ class RecordingWriter {
   }
 
   size_t count() const { return acknowledged_keys_.size(); }
-  size_t bytes() const { return count() * ValueOf("k").size(); }
+  size_t bytes() const { return count() * kValueBytes; }
 
  private:
+  // The values are random, so that compression does not shrink the database.
   static std::string ValueOf(const std::string& key) {
-    std::string value;
-    while (value.size() < 256 << 10) value += key;
-    return value;
+    static const std::string kRandomBytes = [] {
+      std::mt19937_64 random(1);
+      std::string bytes;
+      while (bytes.size() < kValueBytes) AppendFixed(bytes, static_cast<uint64_t>(random()));
+      return bytes;
+    }();
+    return key + kRandomBytes.substr(key.size());
   }
+
+  static constexpr size_t kValueBytes = 256 << 10;
 
   Client client_;
   int next_key_index_ = 0;
@@ -127,7 +138,7 @@ TEST(FullDiskTest, RejectsWritesButServesReadsAndLosesNoData) {
   Cluster cluster({.node_flags = {absl::StrCat("--disk-reserve-bytes=", kReserveBytes)}});
   const std::string small_disk_address = cluster.node_address(1);
   cluster.KillNode(1);
-  SmallDisk disk(cluster.data_dir(1));
+  SmallDisk disk(cluster.data_dir(1), kDiskBytes);
   cluster.StartNode(1);
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
   disk.FillLeavingFree(kReserveBytes + kWritableBytes);
@@ -187,6 +198,40 @@ TEST(FullDiskTest, RejectsWritesButServesReadsAndLosesNoData) {
       testing::Await(kTimeout, [&] { return MemberStatusErrors(small_disk_address).empty(); }));
 }
 
+// Deletes all keys of RecordingWriter, compacts the history and defragments every member.
+void ReclaimAllSpace(const Cluster& cluster) {
+  Client client(cluster.balancer_address());
+  pb::TxnRequest delete_request;
+  auto* delete_range = delete_request.add_success()->mutable_request_delete_range();
+  delete_range->set_key("key");
+  delete_range->set_range_end("kez");
+  pb::TxnResponse delete_response;
+  ASSERT_EQ(StatusText(client.Txn(delete_request, kTimeout, &delete_response)), "0 ");
+  ASSERT_EQ(StatusText(client.Compact(delete_response.header().revision(), kTimeout)), "0 ");
+  ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
+  for (int node = 1; node <= cluster.size(); ++node) {
+    Client member(cluster.node_address(node));
+    // The records of deleted keys are removed in the background, so repeat the defragmentation.
+    ASSERT_TRUE(testing::Await(kTimeout, [&] {
+      pb::StatusResponse status;
+      EXPECT_EQ(StatusText(member.Defragment(kTimeout)), "0 ");
+      return member.MemberStatus(kTimeout, &status).ok() && status.dbsize() < 16 << 20;
+    }));
+  }
+}
+
+void DisarmAlarms(Client& client) {
+  pb::AlarmResponse alarms;
+  ASSERT_EQ(StatusText(client.Alarm(pb::AlarmRequest::GET, 0, pb::NONE, kTimeout, &alarms)), "0 ");
+  EXPECT_GE(alarms.alarms_size(), 1);
+  for (const pb::AlarmMember& alarm : alarms.alarms()) {
+    pb::AlarmResponse disarm_response;
+    ASSERT_EQ(StatusText(client.Alarm(pb::AlarmRequest::DEACTIVATE, alarm.memberid(), alarm.alarm(),
+                                      kTimeout, &disarm_response)),
+              "0 ");
+  }
+}
+
 // Follows etcd's procedure for recovering from an exceeded quota. The disk itself is not full.
 TEST(QuotaTest, DeleteCompactAndDefragmentReclaimSpace) {
   constexpr int64_t kQuotaBytes = 32 * kMiB;
@@ -198,33 +243,61 @@ TEST(QuotaTest, DeleteCompactAndDefragmentReclaimSpace) {
   ASSERT_EQ(StatusText(put_status), absl::StrCat("8 ", kSpaceExceeded));
   EXPECT_GE(writer.bytes(), 0.8 * kQuotaBytes) << "each value must count once toward the quota";
 
-  pb::TxnRequest delete_request;
-  auto* delete_range = delete_request.add_success()->mutable_request_delete_range();
-  delete_range->set_key("key");
-  delete_range->set_range_end("kez");
-  pb::TxnResponse delete_response;
-  ASSERT_EQ(StatusText(client.Txn(delete_request, kTimeout, &delete_response)), "0 ");
-  ASSERT_EQ(StatusText(client.Compact(delete_response.header().revision(), kTimeout)), "0 ");
-  ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
-  for (int node = 1; node <= cluster.size(); ++node) {
-    Client member(cluster.node_address(node));
-    ASSERT_EQ(StatusText(member.Defragment(kTimeout)), "0 ");
-    EXPECT_TRUE(testing::Await(kTimeout, [&] {
-      pb::StatusResponse status;
-      return member.MemberStatus(kTimeout, &status).ok() && status.dbsize() < kQuotaBytes / 2;
-    }));
-  }
-
-  pb::AlarmResponse alarms;
-  ASSERT_EQ(StatusText(client.Alarm(pb::AlarmRequest::GET, 0, pb::NONE, kTimeout, &alarms)), "0 ");
-  EXPECT_GE(alarms.alarms_size(), 1);
-  for (const pb::AlarmMember& alarm : alarms.alarms()) {
-    pb::AlarmResponse disarm_response;
-    ASSERT_EQ(StatusText(client.Alarm(pb::AlarmRequest::DEACTIVATE, alarm.memberid(), alarm.alarm(),
-                                      kTimeout, &disarm_response)),
-              "0 ");
-  }
+  ASSERT_NO_FATAL_FAILURE(ReclaimAllSpace(cluster));
+  ASSERT_NO_FATAL_FAILURE(DisarmAlarms(client));
   for (int i = 0; i < 10; ++i) ASSERT_EQ(StatusText(writer.PutNext()), "0 ");
+}
+
+// Uses default flags. The members are restored onto their volumes from a backup of one key.
+TEST(SmallVolumeTest, DefaultsWorkOn512MiB) {
+  if (!EnterMountNamespace()) GTEST_SKIP() << "mounting a tmpfs requires root";
+  Cluster cluster({});
+  Client client(cluster.balancer_address());
+  ASSERT_EQ(StatusText(client.Put("first", "1", kTimeout)), "0 ");
+  const std::string backup = cluster.SaveBackup();
+  cluster.StopNodes();
+  std::list<SmallDisk> disks;
+  for (const int node : cluster.members()) {
+    fs::remove_all(cluster.data_dir(node));
+    fs::create_directory(cluster.data_dir(node));
+    disks.emplace_back(cluster.data_dir(node), 512 * kMiB);
+  }
+  cluster.RestoreFrom(backup);
+  ASSERT_TRUE(cluster.AwaitServing(kTimeout) && cluster.AwaitEqualRevisions(kTimeout));
+
+  // The log cannot hold these writes, so the stopped member needs a snapshot.
+  cluster.KillNode(3);
+  ASSERT_TRUE(cluster.AwaitServing(kTimeout));
+  RecordingWriter writer(cluster.balancer_address());
+  while (writer.bytes() < 100 * kMiB) ASSERT_EQ(StatusText(writer.PutNext()), "0 ");
+  cluster.StartNode(3);
+  ASSERT_TRUE(cluster.AwaitEqualRevisions(3 * kTimeout));
+  EXPECT_TRUE(testing::Await(
+      kTimeout, [&] { return absl::StrContains(cluster.LogOf(3), "snapshot installed"); }));
+  EXPECT_GT(fs::file_size(cluster.SaveBackup()), writer.bytes());
+
+  // Shorten the way to the default reserve of 128 MiB. The filler file stays in place.
+  disks.front().FillLeavingFree(160 * kMiB);
+  grpc::Status put_status;
+  while (put_status.ok() && writer.bytes() < 512 * kMiB) put_status = writer.PutNext();
+  ASSERT_EQ(StatusText(put_status), absl::StrCat("8 ", kSpaceExceeded));
+  EXPECT_GT(writer.bytes(), 110 * kMiB);
+
+  ASSERT_NO_FATAL_FAILURE(ReclaimAllSpace(cluster));
+  ASSERT_NO_FATAL_FAILURE(DisarmAlarms(client));
+  for (int i = 0; i < 10; ++i) ASSERT_EQ(StatusText(writer.PutNext()), "0 ");
+  for (const int node : cluster.members()) EXPECT_TRUE(cluster.process(node).IsRunning());
+}
+
+TEST(SmallVolumeTest, BacksUpOneKeyOn1GiB) {
+  if (!EnterMountNamespace()) GTEST_SKIP() << "mounting a tmpfs requires root";
+  Cluster cluster({.nodes = 1});
+  cluster.StopNodes();
+  const SmallDisk disk(cluster.data_dir(1), 1024 * kMiB);
+  cluster.StartNode(1);
+  ASSERT_TRUE(cluster.AwaitServing(kTimeout));
+  ASSERT_EQ(StatusText(Client(cluster.balancer_address()).Put("a", "1", kTimeout)), "0 ");
+  EXPECT_TRUE(fs::exists(cluster.SaveBackup()));
 }
 
 }  // namespace

@@ -215,7 +215,8 @@ std::string Cluster::SaveBackup() {
 void Cluster::RestoreFrom(const std::string& backup) {
   for (const int node : members()) KillNode(node);
   for (const int node : members()) {
-    std::filesystem::remove_all(data_dir(node));
+    std::error_code ignored;  // The directory itself cannot be removed if it is a mount point.
+    std::filesystem::remove_all(data_dir(node), ignored);
     nodes_[node - 1].join_existing = false;
     nodes_[node - 1].initial_cluster = InitialClusterFlagValue();
     RestoreNode(node, backup);
