@@ -26,6 +26,7 @@ endfunction()
 
 add_subdirectory(api)
 add_subdirectory(limits)
+add_subdirectory(operations)
 add_subdirectory(recovery)
 add_subdirectory(robustness)
 add_subdirectory(security)

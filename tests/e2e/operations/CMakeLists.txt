@@ -1,0 +1,5 @@
+# End-to-end tests of operator tasks.
+synod_e2e_test(migration_test)
+synod_e2e_test(stop_signal_test)
+target_compile_definitions(stop_signal_test PRIVATE
+  SYNOD_FAULTY_RESOLVER="$<TARGET_FILE:faulty_resolver>" SYNOD_SLOW_DISK="$<TARGET_FILE:slow_disk>")
