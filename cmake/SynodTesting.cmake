@@ -4,7 +4,7 @@
 # tests/run.sh has three tiers (left). Each tier selects tests by their labels (right):
 #   quick     unit
 #   default   unit, integration, lint, sim, e2e
-#   full      unit, integration, lint, sim, e2e, bugs, clients
+#   full      unit, integration, lint, sim, e2e, bugs, clients, package
 find_package(GTest REQUIRED)
 
 # Test code uses -O0, because tests spend most of their time in production code and optimization

@@ -3,7 +3,7 @@
 #
 #   tests/run.sh --quick     unit tests and scripted Paxos scenarios
 #   tests/run.sh             also end-to-end and simulation tests
-#   tests/run.sh --full      also third-party client tests and all bug-injection tests
+#   tests/run.sh --full      also tests of third-party clients and packages, and all injected bugs
 #
 # Other arguments are passed to ctest. -R and -L select from all tests unless --quick is given:
 #
@@ -28,7 +28,7 @@ for argument in "$@"; do
 done
 case ${tier:-$implied_tier} in
   quick) arguments+=(-L '^unit$') ;;
-  default) arguments+=(-LE '^(bugs|clients)$') ;;
+  default) arguments+=(-LE '^(bugs|clients|package)$') ;;
 esac
 
 deploy/packages.sh test # Also unpacks etcd and other third-party programs into build/third_party.

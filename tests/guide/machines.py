@@ -21,8 +21,14 @@ ADDRESSES = {
 _COMMAND_TIMEOUT_SECONDS = 120
 
 
-def _shell(script):
+def shell(script):
     subprocess.run(["bash", "-ec", script], check=True)
+
+
+def hosts_file():
+    """Returns the contents of /etc/hosts."""
+    lines = [f"{ip} {name} {name}.example.com\n" for name, ip in ADDRESSES.items()]
+    return "127.0.0.1 localhost\n" + "".join(lines)
 
 
 def prepare(scratch, programs):
@@ -30,9 +36,9 @@ def prepare(scratch, programs):
     (scratch / "tools").mkdir()
     if etcd := shutil.which("etcd"):  # tests/run.sh unpacks etcd into the build directory.
         (scratch / "tools/etcd").touch()
-        _shell(f"mount --bind '{etcd}' '{scratch}/tools/etcd'")
+        shell(f"mount --bind '{etcd}' '{scratch}/tools/etcd'")
     os.environ["PATH"] = "/usr/sbin:/usr/bin:/sbin:/bin"
-    _shell(f"""
+    shell(f"""
         mount -t tmpfs -o mode=755 tmpfs /run
         mkdir {ROOT}
         mount --rbind '{scratch}' {ROOT}
@@ -53,13 +59,12 @@ def _create_files(host):
     # A user namespace maps only root, so "synod" is then another name for root.
     has_users = pathlib.Path("/proc/self/uid_map").read_text().split()[2] != "1"
     uid = 999 if has_users else 0
-    hosts = "".join(f"{ip} {name} {name}.example.com\n" for name, ip in ADDRESSES.items())
-    _shell(f"""
+    shell(f"""
         cd {ROOT}/{host}
         mkdir -p etc/systemd/system var/{{lib,log,backups,tmp}} units
         chmod 1777 tmp var/tmp
         ln -s {ROOT}/etc/{{alternatives,ld.so.cache,ssl}} etc/
-        echo '127.0.0.1 localhost\n{hosts}' > etc/hosts
+        echo '{hosts_file()}' > etc/hosts
         echo 'hosts: files' > etc/nsswitch.conf
         echo 'root:x:0:0::/root:/bin/bash\nsynod:x:{uid}:{uid}::/var/lib/synod:' > etc/passwd
         echo 'root:x:0:\nsynod:x:{uid}:' > etc/group
@@ -74,16 +79,15 @@ class Machine:
             raise PageError(f"unknown machine '{host}'; use one of: {', '.join(ADDRESSES)}")
         self.host = host
         self._commands = 0
+        self._create()
+
+    def _create(self):
+        host = self.host
         _create_files(host)
         path = f"{ROOT}/source/tests/guide/bin:{ROOT}/programs:{ROOT}/tools:{os.environ['PATH']}"
-        self._shell = subprocess.Popen(
-            ["unshare", "--net", "--mount", "--uts", "bash"], text=True,
-            env={"PATH": path, "HOME": "/root", "LANG": "C.UTF-8", "REPOSITORY": f"{ROOT}/source"},
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         # Process 1 is the runner, which is in the bridge's network namespace.
-        self.start(f"""
-            set -o pipefail
-            export HOSTNAME={host} && hostname {host} &&
+        self._open_shell(["unshare", "--net", "--mount", "--uts"], path, f"""
+            hostname {host} &&
             ip link set lo up &&
             ip link add name eth0 up type veth peer name {host} netns 1 &&
             ip address add {ADDRESSES[host]}/24 dev eth0 &&
@@ -91,9 +95,25 @@ class Machine:
             for directory in var root tmp etc; do
               mount --bind {ROOT}/{host}/$directory /$directory
             done && cd /root""")
+
+    def _open_shell(self, wrapper, path, setup):
+        """Starts the shell by passing it to the command `wrapper`, and runs `setup` in it."""
+        self._shell = subprocess.Popen(
+            [*wrapper, "bash"], text=True,
+            env={"PATH": path, "HOME": "/root", "LANG": "C.UTF-8", "REPOSITORY": f"{ROOT}/source"},
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        self.start(f"set -o pipefail; export HOSTNAME={self.host}; {setup}")
         status, output = self.wait()
         if status != 0:
-            raise PageError(f"cannot create machine {host}: {output}")
+            raise PageError(f"cannot create machine {self.host}: {output}")
+
+    def logs(self):
+        """Returns the last log lines of the machine's services."""
+        text = ""
+        for log in sorted((ROOT / self.host).glob("units/*.log")):
+            lines = log.read_text(errors="replace").splitlines(keepends=True)
+            text += f"--- end of the log of {log.stem} on {self.host}:\n{''.join(lines[-10:])}"
+        return text
 
     def start(self, command):
         """Starts `command`. Call wait() before starting another one."""

@@ -1,6 +1,8 @@
 #!/usr/bin/python3 -B
 """Runs the commands in a page of the operator's guide and compares their output with the page."""
 import argparse
+import contextlib
+import functools
 import os
 import pathlib
 import subprocess
@@ -8,6 +10,7 @@ import sys
 import tempfile
 import time
 
+import booted
 import machines
 import page
 
@@ -18,9 +21,6 @@ _RETRY_INTERVAL_SECONDS = 0.1
 
 def _run_step(step, cluster, verbose):
     """Runs the step on all of its machines at the same time. Raises PageError on a mismatch."""
-    for host in step.hosts:
-        if host not in cluster:
-            cluster[host] = machines.Machine(host)
     pending = [cluster[host] for host in step.hosts]
     started = time.monotonic()
     while True:
@@ -45,15 +45,16 @@ def _run_step(step, cluster, verbose):
             print(line, flush=True)
 
 
-def _run_steps(steps, verbose):
+def _run_steps(steps, new_machine, verbose):
     cluster = {}
     for step in steps:
+        for host in step.hosts:
+            if host not in cluster:
+                cluster[host] = new_machine(host)
         try:
             _run_step(step, cluster, verbose)
         except page.PageError as error:
-            for log in sorted(machines.ROOT.glob("*/units/*.log")):
-                print(f"--- end of the log of {log.stem} on {log.parent.parent.name}:")
-                print(*log.read_text(errors="replace").splitlines()[-10:], sep="\n")
+            print(*(machine.logs() for machine in cluster.values()), sep="", end="")
             raise page.PageError(f"{step.location}: {error}") from None
     print(f"{len(steps)} commands passed")
 
@@ -77,6 +78,8 @@ def main():
     parser.add_argument("page", help="a Markdown file in docs/operating")
     parser.add_argument("--programs", type=pathlib.Path, help="the directory that holds synod-node",
                         default=page.REPOSITORY / "build/release/bin")
+    parser.add_argument("--root", help="boot systemd from this Debian root instead of simulating "
+                        "the machines; absolute paths of overlay layers, separated by colons")
     parser.add_argument("-v", "--verbose", action="store_true", help="print commands and output")
     parser.add_argument("--scratch", type=pathlib.Path, help=argparse.SUPPRESS)
     arguments = parser.parse_args()
@@ -86,7 +89,12 @@ def main():
         steps = page.parse(arguments.page)
         os.umask(0o022)
         machines.prepare(arguments.scratch, arguments.programs.resolve())
-        _run_steps(steps, arguments.verbose)
+        with contextlib.ExitStack() as cleanup:
+            new_machine = machines.Machine
+            if arguments.root:
+                booted.prepare(arguments.root)
+                new_machine = functools.partial(booted.BootedMachine, cleanup=cleanup)
+            _run_steps(steps, new_machine, arguments.verbose)
     except (page.PageError, OSError) as error:
         print(error)
         return 1

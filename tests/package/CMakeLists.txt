@@ -1,0 +1,18 @@
+# Tests of the Debian package and the container image (docs/testing.md).
+synod_command_test(build_commit COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/commit.sh LABELS integration)
+
+if(SYNOD_SANITIZER)
+  return()
+endif()
+
+set(programs synod-node synod-balancer synodctl)
+set(work_dir ${CMAKE_BINARY_DIR}/package)
+synod_command_test(debian_package
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/debian.sh ${CMAKE_BINARY_DIR} ${work_dir}
+  BUILD ${programs} LABELS package TIMEOUT 300 PROPERTIES FIXTURES_SETUP deb)
+synod_command_test(debian_systemd
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/systemd.sh ${work_dir}
+  LABELS package TIMEOUT 900 PROPERTIES FIXTURES_REQUIRED deb)
+synod_command_test(container_image
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/image.sh ${CMAKE_RUNTIME_OUTPUT_DIRECTORY}
+  BUILD ${programs} LABELS package TIMEOUT 300)
