@@ -57,6 +57,7 @@ test_packages=(
   "jq                          used by the commands in the operator's guide"
   "fish                        tests synodctl shell completion"
   "zsh                         tests synodctl shell completion"
+  "buildah                     builds the container image"
   "mmdebstrap                  creates a bare Debian root for tests/package"
   "systemd-container           boots that root with systemd-nspawn"
 )

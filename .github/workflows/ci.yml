@@ -19,7 +19,10 @@ concurrency:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    container: debian:12
+    container:
+      image: debian:12
+      # The tests of the guide and the packages create namespaces, and overlay mounts in /tmp.
+      options: --privileged --volume /tmp
     timeout-minutes: 90
     env:
       CCACHE_DIR: /tmp/ccache
@@ -32,6 +35,10 @@ jobs:
           restore-keys: ccache-
       # Client tests whose toolchain is not installed are reported as skipped.
       - run: .ci/run
+      - uses: actions/upload-artifact@v4
+        with:
+          name: debian-package
+          path: build/release/package/*.deb
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
@@ -47,6 +54,15 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: tests/lint/tidy.sh
+
+  image:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - run: deploy/docker/build.sh --tag synod:nightly
+      - run: docker run --rm synod:nightly synod-node --version | grep -F "${GITHUB_SHA:0:12}"
 
   nightly:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
