@@ -3,3 +3,6 @@ synod_e2e_test(migration_test)
 synod_e2e_test(stop_signal_test)
 target_compile_definitions(stop_signal_test PRIVATE
   SYNOD_FAULTY_RESOLVER="$<TARGET_FILE:faulty_resolver>" SYNOD_SLOW_DISK="$<TARGET_FILE:slow_disk>")
+synod_e2e_test(auto_join_test)
+target_sources(auto_join_test PRIVATE auto_cluster.cc)
+target_link_libraries(auto_join_test PRIVATE synod::peers)

@@ -12,6 +12,7 @@
 #include <string>
 #include <vector>
 
+#include "services/cluster/membership/membership_tracker.h"
 #include "tests/support/manual_clock.h"
 #include "tests/support/manual_workers.h"
 #include "tests/unit/cluster/members.h"
@@ -148,6 +149,26 @@ TEST_F(MemberChangesTest, LeaderProposesChangeBasedOnLatestConfiguration) {
   EXPECT_TRUE(proposals_[0].next.Contains(outcome.added_id));
   EXPECT_FALSE(proposals_[0].next.IsVoter(outcome.added_id));
   EXPECT_THAT(forward_targets_, IsEmpty());
+}
+
+TEST_F(MemberChangesTest, FloodOfJoinsLeavesRoomForOtherChanges) {
+  std::vector<group::ReadCallback> pending_reads;
+  on_read_ = [&](const group::ReadCallback& done) { pending_reads.push_back(done); };
+  for (int i = 0; i < 1000; ++i) {
+    changes_.Change(JoinMember{NodeId(9), "n9", {PeerUrlOf(9)}}, Deadline(), false, [](auto) {});
+  }
+  EXPECT_EQ(pending_reads.size(), 8u);
+  changes_.Change(RemoveMember{NodeId(3)}, Deadline(), false, [](auto) {});
+  EXPECT_EQ(pending_reads.size(), 9u);
+  for (const group::ReadCallback& done : pending_reads) done(Failure::kStopped);
+}
+
+TEST_F(MemberChangesTest, RemovedMemberMayConnectButIsNotDialed) {
+  clock_.Advance(5 * kTestElectionTimeout);
+  ASSERT_EQ(Change(RemoveMember{NodeId(3)}).rejection, MemberRejection::kNone);
+  const MembershipTracker tracker({ClusterId(1), kSelf}, {&status_cache_, &log_, &clock_}, {});
+  EXPECT_EQ(tracker.PeersOf(members_.Get()),
+            (PeerUrls{{NodeId(2), *ParseUrlList(PeerUrlOf(2))}, {NodeId(3), {}}}));
 }
 
 TEST_F(MemberChangesTest, RejectsInvalidChangeWithoutProposing) {

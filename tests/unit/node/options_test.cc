@@ -121,6 +121,11 @@ TEST(NodeOptionsTest, ErrorMessageNamesInvalidFlag) {
       {{"--name=n1", "--initial-cluster=n1=http://a:1", "--initial-advertise-peer-urls=http://b:1"},
        "--initial-cluster: lists n1 with URLs http://a:1, but --initial-advertise-peer-urls is "
        "http://b:1"},
+      {{"--initial-cluster-state=auto", "--initial-cluster=n1=http://a:1"},
+       "--initial-advertise-peer-urls: is required because --initial-cluster has no entry"},
+      {{"--read-replica"}, "--read-replica: requires --initial-cluster-state=auto"},
+      {{"--read-replica", "--initial-cluster-state=auto"},
+       "--read-replica: requires an --initial-cluster that lists voters"},
       {{"--initial-cluster=n1"}, "--initial-cluster: \"n1\" is not a valid member"},
       {{"--initial-cluster-state=old"}, "--initial-cluster-state: \"old\" is not one of"},
       {{"--heartbeat-interval=0"}, "--heartbeat-interval: must be at least 1ms"},
