@@ -15,9 +15,12 @@ absl::Status Parse(absl::string_view text, std::string* value) {
 }
 
 absl::Status Parse(absl::string_view text, bool* value) {
-  if (text == "true" || text == "1") {
+  // These are the spellings that Go accepts.
+  if (text == "true" || text == "True" || text == "TRUE" || text == "t" || text == "T" ||
+      text == "1") {
     *value = true;
-  } else if (text == "false" || text == "0") {
+  } else if (text == "false" || text == "False" || text == "FALSE" || text == "f" || text == "F" ||
+             text == "0") {
     *value = false;
   } else {
     return absl::InvalidArgumentError("is not true or false");

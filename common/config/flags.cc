@@ -6,179 +6,219 @@
 #include <algorithm>
 #include <filesystem>
 #include <fstream>
-#include <nlohmann/json.hpp>
-#include <optional>
-#include <set>
-#include <sstream>
 #include <utility>
 
 #include "absl/strings/ascii.h"
+#include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
-#include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "common/base/check.h"
 #include "common/base/version.h"
-#include "common/config/flag_value.h"
+#include "common/config/config_file.h"
 
 namespace synod {
 namespace {
 
-absl::StatusOr<std::string> ReadWholeFile(const std::string& path) {
+// Reads at most one byte more than ParseConfigFile() accepts.
+absl::StatusOr<std::string> ReadConfigText(const std::string& path) {
   std::error_code error;
   if (std::filesystem::is_directory(path, error)) {
-    return absl::InvalidArgumentError(
-        absl::StrCat("--config-file ", path, ": is a directory; expected a file"));
+    return absl::InvalidArgumentError("is a directory; expected a file");
   }
   std::ifstream file(path, std::ios::binary);
-  std::ostringstream text;
-  // Check `file` rather than `text`, because copying an empty file sets failbit on `text`.
-  if (!file || (text << file.rdbuf(), file.bad())) {
-    return absl::InvalidArgumentError(absl::StrCat(
-        "--config-file ", path, ": cannot be read; check the path and its permissions"));
+  std::string text(kMaxConfigFileBytes + 1, '\0');
+  if (!file || file.read(text.data(), static_cast<std::streamsize>(text.size())).bad()) {
+    return absl::InvalidArgumentError("cannot be read; check the path and its permissions");
   }
-  return text.str();
+  text.resize(static_cast<size_t>(file.gcount()));
+  return text;
 }
 
-// Converts a JSON scalar to its command-line form.
-std::optional<std::string> ScalarText(const nlohmann::json& value) {
-  if (value.is_string()) return value.get<std::string>();
-  if (value.is_boolean() || value.is_number()) return value.dump();
-  return std::nullopt;
+// Returns the name in "--name", "-name" or "--name=value", or an empty string for other arguments.
+std::string FlagNameOf(absl::string_view argument) {
+  if (!absl::ConsumePrefix(&argument, "-")) return "";
+  absl::ConsumePrefix(&argument, "-");
+  return std::string(argument.substr(0, argument.find('=')));
+}
+
+std::string VariableNameOf(absl::string_view prefix, absl::string_view flag) {
+  return absl::StrCat(prefix, "_", absl::AsciiStrToUpper(absl::StrReplaceAll(flag, {{"-", "_"}})));
+}
+
+// Kubernetes sets these variables in every container for each Service in the pod's namespace:
+// NAME_SERVICE_HOST, NAME_SERVICE_PORT[_...], NAME_PORT=tcp://... and NAME_PORT_<number>_...
+bool IsKubernetesServiceVariable(absl::string_view name, absl::string_view value) {
+  if (absl::EndsWith(name, "_SERVICE_HOST") || absl::StrContains(name, "_SERVICE_PORT"))
+    return true;
+  if (absl::EndsWith(name, "_PORT") && absl::StrContains(value, "://")) return true;
+  for (char digit = '1'; digit <= '9'; ++digit) {
+    if (absl::StrContains(name, std::string("_PORT_") + digit)) return true;
+  }
+  return false;
+}
+
+// Adds a setting, unless the same source has given the flag another value under another name.
+absl::Status AddSetting(const std::string& name, const Flags::Setting& setting,
+                        std::map<std::string, Flags::Setting>& settings) {
+  const Flags::Setting& existing = settings.emplace(name, setting).first->second;
+  if (existing.value == setting.value) return absl::OkStatus();
+  return absl::InvalidArgumentError(
+      absl::StrCat(setting.source, ": conflicts with ", existing.source, "; set only one of them"));
+}
+
+// Translates the additional spellings of booleans in YAML 1.1, which is the version that etcd
+// reads.
+std::string YamlBoolText(const std::string& text) {
+  const std::string word = absl::AsciiStrToLower(text);
+  if (word == "yes" || word == "y" || word == "on") return "true";
+  if (word == "no" || word == "n" || word == "off") return "false";
+  return text;
 }
 
 }  // namespace
 
-Flags::Flags(std::string program, std::string environment_prefix, std::string description)
+Flags::Flags(std::string program, std::string environment_prefix, std::string description,
+             ForeignSyntax foreign)
     : program_(std::move(program)),
-      environment_prefix_(std::move(environment_prefix) + "_"),
-      description_(std::move(description)) {
-  Add("config-file", &config_file_, "JSON file that maps flag names to values; comments allowed");
+      environment_prefix_(std::move(environment_prefix)),
+      description_(std::move(description)),
+      foreign_(std::move(foreign)) {
+  Add("config-file", &config_file_,
+      "JSON or YAML file that maps flag names to values; comments allowed");
 }
 
 void Flags::AddChoice(absl::string_view name, FlagTarget value,
                       std::vector<std::string> allowed_values, absl::string_view help) {
-  const bool added =
-      flags_.emplace(std::string(name), Flag{value, std::move(allowed_values), std::string(help)})
-          .second;
-  SYNOD_CHECK(added) << "flag defined twice: " << name;
+  SYNOD_CHECK(ResolveName(std::string(name)).empty()) << "flag defined twice: " << name;
+  flags_.emplace(std::string(name), Flag{value, std::move(allowed_values), std::string(help)});
 }
 
 absl::StatusOr<FlagsOutcome> Flags::Parse(int argc, const char* const* argv,
                                           const Values& environment) {
-  Values command_line;
+  Settings command_line;
   auto outcome = ParseCommandLine(argc, argv, command_line);
   if (!outcome.ok() || *outcome == FlagsOutcome::kExit) return outcome;
-  auto environment_values = ParseEnvironment(environment);
-  if (!environment_values.ok()) return environment_values.status();
+  const auto variables = ParseEnvironment(environment, environment_prefix_);
+  if (!variables.ok()) return variables.status();
+  const auto foreign_variables = ParseEnvironment(environment, foreign_.environment_prefix);
+  if (!foreign_variables.ok()) return foreign_variables.status();
 
-  Values file_values;
-  if (const auto path = command_line.find("config-file"); path != command_line.end()) {
-    config_file_ = path->second;
-  } else if (const auto variable = environment_values->find("config-file");
-             variable != environment_values->end()) {
-    config_file_ = variable->second;
+  const Settings* const overrides[] = {&*foreign_variables, &*variables, &command_line};
+  for (const Settings* source : overrides) {
+    for (const auto& [name, setting] : *source) {
+      flags_overriding_file_.insert(name);
+      if (name == "config-file") config_file_ = setting.value;
+    }
   }
-  if (!config_file_.empty()) {
-    auto parsed_file = ReadFile();
-    if (!parsed_file.ok()) return parsed_file.status();
-    file_values = *std::move(parsed_file);
-  }
+  const absl::StatusOr<Settings> file = config_file_.empty() ? Settings() : ParseFile();
+  if (!file.ok()) return file.status();
 
-  for (const Values* source : {&*environment_values, &command_line}) {
-    for (const auto& [name, value] : *source) flags_overriding_file_.insert(name);
-  }
   // Apply the sources in order of increasing precedence. Overridden values are still validated, so
   // that a flag cannot hide a typo in the file or the environment.
-  absl::Status status = SetAll(file_values, [this](const std::string& name) {
-    return absl::StrCat("--config-file ", config_file_, ": key \"", name, "\"");
-  });
-  if (status.ok())
-    status =
-        SetAll(*environment_values, [this](auto& name) { return EnvironmentVariableName(name); });
-  if (status.ok())
-    status = SetAll(command_line, [](auto& name) { return absl::StrCat("--", name); });
-  if (!status.ok()) return status;
+  if (auto status = Apply(*file); !status.ok()) return status;
+  for (const Settings* source : overrides) {
+    if (auto status = Apply(*source); !status.ok()) return status;
+  }
+  // etcd ignores its variables if it has a file, so a stale variable may have gone unnoticed.
+  for (const auto& [name, variable] : *foreign_variables) {
+    const auto entry = file->find(name);
+    if (entry == file->end() || entry->second.value == variable.value) continue;
+    if (Find(name)->source != variable.source) continue;
+    warnings_.push_back(absl::StrCat(variable.source, " overrides ", entry->second.source));
+  }
   return outcome;
 }
 
+const Flags::Setting* Flags::Find(const std::string& name) const {
+  const auto setting = settings_.find(name);
+  return setting == settings_.end() ? nullptr : &setting->second;
+}
+
 absl::StatusOr<Flags::Values> Flags::ReadFile() const {
-  auto text = ReadWholeFile(config_file_);
-  if (!text.ok()) return text.status();
-  nlohmann::json document;
-  std::set<std::string> keys;
-  std::string duplicate_key;
-  const auto track_keys = [&](int depth, nlohmann::json::parse_event_t event,
-                              nlohmann::json& parsed) {
-    const bool is_key = depth == 1 && event == nlohmann::json::parse_event_t::key;
-    if (is_key && !keys.insert(parsed.get<std::string>()).second)
-      duplicate_key = parsed.get<std::string>();
-    return true;
-  };
-  try {
-    document = nlohmann::json::parse(*text, track_keys, true, /*ignore_comments=*/true);
-  } catch (const nlohmann::json::exception& error) {
-    // Strip the library's prefix from "[json.exception.parse_error.101] parse error at line 1 ...".
-    const std::pair<absl::string_view, absl::string_view> parts =
-        absl::StrSplit(error.what(), absl::MaxSplits("] ", 1));
-    return FileError(parts.second);
-  }
-  if (!document.is_object()) return FileError("is not a JSON object of flag names and values");
-  if (!duplicate_key.empty())
-    return FileError(absl::StrCat("duplicate key \"", duplicate_key, "\""));
+  const auto settings = ParseFile();
+  if (!settings.ok()) return settings.status();
   Values values;
-  for (const auto& [key, value] : document.items()) {
-    if (flags_.count(key) == 0 || key == "config-file") {
-      return FileError(
-          absl::StrCat("unknown key \"", key, "\"; allowed: ", FormatAllowedNames("")));
-    }
-    auto scalar = ScalarText(value);
-    if (!scalar) {
-      return FileError(absl::StrCat("key \"", key, "\" must be a string, number, or boolean"));
-    }
-    values[key] = *std::move(scalar);
-  }
+  for (const auto& [name, setting] : *settings) values[name] = setting.value;
   return values;
 }
 
-// Rejects a flag whose value is missing. The CLI11 parser would otherwise consume the next flag as
-// the value.
-absl::Status Flags::CheckNoMissingValues(int argc, const char* const* argv) const {
-  for (int i = 1; i < argc; ++i) {
-    absl::string_view name = argv[i];
-    if (!absl::ConsumePrefix(&name, "--")) continue;
-    const bool empty_value = absl::ConsumeSuffix(&name, "=");
-    const auto flag = flags_.find(std::string(name));
-    if (flag == flags_.end()) continue;
-    const bool is_switch = std::holds_alternative<bool*>(flag->second.target);
-    const bool has_value = i + 1 < argc && !absl::StartsWith(argv[i + 1], "--");
-    if (empty_value || (!is_switch && !has_value)) {
-      return absl::InvalidArgumentError(
-          absl::StrCat("--", name, ": missing value; use --", name, "=VALUE"));
-    }
-    if (!is_switch) ++i;  // Skip the value.
-  }
-  return absl::OkStatus();
+std::string Flags::ResolveName(const std::string& name) const {
+  const auto alias = foreign_.aliases.find(name);
+  if (alias != foreign_.aliases.end()) return alias->second;
+  const bool is_defined = flags_.contains(name) || foreign_.switches.contains(name) ||
+                          foreign_.value_flags.contains(name);
+  return is_defined ? name : "";
 }
 
-// Stores the unparsed values of the command-line flags in `values`.
+template <class T>
+bool Flags::HasType(const std::string& name) const {
+  const auto flag = flags_.find(name);
+  return flag != flags_.end() && std::holds_alternative<T*>(flag->second.target);
+}
+
+bool Flags::IsSwitch(const std::string& name) const {
+  return HasType<bool>(name) || foreign_.switches.contains(name);
+}
+
+// Follows the syntax of Go's flag package, except that a flag is never taken as the value of the
+// preceding flag.
 absl::StatusOr<FlagsOutcome> Flags::ParseCommandLine(int argc, const char* const* argv,
-                                                     Values& values) const {
-  if (auto status = CheckNoMissingValues(argc, argv); !status.ok()) return status;
+                                                     Settings& settings) const {
+  const auto is_flag = [this](absl::string_view argument) {
+    return absl::StartsWith(argument, "--") || !ResolveName(FlagNameOf(argument)).empty();
+  };
+  std::vector<std::string> other_arguments;
+  for (int i = 1; i < argc; ++i) {
+    const absl::string_view argument = argv[i];
+    const std::string spelling = FlagNameOf(argument);
+    const std::string name = ResolveName(spelling);
+    if (name.empty()) {
+      const bool has_single_dash = spelling.size() > 1 && !absl::StartsWith(argument, "--");
+      other_arguments.push_back(absl::StrCat(has_single_dash ? "-" : "", argument));
+      continue;
+    }
+    Setting setting{.value = "true", .source = "--" + spelling};
+    bool is_missing = false;
+    if (const size_t equals = argument.find('='); equals != absl::string_view::npos) {
+      setting.value = std::string(argument.substr(equals + 1));
+      // Templates often render an unused flag as "--flag=". That is harmless only if the default is
+      // empty too.
+      const auto flag = flags_.find(name);
+      is_missing = setting.value.empty() && flag != flags_.end() &&
+                   !FlagValueText(flag->second.target).empty();
+    } else if (!IsSwitch(name)) {
+      is_missing = i + 1 == argc || is_flag(argv[i + 1]);
+      if (!is_missing) setting.value = argv[++i];
+    }
+    if (is_missing) {
+      return absl::InvalidArgumentError(
+          absl::StrCat(setting.source, ": missing value; use ", setting.source, "=VALUE"));
+    }
+    if (settings.contains(name) && foreign_.repeatable_flags.contains(name)) {
+      setting.value = absl::StrCat(settings[name].value, ",", setting.value);
+    }
+    settings[name] = std::move(setting);
+  }
+  return ParseOtherArguments(std::move(other_arguments));
+}
+
+// Handles --help, --version and --check-config, and rejects everything else.
+absl::StatusOr<FlagsOutcome> Flags::ParseOtherArguments(std::vector<std::string> arguments) const {
   CLI::App app(description_, program_);
   app.set_version_flag("--version", absl::StrCat(program_, " ", BuildDescription()));
   bool check_config = false;
   app.add_flag("--check-config", check_config, "Validate the configuration and exit");
-  std::map<std::string, std::pair<CLI::Option*, std::string>> options;
+  std::string unused_value;  // The flags below are registered only for the help text.
   for (const auto& [name, flag] : flags_) {
-    auto& [option, text] = options[name];
-    const bool is_switch = std::holds_alternative<bool*>(flag.target);
-    option = is_switch ? app.add_flag("--" + name, text, flag.help)
-                       : app.add_option("--" + name, text, flag.help);
-    option->multi_option_policy(CLI::MultiOptionPolicy::TakeLast);
-    if (is_switch) continue;
+    if (IsSwitch(name)) {
+      app.add_flag("--" + name, unused_value, flag.help);
+      continue;
+    }
+    CLI::Option* const option = app.add_option("--" + name, unused_value, flag.help);
     option->default_str(FlagValueText(flag.target));
     if (!flag.allowed_values.empty()) {
       option->type_name(absl::StrCat("{", absl::StrJoin(flag.allowed_values, "|"), "}"));
@@ -186,7 +226,8 @@ absl::StatusOr<FlagsOutcome> Flags::ParseCommandLine(int argc, const char* const
   }
   app.allow_extras();
   try {
-    app.parse(argc, argv);
+    std::reverse(arguments.begin(), arguments.end());  // CLI11 expects this order.
+    app.parse(arguments);
   } catch (const CLI::Success& success) {
     app.exit(success);
     return FlagsOutcome::kExit;
@@ -200,44 +241,80 @@ absl::StatusOr<FlagsOutcome> Flags::ParseCommandLine(int argc, const char* const
             : absl::StrCat("unexpected argument \"", extras.front(),
                            "\"; flags have the form --name=value"));
   }
-  for (const auto& [name, option] : options) {
-    if (option.first->count() > 0) values[name] = option.second;
-  }
   return check_config ? FlagsOutcome::kCheckConfig : FlagsOutcome::kRun;
 }
 
-absl::StatusOr<Flags::Values> Flags::ParseEnvironment(const Values& environment) const {
-  Values flag_names;  // Maps variable names to flag names.
-  for (const auto& [name, flag] : flags_) flag_names[EnvironmentVariableName(name)] = name;
-  Values values;
-  for (auto it = environment.lower_bound(environment_prefix_);
-       it != environment.end() && absl::StartsWith(it->first, environment_prefix_); ++it) {
-    const auto flag_name = flag_names.find(it->first);
-    if (flag_name == flag_names.end()) {
+absl::StatusOr<Flags::Settings> Flags::ParseEnvironment(const Values& environment,
+                                                        const std::string& prefix) {
+  Settings settings;
+  if (prefix.empty()) return settings;
+  const bool is_foreign = prefix == foreign_.environment_prefix;
+  for (const auto& [variable, value] : environment) {
+    absl::string_view suffix = variable;
+    if (!absl::ConsumePrefix(&suffix, prefix + "_") || (is_foreign && value.empty())) continue;
+    const std::string spelling = absl::AsciiStrToLower(absl::StrReplaceAll(suffix, {{"_", "-"}}));
+    const std::string name = ResolveName(spelling);
+    if (!name.empty() && variable == VariableNameOf(prefix, spelling)) {
+      if (auto status = AddSetting(name, {value, variable}, settings); !status.ok()) return status;
+    } else if (IsKubernetesServiceVariable(variable, value)) {
+      continue;
+    } else if (is_foreign) {
+      // The value is left out because it may be a secret.
+      warnings_.push_back(absl::StrCat("ignoring unknown environment variable ", variable));
+    } else {
       std::vector<std::string> allowed;
-      for (const auto& [variable, name] : flag_names) allowed.push_back(variable);
-      return absl::InvalidArgumentError(absl::StrCat("unknown environment variable ", it->first,
+      for (const auto& entry : flags_) allowed.push_back(VariableNameOf(prefix, entry.first));
+      return absl::InvalidArgumentError(absl::StrCat("unknown environment variable ", variable,
                                                      "; allowed: ", absl::StrJoin(allowed, ", ")));
     }
-    values[flag_name->second] = it->second;
   }
-  return values;
+  return settings;
 }
 
-template <class DescribeSource>
-absl::Status Flags::SetAll(const Values& values, DescribeSource describe_source) {
-  for (const auto& [name, value] : values) {
-    const Flag& flag = flags_.at(name);
-    const absl::Status status = SetFlagValue(value, flag.allowed_values, flag.target);
+absl::StatusOr<Flags::Settings> Flags::ParseFile() const {
+  const auto text = ReadConfigText(config_file_);
+  if (!text.ok()) return FileError(text.status().message());
+  const auto file = ParseConfigFile(*text);
+  if (!file.ok()) return FileError(file.status().message());
+  Settings settings;
+  for (const ConfigFile::Entry& entry : file->entries) {
+    const std::string key = absl::StrCat("key \"", absl::CHexEscape(entry.key), "\"");
+    const auto file_key = foreign_.file_keys.find(entry.key);
+    const std::string name =
+        ResolveName(file_key == foreign_.file_keys.end() ? entry.key : file_key->second);
+    if (name.empty() || name == "config-file") {
+      return FileError(absl::StrCat("unknown ", key, "; allowed: ", FormatAllowedNames("")));
+    }
+    if (entry.is_list && flags_.contains(name) && !HasType<std::string>(name)) {
+      return FileError(absl::StrCat(key, " must not be a list"));
+    }
+    Setting setting{entry.value, absl::StrCat("--config-file ", config_file_, ": ", key)};
+    if (file->is_yaml && IsSwitch(name)) setting.value = YamlBoolText(setting.value);
+    if (int64_t number = 0;
+        foreign_.nanosecond_flags.contains(name) && absl::SimpleAtoi(setting.value, &number)) {
+      // A JSON file counts in milliseconds, but such a large number suggests a file for etcd.
+      if (!file->is_yaml && number >= 1'000'000'000) {
+        return FileError(absl::StrCat(key, " is ambiguous; add a unit, as in \"5s\""));
+      }
+      if (file->is_yaml) setting.value += "ns";
+    }
+    if (auto status = AddSetting(name, setting, settings); !status.ok()) return status;
+  }
+  return settings;
+}
+
+absl::Status Flags::Apply(const Settings& settings) {
+  for (const auto& [name, setting] : settings) {
+    settings_[name] = setting;
+    const auto flag = flags_.find(name);
+    if (flag == flags_.end()) continue;  // A foreign flag.
+    const absl::Status status =
+        SetFlagValue(setting.value, flag->second.allowed_values, flag->second.target);
     if (status.ok()) continue;
-    return absl::InvalidArgumentError(
-        absl::StrCat(describe_source(name), ": \"", value, "\" ", status.message()));
+    return absl::InvalidArgumentError(absl::StrCat(
+        setting.source, ": \"", absl::CHexEscape(setting.value), "\" ", status.message()));
   }
   return absl::OkStatus();
-}
-
-std::string Flags::EnvironmentVariableName(absl::string_view name) const {
-  return environment_prefix_ + absl::AsciiStrToUpper(absl::StrReplaceAll(name, {{"-", "_"}}));
 }
 
 std::string Flags::FormatAllowedNames(absl::string_view prefix) const {

@@ -1,15 +1,19 @@
-// Configuration from the command line, the environment, and a JSON file. In decreasing order of
-// precedence, a value comes from the command line, the environment, the file, or the default.
+// Configuration from the command line, the environment, and a JSON or YAML file. In decreasing
+// order of precedence, a value comes from the command line, the environment, the file, or the
+// default.
 //
 //   Flags flags("synod-node", "SYNOD_NODE", "One consensus replica.");
 //   flags.Add("name", &options.name, "Human-readable name of this member");
 //   if (auto parsed = flags.Parse(argc, argv, environment); !parsed.ok()) ...
 //
-// These forms are equivalent: `--data-dir X`, `--data-dir=X`, SYNOD_NODE_DATA_DIR=X, and
-// {"data-dir": "X"} in the --config-file. The file may contain comments. Parse() returns
-// InvalidArgument for an invalid value, an unknown flag, an unknown key in the file, or an unknown
-// environment variable that has the program's prefix. The error names the offending input and says
-// what is allowed. --help, --version, and --check-config are always defined.
+// These forms are equivalent: `--data-dir X`, `--data-dir=X`, `-data-dir=X`, SYNOD_NODE_DATA_DIR=X,
+// and {"data-dir": "X"} in the --config-file (see config_file.h). Parse() returns InvalidArgument
+// for an invalid value, an unknown flag, an unknown key in the file, or an unknown environment
+// variable that has the program's prefix. The error names the offending input and says what is
+// allowed. The variables that Kubernetes sets for a Service, such as SYNOD_NODE_SERVICE_HOST, are
+// ignored. --help, --version, and --check-config are always defined.
+//
+// Not thread-safe.
 #ifndef SYNOD_COMMON_CONFIG_FLAGS_H_
 #define SYNOD_COMMON_CONFIG_FLAGS_H_
 
@@ -31,9 +35,37 @@ enum class FlagsOutcome {
   kExit,         // Help or version was printed. Exit with status 0.
 };
 
+// Describes the configuration of another program (etcd), which Flags accepts in addition to its
+// own. None of these names appear in --help.
+struct ForeignSyntax {
+  // Variables with this prefix rank below the program's own variables and above the file. An empty
+  // variable counts as unset, and an unknown variable causes a warning instead of an error.
+  std::string environment_prefix;
+  // Additional flags, whose values are available from Flags::Find(). A switch needs no value on the
+  // command line.
+  std::set<std::string> switches;
+  std::set<std::string> value_flags;
+  // Flags whose values are joined with commas if the command line repeats them.
+  std::set<std::string> repeatable_flags;
+  std::map<std::string, std::string> aliases;    // Maps alternative flag names to flags.
+  std::map<std::string, std::string> file_keys;  // Maps keys such as "section.key" to flags.
+  // Duration flags for which a bare number in a YAML file means nanoseconds.
+  std::set<std::string> nanosecond_flags;
+};
+
 class Flags {
  public:
-  Flags(std::string program, std::string environment_prefix, std::string description);
+  // Maps names to unparsed values.
+  using Values = std::map<std::string, std::string>;
+
+  // The unparsed value of a flag, and a description of its origin for use in messages.
+  struct Setting {
+    std::string value;
+    std::string source;  // For example, "--name" or "SYNOD_NODE_NAME".
+  };
+
+  Flags(std::string program, std::string environment_prefix, std::string description,
+        ForeignSyntax foreign = {});
   Flags(const Flags&) = delete;
 
   // Defines a flag. `value` points to a variable that holds the default and receives the parsed
@@ -46,12 +78,15 @@ class Flags {
   void AddChoice(absl::string_view name, FlagTarget value, std::vector<std::string> allowed_values,
                  absl::string_view help);
 
-  // Maps names to unparsed values.
-  using Values = std::map<std::string, std::string>;
-
   // Parses all sources. `environment` maps variable names to values. Production code passes
   // ProcessEnvironment().
   absl::StatusOr<FlagsOutcome> Parse(int argc, const char* const* argv, const Values& environment);
+
+  // Returns the setting that took effect in Parse(), or null if no source set the flag.
+  const Setting* Find(const std::string& name) const;
+
+  // Returns one line for each questionable foreign environment variable that Parse() found.
+  const std::vector<std::string>& warnings() const { return warnings_; }
 
   // Rereads the config file and returns its values without applying them.
   absl::StatusOr<Values> ReadFile() const;
@@ -67,26 +102,32 @@ class Flags {
     std::vector<std::string> allowed_values;
     std::string help;
   };
+  using Settings = std::map<std::string, Setting>;  // Keyed by flag name, never by alias.
 
-  absl::Status CheckNoMissingValues(int argc, const char* const* argv) const;
+  // Returns the flag that `name` or its alias refers to, or an empty string if there is none.
+  std::string ResolveName(const std::string& name) const;
+  template <class T>
+  bool HasType(const std::string& name) const;
+  bool IsSwitch(const std::string& name) const;
+
   absl::StatusOr<FlagsOutcome> ParseCommandLine(int argc, const char* const* argv,
-                                                Values& values) const;
-  absl::StatusOr<Values> ParseEnvironment(const Values& environment) const;
-  // Applies `values`. Error messages use `describe_source(name)` to say where a flag's value came
-  // from.
-  template <class DescribeSource>
-  absl::Status SetAll(const Values& values, DescribeSource describe_source);
-  std::string EnvironmentVariableName(absl::string_view name) const;
+                                                Settings& settings) const;
+  absl::StatusOr<FlagsOutcome> ParseOtherArguments(std::vector<std::string> arguments) const;
+  absl::StatusOr<Settings> ParseEnvironment(const Values& environment, const std::string& prefix);
+  absl::StatusOr<Settings> ParseFile() const;
+  absl::Status Apply(const Settings& settings);
   std::string FormatAllowedNames(absl::string_view prefix) const;
   absl::Status FileError(absl::string_view problem) const;
 
   const std::string program_;
   const std::string environment_prefix_;
   const std::string description_;
+  const ForeignSyntax foreign_;
   std::string config_file_;
   std::map<std::string, Flag> flags_;
-  std::set<std::string>
-      flags_overriding_file_;  // Flags set by the command line or the environment.
+  Settings settings_;
+  std::set<std::string> flags_overriding_file_;  // Set by the command line or the environment.
+  std::vector<std::string> warnings_;
 };
 
 std::map<std::string, std::string> ProcessEnvironment();
