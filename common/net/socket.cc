@@ -3,14 +3,18 @@
 #include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <sys/stat.h>
+#include <sys/un.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstring>
 
 #include "absl/cleanup/cleanup.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
+#include "common/base/check.h"
 #include "common/net/url.h"
 
 namespace synod {
@@ -56,13 +60,80 @@ std::string ProbeListenError(const std::string& address) {
   return error.empty() && !bound ? not_local_error : error;
 }
 
+bool IsWildcard(const SocketAddress& address) {
+  return address.storage.ss_family == AF_INET6
+             ? IN6_IS_ADDR_UNSPECIFIED(
+                   &reinterpret_cast<const sockaddr_in6&>(address.storage).sin6_addr)
+             : reinterpret_cast<const sockaddr_in&>(address.storage).sin_addr.s_addr == INADDR_ANY;
+}
+
+uint16_t PortOf(const sockaddr_storage& storage) {
+  if (storage.ss_family == AF_UNIX) return 0;
+  return ntohs(storage.ss_family == AF_INET6
+                   ? reinterpret_cast<const sockaddr_in6&>(storage).sin6_port
+                   : reinterpret_cast<const sockaddr_in&>(storage).sin_port);
+}
+
+bool CanListenOnIpv6() {
+  const int fd = socket(AF_INET6, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  if (fd < 0) return false;
+  sockaddr_in6 any{};
+  any.sin6_family = AF_INET6;
+  const bool is_bound = bind(fd, reinterpret_cast<const sockaddr*>(&any), sizeof any) == 0;
+  close(fd);
+  return is_bound;
+}
+
+// Returns the address that ListenAll() binds.
+absl::StatusOr<SocketAddress> ResolveListenAddress(const std::string& host_port) {
+  auto resolved = Resolve(host_port, /*numeric_only=*/false);
+  if (resolved.ok() && IsWildcard(resolved->front())) {
+    const HostPort any{CanListenOnIpv6() ? "::" : "0.0.0.0", PortOf(resolved->front().storage)};
+    resolved = Resolve(any.ToString(), /*numeric_only=*/true);
+  }
+  if (!resolved.ok()) return absl::InvalidArgumentError(resolved.status().message());
+  const auto ipv4 = std::find_if(resolved->begin(), resolved->end(), [](const auto& address) {
+    return address.storage.ss_family == AF_INET;
+  });
+  return ipv4 == resolved->end() ? resolved->front() : *ipv4;
+}
+
+// Returns whether `path` is a socket file that was left behind by a process that has exited.
+bool IsStaleUnixSocket(const std::string& path) {
+  struct stat info {};
+  if (lstat(path.c_str(), &info) != 0 || !S_ISSOCK(info.st_mode)) return false;
+  const SocketAddress address = UnixSocketAddress(path);
+  const int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+  if (fd < 0) return false;
+  const bool is_refused =
+      connect(fd, reinterpret_cast<const sockaddr*>(&address.storage), address.size) != 0 &&
+      errno == ECONNREFUSED;
+  close(fd);
+  return is_refused;
+}
+
 }  // namespace
 
+SocketAddress UnixSocketAddress(const std::string& path) {
+  sockaddr_un unix_address{};
+  SYNOD_CHECK(path.size() < sizeof unix_address.sun_path) << path;
+  unix_address.sun_family = AF_UNIX;
+  path.copy(unix_address.sun_path, path.size());
+  SocketAddress address{.size = sizeof unix_address};
+  std::memcpy(&address.storage, &unix_address, sizeof unix_address);
+  return address;
+}
+
 std::string SocketAddress::ToString() const {
+  if (storage.ss_family == AF_UNIX) return "unix:0";
   char host[NI_MAXHOST];
   char port[NI_MAXSERV];
   const auto* address = reinterpret_cast<const sockaddr*>(&storage);
   getnameinfo(address, size, host, sizeof host, port, sizeof port, NI_NUMERICHOST | NI_NUMERICSERV);
+  if (storage.ss_family == AF_INET6 &&
+      IN6_IS_ADDR_V4MAPPED(&reinterpret_cast<const sockaddr_in6&>(storage).sin6_addr)) {
+    return absl::StrCat(absl::StripPrefix(host, "::ffff:"), ":", port);
+  }
   return absl::StrCat(storage.ss_family == AF_INET6 ? absl::StrCat("[", host, "]") : host, ":",
                       port);
 }
@@ -99,9 +170,9 @@ std::string TlsServerName(absl::string_view host_port, absl::string_view resolve
 
 absl::StatusOr<std::vector<int>> ListenAll(const std::string& host_port, int count,
                                            bool share_port) {
-  auto resolved = Resolve(host_port, /*numeric_only=*/false);
-  if (!resolved.ok()) return absl::InvalidArgumentError(resolved.status().message());
-  SocketAddress& address = resolved->front();
+  auto resolved = ResolveListenAddress(host_port);
+  if (!resolved.ok()) return resolved.status();
+  SocketAddress& address = *resolved;
   std::vector<int> sockets;
   auto close_all = absl::MakeCleanup([&sockets] {
     for (int fd : sockets) close(fd);
@@ -114,6 +185,8 @@ absl::StatusOr<std::vector<int>> ListenAll(const std::string& host_port, int cou
     }
     sockets.push_back(fd);
     SetOption(fd, SOL_SOCKET, SO_REUSEADDR, 1);
+    // The default of this option depends on the sysctl net.ipv6.bindv6only.
+    if (address.storage.ss_family == AF_INET6) SetOption(fd, IPPROTO_IPV6, IPV6_V6ONLY, 0);
     // By default, bind the first socket without SO_REUSEPORT, so that bind() fails if the port is
     // already in use. Then enable the option on that socket, so that the remaining sockets can
     // share the port.
@@ -134,6 +207,21 @@ absl::StatusOr<std::vector<int>> ListenAll(const std::string& host_port, int cou
   return sockets;
 }
 
+absl::StatusOr<int> ListenUnix(const std::string& path) {
+  if (IsStaleUnixSocket(path)) unlink(path.c_str());
+  const SocketAddress address = UnixSocketAddress(path);
+  const int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+  if (fd >= 0 && bind(fd, reinterpret_cast<const sockaddr*>(&address.storage), address.size) == 0 &&
+      listen(fd, SOMAXCONN) == 0) {
+    return fd;
+  }
+  const int error = errno;
+  if (fd >= 0) close(fd);
+  return absl::FailedPreconditionError(
+      absl::StrCat("cannot listen on the Unix domain socket ", path, ": ", std::strerror(error),
+                   "; use an unused path in a writable directory"));
+}
+
 absl::Status CheckCanListen(const std::string& address) {
   const std::string error = ProbeListenError(address);
   return error.empty() ? absl::OkStatus() : CannotListen(address, error);
@@ -143,9 +231,7 @@ uint16_t LocalPort(int fd) {
   sockaddr_storage storage{};
   socklen_t size = sizeof storage;
   getsockname(fd, reinterpret_cast<sockaddr*>(&storage), &size);
-  return ntohs(storage.ss_family == AF_INET6
-                   ? reinterpret_cast<const sockaddr_in6&>(storage).sin6_port
-                   : reinterpret_cast<const sockaddr_in&>(storage).sin_port);
+  return PortOf(storage);
 }
 
 std::string PeerAddress(int fd) {

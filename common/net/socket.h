@@ -1,4 +1,4 @@
-// TCP socket utilities. Sockets are non-blocking and close-on-exec, and have TCP_NODELAY set.
+// Socket utilities. Sockets are non-blocking and close-on-exec. TCP sockets have TCP_NODELAY set.
 #ifndef SYNOD_COMMON_NET_SOCKET_H_
 #define SYNOD_COMMON_NET_SOCKET_H_
 
@@ -18,8 +18,13 @@ struct SocketAddress {
   sockaddr_storage storage{};
   socklen_t size = 0;
 
-  std::string ToString() const;  // Returns the numeric host:port.
+  // Returns the numeric host:port. An IPv4-mapped IPv6 address is formatted as IPv4, so that a
+  // client has the same address on every listener. All Unix domain sockets yield "unix:0".
+  std::string ToString() const;
 };
+
+// Returns the address of the Unix domain socket at `path`, which must come from a ServerUrl.
+SocketAddress UnixSocketAddress(const std::string& path);
 
 // Returns all addresses of `host:port` or `[v6]:port` in the system's order of preference. May
 // block in the system resolver. If `numeric_only` is set, rejects host names and never blocks.
@@ -35,15 +40,23 @@ std::string TlsServerName(absl::string_view host_port, absl::string_view resolve
 // them. Fails if another socket is already listening on the port, unless `share_port` is true and
 // that socket has SO_REUSEPORT set. Returns FailedPrecondition if the address is in use or not
 // local, and Unavailable if a socket cannot be created. The caller must close the sockets.
+//
+// As in Go, the hosts 0.0.0.0 and [::] both accept IPv4 and IPv6 connections, or only IPv4 if the
+// machine has no IPv6. A host name stands for its first IPv4 address if it has one.
 absl::StatusOr<std::vector<int>> ListenAll(const std::string& host_port, int count,
                                            bool share_port = false);
+
+// Returns a socket that listens on the Unix domain socket `path`. Replaces a socket file that no
+// process listens on. Returns FailedPrecondition if `path` is in use, is another kind of file, or
+// cannot be created. The caller must close the socket and remove the file.
+absl::StatusOr<int> ListenUnix(const std::string& path);
 
 // Checks that a server could listen on `address` (host:port) now. If not, returns
 // FailedPrecondition with the address and the reason. Even if the check succeeds, another process
 // may take the port before the server starts.
 absl::Status CheckCanListen(const std::string& address);
 
-uint16_t LocalPort(int fd);
+uint16_t LocalPort(int fd);  // Returns 0 for a Unix domain socket.
 
 // Returns the host:port of the remote end, or "unknown" if the socket is no longer connected.
 std::string PeerAddress(int fd);

@@ -1,5 +1,7 @@
 #include "common/net/url.h"
 
+#include <sys/un.h>
+
 #include <algorithm>
 #include <set>
 #include <utility>
@@ -106,6 +108,9 @@ absl::StatusOr<Url> ParseUrl(absl::string_view text) {
   if (separator == absl::string_view::npos) {
     return InvalidAddress(text, "is not a URL; expected http://host:port");
   }
+  if (HasUnixScheme(text)) {
+    return InvalidAddress(text, "is a Unix domain socket; expected http://host:port");
+  }
   Url url;
   url.scheme = std::string(text.substr(0, separator));
   if (url.scheme != "http" && url.scheme != "https") {
@@ -126,9 +131,45 @@ absl::StatusOr<Url> ParseUrl(absl::string_view text) {
 absl::StatusOr<std::vector<Url>> ParseUrlList(absl::string_view text) {
   std::vector<Url> urls;
   for (const absl::string_view part : absl::StrSplit(text, ',')) {
-    auto url = ParseUrl(part);
+    auto url = ParseUrl(absl::StripAsciiWhitespace(part));
     if (!url.ok()) return url.status();
     urls.push_back(*std::move(url));
+  }
+  return urls;
+}
+
+std::string ServerUrl::ToString() const {
+  return is_unix() ? absl::StrCat(tls ? "unixs://" : "unix://", socket_path)
+                   : absl::StrCat(tls ? "https://" : "http://", address.ToString());
+}
+
+bool HasUnixScheme(absl::string_view text) {
+  return absl::StartsWith(text, "unix:") || absl::StartsWith(text, "unixs:");
+}
+
+absl::StatusOr<ServerUrl> ParseServerUrl(absl::string_view text) {
+  if (!HasUnixScheme(text)) {
+    const auto url = ParseUrl(text);
+    if (!url.ok()) return url.status();
+    return ServerUrl{.tls = url->scheme == "https", .address = url->address};
+  }
+  absl::string_view path = text.substr(text.find(':') + 1);
+  absl::ConsumePrefix(&path, "//");
+  constexpr size_t kMaxPathBytes = sizeof(sockaddr_un::sun_path) - 1;
+  if (path.empty() || path.size() > kMaxPathBytes ||
+      std::any_of(path.begin(), path.end(), absl::ascii_iscntrl)) {
+    return InvalidAddress(
+        text, absl::StrCat("must have a socket path of 1 to ", kMaxPathBytes, " printable bytes"));
+  }
+  return ServerUrl{.tls = absl::StartsWith(text, "unixs:"), .socket_path = std::string(path)};
+}
+
+absl::StatusOr<std::vector<ServerUrl>> ParseServerUrlList(absl::string_view text) {
+  std::vector<ServerUrl> urls;
+  for (const absl::string_view part : absl::StrSplit(text, ',')) {
+    auto url = ParseServerUrl(absl::StripAsciiWhitespace(part));
+    if (!url.ok()) return url.status();
+    if (std::find(urls.begin(), urls.end(), *url) == urls.end()) urls.push_back(*std::move(url));
   }
   return urls;
 }
@@ -164,7 +205,7 @@ absl::StatusOr<std::vector<ClusterMember>> ParseCluster(absl::string_view text) 
     if (name.empty() || address.empty()) {
       return InvalidAddress(part, "is not a valid member; expected name=http://host:port");
     }
-    auto url = ParseUrl(address);
+    auto url = ParseUrl(absl::StripAsciiWhitespace(address));
     if (!url.ok()) return url.status();
     if (!seen_urls.insert(url->ToString()).second)
       return InvalidAddress(address, "is listed more than once");

@@ -55,8 +55,32 @@ struct Url {
 // Parses scheme://host:port. The URL must not contain a path, query, or user.
 absl::StatusOr<Url> ParseUrl(absl::string_view text);
 
-// Parses one or more comma-separated URLs.
+// Parses one or more comma-separated URLs. Spaces around a URL are ignored.
 absl::StatusOr<std::vector<Url>> ParseUrlList(absl::string_view text);
+
+// A URL on which a server listens or at which a client reaches it. Unlike a Url, it may name a Unix
+// domain socket.
+struct ServerUrl {
+  bool tls = false;              // The scheme is https or unixs.
+  HostPort address = {};         // Unused for a Unix domain socket.
+  std::string socket_path = {};  // Empty for a TCP address.
+
+  bool is_unix() const { return !socket_path.empty(); }
+  std::string ToString() const;
+
+  friend bool operator==(const ServerUrl&, const ServerUrl&) = default;
+};
+
+// Parses an http, https, unix or unixs URL. As in etcd, everything after "unix://" or "unix:" is
+// the path of the socket, so unix://localhost:0 names the file "localhost:0" in the working
+// directory.
+absl::StatusOr<ServerUrl> ParseServerUrl(absl::string_view text);
+
+// Parses one or more comma-separated server URLs and drops duplicates.
+absl::StatusOr<std::vector<ServerUrl>> ParseServerUrlList(absl::string_view text);
+
+// Returns whether `text` has the scheme unix or unixs.
+bool HasUnixScheme(absl::string_view text);
 
 // Validates the peer URLs given for a member in a membership change. Returns them in canonical
 // form, sorted and deduplicated. There must be 1 to 16 URLs of at most 512 bytes each, and no port

@@ -7,6 +7,7 @@
 
 #include "absl/cleanup/cleanup.h"
 #include "absl/memory/memory.h"
+#include "absl/strings/match.h"
 #include "absl/strings/strip.h"
 #include "common/base/check.h"
 #include "common/http/server/connection_limit.h"
@@ -14,6 +15,7 @@
 #include "common/http/server/server_thread.h"
 #include "common/limits/descriptor_budget.h"
 #include "common/net/socket.h"
+#include "common/net/url.h"
 
 namespace synod {
 namespace {
@@ -61,15 +63,8 @@ absl::StatusOr<std::unique_ptr<HttpServer>> HttpServer::Start(HttpServerOptions 
       for (const ListeningSocket& socket : thread_sockets) close(socket.fd);
     }
   });
-  for (absl::string_view address : server->options_.listen) {
-    const bool tls = absl::ConsumePrefix(&address, "https://");
-    SYNOD_CHECK(!tls || server->options_.tls != nullptr) << address;
-    absl::ConsumePrefix(&address, "http://");
-    absl::StatusOr<std::vector<int>> listeners =
-        ListenAll(std::string(address), server->options_.threads, server->options_.share_port);
-    if (!listeners.ok()) return listeners.status();
-    server->ports_.push_back(LocalPort(listeners->front()));
-    for (size_t i = 0; i < thread_count; ++i) sockets[i].push_back({(*listeners)[i], tls});
+  for (const std::string& address : server->options_.listen) {
+    if (auto status = server->Listen(address, sockets); !status.ok()) return status;
   }
   std::move(close_all).Cancel();
   for (const auto& thread_sockets : sockets) {
@@ -79,6 +74,30 @@ absl::StatusOr<std::unique_ptr<HttpServer>> HttpServer::Start(HttpServerOptions 
   }
   for (auto& thread : server->threads_) thread->Start(server->threads_);
   return server;
+}
+
+absl::Status HttpServer::Listen(absl::string_view address,
+                                std::vector<std::vector<ListeningSocket>>& sockets) {
+  const bool tls = absl::StartsWith(address, "https://") || absl::StartsWith(address, "unixs:");
+  SYNOD_CHECK(!tls || options_.tls != nullptr) << address;
+  if (HasUnixScheme(address)) {
+    const absl::StatusOr<ServerUrl> url = ParseServerUrl(address);
+    if (!url.ok()) return url.status();
+    const absl::StatusOr<int> fd = ListenUnix(url->socket_path);
+    if (!fd.ok()) return fd.status();
+    socket_paths_.push_back(url->socket_path);
+    ports_.push_back(0);
+    // Unix domain sockets cannot share an address. The first thread accepts for all threads.
+    sockets.front().push_back({*fd, tls});
+    return absl::OkStatus();
+  }
+  absl::ConsumePrefix(&address, tls ? "https://" : "http://");
+  const absl::StatusOr<std::vector<int>> listeners =
+      ListenAll(std::string(address), options_.threads, options_.share_port);
+  if (!listeners.ok()) return listeners.status();
+  ports_.push_back(LocalPort(listeners->front()));
+  for (size_t i = 0; i < sockets.size(); ++i) sockets[i].push_back({(*listeners)[i], tls});
+  return absl::OkStatus();
 }
 
 ConnectionCounters<uint64_t> HttpServer::counters() const {
@@ -92,6 +111,8 @@ ConnectionCounters<uint64_t> HttpServer::counters() const {
 }
 
 void HttpServer::Drain(absl::Duration grace_period) {
+  // Remove the files before closing the sockets. Afterward, they may belong to another process.
+  for (const std::string& path : std::exchange(socket_paths_, {})) unlink(path.c_str());
   for (auto& thread : threads_) thread->Drain(grace_period);
   for (auto& thread : threads_) thread->Join();
 }

@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <string>
 #include <vector>
 
 #include "absl/status/statusor.h"
@@ -28,6 +29,7 @@ struct ConnectionCounters {
 
 class ConnectionLimit;
 class HttpServerThread;
+struct ListeningSocket;
 
 class HttpServer {
  public:
@@ -42,7 +44,7 @@ class HttpServer {
       HttpServerOptions options, const Clock* clock, const ServiceFactory& make_service = nullptr);
   ~HttpServer();
 
-  // Returns the bound ports, in the order of the listen addresses.
+  // Returns the bound ports, in the order of the listen addresses. A Unix domain socket has port 0.
   const std::vector<uint16_t>& ports() const { return ports_; }
 
   ConnectionCounters<uint64_t> counters() const;
@@ -56,9 +58,14 @@ class HttpServer {
  private:
   explicit HttpServer(HttpServerOptions options);
 
+  // Binds `address` and adds the new sockets to `sockets`, which is indexed by thread.
+  absl::Status Listen(absl::string_view address,
+                      std::vector<std::vector<ListeningSocket>>& sockets);
+
   const HttpServerOptions options_;
   const std::unique_ptr<ConnectionLimit> connection_limit_;
   std::vector<uint16_t> ports_;
+  std::vector<std::string> socket_paths_;  // The Unix domain sockets to remove.
   std::vector<std::unique_ptr<HttpServerThread>> threads_;
 };
 

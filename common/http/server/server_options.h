@@ -28,7 +28,7 @@ enum class ListenerRole : uint8_t {
 struct HttpServerOptions {
   std::string program = {};                       // Prefix of error messages, e.g. "synod-node".
   std::vector<std::string> listen = {};           // URLs or host:port. Port 0 picks a free port.
-  std::shared_ptr<TlsContext> tls = {};           // Required for https:// addresses.
+  std::shared_ptr<TlsContext> tls = {};           // Required for https and unixs URLs.
   int threads = 1;                                // Must be at least 1.
   std::shared_ptr<HttpEndpoints> endpoints = {};  // Serves GET. If null, every path returns 404.
   // Logs connections that are closed because the client misbehaved. May be null.

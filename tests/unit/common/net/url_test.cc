@@ -51,7 +51,8 @@ TEST(UrlTest, ParsesLists) {
 TEST(UrlTest, DescribesParseErrors) {
   const std::pair<const char*, const char*> cases[] = {
       {"127.0.0.1:2379", "is not a URL; expected http://host:port"},
-      {"unix://a:1", "scheme other than http and https"},
+      {"ftp://a:1", "scheme other than http and https"},
+      {"unix://a:1", "is a Unix domain socket"},
       {"http://a:1/path", "must not contain a path, query, or user"},
       {"http://user@a:1", "must not contain a path, query, or user"},
       {"http://a", "has no port"},
