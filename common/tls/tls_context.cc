@@ -56,6 +56,13 @@ int ChooseProtocol(SSL*, const unsigned char** chosen, unsigned char* size,
 absl::Status ApplyPolicy(SSL_CTX* context, const TlsPolicy& policy) {
   SSL_CTX_set_min_proto_version(context,
                                 policy.min_version == "TLS1.3" ? TLS1_3_VERSION : TLS1_2_VERSION);
+  if (!policy.max_version.empty() && policy.max_version != "TLS1.3") {
+    if (policy.max_version != "TLS1.2" || policy.min_version == "TLS1.3") {
+      return absl::InvalidArgumentError(
+          "--tls-max-version: must be TLS1.2 or TLS1.3, and at least --tls-min-version");
+    }
+    SSL_CTX_set_max_proto_version(context, TLS1_2_VERSION);
+  }
   std::string ciphers;
   for (const absl::string_view suite :
        absl::StrSplit(policy.cipher_suites, ',', absl::SkipEmpty())) {

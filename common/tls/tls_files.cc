@@ -15,6 +15,8 @@ std::string VerificationFlagPrefix(const std::string& prefix) {  // As in --clie
 
 void TlsPolicy::AddTo(Flags& flags) {
   flags.AddChoice("tls-min-version", &min_version, {"TLS1.2", "TLS1.3"}, "Minimum TLS version");
+  flags.Add("tls-max-version", &max_version,
+            "Maximum TLS version, TLS1.2 or TLS1.3 (default: no limit)");
   flags.Add("cipher-suites", &cipher_suites,
             "Comma-separated list of TLS 1.2 cipher suites (IANA names)");
 }

@@ -16,8 +16,9 @@ struct TlsPolicy {
   // Comma-separated IANA names of TLS 1.2 cipher suites. If empty, AES-GCM and ChaCha20 suites with
   // forward secrecy are used.
   std::string cipher_suites = {};
+  std::string max_version = {};  // "TLS1.2" or "TLS1.3". If empty, there is no limit.
 
-  // Registers --tls-min-version and --cipher-suites.
+  // Registers --tls-min-version, --tls-max-version and --cipher-suites.
   void AddTo(Flags& flags);
 };
 
