@@ -44,6 +44,7 @@ class LocalMember final : public Backend, private group::Host {
     absl::Duration corruption_check_interval = {};  // Zero disables the corruption check.
     Compactor::Retention retention = {};            // Zero disables auto-compaction.
     int max_learners = 1;                           // Limit on the members that stay non-voting.
+    bool strict_reconfig_check = true;  // Rejects membership changes that risk the quorum.
     // See UpgradeFinalizer. If unset, this member never raises the cluster version by itself.
     std::optional<absl::Duration> finalize_delay = {};
   };

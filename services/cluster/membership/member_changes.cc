@@ -221,6 +221,7 @@ ObservedMembers MemberChanges::ObserveMembers() const {
   ObservedMembers observed;
   observed.self = options_.self;
   observed.max_learners = options_.max_learners;
+  observed.strict_reconfig_check = options_.strict_reconfig_check;
   observed.names = deps_.status_cache->names();
   observed.chosen_through = deps_.status_cache->Read(Now()).chosen;
   const std::map<NodeId, absl::Duration> connected_since = deps_.status_cache->link_up_times();

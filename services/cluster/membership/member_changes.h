@@ -43,6 +43,7 @@ class MemberChanges {
     absl::Duration election_timeout;
     int max_silent_ticks = 0;  // A member that is silent for longer counts as disconnected.
     int max_learners = 1;      // Limit on the members that stay non-voting.
+    bool strict_reconfig_check = true;  // See ObservedMembers.
   };
 
   // All dependencies must outlive this object.

@@ -112,10 +112,11 @@ class ChangeVisitor {
     } else if (const VoterCount count = CountVoters(current_, observed_, NodeId());
                // A single-member cluster is exempt from this check. Otherwise it could never grow,
                // for example after a restore from a backup.
-               count.members > 1 && !IsQuorum(count.started, count.members + 1)) {
+               observed_.strict_reconfig_check && count.members > 1 &&
+               !IsQuorum(count.started, count.members + 1)) {
       return RejectChange(MemberRejection::kNotEnoughStarted);
     }
-    if (CountStablyConnectedVoters() != current_.voters().size())
+    if (observed_.strict_reconfig_check && CountStablyConnectedVoters() != current_.voters().size())
       return RejectChange(MemberRejection::kUnhealthy);
     if (current_.members().size() >= Configuration::kMaxMembers ||
         current_.voters().size() >= Configuration::kMaxVoters) {
@@ -134,11 +135,12 @@ class ChangeVisitor {
   NextConfiguration operator()(const RemoveMember& change) const {
     const ConfigMember* member = current_.Find(change.id);
     if (member == nullptr) return RejectChange(MemberRejection::kNotFound);
-    if (member->voter) {
+    if (member->voter && current_.voters().size() == 1) {
+      return RejectChange(MemberRejection::kNotEnoughStarted);
+    }
+    if (member->voter && observed_.strict_reconfig_check) {
       const VoterCount remaining = CountVoters(current_, observed_, change.id);
-      // Reject the change if no voter would remain or if too few of the remaining voters have
-      // started.
-      if (current_.voters().size() == 1 || !IsQuorum(remaining.started, remaining.members)) {
+      if (!IsQuorum(remaining.started, remaining.members)) {
         return RejectChange(MemberRejection::kNotEnoughStarted);
       }
       // A disconnected member is not part of the active quorum, so removing it is safe.

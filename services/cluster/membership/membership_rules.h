@@ -1,5 +1,5 @@
 // The rules for membership changes. They match etcd (server/etcdserver/server.go,
-// api/membership/cluster.go) with --strict-reconfig-check always enabled.
+// api/membership/cluster.go).
 //
 // Unlike in etcd, a new member starts as non-voting and is promoted automatically once it has
 // caught up (see MemberAttributes::auto_promote). Adding a member therefore never causes a loss of
@@ -43,6 +43,9 @@ struct ObservedMembers {
   // The leader's --max-learners. Members that await automatic promotion do not count toward it.
   int max_learners = 1;
   std::set<NodeId> absent;  // Silent for much longer than a restart takes.
+  // The leader's --strict-reconfig-check. If false, adding or removing a member may cause a loss of
+  // quorum.
+  bool strict_reconfig_check = true;
 };
 
 // Result of validating a membership change.
