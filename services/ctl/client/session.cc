@@ -34,8 +34,15 @@ absl::StatusOr<absl::Duration> ParseTimeout(absl::string_view flag, const std::s
 
 constexpr absl::string_view kTlsScheme = "https://";
 
-// Normalizes an endpoint to host:port, prefixed with https:// if it uses TLS.
+// Normalizes an endpoint to host:port, prefixed with https:// if it uses TLS. A Unix domain
+// socket is normalized to a unix or unixs URL.
 absl::StatusOr<std::string> ParseEndpoint(absl::string_view text, bool tls) {
+  if (HasUnixScheme(text)) {
+    absl::StatusOr<ServerUrl> url = ParseServerUrl(text);
+    if (!url.ok()) return url.status();
+    url->tls |= tls;  // As in etcdctl, the TLS flags also apply to a unix URL.
+    return url->ToString();
+  }
   // Like etcd's clients, accept a URL in addition to host:port.
   if (absl::ConsumePrefix(&text, kTlsScheme)) {
     tls = true;
@@ -62,6 +69,14 @@ absl::StatusOr<std::vector<AdminEndpoint>> ParseAdminEndpoints(absl::string_view
     admin.endpoint = *std::move(endpoint);
   }
   return admins;
+}
+
+// Returns the name that the certificate of a unixs endpoint must match. As in etcd's client, it is
+// the socket's file name without any port, so unixs://localhost:0 needs a certificate for
+// localhost.
+std::string UnixTlsServerName(absl::string_view socket_path) {
+  const absl::string_view file_name = socket_path.substr(socket_path.rfind('/') + 1);
+  return std::string(file_name.substr(0, file_name.rfind(':')));
 }
 
 // Returns a troubleshooting hint to append to a connection error. The hint can only guess at the
@@ -226,10 +241,18 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::Dial(const std::string& 
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, 6'000);
   arguments.SetInt(GRPC_ARG_HTTP2_MAX_PINGS_WITHOUT_DATA, 0);
   absl::string_view address = absl::StripPrefix(endpoint, "http://");
-  const bool tls = absl::ConsumePrefix(&address, kTlsScheme);
+  bool tls = absl::ConsumePrefix(&address, kTlsScheme);
   if (tls && !dns_name.empty()) arguments.SetSslTargetNameOverride(dns_name);
+  std::string target(address);
+  if (HasUnixScheme(endpoint)) {
+    const absl::StatusOr<ServerUrl> url = ParseServerUrl(endpoint);
+    if (!url.ok()) return url.status();
+    tls = url->tls;
+    target = "unix:" + url->socket_path;
+    if (tls) arguments.SetSslTargetNameOverride(UnixTlsServerName(url->socket_path));
+  }
   auto channel = grpc::CreateCustomChannel(
-      std::string(address), tls ? tls_credentials_ : grpc::InsecureChannelCredentials(), arguments);
+      target, tls ? tls_credentials_ : grpc::InsecureChannelCredentials(), arguments);
   if (!channel->WaitForConnected(DeadlineAfter(dial_timeout_))) {
     return absl::UnavailableError(
         absl::StrCat("cannot connect within ", absl::FormatDuration(dial_timeout_), TlsHint(tls)));
