@@ -56,6 +56,8 @@ HttpServerOptions ToHttpServerOptions(const ClientServerOptions& options) {
   server.threads = options.serving_threads;
   server.role = ListenerRole::kClients;
   server.max_streams_per_connection = options.max_concurrent_streams;
+  server.ping_interval = options.ping_interval;
+  server.ping_timeout = options.ping_timeout;
   server.stream_buffer_bytes = kStreamWindowBytes;
   server.connection_buffer_bytes = kConnectionWindowBytes;
   return server;
@@ -90,7 +92,8 @@ class LoopService final : public HttpService {
   std::unique_ptr<Exchange> Begin(const HeaderList& headers,
                                   ServerConnection* connection) override {
     if (!IsForThisCluster(headers)) return nullptr;
-    const bool is_gateway_request = etcd::IsGatewayPath(headers.Get(":path"));
+    const bool is_gateway_request =
+        environment_.server.options.enable_gateway && etcd::IsGatewayPath(headers.Get(":path"));
     return is_gateway_request ? gateway_.Begin(headers, connection, methods_)
                               : grpc_service_.Begin(headers, connection);
   }

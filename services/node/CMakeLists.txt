@@ -5,7 +5,10 @@ synod_library(node
     auto_bootstrap.cc
     bootstrap.cc http_endpoints.cc load_meter.cc metrics.cc node.cc options.cc peer_endpoint.cc
     threads.cc
+    config/etcd_flag_table.cc config/etcd_flags.cc config/listeners.cc config/logging.cc
+    config/tls_flags.cc
     disk/cluster_files.cc disk/data_dir.cc disk/etcd_data_dir.cc disk/rocksdb_state_store.cc
+    disk/wal_dir.cc
   DEPS
     synod::api synod::cluster synod::config synod::log synod::metrics synod::peers synod::storage
     synod::url absl::synchronization prometheus-cpp::core

@@ -19,7 +19,6 @@
 #include "common/http/server/server.h"
 #include "common/log/logger.h"
 #include "common/metrics/certificate_endpoints.h"
-#include "common/net/socket.h"
 #include "common/process/core_files.h"
 #include "common/process/private_files.h"
 #include "common/process/service_manager.h"
@@ -27,6 +26,7 @@
 #include "common/sync/steady_wait.h"
 #include "common/tls/certificates.h"
 #include "services/api/client_server.h"
+#include "services/node/config/logging.h"
 #include "services/node/disk/cluster_files.h"
 #include "services/node/disk/etcd_data_dir.h"
 #include "services/node/http_endpoints.h"
@@ -53,7 +53,12 @@ int Fail(absl::string_view reason) {
 }
 
 std::vector<TlsFlagGroup> TlsFlagGroupsOf(const NodeOptions& options) {
-  return {{"", options.client_tls}, {"peer-", options.peer_tls}};
+  std::vector<TlsFlagGroup> groups = {{"", options.client_tls}, {"peer-", options.peer_tls}};
+  if (const TlsFiles& files = options.peer_client_tls;
+      files.certificate != options.peer_tls.certificate) {
+    groups.push_back({"peer-client-", {files.certificate, files.key, /*trusted_ca=*/""}});
+  }
+  return groups;
 }
 
 // Returns a warning if the flags allow ordinary clients to connect to the peer port. TLS is the
@@ -61,11 +66,11 @@ std::vector<TlsFlagGroup> TlsFlagGroupsOf(const NodeOptions& options) {
 // membership.
 std::vector<std::string> PeerPortWarnings(const NodeOptions& options) {
   const TlsFiles& peer = options.peer_tls;
-  const bool uses_tls = options.listen_peer_url.scheme == "https";
+  const bool uses_tls = AllUseTls(options.listen.peer);
   if (!uses_tls || peer.trusted_ca.empty()) {
     if (!uses_tls && options.client_tls.trusted_ca.empty()) return {};
     return {
-        "the peer port accepts connections without a certificate; use an https URL in "
+        "the peer port accepts connections without a certificate; use only https URLs in "
         "--listen-peer-urls and set --peer-trusted-ca-file"};
   }
   const bool restricts_peer_names =
@@ -77,8 +82,14 @@ std::vector<std::string> PeerPortWarnings(const NodeOptions& options) {
       "--trusted-ca-file and --peer-trusted-ca-file, or set --peer-cert-allowed-cn"};
 }
 
-int CheckConfig(const NodeOptions& options) {
+std::vector<std::string> ConfigWarnings(const NodeOptions& options) {
   std::vector<std::string> warnings = PeerPortWarnings(options);
+  warnings.insert(warnings.end(), options.warnings.begin(), options.warnings.end());
+  return warnings;
+}
+
+int CheckConfig(const NodeOptions& options) {
+  std::vector<std::string> warnings = ConfigWarnings(options);
   const absl::Status status =
       CheckExpiries(TlsFlagGroupsOf(options), SystemClock().Wall(), warnings);
   for (const std::string& warning : warnings) {
@@ -111,17 +122,6 @@ void WaitForStopRequest(StopSignals& signals, Logger& log, CertificateMonitor& c
   }
 }
 
-// Called before the data directory is created, so that a port conflict leaves no files behind.
-absl::Status CheckPortsAvailable(const NodeOptions& options) {
-  std::vector<Url> urls = options.listen_client_urls;
-  urls.push_back(options.listen_peer_url);
-  urls.insert(urls.end(), options.listen_metrics_urls.begin(), options.listen_metrics_urls.end());
-  for (const Url& url : urls) {
-    if (auto status = CheckCanListen(url.address.ToString()); !status.ok()) return status;
-  }
-  return absl::OkStatus();
-}
-
 // Shuts down gracefully. If this node is the leader, it first transfers leadership. RPCs that are
 // still pending after the grace period are failed explicitly, so that clients get an etcd error
 // rather than a generic gRPC error.
@@ -147,7 +147,11 @@ api::ClientServerOptions MakeClientServerOptions(const NodeOptions& options) {
       std::max(1, static_cast<int>(std::thread::hardware_concurrency()) / 2);
   client_options.allowed_hosts = AllowedHosts(options.host_whitelist);
   client_options.allowed_origins = AllowedOrigins(options.cors);
-  for (const Url& url : options.listen_client_urls) client_options.listen.push_back(url.ToString());
+  client_options.listen = UrlStrings(options.listen.client);
+  client_options.enable_gateway = options.enable_gateway;
+  client_options.max_concurrent_streams = static_cast<uint32_t>(options.max_concurrent_streams);
+  client_options.ping_interval = options.keepalive_interval;
+  client_options.ping_timeout = options.keepalive_timeout;
   client_options.max_request_bytes = options.max_request_bytes;
   client_options.max_txn_ops = options.max_txn_ops;
   client_options.watch_progress_interval = options.watch_progress_notify_interval;
@@ -185,13 +189,12 @@ std::shared_ptr<HttpEndpoints> MakeEndpoints(const Process& process,
 // that client traffic cannot delay health checks.
 absl::StatusOr<std::unique_ptr<HttpServer>> StartMetricsServer(
     const Process& process, std::map<std::string, HttpHandler> handlers) {
-  if (process.options.listen_metrics_urls.empty()) return nullptr;
+  if (process.options.listen.metrics.empty()) return nullptr;
   HttpServerOptions server_options{.program = "synod-node",
                                    .tls = process.client_tls,
                                    .endpoints = MakeEndpoints(process, std::move(handlers)),
                                    .logger = &process.log};
-  for (const Url& url : process.options.listen_metrics_urls)
-    server_options.listen.push_back(url.ToString());
+  server_options.listen = UrlStrings(process.options.listen.metrics);
   return HttpServer::Start(std::move(server_options), &process.clock);
 }
 
@@ -238,18 +241,22 @@ absl::Status Serve(const Process& process, Node& node) {
 int Run(const NodeOptions& options, StopSignals& signals) {
   signals.SetGracePeriod(absl::ZeroDuration());
   if (auto status = CheckNotEtcdDataDir(options); !status.ok()) return Fail(status.message());
-  if (auto status = CheckPortsAvailable(options); !status.ok()) return Fail(status.message());
+  // Check before the data directory is created, so that a port conflict leaves no files behind.
+  if (auto status = CheckCanListenOnAll(options.listen); !status.ok())
+    return Fail(status.message());
   ExcludeMemoryFromCoreDumps();
   SetPrivateUmask();
 
   SystemClock clock;
-  Logger log(options.log, &clock);
+  auto log_sink = OpenLogOutputs(options.log_outputs);
+  if (!log_sink.ok()) return Fail(log_sink.status().message());
+  Logger log(options.log, &clock, *std::move(log_sink));
   log.Info("starting")
       .With("name", options.name)
       .With("data_dir", options.data_dir)
       .With("release", BuildRelease())
       .With("commit", BuildCommit());
-  for (const std::string& warning : PeerPortWarnings(options)) log.Warn(warning);
+  for (const std::string& warning : ConfigWarnings(options)) log.Warn(warning);
   CertificateMonitor certificates(TlsFlagGroupsOf(options), &clock, &log);
   Process process{options, signals, clock, log, certificates};
   if (!options.client_tls.empty()) {

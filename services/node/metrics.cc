@@ -21,7 +21,7 @@ CallMetrics::CallMetrics(prometheus::Registry& registry)
                  .Help("Total number of completed client calls, by method and status code")
                  .Register(registry)) {
   auto& latency_histograms = prometheus::BuildHistogram()
-                                 .Name("synod_call_seconds")
+                                 .Name(kCallLatencyMetric)
                                  .Help("Latency of client calls, by method")
                                  .Register(registry);
   prometheus::Histogram::BucketBoundaries bounds;

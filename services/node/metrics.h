@@ -18,6 +18,9 @@
 
 namespace synod::node {
 
+// The name of the histograms that --metrics=basic omits.
+inline constexpr char kCallLatencyMetric[] = "synod_call_seconds";
+
 // Records the count, status code and latency of client calls, by method.
 class CallMetrics final : public api::CallObserver {
  public:

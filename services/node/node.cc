@@ -9,8 +9,10 @@
 #include "common/base/random.h"
 #include "common/sync/steady_wait.h"
 #include "common/tls/tls_context.h"
+#include "services/cluster/maintenance/initial_check.h"
 #include "services/node/auto_bootstrap.h"
 #include "services/node/disk/cluster_files.h"
+#include "services/node/disk/wal_dir.h"
 
 namespace synod::node {
 namespace {
@@ -23,8 +25,19 @@ int CpuCoreCount() {
 }
 
 // Returns the budget for the volume of the data directory, with the sizes that flags override.
+// Measures the volume of the data directory. With --wal-dir, the log may be on a second volume, and
+// each result is the smaller of the two.
+absl::StatusOr<storage::VolumeSpace> MeasureVolumes(const std::string& data_dir) {
+  const auto data = storage::MeasureVolume(data_dir);
+  if (!data.ok()) return data;
+  const auto log = storage::MeasureVolume(data_dir + "/log");
+  if (!log.ok()) return log;
+  return storage::VolumeSpace{std::min(data->total_bytes, log->total_bytes),
+                              std::min(data->free_bytes, log->free_bytes)};
+}
+
 absl::StatusOr<storage::DiskBudget> MakeDiskBudget(const NodeOptions& options) {
-  const absl::StatusOr<storage::VolumeSpace> volume = storage::MeasureVolume(options.data_dir);
+  const absl::StatusOr<storage::VolumeSpace> volume = MeasureVolumes(options.data_dir);
   if (!volume.ok()) {
     return absl::Status(volume.status().code(),
                         absl::StrCat("--data-dir ", volume.status().message()));
@@ -164,7 +177,8 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
                                                   const Clock* clock, Callbacks callbacks) {
   std::shared_ptr<TlsContext> client_tls;
   if (options.may_dial_tls) {
-    auto tls_context = TlsContext::Load(TlsContext::Side::kClient, options.peer_tls, clock, logger);
+    auto tls_context =
+        TlsContext::Load(TlsContext::Side::kClient, options.peer_client_tls, clock, logger);
     if (!tls_context.ok()) return tls_context.status();
     client_tls = *std::move(tls_context);
   }
@@ -174,6 +188,9 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
           ? AutoBootstrap(options, deps)
           : Bootstrap(options, NetworkJoinCallbacks(clock, callbacks.stop_requested, client_tls));
   if (!identity.ok()) return identity.status();
+  if (!options.wal_dir.empty()) {
+    if (auto status = LinkWalDir(options.data_dir, options.wal_dir); !status.ok()) return status;
+  }
   const auto disk_budget = MakeDiskBudget(options);
   if (!disk_budget.ok()) return disk_budget.status();
   auto opened_data_dir =
@@ -206,6 +223,11 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
   node->peer_endpoint_ = *std::move(peer_endpoint);
   node->StartMember(std::move(recovered), callbacks.fatal);
   node->StartMaintenance();
+  if (options.initial_corrupt_check) {
+    const absl::Status status = cluster::RunInitialCheck(
+        *node->member_, *node->peer_endpoint_->client(), *logger, callbacks.stop_requested);
+    if (!status.ok()) return status;
+  }
   return node;
 }
 
@@ -257,6 +279,7 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
       .corruption_check_interval = options_.corrupt_check_time,
       .retention = {options_.retention_period, options_.retention_revisions},
       .max_learners = options_.max_learners,
+      .strict_reconfig_check = options_.strict_reconfig_check,
       .finalize_delay = options_.auto_finalize_delay > absl::ZeroDuration()
                             ? options_.auto_finalize_delay
                             : absl::InfiniteDuration()};
@@ -283,7 +306,7 @@ void Node::StartMaintenance() {
       .With("max_log_bytes", disk_budget_.max_log_bytes)
       .With("segment_bytes", disk_budget_.segment_bytes);
   const auto free_bytes = [this]() -> absl::StatusOr<uint64_t> {
-    const auto volume = storage::MeasureVolume(options_.data_dir);
+    const auto volume = MeasureVolumes(options_.data_dir);
     if (!volume.ok()) return volume.status();
     return volume->free_bytes;
   };
@@ -336,7 +359,11 @@ std::vector<prometheus::MetricFamily> Node::metrics() {
   metrics_.cpu_seconds.Set(absl::ToDoubleSeconds(ProcessCpuTime()));
   metrics_.log_lines_dropped.Set(static_cast<double>(logger_->dropped_total()));
   metrics_.Update(*member_->View());
-  return metrics_.registry.Collect();
+  std::vector<prometheus::MetricFamily> families = metrics_.registry.Collect();
+  if (!options_.extensive_metrics) {
+    std::erase_if(families, [](const auto& family) { return family.name == kCallLatencyMetric; });
+  }
+  return families;
 }
 
 cluster::LoadReport Node::MeasureLoad() {

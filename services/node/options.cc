@@ -1,11 +1,14 @@
 #include "services/node/options.h"
 
 #include <algorithm>
+#include <limits>
 #include <utility>
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
-#include "common/tls/tls_context.h"
+#include "services/node/config/etcd_flags.h"
+#include "services/node/config/logging.h"
+#include "services/node/config/tls_flags.h"
 #include "services/storage/disk_budget.h"
 #include "services/storage/log/format/identity.h"
 
@@ -14,38 +17,28 @@ namespace {
 
 // Raw values of the flags that must be converted before they are stored in NodeOptions.
 struct RawOptions {
-  std::string listen_client_urls = "http://localhost:2379";
-  std::string advertise_client_urls;
-  std::string listen_peer_urls = kDefaultPeerUrl;
+  ListenerFlags listeners;
   std::string initial_advertise_peer_urls;
-  std::string listen_metrics_urls;
   std::string initial_cluster;
   std::string initial_cluster_state = "new";
   std::string disk_reserve_bytes = "auto";
   std::string max_log_bytes = "auto";
   std::string auto_compaction_mode = "periodic";
   std::string auto_compaction_retention = "0";
-  std::string log_level = "info";
-  std::string log_format = "text";
-  ServerTlsFlags client_tls{.prefix = ""};
-  ServerTlsFlags peer_tls{.prefix = "peer-"};
-  TlsPolicy tls_policy;
+  std::string feature_gates;  // Parsed by CheckEtcdFlags().
+  std::string metrics = "extensive";
+  LogFlags log;
+  TlsFlags tls;
 };
 
-void DefineFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
+void DefineMemberFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
   flags.Add("name", &options.name, "Human-readable name for this member");
   flags.Add("data-dir", &options.data_dir, "Path to the data directory (default: <name>.synod)");
-  flags.Add("listen-client-urls", &raw.listen_client_urls,
-            "List of URLs to listen on for client traffic");
-  flags.Add("advertise-client-urls", &raw.advertise_client_urls,
-            "List of this member's client URLs to advertise (default: the listen URLs)");
-  flags.Add("listen-peer-urls", &raw.listen_peer_urls, "URL to listen on for peer traffic");
+  flags.Add("wal-dir", &options.wal_dir,
+            "Path to a dedicated directory for the log (default: in the data directory)");
   flags.Add("initial-advertise-peer-urls", &raw.initial_advertise_peer_urls,
             "List of this member's peer URLs to advertise to the rest of the cluster (default: the "
             "listen URL)");
-  flags.Add("listen-metrics-urls", &raw.listen_metrics_urls,
-            "List of additional URLs to listen on for the /metrics and health endpoints "
-            "(default: none)");
   flags.Add("initial-cluster", &raw.initial_cluster,
             "Initial cluster configuration for bootstrapping, as name=url,name=url (default: this "
             "member only)");
@@ -63,10 +56,15 @@ void DefineFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
   flags.Add("max-learners", &options.max_learners,
             "Maximum number of learners (read replicas); members that await automatic promotion do "
             "not count");
+  flags.Add("strict-reconfig-check", &options.strict_reconfig_check,
+            "Reject membership changes that could cause a loss of quorum (default: true)");
   flags.Add("heartbeat-interval", &options.heartbeat_interval,
             "Interval between leader heartbeats");
   flags.Add("election-timeout", &options.election_timeout,
             "Maximum time without a heartbeat before a follower starts an election");
+}
+
+void DefineStorageFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
   flags.Add("snapshot-count", &options.snapshot_count,
             "Number of applied log entries between database flushes; the log can be truncated "
             "after each flush");
@@ -94,6 +92,11 @@ void DefineFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
       "0 disables auto-compaction");
   flags.Add("watch-progress-notify-interval", &options.watch_progress_notify_interval,
             "Interval between periodic watch progress notifications; at least 100ms");
+  flags.Add("feature-gates", &raw.feature_gates,
+            "Comma-separated list of etcd's feature gates, such as InitialCorruptCheck=true");
+}
+
+void DefineServingFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
   flags.Add("auth-token", &options.auth_token,
             "Authentication token type and options: \"simple\", or "
             "\"jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m\"");
@@ -114,22 +117,26 @@ void DefineFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
             "Maximum number of operations permitted in a transaction");
   flags.Add("max-request-bytes", &options.max_request_bytes,
             "Maximum client request size in bytes");
-  flags.AddChoice("log-level", &raw.log_level, {"debug", "info", "warn", "error"},
-                  "Minimum log level; debug is currently equivalent to info");
-  flags.AddChoice("log-format", &raw.log_format, {"text", "json"}, "Log output format");
-  raw.client_tls.AddTo(flags, "clients");
-  raw.peer_tls.AddTo(flags, "peers");
-  raw.tls_policy.AddTo(flags);
+  flags.Add("log-outputs", &options.log_outputs,
+            "Comma-separated list of log destinations: stderr, stdout, or the path of a file");
+  flags.AddChoice(
+      "metrics", &raw.metrics, {"basic", "extensive"},
+      "Level of detail of /metrics; basic omits the latency histograms of client calls");
+  raw.log.AddTo(flags);
+  raw.listeners.AddTo(flags);
+  flags.Add("enable-grpc-gateway", &options.enable_gateway,
+            "Serve the JSON gateway on the client URLs (default: true)");
+  flags.Add("max-concurrent-streams", &options.max_concurrent_streams,
+            "Maximum number of concurrent calls on each client connection");
+  flags.Add("grpc-keepalive-interval", &options.keepalive_interval,
+            "Time without traffic after which a client is pinged; 0 disables the pings");
+  flags.Add("grpc-keepalive-timeout", &options.keepalive_timeout,
+            "Time for a client to respond to a ping before it is disconnected; 0 means no limit");
+  raw.tls.AddTo(flags);
 }
 
 absl::Status FlagError(absl::string_view flag, absl::string_view problem) {
   return absl::InvalidArgumentError(absl::StrCat("--", flag, ": ", problem));
-}
-
-absl::StatusOr<std::vector<Url>> ParseUrlFlag(absl::string_view flag, absl::string_view text) {
-  auto urls = ParseUrlList(text);
-  if (!urls.ok()) return FlagError(flag, urls.status().message());
-  return urls;
 }
 
 bool HasHttpsUrl(const std::vector<Url>& urls) {
@@ -138,40 +145,38 @@ bool HasHttpsUrl(const std::vector<Url>& urls) {
 }
 
 absl::Status ParseListenerFlags(const RawOptions& raw, NodeOptions& options) {
-  auto client_urls = ParseUrlFlag("listen-client-urls", raw.listen_client_urls);
-  if (!client_urls.ok()) return client_urls.status();
-  options.listen_client_urls = *std::move(client_urls);
-  options.advertise_client_urls = options.listen_client_urls;
-  if (!raw.advertise_client_urls.empty()) {
-    auto advertised_urls = ParseUrlFlag("advertise-client-urls", raw.advertise_client_urls);
-    if (!advertised_urls.ok()) return advertised_urls.status();
-    options.advertise_client_urls = *std::move(advertised_urls);
+  auto urls = raw.listeners.Parse(options.enable_gateway, options.warnings);
+  if (!urls.ok()) return urls.status();
+  options.listen = *std::move(urls);
+  constexpr int64_t kStreamsLimit = std::numeric_limits<uint32_t>::max();
+  if (options.max_concurrent_streams < 0 || options.max_concurrent_streams > kStreamsLimit) {
+    return FlagError("max-concurrent-streams", absl::StrCat("must be from 0 to ", kStreamsLimit));
   }
-  auto peers = ParseUrlFlag("listen-peer-urls", raw.listen_peer_urls);
-  if (!peers.ok()) return peers.status();
-  if (peers->size() != 1) return FlagError("listen-peer-urls", "must be exactly one URL");
-  options.listen_peer_url = peers->front();
-  if (!raw.listen_metrics_urls.empty()) {
-    auto metrics_urls = ParseUrlFlag("listen-metrics-urls", raw.listen_metrics_urls);
-    if (!metrics_urls.ok()) return metrics_urls.status();
-    options.listen_metrics_urls = *std::move(metrics_urls);
+  // For these three flags, zero means no limit, as in etcd.
+  if (options.max_concurrent_streams == 0) options.max_concurrent_streams = kStreamsLimit;
+  for (absl::Duration* limit : {&options.keepalive_interval, &options.keepalive_timeout}) {
+    if (*limit == absl::ZeroDuration()) *limit = absl::InfiniteDuration();
   }
-  std::vector<Listener> listeners;
-  for (const Url& url : options.listen_client_urls) {
-    listeners.push_back({"listen-client-urls", url.address});
+  return absl::OkStatus();
+}
+
+absl::Status ParseEtcdFlags(const Flags& flags, NodeOptions& options) {
+  options.warnings = flags.warnings();
+  const absl::StatusOr<FeatureGates> gates = CheckEtcdFlags(flags, options.warnings);
+  if (!gates.ok()) return gates.status();
+  options.initial_corrupt_check = gates->initial_corrupt_check;
+  if (gates->compact_hash_check && options.corrupt_check_time == absl::ZeroDuration()) {
+    options.corrupt_check_time = kDefaultCorruptCheckTime;
   }
-  listeners.push_back({"listen-peer-urls", options.listen_peer_url.address});
-  for (const Url& url : options.listen_metrics_urls) {
-    listeners.push_back({"listen-metrics-urls", url.address});
-  }
-  return CheckNoAddressConflicts(listeners);
+  return absl::OkStatus();
 }
 
 absl::Status ParseClusterFlags(const RawOptions& raw, NodeOptions& options) {
+  const std::string default_peer_urls = DefaultAdvertisedPeerUrls(options.listen);
   InitialClusterFlags flags{.name = options.name,
                             .initial_cluster = raw.initial_cluster,
                             .initial_advertise_peer_urls = raw.initial_advertise_peer_urls,
-                            .listen_peer_urls = raw.listen_peer_urls};
+                            .listen_peer_urls = default_peer_urls};
   auto members = ParseInitialCluster(flags);
   if (members.ok()) {
     options.initial_cluster = *std::move(members);
@@ -218,37 +223,23 @@ absl::Status ValidateAutoJoinFlags(const NodeOptions& options) {
 }
 
 absl::Status ParseTlsFlags(const RawOptions& raw, NodeOptions& options) {
-  const std::vector<Url>& client_urls = options.listen_client_urls;
-  const bool serves_https = HasHttpsUrl(client_urls) || HasHttpsUrl(options.listen_metrics_urls);
-  if (auto status =
-          raw.client_tls.Check(serves_https ? "--listen-client-urls has an https URL" : "");
-      !status.ok()) {
-    return status;
-  }
-  if (!serves_https && !raw.client_tls.files.empty()) {
-    return FlagError("listen-client-urls", "must include an https URL when --cert-file is set");
-  }
-  const bool listens_with_tls = options.listen_peer_url.scheme == "https";
-  if (auto status =
-          raw.peer_tls.Check(listens_with_tls ? "--listen-peer-urls is an https URL" : "");
-      !status.ok()) {
-    return status;
-  }
+  if (auto status = raw.tls.Check(options.listen); !status.ok()) return status;
+  options.client_tls = raw.tls.ClientFiles();
+  options.client_cert_auth = raw.tls.client_cert_auth();
+  options.peer_tls = raw.tls.PeerFiles();
+  options.peer_client_tls = raw.tls.PeerClientFiles();
   // Each peer connection uses the scheme of that peer's URL, so http and https peers can coexist
   // during a migration to TLS.
-  options.may_dial_tls = !raw.peer_tls.files.empty();
+  options.may_dial_tls = !options.peer_client_tls.empty();
   for (const ClusterMember& member : options.initial_cluster) {
     if (HasHttpsUrl(member.peer_urls)) options.may_dial_tls = true;
   }
-  options.client_tls = raw.client_tls.files;
-  options.client_cert_auth = raw.client_tls.client_cert_auth;
   if (!options.trusted_balancer_names.empty() && !options.client_cert_auth) {
     return FlagError("trusted-balancer-cn", "requires --client-cert-auth");
   }
-  options.peer_tls = raw.peer_tls.files;
-  options.client_tls.policy = options.peer_tls.policy = raw.tls_policy;
-  for (const TlsFiles* files : {&options.client_tls, &options.peer_tls}) {
-    if (auto status = TlsContext::Check(*files); !status.ok()) return status;
+  if (!options.client_tls.trusted_ca.empty() && !AllUseTls(options.listen.client)) {
+    options.warnings.push_back(
+        "--listen-client-urls has a URL without TLS, on which clients need no certificate");
   }
   return absl::OkStatus();
 }
@@ -335,10 +326,14 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
     int argc, const char* const* argv, const std::map<std::string, std::string>& environment) {
   RawOptions raw;
   Flags flags("synod-node", "SYNOD_NODE",
-              "Runs one member of a Synod cluster and serves the etcd v3 API.");
+              "Runs one member of a Synod cluster and serves the etcd v3 API. Also accepts etcd's "
+              "flags, ETCD_* variables and configuration file; see docs/operating/etcd-flags.md.",
+              EtcdSyntax());
   ParsedOptions parsed;
   NodeOptions& options = parsed.options;
-  DefineFlags(flags, options, raw);
+  DefineMemberFlags(flags, options, raw);
+  DefineStorageFlags(flags, options, raw);
+  DefineServingFlags(flags, options, raw);
   const auto outcome = flags.Parse(argc, argv, environment);
   if (!outcome.ok()) return outcome.status();
   parsed.outcome = *outcome;
@@ -348,8 +343,9 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
   if (options.data_dir.empty()) options.data_dir = DefaultDataDir(options.name);
   options.join_existing = raw.initial_cluster_state == "existing";
   options.auto_join.enabled = raw.initial_cluster_state == "auto";
-  options.log.level = *ParseLogLevel(raw.log_level);
-  options.log.format = raw.log_format == "json" ? LogFormat::kJson : LogFormat::kText;
+  options.log = raw.log.ToOptions();
+  options.extensive_metrics = raw.metrics == "extensive";
+  if (auto status = ParseEtcdFlags(flags, options); !status.ok()) return status;
   if (auto status = ParseListenerFlags(raw, options); !status.ok()) return status;
   if (auto status = ParseClusterFlags(raw, options); !status.ok()) return status;
   if (auto status = ParseTlsFlags(raw, options); !status.ok()) return status;

@@ -19,6 +19,7 @@
 #include "common/tls/tls_files.h"
 #include "services/api/auth/passwords.h"
 #include "services/api/auth/tokens.h"
+#include "services/node/config/listeners.h"
 
 namespace synod::node {
 
@@ -29,19 +30,26 @@ struct AutoJoinOptions {
   bool allow_others = false;  // --allow-auto-join
 };
 
+inline constexpr absl::Duration kDefaultCorruptCheckTime = absl::Hours(12);
+
 struct NodeOptions {
   std::string name = kDefaultMemberName;
   std::string data_dir;
+  std::string wal_dir;  // If empty, the log is in the data directory. See disk/wal_dir.h.
 
-  std::vector<Url> listen_client_urls;
-  std::vector<Url> advertise_client_urls;
-  Url listen_peer_url;
-  std::vector<Url> listen_metrics_urls;  // If empty, there is no metrics listener.
+  ListenUrls listen;
+  bool enable_gateway = true;              // Whether the client URLs serve the JSON gateway.
+  int64_t max_concurrent_streams = 1'000;  // Per client connection.
+  // A client that has been silent for `keepalive_interval` must respond to a ping within
+  // `keepalive_timeout`. The flags' value of zero is stored as an infinite duration.
+  absl::Duration keepalive_interval = absl::Hours(2);
+  absl::Duration keepalive_timeout = absl::Seconds(20);
 
   TlsFiles client_tls;                 // Used for client and metrics URLs with the https scheme.
   bool client_cert_auth = false;       // Authenticate users by their client certificates.
   std::string trusted_balancer_names;  // Comma-separated common names.
-  TlsFiles peer_tls;                   // Used for both incoming and outgoing peer connections.
+  TlsFiles peer_tls;                   // Used for incoming peer connections.
+  TlsFiles peer_client_tls;            // Used for outgoing peer connections.
   bool may_dial_tls = false;           // Whether this node may use TLS to connect to peers.
 
   // Includes this node, unless the node has data or `auto_join` is enabled.
@@ -55,6 +63,7 @@ struct NodeOptions {
 
   // Limit on the members that stay non-voting (read replicas). The leader's value applies.
   int max_learners = 1;
+  bool strict_reconfig_check = true;  // See cluster/membership/membership_rules.h.
 
   absl::Duration heartbeat_interval = absl::Milliseconds(100);
 
@@ -78,7 +87,8 @@ struct NodeOptions {
   // Interval between corruption checks (cluster/maintenance/corruption_checker.h). Zero disables
   // the checks. (In etcd, they are disabled by default.) A check costs each member about four CPU
   // seconds per gigabyte of data.
-  absl::Duration corrupt_check_time = absl::Hours(12);
+  absl::Duration corrupt_check_time = kDefaultCorruptCheckTime;
+  bool initial_corrupt_check = false;  // See cluster/maintenance/initial_check.h.
 
   // How long all members must have supported a newer cluster version before the leader raises the
   // version (cluster/maintenance/upgrade_finalizer.h). Zero leaves it to the operator.
@@ -104,6 +114,11 @@ struct NodeOptions {
   int64_t max_request_bytes = kDefaultMaxRequestBytes;
 
   LogOptions log;
+  std::string log_outputs = "stderr";  // See config/logging.h.
+  bool extensive_metrics = true;       // Whether to export the latency histograms of client calls.
+
+  // One line for each setting that is accepted but may not do what the operator expects.
+  std::vector<std::string> warnings;
 };
 
 struct ParsedOptions {
@@ -111,7 +126,7 @@ struct ParsedOptions {
   NodeOptions options;  // Filled in and validated unless `outcome` is kExit.
 };
 
-// Parses the flags, the environment (SYNOD_NODE_...) and the configuration file. Returns
+// Parses the flags, the environment (SYNOD_NODE_* and ETCD_*) and the configuration file. Returns
 // InvalidArgument for unknown, malformed or conflicting options, and for etcd flags that Synod does
 // not support. The error message is one line and says how to fix the problem.
 absl::StatusOr<ParsedOptions> ParseNodeOptions(

@@ -37,15 +37,15 @@ absl::StatusOr<peers::PeerTransportOptions> PeerListenerOptions(const NodeOption
                                                                 Logger* logger,
                                                                 const Clock* clock) {
   peers::PeerTransportOptions transport;
-  transport.listen = options.listen_peer_url.address.ToString();
+  transport.listen = UrlStrings(options.listen.peer);
   transport.logger = logger;
-  if (options.listen_peer_url.scheme == "https") {
+  if (AnyUsesTls(options.listen.peer)) {
     auto tls = TlsContext::Load(TlsContext::Side::kServer, options.peer_tls, clock, logger);
     if (!tls.ok()) return tls.status();
     transport.server_tls = *std::move(tls);
   } else if (!options.peer_tls.empty()) {
     logger->Warn("the peer port is not encrypted; the peer TLS files apply only to https peer URLs")
-        .With("listen_peer_url", options.listen_peer_url.ToString());
+        .With("listen_peer_url", options.listen.peer.front().ToString());
   }
   return transport;
 }
@@ -60,9 +60,7 @@ absl::StatusOr<std::unique_ptr<PeerEndpoint>> PeerEndpoint::Listen(const NodeOpt
   transport.self = status.self;
   transport.client_tls = deps.client_tls;
   transport.metadata.name = options.name;
-  for (const Url& url : options.advertise_client_urls) {
-    transport.metadata.client_urls.push_back(url.ToString());
-  }
+  transport.metadata.client_urls = UrlStrings(options.listen.advertised_client);
   deps.status_cache->SetPeerMetadata(status.self, transport.metadata);
 
   std::unique_ptr<PeerEndpoint> endpoint(new PeerEndpoint(options, status.cluster, deps.clock));

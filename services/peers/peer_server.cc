@@ -203,7 +203,7 @@ class PeerServer final : public HttpService {
 HttpServerOptions PeerServerOptions(const PeerTransportOptions& options) {
   HttpServerOptions server;
   server.program = "synod-node";
-  server.listen = {absl::StrCat(options.server_tls ? "https://" : "", options.listen)};
+  server.listen = options.listen;
   server.tls = options.server_tls;
   server.logger = options.logger;
   server.max_connections = kMaxPeerConnections;

@@ -48,10 +48,11 @@ inline constexpr size_t kMaxLeaseQueries = 16'384;
 struct PeerTransportOptions {
   ClusterId cluster;
   NodeId self;
-  std::string listen;  // Listen address of the peer server (host:port). Port 0 picks a free port.
+  // Listen addresses of the peer server, in the format of HttpServerOptions::listen.
+  std::vector<std::string> listen;
   size_t max_queue_bytes = 64 << 20;  // Per peer. New messages are dropped above this limit.
 
-  // TLS context for the listener. If null, the listener accepts plaintext.
+  // TLS context for the listeners. Required for https and unixs URLs.
   std::shared_ptr<TlsContext> server_tls;
   // TLS context for dialing https URLs. If it is null, dialing an https URL fails. Connections to
   // http URLs always use plaintext.

@@ -27,6 +27,10 @@ struct ClientServerOptions {
   std::shared_ptr<HttpEndpoints> http_endpoints;  // HTTP/1.1 endpoints served on the same ports.
   AllowedHosts allowed_hosts;
   AllowedOrigins allowed_origins;
+  bool enable_gateway = true;  // Whether to serve the JSON gateway.
+  // See HttpServerOptions::ping_interval.
+  absl::Duration ping_interval = absl::Hours(2);
+  absl::Duration ping_timeout = absl::Seconds(20);
   size_t max_request_bytes = 1'572'864;
   int max_txn_ops = 128;
   int64_t min_lease_ttl_seconds = 2;                  // Shorter TTLs are rounded up.

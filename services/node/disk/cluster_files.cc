@@ -6,6 +6,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "services/node/disk/wal_dir.h"
 #include "services/storage/durable_file.h"
 #include "services/storage/sealed.h"
 
@@ -71,6 +72,7 @@ absl::Status EraseRemovedMember(storage::Env* env, const std::string& data_dir) 
         "This member was removed from its cluster. Delete this file to let the node join again.\n");
     if (!status.ok()) return status;
   }
+  if (auto status = EraseLinkedLog(data_dir); !status.ok()) return status;
   const auto names = env->List(data_dir);
   if (!names.ok()) return names.status();
   for (const std::string& name : *names) {

@@ -46,6 +46,7 @@ std::string MigrationCommand(const NodeOptions& options, const std::string& etcd
                                     "--data-dir=" + new_dir,
                                     "--name=" + options.name,
                                     "--initial-cluster=" + absl::StrJoin(members, ",")};
+  if (!options.wal_dir.empty()) words.push_back("--wal-dir=" + options.wal_dir);
   if (options.initial_cluster_token != kDefaultClusterToken) {
     words.push_back("--initial-cluster-token=" + options.initial_cluster_token);
   }

@@ -59,7 +59,8 @@ TEST_F(ClusterTest, ReplicatesRequestIdToEveryLog) {
 TEST_F(ClusterTest, MembersLearnClientUrlsOfPeers) {
   DefineCluster(3);
   for (size_t i = 0; i < 3; ++i) {
-    options_[i].advertise_client_urls = *ParseUrlList(absl::StrCat("http://clients-of-n", i, ":1"));
+    options_[i].listen.advertised_client =
+        *ParseServerUrlList(absl::StrCat("http://clients-of-n", i, ":1"));
   }
   StartAll();
   // A peer sends its client URLs before its first Paxos message, so the leader's URLs are known
@@ -280,7 +281,7 @@ TEST_F(ClusterTest, ReportsPeerPortInUse) {
   const auto start_result = Node::Start(second_options, &log_, &clock_, {});
   EXPECT_EQ(start_result.status().code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_THAT(std::string(start_result.status().message()),
-              ::testing::HasSubstr(second_options.listen_peer_url.address.ToString()));
+              ::testing::HasSubstr(second_options.listen.peer[0].address.ToString()));
 }
 
 }  // namespace

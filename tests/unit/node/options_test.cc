@@ -19,8 +19,8 @@ TEST(NodeOptionsTest, DefaultsMatchEtcd) {
   const NodeOptions& options = parsed->options;
   EXPECT_EQ(options.name, "default");
   EXPECT_EQ(options.data_dir, "default.synod");
-  EXPECT_EQ(options.listen_client_urls, *ParseUrlList("http://localhost:2379"));
-  EXPECT_EQ(options.advertise_client_urls, options.listen_client_urls);
+  EXPECT_EQ(options.listen.client, *ParseServerUrlList("http://localhost:2379"));
+  EXPECT_EQ(options.listen.advertised_client, options.listen.client);
   EXPECT_EQ(options.initial_cluster, *ParseCluster("default=http://localhost:2380"));
   EXPECT_EQ(options.initial_cluster_token, "etcd-cluster");
   EXPECT_EQ(options.heartbeat_interval, absl::Milliseconds(100));
@@ -28,7 +28,7 @@ TEST(NodeOptionsTest, DefaultsMatchEtcd) {
   EXPECT_EQ(options.max_learners, 1);
   EXPECT_EQ(options.max_txn_ops, 128);
   EXPECT_EQ(options.max_request_bytes, 1'572'864u);
-  EXPECT_TRUE(options.listen_metrics_urls.empty());
+  EXPECT_TRUE(options.listen.metrics.empty());
   EXPECT_EQ(options.quota_backend_bytes, 0u);
   EXPECT_EQ(options.disk_reserve_bytes, std::nullopt);
   EXPECT_EQ(options.corrupt_check_time, absl::Hours(12));
@@ -54,11 +54,11 @@ TEST(NodeOptionsTest, AcceptsEtcdFlags) {
   ASSERT_TRUE(parsed.ok()) << parsed.status();
   const NodeOptions& options = parsed->options;
   EXPECT_EQ(options.data_dir, "/tmp/n2");
-  EXPECT_EQ(options.advertise_client_urls, *ParseUrlList("http://n2:22379"));
+  EXPECT_EQ(options.listen.advertised_client, *ParseServerUrlList("http://n2:22379"));
   EXPECT_EQ(options.initial_cluster.size(), 3u);
   EXPECT_TRUE(options.join_existing);
   EXPECT_EQ(options.election_timeout, absl::Milliseconds(500));
-  EXPECT_EQ(options.listen_metrics_urls.size(), 1u);
+  EXPECT_EQ(options.listen.metrics.size(), 1u);
   EXPECT_EQ(options.quota_backend_bytes, 8'589'934'592u);
   EXPECT_EQ(options.disk_reserve_bytes, 0);
   EXPECT_EQ(options.corrupt_check_time, absl::Hours(12));
@@ -105,16 +105,21 @@ TEST(NodeOptionsTest, ErrorMessageNamesInvalidFlag) {
       {{"--listen-client-urls=https://a:1"},
        "--listen-client-urls has an https URL, which requires --cert-file and --key-file"},
       {{"--listen-peer-urls=https://a:1", "--initial-advertise-peer-urls=https://a:1"},
-       "--listen-peer-urls is an https URL, which requires --peer-cert-file and --peer-key-file"},
+       "--listen-peer-urls has an https URL, which requires --peer-cert-file and --peer-key-file"},
       {{"--cert-file=a"}, "--cert-file and --key-file must be set together"},
       {{"--cert-file=a", "--key-file=b"},
        "--listen-client-urls: must include an https URL when --cert-file is set"},
       {{"--client-cert-auth"}, "--client-cert-auth requires --trusted-ca-file"},
-      {{"--listen-peer-urls=http://a:1,http://b:1"}, "--listen-peer-urls: must be exactly one URL"},
+      {{"--listen-peer-urls=unix://a", "--listen-client-urls=unixs://a"},
+       "--listen-peer-urls: another listener also uses a"},
+      {{"--initial-advertise-peer-urls=unix://a"}, "is a Unix domain socket"},
+      {{"--peer-client-key-file=a"}, "must be set together with --peer-client-key-file"},
+      {{"--tls-min-version=TLS1.3", "--tls-max-version=TLS1.2"}, "--tls-max-version: must be"},
+      {{"--max-concurrent-streams=-1"}, "--max-concurrent-streams: must be from 0 to"},
       {{"--listen-metrics-urls=x"}, "--listen-metrics-urls: \"x\" is not a URL"},
       {{"--listen-client-urls=http://a:1", "--listen-peer-urls=http://a:1"},
        "--listen-peer-urls: a:1 conflicts with --listen-client-urls"},
-      {{"--listen-client-urls=http://a:1,http://a:1"}, "a:1 conflicts with --listen-client-urls"},
+      {{"--listen-client-urls=http://a:1,https://a:1"}, "a:1 conflicts with --listen-client-urls"},
       {{"--listen-metrics-urls=http://0.0.0.0:2380"}, "conflicts with --listen-peer-urls"},
       {{"--name=n9", "--initial-cluster=n1=http://a:1"},
        "--initial-cluster: has no entry for --name=n9"},
@@ -141,7 +146,7 @@ TEST(NodeOptionsTest, ErrorMessageNamesInvalidFlag) {
       {{"--auto-compaction-retention=1h", "--auto-compaction-mode=revision"},
        "--auto-compaction-retention: \"1h\" is not a number of revisions"},
       {{"--log-level=loud"}, "--log-level: \"loud\" is not one of"},
-      {{"--proxy=on"}, "unknown flag --proxy=on"},
+      {{"--proxi=on"}, "unknown flag --proxi=on"},
   };
   for (const auto& test_case : cases) {
     const auto parsed = Parse(test_case.arguments);

@@ -54,7 +54,7 @@ inline peers::PeerTransportOptions TransportOptions(NodeId self) {
   peers::PeerTransportOptions options;
   options.cluster = kCluster;
   options.self = self;
-  options.listen = "127.0.0.1:0";
+  options.listen = {"127.0.0.1:0"};
   options.configuration_version = [] { return 1; };
   options.on_peer_metadata = [](NodeId, const cluster::PeerMetadata&) {};
   options.on_link_changed = [](NodeId, const absl::Status&) {};

@@ -72,7 +72,7 @@ class ClusterTest : public ::testing::Test {
     NodeOptions options;
     options.name = members[i].name;
     options.data_dir = absl::StrCat(dir_, "/", options.name);
-    options.listen_peer_url = members[i].peer_urls[0];
+    options.listen.peer = {{.address = members[i].peer_urls[0].address}};
     options.initial_cluster = members;
     options.heartbeat_interval = absl::Milliseconds(40);
     options.election_timeout = absl::Milliseconds(400);
@@ -82,7 +82,7 @@ class ClusterTest : public ::testing::Test {
   // Precondition: node `i` is running.
   cluster::Backend& backend(size_t i) const { return nodes_[i]->backend(); }
 
-  std::string PeerUrl(size_t i) const { return options_[i].listen_peer_url.ToString(); }
+  std::string PeerUrl(size_t i) const { return options_[i].listen.peer[0].ToString(); }
 
   cluster::MemberOutcome ChangeMembership(size_t i, cluster::MemberChange change,
                                           absl::Duration timeout = kLongTimeout) {

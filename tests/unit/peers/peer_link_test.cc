@@ -32,7 +32,7 @@ TEST(PeerLinkTest, ReconnectsToRestartedPeerPromptly) {
   ASSERT_TRUE(a.AwaitLink(NodeId(2), absl::StatusCode::kUnavailable));
   a.transport().Send({Heartbeat(a.id(), NodeId(2), 1)});  // This message is dropped.
 
-  b = std::make_unique<PeerNode>(2, [&](auto& options) { options.listen = address; });
+  b = std::make_unique<PeerNode>(2, [&](auto& options) { options.listen = {address}; });
   const absl::Time restart_time = absl::Now();
   b->transport().SetPeers({{a.id(), {kUnreachableUrl}}}, 1);
   ASSERT_TRUE(a.AwaitLink(NodeId(2), absl::StatusCode::kOk));

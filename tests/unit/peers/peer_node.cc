@@ -47,7 +47,7 @@ PeerNode::PeerNode(uint64_t id, const std::function<void(PeerTransportOptions&)>
   PeerTransportOptions options;
   options.cluster = kCluster;
   options.self = id_;
-  options.listen = "127.0.0.1:0";
+  options.listen = {"127.0.0.1:0"};
   options.metadata = {absl::StrCat("n", id), {absl::StrCat("http://n", id, ":2379")}};
   options.configuration_version = [] { return 1; };
   options.on_peer_metadata = [this](NodeId peer, cluster::PeerMetadata metadata) {

@@ -89,7 +89,7 @@ TEST(PeerTransportTest, ReportsAddressWhenPortIsInUse) {
   PeerTransportOptions options;
   options.cluster = kCluster;
   options.self = NodeId(2);
-  options.listen = a.address();
+  options.listen = {a.address()};
   const auto second = PeerTransport::Start(options, [](std::vector<Message>) {});
   ASSERT_EQ(second.status().code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_TRUE(absl::StrContains(second.status().message(), a.address())) << second.status();

@@ -1,0 +1,117 @@
+#include "services/node/config/listeners.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <set>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "common/net/socket.h"
+
+namespace synod::node {
+namespace {
+
+absl::Status ListenerError(absl::string_view flag, absl::string_view problem) {
+  return absl::InvalidArgumentError(absl::StrCat("--", flag, ": ", problem));
+}
+
+absl::Status CheckCanListenOn(const ServerUrl& url) {
+  if (!url.is_unix()) return CheckCanListen(url.address.ToString());
+  const absl::StatusOr<int> fd = ListenUnix(url.socket_path);
+  if (!fd.ok()) return fd.status();
+  unlink(url.socket_path.c_str());
+  close(*fd);
+  return absl::OkStatus();
+}
+
+}  // namespace
+
+void ListenerFlags::AddTo(Flags& flags) {
+  flags.Add("listen-client-urls", &client,
+            "List of http, https, unix or unixs URLs to listen on for client traffic");
+  flags.Add("listen-client-http-urls", &client_http,
+            "List of additional URLs to listen on for HTTP clients (default: none)");
+  flags.Add("listen-peer-urls", &peer, "List of URLs to listen on for peer traffic");
+  flags.Add("listen-metrics-urls", &metrics,
+            "List of additional URLs to listen on for the /metrics and health endpoints "
+            "(default: none)");
+  flags.Add("advertise-client-urls", &advertised_client,
+            "List of this member's client URLs to advertise (default: the listen URLs)");
+}
+
+absl::StatusOr<ListenUrls> ListenerFlags::Parse(bool has_gateway,
+                                                std::vector<std::string>& warnings) const {
+  ListenUrls urls;
+  // The gateway offers the whole API, so serving gRPC next to it exposes nothing more. Without the
+  // gateway, an HTTP listener must not offer the API.
+  const struct {
+    absl::string_view flag;
+    const std::string& text;
+    bool is_required;
+    std::vector<ServerUrl>& urls;
+  } lists[] = {
+      {"listen-client-urls", client, true, urls.client},
+      {"listen-client-http-urls", client_http, false, has_gateway ? urls.client : urls.metrics},
+      {"listen-peer-urls", peer, true, urls.peer},
+      {"listen-metrics-urls", metrics, false, urls.metrics}};
+  std::vector<Listener> tcp_listeners;
+  std::set<std::string> socket_paths;
+  for (const auto& list : lists) {
+    if (list.text.empty() && !list.is_required) continue;
+    const auto parsed = ParseServerUrlList(list.text);
+    if (!parsed.ok()) return ListenerError(list.flag, parsed.status().message());
+    for (const ServerUrl& url : *parsed) {
+      list.urls.push_back(url);
+      if (!url.is_unix()) {
+        tcp_listeners.push_back({list.flag, url.address});
+      } else if (!socket_paths.insert(url.socket_path).second) {
+        return ListenerError(list.flag,
+                             absl::StrCat("another listener also uses ", url.socket_path));
+      }
+    }
+  }
+  if (auto status = CheckNoAddressConflicts(tcp_listeners); !status.ok()) return status;
+  auto advertised = ParseServerUrlList(advertised_client.empty() ? client : advertised_client);
+  if (!advertised.ok()) {
+    return ListenerError("advertise-client-urls", advertised.status().message());
+  }
+  urls.advertised_client = *std::move(advertised);
+  if (!client_http.empty()) {
+    warnings.push_back(
+        "--listen-client-http-urls does not remove the HTTP endpoints from --listen-client-urls");
+  }
+  return urls;
+}
+
+bool AnyUsesTls(const std::vector<ServerUrl>& urls) {
+  return std::any_of(urls.begin(), urls.end(), [](const ServerUrl& url) { return url.tls; });
+}
+
+bool AllUseTls(const std::vector<ServerUrl>& urls) {
+  return std::all_of(urls.begin(), urls.end(), [](const ServerUrl& url) { return url.tls; });
+}
+
+std::vector<std::string> UrlStrings(const std::vector<ServerUrl>& urls) {
+  std::vector<std::string> strings;
+  for (const ServerUrl& url : urls) strings.push_back(url.ToString());
+  return strings;
+}
+
+std::string DefaultAdvertisedPeerUrls(const ListenUrls& urls) {
+  std::vector<ServerUrl> tcp_urls = urls.peer;
+  std::erase_if(tcp_urls, [](const ServerUrl& url) { return url.is_unix(); });
+  return tcp_urls.empty() ? kDefaultPeerUrl : absl::StrJoin(UrlStrings(tcp_urls), ",");
+}
+
+absl::Status CheckCanListenOnAll(const ListenUrls& urls) {
+  for (const std::vector<ServerUrl>* list : {&urls.client, &urls.peer, &urls.metrics}) {
+    for (const ServerUrl& url : *list) {
+      if (auto status = CheckCanListenOn(url); !status.ok()) return status;
+    }
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace synod::node

@@ -1,0 +1,90 @@
+#include "services/node/disk/wal_dir.h"
+
+#include <filesystem>
+#include <system_error>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "services/storage/env.h"
+
+namespace synod::node {
+namespace {
+
+absl::Status WalDirError(const std::string& wal_dir, absl::string_view problem) {
+  return absl::FailedPreconditionError(absl::StrCat("--wal-dir ", wal_dir, ": ", problem));
+}
+
+// Also matches the temporary files from which these files are renamed.
+bool IsLogFile(absl::string_view name) {
+  for (const char* prefix : {"identity", "manifest-", "segment-", "cluster-uuid"}) {
+    if (absl::StartsWith(name, prefix)) return true;
+  }
+  return false;
+}
+
+absl::Status CheckWalDirIsUnused(const std::string& wal_dir, const std::string& link) {
+  const auto names = storage::Env::Posix()->List(wal_dir);
+  if (!names.ok()) return WalDirError(wal_dir, names.status().message());
+  for (const std::string& name : *names) {
+    if (absl::EndsWith(name, ".wal")) {
+      return WalDirError(
+          wal_dir,
+          "contains the log of an etcd member; pass it to 'synodctl migrate "
+          "--wal-dir' (see docs/operating/migrate.md), and use another directory here");
+    }
+    if (IsLogFile(name)) {
+      return WalDirError(
+          wal_dir, absl::StrCat("contains a log, but ", link,
+                                " does not link to it; empty the directory to start a new member, "
+                                "or create the link if the log belongs to this data directory"));
+    }
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace
+
+absl::Status LinkWalDir(const std::string& data_dir, const std::string& wal_dir) {
+  namespace fs = std::filesystem;
+  const std::string link = data_dir + "/log";
+  std::error_code error;
+  if (fs::equivalent(link, wal_dir, error)) return absl::OkStatus();
+  if (fs::exists(fs::symlink_status(link, error))) {
+    return WalDirError(
+        wal_dir, absl::StrCat("is not where ", link,
+                              " leads; to move the log, move its files to the new directory and "
+                              "replace ",
+                              link, " with a symbolic link to that directory"));
+  }
+  storage::Env* const env = storage::Env::Posix();
+  if (auto status = env->CreateDirs(wal_dir); !status.ok()) {
+    return WalDirError(wal_dir, status.message());
+  }
+  if (fs::equivalent(link, wal_dir, error)) return absl::OkStatus();  // --wal-dir=<data-dir>/log
+  if (auto status = CheckWalDirIsUnused(wal_dir, link); !status.ok()) return status;
+  if (auto status = env->CreateDirs(data_dir); !status.ok()) return status;
+  if (fs::equivalent(data_dir, wal_dir, error)) {
+    return WalDirError(wal_dir, "is the data directory; use another directory or remove the flag");
+  }
+  const fs::path target = fs::absolute(wal_dir, error);
+  if (!error) fs::create_directory_symlink(target, link, error);
+  if (error)
+    return WalDirError(wal_dir, absl::StrCat("cannot create ", link, ": ", error.message()));
+  return env->SyncDir(data_dir);
+}
+
+absl::Status EraseLinkedLog(const std::string& data_dir) {
+  const std::string link = data_dir + "/log";
+  std::error_code error;
+  if (!std::filesystem::is_symlink(link, error)) return absl::OkStatus();
+  storage::Env* const env = storage::Env::Posix();
+  const auto names = env->List(link);
+  if (!names.ok()) return names.status();
+  for (const std::string& name : *names) {
+    if (!IsLogFile(name)) continue;
+    if (auto status = env->Remove(absl::StrCat(link, "/", name)); !status.ok()) return status;
+  }
+  return env->SyncDir(link);
+}
+
+}  // namespace synod::node

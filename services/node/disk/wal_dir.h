@@ -1,0 +1,27 @@
+// Implements --wal-dir, which keeps the Paxos log on a device of its own. The data directory's log/
+// is a symbolic link to that directory. Everything that reads a data directory therefore finds the
+// log, and a node that is restarted without the flag cannot mistake the log for lost.
+//
+// Not thread-safe.
+#ifndef SYNOD_SERVICES_NODE_DISK_WAL_DIR_H_
+#define SYNOD_SERVICES_NODE_DISK_WAL_DIR_H_
+
+#include <string>
+
+#include "absl/status/status.h"
+
+namespace synod::node {
+
+// Durably creates both directories and the link, unless they exist. Never moves or deletes a file.
+// Returns FailedPrecondition if `data_dir` keeps its log elsewhere, if `wal_dir` contains etcd's
+// log, or if `wal_dir` contains a log that `data_dir` does not link to. That log may belong to
+// another member, or be left over from before the data directory was emptied.
+absl::Status LinkWalDir(const std::string& data_dir, const std::string& wal_dir);
+
+// If the data directory's log/ is a link, durably deletes the log's files in the directory that it
+// leads to. Other files in that directory are kept.
+absl::Status EraseLinkedLog(const std::string& data_dir);
+
+}  // namespace synod::node
+
+#endif  // SYNOD_SERVICES_NODE_DISK_WAL_DIR_H_
