@@ -24,10 +24,18 @@
 namespace synod::api {
 namespace {
 
-// A backup starts with a linearizable read so that it includes all acknowledged writes. If the read
-// fails or times out, the member sends its local state anyway, because that state may be the only
-// surviving copy of the data.
-constexpr absl::Duration kBackupReadTimeout = absl::Seconds(2);
+// A backup starts with a linearizable read so that it includes all acknowledged writes. If the
+// caller accepts stale data, the member waits only this long before it sends its local state.
+constexpr absl::Duration kStaleBackupReadTimeout = absl::Seconds(2);
+
+absl::Status BackupReadError(group::Failure failure) {
+  if (!IsQuorumUnavailable(failure)) return ToStatus(failure);
+  // Another member may still be in contact with a quorum.
+  return etcd::WithOutcome(
+      absl::UnavailableError("synod: no quorum, so a backup might lack acknowledged writes (use "
+                             "`synodctl snapshot save --force` to accept that)"),
+      etcd::Reason::kIsolated, etcd::Execution::kNotExecuted);
+}
 
 class SnapshotCall final : public AdmittedCall {
  public:
@@ -52,8 +60,14 @@ class SnapshotCall final : public AdmittedCall {
       return End(absl::UnimplementedError("synod: this member has no backup directory configured"));
     }
     if (!TryStartWork()) return;
-    read_gate_.Await(client(), environment_.backend->Now() + kBackupReadTimeout,
-                     [this](group::Failure) { AcquireBackupPermit(); });
+    const bool allow_stale = Metadata(etcd::kAllowStaleKey) == "true";
+    const absl::Duration deadline =
+        environment_.backend->Now() +
+        (allow_stale ? kStaleBackupReadTimeout : options.request_timeout);
+    read_gate_.Await(client(), deadline, [this, allow_stale](group::Failure failure) {
+      if (failure != group::Failure::kNone && !allow_stale) return End(BackupReadError(failure));
+      AcquireBackupPermit();
+    });
   }
 
   // Counts this call against the limit on concurrent backups and schedules the copy. Authorization

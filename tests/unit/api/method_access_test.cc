@@ -220,8 +220,7 @@ TEST_F(MethodAccessTest, AuthorizesLocalReadsWithoutQuorum) {
   node_.FailWith(group::Failure::kNoLeader);
   RawClient root = Connect("root");
   RawClient anonymous_client = Connect();
-  const std::set<etcd::Method> local_methods = {kRange,  kRangeStream, kMemberList,
-                                                kStatus, kHash,        kSnapshot};
+  const std::set<etcd::Method> local_methods = {kRange, kRangeStream, kMemberList, kStatus, kHash};
   ForEachCase([&](const AccessCase& test_case, bool use_json) {
     if (!local_methods.contains(test_case.method)) return;
     EXPECT_EQ(CallAndGetResult(root, test_case, use_json), "served");

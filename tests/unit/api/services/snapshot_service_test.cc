@@ -79,9 +79,21 @@ TEST_F(SnapshotServiceTest, IncludesAcknowledgedWrites) {
   EXPECT_EQ(response.header().revision(), 2);
 }
 
-TEST_F(SnapshotServiceTest, SucceedsWithoutQuorum) {
+TEST_F(SnapshotServiceTest, FailsUnlessLinearizableReadSucceeds) {
+  for (const auto failure : {group::Failure::kNoLeader, group::Failure::kTimeoutNotApplied}) {
+    harness_.node.FailWith(failure);
+    const auto download = StartDownload();
+    pb::SnapshotResponse response;
+    EXPECT_FALSE(download->reader->Read(&response));
+    EXPECT_EQ(download->reader->Finish().error_code(), grpc::StatusCode::UNAVAILABLE);
+  }
+}
+
+TEST_F(SnapshotServiceTest, SendsLocalDataWithoutQuorumOnRequest) {
   harness_.node.FailWith(group::Failure::kNoLeader);
-  const auto download = StartDownload();
+  const auto download = std::make_unique<Download>();
+  download->context.AddMetadata("synod-allow-stale", "true");
+  download->reader = maintenance_->Snapshot(&download->context, {});
   pb::SnapshotResponse response;
   EXPECT_TRUE(download->reader->Read(&response));
 }
