@@ -146,7 +146,14 @@ absl::StatusOr<Session> Session::Make(const GlobalFlags& flags) {
   session.output_format_ = flags.output;
   session.user_ = flags.user;
   session.password_ = flags.password;
-  if (flags.password.empty() && !flags.user.empty()) {
+  if (!flags.password_file.empty()) {
+    if (!flags.password.empty()) {
+      return absl::InvalidArgumentError("--password and --password-file are mutually exclusive");
+    }
+    auto password = ReadPasswordFile(flags.password_file);
+    if (!password.ok()) return password.status();
+    session.password_ = *std::move(password);
+  } else if (flags.password.empty() && !flags.user.empty()) {
     const size_t colon = flags.user.find(':');
     session.user_ = flags.user.substr(0, colon);
     session.password_ =

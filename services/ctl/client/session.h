@@ -49,6 +49,7 @@ struct GlobalFlags {
   std::string output = "simple";  // One of simple, json or table.
   std::string user;               // NAME or NAME:PASSWORD. Empty for no authentication.
   std::string password;
+  std::string password_file;
   TlsFiles tls;  // If any file is set, endpoints without a scheme use TLS.
 };
 
