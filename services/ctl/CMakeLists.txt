@@ -1,10 +1,10 @@
-# synodctl is an ordinary client. It accesses the cluster only through the public API.
+# synodctl is an ordinary client. It accesses a running cluster only through the public API.
 #
 #   program.h   parses the command line and runs one command
 #   commands/   the flags and the implementation of each command
 #   client/     connections, authentication and retries
 #   output/     JSON and table formatting
-#   files/      writing backup files
+#   files/      atomic file writes and the directory of scheduled backups
 synod_library(ctl
   SOURCES
     client/cluster_view.cc
@@ -26,6 +26,7 @@ synod_library(ctl
     commands/maintenance_commands.cc
     commands/member_commands.cc
     commands/node_commands.cc
+    commands/recover_command.cc
     commands/role_commands.cc
     commands/snapshot_commands.cc
     commands/snapshot_save.cc
@@ -33,6 +34,7 @@ synod_library(ctl
     commands/user_commands.cc
     commands/watch_command.cc
     files/atomic_file_writer.cc
+    files/backup_directory.cc
     output/json.cc
     output/table.cc
     program.cc

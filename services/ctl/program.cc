@@ -31,15 +31,20 @@ void AddGlobalFlags(CLI::App& app, GlobalFlags& flags) {
       ->envname("SYNODCTL_ADMIN")
       ->capture_default_str();
   app.add_option("--cacert", flags.tls.trusted_ca,
-                 "CA bundle (PEM) used to verify server certificates");
-  app.add_option("--cert", flags.tls.certificate, "TLS client certificate file (PEM)");
-  app.add_option("--key", flags.tls.key, "TLS client key file (PEM)");
+                 "CA bundle (PEM) used to verify server certificates")
+      ->envname("SYNODCTL_CACERT");
+  app.add_option("--cert", flags.tls.certificate, "TLS client certificate file (PEM)")
+      ->envname("SYNODCTL_CERT");
+  app.add_option("--key", flags.tls.key, "TLS client key file (PEM)")->envname("SYNODCTL_KEY");
   app.add_option("--user", flags.user,
                  "NAME[:PASSWORD] for authentication (prompts if the password is omitted)")
       ->envname("SYNODCTL_USER");
   app.add_option("--password", flags.password,
                  "Password for authentication (if set, --user is not split at ':')")
       ->envname("SYNODCTL_PASSWORD");
+  app.add_option("--password-file", flags.password_file,
+                 "File that contains the value of --password")
+      ->envname("SYNODCTL_PASSWORD_FILE");
   app.add_option("--dial-timeout", flags.dial_timeout, "Timeout for establishing a connection")
       ->envname("SYNODCTL_DIAL_TIMEOUT")
       ->capture_default_str();
@@ -157,6 +162,7 @@ ExitCode Run(int argc, const char* const* argv) {
   AddClusterCommands(app, action);
   AddMaintenanceCommands(app, action);
   AddSnapshotCommands(app, action);
+  AddRecoverCommand(app, action);
   AddAuthCommands(app, action);
   AddUserCommands(app, action);
   AddRoleCommands(app, action);

@@ -1,18 +1,22 @@
+# A separate target, because services/recovery works on the same files.
+synod_library(node_files
+  SOURCES disk/cluster_files.cc disk/rocksdb_state_store.cc
+  DEPS synod::cluster PRIVATE_DEPS synod::rocksdb_engine)
+
 # All of the node's code except main() is in a library, so that tests can run a whole cluster in one
 # process.
 synod_library(node
   SOURCES
     auto_bootstrap.cc
     bootstrap.cc http_endpoints.cc load_meter.cc metrics.cc node.cc options.cc peer_endpoint.cc
-    threads.cc
+    force_new_cluster.cc threads.cc
     config/etcd_flag_table.cc config/etcd_flags.cc config/listeners.cc config/logging.cc
     config/tls_flags.cc
-    disk/cluster_files.cc disk/data_dir.cc disk/etcd_data_dir.cc disk/rocksdb_state_store.cc
-    disk/wal_dir.cc
+    disk/data_dir.cc disk/etcd_data_dir.cc disk/wal_dir.cc
   DEPS
     synod::api synod::cluster synod::config synod::log synod::metrics synod::peers synod::storage
-    synod::url absl::synchronization prometheus-cpp::core
-  PRIVATE_DEPS synod::rocksdb_engine)
+    synod::node_files synod::url absl::synchronization prometheus-cpp::core
+  PRIVATE_DEPS synod::recovery synod::rocksdb_engine)
 
 synod_binary(synod-node SOURCES main.cc
   DEPS synod::allocator synod::commit synod::node synod::service_manager synod::stop_signals)

@@ -13,6 +13,7 @@
 #include "services/node/auto_bootstrap.h"
 #include "services/node/disk/cluster_files.h"
 #include "services/node/disk/wal_dir.h"
+#include "services/node/force_new_cluster.h"
 
 namespace synod::node {
 namespace {
@@ -181,6 +182,11 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
         TlsContext::Load(TlsContext::Side::kClient, options.peer_client_tls, clock, logger);
     if (!tls_context.ok()) return tls_context.status();
     client_tls = *std::move(tls_context);
+  }
+  if (auto status = RecoverDataDirIfForced(
+          options, NetworkJoinCallbacks(clock, callbacks.stop_requested, client_tls), logger);
+      !status.ok()) {
+    return status;
   }
   const AutoBootstrapDeps deps{client_tls, callbacks.stop_requested, logger, clock};
   auto identity =

@@ -53,6 +53,9 @@ void DefineMemberFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
             "Join as a member that never votes; requires --initial-cluster-state=auto");
   flags.Add("initial-cluster-token", &options.initial_cluster_token,
             "Initial cluster token, used to distinguish clusters that have the same URLs");
+  flags.Add("force-new-cluster", &options.force_new_cluster,
+            "Turn the data directory into a new one-member cluster after the quorum is permanently "
+            "lost; takes effect once");
   flags.Add("max-learners", &options.max_learners,
             "Maximum number of learners (read replicas); members that await automatic promotion do "
             "not count");

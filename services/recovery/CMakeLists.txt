@@ -1,5 +1,12 @@
-# Creates data directories without a running cluster. Used by both synodctl and synod-node.
+# Creates data directories without a running cluster, from a backup or from the directory of a
+# surviving member. Used by both synodctl and synod-node.
+#
+#   restore.h       a backup -> a data directory
+#   survivor.h      a data directory -> a backup, with the values that selection.h picks
+#   new_cluster.h   combines the two, and installs the result atomically (replacement.h)
 synod_library(recovery
-  SOURCES restore.cc
-  DEPS synod::backup synod::base
-  PRIVATE_DEPS synod::membership synod::net synod::rocksdb_engine synod::storage)
+  SOURCES
+    new_cluster.cc read_only_env.cc replacement.cc report.cc restore.cc selection.cc survivor.cc
+    work_directory.cc
+  DEPS synod::backup synod::base synod::storage
+  PRIVATE_DEPS synod::cluster synod::net synod::node_files synod::rocksdb_engine)

@@ -60,10 +60,7 @@ absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
                            .initial_cluster = options.initial_cluster,
                            .initial_advertise_peer_urls = options.initial_advertise_peer_urls});
   if (!members.ok()) return members.status();
-  if (const auto entries = env->List(dir); entries.ok() && !entries->empty()) {
-    return absl::FailedPreconditionError(
-        absl::StrCat("--data-dir ", dir, " is not empty; specify a new directory"));
-  }
+  if (auto status = CheckDataDirEmpty(dir); !status.ok()) return status;
   const absl::StatusOr<uint32_t> hash = backup::HashRecords(backup);
   if (!hash.ok()) return AnnotateBackupError(hash.status());
   cluster::Identity identity =
@@ -71,7 +68,8 @@ absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
   identity.cluster = cluster::RestoredClusterId(
       identity.cluster,
       absl::StrCat(options.fingerprint.value_or(*hash), " ", options.bump_revision));
-  const paxos::ConfigurationHistory configurations(cluster::InitialConfiguration(identity));
+  const paxos::ConfigurationHistory configurations(paxos::Configuration(
+      cluster::InitialConfiguration(identity).members(), options.cluster_uuid));
   // Create the log last. A node does not start without a log, so a partial restore is never used.
   const std::string state_dir = dir + "/state";
   absl::Status status = ImportState(backup, state_dir,
@@ -85,6 +83,14 @@ absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
   status = CreateLog(dir + "/log", identity);
   if (!status.ok()) return status;
   return dir;
+}
+
+absl::Status CheckDataDirEmpty(const std::string& dir) {
+  auto entries = storage::Env::Posix()->List(dir).value_or(std::vector<std::string>());
+  std::erase(entries, "lost+found");  // The directory may be the root of a new file system.
+  if (entries.empty()) return absl::OkStatus();
+  return absl::FailedPreconditionError(
+      absl::StrCat("--data-dir ", dir, " is not empty; specify a new directory"));
 }
 
 }  // namespace synod::recovery

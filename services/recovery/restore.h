@@ -14,9 +14,14 @@
 #include <string>
 
 #include "absl/status/statusor.h"
+#include "common/base/cluster_uuid.h"
 #include "services/backup/bolt_file.h"
 
 namespace synod::recovery {
+
+// By default, a restore adds this amount to the backup's revision. The new revision should exceed
+// every revision that clients of the old cluster have seen, even if the backup is years old.
+inline constexpr int64_t kDefaultRevisionBump = 1'000'000'000;
 
 struct RestoreOptions {
   // The values of the synod-node flags with the same names. An empty string selects synod-node's
@@ -32,6 +37,9 @@ struct RestoreOptions {
 
   // If set, identifies the data in the new cluster's ID instead of backup::HashRecords().
   std::optional<uint64_t> fingerprint = {};
+
+  // If nil, the cluster's first leader chooses the UUID. Must be the same for all members.
+  ClusterUuid cluster_uuid = {};
 };
 
 // Restores `backup` and returns the path of the data directory. Invalid options cause the same
@@ -39,6 +47,9 @@ struct RestoreOptions {
 // cannot be imported, the directory is left empty.
 absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
                                            const RestoreOptions& options);
+
+// Returns FailedPrecondition if `dir` exists and is not empty.
+absl::Status CheckDataDirEmpty(const std::string& dir);
 
 }  // namespace synod::recovery
 

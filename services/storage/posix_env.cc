@@ -1,4 +1,6 @@
 // The POSIX implementation of Env. Every error includes the operation, the path and errno.
+#include "services/storage/posix_env.h"
+
 #include <dirent.h>
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -204,6 +206,12 @@ class PosixEnv final : public Env {
 };
 
 }  // namespace
+
+absl::StatusOr<std::unique_ptr<File>> OpenPosixFileForReading(const std::string& path) {
+  const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
+  if (fd < 0) return ErrnoError("open", path, errno);
+  return std::make_unique<PosixFile>(path, fd);
+}
 
 Env* Env::Posix() {
   static PosixEnv* const env = new PosixEnv;

@@ -41,6 +41,7 @@ constexpr std::array kAllowedPaths = {
     "balancer/proxy/proxy.cc",          // Seeds a random number generator.
     // Computes the age of the cluster, which must be measured across restarts.
     "services/cluster/membership/cluster_identity.cc",
+    "services/recovery/new_cluster.cc",  // A cluster UUID contains its creation time.
     // Certificate expiration dates are wall-clock times.
     "balancer/main.cc",
     "common/tls/certificates.cc",

@@ -36,6 +36,8 @@ void AddMaintenanceCommands(CLI::App& app, Action& action);
 void AddSnapshotCommands(CLI::App& app, Action& action);
 // Adds `snapshot save`.
 void AddSnapshotSaveCommand(CLI::App& snapshot, Action& action);
+// Adds `recover`.
+void AddRecoverCommand(CLI::App& app, Action& action);
 // Adds `auth {enable,disable,status}`.
 void AddAuthCommands(CLI::App& app, Action& action);
 // Adds `user {add,delete,get,list,passwd,grant-role,revoke-role}`.

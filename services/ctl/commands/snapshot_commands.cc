@@ -24,20 +24,17 @@ namespace {
 
 using recovery::RestoreOptions;
 
-// By default, a restore adds this amount to the backup's revision. The new revision should exceed
-// every revision that clients of the old cluster have seen, even if the backup is years old.
-constexpr int64_t kDefaultRevisionBump = 1'000'000'000;
-
 struct SnapshotArguments {
   std::string file;
   bool skip_hash_check = false;
-  RestoreOptions restore = {.bump_revision = kDefaultRevisionBump};
+  RestoreOptions restore = {.bump_revision = recovery::kDefaultRevisionBump};
 };
 
 struct MigrateArguments {
   migration::EtcdSourceOptions source;
   migration::DataLimits limits;
-  RestoreOptions restore = {.name = kDefaultMemberName, .bump_revision = kDefaultRevisionBump};
+  RestoreOptions restore = {.name = kDefaultMemberName,
+                            .bump_revision = recovery::kDefaultRevisionBump};
   bool dry_run = false;
   bool ignore_limits = false;
 };

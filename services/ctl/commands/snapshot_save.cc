@@ -2,13 +2,19 @@
 #include <CLI/CLI.hpp>
 #include <iostream>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
 #include "common/base/sha256.h"
+#include "common/etcd/metadata.h"
 #include "etcd/maintenance.grpc.pb.h"
+#include "services/backup/backup_file.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/files/atomic_file_writer.h"
+#include "services/ctl/files/backup_directory.h"
 #include "services/ctl/output/progress_meter.h"
 
 namespace synod::ctl {
@@ -16,30 +22,44 @@ namespace {
 
 using etcdserverpb::Maintenance;
 
+using Channel = std::shared_ptr<grpc::Channel>;
+
 struct SaveArguments {
   std::string file;
+  std::string dir;
+  int keep = 0;  // Zero keeps all backups.
+  bool force = false;
+};
+
+enum class Consistency { kLinearizable, kAllowStale };
+
+struct Download {
+  std::string version;  // The storage version reported by the server. May be empty.
+  Consistency consistency = Consistency::kLinearizable;
 };
 
 // Connects to a follower if there is one, to keep the backup load off the leader.
-absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectToFollower(const Session& session) {
+absl::StatusOr<Channel> ConnectToFollower(const Session& session) {
   if (session.endpoints().size() > 1) {
     if (auto channel = session.ConnectToMemberWithRole(Session::Role::kFollower)) return channel;
   }
   return session.Connect();
 }
 
-// Downloads the snapshot into `file` and verifies its checksum. Returns the storage version
-// reported by the server, which may be empty.
-absl::StatusOr<std::string> DownloadSnapshot(const Session& session, Maintenance::Stub& stub,
-                                             AtomicFileWriter& file) {
+// Downloads the snapshot into `file`, discarding any earlier attempt, and verifies its checksum.
+absl::StatusOr<Download> DownloadSnapshot(const Session& session, const Channel& channel,
+                                          Consistency consistency, AtomicFileWriter& file) {
+  absl::Status status = file.Create();
+  if (!status.ok()) return status;
   grpc::ClientContext context;  // No deadline, as in etcdctl.
   session.AddToken(context);
-  const auto stream = stub.Snapshot(&context, {});
+  if (consistency == Consistency::kAllowStale) context.AddMetadata(etcd::kAllowStaleKey, "true");
+  const auto stub = Maintenance::NewStub(channel);
+  const auto stream = stub->Snapshot(&context, {});
   etcdserverpb::SnapshotResponse response;
   Sha256 hash;
   ProgressMeter progress("received");
   std::string last_chunk;  // The last chunk is the SHA-256 hash of all preceding chunks.
-  absl::Status status;
   while (status.ok() && stream->Read(&response)) {
     hash.Add(last_chunk);
     last_chunk = std::move(*response.mutable_blob());
@@ -53,19 +73,77 @@ absl::StatusOr<std::string> DownloadSnapshot(const Session& session, Maintenance
   if (last_chunk != hash.Finish()) {
     return absl::DataLossError("snapshot SHA-256 checksum mismatch; retry the download");
   }
-  return response.version();
+  return Download{response.version(), consistency};
+}
+
+// Downloads a linearizable snapshot. If no member can provide one and `force` is set, downloads the
+// local data of one member instead.
+absl::StatusOr<Download> DownloadBestSnapshot(const Session& session, bool force,
+                                              AtomicFileWriter& file) {
+  const absl::StatusOr<Channel> channel = ConnectToFollower(session);
+  if (!channel.ok()) return channel.status();
+  auto download = DownloadSnapshot(session, *channel, Consistency::kLinearizable, file);
+  if (absl::IsUnavailable(download.status()) && session.endpoints().size() > 1) {
+    // The follower may be cut off from a working cluster.
+    if (const Channel leader = session.ConnectToMemberWithRole(Session::Role::kLeader)) {
+      download = DownloadSnapshot(session, leader, Consistency::kLinearizable, file);
+    }
+  }
+  if (!absl::IsUnavailable(download.status()) || !force) return download;
+  return DownloadSnapshot(session, *channel, Consistency::kAllowStale, file);
+}
+
+// Reads the file back and parses every record.
+absl::Status VerifyBackup(const std::string& path) {
+  const auto file = backup::OpenBackup(path, backup::HashCheck::kRequired, [](uint64_t) {});
+  const absl::Status status = file.ok() ? backup::GetBackupStatus(*file).status() : file.status();
+  return {status.code(), absl::StrCat("cannot verify ", path, ": ", status.message())};
+}
+
+absl::StatusOr<Download> SaveToFile(const Session& session, const SaveArguments& arguments,
+                                    const std::string& path) {
+  AtomicFileWriter file(path);
+  auto download = DownloadBestSnapshot(session, arguments.force, file);
+  if (absl::IsUnavailable(download.status())) {
+    return absl::UnavailableError(absl::StrCat(
+        download.status().message(), "; no backup was saved. If the quorum is permanently lost, ",
+        "stop a surviving node and run `synodctl recover`"));
+  }
+  if (!download.ok()) return download;
+  absl::Status status = arguments.dir.empty() ? absl::OkStatus() : VerifyBackup(file.temp_path());
+  if (status.ok()) status = file.Finish();
+  if (!status.ok()) return status;
+  if (download->consistency == Consistency::kAllowStale) {
+    std::cerr << "Warning: this backup was taken without a quorum and may lack acknowledged "
+                 "writes\n";
+  }
+  std::cout << "Snapshot saved at " << path << "\n";
+  if (!download->version.empty()) std::cout << "Server version " << download->version << "\n";
+  return download;
 }
 
 ExitCode SaveSnapshot(const Session& session, const SaveArguments& arguments) {
-  const auto channel = ConnectToFollower(session);
-  if (!channel.ok()) return Session::Fail(channel.status());
-  AtomicFileWriter file(arguments.file);
-  if (auto create_status = file.Create(); !create_status.ok()) return Session::Fail(create_status);
-  const auto version = DownloadSnapshot(session, *Maintenance::NewStub(*channel), file);
-  if (!version.ok()) return Session::Fail(version.status());
-  if (auto finish_status = file.Finish(); !finish_status.ok()) return Session::Fail(finish_status);
-  std::cout << "Snapshot saved at " << arguments.file << "\n";
-  if (!version->empty()) std::cout << "Server version " << *version << "\n";
+  if (arguments.file.empty() == arguments.dir.empty()) {
+    Session::Fail(absl::InvalidArgumentError("snapshot save requires either a file or --dir"));
+    return kBadArguments;
+  }
+  std::optional<BackupDirectory> directory;
+  if (!arguments.dir.empty()) {
+    auto opened = BackupDirectory::Open(arguments.dir);
+    if (!opened.ok()) return Session::Fail(opened.status());
+    directory.emplace(*std::move(opened));
+  }
+  const std::string path = directory ? directory->PathFor(absl::Now()) : arguments.file;
+  const absl::StatusOr<Download> download = SaveToFile(session, arguments, path);
+  if (!download.ok()) return Session::Fail(download.status());
+  // A stale backup must not displace a complete one.
+  if (download->consistency == Consistency::kAllowStale) return kOk;
+
+  if (directory && arguments.keep > 0) {
+    const auto deleted = directory->Prune(static_cast<size_t>(arguments.keep), path);
+    if (!deleted.ok()) return Session::Fail(deleted.status());
+    for (const std::string& file : *deleted) std::cout << "Deleted " << file << "\n";
+  }
   return kOk;
 }
 
@@ -75,7 +153,16 @@ void AddSnapshotSaveCommand(CLI::App& snapshot, Action& action) {
   const auto arguments = std::make_shared<SaveArguments>();
   auto* command = snapshot.add_subcommand(
       "save", "Saves a snapshot to a file. --command-timeout does not apply");
-  command->add_option("file", arguments->file, "Snapshot file")->required();
+  command->add_option("file", arguments->file, "Snapshot file");
+  auto* dir = command->add_option("--dir", arguments->dir,
+                                  "Instead of a file: save and verify a timestamped snapshot here");
+  command
+      ->add_option("--keep", arguments->keep,
+                   "Number of snapshots to keep in --dir; older ones are deleted (default: all)")
+      ->check(CLI::Range(1, 1'000'000))
+      ->needs(dir);
+  command->add_flag("--force", arguments->force,
+                    "Without a quorum, save a member's local data, which may lack recent writes");
   command->callback([&action, arguments] {
     action = [arguments](const Session& session) { return SaveSnapshot(session, *arguments); };
   });

@@ -29,6 +29,7 @@ absl::Status AtomicFileWriter::Create() {
     return absl::InvalidArgumentError(
         absl::StrCat(path_, " exists and is not a regular file; choose another path"));
   }
+  if (fd_ >= 0) close(fd_);
   unlink(temp_path_.c_str());  // A leftover file might be readable by other users.
   fd_ = open(temp_path_.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
   return fd_ >= 0 ? absl::OkStatus() : IoError("create");
@@ -49,8 +50,12 @@ absl::Status AtomicFileWriter::Finish() {
     return IoError("sync and rename");
   close(std::exchange(fd_, -1));
   // The rename is not durable until the directory is synced.
+  return storage::Env::Posix()->SyncDir(directory());
+}
+
+std::string AtomicFileWriter::directory() const {
   const std::filesystem::path dir = std::filesystem::path(path_).parent_path();
-  return storage::Env::Posix()->SyncDir(dir.empty() ? "." : dir.string());
+  return dir.empty() ? "." : dir.string();
 }
 
 absl::Status AtomicFileWriter::IoError(absl::string_view operation) const {

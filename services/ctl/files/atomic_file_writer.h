@@ -22,14 +22,15 @@ class AtomicFileWriter {
   AtomicFileWriter(const AtomicFileWriter&) = delete;
   AtomicFileWriter& operator=(const AtomicFileWriter&) = delete;
 
-  // Creates the temporary file, replacing any leftover. Returns InvalidArgument if the destination
-  // exists and is not a regular file.
+  // Creates an empty temporary file, replacing any earlier one. Returns InvalidArgument if the
+  // destination exists and is not a regular file.
   absl::Status Create();
   absl::Status Write(absl::string_view bytes);
   // Durably replaces the destination with the bytes that were written.
   absl::Status Finish();
 
   const std::string& temp_path() const { return temp_path_; }
+  std::string directory() const;  // The directory that holds both files.
 
  private:
   absl::Status IoError(absl::string_view operation) const;

@@ -1,7 +1,7 @@
 synod_test(ctl_test
   SOURCES
-    download_test.cc json_test.cc long_running_test.cc program_test.cc table_test.cc
-    txn_script_test.cc
+    backup_directory_test.cc download_test.cc json_test.cc long_running_test.cc program_test.cc
+    table_test.cc txn_script_test.cc
   DEPS synod::ctl synod::sha256 synod::test_support)
 
 synod_command_test(ctl_completion

@@ -100,5 +100,19 @@ TEST(DownloadTest, SnapshotSaveAcceptsPathWithOrWithoutDirectory) {
   std::filesystem::current_path(original_dir);
 }
 
+// The fake server's snapshot has a valid checksum, but it is not a database.
+TEST(DownloadTest, SnapshotSaveKeepsOldBackupsIfNewOneIsInvalid) {
+  FakeChunkServer server;
+  const testing::TempDir dir;
+  const std::string old_backup = dir / "synod-19700101T000000.000Z.db";
+  testing::WriteFile(old_backup, "old");
+  const Outcome outcome =
+      RunWithEndpoints(server.address(), {"snapshot", "save", "--dir", dir.path(), "--keep=1"});
+  EXPECT_NE(outcome.code, kOk);
+  EXPECT_THAT(outcome.output, HasSubstr("cannot verify"));
+  EXPECT_TRUE(std::filesystem::remove(old_backup));
+  EXPECT_TRUE(std::filesystem::is_empty(dir.path()));
+}
+
 }  // namespace
 }  // namespace synod::ctl

@@ -1,0 +1,45 @@
+// A directory of timestamped backups, named like synod-20260102T030405.678Z.db. Files with other
+// names are never touched. The directory is locked for the lifetime of the object.
+//
+// Not thread-safe.
+#ifndef SYNOD_SERVICES_CTL_FILES_BACKUP_DIRECTORY_H_
+#define SYNOD_SERVICES_CTL_FILES_BACKUP_DIRECTORY_H_
+
+#include <cstddef>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "absl/time/time.h"
+#include "common/process/directory_lock.h"
+
+namespace synod::ctl {
+
+class BackupDirectory {
+ public:
+  // Creates the directory if necessary, locks it, and removes the partial files of interrupted
+  // backups. Returns FailedPrecondition if another backup is using the directory.
+  static absl::StatusOr<BackupDirectory> Open(const std::string& path);
+
+  // Returns the path for a backup that starts at `time`.
+  std::string PathFor(absl::Time time) const;
+
+  // Deletes the oldest backups until `keep` remain, and returns their paths. Always keeps
+  // `new_backup`, even if the clock has been set back. Precondition: `keep` is at least 1.
+  absl::StatusOr<std::vector<std::string>> Prune(size_t keep, const std::string& new_backup) const;
+
+ private:
+  BackupDirectory(std::string path, DirectoryLock lock)
+      : path_(std::move(path)), lock_(std::move(lock)) {}
+  // Returns the paths of the regular files whose names are a backup's name followed by `suffix`,
+  // oldest first.
+  absl::StatusOr<std::vector<std::string>> List(absl::string_view suffix) const;
+
+  std::string path_;
+  DirectoryLock lock_;
+};
+
+}  // namespace synod::ctl
+
+#endif  // SYNOD_SERVICES_CTL_FILES_BACKUP_DIRECTORY_H_

@@ -1,0 +1,62 @@
+#include "services/recovery/new_cluster.h"
+
+#include <cstdint>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "common/base/clock.h"
+#include "services/backup/backup_file.h"
+#include "services/node/disk/cluster_files.h"
+#include "services/recovery/replacement.h"
+#include "services/storage/durable_file.h"
+
+namespace synod::recovery {
+namespace {
+
+constexpr char kRecoveredMarker[] = "recovered";
+
+absl::Status SaveSnapshot(const Survivor& survivor, const std::string& path) {
+  const auto file = storage::Env::Posix()->CreateZeroed(path, 0);
+  if (!file.ok()) return file.status();
+  uint64_t offset = 0;
+  return survivor.WriteSnapshot([&](absl::string_view chunk) {
+    return (*file)->WriteAt(std::exchange(offset, offset + chunk.size()), chunk);
+  });
+}
+
+}  // namespace
+
+absl::StatusOr<ClusterUuid> CreateNewCluster(std::unique_ptr<Survivor> survivor,
+                                             const NewMember& member) {
+  storage::Env* const env = storage::Env::Posix();
+  const auto work_dir = WorkDirectory::Create(member.data_dir);
+  if (!work_dir.ok()) return work_dir.status();
+  const std::string snapshot_path = (*work_dir)->path() + "/snapshot.db";
+  if (auto status = SaveSnapshot(*survivor, snapshot_path); !status.ok()) return status;
+  survivor.reset();  // Frees its disk space and closes the files that may be replaced.
+
+  const auto snapshot =
+      backup::OpenBackup(snapshot_path, backup::HashCheck::kRequired, [](uint64_t) {});
+  if (!snapshot.ok()) return snapshot.status();
+  const std::string new_dir = (*work_dir)->path() + "/new";
+  const ClusterUuid uuid = ClusterUuid::Generate(SystemClock().Wall());
+  // A unique token yields IDs that no old member knows, even after repeated recoveries.
+  absl::Status status = RestoreDataDir(*snapshot, {.name = member.name,
+                                                   .data_dir = new_dir,
+                                                   .initial_advertise_peer_urls = member.peer_urls,
+                                                   .initial_cluster_token = uuid.ToString(),
+                                                   .bump_revision = member.bump_revision,
+                                                   .cluster_uuid = uuid})
+                            .status();
+  if (status.ok()) status = node::WriteClusterUuid(env, new_dir, uuid);
+  if (status.ok()) status = storage::WriteDurably(env, new_dir + "/log", kRecoveredMarker, "");
+  if (status.ok()) status = ReplaceDataDir(env, new_dir, member.data_dir);
+  if (!status.ok()) return status;
+  return uuid;
+}
+
+std::string RecoveredMarkerPath(const std::string& data_dir) {
+  return absl::StrCat(data_dir, "/log/", kRecoveredMarker);
+}
+
+}  // namespace synod::recovery

@@ -1,0 +1,204 @@
+#include "services/recovery/survivor.h"
+
+#include <filesystem>
+#include <optional>
+#include <system_error>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "services/backup/backup_stream.h"
+#include "services/cluster/membership/member_attributes.h"
+#include "services/cluster/snapshot/state_recovery.h"
+#include "services/node/disk/rocksdb_state_store.h"
+#include "services/recovery/read_only_env.h"
+#include "services/recovery/replacement.h"
+#include "services/storage/log/format/identity.h"
+
+namespace synod::recovery {
+namespace {
+
+namespace fs = std::filesystem;
+
+// The state machine applies this many slots per call, which bounds the memory for the results.
+constexpr size_t kReplayBatchSlots = 64;
+
+// Copies the file or directory `from`, if it exists. RocksDB never modifies a table file, so a
+// symbolic link can stand in for it. Deleting such a file from the copy removes only the link.
+absl::Status CopyState(const fs::path& from, const fs::path& to) {
+  std::error_code error;
+  const fs::file_status file_status = fs::status(from, error);
+  if (file_status.type() == fs::file_type::not_found) return absl::OkStatus();
+  if (fs::is_directory(file_status)) {
+    const auto names = storage::Env::Posix()->List(from);
+    if (!names.ok()) return names.status();
+    absl::Status status = storage::Env::Posix()->CreateDirs(to);
+    for (const std::string& name : *names) {
+      if (status.ok()) status = CopyState(from / name, to / name);
+    }
+    return status;
+  }
+  if (from.extension() == ".sst") {
+    const fs::path target = fs::absolute(from, error);
+    if (!error) fs::create_symlink(target, to, error);
+  } else if (fs::copy_file(from, to, error)) {
+    fs::permissions(to, fs::perms::owner_read | fs::perms::owner_write, error);
+  }
+  return absl::ErrnoToStatus(error.value(), absl::StrCat("cannot copy ", from.string()));
+}
+
+// Returns the newest membership in the state or in the selected values, if there is any.
+std::optional<paxos::Configuration> FindNewestConfiguration(const kv::StateMachine& machine,
+                                                            const Selection& selection) {
+  for (auto it = selection.values.rbegin(); it != selection.values.rend(); ++it) {
+    if (it->value.kind() != paxos::Value::Kind::kConfiguration) continue;
+    const auto change = paxos::ConfigurationChange::Parse(it->value.configuration().payload);
+    if (change.ok()) return change->next;
+  }
+  const auto history = paxos::ConfigurationHistory::Parse(machine.configurations());
+  if (!history.ok() || history->empty()) return std::nullopt;
+  return *history->latest().configuration;
+}
+
+void ReportMembers(const paxos::Configuration& configuration, Report& report) {
+  for (cluster::Member& member : cluster::MembersOf(configuration)) {
+    if (member.id == report.self.id) {
+      report.self = std::move(member);
+    } else if (configuration.IsVoter(member.id)) {
+      report.other_voters.push_back(std::move(member));
+    }
+  }
+}
+
+// Applies `values` and returns the new position. A membership change has no commands, so it is
+// applied like a no-op.
+absl::StatusOr<Report::Position> ApplyValues(absl::Span<const paxos::ChosenValue> values,
+                                             kv::StateMachine& machine,
+                                             const std::function<bool()>& stop_requested) {
+  for (size_t first = 0; first < values.size(); first += kReplayBatchSlots) {
+    if (stop_requested()) return absl::CancelledError("stop requested during the recovery");
+    std::vector<kv::SlotCommands> batch;
+    for (const paxos::ChosenValue& value : values.subspan(first, kReplayBatchSlots)) {
+      kv::SlotCommands& slot = batch.emplace_back(kv::SlotCommands{value.slot, {}});
+      for (const paxos::CommandView& command : value.value.Commands()) {
+        slot.commands.push_back(command.payload);
+      }
+    }
+    const auto results = machine.Apply(batch, [](size_t, size_t) { return false; });
+    if (!results.ok()) return results.status();
+  }
+  return Report::Position{machine.applied(), machine.View()->revision()};
+}
+
+}  // namespace
+
+absl::StatusOr<std::unique_ptr<Survivor>> Survivor::Open(Options options) {
+  auto work_dir = WorkDirectory::Create(options.work_parent_dir);
+  if (!work_dir.ok()) return work_dir.status();
+  std::unique_ptr<Survivor> survivor(new Survivor(std::move(options), *std::move(work_dir)));
+  if (const absl::Status status = survivor->Load(); !status.ok()) {
+    return absl::Status(status.code(), absl::StrCat("cannot recover ", survivor->options_.data_dir,
+                                                    ": ", status.message()));
+  }
+  return survivor;
+}
+
+Survivor::Survivor(Options options, std::unique_ptr<WorkDirectory> work_dir)
+    : options_(std::move(options)), work_dir_(std::move(work_dir)) {}
+
+absl::Status Survivor::Load() {
+  if (IsBeingReplaced(options_.data_dir)) {
+    return absl::FailedPreconditionError(
+        "an earlier recovery of this directory was interrupted; start synod-node to complete it");
+  }
+  const std::string log_dir = options_.data_dir + "/log";
+  const auto identity = storage::ReadIdentity(ReadOnlyEnv(), log_dir);
+  if (absl::IsNotFound(identity.status())) {
+    return absl::FailedPreconditionError(
+        "log/identity does not exist; specify the data directory of a surviving Synod member");
+  }
+  if (!identity.ok()) return identity.status();
+  report_.cluster = identity->cluster;
+  report_.self.id = identity->node;
+  const auto log = storage::AcceptorLog::Open(
+      ReadOnlyEnv(),
+      {.dir = log_dir, .cluster = identity->cluster, .node = identity->node, .spare_segments = 0});
+  if (!log.ok()) return log.status();
+  for (const std::string& location : (*log)->damage()) {
+    report_.problems.push_back("log corrupt: " + location);
+  }
+  if (auto status = OpenState(**log); !status.ok()) return status;
+
+  const Slot applied = state_->machine->applied();
+  auto values = (*log)->ReadAbove(applied);
+  if (!values.ok()) return values.status();
+  const Selection selection = SelectValues((*log)->State(), applied, *std::move(values));
+  if (!applied && selection.values.empty()) {
+    return absl::FailedPreconditionError(
+        "this member never received the cluster's data; use another member or a backup");
+  }
+  if (const auto configuration = FindNewestConfiguration(*state_->machine, selection)) {
+    ReportMembers(*configuration, report_);
+  }
+  return Replay(selection);
+}
+
+absl::Status Survivor::OpenState(storage::AcceptorLog& log) {
+  storage::Env* const env = storage::Env::Posix();
+  const std::string& copy_dir = work_dir_->path();
+  for (const char* name : kStateEntries) {
+    auto status = CopyState(fs::path(options_.data_dir) / name, fs::path(copy_dir) / name);
+    if (!status.ok()) return status;
+  }
+  const auto directories = storage::StateDirectories::Open(env, copy_dir);
+  if (!directories.ok()) return directories.status();
+  node::RocksdbStateStore store(env, copy_dir);
+  auto state = cluster::RecoverState({report_.cluster, env, directories->get(), &store}, log,
+                                     options_.stop_requested, report_.problems);
+  if (!state.ok()) return state.status();
+  state_ = *std::move(state);
+  const Slot applied = state_->machine->applied();
+  const Slot truncated_through = log.State().truncated_through;
+  if (applied >= truncated_through) return absl::OkStatus();
+  return absl::DataLossError(absl::StrCat("the database is missing or corrupt (it ends at slot ",
+                                          applied.value(), ", and the log starts after slot ",
+                                          truncated_through.value(),
+                                          "); use another member or a backup"));
+}
+
+absl::Status Survivor::Replay(const Selection& selection) {
+  const auto values = absl::MakeConstSpan(selection.values);
+  const auto accepted_values = values.subspan(selection.chosen_count);
+  kv::StateMachine& machine = *state_->machine;
+  const auto chosen =
+      ApplyValues(values.first(selection.chosen_count), machine, options_.stop_requested);
+  if (!chosen.ok()) return chosen.status();
+  const auto last = ApplyValues(accepted_values, machine, options_.stop_requested);
+  if (!last.ok()) return last.status();
+
+  report_.chosen = *chosen;
+  report_.last = *last;
+  for (const paxos::ChosenValue& accepted : accepted_values) {
+    report_.accepted_commands += accepted.value.Commands().size();
+    if (accepted.value.kind() == paxos::Value::Kind::kConfiguration) {
+      ++report_.skipped_membership_changes;
+    }
+  }
+  report_.gap = selection.gap;
+  report_.dropped_slots = selection.dropped_count;
+  report_.auth_enabled = machine.View()->auth().enabled();
+  return absl::OkStatus();
+}
+
+absl::Status Survivor::WriteSnapshot(
+    absl::FunctionRef<absl::Status(absl::string_view)> write) const {
+  const auto stream = backup::BackupStream::Create(
+      *state_->machine->View(), {.dir = work_dir_->path()}, options_.stop_requested);
+  if (!stream.ok()) return stream.status();
+  while (true) {
+    const absl::StatusOr<std::string> chunk = (*stream)->Next();
+    if (!chunk.ok() || chunk->empty()) return chunk.status();
+    if (auto status = write(*chunk); !status.ok()) return status;
+  }
+}
+
+}  // namespace synod::recovery
