@@ -6,3 +6,4 @@ target_compile_definitions(stop_signal_test PRIVATE
 synod_e2e_test(auto_join_test)
 target_sources(auto_join_test PRIVATE auto_cluster.cc)
 target_link_libraries(auto_join_test PRIVATE synod::peers)
+synod_e2e_test(disaster_recovery_test)

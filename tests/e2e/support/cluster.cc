@@ -251,7 +251,7 @@ std::string Cluster::ServerProgram(const std::string& name) const {
   return options_.bin_dir.empty() ? Program(name) : absl::StrCat(options_.bin_dir, "/", name);
 }
 
-void Cluster::StartNode(int node_number) {
+void Cluster::StartNode(int node_number, const std::vector<std::string>& extra_flags) {
   Node& node = nodes_.at(node_number - 1);
   testing::Command command{
       .argv = {
@@ -266,6 +266,7 @@ void Cluster::StartNode(int node_number) {
   Append(command.argv, certificates_.NodeFlags());
   if (options_.security.auth) command.argv.push_back("--bcrypt-cost=4");
   Append(command.argv, options_.node_flags);
+  Append(command.argv, extra_flags);
   if (options_.use_peer_hostnames) {  // Lets SetDnsFailing() break DNS; see faulty_resolver.cc.
     command.environment = {{"LD_PRELOAD", SYNOD_FAULTY_RESOLVER},
                            {"FAULTY_RESOLVER_FILE", TempPath("dns-fails")}};

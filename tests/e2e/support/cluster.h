@@ -100,7 +100,9 @@ class Cluster {
   // node that has lost its state needs the address of at least one current member to find its
   // cluster.
   void UpdateInitialClusterIfStale(int node);
-  void StartNode(int node);
+  void StartNode(int node, const std::vector<std::string>& extra_flags = {});
+  // Stops counting the node as a member, after a recovery has created a cluster without it.
+  void ForgetMember(int node) { nodes_.at(node - 1).is_removed = true; }
   void KillNode(int node);
   // Sends SIGTERM to all running nodes. Fails the test unless each exits with status 0.
   void StopNodes();
