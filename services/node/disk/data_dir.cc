@@ -1,7 +1,5 @@
 #include "services/node/disk/data_dir.h"
 
-#include <fcntl.h>
-#include <sys/file.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -23,20 +21,13 @@ absl::Status DataDirError(absl::StatusCode code, const std::string& path,
   return absl::Status(code, absl::StrCat("--data-dir ", path, ": ", problem));
 }
 
-// Locks the directory itself, to avoid creating a lock file in a directory that may belong to
-// another member.
-absl::StatusOr<int> LockDirectory(const std::string& path) {
-  const int descriptor = open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-  if (descriptor < 0 || access(path.c_str(), R_OK | W_OK | X_OK) != 0) {
-    const int error = errno;
-    if (descriptor >= 0) close(descriptor);
-    return DataDirError(absl::StatusCode::kPermissionDenied, path, std::strerror(error));
+absl::StatusOr<DirectoryLock> LockDirectory(const std::string& path) {
+  if (access(path.c_str(), R_OK | W_OK | X_OK) != 0) {
+    return DataDirError(absl::StatusCode::kPermissionDenied, path, std::strerror(errno));
   }
-  if (flock(descriptor, LOCK_EX | LOCK_NB) != 0) {
-    close(descriptor);
-    return DataDirError(absl::StatusCode::kFailedPrecondition, path, "in use by another process");
-  }
-  return descriptor;
+  absl::StatusOr<DirectoryLock> lock = DirectoryLock::Acquire(path);
+  if (lock.ok()) return lock;
+  return absl::Status(lock.status().code(), absl::StrCat("--data-dir ", lock.status().message()));
 }
 
 }  // namespace
@@ -65,9 +56,9 @@ absl::StatusOr<std::unique_ptr<DataDir>> DataDir::Open(Options options) {
   if (auto create_status = options.env->CreateDirs(path); !create_status.ok()) {
     return DataDirError(absl::StatusCode::kPermissionDenied, path, create_status.message());
   }
-  const auto lock_fd = LockDirectory(path);
-  if (!lock_fd.ok()) return lock_fd.status();
-  std::unique_ptr<DataDir> data_dir(new DataDir(std::move(options), *lock_fd));
+  auto lock = LockDirectory(path);
+  if (!lock.ok()) return lock.status();
+  std::unique_ptr<DataDir> data_dir(new DataDir(std::move(options), *std::move(lock)));
   if (auto log_status = CheckLogNotLost(data_dir->options_.env, path); !log_status.ok())
     return log_status;
   if (auto status = data_dir->Load(); !status.ok()) {
@@ -79,7 +70,6 @@ absl::StatusOr<std::unique_ptr<DataDir>> DataDir::Open(Options options) {
 DataDir::~DataDir() {
   state_.reset();
   log_.reset();
-  close(lock_fd_);
 }
 
 absl::Status DataDir::Load() {

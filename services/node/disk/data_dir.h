@@ -23,6 +23,7 @@
 #include "absl/status/statusor.h"
 #include "common/base/cluster_uuid.h"
 #include "common/base/ids.h"
+#include "common/process/directory_lock.h"
 #include "services/group/pipeline/applied_state.h"
 #include "services/node/disk/rocksdb_state_store.h"
 #include "services/paxos/configuration.h"
@@ -97,9 +98,9 @@ class DataDir {
   const std::vector<std::string>& warnings() const { return warnings_; }
 
  private:
-  DataDir(Options options, int lock_fd)
+  DataDir(Options options, DirectoryLock lock)
       : options_(std::move(options)),
-        lock_fd_(lock_fd),
+        lock_(std::move(lock)),
         state_store_(options_.env, options_.path, options_.write_buffer_bytes) {}
   absl::Status Load();
   absl::Status LoadLog();
@@ -107,7 +108,7 @@ class DataDir {
   absl::Status LoadClusterUuid(const paxos::ConfigurationHistory& configurations);
 
   const Options options_;
-  const int lock_fd_;  // File descriptor of the locked directory.
+  const DirectoryLock lock_;
   RocksdbStateStore state_store_;
   std::unique_ptr<storage::AcceptorLog> log_;
   std::unique_ptr<storage::StateDirectories> directories_;
