@@ -18,6 +18,10 @@ void Run(absl::string_view input) {
     const auto reparsed = ParseUrl(url->ToString());
     SYNOD_CHECK(reparsed.ok() && *reparsed == *url) << url->ToString();
   }
+  if (const auto url = ParseServerUrl(input); url.ok()) {
+    const auto reparsed = ParseServerUrl(url->ToString());
+    SYNOD_CHECK(reparsed.ok() && *reparsed == *url) << url->ToString();
+  }
   if (const auto urls = ParseUrlList(input); urls.ok()) SYNOD_CHECK(!urls->empty());
   if (const auto members = ParseCluster(input); members.ok()) {
     std::string text;
@@ -41,6 +45,7 @@ std::vector<std::string> Seeds() {
       "https://n1.synod:2380",
       "http://127.0.0.1:1,http://[::1]:65535",
       "n1=http://a:1,n2=https://b:2,n1=http://c:3",
+      "unixs:///run/synod.sock",
       "dns:///nodes.synod:2379",
       "a:1, b:2",
   };

@@ -1,5 +1,6 @@
-// Fuzzes the --config-file JSON parser and the parser for each flag type. Every accepted value must
-// round-trip through the format that --help prints.
+// Fuzzes the JSON and YAML parsers for --config-file, and the parser for each flag type. Every
+// accepted value must round-trip through the format that --help prints, and YAML aliases must not
+// expand beyond the size limit.
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -10,6 +11,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "common/base/check.h"
+#include "common/config/config_file.h"
 #include "common/config/flags.h"
 #include "tests/fuzz/target.h"
 
@@ -35,7 +37,14 @@ void ReadConfigFile(absl::string_view text) {
   const int fd = memfd_create("config", MFD_CLOEXEC);
   SYNOD_CHECK(write(fd, text.data(), text.size()) == static_cast<ssize_t>(text.size()));
   Options options;
-  Flags flags("fuzz", "SYNOD_FUZZ", "");
+  Flags flags("fuzz", "SYNOD_FUZZ", "",
+              {.environment_prefix = "ETCD",
+               .switches = {"auto-tls"},
+               .value_flags = {"log-outputs"},
+               .repeatable_flags = {},
+               .aliases = {{"old-name", "name"}},
+               .file_keys = {{"security.auto-tls", "auto-tls"}},
+               .nanosecond_flags = {"timeout"}});
   flags.Add("name", &options.name, "");
   flags.Add("pre-vote", &options.pre_vote, "");
   flags.Add("quota", &options.quota, "");
@@ -49,6 +58,23 @@ void ReadConfigFile(absl::string_view text) {
   close(fd);
 }
 
+void CheckExpansionIsBounded(absl::string_view text) {
+  const absl::StatusOr<ConfigFile> file = ParseConfigFile(text);
+  if (!file.ok() || !file->is_yaml) return;
+  size_t bytes = 0;
+  for (const ConfigFile::Entry& entry : file->entries) bytes += entry.value.size();
+  SYNOD_CHECK(bytes <= kMaxConfigFileBytes) << bytes;
+}
+
+// Returns a short document whose aliases expand to 2^40 values.
+std::string AliasBomb() {
+  std::string text = "k0: &a0 x\n";
+  for (int i = 1; i <= 40; ++i) {
+    absl::StrAppend(&text, "k", i, ": &a", i, " [*a", i - 1, ", *a", i - 1, "]\n");
+  }
+  return text;
+}
+
 void Run(absl::string_view input) {
   CheckRoundTrip<std::string>(input);
   CheckRoundTrip<bool>(input);
@@ -56,6 +82,7 @@ void Run(absl::string_view input) {
   CheckRoundTrip<int64_t>(input);
   CheckRoundTrip<absl::Duration>(input);
   ReadConfigFile(input);
+  CheckExpansionIsBounded(input);
 }
 
 std::vector<std::string> Seeds() {
@@ -63,6 +90,10 @@ std::vector<std::string> Seeds() {
       R"({"name": "n1", "pre-vote": true, "quota": 8589934592, "timeout": "1.5s"})",
       "{ // why\n \"name\": \"\\u00e4\", /* so */ \"timeout\": 100 }",
       R"({"name": [1, {"name": null}], "name": -1.5e300})",
+      "# why\nold-name: &n 'n1'\nquota:\ntimeout: 5000000000\nlog-outputs: [stderr, *n]\n",
+      "---\nsecurity:\n  auto-tls: yes\nname: >-\n  a\n  b\nlog-outputs:\n- !!str a\n...\n",
+      AliasBomb(),
+      "name: " + std::string(2000, '['),
       "1h2m3.5s",
       "-9223372036854775808",
       "true",

@@ -97,6 +97,22 @@ TEST(MembershipTest, AddedMemberIsLearnerUntilCaughtUp) {
       << "the learner's log incarnation is unknown";
 }
 
+TEST(MembershipTest, QuorumChecksAreOptionalButLastVoterStays) {
+  const Configuration current = ConfigurationWithVoters({1, 2, 3});
+  ObservedMembers observed = AllHealthy(current);
+  observed.stably_connected.erase(NodeId(3));
+  for (const bool is_strict : {true, false}) {
+    observed.strict_reconfig_check = is_strict;
+    const auto expected = is_strict ? MemberRejection::kUnhealthy : MemberRejection::kNone;
+    EXPECT_EQ(ApplyChange(current, AddMember{{PeerUrlOf(4)}, false}, observed, 9).rejection,
+              expected);
+  }
+  observed.names.erase(NodeId(3));
+  EXPECT_TRUE(ApplyChange(current, RemoveMember{NodeId(2)}, observed, 0).configuration);
+  EXPECT_FALSE(ApplyChange(ConfigurationWithVoters({1}), RemoveMember{NodeId(1)}, observed, 0)
+                   .configuration);
+}
+
 TEST(MembershipTest, ExplicitLearnerIsNotAutoPromoted) {
   const Configuration current = ConfigurationWithVoters({1, 2, 3});
   const NextConfiguration next =

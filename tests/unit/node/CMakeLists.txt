@@ -1,9 +1,10 @@
 synod_test(node_test
   SOURCES
     data_dir_test.cc joining_test.cc load_meter_test.cc options_test.cc snapshot_fetch_test.cc
-    threads_test.cc
+    etcd_flag_table_test.cc etcd_flags_test.cc threads_test.cc wal_dir_test.cc
   DEPS synod::node synod::scenarios synod::test_support
   SLOW DataDirTest.*)
+target_compile_definitions(node_test PRIVATE SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 # This test is slow because it starts a node several hundred times, and the storage engine syncs
 # every time it is opened.
 synod_test(node_install_crash_test

@@ -54,5 +54,26 @@ TEST_F(CorruptionTest, DetectsAndRepairsCorruptMember) {
   EXPECT_EQ(Put(0, "x", "z").result.error, kv::Error::kNone);
 }
 
+TEST_F(CorruptionTest, InitialCheckStopsOnlyCorruptMember) {
+  DefineCluster(3);
+  for (NodeOptions& options : options_) options.initial_corrupt_check = true;
+  ASSERT_NO_FATAL_FAILURE(StartAll());
+  MustPut(0, "k", "right");
+  ASSERT_EQ(Get(1, "k"), "right");
+  ASSERT_EQ(Get(2, "k"), "right");
+  nodes_[2].reset();
+  ASSERT_NO_FATAL_FAILURE(testing::CorruptStoredValue(StateDir(2), "k"));
+
+  // On a busy machine, the check may skip peers that are not connected yet.
+  EXPECT_TRUE(testing::Await(kLongTimeout, [&] {
+    const auto node = Node::Start(options_[2], &log_, &clock_,
+                                  {[](absl::string_view, const absl::Status&) {}, [] {}});
+    return absl::IsDataLoss(node.status());
+  }));
+  nodes_[1].reset();
+  ASSERT_NO_FATAL_FAILURE(Start(1));
+  EXPECT_EQ(Get(1, "k"), "right");
+}
+
 }  // namespace
 }  // namespace synod::node

@@ -92,6 +92,25 @@ TEST_F(FlagsTest, BooleanFlagAcceptsValue) {
   EXPECT_FALSE(verbose_);
 }
 
+TEST_F(FlagsTest, AcceptsSyntaxOfGo) {
+  EXPECT_EQ(*Parse({"-name", "a", "-threads=4", "-verbose=T", "-check-config"}),
+            FlagsOutcome::kCheckConfig);
+  EXPECT_EQ(name_, "a");
+  EXPECT_EQ(threads_, 4);
+  EXPECT_TRUE(verbose_);
+  EXPECT_THAT(ParseError({"-name", "-verbose"}), HasSubstr("--name: missing value"));
+  EXPECT_THAT(ParseError({"--verbose", "false"}), HasSubstr("unexpected argument \"false\""));
+}
+
+TEST_F(FlagsTest, IgnoresServiceVariablesOfKubernetes) {
+  EXPECT_TRUE(Parse({}, {{"SYNOD_TEST_SERVICE_HOST", "10.96.0.5"},
+                         {"SYNOD_TEST_SERVICE_PORT_CLIENT", "2379"},
+                         {"SYNOD_TEST_PORT", "tcp://10.96.0.5:2379"},
+                         {"SYNOD_TEST_0_PORT_2379_TCP_PROTO", "tcp"}})
+                  .ok());
+  EXPECT_THAT(ParseError({}, {{"SYNOD_TEST_PORT", "2379"}}), HasSubstr("unknown environment"));
+}
+
 TEST_F(FlagsTest, UnitlessDurationIsMilliseconds) {
   ASSERT_TRUE(Parse({"--election-timeout=250"}).ok());
   EXPECT_EQ(timeout_, absl::Milliseconds(250));

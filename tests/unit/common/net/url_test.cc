@@ -118,5 +118,19 @@ TEST(ClusterTest, DescribesParseErrors) {
   }
 }
 
+TEST(UrlTest, ServerUrlMayNameUnixSocket) {
+  const auto urls =
+      ParseServerUrlList("unix:///run/a, unixs://localhost:0,unix:b,https://c:1,unix://b");
+  ASSERT_TRUE(urls.ok()) << urls.status();
+  const std::vector<ServerUrl> expected = {{.socket_path = "/run/a"},
+                                           {.tls = true, .socket_path = "localhost:0"},
+                                           {.socket_path = "b"},
+                                           {.tls = true, .address = {"c", 1}}};
+  EXPECT_EQ(*urls, expected);
+  EXPECT_FALSE(ParseServerUrl("unix://").ok());
+  EXPECT_FALSE(ParseServerUrl("unix://" + std::string(108, 'a')).ok());
+  EXPECT_FALSE(NormalizePeerUrls({"unix:///run/a"}).ok()) << "peers are dialed only over TCP";
+}
+
 }  // namespace
 }  // namespace synod
