@@ -12,10 +12,12 @@
 #include "common/etcd/metadata.h"
 #include "etcd/maintenance.grpc.pb.h"
 #include "services/backup/backup_file.h"
+#include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/files/atomic_file_writer.h"
 #include "services/ctl/files/backup_directory.h"
 #include "services/ctl/output/progress_meter.h"
+#include "synod/cluster/v1/cluster.grpc.pb.h"
 
 namespace synod::ctl {
 namespace {
@@ -36,6 +38,8 @@ enum class Consistency { kLinearizable, kAllowStale };
 struct Download {
   std::string version;  // The storage version reported by the server. May be empty.
   Consistency consistency = Consistency::kLinearizable;
+  int64_t revision = 0;
+  Channel channel;  // The endpoint that served the snapshot.
 };
 
 // Connects to a follower if there is one, to keep the backup load off the leader.
@@ -73,7 +77,7 @@ absl::StatusOr<Download> DownloadSnapshot(const Session& session, const Channel&
   if (last_chunk != hash.Finish()) {
     return absl::DataLossError("snapshot SHA-256 checksum mismatch; retry the download");
   }
-  return Download{response.version(), consistency};
+  return Download{response.version(), consistency, response.header().revision(), channel};
 }
 
 // Downloads a linearizable snapshot. If no member can provide one and `force` is set, downloads the
@@ -122,6 +126,20 @@ absl::StatusOr<Download> SaveToFile(const Session& session, const SaveArguments&
   return download;
 }
 
+// Records a saved backup in the cluster, whose members export it as metrics. A failure is only a
+// warning, because the backup itself is complete. etcd and Synod 0.1.0 do not have the method.
+void RecordBackup(const Session& session, const Download& download) {
+  using cluster::v1::Cluster;
+  cluster::v1::RecordBackupRequest request;
+  request.set_revision(download.revision);
+  const absl::Status status =
+      Call<Cluster>(session, download.channel, &Cluster::Stub::RecordBackup, request).status();
+  if (status.ok() || absl::IsUnimplemented(status)) return;
+  std::cerr
+      << "Warning: the backup is complete, but the cluster's backup metrics were not updated: "
+      << status.message() << "\n";
+}
+
 ExitCode SaveSnapshot(const Session& session, const SaveArguments& arguments) {
   if (arguments.file.empty() == arguments.dir.empty()) {
     Session::Fail(absl::InvalidArgumentError("snapshot save requires either a file or --dir"));
@@ -138,6 +156,7 @@ ExitCode SaveSnapshot(const Session& session, const SaveArguments& arguments) {
   if (!download.ok()) return Session::Fail(download.status());
   // A stale backup must not displace a complete one.
   if (download->consistency == Consistency::kAllowStale) return kOk;
+  RecordBackup(session, *download);
 
   if (directory && arguments.keep > 0) {
     const auto deleted = directory->Prune(static_cast<size_t>(arguments.keep), path);

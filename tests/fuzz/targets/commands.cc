@@ -36,6 +36,8 @@ std::vector<std::string> Seeds() {
       kv::EncodeCommand(txn, header),
       kv::EncodeCommand(kv::CompactRequest{.revision = 1 << 20}),
       kv::EncodeCommand(kv::AlarmRequest{.alarm = {NodeId(1), kv::AlarmType::kNoSpace}}),
+      kv::EncodeCommand(kv::RaiseClusterVersionRequest{kv::kNewestClusterVersion}),
+      kv::EncodeCommand(kv::RecordBackupRequest{{.unix_time_ms = 1, .revision = 2}}),
   };
 }
 
