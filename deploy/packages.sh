@@ -175,5 +175,5 @@ case "${1:-}" in
       "${packages_to_unpack[@]}" "${analysis_packages[@]}" "${bench_packages[@]}" \
       "${bench_packages_to_unpack[@]}"
     ;;
-  *) fail "expected one of: build, debian, test, bench, analysis, list" ;;
+  *) fail "expected one of: build, debian, test, bench, analysis, kubernetes, list" ;;
 esac

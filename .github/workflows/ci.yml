@@ -47,6 +47,17 @@ jobs:
             build/release.log
             build/release/e2e-logs
 
+  # The test job skips the chart's test, because its container has neither Helm nor micromamba.
+  chart:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v4
+      - uses: azure/setup-helm@v4
+        with:
+          version: v4.2.0
+      - run: tests/kubernetes/chart_test.sh
+
   tidy:
     runs-on: ubuntu-24.04
     container: debian:12

@@ -1,0 +1,181 @@
+{{/* (list $ COMPONENT VALUES). The objects for the voters ("node") or read replicas ("replica"). */}}
+{{- define "synod.members" -}}
+{{- $ := first . -}}
+{{- $component := index . 1 -}}
+{{- $values := last . -}}
+{{- $prefix := include "synod.name" $ -}}
+{{- $name := printf "%s-%s" $prefix $component -}}
+{{- $metadata := include "synod.metadata" (list $ $component (printf "-%s" $component)) -}}
+{{- $labels := include "synod.labels" (list $ $component) -}}
+{{- $scheme := include "synod.scheme" $ -}}
+apiVersion: v1
+kind: Service
+metadata:
+  {{- $metadata | nindent 2 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  {{- include "synod.ipFamilies" $ }}
+  selector:
+    {{- $labels | nindent 4 }}
+  ports:
+    - { name: http-metrics, port: 2381, targetPort: http-metrics }
+{{- range $ordinal := until (add $values.replicas ($values.spareServices | default 0) | int) }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "synod.metadata" (list $ $component (printf "-%s-%d" $component $ordinal)) | nindent 2 }}
+spec:
+  # This address outlives the pod, so cached DNS records stay valid. Members must reach each other
+  # before they are ready, because readiness requires a quorum.
+  publishNotReadyAddresses: true
+  {{- include "synod.ipFamilies" $ }}
+  selector:
+    statefulset.kubernetes.io/pod-name: {{ $name }}-{{ $ordinal }}
+  ports:
+    - { name: client, port: 2379, targetPort: client }
+    - { name: peer, port: 2380, targetPort: peer }
+{{- end }}
+{{- if gt (int $values.replicas) 1 }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  {{- $metadata | nindent 2 }}
+spec:
+  maxUnavailable: 1
+  # A pod that is not ready must not block the repair of its machine.
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels:
+      {{- $labels | nindent 6 }}
+{{- end }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  {{- $metadata | nindent 2 }}
+spec:
+  serviceName: {{ $name }}
+  replicas: {{ $values.replicas }}
+  # An ordered start would wait forever for the first pod, which is not ready without a quorum.
+  podManagementPolicy: Parallel
+  # With an explicit partition, every deleted pod returns with the newest template, even if a rolling
+  # update is waiting for a quorum.
+  updateStrategy: { type: RollingUpdate, rollingUpdate: { partition: 0 } }
+  # Lets the balancers reconnect to an updated pod before the next pod stops.
+  minReadySeconds: 5
+  # Stopping a pod does not remove its member, so it must not delete the member's data.
+  persistentVolumeClaimRetentionPolicy: { whenScaled: Retain, whenDeleted: Retain }
+  selector:
+    matchLabels:
+      {{- $labels | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- $labels | nindent 8 }}
+      {{- with $values.podAnnotations }}
+      annotations:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      {{- include "synod.podSpec" (list $ $values) | nindent 6 }}
+      {{- include "synod.topologySpread" (list $ $component) | nindent 6 }}
+      {{- if $values.onePerMachine }}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  {{- $labels | nindent 18 }}
+      {{- end }}
+      terminationGracePeriodSeconds: 30
+      containers:
+        - name: node
+          {{- include "synod.container" (list $ $values) | nindent 10 }}
+          command: [synod-node]
+          args:
+            - --name=$(POD_NAME)
+            - --data-dir=/var/lib/synod/data
+            - --listen-client-urls={{ $scheme }}://0.0.0.0:2379
+            - --advertise-client-urls={{ $scheme }}://$(POD_NAME).$(POD_NAMESPACE).svc:2379
+            - --listen-peer-urls={{ $scheme }}://0.0.0.0:2380
+            - --initial-advertise-peer-urls={{ $scheme }}://$(POD_NAME).$(POD_NAMESPACE).svc:2380
+            - --listen-metrics-urls=http://0.0.0.0:2381
+            - --initial-cluster=$(INITIAL_CLUSTER)
+            - --initial-cluster-state=auto
+            - --initial-cluster-token={{ $prefix }}
+            - --allow-auto-join
+            # A removed member stays idle until its pod is replaced, and then joins again.
+            - --instance-id=$(POD_UID)
+            - --max-learners=16
+            {{- if eq $component "replica" }}
+            - --read-replica
+            {{- end }}
+            {{- if $.Values.tls.enabled }}
+            - --cert-file=/etc/synod/tls/tls.crt
+            - --key-file=/etc/synod/tls/tls.key
+            - --trusted-ca-file=/etc/synod/tls/ca.crt
+            - --client-cert-auth
+            - {{ printf "--trusted-balancer-cn=%s" $.Values.tls.commonNames.balancer | quote }}
+            - --peer-cert-file=/etc/synod/peer-tls/tls.crt
+            - --peer-key-file=/etc/synod/peer-tls/tls.key
+            - --peer-trusted-ca-file=/etc/synod/peer-tls/ca.crt
+            - --peer-client-cert-auth
+            - {{ printf "--peer-cert-allowed-cn=%s" $.Values.tls.commonNames.peer | quote }}
+            {{- end }}
+            {{- range $values.extraArgs }}
+            - {{ quote . }}
+            {{- end }}
+          env:
+            - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+            - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
+            - { name: POD_UID, valueFrom: { fieldRef: { fieldPath: metadata.uid } } }
+            - name: INITIAL_CLUSTER
+              valueFrom: { configMapKeyRef: { name: {{ $prefix }}-seeds, key: initial-cluster } }
+            # For `kubectl exec POD -- synodctl`.
+            - { name: SYNODCTL_ENDPOINTS, value: "{{ $scheme }}://{{ $prefix }}.$(POD_NAMESPACE).svc:2379" }
+            {{- if $.Values.tls.enabled }}
+            {{- include "synod.synodctlTls" $ | nindent 12 }}
+            {{- end }}
+          ports:
+            - { name: client, containerPort: 2379 }
+            - { name: peer, containerPort: 2380 }
+            - { name: http-metrics, containerPort: 2381 }
+          # Only readiness requires a quorum. It paces rolling updates and evictions, and it affects
+          # neither restarts nor the reachability of the pod.
+          startupProbe:
+            httpGet: { path: /livez, port: http-metrics }
+            periodSeconds: 1
+            failureThreshold: 1800
+          livenessProbe:
+            httpGet: { path: /livez, port: http-metrics }
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: { path: /readyz, port: http-metrics }
+            periodSeconds: 1
+            timeoutSeconds: 3
+            failureThreshold: 5
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/synod }
+      {{- if $.Values.tls.enabled }}
+            - { name: node-tls, mountPath: /etc/synod/tls, readOnly: true }
+            - { name: peer-tls, mountPath: /etc/synod/peer-tls, readOnly: true }
+      volumes:
+        {{- include "synod.tlsVolume" (list $ "node") | nindent 8 }}
+        {{- include "synod.tlsVolume" (list $ "peer") | nindent 8 }}
+      {{- end }}
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
+        name: data
+        labels:
+          {{- $labels | nindent 10 }}
+      spec:
+        {{- include "synod.claimSpec" $values.storage | nindent 8 }}
+{{- end -}}

@@ -1,0 +1,149 @@
+{{- $name := include "synod.name" . -}}
+{{- $values := .Values.balancer -}}
+{{- $metadata := include "synod.metadata" (list $ "balancer" "-balancer") -}}
+{{- $labels := include "synod.labels" (list $ "balancer") -}}
+{{- /* The balancers discover the other members, and forget them when they are removed. */ -}}
+{{- $backends := list -}}
+{{- range $ordinal := until (min 3 .Values.nodes.replicas | int) -}}
+{{- $backends = append $backends (printf "%s-node-%d.$(POD_NAMESPACE).svc:2379" $name $ordinal) -}}
+{{- end -}}
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "synod.metadata" (list $ "balancer" "") | nindent 2 }}
+  {{- with $values.service.annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  type: {{ $values.service.type }}
+  {{- include "synod.ipFamilies" $ }}
+  selector:
+    {{- $labels | nindent 4 }}
+  ports:
+    - { name: grpc, port: 2379, targetPort: grpc }
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  {{- $metadata | nindent 2 }}
+spec:
+  maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels:
+      {{- $labels | nindent 6 }}
+{{- with $values.autoscaling }}
+{{- if .enabled }}
+{{- if gt (int .minReplicas) (int .maxReplicas) }}
+{{- fail "balancer.autoscaling.minReplicas must not exceed maxReplicas" }}
+{{- end }}
+---
+apiVersion: autoscaling/v2
+kind: HorizontalPodAutoscaler
+metadata:
+  {{- $metadata | nindent 2 }}
+spec:
+  scaleTargetRef: { apiVersion: apps/v1, kind: Deployment, name: {{ $name }}-balancer }
+  minReplicas: {{ .minReplicas }}
+  maxReplicas: {{ .maxReplicas }}
+  metrics:
+    - type: Resource
+      resource:
+        name: cpu
+        target: { type: Utilization, averageUtilization: {{ .targetCPUUtilizationPercentage }} }
+  # Every pod that stops makes its clients reconnect, so scale down slowly.
+  behavior:
+    scaleDown:
+      policies: [{ type: Pods, value: 1, periodSeconds: 120 }]
+{{- end }}
+{{- end }}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  {{- $metadata | nindent 2 }}
+spec:
+  {{- if not $values.autoscaling.enabled }}
+  replicas: {{ $values.replicas }}
+  {{- end }}
+  strategy:
+    rollingUpdate: { maxUnavailable: 0, maxSurge: 1 }
+  selector:
+    matchLabels:
+      {{- $labels | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- $labels | nindent 8 }}
+      {{- with $values.podAnnotations }}
+      annotations:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      {{- include "synod.podSpec" (list $ $values) | nindent 6 }}
+      {{- include "synod.topologySpread" (list $ "balancer") | nindent 6 }}
+      terminationGracePeriodSeconds: 30
+      containers:
+        - name: balancer
+          {{- include "synod.container" (list $ $values) | nindent 10 }}
+          command: [synod-balancer]
+          args:
+            - --listen=0.0.0.0:2379
+            - --backends={{ join "," $backends }}
+            - --advertise-client-urls={{ include "synod.scheme" . }}://{{ $name }}.$(POD_NAMESPACE).svc:2379
+            - --policy={{ $values.policy }}
+            - --threads={{ $values.threads }}
+            - --admin-listen=0.0.0.0:2381
+            # Changing the routing requires kubectl exec or kubectl port-forward.
+            - --admin-grpc-listen=127.0.0.1:2382
+            {{- if .Values.tls.enabled }}
+            - --cert-file=/etc/synod/tls/tls.crt
+            - --key-file=/etc/synod/tls/tls.key
+            - --trusted-ca-file=/etc/synod/tls/ca.crt
+            - --client-cert-auth
+            - --backend-cert-file=/etc/synod/tls/tls.crt
+            - --backend-key-file=/etc/synod/tls/tls.key
+            - --backend-trusted-ca-file=/etc/synod/tls/ca.crt
+            {{- end }}
+            {{- range $values.extraArgs }}
+            - {{ quote . }}
+            {{- end }}
+          env:
+            - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
+            {{- with .Values.auth.balancerSecret }}
+            - name: BACKEND_USERNAME
+              valueFrom: { secretKeyRef: { name: {{ . }}, key: username } }
+            - name: BACKEND_PASSWORD
+              valueFrom: { secretKeyRef: { name: {{ . }}, key: password } }
+            - name: SYNOD_BALANCER_BACKEND_USER
+              value: $(BACKEND_USERNAME):$(BACKEND_PASSWORD)
+            {{- end }}
+          ports:
+            - { name: grpc, containerPort: 2379 }
+            - { name: http-admin, containerPort: 2381 }
+          # The Service still routes connections to a terminating pod for a short time. Delay the
+          # shutdown, because a draining balancer does not accept connections.
+          lifecycle:
+            preStop: { sleep: { seconds: 5 } }
+          startupProbe:
+            httpGet: { path: /healthz, port: http-admin }
+            periodSeconds: 1
+            failureThreshold: 60
+          livenessProbe:
+            httpGet: { path: /healthz, port: http-admin }
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # A balancer is ready while any node responds, with or without a quorum.
+          readinessProbe:
+            httpGet: { path: /readyz, port: http-admin }
+            periodSeconds: 1
+            timeoutSeconds: 3
+            failureThreshold: 5
+      {{- if .Values.tls.enabled }}
+          volumeMounts:
+            - { name: balancer-tls, mountPath: /etc/synod/tls, readOnly: true }
+      volumes:
+        {{- include "synod.tlsVolume" (list $ "balancer") | nindent 8 }}
+      {{- end }}

@@ -1,0 +1,60 @@
+{{- if .Values.networkPolicy.enabled -}}
+{{- $labels := include "synod.releaseLabels" . -}}
+{{- $values := .Values.networkPolicy -}}
+# Only members may reach the peer port, because any process that the port accepts can participate in
+# consensus. Clients must connect through the balancers.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  {{- include "synod.metadata" (list $ "node" "-node") | nindent 2 }}
+spec:
+  podSelector: &members
+    matchLabels:
+      {{- $labels | nindent 6 }}
+    matchExpressions:
+      - { key: app.kubernetes.io/component, operator: In, values: [node, replica] }
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector: *members
+      ports:
+        - { protocol: TCP, port: peer }
+    - from:
+        - podSelector:
+            matchLabels:
+              {{- $labels | nindent 14 }}
+      ports:
+        - { protocol: TCP, port: client }
+    {{- with $values.monitoring }}
+    - from:
+        {{- toYaml . | nindent 8 }}
+      ports:
+        - { protocol: TCP, port: http-metrics }
+    {{- end }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  {{- include "synod.metadata" (list $ "balancer" "-balancer") | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels:
+      {{- include "synod.labels" (list $ "balancer") | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - ports:
+        - { protocol: TCP, port: grpc }
+      {{- with $values.clients }}
+      from:
+        - podSelector:
+            matchLabels:
+              {{- $labels | nindent 14 }}
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+    {{- with $values.monitoring }}
+    - from:
+        {{- toYaml . | nindent 8 }}
+      ports:
+        - { protocol: TCP, port: http-admin }
+    {{- end }}
+{{- end }}

@@ -1,0 +1,1 @@
+{{ include "synod.members" (list $ "node" .Values.nodes) }}

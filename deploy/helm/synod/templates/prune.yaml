@@ -1,0 +1,45 @@
+{{- /*
+Removes members from the cluster before Helm stops their pods. The Job needs a running cluster, so an
+upgrade runs it only if a StatefulSet shrinks. A rollback always runs it, because Helm uses the hooks
+that it rendered for the old revision.
+*/ -}}
+{{- $keep := list -}}
+{{- $remove := list -}}
+{{- range $component, $values := dict "node" .Values.nodes "replica" .Values.readReplicas -}}
+{{- $name := printf "%s-%s" (include "synod.name" $) $component -}}
+{{- range $ordinal := until (int $values.replicas) -}}
+{{- $keep = append $keep (printf "%s-%d" $name $ordinal) -}}
+{{- end -}}
+{{- $current := lookup "apps/v1" "StatefulSet" $.Release.Namespace $name -}}
+{{- range $ordinal := untilStep (int $values.replicas) (dig "spec" "replicas" 0 $current | int) 1 -}}
+{{- $remove = append $remove (printf "%s-%d" $name $ordinal) -}}
+{{- end -}}
+{{- end -}}
+{{- $args := list "member" "prune" "--ignore-missing" (printf "--keep=%s" (join "," $keep)) -}}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- include "synod.metadata" (list $ "prune" "-prune") | nindent 2 }}
+  annotations:
+    helm.sh/hook: pre-rollback{{ if or $remove .Values.jobs.alwaysPrune }},pre-upgrade{{ end }}
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  backoffLimit: 4
+  activeDeadlineSeconds: 240
+  template:
+    {{- include "synod.jobTemplate" (list $ "prune" $args dict) | nindent 4 }}
+{{- range $remove }}
+---
+# Deletes the claim of a removed member. Helm deletes an object with a hook's name before it creates
+# the hook, and deletes this placeholder afterward. It gets here only if the Job has succeeded.
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: data-{{ . }}
+  namespace: {{ $.Release.Namespace }}
+  annotations:
+    helm.sh/hook: post-upgrade
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
+spec:
+  {{- include "synod.claimSpec" (dict "size" "1Mi" "className" "synod-placeholder") | nindent 2 }}
+{{- end }}

@@ -1,0 +1,3 @@
+{{- if .Values.readReplicas.replicas -}}
+{{ include "synod.members" (list $ "replica" .Values.readReplicas) }}
+{{- end }}

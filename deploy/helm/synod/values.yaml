@@ -1,0 +1,151 @@
+# values.schema.json rejects unknown keys and values that are out of range.
+
+image:
+  repository: synod
+  # Defaults to the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets with registry credentials.
+  pullSecrets: []
+
+# The voting members.
+nodes:
+  # 1, 3, 5 or 7. Changing the number adds or removes members and restarts no other node.
+  replicas: 3
+  # Voters are always spread evenly over the schedulable machines. If this is true, a voter stays
+  # pending instead of sharing a machine with another voter. Recommended for production.
+  onePerMachine: false
+  # Every pod needs a Service of its own. Spare Services allow scaling up without Helm.
+  spareServices: 0
+  # Cannot be changed after installation. An empty class name selects the default class.
+  storage: { size: 20Gi, className: "" }
+  resources:
+    requests: { cpu: 250m, memory: 512Mi }
+    limits: { memory: 2Gi }
+  # Additional flags for synod-node, such as --auto-compaction-retention=1h.
+  extraArgs: []
+  podAnnotations: {}
+  priorityClassName: ""
+  nodeSelector: {}
+  tolerations: []
+
+# Non-voting members that serve reads and watches. The keys mean the same as under `nodes`.
+readReplicas:
+  # At most 16.
+  replicas: 0
+  storage: { size: 20Gi, className: "" }
+  resources:
+    requests: { cpu: 250m, memory: 512Mi }
+    limits: { memory: 2Gi }
+  extraArgs: []
+  podAnnotations: {}
+  priorityClassName: ""
+  nodeSelector: {}
+  tolerations: []
+
+balancer:
+  # Ignored if autoscaling is enabled.
+  replicas: 2
+  # performance, round_robin, random, weighted, least_request or ring_hash.
+  policy: performance
+  # Worker threads per pod. 0 starts one for each core of the machine.
+  threads: 2
+  # Requires the resource metrics API (metrics-server).
+  autoscaling:
+    enabled: false
+    minReplicas: 2
+    maxReplicas: 6
+    # Relative to the CPU request.
+    targetCPUUtilizationPercentage: 80
+  # The Service that clients connect to.
+  service:
+    type: ClusterIP
+    annotations: {}
+  resources:
+    requests: { cpu: 250m, memory: 128Mi }
+    limits: { memory: 512Mi }
+  # Additional flags for synod-balancer.
+  extraArgs: []
+  podAnnotations: {}
+  priorityClassName: ""
+  nodeSelector: {}
+  tolerations: []
+
+# Mutual TLS on the client and peer ports. README.md lists the requirements for each certificate.
+tls:
+  # Cannot be changed after installation.
+  enabled: false
+  # Secrets with the keys tls.crt, tls.key and ca.crt. The default names are NAME-peer-tls,
+  # NAME-node-tls, NAME-balancer-tls and NAME-admin-tls.
+  secrets: { peer: "", node: "", balancer: "", admin: "" }
+  # The common names that the nodes require in the peer and balancer certificates.
+  commonNames: { peer: synod-peer, balancer: synod-balancer }
+  # Lets cert-manager create and renew the Secrets.
+  certManager:
+    enabled: false
+    # Issuers for the client and peer certificates, such as { name: my-ca, kind: ClusterIssuer }.
+    # The chart creates a private CA for each one that is empty. Use two different CAs.
+    clientIssuerRef: {}
+    peerIssuerRef: {}
+    duration: 2160h
+    # Additional names for the balancer's certificate, for clients outside Kubernetes.
+    extraDnsNames: []
+
+# Secrets with the keys `username` and `password`, for a cluster that has authentication enabled but
+# no TLS. With TLS, the certificates identify the balancers and the Jobs.
+auth:
+  # A user with the root role, for backups and for removing members.
+  adminSecret: ""
+  # Any user, with or without a role. The balancers need one to discover the members.
+  balancerSecret: ""
+
+# Scheduled backups to a volume. The volume is kept when the release is uninstalled.
+backup:
+  enabled: false
+  schedule: "0 */6 * * *"
+  # Number of backups to keep. The volume must hold one more, each about as large as the data.
+  keep: 8
+  # A backup that takes longer fails, so that it cannot block the following ones.
+  timeoutSeconds: 1800
+  # An existing PersistentVolumeClaim. If empty, the chart creates one from `storage`.
+  existingClaim: ""
+  storage: { size: 100Gi, className: "" }
+
+# Creates the cluster from a backup. Requires a new installation with nodes.replicas=1.
+restore:
+  # The name of a file that a scheduled backup has written to the backup volume.
+  file: ""
+
+# The pods that take backups and remove members.
+jobs:
+  # Runs the Job that removes members before every upgrade, not only if Helm sees that a StatefulSet
+  # shrinks. Set it after the installation if you deploy with `helm template`, as Argo CD does.
+  alwaysPrune: false
+  resources:
+    requests: { cpu: 50m, memory: 64Mi }
+    limits: { memory: 512Mi }
+  nodeSelector: {}
+  tolerations: []
+
+networkPolicy:
+  enabled: true
+  # NetworkPolicy peers that may connect to the balancers. An empty list allows all.
+  clients: []
+  # NetworkPolicy peers that may read metrics. An empty list allows none.
+  monitoring:
+    - namespaceSelector:
+        matchLabels: { kubernetes.io/metadata.name: monitoring }
+
+# IP families of all Services, such as [IPv6]. The defaults work on IPv4, IPv6 and dual-stack
+# clusters, because the pods listen on both families and address each other by name.
+ipFamilies: []
+ipFamilyPolicy: ""
+
+# Set the IDs to null on platforms that assign them, such as OpenShift.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: { type: RuntimeDefault }

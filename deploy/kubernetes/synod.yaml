@@ -1,0 +1,495 @@
+# Generated from deploy/helm/synod by deploy/helm/render-manifests.sh. Do not edit.
+---
+# Only members may reach the peer port, because any process that the port accepts can participate in
+# consensus. Clients must connect through the balancers.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: synod-node
+  namespace: synod
+  labels:
+    app.kubernetes.io/name: synod
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/component: node
+spec:
+  podSelector: &members
+    matchLabels:
+      app.kubernetes.io/name: synod
+      app.kubernetes.io/instance: synod
+    matchExpressions:
+      - { key: app.kubernetes.io/component, operator: In, values: [node, replica] }
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector: *members
+      ports:
+        - { protocol: TCP, port: peer }
+    - from:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: synod
+              app.kubernetes.io/instance: synod
+      ports:
+        - { protocol: TCP, port: client }
+    - from:
+        - namespaceSelector:
+            matchLabels:
+              kubernetes.io/metadata.name: monitoring
+      ports:
+        - { protocol: TCP, port: http-metrics }
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: synod-balancer
+  namespace: synod
+  labels:
+    app.kubernetes.io/name: synod
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/component: balancer
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: synod
+      app.kubernetes.io/instance: synod
+      app.kubernetes.io/component: balancer
+  policyTypes: [Ingress]
+  ingress:
+    - ports:
+        - { protocol: TCP, port: grpc }
+    - from:
+        - namespaceSelector:
+            matchLabels:
+              kubernetes.io/metadata.name: monitoring
+      ports:
+        - { protocol: TCP, port: http-admin }
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: synod-balancer
+  namespace: synod
+  labels:
+    app.kubernetes.io/name: synod
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/component: balancer
+spec:
+  maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: synod
+      app.kubernetes.io/instance: synod
+      app.kubernetes.io/component: balancer
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: synod-node
+  namespace: synod
+  labels:
+    app.kubernetes.io/name: synod
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/component: node
+spec:
+  maxUnavailable: 1
+  # A pod that is not ready must not block the repair of its machine.
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: synod
+      app.kubernetes.io/instance: synod
+      app.kubernetes.io/component: node
+---
+# Nodes read this list when they start. It is not part of the pod templates, so that changing the
+# number of voters does not restart any node.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: synod-seeds
+  namespace: synod
+  labels:
+    app.kubernetes.io/name: synod
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/component: node
+data:
+  initial-cluster: synod-node-0=http://synod-node-0.synod.svc:2380,synod-node-1=http://synod-node-1.synod.svc:2380,synod-node-2=http://synod-node-2.synod.svc:2380
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: synod
+  namespace: synod
+  labels:
+    app.kubernetes.io/name: synod
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/component: balancer
+spec:
+  type: ClusterIP
+  selector:
+    app.kubernetes.io/name: synod
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/component: balancer
+  ports:
+    - { name: grpc, port: 2379, targetPort: grpc }
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: synod-node
+  namespace: synod
+  labels:
+    app.kubernetes.io/name: synod
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/component: node
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: synod
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/component: node
+  ports:
+    - { name: http-metrics, port: 2381, targetPort: http-metrics }
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: synod-node-0
+  namespace: synod
+  labels:
+    app.kubernetes.io/name: synod
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/component: node
+spec:
+  # This address outlives the pod, so cached DNS records stay valid. Members must reach each other
+  # before they are ready, because readiness requires a quorum.
+  publishNotReadyAddresses: true
+  selector:
+    statefulset.kubernetes.io/pod-name: synod-node-0
+  ports:
+    - { name: client, port: 2379, targetPort: client }
+    - { name: peer, port: 2380, targetPort: peer }
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: synod-node-1
+  namespace: synod
+  labels:
+    app.kubernetes.io/name: synod
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/component: node
+spec:
+  # This address outlives the pod, so cached DNS records stay valid. Members must reach each other
+  # before they are ready, because readiness requires a quorum.
+  publishNotReadyAddresses: true
+  selector:
+    statefulset.kubernetes.io/pod-name: synod-node-1
+  ports:
+    - { name: client, port: 2379, targetPort: client }
+    - { name: peer, port: 2380, targetPort: peer }
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: synod-node-2
+  namespace: synod
+  labels:
+    app.kubernetes.io/name: synod
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/component: node
+spec:
+  # This address outlives the pod, so cached DNS records stay valid. Members must reach each other
+  # before they are ready, because readiness requires a quorum.
+  publishNotReadyAddresses: true
+  selector:
+    statefulset.kubernetes.io/pod-name: synod-node-2
+  ports:
+    - { name: client, port: 2379, targetPort: client }
+    - { name: peer, port: 2380, targetPort: peer }
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: synod-node-3
+  namespace: synod
+  labels:
+    app.kubernetes.io/name: synod
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/component: node
+spec:
+  # This address outlives the pod, so cached DNS records stay valid. Members must reach each other
+  # before they are ready, because readiness requires a quorum.
+  publishNotReadyAddresses: true
+  selector:
+    statefulset.kubernetes.io/pod-name: synod-node-3
+  ports:
+    - { name: client, port: 2379, targetPort: client }
+    - { name: peer, port: 2380, targetPort: peer }
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: synod-node-4
+  namespace: synod
+  labels:
+    app.kubernetes.io/name: synod
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/component: node
+spec:
+  # This address outlives the pod, so cached DNS records stay valid. Members must reach each other
+  # before they are ready, because readiness requires a quorum.
+  publishNotReadyAddresses: true
+  selector:
+    statefulset.kubernetes.io/pod-name: synod-node-4
+  ports:
+    - { name: client, port: 2379, targetPort: client }
+    - { name: peer, port: 2380, targetPort: peer }
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: synod-balancer
+  namespace: synod
+  labels:
+    app.kubernetes.io/name: synod
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/component: balancer
+spec:
+  replicas: 2
+  strategy:
+    rollingUpdate: { maxUnavailable: 0, maxSurge: 1 }
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: synod
+      app.kubernetes.io/instance: synod
+      app.kubernetes.io/component: balancer
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: synod
+        app.kubernetes.io/instance: synod
+        app.kubernetes.io/component: balancer
+    spec:
+      automountServiceAccountToken: false
+      # Service links would add SYNOD_* variables, which the programs reject as unknown settings.
+      enableServiceLinks: false
+      securityContext:
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
+      topologySpreadConstraints:
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
+          matchLabelKeys: [pod-template-hash]
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: synod
+              app.kubernetes.io/instance: synod
+              app.kubernetes.io/component: balancer
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          nodeTaintsPolicy: Honor
+          matchLabelKeys: [pod-template-hash]
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: synod
+              app.kubernetes.io/instance: synod
+              app.kubernetes.io/component: balancer
+      terminationGracePeriodSeconds: 30
+      containers:
+        - name: balancer
+          image: synod:0.2.0
+          imagePullPolicy: IfNotPresent
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources:
+            limits:
+              memory: 512Mi
+            requests:
+              cpu: 250m
+              memory: 128Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          command: [synod-balancer]
+          args:
+            - --listen=0.0.0.0:2379
+            - --backends=synod-node-0.$(POD_NAMESPACE).svc:2379,synod-node-1.$(POD_NAMESPACE).svc:2379,synod-node-2.$(POD_NAMESPACE).svc:2379
+            - --advertise-client-urls=http://synod.$(POD_NAMESPACE).svc:2379
+            - --policy=performance
+            - --threads=2
+            - --admin-listen=0.0.0.0:2381
+            # Changing the routing requires kubectl exec or kubectl port-forward.
+            - --admin-grpc-listen=127.0.0.1:2382
+          env:
+            - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
+          ports:
+            - { name: grpc, containerPort: 2379 }
+            - { name: http-admin, containerPort: 2381 }
+          # The Service still routes connections to a terminating pod for a short time. Delay the
+          # shutdown, because a draining balancer does not accept connections.
+          lifecycle:
+            preStop: { sleep: { seconds: 5 } }
+          startupProbe:
+            httpGet: { path: /healthz, port: http-admin }
+            periodSeconds: 1
+            failureThreshold: 60
+          livenessProbe:
+            httpGet: { path: /healthz, port: http-admin }
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # A balancer is ready while any node responds, with or without a quorum.
+          readinessProbe:
+            httpGet: { path: /readyz, port: http-admin }
+            periodSeconds: 1
+            timeoutSeconds: 3
+            failureThreshold: 5
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: synod-node
+  namespace: synod
+  labels:
+    app.kubernetes.io/name: synod
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/component: node
+spec:
+  serviceName: synod-node
+  replicas: 3
+  # An ordered start would wait forever for the first pod, which is not ready without a quorum.
+  podManagementPolicy: Parallel
+  # With an explicit partition, every deleted pod returns with the newest template, even if a rolling
+  # update is waiting for a quorum.
+  updateStrategy: { type: RollingUpdate, rollingUpdate: { partition: 0 } }
+  # Lets the balancers reconnect to an updated pod before the next pod stops.
+  minReadySeconds: 5
+  # Stopping a pod does not remove its member, so it must not delete the member's data.
+  persistentVolumeClaimRetentionPolicy: { whenScaled: Retain, whenDeleted: Retain }
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: synod
+      app.kubernetes.io/instance: synod
+      app.kubernetes.io/component: node
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: synod
+        app.kubernetes.io/instance: synod
+        app.kubernetes.io/component: node
+    spec:
+      automountServiceAccountToken: false
+      # Service links would add SYNOD_* variables, which the programs reject as unknown settings.
+      enableServiceLinks: false
+      securityContext:
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
+      topologySpreadConstraints:
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: synod
+              app.kubernetes.io/instance: synod
+              app.kubernetes.io/component: node
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          nodeTaintsPolicy: Honor
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: synod
+              app.kubernetes.io/instance: synod
+              app.kubernetes.io/component: node
+      terminationGracePeriodSeconds: 30
+      containers:
+        - name: node
+          image: synod:0.2.0
+          imagePullPolicy: IfNotPresent
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources:
+            limits:
+              memory: 2Gi
+            requests:
+              cpu: 250m
+              memory: 512Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          command: [synod-node]
+          args:
+            - --name=$(POD_NAME)
+            - --data-dir=/var/lib/synod/data
+            - --listen-client-urls=http://0.0.0.0:2379
+            - --advertise-client-urls=http://$(POD_NAME).$(POD_NAMESPACE).svc:2379
+            - --listen-peer-urls=http://0.0.0.0:2380
+            - --initial-advertise-peer-urls=http://$(POD_NAME).$(POD_NAMESPACE).svc:2380
+            - --listen-metrics-urls=http://0.0.0.0:2381
+            - --initial-cluster=$(INITIAL_CLUSTER)
+            - --initial-cluster-state=auto
+            - --initial-cluster-token=synod
+            - --allow-auto-join
+            # A removed member stays idle until its pod is replaced, and then joins again.
+            - --instance-id=$(POD_UID)
+            - --max-learners=16
+          env:
+            - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+            - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
+            - { name: POD_UID, valueFrom: { fieldRef: { fieldPath: metadata.uid } } }
+            - name: INITIAL_CLUSTER
+              valueFrom: { configMapKeyRef: { name: synod-seeds, key: initial-cluster } }
+            # For `kubectl exec POD -- synodctl`.
+            - { name: SYNODCTL_ENDPOINTS, value: "http://synod.$(POD_NAMESPACE).svc:2379" }
+          ports:
+            - { name: client, containerPort: 2379 }
+            - { name: peer, containerPort: 2380 }
+            - { name: http-metrics, containerPort: 2381 }
+          # Only readiness requires a quorum. It paces rolling updates and evictions, and it affects
+          # neither restarts nor the reachability of the pod.
+          startupProbe:
+            httpGet: { path: /livez, port: http-metrics }
+            periodSeconds: 1
+            failureThreshold: 1800
+          livenessProbe:
+            httpGet: { path: /livez, port: http-metrics }
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: { path: /readyz, port: http-metrics }
+            periodSeconds: 1
+            timeoutSeconds: 3
+            failureThreshold: 5
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/synod }
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
+        name: data
+        labels:
+          app.kubernetes.io/name: synod
+          app.kubernetes.io/instance: synod
+          app.kubernetes.io/component: node
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: { storage: 20Gi }

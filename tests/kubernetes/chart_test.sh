@@ -1,0 +1,119 @@
+#!/bin/bash
+# Checks the Helm chart without a cluster: lints it, renders its variants, and compares the plain
+# manifests with its output. Skipped if neither Helm nor micromamba is installed.
+#
+#   tests/kubernetes/chart_test.sh [PROGRAM_DIRECTORY]
+#
+# With PROGRAM_DIRECTORY, it also checks the chart's version and flags against the programs.
+set -euo pipefail
+shopt -s inherit_errexit
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+programs=${1:-}
+chart=deploy/helm/synod
+command -v helm > /dev/null || tests/kubernetes/install.sh helm
+export PATH=$PATH:${SYNOD_LAB_DIR:-$PWD/build/kubernetes}/helm/bin KUBECONFIG=/dev/null
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+
+fail() {
+  echo "chart_test.sh: line ${BASH_LINENO[-2]}: $*" >&2
+  exit 1
+}
+
+# render VALUES [TEMPLATE...]: VALUES has the syntax of --set.
+render() {
+  local template arguments=()
+  for template in "${@:2}"; do arguments+=(--show-only "templates/$template.yaml"); done
+  helm template synod $chart --namespace synod --kube-version 1.34.0 --set "$1" "${arguments[@]}"
+}
+
+# expect VALUES TEMPLATE COUNT TEXT [COUNT TEXT...]: COUNT lines of the output contain TEXT.
+expect() {
+  local output count
+  output=$(render "$1" "$2")
+  shift 2
+  while [ $# -gt 0 ]; do
+    count=$(grep -cF -e "$2" <<< "$output" || true)
+    [ "$count" = "$1" ] || fail "found \"$2\" $count times instead of $1 times in:"$'\n'"$output"
+    shift 2
+  done
+}
+
+# expect_rejected VALUES TEXT: rendering fails with an error that contains TEXT.
+expect_rejected() {
+  ! render "$1" > /dev/null 2> "$work/error" || fail "$1 was accepted"
+  grep -qF -e "$2" "$work/error" || fail "the error for $1 lacks \"$2\": $(cat "$work/error")"
+}
+
+# expect_valid_flags VALUES TEMPLATE PROGRAM: the program accepts the flags that a pod would get.
+expect_valid_flags() {
+  local seeds flags
+  seeds=$(render "$1" seeds)
+  mapfile -t flags < <(render "$1" "$2" | sed -nE 's/^ *- "?(--[^"]*)"?$/\1/p' | sed "
+    s|\$(POD_NAME)|synod-$2-0|; s|\$(POD_NAMESPACE)|synod|g; s|=/etc/synod|=$work|
+    s|\$(POD_UID)|0f8fad5b-d9cb-469f-a165-70867728950e|
+    s|\$(INITIAL_CLUSTER)|$(sed -n 's/^  initial-cluster: //p' <<< "$seeds")|")
+  [ ${#flags[@]} -gt 0 ] || fail "found no flags"
+  "$programs/$3" "${flags[@]}" --check-config > "$work/error" 2>&1 || fail "$(cat "$work/error")"
+}
+
+everything=tls.enabled=true,tls.certManager.enabled=true,backup.enabled=true,nodes.replicas=5
+everything+=,nodes.onePerMachine=true,readReplicas.replicas=2,balancer.autoscaling.enabled=true
+everything+=,auth.adminSecret=a,auth.balancerSecret=b,image.pullSecrets[0]=c
+everything+=,nodes.nodeSelector.d=e,jobs.tolerations[0].key=f
+everything+=,networkPolicy.clients[0].ipBlock.cidr=::/0
+helm lint --quiet --strict --kube-version 1.34.0 $chart
+helm lint --quiet --strict --kube-version 1.34.0 $chart --set "$everything"
+
+deploy/helm/render-manifests.sh | diff deploy/kubernetes/synod.yaml - ||
+  fail "run: deploy/helm/render-manifests.sh > deploy/kubernetes/synod.yaml"
+
+if [ -n "$programs" ]; then
+  release=$("$programs/synod-node" --version | grep -oE '[0-9]+(\.[0-9]+){2}' | sed -n 1p)
+  [ "$(grep -cxE "(version|appVersion): $release" $chart/Chart.yaml)" = 2 ] ||
+    fail "the versions in Chart.yaml must be $release"
+  deploy/local/certificates.sh "$work/tls" tls
+  deploy/local/certificates.sh "$work/peer-tls" tls
+  for values in nodes.replicas=1,readReplicas.replicas=1 "$everything"; do
+    expect_valid_flags "$values" node synod-node
+    expect_valid_flags "$values" replica synod-node
+    expect_valid_flags "$values" balancer synod-balancer
+  done
+fi
+
+expect_rejected nodes.replicas=0 replicas
+expect_rejected nodes.replicas=4 replicas
+expect_rejected nodes.replicas=null replicas
+expect_rejected nodes.replica=3 replica
+expect_rejected readReplicas.replicas=17 replicas
+expect_rejected balancer.policy=fastest policy
+expect_rejected balancer.autoscaling.enabled=true,balancer.autoscaling.minReplicas=7 maxReplicas
+expect_rejected tls.enabled=yes enabled
+expect_rejected tls.certManager.enabled=true "requires tls.enabled"
+expect_rejected backup.keep=0 keep
+expect_rejected backup.schedule=hourly schedule
+expect_rejected restore.file=backup.db "requires nodes.replicas=1"
+expect_rejected 'ipFamilies={ipv6}' ipFamilies
+
+# A change to a pod template would restart the pods.
+pod_templates() { render "$1" node replica balancer | sed -n '/^  template:/,/^---/p'; }
+diff <(pod_templates nodes.replicas=3,readReplicas.replicas=1) \
+  <(pod_templates nodes.replicas=7,readReplicas.replicas=3,balancer.replicas=5) ||
+  fail "the pod templates depend on the number of replicas"
+
+expect nodes.replicas=1,readReplicas.replicas=1 prune 1 --keep=synod-node-0,synod-replica-0
+expect jobs.alwaysPrune=false prune 0 pre-upgrade 0 PersistentVolumeClaim
+expect jobs.alwaysPrune=true prune 1 pre-upgrade 0 PersistentVolumeClaim
+expect nodes.replicas=1,restore.file=a.db,nodes.nodeSelector.disk=fast restore 1 "disk: fast"
+expect nodes.replicas=1 node 0 PodDisruptionBudget 0 podAntiAffinity
+expect "$everything" node 1 podAntiAffinity 6 "kind: Service"
+expect "$everything" balancer 1 HorizontalPodAutoscaler 0 " replicas:"
+expect "$everything" backup 1 "kind: CronJob" 2 "secretName: synod-admin-tls" 2 SYNODCTL_PASSWORD
+expect backup.enabled=true,backup.existingClaim=mine backup 1 "claimName: mine" 1 "kind: "
+expect tls.enabled=true,tls.secrets.peer=mine node 1 "secretName: mine" 0 synod-peer-tls
+expect "$everything" certificates 6 "kind: Certificate" 2 "isCA: true" 1 '"name":"synod-peer-ca"'
+issuers=tls.certManager.clientIssuerRef.name=one,tls.certManager.peerIssuerRef.name=two
+expect "$everything,$issuers" certificates 0 "kind: Issuer" 3 '"name":"one"' 1 '"name":"two"'
+expect 'ipFamilies={IPv6},ipFamilyPolicy=SingleStack' node 4 'ipFamilies: ["IPv6"]' 4 SingleStack
+expect 'ipFamilies={IPv6}' balancer 1 'ipFamilies: ["IPv6"]'
+echo "the chart passed all checks"
