@@ -7,6 +7,7 @@
 #   deploy/packages.sh debian     build dependencies and the tools for deploy/debian/build.sh
 #   deploy/packages.sh bench      build and benchmark dependencies (for tests/bench/compare.sh)
 #   deploy/packages.sh analysis   build dependencies and the tools for static analysis and coverage
+#   deploy/packages.sh kubernetes build dependencies and a container runtime (for tests/kubernetes)
 #   deploy/packages.sh list       print all packages and why they are needed
 #
 # Requires root or sudo only if a package is missing. Prints nothing if all packages are installed.
@@ -50,7 +51,7 @@ debian_packages=(
 )
 
 test_packages=(
-  "clang-16                    thread-safety analysis, which g++ lacks"
+  "clang-16                    thread-safety analysis, kubernetes, which g++ lacks"
   "clang-format-16             checks the formatting of C++ sources"
   "libclang-rt-16-dev          libFuzzer and its sanitizers, for tests/fuzz.sh"
   "python3                     runs the commands in the operator's guide"
@@ -74,6 +75,19 @@ packages_to_unpack=(
 analysis_packages=(
   "clang-tidy-16               static analysis, for tests/lint/tidy.sh"
   "gcovr                       coverage reports, for tests/coverage.sh"
+)
+
+kubernetes_packages=(
+  "buildah                     builds images without a daemon"
+  "containerd                  container runtime of the lab's machines"
+  "runc                        starts containers for containerd"
+  "containernetworking-plugins pod networks"
+  "catatonit                   init process of the machines and of the pod sandboxes"
+  "iproute2                    network namespaces and routes"
+  "iptables                    Service addresses, for kube-proxy"
+  "conntrack                   removes stale connections, for kube-proxy"
+  "procps                      sysctl and pgrep"
+  "jq                          reads the state of pods and balancers"
 )
 
 bench_packages=(
@@ -170,10 +184,15 @@ case "${1:-}" in
     build_packages+=("${analysis_packages[@]}")
     install_missing
     ;;
+  kubernetes)
+    build_packages+=("${kubernetes_packages[@]}")
+    install_missing
+    ;;
   list)
     printf '%s\n' "${build_packages[@]}" "${debian_packages[@]}" "${test_packages[@]}" \
       "${packages_to_unpack[@]}" "${analysis_packages[@]}" "${bench_packages[@]}" \
-      "${bench_packages_to_unpack[@]}"
+      "${bench_packages_to_unpack[@]}" \
+      "${kubernetes_packages[@]}"
     ;;
   *) fail "expected one of: build, debian, test, bench, analysis, kubernetes, list" ;;
 esac

@@ -1,0 +1,300 @@
+#!/bin/bash
+# Operates Synod on a real Kubernetes (lab.sh) with the commands in docs/operating/kubernetes.md.
+# Meanwhile, etcd clients in a pod write, watch and hold leases (tests/clients/go/availability).
+# Requires root, Go, micromamba and a release build.
+#
+#   tests/kubernetes/scenario.sh           runs all steps, and removes the lab even if one fails
+#   tests/kubernetes/scenario.sh STEP...   runs these steps and leaves the lab running
+#   tests/kubernetes/scenario.sh --list    prints the steps in order
+#
+# lab.sh describes the environment variables. SYNOD_LAB_DIR/diagnostics receives the logs of a step
+# that fails.
+set -euo pipefail
+shopt -s inherit_errexit
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+export SYNOD_LAB_DIR=${SYNOD_LAB_DIR:-$PWD/build/kubernetes}
+export SYNOD_BIN_DIR=${SYNOD_BIN_DIR:-$PWD/build/release/bin}
+source tests/kubernetes/functions.sh
+
+steps=(
+  build
+  # Three machines, mutual TLS, and authentication by certificate.
+  up install delete-leader lose-volume scale read-replicas rotate-certificates upgrade backup
+  power-cut lose-quorum recover restore down
+  # One machine, IPv6 only, no TLS, and authentication by password.
+  up-ipv6 development manifests down
+)
+
+step_build() {
+  local release
+  release=$(sed -n 's/^appVersion: //p' deploy/helm/synod/Chart.yaml)
+  [ -x "$SYNOD_BIN_DIR/synod-node" ] ||
+    fail "run: deploy/build.sh release synod-node synod-balancer synodctl"
+  lab install
+  CGO_ENABLED=0 go -C tests/clients/go build -o "$SYNOD_LAB_DIR/availability" ./availability
+  lab image availability "$SYNOD_LAB_DIR/availability"
+  # The upgrade goes to a second image with the same programs.
+  for tag in "$release" next; do
+    CONTAINERS_STORAGE_CONF=$SYNOD_LAB_DIR/storage.conf unshare --mount deploy/docker/build.sh \
+      --tool buildah --programs "$SYNOD_BIN_DIR" --tag "synod:$tag" \
+      --archive "$SYNOD_LAB_DIR/images/synod-$tag.tar" -- --isolation chroot --quiet
+  done
+}
+
+step_up() { lab up 3; }
+step_up_ipv6() { SYNOD_LAB_IP=6 lab up 1; }
+step_down() { lab down; }
+
+step_install() {
+  guide "Install" 1 2
+  expect_members 3 0
+  guide "Enable authentication" 1
+  guide "Check the cluster" 1
+  start_clients tls
+}
+
+# The pods are deleted in quick succession, so that each new pod needs a peer whose own pod was
+# replaced within the lifetime of a DNS record.
+step_delete_leader() {
+  local pod created started ready
+  for _ in 1 2 3; do
+    pod=$(leader)
+    kubectl delete pod "$pod"
+    await 120 is_ready "$pod"
+    read -r created started ready < <(kubectl get pod "$pod" -o json | jq -r '[
+      .metadata.creationTimestamp, .status.containerStatuses[0].state.running.startedAt,
+      (.status.conditions[] | select(.type == "Ready").lastTransitionTime)] | map(fromdate) | @tsv')
+    echo "$pod was ready $((ready - started)) s after it started" \
+      "and $((ready - created)) s after it was created"
+    [ $((ready - started)) -le 5 ] || fail "$pod needed more than 5 s to become ready"
+  done
+  expect_members 3 0
+  check_clients
+}
+
+replace_volume() {
+  local old_id
+  old_id=$(member_id synod-node-1)
+  guide "Replace a lost volume" 1
+  await 180 is_ready synod-node-1
+  [ "$(member_id synod-node-1)" != "$old_id" ] || fail "synod-node-1 was not replaced"
+  expect_members 3 0
+}
+
+step_lose_volume() {
+  replace_volume
+  check_clients
+}
+
+step_scale() {
+  local before
+  before=$(running_containers)
+  guide "Change the number of voters" 1
+  expect_members 5 0
+  move_leader synod-node-4
+  guide "Change the number of voters" 2
+  expect_members 3 0
+  expect_no_unused_claims
+  expect_no_restart "$before"
+  check_clients
+}
+
+step_read_replicas() {
+  local before
+  before=$(running_containers)
+  guide "Add read replicas" 1
+  expect_members 3 2
+  set_values readReplicas.replicas=1
+  expect_members 3 1
+  expect_no_unused_claims
+  expect_no_restart "$before"
+  check_clients
+}
+
+# serves_certificate POD PORT ROLE: the pod presents the certificate that is now in the Secret.
+serves_certificate() {
+  local address expected
+  address=$(kubectl get pod "$1" -o 'jsonpath={.status.podIP}')
+  expected=$(kubectl get secret "synod-$3-tls" -o 'jsonpath={.data.tls\.crt}' | base64 -d)
+  [[ $(lab hub openssl s_client -connect "$address:$2" < /dev/null 2>&1) == *"$expected"* ]]
+}
+
+step_rotate_certificates() {
+  local before pod
+  before=$(running_containers)
+  guide "Rotate the certificates" 1
+  for pod in $(pods node,replica); do
+    await 180 serves_certificate "$pod" 2379 node
+    await 180 serves_certificate "$pod" 2380 peer
+  done
+  for pod in $(pods balancer); do await 180 serves_certificate "$pod" 2379 balancer; done
+  echo "all pods serve the new certificates"
+  expect_no_restart "$before"
+  check_clients
+}
+
+step_upgrade() {
+  guide "Upgrade" 1
+  await 60 all_pods_run synod:next
+  expect_members 3 1
+  check_clients
+  guide "Upgrade" 2
+  await 60 all_pods_run "synod:$(sed -n 's/^appVersion: //p' deploy/helm/synod/Chart.yaml)"
+  expect_members 3 1
+  # A rollback must also remove the members that the older revision does not have.
+  set_values readReplicas.replicas=2
+  helm rollback synod --wait
+  expect_members 3 1
+  check_clients
+}
+
+backup_files() { find "$SYNOD_LAB_DIR/run/volumes" -name 'synod-*.db' | sort; }
+has_one_backup_other_than() { [ "$(backup_files | wc -l)" = 1 ] && [ "$(backup_files)" != "$1" ]; }
+
+step_backup() {
+  local first
+  synodctl put app/in-backup yes
+  guide "Schedule backups" 1
+  first=$(backup_files)
+  [ -n "$first" ] || fail "no backup was taken"
+  set_values 'backup.schedule=* * * * *,backup.keep=1'
+  await 180 has_one_backup_other_than "$first"
+  set_values backup.schedule=@yearly
+  synodctl put app/in-backup no
+  echo "the CronJob has replaced ${first##*/}"
+  lab hub "$SYNOD_BIN_DIR/synodctl" snapshot status "$(backup_files)"
+  check_clients
+}
+
+step_power_cut() {
+  local machine start
+  machine=$(machines balancer | grep -vxF "$(machines client)" | sed -n 1p)
+  move_leader "$(pods node --field-selector "spec.nodeName=$machine" | sed -n 1p)"
+  check_clients
+  echo "cutting the power of $machine, which runs the leader $(leader) and a balancer"
+  start=$SECONDS
+  lab power-off "$machine"
+  await 120 has_one_endpoint
+  echo "Kubernetes removed the balancer from the Service after $((SECONDS - start)) s"
+  # Lets the clients whose connection attempts went to the dead balancer try again.
+  sleep 25
+  check_clients outage | tee "$SYNOD_LAB_DIR/run/outage"
+  awk '$1 == "recommended" { exit ($0 ~ />/ || $(NF - 1) > 15) }' "$SYNOD_LAB_DIR/run/outage" ||
+    fail "a client with the recommended settings had no service for more than 15 s"
+  lab power-on "$machine"
+  expect_members 3 1
+  check_clients outage > /dev/null
+  kubectl delete pod client
+}
+
+has_one_endpoint() {
+  kubectl get endpointslices -l kubernetes.io/service-name=synod -o json |
+    jq -e '[.items[].endpoints[] | select(.conditions.ready)] | length == 1'
+}
+
+# A bad flag reaches every voter.
+step_lose_quorum() {
+  helm upgrade synod deploy/helm/synod --reset-then-reuse-values \
+    --set 'nodes.extraArgs={--no-such-flag}' > /dev/null
+  kubectl delete pod synod-node-0 synod-node-1
+  await 120 all_voters_crash
+  guide "Upgrade" 3
+  expect_members 3 1
+}
+
+all_voters_crash() {
+  [ "$(pod_column 'status.containerStatuses[0].restartCount' node | grep -c '^[1-9]')" = 3 ]
+}
+
+step_recover() {
+  synodctl put app/last-write yes
+  # A read from the survivor waits until the survivor has the write.
+  kubectl exec synod-node-2 -- synodctl --endpoints=synod-node-2.synod.svc:2379 \
+    --user="root:$ROOT_PASSWORD" get app/last-write > /dev/null
+  kubectl delete pvc data-synod-node-0 data-synod-node-1 --wait=false
+  kubectl delete pod synod-node-0 synod-node-1
+  guide "Recover from a lost majority" 1 2
+  expect_members 3 1
+  expect_value app/last-write yes
+  ! helm history synod --output=json | jq -e 'any(.revision == 1)' > /dev/null ||
+    fail "a rollback could force a new cluster again"
+}
+
+step_restore() {
+  local BACKUP
+  BACKUP=$(basename "$(backup_files)")
+  guide "Uninstall" 1
+  helm install synod deploy/helm/synod -f "$guide_home/synod-values.yaml" --wait > /dev/null
+  expect_members 3 1
+  expect_value app/in-backup no
+  guide "Uninstall" 1 2
+  BACKUP=$BACKUP guide "Restore a backup" 1
+  expect_members 3 1
+  expect_value app/in-backup yes
+}
+
+step_development() {
+  guide "Install" 1
+  guide "Install on a development cluster" 1
+  guide "Use passwords without TLS" 1
+  guide "Enable authentication" 1
+  start_clients password
+  ! set_values tls.enabled=true || fail "the chart allowed a change of tls.enabled"
+  set_values nodes.replicas=3,backup.enabled=true,balancer.autoscaling.enabled=true
+  expect_members 3 0
+  set_values nodes.replicas=1
+  expect_members 1 0
+  [ -n "$(backup_files)" ] || fail "no backup was taken"
+  check_clients
+  kubectl delete pod client
+  guide "Uninstall" 1 2
+}
+
+step_manifests() {
+  guide "Use the plain manifests" 1
+  expect_members 3 0
+  synodctl put greeting hello
+  replace_volume
+  for _ in 1 2; do # The second round uses the volumes of the removed members.
+    guide "Use the plain manifests" 2
+    expect_members 5 0
+    guide "Use the plain manifests" 3
+    expect_members 3 0
+  done
+  # Stopping all pods must not lose the data.
+  kubectl scale statefulset synod-node --replicas=0
+  kubectl wait --for=delete pods -l app.kubernetes.io/component=node --timeout=120s
+  kubectl scale statefulset synod-node --replicas=3
+  expect_members 3 0
+  expect_value greeting hello
+}
+
+on_exit() {
+  local status=$?
+  if [ $status != 0 ]; then
+    save_diagnostics
+    echo "scenario.sh: step $step failed; see $SYNOD_LAB_DIR/diagnostics" >&2
+  fi
+  [ "$remove_lab" = false ] || lab down
+}
+
+[ "${1:-}" != --list ] || exec printf '%s\n' "${steps[@]}"
+for step in "$@"; do
+  [[ " ${steps[*]} " == *" $step "* ]] || fail "unknown step $step; the steps are: ${steps[*]}"
+done
+remove_lab=false
+if [ $# = 0 ]; then
+  [ ! -e "$SYNOD_LAB_DIR/run" ] || fail "a lab exists; remove it with: scenario.sh down"
+  remove_lab=true
+  set -- "${steps[@]}"
+fi
+trap on_exit EXIT
+for step in "$@"; do
+  echo "== $step (at $SECONDS s)"
+  "step_${step//-/_}"
+done
+if [ $remove_lab = true ] &&
+  [ ${#guide_blocks_run[@]} != "$(grep -c '^```console' docs/operating/kubernetes.md)" ]; then
+  fail "docs/operating/kubernetes.md has commands that no step runs"
+fi
+echo "== passed in $SECONDS s"
