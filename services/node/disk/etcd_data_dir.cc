@@ -12,6 +12,8 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
+#include "common/limits/request_size.h"
+#include "common/net/initial_cluster.h"
 
 namespace synod::node {
 namespace {
@@ -32,10 +34,10 @@ std::string ShellWord(const std::string& text) {
   return is_plain ? text : absl::StrCat("'", absl::StrReplaceAll(text, {{"'", "'\\''"}}), "'");
 }
 
-std::string MigrationCommand(const NodeOptions& options, const std::string& etcd_dir,
+std::string MigrationCommand(const MigrationFlags& flags, const std::string& etcd_dir,
                              const std::string& new_dir) {
   std::vector<std::string> members;
-  for (const ClusterMember& member : options.initial_cluster) {
+  for (const ClusterMember& member : flags.initial_cluster) {
     for (const Url& url : member.peer_urls) {
       members.push_back(absl::StrCat(member.name, "=", url.ToString()));
     }
@@ -44,17 +46,17 @@ std::string MigrationCommand(const NodeOptions& options, const std::string& etcd
                                     "migrate",
                                     etcd_dir,
                                     "--data-dir=" + new_dir,
-                                    "--name=" + options.name,
+                                    "--name=" + flags.name,
                                     "--initial-cluster=" + absl::StrJoin(members, ",")};
-  if (!options.wal_dir.empty()) words.push_back("--wal-dir=" + options.wal_dir);
-  if (options.initial_cluster_token != kDefaultClusterToken) {
-    words.push_back("--initial-cluster-token=" + options.initial_cluster_token);
+  if (!flags.wal_dir.empty()) words.push_back("--wal-dir=" + flags.wal_dir);
+  if (flags.initial_cluster_token != kDefaultClusterToken) {
+    words.push_back("--initial-cluster-token=" + flags.initial_cluster_token);
   }
-  if (options.max_request_bytes != kDefaultMaxRequestBytes) {
-    words.push_back(absl::StrCat("--max-request-bytes=", options.max_request_bytes));
+  if (flags.max_request_bytes != kDefaultMaxRequestBytes) {
+    words.push_back(absl::StrCat("--max-request-bytes=", flags.max_request_bytes));
   }
-  if (options.quota_backend_bytes > 0) {
-    words.push_back(absl::StrCat("--quota-backend-bytes=", options.quota_backend_bytes));
+  if (flags.quota_backend_bytes > 0) {
+    words.push_back(absl::StrCat("--quota-backend-bytes=", flags.quota_backend_bytes));
   }
   std::transform(words.begin(), words.end(), words.begin(), ShellWord);
   return absl::StrJoin(words, " ");
@@ -62,14 +64,14 @@ std::string MigrationCommand(const NodeOptions& options, const std::string& etcd
 
 }  // namespace
 
-absl::Status CheckNotEtcdDataDir(const NodeOptions& options) {
-  std::string etcd_dir = options.data_dir;
+absl::Status CheckNotEtcdDataDir(const MigrationFlags& flags) {
+  std::string etcd_dir = flags.data_dir;
   // A subdirectory is on the same volume even if etcd's directory is a mount point.
   std::string new_dir = std::filesystem::path(etcd_dir) / "synod";
-  if (options.data_dir == DefaultDataDir(options.name) && !IsEtcdDataDir(options.data_dir) &&
-      !HasEntry(options.data_dir, "log")) {
-    etcd_dir = options.name + ".etcd";
-    new_dir = options.data_dir;
+  if (flags.data_dir == DefaultDataDir(flags.name) && !IsEtcdDataDir(flags.data_dir) &&
+      !HasEntry(flags.data_dir, "log")) {
+    etcd_dir = flags.name + ".etcd";
+    new_dir = flags.data_dir;
   }
   if (!IsEtcdDataDir(etcd_dir)) return absl::OkStatus();
   const std::string problem =
@@ -83,8 +85,9 @@ absl::Status CheckNotEtcdDataDir(const NodeOptions& options) {
       HasEntry(etcd_dir, "log") ? " (it also holds a Synod store without etcd's data; to keep that "
                                   "store instead, move member/ elsewhere)"
                                 : "",
-      "; stop etcd, run this command, and start the node with --data-dir=", new_dir, ":\n  ",
-      MigrationCommand(options, etcd_dir, new_dir)));
+      "; stop etcd, run this command, and start the node with --data-dir=", new_dir,
+      flags.wal_dir.empty() ? "" : " and without --wal-dir", ":\n  ",
+      MigrationCommand(flags, etcd_dir, new_dir)));
 }
 
 }  // namespace synod::node

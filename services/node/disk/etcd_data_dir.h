@@ -6,15 +6,30 @@
 #ifndef SYNOD_SERVICES_NODE_DISK_ETCD_DATA_DIR_H_
 #define SYNOD_SERVICES_NODE_DISK_ETCD_DATA_DIR_H_
 
+#include <cstdint>
+#include <string>
+#include <vector>
+
 #include "absl/status/status.h"
-#include "services/node/options.h"
+#include "common/net/url.h"
 
 namespace synod::node {
+
+// The values of the node's flags that a migration depends on.
+struct MigrationFlags {
+  std::string name;
+  std::string data_dir;
+  std::string wal_dir;
+  std::vector<ClusterMember> initial_cluster;
+  std::string initial_cluster_token;
+  int64_t max_request_bytes = 0;
+  int64_t quota_backend_bytes = 0;
+};
 
 // Returns FailedPrecondition if --data-dir belongs to etcd, or if the default data directory is
 // unused but etcd's default data directory exists. The message ends with the shell command that
 // migrates the data. Modifies no file.
-absl::Status CheckNotEtcdDataDir(const NodeOptions& options);
+absl::Status CheckNotEtcdDataDir(const MigrationFlags& flags);
 
 }  // namespace synod::node
 
