@@ -238,9 +238,20 @@ absl::Status Serve(const Process& process, Node& node) {
   return absl::OkStatus();
 }
 
+MigrationFlags MigrationFlagsOf(const NodeOptions& options) {
+  return {.name = options.name,
+          .data_dir = options.data_dir,
+          .wal_dir = options.wal_dir,
+          .initial_cluster = options.initial_cluster,
+          .initial_cluster_token = options.initial_cluster_token,
+          .max_request_bytes = options.max_request_bytes,
+          .quota_backend_bytes = options.quota_backend_bytes};
+}
+
 int Run(const NodeOptions& options, StopSignals& signals) {
   signals.SetGracePeriod(absl::ZeroDuration());
-  if (auto status = CheckNotEtcdDataDir(options); !status.ok()) return Fail(status.message());
+  if (auto status = CheckNotEtcdDataDir(MigrationFlagsOf(options)); !status.ok())
+    return Fail(status.message());
   // Check before the data directory is created, so that a port conflict leaves no files behind.
   if (auto status = CheckCanListenOnAll(options.listen); !status.ok())
     return Fail(status.message());
