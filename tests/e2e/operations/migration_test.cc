@@ -180,7 +180,7 @@ TEST_F(MigrationTest, HandlesSeparateWalAndFilesOfEarlierSynodRelease) {
   fs::create_directory(directory_ / "torn");
   testing::WriteFile(directory_ / "torn/0.wal", std::string("\x40\0\0\0\0\0\0\0\x08", 9));
   EXPECT_THAT(Rejection(PrintedCommand() + " --wal-dir=torn"), HasSubstr("torn or corrupt"));
-  ExpectSuccess(PrintedCommand() + " --wal-dir=wal");
+  ExpectSuccess(PrintedCommand({"--wal-dir=" + directory_ / "wal"}));
   ASSERT_NO_FATAL_FAILURE(StartMigratedNode());
   EXPECT_EQ(Get("a"), "1");
 }
