@@ -43,12 +43,14 @@ scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 mkdir -p "$scratch/synod/licenses" "$output"
 cp -r "$source_dir/deploy/debian" "$scratch/synod/"
+maintainer=$(sed -n 's/^Maintainer: //p' "$source_dir/deploy/debian/control")
+date=$(date -uR -d "@${SOURCE_DATE_EPOCH:-$(date +%s)}")
 cat > "$scratch/synod/debian/changelog" << EOF
 synod ($release) unstable; urgency=medium
 
   * Built from commit $commit. See CHANGELOG.md.
 
- -- $(sed -n 's/^Maintainer: //p' "$source_dir/deploy/debian/control")  $(date -uR -d "@${SOURCE_DATE_EPOCH:-$(date +%s)}")
+ -- $maintainer  $date
 EOF
 
 mapfile -t embedded < <(grep -v '^#' "$source_dir/deploy/embedded-packages.txt")

@@ -22,6 +22,8 @@ FROM scratch AS prebuilt
 COPY . /out/
 
 FROM ${ROOT} AS root
+# Buildah leaves a container behind for a stage without instructions.
+WORKDIR /out
 
 FROM scratch
 COPY --from=root /out/system/ /

@@ -30,7 +30,7 @@ done
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test -days 365 \
   -keyout test.key -out test.crt 2> /dev/null
 for server in node balancer; do
-  sed -E 's,^  // ("[a-z-]+":),\1,; s,/etc/synod/tls/[a-z-]+,test,' "etc/synod/$server.json" > all.json
+  sed -E 's,^  // +",",; s,/etc/synod/tls/[a-z-]+,test,' "etc/synod/$server.json" > all.json
   for file in "etc/synod/$server.json" all.json; do
     expect '*the configuration is valid' "synod-$server" --config-file="$file" --check-config
   done
