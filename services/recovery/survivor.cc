@@ -1,5 +1,6 @@
 #include "services/recovery/survivor.h"
 
+#include <algorithm>
 #include <filesystem>
 #include <optional>
 #include <system_error>
@@ -185,7 +186,14 @@ absl::Status Survivor::Replay(const Selection& selection) {
   }
   report_.gap = selection.gap;
   report_.dropped_slots = selection.dropped_count;
-  report_.auth_enabled = machine.View()->auth().enabled();
+  const std::shared_ptr<const kv::ReadView> view = machine.View();
+  report_.auth_enabled = view->auth().enabled();
+  const auto alarms = view->Alarms(kv::AlarmType::kCorrupt);
+  if (alarms.error != kv::Error::kNone) return absl::DataLossError("cannot read the alarms");
+  if (std::ranges::count(alarms.response.alarms, report_.self.id, &kv::Alarm::member) > 0) {
+    report_.problems.emplace_back(
+        "this member has a CORRUPT alarm, so its data may be wrong; prefer another member");
+  }
   return absl::OkStatus();
 }
 

@@ -86,8 +86,10 @@ class SurvivorTest : public ::testing::Test {
     const auto files_before = ReadDataDir();
     const testing::TempDir work_dir;
     auto survivor = Survivor::Open({.data_dir = dir_.path(), .work_parent_dir = work_dir.path()});
-    absl::StatusOr<Report> report = survivor.ok() ? absl::UnknownError("") : survivor.status();
-    if (survivor.ok()) {
+    absl::StatusOr<Report> report;
+    if (!survivor.ok()) {
+      report = survivor.status();
+    } else {
       report = (*survivor)->report();
       const absl::Status status = (*survivor)->WriteSnapshot([this](absl::string_view chunk) {
         absl::StrAppend(&snapshot_, chunk);
@@ -192,6 +194,13 @@ TEST_F(SurvivorTest, RebuildsCorruptStateFromCompleteLog) {
   VoteForPutsThrough(3);
   EXPECT_THAT(Recover().value().problems, Not(IsEmpty()));
   EXPECT_EQ(RecoveredPuts(), Slots({1, 2, 3}));
+}
+
+TEST_F(SurvivorTest, WarnsOfCorruptAlarm) {
+  const std::string alarm =
+      kv::EncodeCommand(kv::AlarmRequest{.alarm = {kSelf, kv::AlarmType::kCorrupt}});
+  Vote(1, kOldBallot, paxos::Value::FromCommands({{{kSelf, 1}, alarm}}), 0);
+  EXPECT_THAT(FormatWarnings(Recover().value()), Contains(HasSubstr("CORRUPT alarm")));
 }
 
 TEST_F(SurvivorTest, RejectsStateThatIsBehindTruncatedLog) {
