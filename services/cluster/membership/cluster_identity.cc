@@ -31,7 +31,8 @@ ClusterUuid ClusterIdentity::uuid() const {
 
 bool ClusterIdentity::IsNewCluster() const {
   absl::MutexLock lock(&mutex_);
-  return !options_.uuid && uuid_ && clock_->Wall() - uuid_.generated_at() < kNewClusterPeriod;
+  const bool is_founder = !options_.uuid || options_.is_newly_recovered;
+  return is_founder && uuid_ && clock_->Wall() - uuid_.generated_at() < kNewClusterPeriod;
 }
 
 absl::Status ClusterIdentity::Update(const paxos::Configuration& configuration) {

@@ -43,6 +43,8 @@ class ClusterIdentity {
     // The members of the first configuration. Empty if this node joined later.
     std::set<NodeId> bootstrap_members = {};
     bool restored = false;  // Whether the data directory was restored from a backup.
+    // Whether this is the first start after a recovery, which has already chosen `uuid`.
+    bool is_newly_recovered = false;
   };
 
   enum class Verdict {
@@ -68,8 +70,8 @@ class ClusterIdentity {
   // Returns the cluster UUID, or nil if it is not known yet. Once set, the UUID never changes.
   ClusterUuid uuid() const;
 
-  // Returns whether this process took part in bootstrapping or restoring the cluster, and the
-  // cluster is less than kNewClusterPeriod old.
+  // Returns whether this process took part in bootstrapping, restoring or recovering the cluster,
+  // and the cluster is less than kNewClusterPeriod old.
   bool IsNewCluster() const;
 
   // Takes the UUID and the member list from the latest applied configuration. Returns DataLoss, and
