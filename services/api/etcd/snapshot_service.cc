@@ -30,11 +30,12 @@ constexpr absl::Duration kStaleBackupReadTimeout = absl::Seconds(2);
 
 absl::Status BackupReadError(group::Failure failure) {
   if (!IsQuorumUnavailable(failure)) return ToStatus(failure);
-  // Another member may still be in contact with a quorum.
-  return etcd::WithOutcome(
-      absl::UnavailableError("synod: no quorum, so a backup might lack acknowledged writes (use "
-                             "`synodctl snapshot save --force` to accept that)"),
-      etcd::Reason::kIsolated, etcd::Execution::kNotExecuted);
+  // etcdctl would retry UNAVAILABLE indefinitely. The outcome lets a balancer try another member,
+  // which may still be in contact with a quorum.
+  return etcd::WithOutcome(absl::FailedPreconditionError(
+                               "synod: no quorum, so a backup might lack acknowledged writes (use "
+                               "`synodctl snapshot save --force` to accept that)"),
+                           etcd::Reason::kIsolated, etcd::Execution::kNotExecuted);
 }
 
 class SnapshotCall final : public AdmittedCall {

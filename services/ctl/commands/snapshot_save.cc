@@ -10,6 +10,7 @@
 #include "absl/time/clock.h"
 #include "common/base/sha256.h"
 #include "common/etcd/metadata.h"
+#include "common/etcd/outcome.h"
 #include "etcd/maintenance.grpc.pb.h"
 #include "services/backup/backup_file.h"
 #include "services/ctl/client/unary_call.h"
@@ -50,6 +51,18 @@ absl::StatusOr<Channel> ConnectToFollower(const Session& session) {
   return session.Connect();
 }
 
+// Converts the error of a Snapshot call. The code is Unavailable if the member has no quorum.
+absl::Status ToSnapshotError(const grpc::Status& status, const grpc::ClientContext& context) {
+  const auto& trailers = context.GetServerTrailingMetadata();
+  if (const auto trailer = trailers.find(etcd::kOutcomeKey); trailer != trailers.end()) {
+    const auto outcome = etcd::ParseOutcome({trailer->second.data(), trailer->second.size()});
+    if (outcome && outcome->reason == etcd::Reason::kIsolated) {
+      return absl::UnavailableError(status.error_message());
+    }
+  }
+  return ToAbslStatus(status);
+}
+
 // Downloads the snapshot into `file`, discarding any earlier attempt, and verifies its checksum.
 absl::StatusOr<Download> DownloadSnapshot(const Session& session, const Channel& channel,
                                           Consistency consistency, AtomicFileWriter& file) {
@@ -73,7 +86,7 @@ absl::StatusOr<Download> DownloadSnapshot(const Session& session, const Channel&
   if (!status.ok()) context.TryCancel();
   const grpc::Status stream_status = stream->Finish();
   if (!status.ok()) return status;
-  if (!stream_status.ok()) return ToAbslStatus(stream_status);
+  if (!stream_status.ok()) return ToSnapshotError(stream_status, context);
   if (last_chunk != hash.Finish()) {
     return absl::DataLossError("snapshot SHA-256 checksum mismatch; retry the download");
   }

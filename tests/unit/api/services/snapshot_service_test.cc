@@ -80,12 +80,14 @@ TEST_F(SnapshotServiceTest, IncludesAcknowledgedWrites) {
 }
 
 TEST_F(SnapshotServiceTest, FailsUnlessLinearizableReadSucceeds) {
-  for (const auto failure : {group::Failure::kNoLeader, group::Failure::kTimeoutNotApplied}) {
+  for (const auto& [failure, code] :
+       {std::pair(group::Failure::kNoLeader, grpc::StatusCode::FAILED_PRECONDITION),
+        std::pair(group::Failure::kTimeoutNotApplied, grpc::StatusCode::UNAVAILABLE)}) {
     harness_.node.FailWith(failure);
     const auto download = StartDownload();
     pb::SnapshotResponse response;
     EXPECT_FALSE(download->reader->Read(&response));
-    EXPECT_EQ(download->reader->Finish().error_code(), grpc::StatusCode::UNAVAILABLE);
+    EXPECT_EQ(download->reader->Finish().error_code(), code);
   }
 }
 
