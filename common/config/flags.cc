@@ -52,8 +52,9 @@ std::string VariableNameOf(absl::string_view prefix, absl::string_view flag) {
 // Kubernetes sets these variables in every container for each Service in the pod's namespace:
 // NAME_SERVICE_HOST, NAME_SERVICE_PORT[_...], NAME_PORT=tcp://... and NAME_PORT_<number>_...
 bool IsKubernetesServiceVariable(absl::string_view name, absl::string_view value) {
-  if (absl::EndsWith(name, "_SERVICE_HOST") || absl::StrContains(name, "_SERVICE_PORT"))
+  if (absl::EndsWith(name, "_SERVICE_HOST") || absl::StrContains(name, "_SERVICE_PORT")) {
     return true;
+  }
   if (absl::EndsWith(name, "_PORT") && absl::StrContains(value, "://")) return true;
   for (char digit = '1'; digit <= '9'; ++digit) {
     if (absl::StrContains(name, std::string("_PORT_") + digit)) return true;
@@ -123,14 +124,31 @@ absl::StatusOr<FlagsOutcome> Flags::Parse(int argc, const char* const* argv,
   for (const Settings* source : overrides) {
     if (auto status = Apply(*source); !status.ok()) return status;
   }
-  // etcd ignores its variables if it has a file, so a stale variable may have gone unnoticed.
-  for (const auto& [name, variable] : *foreign_variables) {
-    const auto entry = file->find(name);
-    if (entry == file->end() || entry->second.value == variable.value) continue;
-    if (Find(name)->source != variable.source) continue;
-    warnings_.push_back(absl::StrCat(variable.source, " overrides ", entry->second.source));
+  if (!config_file_.empty() && !foreign_.environment_prefix.empty()) {
+    const absl::Status status = CheckFileOverrides(*file, *foreign_variables, command_line);
+    if (!status.ok()) return status;
   }
   return outcome;
+}
+
+// etcd ignores its variables and flags if it has a file, so stale ones may have gone unnoticed.
+// Neither ignoring nor applying a variable such as ETCD_FORCE_NEW_CLUSTER would be safe.
+absl::Status Flags::CheckFileOverrides(const Settings& file, const Settings& foreign_variables,
+                                       const Settings& command_line) {
+  for (const auto& [name, variable] : foreign_variables) {
+    if (name == "config-file" || Find(name)->source != variable.source) continue;
+    const auto entry = file.find(name);
+    if (entry != file.end() && entry->second.value == variable.value) continue;
+    return absl::InvalidArgumentError(
+        absl::StrCat(variable.source, " is ambiguous, because etcd ignores it when --config-file ",
+                     "is set; unset the variable, or move its value to ", config_file_));
+  }
+  for (const auto& [name, flag] : command_line) {
+    const auto entry = file.find(name);
+    if (entry == file.end() || entry->second.value == flag.value) continue;
+    warnings_.push_back(absl::StrCat(flag.source, " overrides ", entry->second.source));
+  }
+  return absl::OkStatus();
 }
 
 const Flags::Setting* Flags::Find(const std::string& name) const {

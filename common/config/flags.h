@@ -38,8 +38,9 @@ enum class FlagsOutcome {
 // Describes the configuration of another program (etcd), which Flags accepts in addition to its
 // own. None of these names appear in --help.
 struct ForeignSyntax {
-  // Variables with this prefix rank below the program's own variables and above the file. An empty
-  // variable counts as unset, and an unknown variable causes a warning instead of an error.
+  // Variables with this prefix rank below the program's own variables. If there is a file, they
+  // must agree with it. An empty variable counts as unset, and an unknown variable causes a warning
+  // instead of an error.
   std::string environment_prefix;
   // Additional flags, whose values are available from Flags::Find(). A switch needs no value on the
   // command line.
@@ -85,7 +86,7 @@ class Flags {
   // Returns the setting that took effect in Parse(), or null if no source set the flag.
   const Setting* Find(const std::string& name) const;
 
-  // Returns one line for each questionable foreign environment variable that Parse() found.
+  // Returns one line for each questionable setting that Parse() found.
   const std::vector<std::string>& warnings() const { return warnings_; }
 
   // Rereads the config file and returns its values without applying them.
@@ -115,6 +116,8 @@ class Flags {
   absl::StatusOr<FlagsOutcome> ParseOtherArguments(std::vector<std::string> arguments) const;
   absl::StatusOr<Settings> ParseEnvironment(const Values& environment, const std::string& prefix);
   absl::StatusOr<Settings> ParseFile() const;
+  absl::Status CheckFileOverrides(const Settings& file, const Settings& foreign_variables,
+                                  const Settings& command_line);
   absl::Status Apply(const Settings& settings);
   std::string FormatAllowedNames(absl::string_view prefix) const;
   absl::Status FileError(absl::string_view problem) const;

@@ -37,22 +37,30 @@ class EtcdFlagsTest : public ::testing::Test {
   const testing::TempDir dir_;
 };
 
-TEST_F(EtcdFlagsTest, EtcdVariablesRankBetweenOwnVariablesAndFile) {
-  const auto options = Parse(
-      {"--name=flag"},
-      {{"ETCD_CONFIG_FILE", File("max-txn-ops: 1\nbcrypt-cost: 5\ndata-dir: file").substr(14)},
-       {"ETCD_NAME", "etcd"},
-       {"ETCD_DATA_DIR", "etcd"},
-       {"SYNOD_NODE_DATA_DIR", "synod"},
-       {"ETCD_MAX_TXN_OPS", "2"},
-       {"ETCD_BCRYPT_COST", ""}});
+TEST_F(EtcdFlagsTest, EtcdVariablesRankBelowOwnVariables) {
+  const auto options = Parse({"--name=flag"}, {{"ETCD_NAME", "etcd"},
+                                               {"ETCD_DATA_DIR", "etcd"},
+                                               {"SYNOD_NODE_DATA_DIR", "synod"},
+                                               {"ETCD_MAX_TXN_OPS", "2"},
+                                               {"ETCD_BCRYPT_COST", ""}});
   ASSERT_TRUE(options.ok()) << options.status();
   EXPECT_EQ(options->name, "flag");
   EXPECT_EQ(options->data_dir, "synod");
   EXPECT_EQ(options->max_txn_ops, 2);
-  EXPECT_EQ(options->bcrypt_cost, 5);
-  EXPECT_THAT(options->warnings,
-              ElementsAre(HasSubstr("ETCD_MAX_TXN_OPS overrides --config-file")));
+}
+
+TEST_F(EtcdFlagsTest, SettingsThatEtcdIgnoresNextToFileNeverApplySilently) {
+  const std::string file = File("max-txn-ops: 1\ndata-dir: file");
+  EXPECT_THAT(Error({file}, {{"ETCD_FORCE_NEW_CLUSTER", "true"}}),
+              HasSubstr("ETCD_FORCE_NEW_CLUSTER is ambiguous"));
+  EXPECT_THAT(Error({file}, {{"ETCD_DATA_DIR", "etcd"}}), HasSubstr("ETCD_DATA_DIR is ambiguous"));
+
+  const auto options = Parse({"--data-dir=flag"}, {{"ETCD_CONFIG_FILE", dir_ / "etcd.yml"},
+                                                   {"ETCD_DATA_DIR", "etcd"},
+                                                   {"ETCD_MAX_TXN_OPS", "1"}});
+  ASSERT_TRUE(options.ok()) << options.status();
+  EXPECT_EQ(options->data_dir, "flag");
+  EXPECT_THAT(options->warnings, ElementsAre(HasSubstr("--data-dir overrides --config-file")));
 }
 
 TEST_F(EtcdFlagsTest, WarningsOmitValuesAndKubernetesVariables) {
