@@ -126,7 +126,7 @@ constexpr EtcdFlag kEtcdFlags[] = {
     {"self-signed-cert-validity", kNoEffect, "it applies only to --auto-tls and --peer-auto-tls"},
     {"client-cert-file", kNoEffect, kGatewayIsLocal},
     {"client-key-file", kNoEffect, kGatewayIsLocal},
-    {"peer-skip-client-san-verification", kNoEffect,
+    {"peer-skip-client-san-verification", kRejected,
      "Synod never compares a peer's certificate with its source address; restrict peers with "
      "--peer-cert-allowed-cn or --peer-cert-allowed-hostname",
      "true"},
