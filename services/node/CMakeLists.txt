@@ -16,7 +16,7 @@ synod_library(node
   DEPS
     synod::api synod::cluster synod::config synod::log synod::metrics synod::peers synod::storage
     synod::node_files synod::url absl::synchronization prometheus-cpp::core
-  PRIVATE_DEPS synod::recovery synod::rocksdb_engine)
+  PRIVATE_DEPS synod::recovery synod::rocksdb_engine synod::service_manager)
 
 synod_binary(synod-node SOURCES main.cc
   DEPS synod::allocator synod::commit synod::node synod::service_manager synod::stop_signals)

@@ -16,6 +16,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/clock.h"
 #include "common/base/random.h"
+#include "common/process/service_manager.h"
 #include "services/cluster/membership/join_decision.h"
 #include "services/node/disk/cluster_files.h"
 #include "services/node/disk/data_dir.h"
@@ -182,6 +183,9 @@ absl::Status WaitForCluster(const AutoBootstrapDeps& deps,
     const absl::Duration now = deps.clock->Monotonic();
     if (reason != logged_reason || now - logged_at >= kWaitReminderInterval) {
       deps.logger->Info("waiting for the cluster").With("reason", reason.message());
+      // The wait depends on other machines, so it must not block `systemctl start`.
+      NotifyServiceManager(ServiceState::kReady, "waiting for the cluster; see the log",
+                           *deps.logger);
       logged_reason = reason;
       logged_at = now;
     }
@@ -197,6 +201,7 @@ absl::StatusOr<NodeIdentity> AutoBootstrap(const NodeOptions& options,
     // The previous process may have been stopped before it had erased everything.
     if (auto status = EraseRemovedMember(env, path); !status.ok()) return status;
     deps.logger->Warn("idle until stopped").With("reason", removal.message());
+    NotifyServiceManager(ServiceState::kReady, "removed from the cluster", *deps.logger);
     while (!deps.stop_requested()) absl::SleepFor(kMinWaitDelay);
     return absl::CancelledError("stop requested");
   }

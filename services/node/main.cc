@@ -205,7 +205,6 @@ absl::StatusOr<std::unique_ptr<Node>> StartNode(const Process& process) {
   if (process.options.auto_join.enabled) {
     startup_server = StartMetricsServer(process, StartupEndpoints());
     if (!startup_server.ok()) return startup_server.status();
-    NotifyServiceManager(ServiceState::kReady, "not serving yet; see the log", process.log);
   }
   return Node::Start(process.options, &process.log, &process.clock,
                      MakeNodeCallbacks(&process.signals));
