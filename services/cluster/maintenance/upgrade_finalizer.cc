@@ -44,7 +44,8 @@ void UpgradeFinalizer::Poll() {
   const bool is_due =
       !status.members.empty() &&
       timer_.Update(CheckUpgradeReadiness(status.members), deps_.identity->IsNewCluster(), now);
-  is_due&& status.is_leader ? Propose(status) : SchedulePoll(options_.poll_interval);
+  if (is_due && status.is_leader) return Propose(status);
+  SchedulePoll(options_.poll_interval);
 }
 
 void UpgradeFinalizer::Propose(const NodeStatus& status) {

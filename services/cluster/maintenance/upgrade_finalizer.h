@@ -5,7 +5,7 @@
 // Only the leader proposes the new version, but every member tracks the delay, so that a leader
 // change does not restart it.
 //
-// The check cannot exclude that a member is rolled back or added just before the proposal is
+// The check cannot rule out that a member is rolled back or added just before the proposal is
 // chosen. That is safe, because such a member cannot decode the proposal and stops.
 //
 // Thread safety: runs on the group's workers.
