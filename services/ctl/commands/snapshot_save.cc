@@ -2,7 +2,6 @@
 #include <CLI/CLI.hpp>
 #include <iostream>
 #include <memory>
-#include <optional>
 #include <string>
 #include <utility>
 
@@ -13,6 +12,7 @@
 #include "common/etcd/outcome.h"
 #include "etcd/maintenance.grpc.pb.h"
 #include "services/backup/backup_file.h"
+#include "services/ctl/client/cluster_view.h"
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/files/atomic_file_writer.h"
@@ -117,24 +117,30 @@ absl::Status VerifyBackup(const std::string& path) {
   return {status.code(), absl::StrCat("cannot verify ", path, ": ", status.message())};
 }
 
+// Adds the remedy to an error that prevented a backup.
+absl::Status ExplainSaveError(const absl::Status& status) {
+  if (!absl::IsUnavailable(status)) return status;
+  return absl::UnavailableError(
+      absl::StrCat(status.message(), "; no backup was saved. If the quorum is permanently lost, ",
+                   "stop a surviving node and run `synodctl recover`"));
+}
+
 absl::StatusOr<Download> SaveToFile(const Session& session, const SaveArguments& arguments,
                                     const std::string& path) {
   AtomicFileWriter file(path);
   auto download = DownloadBestSnapshot(session, arguments.force, file);
-  if (absl::IsUnavailable(download.status())) {
-    return absl::UnavailableError(absl::StrCat(
-        download.status().message(), "; no backup was saved. If the quorum is permanently lost, ",
-        "stop a surviving node and run `synodctl recover`"));
-  }
-  if (!download.ok()) return download;
-  absl::Status status = arguments.dir.empty() ? absl::OkStatus() : VerifyBackup(file.temp_path());
-  if (status.ok()) status = file.Finish();
+  if (!download.ok()) return ExplainSaveError(download.status());
+  const bool is_scheduled = !arguments.dir.empty();
+  const bool is_stale = download->consistency == Consistency::kAllowStale;
+  const std::string final_path = is_scheduled && is_stale ? BackupDirectory::StalePath(path) : path;
+  absl::Status status = is_scheduled ? VerifyBackup(file.temp_path()) : absl::OkStatus();
+  if (status.ok()) status = file.FinishAs(final_path);
   if (!status.ok()) return status;
-  if (download->consistency == Consistency::kAllowStale) {
+  if (is_stale) {
     std::cerr << "Warning: this backup was taken without a quorum and may lack acknowledged "
                  "writes\n";
   }
-  std::cout << "Snapshot saved at " << path << "\n";
+  std::cout << "Snapshot saved at " << final_path << "\n";
   if (!download->version.empty()) std::cout << "Server version " << download->version << "\n";
   return download;
 }
@@ -153,30 +159,51 @@ void RecordBackup(const Session& session, const Download& download) {
       << status.message() << "\n";
 }
 
+absl::Status SaveAndRecord(const Session& session, const SaveArguments& arguments,
+                           const std::string& path) {
+  const absl::StatusOr<Download> download = SaveToFile(session, arguments, path);
+  if (download.ok() && download->consistency == Consistency::kLinearizable) {
+    RecordBackup(session, *download);
+  }
+  return download.status();
+}
+
+// Returns nil if the server is etcd.
+absl::StatusOr<ClusterUuid> FetchClusterUuid(const Session& session) {
+  const auto view = FetchView(session, ConnectToFollower(session));
+  if (absl::IsUnimplemented(view.status())) return ClusterUuid();
+  if (!view.ok()) return ExplainSaveError(view.status());
+  return ClusterUuid::Parse(view->cluster_uuid()).value_or(ClusterUuid());
+}
+
+absl::Status SaveToDirectory(const Session& session, const SaveArguments& arguments) {
+  const auto directory = BackupDirectory::Open(arguments.dir);
+  if (!directory.ok()) return directory.status();
+  const absl::StatusOr<ClusterUuid> uuid = FetchClusterUuid(session);
+  if (!uuid.ok()) return uuid.status();
+  const auto prune = [&](const std::string& new_backup) {
+    if (arguments.keep == 0) return absl::OkStatus();
+    const auto deleted = directory->Prune(*uuid, static_cast<size_t>(arguments.keep), new_backup);
+    if (!deleted.ok()) return deleted.status();
+    for (const std::string& file : *deleted) std::cout << "Deleted " << file << "\n";
+    return absl::OkStatus();
+  };
+  // Remove any surplus first, so that lowering --keep makes room on a full disk.
+  if (auto status = prune(/*new_backup=*/""); !status.ok()) return status;
+  const std::string path = directory->PathFor(absl::Now(), *uuid);
+  const absl::Status status = SaveAndRecord(session, arguments, path);
+  return status.ok() ? prune(path) : status;
+}
+
 ExitCode SaveSnapshot(const Session& session, const SaveArguments& arguments) {
   if (arguments.file.empty() == arguments.dir.empty()) {
     Session::Fail(absl::InvalidArgumentError("snapshot save requires either a file or --dir"));
     return kBadArguments;
   }
-  std::optional<BackupDirectory> directory;
-  if (!arguments.dir.empty()) {
-    auto opened = BackupDirectory::Open(arguments.dir);
-    if (!opened.ok()) return Session::Fail(opened.status());
-    directory.emplace(*std::move(opened));
-  }
-  const std::string path = directory ? directory->PathFor(absl::Now()) : arguments.file;
-  const absl::StatusOr<Download> download = SaveToFile(session, arguments, path);
-  if (!download.ok()) return Session::Fail(download.status());
-  // A stale backup must not displace a complete one.
-  if (download->consistency == Consistency::kAllowStale) return kOk;
-  RecordBackup(session, *download);
-
-  if (directory && arguments.keep > 0) {
-    const auto deleted = directory->Prune(static_cast<size_t>(arguments.keep), path);
-    if (!deleted.ok()) return Session::Fail(deleted.status());
-    for (const std::string& file : *deleted) std::cout << "Deleted " << file << "\n";
-  }
-  return kOk;
+  const absl::Status status = arguments.dir.empty()
+                                  ? SaveAndRecord(session, arguments, arguments.file)
+                                  : SaveToDirectory(session, arguments);
+  return status.ok() ? kOk : Session::Fail(status);
 }
 
 }  // namespace

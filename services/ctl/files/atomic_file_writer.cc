@@ -14,7 +14,7 @@
 namespace synod::ctl {
 
 AtomicFileWriter::AtomicFileWriter(std::string path)
-    : path_(std::move(path)), temp_path_(path_ + kTempSuffix) {}
+    : path_(std::move(path)), temp_path_(path_ + ".part") {}
 
 AtomicFileWriter::~AtomicFileWriter() {
   if (fd_ < 0) return;
@@ -45,8 +45,8 @@ absl::Status AtomicFileWriter::Write(absl::string_view bytes) {
   return absl::OkStatus();
 }
 
-absl::Status AtomicFileWriter::Finish() {
-  if (fsync(fd_) != 0 || std::rename(temp_path_.c_str(), path_.c_str()) != 0)
+absl::Status AtomicFileWriter::FinishAs(const std::string& path) {
+  if (fsync(fd_) != 0 || std::rename(temp_path_.c_str(), path.c_str()) != 0)
     return IoError("sync and rename");
   close(std::exchange(fd_, -1));
   // The rename is not durable until the directory is synced.
@@ -59,7 +59,11 @@ std::string AtomicFileWriter::directory() const {
 }
 
 absl::Status AtomicFileWriter::IoError(absl::string_view operation) const {
-  return absl::ErrnoToStatus(errno, absl::StrCat("cannot ", operation, " ", temp_path_));
+  const int error = errno;
+  const absl::Status status =
+      absl::ErrnoToStatus(error, absl::StrCat("cannot ", operation, " ", temp_path_));
+  if (error != ENOSPC && error != EDQUOT) return status;
+  return {status.code(), absl::StrCat(status.message(), "; free up space, or keep fewer backups")};
 }
 
 }  // namespace synod::ctl

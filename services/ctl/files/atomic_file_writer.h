@@ -14,8 +14,6 @@ namespace synod::ctl {
 
 class AtomicFileWriter {
  public:
-  static constexpr char kTempSuffix[] = ".part";
-
   explicit AtomicFileWriter(std::string path);
   // Removes the temporary file unless Finish() has renamed it.
   ~AtomicFileWriter();
@@ -27,7 +25,9 @@ class AtomicFileWriter {
   absl::Status Create();
   absl::Status Write(absl::string_view bytes);
   // Durably replaces the destination with the bytes that were written.
-  absl::Status Finish();
+  absl::Status Finish() { return FinishAs(path_); }
+  // Like Finish(), but with another destination in the same directory.
+  absl::Status FinishAs(const std::string& path);
 
   const std::string& temp_path() const { return temp_path_; }
   std::string directory() const;  // The directory that holds both files.
