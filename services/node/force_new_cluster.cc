@@ -1,8 +1,10 @@
 #include "services/node/force_new_cluster.h"
 
+#include <poll.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <future>
 #include <string>
 #include <utility>
@@ -10,14 +12,18 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "common/net/socket.h"
 #include "common/process/directory_lock.h"
 #include "services/cluster/membership/member_attributes.h"
+#include "services/node/bootstrap.h"
 #include "services/node/disk/cluster_files.h"
 #include "services/recovery/new_cluster.h"
 #include "services/recovery/replacement.h"
 
 namespace synod::node {
 namespace {
+
+constexpr int kConnectTimeoutMs = 3000;
 
 bool HasRecoveredMarker(const std::string& data_dir) {
   return access(recovery::RecoveredMarkerPath(data_dir).c_str(), F_OK) == 0;
@@ -37,29 +43,42 @@ absl::Status CheckLogIsReplaceable(const std::string& data_dir) {
       log_dir, " is a mount point or a symbolic link; use `synodctl recover` instead"));
 }
 
-// A running voter may be part of a quorum, in which case a recovery would split the cluster.
-absl::Status CheckOtherVotersStopped(const recovery::Report& report,
-                                     const JoinCallbacks& callbacks) {
-  std::vector<std::pair<std::string, std::future<absl::StatusOr<cluster::JoinResult>>>> calls;
+// Returns whether any of the URL's addresses accepts a connection. Skips the handshake, because a
+// member that rejects this node's certificate or version is running nevertheless.
+bool AcceptsConnections(const Url& url) {
+  const auto addresses = Resolve(url.address.ToString(), /*numeric_only=*/false);
+  return addresses.ok() && std::ranges::any_of(*addresses, [](const SocketAddress& address) {
+           const absl::StatusOr<int> socket = StartConnect(address);
+           if (!socket.ok()) return false;
+           pollfd connection{.fd = *socket, .events = POLLOUT, .revents = 0};
+           const bool is_connected =
+               poll(&connection, 1, kConnectTimeoutMs) == 1 && (connection.revents & POLLERR) == 0;
+           close(*socket);
+           return is_connected;
+         });
+}
+
+// A running voter may be part of a quorum, or may have recovered a cluster of its own. In both
+// cases, a recovery would split the cluster.
+absl::Status CheckOtherVotersStopped(const recovery::Report& report) {
+  std::vector<std::pair<std::string, std::future<bool>>> probes;
   for (const cluster::Member& voter : report.other_voters) {
     for (const Url& url : cluster::ParsePeerUrls(voter.peer_urls)) {
-      calls.emplace_back(
-          absl::StrCat(voter.name, " at ", url.ToString()),
-          std::async(std::launch::async, callbacks.request_join, url, voter.peer_urls));
+      probes.emplace_back(absl::StrCat(voter.name, " at ", url.ToString()),
+                          std::async(std::launch::async, AcceptsConnections, url));
     }
   }
-  for (auto& [voter, call] : calls) {
-    if (const auto result = call.get(); result.ok() && result->cluster == report.cluster) {
-      return absl::FailedPreconditionError(absl::StrCat(
-          "member ", voter, " is still running; remove the flag, or stop all other members if ",
-          "the cluster has permanently lost its quorum"));
-    }
+  for (auto& [voter, probe] : probes) {
+    if (!probe.get()) continue;
+    return absl::FailedPreconditionError(
+        absl::StrCat("member ", voter, " is still running; remove the flag, or stop all other ",
+                     "members if the cluster has permanently lost its quorum"));
   }
   return absl::OkStatus();
 }
 
-absl::Status ForceNewCluster(const NodeOptions& options, const JoinCallbacks& callbacks,
-                             Logger* logger) {
+absl::Status ForceNewCluster(const NodeOptions& options,
+                             const std::function<bool()>& stop_requested, Logger* logger) {
   const std::string& dir = options.data_dir;
   absl::Status status = CheckNotDuplicateCluster(storage::Env::Posix(), dir);
   if (status.ok()) status = CheckNotRemoved(storage::Env::Posix(), dir);
@@ -67,10 +86,10 @@ absl::Status ForceNewCluster(const NodeOptions& options, const JoinCallbacks& ca
   if (!status.ok()) return status;
   logger->Info("recovering a new cluster from the data directory");
   auto survivor = recovery::Survivor::Open(
-      {.data_dir = dir, .work_parent_dir = dir, .stop_requested = callbacks.stop_requested});
+      {.data_dir = dir, .work_parent_dir = dir, .stop_requested = stop_requested});
   if (!survivor.ok()) return survivor.status();
   const recovery::Report report = (*survivor)->report();
-  if (status = CheckOtherVotersStopped(report, callbacks); !status.ok()) return status;
+  if (status = CheckOtherVotersStopped(report); !status.ok()) return status;
   for (const std::string& line : recovery::FormatSummary(report)) logger->Info(line);
   for (const std::string& line : recovery::FormatWarnings(report)) logger->Warn(line);
   const auto uuid = recovery::CreateNewCluster(
@@ -78,11 +97,12 @@ absl::Status ForceNewCluster(const NodeOptions& options, const JoinCallbacks& ca
   if (!uuid.ok()) return uuid.status();
   logger->Warn("created a new one-member cluster; remove --force-new-cluster")
       .With("cluster_uuid", uuid->ToString())
-      .With("revision", report.last.revision + recovery::kDefaultRevisionBump);
+      .With("revision", report.last.revision + recovery::kDefaultRevisionBump)
+      .With("old_data", absl::StrCat(dir, "/", kPreRecoveryDir));
   return absl::OkStatus();
 }
 
-absl::Status LockAndRecover(const NodeOptions& options, const JoinCallbacks& callbacks,
+absl::Status LockAndRecover(const NodeOptions& options, const std::function<bool()>& stop_requested,
                             Logger* logger) {
   storage::Env* const env = storage::Env::Posix();
   const std::string& dir = options.data_dir;
@@ -91,7 +111,7 @@ absl::Status LockAndRecover(const NodeOptions& options, const JoinCallbacks& cal
   if (recovery::IsBeingReplaced(dir)) logger->Warn("completing an interrupted recovery");
   if (auto status = recovery::FinishReplacement(env, dir); !status.ok()) return status;
   if (!HasRecoveredMarker(dir)) {
-    return options.force_new_cluster ? ForceNewCluster(options, callbacks, logger)
+    return options.force_new_cluster ? ForceNewCluster(options, stop_requested, logger)
                                      : absl::OkStatus();
   }
   const std::string marker = recovery::RecoveredMarkerPath(dir);
@@ -106,13 +126,13 @@ absl::Status LockAndRecover(const NodeOptions& options, const JoinCallbacks& cal
 
 }  // namespace
 
-absl::Status RecoverDataDirIfForced(const NodeOptions& options, const JoinCallbacks& callbacks,
-                                    Logger* logger) {
+absl::Status RecoverDataDirIfForced(const NodeOptions& options,
+                                    const std::function<bool()>& stop_requested, Logger* logger) {
   if (!options.force_new_cluster && !HasRecoveredMarker(options.data_dir) &&
       !recovery::HasUnfinishedReplacement(options.data_dir)) {
     return absl::OkStatus();
   }
-  const absl::Status status = LockAndRecover(options, callbacks, logger);
+  const absl::Status status = LockAndRecover(options, stop_requested, logger);
   const char* const flag = options.force_new_cluster ? "--force-new-cluster: " : "--data-dir ";
   return {status.code(), absl::StrCat(flag, status.message())};
 }

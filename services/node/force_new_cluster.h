@@ -8,9 +8,10 @@
 #ifndef SYNOD_SERVICES_NODE_FORCE_NEW_CLUSTER_H_
 #define SYNOD_SERVICES_NODE_FORCE_NEW_CLUSTER_H_
 
+#include <functional>
+
 #include "absl/status/status.h"
 #include "common/log/logger.h"
-#include "services/node/bootstrap.h"
 #include "services/node/options.h"
 
 namespace synod::node {
@@ -20,10 +21,11 @@ namespace synod::node {
 // interrupted recovery.
 //
 // Returns FailedPrecondition if the directory is in use or holds no data, or if another voter of
-// the old cluster responds. Returns Cancelled on shutdown. For other errors, see Survivor::Open().
-// After any error or crash, the next start finds either the old or the new cluster.
-absl::Status RecoverDataDirIfForced(const NodeOptions& options, const JoinCallbacks& callbacks,
-                                    Logger* logger);
+// the old cluster accepts a connection. Returns Cancelled on shutdown. For other errors, see
+// Survivor::Open(). After any error or crash, the next start finds either the old or the new
+// cluster.
+absl::Status RecoverDataDirIfForced(const NodeOptions& options,
+                                    const std::function<bool()>& stop_requested, Logger* logger);
 
 }  // namespace synod::node
 

@@ -187,8 +187,7 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
     if (!tls_context.ok()) return tls_context.status();
     client_tls = *std::move(tls_context);
   }
-  if (auto status = RecoverDataDirIfForced(
-          options, NetworkJoinCallbacks(clock, callbacks.stop_requested, client_tls), logger);
+  if (auto status = RecoverDataDirIfForced(options, callbacks.stop_requested, logger);
       !status.ok()) {
     return status;
   }

@@ -4,6 +4,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "services/node/disk/cluster_files.h"
 #include "services/recovery/work_directory.h"
 
 namespace synod::recovery {
@@ -19,22 +20,27 @@ std::vector<std::string> ListIfReadable(const std::string& dir) {
   return storage::Env::Posix()->List(dir).value_or(std::vector<std::string>());
 }
 
-// Durably removes `old_entries` from `data_dir`, and then moves `entry` into place.
-absl::Status MoveIntoPlace(storage::Env* env, const std::string& data_dir, const char* entry,
-                           const std::vector<const char*>& old_entries) {
-  for (const char* name : old_entries) {
-    if (auto status = RemoveTree(env, absl::StrCat(data_dir, "/", name)); !status.ok())
-      return status;
-  }
-  const std::string committed_dir = absl::StrCat(data_dir, "/", kCommittedDir);
-  absl::Status status = env->SyncDir(data_dir);
-  if (status.ok()) {
-    status =
-        env->Rename(absl::StrCat(committed_dir, "/", entry), absl::StrCat(data_dir, "/", entry));
-  }
-  if (status.ok()) status = env->SyncDir(data_dir);
-  if (status.ok()) status = env->SyncDir(committed_dir);
+// Durably moves the entry `name` from one directory to another.
+absl::Status MoveEntry(storage::Env* env, const std::string& name, const std::string& from_dir,
+                       const std::string& to_dir) {
+  absl::Status status =
+      env->Rename(absl::StrCat(from_dir, "/", name), absl::StrCat(to_dir, "/", name));
+  if (status.ok()) status = env->SyncDir(to_dir);
+  if (status.ok()) status = env->SyncDir(from_dir);
   return status;
+}
+
+absl::Status MoveOldFilesAside(storage::Env* env, const std::string& data_dir) {
+  const auto names = env->List(data_dir);
+  if (!names.ok()) return names.status();
+  const std::string old_dir = absl::StrCat(data_dir, "/", node::kPreRecoveryDir);
+  for (const std::string& name : *names) {  // The names are sorted, so the log moves first.
+    if (!node::IsMemberData(name)) continue;
+    absl::Status status = env->CreateDirs(old_dir);
+    if (status.ok()) status = MoveEntry(env, name, data_dir, old_dir);
+    if (!status.ok()) return status;
+  }
+  return absl::OkStatus();
 }
 
 absl::Status MoveCommittedFiles(storage::Env* env, const std::string& data_dir) {
@@ -42,17 +48,16 @@ absl::Status MoveCommittedFiles(storage::Env* env, const std::string& data_dir) 
   const auto pending = env->List(committed_dir);
   if (absl::IsNotFound(pending.status())) return absl::OkStatus();
   if (!pending.ok()) return pending.status();
-  // The commit must be durable before anything is deleted.
+  // The commit must be durable before anything is moved.
   absl::Status status = env->SyncDir(data_dir);
-  // The old log is removed first and the new log arrives last, so the directory never holds a log
+  // The old log leaves first and the new log arrives last, so the directory never holds a log
   // together with a state of the other cluster.
   if (status.ok() && std::ranges::count(*pending, "state") > 0) {
-    std::vector<const char*> old_entries = {"log", "snapshots"};
-    old_entries.insert(old_entries.end(), std::begin(kStateEntries), std::end(kStateEntries));
-    status = MoveIntoPlace(env, data_dir, "state", old_entries);
+    status = MoveOldFilesAside(env, data_dir);
+    if (status.ok()) status = MoveEntry(env, "state", committed_dir, data_dir);
   }
   if (status.ok() && std::ranges::count(*pending, "log") > 0) {
-    status = MoveIntoPlace(env, data_dir, "log", {});
+    status = MoveEntry(env, "log", committed_dir, data_dir);
   }
   if (status.ok()) status = env->Remove(committed_dir);
   if (status.ok()) status = env->SyncDir(data_dir);
@@ -63,7 +68,8 @@ absl::Status MoveCommittedFiles(storage::Env* env, const std::string& data_dir) 
 
 absl::Status ReplaceDataDir(storage::Env* env, const std::string& new_dir,
                             const std::string& data_dir) {
-  const absl::Status status = env->Rename(new_dir, absl::StrCat(data_dir, "/", kCommittedDir));
+  absl::Status status = RemoveTree(env, absl::StrCat(data_dir, "/", node::kPreRecoveryDir));
+  if (status.ok()) status = env->Rename(new_dir, absl::StrCat(data_dir, "/", kCommittedDir));
   return status.ok() ? MoveCommittedFiles(env, data_dir) : status;
 }
 

@@ -15,12 +15,10 @@
 
 namespace synod::recovery {
 
-// The entries of a data directory that make up the state (storage/snapshot/state_directories.h).
-inline constexpr const char* kStateEntries[] = {"state", "state-2", "state-control"};
-
 // Replaces the contents of `data_dir` with log/ and state/ from `new_dir`, which must be durable
-// and on the same file system. After an error or a crash, FinishReplacement() leaves either the old
-// or the new contents.
+// and on the same file system. The old contents, if any, move to pre-recovery/, replacing those of
+// an earlier recovery. After an error or a crash, FinishReplacement() leaves either the old or the
+// new contents in use.
 absl::Status ReplaceDataDir(storage::Env* env, const std::string& new_dir,
                             const std::string& data_dir);
 

@@ -146,7 +146,7 @@ absl::Status Survivor::Load() {
 absl::Status Survivor::OpenState(storage::AcceptorLog& log) {
   storage::Env* const env = storage::Env::Posix();
   const std::string& copy_dir = work_dir_->path();
-  for (const char* name : kStateEntries) {
+  for (const char* name : {"state", "state-2", "state-control"}) {  // See StateDirectories.
     auto status = CopyState(fs::path(options_.data_dir) / name, fs::path(copy_dir) / name);
     if (!status.ok()) return status;
   }

@@ -19,11 +19,6 @@ constexpr absl::string_view kDuplicateClusterFile = "duplicate-cluster";  // See
 constexpr absl::string_view kRemovedFile = "removed";
 
 // Returns whether a node creates the entry `name` in its data directory. See data_dir.h.
-bool IsMemberData(absl::string_view name) {
-  return name == "log" || name == "snapshots" || name == "state" || name == "state-2" ||
-         absl::StartsWith(name, "state-control") || absl::StartsWith(name, "state.damaged-");
-}
-
 absl::StatusOr<std::string> ReadSmallFile(storage::Env* env, const std::string& path) {
   constexpr size_t kMaxBytes = 4096;
   const auto file = env->Open(path);
@@ -32,6 +27,11 @@ absl::StatusOr<std::string> ReadSmallFile(storage::Env* env, const std::string& 
 }
 
 }  // namespace
+
+bool IsMemberData(absl::string_view name) {
+  return name == "log" || name == "snapshots" || name == "state" || name == "state-2" ||
+         absl::StartsWith(name, "state-control") || absl::StartsWith(name, "state.damaged-");
+}
 
 absl::StatusOr<ClusterUuid> ReadClusterUuid(storage::Env* env, const std::string& data_dir) {
   const std::string path = absl::StrCat(data_dir, "/log/", kUuidFile);
@@ -76,7 +76,7 @@ absl::Status EraseRemovedMember(storage::Env* env, const std::string& data_dir) 
   const auto names = env->List(data_dir);
   if (!names.ok()) return names.status();
   for (const std::string& name : *names) {
-    if (!IsMemberData(name)) continue;
+    if (!IsMemberData(name) && name != kPreRecoveryDir) continue;
     const std::string path = absl::StrCat(data_dir, "/", name);
     std::error_code error;
     std::filesystem::remove_all(path, error);

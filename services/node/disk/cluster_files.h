@@ -20,6 +20,12 @@
 
 namespace synod::node {
 
+// The subdirectory in which --force-new-cluster keeps the member's previous data.
+inline constexpr char kPreRecoveryDir[] = "pre-recovery";
+
+// Returns whether the entry `name` of a data directory holds the member's log, state or snapshots.
+bool IsMemberData(absl::string_view name);
+
 // Reads log/cluster-uuid. Returns the nil UUID if the file is missing, and DataLoss if it is
 // corrupt.
 absl::StatusOr<ClusterUuid> ReadClusterUuid(storage::Env* env, const std::string& data_dir);

@@ -13,6 +13,7 @@
 #include "tests/e2e/support/cluster.h"
 #include "tests/e2e/support/write_load.h"
 #include "tests/support/await.h"
+#include "tests/support/process/tcp_ports.h"
 
 namespace synod::e2e {
 namespace {
@@ -116,6 +117,8 @@ TEST(DisasterRecoveryTest, ForceNewClusterKeepsWritesAndGrowsAgain) {
   ASSERT_THAT(recovered.kvs(), SizeIs(1));
   EXPECT_EQ(recovered.header().revision(), old_revision + 1'000'000'000);
   EXPECT_THAT(cluster.LogOf(1), HasSubstr("acknowledged by the other members alone are lost"));
+  EXPECT_THAT(MustRun(cluster, 0, {"recover", cluster.data_dir(1) + "/pre-recovery", "--dry-run"}),
+              HasSubstr(absl::StrCat("revision ", old_revision)));
   ExpectPasswordRequired(cluster.endpoint(1));
   ExpectWatchCompacted(cluster.endpoint(1), old_revision);
   int64_t ttl = 0;
@@ -194,8 +197,19 @@ TEST(DisasterRecoveryTest, RecoverKeepsAuthEnableAsLastWrite) {
   EXPECT_THAT(AwaitRead(as_root, "last").kvs(), SizeIs(1));
   ExpectPasswordRequired(as_root);
 
-  // An empty directory must not become an empty cluster.
+  // A voter counts as running even if it does not complete the handshake.
   cluster.KillNode(1);
+  fs::remove_all(source);
+  fs::rename(cluster.data_dir(2), source);
+  {
+    const testing::DelayProxy listener(
+        std::stoi(cluster.peer_address(3).substr(sizeof "127.0.0.1")), testing::FreePorts(1)[0]);
+    cluster.StartNode(1, {kForceFlag});
+    EXPECT_EQ(cluster.process(1).WaitForExit(kTimeout), 1);
+    EXPECT_THAT(cluster.LogOf(1), HasSubstr("is still running"));
+  }
+
+  // An empty directory must not become an empty cluster.
   fs::remove_all(source);
   fs::create_directory(source);
   cluster.StartNode(1, {kForceFlag});
@@ -257,7 +271,8 @@ TEST(BackupTest, FailsWithoutQuorumUnlessForced) {
   const ProcessResult forced = Synodctl(cluster, 0, save);
   EXPECT_EQ(forced.exit_code, 0) << forced.error;
   EXPECT_THAT(forced.error, HasSubstr("taken without a quorum"));
-  EXPECT_THAT(ListFiles(dir.path()), SizeIs(2)) << "a forced backup must not delete a good one";
+  EXPECT_THAT(ListFiles(dir.path()),
+              ::testing::ElementsAre(good_backups.at(0), ::testing::EndsWith(".stale.db")));
 }
 
 }  // namespace

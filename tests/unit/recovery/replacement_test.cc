@@ -28,7 +28,9 @@ class InterruptedEnv final : public storage::Env {
   absl::StatusOr<std::vector<std::string>> List(const std::string& dir) override {
     return Posix()->List(dir);
   }
-  absl::Status CreateDirs(const std::string&) override { return Killed(); }
+  absl::Status CreateDirs(const std::string& dir) override {
+    return remaining_-- > 0 ? Posix()->CreateDirs(dir) : Killed();
+  }
   absl::StatusOr<std::unique_ptr<storage::File>> Open(const std::string&) override {
     return Killed();
   }
@@ -66,15 +68,19 @@ TEST(ReplaceDataDirTest, LeavesOldOrNewContentsAfterCrashAtAnyStep) {
                            {"notes.txt", "unrelated"}};
   const Files new_files = {{"log/identity", "new"}, {"state/CURRENT", "new"}};
   Files replaced_files = new_files;
-  replaced_files["notes.txt"] = "unrelated";
+  for (const auto& [name, contents] : old_files) {
+    replaced_files[contents == "old" ? "pre-recovery/" + name : name] = contents;
+  }
   for (int limit = 0;; ++limit) {
     SCOPED_TRACE(limit);
     const testing::TempDir dir;
     WriteFiles(dir.path(), old_files);
+    WriteFiles(dir / "pre-recovery", {{"log/identity", "older"}});
     WriteFiles(dir / "synod-recovery-1/new", new_files);
     InterruptedEnv env(limit);
     const bool is_complete = ReplaceDataDir(&env, dir / "synod-recovery-1/new", dir.path()).ok();
-    EXPECT_EQ(IsBeingReplaced(dir.path()), limit > 0 && !is_complete);
+    const bool is_committed = !std::filesystem::exists(dir / "synod-recovery-1/new");
+    EXPECT_EQ(IsBeingReplaced(dir.path()), is_committed && !is_complete);
     EXPECT_TRUE(HasUnfinishedReplacement(dir.path()));
 
     // The restarts crash too, each one step later than the last.
@@ -83,7 +89,8 @@ TEST(ReplaceDataDirTest, LeavesOldOrNewContentsAfterCrashAtAnyStep) {
       InterruptedEnv restart_env(restart_limit);
       if (FinishReplacement(&restart_env, dir.path()).ok()) break;
     }
-    EXPECT_EQ(ReadFiles(dir.path()), limit == 0 ? old_files : replaced_files);
+    if (!is_committed) std::filesystem::remove_all(dir / "pre-recovery");
+    EXPECT_EQ(ReadFiles(dir.path()), is_committed ? replaced_files : old_files);
     EXPECT_FALSE(HasUnfinishedReplacement(dir.path()));
     if (is_complete) break;
   }
