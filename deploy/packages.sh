@@ -51,7 +51,7 @@ debian_packages=(
 )
 
 test_packages=(
-  "clang-16                    thread-safety analysis, kubernetes, which g++ lacks"
+  "clang-16                    thread-safety analysis, which g++ lacks"
   "clang-format-16             checks the formatting of C++ sources"
   "libclang-rt-16-dev          libFuzzer and its sanitizers, for tests/fuzz.sh"
   "python3                     runs the commands in the operator's guide"
