@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <filesystem>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -18,6 +19,10 @@
 namespace synod::node {
 namespace {
 
+// The recommended destination of a migration. A subdirectory of etcd's directory is on the same
+// volume even if that directory is a mount point.
+constexpr char kMigrationSubdirectory[] = "synod";
+
 bool HasEntry(const std::string& dir, const char* name) {
   return access(absl::StrCat(dir, "/", name).c_str(), F_OK) == 0;
 }
@@ -25,6 +30,15 @@ bool HasEntry(const std::string& dir, const char* name) {
 // Tests for `member` itself, because only etcd's user may be able to list its contents.
 bool IsEtcdDataDir(const std::string& dir) {
   return HasEntry(dir, "member");
+}
+
+// Returns the etcd directory for which --data-dir is the recommended destination, if there is one.
+std::optional<std::string> MigrationSourceOf(const MigrationFlags& flags) {
+  if (flags.data_dir == DefaultDataDir(flags.name)) return flags.name + ".etcd";
+  std::filesystem::path dir = std::filesystem::path(flags.data_dir).lexically_normal();
+  if (!dir.has_filename()) dir = dir.parent_path();  // Removes a trailing slash.
+  if (dir.filename() != kMigrationSubdirectory) return std::nullopt;
+  return dir.has_parent_path() ? dir.parent_path().string() : ".";
 }
 
 std::string ShellWord(const std::string& text) {
@@ -62,18 +76,24 @@ std::string MigrationCommand(const MigrationFlags& flags, const std::string& etc
   return absl::StrJoin(words, " ");
 }
 
+absl::Status CheckMigrationWasNotSkipped(const MigrationFlags& flags) {
+  if (HasEntry(flags.data_dir, "log")) return absl::OkStatus();
+  const std::optional<std::string> source = MigrationSourceOf(flags);
+  if (!source.has_value() || !IsEtcdDataDir(*source)) return absl::OkStatus();
+  return absl::FailedPreconditionError(absl::StrCat(
+      flags.data_dir, " has no data, but ", *source,
+      " is an etcd data directory; if the cluster already runs Synod or should start empty, move ",
+      *source, "/member elsewhere; otherwise stop etcd, run this command, and start the node again",
+      flags.wal_dir.empty() ? "" : " without --wal-dir", ":\n  ",
+      MigrationCommand(flags, *source, flags.data_dir)));
+}
+
 }  // namespace
 
 absl::Status CheckNotEtcdDataDir(const MigrationFlags& flags) {
-  std::string etcd_dir = flags.data_dir;
-  // A subdirectory is on the same volume even if etcd's directory is a mount point.
-  std::string new_dir = std::filesystem::path(etcd_dir) / "synod";
-  if (flags.data_dir == DefaultDataDir(flags.name) && !IsEtcdDataDir(flags.data_dir) &&
-      !HasEntry(flags.data_dir, "log")) {
-    etcd_dir = flags.name + ".etcd";
-    new_dir = flags.data_dir;
-  }
-  if (!IsEtcdDataDir(etcd_dir)) return absl::OkStatus();
+  if (!IsEtcdDataDir(flags.data_dir)) return CheckMigrationWasNotSkipped(flags);
+  const std::string& etcd_dir = flags.data_dir;
+  const std::string new_dir = std::filesystem::path(etcd_dir) / kMigrationSubdirectory;
   const std::string problem =
       absl::StrCat(etcd_dir, " is an etcd data directory, which Synod cannot open");
   if (HasEntry(new_dir, "log")) {

@@ -26,9 +26,9 @@ struct MigrationFlags {
   int64_t quota_backend_bytes = 0;
 };
 
-// Returns FailedPrecondition if --data-dir belongs to etcd, or if the default data directory is
-// unused but etcd's default data directory exists. The message ends with the shell command that
-// migrates the data. Modifies no file.
+// Returns FailedPrecondition if --data-dir belongs to etcd, or if it is the unused destination of a
+// migration: the subdirectory `synod` of etcd's directory, or the default data directory next to
+// etcd's default. The message ends with the shell command that migrates the data. Modifies no file.
 absl::Status CheckNotEtcdDataDir(const MigrationFlags& flags);
 
 }  // namespace synod::node
