@@ -2,4 +2,5 @@
 synod_library(migration
   SOURCES data_limits.cc etcd_source.cc etcd_wal.cc
   DEPS synod::backup
-  PRIVATE_DEPS synod::protos synod::storage absl::flat_hash_map PkgConfig::xxhash)
+  PRIVATE_DEPS synod::protos synod::storage absl::flat_hash_map nlohmann_json::nlohmann_json
+    PkgConfig::xxhash)

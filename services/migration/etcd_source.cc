@@ -5,23 +5,24 @@
 #include <unistd.h>
 #include <xxhash.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <filesystem>
+#include <nlohmann/json.hpp>
 #include <system_error>
+#include <vector>
 
+#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "services/backup/etcd_store.h"
 #include "services/migration/etcd_wal.h"
 
 namespace synod::migration {
 namespace {
 
-constexpr char kMemberBucket[] = "members";
+constexpr char kMemberBucket[] = "members";  // Maps a hexadecimal member ID to a JSON object.
 constexpr char kConsistentIndexKey[] = "consistent_index";  // A big-endian u64.
-
-constexpr char kSnapshotAdvice[] =
-    "run 'etcdctl snapshot save etcd.db' against the running etcd, and repeat this command with "
-    "etcd.db in place of the directory";
 
 // A running etcd holds an exclusive lock on its database.
 bool IsLockedByEtcd(const std::string& path) {
@@ -66,32 +67,60 @@ absl::Status CheckDatabaseIsComplete(const backup::BoltFile& database,
   }
   if (!absl::IsFailedPrecondition(status) && !absl::IsDataLoss(status)) return status;
   return absl::FailedPreconditionError(absl::StrCat(
-      status.message(), "; to avoid losing writes, start etcd again, ", kSnapshotAdvice));
+      status.message(),
+      "; to avoid losing writes, start etcd again, run 'etcdctl snapshot save etcd.db' once, and "
+      "repeat this command on every member with that file in place of the directory"));
 }
 
-// One member may lag behind its cluster. That is detected only if all members are migrated and
-// their fingerprints must match.
-absl::Status CheckAllMembersAreMigrated(const backup::BoltFile& database, size_t new_member_count) {
-  size_t member_count = 0;
+// Formats a record of the member bucket as part of --initial-cluster. The ID replaces the name of a
+// member that has never started.
+std::string FormatEtcdMember(absl::string_view id, absl::string_view record) {
+  auto member = nlohmann::json::parse(record, nullptr, /*allow_exceptions=*/false);
+  if (!member.is_object()) member = nlohmann::json::object();
+  const std::string name =
+      member["name"].is_string() ? member["name"].get<std::string>() : std::string(id);
+  std::vector<std::string> entries;
+  for (const nlohmann::json& url : member["peerURLs"]) {
+    if (url.is_string()) entries.push_back(absl::StrCat(name, "=", url.get<std::string>()));
+  }
+  if (entries.empty()) entries.push_back(name + "=PEER_URL");
+  return absl::CHexEscape(absl::StrJoin(entries, ","));
+}
+
+// etcd ignores --initial-cluster after a member's first start, so the flag is often outdated.
+// Members that were migrated with partial lists could form several independent clusters. Also, a
+// directory that lags behind its cluster is detected only if all fingerprints must match.
+absl::Status CheckAllMembersAreMigrated(const backup::BoltFile& database,
+                                        const EtcdSourceOptions& options) {
+  if (!options.new_member_count.has_value()) return absl::OkStatus();
+  std::vector<std::string> members;
   const absl::Status status =
-      database.Walk(kMemberBucket, [&](absl::string_view, absl::string_view) {
-        ++member_count;
+      database.Walk(kMemberBucket, [&](absl::string_view id, absl::string_view record) {
+        members.push_back(FormatEtcdMember(id, record));
         return absl::OkStatus();
       });
-  if (!status.ok() || member_count <= new_member_count) return status;
-  return absl::FailedPreconditionError(
-      absl::StrCat("the etcd cluster has ", member_count, " members, but --initial-cluster lists ",
-                   new_member_count,
-                   ", and this member may lack the latest writes; list and migrate all "
-                   "members, or ",
-                   kSnapshotAdvice));
+  if (!status.ok() || members.size() <= *options.new_member_count) return status;
+  std::sort(members.begin(), members.end());
+  return absl::FailedPreconditionError(absl::StrCat(
+      "the etcd cluster has ", members.size(), " members, but --initial-cluster lists ",
+      *options.new_member_count,
+      ", which could split the cluster; to shrink it on purpose, migrate a snapshot with "
+      "--allow-fewer-members; otherwise migrate and start every member with --initial-cluster=",
+      absl::StrJoin(members, ",")));
+}
+
+absl::StatusOr<backup::BoltFile> OpenSnapshotFile(const EtcdSourceOptions& options) {
+  auto database = OpenDatabase(options.path, backup::HashCheck::kRequired);
+  if (!database.ok() || options.allow_fewer_members) return database;
+  if (auto status = CheckAllMembersAreMigrated(*database, options); !status.ok()) return status;
+  return database;
 }
 
 }  // namespace
 
 absl::StatusOr<backup::BoltFile> OpenEtcdSource(const EtcdSourceOptions& options) {
   if (std::error_code error; !std::filesystem::is_directory(options.path, error)) {
-    return OpenDatabase(options.path, backup::HashCheck::kRequired);
+    return OpenSnapshotFile(options);
   }
   const std::string path = options.path + "/member/snap/db";
   if (IsLockedByEtcd(path)) {
@@ -101,7 +130,7 @@ absl::StatusOr<backup::BoltFile> OpenEtcdSource(const EtcdSourceOptions& options
   auto database = OpenDatabase(path, backup::HashCheck::kSkipped);
   if (!database.ok()) return database;
   absl::Status status = CheckDatabaseIsComplete(*database, options);
-  if (status.ok()) status = CheckAllMembersAreMigrated(*database, options.new_member_count);
+  if (status.ok()) status = CheckAllMembersAreMigrated(*database, options);
   if (!status.ok()) return status;
   return database;
 }

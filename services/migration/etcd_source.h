@@ -7,6 +7,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <optional>
 #include <string>
 
 #include "absl/status/statusor.h"
@@ -16,13 +17,15 @@ namespace synod::migration {
 
 struct EtcdSourceOptions {
   std::string path;
-  std::string wal_dir;          // etcd's --wal-dir. If empty, the WAL is in the data directory.
-  size_t new_member_count = 1;  // Number of members of the new cluster.
+  std::string wal_dir;  // etcd's --wal-dir. If empty, the WAL is in the data directory.
+  // Number of members of the new cluster. If unset, it is not compared with etcd's.
+  std::optional<size_t> new_member_count;
+  bool allow_fewer_members = false;  // Applies only to a snapshot.
 };
 
-// Opens the source's database. A data directory is accepted only if no acknowledged write can be
-// lost: etcd is not running, the database contains every write in the WAL, and the new cluster has
-// at least as many members as the etcd cluster. Error messages say how to proceed.
+// Opens the source's database. Returns FailedPrecondition if the new cluster has fewer members than
+// the etcd cluster, or if a data directory may lack acknowledged writes because etcd is running or
+// the database lags behind the WAL. Error messages say how to proceed.
 absl::StatusOr<backup::BoltFile> OpenEtcdSource(const EtcdSourceOptions& options);
 
 // Returns a hash of the keys, leases, users and roles. Unlike backup::HashRecords(), it is equal

@@ -133,7 +133,10 @@ ExitCode Migrate(MigrateArguments arguments) {
                            .initial_advertise_peer_urls = restore.initial_advertise_peer_urls});
   if (!members.ok()) return Session::FailInput(members.status());
   if (restore.data_dir.empty()) restore.data_dir = DefaultDataDir(restore.name);
-  arguments.source.new_member_count = members->size();
+  // A dry run can check the data before the new cluster has been planned.
+  if (!arguments.dry_run || !restore.initial_cluster.empty()) {
+    arguments.source.new_member_count = members->size();
+  }
   arguments.limits.data_dir = restore.data_dir;
 
   const auto database = migration::OpenEtcdSource(arguments.source);
@@ -179,6 +182,9 @@ void AddMigrateCommand(CLI::App& app, Action& action) {
       ->capture_default_str();
   migrate->add_option("--quota-backend-bytes", arguments->limits.quota_backend_bytes,
                       "Value of the restored member's --quota-backend-bytes flag");
+  migrate->add_flag(
+      "--allow-fewer-members", arguments->source.allow_fewer_members,
+      "Migrate a snapshot even if --initial-cluster lists fewer members than etcd had");
   migrate->add_flag("--dry-run", arguments->dry_run, "Run the checks, but write nothing");
   migrate->add_flag("--ignore-limits", arguments->ignore_limits,
                     "Migrate even if data exceeds a limit");

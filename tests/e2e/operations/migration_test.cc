@@ -20,6 +20,7 @@ namespace {
 
 namespace fs = std::filesystem;
 using ::testing::AllOf;
+using ::testing::ContainsRegex;
 using ::testing::HasSubstr;
 using ::testing::Not;
 
@@ -224,11 +225,57 @@ TEST_F(MigrationTest, OversizedAuthStoreCannotBeIgnored) {
   EXPECT_THAT(Rejection(PrintedCommand() + " --ignore-limits"), HasSubstr("users and roles: 5000"));
 }
 
-TEST_F(MigrationTest, RejectsDirectoryOfOneMemberOfLargerCluster) {
+TEST_F(MigrationTest, ReportsOversizedLeaseAndLackOfDiskSpace) {
+  ASSERT_NO_FATAL_FAILURE(StartEtcd({"--max-request-bytes=8000000"}));
+  etcdserverpb::LeaseGrantRequest grant;
+  grant.set_id(0xabc);
+  grant.set_ttl(3600);
+  ASSERT_TRUE(
+      client_->Call(&etcdserverpb::Lease::Stub::LeaseGrant, grant, {kMigrationTimeout}).ok());
+  for (char letter = 'a'; letter < 'a' + 9; ++letter) {
+    etcdserverpb::PutRequest put;
+    put.set_key(std::string(7'500'000, letter));
+    put.set_lease(grant.id());
+    ASSERT_TRUE(client_->Call(&etcdserverpb::KV::Stub::Put, put, {kMigrationTimeout}).ok());
+  }
+  StopServer();
+  // The proc file system has no free space.
+  EXPECT_THAT(Rejection("synodctl migrate etcd*data --dry-run --data-dir=/proc/synod"),
+              AllOf(HasSubstr("lease 0000000000000abc: 9 keys"),
+                    HasSubstr("67500000 bytes of names (limit 67108864)"),
+                    ContainsRegex("disk: .* need about [0-9]+ bytes \\(0 are free\\)")));
+}
+
+TEST_F(MigrationTest, RejectsOutdatedMemberListAndPrintsMembersOfEtcd) {
   ASSERT_NO_FATAL_FAILURE(StartEtcd());
   Etcdctl({"member", "add", "m2", "--learner", "--peer-urls=http://127.0.0.1:1"});
+  Etcdctl({"snapshot", "save", directory_ / "etcd.db"});
   StopServer();
-  EXPECT_THAT(Rejection(PrintedCommand()), HasSubstr("the etcd cluster has 2 members"));
+  const std::string from_directory = PrintedCommand();
+  const std::string from_snapshot =
+      "synodctl migrate etcd.db" + from_directory.substr(from_directory.find(" '--data-dir"));
+  for (const std::string& command : {from_directory, from_directory + " --allow-fewer-members",
+                                     from_snapshot, from_snapshot + " --dry-run"}) {
+    EXPECT_THAT(Rejection(command), HasSubstr("the etcd cluster has 2 members")) << command;
+  }
+  // Without --initial-cluster, the new cluster has one member.
+  const std::string error = Rejection("synodctl migrate etcd.db");
+  EXPECT_THAT(error, AllOf(HasSubstr("m1=http://" + testing::Loopback(ports_[1])),
+                           HasSubstr("=http://127.0.0.1:1")));
+  ExpectSuccess("synodctl migrate etcd.db --name=m1 " + error.substr(error.rfind(' ') + 1));
+  ExpectSuccess("synodctl migrate etcd.db --dry-run");
+  ExpectSuccess(from_snapshot + " --allow-fewer-members");
+}
+
+TEST_F(MigrationTest, NodeRejectsRecommendedDirectoryBeforeMigration) {
+  fs::create_directories(directory_ / "etcd/member");
+  EXPECT_THAT(Rejection("synod-node --data-dir=etcd/synod"),
+              HasSubstr("synodctl migrate etcd --data-dir=etcd/synod "));
+  EXPECT_THAT(Rejection("cd etcd; synod-node --data-dir=synod"),
+              HasSubstr("synodctl migrate . --data-dir=synod "));
+  EXPECT_TRUE(fs::create_directory(directory_ / "etcd/synod"));
+  EXPECT_THAT(Rejection("synod-node --data-dir=./etcd/synod/"), HasSubstr("move etcd/member"));
+  EXPECT_TRUE(fs::is_empty(directory_ / "etcd/synod"));
 }
 
 TEST_F(MigrationTest, NodeFindsDefaultDataDirectoryOfEtcd) {
