@@ -10,9 +10,11 @@
 #include <cerrno>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "absl/status/statusor.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/string_view.h"
 
 namespace synod {
 
@@ -21,23 +23,42 @@ class DirectoryLock {
   // Locks `path` without waiting. Returns FailedPrecondition if the directory is already locked.
   // Error messages start with the path.
   static absl::StatusOr<DirectoryLock> Acquire(const std::string& path) {
-    DirectoryLock lock(open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-    if (lock.descriptor_ >= 0 && flock(lock.descriptor_, LOCK_EX | LOCK_NB) == 0) return lock;
+    DirectoryLock lock;
+    if (auto status = lock.Add(path); !status.ok()) return status;
+    return lock;
+  }
+
+  // Like Acquire(), but also locks `subdirectory` of `path` if it exists. The subdirectory may be a
+  // symbolic link or a mount point, in which case a copy of `path` shares it.
+  static absl::StatusOr<DirectoryLock> Acquire(const std::string& path,
+                                               absl::string_view subdirectory) {
+    absl::StatusOr<DirectoryLock> lock = Acquire(path);
+    if (!lock.ok()) return lock;
+    const absl::Status status = lock->Add(absl::StrCat(path, "/", subdirectory));
+    if (!status.ok() && !absl::IsNotFound(status)) return status;
+    return lock;
+  }
+
+  DirectoryLock(DirectoryLock&& other) noexcept
+      : descriptors_(std::exchange(other.descriptors_, {})) {}
+  DirectoryLock& operator=(DirectoryLock&&) = delete;
+  ~DirectoryLock() {
+    for (const int descriptor : descriptors_) close(descriptor);
+  }
+
+ private:
+  DirectoryLock() = default;
+
+  absl::Status Add(const std::string& path) {
+    const int descriptor = open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (descriptor < 0) return absl::ErrnoToStatus(errno, path);
+    descriptors_.push_back(descriptor);
+    if (flock(descriptor, LOCK_EX | LOCK_NB) == 0) return absl::OkStatus();
     if (errno != EWOULDBLOCK) return absl::ErrnoToStatus(errno, path);
     return absl::FailedPreconditionError(absl::StrCat(path, ": in use by another process"));
   }
 
-  DirectoryLock(DirectoryLock&& other) noexcept
-      : descriptor_(std::exchange(other.descriptor_, -1)) {}
-  DirectoryLock& operator=(DirectoryLock&&) = delete;
-  ~DirectoryLock() {
-    if (descriptor_ >= 0) close(descriptor_);
-  }
-
- private:
-  explicit DirectoryLock(int descriptor) : descriptor_(descriptor) {}
-
-  int descriptor_;
+  std::vector<int> descriptors_;
 };
 
 }  // namespace synod

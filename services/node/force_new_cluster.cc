@@ -106,7 +106,7 @@ absl::Status LockAndRecover(const NodeOptions& options, const std::function<bool
                             Logger* logger) {
   storage::Env* const env = storage::Env::Posix();
   const std::string& dir = options.data_dir;
-  const auto lock = DirectoryLock::Acquire(dir);
+  const auto lock = DirectoryLock::Acquire(dir, "log");
   if (!lock.ok()) return lock.status();
   if (recovery::IsBeingReplaced(dir)) logger->Warn("completing an interrupted recovery");
   if (auto status = recovery::FinishReplacement(env, dir); !status.ok()) return status;

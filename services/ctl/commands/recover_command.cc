@@ -107,7 +107,7 @@ absl::Status PrintRecoveryReport(const RecoverArguments& arguments) {
 
 ExitCode RunRecover(const RecoverArguments& arguments) {
   SetPrivateUmask();
-  const auto lock = DirectoryLock::Acquire(arguments.source_dir);
+  const auto lock = DirectoryLock::Acquire(arguments.source_dir, "log");
   absl::Status status = lock.status();
   if (absl::IsFailedPrecondition(status)) {
     status = absl::FailedPreconditionError(

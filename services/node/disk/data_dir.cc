@@ -25,7 +25,7 @@ absl::StatusOr<DirectoryLock> LockDirectory(const std::string& path) {
   if (access(path.c_str(), R_OK | W_OK | X_OK) != 0) {
     return DataDirError(absl::StatusCode::kPermissionDenied, path, std::strerror(errno));
   }
-  absl::StatusOr<DirectoryLock> lock = DirectoryLock::Acquire(path);
+  absl::StatusOr<DirectoryLock> lock = DirectoryLock::Acquire(path, "log");
   if (lock.ok()) return lock;
   return absl::Status(lock.status().code(), absl::StrCat("--data-dir ", lock.status().message()));
 }

@@ -6,6 +6,7 @@
 #include <filesystem>
 
 #include "services/node/disk/cluster_files.h"
+#include "services/node/disk/data_dir.h"
 #include "tests/support/process/temp_dir.h"
 
 namespace synod::node {
@@ -37,6 +38,24 @@ TEST_F(WalDirTest, KeepsLogThatIsInDataDirectory) {
   ASSERT_EQ(Link("data", "data/log"), "");
   EXPECT_THAT(Link("data", "wal"), HasSubstr("to move the log"));
   EXPECT_THAT(Link("same", "same"), HasSubstr("is the data directory"));
+}
+
+TEST_F(WalDirTest, CopyOfDataDirCannotOpenLogThatIsInUse) {
+  ASSERT_EQ(Link("data", "wal"), "");
+  ASSERT_EQ(Link("copy", "wal"), "");
+  const auto open = [this](const std::string& name) {
+    DataDir::Options options;
+    options.env = storage::Env::Posix();
+    options.path = dir_ / name;
+    options.cluster = ClusterId(1);
+    options.self = NodeId(1);
+    options.new_incarnation = 1;
+    return DataDir::Open(std::move(options));
+  };
+  const auto original = open("data");
+  ASSERT_TRUE(original.ok()) << original.status();
+  EXPECT_THAT(std::string(open("copy").status().message()),
+              HasSubstr("copy/log: in use by another process"));
 }
 
 TEST_F(WalDirTest, RejectsLogOfEtcd) {
