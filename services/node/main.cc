@@ -89,9 +89,12 @@ std::vector<std::string> ConfigWarnings(const NodeOptions& options) {
 }
 
 int CheckConfig(const NodeOptions& options) {
+  const SystemClock clock;
+  const auto tokens =
+      api::TokenProvider::Create(options.auth_token, absl::Seconds(options.auth_token_ttl), &clock);
+  if (!tokens.ok()) return Fail(tokens.status().message());
   std::vector<std::string> warnings = ConfigWarnings(options);
-  const absl::Status status =
-      CheckExpiries(TlsFlagGroupsOf(options), SystemClock().Wall(), warnings);
+  const absl::Status status = CheckExpiries(TlsFlagGroupsOf(options), clock.Wall(), warnings);
   for (const std::string& warning : warnings) {
     std::fprintf(stderr, "synod-node: warning: %s\n", warning.c_str());
   }

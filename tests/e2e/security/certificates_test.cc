@@ -127,6 +127,7 @@ TEST_F(CertificatesTest, AllowedNameFlagsKeepClientCertsOffPeerPort) {
   EXPECT_EQ(Run(NodeCommand(flags + "--check-config")).error, "");
   EXPECT_THAT(Run(NodeCommand(flags + "--peer-cert-allowed-hostname=a --check-config")).error,
               HasSubstr("mutually exclusive"));
+  EXPECT_NE(Run(NodeCommand("--auth-token=jwt,typo=1 --check-config")).exit_code, 0);
   EXPECT_THAT(Run(NodeCommand("--client-cert-allowed-hostname=a --check-config")).error,
               HasSubstr("requires --trusted-ca-file"));
   ASSERT_NO_FATAL_FAILURE(Start("node.log", NodeCommand(flags)));
