@@ -5,6 +5,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "common/process/directory_lock.h"
 #include "services/storage/env.h"
 
 namespace synod::node {
@@ -77,6 +78,8 @@ absl::Status EraseLinkedLog(const std::string& data_dir) {
   const std::string link = data_dir + "/log";
   std::error_code error;
   if (!std::filesystem::is_symlink(link, error)) return absl::OkStatus();
+  const auto lock = DirectoryLock::Acquire(link);
+  if (!lock.ok()) return lock.status();
   storage::Env* const env = storage::Env::Posix();
   const auto names = env->List(link);
   if (!names.ok()) return names.status();

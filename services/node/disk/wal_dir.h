@@ -19,7 +19,8 @@ namespace synod::node {
 absl::Status LinkWalDir(const std::string& data_dir, const std::string& wal_dir);
 
 // If the data directory's log/ is a link, durably deletes the log's files in the directory that it
-// leads to. Other files in that directory are kept.
+// leads to. Other files in that directory are kept. Returns FailedPrecondition if the log is in
+// use.
 absl::Status EraseLinkedLog(const std::string& data_dir);
 
 }  // namespace synod::node

@@ -56,6 +56,7 @@ TEST_F(WalDirTest, CopyOfDataDirCannotOpenLogThatIsInUse) {
   ASSERT_TRUE(original.ok()) << original.status();
   EXPECT_THAT(std::string(open("copy").status().message()),
               HasSubstr("copy/log: in use by another process"));
+  EXPECT_TRUE(absl::IsFailedPrecondition(EraseLinkedLog(dir_ / "copy")));
 }
 
 TEST_F(WalDirTest, RejectsLogOfEtcd) {
