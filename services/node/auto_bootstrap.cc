@@ -36,9 +36,9 @@ constexpr absl::Duration kMaxWaitDelay = absl::Milliseconds(500);
 constexpr absl::Duration kWaitReminderInterval = absl::Seconds(30);
 
 // A member redials a disconnected peer about three times per second. A node listens for this long
-// before it founds a cluster, so that it notices an existing cluster that still lists it.
+// before it bootstraps a cluster, so that it notices an existing cluster that still lists it.
 constexpr absl::Duration kMinListenTime = absl::Seconds(1);
-// How long one such dial keeps the node from founding a cluster.
+// How long one such dial keeps the node from bootstrapping a cluster.
 constexpr absl::Duration kDialMemory = absl::Seconds(10);
 
 // The peer port of a node that has no data. It reports that the node is empty, and it records
@@ -48,11 +48,11 @@ class EmptyPeerPort {
   explicit EmptyPeerPort(const AutoBootstrapDeps& deps) : deps_(deps) {}
 
   absl::Status Listen(const NodeOptions& options,
-                      const std::optional<cluster::Identity>& founding_identity) {
+                      const std::optional<cluster::Identity>& initial_identity) {
     auto transport_options = PeerListenerOptions(options, deps_.logger, deps_.clock);
     if (!transport_options.ok()) return transport_options.status();
     cluster::DiscoveryResult self;
-    if (founding_identity) self = {founding_identity->cluster, founding_identity->self};
+    if (initial_identity) self = {initial_identity->cluster, initial_identity->self};
     transport_options->discover = [self](const auto&) { return self; };
     transport_options->join = [](const auto&) { return NoDataError(); };
     transport_options->screen_hello = [this](const std::string& name, ClusterUuid uuid) {
@@ -80,7 +80,8 @@ class EmptyPeerPort {
   };
 
   static absl::Status NoDataError() {
-    return absl::UnavailableError("the node has no data and is waiting to found or join a cluster");
+    return absl::UnavailableError(
+        "the node has no data and is waiting to bootstrap or join a cluster");
   }
 
   const AutoBootstrapDeps& deps_;
@@ -116,20 +117,20 @@ absl::Status SendJoinRequest(const JoinDecision::Request& request, const AutoBoo
   return absl::UnavailableError(errors);
 }
 
-absl::StatusOr<NodeIdentity> FoundOrJoin(const NodeOptions& options,
-                                         const AutoBootstrapDeps& deps) {
+absl::StatusOr<NodeIdentity> BootstrapOrJoin(const NodeOptions& options,
+                                             const AutoBootstrapDeps& deps) {
   // Each process picks a new ID and creates at most one log under it.
   cluster::JoinInputs inputs{.self = {NodeId(std::max<uint64_t>(1, RandomNumber())), options.name,
                                       LocalPeerUrls(options), options.auto_join.read_replica},
-                             .founding_identity = FoundingIdentity(options)};
+                             .initial_identity = InitialIdentity(options)};
   EmptyPeerPort peer_port(deps);
-  if (auto status = peer_port.Listen(options, inputs.founding_identity); !status.ok()) {
+  if (auto status = peer_port.Listen(options, inputs.initial_identity); !status.ok()) {
     return status;
   }
-  const absl::Duration may_found_at = deps.clock->Monotonic() + kMinListenTime;
+  const absl::Duration may_bootstrap_at = deps.clock->Monotonic() + kMinListenTime;
   NodeIdentity identity;
   const absl::Status status = WaitForCluster(deps, [&] {
-    const bool may_found = deps.clock->Monotonic() >= may_found_at;
+    const bool may_bootstrap = deps.clock->Monotonic() >= may_bootstrap_at;
     inputs.seeds = QuerySeeds(options, deps.client_tls.get());
     inputs.dialed_by = peer_port.dialed_by();
     const auto step = cluster::DecideJoin(inputs).step;
@@ -144,9 +145,10 @@ absl::StatusOr<NodeIdentity> FoundOrJoin(const NodeOptions& options,
       identity = JoinedIdentity(*joined);
       return absl::OkStatus();
     }
-    if (!may_found) return absl::UnavailableError("listening for members of an existing cluster");
-    deps.logger->Info("founding a cluster").With("voters", options.initial_cluster.size());
-    identity = FounderIdentity(*inputs.founding_identity);
+    if (!may_bootstrap)
+      return absl::UnavailableError("listening for members of an existing cluster");
+    deps.logger->Info("bootstrapping a cluster").With("voters", options.initial_cluster.size());
+    identity = InitialMemberIdentity(*inputs.initial_identity);
     return absl::OkStatus();
   });
   if (!status.ok()) return status;
@@ -209,7 +211,7 @@ absl::StatusOr<NodeIdentity> AutoBootstrap(const NodeOptions& options,
   if (stored.ok()) return StoredIdentity(options, *stored);
   if (!absl::IsNotFound(stored.status())) return stored.status();
   if (auto status = PrepareEmptyDataDir(env, options); !status.ok()) return status;
-  return FoundOrJoin(options, deps);
+  return BootstrapOrJoin(options, deps);
 }
 
 }  // namespace synod::node

@@ -2,7 +2,7 @@
 //
 //   data directory  behavior
 //   initialized     as for "existing" (bootstrap.h)
-//   empty           waits until the node can found or join a cluster
+//   empty           waits until the node can bootstrap or join a cluster
 //                   (cluster/membership/join_decision.h)
 //   removed         waits for shutdown, so that a restart does not undo the member's removal
 //

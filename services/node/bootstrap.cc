@@ -92,7 +92,7 @@ std::vector<std::string> LocalPeerUrls(const NodeOptions& options) {
   return cluster::SortedUrlStrings(is_listed ? self->peer_urls : options.unlisted_peer_urls);
 }
 
-std::optional<cluster::Identity> FoundingIdentity(const NodeOptions& options) {
+std::optional<cluster::Identity> InitialIdentity(const NodeOptions& options) {
   if (std::ranges::count(options.initial_cluster, options.name, &ClusterMember::name) == 0) {
     return std::nullopt;
   }
@@ -100,7 +100,7 @@ std::optional<cluster::Identity> FoundingIdentity(const NodeOptions& options) {
                                  options.initial_cluster_token);
 }
 
-NodeIdentity FounderIdentity(const cluster::Identity& identity) {
+NodeIdentity InitialMemberIdentity(const cluster::Identity& identity) {
   return {identity.cluster, identity.self, cluster::InitialConfiguration(identity), {}};
 }
 
@@ -110,10 +110,10 @@ NodeIdentity JoinedIdentity(const cluster::JoinResult& result) {
 
 NodeIdentity StoredIdentity(const NodeOptions& options, const storage::LogIdentity& stored) {
   NodeIdentity identity{stored.cluster, stored.node, {}, {}};
-  const std::optional<cluster::Identity> founded = FoundingIdentity(options);
-  if (!founded) return identity;
-  if (stored.node == founded->self && stored.cluster == founded->cluster) {
-    return FounderIdentity(*founded);
+  const std::optional<cluster::Identity> initial = InitialIdentity(options);
+  if (!initial) return identity;
+  if (stored.node == initial->self && stored.cluster == initial->cluster) {
+    return InitialMemberIdentity(*initial);
   }
   const cluster::Identity restored =
       cluster::DeriveIdentity(options.name, options.initial_cluster,
@@ -178,13 +178,14 @@ absl::StatusOr<RunningCluster> DiscoverCluster(const NodeOptions& options,
 absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCallbacks& callbacks) {
   storage::Env* const env = storage::Env::Posix();
   if (auto status = CheckNotRemoved(env, options.data_dir); !status.ok()) return status;
-  const std::optional<cluster::Identity> founding_identity = FoundingIdentity(options);
-  const bool may_found = founding_identity && !options.join_existing && !options.auto_join.enabled;
+  const std::optional<cluster::Identity> initial_identity = InitialIdentity(options);
+  const bool may_bootstrap =
+      initial_identity && !options.join_existing && !options.auto_join.enabled;
   const auto stored = storage::ReadIdentity(env, absl::StrCat(options.data_dir, "/log"));
   if (stored.ok()) {
     NodeIdentity identity = StoredIdentity(options, *stored);
     const absl::StatusOr<ClusterUuid> uuid = ReadClusterUuid(env, options.data_dir);
-    const bool needs_flags = may_found && uuid.ok() && !*uuid;
+    const bool needs_flags = may_bootstrap && uuid.ok() && !*uuid;
     if (identity.initial_configuration || !needs_flags) return identity;
   } else if (absl::IsNotFound(stored.status()) && options.join_existing) {
     // Check for a lost log before contacting the cluster.
@@ -195,7 +196,7 @@ absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCal
         running_cluster->cluster, running_cluster->self, {}, *std::move(running_cluster)};
   }
   // If the directory is corrupt or belongs to another member, DataDir::Open() reports the error.
-  if (founding_identity) return FounderIdentity(*founding_identity);
+  if (initial_identity) return InitialMemberIdentity(*initial_identity);
   return stored.status();
 }
 

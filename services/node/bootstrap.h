@@ -92,15 +92,15 @@ struct NodeIdentity {
 
 // Returns the new cluster that the flags describe, or nullopt if this node is not one of its
 // members.
-std::optional<cluster::Identity> FoundingIdentity(const NodeOptions& options);
+std::optional<cluster::Identity> InitialIdentity(const NodeOptions& options);
 
 // Return the identity of an initial member of a new cluster, and of a member that a running cluster
 // has added.
-NodeIdentity FounderIdentity(const cluster::Identity& identity);
+NodeIdentity InitialMemberIdentity(const cluster::Identity& identity);
 NodeIdentity JoinedIdentity(const cluster::JoinResult& result);
 
 // Returns the identity of a node that has data. The flags supply the cluster's first configuration
-// if they are the flags that the cluster was founded or restored with.
+// if they are the flags that the cluster was bootstrapped or restored with.
 NodeIdentity StoredIdentity(const NodeOptions& options, const storage::LogIdentity& stored);
 
 // Determines the identity according to the table above. Fails if DiscoverCluster() fails or the

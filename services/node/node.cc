@@ -25,7 +25,6 @@ int CpuCoreCount() {
   return std::max(1, static_cast<int>(std::thread::hardware_concurrency()));
 }
 
-// Returns the budget for the volume of the data directory, with the sizes that flags override.
 // Measures the volume of the data directory. With --wal-dir, the log may be on a second volume, and
 // each result is the smaller of the two.
 absl::StatusOr<storage::VolumeSpace> MeasureVolumes(const std::string& data_dir) {
@@ -37,6 +36,7 @@ absl::StatusOr<storage::VolumeSpace> MeasureVolumes(const std::string& data_dir)
                               std::min(data->free_bytes, log->free_bytes)};
 }
 
+// Returns the budget for the volume of the data directory, with the sizes that flags override.
 absl::StatusOr<storage::DiskBudget> MakeDiskBudget(const NodeOptions& options) {
   const absl::StatusOr<storage::VolumeSpace> volume = MeasureVolumes(options.data_dir);
   if (!volume.ok()) {

@@ -44,8 +44,8 @@ void DefineMemberFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
             "member only)");
   flags.AddChoice(
       "initial-cluster-state", &raw.initial_cluster_state, {"new", "existing", "auto"},
-      "What a node without data does: found a cluster (new), join as a member that was added "
-      "(existing), or ask the members of --initial-cluster and found or join by itself (auto)");
+      "What a node without data does: bootstrap a cluster (new), join as a member that was added "
+      "(existing), or ask the members of --initial-cluster and bootstrap or join by itself (auto)");
   flags.Add("allow-auto-join", &options.auto_join.allow_others,
             "Let nodes that run with --initial-cluster-state=auto add themselves to the cluster "
             "through this member");

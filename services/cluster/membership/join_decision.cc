@@ -46,19 +46,19 @@ JoinDecision JoinExistingCluster(JoinMember self, const std::vector<const SeedRe
   return {JoinDecision::Request{std::move(self), newest.cluster_uuid, std::move(seeds)}};
 }
 
-// Returns why the seed prevents this node from founding a cluster, or an empty string.
-std::string FoundingObstacle(const SeedReport& report, const std::optional<Identity>& identity) {
+// Returns why the seed prevents this node from bootstrapping a cluster, or an empty string.
+std::string BootstrapObstacle(const SeedReport& report, const std::optional<Identity>& identity) {
   if (!report.result.ok()) return std::string(report.result.status().message());
   if (report.result->cluster_uuid) return "the member that responded does not advertise this URL";
-  if (!identity) return "has not founded the cluster yet";
+  if (!identity) return "has not bootstrapped the cluster yet";
   if (report.result->cluster != identity->cluster) {
     return "has a different --initial-cluster or --initial-cluster-token, or was restored from a "
            "backup";
   }
   if (!IsIntendedSeed(report, identity->members)) return "another node responded";
   if (report.result->knows_caller) {
-    return "remembers a log that this node has lost while founding the cluster; if the cluster "
-           "does not become available, empty the data directories of all members";
+    return "has recorded an earlier log of this node; if the cluster does not become available, "
+           "empty the data directories of all members";
   }
   return "";
 }
@@ -72,7 +72,7 @@ JoinDecision DecideJoin(const JoinInputs& inputs) {
     if (report.result.ok() && report.result->cluster_uuid &&
         IsIntendedSeed(report, report.result->members)) {
       members.push_back(&report);
-    } else if (const std::string obstacle = FoundingObstacle(report, inputs.founding_identity);
+    } else if (const std::string obstacle = BootstrapObstacle(report, inputs.initial_identity);
                !obstacle.empty()) {
       obstacles.push_back(absl::StrCat(report.name, " at ", report.url.ToString(), ": ", obstacle));
     }
@@ -84,13 +84,13 @@ JoinDecision DecideJoin(const JoinInputs& inputs) {
     return JoinExistingCluster(inputs.self, members);
   }
   if (!obstacles.empty()) return WaitBecause(absl::StrJoin(obstacles, "; "));
-  if (!inputs.founding_identity) return WaitBecause("--initial-cluster lists no other member");
+  if (!inputs.initial_identity) return WaitBecause("--initial-cluster lists no other member");
   if (inputs.dialed_by) {
     return WaitBecause("member ", *inputs.dialed_by,
                        " of an existing cluster still dials this node; add that member to "
-                       "--initial-cluster to join its cluster, or stop it to found a new one");
+                       "--initial-cluster to join its cluster, or stop it to bootstrap a new one");
   }
-  return {JoinDecision::Found{}};
+  return {JoinDecision::Bootstrap{}};
 }
 
 }  // namespace synod::cluster

@@ -1,12 +1,12 @@
-// Decides what a node without data does under --initial-cluster-state=auto: found a cluster, join
-// one, or wait. The node asks its seeds (the other members of --initial-cluster) and decides again
-// after each round of responses.
+// Decides what a node without data does under --initial-cluster-state=auto: bootstrap a cluster,
+// join one, or wait. The node asks its seeds (the other members of --initial-cluster) and decides
+// again after each round of responses.
 //
 // - If a seed belongs to a cluster that has a UUID, the node joins under a new ID. It never takes
 //   over an existing ID, because it may have voted under that ID with a log that it has lost.
-// - The node founds a cluster only if every seed responds, has the same initial flags, and has
+// - The node bootstraps a cluster only if every seed responds, has the same initial flags, and has
 //   never seen a log of this node. A voter of a new cluster votes only after it has seen the logs
-//   of all other founders (paxos/incarnations.h), so no seed can have voted yet.
+//   of all other initial members (paxos/incarnations.h), so no seed can have voted yet.
 // - In all other cases, the node waits.
 //
 // Thread safety: all functions are pure.
@@ -36,7 +36,7 @@ struct SeedReport {
 struct JoinInputs {
   JoinMember self;  // The member that this node would join as. `replaced_id` is ignored.
   // The cluster that the flags describe. Not set if they do not list this node.
-  std::optional<Identity> founding_identity = {};
+  std::optional<Identity> initial_identity = {};
   std::vector<SeedReport> seeds = {};
   // The name of a member of an existing cluster that has recently dialed this node, if any. Such a
   // member need not be a seed.
@@ -47,7 +47,7 @@ struct JoinDecision {
   struct Wait {
     std::string reason;  // One line for the operator.
   };
-  struct Found {};
+  struct Bootstrap {};
   // Send `member` to the seeds in turn until one accepts it, and then ask the seeds again.
   struct Request {
     JoinMember member;
@@ -55,7 +55,7 @@ struct JoinDecision {
     std::vector<Url> seeds;
   };
   // JoinResult means that the cluster has added this node.
-  std::variant<Wait, Found, Request, JoinResult> step;
+  std::variant<Wait, Bootstrap, Request, JoinResult> step;
 };
 
 JoinDecision DecideJoin(const JoinInputs& inputs);

@@ -160,7 +160,7 @@ absl::StatusOr<size_t> PruneOneMember(const Session& session, const MemberArgume
     return std::tuple(member.id() == status->header().member_id(), member.id() == status->leader(),
                       member.name());
   });
-  // The cluster may refuse to remove a running voter until a failed one has been removed.
+  // The cluster may reject the removal of a running voter until a failed one has been removed.
   absl::Status error;
   for (const pb::Member& member : *selected) {
     pb::MemberRemoveRequest request;

@@ -51,11 +51,11 @@ absl::Status LinkWalDir(const std::string& data_dir, const std::string& wal_dir)
   std::error_code error;
   if (fs::equivalent(link, wal_dir, error)) return absl::OkStatus();
   if (fs::exists(fs::symlink_status(link, error))) {
-    return WalDirError(
-        wal_dir, absl::StrCat("is not where ", link,
-                              " leads; to move the log, move its files to the new directory and "
-                              "replace ",
-                              link, " with a symbolic link to that directory"));
+    return WalDirError(wal_dir,
+                       absl::StrCat("is not the target of the symbolic link ", link,
+                                    "; to move the log, move its files to the new directory and "
+                                    "replace ",
+                                    link, " with a symbolic link to that directory"));
   }
   storage::Env* const env = storage::Env::Posix();
   if (auto status = env->CreateDirs(wal_dir); !status.ok()) {

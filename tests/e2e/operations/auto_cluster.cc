@@ -51,7 +51,7 @@ void AutoCluster::Start(int node, const std::map<std::string, std::string>& flag
                     {"--listen-peer-urls", peer_url(node)},
                     {"--listen-metrics-urls", "http://" + Address(node, kMetricsPort)},
                     {"--initial-advertise-peer-urls", peer_url(node)},
-                    {"--initial-cluster", InitialCluster(founders_)},
+                    {"--initial-cluster", InitialCluster(initial_members_)},
                     {"--initial-cluster-state", "auto"},
                     {"--allow-auto-join", "true"},
                     {"--bcrypt-cost", "4"}});
@@ -66,14 +66,14 @@ void AutoCluster::Start(int node, const std::map<std::string, std::string>& flag
   processes_[node] = std::make_unique<testing::Process>(command, LogPath(node));
 }
 
-void AutoCluster::Found(const std::map<std::string, std::string>& flags) {
-  for (const int node : founders_) Start(node, flags);
-  ASSERT_TRUE(AwaitReady(founders_));
+void AutoCluster::Bootstrap(const std::map<std::string, std::string>& flags) {
+  for (const int node : initial_members_) Start(node, flags);
+  ASSERT_TRUE(AwaitReady(initial_members_));
 }
 
 void AutoCluster::StartBalancer() {
   std::vector<std::string> backends;
-  for (const int node : founders_) backends.push_back(Address(node, kClientPort));
+  for (const int node : initial_members_) backends.push_back(Address(node, kClientPort));
   testing::Command command{.argv = certificates_.BalancerFlags()};
   command.argv.insert(
       command.argv.begin(),

@@ -32,8 +32,8 @@ class AutoCluster : public ::testing::Test {
 
   // Starts a node, with `flags` overriding the defaults. Its log starts out empty.
   void Start(int node, const std::map<std::string, std::string>& flags = {});
-  // Starts the nodes in `founders_` and waits until they are ready.
-  void Found(const std::map<std::string, std::string>& flags = {});
+  // Starts the nodes in `initial_members_` and waits until they are ready.
+  void Bootstrap(const std::map<std::string, std::string>& flags = {});
   void StartBalancer();
   void EnableAuth();
   // Kills the node and deletes its data directory.
@@ -60,7 +60,7 @@ class AutoCluster : public ::testing::Test {
   std::string tls_dir() const { return directory_ / "tls"; }
   std::string InitialCluster(const std::vector<int>& nodes) const;
 
-  std::vector<int> founders_ = {1, 2, 3};  // The default --initial-cluster.
+  std::vector<int> initial_members_ = {1, 2, 3};  // The default --initial-cluster.
 
  private:
   enum PortKind { kClientPort, kPeerPort, kMetricsPort, kPortKinds };

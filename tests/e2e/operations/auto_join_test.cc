@@ -68,7 +68,7 @@ class SecureAutoJoinTest : public AutoCluster {
   SecureAutoJoinTest() : AutoCluster(/*tls=*/true) {}
 
   void SetUp() override {
-    ASSERT_NO_FATAL_FAILURE(Found());
+    ASSERT_NO_FATAL_FAILURE(Bootstrap());
     ASSERT_NO_FATAL_FAILURE(EnableAuth());
     ASSERT_NO_FATAL_FAILURE(StartBalancer());
   }
@@ -76,7 +76,7 @@ class SecureAutoJoinTest : public AutoCluster {
   void MoveLeader(int node) {
     const std::string id = absl::StrCat(absl::Hex(MemberId(node)));
     ASSERT_TRUE(testing::Await(kTimeout, [&] {
-      return std::ranges::any_of(founders_, [&](int leader) {
+      return std::ranges::any_of(initial_members_, [&](int leader) {
         return Ctl(leader, {"move-leader", id}).exit_code == 0;
       });
     }));
@@ -147,7 +147,7 @@ TEST_F(SecureAutoJoinTest, ReplacesLostDiskAndScalesUnderLoad) {
 
 using AutoJoinTest = AutoCluster;
 
-TEST_F(AutoJoinTest, FoundsOnlyWhenAllFoundersArePresentAndEmpty) {
+TEST_F(AutoJoinTest, BootstrapsOnlyWhenAllInitialMembersArePresentAndEmpty) {
   Start(1);
   Start(2);
   ASSERT_TRUE(AwaitLog(1, "n3 at " + peer_url(3)));
@@ -157,7 +157,7 @@ TEST_F(AutoJoinTest, FoundsOnlyWhenAllFoundersArePresentAndEmpty) {
   ASSERT_TRUE(AwaitLog(1, "has a different --initial-cluster"));
   EXPECT_EQ(Stop(3), 0);
   Start(3);
-  ASSERT_TRUE(AwaitLog(3, "founding a cluster"));
+  ASSERT_TRUE(AwaitLog(3, "bootstrapping a cluster"));
   process(3).Kill();
   Start(3);
   ASSERT_TRUE(AwaitReady({1, 2, 3}));
@@ -177,9 +177,9 @@ TEST_F(AutoJoinTest, FoundsOnlyWhenAllFoundersArePresentAndEmpty) {
   }
 }
 
-TEST_F(AutoJoinTest, WipedSoleFounderDoesNotFoundSecondCluster) {
-  founders_ = {1};
-  ASSERT_NO_FATAL_FAILURE(Found());
+TEST_F(AutoJoinTest, WipedSoleSeedDoesNotBootstrapSecondCluster) {
+  initial_members_ = {1};
+  ASSERT_NO_FATAL_FAILURE(Bootstrap());
   for (const int node : {2, 3}) Start(node);
   ASSERT_TRUE(AwaitReady({2, 3}));
   Wipe(1);
@@ -191,8 +191,8 @@ TEST_F(AutoJoinTest, WipedSoleFounderDoesNotFoundSecondCluster) {
 }
 
 TEST_F(AutoJoinTest, RejectsJoinsAndPrunesThatAreNotAllowed) {
-  founders_ = {1};
-  ASSERT_NO_FATAL_FAILURE(Found({{"--allow-auto-join", "false"}}));
+  initial_members_ = {1};
+  ASSERT_NO_FATAL_FAILURE(Bootstrap({{"--allow-auto-join", "false"}}));
   Start(2, {{"--read-replica", "true"}});
   ASSERT_TRUE(AwaitLog(2, "restart it with --allow-auto-join"));
   Start(1);
@@ -211,8 +211,8 @@ TEST_F(AutoJoinTest, RejectsJoinsAndPrunesThatAreNotAllowed) {
 }
 
 TEST_F(AutoJoinTest, BoundsAbandonedAndMalformedJoins) {
-  founders_ = {1};
-  ASSERT_NO_FATAL_FAILURE(Found());
+  initial_members_ = {1};
+  ASSERT_NO_FATAL_FAILURE(Bootstrap());
   const Url seed = *ParseUrl(peer_url(1));
   ClusterUuid uuid;
   ASSERT_TRUE(testing::Await(kTimeout, [&] {
@@ -250,8 +250,8 @@ TEST_F(AutoJoinTest, BoundsAbandonedAndMalformedJoins) {
 }
 
 TEST_F(AutoJoinTest, NodeWithDataIgnoresInitialFlags) {
-  founders_ = {1};
-  ASSERT_NO_FATAL_FAILURE(Found({{"--initial-cluster-state", "new"}}));
+  initial_members_ = {1};
+  ASSERT_NO_FATAL_FAILURE(Bootstrap({{"--initial-cluster-state", "new"}}));
   Start(2);
   ASSERT_TRUE(AwaitReady({2}));
   const uint64_t first_id = MemberId(1);

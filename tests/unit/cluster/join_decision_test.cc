@@ -24,16 +24,16 @@ class JoinDecisionTest : public ::testing::Test {
     return {absl::StrCat("n", seed), *ParseUrl(PeerUrlOf(seed)), std::move(result)};
   }
   static Identity IdentityOf(int node, absl::string_view token = "token") {
-    const auto founders =
+    const auto members =
         ParseCluster(absl::StrCat("n1=", PeerUrlOf(1), ",n2=", PeerUrlOf(2), ",n3=", PeerUrlOf(3)));
-    return DeriveIdentity(absl::StrCat("n", node), *founders, token);
+    return DeriveIdentity(absl::StrCat("n", node), *members, token);
   }
 
-  static DiscoveryResult Unfounded(int seed, absl::string_view token = "token") {
+  static DiscoveryResult Empty(int seed, absl::string_view token = "token") {
     return {IdentityOf(seed, token).cluster, IdentityOf(seed, token).self};
   }
-  static DiscoveryResult Founding(int seed, bool knows_caller) {
-    DiscoveryResult result = Unfounded(seed);
+  static DiscoveryResult Bootstrapping(int seed, bool knows_caller) {
+    DiscoveryResult result = Empty(seed);
     result.configuration_version = 1;
     result.members = MembersOf(InitialConfiguration(IdentityOf(seed)));
     result.knows_caller = knows_caller;
@@ -57,7 +57,7 @@ class JoinDecisionTest : public ::testing::Test {
     }
     if (const auto* joined = std::get_if<JoinResult>(&step))
       return "joined " + HexId(joined->member);
-    return "found";
+    return "bootstrap";
   }
 
   const absl::Status down_ = absl::UnavailableError("refused");
@@ -70,16 +70,17 @@ TEST_F(JoinDecisionTest, DecidesFromSeedReports) {
     absl::StatusOr<DiscoveryResult> n2;
     const char* expected;
   } cases[] = {
-      {Unfounded(1), Unfounded(2), "found"},
-      {Founding(1, false), Unfounded(2), "found"},
-      {Founding(1, false), Founding(2, false), "found"},
-      {Founding(1, true), Founding(2, false), "wait: n1 at http://host1:2380: remembers a log"},
-      {Unfounded(1), down_, "wait: n2 at http://host2:2380: refused"},
-      {Unfounded(1), Unfounded(2, "other"), "wait: n2 at http://host2:2380: has a different"},
-      {Unfounded(1), Unfounded(1), "wait: n2 at http://host2:2380: another node responded"},
-      {Unfounded(1), Running(1), "wait: n2 at http://host2:2380: the member that responded"},
-      {Unfounded(1), Running(2), "replace 3 through host2"},
-      {Founding(1, true), Running(2), "replace 3 through host2"},
+      {Empty(1), Empty(2), "bootstrap"},
+      {Bootstrapping(1, false), Empty(2), "bootstrap"},
+      {Bootstrapping(1, false), Bootstrapping(2, false), "bootstrap"},
+      {Bootstrapping(1, true), Bootstrapping(2, false),
+       "wait: n1 at http://host1:2380: has recorded an"},
+      {Empty(1), down_, "wait: n2 at http://host2:2380: refused"},
+      {Empty(1), Empty(2, "other"), "wait: n2 at http://host2:2380: has a different"},
+      {Empty(1), Empty(1), "wait: n2 at http://host2:2380: another node responded"},
+      {Empty(1), Running(1), "wait: n2 at http://host2:2380: the member that responded"},
+      {Empty(1), Running(2), "replace 3 through host2"},
+      {Bootstrapping(1, true), Running(2), "replace 3 through host2"},
       {Running(1, 5, NodeId()), down_, "replace 0 through host1"},
       {Running(1), Running(2, 6, NodeId(9)), "replace 9 through host2"},
       {Running(1), Running(2, 6, kJoinerId), "joined f00d"},
@@ -90,15 +91,15 @@ TEST_F(JoinDecisionTest, DecidesFromSeedReports) {
   }
 }
 
-TEST_F(JoinDecisionTest, UnlistedNodeNeverFounds) {
-  inputs_.founding_identity.reset();
-  EXPECT_THAT(Decide(Unfounded(1), Unfounded(2)), ::testing::StartsWith("wait"));
+TEST_F(JoinDecisionTest, UnlistedNodeNeverBootstraps) {
+  inputs_.initial_identity.reset();
+  EXPECT_THAT(Decide(Empty(1), Empty(2)), ::testing::StartsWith("wait"));
   EXPECT_EQ(Decide(Running(1, 5, NodeId()), down_), "replace 0 through host1");
 }
 
-TEST_F(JoinDecisionTest, DialFromExistingClusterPreventsFoundingButNotJoining) {
+TEST_F(JoinDecisionTest, DialFromExistingClusterPreventsBootstrapButNotJoining) {
   inputs_.dialed_by = "n4";
-  EXPECT_THAT(Decide(Unfounded(1), Unfounded(2)), ::testing::StartsWith("wait: member n4"));
+  EXPECT_THAT(Decide(Empty(1), Empty(2)), ::testing::StartsWith("wait: member n4"));
   EXPECT_EQ(Decide(Running(1), down_), "replace 3 through host1");
 }
 

@@ -178,7 +178,8 @@ TEST_F(KubernetesTest, InitialClusterMatchesReplicas) {
               ::testing::ElementsAreArray(expected_members));
 }
 
-// A pod with an empty volume, whether new or replaced, must join instead of founding a cluster.
+// A pod with an empty volume, whether new or replaced, must join instead of bootstrapping a
+// cluster.
 TEST_F(KubernetesTest, EmptyNodesJoinAutomatically) {
   const json& container = PodSpecOf("StatefulSet/synod-node")["containers"][0];
   EXPECT_EQ(FlagValueOf(container, "--initial-cluster-state"), "auto");
