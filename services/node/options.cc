@@ -222,6 +222,12 @@ absl::Status ValidateAutoJoinFlags(const NodeOptions& options) {
                      "requires --peer-trusted-ca-file when peer TLS is configured; otherwise a "
                      "node could join without a certificate");
   }
+  if (options.auto_join.allow_others && !options.peer_tls.empty() &&
+      !AllUseTls(options.listen.peer)) {
+    return FlagError("allow-auto-join",
+                     "requires https in all --listen-peer-urls when peer TLS is configured; "
+                     "otherwise a node could join without a certificate");
+  }
   return absl::OkStatus();
 }
 

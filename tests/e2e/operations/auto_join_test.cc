@@ -138,6 +138,10 @@ TEST_F(SecureAutoJoinTest, ReplacesLostDiskAndScalesUnderLoad) {
   ASSERT_TRUE(AwaitReady({4, 5}));
   EXPECT_THAT(MemberNames(1), ElementsAre("n1", "n2", "n3", "n4", "n5"));
 
+  Start(7, {{"--listen-peer-urls", peer_url(7) + ",http://127.0.0.1:1"}});
+  EXPECT_EQ(process(7).WaitForExit(kTimeout), 1);
+  EXPECT_TRUE(AwaitLog(7, "--allow-auto-join: requires https in all --listen-peer-urls"));
+
   // A client's certificate is not accepted on the peer port.
   Start(7, {{"--peer-cert-file", tls_dir() + "/client/node.crt"},
             {"--peer-key-file", tls_dir() + "/client/node.key"}});
