@@ -141,6 +141,16 @@ absl::StatusOr<std::vector<pb::Member>> SelectMembersToPrune(const pb::MemberLis
   return selected;
 }
 
+// Returns whether the member list that the endpoint has locally contains nothing to remove.
+bool IsLocalListPruned(const Session& session,
+                       const absl::StatusOr<std::shared_ptr<grpc::Channel>>& channel,
+                       const MemberArguments& arguments) {
+  const auto list = Call<pb::Cluster>(session, channel, &pb::Cluster::Stub::MemberList, {});
+  if (!list.ok()) return false;
+  const auto selected = SelectMembersToPrune(*list, arguments);
+  return selected.ok() && selected->empty();
+}
+
 // Removes one member that is not in --keep. Returns the number of such members that remain.
 absl::StatusOr<size_t> PruneOneMember(const Session& session, const MemberArguments& arguments) {
   const auto channel = session.Connect();
@@ -148,7 +158,14 @@ absl::StatusOr<size_t> PruneOneMember(const Session& session, const MemberArgume
   list_request.set_linearizable(true);
   const auto list =
       Call<pb::Cluster>(session, channel, &pb::Cluster::Stub::MemberList, list_request);
-  if (!list.ok()) return list.status();
+  if (!list.ok()) {
+    // Tools run this command before every change, including one that repairs a lost quorum.
+    const bool lacks_quorum =
+        absl::IsUnavailable(list.status()) || absl::IsDeadlineExceeded(list.status());
+    if (!lacks_quorum || !IsLocalListPruned(session, channel, arguments)) return list.status();
+    std::cerr << "Warning: no quorum responded; the endpoint knows of no member to remove\n";
+    return 0;
+  }
   auto selected = SelectMembersToPrune(*list, arguments);
   if (!selected.ok()) return selected.status();
   if (selected->empty()) return 0;

@@ -214,6 +214,16 @@ TEST_F(AutoJoinTest, RejectsJoinsAndPrunesThatAreNotAllowed) {
   EXPECT_THAT(MemberNames(1), ElementsAre("n1"));
 }
 
+TEST_F(SecureAutoJoinTest, PruneNeedsQuorumOnlyToRemoveMembers) {
+  for (const int node : {2, 3}) process(node).Kill();
+  for (const int target : {1, kBalancer}) {
+    const testing::ProcessResult result = Ctl(target, {"member", "prune", "--keep=n1,n2,n3"});
+    EXPECT_EQ(result.exit_code, 0) << result.error;
+    EXPECT_THAT(result.error, HasSubstr("no quorum responded"));
+  }
+  EXPECT_EQ(Ctl(1, {"member", "prune", "--keep=n1", "--timeout=1ms"}).exit_code, 1);
+}
+
 TEST_F(AutoJoinTest, BoundsAbandonedAndMalformedJoins) {
   initial_members_ = {1};
   ASSERT_NO_FATAL_FAILURE(Bootstrap());
