@@ -18,6 +18,7 @@
 #include "common/base/random.h"
 #include "common/process/service_manager.h"
 #include "services/cluster/membership/join_decision.h"
+#include "services/cluster/membership/member_attributes.h"
 #include "services/node/disk/cluster_files.h"
 #include "services/node/disk/data_dir.h"
 #include "services/node/disk/wal_dir.h"
@@ -34,6 +35,8 @@ constexpr absl::Duration kDiscoveryTimeout = absl::Seconds(2);
 constexpr absl::Duration kMinWaitDelay = absl::Milliseconds(50);
 constexpr absl::Duration kMaxWaitDelay = absl::Milliseconds(500);
 constexpr absl::Duration kWaitReminderInterval = absl::Seconds(30);
+// The other voters may apply a removal slightly later than the removed member.
+constexpr absl::Duration kRemovalConfirmationTimeout = absl::Seconds(2);
 
 // A member redials a disconnected peer about three times per second. A node listens for this long
 // before it bootstraps a cluster, so that it notices an existing cluster that still lists it.
@@ -90,16 +93,35 @@ class EmptyPeerPort {
   std::unique_ptr<peers::PeerTransport> transport_;  // Last, because its callbacks use the above.
 };
 
-std::vector<cluster::SeedReport> QuerySeeds(const NodeOptions& options, TlsContext* tls) {
-  std::vector<cluster::SeedReport> reports;
-  std::vector<std::future<absl::StatusOr<cluster::DiscoveryResult>>> calls;
-  for (const ClusterMember& seed : options.initial_cluster) {
+// Dials all URLs in parallel. Returns one report for each of `seeds` other than this node, with the
+// response from the first URL that works.
+std::vector<cluster::SeedReport> QuerySeeds(const NodeOptions& options,
+                                            const std::vector<ClusterMember>& seeds,
+                                            TlsContext* tls) {
+  struct Call {
+    const ClusterMember* seed;
+    Url url;
+    std::future<absl::StatusOr<cluster::DiscoveryResult>> result;
+  };
+  std::vector<Call> calls;
+  for (const ClusterMember& seed : seeds) {
     if (seed.name == options.name) continue;
-    reports.push_back({seed.name, seed.peer_urls.front(), cluster::DiscoveryResult()});
-    calls.push_back(std::async(std::launch::async, peers::RequestDiscovery, seed.peer_urls.front(),
-                               tls, LocalPeerUrls(options), kDiscoveryTimeout));
+    for (const Url& url : seed.peer_urls) {
+      calls.push_back({&seed, url,
+                       std::async(std::launch::async, peers::RequestDiscovery, url, tls,
+                                  LocalPeerUrls(options), kDiscoveryTimeout)});
+    }
   }
-  for (size_t i = 0; i < calls.size(); ++i) reports[i].result = calls[i].get();
+  std::vector<cluster::SeedReport> reports;
+  const ClusterMember* previous_seed = nullptr;
+  for (Call& call : calls) {
+    cluster::SeedReport report{call.seed->name, call.url, call.result.get()};
+    if (std::exchange(previous_seed, call.seed) != call.seed) {
+      reports.push_back(std::move(report));
+    } else if (report.result.ok() && !reports.back().result.ok()) {
+      reports.back() = std::move(report);
+    }
+  }
   return reports;
 }
 
@@ -131,7 +153,7 @@ absl::StatusOr<NodeIdentity> BootstrapOrJoin(const NodeOptions& options,
   NodeIdentity identity;
   const absl::Status status = WaitForCluster(deps, [&] {
     const bool may_bootstrap = deps.clock->Monotonic() >= may_bootstrap_at;
-    inputs.seeds = QuerySeeds(options, deps.client_tls.get());
+    inputs.seeds = QuerySeeds(options, options.initial_cluster, deps.client_tls.get());
     inputs.dialed_by = peer_port.dialed_by();
     const auto step = cluster::DecideJoin(inputs).step;
     if (const auto* wait = std::get_if<JoinDecision::Wait>(&step)) {
@@ -178,7 +200,7 @@ absl::Status WaitForCluster(const AutoBootstrapDeps& deps,
   absl::Duration logged_at;
   for (absl::Duration delay = kMinWaitDelay;; delay = std::min(2 * delay, kMaxWaitDelay)) {
     const absl::Status reason = attempt();
-    if (reason.ok()) return reason;
+    if (!absl::IsUnavailable(reason)) return reason;
     if (deps.stop_requested()) {
       return absl::CancelledError("stop requested while waiting for the cluster");
     }
@@ -207,11 +229,33 @@ absl::StatusOr<NodeIdentity> AutoBootstrap(const NodeOptions& options,
     while (!deps.stop_requested()) absl::SleepFor(kMinWaitDelay);
     return absl::CancelledError("stop requested");
   }
-  const auto stored = storage::ReadIdentity(env, path + "/log");
-  if (stored.ok()) return StoredIdentity(options, *stored);
-  if (!absl::IsNotFound(stored.status())) return stored.status();
+  if (!absl::IsNotFound(storage::ReadIdentity(env, path + "/log").status())) {
+    return Bootstrap(options,
+                     NetworkJoinCallbacks(deps.clock, deps.stop_requested, deps.client_tls));
+  }
   if (auto status = PrepareEmptyDataDir(env, options); !status.ok()) return status;
   return BootstrapOrJoin(options, deps);
+}
+
+absl::StatusOr<bool> EraseIfRemoved(const NodeOptions& options, const AutoBootstrapDeps& deps,
+                                    const cluster::FormerMember& member,
+                                    const std::vector<cluster::Member>& known_members) {
+  std::vector<ClusterMember> seeds = options.initial_cluster;
+  for (const cluster::Member& known : known_members) {
+    seeds.push_back({known.name, cluster::ParsePeerUrls(known.peer_urls)});
+  }
+  const absl::Duration deadline = deps.clock->Monotonic() + kRemovalConfirmationTimeout;
+  while (!cluster::IsRemovalConfirmed(member, QuerySeeds(options, seeds, deps.client_tls.get()))) {
+    if (deps.clock->Monotonic() >= deadline) {
+      deps.logger->Warn("keeping the data, because too few voters have confirmed a removal");
+      return false;
+    }
+    absl::SleepFor(kMinWaitDelay);
+  }
+  const absl::Status status = EraseRemovedMember(storage::Env::Posix(), options.data_dir);
+  if (!status.ok()) return status;
+  deps.logger->Info("erased the data of the removed member").With("data_dir", options.data_dir);
+  return true;
 }
 
 }  // namespace synod::node

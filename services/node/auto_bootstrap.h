@@ -12,12 +12,14 @@
 
 #include <functional>
 #include <memory>
+#include <vector>
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/statusor.h"
 #include "common/base/clock.h"
 #include "common/log/logger.h"
 #include "common/tls/tls_context.h"
+#include "services/cluster/membership/join_decision.h"
 #include "services/node/bootstrap.h"
 #include "services/node/options.h"
 
@@ -36,10 +38,17 @@ struct AutoBootstrapDeps {
 absl::StatusOr<NodeIdentity> AutoBootstrap(const NodeOptions& options,
                                            const AutoBootstrapDeps& deps);
 
-// Runs `attempt` with backoff until it returns OK, and logs its errors as the reason for waiting.
-// Returns Cancelled on shutdown.
+// Runs `attempt` with backoff for as long as it returns Unavailable, and logs those errors as the
+// reason for waiting. Returns the first other result, or Cancelled on shutdown.
 absl::Status WaitForCluster(const AutoBootstrapDeps& deps,
                             absl::FunctionRef<absl::Status()> attempt);
+
+// Asks the seeds and `known_members` for a few seconds whether `member` was removed
+// (cluster::IsRemovalConfirmed()). If so, erases its data and returns true. Returns only disk
+// errors. Precondition: the data directory is closed.
+absl::StatusOr<bool> EraseIfRemoved(const NodeOptions& options, const AutoBootstrapDeps& deps,
+                                    const cluster::FormerMember& member,
+                                    const std::vector<cluster::Member>& known_members);
 
 }  // namespace synod::node
 

@@ -26,12 +26,14 @@
 #include "common/sync/steady_wait.h"
 #include "common/tls/certificates.h"
 #include "services/api/client_server.h"
+#include "services/node/auto_bootstrap.h"
 #include "services/node/config/logging.h"
 #include "services/node/disk/cluster_files.h"
 #include "services/node/disk/etcd_data_dir.h"
 #include "services/node/http_endpoints.h"
 #include "services/node/node.h"
 #include "services/node/options.h"
+#include "services/node/peer_endpoint.h"
 
 namespace synod::node {
 namespace {
@@ -240,6 +242,19 @@ absl::Status Serve(const Process& process, Node& node) {
   return absl::OkStatus();
 }
 
+// With --initial-cluster-state=auto, also erases the data of a removed member.
+absl::Status StopNode(const Process& process, std::unique_ptr<Node> node) {
+  if (!process.options.auto_join.enabled || !node->membership().removed()) return absl::OkStatus();
+  const cluster::NodeStatus status = node->backend().Status();
+  const cluster::FormerMember member{status.cluster, status.cluster_uuid, status.self,
+                                     node->membership().members().version()};
+  node.reset();
+  const auto tls = LoadPeerClientTls(process.options, &process.log, &process.clock);
+  if (!tls.ok()) return tls.status();
+  const AutoBootstrapDeps deps{*tls, [] { return false; }, &process.log, &process.clock};
+  return EraseIfRemoved(process.options, deps, member, status.members).status();
+}
+
 MigrationFlags MigrationFlagsOf(const NodeOptions& options) {
   return {.name = options.name,
           .data_dir = options.data_dir,
@@ -286,13 +301,8 @@ int Run(const NodeOptions& options, StopSignals& signals) {
   if (!node.ok()) return Fail(node.status().message());
   if (auto status = Serve(process, **node); !status.ok()) return Fail(status.message());
 
-  const bool removed = (*node)->membership().removed();
-  node->reset();
-  if (removed && options.auto_join.enabled) {
-    const absl::Status status = EraseRemovedMember(storage::Env::Posix(), options.data_dir);
-    if (!status.ok()) return Fail(status.message());
-    log.Info("erased the data of the removed member").With("data_dir", options.data_dir);
-  }
+  if (auto status = StopNode(process, *std::move(node)); !status.ok())
+    return Fail(status.message());
   log.Info("stopped");
   return 0;
 }

@@ -86,20 +86,27 @@ absl::StatusOr<RunningCluster> RediscoverCluster(const NodeOptions& options,
   return discovered;
 }
 
-// Calls RediscoverCluster(). With --initial-cluster-state=auto, retries until shutdown.
+// Calls RediscoverCluster(). With --initial-cluster-state=auto, waits for the cluster indefinitely.
+// If the member turns out to have been removed, closes and erases `data_dir` and returns Cancelled.
 absl::StatusOr<RunningCluster> FetchMembers(const NodeOptions& options,
                                             const AutoBootstrapDeps& deps,
-                                            const NodeIdentity& identity, ClusterUuid uuid) {
+                                            const NodeIdentity& identity,
+                                            std::unique_ptr<DataDir>& data_dir) {
+  const ClusterUuid uuid = data_dir->cluster_uuid();
+  JoinCallbacks callbacks = NetworkJoinCallbacks(deps.clock, deps.stop_requested, deps.client_tls);
+  if (!options.auto_join.enabled) return RediscoverCluster(options, callbacks, identity, uuid);
+  callbacks.wait_for_retry = [] { return false; };  // WaitForCluster() retries instead.
   absl::StatusOr<RunningCluster> discovered;
-  const auto attempt = [&] {
-    discovered = RediscoverCluster(
-        options, NetworkJoinCallbacks(deps.clock, deps.stop_requested, deps.client_tls), identity,
-        uuid);
+  const absl::Status status = WaitForCluster(deps, [&] {
+    discovered = RediscoverCluster(options, callbacks, identity, uuid);
     return discovered.status();
-  };
-  const absl::Status status = options.auto_join.enabled ? WaitForCluster(deps, attempt) : attempt();
-  if (!status.ok()) return status;
-  return discovered;
+  });
+  if (status.ok()) return discovered;
+  if (!absl::IsFailedPrecondition(status)) return status;
+  data_dir.reset();
+  const auto erased = EraseIfRemoved(options, deps, {identity.cluster, uuid, identity.self}, {});
+  if (!erased.ok()) return erased.status();
+  return *erased ? absl::CancelledError("member removed from cluster") : status;
 }
 
 cluster::NodeStatus MakeInitialStatus(const NodeOptions& options, const NodeIdentity& identity) {
@@ -180,13 +187,9 @@ cluster::MembershipTracker::Callbacks MakeStopCallbacks(const std::string& data_
 
 absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Logger* logger,
                                                   const Clock* clock, Callbacks callbacks) {
-  std::shared_ptr<TlsContext> client_tls;
-  if (options.may_dial_tls) {
-    auto tls_context =
-        TlsContext::Load(TlsContext::Side::kClient, options.peer_client_tls, clock, logger);
-    if (!tls_context.ok()) return tls_context.status();
-    client_tls = *std::move(tls_context);
-  }
+  const auto loaded_tls = LoadPeerClientTls(options, logger, clock);
+  if (!loaded_tls.ok()) return loaded_tls.status();
+  const std::shared_ptr<TlsContext>& client_tls = *loaded_tls;
   if (auto status = RecoverDataDirIfForced(options, callbacks.stop_requested, logger);
       !status.ok()) {
     return status;
@@ -213,7 +216,7 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
     const paxos::Configuration& latest = *recovered.configurations.latest().configuration;
     if (auto status = CheckDataDirOwner(options, *identity, latest); !status.ok()) return status;
   } else if (!identity->running_cluster) {
-    auto discovered = FetchMembers(options, deps, *identity, data_dir->cluster_uuid());
+    auto discovered = FetchMembers(options, deps, *identity, data_dir);
     if (!discovered.ok()) return discovered.status();
     identity->running_cluster = *std::move(discovered);
   }

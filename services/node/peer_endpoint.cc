@@ -33,6 +33,12 @@ void SetHandshakeHandlers(peers::PeerTransportOptions& transport, const PeerEndp
 
 }  // namespace
 
+absl::StatusOr<std::shared_ptr<TlsContext>> LoadPeerClientTls(const NodeOptions& options,
+                                                              Logger* logger, const Clock* clock) {
+  if (!options.may_dial_tls) return nullptr;
+  return TlsContext::Load(TlsContext::Side::kClient, options.peer_client_tls, clock, logger);
+}
+
 absl::StatusOr<peers::PeerTransportOptions> PeerListenerOptions(const NodeOptions& options,
                                                                 Logger* logger,
                                                                 const Clock* clock) {

@@ -25,6 +25,10 @@
 
 namespace synod::node {
 
+// Loads the TLS context for outgoing peer connections. Returns null if this node never needs one.
+absl::StatusOr<std::shared_ptr<TlsContext>> LoadPeerClientTls(const NodeOptions& options,
+                                                              Logger* logger, const Clock* clock);
+
 // Returns transport options that listen on --listen-peer-urls with the peer TLS settings. Fails if
 // the TLS files cannot be loaded. `logger` and `clock` must outlive the transport.
 absl::StatusOr<peers::PeerTransportOptions> PeerListenerOptions(const NodeOptions& options,

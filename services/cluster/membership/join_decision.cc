@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <functional>
+#include <set>
 
 #include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
@@ -91,6 +92,37 @@ JoinDecision DecideJoin(const JoinInputs& inputs) {
                        "--initial-cluster to join its cluster, or stop it to bootstrap a new one");
   }
   return {JoinDecision::Bootstrap{}};
+}
+
+bool IsRemovalConfirmed(const FormerMember& member, const std::vector<SeedReport>& reports) {
+  constexpr size_t kRequiredVoters = 2;
+  const auto lacks_member = [&](const DiscoveryResult& result) {
+    return std::ranges::count(result.members, member.id, &Member::id) == 0;
+  };
+  const DiscoveryResult* newest = nullptr;
+  std::set<NodeId> confirming;
+  for (const SeedReport& report : reports) {
+    if (!report.result.ok()) continue;
+    const DiscoveryResult& result = *report.result;
+    if (result.cluster != member.cluster || !result.cluster_uuid ||
+        (member.cluster_uuid && result.cluster_uuid != member.cluster_uuid) ||
+        result.configuration_version <= member.configuration_version) {
+      continue;
+    }
+    if (lacks_member(result)) confirming.insert(result.seed);
+    if (newest == nullptr || result.configuration_version > newest->configuration_version) {
+      newest = &result;
+    }
+  }
+  if (newest == nullptr || !lacks_member(*newest)) return false;
+  size_t voters = 0;
+  size_t confirming_voters = 0;
+  for (const Member& other : newest->members) {
+    if (other.non_voting) continue;
+    ++voters;
+    confirming_voters += confirming.count(other.id);
+  }
+  return voters > 0 && confirming_voters >= std::min(kRequiredVoters, voters);
 }
 
 }  // namespace synod::cluster

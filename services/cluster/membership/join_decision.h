@@ -60,6 +60,19 @@ struct JoinDecision {
 
 JoinDecision DecideJoin(const JoinInputs& inputs);
 
+// A member that has reason to believe that it was removed.
+struct FormerMember {
+  ClusterId cluster;
+  ClusterUuid cluster_uuid;  // Nil if the member has not recorded it.
+  NodeId id;
+  uint64_t configuration_version = 0;  // The newest version that is known to include the member.
+};
+
+// Returns whether `reports` show that `member` was removed, so that it may erase its data. Two
+// voters of its cluster (or the only voter) must report a newer configuration that lacks the
+// member, and the newest reported configuration must lack it too.
+bool IsRemovalConfirmed(const FormerMember& member, const std::vector<SeedReport>& reports);
+
 }  // namespace synod::cluster
 
 #endif  // SYNOD_SERVICES_CLUSTER_MEMBERSHIP_JOIN_DECISION_H_

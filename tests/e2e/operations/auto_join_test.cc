@@ -18,6 +18,7 @@
 namespace synod::e2e {
 namespace {
 
+using ::testing::Contains;
 using ::testing::ElementsAre;
 using ::testing::HasSubstr;
 using ::testing::IsEmpty;
@@ -222,6 +223,34 @@ TEST_F(SecureAutoJoinTest, PruneNeedsQuorumOnlyToRemoveMembers) {
     EXPECT_THAT(result.error, HasSubstr("no quorum responded"));
   }
   EXPECT_EQ(Ctl(1, {"member", "prune", "--keep=n1", "--timeout=1ms"}).exit_code, 1);
+}
+
+TEST_F(AutoJoinTest, ErasesDataOnlyAfterTwoVotersConfirmRemoval) {
+  ASSERT_NO_FATAL_FAILURE(Bootstrap());
+  ASSERT_EQ(Stop(3), 0);
+  ASSERT_EQ(Ctl(1, {"member", "prune", "--keep=n1,n2"}).exit_code, 0);
+  ASSERT_THAT(MemberNames(1), ElementsAre("n1", "n2"));
+  ASSERT_THAT(MemberNames(2), ElementsAre("n1", "n2"));
+
+  // Without its database, the member can ask only its seeds.
+  for (const std::string& name : FilesIn(data_dir(3))) {
+    if (name != "log") std::filesystem::remove_all(data_dir(3) + "/" + name);
+  }
+  Start(3, {{"--initial-cluster", InitialCluster({1})}});
+  EXPECT_EQ(process(3).WaitForExit(kTimeout), 1);
+  EXPECT_TRUE(AwaitLog(3, "keeping the data"));
+  ASSERT_THAT(FilesIn(data_dir(3)), Contains("log"));
+
+  Start(3, {{"--initial-cluster", InitialCluster({1, 2})}});
+  EXPECT_EQ(process(3).WaitForExit(kTimeout), 0);
+  EXPECT_THAT(FilesIn(data_dir(3)), ElementsAre("removed"));
+}
+
+TEST_F(AutoJoinTest, JoinsThroughAnyUrlOfSeed) {
+  initial_members_ = {1};
+  ASSERT_NO_FATAL_FAILURE(Bootstrap());
+  Start(2, {{"--initial-cluster", "n1=http://127.0.0.1:1," + InitialCluster({1})}});
+  EXPECT_TRUE(AwaitReady({2}));
 }
 
 TEST_F(AutoJoinTest, BoundsAbandonedAndMalformedJoins) {

@@ -103,6 +103,36 @@ TEST_F(JoinDecisionTest, DialFromExistingClusterPreventsBootstrapButNotJoining) 
   EXPECT_EQ(Decide(Running(1), down_), "replace 3 through host1");
 }
 
+TEST_F(JoinDecisionTest, RemovalNeedsConfirmationFromTwoVoters) {
+  const auto without_n3 = [](int seed, uint64_t version = 6, ClusterUuid uuid = {1, 1}) {
+    return Running(seed, version, NodeId(), uuid);
+  };
+  DiscoveryResult only_voter = without_n3(1);
+  only_voter.members.back().non_voting = true;
+  const struct {
+    const char* description;
+    std::vector<absl::StatusOr<DiscoveryResult>> results;
+    bool expected;
+  } cases[] = {
+      {"two voters", {without_n3(1), without_n3(2)}, true},
+      {"the only voter", {only_voter, down_}, true},
+      {"one of two voters", {without_n3(1), down_}, false},
+      {"one voter at two URLs", {without_n3(1), without_n3(1)}, false},
+      {"a voter and a non-member", {without_n3(1), without_n3(4)}, false},
+      {"one voter disagrees", {without_n3(1), Running(2, 6)}, false},
+      {"voters that lag behind the member", {without_n3(1, 4), without_n3(2, 4)}, false},
+      {"a newer configuration lists it", {without_n3(1), without_n3(2), Running(4, 7)}, false},
+      {"another cluster", {without_n3(1, 6, {2, 2}), without_n3(2, 6, {2, 2})}, false},
+      {"empty nodes", {Empty(1), Empty(2)}, false},
+  };
+  for (const auto& test_case : cases) {
+    std::vector<SeedReport> reports;
+    for (const auto& result : test_case.results) reports.push_back(Report(1, result));
+    EXPECT_EQ(IsRemovalConfirmed({ClusterId(7), {1, 1}, NodeId(3), 5}, reports), test_case.expected)
+        << test_case.description;
+  }
+}
+
 // Returns the request of a node that has the name "n<name>" and the peer URL of member `host`.
 JoinMember JoinRequestOf(int name, int host, int replaced, bool read_replica = false) {
   return {kJoinerId, absl::StrCat("n", name), {PeerUrlOf(host)}, read_replica, NodeId(replaced)};
