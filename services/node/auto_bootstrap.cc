@@ -188,8 +188,35 @@ absl::Status PrepareEmptyDataDir(storage::Env* env, const NodeOptions& options) 
   if (status.ok() && access(path.c_str(), R_OK | W_OK | X_OK) != 0) {
     status = absl::ErrnoToStatus(errno, "cannot use the directory");
   }
+  if (status.ok() && !options.auto_join.instance_id.empty()) {
+    status = WriteInstanceId(env, path, options.auto_join.instance_id);
+  }
   if (status.ok()) return status;
   return absl::PermissionDeniedError(absl::StrCat("--data-dir ", path, ": ", status.message()));
+}
+
+// Returns OK if the member was not removed or may join again. Otherwise blocks until shutdown.
+absl::Status IdleIfRemoved(storage::Env* env, const NodeOptions& options,
+                           const AutoBootstrapDeps& deps) {
+  const std::string& path = options.data_dir;
+  const absl::Status removal = CheckNotRemoved(env, path);
+  if (removal.ok()) return removal;
+  // The previous process may have been stopped before it had erased everything.
+  if (auto status = EraseRemovedMember(env, path); !status.ok()) return status;
+  std::string reason(removal.message());
+  if (const std::string& instance_id = options.auto_join.instance_id; !instance_id.empty()) {
+    const absl::StatusOr<std::string> removed_instance_id = ReadInstanceId(env, path);
+    if (!removed_instance_id.ok()) return removed_instance_id.status();
+    if (*removed_instance_id != instance_id) {
+      deps.logger->Info("joining again after a removal").With("instance_id", instance_id);
+      return ClearRemoved(env, path);
+    }
+    reason += ", or change --instance-id (on Kubernetes, delete the pod)";
+  }
+  deps.logger->Warn("idle until stopped").With("reason", reason);
+  NotifyServiceManager(ServiceState::kReady, "removed from the cluster", *deps.logger);
+  while (!deps.stop_requested()) absl::SleepFor(kMinWaitDelay);
+  return absl::CancelledError("stop requested");
 }
 
 }  // namespace
@@ -221,14 +248,7 @@ absl::StatusOr<NodeIdentity> AutoBootstrap(const NodeOptions& options,
                                            const AutoBootstrapDeps& deps) {
   storage::Env* const env = storage::Env::Posix();
   const std::string& path = options.data_dir;
-  if (const absl::Status removal = CheckNotRemoved(env, path); !removal.ok()) {
-    // The previous process may have been stopped before it had erased everything.
-    if (auto status = EraseRemovedMember(env, path); !status.ok()) return status;
-    deps.logger->Warn("idle until stopped").With("reason", removal.message());
-    NotifyServiceManager(ServiceState::kReady, "removed from the cluster", *deps.logger);
-    while (!deps.stop_requested()) absl::SleepFor(kMinWaitDelay);
-    return absl::CancelledError("stop requested");
-  }
+  if (auto status = IdleIfRemoved(env, options, deps); !status.ok()) return status;
   if (!absl::IsNotFound(storage::ReadIdentity(env, path + "/log").status())) {
     return Bootstrap(options,
                      NetworkJoinCallbacks(deps.clock, deps.stop_requested, deps.client_tls));

@@ -4,7 +4,8 @@
 //   initialized     as for "existing" (bootstrap.h)
 //   empty           waits until the node can bootstrap or join a cluster
 //                   (cluster/membership/join_decision.h)
-//   removed         waits for shutdown, so that a restart does not undo the member's removal
+//   removed         as for "empty" if --instance-id has changed; otherwise waits for shutdown, so
+//                   that a restart does not undo the member's removal
 //
 // Thread safety: all functions are stateless. They block on network and disk I/O.
 #ifndef SYNOD_SERVICES_NODE_AUTO_BOOTSTRAP_H_

@@ -76,6 +76,10 @@ std::map<std::string, HttpHandler> NodeEndpoints(Node* node) {
   };
 }
 
+bool IsReady(const Node& node) {
+  return HandleReadyz(node).status == 200;
+}
+
 std::map<std::string, HttpHandler> StartupEndpoints() {
   const auto health = [](const HttpQuery& query) {
     return MakeHealthResponse(query, {}, [](bool) { return std::string("NOT STARTED"); });

@@ -20,6 +20,9 @@ namespace synod::node {
 //   a voter. If the check fails, route clients elsewhere.
 std::map<std::string, HttpHandler> NodeEndpoints(Node* node);
 
+// Returns whether /readyz would succeed. Blocks for at most two seconds.
+bool IsReady(const Node& node);
+
 // Returns the handlers for a process that does not run a member yet. It is live but not ready.
 std::map<std::string, HttpHandler> StartupEndpoints();
 

@@ -115,18 +115,6 @@ Node::Callbacks MakeNodeCallbacks(StopSignals* signals) {
           .stop_requested = [signals] { return signals->stop_requested(); }};
 }
 
-// Waits for a stop request. While waiting, it periodically polls the certificate monitor.
-void WaitForStopRequest(StopSignals& signals, Logger& log, CertificateMonitor& certificates) {
-  while (true) {
-    const StopSignals::Request request = signals.Wait(CertificateMonitor::kPollInterval);
-    if (request == StopSignals::Request::kStop) return;
-    certificates.Poll();
-    if (request == StopSignals::Request::kReload) {
-      log.Warn("ignoring SIGHUP; flags are read only at startup");
-    }
-  }
-}
-
 // Shuts down gracefully. If this node is the leader, it first transfers leadership. RPCs that are
 // still pending after the grace period are failed explicitly, so that clients get an etcd error
 // rather than a generic gRPC error.
@@ -215,6 +203,31 @@ absl::StatusOr<std::unique_ptr<Node>> StartNode(const Process& process) {
                      MakeNodeCallbacks(&process.signals));
 }
 
+// Records --instance-id once the node has proved to be a current member. An instance that starts on
+// the data of a member that was removed earlier thus stays new, and it joins again. Returns whether
+// the ID was recorded.
+bool RecordInstanceIdIfReady(const Process& process, const Node& node) {
+  if (!IsReady(node) || node.membership().removed()) return false;
+  const absl::Status status = WriteInstanceId(storage::Env::Posix(), process.options.data_dir,
+                                              process.options.auto_join.instance_id);
+  if (!status.ok()) process.log.Warn("cannot record --instance-id").With("error", status.message());
+  return status.ok();
+}
+
+// Waits for a stop request. While waiting, it periodically polls the certificate monitor.
+void WaitForStopRequest(const Process& process, const Node& node) {
+  bool must_record_instance_id = !process.options.auto_join.instance_id.empty();
+  while (true) {
+    if (must_record_instance_id) must_record_instance_id = !RecordInstanceIdIfReady(process, node);
+    const StopSignals::Request request = process.signals.Wait(CertificateMonitor::kPollInterval);
+    if (request == StopSignals::Request::kStop) return;
+    process.certificates.Poll();
+    if (request == StopSignals::Request::kReload) {
+      process.log.Warn("ignoring SIGHUP; flags are read only at startup");
+    }
+  }
+}
+
 // Serves clients until a stop is requested.
 absl::Status Serve(const Process& process, Node& node) {
   const NodeOptions& options = process.options;
@@ -235,7 +248,7 @@ absl::Status Serve(const Process& process, Node& node) {
 
   process.log.Info("serving").With("name", options.name);
   NotifyServiceManager(ServiceState::kReady, "serving", process.log);
-  WaitForStopRequest(process.signals, process.log, process.certificates);
+  WaitForStopRequest(process, node);
   process.log.Info("stopping");
   NotifyServiceManager(ServiceState::kStopping, "stopping", process.log);
   StopServing(**client_server, node);

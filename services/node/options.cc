@@ -51,6 +51,9 @@ void DefineMemberFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
             "through this member");
   flags.Add("read-replica", &options.auto_join.read_replica,
             "Join as a member that never votes; requires --initial-cluster-state=auto");
+  flags.Add("instance-id", &options.auto_join.instance_id,
+            "Identifies this deployment of the node, such as a pod's UID; with "
+            "--initial-cluster-state=auto, a removed member joins again once the ID changes");
   flags.Add("initial-cluster-token", &options.initial_cluster_token,
             "Initial cluster token, used to distinguish clusters that have the same URLs");
   flags.Add("force-new-cluster", &options.force_new_cluster,
@@ -209,6 +212,11 @@ absl::Status ParseClusterFlags(const RawOptions& raw, NodeOptions& options) {
 }
 
 absl::Status ValidateAutoJoinFlags(const NodeOptions& options) {
+  constexpr size_t kMaxInstanceIdBytes = 255;
+  if (options.auto_join.instance_id.size() > kMaxInstanceIdBytes) {
+    return FlagError("instance-id",
+                     absl::StrCat("must be at most ", kMaxInstanceIdBytes, " bytes"));
+  }
   if (options.auto_join.read_replica && !options.auto_join.enabled) {
     return FlagError("read-replica", "requires --initial-cluster-state=auto");
   }

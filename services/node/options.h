@@ -28,6 +28,7 @@ struct AutoJoinOptions {
   bool enabled = false;       // --initial-cluster-state=auto
   bool read_replica = false;  // Join as a member that stays non-voting.
   bool allow_others = false;  // --allow-auto-join
+  std::string instance_id;    // Empty if not set.
 };
 
 inline constexpr absl::Duration kDefaultCorruptCheckTime = absl::Hours(12);

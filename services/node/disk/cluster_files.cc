@@ -17,8 +17,8 @@ constexpr absl::string_view kUuidFile = "cluster-uuid";
 constexpr absl::string_view kUuidMagic = "SYNDUID1";
 constexpr absl::string_view kDuplicateClusterFile = "duplicate-cluster";  // See cluster_files.h.
 constexpr absl::string_view kRemovedFile = "removed";
+constexpr absl::string_view kInstanceIdFile = "instance-id";
 
-// Returns whether a node creates the entry `name` in its data directory. See data_dir.h.
 absl::StatusOr<std::string> ReadSmallFile(storage::Env* env, const std::string& path) {
   constexpr size_t kMaxBytes = 4096;
   const auto file = env->Open(path);
@@ -92,6 +92,21 @@ absl::Status CheckNotRemoved(storage::Env* env, const std::string& data_dir) {
   return absl::FailedPreconditionError(absl::StrCat(
       "this member was removed from its cluster and has erased its data; to join again, delete ",
       path, " and restart the node"));
+}
+
+absl::Status ClearRemoved(storage::Env* env, const std::string& data_dir) {
+  const absl::Status status = env->Remove(absl::StrCat(data_dir, "/", kRemovedFile));
+  return status.ok() ? env->SyncDir(data_dir) : status;
+}
+
+absl::StatusOr<std::string> ReadInstanceId(storage::Env* env, const std::string& data_dir) {
+  auto id = ReadSmallFile(env, absl::StrCat(data_dir, "/", kInstanceIdFile));
+  if (absl::IsNotFound(id.status())) return std::string();
+  return id;
+}
+
+absl::Status WriteInstanceId(storage::Env* env, const std::string& data_dir, absl::string_view id) {
+  return storage::WriteDurably(env, data_dir, kInstanceIdFile, id);
 }
 
 }  // namespace synod::node

@@ -5,6 +5,7 @@
 //   duplicate-cluster   Present if the node stopped because it had accidentally bootstrapped a
 //                       second copy of an existing cluster. Holds the error message.
 //   removed             Present if the member was removed from its cluster and has erased its data.
+//   instance-id         The last --instance-id under which the node joined or served as a member.
 //
 // Thread safety: all functions are stateless. They block on disk I/O.
 #ifndef SYNOD_SERVICES_NODE_DISK_CLUSTER_FILES_H_
@@ -48,6 +49,15 @@ absl::Status EraseRemovedMember(storage::Env* env, const std::string& data_dir);
 
 // Returns FailedPrecondition if the `removed` file exists.
 absl::Status CheckNotRemoved(storage::Env* env, const std::string& data_dir);
+
+// Durably deletes the `removed` file. Precondition: EraseRemovedMember() has succeeded.
+absl::Status ClearRemoved(storage::Env* env, const std::string& data_dir);
+
+// Reads the instance-id file. Returns an empty string if the file is missing.
+absl::StatusOr<std::string> ReadInstanceId(storage::Env* env, const std::string& data_dir);
+
+// Writes the instance-id file atomically and durably.
+absl::Status WriteInstanceId(storage::Env* env, const std::string& data_dir, absl::string_view id);
 
 }  // namespace synod::node
 

@@ -253,6 +253,32 @@ TEST_F(AutoJoinTest, JoinsThroughAnyUrlOfSeed) {
   EXPECT_TRUE(AwaitReady({2}));
 }
 
+TEST_F(AutoJoinTest, RemovedMemberJoinsAgainOnlyAsNewInstance) {
+  initial_members_ = {1};
+  ASSERT_NO_FATAL_FAILURE(Bootstrap());
+  const auto start = [&](int node, const char* id) { Start(node, {{"--instance-id", id}}); };
+  for (const int node : {2, 3}) start(node, "first");
+  ASSERT_TRUE(AwaitReady({2, 3}));
+  ASSERT_EQ(Stop(2), 0);
+  start(2, "second");
+  ASSERT_TRUE(testing::Await(
+      kTimeout, [&] { return testing::ReadFile(data_dir(2) + "/instance-id") == "second"; }));
+
+  // n2 is running when it is removed, and n3 is not.
+  ASSERT_EQ(Stop(3), 0);
+  ASSERT_EQ(Ctl(1, {"member", "prune", "--keep=n1"}).exit_code, 0);
+  ASSERT_EQ(process(2).WaitForExit(kTimeout), 0);
+  start(2, "second");
+  ASSERT_TRUE(AwaitLog(2, "idle until stopped"));
+  start(3, "third");
+  ASSERT_EQ(process(3).WaitForExit(kTimeout), 0);
+  EXPECT_THAT(MemberNames(1), ElementsAre("n1"));
+
+  for (const int node : {2, 3}) start(node, "third");
+  ASSERT_TRUE(AwaitReady({2, 3}));
+  EXPECT_THAT(MemberNames(1), ElementsAre("n1", "n2", "n3"));
+}
+
 TEST_F(AutoJoinTest, BoundsAbandonedAndMalformedJoins) {
   initial_members_ = {1};
   ASSERT_NO_FATAL_FAILURE(Bootstrap());
