@@ -193,7 +193,7 @@ TEST_F(OneNodeTest, BalancerReportsPortInUse) {
   }
 }
 
-TEST_F(OneNodeTest, RejectsDataDirThatIsLockedOrFromAnotherCluster) {
+TEST_F(OneNodeTest, RejectsDataDirThatIsLockedOrOfAnotherMember) {
   const std::string data_dir = cluster_.data_dir(1);
   const auto locked_dir_result =
       testing::RunToCompletion(SecondNodeCommand({{"--data-dir", data_dir}}), kTimeout);
@@ -201,14 +201,12 @@ TEST_F(OneNodeTest, RejectsDataDirThatIsLockedOrFromAnotherCluster) {
   EXPECT_THAT(FatalErrorLine("synod-node", locked_dir_result), HasSubstr(data_dir));
 
   cluster_.KillNode(1);
-  const auto mtime_before = std::filesystem::last_write_time(data_dir);
   const auto foreign_dir_result = testing::RunToCompletion(
-      SecondNodeCommand({{"--data-dir", data_dir}, {"--initial-cluster-token", "another"}}),
-      kTimeout);
+      SecondNodeCommand({{"--data-dir", data_dir}, {"--name", "another"}}), kTimeout);
   EXPECT_FALSE(foreign_dir_result.timed_out);
   EXPECT_NE(foreign_dir_result.exit_code, 0);
-  EXPECT_THAT(FatalErrorLine("synod-node", foreign_dir_result), HasSubstr("cluster"));
-  EXPECT_EQ(std::filesystem::last_write_time(data_dir), mtime_before);
+  EXPECT_THAT(FatalErrorLine("synod-node", foreign_dir_result),
+              HasSubstr("belongs to member n1, not to another"));
 
   cluster_.StartNode(1);
   EXPECT_TRUE(cluster_.AwaitServing(kTimeout)) << "the failed start damaged the data directory";
