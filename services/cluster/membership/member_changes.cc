@@ -2,8 +2,10 @@
 
 #include <algorithm>
 #include <map>
+#include <optional>
 #include <utility>
 #include <variant>
+#include <vector>
 
 #include "services/cluster/status/leader_call.h"
 
@@ -38,6 +40,22 @@ MemberOutcome FailedOutcome(Failure failure) {
   return {failure, MemberRejection::kNone, {}, {}};
 }
 
+// Returns whether a majority of the voters of `configuration` has responded to the leader within
+// the last `period`.
+bool HasQuorumRespondedWithin(absl::Duration period, const paxos::Configuration& configuration,
+                              const std::vector<paxos::MemberProgress>& progress,
+                              const MemberChanges::Options& options) {
+  // `progress` is rounded down to ticks, and it is published once per tick.
+  constexpr int kUncertainTicks = 2;
+  const absl::Duration max_tick = options.election_timeout / options.max_silent_ticks;
+  size_t responded = configuration.IsVoter(options.self) ? 1 : 0;
+  for (const paxos::MemberProgress& member : progress) {
+    responded += member.id != options.self && configuration.IsVoter(member.id) &&
+                 (member.ticks_since_contact + kUncertainTicks) * max_tick <= period;
+  }
+  return responded > configuration.voters().size() / 2;
+}
+
 }  // namespace
 
 struct MemberChanges::Call final : LeaderCall {
@@ -63,6 +81,7 @@ struct MemberChanges::Call final : LeaderCall {
   bool forwarded = false;  // If true, the change must not be forwarded (again).
   MemberChangeCallback done;
   bool transfer_attempted = false;  // Set when the leader tries to step down before its removal.
+  std::optional<absl::Duration> removal_valid_since;  // When a voter's removal was first allowed.
 };
 
 MemberChanges::MemberChanges(Options options, Deps deps, Callbacks callbacks)
@@ -114,6 +133,16 @@ void MemberChanges::ValidateAndPropose(const CallPtr& call) {
   const NextConfiguration next =
       ApplyChange(current, call->change, ObserveMembers(), callbacks_.random_member_id());
   if (!next.configuration) return call->done({Failure::kNone, next.rejection, {}, {}});
+  if (const auto* removal = std::get_if<RemoveMember>(&call->change);
+      removal != nullptr && current.IsVoter(removal->id) && options_.strict_reconfig_check) {
+    // A voter that has just failed still counts as connected. Wait until the remaining voters have
+    // responded, or until the rules notice the failure and reject the removal.
+    if (!call->removal_valid_since) call->removal_valid_since = Now();
+    if (!HasQuorumRespondedWithin(Now() - *call->removal_valid_since, *next.configuration,
+                                  deps_.status_cache->progress(), options_)) {
+      return call->RetryLater(Failure::kTimeout);
+    }
+  }
   if (current.IsVoter(options_.self) && !next.configuration->Contains(options_.self) &&
       !std::exchange(call->transfer_attempted, true)) {
     // The leader itself is being removed. Transfer leadership first, and then retry so that the

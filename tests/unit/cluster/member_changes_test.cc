@@ -198,6 +198,19 @@ TEST_F(MemberChangesTest, AllowsRemovingDeadVoterRightAfterElection) {
   EXPECT_EQ(Change(RemoveMember{NodeId(2)}).rejection, MemberRejection::kNone);
 }
 
+// Member 3 has failed just before the request, so it still counts as connected.
+TEST_F(MemberChangesTest, RemovalRequiresResponsesFromRemainingMajority) {
+  clock_.Advance(5 * kTestElectionTimeout);
+  const absl::Duration failed_at = clock_.Monotonic();
+  on_read_ = [&](const group::ReadCallback& done) {
+    const int ticks = static_cast<int>((clock_.Monotonic() - failed_at) / absl::Milliseconds(70));
+    status_cache_.PublishProgress({{NodeId(2), 72, Slot(90), 0}, {NodeId(3), 73, Slot(95), ticks}});
+    done(Failure::kNone);
+  };
+  EXPECT_EQ(Change(RemoveMember{NodeId(2)}).rejection, MemberRejection::kUnhealthy);
+  EXPECT_THAT(proposals_, IsEmpty());
+}
+
 // The leader must not accept or reject a change based on stale state.
 TEST_F(MemberChangesTest, PerformsLinearizableReadBeforeValidatingChange) {
   on_read_ = [](const group::ReadCallback& done) { done(Failure::kTimeout); };
