@@ -126,7 +126,8 @@ std::vector<cluster::SeedReport> QuerySeeds(const NodeOptions& options,
 }
 
 // Returns the reason to keep waiting. Even an accepted request leaves the node waiting, until a
-// seed reports a configuration that includes the node.
+// seed reports a configuration that includes the node. Returns InvalidArgument if the request can
+// never succeed.
 absl::Status SendJoinRequest(const JoinDecision::Request& request, const AutoBootstrapDeps& deps) {
   std::string errors;
   for (const Url& seed : request.seeds) {
@@ -134,6 +135,11 @@ absl::Status SendJoinRequest(const JoinDecision::Request& request, const AutoBoo
     const absl::Status status =
         peers::RequestAutoJoin(seed, deps.client_tls.get(), request.member, request.cluster_uuid);
     if (status.ok()) return absl::UnavailableError("the cluster has accepted this node");
+    if (absl::IsInvalidArgument(status)) {
+      return absl::InvalidArgumentError(
+          absl::StrCat("cannot join the cluster: ", status.message(),
+                       "; correct --name or --initial-advertise-peer-urls"));
+    }
     absl::StrAppend(&errors, errors.empty() ? "" : "; ", seed.ToString(), ": ", status.message());
   }
   return absl::UnavailableError(errors);

@@ -1,7 +1,9 @@
 #include "services/peers/codec/member_codec.h"
 
+#include <algorithm>
 #include <utility>
 
+#include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "common/net/url.h"
 
@@ -71,6 +73,12 @@ absl::StatusOr<cluster::JoinMember> DecodeJoinMember(const paxos::v1::JoinMember
     return absl::InvalidArgumentError(absl::StrCat("the member name is ", in.name().size(),
                                                    " bytes long; it must have 1 to ",
                                                    kMaxMemberNameBytes, " bytes"));
+  }
+  // The name must be usable in --initial-cluster and `member prune --keep`, and safe to print.
+  if (std::ranges::any_of(in.name(),
+                          [](char c) { return absl::ascii_iscntrl(c) || c == ',' || c == '='; })) {
+    return absl::InvalidArgumentError(
+        "the member name contains a comma, an equal sign or a control character");
   }
   auto urls = NormalizePeerUrls(ToVector(in.peer_urls()));
   if (!urls.ok()) return urls.status();

@@ -295,6 +295,8 @@ TEST_F(AutoJoinTest, BoundsAbandonedAndMalformedJoins) {
        std::vector<cluster::JoinMember>{{NodeId(), "n2", {peer_url(2)}},
                                         {NodeId(2), "", {peer_url(2)}},
                                         {NodeId(2), std::string(256, 'n'), {peer_url(2)}},
+                                        {NodeId(2), "a,b", {peer_url(2)}},
+                                        {NodeId(2), "a\nb", {peer_url(2)}},
                                         {NodeId(2), "n2", {}},
                                         {NodeId(2), "n2", {"not a URL"}}}) {
     EXPECT_EQ(join(member).code(), absl::StatusCode::kInvalidArgument);
@@ -302,6 +304,10 @@ TEST_F(AutoJoinTest, BoundsAbandonedAndMalformedJoins) {
   EXPECT_FALSE(join({NodeId(2), std::string(1 << 20, 'n'), {peer_url(2)}}).ok());
   EXPECT_EQ(peers::RequestAutoJoin(seed, nullptr, {NodeId(2), "n2", {peer_url(2)}}, {1, 1}).code(),
             absl::StatusCode::kFailedPrecondition);
+
+  Start(2, {{"--name", "a=b"}});
+  EXPECT_EQ(process(2).WaitForExit(kTimeout), 1);
+  EXPECT_TRUE(AwaitLog(2, "correct --name"));
 
   // These nodes crash after they have been added and before they have written anything.
   for (const int node : {2, 3, 4, 5}) {
