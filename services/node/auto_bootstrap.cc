@@ -187,8 +187,14 @@ absl::StatusOr<NodeIdentity> BootstrapOrJoin(const NodeOptions& options,
 // cluster's membership.
 absl::Status PrepareEmptyDataDir(storage::Env* env, const NodeOptions& options) {
   const std::string& path = options.data_dir;
-  absl::Status status = CheckLogNotLost(env, path);
-  if (status.ok() && !options.wal_dir.empty()) status = LinkWalDir(path, options.wal_dir);
+  if (!CheckLogNotLost(env, path).ok()) {
+    return absl::DataLossError(absl::StrCat(
+        "--data-dir ", path,
+        " has a state but no log. If the log was moved, move it back; never restore it from a "
+        "backup. Otherwise empty the data directory to join as a new member"));
+  }
+  absl::Status status;
+  if (!options.wal_dir.empty()) status = LinkWalDir(path, options.wal_dir);
   if (!status.ok()) return status;
   status = env->CreateDirs(path);
   if (status.ok() && access(path.c_str(), R_OK | W_OK | X_OK) != 0) {

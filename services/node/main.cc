@@ -70,7 +70,8 @@ std::vector<std::string> PeerPortWarnings(const NodeOptions& options) {
   const TlsFiles& peer = options.peer_tls;
   const bool uses_tls = AllUseTls(options.listen.peer);
   if (!uses_tls || peer.trusted_ca.empty()) {
-    if (!uses_tls && options.client_tls.trusted_ca.empty()) return {};
+    const bool expects_certificates = !peer.empty() || !options.client_tls.trusted_ca.empty();
+    if (!expects_certificates && !options.auto_join.allow_others) return {};
     return {
         "the peer port accepts connections without a certificate; use only https URLs in "
         "--listen-peer-urls and set --peer-trusted-ca-file"};

@@ -55,7 +55,8 @@ void DefineMemberFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
             "Identifies this deployment of the node, such as a pod's UID; with "
             "--initial-cluster-state=auto, a removed member joins again once the ID changes");
   flags.Add("initial-cluster-token", &options.initial_cluster_token,
-            "Initial cluster token, used to distinguish clusters that have the same URLs");
+            "Initial cluster token, used to distinguish new clusters that have the same URLs; not "
+            "checked when a node joins");
   flags.Add("force-new-cluster", &options.force_new_cluster,
             "Turn the data directory into a new one-member cluster after the quorum is permanently "
             "lost; takes effect once");

@@ -246,11 +246,19 @@ TEST_F(AutoJoinTest, ErasesDataOnlyAfterTwoVotersConfirmRemoval) {
   EXPECT_THAT(FilesIn(data_dir(3)), ElementsAre("removed"));
 }
 
+TEST_F(AutoJoinTest, DoesNotJoinWithStateButNoLog) {
+  std::filesystem::create_directories(data_dir(1) + "/state");
+  Start(1);
+  EXPECT_EQ(process(1).WaitForExit(kTimeout), 1);
+  EXPECT_TRUE(AwaitLog(1, "empty the data directory to join as a new member"));
+}
+
 TEST_F(AutoJoinTest, JoinsThroughAnyUrlOfSeed) {
   initial_members_ = {1};
   ASSERT_NO_FATAL_FAILURE(Bootstrap());
   Start(2, {{"--initial-cluster", "n1=http://127.0.0.1:1," + InitialCluster({1})}});
   EXPECT_TRUE(AwaitReady({2}));
+  EXPECT_TRUE(AwaitLog(1, "the peer port accepts connections without a certificate"));
 }
 
 TEST_F(AutoJoinTest, RemovedMemberJoinsAgainOnlyAsNewInstance) {
