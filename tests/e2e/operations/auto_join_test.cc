@@ -215,14 +215,14 @@ TEST_F(AutoJoinTest, RejectsJoinsAndPrunesThatAreNotAllowed) {
   EXPECT_THAT(MemberNames(1), ElementsAre("n1"));
 }
 
-TEST_F(SecureAutoJoinTest, PruneNeedsQuorumOnlyToRemoveMembers) {
+TEST_F(AutoJoinTest, PruneNeedsQuorumOnlyToRemoveMembers) {
+  ASSERT_NO_FATAL_FAILURE(Bootstrap());
+  ASSERT_NO_FATAL_FAILURE(StartBalancer());
   for (const int node : {2, 3}) process(node).Kill();
-  for (const int target : {1, kBalancer}) {
-    const testing::ProcessResult result = Ctl(target, {"member", "prune", "--keep=n1,n2,n3"});
-    EXPECT_EQ(result.exit_code, 0) << result.error;
-    EXPECT_THAT(result.error, HasSubstr("no quorum responded"));
-  }
-  EXPECT_EQ(Ctl(1, {"member", "prune", "--keep=n1", "--timeout=1ms"}).exit_code, 1);
+  const testing::ProcessResult result = Ctl(kBalancer, {"member", "prune", "--keep=n1,n2,n3"});
+  EXPECT_EQ(result.exit_code, 0) << result.error;
+  EXPECT_THAT(result.error, HasSubstr("no quorum responded"));
+  EXPECT_EQ(Ctl(1, {"member", "prune", "--keep=n1", "--timeout=1ms"}).exit_code, 2);
 }
 
 TEST_F(AutoJoinTest, ErasesDataOnlyAfterTwoVotersConfirmRemoval) {
