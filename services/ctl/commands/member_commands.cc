@@ -34,6 +34,7 @@ struct MemberArguments {
   bool learner = false;
   std::string keep;
   bool ignore_missing = false;
+  bool allow_no_quorum = false;
   std::string timeout = "2m";
 };
 
@@ -159,11 +160,13 @@ absl::StatusOr<size_t> PruneOneMember(const Session& session, const MemberArgume
   const auto list =
       Call<pb::Cluster>(session, channel, &pb::Cluster::Stub::MemberList, list_request);
   if (!list.ok()) {
-    // Tools run this command before every change, including one that repairs a lost quorum.
     const bool lacks_quorum =
         absl::IsUnavailable(list.status()) || absl::IsDeadlineExceeded(list.status());
-    if (!lacks_quorum || !IsLocalListPruned(session, channel, arguments)) return list.status();
-    std::cerr << "Warning: no quorum responded; the endpoint knows of no member to remove\n";
+    if (!lacks_quorum || !arguments.allow_no_quorum ||
+        !IsLocalListPruned(session, channel, arguments)) {
+      return list.status();
+    }
+    std::cerr << "Warning: no quorum responded; the endpoint's list has no member to remove\n";
     return 0;
   }
   auto selected = SelectMembersToPrune(*list, arguments);
@@ -283,6 +286,8 @@ void AddMemberCommands(CLI::App& app, CLI::App& member, Action& action) {
       ->required();
   prune->add_flag("--ignore-missing", arguments->ignore_missing,
                   "Accept names in --keep that are not members");
+  prune->add_flag("--allow-no-quorum", arguments->allow_no_quorum,
+                  "Without a quorum, succeed if the endpoint's list has no member to remove");
   prune
       ->add_option("--timeout", arguments->timeout,
                    "How long to retry while the cluster is unavailable or rejects a removal")

@@ -215,14 +215,17 @@ TEST_F(AutoJoinTest, RejectsJoinsAndPrunesThatAreNotAllowed) {
   EXPECT_THAT(MemberNames(1), ElementsAre("n1"));
 }
 
-TEST_F(AutoJoinTest, PruneNeedsQuorumOnlyToRemoveMembers) {
+TEST_F(AutoJoinTest, PruneWithoutQuorumSucceedsOnlyOnRequest) {
   ASSERT_NO_FATAL_FAILURE(Bootstrap());
   ASSERT_NO_FATAL_FAILURE(StartBalancer());
   for (const int node : {2, 3}) process(node).Kill();
-  const testing::ProcessResult result = Ctl(kBalancer, {"member", "prune", "--keep=n1,n2,n3"});
+  EXPECT_EQ(Ctl(1, {"member", "prune", "--keep=n1,n2,n3", "--timeout=1ms"}).exit_code, 2);
+  const testing::ProcessResult result =
+      Ctl(kBalancer, {"member", "prune", "--keep=n1,n2,n3", "--allow-no-quorum"});
   EXPECT_EQ(result.exit_code, 0) << result.error;
   EXPECT_THAT(result.error, HasSubstr("no quorum responded"));
-  EXPECT_EQ(Ctl(1, {"member", "prune", "--keep=n1", "--timeout=1ms"}).exit_code, 2);
+  EXPECT_EQ(
+      Ctl(1, {"member", "prune", "--keep=n1", "--allow-no-quorum", "--timeout=1ms"}).exit_code, 2);
 }
 
 TEST_F(AutoJoinTest, ErasesDataOnlyAfterTwoVotersConfirmRemoval) {

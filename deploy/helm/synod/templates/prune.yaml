@@ -16,6 +16,8 @@ that it rendered for the old revision.
 {{- end -}}
 {{- end -}}
 {{- $args := list "member" "prune" "--ignore-missing" (printf "--keep=%s" (join "," $keep)) -}}
+{{- /* A rollback may be meant to repair a lost quorum. Deleting claims requires a current list. */ -}}
+{{- if not $remove }}{{ $args = append $args "--allow-no-quorum" }}{{ end -}}
 apiVersion: batch/v1
 kind: Job
 metadata:
