@@ -204,9 +204,9 @@ absl::StatusOr<std::unique_ptr<Node>> StartNode(const Process& process) {
                      MakeNodeCallbacks(&process.signals));
 }
 
-// Records --instance-id once the node has proved to be a current member. An instance that starts on
-// the data of a member that was removed earlier thus stays new, and it joins again. Returns whether
-// the ID was recorded.
+// Records --instance-id once the node has proved to be a current member. If the member was
+// already removed, the ID is not recorded, so the node joins again. Returns whether the ID was
+// recorded.
 bool RecordInstanceIdIfReady(const Process& process, const Node& node) {
   if (!IsReady(node) || node.membership().removed()) return false;
   const absl::Status status = WriteInstanceId(storage::Env::Posix(), process.options.data_dir,

@@ -50,7 +50,7 @@ absl::Status MoveCommittedFiles(storage::Env* env, const std::string& data_dir) 
   if (!pending.ok()) return pending.status();
   // The commit must be durable before anything is moved.
   absl::Status status = env->SyncDir(data_dir);
-  // The old log leaves first and the new log arrives last, so the directory never holds a log
+  // Move the old log out first and the new log in last, so that the directory never holds a log
   // together with a state of the other cluster.
   if (status.ok() && std::ranges::count(*pending, "state") > 0) {
     status = MoveOldFilesAside(env, data_dir);

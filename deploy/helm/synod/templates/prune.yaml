@@ -33,7 +33,7 @@ spec:
 {{- range $remove }}
 ---
 # Deletes the claim of a removed member. Helm deletes an object with a hook's name before it creates
-# the hook, and deletes this placeholder afterward. It gets here only if the Job has succeeded.
+# the hook, and deletes this placeholder afterward. The hook runs only after the Job succeeds.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
