@@ -53,8 +53,9 @@ synod_sim_test(sim_canary synod-sim --seeds 1-20 --bug hide-votes PROPERTIES WIL
 # Uses a different range of seeds on every run and prints that range.
 synod_sim_test(sim_random synod-sim --random 300)
 
-# Verifies that every coverage point in coverage.h is reached.
-synod_sim_test(sim_sweep synod-sim --seeds 10001-10500 --coverage)
+# Verifies that every coverage point in coverage.h is reached. Fewer than one seed in a thousand
+# makes a downloaded snapshot obsolete. The extra seed is the one for install-older in bug_seeds.txt.
+synod_sim_test(sim_sweep synod-sim --seeds 10001-10500 --extra-seed 341 --coverage)
 
 # Regression tests. A seed fixes the parameters and the fault schedule of a run, but the exact events
 # change with the code, so a seed may no longer reach its original problem. Each seed once exposed

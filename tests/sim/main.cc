@@ -159,6 +159,14 @@ int ListBugs() {
   return kExitSuccess;
 }
 
+// Replaces the fault schedule of `spec` with the one in `path`, unless `path` is empty.
+absl::Status LoadSchedule(const std::string& path, RunSpec& spec) {
+  if (path.empty()) return absl::OkStatus();
+  auto schedule = ReadSchedule(path);
+  if (schedule.ok()) spec.schedule = *std::move(schedule);
+  return schedule.status();
+}
+
 }  // namespace
 
 int main(int argc, char** argv) {
@@ -166,6 +174,7 @@ int main(int argc, char** argv) {
   // each run is single-threaded.
   absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
   int64_t seed = 0;
+  int64_t extra_seed = 0;
   int64_t num_random_seeds = 0;
   std::string seed_range;
   int jobs = static_cast<int>(std::max(1u, std::thread::hardware_concurrency()));
@@ -181,6 +190,7 @@ int main(int argc, char** argv) {
                      "Runs deterministic cluster simulations, one per seed.");
   flags.Add("seed", &seed, "Run a single seed (must be positive)");
   flags.Add("seeds", &seed_range, "Run all seeds in a range, such as 1-1000");
+  flags.Add("extra-seed", &extra_seed, "With --seeds: also run this seed");
   flags.Add("random", &num_random_seeds,
             "Run this many consecutive seeds, starting at a random seed, and print the range");
   flags.Add("jobs", &jobs, "Number of seeds to run in parallel");
@@ -203,6 +213,7 @@ int main(int argc, char** argv) {
     return synod::sim::PrintBugTable(kMaxSeedsPerBug, std::cout) ? kExitSuccess : kExitViolation;
 
   options.jobs = jobs;
+  options.extra_seed = static_cast<uint64_t>(std::max<int64_t>(extra_seed, 0));
   if (!bug_name.empty()) {
     const auto bug = synod::sim::FindBug(bug_name);
     if (!bug) return UsageError(Concat("unknown bug '", bug_name, "'; see synod-sim --list-bugs"));
@@ -216,10 +227,8 @@ int main(int argc, char** argv) {
   synod::sim::InstallCrashHandler();
   if (seed > 0) {
     RunSpec spec{static_cast<uint64_t>(seed), options.bug, std::nullopt};
-    if (!schedule_file.empty()) {
-      auto schedule = ReadSchedule(schedule_file);
-      if (!schedule.ok()) return UsageError(Concat("--schedule: ", schedule.status().message()));
-      spec.schedule = *std::move(schedule);
+    if (auto status = LoadSchedule(schedule_file, spec); !status.ok()) {
+      return UsageError(Concat("--schedule: ", status.message()));
     }
     return shrink ? ShrinkSeed(spec) : RunSeed(spec, trace);
   }

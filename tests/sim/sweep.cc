@@ -7,6 +7,7 @@
 #include <cstdio>
 #include <ctime>
 #include <thread>
+#include <utility>
 #include <vector>
 
 #include "absl/synchronization/mutex.h"
@@ -77,7 +78,10 @@ void AddToTotals(SweepTotals& totals, const RunResult& result) {
 class SweepRunner {
  public:
   SweepRunner(const SweepOptions& options, const std::function<void(const RunResult&)>& on_failure)
-      : options_(options), on_failure_(on_failure), next_seed_(options.first_seed) {}
+      : options_(options),
+        on_failure_(on_failure),
+        next_seed_(options.first_seed),
+        extra_seed_(options.extra_seed) {}
 
   void RunSeeds() {
     for (uint64_t seed = NextSeed(); seed != 0; seed = NextSeed()) {
@@ -104,6 +108,7 @@ class SweepRunner {
   // Returns the next seed, or zero when the sweep is done.
   uint64_t NextSeed() {
     absl::MutexLock lock(&mutex_);
+    if (extra_seed_ != 0) return std::exchange(extra_seed_, 0);
     const bool should_stop = options_.stop_at_failure && totals_.failures > 0;
     return should_stop || next_seed_ > options_.last_seed ? 0 : next_seed_++;
   }
@@ -120,6 +125,7 @@ class SweepRunner {
   const std::function<void(const RunResult&)>& on_failure_;
   mutable absl::Mutex mutex_;
   uint64_t next_seed_ ABSL_GUARDED_BY(mutex_);
+  uint64_t extra_seed_ ABSL_GUARDED_BY(mutex_);
   SweepTotals totals_ ABSL_GUARDED_BY(mutex_);
 };
 

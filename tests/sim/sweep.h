@@ -16,7 +16,8 @@ namespace synod::sim {
 
 struct SweepOptions {
   uint64_t first_seed = 1;
-  uint64_t last_seed = 1;  // Inclusive.
+  uint64_t last_seed = 1;   // Inclusive.
+  uint64_t extra_seed = 0;  // Run in addition to the range, unless zero.
   int jobs = 1;
   Bug bug = Bug::kNone;  // The bug to inject into every run (bug.h).
   bool stop_at_failure = false;
