@@ -320,8 +320,8 @@ TEST_F(ReadReplicaTest, ReplicasServeReadsAndDoNotBlockWritesWhenPaused) {
 
 // The balancer keeps backups off the leader if it can, so it tries the replica first.
 TEST_F(ReadReplicaTest, BackupUsesAnotherMemberIfOneIsShortOfDiskSpace) {
-  // A backup needs twice the reserve, so this value prevents backups without raising an alarm.
-  const uintmax_t reserve_bytes = std::filesystem::space(directory_.path()).available / 4 * 3;
+  // A backup needs 1.25 times the reserve, so this value prevents backups but raises no alarm.
+  const uintmax_t reserve_bytes = std::filesystem::space(directory_.path()).available / 10 * 9;
   ASSERT_NO_FATAL_FAILURE(AddReplica({absl::StrCat("--disk-reserve-bytes=", reserve_bytes)}));
   ASSERT_TRUE(testing::Await(kStepTimeout, [&] {
     WriteAndReadBack("value");
