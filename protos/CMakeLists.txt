@@ -24,6 +24,7 @@ set(messages_only
   etcd/mvcc
   etcd/stored_lease
   etcd/stored_wal
+  synod/cluster/v1/diagnosis
   synod/paxos/v1/peer)
 
 # Defines the library synod::NAME by running protoc with GENERATOR (cpp or grpc) on the given .proto
