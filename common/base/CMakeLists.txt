@@ -3,7 +3,7 @@
 # are too small for targets of their own.
 synod_library(base
   SOURCES
-    check.cc cluster_uuid.cc random.cc utf8.cc version.cc
+    byte_size.cc check.cc cluster_uuid.cc random.cc suggestion.cc utf8.cc version.cc
     ../limits/descriptor_budget.cc ../limits/fair_pool.cc ../limits/fair_share.cc
     ../limits/memory_budget.cc
     ../sync/work_pool.cc

@@ -1,0 +1,22 @@
+// Finds the name that a user probably meant to type, for "did you mean" hints.
+#ifndef SYNOD_COMMON_BASE_SUGGESTION_H_
+#define SYNOD_COMMON_BASE_SUGGESTION_H_
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/strings/string_view.h"
+
+namespace synod {
+
+// Returns the candidate that is most similar to `word`, or nullopt if none is similar. A candidate
+// is similar if it differs by a typo or two, or if it contains `word` ("quota" suggests
+// "quota-backend-bytes"). Case, leading dashes and the difference between '-' and '_' are ignored.
+// The first candidate wins a tie.
+std::optional<std::string> SuggestName(absl::string_view word,
+                                       const std::vector<std::string>& candidates);
+
+}  // namespace synod
+
+#endif  // SYNOD_COMMON_BASE_SUGGESTION_H_
