@@ -14,25 +14,25 @@ synod_library(ctl
     client/password.cc
     client/retry.cc
     client/session.cc
-    commands/auth_commands.cc
+    commands/auth/auth_commands.cc
     commands/balancer_commands.cc
-    commands/child_program.cc
+    commands/data/child_program.cc
     commands/cluster_commands.cc
     commands/cluster_version.cc
     commands/completion.cc
-    commands/kv_commands.cc
-    commands/lease_commands.cc
-    commands/lock_commands.cc
+    commands/data/kv_commands.cc
+    commands/data/lease_commands.cc
+    commands/data/lock_commands.cc
     commands/maintenance_commands.cc
     commands/member_commands.cc
     commands/node_commands.cc
-    commands/recover_command.cc
-    commands/role_commands.cc
-    commands/snapshot_commands.cc
-    commands/snapshot_save.cc
-    commands/txn_script.cc
-    commands/user_commands.cc
-    commands/watch_command.cc
+    commands/backup/recover_command.cc
+    commands/auth/role_commands.cc
+    commands/backup/snapshot_commands.cc
+    commands/backup/snapshot_save.cc
+    commands/data/txn_script.cc
+    commands/auth/user_commands.cc
+    commands/data/watch_command.cc
     files/atomic_file_writer.cc
     files/backup_directory.cc
     output/json.cc

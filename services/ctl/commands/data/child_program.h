@@ -1,6 +1,6 @@
 // Runs the child process of the `lock` and `watch` commands.
-#ifndef SYNOD_SERVICES_CTL_COMMANDS_CHILD_PROGRAM_H_
-#define SYNOD_SERVICES_CTL_COMMANDS_CHILD_PROGRAM_H_
+#ifndef SYNOD_SERVICES_CTL_COMMANDS_DATA_CHILD_PROGRAM_H_
+#define SYNOD_SERVICES_CTL_COMMANDS_DATA_CHILD_PROGRAM_H_
 
 #include <string>
 #include <vector>
@@ -16,4 +16,4 @@ ExitCode RunProgram(std::vector<std::string> program, std::vector<std::string> e
 
 }  // namespace synod::ctl
 
-#endif  // SYNOD_SERVICES_CTL_COMMANDS_CHILD_PROGRAM_H_
+#endif  // SYNOD_SERVICES_CTL_COMMANDS_DATA_CHILD_PROGRAM_H_

@@ -12,7 +12,7 @@
 #include "etcd/kv.grpc.pb.h"
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
-#include "services/ctl/commands/txn_script.h"
+#include "services/ctl/commands/data/txn_script.h"
 
 namespace synod::ctl {
 namespace {

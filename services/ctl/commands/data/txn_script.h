@@ -8,8 +8,8 @@
 //   get key --prefix
 //
 //   del key                 requests to run otherwise
-#ifndef SYNOD_SERVICES_CTL_COMMANDS_TXN_SCRIPT_H_
-#define SYNOD_SERVICES_CTL_COMMANDS_TXN_SCRIPT_H_
+#ifndef SYNOD_SERVICES_CTL_COMMANDS_DATA_TXN_SCRIPT_H_
+#define SYNOD_SERVICES_CTL_COMMANDS_DATA_TXN_SCRIPT_H_
 
 #include <istream>
 #include <string>
@@ -41,4 +41,4 @@ std::string PrefixEnd(std::string prefix);
 
 }  // namespace synod::ctl
 
-#endif  // SYNOD_SERVICES_CTL_COMMANDS_TXN_SCRIPT_H_
+#endif  // SYNOD_SERVICES_CTL_COMMANDS_DATA_TXN_SCRIPT_H_

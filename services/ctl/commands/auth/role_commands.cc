@@ -10,7 +10,7 @@
 #include "etcd/auth.grpc.pb.h"
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
-#include "services/ctl/commands/txn_script.h"
+#include "services/ctl/commands/data/txn_script.h"
 #include "services/ctl/output/format_role.h"
 
 namespace synod::ctl {

@@ -1,4 +1,4 @@
-#include "services/ctl/commands/child_program.h"
+#include "services/ctl/commands/data/child_program.h"
 
 #include <spawn.h>
 #include <sys/wait.h>

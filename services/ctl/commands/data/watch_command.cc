@@ -15,9 +15,9 @@
 #include "common/etcd/metadata.h"
 #include "etcd/watch.grpc.pb.h"
 #include "services/ctl/client/retry.h"
-#include "services/ctl/commands/child_program.h"
 #include "services/ctl/commands/commands.h"
-#include "services/ctl/commands/txn_script.h"
+#include "services/ctl/commands/data/child_program.h"
+#include "services/ctl/commands/data/txn_script.h"
 #include "services/ctl/output/json.h"
 
 namespace synod::ctl {

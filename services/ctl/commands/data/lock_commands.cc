@@ -13,8 +13,8 @@
 #include "etcd/lock.grpc.pb.h"
 #include "services/ctl/client/long_running_command.h"
 #include "services/ctl/client/unary_call.h"
-#include "services/ctl/commands/child_program.h"
 #include "services/ctl/commands/commands.h"
+#include "services/ctl/commands/data/child_program.h"
 
 namespace synod::ctl {
 namespace {
