@@ -17,6 +17,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
+#include "common/log/audit_record.h"
 
 namespace synod {
 namespace {
@@ -60,6 +61,52 @@ std::string ToJsonString(absl::string_view value) {
   return Json(std::string(value)).dump(-1, ' ', false, Json::error_handler_t::replace);
 }
 
+std::string BeginLine(LogFormat format, LogLevel level, absl::string_view event) {
+  const absl::string_view name = LogLevelName(level);
+  return format == LogFormat::kText
+             ? absl::StrFormat("%-5s %s", absl::AsciiStrToUpper(name), event)
+             : absl::StrCat("\"level\":\"", name, "\",\"msg\":", ToJsonString(event));
+}
+
+void AppendField(LogFormat format, absl::string_view key, absl::string_view value,
+                 std::string& line) {
+  if (format == LogFormat::kJson) {
+    absl::StrAppend(&line, ",\"", key, "\":", ToJsonString(value));
+  } else if (NeedsQuotes(value)) {
+    absl::StrAppend(&line, " ", key, "=\"", absl::CHexEscape(value), "\"");
+  } else {
+    absl::StrAppend(&line, " ", key, "=", value);
+  }
+}
+
+bool IsReasonField(absl::string_view key) {
+  return key == "error" || key == "reason" || key == "member" || key == "peer" || key == "backend";
+}
+
+absl::string_view AuditOutcomeName(AuditOutcome outcome) {
+  constexpr absl::string_view kNames[] = {"success", "started", "unknown", "denied", "failure"};
+  return kNames[static_cast<size_t>(outcome)];
+}
+
+std::string FormatAuditRecord(LogFormat format, const AuditRecord& record) {
+  constexpr size_t kMaxValueBytes = 256;
+  std::string line = BeginLine(format, LogLevel::kInfo, "audit");
+  const auto add = [&](absl::string_view key, absl::string_view value) {
+    if (value.empty()) return;
+    const absl::string_view ellipsis = value.size() > kMaxValueBytes ? "..." : "";
+    AppendField(format, key, absl::StrCat(value.substr(0, kMaxValueBytes), ellipsis), line);
+  };
+  add("action", record.action);
+  add("outcome", AuditOutcomeName(record.outcome));
+  add("user", record.user);
+  add("certificate", record.certificate);
+  add("client", record.client);
+  add("forwarded_for", record.forwarded_for);
+  for (const auto& [key, value] : record.details) add(key, value);
+  add("error", record.error);
+  return line;
+}
+
 }  // namespace
 
 absl::string_view LogLevelName(LogLevel level) {
@@ -75,49 +122,91 @@ std::optional<LogLevel> ParseLogLevel(absl::string_view name) {
   return std::nullopt;
 }
 
-LogEntry::LogEntry(Logger* logger, LogLevel level, absl::string_view event) : logger_(nullptr) {
-  if (level < logger->options_.level) return;
-  const auto suppressed_count = logger->limiter_.Admit(event, logger->clock_->Monotonic());
-  if (!suppressed_count) return;
-  logger_ = logger;
-  const absl::string_view name = LogLevelName(level);
-  if (logger->options_.format == LogFormat::kText) {
-    line_ = absl::StrFormat("%-5s %s", absl::AsciiStrToUpper(name), event);
-  } else {
-    absl::StrAppend(&line_, "\"level\":\"", name, "\",\"msg\":", ToJsonString(event));
-  }
-  if (*suppressed_count > 0) With("left_out", *suppressed_count);  // Rate-limited repeats.
+LogEntry::LogEntry(Logger* logger, LogLevel level, absl::string_view event)
+    : logger_(level < logger->options_.level ? nullptr : logger),
+      is_transition_(level == LogLevel::kInfo) {
+  if (logger_ == nullptr) return;
+  event_ = std::string(event);
+  line_ = BeginLine(logger_->options_.format, level, event);
 }
 
 LogEntry::~LogEntry() {
-  if (logger_ != nullptr) logger_->backend_->info(spdlog::string_view_t(line_));
+  if (logger_ == nullptr) return;
+  if (is_transition_) {
+    logger_->Write(line_);
+  } else if (const auto suppressed_count =
+                 logger_->limiter_.Admit(event_, logger_->clock_->Monotonic(), reason_)) {
+    logger_->WriteRateLimited(std::move(line_), *suppressed_count);
+  }
 }
 
 void LogEntry::Add(absl::string_view key, absl::string_view value) {
-  if (logger_->options_.format == LogFormat::kJson) {
-    absl::StrAppend(&line_, ",\"", key, "\":", ToJsonString(value));
-  } else if (NeedsQuotes(value)) {
-    absl::StrAppend(&line_, " ", key, "=\"", absl::CHexEscape(value), "\"");
-  } else {
-    absl::StrAppend(&line_, " ", key, "=", value);
-  }
+  if (IsReasonField(key)) absl::StrAppend(&reason_, value, "\n");
+  AppendField(logger_->options_.format, key, value, line_);
+}
+
+void LogEntry::AddMember(absl::string_view key, NodeId member) {
+  Add(key, logger_->member_names_.NameOf(member));
+}
+
+void LogEntry::AddBallot(absl::string_view key, uint64_t round, NodeId proposer) {
+  Add(key, round == 0 ? "none" : absl::StrCat(round, ".", logger_->member_names_.NameOf(proposer)));
 }
 
 Logger::Logger(LogOptions options, const Clock* clock) : Logger(options, clock, WriteToStderr) {}
 
-Logger::Logger(LogOptions options, const Clock* clock, Sink sink)
+Logger::Logger(LogOptions options, const Clock* clock, Sink sink, Sink audit_sink)
     : options_(options),
       clock_(clock),
       limiter_(options.max_lines_per_interval, options.repeat_interval),
+      audit_limiter_(options.max_audit_records_per_interval, options.repeat_interval),
       pool_(std::make_shared<spdlog::details::thread_pool>(options.max_queued_lines, 1)),
       backend_(std::make_shared<spdlog::async_logger>(
           "", std::make_shared<FunctionSink>(std::move(sink), options.format), pool_,
-          spdlog::async_overflow_policy::overrun_oldest)) {}
+          spdlog::async_overflow_policy::overrun_oldest)) {
+  if (audit_sink == nullptr) return;
+  options.format = LogFormat::kJson;
+  audit_logger_ = std::make_unique<Logger>(options, clock, std::move(audit_sink));
+}
 
 Logger::~Logger() = default;
 
+void Logger::Audit(const AuditRecord& record) {
+  if (audit_logger_ != nullptr) return audit_logger_->Audit(record);
+  const bool had_no_effect =
+      record.outcome == AuditOutcome::kDenied || record.outcome == AuditOutcome::kFailure;
+  if (!record.is_authentication && !had_no_effect) {
+    return Write(FormatAuditRecord(options_.format, record));
+  }
+  // Each category has its own limit, so failed logins cannot hide a successful login or a denied
+  // change. The details do not count as a new reason, because a client can vary them freely.
+  const std::string category = absl::StrCat(
+      record.is_authentication ? "authentication " : "change ", AuditOutcomeName(record.outcome));
+  const std::string reason =
+      absl::StrCat(record.action, " ", record.client, " ", record.forwarded_for, " ", record.user);
+  if (const auto suppressed_count = audit_limiter_.Admit(category, clock_->Monotonic(), reason)) {
+    WriteRateLimited(FormatAuditRecord(options_.format, record), *suppressed_count);
+  }
+}
+
+void Logger::WriteRateLimited(std::string line, uint64_t suppressed_count) {
+  if (pool_->queue_size() > options_.max_queued_lines / 2) {
+    rate_limited_lines_dropped_ += 1 + suppressed_count;
+    return;
+  }
+  if (suppressed_count > 0) {
+    AppendField(options_.format, "left_out", absl::StrCat(suppressed_count), line);
+  }
+  Write(line);
+}
+
+void Logger::Write(const std::string& line) {
+  backend_->info(spdlog::string_view_t(line));
+}
+
 uint64_t Logger::dropped_total() const {
-  return pool_->overrun_counter();
+  return pool_->overrun_counter() + rate_limited_lines_dropped_ +
+         (audit_logger_ == nullptr ? 0 : audit_logger_->dropped_total());
 }
 
 }  // namespace synod

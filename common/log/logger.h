@@ -1,20 +1,25 @@
 // Structured logging. Each line consists of a fixed message, called the event, followed by
 // key=value fields. The output format is text or JSON.
 //
-//   logger.Info("became leader").With("node", self).With("ballot", ballot);
+//   logger.Info("leader elected").With("leader", id).With("ballot", ballot);
 //
 // The line is emitted at the end of the statement. Logging never blocks. Lines are placed in a
-// bounded queue, and a background thread writes them to the output (the sink). If the sink cannot
-// keep up, the oldest lines are dropped and counted. Repeated events are rate-limited, even at the
-// error level. The `left_out` field reports the number of suppressed lines.
+// bounded queue, and a background thread writes them to the output (the sink).
 //
-// Use consistent field names such as node, peer, ballot, slot, and error. Do not log individual
-// requests at the info level.
+// State transitions are never rate-limited. Every info line counts as one, so never log at the info
+// level what a client or a retry loop can repeat at will. Warnings and errors are rate-limited per
+// event (see repeat_limiter.h), unless they are marked with AsTransition(). A line is not a repeat
+// if it has a new value for error, reason, member, peer or backend. The `left_out` field reports
+// the number of suppressed lines.
+//
+// If the sink cannot keep up, lines are dropped and counted. Rate-limited lines may fill only half
+// of the queue, so they never evict another line. A full queue drops its oldest line.
 //
 // Thread safety: safe for concurrent use.
 #ifndef SYNOD_COMMON_LOG_LOGGER_H_
 #define SYNOD_COMMON_LOG_LOGGER_H_
 
+#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
@@ -27,6 +32,8 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/log/member_names.h"
 #include "common/log/repeat_limiter.h"
 
 namespace spdlog {
@@ -39,6 +46,7 @@ class thread_pool;
 namespace synod {
 
 class Logger;
+struct AuditRecord;
 
 enum class LogLevel : uint8_t { kDebug, kInfo, kWarn, kError };
 enum class LogFormat : uint8_t { kText, kJson };
@@ -48,9 +56,11 @@ struct LogOptions {
   LogFormat format = LogFormat::kText;
   size_t max_queued_lines = 8192;
 
-  // Maximum number of lines logged for each event during one repeat_interval.
+  // Number of lines per event and repeat_interval after which repeats are suppressed.
   int max_lines_per_interval = 10;
   absl::Duration repeat_interval = absl::Seconds(10);
+  // The same limit for each category of rate-limited audit records.
+  int max_audit_records_per_interval = 100;
 };
 
 // Returns "debug", "info", "warn", or "error".
@@ -58,9 +68,14 @@ absl::string_view LogLevelName(LogLevel level);
 // The inverse of LogLevelName(). Returns nullopt for an unknown name.
 std::optional<LogLevel> ParseLogLevel(absl::string_view name);
 
+// Matches paxos::Ballot, which this directory must not depend on.
+template <class T>
+concept BallotLike =
+    std::is_integral_v<decltype(T::round)> && std::is_same_v<decltype(T::node), NodeId>;
+
 // A log line under construction:
-//   text: INFO  became leader node=1 ballot=3.1
-//   json: "level":"info","msg":"became leader","node":"1","ballot":"3.1"
+//   text: INFO  leader elected leader=n1 ballot=3.n1
+//   json: "level":"info","msg":"leader elected","leader":"n1","ballot":"3.n1"
 // The sink adds the timestamp and the JSON braces.
 class LogEntry {
  public:
@@ -69,7 +84,7 @@ class LogEntry {
   ~LogEntry();
 
   // Adds a field. `key` is not escaped and must be a plain identifier. `value` may contain any
-  // bytes.
+  // bytes. A NodeId is written as the name of the member, also inside a ballot.
   template <class T>
   LogEntry& With(absl::string_view key, const T& value) {
     if (logger_ == nullptr) return *this;
@@ -77,6 +92,10 @@ class LogEntry {
       Add(key, value);
     } else if constexpr (std::is_same_v<T, bool>) {
       Add(key, value ? "true" : "false");
+    } else if constexpr (std::is_same_v<T, NodeId>) {
+      AddMember(key, value);
+    } else if constexpr (BallotLike<T>) {
+      AddBallot(key, value.round, value.node);
     } else {
       std::ostringstream text;
       text << value;
@@ -85,13 +104,24 @@ class LogEntry {
     return *this;
   }
 
+  // Exempts a warning or an error from rate limiting, because it reports a state transition.
+  LogEntry& AsTransition() {
+    is_transition_ = true;
+    return *this;
+  }
+
  private:
   friend class Logger;
 
   LogEntry(Logger* logger, LogLevel level, absl::string_view event);
   void Add(absl::string_view key, absl::string_view value);
+  void AddMember(absl::string_view key, NodeId member);
+  void AddBallot(absl::string_view key, uint64_t round, NodeId proposer);
 
-  Logger* logger_;  // Null if the level is disabled or the line is rate-limited.
+  Logger* const logger_;  // Null if the level is disabled.
+  bool is_transition_;
+  std::string event_;
+  std::string reason_;  // The values that distinguish this line from a repeat.
   std::string line_;
 };
 
@@ -102,7 +132,8 @@ class Logger {
 
   // Writes to stderr. `clock` must outlive the logger.
   Logger(LogOptions options, const Clock* clock);
-  Logger(LogOptions options, const Clock* clock, Sink sink);
+  // If `audit_sink` is set, it receives the audit records, as JSON and on a thread of its own.
+  Logger(LogOptions options, const Clock* clock, Sink sink, Sink audit_sink = nullptr);
   // Flushes the queued lines and waits until the sink has written them.
   ~Logger();
   Logger(const Logger&) = delete;
@@ -113,15 +144,29 @@ class Logger {
   LogEntry Warn(absl::string_view event) { return LogEntry(this, LogLevel::kWarn, event); }
   LogEntry Error(absl::string_view event) { return LogEntry(this, LogLevel::kError, event); }
 
+  // Writes a record to the audit log (see audit_record.h), regardless of the log level. The record
+  // of a change that may have taken effect is never rate-limited.
+  void Audit(const AuditRecord& record);
+
+  MemberNames& member_names() { return member_names_; }
+
   // Returns the number of lines dropped because the sink could not keep up.
   uint64_t dropped_total() const;
 
  private:
   friend class LogEntry;
 
+  // Queues a rate-limited line that follows `suppressed_count` suppressed lines.
+  void WriteRateLimited(std::string line, uint64_t suppressed_count);
+  void Write(const std::string& line);
+
   const LogOptions options_;
   const Clock* const clock_;
+  MemberNames member_names_;
   RepeatLimiter limiter_;
+  RepeatLimiter audit_limiter_;
+  std::atomic<uint64_t> rate_limited_lines_dropped_{0};
+  std::unique_ptr<Logger> audit_logger_;  // Null unless audit records have their own sink.
   const std::shared_ptr<spdlog::details::thread_pool> pool_;
   const std::shared_ptr<spdlog::async_logger> backend_;
 };

@@ -5,13 +5,16 @@
 
 #include "absl/synchronization/notification.h"
 #include "common/base/ids.h"
+#include "common/log/audit_record.h"
 #include "common/log/logger.h"
 #include "common/log/repeat_limiter.h"
 
 namespace synod {
 namespace {
 
+using ::testing::Contains;
 using ::testing::ElementsAre;
+using ::testing::EndsWith;
 using ::testing::HasSubstr;
 using ::testing::MatchesRegex;
 
@@ -29,6 +32,26 @@ struct LineCollector {
   }
   std::vector<std::string> lines;
 };
+
+// Returns the lines that `write` logs while the clock stands still.
+std::vector<std::string> LinesOf(const LogOptions& options,
+                                 const std::function<void(Logger&)>& write) {
+  FakeClock clock;
+  LineCollector collector;
+  {
+    Logger logger(options, &clock, collector.sink());
+    write(logger);
+  }
+  return collector.lines;
+}
+
+AuditRecord FailedLogin(const std::string& client, int attempt) {
+  return {.action = "Authenticate",
+          .outcome = AuditOutcome::kDenied,
+          .is_authentication = true,
+          .client = client,
+          .details = {{"target_user", absl::StrCat("user", attempt)}}};
+}
 
 TEST(LogTest, TextLineHasTimeLevelEventAndFields) {
   FakeClock clock;
@@ -76,7 +99,6 @@ TEST(LogTest, DropsLinesInsteadOfBlockingWhenSinkIsBlocked) {
   std::vector<std::string> lines;
   LogOptions options;
   options.max_queued_lines = 16;
-  options.max_lines_per_interval = 1'000'000;
   {
     Logger logger(options, &clock, [&](absl::string_view line) {
       unblock_sink.WaitForNotification();
@@ -88,6 +110,98 @@ TEST(LogTest, DropsLinesInsteadOfBlockingWhenSinkIsBlocked) {
   }
   EXPECT_LE(lines.size(), 18u);
   EXPECT_THAT(lines.back(), HasSubstr("i=999"));
+}
+
+TEST(LogTest, WritesMembersAndBallotsByName) {
+  struct Ballot {
+    uint64_t round = 0;
+    NodeId node;
+  };
+  const auto lines = LinesOf({}, [](Logger& logger) {
+    logger.member_names().Update({{NodeId(1), "n1"}, {NodeId(2), "n2"}});
+    logger.member_names().Update({{NodeId(2), "n2"}, {NodeId(0xab), ""}});
+    logger.Info("members").With("removed", NodeId(1)).With("unnamed", NodeId(0xab));
+    logger.Info("ballots").With("new", Ballot{3, NodeId(2)}).With("old", Ballot());
+  });
+  EXPECT_THAT(lines,
+              ElementsAre(EndsWith("removed=n1 unnamed=ab\n"), EndsWith("new=3.n2 old=none\n")));
+}
+
+TEST(LogTest, NeverRateLimitsStateTransitions) {
+  const auto lines = LinesOf({}, [](Logger& logger) {
+    for (int i = 0; i < 200; ++i) {
+      logger.Info("peer connected").With("peer", "n2");
+      logger.Warn("peer unreachable").AsTransition().With("peer", "n2");
+    }
+  });
+  EXPECT_EQ(lines.size(), 400u);
+}
+
+TEST(LogTest, LogsNewReasonOrPeerDuringFloodOfRepeats) {
+  const auto lines = LinesOf({.max_lines_per_interval = 1}, [](Logger& logger) {
+    for (int i = 0; i < 50; ++i) {
+      logger.Warn("failed").With("peer", "n2").With("error", "reset").With("slot", i);
+    }
+    logger.Warn("failed").With("peer", "n2").With("error", "timeout");
+    logger.Warn("failed").With("peer", "n3").With("error", "reset");
+  });
+  EXPECT_THAT(lines, ElementsAre(EndsWith("slot=0\n"), EndsWith("error=timeout left_out=49\n"),
+                                 EndsWith("peer=n3 error=reset\n")));
+}
+
+TEST(AuditLogTest, EscapesAndTruncatesValuesAtAnyLogLevel) {
+  const auto lines = LinesOf({.level = LogLevel::kError}, [](Logger& logger) {
+    logger.Audit({.action = "RoleAdd",
+                  .user = "a\" user=root\n\x1b[",
+                  .client = "::1",
+                  .details = {{"role", std::string(1000, 'r')}}});
+  });
+  EXPECT_THAT(
+      lines,
+      ElementsAre(EndsWith(
+          R"(audit action=RoleAdd outcome=success user="a\" user=root\n\x1b[" client=::1 role=)" +
+          std::string(256, 'r') + "...\n")));
+}
+
+TEST(AuditLogTest, FloodOfFailedLoginsSuppressesNothingElse) {
+  const auto lines = LinesOf({.max_audit_records_per_interval = 5}, [](Logger& logger) {
+    for (int i = 0; i < 300; ++i) {
+      logger.Audit(FailedLogin("10.0.0.1", i));
+      logger.Audit({.action = "UserAdd", .outcome = AuditOutcome::kUnknown});
+    }
+    logger.Audit(FailedLogin("10.0.0.2", 0));
+    for (int i = 0; i < 300; ++i) logger.Audit(FailedLogin(absl::StrCat("fd00::", i), i));
+    logger.Audit({.action = "Authenticate", .is_authentication = true});
+    logger.Audit({.action = "AuthDisable", .outcome = AuditOutcome::kDenied});
+  });
+  EXPECT_THAT(lines, Contains(HasSubstr("client=10.0.0.1")).Times(5));
+  EXPECT_THAT(lines, Contains(HasSubstr("client=10.0.0.2 target_user=user0 left_out=295")));
+  EXPECT_THAT(lines, Contains(HasSubstr("Authenticate outcome=denied"))
+                         .Times(5 + RepeatLimiter::kMaxExtraReasons));
+  EXPECT_THAT(lines, Contains(HasSubstr("UserAdd")).Times(300));
+  EXPECT_THAT(lines, Contains(HasSubstr("Authenticate outcome=success")));
+  EXPECT_THAT(lines, Contains(HasSubstr("AuthDisable outcome=denied")));
+}
+
+TEST(AuditLogTest, FailedLoginsDoNotEvictChangesWhileSinkIsBlocked) {
+  FakeClock clock;
+  absl::Notification unblock_sink;
+  LineCollector main_log;
+  std::vector<std::string> records;
+  {
+    Logger logger({.max_queued_lines = 16}, &clock, main_log.sink(), [&](absl::string_view line) {
+      unblock_sink.WaitForNotification();
+      records.emplace_back(line);
+    });
+    for (int i = 0; i < 100; ++i) {
+      if (i % 20 == 0) logger.Audit({.action = "UserAdd"});
+      logger.Audit(FailedLogin("10.0.0.1", i));
+    }
+    EXPECT_GE(logger.dropped_total(), 100u - 16);
+    unblock_sink.Notify();
+  }
+  EXPECT_THAT(records, Contains(HasSubstr(R"("msg":"audit","action":"UserAdd")")).Times(5));
+  EXPECT_TRUE(main_log.lines.empty());
 }
 
 TEST(RepeatLimiterTest, SuppressesAndCountsRepeats) {
