@@ -102,12 +102,23 @@ GrpcCall::~GrpcCall() {
   if (deadline_timer_) connection_->loop().CancelTimer(*deadline_timer_);
 }
 
+void GrpcCall::RecordStatsIn(GrpcMethodStats* stats) {
+  stats_ = stats;
+  ++stats_->started;
+}
+
+void GrpcCall::RecordStatus(absl::StatusCode code) {
+  if (stats_ == nullptr || status_recorded_.exchange(true)) return;
+  ++stats_->handled[static_cast<size_t>(code)];
+}
+
 void GrpcCall::Finish(const absl::Status& status, HeaderList trailers, std::string message) {
   // Every error tells the client whether the call was executed. The outcome that the handler
   // attached to `status` is trusted only if the handler waited for the whole request. A streaming
   // handler may have acted on earlier messages before it failed.
   const bool use_handler_outcome = status.ok() || (dispatched() && AwaitsWholeRequest());
   AddStatus(use_handler_outcome ? status : WithInferredOutcome(status), trailers);
+  RecordStatus(status.code());
   EnqueueOutput(std::move(message), std::move(trailers));
 }
 
@@ -156,6 +167,7 @@ void GrpcCall::FlushOutbox() {
 
 void GrpcCall::Respond(std::string messages, std::optional<HeaderList> trailers) {
   trailers_sent_ = trailers.has_value();
+  if (stats_ != nullptr) stats_->sent_bytes += messages.size();
   if (unsent_size() == 0 || trailers_sent_) {
     slow_client_timer_.RestartWait();
     unsent_bytes_at_wait_start_ = unsent_size() + messages.size();
@@ -183,6 +195,7 @@ void GrpcCall::Respond(std::string messages, std::optional<HeaderList> trailers)
 void GrpcCall::AbortWithStatus(const absl::Status& status, HeaderList trailers) {
   if (!trailers_sent_ && !stream_closed_) {
     AddStatus(WithInferredOutcome(status), trailers);
+    RecordStatus(status.code());
     Respond(std::string(), std::move(trailers));
   }
   Cancel();
@@ -287,6 +300,7 @@ void GrpcCall::OnHeaders(HeaderList&& headers, bool end_stream) {
 
 void GrpcCall::OnData(absl::string_view bytes) {
   session_->Release(this, bytes.size());
+  if (stats_ != nullptr) stats_->received_bytes += bytes.size();
   if (!wants_messages()) return;
   if (!paused_) return ReadMessages(bytes);
   if (paused_input_.size() + bytes.size() > kGrpcPrefixBytes + max_message_bytes()) {

@@ -27,6 +27,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "common/grpc/message_reader.h"
+#include "common/grpc/method_stats.h"
 #include "common/grpc/slow_client_timer.h"
 #include "common/http/header_list.h"
 #include "common/http/http2_stream.h"
@@ -76,6 +77,9 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
  public:
   explicit GrpcCall(const GrpcCallArgs& args);
   ~GrpcCall() override;
+
+  // Counts this call in `stats`, which must outlive it. Must be called right after construction.
+  void RecordStatsIn(GrpcMethodStats* stats);
 
   // Sends a message framed by GrpcFrame().
   void Send(std::string message) { EnqueueOutput(std::move(message), std::nullopt); }
@@ -192,6 +196,9 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   void Respond(std::string messages, std::optional<HeaderList> trailers);
   void ReadMessages(absl::string_view bytes);
   void Cancel();
+  // Counts the call as handled. Only the first status counts, because the status that the handler
+  // reports after an abort is not sent.
+  void RecordStatus(absl::StatusCode code);
   // Returns true if the handler has received input that it may have acted on.
   bool dispatched() const { return dispatched_.load(std::memory_order_relaxed); }
   // Returns `status` with its outcome set to "unknown" if dispatched() is true, and to "not
@@ -211,6 +218,8 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   std::atomic<bool> cancelled_{false};
   std::atomic<bool> cancelled_explicitly_{false};
   std::atomic<bool> dispatched_{false};
+  std::atomic<bool> status_recorded_{false};
+  GrpcMethodStats* stats_ = nullptr;  // May be null.
   SlowClientTimer slow_client_timer_;
   // The values of unsent_size() and HttpSession::bytes_written() when the call started waiting for
   // the client to read the response.

@@ -1,3 +1,5 @@
 synod_library(metrics
-  SOURCES certificate_endpoints.cc instruments.cc metrics_endpoint.cc
+  SOURCES
+    atomic_histogram.cc certificate_endpoints.cc instruments.cc metrics_endpoint.cc
+    process_metrics.cc
   DEPS synod::http prometheus-cpp::core)

@@ -1,27 +1,28 @@
 #include "common/metrics/certificate_endpoints.h"
 
-#include <prometheus/client_metric.h>
-#include <prometheus/metric_type.h>
-
 #include <utility>
+#include <vector>
 
+#include "absl/time/clock.h"
+#include "common/metrics/instruments.h"
 #include "common/metrics/metrics_endpoint.h"
 
 namespace synod {
 namespace {
 
-prometheus::MetricFamily MakeExpiryGauges(const CertificateMonitor& monitor) {
-  prometheus::MetricFamily family{
+std::vector<prometheus::MetricFamily> MakeExpiryGauges(const CertificateMonitor& monitor) {
+  prometheus::MetricFamily timestamps = GaugeFamily(
       "synod_certificate_expiry_timestamp_seconds",
-      "Earliest certificate expiry in the file given by each TLS flag, as a Unix timestamp",
-      prometheus::MetricType::Gauge,
-      {}};
+      "Earliest certificate expiry in the file given by each TLS flag, as a Unix timestamp");
+  prometheus::MetricFamily expiring = GaugeFamily(
+      "synod_certificate_expiring",
+      "1 if less than 30 days and less than a quarter of the certificate's lifetime remain");
   for (const CertificateExpiry& expiry : monitor.expiries()) {
-    prometheus::ClientMetric& metric = family.metric.emplace_back();
-    metric.label = {{"flag", expiry.flag}};
-    metric.gauge.value = static_cast<double>(absl::ToUnixSeconds(expiry.not_after));
+    const MetricLabels labels = {{"flag", expiry.flag}};
+    AddSample(timestamps, labels, static_cast<double>(absl::ToUnixSeconds(expiry.not_after)));
+    AddSample(expiring, labels, expiry.StateAt(absl::Now()) != CertificateExpiry::State::kValid);
   }
-  return family;
+  return {std::move(timestamps), std::move(expiring)};
 }
 
 }  // namespace
@@ -34,7 +35,7 @@ std::map<std::string, HttpHandler> WithCertificateEndpoints(
   HttpHandler& metrics = handlers["/metrics"];
   metrics = [base_handler = std::move(metrics), monitor](const HttpQuery& query) {
     HttpResponse response = base_handler(query);
-    response.body += MakeMetricsResponse({MakeExpiryGauges(*monitor)}).body;
+    response.body += MakeMetricsResponse(MakeExpiryGauges(*monitor)).body;
     return response;
   };
   return handlers;

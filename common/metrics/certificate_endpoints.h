@@ -11,8 +11,7 @@
 namespace synod {
 
 // Returns `handlers` with two additions: the /certificates endpoint, which `synodctl doctor` reads,
-// and the gauge synod_certificate_expiry_timestamp_seconds in /metrics. `monitor` must outlive the
-// handlers.
+// and the synod_certificate_* gauges in /metrics. `monitor` must outlive the handlers.
 std::map<std::string, HttpHandler> WithCertificateEndpoints(
     std::map<std::string, HttpHandler> handlers, const CertificateMonitor* monitor);
 

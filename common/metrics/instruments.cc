@@ -1,5 +1,7 @@
 #include "common/metrics/instruments.h"
 
+#include <utility>
+
 namespace synod {
 namespace {
 
@@ -23,12 +25,33 @@ prometheus::Gauge& NewGauge(prometheus::Registry& registry, const char* name, co
 
 prometheus::Histogram& NewLatencyHistogram(prometheus::Registry& registry, const char* name,
                                            const char* help) {
-  return NewHistogram(registry, name, help, 0.0000625, 16);
+  return NewHistogram(registry, name, help, 0.0000625, 18);
 }
 
 prometheus::Histogram& NewSizeHistogram(prometheus::Registry& registry, const char* name,
                                         const char* help) {
   return NewHistogram(registry, name, help, 1, 13);
+}
+
+void SampledCounter::Set(double total) {
+  for (double previous = total_.load(); previous < total;) {
+    if (total_.compare_exchange_weak(previous, total)) return counter_.Increment(total - previous);
+  }
+}
+
+prometheus::MetricFamily CounterFamily(const char* name, const char* help) {
+  return {name, help, prometheus::MetricType::Counter, {}};
+}
+
+prometheus::MetricFamily GaugeFamily(const char* name, const char* help) {
+  return {name, help, prometheus::MetricType::Gauge, {}};
+}
+
+void AddSample(prometheus::MetricFamily& family, MetricLabels labels, double value) {
+  prometheus::ClientMetric& metric = family.metric.emplace_back();
+  metric.label = std::move(labels);
+  const bool is_counter = family.type == prometheus::MetricType::Counter;
+  (is_counter ? metric.counter.value : metric.gauge.value) = value;
 }
 
 }  // namespace synod

@@ -1,4 +1,5 @@
-// Convenience functions that register unlabeled metrics in a Prometheus registry.
+// Convenience functions that register unlabeled metrics in a Prometheus registry, and that build
+// metric families from values that are read during a scrape.
 //
 // Thread safety: same as the registry.
 #ifndef SYNOD_COMMON_METRICS_INSTRUMENTS_H_
@@ -7,19 +8,47 @@
 #include <prometheus/counter.h>
 #include <prometheus/gauge.h>
 #include <prometheus/histogram.h>
+#include <prometheus/metric_family.h>
 #include <prometheus/registry.h>
+
+#include <atomic>
+#include <vector>
 
 namespace synod {
 
 prometheus::Counter& NewCounter(prometheus::Registry& registry, const char* name, const char* help);
 prometheus::Gauge& NewGauge(prometheus::Registry& registry, const char* name, const char* help);
 
-// Each bucket's upper bound is twice the previous one. The bounds range from 62.5 us to 2 s for
+// Each bucket's upper bound is twice the previous one. The bounds range from 62.5 us to 8 s for
 // latencies, and from 1 to 4096 for sizes.
 prometheus::Histogram& NewLatencyHistogram(prometheus::Registry& registry, const char* name,
                                            const char* help);
 prometheus::Histogram& NewSizeHistogram(prometheus::Registry& registry, const char* name,
                                         const char* help);
+
+// Exports a total that is maintained elsewhere as a counter. Thread-safe.
+class SampledCounter {
+ public:
+  // `counter` must outlive this object.
+  explicit SampledCounter(prometheus::Counter& counter) : counter_(counter) {}
+
+  // Raises the counter to `total`. Ignores a lower total, which a concurrent scrape may have read.
+  void Set(double total);
+  double Value() const { return counter_.Value(); }
+
+ private:
+  prometheus::Counter& counter_;
+  std::atomic<double> total_{0};
+};
+
+using MetricLabels = std::vector<prometheus::ClientMetric::Label>;
+
+// These functions return a family without samples.
+prometheus::MetricFamily CounterFamily(const char* name, const char* help);
+prometheus::MetricFamily GaugeFamily(const char* name, const char* help);
+
+// Adds a sample to a family of counters or gauges.
+void AddSample(prometheus::MetricFamily& family, MetricLabels labels, double value);
 
 }  // namespace synod
 

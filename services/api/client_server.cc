@@ -63,6 +63,19 @@ HttpServerOptions ToHttpServerOptions(const ClientServerOptions& options) {
   return server;
 }
 
+// Wraps the handlers in `methods`, so that their calls update the observer's counters.
+void CountCalls(CallObserver& observer, GrpcMethods& methods) {
+  for (auto& [path, factory] : methods) {
+    GrpcMethodStats* const stats = observer.StatsFor(etcd::FindMethod(path)->method);
+    if (stats == nullptr) continue;
+    factory = [stats, new_call = std::move(factory)](const GrpcCallArgs& args) {
+      auto call = new_call(args);
+      call->RecordStatsIn(stats);
+      return call;
+    };
+  }
+}
+
 // The client-facing services that run on one event loop.
 class LoopService final : public HttpService {
  public:
@@ -87,6 +100,7 @@ class LoopService final : public HttpService {
     view->Register(methods_);
     health->Register(methods_);
     RegisterReflectionService(methods_);
+    if (CallObserver* observer = call_environment.options.observer) CountCalls(*observer, methods_);
   }
 
   std::unique_ptr<Exchange> Begin(const HeaderList& headers,

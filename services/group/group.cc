@@ -134,7 +134,9 @@ void Group::UpdateMetrics() {
   metrics.pending_reads.Set(static_cast<double>(reads_.size()));
   metrics.messages_dropped.Set(static_cast<double>(inbox_.messages_dropped_total()));
   metrics.apply_backlog_bytes.Set(static_cast<double>(applier_.backlog_bytes()));
-  metrics.applied_slot.Set(static_cast<double>(applier_.applied().value()));
+  const auto applied = static_cast<double>(applier_.applied().value());
+  metrics.chosen_slot.Set(applied);  // The driver raises this counter only once per tick.
+  metrics.applied_slot.Set(applied);
 }
 
 }  // namespace synod::group

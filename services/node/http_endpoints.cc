@@ -8,6 +8,7 @@
 #include "common/http/server/health_endpoint.h"
 #include "common/http/server/version_endpoint.h"
 #include "common/metrics/metrics_endpoint.h"
+#include "common/metrics/process_metrics.h"
 #include "common/sync/steady_wait.h"
 #include "services/api/status/view_service.h"
 
@@ -45,6 +46,7 @@ HttpResponse HandleHealth(cluster::Backend& backend, const HttpQuery& query) {
 HttpResponse HandleMetrics(Node& node) {
   std::vector<prometheus::MetricFamily> metrics = node.metrics();
   metrics.push_back(BuildInfoMetric("synod_build_info"));
+  AppendProcessMetrics(metrics);
   return MakeMetricsResponse(metrics);
 }
 

@@ -1,16 +1,8 @@
 #include "services/node/load_meter.h"
 
-#include <sys/resource.h>
-
 #include <algorithm>
 
 namespace synod::node {
-
-absl::Duration ProcessCpuTime() {
-  rusage usage{};
-  getrusage(RUSAGE_SELF, &usage);
-  return absl::DurationFromTimeval(usage.ru_utime) + absl::DurationFromTimeval(usage.ru_stime);
-}
 
 cluster::LoadReport LoadMeter::Report(absl::Duration now, const Totals& totals) {
   absl::MutexLock lock(&mutex_);

@@ -12,9 +12,6 @@
 
 namespace synod::node {
 
-// Returns the user and system CPU time that this process has used.
-absl::Duration ProcessCpuTime();
-
 class LoadMeter {
  public:
   // `core_count` is the number of CPU cores available to this process.

@@ -1,37 +1,104 @@
 #include "services/node/metrics.h"
 
+#include <algorithm>
+#include <limits>
 #include <string>
+#include <utility>
 
+#include "absl/strings/str_split.h"
 #include "common/etcd/outcome.h"
-#include "common/metrics/instruments.h"
 
 namespace synod::node {
 namespace {
 
-prometheus::Labels LabelsOf(api::Method method, absl::StatusCode code) {
-  return {{"method", std::string(api::MethodName(method))},
-          {"code", absl::StatusCodeToString(code)}};
+using prometheus::MetricFamily;
+
+// The status codes as grpc-go spells them.
+constexpr std::array<const char*, GrpcMethodStats::kCodeCount> kCodeNames = {
+    "OK",       "Canceled",       "Unknown",          "InvalidArgument",   "DeadlineExceeded",
+    "NotFound", "AlreadyExists",  "PermissionDenied", "ResourceExhausted", "FailedPrecondition",
+    "Aborted",  "OutOfRange",     "Unimplemented",    "Internal",          "Unavailable",
+    "DataLoss", "Unauthenticated"};
+
+const char* GrpcTypeOf(api::Method method) {
+  using enum api::Method;
+  switch (method) {
+    case kLeaseKeepAlive:
+    case kWatch:
+    case kReflection:
+    case kReflectionV1Alpha:
+      return "bidi_stream";
+    case kRangeStream:
+    case kObserve:
+    case kSnapshot:
+    case kWatchView:
+    case kHealthWatch:
+      return "server_stream";
+    default:
+      return "unary";
+  }
+}
+
+MetricLabels LabelsOf(api::Method method) {
+  const std::pair<std::string, std::string> name = absl::StrSplit(api::MethodName(method), '/');
+  return {{"grpc_method", name.second},
+          {"grpc_service", name.first},
+          {"grpc_type", GrpcTypeOf(method)}};
 }
 
 }  // namespace
 
-CallMetrics::CallMetrics(prometheus::Registry& registry)
-    : calls_(prometheus::BuildCounter()
-                 .Name("synod_calls_total")
-                 .Help("Total number of completed client calls, by method and status code")
-                 .Register(registry)) {
-  auto& latency_histograms = prometheus::BuildHistogram()
-                                 .Name(kCallLatencyMetric)
-                                 .Help("Latency of client calls, by method")
-                                 .Register(registry);
-  prometheus::Histogram::BucketBoundaries bounds;
-  for (double bound = 0.000125; bound < 10; bound *= 2) bounds.push_back(bound);
-  for (int i = 0; i < api::kObservedMethodCount; ++i) {
-    const auto method = static_cast<api::Method>(i);
-    methods_[i].successful_calls = &calls_.Add(LabelsOf(method, absl::StatusCode::kOk));
-    methods_[i].latency_seconds =
-        &latency_histograms.Add({{"method", std::string(api::MethodName(method))}}, bounds);
+void CallMetrics::AppendCounters(std::vector<MetricFamily>& families) const {
+  MetricFamily started = CounterFamily("grpc_server_started_total",
+                                       "Total number of client calls and streams started");
+  MetricFamily handled = CounterFamily("grpc_server_handled_total",
+                                       "Total number of client calls and streams completed");
+  double received_bytes = 0;
+  double sent_bytes = 0;
+  for (size_t i = 0; i < stats_.size(); ++i) {
+    const GrpcMethodStats& stats = stats_[i];
+    const MetricLabels labels = LabelsOf(static_cast<api::Method>(i));
+    // rate() misses the first error unless the series already exists with the value 0. Unused
+    // methods export only OK, which saves hundreds of series.
+    const size_t code_count = stats.started > 0 ? kCodeNames.size() : 1;
+    for (size_t code = 0; code < code_count; ++code) {
+      MetricLabels code_labels = labels;
+      code_labels.insert(code_labels.begin(), {"grpc_code", kCodeNames[code]});
+      AddSample(handled, std::move(code_labels), static_cast<double>(stats.handled[code]));
+    }
+    // Read after `handled`, so that the difference, the number of open calls, is never negative.
+    AddSample(started, labels, static_cast<double>(stats.started));
+    received_bytes += static_cast<double>(stats.received_bytes);
+    sent_bytes += static_cast<double>(stats.sent_bytes);
   }
+  families.push_back(std::move(started));
+  families.push_back(std::move(handled));
+  families.push_back(CounterFamily("etcd_network_client_grpc_received_bytes_total",
+                                   "Total size of the gRPC messages received from clients"));
+  AddSample(families.back(), {}, received_bytes);
+  families.push_back(CounterFamily("etcd_network_client_grpc_sent_bytes_total",
+                                   "Total size of the gRPC messages sent to clients"));
+  AddSample(families.back(), {}, sent_bytes);
+}
+
+void CallMetrics::AppendLatencies(std::vector<MetricFamily>& families) const {
+  MetricFamily family{"grpc_server_handling_seconds",
+                      "Latency of unary etcd calls, except Lock and Campaign, which wait for other "
+                      "clients; omitted with --metrics=basic",
+                      prometheus::MetricType::Histogram,
+                      {}};
+  for (size_t i = 0; i < latencies_.size(); ++i) {
+    const auto method = static_cast<api::Method>(i);
+    if (etcd::GetMethodInfo(method).kind == etcd::MethodKind::kStream) continue;
+    prometheus::ClientMetric& metric = family.metric.emplace_back();
+    metric.label = LabelsOf(method);
+    metric.histogram = latencies_[i].Collect();
+  }
+  families.push_back(std::move(family));
+}
+
+GrpcMethodStats* CallMetrics::StatsFor(api::Method method) {
+  return &stats_[static_cast<size_t>(method)];
 }
 
 void CallMetrics::OnCallStarted(api::Method) {
@@ -41,18 +108,13 @@ void CallMetrics::OnCallStarted(api::Method) {
 void CallMetrics::OnCallFinished(api::Method method, const absl::Status& status,
                                  absl::Duration latency) {
   finished_total_.fetch_add(1, std::memory_order_relaxed);
-  const MethodMetrics& method_metrics = methods_[static_cast<size_t>(method)];
-  method_metrics.latency_seconds->Observe(absl::ToDoubleSeconds(latency));
-  if (status.ok()) {
-    method_metrics.successful_calls->Increment();
-    return;
-  }
+  latencies_[static_cast<size_t>(method)].Observe(latency);
+  if (status.ok()) return;
   // Balancers send less traffic to a node that reports errors, so do not count errors that are the
   // client's fault.
   if (etcd::OutcomeOf(status).fault != etcd::Fault::kClient) {
     errors_total_.fetch_add(1, std::memory_order_relaxed);
   }
-  calls_.Add(LabelsOf(method, status.code())).Increment();
 }
 
 uint32_t CallMetrics::in_flight() const {
@@ -63,17 +125,13 @@ uint32_t CallMetrics::in_flight() const {
 }
 
 NodeMetrics::NodeMetrics()
-    : calls(registry),
-      group(registry),
+    : group(registry),
       log_bytes(NewGauge(registry, "synod_log_bytes", "Size of the acceptor log in bytes")),
       log_backlog_bytes(NewGauge(registry, "synod_log_backlog_bytes",
                                  "Size in bytes of log records waiting to be synced")),
-      database_bytes(NewGauge(registry, "synod_database_bytes", "Size of the database in bytes")),
-      cpu_seconds(NewGauge(registry, "process_cpu_seconds_total",
-                           "Total user and system CPU time in seconds")),
       log_lines_dropped(
-          NewGauge(registry, "synod_log_lines_dropped_total",
-                   "Total number of log lines dropped because the log output was too slow")),
+          NewCounter(registry, "synod_log_lines_dropped_total",
+                     "Total number of log lines dropped because the log output was too slow")),
       cluster_version(NewGauge(registry, "synod_cluster_version",
                                "Cluster version, which determines the formats and limits in use")),
       max_cluster_version(NewGauge(registry, "synod_cluster_version_max_supported",
@@ -93,6 +151,47 @@ void NodeMetrics::Update(const kv::ReadView& view) {
   if (backup.error != kv::Error::kNone) return;
   last_backup_time.Set(static_cast<double>(backup.response.unix_time_ms) / 1000);
   last_backup_revision.Set(static_cast<double>(backup.response.revision));
+}
+
+void AppendMemberMetrics(const cluster::NodeStatus& status, const cluster::DatabaseSize& size,
+                         std::vector<MetricFamily>& families) {
+  const auto add_gauge = [&](const char* name, const char* help, auto value) {
+    AddSample(families.emplace_back(GaugeFamily(name, help)), {}, static_cast<double>(value));
+  };
+  add_gauge("etcd_mvcc_db_total_size_in_bytes", "Size of the database in bytes", size.bytes);
+  add_gauge("etcd_mvcc_db_total_size_in_use_in_bytes",
+            "Estimated size of the live data in the database in bytes", size.in_use_bytes);
+  // Alerts divide by the quota, so 0 would make every database appear full.
+  add_gauge("etcd_server_quota_backend_bytes", "Database size limit, or +Inf if there is none",
+            status.db_size_quota_bytes > 0 ? static_cast<double>(status.db_size_quota_bytes)
+                                           : std::numeric_limits<double>::infinity());
+  add_gauge("etcd_server_is_learner", "1 if this member does not vote, 0 otherwise",
+            std::ranges::any_of(status.members, [&](const cluster::Member& member) {
+              return member.id == status.self && member.non_voting;
+            }));
+  add_gauge("synod_cluster_voters", "Number of voting members in the cluster",
+            std::ranges::count(status.members, false, &cluster::Member::non_voting));
+  families.push_back(GaugeFamily("etcd_server_id", "Always 1; the label is this member's ID"));
+  AddSample(families.back(), {{"server_id", HexId(status.self)}}, 1);
+}
+
+void AppendPeerMetrics(const std::map<NodeId, peers::PeerTraffic>& traffic,
+                       std::vector<MetricFamily>& families) {
+  const auto add_counter = [&](const char* name, const char* help, const char* label, auto field) {
+    MetricFamily& family = families.emplace_back(CounterFamily(name, help));
+    for (const auto& [peer, totals] : traffic) {
+      AddSample(family, {{label, HexId(peer)}}, static_cast<double>(totals.*field));
+    }
+  };
+  add_counter("etcd_network_peer_sent_bytes_total",
+              "Total size of the messages and snapshots sent to a peer", "To",
+              &peers::PeerTraffic::sent_bytes);
+  add_counter("etcd_network_peer_received_bytes_total",
+              "Total size of the messages and snapshots received from a peer", "From",
+              &peers::PeerTraffic::received_bytes);
+  add_counter("etcd_network_peer_sent_failures_total",
+              "Total number of messages dropped because the peer was disconnected or too slow",
+              "To", &peers::PeerTraffic::dropped_messages);
 }
 
 }  // namespace synod::node

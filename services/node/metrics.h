@@ -1,32 +1,38 @@
-// Prometheus metrics of a node. All metrics are thread-safe.
+// Prometheus metrics of a node. A metric that etcd also has uses etcd's name and labels.
+// docs/metrics.md is generated from the help strings.
+//
+// Thread safety: all metrics are thread-safe.
 #ifndef SYNOD_SERVICES_NODE_METRICS_H_
 #define SYNOD_SERVICES_NODE_METRICS_H_
 
-#include <prometheus/counter.h>
-#include <prometheus/family.h>
 #include <prometheus/gauge.h>
-#include <prometheus/histogram.h>
+#include <prometheus/metric_family.h>
 #include <prometheus/registry.h>
 
 #include <array>
 #include <atomic>
 #include <cstdint>
+#include <map>
+#include <vector>
 
+#include "common/metrics/atomic_histogram.h"
+#include "common/metrics/instruments.h"
 #include "services/api/core/call_observer.h"
+#include "services/cluster/interface/backend.h"
 #include "services/group/runtime/metrics.h"
 #include "services/kv/read_view.h"
+#include "services/peers/peer_transport.h"
 
 namespace synod::node {
 
-// The name of the histograms that --metrics=basic omits.
-inline constexpr char kCallLatencyMetric[] = "synod_call_seconds";
-
-// Records the count, status code and latency of client calls, by method.
+// Records the count, status code, traffic and latency of client calls, by method. Recording only
+// increments atomic counters. The names and labels are those of etcd's gRPC middleware.
 class CallMetrics final : public api::CallObserver {
  public:
-  // `registry` must outlive this object.
-  explicit CallMetrics(prometheus::Registry& registry);
+  void AppendCounters(std::vector<prometheus::MetricFamily>& families) const;
+  void AppendLatencies(std::vector<prometheus::MetricFamily>& families) const;
 
+  GrpcMethodStats* StatsFor(api::Method method) override;
   void OnCallStarted(api::Method method) override;
   void OnCallFinished(api::Method method, const absl::Status& status,
                       absl::Duration latency) override;
@@ -37,13 +43,10 @@ class CallMetrics final : public api::CallObserver {
   uint32_t in_flight() const;
 
  private:
-  struct MethodMetrics {
-    prometheus::Counter* successful_calls = nullptr;
-    prometheus::Histogram* latency_seconds = nullptr;
-  };
-
-  prometheus::Family<prometheus::Counter>& calls_;
-  std::array<MethodMetrics, api::kObservedMethodCount> methods_;
+  // Both are indexed by method.
+  std::vector<GrpcMethodStats> stats_ = std::vector<GrpcMethodStats>(etcd::AllMethods().size());
+  std::array<AtomicHistogram, api::kObservedMethodCount> latencies_;
+  // The totals for the load report, which covers only the observed methods.
   std::atomic<uint64_t> started_total_{0};
   std::atomic<uint64_t> finished_total_{0};
   std::atomic<uint64_t> errors_total_{0};
@@ -55,21 +58,27 @@ struct NodeMetrics {
   // Sets the metrics that are part of the replicated state.
   void Update(const kv::ReadView& view);
 
-  prometheus::Registry registry;  // Owns the metrics below.
-
   CallMetrics calls;
+
+  prometheus::Registry registry;  // Owns the metrics below.
   group::GroupMetrics group;
 
   prometheus::Gauge& log_bytes;          // Size of the Paxos log.
   prometheus::Gauge& log_backlog_bytes;  // Paxos log records waiting to be synced.
-  prometheus::Gauge& database_bytes;
-  prometheus::Gauge& cpu_seconds;        // CPU time of the whole process.
-  prometheus::Gauge& log_lines_dropped;  // Lines that the logger has dropped.
+  SampledCounter log_lines_dropped;      // Lines that the logger has dropped.
   prometheus::Gauge& cluster_version;
   prometheus::Gauge& max_cluster_version;  // Highest version that this release supports.
   prometheus::Gauge& last_backup_time;
   prometheus::Gauge& last_backup_revision;
 };
+
+// Appends the member's identity, the size of the cluster, and the size and quota of the database.
+void AppendMemberMetrics(const cluster::NodeStatus& status, const cluster::DatabaseSize& size,
+                         std::vector<prometheus::MetricFamily>& families);
+
+// Appends the traffic counters. As in etcd, the labels To and From hold hexadecimal member IDs.
+void AppendPeerMetrics(const std::map<NodeId, peers::PeerTraffic>& traffic,
+                       std::vector<prometheus::MetricFamily>& families);
 
 }  // namespace synod::node
 

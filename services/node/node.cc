@@ -7,6 +7,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/random.h"
+#include "common/metrics/process_metrics.h"
 #include "common/sync/steady_wait.h"
 #include "common/tls/tls_context.h"
 #include "services/cluster/maintenance/initial_check.h"
@@ -367,14 +368,13 @@ std::vector<prometheus::MetricFamily> Node::metrics() {
   replica_group.UpdateMetrics();
   metrics_.log_bytes.Set(static_cast<double>(replica_group.log_writer().size_bytes()));
   metrics_.log_backlog_bytes.Set(static_cast<double>(replica_group.log_writer().backlog_bytes()));
-  metrics_.database_bytes.Set(static_cast<double>(data_dir_->state()->Get()->engine->SizeBytes()));
-  metrics_.cpu_seconds.Set(absl::ToDoubleSeconds(ProcessCpuTime()));
   metrics_.log_lines_dropped.Set(static_cast<double>(logger_->dropped_total()));
   metrics_.Update(*member_->View());
   std::vector<prometheus::MetricFamily> families = metrics_.registry.Collect();
-  if (!options_.extensive_metrics) {
-    std::erase_if(families, [](const auto& family) { return family.name == kCallLatencyMetric; });
-  }
+  AppendMemberMetrics(status_cache_.Read(clock_->Monotonic()), member_->Size(), families);
+  AppendPeerMetrics(peer_endpoint_->Traffic(), families);
+  metrics_.calls.AppendCounters(families);
+  if (options_.extensive_metrics) metrics_.calls.AppendLatencies(families);
   return families;
 }
 

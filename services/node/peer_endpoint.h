@@ -5,12 +5,13 @@
 // transport's event loop. Until Serve() is called, the endpoint accepts connections but drops
 // messages and rejects requests.
 //
-// Thread safety: RemoveIdleSnapshots() is thread-safe. The other methods must not be called
-// concurrently.
+// Thread safety: RemoveIdleSnapshots() and Traffic() are thread-safe. The other methods must not be
+// called concurrently.
 #ifndef SYNOD_SERVICES_NODE_PEER_ENDPOINT_H_
 #define SYNOD_SERVICES_NODE_PEER_ENDPOINT_H_
 
 #include <atomic>
+#include <map>
 #include <memory>
 
 #include "absl/status/statusor.h"
@@ -66,6 +67,8 @@ class PeerEndpoint {
 
   // Deletes the snapshot kept for peers if it has not been used recently.
   void RemoveIdleSnapshots() { snapshots_.RemoveIdle(); }
+
+  std::map<NodeId, peers::PeerTraffic> Traffic() { return transport_->Traffic(); }
 
   cluster::PeerClient* client() { return client_.get(); }
   EventLoop* loop() { return transport_->loop(); }

@@ -69,10 +69,15 @@ void PeerConnection::Close(const absl::Status& reason) {
   observer_->OnClosed(this, reason);
 }
 
+void PeerConnection::SendFrame(Channel channel, std::string frame) {
+  observer_->OnEnvelopeSent(frame.size() - kGrpcPrefixBytes);
+  Write(channel, std::move(frame));
+}
+
 void PeerConnection::SendMessages(const std::vector<paxos::Message>& messages) {
   paxos::v1::Envelope& envelope = send_envelope_.Reset();
   for (const paxos::Message& message : messages) EncodeMessage(message, *envelope.add_messages());
-  Write(kExchange, GrpcFrame(envelope));
+  SendFrame(kExchange, GrpcFrame(envelope));
 }
 
 void PeerConnection::Call(paxos::v1::Request request, PeerTransport::ResponseCallback done) {
@@ -80,7 +85,7 @@ void PeerConnection::Call(paxos::v1::Request request, PeerTransport::ResponseCal
   outgoing_calls_[request.id()] = {channel, std::move(done)};
   paxos::v1::Envelope envelope;
   *envelope.mutable_request() = std::move(request);
-  Write(channel, GrpcFrame(envelope));
+  SendFrame(channel, GrpcFrame(envelope));
 }
 
 void PeerConnection::CancelCall(uint64_t id) {
@@ -88,7 +93,7 @@ void PeerConnection::CancelCall(uint64_t id) {
   if (call.empty()) return;
   paxos::v1::Envelope envelope;
   envelope.set_canceled_request_id(id);
-  Write(call.mapped().channel, GrpcFrame(envelope));
+  SendFrame(call.mapped().channel, GrpcFrame(envelope));
 }
 
 void PeerConnection::OnEnvelope(Channel channel, absl::string_view bytes) {
@@ -96,6 +101,7 @@ void PeerConnection::OnEnvelope(Channel channel, absl::string_view bytes) {
   if (in_handshake()) {
     return Close(absl::InvalidArgumentError("received an envelope during the handshake"));
   }
+  observer_->OnEnvelopeReceived(bytes.size());
   paxos::v1::Envelope& envelope = receive_envelope_.Reset();
   if (!envelope.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
     return Close(absl::InvalidArgumentError("received a malformed envelope"));
@@ -172,7 +178,7 @@ void PeerConnection::Respond(Channel channel, uint64_t id,
   response.set_id(id);
   std::string frame = GrpcFrame(envelope);
   unsent_response_bytes_[channel] += frame.size();
-  Write(channel, std::move(frame));
+  SendFrame(channel, std::move(frame));
 }
 
 void PeerConnection::CompleteCall(const paxos::v1::Response& response) {

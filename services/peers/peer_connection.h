@@ -77,6 +77,9 @@ class PeerConnection : public EventLoop::Handler {
     virtual void OnOpen(PeerConnection* connection) = 0;
     // Called when all data queued on the Exchange stream has been written to the socket.
     virtual void OnDrained() = 0;
+    // Called with the size of each envelope after the handshake.
+    virtual void OnEnvelopeSent(size_t bytes) = 0;
+    virtual void OnEnvelopeReceived(size_t bytes) = 0;
     // Called exactly once, when the connection closes. The observer must delete the connection with
     // EventLoop::DeleteLater.
     virtual void OnClosed(PeerConnection* connection, const absl::Status& reason) = 0;
@@ -151,6 +154,7 @@ class PeerConnection : public EventLoop::Handler {
 
   void OnFlush() final { CloseSocket(); }
 
+  void SendFrame(Channel channel, std::string frame);
   absl::Status Dispatch(Channel channel, paxos::v1::Envelope& envelope);
   absl::Status DeliverMessages(paxos::v1::Envelope& envelope);
   absl::Status Serve(Channel channel, const paxos::v1::Request& request);

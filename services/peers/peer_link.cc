@@ -112,10 +112,13 @@ void PeerLink::Discard(std::unique_ptr<PeerConnection> connection, const absl::S
 void PeerLink::Send(paxos::Message message) {
   const size_t bytes = SizeOf(message);
   absl::MutexLock lock(&mutex_);
-  if (!queue_open_) return;
   // An empty queue accepts a message of any size. Otherwise an oversized message could never be
   // sent.
-  if (!queue_.empty() && queued_bytes_ + bytes > deps_.options.max_queue_bytes) return;
+  const bool is_full = !queue_.empty() && queued_bytes_ + bytes > deps_.options.max_queue_bytes;
+  if (!queue_open_ || is_full) {
+    ++dropped_messages_;
+    return;
+  }
   queue_.push_back(std::move(message));
   queued_bytes_ += bytes;
 }
@@ -163,6 +166,7 @@ std::vector<paxos::Message> PeerLink::TakeBatch() {
 void PeerLink::SetQueueOpen(bool open) {
   absl::MutexLock lock(&mutex_);
   queue_open_ = open;
+  dropped_messages_ += queue_.size();
   queue_.clear();
   queued_bytes_ = 0;
 }

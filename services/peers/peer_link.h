@@ -9,13 +9,14 @@
 // Messages are dropped while there is no connection, because they would be stale by the time the
 // peer reconnects.
 //
-// Thread safety: Send() and Flush() are thread-safe. All other methods must be called on the event
-// loop.
+// Thread safety: Send(), Flush() and traffic() are thread-safe. All other methods must be called on
+// the event loop.
 #ifndef SYNOD_SERVICES_PEERS_PEER_LINK_H_
 #define SYNOD_SERVICES_PEERS_PEER_LINK_H_
 
 #include <atomic>
 #include <cstddef>
+#include <cstdint>
 #include <deque>
 #include <memory>
 #include <vector>
@@ -53,6 +54,8 @@ class PeerLink final : public EventLoop::Handler, public PeerConnection::Observe
   // Schedules the queued messages to be written at the end of the loop iteration.
   void Flush();
 
+  PeerTraffic traffic() const { return {sent_bytes_, received_bytes_, dropped_messages_}; }
+
   // Called when the peer is no longer a member. The link stops dialing and stops reporting status
   // changes. The connection stays open so that outstanding responses can be delivered. For example,
   // the peer may have requested its own removal.
@@ -64,6 +67,8 @@ class PeerLink final : public EventLoop::Handler, public PeerConnection::Observe
  private:
   void OnOpen(PeerConnection* connection) override;
   void OnDrained() override;
+  void OnEnvelopeSent(size_t bytes) override { sent_bytes_ += bytes; }
+  void OnEnvelopeReceived(size_t bytes) override { received_bytes_ += bytes; }
   void OnClosed(PeerConnection* connection, const absl::Status& reason) override;
   void OnFlush() override;
 
@@ -86,6 +91,10 @@ class PeerLink final : public EventLoop::Handler, public PeerConnection::Observe
   bool awaiting_drain_ = false;      // Whether sending is paused until OnDrained().
   bool is_connection_lost_ = false;  // If true, the next failed dial reports the peer as down.
   bool is_retired_ = false;
+
+  std::atomic<uint64_t> sent_bytes_{0};
+  std::atomic<uint64_t> received_bytes_{0};
+  std::atomic<uint64_t> dropped_messages_{0};
 
   absl::Mutex mutex_;
   bool queue_open_ ABSL_GUARDED_BY(mutex_) = false;

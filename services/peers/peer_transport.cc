@@ -84,6 +84,13 @@ class LoopPeerTransport final : public PeerTransport {
     });
   }
 
+  std::map<NodeId, PeerTraffic> Traffic() override {
+    absl::ReaderMutexLock lock(&mutex_);
+    std::map<NodeId, PeerTraffic> traffic;
+    for (const auto& [peer, link] : links_) traffic[peer] = link->traffic();
+    return traffic;
+  }
+
   uint16_t port() const override { return server_->ports().front(); }
 
  private:

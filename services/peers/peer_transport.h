@@ -140,6 +140,13 @@ struct PeerTransportOptions {
       query_leases;
 };
 
+// Totals for one peer. The byte counts cover Paxos messages, RPCs and snapshots.
+struct PeerTraffic {
+  uint64_t sent_bytes = 0;
+  uint64_t received_bytes = 0;
+  uint64_t dropped_messages = 0;  // Paxos messages that could not be sent.
+};
+
 class PeerTransport {
  public:
   // Receives incoming messages, in order for each sender. Must not block.
@@ -178,6 +185,9 @@ class PeerTransport {
   // Cancels a call and notifies the peer. `done` may still run if the response is already in
   // flight.
   virtual void CancelCall(NodeId peer, uint64_t id) = 0;
+
+  // Returns the totals for each current peer.
+  virtual std::map<NodeId, PeerTraffic> Traffic() = 0;
 
   virtual uint16_t port() const = 0;
 };

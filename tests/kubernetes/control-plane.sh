@@ -151,7 +151,7 @@ start_balancer() {
 # Sets `leader` to the member that leads the cluster.
 find_leader() {
   for leader in "${members[@]}"; do
-    probe "$leader" /metrics | grep -x 'synod_is_leader 1' && return
+    probe "$leader" /metrics | grep -x 'etcd_server_is_leader 1' && return
   done
   return 1
 }

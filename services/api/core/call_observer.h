@@ -6,6 +6,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "common/etcd/methods.h"
+#include "common/grpc/method_stats.h"
 
 namespace synod::api {
 
@@ -25,6 +26,11 @@ inline absl::string_view MethodName(Method method) {
 class CallObserver {
  public:
   virtual ~CallObserver() = default;
+
+  // Returns the counters that the gRPC layer updates for `method`, or null. Called at startup for
+  // every method, including those that are not reported to the callbacks below.
+  virtual GrpcMethodStats* StatsFor(Method /*method*/) { return nullptr; }
+
   virtual void OnCallStarted(Method method) = 0;
   // Called once for each OnCallStarted(), with the status that is returned to the client.
   virtual void OnCallFinished(Method method, const absl::Status& status,

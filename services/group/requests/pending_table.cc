@@ -16,9 +16,11 @@ CompletionPool::Completion MakeFailedCompletion(ProposeCallback done, Failure fa
 std::optional<paxos::CommandId> PendingTable::Add(absl::Duration deadline, ProposeCallback& done,
                                                   absl::FunctionRef<bool(paxos::CommandId)> post) {
   absl::MutexLock lock(&mutex_);
-  if (pending_.size() >= max_pending_) return std::nullopt;
   const paxos::CommandId id{self_, next_sequence_};
-  if (!post(id)) return std::nullopt;
+  if (pending_.size() >= max_pending_ || !post(id)) {
+    ++failed_total_;
+    return std::nullopt;
+  }
   ++next_sequence_;
   pending_.emplace(id.sequence, PendingProposal{deadline, std::move(done)});
   earliest_deadline_ = std::min(earliest_deadline_, deadline);

@@ -8,6 +8,8 @@
 #include <prometheus/histogram.h>
 #include <prometheus/registry.h>
 
+#include "common/metrics/instruments.h"
+
 namespace synod::group {
 
 struct GroupMetrics {
@@ -16,7 +18,7 @@ struct GroupMetrics {
 
   // Clients.
   prometheus::Counter& proposals;
-  prometheus::Gauge& proposals_failed;
+  SampledCounter proposals_failed;
   prometheus::Counter& reads;
   prometheus::Counter& read_rounds;
   prometheus::Gauge& pending_proposals;
@@ -27,9 +29,9 @@ struct GroupMetrics {
   prometheus::Gauge& has_leader;
   prometheus::Gauge& is_leader;
   prometheus::Gauge& ballot_round;
-  prometheus::Gauge& chosen_slot;
+  SampledCounter chosen_slot;
   prometheus::Gauge& quorum_contact_age_seconds;
-  prometheus::Gauge& messages_dropped;
+  SampledCounter messages_dropped;
 
   // Log.
   prometheus::Histogram& log_sync_seconds;
@@ -40,7 +42,7 @@ struct GroupMetrics {
   prometheus::Counter& commands_applied;
   prometheus::Histogram& apply_seconds;
   prometheus::Histogram& apply_batch_commands;
-  prometheus::Gauge& applied_slot;
+  SampledCounter applied_slot;
   prometheus::Gauge& apply_backlog_bytes;
   prometheus::Histogram& flush_seconds;
 };

@@ -253,8 +253,8 @@ TEST_F(EtcdConfigTest, ServesOnEveryListener) {
   EXPECT_NE(testing::HttpGet(Loopback(SparePort(1)), "/").status, 0);
   EXPECT_NE(Curl({"--insecure", "--include", PeerUrl(0)}), "");
   const std::string metrics = Curl({"--unix-socket", dir_ / "metrics.sock", "http://x/metrics"});
-  EXPECT_THAT(metrics, HasSubstr("synod_calls_total"));
-  EXPECT_THAT(metrics, Not(HasSubstr("synod_call_seconds")));
+  EXPECT_THAT(metrics, HasSubstr("grpc_server_handled_total"));
+  EXPECT_THAT(metrics, Not(HasSubstr("grpc_server_handling_seconds")));
   EXPECT_THAT(Curl({"--data", R"({"key":"aw=="})", Loopback(SparePort(0)) + "/v3/kv/range"}),
               Not(HasSubstr("kvs")));
 

@@ -279,8 +279,9 @@ class ReadReplicaTest : public ::testing::Test {
   static bool HasServedReads(const std::string& metrics_address) {
     const std::string metrics = testing::HttpGet(metrics_address, "/metrics").body;
     for (const absl::string_view line : absl::StrSplit(metrics, '\n')) {
-      if (absl::StartsWith(line, "synod_calls_total{") && absl::StrContains(line, "Range\"") &&
-          absl::StrContains(line, "code=\"OK\"") && !absl::EndsWith(line, " 0")) {
+      if (absl::StartsWith(line, "grpc_server_handled_total{") &&
+          absl::StrContains(line, "Range\"") && absl::StrContains(line, "code=\"OK\"") &&
+          !absl::EndsWith(line, " 0")) {
         return true;
       }
     }

@@ -22,8 +22,9 @@ constexpr absl::Duration kSampleTimeout = absl::Seconds(20);
 int64_t CountSuccessfulRanges(const std::string& metrics) {
   for (const absl::string_view line : absl::StrSplit(metrics, '\n')) {
     double value = 0;
-    if (absl::StartsWith(line, "synod_calls_total{") && absl::StrContains(line, "Range\"") &&
-        absl::StrContains(line, "code=\"OK\"") && !absl::StrContains(line, "DeleteRange") &&
+    if (absl::StartsWith(line, "grpc_server_handled_total{") &&
+        absl::StrContains(line, "Range\"") && absl::StrContains(line, "code=\"OK\"") &&
+        !absl::StrContains(line, "DeleteRange") &&
         absl::SimpleAtod(line.substr(line.rfind(' ') + 1), &value)) {
       return static_cast<int64_t>(value);
     }

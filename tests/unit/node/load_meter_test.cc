@@ -2,6 +2,8 @@
 
 #include <gtest/gtest.h>
 
+#include "common/metrics/process_metrics.h"
+
 namespace synod::node {
 namespace {
 
