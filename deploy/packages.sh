@@ -70,6 +70,7 @@ test_packages=(
 packages_to_unpack=(
   "etcd-server etcd            reference server for compatibility tests"
   "kubernetes-client kubectl   renders the manifests in deploy/kubernetes"
+  "prometheus prometheus       tests the metrics, alert rules and dashboard; includes promtool"
 )
 
 analysis_packages=(

@@ -1,0 +1,284 @@
+# Prometheus alert rules for Synod. README.md describes the job names and labels that they expect.
+#
+# Most rules read synod_condition_duration_seconds. The nodes apply the thresholds, so the alerts
+# agree with `synodctl doctor` and the console. The number in such a rule is the time in seconds for
+# which the condition must have lasted.
+groups:
+  - name: synod
+    rules:
+      # Also fires if no member can be scraped or discovered.
+      - alert: SynodNoQuorum
+        expr: |
+          group by (cluster) (up{job=~"synod-node.*"} or absent(up{job=~"synod-node.*"}))
+          unless on (cluster) etcd_server_has_leader{job=~"synod-node.*"} == 1
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: The cluster has no quorum.
+          description: >-
+            No reachable member of {{ $labels.cluster }} has a leader. Writes and linearizable reads
+            fail.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#no-quorum
+
+      # The second clause detects a voter that has no target, such as a pod that is not scheduled.
+      - alert: SynodMemberDown
+        expr: |
+          up{job=~"synod-node.*"} == 0
+          or
+          max by (cluster) (synod_cluster_voters{job=~"synod-node.*"})
+            > count by (cluster) (
+              up{job=~"synod-node.*"} unless etcd_server_is_learner{job=~"synod-node.*"} == 1
+            )
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: A member is down.
+          description: >-
+            {{ if $labels.instance }}{{ $labels.instance }} in {{ $labels.cluster }} cannot be
+            scraped.{{ else }}A voter of {{ $labels.cluster }} is not among the scrape
+            targets.{{ end }}
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#member-down
+
+      - alert: SynodMemberIsolated
+        expr: |
+          synod_condition_duration_seconds{job=~"synod-node.*", condition="no_leader"} > 0
+          and on (cluster) etcd_server_has_leader{job=~"synod-node.*"} == 1
+        for: 45s
+        labels: { severity: warning }
+        annotations:
+          summary: A member is cut off from the leader.
+          description: >-
+            {{ $labels.instance }} in {{ $labels.cluster }} has had no leader for
+            {{ $value | humanizeDuration }}, although other members have one.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#member-isolated
+
+      # Suppressed while one of the preceding alerts, pending or firing, explains the lost link.
+      - alert: SynodPeerUnreachable
+        expr: |
+          synod_condition_duration_seconds{job=~"synod-node.*", condition="peer_unreachable"} > 0
+          unless on (cluster) ALERTS{alertname=~"SynodNoQuorum|SynodMemberDown|SynodMemberIsolated"}
+        for: 45s
+        labels: { severity: warning }
+        annotations:
+          summary: A link between two members is down.
+          description: >-
+            {{ $labels.instance }} in {{ $labels.cluster }} has been disconnected from a peer for
+            {{ $value | humanizeDuration }}.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#link-down
+
+      - alert: SynodNoSpaceAlarm
+        expr: |
+          max by (cluster) (
+            synod_condition_duration_seconds{job=~"synod-node.*", condition="nospace_alarm"}
+          ) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: The NOSPACE alarm is active.
+          description: >-
+            {{ $labels.cluster }} rejects writes that add data, because a disk is full or the quota
+            has been reached.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#nospace-alarm
+
+      - alert: SynodCorruptAlarm
+        expr: |
+          max by (cluster) (
+            synod_condition_duration_seconds{job=~"synod-node.*", condition="corrupt_alarm"}
+          ) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: The CORRUPT alarm is active.
+          description: >-
+            The members of {{ $labels.cluster }} have different data.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#corrupt-alarm
+
+      - alert: SynodMemberLagging
+        expr: |
+          synod_condition_duration_seconds{job=~"synod-node.*", condition="lagging"} > 60
+        labels: { severity: warning }
+        annotations:
+          summary: A member is lagging.
+          description: >-
+            {{ $labels.instance }} in {{ $labels.cluster }} has been behind the other members for
+            {{ $value | humanizeDuration }}.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#member-lagging
+
+      - alert: SynodSlowDisk
+        expr: |
+          synod_condition_duration_seconds{job=~"synod-node.*", condition="slow_disk"} > 60
+        labels: { severity: warning }
+        annotations:
+          summary: A member's disk is slow.
+          description: >-
+            Log syncs on {{ $labels.instance }} in {{ $labels.cluster }} have been slow for
+            {{ $value | humanizeDuration }}.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#slow-disk
+
+      - alert: SynodSlowLink
+        expr: |
+          max by (cluster) (
+            synod_condition_duration_seconds{job=~"synod-node.*", condition="slow_link"}
+          ) > 60
+        labels: { severity: warning }
+        annotations:
+          summary: A link between two members is slow.
+          description: >-
+            The round-trip time between two members of {{ $labels.cluster }} has been high for
+            {{ $value | humanizeDuration }}. Run `synodctl doctor` to identify them.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#slow-link
+
+      - alert: SynodSlowRequests
+        expr: |
+          synod_condition_duration_seconds{job=~"synod-node.*", condition="slow_requests"} > 120
+        labels: { severity: warning }
+        annotations:
+          summary: Requests are slow.
+          description: >-
+            Requests to {{ $labels.instance }} in {{ $labels.cluster }} have exceeded
+            --slow-request-threshold for {{ $value | humanizeDuration }}. Its log shows where the
+            time is spent.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#slow-requests
+
+      - alert: SynodLowDiskSpace
+        expr: |
+          synod_condition_duration_seconds{job=~"synod-node.*", condition="low_disk_space"} > 60
+        labels: { severity: warning }
+        annotations:
+          summary: A member is running out of disk space.
+          description: >-
+            The volume of {{ $labels.instance }} in {{ $labels.cluster }} is almost full. The
+            NOSPACE alarm will stop writes.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#low-disk-space
+
+      - alert: SynodNearQuota
+        expr: |
+          max by (cluster) (
+            synod_condition_duration_seconds{job=~"synod-node.*", condition="near_quota"}
+          ) > 60
+        labels: { severity: warning }
+        annotations:
+          summary: The database is close to its quota.
+          description: >-
+            The database of {{ $labels.cluster }} is approaching --quota-backend-bytes. The NOSPACE
+            alarm will stop writes.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#near-quota
+
+      - alert: SynodCertificateExpiring
+        expr: |
+          synod_certificate_expiring{job=~"synod-node.*"} == 1
+          or
+          synod_certificate_expiring{job=~"synod-balancer.*"} == 1
+        labels: { severity: warning }
+        annotations:
+          summary: A certificate is about to expire.
+          description: >-
+            The certificate in --{{ $labels.flag }} of {{ $labels.instance }} in
+            {{ $labels.cluster }} expires soon or has expired.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#certificate-expiring
+
+      - alert: SynodClockSkew
+        expr: |
+          max by (cluster) (
+            synod_condition_duration_seconds{job=~"synod-node.*", condition="clock_skew"}
+          ) > 60
+        labels: { severity: warning }
+        annotations:
+          summary: The members' clocks differ.
+          description: >-
+            The clocks in {{ $labels.cluster }} have differed for {{ $value | humanizeDuration }}.
+            Run `synodctl doctor` to identify the member.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#clock-skew
+
+      # The delay allows for a rolling upgrade.
+      - alert: SynodMixedVersions
+        expr: |
+          max by (cluster) (
+            synod_condition_duration_seconds{job=~"synod-node.*", condition="mixed_versions"}
+          ) > 300
+        labels: { severity: warning }
+        annotations:
+          summary: The members run different builds.
+          description: >-
+            The members of {{ $labels.cluster }} have run different builds for
+            {{ $value | humanizeDuration }}. Complete the upgrade or roll it back.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#mixed-versions
+
+      - alert: SynodBackupStale
+        expr: |
+          max by (cluster) (
+            synod_condition_duration_seconds{job=~"synod-node.*", condition="stale_backup"}
+          ) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: There is no recent backup.
+          description: >-
+            A backup of {{ $labels.cluster }} has been overdue for {{ $value | humanizeDuration }}.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#stale-backup
+
+      # Members that have restarted are ignored, because a rolling restart moves the leader.
+      - alert: SynodFrequentLeaderChanges
+        expr: |
+          max by (cluster) (
+            increase(etcd_server_leader_changes_seen_total{job=~"synod-node.*"}[15m])
+            unless changes(process_start_time_seconds{job=~"synod-node.*"}[15m]) > 0
+          ) >= 4
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The leader changes frequently.
+          description: >-
+            The leader of {{ $labels.cluster }} has changed about {{ $value | printf "%.0f" }} times
+            in 15 minutes.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#frequent-leader-changes
+
+      # The delay exceeds the rate window, so a single burst of errors does not fire the alert.
+      - alert: SynodHighErrorRate
+        expr: |
+          synod_condition_duration_seconds{job=~"synod-node.*", condition="high_error_rate"} > 0
+          or
+          sum by (cluster, job, instance) (
+            rate(synod_balancer_calls_completed_total{
+              job=~"synod-balancer.*", code=~"UNKNOWN|INTERNAL|UNAVAILABLE|DATA_LOSS"
+            }[2m])
+          ) > 0.05 * sum by (cluster, job, instance) (
+            rate(synod_balancer_calls_completed_total{job=~"synod-balancer.*"}[2m])
+          )
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: Many requests fail.
+          description: >-
+            More than 5% of the requests to {{ $labels.instance }} in {{ $labels.cluster }} fail
+            with a server error.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#high-error-rate
+
+      # The second clause detects that the last balancer has disappeared from service discovery.
+      - alert: SynodBalancerDown
+        expr: |
+          up{job=~"synod-balancer.*"} == 0
+          or
+          group by (cluster) (max_over_time(up{job=~"synod-balancer.*"}[1h]))
+            and on (cluster) up{job=~"synod-node.*"}
+            unless on (cluster) up{job=~"synod-balancer.*"}
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: A balancer is down.
+          description: >-
+            {{ if $labels.instance }}The balancer {{ $labels.instance }} of {{ $labels.cluster }}
+            cannot be scraped.{{ else }}No balancer of {{ $labels.cluster }} is among the scrape
+            targets.{{ end }}
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#balancer-down
+
+      - alert: SynodBackendUnavailable
+        expr: |
+          synod_balancer_backend_ready{job=~"synod-balancer.*"} == 0
+          unless synod_balancer_backend_draining{job=~"synod-balancer.*"} == 1
+          unless on (cluster) ALERTS{alertname=~"SynodNoQuorum|SynodMemberDown|SynodMemberIsolated"}
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: A balancer cannot use a backend.
+          description: >-
+            The balancer {{ $labels.instance }} of {{ $labels.cluster }} sends no calls to
+            {{ $labels.backend }}.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#backend-unavailable

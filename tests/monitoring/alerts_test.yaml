@@ -1,0 +1,358 @@
+# Run with `promtool test rules`. Each check lists all firing alerts, so it also verifies that no
+# other alert fires.
+rule_files: [../../deploy/monitoring/alerts.yaml]
+evaluation_interval: 15s
+tests:
+  - name: a restart and an election raise nothing
+    interval: 15s
+    input_series:
+      - series: up{job="synod-node", cluster="a", instance="n1"}
+        values: 1 0 0 0 1x9
+      - series: up{job="synod-node", cluster="a", instance="n2"}
+        values: 1x12
+      - series: etcd_server_has_leader{job="synod-node", cluster="a", instance="n2"}
+        values: 1 0 1x10
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n2", condition="peer_unreachable"}
+        values: 0 5 20 35 50 0x9
+    promql_expr_test:
+      - eval_time: 45s
+        expr: &firing group by (alertname, cluster, instance) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 1m
+        expr: *firing
+        exp_samples: []
+      - eval_time: 2m
+        expr: *firing
+        exp_samples: []
+
+  - name: a dead member raises one alert and does not mask a lost link in another cluster
+    interval: 15s
+    input_series:
+      - series: up{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: etcd_server_has_leader{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: up{job="synod-node", cluster="a", instance="n2"}
+        values: 0x60
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="peer_unreachable"}
+        values: 0+15x60
+      - series: synod_balancer_backend_ready{
+          job="synod-balancer", cluster="a", instance="lb", backend="n2"}
+        values: 0x60
+      - series: up{job="synod-node", cluster="b", instance="n1"}
+        values: 1x60
+      - series: etcd_server_has_leader{job="synod-node", cluster="b", instance="n1"}
+        values: 1x60
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="b", instance="n1", condition="peer_unreachable"}
+        values: 0+15x60
+    promql_expr_test:
+      - eval_time: 1m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodMemberDown", cluster="a", instance="n2"}', value: 1 }
+          - { labels: '{alertname="SynodPeerUnreachable", cluster="b", instance="n1"}', value: 1 }
+      - eval_time: 5m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodMemberDown", cluster="a", instance="n2"}', value: 1 }
+          - { labels: '{alertname="SynodPeerUnreachable", cluster="b", instance="n1"}', value: 1 }
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: SynodMemberDown
+        exp_alerts:
+          - exp_labels: { severity: warning, job: synod-node, cluster: a, instance: n2 }
+            exp_annotations:
+              summary: A member is down.
+              description: n2 in a cannot be scraped.
+              runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#member-down
+
+  - name: a read replica does not make up for a voter without a target
+    interval: 15s
+    input_series:
+      - series: up{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: etcd_server_has_leader{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: up{job="synod-node", cluster="a", instance="n2"}
+        values: 1x60
+      - series: up{job="synod-node", cluster="a", instance="n3"}
+        values: 1x4 stale
+      - series: up{job="synod-node", cluster="a", instance="r1"}
+        values: 1x60
+      - series: etcd_server_is_learner{job="synod-node", cluster="a", instance="r1"}
+        values: 1x60
+      - series: synod_cluster_voters{job="synod-node", cluster="a", instance="n1"}
+        values: 3x60
+    promql_expr_test:
+      - eval_time: 2m
+        expr: *firing
+        exp_samples: []
+      - eval_time: 3m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodMemberDown", cluster="a"}', value: 1 }
+
+  - name: a healthy cluster does not mask clusters without a leader or without running members
+    interval: 15s
+    input_series:
+      - series: up{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: etcd_server_has_leader{job="synod-node", cluster="a", instance="n1"}
+        values: 0x60
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="no_leader"}
+        values: 0+15x60
+      - series: up{job="synod-node", cluster="b", instance="n1"}
+        values: 0x60
+      - series: up{job="synod-node", cluster="c", instance="n1"}
+        values: 1x60
+      - series: etcd_server_has_leader{job="synod-node", cluster="c", instance="n1"}
+        values: 1x60
+    promql_expr_test:
+      - eval_time: 1m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodNoQuorum", cluster="a"}', value: 1 }
+          - { labels: '{alertname="SynodNoQuorum", cluster="b"}', value: 1 }
+          - { labels: '{alertname="SynodMemberDown", cluster="b", instance="n1"}', value: 1 }
+
+  - name: there are no targets
+    interval: 15s
+    input_series: []
+    promql_expr_test:
+      - eval_time: 1m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodNoQuorum"}', value: 1 }
+
+  - name: a member is isolated
+    interval: 15s
+    input_series:
+      - series: up{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: etcd_server_has_leader{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n2", condition="no_leader"}
+        values: 0+15x60
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n2", condition="peer_unreachable"}
+        values: 0+15x60
+    promql_expr_test:
+      - eval_time: 1m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodMemberIsolated", cluster="a", instance="n2"}', value: 1 }
+
+  - name: alarms and backups fire at once, once per cluster, and resolve
+    interval: 15s
+    input_series:
+      - series: up{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: etcd_server_has_leader{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="nospace_alarm"}
+        values: 5 20 0
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n2", condition="nospace_alarm"}
+        values: 5 20 0
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="corrupt_alarm"}
+        values: 5 20 0
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="stale_backup"}
+        values: 5 20 0
+    promql_expr_test:
+      - eval_time: 15s
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodNoSpaceAlarm", cluster="a"}', value: 1 }
+          - { labels: '{alertname="SynodCorruptAlarm", cluster="a"}', value: 1 }
+          - { labels: '{alertname="SynodBackupStale", cluster="a"}', value: 1 }
+      - eval_time: 30s
+        expr: *firing
+        exp_samples: []
+
+  - name: other conditions must last for a minute
+    interval: 15s
+    input_series:
+      - series: up{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: etcd_server_has_leader{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="lagging"}
+        values: 0+15x60
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="slow_disk"}
+        values: 0+15x60
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="slow_link"}
+        values: 0+15x60
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="low_disk_space"}
+        values: 0+15x60
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="near_quota"}
+        values: 0+15x60
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="clock_skew"}
+        values: 0+15x60
+    promql_expr_test:
+      - eval_time: 1m
+        expr: *firing
+        exp_samples: []
+      - eval_time: 75s
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodMemberLagging", cluster="a", instance="n1"}', value: 1 }
+          - { labels: '{alertname="SynodSlowDisk", cluster="a", instance="n1"}', value: 1 }
+          - { labels: '{alertname="SynodSlowLink", cluster="a"}', value: 1 }
+          - { labels: '{alertname="SynodLowDiskSpace", cluster="a", instance="n1"}', value: 1 }
+          - { labels: '{alertname="SynodNearQuota", cluster="a"}', value: 1 }
+          - { labels: '{alertname="SynodClockSkew", cluster="a"}', value: 1 }
+
+  - name: slow requests and mixed versions must last longer
+    interval: 15s
+    input_series:
+      - series: up{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: etcd_server_has_leader{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="slow_requests"}
+        values: 0+15x60
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="mixed_versions"}
+        values: 0+15x60
+    promql_expr_test:
+      - eval_time: 2m
+        expr: *firing
+        exp_samples: []
+      - eval_time: 5m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodSlowRequests", cluster="a", instance="n1"}', value: 1 }
+      - eval_time: 6m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodSlowRequests", cluster="a", instance="n1"}', value: 1 }
+          - { labels: '{alertname="SynodMixedVersions", cluster="a"}', value: 1 }
+
+  - name: certificates expire
+    interval: 15s
+    input_series:
+      - series: up{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: etcd_server_has_leader{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: synod_certificate_expiring{job="synod-node", cluster="a", instance="n1"}
+        values: 0 1
+      - series: synod_certificate_expiring{job="synod-balancer", cluster="a", instance="lb"}
+        values: 0 1
+    promql_expr_test:
+      - eval_time: 0s
+        expr: *firing
+        exp_samples: []
+      - eval_time: 15s
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodCertificateExpiring", cluster="a", instance="n1"}', value: 1 }
+          - { labels: '{alertname="SynodCertificateExpiring", cluster="a", instance="lb"}', value: 1 }
+
+  - name: leader changes count unless the members have restarted
+    interval: 15s
+    input_series:
+      - series: up{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: etcd_server_has_leader{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: etcd_server_leader_changes_seen_total{job="synod-node", cluster="a", instance="n1"}
+        values: 1+1x5 6x50
+      - series: etcd_server_leader_changes_seen_total{job="synod-node", cluster="b", instance="n1"}
+        values: 1+1x5 6x50
+      - series: process_start_time_seconds{job="synod-node", cluster="b", instance="n1"}
+        values: 1x5 90x50
+    promql_expr_test:
+      - eval_time: 10m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodFrequentLeaderChanges", cluster="a"}', value: 1 }
+
+  - name: sustained server errors count, but client errors and bursts do not
+    interval: 15s
+    input_series:
+      - series: up{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: etcd_server_has_leader{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="high_error_rate"}
+        values: 0+15x60
+      - series: synod_balancer_calls_completed_total{
+          job="synod-balancer", cluster="a", instance="lb", code="OK"}
+        values: 0+90x60
+      - series: synod_balancer_calls_completed_total{
+          job="synod-balancer", cluster="a", instance="lb", code="UNAVAILABLE"}
+        values: 0+10x60
+      - series: synod_balancer_calls_completed_total{
+          job="synod-balancer", cluster="b", instance="lb", code="NOT_FOUND"}
+        values: 0+10x60
+      - series: synod_balancer_calls_completed_total{
+          job="synod-balancer", cluster="b", instance="lb", code="UNAVAILABLE"}
+        values: 0 500x60
+    promql_expr_test:
+      - eval_time: 2m
+        expr: *firing
+        exp_samples: []
+      - eval_time: 4m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodHighErrorRate", cluster="a", instance="n1"}', value: 1 }
+          - { labels: '{alertname="SynodHighErrorRate", cluster="a", instance="lb"}', value: 1 }
+
+  - name: a balancer is down, has disappeared, or has been uninstalled with its cluster
+    interval: 15s
+    input_series:
+      - series: up{job="synod-balancer", cluster="a", instance="lb"}
+        values: 0x60
+      - series: up{job="synod-node", cluster="b", instance="n1"}
+        values: 1x60
+      - series: etcd_server_has_leader{job="synod-node", cluster="b", instance="n1"}
+        values: 1x60
+      - series: up{job="synod-balancer", cluster="b", instance="lb"}
+        values: 1 stale
+      - series: up{job="synod-balancer", cluster="c", instance="lb"}
+        values: 1 stale
+    promql_expr_test:
+      - eval_time: 2m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodBalancerDown", cluster="a", instance="lb"}', value: 1 }
+          - { labels: '{alertname="SynodBalancerDown", cluster="b"}', value: 1 }
+
+  - name: a backend is unavailable unless it is drained
+    interval: 15s
+    input_series:
+      - series: up{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: etcd_server_has_leader{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: synod_balancer_backend_ready{
+          job="synod-balancer", cluster="a", instance="lb", backend="n1"}
+        values: 0x60
+      - series: synod_balancer_backend_draining{
+          job="synod-balancer", cluster="a", instance="lb", backend="n1"}
+        values: 1x12 0x40
+    promql_expr_test:
+      - eval_time: 3m
+        expr: *firing
+        exp_samples: []
+      - eval_time: 6m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodBackendUnavailable", cluster="a", instance="lb"}', value: 1 }

@@ -1,0 +1,129 @@
+"""A cluster of real nodes and a balancer on free loopback ports.
+
+    with Cluster(programs, name="a") as cluster:
+        cluster.nodes[0].flags.append("--quota-backend-bytes=1000000")
+        cluster.start()
+        cluster.balancer.put("key", "value")
+        cluster.leader().kill()
+"""
+import base64
+import json
+import pathlib
+import subprocess
+import tempfile
+
+import exposition
+from process import TIMEOUT_SECONDS, Process, fetch, free_address, wait_for
+
+
+def encode(text):
+    """Encodes a key or a value for the JSON gateway."""
+    return base64.b64encode(text.encode()).decode()
+
+
+class Server(Process):
+    """A node or a balancer."""
+
+    def __init__(self, program, name, directory):
+        super().__init__(program, directory / f"{name}.log")
+        self.name = name
+        self.client_address = free_address()
+        self.metrics_address = free_address()  # For a balancer, this is the HTTP admin address.
+
+    def get(self, path):
+        """Returns the body of an endpoint on the metrics address."""
+        return fetch(f"http://{self.metrics_address}{path}")
+
+    def metrics(self):
+        return exposition.parse(self.get("/metrics"))
+
+    def call(self, path, request):
+        """Calls the JSON gateway. Raises urllib.error.HTTPError if the call fails."""
+        return json.loads(fetch(f"http://{self.client_address}/v3/{path}", json.dumps(request)))
+
+    def put(self, key, value):
+        return self.call("kv/put", {"key": encode(key), "value": encode(value)})
+
+    def wait_until_ready(self):
+        self.wait_for_url(f"http://{self.metrics_address}/readyz")
+
+
+class Node(Server):
+    def __init__(self, cluster, name):
+        super().__init__(cluster.programs / "synod-node", name, cluster.directory)
+        self.data_dir = cluster.directory / name
+        self.peer_address = free_address()
+        # To route the node's inbound peer connections through a proxy, change this before starting
+        # the cluster.
+        self.advertised_peer_url = f"http://{self.peer_address}"
+        self._cluster = cluster
+
+    def default_flags(self):
+        members = (f"{node.name}={node.advertised_peer_url}" for node in self._cluster.nodes)
+        return [f"--name={self.name}",
+                f"--data-dir={self.data_dir}",
+                f"--listen-client-urls=http://{self.client_address}",
+                f"--advertise-client-urls=http://{self.client_address}",
+                f"--listen-peer-urls=http://{self.peer_address}",
+                f"--initial-advertise-peer-urls={self.advertised_peer_url}",
+                f"--listen-metrics-urls=http://{self.metrics_address}",
+                f"--initial-cluster={','.join(members)}"]
+
+    def is_leader(self):
+        return self.is_running() and self.metrics()["etcd_server_is_leader"].sum() == 1
+
+
+class Balancer(Server):
+    def __init__(self, cluster, name="balancer"):
+        super().__init__(cluster.programs / "synod-balancer", name, cluster.directory)
+        self.admin_grpc_address = free_address()
+        self._cluster = cluster
+
+    def default_flags(self):
+        return [f"--listen={self.client_address}",
+                f"--backends={','.join(node.client_address for node in self._cluster.nodes)}",
+                f"--admin-listen={self.metrics_address}",
+                f"--admin-grpc-listen={self.admin_grpc_address}"]
+
+
+class Cluster:
+    """Nothing runs before start(). Leaving the `with` block kills the servers and deletes their
+    files."""
+
+    def __init__(self, programs, name="test", size=3):
+        self.programs = pathlib.Path(programs).resolve()
+        self.name = name
+        self._temporary = tempfile.TemporaryDirectory(prefix="synod-monitoring-")
+        self.directory = pathlib.Path(self._temporary.name)
+        self.nodes = [Node(self, f"n{i + 1}") for i in range(size)]
+        self.balancer = Balancer(self)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        for server in [self.balancer, *self.nodes]:
+            server.kill()
+        self._temporary.cleanup()
+
+    def start(self):
+        """Starts all servers and waits until they are ready."""
+        for node in self.nodes:
+            node.start()
+        for node in self.nodes:
+            node.wait_until_ready()
+        self.balancer.start()
+        self.balancer.wait_until_ready()
+
+    def leader(self):
+        return wait_for("a leader", lambda: next(filter(Node.is_leader, self.nodes), None))
+
+    def followers(self):
+        leader = self.leader()
+        return [node for node in self.nodes if node is not leader]
+
+    def synodctl(self, *arguments):
+        """Runs synodctl against the balancer and returns the subprocess.CompletedProcess."""
+        command = [self.programs / "synodctl", f"--endpoints={self.balancer.client_address}"]
+        return subprocess.run([*command, *arguments], capture_output=True, text=True,
+                              timeout=TIMEOUT_SECONDS, check=False)
