@@ -223,7 +223,6 @@ fi
 nodes=$(recorded_nodes)
 [ "$nodes" -ge 3 ] ||
   fail "the cluster has $nodes node, but at least 3 are required; first run deploy/local/down.sh --wipe"
-[ -x "$bin/synod-bench" ] || "$root/deploy/build.sh" release synod-bench
 
 scheme=http
 ca_flags=() # For curl and synodctl.

@@ -142,33 +142,41 @@ write_and_read_one_key() {
 }
 
 print_summary() {
-  local i leader
-  leader=$(sed -n 's/.*leader changed leader=\(n[0-9]\).*/\1/p' "$state/balancer.log" | tail -n 1)
+  local i
   echo
   echo "Synod is up."
   printf '  %-10s %-16s etcd v3 API (client endpoint)\n' balancer "$balancer_address"
-  printf '  %-10s %-16s status page: %s://%s/\n' "" "$admin" "$scheme" "$admin"
+  printf '  %-10s %-16s console: %s://%s/\n' "" "$admin" "$scheme" "$admin"
   printf '  %-10s %-16s gRPC admin service\n' "" "$admin_grpc"
   for ((i = 1; i <= nodes; i++)); do
     printf '  %-10s %-16s metrics: %s://%s/metrics\n' "n$i" "$(client_address "$i")" \
       "$scheme" "$(metrics_address "$i")"
   done
   echo "  data, logs and PID files: $state"
+}
+
+print_next_steps() {
+  local bench=synod-bench endpoint=$scheme://$balancer_address
   echo
   echo "Try next:"
+  printf '  export PATH=%q:$PATH\n' "$bin"
+  if [ "$endpoint" != http://127.0.0.1:2379 ]; then
+    echo "  export {ETCDCTL,SYNODCTL}_ENDPOINTS=$endpoint SYNODCTL_ADMIN=$admin_grpc"
+    bench+=" --endpoints=$balancer_address"
+  fi
   if [ "$scheme" = https ]; then
-    echo "  export ETCDCTL_CACERT=${tls#"$PWD"/}/ca.crt ETCDCTL_ENDPOINTS=https://$balancer_address"
-    ca_flag=" --cacert=${tls#"$PWD"/}/ca.crt"
-  elif [ "$port" != 2379 ]; then
-    echo "  export ETCDCTL_ENDPOINTS=$balancer_address"
+    printf '  export {ETCDCTL,SYNODCTL}_CACERT=%q\n' "$tls/ca.crt"
+    bench+=' --trusted-ca-file="$ETCDCTL_CACERT"'
   fi
   cat << TRY
   etcdctl put greeting hello && etcdctl get greeting
-  ETCDCTL_ENDPOINTS=$scheme://$(client_address 1) etcdctl endpoint status -w table
-  ${bin#"$PWD"/}/synodctl${ca_flag:-} --endpoints=$backends paxos status
-  ${bin#"$PWD"/}/synodctl${ca_flag:-} --admin=$admin_grpc lb policy least_request
-  kill -9 \$(cat ${state#"$PWD"/}/${leader:-n1}.pid); etcdctl put greeting again; deploy/local/up.sh
-  deploy/local/down.sh            (--wipe removes the data too)
+  synodctl doctor
+  synodctl paxos trace
+  $bench --operation=get --keys=100 --rate=600 --duration=10m &> /dev/null &
+  synodctl lb weights n1=4 && synodctl lb policy weighted
+
+The console shows the load and the effect of the policy. README.md has a longer tour, and examples/
+has clients in Python, Go and C++. To stop the cluster, run deploy/local/down.sh [--wipe].
 TRY
 }
 
@@ -195,7 +203,7 @@ for ((i = 1; i <= nodes; i++)); do names+=("n$i"); done
 require_free_addresses "${names[@]}" balancer
 
 "$root/deploy/packages.sh" build
-"$root/deploy/build.sh" release synod-node synod-balancer synodctl
+"$root/deploy/build.sh" release synod-node synod-balancer synodctl synod-bench
 
 scheme=http
 node_tls=()
@@ -219,3 +227,4 @@ for ((i = 1; i <= nodes; i++)); do await "n$i" "$scheme://$(metrics_address "$i"
 await balancer "$scheme://$admin/readyz"
 write_and_read_one_key
 print_summary
+print_next_steps
