@@ -10,4 +10,26 @@ foreach(page IN LISTS pages)
     BUILD synod-node synod-balancer synodctl synod-bench LABELS e2e guide TIMEOUT 300)
 endforeach()
 
+# synod_example_test(NAME PAGE LABEL [run.py argument ...])
+# Runs the commands in PAGE in a copy of the repository.
+function(synod_example_test name page label)
+  synod_command_test(example_${name}
+    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/run.py --programs=${CMAKE_BINARY_DIR}/bin --checkout ${ARGN}
+            ${CMAKE_SOURCE_DIR}/${page}
+    BUILD synod-node synod-balancer synodctl synod-bench LABELS ${label} examples TIMEOUT 900)
+endfunction()
+
+synod_example_test(readme README.md e2e)
+synod_example_test(python examples/python/README.md e2e)
+synod_example_test(generic examples/generic/README.md e2e)
+synod_example_test(cpp examples/cpp/README.md clients)
+set_tests_properties(example_cpp PROPERTIES PROCESSORS 2)
+# The go_clients fixture builds grpcurl if Go is recent enough. It also downloads and compiles the
+# modules of the Go example, so both go.mod files must list the same versions.
+foreach(name go grpcurl)
+  synod_example_test(${name} examples/${name}/README.md clients
+    --needs=${CMAKE_SOURCE_DIR}/build/clients/go/grpcurl)
+  set_tests_properties(example_${name} PROPERTIES FIXTURES_REQUIRED go_clients)
+endforeach()
+
 synod_command_test(guide_page_test COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/page_test.py)

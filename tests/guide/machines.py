@@ -18,7 +18,6 @@ ADDRESSES = {
     **{f"lb{n}": f"10.0.0.2{n}" for n in range(1, 4)},
     **{f"etcd{n}": f"10.0.0.3{n}" for n in range(1, 4)},
 }
-_COMMAND_TIMEOUT_SECONDS = 120
 
 
 def shell(script):
@@ -74,6 +73,8 @@ def _create_files(host):
 class Machine:
     """A shell that keeps its variables, directory and background jobs between commands."""
 
+    command_timeout_seconds = 120
+
     def __init__(self, host):
         if host not in ADDRESSES:
             raise PageError(f"unknown machine '{host}'; use one of: {', '.join(ADDRESSES)}")
@@ -110,7 +111,7 @@ class Machine:
     def logs(self):
         """Returns the last log lines of the machine's services."""
         text = ""
-        for log in sorted((ROOT / self.host).glob("units/*.log")):
+        for log in sorted(self._log_files()):
             lines = log.read_text(errors="replace").splitlines(keepends=True)
             text += f"--- end of the log of {log.stem} on {self.host}:\n{''.join(lines[-10:])}"
         return text
@@ -126,12 +127,15 @@ class Machine:
 
     def wait(self):
         """Returns the exit status and the output of the command. Raises PageError on timeout."""
-        ready, _, _ = select.select([self._shell.stdout], [], [], _COMMAND_TIMEOUT_SECONDS)
+        ready, _, _ = select.select([self._shell.stdout], [], [], self.command_timeout_seconds)
         status = self._shell.stdout.readline() if ready else ""
         output = self._output().read_text(encoding="utf-8", errors="replace")
         if not status:
             raise PageError(f"the command timed out or ended the shell on {self.host}:\n{output}")
         return int(status), output
+
+    def _log_files(self):
+        return (ROOT / self.host).glob("units/*.log")
 
     def _output(self):
         return ROOT / self.host / f"output-{self._commands}"

@@ -1,16 +1,18 @@
 #!/usr/bin/python3 -B
-"""Runs the commands in a page of the operator's guide and compares their output with the page."""
+"""Runs the commands in a page of the documentation and compares their output with the page."""
 import argparse
 import contextlib
 import functools
 import os
 import pathlib
+import shutil
 import subprocess
 import sys
 import tempfile
 import time
 
 import booted
+import checkout
 import machines
 import page
 
@@ -75,14 +77,21 @@ def _restart_in_namespaces():
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("page", help="a Markdown file in docs/operating")
+    parser.add_argument("page", help="a Markdown file")
     parser.add_argument("--programs", type=pathlib.Path, help="the directory that holds synod-node",
                         default=page.REPOSITORY / "build/release/bin")
     parser.add_argument("--root", help="boot systemd from this Debian root instead of simulating "
                         "the machines; absolute paths of overlay layers, separated by colons")
+    parser.add_argument("--checkout", action="store_true",
+                        help="run the page in a copy of the repository, as the examples require")
+    parser.add_argument("--needs", metavar="PROGRAM", help="skip the page if PROGRAM is missing")
     parser.add_argument("-v", "--verbose", action="store_true", help="print commands and output")
     parser.add_argument("--scratch", type=pathlib.Path, help=argparse.SUPPRESS)
     arguments = parser.parse_args()
+    path = f"{os.environ['PATH']}:{page.REPOSITORY}/build/clients/go"
+    if arguments.needs and not shutil.which(arguments.needs, path=path):
+        print(f"skipped: {arguments.needs} is missing; see tests/clients/install.sh")
+        return _SKIPPED
     try:
         if not arguments.scratch:
             return _restart_in_namespaces()
@@ -94,6 +103,8 @@ def main():
             if arguments.root:
                 booted.prepare(arguments.root)
                 new_machine = functools.partial(booted.BootedMachine, cleanup=cleanup)
+            elif arguments.checkout:
+                new_machine = functools.partial(checkout.CheckoutMachine, path=path)
             _run_steps(steps, new_machine, arguments.verbose)
     except (page.PageError, OSError) as error:
         print(error)
