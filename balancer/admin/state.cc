@@ -30,7 +30,7 @@ nlohmann::json BackendJson(const View& view, const Backend& backend, absl::Durat
       {"address", backend.address},
       {"role", std::string(BackendRoleName(backend.role))},
       {"zone", backend.zone},
-      {"state", std::string(BackendStateName(backend.state))},
+      {"state", std::string(backend.StateName())},
       {"reason", backend.reason},
       {"unreachable", backend.is_unreachable},
       {"cluster_uuid", backend.cluster_uuid},
@@ -80,7 +80,7 @@ void FillState(const View& view, absl::Duration now, v1::State* state) {
     v1::Backend* backend_proto = state->add_backends();
     backend_proto->set_name(backend.name);
     backend_proto->set_address(backend.address);
-    const absl::string_view state_name = BackendStateName(backend.state);
+    const absl::string_view state_name = backend.StateName();
     backend_proto->set_state(state_name.data(), state_name.size());
     if (!view.generic) backend_proto->set_role(std::string(BackendRoleName(backend.role)));
     backend_proto->set_zone(backend.zone);

@@ -160,8 +160,8 @@ HttpResponse ReadinessResponse(const View& view, bool draining) {
   }
   HttpResponse response{.status = 503, .body = "no backend available\n"};
   for (const Backend& backend : view.backends) {
-    absl::StrAppend(&response.body, backend.name, " ", BackendStateName(backend.state), ": ",
-                    backend.reason, "\n");
+    absl::StrAppend(&response.body, backend.name, " ", backend.StateName(), ": ", backend.reason,
+                    "\n");
   }
   return response;
 }

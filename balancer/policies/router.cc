@@ -20,7 +20,7 @@ bool WasTried(const Attempt& attempt, const Backend& backend) {
 }
 
 std::string DescribeBackend(const Backend& backend, const Attempt& attempt) {
-  std::string text = absl::StrCat(backend.NameAndAddress(), " ", BackendStateName(backend.state));
+  std::string text = absl::StrCat(backend.NameAndAddress(), " ", backend.StateName());
   if (backend.role != BackendRole::kVoter) {
     absl::StrAppend(&text, " ", BackendRoleName(backend.role));
   }

@@ -21,6 +21,10 @@ std::string Backend::NameAndAddress() const {
   return name == address ? address : absl::StrCat(name, " (", address, ")");
 }
 
+absl::string_view Backend::StateName() const {
+  return is_unreachable ? "down" : BackendStateName(state);
+}
+
 size_t View::ReadyVoterCount() const {
   return static_cast<size_t>(std::count_if(backends.begin(), backends.end(), [](const Backend& b) {
     return b.role == BackendRole::kVoter && b.state == BackendState::kReady;

@@ -41,7 +41,8 @@ struct Backend {
   // serializable, so it tries the node anyway. In generic mode (see View::generic), the flag is set
   // for a backend whose health checks time out, because other calls may still succeed.
   bool is_last_resort = false;
-  // True if the state is kConnecting because the backend cannot be reached. Not used for routing.
+  // True if the backend cannot be reached. The state is then kConnecting or kDraining. Not used for
+  // routing.
   bool is_unreachable = false;
   std::optional<uint32_t> weight;  // Static or load-based weight, or nullopt if unknown.
   std::string zone = {};           // From --backend-zones. Empty if unknown.
@@ -52,6 +53,9 @@ struct Backend {
   std::shared_ptr<BackendStats> stats;  // Never null.
 
   std::string NameAndAddress() const;  // Returns "n1 (host:port)", for use in messages.
+  // Returns the state as shown to people: "down" if the backend is unreachable, and otherwise
+  // BackendStateName().
+  absl::string_view StateName() const;
 };
 
 enum class WriteRouting : uint8_t { kLeader, kPolicy };

@@ -140,8 +140,7 @@ class ViewBuilder {
   void SetState(Backend& backend) const {
     const ObservedBackend& observed = ObservedStateOf(backend.address);
     std::tie(backend.state, backend.reason) = StateOf(backend, observed);
-    backend.is_unreachable =
-        backend.state == BackendState::kConnecting && !observed.connected && observed.unreachable;
+    backend.is_unreachable = !observed.connected && observed.unreachable;
     // An unhealthy but reachable node of this cluster is safe to try as a last resort, because it
     // rejects any request that it cannot serve. In generic mode (--generic, for arbitrary gRPC
     // servers), a backend is a last resort if its health checks time out, because it may still

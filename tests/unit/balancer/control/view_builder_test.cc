@@ -87,7 +87,7 @@ TEST_F(ViewBuilderTest, OnlyConnectingBackendsAreMarkedUnreachable) {
   observed(1).connected = false;
   EXPECT_TRUE(Build().backends[0].is_unreachable);
   inputs_.desired.drained = {"n1"};
-  EXPECT_FALSE(Build().backends[0].is_unreachable) << "a drained backend is reported as draining";
+  EXPECT_EQ(Build().backends[0].StateName(), "down") << "draining must not hide a failure";
 }
 
 TEST_F(ViewBuilderTest, DerivesBackendStateAndReason) {
