@@ -1,6 +1,8 @@
 #include <prometheus/client_metric.h>
 #include <prometheus/metric_type.h>
 
+#include <limits>
+#include <map>
 #include <string>
 #include <utility>
 #include <vector>
@@ -17,13 +19,67 @@ using prometheus::MetricType;
 
 double LatencySeconds(const Backend& backend, MethodClass method_class, absl::Duration now) {
   return absl::ToDoubleSeconds(
-      EstimatedLatency(backend, method_class, now).value_or(absl::ZeroDuration()));
+      backend.stats->ForClass(method_class).latency.Estimate(now).value_or(absl::ZeroDuration()));
 }
 
 ClientMetric MakeMetric(MetricType type, double value) {
   ClientMetric metric;
   (type == MetricType::Counter ? metric.counter.value : metric.gauge.value) = value;
   return metric;
+}
+
+// Exports one bucket for each doubling from 62.5 us to 16 s.
+ClientMetric MakeHistogram(const LatencyHistogram& latency) {
+  ClientMetric metric;
+  metric.histogram.sample_count = latency.Count();
+  metric.histogram.sample_sum = static_cast<double>(latency.sum_us) / 1e6;
+  for (size_t i = LatencyHistogram::BucketOf(62'500);
+       i <= LatencyHistogram::BucketOf(16'384'000'000);
+       i += LatencyHistogram::kBucketsPerDoubling) {
+    metric.histogram.bucket.push_back(
+        {latency.CountBelow(i), LatencyHistogram::LowerBoundSeconds(i)});
+  }
+  metric.histogram.bucket.push_back({latency.Count(), std::numeric_limits<double>::infinity()});
+  return metric;
+}
+
+void AddCompletedCalls(const View& view, const ProxyCounters& counters,
+                       std::vector<MetricFamily>& families) {
+  // Backends that have the same name are merged, because every series must be unique.
+  std::map<std::string, CallCountsByMethod> by_backend = {{"none", counters.unrouted_calls}};
+  for (const Backend& backend : view.backends) {
+    for (const auto& [id, counts] : backend.stats->completed.Sum())
+      by_backend[backend.name][id] += counts;
+  }
+  MetricFamily codes{
+      "synod_balancer_calls_completed_total",
+      "Client calls by final gRPC status and by the backend of the last attempt, or none",
+      MetricType::Counter,
+      {}};
+  MetricFamily durations{"synod_balancer_call_duration_seconds",
+                         "Time from the end of a request to its final status, including retries; "
+                         "excludes streams, blocking calls and canceled calls",
+                         MetricType::Histogram,
+                         {}};
+  for (const auto& [backend, by_method] : by_backend) {
+    for (const auto& [id, counts] : by_method) {
+      const std::string method(MethodLabel(id, counters.generic_paths));
+      if (method.empty()) continue;
+      for (size_t code = 0; code < kStatusCodeCount; ++code) {
+        if (counts.by_code[code] == 0) continue;
+        codes.metric.push_back(MakeMetric(MetricType::Counter, counts.by_code[code]));
+        codes.metric.back().label = {
+            {"method", method},
+            {"backend", backend},
+            {"code", absl::StatusCodeToString(static_cast<absl::StatusCode>(code))}};
+      }
+      if (counts.latency.Count() == 0) continue;
+      durations.metric.push_back(MakeHistogram(counts.latency));
+      durations.metric.back().label = {{"method", method}, {"backend", backend}};
+    }
+  }
+  families.push_back(std::move(codes));
+  families.push_back(std::move(durations));
 }
 
 }  // namespace
@@ -56,8 +112,8 @@ std::vector<MetricFamily> CollectMetrics(const View& view, const ProxyCounters& 
                          kGauge, [](const Backend& b) { return b.state == BackendState::kReady; });
   add_per_backend_metric(
       "synod_balancer_backend_read_latency_seconds",
-      "Moving average of the read latency, or 0 if unknown", kGauge,
-      [now](const Backend& b) { return LatencySeconds(b, MethodClass::kRead, now); });
+      "Decaying read latency estimate that the performance policy routes by, or 0 if unknown",
+      kGauge, [now](const Backend& b) { return LatencySeconds(b, MethodClass::kRead, now); });
   add_metric("synod_balancer_calls_total", "Calls received from clients", kCounter,
              counters.calls.total);
   add_metric("synod_balancer_rejections_total", "Calls rejected by the balancer", kCounter,
@@ -82,6 +138,7 @@ std::vector<MetricFamily> CollectMetrics(const View& view, const ProxyCounters& 
   add_metric("synod_balancer_view_version",
              "Version of the routing view; increases with every routing change", kGauge,
              view.version);
+  AddCompletedCalls(view, counters, families);
   if (view.generic) return families;
 
   add_per_backend_metric("synod_balancer_backend_leader",
@@ -92,8 +149,8 @@ std::vector<MetricFamily> CollectMetrics(const View& view, const ProxyCounters& 
                          [](const Backend& b) { return b.applied_slot; });
   add_per_backend_metric(
       "synod_balancer_backend_write_latency_seconds",
-      "Moving average of the write latency, or 0 if unknown", kGauge,
-      [now](const Backend& b) { return LatencySeconds(b, MethodClass::kWrite, now); });
+      "Decaying write latency estimate that the performance policy routes by, or 0 if unknown",
+      kGauge, [now](const Backend& b) { return LatencySeconds(b, MethodClass::kWrite, now); });
   add_metric("synod_balancer_moves_total", "Calls and streams moved to another backend", kCounter,
              counters.calls.moves_total);
   add_metric("synod_balancer_unprotected_writes_total",

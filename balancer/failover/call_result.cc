@@ -57,4 +57,36 @@ CallResult ClassifyResult(const StreamEnd& end) {
   return is_client_fault ? CallResult::kClientError : CallResult::kFailed;
 }
 
+// Source: grpc/grpc, doc/http-grpc-status-mapping.md.
+std::optional<absl::StatusCode> FindStatusCode(const HeaderList& headers) {
+  using enum absl::StatusCode;
+  const absl::string_view grpc_status = headers.Get("grpc-status");
+  if (grpc_status == "0") return kOk;
+  if (grpc_status.data() != nullptr) return ParseGrpcStatus(grpc_status).value_or(kUnknown);
+  const absl::string_view status = headers.Get(":status");
+  if (status.empty() || status.front() < '3') return std::nullopt;
+  if (status == "400") return kInternal;
+  if (status == "401") return kUnauthenticated;
+  if (status == "403") return kPermissionDenied;
+  if (status == "404" || status == "405") return kUnimplemented;  // The JSON gateway uses 405.
+  if (status == "429" || status == "502" || status == "503" || status == "504") return kUnavailable;
+  return kUnknown;
+}
+
+// Source: grpc/grpc, doc/PROTOCOL-HTTP2.md, Errors.
+absl::StatusCode StatusCodeOfReset(uint32_t reset_code) {
+  switch (reset_code) {
+    case NGHTTP2_REFUSED_STREAM:
+      return absl::StatusCode::kUnavailable;
+    case NGHTTP2_CANCEL:
+      return absl::StatusCode::kCancelled;
+    case NGHTTP2_ENHANCE_YOUR_CALM:
+      return absl::StatusCode::kResourceExhausted;
+    case NGHTTP2_INADEQUATE_SECURITY:
+      return absl::StatusCode::kPermissionDenied;
+    default:
+      return absl::StatusCode::kInternal;
+  }
+}
+
 }  // namespace synod::balancer

@@ -6,8 +6,10 @@
 #ifndef SYNOD_BALANCER_FAILOVER_CALL_RESULT_H_
 #define SYNOD_BALANCER_FAILOVER_CALL_RESULT_H_
 
+#include <cstdint>
 #include <optional>
 
+#include "absl/status/status.h"
 #include "balancer/policies/retry.h"
 #include "balancer/view/backend_stats.h"
 #include "common/etcd/outcome.h"
@@ -31,6 +33,13 @@ std::optional<FailedAttempt> FindRetryableFailure(const HeaderList& headers, Cal
 
 // Classifies a stream that was closed before its response was complete.
 CallResult ClassifyResult(const StreamEnd& end);
+
+// Returns the status that a client derives from these response headers or trailers, or nullopt if
+// they contain neither a gRPC status nor an HTTP error.
+std::optional<absl::StatusCode> FindStatusCode(const HeaderList& headers);
+
+// Returns the status that a client derives from a stream reset with this HTTP/2 error code.
+absl::StatusCode StatusCodeOfReset(uint32_t reset_code);
 
 }  // namespace synod::balancer
 

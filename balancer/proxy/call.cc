@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "balancer/failover/call_result.h"
 #include "balancer/failover/resumable_stream.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/outcome.h"
@@ -51,6 +52,11 @@ bool WaitsForRecovery(const etcd::MethodInfo* info) {
          IsMethod(info, etcd::Method::kRangeStream) || ResumableStream::Supports(info->method);
 }
 
+// Returns the status of a response that ends without one.
+absl::StatusCode DefaultStatusCode(bool is_grpc) {
+  return is_grpc ? absl::StatusCode::kUnknown : absl::StatusCode::kOk;
+}
+
 }  // namespace
 
 Call::Call(Worker* worker, ServerConnection* client, const etcd::MethodInfo* method, bool is_grpc)
@@ -67,8 +73,11 @@ Call::Call(Worker* worker, ServerConnection* client, const etcd::MethodInfo* met
 }
 
 Call::~Call() {
-  backend_.Cancel(backend_.IsPastDeadline() ? CallResult::kDeadlineExceeded
-                                            : CallResult::kClientCancelled);
+  const bool timed_out = backend_.IsPastDeadline();
+  if (!is_completion_recorded_)
+    RecordCompletion(timed_out ? absl::StatusCode::kDeadlineExceeded
+                               : absl::StatusCode::kCancelled);
+  backend_.Cancel(timed_out ? CallResult::kDeadlineExceeded : CallResult::kClientCancelled);
   worker_.unread_bytes -= unread_bytes_;
   --worker_.counters.open;
 }
@@ -76,7 +85,7 @@ Call::~Call() {
 // --- The request ---------------------------------------------------------------------------------
 
 void Call::OnHeaders(HeaderList&& headers, bool end_stream) {
-  request_ended_ = end_stream;
+  if (end_stream) request_end_time_ = worker_.loop.now();
   if (headers.Get(":path").data() == nullptr) {
     return Fail({absl::StatusCode::kInvalidArgument, "the request has no :path",
                  "CONNECT is not supported"});
@@ -113,7 +122,7 @@ void Call::OnData(absl::string_view bytes) {
 }
 
 void Call::OnEnd(HeaderList&& trailers) {
-  request_ended_ = true;
+  request_end_time_ = worker_.loop.now();
   if (!discarding_request_) OnRequestEnd(std::move(trailers));
 }
 
@@ -143,6 +152,10 @@ void Call::ReleaseRequestWindow(size_t unsent_bytes) {
 
 void Call::StartResponse(const HeaderList& headers, bool end_stream) {
   phase_ = body.ended() || end_stream ? Phase::kComplete : Phase::kResponding;
+  if (end_stream || !is_grpc_) {
+    if (const auto code = FindStatusCode(headers); code || end_stream)
+      RecordCompletion(code.value_or(DefaultStatusCode(is_grpc_)));
+  }
   if (end_stream) body.End(HeaderList());
   client_session_->SubmitResponse(headers, this);
   if (phase_ == Phase::kComplete) OnFinished();
@@ -150,13 +163,14 @@ void Call::StartResponse(const HeaderList& headers, bool end_stream) {
 
 void Call::EndResponse(HeaderList trailers) {
   phase_ = Phase::kComplete;
+  RecordCompletion(FindStatusCode(trailers).value_or(DefaultStatusCode(is_grpc_)));
   body.End(std::move(trailers));
   client_session_->Resume(this);
   OnFinished();
 }
 
 void Call::OnResponseBodyChanged(Memory memory) {
-  if (memory == Memory::kExhausted) return client_session_->Reset(this, NGHTTP2_ENHANCE_YOUR_CALM);
+  if (memory == Memory::kExhausted) return ResetStream(NGHTTP2_ENHANCE_YOUR_CALM);
   if (response_started()) client_session_->Resume(this);
 }
 
@@ -169,7 +183,7 @@ void Call::OnSendComplete() {
   // If the rest of the request would be discarded, tell the client to stop sending by resetting the
   // stream with NO_ERROR (RFC 9113, section 8.1).
   phase_ = Phase::kSent;
-  if (discarding_request_ && !request_ended_) client_session_->Reset(this, NGHTTP2_NO_ERROR);
+  if (discarding_request_ && !request_ended()) client_session_->Reset(this, NGHTTP2_NO_ERROR);
 }
 
 Call::Memory Call::UpdateBuffers() {
@@ -199,11 +213,12 @@ void Call::OnBackendDone(const CallFailure* failure) {
   if (phase_ >= Phase::kComplete || failure == nullptr) return DiscardRemainingRequest();
   if (!failure->reset_code) return Fail(*failure);
   discarding_request_ = true;
-  client_session_->Reset(this, *failure->reset_code);
+  ResetStream(*failure->reset_code);
 }
 
 void Call::Fail(const CallFailure& failure, int http_status) {
   if (phase_ >= Phase::kComplete) return;
+  RecordCompletion(failure.code);
   HeaderList headers;
   if (!response_started()) {
     const int status = is_grpc_           ? 200
@@ -289,8 +304,7 @@ void Call::CheckStall(absl::Duration stall_timeout) {
   // that limit does not cover a backup whose last bytes the node has already sent.
   if (IsMethod(method_, etcd::Method::kSnapshot) && (backend_.is_open() || !is_memory_scarce))
     return;
-  if (unread_bytes_ > 0 && stall_duration >= stall_timeout)
-    client_session_->Reset(this, NGHTTP2_ENHANCE_YOUR_CALM);
+  if (unread_bytes_ > 0 && stall_duration >= stall_timeout) ResetStream(NGHTTP2_ENHANCE_YOUR_CALM);
 }
 
 void Call::OnClose(const StreamEnd& end) {
@@ -300,7 +314,44 @@ void Call::OnClose(const StreamEnd& end) {
   // must also have been sent.
   const bool clean_close =
       !end.connection_lost && end.code == NGHTTP2_NO_ERROR && phase_ == Phase::kSent;
-  if (!clean_close || !backend_.is_open() || !request_ended_) End();
+  if (!clean_close || !backend_.is_open() || !request_ended()) End();
+}
+
+void Call::ResetStream(uint32_t reset_code) {
+  // A gRPC server also uses CANCEL when the deadline expires.
+  const bool timed_out = reset_code == NGHTTP2_CANCEL && backend_.IsPastDeadline();
+  RecordCompletion(timed_out ? absl::StatusCode::kDeadlineExceeded : StatusCodeOfReset(reset_code));
+  client_session_->Reset(this, reset_code);
+}
+
+void Call::RecordCompletion(absl::StatusCode code) {
+  if (std::exchange(is_completion_recorded_, true)) return;
+  MethodId method = MethodId::kOther;
+  if (method_ != nullptr) {
+    method = static_cast<MethodId>(method_->method);
+  } else if (worker_.view->generic && is_grpc_) {
+    // Without a gRPC status, the data may have been an HTTP error page.
+    const bool exists = code == absl::StatusCode::kOk ||
+                        (response_messages_.count() > 0 && code != absl::StatusCode::kUnknown);
+    method = worker_.generic_methods.Find(backend_.request_headers().Get(":path"), exists,
+                                          worker_.generic_method_cache);
+  }
+  // The latency starts at the end of the request, because the upload time depends on the client.
+  std::optional<absl::Duration> latency;
+  if (IsTimed(code)) latency = worker_.loop.now() - *request_end_time_;
+  const Backend* const backend = backend_.route().backend;
+  (backend != nullptr ? backend->stats->completed : worker_.unrouted_calls)
+      .Record(method, code, latency);
+}
+
+bool Call::IsTimed(absl::StatusCode code) const {
+  if (!request_ended() || code == absl::StatusCode::kCancelled) return false;
+  if (method_ != nullptr)
+    return method_->kind != etcd::MethodKind::kStream &&
+           method_->method != etcd::Method::kWatchView;
+  // The type of the method is unknown. A unary call returns either one message or an error.
+  return worker_.view->generic &&
+         response_messages_.count() == (code == absl::StatusCode::kOk ? 1 : 0);
 }
 
 void Call::End() {

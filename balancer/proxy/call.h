@@ -11,11 +11,13 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <optional>
 #include <string>
 
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
+#include "balancer/failover/message_counter.h"
 #include "balancer/proxy/backend_call.h"
 #include "balancer/proxy/call_metadata.h"
 #include "balancer/proxy/worker.h"
@@ -72,7 +74,7 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   // derived from the error code for non-gRPC clients.
   void Fail(const CallFailure& failure, int http_status = 0);
 
-  bool request_ended() const { return request_ended_; }
+  bool request_ended() const { return request_end_time_.has_value(); }
   bool response_started() const { return phase_ != Phase::kAwaitingResponse; }
   bool is_draining() const { return is_draining_; }  // The balancer is shutting down.
   bool is_client_connected() const { return !client_session_->closed(); }
@@ -81,6 +83,7 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   ClientState& client_state_;
   const etcd::MethodInfo* const method_;
   BackendCall backend_;
+  MessageCounter response_messages_;  // Used only if `method_` is null.
 
  private:
   // kComplete: the whole response is in `body`. kSent: the whole response has been sent.
@@ -103,6 +106,12 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   std::string AddErrorHeaders(const CallFailure& failure, HeaderList& headers) const;
   void DiscardRemainingRequest();
   void ReleaseRequestWindow(size_t unsent_bytes);
+  void ResetStream(uint32_t reset_code);
+  // Records the status that the client sees. Every call passes through this method, and only the
+  // first status counts.
+  void RecordCompletion(absl::StatusCode code);
+  // Returns true if the duration of the call measures how fast the call was served.
+  bool IsTimed(absl::StatusCode code) const;
   void End();  // Deletes the call.
 
   ServerConnection* const client_connection_;
@@ -110,7 +119,8 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   const bool is_grpc_;
   MemoryShare retry_memory_;
   Phase phase_ = Phase::kAwaitingResponse;
-  bool request_ended_ = false;
+  std::optional<absl::Duration> request_end_time_;
+  bool is_completion_recorded_ = false;
   bool discarding_request_ = false;
   bool client_stream_closed_ = false;
   bool is_draining_ = false;

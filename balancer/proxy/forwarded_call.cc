@@ -146,6 +146,7 @@ void ForwardedCall::TakeQueueEntry(HeaderList& headers) {
 
 void ForwardedCall::OnResponseData(absl::string_view bytes) {
   if (response_started()) queued_key_.reset();  // See Commit().
+  if (method_ == nullptr) response_messages_.Add(bytes);
   response_body().Append(bytes);
   Memory memory = UpdateBuffers();
   if (!response_started() &&

@@ -50,8 +50,10 @@ absl::StatusOr<std::unique_ptr<Proxy>> Proxy::Start(ProxyOptions options,
   Random seed_generator(static_cast<uint64_t>(absl::ToUnixNanos(clock->Wall())));
   auto server = HttpServer::Start(ServerOptions(proxy->options_), clock, [&](EventLoop* loop) {
     auto worker = std::make_unique<Worker>(
-        loop, Worker::Shared{proxy->options_, proxy->resolver_, proxy->retry_memory_}, view,
-        seed_generator.Next());
+        loop,
+        Worker::Shared{proxy->options_, proxy->resolver_, proxy->retry_memory_,
+                       proxy->generic_methods_, proxy->unrouted_calls_},
+        view, seed_generator.Next());
     proxy->workers_.push_back(worker.get());
     return worker;
   });
@@ -65,7 +67,9 @@ void Proxy::SetView(std::shared_ptr<const View> view) {
 }
 
 ProxyCounters Proxy::counters() const {
-  ProxyCounters sum{.connections = server_->counters()};
+  ProxyCounters sum{.connections = server_->counters(),
+                    .unrouted_calls = unrouted_calls_.Sum(),
+                    .generic_paths = generic_methods_.paths()};
   for (const Worker* worker : workers_) {
     sum.calls.open += worker->counters.open;
     sum.calls.total += worker->counters.total;

@@ -113,6 +113,9 @@ struct CallCounters {
 struct ProxyCounters {
   ConnectionCounters<uint64_t> connections = {};  // Client connections.
   CallCounters<uint64_t> calls = {};
+  // Calls that ended without a backend. BackendStats::completed counts all other calls.
+  CallCountsByMethod unrouted_calls = {};
+  std::vector<std::string> generic_paths = {};  // See MethodLabel().
 };
 
 struct Worker;
@@ -147,6 +150,8 @@ class Proxy {
 
   const ProxyOptions options_;
   MemoryBudget retry_memory_;
+  GenericMethods generic_methods_;
+  CompletedCalls unrouted_calls_;
   std::unique_ptr<HttpServer> server_;
   std::vector<Worker*> workers_;  // Owned by server_.
   // Declared after server_ so that it is destroyed before the event loops that it posts to.

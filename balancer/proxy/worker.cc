@@ -32,6 +32,8 @@ Worker::Worker(EventLoop* event_loop, const Shared& shared,
                const std::shared_ptr<const View>& initial_view, uint64_t seed)
     : options(shared.options),
       retry_memory(shared.retry_memory),
+      generic_methods(shared.generic_methods),
+      unrouted_calls(shared.unrouted_calls),
       loop(*event_loop),
       view(CopyViewForWorker(*initial_view)),
       random(~seed),

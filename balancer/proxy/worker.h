@@ -34,6 +34,8 @@ struct Worker final : public HttpService {
     const ProxyOptions& options;
     WorkPool& resolver;
     MemoryBudget& retry_memory;
+    GenericMethods& generic_methods;
+    CompletedCalls& unrouted_calls;
   };
 
   Worker(EventLoop* event_loop, const Shared& shared,
@@ -51,6 +53,9 @@ struct Worker final : public HttpService {
 
   const ProxyOptions& options;
   MemoryBudget& retry_memory;
+  GenericMethods& generic_methods;
+  GenericMethods::Cache generic_method_cache;
+  CompletedCalls& unrouted_calls;
   EventLoop& loop;
   std::shared_ptr<const View> view;
   Random random;

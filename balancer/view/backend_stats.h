@@ -1,7 +1,7 @@
 // Per-backend statistics collected by the data plane. They are shared by all workers and by every
 // View (view.h) that contains the backend, so they are kept when the View is replaced.
 //
-// The data plane updates them only through ActiveCall objects, one for each attempt. Counters that
+// The data plane records each attempt through an ActiveCall object. Counters that
 // change on every call are sharded by worker. The other fields are written only on failures, or
 // at most once per millisecond.
 //
@@ -15,6 +15,7 @@
 #include <memory>
 
 #include "absl/time/time.h"
+#include "balancer/view/completed_calls.h"
 #include "balancer/view/latency_average.h"
 #include "balancer/view/sharded_counter.h"
 #include "common/etcd/methods.h"
@@ -48,6 +49,7 @@ struct BackendStats {
   std::array<MethodClassStats, kMethodClassCount> by_class;
   ShardedCounter calls_total;
   std::atomic<uint64_t> failures_total{0};
+  CompletedCalls completed;  // Client calls whose last attempt went to this backend.
 
   // Number of failures since the last success. The control plane uses it to eject failing backends.
   // Timed-out calls count as failures once the backend has not responded to any call for

@@ -16,6 +16,15 @@ namespace synod::balancer {
 
 class ShardedCounter {
  public:
+  static constexpr size_t kShardCount = 32;  // With more threads than this, shards are shared.
+
+  // Returns the index of the calling thread's shard.
+  static size_t LocalShardIndex() {
+    thread_local const size_t index =
+        writer_count_.fetch_add(1, std::memory_order_relaxed) % kShardCount;
+    return index;
+  }
+
   void Add(uint64_t amount) { LocalShard().fetch_add(amount, std::memory_order_relaxed); }
   void Subtract(uint64_t amount) { LocalShard().fetch_sub(amount, std::memory_order_relaxed); }
 
@@ -28,17 +37,11 @@ class ShardedCounter {
   }
 
  private:
-  static constexpr size_t kShardCount = 32;  // With more threads than this, shards are shared.
-
   struct alignas(64) Shard {
     std::atomic<uint64_t> value{0};
   };
 
-  std::atomic<uint64_t>& LocalShard() {
-    thread_local const size_t index =
-        writer_count_.fetch_add(1, std::memory_order_relaxed) % kShardCount;
-    return shards_[index].value;
-  }
+  std::atomic<uint64_t>& LocalShard() { return shards_[LocalShardIndex()].value; }
 
   // Number of threads that have written to any counter.
   static inline std::atomic<size_t> writer_count_{0};

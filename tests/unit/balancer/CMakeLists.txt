@@ -1,5 +1,5 @@
 synod_test(balancer_view_test
-  SOURCES backend_stats_test.cc latency_average_test.cc
+  SOURCES backend_stats_test.cc completed_calls_test.cc latency_average_test.cc
   DEPS synod::view)
 synod_test(balancer_policies_test
   SOURCES convergence_test.cc policy_test.cc retry_test.cc retry_waiting_test.cc router_test.cc
