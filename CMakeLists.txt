@@ -9,8 +9,8 @@ include(SynodBuild)
 include(SynodDependencies)
 
 # Each directory may depend only on the directories listed before it.
-add_subdirectory(common)
 add_subdirectory(protos)
+add_subdirectory(common)
 add_subdirectory(services)
 add_subdirectory(balancer)
 add_subdirectory(deploy)

@@ -1,5 +1,6 @@
 add_subdirectory(base)
 add_subdirectory(config)
+add_subdirectory(diagnosis)
 add_subdirectory(etcd)
 add_subdirectory(grpc)
 add_subdirectory(http)

@@ -76,11 +76,13 @@ bool IsIssuedBy(const std::string& path, const std::string& ca_path) {
   return is_issued;
 }
 
+absl::Time CertificateExpiry::WarningTime() const {
+  return not_after - std::min(kMaxExpiryWarningPeriod, (not_after - not_before) / 4);
+}
+
 CertificateExpiry::State CertificateExpiry::StateAt(absl::Time now) const {
   if (now > not_after) return State::kExpired;
-  const absl::Duration warning_period =
-      std::min(kMaxExpiryWarningPeriod, (not_after - not_before) / 4);
-  return not_after - now < warning_period ? State::kExpiresSoon : State::kValid;
+  return now > WarningTime() ? State::kExpiresSoon : State::kValid;
 }
 
 std::string CertificateExpiry::Describe(absl::Time now) const {

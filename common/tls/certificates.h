@@ -27,9 +27,10 @@ bool IsIssuedBy(const std::string& path, const std::string& ca_path);
 struct CertificateExpiry {
   enum class State : uint8_t { kValid, kExpiresSoon, kExpired };
 
-  // Returns kExpiresSoon if the remaining validity is less than 30 days and also less than a
-  // quarter of the certificate's lifetime. Without the second condition, a short-lived certificate
-  // would always be reported as expiring soon.
+  // Returns the start of the state kExpiresSoon, which lasts for 30 days or a quarter of the
+  // certificate's lifetime, whichever is shorter. Without the second limit, a short-lived
+  // certificate would always be reported as expiring soon.
+  absl::Time WarningTime() const;
   State StateAt(absl::Time now) const;
   // Returns a message such as "the certificate in --cert-file expired at 2025-01-31T12:00:00Z;
   // replace the file".

@@ -17,6 +17,7 @@ struct Rule {
 const std::vector<Rule>& Rules() {
   static const auto& rules = *new std::vector<Rule>{
       {"common", {}},
+      {"common/diagnosis", {"common/base", "common/tls", "protos"}},
       {"common/etcd", {"common/base"}},
       {"common/net", {"common/base", "common/sync", "common/tls"}},
       {"services/paxos", {"common"}},
@@ -50,6 +51,7 @@ const std::vector<Rule>& Rules() {
         "services/cluster/interface", "services/backup/backup_stream.h",
         "services/peers/codec/member_codec.h"}},
       {"services/node", {"common", "services"}},
+      {"services/node/health", {"common", "protos", "services"}},
       {"services/ctl",
        {"common", "protos", "services/backup/backup_file.h", "services/migration",
         "services/recovery", "services/storage/env.h"}},

@@ -9,6 +9,7 @@ synod_test(common_test
   DEPS
     synod::base synod::config synod::log synod::metrics synod::net synod::tls synod::url
     absl::synchronization)
+synod_test(diagnosis_test SOURCES diagnosis/diagnose_test.cc DEPS synod::diagnosis)
 synod_test(etcd_test SOURCES etcd/etcd_test.cc DEPS synod::etcd)
 synod_test(grpc_service_test
   SOURCES grpc/grpc_service_test.cc grpc/slow_clients_test.cc

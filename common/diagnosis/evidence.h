@@ -1,0 +1,53 @@
+// The input of Diagnose() (diagnose.h). An observer, which is a balancer or synodctl, collects it.
+//
+// Thread safety: these are plain value types.
+#ifndef SYNOD_COMMON_DIAGNOSIS_EVIDENCE_H_
+#define SYNOD_COMMON_DIAGNOSIS_EVIDENCE_H_
+
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/time/time.h"
+#include "synod/cluster/v1/cluster.pb.h"
+
+namespace synod::diagnosis {
+
+// What the observer knows about one address.
+struct Observation {
+  enum class State : uint8_t {
+    kReachable,
+    kUnreachable,
+    kAvoided,  // Reachable, but the balancer has taken the backend out of rotation.
+    kDrained,  // Reachable, but an operator has taken the backend out of rotation.
+  };
+
+  // Returns null unless the address is reachable and has sent a view.
+  const cluster::v1::View* current_view() const {
+    return state == State::kUnreachable ? nullptr : view.get();
+  }
+
+  std::string address;  // host:port, with or without a scheme.
+  State state = State::kReachable;
+  std::string reason = {};                      // Why the state is not kReachable.
+  std::optional<absl::Duration> duration = {};  // Time in this state, if known.
+  // The last view from this address, or null. If the address is unreachable, the view is outdated
+  // and only identifies the node.
+  std::shared_ptr<const cluster::v1::View> view = {};
+};
+
+struct Evidence {
+  // Several addresses may lead to the same node. The last of their views is used.
+  std::vector<Observation> observations;
+  // True if the addresses belong to arbitrary gRPC servers, which send no views.
+  bool generic = false;
+  // The conditions of programs that are not members, such as a balancer, keyed by display name.
+  std::map<std::string, std::vector<cluster::v1::Condition>> other_conditions = {};
+};
+
+}  // namespace synod::diagnosis
+
+#endif  // SYNOD_COMMON_DIAGNOSIS_EVIDENCE_H_

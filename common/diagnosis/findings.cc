@@ -1,0 +1,141 @@
+#include "common/diagnosis/findings.h"
+
+#include <algorithm>
+#include <array>
+#include <tuple>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/escaping.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
+#include "common/base/utf8.h"
+
+namespace synod::diagnosis {
+namespace {
+
+constexpr std::array kSeverityNames = {"healthy", "warning", "degraded", "critical"};
+
+struct KindInfo {
+  Kind kind;
+  const char* name;
+  const char* remedy;
+  bool title_has_own_time = false;  // If true, the duration is not appended to the title.
+};
+
+constexpr KindInfo kKinds[] = {
+    {Kind::kSplitBrain, "split_brain",
+     "Stop the nodes of the unintended cluster, or correct the list of addresses."},
+    {Kind::kNoQuorum, "no_quorum",
+     "Start a majority of the voters and check that their peer ports are reachable. If their data "
+     "is lost, follow the disaster recovery guide."},
+    {Kind::kCorruptAlarm, "corrupt_alarm",
+     "Replace the corrupt member, then run 'synodctl alarm disarm'."},
+    {Kind::kNoSpaceAlarm, "nospace_alarm",
+     "Free space with 'synodctl compaction' and 'synodctl defrag', or enlarge the volume or "
+     "--quota-backend-bytes. Then run 'synodctl alarm disarm'."},
+    {Kind::kMemberDown, "member_down",
+     "Read the member's log and restart it. If its data is lost, replace the member."},
+    {Kind::kMemberIsolated, "member_isolated",
+     "Check the member's network, peer URL and peer certificate. Its log shows the connection "
+     "errors."},
+    {Kind::kLinkDown, "link_down",
+     "Check that both members are running and can reach each other's peer URL."},
+    {Kind::kSlowDisk, "slow_disk",
+     "Look for other users of the disk, or move the data directory to a dedicated SSD."},
+    {Kind::kSlowLink, "slow_link",
+     "Check the network and the CPU load. If the distance is intended, raise --heartbeat-interval "
+     "above the round-trip time and --election-timeout with it."},
+    {Kind::kMemberLagging, "member_lagging",
+     "Wait if the member has just started. Otherwise, check its disk, CPU and network."},
+    {Kind::kBackendUnavailable, "backend_unavailable",
+     "Check that the server is running and healthy, and that its address is correct and "
+     "reachable."},
+    {Kind::kHighErrorRate, "high_error_rate",
+     "Read the member's log. If the member is overloaded, reduce the load."},
+    {Kind::kSlowRequests, "slow_requests",
+     "Look for 'slow request' in the member's log, or run 'synodctl paxos trace'."},
+    {Kind::kLowDiskSpace, "low_disk_space",
+     "Enlarge the volume, or free space with 'synodctl compaction' and 'synodctl defrag'."},
+    {Kind::kNearQuota, "near_quota",
+     "Free space with 'synodctl compaction' and 'synodctl defrag', or raise "
+     "--quota-backend-bytes."},
+    {Kind::kCertificateExpiring, "certificate_expiring",
+     "Replace the file. The program reloads it without a restart.", /*title_has_own_time=*/true},
+    {Kind::kClockSkew, "clock_skew",
+     "Synchronize the clocks with NTP. Skew affects the expiry of tokens and certificates."},
+    {Kind::kMixedVersions, "mixed_versions", "Finish the upgrade or roll it back."},
+    {Kind::kStaleBackup, "stale_backup",
+     "Run 'synodctl snapshot save' and check the backup schedule. If another tool takes the "
+     "backups, set --max-backup-age=0."},
+    {Kind::kBackendDrained, "backend_drained",
+     "Run 'synodctl lb undrain' when the maintenance is complete."},
+    {Kind::kUnusedAddress, "unused_address",
+     "Start the server, or remove the address from --endpoints or --backends."},
+    {Kind::kMembersUnchecked, "members_unchecked",
+     "Pass --user to synodctl or --backend-user to the balancer, or list every member's address."},
+};
+
+static_assert(std::size(kKinds) == static_cast<size_t>(Kind::kMembersUnchecked) + 1);
+static_assert(std::ranges::is_sorted(kKinds, {}, &KindInfo::kind));
+
+// Names and errors come from other programs, and the result may be printed to a terminal.
+std::string Printable(const std::string& text) {
+  const bool is_safe = IsUtf8(text) && std::ranges::none_of(text, absl::ascii_iscntrl);
+  return is_safe ? text : absl::CHexEscape(text);
+}
+
+void FillProblem(const Finding& finding, cluster::v1::Problem& problem) {
+  const KindInfo& info = kKinds[static_cast<size_t>(finding.kind)];
+  problem.set_kind(info.name);
+  problem.set_severity(kSeverityNames[static_cast<size_t>(finding.severity)]);
+  problem.set_member(Printable(finding.member));
+  problem.set_title(Printable(finding.title));
+  problem.set_detail(Printable(finding.detail));
+  problem.set_remedy(info.remedy);
+  if (!finding.duration) return;
+  problem.set_duration_ms(static_cast<uint64_t>(absl::ToInt64Milliseconds(*finding.duration)));
+  if (info.title_has_own_time || *finding.duration < absl::Seconds(1)) return;
+  absl::StrAppend(problem.mutable_title(), " for ",
+                  FormatRounded(absl::Trunc(*finding.duration, absl::Seconds(1))));
+}
+
+}  // namespace
+
+Severity ParseSeverity(absl::string_view name) {
+  for (size_t i = 0; i < kSeverityNames.size(); ++i) {
+    if (name == kSeverityNames[i]) return static_cast<Severity>(i);
+  }
+  return Severity::kCritical;
+}
+
+cluster::v1::Diagnosis Summarize(std::vector<Finding> findings, absl::string_view healthy_summary) {
+  std::stable_sort(findings.begin(), findings.end(), [](const Finding& a, const Finding& b) {
+    return std::tie(b.severity, a.kind, a.member) < std::tie(a.severity, b.kind, b.member);
+  });
+  cluster::v1::Diagnosis diagnosis;
+  for (const Finding& finding : findings) FillProblem(finding, *diagnosis.add_problems());
+  diagnosis.set_verdict(findings.empty() ? kSeverityNames[0] : diagnosis.problems(0).severity());
+
+  std::string summary = diagnosis.verdict() + ": ";
+  summary[0] = absl::ascii_toupper(static_cast<unsigned char>(summary[0]));
+  if (findings.empty()) {
+    absl::StrAppend(&summary, healthy_summary);
+  } else {
+    summary += diagnosis.problems(0).title();
+    if (!findings[0].impact.empty()) absl::StrAppend(&summary, "; ", findings[0].impact);
+  }
+  diagnosis.set_summary(Printable(summary));
+  return diagnosis;
+}
+
+std::string FormatRounded(absl::Duration duration) {
+  const double seconds = absl::ToDoubleSeconds(duration);
+  if (seconds < 1) return absl::StrFormat("%.0f ms", seconds * 1000);
+  if (seconds < 10) return absl::StrFormat("%.2g s", seconds);
+  if (duration < absl::Minutes(2)) return absl::StrFormat("%.0f s", seconds);
+  if (duration < absl::Hours(2)) return absl::StrCat(absl::ToInt64Minutes(duration), " min");
+  if (duration < absl::Hours(48)) return absl::StrCat(absl::ToInt64Hours(duration), " h");
+  return absl::StrCat(absl::ToInt64Hours(duration) / 24, " days");
+}
+
+}  // namespace synod::diagnosis
