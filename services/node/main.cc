@@ -106,14 +106,15 @@ int CheckConfig(const NodeOptions& options) {
   return 0;
 }
 
-Node::Callbacks MakeNodeCallbacks(StopSignals* signals) {
+Node::Callbacks MakeNodeCallbacks(StopSignals* signals, const CertificateMonitor* certificates) {
   // It is not safe to keep running, or to clean up, after an error such as a failed disk sync.
   const auto fatal = [signals](absl::string_view operation, const absl::Status& reason) {
     signals->ExitWithError(absl::StrCat("stopped: ", operation, " failed: ", reason.message()));
   };
   return {.fatal = fatal,
           .on_removed = [signals] { signals->RequestStop(); },
-          .stop_requested = [signals] { return signals->stop_requested(); }};
+          .stop_requested = [signals] { return signals->stop_requested(); },
+          .certificates = [certificates] { return certificates->expiries(); }};
 }
 
 // Shuts down gracefully. If this node is the leader, it first transfers leadership. RPCs that are
@@ -201,7 +202,7 @@ absl::StatusOr<std::unique_ptr<Node>> StartNode(const Process& process) {
     if (!startup_server.ok()) return startup_server.status();
   }
   return Node::Start(process.options, &process.log, &process.clock,
-                     MakeNodeCallbacks(&process.signals));
+                     MakeNodeCallbacks(&process.signals, &process.certificates));
 }
 
 // Records --instance-id once the node has proved to be a current member. If the member was
@@ -240,6 +241,7 @@ absl::Status Serve(const Process& process, Node& node) {
   client_options.http_endpoints = MakeEndpoints(process, NodeEndpoints(&node));
   client_options.tls = process.client_tls;
   client_options.observer = node.call_observer();
+  client_options.conditions = [&node] { return node.health().conditions(); };
   client_options.backups = {options.data_dir, node.disk_budget().backup_reserve_bytes()};
   client_options.logger = &process.log;
   auto client_server = api::ClientServer::Start(std::move(client_options), &node.backend());

@@ -13,6 +13,7 @@
 #include "services/cluster/maintenance/initial_check.h"
 #include "services/node/auto_bootstrap.h"
 #include "services/node/disk/cluster_files.h"
+#include "services/node/disk/identity_errors.h"
 #include "services/node/disk/wal_dir.h"
 #include "services/node/force_new_cluster.h"
 
@@ -143,26 +144,13 @@ cluster::MembershipTracker::Options MakeMembershipOptions(const NodeIdentity& id
   return options;
 }
 
-absl::Status DataDirWipedError(const std::string& data_dir, NodeId self) {
-  return absl::FailedPreconditionError(absl::StrCat(
-      "the other members remember a different log for this member: --data-dir ", data_dir,
-      " was wiped or replaced, so its Paxos state is lost. If this node is still a member, remove "
-      "it "
-      "(synodctl member remove ",
-      HexId(self),
-      "), add it again (synodctl member add), and start it with an empty data directory and "
-      "--initial-cluster-state=existing. If the cluster has never been available, empty the data "
-      "directories of all members and restart them instead"));
-}
-
-absl::Status DuplicateClusterError(NodeId self, NodeId peer, ClusterUuid existing_uuid) {
-  return absl::FailedPreconditionError(absl::StrCat(
-      "this node started with an empty data directory to bootstrap a new cluster, but member ",
-      HexId(peer), " of the existing cluster ", existing_uuid.ToString(),
-      " still lists it as a member. To rejoin, run 'synodctl member remove ", HexId(self),
-      "' and 'synodctl member add' in that cluster, empty the data directory, and start this node "
-      "with "
-      "--initial-cluster-state=existing"));
+ActivityTotals ReadActivityTotals(const NodeMetrics& metrics) {
+  const auto syncs = metrics.group.log_sync_seconds.Collect().histogram;
+  return {.log_syncs = syncs.sample_count,
+          .log_sync_time = absl::Seconds(syncs.sample_sum),
+          .requests = metrics.calls.finished_total(),
+          .slow_requests = 0,
+          .failed_requests = metrics.calls.errors_total()};
 }
 
 cluster::MembershipTracker::Callbacks MakeStopCallbacks(const std::string& data_dir, NodeId self,
@@ -235,6 +223,7 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
   if (!peer_endpoint.ok()) return peer_endpoint.status();
   node->peer_endpoint_ = *std::move(peer_endpoint);
   node->StartMember(std::move(recovered), callbacks.fatal);
+  node->StartHealthMonitor(callbacks);
   node->StartMaintenance();
   if (options.initial_corrupt_check) {
     const absl::Status status = cluster::RunInitialCheck(
@@ -313,6 +302,18 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
   member_->Start();
 }
 
+void Node::StartHealthMonitor(const Callbacks& callbacks) {
+  health_.emplace(
+      ConditionTracker::Limits{options_.heartbeat_interval, disk_budget_.reserve_bytes,
+                               static_cast<uint64_t>(options_.quota_backend_bytes),
+                               options_.max_backup_age},
+      HealthMonitor::Deps{member_.get(), peer_endpoint_->transport(), &metrics_.registry,
+                          [this] { return ReadActivityTotals(metrics_); }, callbacks.certificates,
+                          logger_, clock_});
+  health_worker_ = threads_->New(group::WorkerKind::kMaintenance);
+  health_worker_->Start([this] { return health_->Poll(); });
+}
+
 void Node::StartMaintenance() {
   logger_->Info("disk budget")
       .With("reserve_bytes", disk_budget_.reserve_bytes)
@@ -332,6 +333,7 @@ void Node::StartMaintenance() {
   maintenance_worker_ = threads_->New(group::WorkerKind::kMaintenance);
   maintenance_worker_->Start([this] {
     disk_space_monitor_->Poll();
+    health_->SampleStorage(MeasureVolumes(options_.data_dir).value_or(storage::VolumeSpace()));
     peer_endpoint_->RemoveIdleSnapshots();
     RecordClusterUuid();
     return disk_budget_.check_interval;
@@ -343,6 +345,7 @@ Node::~Node() {
     peer_endpoint_->StopServing();
     RejectClients();
     maintenance_worker_->Stop();
+    health_worker_->Stop();
     member_->Stop();
   }
   peer_endpoint_.reset();  // Destroy it now, because its threads may still be using `member_`.
@@ -372,7 +375,7 @@ std::vector<prometheus::MetricFamily> Node::metrics() {
   metrics_.Update(*member_->View());
   std::vector<prometheus::MetricFamily> families = metrics_.registry.Collect();
   AppendMemberMetrics(status_cache_.Read(clock_->Monotonic()), member_->Size(), families);
-  AppendPeerMetrics(peer_endpoint_->Traffic(), families);
+  AppendPeerMetrics(peer_endpoint_->transport()->Traffic(), families);
   metrics_.calls.AppendCounters(families);
   if (options_.extensive_metrics) metrics_.calls.AppendLatencies(families);
   return families;

@@ -17,6 +17,7 @@
 #include "services/cluster/maintenance/disk_space_monitor.h"
 #include "services/node/bootstrap.h"
 #include "services/node/disk/data_dir.h"
+#include "services/node/health/health_monitor.h"
 #include "services/node/load_meter.h"
 #include "services/node/metrics.h"
 #include "services/node/options.h"
@@ -28,7 +29,6 @@ namespace synod::node {
 
 class Node {
  public:
-  // Shutdown callbacks.
   struct Callbacks {
     // Any of the node's threads may call `fatal` or `on_removed`.
     group::FatalHandler fatal;
@@ -37,6 +37,10 @@ class Node {
     std::function<void()> on_removed;
     // Polled during Start(). Returning true aborts the startup.
     std::function<bool()> stop_requested = [] { return false; };
+    // Returns the validity periods of the process's certificates. Must be thread-safe.
+    std::function<std::vector<CertificateExpiry>()> certificates = [] {
+      return std::vector<CertificateExpiry>();
+    };
   };
 
   // Determines the node's identity (bootstrap.h), opens the data directory, listens for peers and
@@ -54,6 +58,7 @@ class Node {
   cluster::Backend& backend() const { return *member_; }
 
   const cluster::MembershipTracker& membership() const { return membership_; }
+  const HealthMonitor& health() const { return *health_; }
   const storage::DiskBudget& disk_budget() const { return disk_budget_; }
 
   // Transfers leadership if this node is the leader and a successor is available. Blocks for at
@@ -75,6 +80,7 @@ class Node {
        const Callbacks& callbacks);
 
   void StartMember(paxos::RecoveredState recovered, group::FatalHandler fatal);
+  void StartHealthMonitor(const Callbacks& callbacks);
   void StartMaintenance();  // Starts periodic housekeeping, such as disk space checks.
   cluster::LoadReport MeasureLoad();
   void RecordClusterUuid();  // Stores the UUID in the data directory.
@@ -94,6 +100,8 @@ class Node {
   std::optional<ThreadWorkerFactory> threads_;
   std::unique_ptr<cluster::LocalMember> member_;  // Null only if Start() fails.
   std::optional<cluster::DiskSpaceMonitor> disk_space_monitor_;
+  std::optional<HealthMonitor> health_;
+  std::unique_ptr<group::Worker> health_worker_;
   std::unique_ptr<group::Worker> maintenance_worker_;
 };
 

@@ -87,6 +87,9 @@ void DefineStorageFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
             "snapshot; auto is an eighth of the volume, up to 1 GiB");
   flags.Add("corrupt-check-time", &options.corrupt_check_time,
             "Interval between cluster corruption checks; 0 disables them");
+  flags.Add("max-backup-age", &options.max_backup_age,
+            "Report a warning if the last 'synodctl snapshot save' is older than this; 0 disables "
+            "the check");
   flags.Add("auto-finalize-delay", &options.auto_finalize_delay,
             "Time after all members have been upgraded until the cluster version is raised, which "
             "rules out a rollback; 0 waits for 'synodctl cluster-version finalize'");

@@ -95,6 +95,9 @@ struct NodeOptions {
   // version (cluster/maintenance/upgrade_finalizer.h). Zero leaves it to the operator.
   absl::Duration auto_finalize_delay = absl::Hours(24);
 
+  // The age at which the last backup is reported as stale. Zero disables the check.
+  absl::Duration max_backup_age = absl::Hours(25);
+
   // How much history auto-compaction keeps (cluster/maintenance/compactor.h). If both are zero, all
   // history is kept.
   absl::Duration retention_period;

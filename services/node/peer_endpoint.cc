@@ -20,6 +20,9 @@ void SetHandshakeHandlers(peers::PeerTransportOptions& transport, const PeerEndp
   using cluster::MembershipTracker;
   MembershipTracker* const membership = deps.membership;
   transport.configuration_version = [membership] { return membership->members().version(); };
+  transport.chosen_slot = [deps] {
+    return deps.status_cache->Read(deps.clock->Monotonic()).chosen;
+  };
   transport.identity_for = [membership](NodeId peer) {
     return membership->identity().IdentityFor(peer);
   };

@@ -11,7 +11,6 @@
 #define SYNOD_SERVICES_NODE_PEER_ENDPOINT_H_
 
 #include <atomic>
-#include <map>
 #include <memory>
 
 #include "absl/status/statusor.h"
@@ -68,8 +67,7 @@ class PeerEndpoint {
   // Deletes the snapshot kept for peers if it has not been used recently.
   void RemoveIdleSnapshots() { snapshots_.RemoveIdle(); }
 
-  std::map<NodeId, peers::PeerTraffic> Traffic() { return transport_->Traffic(); }
-
+  peers::PeerTransport* transport() { return transport_.get(); }
   cluster::PeerClient* client() { return client_.get(); }
   EventLoop* loop() { return transport_->loop(); }
 

@@ -7,6 +7,8 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/clock.h"
+#include "common/base/version.h"
 #include "services/peers/codec/member_codec.h"
 
 namespace synod::peers {
@@ -22,6 +24,15 @@ constexpr uint64_t kMaxTimeoutMs = 300'000;
 
 absl::Duration TimeoutOf(const paxos::v1::Request& request) {
   return absl::Milliseconds(std::min(request.timeout_ms(), kMaxTimeoutMs));
+}
+
+paxos::v1::Response MakeProbeResponse(Slot chosen) {
+  paxos::v1::Response response;
+  paxos::v1::ProbeResponse& probe = *response.mutable_probe();
+  probe.set_unix_time_us(absl::ToUnixMicros(SystemClock().Wall()));
+  probe.set_chosen_slot(chosen.value());
+  probe.set_build(BuildDescription());
+  return response;
 }
 
 }  // namespace
@@ -45,6 +56,8 @@ void PeerService::Serve(const std::shared_ptr<IncomingCall>& call) {
       return RunOnPool(snapshot_pool_, &PeerService::ReadSnapshot, call);
     case paxos::v1::Request::kCloseSnapshot:
       return RunOnPool(snapshot_pool_, &PeerService::CloseSnapshot, call);
+    case paxos::v1::Request::kProbe:
+      return call->respond(MakeProbeResponse(options_.chosen_slot()));
     case paxos::v1::Request::BODY_NOT_SET:
       break;
   }

@@ -71,6 +71,9 @@ struct PeerTransportOptions {
   // Returns this node's cluster version. Peers that do not support it are rejected.
   std::function<kv::ClusterVersion()> cluster_version = [] { return kv::kInitialClusterVersion; };
 
+  // Returns the highest slot that this node knows to be chosen, for the responses to probes.
+  std::function<Slot()> chosen_slot = [] { return Slot(); };
+
   // Returns the identity to include in the hello message for `peer`.
   std::function<cluster::PeerIdentity(NodeId peer)> identity_for = [](NodeId) {
     return cluster::PeerIdentity();

@@ -6,6 +6,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <string>
 #include <vector>
@@ -18,6 +19,7 @@
 #include "services/api/auth/passwords.h"
 #include "services/api/auth/tokens.h"
 #include "services/api/core/call_observer.h"
+#include "synod/cluster/v1/cluster.pb.h"
 
 namespace synod::api {
 
@@ -62,6 +64,9 @@ struct ClientServerOptions {
     std::string dir;
     uint64_t reserve_bytes = 0;
   } backups;
+
+  // Returns the conditions that the node's view reports. Must be thread-safe. May be null.
+  std::function<std::vector<cluster::v1::Condition>()> conditions;
 
   // Issues and verifies auth tokens. If null, simple tokens with the default TTL are used.
   std::shared_ptr<const TokenProvider> tokens;

@@ -20,7 +20,8 @@ namespace wire = cluster::v1;
 constexpr absl::Duration kDefaultInterval = absl::Seconds(1);
 constexpr absl::Duration kMinInterval = absl::Milliseconds(20);
 
-wire::View BuildFullView(const cluster::Backend& backend) {
+wire::View BuildFullView(const CallEnvironment& environment, bool starting) {
+  const cluster::Backend& backend = *environment.backend;
   const cluster::NodeStatus status = backend.Status();
   wire::View view;
   view.set_cluster_id(status.cluster.value());
@@ -48,6 +49,11 @@ wire::View BuildFullView(const cluster::Backend& backend) {
   view.mutable_load()->set_requests_per_second(status.load.requests_per_second);
   view.mutable_load()->set_errors_per_second(status.load.errors_per_second);
   view.mutable_load()->set_requests_in_flight(status.load.requests_in_flight);
+  view.set_starting(starting);
+  if (environment.options.conditions) {
+    for (const wire::Condition& condition : environment.options.conditions())
+      *view.add_conditions() = condition;
+  }
   return view;
 }
 
@@ -55,13 +61,14 @@ wire::View BuildFullView(const cluster::Backend& backend) {
 // removes the fields that only authorized clients may see. The MemberList and Status RPCs protect
 // the same information. The node's own ID and name are kept because they are not secret: every
 // response carries them, even the response to AuthStatus, which requires no authentication.
-wire::View ToRestrictedView(wire::View view, bool starting) {
+wire::View ToRestrictedView(wire::View view) {
   wire::Restriction& restriction = *view.mutable_restriction();
-  restriction.set_starting(starting);
+  restriction.set_starting(view.starting());
   restriction.set_member_count(static_cast<uint32_t>(view.members_size()));
   for (const wire::Member& member : view.members()) {
     if (member.id() == view.member_id()) restriction.set_non_voting(member.non_voting());
   }
+  for (wire::Condition& condition : *view.mutable_conditions()) condition.clear_peer_id();
   view.clear_members();
   view.clear_revision();
   if (view.leader_id() != view.member_id()) view.clear_leader_id();
@@ -74,8 +81,8 @@ wire::View ToRestrictedView(wire::View view, bool starting) {
 struct ViewService::Views {
   explicit Views(const CallEnvironment& environment)
       : starting(!environment.startup_gate.is_open()),
-        full(BuildFullView(*environment.backend)),
-        restricted(ToRestrictedView(full, starting)),
+        full(BuildFullView(environment, starting)),
+        restricted(ToRestrictedView(full)),
         state(environment.backend->View()) {}
 
   // True until the node has completed its first linearizable read. This field must be initialized
