@@ -85,6 +85,7 @@ class Balancer {
   absl::Status Start() {
     log_.Info("starting").With("release", BuildRelease()).With("commit", BuildCommit());
     if (auto status = LoadTls(); !status.ok()) return status;
+    options_.control.certificates = &certificate_monitor_;
     control_ = Control::Start(options_.control, &log_, &clock_);
     if (auto status = AwaitNodes(); !status.ok()) return status;
     signals_->SetGracePeriod(options_.proxy.drain_timeout + kExitTimeout);
@@ -145,7 +146,8 @@ class Balancer {
   }
 
   absl::Status StartServing() {
-    const StateSource source{[this] { return control_->view(); }, [this] { return Counters(); }};
+    const StateSource source{[this] { return control_->view(); }, [this] { return Counters(); },
+                             [this] { return control_->Diagnose(); }};
     const auto draining = [this] { return draining_.load(); };
     const auto handlers = WithCertificateEndpoints(MakeStatusHandlers(source, draining, &clock_),
                                                    &certificate_monitor_);

@@ -78,6 +78,7 @@ class AdminService final : public proto::Admin::Service {
       return {static_cast<grpc::StatusCode>(status.code()), std::string(status.message())};
     }
     FillState(*control_->view(), clock_->Monotonic(), state);
+    *state->mutable_diagnosis() = control_->Diagnose();
     return grpc::Status::OK;
   }
 

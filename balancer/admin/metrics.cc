@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "balancer/admin/state.h"
+#include "common/diagnosis/findings.h"
 #include "common/metrics/metrics_endpoint.h"
 
 namespace synod::balancer {
@@ -84,8 +85,8 @@ void AddCompletedCalls(const View& view, const ProxyCounters& counters,
 
 }  // namespace
 
-std::vector<MetricFamily> CollectMetrics(const View& view, const ProxyCounters& counters,
-                                         absl::Duration now) {
+std::vector<MetricFamily> CollectMetrics(const View& view, const cluster::v1::Diagnosis& diagnosis,
+                                         const ProxyCounters& counters, absl::Duration now) {
   std::vector<MetricFamily> families = {BuildInfoMetric("synod_balancer_build_info")};
   const auto add_per_backend_metric = [&](std::string name, std::string help, MetricType type,
                                           auto value) {
@@ -114,6 +115,9 @@ std::vector<MetricFamily> CollectMetrics(const View& view, const ProxyCounters& 
       "synod_balancer_backend_read_latency_seconds",
       "Decaying read latency estimate that the performance policy routes by, or 0 if unknown",
       kGauge, [now](const Backend& b) { return LatencySeconds(b, MethodClass::kRead, now); });
+  add_metric("synod_balancer_verdict",
+             "Health of the backends: 0 healthy, 1 warning, 2 degraded, 3 critical", kGauge,
+             static_cast<int>(diagnosis::ParseSeverity(diagnosis.verdict())));
   add_metric("synod_balancer_calls_total", "Calls received from clients", kCounter,
              counters.calls.total);
   add_metric("synod_balancer_rejections_total", "Calls rejected by the balancer", kCounter,

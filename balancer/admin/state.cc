@@ -48,6 +48,23 @@ nlohmann::json BackendJson(const View& view, const Backend& backend, absl::Durat
   };
 }
 
+nlohmann::json DiagnosisJson(const cluster::v1::Diagnosis& diagnosis) {
+  nlohmann::json problems = nlohmann::json::array();
+  for (const cluster::v1::Problem& problem : diagnosis.problems()) {
+    problems.push_back({{"kind", problem.kind()},
+                        {"severity", problem.severity()},
+                        {"member", problem.member()},
+                        {"title", problem.title()},
+                        {"detail", problem.detail()},
+                        {"remedy", problem.remedy()},
+                        {"duration_ms", nullptr}});
+    if (problem.has_duration_ms()) problems.back()["duration_ms"] = problem.duration_ms();
+  }
+  return {{"verdict", diagnosis.verdict()},
+          {"summary", diagnosis.summary()},
+          {"problems", std::move(problems)}};
+}
+
 void RemoveClusterFields(nlohmann::json& state) {
   for (const char* key : {"cluster_id", "cluster_uuid", "leader", "leader_ballot_round", "alarms"})
     state.erase(key);
@@ -102,13 +119,15 @@ void FillState(const View& view, absl::Duration now, v1::State* state) {
   }
 }
 
-std::string StateJson(const View& view, const ProxyCounters& counters, absl::Duration now) {
+std::string StateJson(const View& view, const cluster::v1::Diagnosis& diagnosis,
+                      const ProxyCounters& counters, absl::Duration now) {
   const Backend* const leader = view.ConfirmedLeader();
   nlohmann::json backends = nlohmann::json::array();
   for (const Backend& backend : view.backends) backends.push_back(BackendJson(view, backend, now));
   nlohmann::json state = {
       {"release", BuildRelease()},
       {"commit", BuildCommit()},
+      {"diagnosis", DiagnosisJson(diagnosis)},
       {"version", view.version},
       {"policy", view.policy},
       {"policies", PolicyNames()},

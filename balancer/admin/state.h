@@ -24,18 +24,20 @@ std::optional<absl::Duration> EstimatedLatency(const Backend& backend, MethodCla
 // they are evaluated at the monotonic time `now`.
 void FillState(const View& view, absl::Duration now, v1::State* state);
 
-// Returns the JSON object served at /state. It contains the routing settings, the cluster's
-// identity and leader, the proxy counters and one entry per backend.
+// Returns the JSON object served at /state. It contains the diagnosis, the routing settings, the
+// cluster's identity and leader, the proxy counters and one entry per backend.
 //
 // `cluster_id` is hexadecimal, and `leader` is empty if no leader is confirmed. For a backend,
 // `weight` is null if unknown, and the latencies are null if there are no recent samples.
 // `unreachable` is true if the backend is in the "connecting" state because it cannot be reached.
 // In generic mode (--generic), the fields that describe a cluster or its members are omitted.
-std::string StateJson(const View& view, const ProxyCounters& counters, absl::Duration now);
+std::string StateJson(const View& view, const cluster::v1::Diagnosis& diagnosis,
+                      const ProxyCounters& counters, absl::Duration now);
 
 // Returns the synod_balancer_* metrics served at /metrics: the per-backend statistics and the proxy
 // counters. Defined in metrics.cc.
 std::vector<prometheus::MetricFamily> CollectMetrics(const View& view,
+                                                     const cluster::v1::Diagnosis& diagnosis,
                                                      const ProxyCounters& counters,
                                                      absl::Duration now);
 

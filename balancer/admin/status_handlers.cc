@@ -189,11 +189,12 @@ std::map<std::string, HttpHandler> MakeStatusHandlers(StateSource source,
   };
   handlers["/state"] = [source, clock](const HttpQuery&) {
     return HttpResponse{.content_type = "application/json",
-                        .body = StateJson(*source.view(), source.counters(), clock->Monotonic())};
+                        .body = StateJson(*source.view(), source.diagnosis(), source.counters(),
+                                          clock->Monotonic())};
   };
   handlers["/metrics"] = [source, clock](const HttpQuery&) {
     return MakeMetricsResponse(
-        CollectMetrics(*source.view(), source.counters(), clock->Monotonic()));
+        CollectMetrics(*source.view(), source.diagnosis(), source.counters(), clock->Monotonic()));
   };
   handlers["/healthz"] =
       handlers["/livez"] = [](const HttpQuery&) { return HttpResponse{.body = "ok\n"}; };

@@ -16,6 +16,7 @@ namespace synod::balancer {
 struct StateSource {  // Provides the data that the endpoints report.
   std::function<std::shared_ptr<const View>()> view;
   std::function<ProxyCounters()> counters;
+  std::function<cluster::v1::Diagnosis()> diagnosis;
 };
 
 // Returns the handlers, keyed by path:

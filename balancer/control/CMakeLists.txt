@@ -18,13 +18,14 @@ synod_library(control
   SOURCES
     backend_monitor.cc
     control.cc
+    evidence_collector.cc
     from_proto.cc
     transitions.cc
     ../admin/admin_server.cc
     ../admin/metrics.cc
     ../admin/state.cc
     ../admin/status_handlers.cc
-  DEPS synod::control_core synod::proxy synod::log synod::metrics synod::stubs
+  DEPS synod::control_core synod::diagnosis synod::proxy synod::log synod::metrics synod::stubs
   PRIVATE_DEPS
     absl::synchronization
     gRPC::grpc++_reflection

@@ -147,6 +147,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
             observed.error.clear();
             observed.has_cluster_service = true;
             observed.view = FromProto(message);
+            observed.view_message = std::make_shared<cluster::v1::View>(message);
             observed.view_receive_time = now;
           });
         },

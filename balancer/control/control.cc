@@ -12,7 +12,10 @@
 #include "balancer/control/core/cluster_map.h"
 #include "balancer/control/core/view_builder.h"
 #include "balancer/control/core/view_updater.h"
+#include "balancer/control/evidence_collector.h"
 #include "balancer/control/transitions.h"
+#include "common/diagnosis/certificate_conditions.h"
+#include "common/diagnosis/diagnose.h"
 #include "common/net/socket.h"
 #include "common/sync/steady_wait.h"
 #include "common/sync/work_pool.h"
@@ -52,6 +55,17 @@ class LoopControl final : public Control {
   Settings settings() const override {
     const absl::MutexLock lock(&mutex_);
     return desired_.settings;
+  }
+
+  cluster::v1::Diagnosis Diagnose() const override {
+    absl::ReleasableMutexLock lock(&mutex_);
+    diagnosis::Evidence evidence = evidence_;
+    lock.Release();
+    if (options_.certificates != nullptr) {
+      evidence.other_conditions["the balancer"] =
+          diagnosis::CertificateConditions(options_.certificates->expiries(), clock_->Wall());
+    }
+    return diagnosis::Diagnose(evidence);
   }
 
   absl::Status ApplySettings(const Settings& settings, const std::optional<Seeds>& seeds) override {
@@ -243,6 +257,7 @@ class LoopControl final : public Control {
     // Stopping or reconnecting a monitor blocks, so it must not precede the publication.
     SyncMonitors(AddressesToMonitor(updater_.cluster(), observed, desired.seeds));
     const absl::MutexLock lock(&mutex_);
+    evidence_ = evidence_collector_.Update(*view, observed, now);
     latest_view_ = std::move(view);
     processed_generation_ = generation;
     step_done_.SignalAll();
@@ -290,6 +305,7 @@ class LoopControl final : public Control {
 
   // Accessed only by the loop thread.
   ViewUpdater updater_;
+  EvidenceCollector evidence_collector_;
   BackendErrorLog error_log_;
   std::map<std::string, std::unique_ptr<BackendMonitor>> monitors_;
   std::shared_ptr<const View> published_view_;  // The view as of the last routing change.
@@ -307,6 +323,7 @@ class LoopControl final : public Control {
   uint64_t processed_generation_ ABSL_GUARDED_BY(mutex_) = 0;
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
   std::shared_ptr<const View> latest_view_ ABSL_GUARDED_BY(mutex_);
+  diagnosis::Evidence evidence_ ABSL_GUARDED_BY(mutex_);
 
   std::thread thread_;
   // Runs the DNS lookups. Declared last so that it is destroyed first.

@@ -24,6 +24,8 @@
 #include "balancer/view/view.h"
 #include "common/base/clock.h"
 #include "common/log/logger.h"
+#include "common/tls/certificates.h"
+#include "synod/cluster/v1/diagnosis.pb.h"
 
 namespace grpc {
 class ChannelCredentials;
@@ -48,6 +50,8 @@ struct ControlOptions {
   absl::Duration tick_interval = absl::Milliseconds(50);
   absl::Duration resolve_interval = absl::Seconds(5);
   ResolveFunction resolve = SystemResolve;
+  // The balancer's own certificates, for Diagnose(). If not null, must outlive the Control.
+  const CertificateMonitor* certificates = nullptr;
 };
 
 class Control {
@@ -70,6 +74,9 @@ class Control {
   // changes only when the routing changes.
   virtual std::shared_ptr<const View> view() const = 0;
   virtual Settings settings() const = 0;
+
+  // Returns the health of the backends as of the latest View.
+  virtual cluster::v1::Diagnosis Diagnose() const = 0;
 
   // These methods return after the change has been published. They return InvalidArgument and
   // change nothing if the policy is unknown or a new weight refers to an unknown member. The error

@@ -8,12 +8,17 @@
 #include <cstddef>
 #include <cstdint>
 #include <map>
+#include <memory>
 #include <optional>
 #include <string>
 #include <vector>
 
 #include "absl/time/time.h"
 #include "common/base/cluster_uuid.h"
+
+namespace synod::cluster::v1 {
+class View;
+}
 
 namespace synod::balancer {
 
@@ -72,6 +77,8 @@ struct ObservedBackend {
   bool has_cluster_service = true;   // False if WatchView returned UNIMPLEMENTED.
   std::optional<NodeView> view;      // Latest view. Kept after the connection is lost.
   absl::Duration view_receive_time;  // Monotonic time at which `view` arrived.
+  // The message that `view` was read from. Only the diagnosis uses it.
+  std::shared_ptr<const cluster::v1::View> view_message = {};
 };
 
 using ObservedBackends = std::map<std::string, ObservedBackend>;

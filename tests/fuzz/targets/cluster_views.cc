@@ -9,9 +9,11 @@
 
 #include "balancer/admin/state.h"
 #include "balancer/control/core/view_updater.h"
+#include "balancer/control/evidence_collector.h"
 #include "balancer/control/from_proto.h"
 #include "balancer/policies/router.h"
 #include "common/base/check.h"
+#include "common/diagnosis/diagnose.h"
 #include "synod/balancer/v1/admin.pb.h"
 #include "synod/cluster/v1/cluster.pb.h"
 #include "tests/fuzz/target.h"
@@ -64,13 +66,15 @@ void CheckRoutable(const std::shared_ptr<const View>& view, absl::Duration now) 
 }
 
 // Renders the view for the admin API, /state and /metrics.
-void Render(const View& view, absl::Duration now) {
+void Render(const View& view, const ObservedBackends& observed, absl::Duration now) {
   balancer::v1::State state;
   balancer::FillState(view, now, &state);
+  *state.mutable_diagnosis() =
+      diagnosis::Diagnose(balancer::EvidenceCollector().Update(view, observed, now));
   SYNOD_CHECK(balancer::v1::State().ParseFromString(state.SerializeAsString()))
       << "the serialized state cannot be parsed";
-  balancer::StateJson(view, {}, now);
-  balancer::CollectMetrics(view, {}, now);
+  balancer::StateJson(view, state.diagnosis(), {}, now);
+  balancer::CollectMetrics(view, state.diagnosis(), {}, now);
 }
 
 void Run(absl::string_view input) {
@@ -84,7 +88,9 @@ void Run(absl::string_view input) {
   for (uint64_t node = 1; node <= kAddresses.size(); ++node) {
     ObservedBackend& backend = observed[kAddresses[node - 1]];
     backend.connected = true;
-    backend.view = balancer::FromProto(node == 2 && is_parsed ? malicious_view : ValidView(node));
+    backend.view_message = std::make_shared<cluster::v1::View>(
+        node == 2 && is_parsed ? malicious_view : ValidView(node));
+    backend.view = balancer::FromProto(*backend.view_message);
   }
   if (!is_parsed) {
     ObservedBackend& failed_backend = observed[kAddresses[1]];
@@ -101,7 +107,7 @@ void Run(absl::string_view input) {
     view = updater.Update(desired, observed, now);
     CheckRoutable(view, now);
   }
-  Render(*view, now);
+  Render(*view, observed, now);
 }
 
 std::vector<std::string> Seeds() {
@@ -111,6 +117,8 @@ std::vector<std::string> Seeds() {
   newer_view.mutable_members(2)->clear_client_urls();
   newer_view.mutable_leader_ballot()->set_round(9);
   newer_view.set_leader_id(2);
+  newer_view.add_conditions()->set_kind(cluster::v1::Condition::SLOW_LINK);
+  newer_view.mutable_conditions(0)->set_value(0.5);
   return {ValidView(2).SerializeAsString(), newer_view.SerializeAsString(), "an error: \xc3\xa4"};
 }
 

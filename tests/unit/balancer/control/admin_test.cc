@@ -39,7 +39,8 @@ class AdminTest : public ::testing::Test {
                              [] {
                                return ProxyCounters{.connections = {.rejected_total = 3},
                                                     .calls = {.total = 42, .retries_total = 7}};
-                             }};
+                             },
+                             [this] { return control_->Diagnose(); }};
     const auto endpoints =
         std::make_shared<HttpEndpoints>(MakeStatusHandlers(
                                             source, [this] { return draining_.load(); }, &clock_),
@@ -254,7 +255,7 @@ TEST(StateTest, ReportsNoLatencyForIdleBackend) {
   const auto reported_latency_us = [&](absl::Duration now) {
     v1::State state;
     FillState(view, now, &state);
-    const auto json = nlohmann::json::parse(StateJson(view, {}, now))["backends"][0];
+    const auto json = nlohmann::json::parse(StateJson(view, {}, {}, now))["backends"][0];
     EXPECT_EQ(json["read_latency_us"].is_null(), state.backends(0).read_latency_us() == 0);
     return state.backends(0).read_latency_us();
   };
