@@ -14,6 +14,7 @@ synod_library(ctl
     client/password.cc
     client/retry.cc
     client/session.cc
+    client/survey.cc
     commands/auth/auth_commands.cc
     commands/balancer_commands.cc
     commands/data/child_program.cc
@@ -35,10 +36,13 @@ synod_library(ctl
     commands/data/watch_command.cc
     files/atomic_file_writer.cc
     files/backup_directory.cc
+    output/diagnosis.cc
     output/json.cc
     output/table.cc
     program.cc
-  DEPS synod::base synod::tls absl::status absl::statusor absl::strings absl::time synod::stubs
+  DEPS
+    synod::diagnosis
+    synod::base synod::tls absl::status absl::statusor absl::strings absl::time synod::stubs
   PRIVATE_DEPS
     synod::backup synod::etcd synod::grpc_credentials synod::migration synod::net synod::recovery
     synod::storage synod::url absl::str_format CLI11::CLI11 nlohmann_json::nlohmann_json)

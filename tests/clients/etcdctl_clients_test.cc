@@ -326,7 +326,7 @@ TEST(SynodctlTest, ListsAndDisarmsAlarms) {
   EXPECT_EQ(RunSynodctl(endpoint, {"put", "a", "1"}),
             "exit 1\nError: etcdserver: mvcc: database space exceeded\n");
   const std::string diagnosis = RunSynodctl(endpoint, {"doctor"});
-  EXPECT_NE(diagnosis.find("member 12 raised the alarm NOSPACE"), std::string::npos) << diagnosis;
+  EXPECT_NE(diagnosis.find("NOSPACE alarm active"), std::string::npos) << diagnosis;
   EXPECT_EQ(
       RunSynodctl(cluster.node_address(2), {"defrag"}),
       absl::StrCat("exit 0\nFinished defragmenting etcd member[", cluster.node_address(2), "]\n"));

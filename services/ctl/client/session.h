@@ -88,6 +88,15 @@ class Session {
   // callers should add it.
   absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectTo(const std::string& endpoint) const;
 
+  // Like ConnectTo(), but does not authenticate.
+  // If `dns_name` is not empty, the server's certificate must match that name.
+  absl::StatusOr<std::shared_ptr<grpc::Channel>> Dial(const std::string& endpoint,
+                                                      const std::string& dns_name = "") const;
+
+  bool has_user() const { return !user_.empty(); }
+  // Replaces the token with a new one, or clears the token if authentication is disabled.
+  absl::Status Authenticate(const std::shared_ptr<grpc::Channel>& channel) const;
+
   // Returns the balancers that --admin specifies. An entry of the form dns:///name:port stands for
   // every address of the name. Returns Unavailable if a name cannot be resolved.
   absl::StatusOr<std::vector<AdminEndpoint>> ResolveAdminEndpoints() const;
@@ -141,13 +150,8 @@ class Session {
 
   Session() = default;
 
-  // If `dns_name` is not empty, the server's certificate must match that name.
-  absl::StatusOr<std::shared_ptr<grpc::Channel>> Dial(const std::string& endpoint,
-                                                      const std::string& dns_name = "") const;
   // Calls Authenticate() if a user is set and there is no token yet.
   absl::Status EnsureToken(const std::shared_ptr<grpc::Channel>& channel) const;
-  // Replaces the token with a new one, or clears the token if authentication is disabled.
-  absl::Status Authenticate(const std::shared_ptr<grpc::Channel>& channel) const;
 
   std::vector<std::string> endpoints_;
   std::vector<AdminEndpoint> admin_endpoints_;  // Entries with a `dns_name` are not yet resolved.

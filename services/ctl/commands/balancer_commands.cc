@@ -13,6 +13,7 @@
 #include "absl/strings/str_split.h"
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
+#include "services/ctl/output/diagnosis.h"
 #include "services/ctl/output/table.h"
 #include "synod/balancer/v1/admin.grpc.pb.h"
 
@@ -89,6 +90,7 @@ absl::StatusOr<State> CallBalancer(const Session& session, const AdminEndpoint& 
 template <class Request>
 ExitCode CallAdmin(const Session& session, UnaryMethod<Admin, Request, State> method,
                    const Request& request) {
+  constexpr bool kIsChange = !std::is_same_v<Request, balancer::v1::GetStateRequest>;
   const auto admins = session.ResolveAdminEndpoints();
   if (!admins.ok()) return Session::Fail(admins.status());
   std::ostream& notes = session.json() ? std::cerr : std::cout;
@@ -102,9 +104,12 @@ ExitCode CallAdmin(const Session& session, UnaryMethod<Admin, Request, State> me
     }
     succeeded.push_back(admin.endpoint);
     if (admins->size() > 1) notes << "balancer " << admin.endpoint << "\n";
+    if (!kIsChange && !session.json() && state->has_diagnosis()) {
+      std::cout << FormatDiagnosis(state->diagnosis()) << "\n";
+    }
     PrintResponse(session, state, PrintState);
   }
-  if (!std::is_same_v<Request, balancer::v1::GetStateRequest> && !succeeded.empty()) {
+  if (kIsChange && !succeeded.empty()) {
     notes << "updated " << succeeded.size() << " of " << admins->size()
           << " balancers: " << absl::StrJoin(succeeded, ", ")
           << "\nthe change lasts until the balancer restarts\n";

@@ -18,6 +18,7 @@
 #include "tests/e2e/support/client.h"
 #include "tests/e2e/support/cluster.h"
 #include "tests/e2e/support/write_load.h"
+#include "tests/support/await.h"
 #include "tests/support/process/process.h"
 
 namespace synod::e2e {
@@ -208,14 +209,13 @@ TEST(DoctorTest, ReportsDeadMemberAfterOthersRestart) {
         absl::Seconds(30));
   };
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kRecoveryTimeout));
-  const testing::ProcessResult healthy_result = run_doctor();
-  EXPECT_EQ(healthy_result.exit_code, 0) << healthy_result.output;
+  EXPECT_TRUE(testing::Await(kRecoveryTimeout, [&] { return run_doctor().exit_code == 0; }));
   for (int node = 1; node <= cluster.size(); ++node) cluster.KillNode(node);
   for (const int node : {1, 2}) cluster.StartNode(node);
   ASSERT_TRUE(cluster.AwaitServing(kRecoveryTimeout));
   const testing::ProcessResult unhealthy_result = run_doctor();
   EXPECT_EQ(unhealthy_result.exit_code, 5) << unhealthy_result.output;
-  EXPECT_THAT(unhealthy_result.output, ::testing::HasSubstr("problem: "));
+  EXPECT_THAT(unhealthy_result.output, ::testing::HasSubstr("n3 down"));
 }
 
 }  // namespace

@@ -221,8 +221,8 @@ TEST_F(CertificatesTest, ReportsExpiredAndExpiringCertificates) {
       absl::StrCat("synodctl --cacert=root.crt doctor --endpoints=", Address(kClient));
   const testing::ProcessResult report = Run(doctor_command + "," + Address(kBalancer));
   EXPECT_EQ(report.exit_code, 5);
-  EXPECT_THAT(report.output, HasSubstr("--cert-file expires at"));
-  EXPECT_THAT(report.output, HasSubstr("--peer-cert-file expired at"));
+  EXPECT_THAT(report.output, ::testing::ContainsRegex("--cert-file of [^ ]+ expires in"));
+  EXPECT_THAT(report.output, ::testing::ContainsRegex("--peer-cert-file of [^ ]+ expired"));
   EXPECT_THAT(report.output, HasSubstr("certificate has expired"));
 
   MustRun("issue root old $local_names");

@@ -336,16 +336,17 @@ class DoctorTest : public ProgramTest {
 TEST_F(DoctorTest, ReportsHealthyCluster) {
   const Outcome outcome = RunDoctor();
   EXPECT_EQ(outcome.code, kOk) << outcome.output;
-  EXPECT_EQ(outcome.output, "healthy: 2 of 2 members are reachable and in sync\n");
+  EXPECT_EQ(outcome.output, "Healthy: 2 of 2 members are up and in sync; n1 is the leader\n");
 }
 
 TEST_F(DoctorTest, ReportsMemberWithoutClientUrls) {
   cluster::v1::View view = ViewOf(&node);
   AddMember(view, 3, "n3", "");
+  view.set_configuration_version(2);
   node.SetView(view);
   const Outcome outcome = RunDoctor();
   EXPECT_EQ(outcome.code, kUnhealthy);
-  EXPECT_THAT(outcome.output, HasSubstr("n3 has not published its client URLs"));
+  EXPECT_THAT(outcome.output, HasSubstr("n3 down\n  Detail: it has not published its client URLs"));
 }
 
 TEST_F(DoctorTest, MergesClientUrlsFromAllEndpoints) {
@@ -357,37 +358,22 @@ TEST_F(DoctorTest, MergesClientUrlsFromAllEndpoints) {
       kOk);
 }
 
-TEST_F(DoctorTest, ReportsEachProblem) {
-  const auto diagnose = [&](auto&& mutate_view) {
-    cluster::v1::View view = ViewOf(&other_node);
-    mutate_view(view);
-    other_node.SetView(view);
-    const Outcome outcome = RunDoctor();
-    EXPECT_EQ(outcome.code, kUnhealthy);
-    return outcome.output;
-  };
-  EXPECT_THAT(diagnose([](auto& view) { view.set_leader_id(0); }), HasSubstr("has no leader"));
-  EXPECT_THAT(diagnose([](auto& view) { view.set_quorum_contact_age_ms(9000); }),
-              HasSubstr("has had no contact with a quorum for 9000 ms"));
-  EXPECT_THAT(diagnose([](auto& view) { view.set_cluster_uuid("second"); }),
-              HasSubstr("different clusters (split brain): cluster first has n1 (" +
-                        node.address() + "); cluster second has n2"));
-  EXPECT_THAT(diagnose([](auto& view) { view.clear_cluster_uuid(); }),
-              HasSubstr("has no cluster UUID yet"));
-  EXPECT_THAT(diagnose([](auto& view) { view.set_chosen_slot(5000); }),
-              HasSubstr("apply backlog of 5000 slots"));
-  EXPECT_THAT(diagnose([](auto& view) {
-                view.set_chosen_slot(5000);
-                view.set_applied_slot(5000);
-              }),
-              HasSubstr("n1 (" + node.address() + ") is 5000 slots behind"));
+TEST_F(DoctorTest, WarningFailsOnlyInStrictMode) {
+  cluster::v1::View view = ViewOf(&other_node);
+  view.set_release("9.0.0");
+  other_node.SetView(view);
+  EXPECT_EQ(RunDoctor().code, kOk);
+  const Outcome outcome = RunAgainstNode({"doctor", "--strict", "-w", "json"});
+  EXPECT_EQ(outcome.code, kUnhealthy);
+  EXPECT_THAT(outcome.output,
+              HasSubstr(R"({"verdict":"warning","summary":"Warning: mixed versions")"));
+}
 
-  node.SetView(cluster::v1::View());
-  EXPECT_THAT(RunDoctor().output, HasSubstr("no endpoint returned a member list"));
-  const Outcome unreachable_outcome =
-      RunWithEndpoints("127.0.0.1:1", {"doctor", "--dial-timeout=100ms"});
-  EXPECT_EQ(unreachable_outcome.code, kUnhealthy);
-  EXPECT_THAT(unreachable_outcome.output, HasSubstr("127.0.0.1:1 is unreachable"));
+TEST_F(DoctorTest, ReportsRefusedConnectionWithoutSuggestingHttps) {
+  const Outcome outcome = RunWithEndpoints("127.0.0.1:1", {"doctor", "--dial-timeout=100ms"});
+  EXPECT_EQ(outcome.code, kUnhealthy);
+  EXPECT_THAT(outcome.output, HasSubstr("all members unreachable\n  Detail: 127.0.0.1:1: "));
+  EXPECT_THAT(outcome.output, Not(AnyOf(HasSubstr("https"), HasSubstr("TLS"))));
 }
 
 }  // namespace

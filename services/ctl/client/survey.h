@@ -1,0 +1,37 @@
+// Collects the views of all members for diagnosis::Diagnose().
+//
+// Thread safety: not thread-safe.
+#ifndef SYNOD_SERVICES_CTL_CLIENT_SURVEY_H_
+#define SYNOD_SERVICES_CTL_CLIENT_SURVEY_H_
+
+#include <map>
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "common/diagnosis/evidence.h"
+#include "services/ctl/client/session.h"
+
+namespace synod::ctl {
+
+class Survey {
+ public:
+  // `session` must outlive the survey.
+  explicit Survey(const Session* session) : session_(*session) {}
+
+  // Queries the session's endpoints concurrently, and then the members that they list. The result
+  // has one observation per address, with the members' own addresses last. An endpoint may be a
+  // balancer, so a member can appear twice (see diagnosis::BuildRoster()). The members are
+  // remembered, so that a later call reaches them even if all endpoints are down.
+  //
+  // Fails only if a node rejects the user's credentials. Authentication needs a quorum. Without
+  // one, the survey continues with the restricted views that anonymous clients receive.
+  absl::StatusOr<diagnosis::Evidence> Run();
+
+ private:
+  const Session& session_;
+  std::map<std::string, diagnosis::Observation> members_;  // From the last run, keyed by address.
+};
+
+}  // namespace synod::ctl
+
+#endif  // SYNOD_SERVICES_CTL_CLIENT_SURVEY_H_
