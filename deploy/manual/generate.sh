@@ -19,16 +19,18 @@ format_items() {
   sed 's/\\/\\e/g; s/-/\\-/g' | awk -F '\t' -v sections="^($1)\$" '
     $1 !~ sections || $2 ~ /^\\-h,/ { next }
     $1 == "Usage" { print ".PP\n\\fB" $3 "\\fR"; next }
+    $1 == "Examples" {
+      gsub(/\047/, "\\(aq", $3)  # Keeps quotes straight, so that the command can be copied.
+      if ($3 ~ /^#/ && !after_comment) print ".PP"
+      after_comment = $3 ~ /^#/
+      print ".EX\n\\&" $3 "\n.EE"
+      next
+    }
     $2 == "" { print ".PP\n\\&" $3; next }
     {
       name = details = $2
       sub(/ .*/, "", name)
       sub(/^[^ ]*/, "", details)
-      sub(/^ TEXT:/, " ", details)
-      if (match(details, /=[^ ]+/)) {
-        default_value = " (default: " substr(details, RSTART + 1, RLENGTH - 1) ")"
-        details = substr(details, 1, RSTART - 1) default_value substr(details, RSTART + RLENGTH)
-      }
       gsub(/[|,]/, "&\\:", details)  # Allows line breaks in long lists.
       print ".TP\n\\fB" name "\\fR" details "\n\\&" $3
     }'
@@ -37,10 +39,12 @@ format_items() {
 # format_subcommands ITEMS PROGRAM [SUBCOMMAND ...]: documents all commands below the given one.
 format_subcommands() {
   local items name
-  for name in $(awk -F '\t' '$1 == "Subcommands" { print $2 }' <<< "$1"); do
+  for name in $(awk -F '\t' '$1 == "Commands" { print $2 }' <<< "$1"); do
     items=$(help_items "${@:2}" "$name")
     echo ".SS ${*:3} $name" | tr -s ' '
-    format_items 'Description|Usage|Positionals|Options' <<< "$items"
+    format_items 'Description|Usage|Arguments|Flags' <<< "$items"
+    # The examples of a group are repeated under its subcommands.
+    grep -q '^Usage.* COMMAND ' <<< "$items" || format_items Examples <<< "$items"
     format_subcommands "$items" "${@:2}" "$name"
   done
 }
@@ -58,11 +62,13 @@ write_man_page() {
     echo '.SH DESCRIPTION'
     format_items Description <<< "$items" | sed 1d
     echo '.SH OPTIONS'
-    grep -vE '^(Description|Usage|Subcommands)' <<< "$items" | format_items '.*'
-    if grep -q '^Subcommands' <<< "$items"; then
+    grep -vE '^(Description|Usage|Commands|Examples)' <<< "$items" | format_items '.*'
+    if grep -q '^Commands' <<< "$items"; then
       echo '.SH COMMANDS'
       format_subcommands "$items" "$1"
     fi
+    echo '.SH EXAMPLES'
+    format_items Examples <<< "$items"
     cat "$here/$1.roff"
   } > "$share/man/man$2/$1.$2"
 }

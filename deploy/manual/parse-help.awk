@@ -2,9 +2,9 @@
 #
 #   SECTION  TERM  TEXT
 #
-# SECTION is "Description", "Usage", or a heading such as "Options". TERM is a flag, an argument or
-# a subcommand, followed by its type and default. CLI11 starts the text in column 31, on the next
-# line if the term is too long.
+# SECTION is "Description", "Usage", "Commands", or a heading such as "Flags". TERM is a flag with
+# its type, an argument or a subcommand. The text follows after two spaces or on the next lines. In
+# the section "Examples", each line is an item without a term.
 
 function trim(value) {
   gsub(/^ +| +$/, "", value)
@@ -19,27 +19,23 @@ function flush() {
 BEGIN { section = "Description" }
 
 /^Usage: / { flush(); section = "Usage"; text = substr($0, 8); next }
+/^Run '.*--help'/ { next }
+/^[A-Z].* commands:$/ { flush(); section = "Commands"; next }
 /^[A-Z][^.]*:$/ { flush(); section = substr($0, 1, length($0) - 1); next }
+section == "Examples" && /^(  |$)/ { text = substr($0, 3); flush(); next }
+section == "Examples" { section = "Description" }
 /^$/ { flush(); section = "Description"; next }
 
 /^  [^ ]/ && section != "Description" {
   flush()
-  # A long term can also have a space in column 30. CLI11's annotations follow in that case.
-  rest = substr($0, 31)
-  is_annotation = rest ~ /^((TEXT|U?INT|FLOAT|REQUIRED|Needs:|Excludes:)|[-({.]|[a-z_]+( --|$))/
-  if (substr($0, 30, 1) == " " && !is_annotation) {
-    term = trim(substr($0, 1, 30))
-    text = rest
-  } else {
-    term = trim($0)
+  term = trim($0)
+  if (match(term, /  +/)) {
+    text = substr(term, RSTART + RLENGTH)
+    term = substr(term, 1, RSTART - 1)
   }
   next
 }
 
-{
-  # A new line that starts with a capital letter after unpunctuated text starts a new sentence.
-  separator = text == "" ? "" : text ~ /[a-z]$/ && $0 ~ /^ *[A-Z][a-z]/ ? ". " : " "
-  text = text separator trim($0)
-}
+{ text = text (text == "" ? "" : " ") trim($0) }
 
 END { flush() }

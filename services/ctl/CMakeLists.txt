@@ -1,16 +1,22 @@
 # synodctl is an ordinary client. It accesses a running cluster only through the public API.
 #
 #   program.h   parses the command line and runs one command
+#   cli/        help, examples, flag types and usage errors
 #   commands/   the flags and the implementation of each command
 #   client/     connections, authentication and retries
-#   output/     JSON and table formatting
+#   output/     JSON, tables and progress
 #   files/      atomic file writes and the directory of scheduled backups
 synod_library(ctl
   SOURCES
+    cli/examples.cc
+    cli/flag_types.cc
+    cli/help.cc
+    cli/parse_error.cc
     client/cluster_view.cc
     client/http_get.cc
     client/lease_renewer.cc
     client/long_running_command.cc
+    client/member_lookup.cc
     client/password.cc
     client/retry.cc
     client/session.cc
@@ -38,7 +44,10 @@ synod_library(ctl
     files/backup_directory.cc
     output/diagnosis.cc
     output/json.cc
+    output/progress_meter.cc
     output/table.cc
+    output/terminal.cc
+    output/text.cc
     program.cc
   DEPS
     synod::diagnosis

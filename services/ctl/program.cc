@@ -4,16 +4,18 @@
 #include <algorithm>
 #include <iostream>
 #include <memory>
-#include <numeric>
 #include <string>
 #include <utility>
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_join.h"
 #include "common/base/version.h"
 #include "common/etcd/etcd_version.h"
+#include "services/ctl/cli/flag_types.h"
+#include "services/ctl/cli/help.h"
+#include "services/ctl/cli/parse_error.h"
 #include "services/ctl/commands/commands.h"
+#include "services/ctl/output/result_printer.h"
 
 namespace synod::ctl {
 namespace {
@@ -21,6 +23,7 @@ namespace {
 void AddGlobalFlags(CLI::App& app, GlobalFlags& flags) {
   app.add_option("--endpoints", flags.endpoints,
                  "Comma-separated gRPC endpoints (host:port) of nodes or the balancer")
+      ->type_name("ADDRESSES")
       ->multi_option_policy(CLI::MultiOptionPolicy::Join)
       ->delimiter(',')
       ->envname("SYNODCTL_ENDPOINTS")
@@ -28,73 +31,50 @@ void AddGlobalFlags(CLI::App& app, GlobalFlags& flags) {
   app.add_option("--admin", flags.admin,
                  "Comma-separated gRPC admin listeners of the balancers, each as host:port or as "
                  "dns:///name:port for all addresses of a name")
+      ->type_name("ADDRESSES")
       ->envname("SYNODCTL_ADMIN")
       ->capture_default_str();
   app.add_option("--cacert", flags.tls.trusted_ca,
                  "CA bundle (PEM) used to verify server certificates")
+      ->type_name("FILE")
       ->envname("SYNODCTL_CACERT");
   app.add_option("--cert", flags.tls.certificate, "TLS client certificate file (PEM)")
+      ->type_name("FILE")
       ->envname("SYNODCTL_CERT");
-  app.add_option("--key", flags.tls.key, "TLS client key file (PEM)")->envname("SYNODCTL_KEY");
+  app.add_option("--key", flags.tls.key, "TLS client key file (PEM)")
+      ->type_name("FILE")
+      ->envname("SYNODCTL_KEY");
   app.add_option("--user", flags.user,
                  "NAME[:PASSWORD] for authentication (prompts if the password is omitted)")
+      ->type_name("NAME")
       ->envname("SYNODCTL_USER");
   app.add_option("--password", flags.password,
                  "Password for authentication (if set, --user is not split at ':')")
+      ->type_name("PASSWORD")
       ->envname("SYNODCTL_PASSWORD");
   app.add_option("--password-file", flags.password_file,
                  "File that contains the value of --password")
+      ->type_name("FILE")
       ->envname("SYNODCTL_PASSWORD_FILE");
-  app.add_option("--dial-timeout", flags.dial_timeout, "Timeout for establishing a connection")
-      ->envname("SYNODCTL_DIAL_TIMEOUT")
-      ->capture_default_str();
-  app.add_option("--command-timeout", flags.command_timeout,
-                 "Timeout for each request (excluding the dial timeout)")
-      ->envname("SYNODCTL_COMMAND_TIMEOUT")
-      ->capture_default_str();
+  AddDurationFlag(app, "--dial-timeout", flags.dial_timeout,
+                  "Timeout for establishing a connection")
+      ->envname("SYNODCTL_DIAL_TIMEOUT");
+  AddDurationFlag(app, "--command-timeout", flags.command_timeout,
+                  "Timeout for each request (excluding the dial timeout)")
+      ->envname("SYNODCTL_COMMAND_TIMEOUT");
   app.add_option("-w,--write-out", flags.output, "Output format")
       ->envname("SYNODCTL_WRITE_OUT")
       ->check(CLI::IsMember({"simple", "json", "table"}))
       ->capture_default_str();
 }
 
-// Returns the Levenshtein distance between `a` and `b`.
-size_t EditDistance(const std::string& a, const std::string& b) {
-  std::vector<size_t> row(b.size() + 1);
-  std::iota(row.begin(), row.end(), size_t{0});
-  for (size_t i = 0; i < a.size(); ++i) {
-    size_t diagonal = std::exchange(row[0], i + 1);
-    for (size_t j = 0; j < b.size(); ++j) {
-      const size_t substitution_cost = diagonal + (a[i] == b[j] ? 0 : 1);
-      diagonal = row[j + 1];
-      row[j + 1] = std::min({substitution_cost, diagonal + 1, row[j] + 1});
-    }
-  }
-  return row.back();
-}
-
-// Returns an error message for a missing or unknown subcommand, or an empty string if parsing
-// failed for another reason. CLI11's own message says only that a subcommand is required.
-std::string MissingCommandError(const CLI::App& app) {
-  const CLI::App* current = &app;
-  while (!current->get_subcommands().empty()) current = current->get_subcommands().back();
-  std::vector<std::string> command_names;
-  for (const CLI::App* command : current->get_subcommands({}))
-    command_names.push_back(command->get_name());
-  if (command_names.empty()) return "";
-  const std::string available_hint =
-      absl::StrCat("; available commands: ", absl::StrJoin(command_names, ", "));
-  const std::vector<std::string> words = app.remaining(/*recurse=*/true);
-  if (words.empty())
-    return absl::StrCat(current->get_name(), " requires a subcommand", available_hint);
-  const std::string& word = words.front();
-  const auto closest_name = std::min_element(
-      command_names.begin(), command_names.end(),
-      [&](auto& a, auto& b) { return EditDistance(word, a) < EditDistance(word, b); });
-  return absl::StrCat("unknown command \"", word, "\" for ", current->get_name(),
-                      EditDistance(word, *closest_name) <= 2
-                          ? absl::StrCat("; did you mean \"", *closest_name, "\"?")
-                          : available_hint);
+ExitCode PrintVersion(const Session& session) {
+  const std::string api_version = absl::StrCat(kEtcdMajor, ".", kEtcdMinor);
+  ResultPrinter(session.json())
+      .Add({{"release", BuildRelease()}, {"commit", BuildCommit()}, {"api_version", api_version}},
+           absl::StrCat("synodctl version: ", BuildDescription(), "\nAPI version: ", api_version,
+                        "\n"));
+  return kOk;
 }
 
 // Adds the help command. `help member add` is equivalent to `member add --help`.
@@ -103,20 +83,18 @@ void AddHelpCommand(CLI::App& app, Action& action) {
   auto* help = app.add_subcommand("help", "Prints help for a command");
   help->add_option("command", *words, "Command name, such as 'member add'");
   help->callback([&app, &action, words] {
-    action = [&app, words](const Session&) {
+    action = [&app, words](const Session& session) {
       const CLI::App* current = &app;
-      std::string path = app.get_name();
       for (const std::string& word : *words) {
         const auto found = current->get_subcommands(
             [&word](const CLI::App* command) { return command->get_name() == word; });
         if (found.empty()) {
-          return Session::FailInput(absl::InvalidArgumentError(
-              absl::StrCat("unknown command \"", word, "\" for ", path)));
+          return Session::FailInput(
+              absl::InvalidArgumentError(DescribeUnknownCommand(*current, word)));
         }
         current = found.front();
-        absl::StrAppend(&path, " ", word);
       }
-      std::cout << current->get_formatter()->make_help(current, path, CLI::AppFormatMode::Normal);
+      ResultPrinter(session.json()).Add(HelpToJson(*current), FormatHelp(*current));
       return kOk;
     };
   });
@@ -140,19 +118,15 @@ std::vector<std::string> ExtractChildCommand(const CLI::App& app,
 }  // namespace
 
 ExitCode Run(int argc, const char* const* argv) {
-  CLI::App app("A command-line client for Synod.", "synodctl");
+  CLI::App app("A command-line client for Synod", "synodctl");
   GlobalFlags flags;
   Action action;
   AddGlobalFlags(app, flags);
   app.fallthrough();  // Allow global flags after the subcommand, as etcdctl does.
   app.require_subcommand(1);
-  app.set_version_flag("--version", "synodctl " + BuildDescription());
+  app.set_version_flag("--version", "synodctl " + BuildDescription(), "Print the version and exit");
   app.add_subcommand("version", "Prints the version of synodctl")->callback([&action] {
-    action = [](const Session&) {
-      std::cout << "synodctl version: " << BuildDescription() << "\nAPI version: " << kEtcdMajor
-                << "." << kEtcdMinor << "\n";
-      return kOk;
-    };
+    action = PrintVersion;
   });
   AddKvCommands(app, action);
   AddLeaseCommands(app, action);
@@ -176,25 +150,24 @@ ExitCode Run(int argc, const char* const* argv) {
     PrintCompletions(app, words.subspan(2));
     return kOk;
   }
+  if (words.size() <= 1) {
+    std::cout << FormatHelp(app);
+    return kOk;
+  }
   child_command = ExtractChildCommand(app, words);
   try {
     app.parse(static_cast<int>(words.size()), words.data());
-  } catch (const CLI::RequiredError& error) {
-    const std::string missing_command_error = MissingCommandError(app);
-    if (missing_command_error.empty()) {
-      app.exit(error);
-    } else {
-      std::cerr << "Error: " << missing_command_error << "\n";
-    }
-    return kBadArguments;
+  } catch (const CLI::CallForHelp&) {
+    std::cout << FormatHelp(ParsedCommand(app));
+    return kOk;
+  } catch (const CLI::CallForVersion& version) {
+    std::cout << version.what() << "\n";
+    return kOk;
   } catch (const CLI::ParseError& error) {
-    return app.exit(error) == 0 ? kOk : kBadArguments;
+    return Session::FailUsage(DescribeParseError(app, error));
   }
   const absl::StatusOr<Session> session = Session::Make(flags);
-  if (!session.ok()) {
-    std::cerr << "Error: " << session.status().message() << "\n";
-    return kBadArguments;
-  }
+  if (!session.ok()) return Session::FailUsage(session.status().message());
   return action(*session);
 }
 

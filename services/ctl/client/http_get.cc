@@ -7,7 +7,9 @@
 #include <csignal>
 #include <memory>
 #include <utility>
+#include <vector>
 
+#include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
@@ -74,6 +76,38 @@ class HttpExchange {
   const absl::Duration deadline_;
 };
 
+// Connects without TLS and returns the system's reason for a failure, such as "connection refused".
+absl::Status ProbeSocket(const SocketAddress& address, absl::Duration timeout) {
+  const absl::StatusOr<int> fd = StartConnect(address);
+  const absl::Status status = fd.ok() ? HttpExchange(*fd, nullptr, timeout).Open() : fd.status();
+  return {status.code(), absl::AsciiStrToLower(status.message())};
+}
+
+// Checks whether the TLS settings match those of a server that accepts connections.
+absl::Status ProbeTlsSettings(const SocketAddress& address, const TlsFiles* tls,
+                              const std::string& server_name, absl::Duration timeout) {
+  const SystemClock clock;
+  Logger log({.level = LogLevel::kError}, &clock);
+  absl::StatusOr<std::shared_ptr<TlsContext>> context = nullptr;
+  if (tls != nullptr) context = TlsContext::Load(TlsContext::Side::kClient, *tls, &clock, &log);
+  if (!context.ok()) return context.status();
+  const absl::StatusOr<int> fd = StartConnect(address);
+  if (!fd.ok()) return fd.status();
+  HttpExchange exchange(*fd, *context ? (*context)->Connect(*fd, server_name) : nullptr, timeout);
+  if (absl::Status status = exchange.Open(); !status.ok()) {
+    if (tls == nullptr) return status;
+    return absl::UnavailableError(absl::StrCat(
+        status.message(), "; check --cacert, or use http:// if the port does not use TLS"));
+  }
+  // In TLS 1.3, the rejection of a client certificate arrives only after the handshake.
+  absl::Status status = exchange.Send("GET /version HTTP/1.0\r\n\r\n").status();
+  if (status.ok()) return status;
+  return absl::UnavailableError(
+      tls == nullptr
+          ? "the port does not serve plaintext gRPC; if it uses TLS, use https:// and --cacert"
+          : absl::StrCat(status.message(), "; check --cert and --key"));
+}
+
 }  // namespace
 
 absl::StatusOr<std::string> HttpGet(absl::string_view endpoint, absl::string_view path,
@@ -104,6 +138,23 @@ absl::StatusOr<std::string> HttpGet(absl::string_view endpoint, absl::string_vie
     }
   }
   return connect_status;
+}
+
+absl::Status ProbeConnection(absl::string_view target, const TlsFiles* tls,
+                             const std::string& server_name, absl::Duration timeout) {
+  std::signal(SIGPIPE, SIG_IGN);
+  const absl::StatusOr<std::vector<SocketAddress>> addresses =
+      absl::ConsumePrefix(&target, "unix:") ? std::vector{UnixSocketAddress(std::string(target))}
+                                            : Resolve(target, /*numeric_only=*/false);
+  if (!addresses.ok()) return addresses.status();
+  const std::string name = server_name.empty() ? TlsServerName(target, "") : server_name;
+  absl::Status first_error;
+  for (const SocketAddress& address : *addresses) {
+    const absl::Status status = ProbeSocket(address, timeout);
+    if (status.ok()) return ProbeTlsSettings(address, tls, name, timeout);
+    first_error.Update(status);
+  }
+  return first_error;
 }
 
 }  // namespace synod::ctl

@@ -18,6 +18,13 @@ namespace synod::ctl {
 absl::StatusOr<std::string> HttpGet(absl::string_view endpoint, absl::string_view path,
                                     const TlsFiles& tls, absl::Duration timeout);
 
+// Connects to `target` (host:port or unix:path) and returns an error that describes the step that
+// failed, if any. The error suggests TLS flags only if the server accepted the connection. `tls` is
+// null for plaintext. `server_name` overrides the name that the certificate must match. Has the
+// same side effect as HttpGet().
+absl::Status ProbeConnection(absl::string_view target, const TlsFiles* tls,
+                             const std::string& server_name, absl::Duration timeout);
+
 }  // namespace synod::ctl
 
 #endif  // SYNOD_SERVICES_CTL_CLIENT_HTTP_GET_H_

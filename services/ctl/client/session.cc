@@ -1,8 +1,10 @@
 #include "services/ctl/client/session.h"
 
+#include <algorithm>
 #include <chrono>
 #include <iostream>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
@@ -18,20 +20,12 @@
 #include "services/ctl/client/http_get.h"
 #include "services/ctl/client/password.h"
 #include "services/ctl/client/unary_call.h"
+#include "services/ctl/output/text.h"
 
 namespace synod::ctl {
 namespace {
 
-absl::StatusOr<absl::Duration> ParseTimeout(absl::string_view flag, const std::string& text) {
-  absl::Duration duration;
-  if (!absl::ParseDuration(text, &duration) || duration <= absl::ZeroDuration()) {
-    return absl::InvalidArgumentError(
-        absl::StrCat("--", flag, ": \"", text,
-                     "\" is not a duration; expected a positive value such as 5s or 500ms"));
-  }
-  return duration;
-}
-
+constexpr absl::Duration kMaxProbeTime = absl::Seconds(1);
 constexpr absl::string_view kTlsScheme = "https://";
 
 // Normalizes an endpoint to host:port, prefixed with https:// if it uses TLS. A Unix domain
@@ -79,14 +73,6 @@ std::string UnixTlsServerName(absl::string_view socket_path) {
   return std::string(file_name.substr(0, file_name.rfind(':')));
 }
 
-// Returns a troubleshooting hint to append to a connection error. The hint can only guess at the
-// cause, because gRPC does not expose TLS handshake errors.
-absl::string_view TlsHint(bool tls) {
-  return tls ? "; check that --cacert matches the server's CA; the server may also require "
-               "--cert and --key"
-             : "; use https:// if the server uses TLS";
-}
-
 std::chrono::system_clock::time_point DeadlineAfter(absl::Duration duration) {
   return std::chrono::system_clock::now() + absl::ToChronoMilliseconds(duration);
 }
@@ -111,6 +97,16 @@ ExitCode ExitCodeOf(const absl::Status& status) {
 }
 
 absl::Status ToAbslStatus(const grpc::Status& status) {
+  // The gRPC library reports an HTTP status only in the message. A proxy's 503 remains retryable.
+  if (status.error_code() != grpc::StatusCode::UNAVAILABLE &&
+      absl::StartsWith(status.error_message(), "Received http2 header with status")) {
+    return absl::UnimplementedError(
+        "the port serves HTTP but not gRPC; set --endpoints to a client port");
+  }
+  if (status.error_code() == grpc::StatusCode::UNIMPLEMENTED && status.error_message().empty()) {
+    return absl::UnimplementedError(
+        "the port does not serve this request; set --endpoints to a client port");
+  }
   return absl::Status(static_cast<absl::StatusCode>(status.error_code()), status.error_message());
 }
 
@@ -137,12 +133,8 @@ absl::StatusOr<Session> Session::Make(const GlobalFlags& flags) {
   auto admins = ParseAdminEndpoints(flags.admin, tls);
   if (!admins.ok()) return admins.status();
   session.admin_endpoints_ = *std::move(admins);
-  const auto dial_timeout = ParseTimeout("dial-timeout", flags.dial_timeout);
-  if (!dial_timeout.ok()) return dial_timeout.status();
-  session.dial_timeout_ = *dial_timeout;
-  const auto command_timeout = ParseTimeout("command-timeout", flags.command_timeout);
-  if (!command_timeout.ok()) return command_timeout.status();
-  session.command_timeout_ = *command_timeout;
+  session.dial_timeout_ = flags.dial_timeout;
+  session.command_timeout_ = flags.command_timeout;
   session.output_format_ = flags.output;
   session.user_ = flags.user;
   session.password_ = flags.password;
@@ -249,22 +241,28 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::Dial(const std::string& 
   arguments.SetInt(GRPC_ARG_HTTP2_MAX_PINGS_WITHOUT_DATA, 0);
   absl::string_view address = absl::StripPrefix(endpoint, "http://");
   bool tls = absl::ConsumePrefix(&address, kTlsScheme);
-  if (tls && !dns_name.empty()) arguments.SetSslTargetNameOverride(dns_name);
+  std::string server_name = dns_name;
   std::string target(address);
   if (HasUnixScheme(endpoint)) {
     const absl::StatusOr<ServerUrl> url = ParseServerUrl(endpoint);
     if (!url.ok()) return url.status();
     tls = url->tls;
     target = "unix:" + url->socket_path;
-    if (tls) arguments.SetSslTargetNameOverride(UnixTlsServerName(url->socket_path));
+    server_name = UnixTlsServerName(url->socket_path);
   }
+  if (tls && !server_name.empty()) arguments.SetSslTargetNameOverride(server_name);
   auto channel = grpc::CreateCustomChannel(
       target, tls ? tls_credentials_ : grpc::InsecureChannelCredentials(), arguments);
-  if (!channel->WaitForConnected(DeadlineAfter(dial_timeout_))) {
-    return absl::UnavailableError(
-        absl::StrCat("cannot connect within ", absl::FormatDuration(dial_timeout_), TlsHint(tls)));
+  if (channel->WaitForConnected(DeadlineAfter(dial_timeout_))) return channel;
+  // gRPC does not expose why a connection failed. If the attempt is still pending, a probe would
+  // only time out too.
+  if (channel->GetState(/*try_to_connect=*/false) != GRPC_CHANNEL_CONNECTING) {
+    const absl::Status cause = ProbeConnection(target, tls ? &tls_files_ : nullptr, server_name,
+                                               std::min(dial_timeout_, kMaxProbeTime));
+    if (!cause.ok()) return absl::UnavailableError(cause.message());
   }
-  return channel;
+  return absl::UnavailableError(
+      absl::StrCat("no response within ", absl::FormatDuration(dial_timeout_)));
 }
 
 absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::Connect() const {
@@ -273,19 +271,21 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::Connect() const {
 }
 
 absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::ConnectStartingAt(size_t* index) const {
+  std::vector<std::string> failures;
   for (size_t offset = 0; offset < endpoints_.size(); ++offset) {
     const size_t candidate = (*index + offset) % endpoints_.size();
     auto channel = Dial(endpoints_[candidate]);
-    if (!channel.ok()) continue;
+    if (!channel.ok()) {
+      failures.push_back(
+          absl::StrCat(endpoints_[candidate], " (", channel.status().message(), ")"));
+      continue;
+    }
     *index = candidate;
     if (const absl::Status status = EnsureToken(*channel); !status.ok()) return status;
     return channel;
   }
-  const bool tls = absl::StartsWith(endpoints_.front(), kTlsScheme);
-  return absl::UnavailableError(
-      absl::StrCat("cannot connect to ", absl::StrJoin(endpoints_, " or "), " within ",
-                   absl::FormatDuration(dial_timeout_),
-                   "; check --endpoints and that the server is running", TlsHint(tls)));
+  return absl::UnavailableError(absl::StrCat("cannot connect to ", absl::StrJoin(failures, " or "),
+                                             "; check --endpoints and that the server is running"));
 }
 
 std::shared_ptr<grpc::Channel> Session::ConnectToMemberWithRole(Role role) const {
@@ -322,13 +322,24 @@ void Session::AddToken(grpc::ClientContext& context) const {
 }
 
 ExitCode Session::Fail(const absl::Status& status) {
-  std::cerr << "Error: " << status.message() << "\n";
+  std::cerr << "Error: " << ToSingleLine(status.message()) << "\n";
   return ExitCodeOf(status);
+}
+
+ExitCode Session::FailEndpoint(absl::string_view operation, const std::string& endpoint,
+                               const absl::Status& status) {
+  return Fail({status.code(), absl::StrCat("failed to ", operation, " endpoint ", endpoint, " (",
+                                           status.message(), ")")});
 }
 
 ExitCode Session::FailInput(const absl::Status& status) {
   Fail(status);
   return kInvalidInput;
+}
+
+ExitCode Session::FailUsage(absl::string_view message) {
+  Fail(absl::InvalidArgumentError(message));
+  return kBadArguments;
 }
 
 }  // namespace synod::ctl

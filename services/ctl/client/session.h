@@ -44,8 +44,8 @@ ExitCode ExitCodeOf(const absl::Status& status);
 struct GlobalFlags {
   std::string endpoints = "127.0.0.1:2379";
   std::string admin = "127.0.0.1:2382";  // The balancers' gRPC admin listeners.
-  std::string dial_timeout = "2s";
-  std::string command_timeout = "5s";
+  absl::Duration dial_timeout = absl::Seconds(2);
+  absl::Duration command_timeout = absl::Seconds(5);
   std::string output = "simple";  // One of simple, json or table.
   std::string user;               // NAME or NAME:PASSWORD. Empty for no authentication.
   std::string password;
@@ -65,7 +65,7 @@ class Session {
   using Attempt = absl::FunctionRef<absl::Status(const std::shared_ptr<grpc::Channel>&)>;
 
   // Creates a session. Endpoints have the form host:port, http://host:port or https://host:port.
-  // Returns InvalidArgument for a malformed endpoint or duration, or an invalid TLS file.
+  // Returns InvalidArgument for a malformed endpoint or an invalid TLS file.
   static absl::StatusOr<Session> Make(const GlobalFlags& flags);
 
   // Fetches the member list and returns a copy of this session whose endpoints are the client URLs
@@ -125,10 +125,15 @@ class Session {
   absl::Status CallWithTokenRefresh(const std::shared_ptr<grpc::Channel>& channel,
                                     Attempt attempt) const;
 
-  // Writes "Error: ..." to stderr and returns the exit code for `status`.
+  // Writes "Error: ..." to stderr as one line and returns the exit code for `status`.
   static ExitCode Fail(const absl::Status& status);
+  // Like Fail(), but for one of several endpoints. `operation` is a verb, such as "defragment".
+  static ExitCode FailEndpoint(absl::string_view operation, const std::string& endpoint,
+                               const absl::Status& status);
   // Like Fail(), but for invalid input that synodctl detects itself. Returns kInvalidInput.
   static ExitCode FailInput(const absl::Status& status);
+  // Like Fail(), but for an invalid command line. Returns kBadArguments.
+  static ExitCode FailUsage(absl::string_view message);
 
  private:
   // A thread-safe holder for the auth token. The same token is valid on all members.
@@ -165,6 +170,7 @@ class Session {
   std::shared_ptr<Token> token_ = std::make_shared<Token>();
 };
 
+// Converts the status of an RPC. A response from an HTTP server without gRPC yields Unimplemented.
 absl::Status ToAbslStatus(const grpc::Status& status);
 
 }  // namespace synod::ctl

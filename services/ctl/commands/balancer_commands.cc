@@ -73,15 +73,23 @@ absl::StatusOr<State> CallBalancer(const Session& session, const AdminEndpoint& 
                                    UnaryMethod<Admin, Request, State> method,
                                    const Request& request) {
   const auto channel = session.ConnectToAdmin(admin);
+  constexpr char kRemedy[] =
+      "; set --admin to the --admin-grpc-listen address of a running balancer (usually port 2382)";
   if (!channel.ok()) {
-    return absl::UnavailableError(
-        absl::StrCat(admin.endpoint, ": ", channel.status().message(),
-                     "; --admin must be the balancer's gRPC admin listener, not its client port"));
+    return absl::UnavailableError(absl::StrCat("cannot connect to ", admin.endpoint, " (",
+                                               channel.status().message(), ")", kRemedy));
   }
   auto state = Call<Admin>(session, channel, method, request);
   if (state.ok()) return state;
-  return absl::Status(state.status().code(),
-                      absl::StrCat(admin.endpoint, ": ", state.status().message()));
+  if (absl::IsUnimplemented(state.status())) {
+    return absl::UnimplementedError(
+        absl::StrCat(admin.endpoint, " is not a balancer's gRPC admin port", kRemedy));
+  }
+  // During an outage, a balancer's client port holds or rejects the call instead of forwarding it.
+  const absl::Status& error = state.status();
+  return absl::Status(error.code(),
+                      absl::StrCat(admin.endpoint, ": ", error.message(),
+                                   ExitCodeOf(error) == kBadConnection ? kRemedy : ""));
 }
 
 // Calls an admin method on every balancer in --admin and prints the states that they return. If the

@@ -18,6 +18,7 @@
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/output/json.h"
+#include "services/ctl/output/progress_meter.h"
 #include "services/ctl/output/table.h"
 
 namespace synod::ctl {
@@ -65,11 +66,12 @@ ExitCode CallEachEndpoint(const Session& session, absl::string_view name,
   std::vector<std::string> json_objects;
   absl::Status last_error;
   for (const std::string& endpoint : session.endpoints()) {
-    const absl::StatusOr<Response> response =
-        Call<Maintenance>(session, session.ConnectTo(endpoint), method, request);
+    const absl::StatusOr<Response> response = WithProgress("Waiting for " + endpoint, [&] {
+      return Call<Maintenance>(session, session.ConnectTo(endpoint), method, request);
+    });
     if (!response.ok()) {
-      std::cerr << "Failed to get the " << absl::AsciiStrToLower(name) << " of endpoint "
-                << endpoint << " (" << response.status().message() << ")\n";
+      Session::FailEndpoint("get the " + absl::AsciiStrToLower(name) + " of", endpoint,
+                            response.status());
       last_error = response.status();
       continue;
     }
@@ -121,7 +123,7 @@ ExitCode EndpointHealth(const Session& session) {
   etcdserverpb::RangeRequest request;
   request.set_key("health");
   std::vector<Row> rows;
-  nlohmann::ordered_json json_objects = nlohmann::ordered_json::array();
+  Json json_objects = Json::array();
   bool all_healthy = true;
   for (const std::string& endpoint : session.endpoints()) {
     const auto start_time = std::chrono::steady_clock::now();
@@ -138,7 +140,7 @@ ExitCode EndpointHealth(const Session& session) {
     if (!status.ok()) json_objects.back()["error"] = error;
   }
   if (session.json()) {
-    std::cout << json_objects.dump() << "\n";
+    PrintJson(json_objects);
   } else if (session.output_format() == "table") {
     std::cout << FormatTable({"ENDPOINT", "HEALTH", "TOOK", "ERROR"}, rows);
   } else {
@@ -151,7 +153,9 @@ ExitCode EndpointHealth(const Session& session) {
           << "\n";
     }
   }
-  return all_healthy ? kOk : kUnhealthy;
+  if (all_healthy) return kOk;
+  Session::Fail(absl::UnavailableError("unhealthy cluster"));
+  return kUnhealthy;
 }
 
 ExitCode EndpointHashKv(const Session& session, int64_t revision) {

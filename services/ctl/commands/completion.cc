@@ -41,17 +41,20 @@ complete -c synodctl -n 'count (__synodctl) > /dev/null' -f -a '(__synodctl)'
 void AddCompletionCommand(CLI::App& app, Action& action) {
   auto* completion = app.add_subcommand("completion", "Generates a shell completion script")
                          ->require_subcommand(1);
-  const auto add_shell = [&](const char* shell, const char* usage, const char* script) {
-    completion->add_subcommand(shell, usage)->callback([&action, script] {
-      action = [script](const Session&) {
-        std::cout << script;
-        return kOk;
-      };
-    });
+  const auto add_shell = [&](const std::string& shell, const char* script) {
+    completion->add_subcommand(shell, "Prints the completion script for " + shell)
+        ->callback([&action, script] {
+          // The output format is ignored, so that SYNODCTL_WRITE_OUT cannot break a shell's
+          // startup.
+          action = [script](const Session&) {
+            std::cout << script;
+            return kOk;
+          };
+        });
   };
-  add_shell("bash", "Add to ~/.bashrc: source <(synodctl completion bash)", kBashScript);
-  add_shell("zsh", "Add to ~/.zshrc after compinit: source <(synodctl completion zsh)", kZshScript);
-  add_shell("fish", "Add to config.fish: synodctl completion fish | source", kFishScript);
+  add_shell("bash", kBashScript);
+  add_shell("zsh", kZshScript);
+  add_shell("fish", kFishScript);
 }
 
 const CLI::App* FindCommand(const CLI::App& app, absl::Span<const char* const> words) {

@@ -2,11 +2,13 @@
 #include <CLI/CLI.hpp>
 #include <iostream>
 #include <memory>
+#include <nlohmann/json.hpp>
 #include <string>
 
 #include "etcd/maintenance.grpc.pb.h"
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
+#include "services/ctl/output/progress_meter.h"
 
 namespace synod::ctl {
 namespace {
@@ -44,18 +46,22 @@ ExitCode AlarmDisarm(const Session& session) {
 
 ExitCode Defrag(const Session& session) {
   ExitCode result = kOk;
+  Json outcomes = Json::array();
   for (const std::string& endpoint : session.endpoints()) {
-    const absl::Status status =
-        Call<Maintenance>(session, session.ConnectTo(endpoint), &Maintenance::Stub::Defragment, {})
-            .status();
-    if (status.ok()) {
-      std::cout << "Finished defragmenting etcd member[" << endpoint << "]\n";
-    } else {
-      std::cerr << "Failed to defragment etcd member[" << endpoint << "] (" << status.message()
-                << ")\n";
+    const auto response = WithProgress("Defragmenting " + endpoint, [&] {
+      return Call<Maintenance>(session, session.ConnectTo(endpoint), &Maintenance::Stub::Defragment,
+                               {});
+    });
+    outcomes.push_back({{"endpoint", endpoint}, {"defragmented", response.ok()}});
+    if (!response.ok()) {
+      outcomes.back()["error"] = std::string(response.status().message());
+      Session::FailEndpoint("defragment", endpoint, response.status());
       result = kError;
+    } else if (!session.json()) {
+      std::cout << "Finished defragmenting etcd member[" << endpoint << "]\n";
     }
   }
+  if (session.json()) PrintJson(outcomes);
   return result;
 }
 

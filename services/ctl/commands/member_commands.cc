@@ -3,12 +3,12 @@
 #include <algorithm>
 #include <iostream>
 #include <memory>
+#include <optional>
 #include <string>
 #include <tuple>
 #include <vector>
 
 #include "absl/algorithm/container.h"
-#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
@@ -17,9 +17,13 @@
 #include "common/base/clock.h"
 #include "etcd/cluster.grpc.pb.h"
 #include "etcd/maintenance.grpc.pb.h"
+#include "services/ctl/cli/flag_types.h"
+#include "services/ctl/client/member_lookup.h"
 #include "services/ctl/client/retry.h"
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
+#include "services/ctl/output/progress_meter.h"
+#include "services/ctl/output/result_printer.h"
 
 namespace synod::ctl {
 namespace {
@@ -29,20 +33,24 @@ namespace pb = etcdserverpb;
 // Arguments shared by these commands. Each command uses a subset.
 struct MemberArguments {
   std::string name;
-  std::string id;
+  std::string name_or_id;
   std::string peer_urls;
   bool learner = false;
   std::string keep;
   bool ignore_missing = false;
   bool allow_no_quorum = false;
-  std::string timeout = "2m";
+  absl::Duration timeout = absl::Minutes(2);
 };
 
-absl::StatusOr<uint64_t> ParseMemberId(const std::string& text) {
-  uint64_t id = 0;
-  if (absl::SimpleHexAtoi(text, &id) && id != 0) return id;
-  return absl::InvalidArgumentError(absl::StrCat(
-      "invalid member ID \"", text, "\"; expected a hexadecimal ID as shown by 'member list'"));
+// Looks up the member in `arguments` and calls `run` with its ID.
+ExitCode WithMemberId(
+    const Session& session, const MemberArguments& arguments,
+    absl::FunctionRef<ExitCode(const std::shared_ptr<grpc::Channel>&, uint64_t)> run) {
+  const auto channel = session.Connect();
+  const auto list = Call<pb::Cluster>(session, channel, &pb::Cluster::Stub::MemberList, {});
+  if (!list.ok()) return Session::Fail(list.status());
+  const absl::StatusOr<uint64_t> id = FindMemberId(*list, arguments.name_or_id);
+  return id.ok() ? run(*channel, *id) : Session::FailInput(id.status());
 }
 
 std::string Hex(uint64_t id) {
@@ -92,12 +100,13 @@ template <class Request, class Response>
 ExitCode ChangeMember(const Session& session, const MemberArguments& arguments,
                       UnaryMethod<pb::Cluster, Request, Response> method, Request request,
                       absl::string_view verb) {
-  const auto id = ParseMemberId(arguments.id);
-  if (!id.ok()) return Session::FailInput(id.status());
-  request.set_id(*id);
-  return CallAndPrint<pb::Cluster>(session, method, request, [&](const Response& response) {
-    std::cout << "Member " << Hex(*id) << " " << verb << " cluster "
-              << Hex(response.header().cluster_id()) << "\n";
+  return WithMemberId(session, arguments, [&](const auto& channel, uint64_t id) {
+    request.set_id(id);
+    const auto print = [&](const Response& response) {
+      std::cout << "Member " << Hex(id) << " " << verb << " cluster "
+                << Hex(response.header().cluster_id()) << "\n";
+    };
+    return PrintResponse(session, Call<pb::Cluster>(session, channel, method, request), print);
   });
 }
 
@@ -152,8 +161,15 @@ bool IsLocalListPruned(const Session& session,
   return selected.ok() && selected->empty();
 }
 
-// Removes one member that is not in --keep. Returns the number of such members that remain.
-absl::StatusOr<size_t> PruneOneMember(const Session& session, const MemberArguments& arguments) {
+struct PruneStep {
+  std::optional<pb::Member> removed = {};
+  uint64_t cluster_id = 0;
+  size_t remaining = 0;  // Number of members that still have to be removed.
+  bool lacks_quorum = false;
+};
+
+// Removes one member that is not in --keep, if there is one.
+absl::StatusOr<PruneStep> PruneOneMember(const Session& session, const MemberArguments& arguments) {
   const auto channel = session.Connect();
   pb::MemberListRequest list_request;
   list_request.set_linearizable(true);
@@ -166,12 +182,11 @@ absl::StatusOr<size_t> PruneOneMember(const Session& session, const MemberArgume
         !IsLocalListPruned(session, channel, arguments)) {
       return list.status();
     }
-    std::cerr << "Warning: no quorum responded; the endpoint's list has no member to remove\n";
-    return 0;
+    return PruneStep{.lacks_quorum = true};
   }
   auto selected = SelectMembersToPrune(*list, arguments);
   if (!selected.ok()) return selected.status();
-  if (selected->empty()) return 0;
+  if (selected->empty()) return PruneStep();
   const auto status = Call<pb::Maintenance>(session, channel, &pb::Maintenance::Stub::Status, {});
   if (!status.ok()) return status.status();
   // The member that serves these requests goes last, because it may be the only endpoint. The
@@ -187,10 +202,9 @@ absl::StatusOr<size_t> PruneOneMember(const Session& session, const MemberArgume
     request.set_id(member.id());
     error = Call<pb::Cluster>(session, channel, &pb::Cluster::Stub::MemberRemove, request).status();
     if (error.ok()) {
-      std::cout << "Member " << Hex(member.id())
-                << (member.name().empty() ? "" : absl::StrCat(" (", member.name(), ")"))
-                << " removed from cluster " << Hex(list->header().cluster_id()) << std::endl;
-      return selected->size() - 1;
+      return PruneStep{.removed = member,
+                       .cluster_id = list->header().cluster_id(),
+                       .remaining = selected->size() - 1};
     }
     if (!absl::IsUnavailable(error)) break;
   }
@@ -205,42 +219,55 @@ bool ShouldRetryPrune(const absl::Status& error) {
 }
 
 ExitCode MemberPrune(const Session& session, const MemberArguments& arguments) {
-  absl::Duration timeout;
-  if (!absl::ParseDuration(arguments.timeout, &timeout) || timeout <= absl::ZeroDuration()) {
-    return Session::FailInput(absl::InvalidArgumentError(absl::StrCat(
-        "--timeout: \"", arguments.timeout, "\" is not a positive duration such as 30s or 2m")));
-  }
   const SystemClock clock;
-  const absl::Duration deadline = clock.Monotonic() + timeout;
-  while (true) {
-    const absl::StatusOr<size_t> remaining = PruneOneMember(session, arguments);
-    if (remaining.ok()) {
-      if (*remaining == 0) return kOk;
-    } else if (ShouldRetryPrune(remaining.status()) && clock.Monotonic() < deadline) {
-      absl::SleepFor(kRetryInterval);
-    } else {
-      return Session::Fail(remaining.status());
+  const absl::Duration deadline = clock.Monotonic() + arguments.timeout;
+  const auto prune_with_retries = [&] {
+    for (;; absl::SleepFor(kRetryInterval)) {
+      auto step = PruneOneMember(session, arguments);
+      if (!ShouldRetryPrune(step.status()) || clock.Monotonic() >= deadline) return step;
     }
+  };
+  ResultPrinter result(session.json());
+  result.Add({{"removed", Json::array()}}, "");
+  while (true) {
+    const absl::StatusOr<PruneStep> step = WithProgress("Removing a member", prune_with_retries);
+    if (!step.ok()) return Session::Fail(step.status());
+    if (step->lacks_quorum) {
+      std::cerr << "Warning: no quorum responded; the endpoint's list has no member to remove\n";
+    }
+    if (const auto& member = step->removed) {
+      result.Append("removed", {{"ID", member->id()}, {"name", member->name()}},
+                    absl::StrCat("Member ", Hex(member->id()),
+                                 member->name().empty() ? "" : " (" + member->name() + ")",
+                                 " removed from cluster ", Hex(step->cluster_id), "\n"));
+    }
+    if (step->remaining == 0) return kOk;
   }
 }
 
 // Connects to the leader, because only the leader can transfer leadership.
 absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectToLeader(const Session& session) {
   if (auto channel = session.ConnectToMemberWithRole(Session::Role::kLeader)) return channel;
+  const absl::StatusOr<Session> members = session.WithAllMembers();
+  if (!members.ok()) return members.status();
+  if (auto channel = members->ConnectToMemberWithRole(Session::Role::kLeader)) return channel;
   return absl::NotFoundError(
-      "none of the endpoints is the leader; list all members in --endpoints");
+      "no reachable member is the leader; add the leader to --endpoints or run 'synodctl doctor'");
 }
 
 ExitCode MoveLeader(const Session& session, const MemberArguments& arguments) {
-  const auto id = ParseMemberId(arguments.id);
-  if (!id.ok()) return Session::FailInput(id.status());
-  pb::MoveLeaderRequest request;
-  request.set_targetid(*id);
-  const auto response = Call<pb::Maintenance>(session, ConnectToLeader(session),
-                                              &pb::Maintenance::Stub::MoveLeader, request);
-  if (!response.ok()) return Session::Fail(response.status());
-  std::cout << "Leadership transferred to " << Hex(*id) << "\n";
-  return kOk;
+  return WithMemberId(session, arguments, [&](const auto&, uint64_t id) {
+    pb::MoveLeaderRequest request;
+    request.set_targetid(id);
+    const auto response = WithProgress("Transferring leadership", [&] {
+      return Call<pb::Maintenance>(session, ConnectToLeader(session),
+                                   &pb::Maintenance::Stub::MoveLeader, request);
+    });
+    if (!response.ok()) return Session::Fail(response.status());
+    ResultPrinter(session.json())
+        .Add({{"leader", id}}, "Leadership transferred to " + Hex(id) + "\n");
+    return kOk;
+  });
 }
 
 using CommandFunction = ExitCode (*)(const Session&, const MemberArguments&);
@@ -256,45 +283,46 @@ CLI::App* AddCommand(CLI::App& app, Action& action, const char* name, const char
 
 void AddMemberCommands(CLI::App& app, CLI::App& member, Action& action) {
   const auto arguments = std::make_shared<MemberArguments>();
-  const char* const id_description = "Member ID in hexadecimal";
+  const char* const member_description = "Member name, or member ID in hexadecimal";
   CLI::App* add =
       AddCommand(member, action, "add", "Adds a member to the cluster", arguments, MemberAdd);
   add->add_option("name", arguments->name, "Name of the new member (its --name flag)")->required();
   add->add_option("--peer-urls", arguments->peer_urls,
                   "Comma-separated peer URLs of the new member")
+      ->type_name("URLS")
       ->required();
   add->add_flag("--learner", arguments->learner,
                 "Add the member as a learner (non-voting until 'member promote')");
   AddCommand(member, action, "remove", "Removes a member from the cluster", arguments, MemberRemove)
-      ->add_option("id", arguments->id, id_description)
+      ->add_option("member", arguments->name_or_id, member_description)
       ->required();
   CLI::App* update = AddCommand(member, action, "update", "Updates the peer URLs of a member",
                                 arguments, MemberUpdate);
-  update->add_option("id", arguments->id, id_description)->required();
+  update->add_option("member", arguments->name_or_id, member_description)->required();
   update
       ->add_option("--peer-urls", arguments->peer_urls,
                    "Comma-separated list of the member's new peer URLs")
+      ->type_name("URLS")
       ->required();
   AddCommand(member, action, "promote", "Promotes a learner to a voting member", arguments,
              MemberPromote)
-      ->add_option("id", arguments->id, id_description)
+      ->add_option("member", arguments->name_or_id, member_description)
       ->required();
   CLI::App* prune = AddCommand(member, action, "prune",
                                "Removes all members except the named ones, one at a time",
                                arguments, MemberPrune);
   prune->add_option("--keep", arguments->keep, "Comma-separated names of the members to keep")
+      ->type_name("NAMES")
       ->required();
   prune->add_flag("--ignore-missing", arguments->ignore_missing,
                   "Accept names in --keep that are not members");
   prune->add_flag("--allow-no-quorum", arguments->allow_no_quorum,
                   "Without a quorum, succeed if the endpoint's list has no member to remove");
-  prune
-      ->add_option("--timeout", arguments->timeout,
-                   "How long to retry while the cluster is unavailable or rejects a removal")
-      ->capture_default_str();
+  AddDurationFlag(*prune, "--timeout", arguments->timeout,
+                  "How long to retry while the cluster is unavailable or rejects a removal");
   AddCommand(app, action, "move-leader", "Transfers leadership to another member", arguments,
              MoveLeader)
-      ->add_option("id", arguments->id, id_description)
+      ->add_option("member", arguments->name_or_id, member_description)
       ->required();
 }
 

@@ -37,7 +37,7 @@ ExitCode PaxosStatus(const Session& session) {
   for (const std::string& endpoint : session.endpoints()) {
     const auto view = FetchView(session, session.ConnectTo(endpoint));
     if (!view.ok()) {
-      std::cerr << endpoint << ": " << view.status().message() << "\n";
+      Session::FailEndpoint("get the status of", endpoint, view.status());
       last_error = view.status();
       continue;
     }

@@ -3,6 +3,7 @@
 #include <google/protobuf/descriptor.h>
 #include <google/protobuf/message.h>
 
+#include <iostream>
 #include <nlohmann/json.hpp>
 #include <vector>
 
@@ -15,7 +16,6 @@ namespace {
 using google::protobuf::FieldDescriptor;
 using google::protobuf::Message;
 using google::protobuf::Reflection;
-using Json = nlohmann::ordered_json;
 
 Json MessageToJson(const Message& message);
 
@@ -97,10 +97,16 @@ Json MessageToJson(const Message& message) {
 
 }  // namespace
 
+std::string FormatJson(const Json& value) {
+  return value.dump(-1, ' ', false, Json::error_handler_t::replace);
+}
+
+void PrintJson(const Json& value) {
+  std::cout << FormatJson(value) << std::endl;
+}
+
 std::string ToJson(const Message& message) {
-  // Replace invalid UTF-8 in string fields so that dump() does not throw. Bytes fields are not
-  // affected, because they are already base64-encoded.
-  return MessageToJson(message).dump(-1, ' ', false, Json::error_handler_t::replace);
+  return FormatJson(MessageToJson(message));
 }
 
 }  // namespace synod::ctl

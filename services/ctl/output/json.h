@@ -3,6 +3,7 @@
 #ifndef SYNOD_SERVICES_CTL_OUTPUT_JSON_H_
 #define SYNOD_SERVICES_CTL_OUTPUT_JSON_H_
 
+#include <nlohmann/json_fwd.hpp>
 #include <string>
 
 namespace google::protobuf {
@@ -10,6 +11,14 @@ class Message;
 }
 
 namespace synod::ctl {
+
+using Json = nlohmann::ordered_json;
+
+// Returns `value` as one line. Invalid UTF-8 in strings is replaced.
+std::string FormatJson(const Json& value);
+
+// Prints `value` as one line to stdout, and flushes it.
+void PrintJson(const Json& value);
 
 // Returns `message` as one line of JSON. Protobuf's own JSON printer cannot be used, because it
 // writes 64-bit integers as strings.

@@ -1,48 +1,53 @@
-// Reports the progress of a long transfer. Not thread-safe.
+// Shows the progress of a long operation on stderr, in one line that is updated in place. The line
+// appears only on a terminal, and is erased when the operation ends.
+//
+// Not thread-safe. An internal thread draws the line, so the elapsed time advances while the caller
+// is blocked. The caller must not print anything until the meter has stopped.
 #ifndef SYNOD_SERVICES_CTL_OUTPUT_PROGRESS_METER_H_
 #define SYNOD_SERVICES_CTL_OUTPUT_PROGRESS_METER_H_
 
-#include <unistd.h>
-
+#include <atomic>
 #include <cstdint>
-#include <iostream>
 #include <string>
+#include <thread>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
-#include "absl/time/clock.h"
-#include "services/ctl/output/table.h"
+#include "absl/strings/string_view.h"
+#include "absl/synchronization/notification.h"
+#include "absl/time/time.h"
 
 namespace synod::ctl {
 
-// A progress line on stderr that is updated in place. Shown only if stderr is a terminal.
 class ProgressMeter {
  public:
-  explicit ProgressMeter(std::string label) : label_(std::move(label)) {}
-  ~ProgressMeter() {
-    if (has_printed_) std::cerr << "\n";
-  }
+  explicit ProgressMeter(std::string label);
+  ~ProgressMeter() { Stop(); }
 
-  void Add(uint64_t bytes, uint64_t remaining_bytes = 0) {
-    bytes_done_ += bytes;
-    const absl::Time now = absl::Now();
-    if (!is_terminal_ || now < next_update_) return;
-    next_update_ = now + absl::Milliseconds(200);
-    has_printed_ = true;
-    std::cerr << "\r" << label_ << " " << FormatBytes(bytes_done_)
-              << (remaining_bytes > 0
-                      ? absl::StrCat(" of ", FormatBytes(bytes_done_ + remaining_bytes))
-                      : "")
-              << "   " << std::flush;
-  }
+  // Counts `bytes` as processed. `remaining_bytes` is 0 if the total is unknown.
+  void Add(uint64_t bytes, uint64_t remaining_bytes = 0);
+  // Erases the line. May be called more than once.
+  void Stop();
 
  private:
+  void Run() const;
+
   const std::string label_;
-  const bool is_terminal_ = isatty(STDERR_FILENO) != 0;
-  bool has_printed_ = false;
-  uint64_t bytes_done_ = 0;
-  absl::Time next_update_;
+  std::atomic<uint64_t> done_bytes_ = 0;
+  std::atomic<uint64_t> total_bytes_ = 0;
+  absl::Notification stopped_;
+  std::thread thread_;
 };
+
+// Shows `label` and the elapsed time while `operation` runs. Returns the operation's result.
+template <class Operation>
+auto WithProgress(std::string label, Operation operation) {
+  const ProgressMeter progress(std::move(label));
+  return operation();
+}
+
+// Returns a line such as "Downloading: 50 MB of 200 MB (25%), 10 MB/s, 5s". Omits sizes that are 0.
+std::string FormatProgress(absl::string_view label, uint64_t done_bytes, uint64_t total_bytes,
+                           absl::Duration elapsed);
 
 }  // namespace synod::ctl
 

@@ -185,7 +185,7 @@ TEST_F(ProgramTest, ExitCodesMatchEtcdctl) {
     node.SetRangeStatus({status, "injected error"});
     EXPECT_EQ(RunAgainstNode({"get", "a"}).code, code) << status;
   }
-  EXPECT_EQ(RunAgainstNode({"member", "remove", "invalid"}).code, kInvalidInput)
+  EXPECT_EQ(RunAgainstNode({"put", "a", "1", "--lease=invalid"}).code, kInvalidInput)
       << "the request must be rejected before it is sent";
   EXPECT_EQ(RunAgainstNode({"get"}).code, kBadArguments);
   EXPECT_EQ(RunWithEndpoints("127.0.0.1:1", {"get", "a", "--dial-timeout=100ms"}).code,
@@ -236,7 +236,7 @@ TEST_F(ProgramTest, EndpointHashKvQueriesEachEndpointAtRevision) {
       RunWithEndpoints(endpoints, {"endpoint", "hashkv", "--rev=5", "--dial-timeout=100ms"});
   EXPECT_EQ(text_outcome.code, kBadConnection);
   EXPECT_THAT(text_outcome.output, StartsWith(absl::StrCat(node.address(), ", 77, 5\n")));
-  EXPECT_THAT(text_outcome.output, HasSubstr("Failed to get the hashkv of endpoint 127.0.0.1:1 ("));
+  EXPECT_THAT(text_outcome.output, HasSubstr("failed to get the hashkv of endpoint 127.0.0.1:1 ("));
   EXPECT_EQ(RunAgainstNode({"endpoint", "hashkv", "--rev=5", "-w", "json"}).output,
             absl::StrCat("[{\"Endpoint\":\"", node.address(),
                          "\",\"HashKV\":{\"hash\":77,\"compact_revision\":2,"

@@ -5,6 +5,7 @@
 #include "etcd/auth.grpc.pb.h"
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
+#include "services/ctl/output/result_printer.h"
 
 namespace synod::ctl {
 namespace {
@@ -38,7 +39,7 @@ ExitCode EnableAuthentication(const Session& session) {
     if (status.ok()) status = enable();
   }
   if (!status.ok()) return Session::Fail(status);
-  std::cout << "Authentication Enabled\n";
+  ResultPrinter(session.json()).Add({{"enabled", true}}, "Authentication Enabled\n");
   return kOk;
 }
 
@@ -46,7 +47,7 @@ ExitCode DisableAuthentication(const Session& session) {
   const auto response =
       Call<Auth>(session, session.Connect(), &Auth::Stub::AuthDisable, AuthDisableRequest());
   if (!response.ok()) return Session::Fail(response.status());
-  std::cout << "Authentication Disabled\n";
+  ResultPrinter(session.json()).Add({{"enabled", false}}, "Authentication Disabled\n");
   return kOk;
 }
 

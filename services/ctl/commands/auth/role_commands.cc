@@ -99,9 +99,7 @@ ExitCode GrantRolePermission(const Session& session, const RoleFlags& flags) {
   authpb::Permission& permission = *request.mutable_perm();
   authpb::Permission::Type type = authpb::Permission::READ;
   if (!authpb::Permission::Type_Parse(absl::AsciiStrToUpper(flags.permission_type), &type)) {
-    Session::Fail(absl::InvalidArgumentError(
-        absl::StrCat("invalid permission type: ", flags.permission_type)));
-    return kBadArguments;
+    return Session::FailUsage(absl::StrCat("invalid permission type: ", flags.permission_type));
   }
   permission.set_permtype(type);
   permission.set_key(RangeStart(flags));

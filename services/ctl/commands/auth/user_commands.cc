@@ -11,6 +11,7 @@
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/output/format_role.h"
+#include "services/ctl/output/result_printer.h"
 
 namespace synod::ctl {
 namespace {
@@ -26,11 +27,6 @@ struct UserFlags {
   bool detail = false;
 };
 using UserCommand = ExitCode (*)(const Session&, const UserFlags&);
-
-ExitCode FailWithBadArguments(const absl::Status& status) {
-  Session::Fail(status);
-  return kBadArguments;
-}
 
 // Prompts for a new password, or reads one word from stdin in non-interactive mode.
 absl::StatusOr<std::string> ObtainNewPassword(const UserFlags& flags) {
@@ -51,11 +47,11 @@ ExitCode AddUser(const Session& session, const UserFlags& flags) {
     request.set_name(flags.name.substr(0, colon));
     request.set_password(flags.name.substr(colon + 1));
     if (colon == 0) {
-      return FailWithBadArguments(absl::InvalidArgumentError("empty user name is not allowed"));
+      return Session::FailUsage("empty user name is not allowed");
     }
   } else if (!flags.no_password) {
     const auto password = ObtainNewPassword(flags);
-    if (!password.ok()) return FailWithBadArguments(password.status());
+    if (!password.ok()) return Session::FailUsage(password.status().message());
     request.set_password(*password);
   }
   return CallAndPrint<Auth>(session, &Auth::Stub::UserAdd, request,
@@ -85,15 +81,15 @@ ExitCode GetUser(const Session& session, const UserFlags& flags) {
       std::cout << "\n";
     });
   }
-  std::cout << "User: " << flags.name << "\n";
+  ResultPrinter result(session.json());
+  result.Add({{"user", flags.name}, {"roles", Json::array()}}, "User: " + flags.name + "\n");
   for (const std::string& name : user->roles()) {
-    std::cout << "\n";
-    AuthRoleGetRequest role;
-    role.set_role(name);
-    const ExitCode exit_code = PrintResponse(
-        session, Call<Auth>(session, channel, &Auth::Stub::RoleGet, role),
-        [&name](const AuthRoleGetResponse& response) { std::cout << FormatRole(name, response); });
-    if (exit_code != kOk) return exit_code;
+    AuthRoleGetRequest role_request;
+    role_request.set_role(name);
+    const auto role = Call<Auth>(session, channel, &Auth::Stub::RoleGet, role_request);
+    if (!role.ok()) return Session::Fail(role.status());
+    const Json permissions = Json::parse(ToJson(*role)).value("perm", Json::array());
+    result.Append("roles", {{"name", name}, {"perm", permissions}}, "\n" + FormatRole(name, *role));
   }
   return kOk;
 }
@@ -109,7 +105,7 @@ ExitCode ListUsers(const Session& session) {
 
 ExitCode ChangePassword(const Session& session, const UserFlags& flags) {
   const auto password = ObtainNewPassword(flags);
-  if (!password.ok()) return FailWithBadArguments(password.status());
+  if (!password.ok()) return Session::FailUsage(password.status().message());
   AuthUserChangePasswordRequest request;
   request.set_name(flags.name);
   request.set_password(*password);
@@ -158,7 +154,8 @@ void AddUserCommands(CLI::App& app, Action& action) {
     return AddCommand(*user, action, flags, name, description, run);
   };
   auto* add = add_command("add", "Adds a new user, given as NAME or NAME:PASSWORD", AddUser);
-  add->add_option("--new-user-password", flags->password, "Password of the new user");
+  add->add_option("--new-user-password", flags->password, "Password of the new user")
+      ->type_name("PASSWORD");
   add->add_flag("--no-password", flags->no_password,
                 "Create a user without a password (certificate authentication only)");
   auto* passwd = add_command("passwd", "Changes the password of a user", ChangePassword);

@@ -7,13 +7,14 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
 #include "common/net/initial_cluster.h"
 #include "common/process/private_files.h"
 #include "services/backup/backup_file.h"
+#include "services/ctl/cli/flag_types.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/output/progress_meter.h"
+#include "services/ctl/output/result_printer.h"
 #include "services/ctl/output/table.h"
 #include "services/migration/data_limits.h"
 #include "services/migration/etcd_source.h"
@@ -42,14 +43,15 @@ struct MigrateArguments {
 // A synod-node flag that `snapshot restore` and `migrate` also accept.
 struct NodeFlag {
   const char* name;
+  const char* type;
   std::string RestoreOptions::*value;
 };
 constexpr NodeFlag kNodeFlags[] = {
-    {"--name", &RestoreOptions::name},
-    {"--data-dir", &RestoreOptions::data_dir},
-    {"--initial-cluster", &RestoreOptions::initial_cluster},
-    {"--initial-cluster-token", &RestoreOptions::initial_cluster_token},
-    {"--initial-advertise-peer-urls", &RestoreOptions::initial_advertise_peer_urls},
+    {"--name", "NAME", &RestoreOptions::name},
+    {"--data-dir", "DIR", &RestoreOptions::data_dir},
+    {"--initial-cluster", "NAME=URL,...", &RestoreOptions::initial_cluster},
+    {"--initial-cluster-token", "TOKEN", &RestoreOptions::initial_cluster_token},
+    {"--initial-advertise-peer-urls", "URLS", &RestoreOptions::initial_advertise_peer_urls},
 };
 
 ExitCode FailWithFileError(const SnapshotArguments& arguments, const absl::Status& status) {
@@ -57,18 +59,20 @@ ExitCode FailWithFileError(const SnapshotArguments& arguments, const absl::Statu
 }
 
 ExitCode PrintSnapshotStatus(const Session& session, const SnapshotArguments& arguments) {
-  ProgressMeter progress("read");
+  ProgressMeter progress("Reading " + arguments.file);
   const auto file = backup::OpenBackup(arguments.file, backup::HashCheck::kIfPresent,
                                        [&](uint64_t bytes) { progress.Add(bytes); });
-  if (!file.ok()) return FailWithFileError(arguments, file.status());
-  const auto info = backup::GetBackupStatus(*file);
+  const auto info = file.ok() ? backup::GetBackupStatus(*file) : file.status();
+  progress.Stop();
   if (!info.ok()) return FailWithFileError(arguments, info.status());
   const Row row = {absl::StrCat(absl::Hex(info->hash)), absl::StrCat(info->revision),
                    absl::StrCat(info->key_count), FormatBytes(info->size_bytes), info->version};
   if (session.json()) {
-    std::cout << absl::StrFormat(
-        "{\"hash\":%d,\"revision\":%d,\"totalKey\":%d,\"totalSize\":%d,\"version\":\"%s\"}\n",
-        info->hash, info->revision, info->key_count, info->size_bytes, info->version);
+    PrintJson({{"hash", info->hash},
+               {"revision", info->revision},
+               {"totalKey", info->key_count},
+               {"totalSize", info->size_bytes},
+               {"version", info->version}});
   } else if (session.output_format() == "table") {
     std::cout << FormatTable({"HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"}, {row});
   } else {
@@ -87,35 +91,42 @@ std::string FormatNodeFlags(const RestoreOptions& options) {
   return absl::StrJoin(flags, " ");
 }
 
-ExitCode RestoreSnapshot(const Session&, const SnapshotArguments& arguments) {
+ExitCode RestoreSnapshot(const Session& session, const SnapshotArguments& arguments) {
   if (arguments.restore.bump_revision < 1) {
     return Session::FailInput(absl::InvalidArgumentError(
         "--bump-revision must be at least 1 so that existing watchers detect the restore"));
   }
-  ProgressMeter progress("read");
+  ProgressMeter progress("Reading " + arguments.file);
   const auto check =
       arguments.skip_hash_check ? backup::HashCheck::kSkipped : backup::HashCheck::kRequired;
   const auto file =
       backup::OpenBackup(arguments.file, check, [&](uint64_t bytes) { progress.Add(bytes); });
-  if (!file.ok()) return FailWithFileError(arguments, file.status());
   SetPrivateUmask();
-  const auto dir = recovery::RestoreDataDir(*file, arguments.restore);
+  const auto dir = file.ok() ? recovery::RestoreDataDir(*file, arguments.restore) : file.status();
+  progress.Stop();
+  if (!file.ok()) return FailWithFileError(arguments, file.status());
   if (!dir.ok()) return Session::Fail(dir.status());
-  std::cout
-      << "Restored into " << *dir << "\n"
-      << "Restore all other members from the same file, then start each member with:\n  synod-node "
-      << FormatNodeFlags(arguments.restore) << " ...\n";
+  const std::string node_flags = FormatNodeFlags(arguments.restore);
+  ResultPrinter(session.json())
+      .Add({{"data_dir", *dir}, {"node_flags", node_flags}},
+           absl::StrCat("Restored into ", *dir, "\nRestore all other members from the same file, ",
+                        "then start each member with:\n  synod-node ", node_flags, " ...\n"));
   return kOk;
 }
 
 // Prints the data that exceeds a limit. Returns an error if the migration must not proceed.
-absl::Status ReportLimits(const backup::BoltFile& database, const MigrateArguments& arguments) {
-  const auto report = migration::CheckDataLimits(database, arguments.limits);
+absl::Status ReportLimits(const backup::BoltFile& database, const MigrateArguments& arguments,
+                          ResultPrinter& result) {
+  const auto report = WithProgress(
+      "Checking limits", [&] { return migration::CheckDataLimits(database, arguments.limits); });
   if (!report.ok()) return report.status();
-  std::cout << "Keys: " << report->key_count << " (about " << FormatBytes(report->estimated_bytes)
-            << ")\n";
+  result.Add({{"keys", report->key_count},
+              {"estimated_bytes", report->estimated_bytes},
+              {"violations", Json::array()}},
+             absl::StrCat("Keys: ", report->key_count, " (about ",
+                          FormatBytes(report->estimated_bytes), ")\n"));
   for (const std::string& violation : report->violations) {
-    std::cout << "Exceeds a limit: " << violation << "\n";
+    result.Append("violations", violation, "Exceeds a limit: " + violation + "\n");
   }
   if (report->violations.empty() || (report->can_import && arguments.ignore_limits)) {
     return absl::OkStatus();
@@ -125,7 +136,8 @@ absl::Status ReportLimits(const backup::BoltFile& database, const MigrateArgumen
                    report->can_import ? ", or add --ignore-limits to migrate it as it is" : ""));
 }
 
-ExitCode Migrate(MigrateArguments arguments) {
+ExitCode Migrate(const Session& session, MigrateArguments arguments) {
+  ResultPrinter result(session.json());
   RestoreOptions& restore = arguments.restore;
   const auto members =
       ParseInitialCluster({.name = restore.name,
@@ -139,27 +151,35 @@ ExitCode Migrate(MigrateArguments arguments) {
   }
   arguments.limits.data_dir = restore.data_dir;
 
-  const auto database = migration::OpenEtcdSource(arguments.source);
+  const auto database = WithProgress("Reading " + arguments.source.path,
+                                     [&] { return migration::OpenEtcdSource(arguments.source); });
   if (!database.ok()) return Session::Fail(database.status());
-  if (auto status = ReportLimits(*database, arguments); !status.ok()) return Session::Fail(status);
-  const absl::StatusOr<uint64_t> fingerprint = migration::Fingerprint(*database);
+  if (auto status = ReportLimits(*database, arguments, result); !status.ok()) {
+    return Session::Fail(status);
+  }
+  const absl::StatusOr<uint64_t> fingerprint =
+      WithProgress("Computing the fingerprint", [&] { return migration::Fingerprint(*database); });
   if (!fingerprint.ok()) return Session::Fail(fingerprint.status());
-  std::cout << "Fingerprint: " << absl::StrCat(absl::Hex(*fingerprint, absl::kZeroPad16))
-            << " (must be the same on all members)" << std::endl;
+  const std::string hex = absl::StrCat(absl::Hex(*fingerprint, absl::kZeroPad16));
+  result.Add({{"fingerprint", hex}},
+             "Fingerprint: " + hex + " (must be the same on all members)\n");
   if (arguments.dry_run) return kOk;
 
   restore.fingerprint = *fingerprint;
   SetPrivateUmask();
-  const auto dir = recovery::RestoreDataDir(*database, restore);
+  const auto dir = WithProgress("Writing " + restore.data_dir,
+                                [&] { return recovery::RestoreDataDir(*database, restore); });
   if (!dir.ok()) return Session::Fail(dir.status());
-  std::cout << "Migrated. Start synod-node with --data-dir=" << *dir << "\n";
+  result.Add({{"data_dir", *dir}}, "Migrated. Start synod-node with --data-dir=" + *dir + "\n");
   return kOk;
 }
 
 void AddNodeFlags(CLI::App& command, RestoreOptions& options) {
   for (const NodeFlag& flag : kNodeFlags) {
-    command.add_option(flag.name, options.*flag.value,
-                       absl::StrCat("Value of the restored member's ", flag.name, " flag"));
+    command
+        .add_option(flag.name, options.*flag.value,
+                    absl::StrCat("Value of the restored member's ", flag.name, " flag"))
+        ->type_name(flag.type);
   }
 }
 
@@ -168,20 +188,19 @@ void AddMigrateCommand(CLI::App& app, Action& action) {
   auto* migrate = app.add_subcommand(
       "migrate", "Checks etcd's data against Synod's limits and copies it into a data directory");
   migrate->callback([&action, arguments] {
-    action = [arguments](const Session&) { return Migrate(*arguments); };
+    action = [arguments](const Session& session) { return Migrate(session, *arguments); };
   });
   migrate
       ->add_option("source", arguments->source.path,
                    "Data directory of a stopped etcd member, or an etcd snapshot file")
       ->required();
-  migrate->add_option("--wal-dir", arguments->source.wal_dir, "Value of etcd's --wal-dir flag");
+  migrate->add_option("--wal-dir", arguments->source.wal_dir, "Value of etcd's --wal-dir flag")
+      ->type_name("DIR");
   AddNodeFlags(*migrate, arguments->restore);
-  migrate
-      ->add_option("--max-request-bytes", arguments->limits.max_request_bytes,
-                   "Value of the restored member's --max-request-bytes flag")
-      ->capture_default_str();
-  migrate->add_option("--quota-backend-bytes", arguments->limits.quota_backend_bytes,
-                      "Value of the restored member's --quota-backend-bytes flag");
+  AddSizeFlag(*migrate, "--max-request-bytes", arguments->limits.max_request_bytes,
+              "Value of the restored member's --max-request-bytes flag");
+  AddSizeFlag(*migrate, "--quota-backend-bytes", arguments->limits.quota_backend_bytes,
+              "Value of the restored member's --quota-backend-bytes flag");
   migrate->add_flag(
       "--allow-fewer-members", arguments->source.allow_fewer_members,
       "Migrate a snapshot even if --initial-cluster lists fewer members than etcd had");

@@ -1,5 +1,11 @@
 // The `snapshot save` command.
+#include <unistd.h>
+
 #include <CLI/CLI.hpp>
+#include <cerrno>
+#include <csignal>
+#include <cstring>
+#include <functional>
 #include <iostream>
 #include <memory>
 #include <string>
@@ -18,6 +24,7 @@
 #include "services/ctl/files/atomic_file_writer.h"
 #include "services/ctl/files/backup_directory.h"
 #include "services/ctl/output/progress_meter.h"
+#include "services/ctl/output/result_printer.h"
 #include "synod/cluster/v1/cluster.grpc.pb.h"
 
 namespace synod::ctl {
@@ -26,6 +33,8 @@ namespace {
 using etcdserverpb::Maintenance;
 
 using Channel = std::shared_ptr<grpc::Channel>;
+
+constexpr char kStdoutPath[] = "-";
 
 struct SaveArguments {
   std::string file;
@@ -36,11 +45,18 @@ struct SaveArguments {
 
 enum class Consistency { kLinearizable, kAllowStale };
 
+// The destination of a download.
+struct SnapshotSink {
+  std::function<absl::Status()> restart;  // Called before each attempt to discard earlier data.
+  std::function<absl::Status(absl::string_view)> write;
+};
+
 struct Download {
   std::string version;  // The storage version reported by the server. May be empty.
   Consistency consistency = Consistency::kLinearizable;
   int64_t revision = 0;
-  Channel channel;  // The endpoint that served the snapshot.
+  Channel channel;                 // The endpoint that served the snapshot.
+  std::string path = kStdoutPath;  // Where the snapshot was saved.
 };
 
 // Connects to a follower if there is one, to keep the backup load off the leader.
@@ -63,10 +79,10 @@ absl::Status ToSnapshotError(const grpc::Status& status, const grpc::ClientConte
   return ToAbslStatus(status);
 }
 
-// Downloads the snapshot into `file`, discarding any earlier attempt, and verifies its checksum.
+// Downloads the snapshot into `sink`, discarding any earlier attempt, and verifies its checksum.
 absl::StatusOr<Download> DownloadSnapshot(const Session& session, const Channel& channel,
-                                          Consistency consistency, AtomicFileWriter& file) {
-  absl::Status status = file.Create();
+                                          Consistency consistency, const SnapshotSink& sink) {
+  absl::Status status = sink.restart();
   if (!status.ok()) return status;
   grpc::ClientContext context;  // No deadline, as in etcdctl.
   session.AddToken(context);
@@ -75,13 +91,13 @@ absl::StatusOr<Download> DownloadSnapshot(const Session& session, const Channel&
   const auto stream = stub->Snapshot(&context, {});
   etcdserverpb::SnapshotResponse response;
   Sha256 hash;
-  ProgressMeter progress("received");
+  ProgressMeter progress("Downloading the snapshot");
   std::string last_chunk;  // The last chunk is the SHA-256 hash of all preceding chunks.
   while (status.ok() && stream->Read(&response)) {
     hash.Add(last_chunk);
     last_chunk = std::move(*response.mutable_blob());
     progress.Add(last_chunk.size(), response.remaining_bytes());
-    status = file.Write(last_chunk);
+    status = sink.write(last_chunk);
   }
   if (!status.ok()) context.TryCancel();
   const grpc::Status stream_status = stream->Finish();
@@ -96,23 +112,25 @@ absl::StatusOr<Download> DownloadSnapshot(const Session& session, const Channel&
 // Downloads a linearizable snapshot. If no member can provide one and `force` is set, downloads the
 // local data of one member instead.
 absl::StatusOr<Download> DownloadBestSnapshot(const Session& session, bool force,
-                                              AtomicFileWriter& file) {
+                                              const SnapshotSink& sink) {
   const absl::StatusOr<Channel> channel = ConnectToFollower(session);
   if (!channel.ok()) return channel.status();
-  auto download = DownloadSnapshot(session, *channel, Consistency::kLinearizable, file);
+  auto download = DownloadSnapshot(session, *channel, Consistency::kLinearizable, sink);
   if (absl::IsUnavailable(download.status()) && session.endpoints().size() > 1) {
     // The follower may be cut off from a working cluster.
     if (const Channel leader = session.ConnectToMemberWithRole(Session::Role::kLeader)) {
-      download = DownloadSnapshot(session, leader, Consistency::kLinearizable, file);
+      download = DownloadSnapshot(session, leader, Consistency::kLinearizable, sink);
     }
   }
   if (!absl::IsUnavailable(download.status()) || !force) return download;
-  return DownloadSnapshot(session, *channel, Consistency::kAllowStale, file);
+  return DownloadSnapshot(session, *channel, Consistency::kAllowStale, sink);
 }
 
 // Reads the file back and parses every record.
 absl::Status VerifyBackup(const std::string& path) {
-  const auto file = backup::OpenBackup(path, backup::HashCheck::kRequired, [](uint64_t) {});
+  ProgressMeter progress("Verifying the snapshot");
+  const auto file = backup::OpenBackup(path, backup::HashCheck::kRequired,
+                                       [&](uint64_t bytes) { progress.Add(bytes); });
   const absl::Status status = file.ok() ? backup::GetBackupStatus(*file).status() : file.status();
   return {status.code(), absl::StrCat("cannot verify ", path, ": ", status.message())};
 }
@@ -128,21 +146,35 @@ absl::Status ExplainSaveError(const absl::Status& status) {
 absl::StatusOr<Download> SaveToFile(const Session& session, const SaveArguments& arguments,
                                     const std::string& path) {
   AtomicFileWriter file(path);
-  auto download = DownloadBestSnapshot(session, arguments.force, file);
+  const SnapshotSink sink = {.restart = [&] { return file.Create(); },
+                             .write = [&](absl::string_view bytes) { return file.Write(bytes); }};
+  auto download = DownloadBestSnapshot(session, arguments.force, sink);
   if (!download.ok()) return ExplainSaveError(download.status());
   const bool is_scheduled = !arguments.dir.empty();
   const bool is_stale = download->consistency == Consistency::kAllowStale;
-  const std::string final_path = is_scheduled && is_stale ? BackupDirectory::StalePath(path) : path;
+  download->path = is_scheduled && is_stale ? BackupDirectory::StalePath(path) : path;
   absl::Status status = is_scheduled ? VerifyBackup(file.temp_path()) : absl::OkStatus();
-  if (status.ok()) status = file.FinishAs(final_path);
+  if (status.ok()) status = file.FinishAs(download->path);
   if (!status.ok()) return status;
-  if (is_stale) {
-    std::cerr << "Warning: this backup was taken without a quorum and may lack acknowledged "
-                 "writes\n";
-  }
-  std::cout << "Snapshot saved at " << final_path << "\n";
-  if (!download->version.empty()) std::cout << "Server version " << download->version << "\n";
   return download;
+}
+
+absl::StatusOr<Download> SaveToStdout(const Session& session, bool force) {
+  std::signal(SIGPIPE, SIG_IGN);  // Report a closed pipe as an error.
+  bool has_written = false;
+  const auto restart = [&] {
+    return has_written ? absl::UnavailableError("the download was interrupted") : absl::OkStatus();
+  };
+  const auto write = [&](absl::string_view bytes) {
+    has_written = true;
+    if (std::cout << bytes << std::flush) return absl::OkStatus();
+    return absl::UnknownError(absl::StrCat("cannot write to stdout: ", std::strerror(errno)));
+  };
+  auto download = DownloadBestSnapshot(session, force, {restart, write});
+  if (download.ok()) return download;
+  const absl::Status& error = download.status();
+  if (!has_written) return ExplainSaveError(error);
+  return absl::Status(error.code(), absl::StrCat(error.message(), "; discard the output"));
 }
 
 // Records a saved backup in the cluster, whose members export it as metrics. A failure is only a
@@ -160,12 +192,24 @@ void RecordBackup(const Session& session, const Download& download) {
 }
 
 absl::Status SaveAndRecord(const Session& session, const SaveArguments& arguments,
-                           const std::string& path) {
-  const absl::StatusOr<Download> download = SaveToFile(session, arguments, path);
-  if (download.ok() && download->consistency == Consistency::kLinearizable) {
-    RecordBackup(session, *download);
+                           const std::string& path, ResultPrinter& result) {
+  const bool to_stdout = path == kStdoutPath;
+  const absl::StatusOr<Download> download =
+      to_stdout ? SaveToStdout(session, arguments.force) : SaveToFile(session, arguments, path);
+  if (!download.ok()) return download.status();
+  const bool is_stale = download->consistency == Consistency::kAllowStale;
+  if (is_stale) {
+    std::cerr << "Warning: this backup was taken without a quorum and may lack acknowledged "
+                 "writes\n";
   }
-  return download.status();
+  result.Add(
+      {{"path", download->path}, {"revision", download->revision}, {"stale", is_stale}},
+      to_stdout ? "Snapshot written to stdout\n" : "Snapshot saved at " + download->path + "\n");
+  if (!download->version.empty()) {
+    result.Add({{"version", download->version}}, "Server version " + download->version + "\n");
+  }
+  if (!is_stale) RecordBackup(session, *download);
+  return absl::OkStatus();
 }
 
 // Returns nil if the server is etcd.
@@ -176,7 +220,8 @@ absl::StatusOr<ClusterUuid> FetchClusterUuid(const Session& session) {
   return ClusterUuid::Parse(view->cluster_uuid()).value_or(ClusterUuid());
 }
 
-absl::Status SaveToDirectory(const Session& session, const SaveArguments& arguments) {
+absl::Status SaveToDirectory(const Session& session, const SaveArguments& arguments,
+                             ResultPrinter& result) {
   const auto directory = BackupDirectory::Open(arguments.dir);
   if (!directory.ok()) return directory.status();
   const absl::StatusOr<ClusterUuid> uuid = FetchClusterUuid(session);
@@ -185,24 +230,31 @@ absl::Status SaveToDirectory(const Session& session, const SaveArguments& argume
     if (arguments.keep == 0) return absl::OkStatus();
     const auto deleted = directory->Prune(*uuid, static_cast<size_t>(arguments.keep), new_backup);
     if (!deleted.ok()) return deleted.status();
-    for (const std::string& file : *deleted) std::cout << "Deleted " << file << "\n";
+    for (const std::string& file : *deleted) {
+      result.Append("deleted", file, "Deleted " + file + "\n");
+    }
     return absl::OkStatus();
   };
   // Remove any surplus first, so that lowering --keep makes room on a full disk.
   if (auto status = prune(/*new_backup=*/""); !status.ok()) return status;
   const std::string path = directory->PathFor(absl::Now(), *uuid);
-  const absl::Status status = SaveAndRecord(session, arguments, path);
+  const absl::Status status = SaveAndRecord(session, arguments, path, result);
   return status.ok() ? prune(path) : status;
 }
 
 ExitCode SaveSnapshot(const Session& session, const SaveArguments& arguments) {
   if (arguments.file.empty() == arguments.dir.empty()) {
-    Session::Fail(absl::InvalidArgumentError("snapshot save requires either a file or --dir"));
-    return kBadArguments;
+    return Session::FailUsage("snapshot save requires either a file or --dir");
   }
+  const bool to_stdout = arguments.file == kStdoutPath;
+  if (to_stdout && isatty(STDOUT_FILENO) != 0) {
+    return Session::FailUsage(
+        "cannot write a snapshot to a terminal; redirect stdout or specify a file");
+  }
+  ResultPrinter result(session.json(), to_stdout ? std::cerr : std::cout);
   const absl::Status status = arguments.dir.empty()
-                                  ? SaveAndRecord(session, arguments, arguments.file)
-                                  : SaveToDirectory(session, arguments);
+                                  ? SaveAndRecord(session, arguments, arguments.file, result)
+                                  : SaveToDirectory(session, arguments, result);
   return status.ok() ? kOk : Session::Fail(status);
 }
 
@@ -210,11 +262,13 @@ ExitCode SaveSnapshot(const Session& session, const SaveArguments& arguments) {
 
 void AddSnapshotSaveCommand(CLI::App& snapshot, Action& action) {
   const auto arguments = std::make_shared<SaveArguments>();
-  auto* command = snapshot.add_subcommand(
-      "save", "Saves a snapshot to a file. --command-timeout does not apply");
-  command->add_option("file", arguments->file, "Snapshot file");
-  auto* dir = command->add_option("--dir", arguments->dir,
-                                  "Instead of a file: save and verify a timestamped snapshot here");
+  auto* command = snapshot.add_subcommand("save", "Saves a snapshot to a file or to stdout");
+  command->footer("--command-timeout does not apply to the download.");
+  command->add_option("file", arguments->file, "Snapshot file, or - for stdout");
+  auto* dir = command
+                  ->add_option("--dir", arguments->dir,
+                               "Instead of a file: save and verify a timestamped snapshot here")
+                  ->type_name("DIR");
   command
       ->add_option("--keep", arguments->keep,
                    "Number of snapshots to keep in --dir; older ones are deleted (default: all)")

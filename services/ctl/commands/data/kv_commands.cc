@@ -245,7 +245,8 @@ void AddPutCommand(CLI::App& app, Action& action) {
   const auto flags = std::make_shared<PutFlags>();
   command->add_option("key", flags->key, "Key")->required();
   command->add_option("value", flags->value, "Value (read from stdin if omitted)");
-  command->add_option("--lease", flags->lease, "Lease ID (in hexadecimal) to attach to the key");
+  command->add_option("--lease", flags->lease, "Lease ID (in hexadecimal) to attach to the key")
+      ->type_name("ID");
   command->add_flag("--prev-kv", flags->prev_kv, "Return the previous key-value pair");
   command->add_flag("--ignore-value", flags->ignore_value, "Keep the key's current value");
   command->add_flag("--ignore-lease", flags->ignore_lease, "Keep the key's current lease");
@@ -282,10 +283,10 @@ void AddDelCommand(CLI::App& app, Action& action) {
 }
 
 void AddTxnCommand(CLI::App& app, Action& action) {
-  auto* command = app.add_subcommand("txn",
-                                     "Runs a transaction read from stdin\n"
-                                     "The input has three sections, separated by empty lines: "
-                                     "comparisons, success requests and failure requests");
+  auto* command = app.add_subcommand("txn", "Runs a transaction read from stdin");
+  command->footer(
+      "The input has three sections, separated by empty lines: "
+      "comparisons, success requests and failure requests.");
   command->callback([&action] {
     action = [](const Session& session) {
       const absl::StatusOr<TxnRequest> request = ReadTxn(std::cin);

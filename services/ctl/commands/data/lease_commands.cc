@@ -22,13 +22,11 @@ namespace {
 
 using namespace etcdserverpb;  // NOLINT
 
-using Json = nlohmann::ordered_json;
-
 // Prints the header fields and `fields` as one flat object, as etcdctl does for lease responses.
-ExitCode PrintJson(const ResponseHeader& header, const Json& fields) {
+ExitCode PrintLeaseJson(const ResponseHeader& header, const Json& fields) {
   Json object = Json::parse(ToJson(header));
   object.update(fields);
-  std::cout << object.dump() << std::endl;
+  PrintJson(object);
   return kOk;
 }
 
@@ -52,9 +50,7 @@ CLI::App* AddLeaseIdCommand(CLI::App& lease, Action& action, const std::string& 
     action = [id_text, run](const Session& session) {
       int64_t id = 0;
       if (absl::SimpleHexAtoi(*id_text, &id)) return run(session, id);
-      Session::Fail(absl::InvalidArgumentError(
-          absl::StrCat("\"", *id_text, "\" is not a hexadecimal lease ID")));
-      return kBadArguments;
+      return Session::FailUsage(absl::StrCat("\"", *id_text, "\" is not a hexadecimal lease ID"));
     };
   });
   return command;
@@ -72,7 +68,7 @@ void AddGrantCommand(CLI::App& lease, Action& action) {
           Call<Lease>(session, session.Connect(), &Lease::Stub::LeaseGrant, request);
       if (!response.ok()) return Session::Fail(WrapLeaseError(response.status(), "grant"));
       if (session.json()) {
-        return PrintJson(
+        return PrintLeaseJson(
             response->header(),
             {{"ID", response->id()}, {"TTL", response->ttl()}, {"Error", response->error()}});
       }
@@ -102,7 +98,7 @@ ExitCode TimeToLive(const Session& session, int64_t id, bool with_keys) {
   if (session.json()) {
     Json keys;  // Stays null if there are no keys.
     for (const std::string& key : lease->keys()) keys.push_back(absl::Base64Escape(key));
-    return PrintJson(
+    return PrintLeaseJson(
         lease->header(),
         {{"id", id}, {"ttl", lease->ttl()}, {"granted-ttl", lease->grantedttl()}, {"keys", keys}});
   }
@@ -127,7 +123,7 @@ ExitCode ListLeases(const Session& session) {
     for (const LeaseStatus& lease : response->leases()) {
       fields["leases"].emplace_back()["id"] = lease.id();
     }
-    return PrintJson(response->header(), fields);
+    return PrintLeaseJson(response->header(), fields);
   }
   std::cout << "found " << response->leases_size() << " leases\n";
   for (const LeaseStatus& lease : response->leases()) {
@@ -153,11 +149,12 @@ ExitCode KeepAlive(const Session& session, int64_t id, bool once) {
       return kBadConnection;  // Matches etcdctl.
     }
     if (response->ttl() == 0) {
+      if (session.json()) return PrintLeaseJson(response->header(), {{"ID", id}, {"TTL", 0}});
       std::cout << LeaseLabel(id) << " expired or revoked.\n";
       return kOk;
     }
     if (session.json()) {
-      PrintJson(response->header(), {{"ID", id}, {"TTL", response->ttl()}});
+      PrintLeaseJson(response->header(), {{"ID", id}, {"TTL", response->ttl()}});
     } else {
       std::cout << LeaseLabel(id) << " keepalived with TTL(" << response->ttl() << ")" << std::endl;
     }

@@ -33,11 +33,6 @@ void Print(const Session& session, const pb::RangeResponse& response) {
   }
 }
 
-ExitCode FailUsage(absl::string_view message) {
-  Session::Fail(absl::InvalidArgumentError(message));
-  return kBadArguments;
-}
-
 // Prints the key of the lock holder or the elected leader. The format matches the `get` command.
 absl::Status PrintOwnerKey(const Session& session, const std::string& key) {
   pb::RangeRequest request;
@@ -71,9 +66,9 @@ struct LockFlags {
 
 ExitCode Lock(const Session& session, const LockFlags& flags) {
   if (flags.name.empty()) {
-    return FailUsage("lock takes a lock name argument and an optional command to execute");
+    return Session::FailUsage("lock takes a lock name argument and an optional command to execute");
   }
-  if (flags.ttl_seconds < 1) return FailUsage("--ttl must be at least one second");
+  if (flags.ttl_seconds < 1) return Session::FailUsage("--ttl must be at least one second");
   const auto command = LongRunningCommand::Start(&session, flags.ttl_seconds);
   if (!command.ok()) return Session::Fail(command.status());
   v3lockpb::LockRequest request;
@@ -152,10 +147,11 @@ ExitCode Observe(const Session& session, const std::string& name) {
 ExitCode Elect(const Session& session, const ElectFlags& flags) {
   const size_t count = flags.arguments.size();
   if (count != 1 && count != 2) {
-    return FailUsage("elect takes one election name argument and an optional proposal argument");
+    return Session::FailUsage(
+        "elect takes one election name argument and an optional proposal argument");
   }
-  if (count == 1 && !flags.listen) return FailUsage("no proposal argument but -l not set");
-  if (count == 2 && flags.listen) return FailUsage("proposal given but -l is set");
+  if (count == 1 && !flags.listen) return Session::FailUsage("no proposal argument but -l not set");
+  if (count == 2 && flags.listen) return Session::FailUsage("proposal given but -l is set");
   return flags.listen ? Observe(session, flags.arguments[0]) : Campaign(session, flags);
 }
 
@@ -170,6 +166,7 @@ void AddLockCommands(CLI::App& app, const std::vector<std::string>& program, Act
   lock->add_option("program", lock_flags->program_argv,
                    "Command to run while holding the lock (after --)");
   lock->add_option("--ttl", lock_flags->ttl_seconds, "TTL of the lock's lease in seconds")
+      ->type_name("SECONDS")
       ->capture_default_str();
   lock->callback([lock_flags, &program, &action] {
     lock_flags->program_argv.insert(lock_flags->program_argv.end(), program.begin(), program.end());

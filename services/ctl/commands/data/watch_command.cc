@@ -62,7 +62,7 @@ std::string WatchResponseToJson(const pb::WatchResponse& response) {
 }
 
 void Print(const Session& session, const pb::WatchResponse& response) {
-  if (response.events().empty()) {
+  if (response.events().empty() && !session.json()) {
     std::cout << "progress notify: " << response.header().revision() << "\n";
   }
   if (session.json()) std::cout << WatchResponseToJson(response) << "\n";

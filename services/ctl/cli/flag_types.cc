@@ -1,0 +1,43 @@
+#include "services/ctl/cli/flag_types.h"
+
+#include <CLI/CLI.hpp>
+
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+#include "common/base/byte_size.h"
+
+namespace synod::ctl {
+
+CLI::Option* AddDurationFlag(CLI::App& command, const std::string& name, absl::Duration& value,
+                             const std::string& description) {
+  const auto parse = [&value](const std::string& text) -> std::string {
+    if (absl::ParseDuration(text, &value) && value > absl::ZeroDuration() &&
+        value != absl::InfiniteDuration()) {
+      return "";
+    }
+    return absl::StrCat("\"", text, "\" is not a positive duration, such as 500ms, 5s or 2m");
+  };
+  return command.add_option(name)
+      ->description(description)
+      ->type_name("DURATION")
+      ->default_str(absl::FormatDuration(value))
+      ->check(parse);
+}
+
+CLI::Option* AddSizeFlag(CLI::App& command, const std::string& name, int64_t& bytes,
+                         const std::string& description) {
+  const auto parse = [&bytes](const std::string& text) -> std::string {
+    if (absl::SimpleAtoi(text, &bytes)) return "";
+    const absl::StatusOr<uint64_t> size = ParseByteSize(text);
+    if (!size.ok()) return absl::StrCat("\"", text, "\" ", size.status().message());
+    bytes = static_cast<int64_t>(*size);
+    return "";
+  };
+  return command.add_option(name)
+      ->description(description)
+      ->type_name("SIZE")
+      ->default_str(bytes > 0 ? FormatByteSize(static_cast<uint64_t>(bytes)) : "")
+      ->check(parse);
+}
+
+}  // namespace synod::ctl

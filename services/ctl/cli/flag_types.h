@@ -1,0 +1,29 @@
+// Flags whose values have a unit. An invalid value is a parse error that names the flag.
+#ifndef SYNOD_SERVICES_CTL_CLI_FLAG_TYPES_H_
+#define SYNOD_SERVICES_CTL_CLI_FLAG_TYPES_H_
+
+#include <cstdint>
+#include <string>
+
+#include "absl/time/time.h"
+
+namespace CLI {
+class App;
+class Option;
+}  // namespace CLI
+
+namespace synod::ctl {
+
+// Adds a flag that takes a positive duration, such as 500ms. `value` holds the default and must
+// outlive `command`.
+CLI::Option* AddDurationFlag(CLI::App& command, const std::string& name, absl::Duration& value,
+                             const std::string& description);
+
+// Like AddDurationFlag(), but for a size, such as 8GiB. A plain integer may be negative, because
+// etcd uses negative values to disable a limit.
+CLI::Option* AddSizeFlag(CLI::App& command, const std::string& name, int64_t& bytes,
+                         const std::string& description);
+
+}  // namespace synod::ctl
+
+#endif  // SYNOD_SERVICES_CTL_CLI_FLAG_TYPES_H_
