@@ -86,7 +86,7 @@ void BackendCall::StartAttempt(Route route) {
   StartLatencyTimer();
   attempt_start_time_ = worker_.loop.now();
   state_ = State::kConnecting;
-  worker_.pool.RequestStream(route_.backend->address, traffic_class(), this);
+  worker_.pool.RequestStream(*route_.backend, traffic_class(), this);
 }
 
 // The timer starts only after the whole request has arrived, because the upload time depends on the
@@ -136,7 +136,7 @@ void BackendCall::Preempt() {
   ++worker_.counters.preemptions_total;
   if (worker_.options.log != nullptr) {
     worker_.options.log->Warn("backend stream limit reached; preempting a call")
-        .With("backend", route_.backend->address)
+        .With("backend", route_.backend->name)
         .With("client", client_ == nullptr ? std::string("balancer") : client_->host());
   }
   Fail({.reason = absl::StrCat(

@@ -55,9 +55,10 @@ DialerOptions BackendDialerOptions(const ProxyOptions& options, const std::strin
 // The connections to one backend for one traffic class (unary calls or long-lived streams).
 class BackendPool::ConnectionGroup final : public ClientConnection::Observer {
  public:
-  ConnectionGroup(BackendPool* pool, std::string address)
+  ConnectionGroup(BackendPool* pool, const Backend& backend)
       : pool_(pool),
-        address_(std::move(address)),
+        address_(backend.address),
+        name_(backend.name),
         dialer_(pool->loop_, BackendDialerOptions(pool->options_, address_, pool->resolver_),
                 [this](Dialer::Result transport) { OnDialed(std::move(transport)); }) {}
 
@@ -65,6 +66,7 @@ class BackendPool::ConnectionGroup final : public ClientConnection::Observer {
   void CancelRequest(Waiter* waiter);
   void Retire();  // Retires all connections and fails the waiting calls.
   void CheckLiveness();
+  void set_name(const std::string& name) { name_ = name; }
   const std::vector<std::unique_ptr<ClientConnection>>& connections() const { return connections_; }
   bool empty() const {
     return connections_.empty() && dialer_.pending_attempts() == 0 && waiters_.empty();
@@ -89,6 +91,7 @@ class BackendPool::ConnectionGroup final : public ClientConnection::Observer {
 
   BackendPool* pool_;
   const std::string address_;
+  std::string name_;  // Used in log lines.
   std::vector<std::unique_ptr<ClientConnection>> connections_;
   Dialer dialer_;
   std::deque<Waiter*> waiters_;
@@ -162,7 +165,8 @@ void BackendPool::ConnectionGroup::OnConnectionClosed(ClientConnection* connecti
       connections_, [connection](const auto& owned) { return owned.get() == connection; });
   if (pool_->options_.log != nullptr && connection->stream_count() > 0) {
     pool_->options_.log->Warn("connection to backend lost")
-        .With("backend", address_)
+        .With("backend", name_)
+        .With("address", address_)
         .With("calls", connection->stream_count())
         .With("reason", reason);
   }
@@ -271,10 +275,11 @@ BackendPool::BackendPool(EventLoop* loop, WorkPool* resolver, const ProxyOptions
 
 BackendPool::~BackendPool() = default;
 
-void BackendPool::RequestStream(const std::string& address, TrafficClass traffic_class,
+void BackendPool::RequestStream(const Backend& backend, TrafficClass traffic_class,
                                 Waiter* waiter) {
-  std::unique_ptr<ConnectionGroup>& group = groups_[static_cast<size_t>(traffic_class)][address];
-  if (group == nullptr) group = std::make_unique<ConnectionGroup>(this, address);
+  std::unique_ptr<ConnectionGroup>& group =
+      groups_[static_cast<size_t>(traffic_class)][backend.address];
+  if (group == nullptr) group = std::make_unique<ConnectionGroup>(this, backend);
   group->RequestStream(waiter);
 }
 
@@ -318,9 +323,10 @@ void BackendPool::SetView(const View& view) {
           absl::c_find_if(view.backends, [&key](const auto& b) { return b.address == key; });
       if (backend == view.backends.end()) {
         removed_groups.push_back(group.get());
-      } else if (backend->state == BackendState::kConnecting) {
-        group->CheckLiveness();
+        continue;
       }
+      group->set_name(backend->name);
+      if (backend->state == BackendState::kConnecting) group->CheckLiveness();
     }
     // Do not call Retire() while iterating over the map. It fails the waiting calls, and their
     // retries may add a group to the map.

@@ -51,9 +51,9 @@ class BackendPool {
   BackendPool(EventLoop* loop, WorkPool* resolver, const ProxyOptions& options);
   ~BackendPool();
 
-  // Requests a stream to `address`. Invokes either OnConnection() or OnNoConnection() on `waiter`,
+  // Requests a stream to `backend`. Invokes either OnConnection() or OnNoConnection() on `waiter`,
   // possibly before returning.
-  void RequestStream(const std::string& address, TrafficClass traffic_class, Waiter* waiter);
+  void RequestStream(const Backend& backend, TrafficClass traffic_class, Waiter* waiter);
   // Cancels a pending request for a stream.
   void CancelRequest(const std::string& address, TrafficClass traffic_class, Waiter* waiter);
 

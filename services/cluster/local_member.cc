@@ -188,7 +188,7 @@ void LocalMember::OnFetchDone(const paxos::SnapshotFetch& request,
                               const absl::StatusOr<Slot>& result) {
   if (!result.ok()) {
     deps_.logger->Warn("failed to fetch a snapshot; will retry")
-        .With("peer", HexId(request.from))
+        .With("peer", request.from)
         .With("error", result.status().message());
     return group_.OnFetchDone({});
   }

@@ -100,7 +100,7 @@ void Group::Receive(std::vector<paxos::Message> messages) {
         });
     if (dropped_count > 0) {
       deps_.logger->Error("dropped forwarded commands that cannot be decoded")
-          .With("peer", HexId(message.from))
+          .With("peer", message.from)
           .With("commands", dropped_count);
     }
   }

@@ -169,7 +169,9 @@ absl::StatusOr<NodeIdentity> BootstrapOrJoin(const NodeOptions& options,
       return SendJoinRequest(*request, deps);
     }
     if (const auto* joined = std::get_if<cluster::JoinResult>(&step)) {
-      deps.logger->Info("joined the cluster").With("node", HexId(joined->member));
+      deps.logger->Info("joined the cluster")
+          .With("member", options.name)
+          .With("member_id", HexId(joined->member));
       identity = JoinedIdentity(*joined);
       return absl::OkStatus();
     }

@@ -248,8 +248,10 @@ Node::Node(const NodeOptions& options, const NodeIdentity& identity,
 
 void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fatal) {
   const cluster::NodeStatus status = status_cache_.Read(clock_->Monotonic());
+  membership_.UpdateLoggedNames(recovered.configurations);
   logger_->Info("recovered")
-      .With("node", HexId(status.self))
+      .With("member", status.self)
+      .With("member_id", HexId(status.self))
       .With("cluster", HexId(status.cluster))
       .With("cluster_uuid", membership_.identity().uuid().ToString())
       .With("cluster_version", data_dir_->state()->View()->cluster_version())

@@ -27,8 +27,7 @@ void SetHandshakeHandlers(peers::PeerTransportOptions& transport, const PeerEndp
     return membership->identity().IdentityFor(peer);
   };
   transport.accept_identity = std::bind_front(&MembershipTracker::AcceptIdentity, membership);
-  transport.on_peer_metadata =
-      std::bind_front(&cluster::StatusCache::SetPeerMetadata, deps.status_cache);
+  transport.on_peer_metadata = std::bind_front(&MembershipTracker::OnPeerMetadata, membership);
   transport.on_link_changed = std::bind_front(&MembershipTracker::OnLinkChanged, membership);
   transport.join = std::bind_front(&MembershipTracker::HandleJoin, membership);
   transport.discover = std::bind_front(&MembershipTracker::HandleDiscover, membership);

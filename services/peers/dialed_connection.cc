@@ -62,7 +62,7 @@ class DialedConnection final : public PeerConnection, private ClientConnection::
     if (absl::Status status = CheckHello(deps().options, hello); !status.ok()) return Close(status);
     if (NodeId(hello.from()) != peer()) {
       return Close(absl::FailedPreconditionError(
-          absl::StrCat("this address belongs to node ", absl::Hex(hello.from()))));
+          absl::StrCat("this address belongs to node ", SenderName(hello))));
     }
     if (!StartStream(snapshot_stream_, kSnapshotsPath)) return;
     exchange_stream_.SetMaxMessageBytes(kMaxEnvelopeBytes);

@@ -9,10 +9,16 @@
 namespace synod::peers {
 namespace {
 
+std::string NameOrId(const std::string& name, NodeId id) {
+  constexpr size_t kMaxNameBytes = 255;  // The name may come from an unknown peer.
+  return name.empty() ? HexId(id) : name.substr(0, kMaxNameBytes);
+}
+
 template <class... Reason>
-absl::Status HelloRejectedError(NodeId self, const Reason&... reason) {
-  return absl::FailedPreconditionError(
-      absl::StrCat("node ", absl::Hex(self.value()), " rejected the connection: ", reason...));
+absl::Status HelloRejectedError(const PeerTransportOptions& options, const Reason&... reason) {
+  return absl::FailedPreconditionError(absl::StrCat("node ",
+                                                    NameOrId(options.metadata.name, options.self),
+                                                    " rejected the connection: ", reason...));
 }
 
 // Releases that support only the initial cluster version do not announce it.
@@ -29,16 +35,20 @@ absl::Status CheckHelloIdentity(const PeerTransportOptions& options,
                                {*uuid, hello.incarnation(), hello.receiver_incarnation()})) {
     const auto describe = [](ClusterUuid id) { return id ? id.ToString() : "not chosen yet"; };
     return HelloRejectedError(
-        options.self,
+        options,
         "the nodes belong to different clusters that were bootstrapped with the same flags: "
         "the local cluster UUID is ",
-        describe(options.identity_for(sender).cluster_uuid), ", but node ", absl::Hex(hello.from()),
+        describe(options.identity_for(sender).cluster_uuid), ", but node ", SenderName(hello),
         " has ", describe(*uuid), "; run synodctl doctor");
   }
   return absl::OkStatus();
 }
 
 }  // namespace
+
+std::string SenderName(const paxos::v1::Hello& hello) {
+  return NameOrId(hello.name(), NodeId(hello.from()));
+}
 
 paxos::v1::Hello MakeHello(const PeerTransportOptions& options, NodeId to) {
   paxos::v1::Hello hello;
@@ -58,11 +68,12 @@ paxos::v1::Hello MakeHello(const PeerTransportOptions& options, NodeId to) {
   return hello;
 }
 
-absl::Status CheckProtocolVersion(NodeId self, uint32_t version) {
+absl::Status CheckProtocolVersion(const PeerTransportOptions& options, uint32_t version) {
   if (version == kPeerProtocolVersion) return absl::OkStatus();
-  return absl::FailedPreconditionError(absl::StrCat(
-      "peer protocol mismatch: node ", absl::Hex(self.value()), " uses version ",
-      kPeerProtocolVersion, " and its peer uses version ", version, "; upgrade the older member"));
+  return absl::FailedPreconditionError(
+      absl::StrCat("peer protocol mismatch: node ", NameOrId(options.metadata.name, options.self),
+                   " uses version ", kPeerProtocolVersion, " and its peer uses version ", version,
+                   "; upgrade the older member"));
 }
 
 absl::Status CheckClusterVersion(const PeerTransportOptions& options,
@@ -70,7 +81,7 @@ absl::Status CheckClusterVersion(const PeerTransportOptions& options,
   const kv::ClusterVersion version = options.cluster_version();
   const kv::ClusterVersion max_version = AnnouncedVersion(announced_max_version);
   if (max_version >= version) return absl::OkStatus();
-  return HelloRejectedError(options.self, "the cluster version is ", version,
+  return HelloRejectedError(options, "the cluster version is ", version,
                             ", but the other node runs a release that supports at most version ",
                             max_version, "; upgrade that node");
 }
@@ -83,37 +94,37 @@ cluster::PeerMetadata MetadataOf(const paxos::v1::Hello& hello) {
 }
 
 absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::Hello& hello) {
-  const NodeId self = options.self;
-  if (auto status = CheckProtocolVersion(self, hello.protocol_version()); !status.ok()) {
+  if (auto status = CheckProtocolVersion(options, hello.protocol_version()); !status.ok()) {
     return status;
   }
   if (ClusterId(hello.cluster_id()) != options.cluster) {
     return HelloRejectedError(
-        self, "the sender is in cluster ", absl::Hex(hello.cluster_id()),
+        options, "the sender is in cluster ", absl::Hex(hello.cluster_id()),
         ", but this node belongs to ", absl::Hex(options.cluster.value()),
         "; check that both nodes use the same --initial-cluster and --initial-cluster-token (and, "
         "after a restore, the same backup and --bump-revision); to join a running cluster, start "
         "with an empty --data-dir and "
         "--initial-cluster-state=existing");
   }
-  if (NodeId(hello.to()) != self) {
-    return HelloRejectedError(self, "the connection is meant for node ", absl::Hex(hello.to()),
+  if (NodeId(hello.to()) != options.self) {
+    return HelloRejectedError(options, "the connection is meant for node ", absl::Hex(hello.to()),
                               "; check the peer URLs in --initial-cluster");
   }
   if (auto status = CheckHelloIdentity(options, hello); !status.ok()) return status;
   return CheckClusterVersion(options, hello.max_cluster_version());
 }
 
-absl::Status UnknownPeerError(NodeId self, std::optional<uint64_t> configuration_version,
+absl::Status UnknownPeerError(const PeerTransportOptions& options,
+                              std::optional<uint64_t> configuration_version,
                               const paxos::v1::Hello& hello) {
   if (!configuration_version) return absl::UnavailableError("the peer is starting or stopping");
   if (hello.configuration_version() < *configuration_version) {
     // NotFound makes the sender shut down. A proxy or firewall cannot cause such a shutdown by
     // accident, because the sender treats any non-gRPC response as Unavailable.
     return absl::NotFoundError(
-        absl::StrCat("node ", absl::Hex(hello.from()), " has been removed from the cluster"));
+        absl::StrCat("node ", SenderName(hello), " has been removed from the cluster"));
   }
-  return HelloRejectedError(self, "node ", absl::Hex(hello.from()), " is not a known member");
+  return HelloRejectedError(options, "node ", SenderName(hello), " is not a known member");
 }
 
 }  // namespace synod::peers

@@ -8,6 +8,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <optional>
+#include <string>
 
 #include "absl/status/status.h"
 #include "common/base/ids.h"
@@ -24,7 +25,7 @@ paxos::v1::Hello MakeHello(const PeerTransportOptions& options, NodeId to);
 
 // Returns FailedPrecondition if `version` differs from this node's peer protocol version. The error
 // message includes both versions.
-absl::Status CheckProtocolVersion(NodeId self, uint32_t version);
+absl::Status CheckProtocolVersion(const PeerTransportOptions& options, uint32_t version);
 
 // Returns FailedPrecondition if this node's cluster version is above `announced_max_version`, which
 // is the max_cluster_version field of a hello or a join request.
@@ -43,8 +44,12 @@ absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::He
 // is older than this node's, the error is NotFound. It tells the peer that it has been removed from
 // the cluster, and the peer then shuts down. `configuration_version` is the version of this node's
 // member list, or nullopt while this node is starting or stopping.
-absl::Status UnknownPeerError(NodeId self, std::optional<uint64_t> configuration_version,
+absl::Status UnknownPeerError(const PeerTransportOptions& options,
+                              std::optional<uint64_t> configuration_version,
                               const paxos::v1::Hello& hello);
+
+// Returns the name of the sender for use in error messages, or its ID if it has sent no name.
+std::string SenderName(const paxos::v1::Hello& hello);
 
 }  // namespace synod::peers
 

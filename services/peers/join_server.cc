@@ -85,7 +85,7 @@ class PreHandshakeCall : public GrpcCall {
     if (!is_request_valid_) {
       return Reply(absl::InvalidArgumentError("the request cannot be parsed"));
     }
-    absl::Status status = CheckProtocolVersion(options_.self, request_.protocol_version());
+    absl::Status status = CheckProtocolVersion(options_, request_.protocol_version());
     status.Update(CheckClusterVersion(options_, request_.max_cluster_version()));
     status.ok() ? Serve(request_) : Reply(status);
   }

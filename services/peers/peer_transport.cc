@@ -120,7 +120,7 @@ class LoopPeerTransport final : public PeerTransport {
 
   absl::StatusOr<PeerLink*> FindLinkForHello(const paxos::v1::Hello& hello) {
     if (PeerLink* link = FindLink(NodeId(hello.from()))) return link;
-    return UnknownPeerError(options_.self, configuration_version_, hello);
+    return UnknownPeerError(options_, configuration_version_, hello);
   }
 
   // Keeps or creates a link for each of `peers`. Removes and returns all other links.

@@ -76,7 +76,7 @@ void CorruptionChecker::FetchNextHash(const std::shared_ptr<CheckRound>& round) 
                   round->hashes.push_back({member.id, *hash, member.voter});
                 } else if (!is_cancelled()) {
                   deps_.logger->Warn("corruption check: failed to fetch hash from member")
-                      .With("node", HexId(member.id))
+                      .With("member", member.id)
                       .With("reason", hash.status().message());
                 }
                 FetchNextHash(round);
@@ -96,7 +96,7 @@ void CorruptionChecker::CompareHashes(const CheckRound& round) {
   }
   for (const MemberHash& entry : round.hashes) {
     deps_.logger->Error("corruption check found a hash mismatch; raising CORRUPT alarm")
-        .With("node", HexId(entry.member))
+        .With("member", entry.member)
         .With("hash", entry.hash.hash)
         .With("compact_revision", entry.hash.compact_revision)
         .With("revision", entry.hash.revision);

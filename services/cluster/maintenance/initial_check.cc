@@ -58,10 +58,10 @@ absl::Status RunInitialCheck(Backend& backend, PeerClient& peers, Logger& logger
     if (is_cancelled()) return absl::CancelledError("shutdown requested");
     if (!hash.ok() || hash->compact_revision != local->compact_revision) {
       logger.Warn("initial corruption check: skipping member")
-          .With("node", HexId(peer))
+          .With("member", peer)
           .With("reason", hash.ok() ? "different compaction revision" : hash.status().message());
     } else if (hash->hash != local->hash) {
-      logger.Error("initial corruption check: hash mismatch").With("node", HexId(peer));
+      logger.Error("initial corruption check: hash mismatch").With("member", peer);
       disagreeing.push_back(peer);
     } else if (2 * ++agreeing > voter_count) {
       logger.Info("initial corruption check passed").With("revision", local->revision);
@@ -74,7 +74,7 @@ absl::Status RunInitialCheck(Backend& backend, PeerClient& peers, Logger& logger
   }
   return absl::DataLossError(absl::StrCat(
       "the initial corruption check found that this member's data differs from that of member ",
-      HexId(disagreeing.front()), " at revision ", local->revision,
+      logger.member_names().NameOf(disagreeing.front()), " at revision ", local->revision,
       "; replace this member (synodctl member remove and member add), or start it without "
       "InitialCorruptCheck to inspect it"));
 }

@@ -159,9 +159,9 @@ void MemberChanges::ValidateAndPropose(const CallPtr& call) {
         if (outcome.failure != Failure::kNone) return call->Fail(outcome.failure);
         if (const auto* join = std::get_if<JoinMember>(&call->change)) {
           deps_.logger->Info("member joined")
-              .With("name", join->name)
-              .With("member", HexId(join->id))
-              .With("replaces", join->replaced_id ? HexId(join->replaced_id) : "none");
+              .With("member", join->name)
+              .With("member_id", HexId(join->id))
+              .With("replaced_id", join->replaced_id ? HexId(join->replaced_id) : "none");
         }
         call->done({Failure::kNone, MemberRejection::kNone, new_member_id,
                     deps_.status_cache->Read(Now()).members});
@@ -191,8 +191,7 @@ void MemberChanges::PromoteReadyMember(std::function<void()> done) {
   Change(PromoteMember{member_id}, Now() + kPromotionTimeout, /*forwarded=*/true,
          [this, member_id, done = std::move(done)](const MemberOutcome& outcome) {
            if (outcome.failure == Failure::kNone && outcome.rejection == MemberRejection::kNone) {
-             deps_.logger->Info("member caught up; promoted to voter")
-                 .With("member", HexId(member_id));
+             deps_.logger->Info("member caught up; promoted to voter").With("member", member_id);
            }
            done();
          });
@@ -231,7 +230,7 @@ NodeId MemberChanges::ChooseSuccessor(const paxos::Configuration& configuration)
 
 void MemberChanges::TransferLeadership(NodeId to, absl::Duration deadline,
                                        std::function<void()> done) {
-  deps_.logger->Info("transferring leadership").With("to", HexId(to));
+  deps_.logger->Info("transferring leadership").With("to", to);
   callbacks_.transfer_leadership(to);
   AwaitSuccessor(std::min(deadline, Now() + options_.election_timeout), std::move(done));
 }

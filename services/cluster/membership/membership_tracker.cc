@@ -18,7 +18,23 @@ absl::Status MembershipTracker::Update(const paxos::ConfigurationHistory& config
   members_.Set(configurations);
   if (auto status = identity_.Update(latest); !status.ok()) return status;
   deps_.status_cache->SetMembers(VersionOf(configurations), MembersOf(latest));
+  UpdateLoggedNames(configurations);
   return absl::OkStatus();
+}
+
+void MembershipTracker::OnPeerMetadata(NodeId peer, PeerMetadata metadata) {
+  deps_.status_cache->SetPeerMetadata(peer, std::move(metadata));
+  UpdateLoggedNames(members_.Get());
+}
+
+void MembershipTracker::UpdateLoggedNames(const paxos::ConfigurationHistory& configurations) {
+  std::map<NodeId, std::string> names = deps_.status_cache->names();
+  if (!configurations.empty()) {
+    for (const Member& member : MembersOf(*configurations.latest().configuration)) {
+      if (!member.name.empty()) names[member.id] = member.name;
+    }
+  }
+  deps_.logger->member_names().Update(names);
 }
 
 PeerUrls MembershipTracker::PeersOf(const paxos::ConfigurationHistory& configurations) const {
@@ -48,10 +64,13 @@ bool MembershipTracker::AcceptIdentity(NodeId peer, const PeerIdentity& remote) 
 void MembershipTracker::OnLinkChanged(NodeId peer, const absl::Status& status) {
   deps_.status_cache->SetLinkState(peer, status.ok(), deps_.clock->Monotonic());
   if (status.ok()) {
-    deps_.logger->Info("peer connected").With("peer", HexId(peer));
+    deps_.logger->Info("peer connected").With("peer", peer);
     return;
   }
-  deps_.logger->Warn("peer unreachable").With("peer", HexId(peer)).With("error", status.message());
+  deps_.logger->Warn("peer unreachable")
+      .AsTransition()
+      .With("peer", peer)
+      .With("error", status.message());
   if (absl::IsNotFound(status) && identity_.ShouldTrustRemovalReport()) {
     ReportRemoval(status.message());
   }
@@ -95,7 +114,9 @@ bool MembershipTracker::AwaitsPromotion() const {
 
 void MembershipTracker::ReportRemoval(absl::string_view reason) {
   if (removal_handled_.exchange(true)) return;
-  deps_.logger->Warn("member removed from cluster; shutting down").With("reason", reason);
+  deps_.logger->Warn("member removed from cluster; shutting down")
+      .AsTransition()
+      .With("reason", reason);
   removed_.store(true);
   callbacks_.on_removed();
 }

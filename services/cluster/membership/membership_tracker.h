@@ -74,6 +74,13 @@ class MembershipTracker {
   // Returns whether `peer` belongs to this cluster. May run `on_wiped` or `on_duplicate_cluster`.
   bool AcceptIdentity(NodeId peer, const PeerIdentity& remote);
 
+  // Passes the member names from `configurations` and from handshakes to the logger. Update() and
+  // OnPeerMetadata() do this automatically.
+  void UpdateLoggedNames(const paxos::ConfigurationHistory& configurations);
+
+  // Records the name and the other metadata that `peer` sent in its handshake.
+  void OnPeerMetadata(NodeId peer, PeerMetadata metadata);
+
   // Records that the connection to `peer` was established (`status` is OK) or has failed. NotFound
   // means that, according to the peer, this member was removed from the cluster.
   void OnLinkChanged(NodeId peer, const absl::Status& status);

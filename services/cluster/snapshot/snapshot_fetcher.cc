@@ -92,7 +92,7 @@ absl::Status SnapshotFetcher::OnBegin(const SnapshotBegin& begin) {
   }
   snapshot_id_ = descriptor->id();
   deps_.logger->Info("fetching a snapshot")
-      .With("from", HexId(fetch_.from))
+      .With("from", fetch_.from)
       .With("slot", descriptor->slot)
       .With("bytes", descriptor->TotalBytes());
   return StartDownload(*descriptor);

@@ -48,7 +48,7 @@ void CatchUpSender::SendReply(const paxos::LearnReply& reply) {
     deps_.metrics->unreadable_values.Increment();
     deps_.logger
         ->Warn("failed to read log for catch-up request; the peer will retry with another member")
-        .With("peer", HexId(reply.to))
+        .With("peer", reply.to)
         .With("slot", reply.first_slot)
         .With("error", values.status().message());
   } else {

@@ -154,8 +154,9 @@ void Driver::ProcessStatus(absl::Duration now) {
         .With("slot", status.chosen_through);
   }
   if (status.slow_log_transfers != last_status_.slow_log_transfers) {
-    deps_.logger->Warn(
-        "log syncs are much slower than on the other voters; transferring leadership");
+    deps_.logger
+        ->Warn("log syncs are much slower than on the other voters; transferring leadership")
+        .AsTransition();
   }
   if (status.leader_ballot != last_status_.leader_ballot) {
     if (status.leader_ballot) {
@@ -245,6 +246,7 @@ void Driver::CheckNoLeaderTimeout(absl::Duration now) {
   if (!no_leader_timeout_expired_) {
     no_leader_timeout_expired_ = true;
     deps_.logger->Warn("no leader; rejecting writes and linearizable reads")
+        .AsTransition()
         .With("for", absl::FormatDuration(options_.no_leader_timeout));
     // Commands sent to the failed leader may have been chosen, so their outcome is unknown.
     deps_.pending->FailThrough(last_proposed_sequence_, Failure::kTimeoutLeaderFailed);
@@ -260,7 +262,7 @@ void Driver::CheckNoLeaderTimeout(absl::Duration now) {
 
 void Driver::OnNewLeader(const paxos::ReplicaStatus& status, absl::Duration now) {
   deps_.logger->Info("leader elected")
-      .With("leader", HexId(status.leader))
+      .With("leader", status.leader)
       .With("ballot", status.leader_ballot)
       .With("slot", status.chosen_through);
   // After a broken connection, this node may follow the same leader as before.

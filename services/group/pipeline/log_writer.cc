@@ -140,6 +140,7 @@ absl::Duration LogWriter::HandleSyncError(const absl::Status& status) {
   if (!disk_full_) {
     deps_.logger
         ->Error("disk full; this member cannot vote or acknowledge writes until space is freed")
+        .AsTransition()
         .With("error", status.message());
   }
   disk_full_ = true;

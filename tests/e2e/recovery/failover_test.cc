@@ -78,7 +78,14 @@ TEST(FailoverTest, GracefulLeaderShutdownAvoidsElectionPause) {
   EXPECT_LT(load.LongestPause(signal_time), absl::Milliseconds(500));
   EXPECT_THAT(load.Verify(cluster.balancer_address()), IsEmpty());
   EXPECT_THAT(load.Errors(), IsEmpty()) << "no write may fail during the leadership transfer";
-  EXPECT_THAT(cluster.LogOf(leader), HasSubstr("transferring leadership"));
+  EXPECT_THAT(cluster.LogOf(leader), HasSubstr("transferring leadership to=n"));
+  for (int node = 1; node <= cluster.size(); ++node) {
+    const std::string log = cluster.LogOf(node);
+    EXPECT_THAT(log, ::testing::ContainsRegex("leader elected leader=n. ballot=[0-9]+\\.n. "));
+    EXPECT_THAT(log, ::testing::Not(::testing::ContainsRegex(
+                         " (member|peer|leader|ballot|promised)=[0-9a-f.]{8}")))
+        << "members must appear by name";
+  }
 }
 
 TEST(FailoverTest, FullClusterCrashLosesNoWrites) {

@@ -76,7 +76,7 @@ TEST(PeerLinkTest, RejectsUnknownPeersAndMisdirectedStreams) {
   b.transport().SetPeers({{a.id(), {kUnreachableUrl}}}, 1);
   c.transport().SetPeers({{b.id(), {b.url()}}}, 1);
   ASSERT_TRUE(c.AwaitLink(b.id(), absl::StatusCode::kFailedPrecondition));
-  EXPECT_TRUE(absl::StrContains(c.link_status(b.id()).message(), "node 3 is not a known member"));
+  EXPECT_TRUE(absl::StrContains(c.link_status(b.id()).message(), "node n3 is not a known member"));
   ASSERT_TRUE(a.AwaitLink(NodeId(9), absl::StatusCode::kFailedPrecondition));
   EXPECT_TRUE(absl::StrContains(a.link_status(NodeId(9)).message(), "meant for node 9"));
 }

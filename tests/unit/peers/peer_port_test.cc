@@ -121,7 +121,7 @@ TEST_F(PeerPortTest, RejectsRequestsBeforeHandshake) {
 
 TEST_F(PeerPortTest, RejectsProtocolVersionMismatch) {
   const absl::Status expected = absl::FailedPreconditionError(
-      absl::StrCat("peer protocol mismatch: node 2 uses version ", kPeerProtocolVersion,
+      absl::StrCat("peer protocol mismatch: node n2 uses version ", kPeerProtocolVersion,
                    " and its peer uses version 3; upgrade the older member"));
   paxos::v1::Envelope hello = Hello();
   hello.mutable_hello()->set_protocol_version(3);
@@ -135,7 +135,8 @@ TEST_F(PeerPortTest, RejectsProtocolVersionMismatch) {
 TEST_F(PeerPortTest, RejectsPeerThatDoesNotSupportClusterVersion) {
   cluster_version_ = 2;
   const absl::Status expected = absl::FailedPreconditionError(
-      "node 2 rejected the connection: the cluster version is 2, but the other node runs a release "
+      "node n2 rejected the connection: the cluster version is 2, but the other node runs a "
+      "release "
       "that supports at most version 1; upgrade that node");
   EXPECT_EQ(AwaitStatus(Open(kExchangePath, GrpcFrame(Hello()))), expected);
   paxos::v1::JoinRequest join;
