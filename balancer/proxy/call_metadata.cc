@@ -53,8 +53,8 @@ ClientState& ClientState::Of(ServerConnection& connection,
 ClientState::ClientState(const ServerConnection& connection, std::shared_ptr<const void> counter)
     : counter_(std::move(counter)),
       id_{.principal = absl::HashOf(connection.host()), .connection = absl::HashOf(&connection)},
-      id_header_(absl::StrCat(absl::Hex(static_cast<uint32_t>(id_.principal)), "/",
-                              absl::Hex(static_cast<uint32_t>(id_.connection)))),
+      id_header_(
+          absl::StrCat(connection.host(), "/", absl::Hex(static_cast<uint32_t>(id_.connection)))),
       certificate_name_(PercentEncode(connection.session().PeerName())) {}
 
 void ClientState::PrepareRequest(const ProxyOptions& options, const etcd::MethodInfo* method,
@@ -69,9 +69,10 @@ void ClientState::PrepareRequest(const ProxyOptions& options, const etcd::Method
     headers.Add(etcd::kForwardedKey, "1");
   }
   // A node needs the client's identity to divide its memory fairly, because the calls of many
-  // clients arrive on one connection.
+  // clients arrive on one connection. The node also writes the address to its audit log.
   const absl::string_view path = headers.Get(":path");
-  if (absl::StartsWith(path, "/etcdserverpb.") || absl::StartsWith(path, "/v3")) {
+  if (absl::StartsWith(path, "/etcdserverpb.") || absl::StartsWith(path, "/v3") ||
+      absl::StartsWith(path, "/synod.cluster.")) {
     headers.SetOrAdd(etcd::kClientKey, id_header_,
                      /*never_index=*/counter_.use_count() > kMaxIndexedClients);
   }

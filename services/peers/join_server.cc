@@ -5,7 +5,9 @@
 #include <string>
 #include <utility>
 
+#include "absl/strings/str_join.h"
 #include "common/grpc/message_reader.h"
+#include "common/log/audit_record.h"
 #include "common/net/task_scope.h"
 #include "services/peers/codec/member_codec.h"
 #include "services/peers/hello.h"
@@ -55,6 +57,18 @@ absl::Status AutoJoinStatus(const cluster::MemberOutcome& outcome) {
   }
   if (outcome.rejection == cluster::MemberRejection::kNone) return absl::OkStatus();
   return JoinRejectionError(outcome.rejection);
+}
+
+bool IsOutcomeUnknown(group::Failure failure) {
+  using enum group::Failure;
+  return failure != kNone && failure != kOverloaded && failure != kNoLeader;
+}
+
+// Completes `record` and writes it to `logger`, which may be null.
+void AuditJoin(Logger* logger, AuditRecord record, const absl::Status& status, bool is_unknown) {
+  record.outcome = is_unknown ? AuditOutcome::kUnknown : AuditOutcomeOf(status);
+  record.error = std::string(status.message());
+  if (logger != nullptr) logger->Audit(record);
 }
 
 // Receives a request and checks that the caller runs a compatible release.
@@ -142,25 +156,43 @@ class DiscoverServerCall final : public PreHandshakeCall<paxos::v1::JoinRequest>
 class AutoJoinServerCall final : public PreHandshakeCall<paxos::v1::AutoJoinRequest> {
  public:
   AutoJoinServerCall(const GrpcCallArgs& args, const PeerTransportOptions& transport_options)
-      : PreHandshakeCall(args, transport_options), scope_(&args.connection->loop()) {}
+      : PreHandshakeCall(args, transport_options),
+        record_{.action = "AutoJoin",
+                .certificate = args.connection->session().PeerName(),
+                .client = args.connection->host()},
+        scope_(&args.connection->loop()) {}
 
  private:
   void Serve(const paxos::v1::AutoJoinRequest& request) override {
     auto member = DecodeJoinMember(request.member());
-    if (!member.ok()) return Reply(member.status());
+    if (!member.ok()) return Reject(member.status());
+    record_.details = {{"member", member->name},
+                       {"member_id", HexId(member->id)},
+                       {"peer_urls", absl::StrJoin(member->peer_urls, ",")},
+                       {"learner", member->non_voting ? "true" : "false"},
+                       {"replaced_id", member->replaced_id ? HexId(member->replaced_id) : ""}};
     const std::optional<ClusterUuid> uuid = ClusterUuid::Parse(request.cluster_uuid());
-    if (!uuid || !*uuid) return Reply(absl::InvalidArgumentError("the cluster UUID is invalid"));
+    if (!uuid || !*uuid) return Reject(absl::InvalidArgumentError("the cluster UUID is invalid"));
     // The change may outlive the call and the transport.
-    const auto done = [this, poster = scope_.poster()](const cluster::MemberOutcome& outcome) {
-      poster.Post([this, status = AutoJoinStatus(outcome)] {
+    const auto done = [this, poster = scope_.poster(), logger = options().logger,
+                       record = record_](const cluster::MemberOutcome& outcome) {
+      const absl::Status status = AutoJoinStatus(outcome);
+      AuditJoin(logger, record, status, IsOutcomeUnknown(outcome.failure));
+      poster.Post([this, status] {
         Reply(status, status.ok() ? GrpcFrame(paxos::v1::AutoJoinResponse()) : "");
       });
     };
     const absl::Status started =
         options().auto_join(*std::move(member), *uuid, kAutoJoinChangeTimeout, done);
-    if (!started.ok()) Reply(started);
+    if (!started.ok()) Reject(started);
   }
 
+  void Reject(const absl::Status& status) {
+    AuditJoin(options().logger, record_, status, /*is_unknown=*/false);
+    Reply(status);
+  }
+
+  AuditRecord record_;
   TaskScope scope_;
 };
 

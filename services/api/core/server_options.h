@@ -87,7 +87,7 @@ struct ClientServerOptions {
   absl::Duration max_small_read_duration = absl::Milliseconds(500);
 
   CallObserver* observer = nullptr;  // Must outlive the server.
-  Logger* logger = nullptr;          // Logs misbehaving clients. Must outlive the server.
+  Logger* logger = nullptr;          // Also receives audit records. Must outlive the server.
 };
 
 }  // namespace synod::api

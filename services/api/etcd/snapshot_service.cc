@@ -17,6 +17,7 @@
 #include "common/grpc/message_reader.h"
 #include "etcd/maintenance.pb.h"
 #include "services/api/core/call/admitted_call.h"
+#include "services/api/core/call/call_audit.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_services.h"
 #include "services/backup/backup_stream.h"
@@ -49,6 +50,7 @@ class SnapshotCall final : public AdmittedCall {
  private:
   enum class Phase : uint8_t { kWaiting, kWorking, kEnded };  // kWorking: a worker is active.
 
+  void Reject(const absl::Status& status) override { End(status); }
   void OnMessage(absl::string_view) override {}
   bool AllowsSlowReader() const override { return true; }
 
@@ -121,6 +123,9 @@ class SnapshotCall final : public AdmittedCall {
                                                [this] { return cancelled(); });
     if (!stream.ok()) return Fail(stream.status());
     stream_ = *std::move(stream);
+    // Record the call before any data is sent, because a client can keep the call open
+    // indefinitely.
+    AuditCall(*this, AuditOutcome::kStarted, absl::OkStatus());
     SendNextChunk();
   }
 
@@ -157,6 +162,7 @@ class SnapshotCall final : public AdmittedCall {
 
   // Finishes the call. The object may be destroyed by the time this returns.
   void End(const absl::Status& status) {
+    AuditCall(*this, CallAuditOutcome(status, /*started=*/stream_ != nullptr), status);
     stream_.reset();
     backup_permit_.Resize(0);
     {

@@ -4,6 +4,7 @@
 #include <map>
 #include <utility>
 
+#include "services/cluster/maintenance/automatic_changes.h"
 #include "services/kv/command/command.h"
 
 namespace synod::cluster {
@@ -112,6 +113,7 @@ void CorruptionChecker::RaiseAlarm(NodeId member, const paxos::Ballot& ballot, i
   group_->Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(alarm, header),
                   deps_.clock->Monotonic() + kAlarmProposalTimeout,
                   [this, member, ballot, attempts_left](const group::ProposeOutcome& outcome) {
+                    AuditRaisedAlarm(*deps_.logger, {member, kv::AlarmType::kCorrupt}, outcome);
                     if (outcome.failure == group::Failure::kNone || attempts_left == 1) return;
                     group_->leader_tasks().RunAfter(kAlarmRetryDelay,
                                                     [this, member, ballot, attempts_left] {

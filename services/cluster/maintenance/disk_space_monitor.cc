@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/sync/await_result.h"
+#include "services/cluster/maintenance/automatic_changes.h"
 
 namespace synod::cluster {
 namespace {
@@ -36,12 +37,13 @@ void DiskSpaceMonitor::Poll() {
           "low on space; raising NOSPACE alarm to stop writes; free up space, then run 'etcdctl "
           "alarm disarm'")
       .With("reason", reason);
-  AwaitResult<group::ProposeOutcome>([&](auto done) {
-    backend_->Propose({kv::AlarmRequest{.action = kv::AlarmAction::kActivate,
-                                        .alarm = {self_, kv::AlarmType::kNoSpace}},
-                       {.member = self_}},
-                      backend_->Now() + kAlarmCallTimeout, done);
+  const kv::Alarm alarm{self_, kv::AlarmType::kNoSpace};
+  const auto outcome = AwaitResult<group::ProposeOutcome>([&](auto done) {
+    backend_->Propose(
+        {kv::AlarmRequest{.action = kv::AlarmAction::kActivate, .alarm = alarm}, {.member = self_}},
+        backend_->Now() + kAlarmCallTimeout, done);
   });
+  AuditRaisedAlarm(*logger_, alarm, outcome);
 }
 
 std::string DiskSpaceMonitor::LowSpaceReason() {

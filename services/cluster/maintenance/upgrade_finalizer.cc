@@ -1,5 +1,6 @@
 #include "services/cluster/maintenance/upgrade_finalizer.h"
 
+#include "services/cluster/maintenance/automatic_changes.h"
 #include "services/kv/command/command.h"
 
 namespace synod::cluster {
@@ -55,6 +56,8 @@ void UpgradeFinalizer::Propose(const NodeStatus& status) {
                         {.member = status.self}),
       group_deps_.clock->Monotonic() + kRaiseTimeout, [this](const group::ProposeOutcome& outcome) {
         if (outcome.failure == group::Failure::kStopped) return;
+        group_deps_.logger->Audit(
+            {.action = "FinalizeUpgrade", .outcome = ProposalAuditOutcome(outcome)});
         if (outcome.failure == group::Failure::kNone && outcome.result.error == kv::Error::kNone) {
           return SchedulePoll(absl::ZeroDuration());
         }

@@ -7,6 +7,7 @@
 #include <variant>
 #include <vector>
 
+#include "common/log/audit_record.h"
 #include "services/cluster/status/leader_call.h"
 
 namespace synod::cluster {
@@ -192,6 +193,10 @@ void MemberChanges::PromoteReadyMember(std::function<void()> done) {
          [this, member_id, done = std::move(done)](const MemberOutcome& outcome) {
            if (outcome.failure == Failure::kNone && outcome.rejection == MemberRejection::kNone) {
              deps_.logger->Info("member caught up; promoted to voter").With("member", member_id);
+             deps_.logger->Audit(
+                 {.action = "MemberPromote",
+                  .details = {{"member", deps_.logger->member_names().NameOf(member_id)},
+                              {"member_id", HexId(member_id)}}});
            }
            done();
          });

@@ -252,6 +252,13 @@ TEST(SecretsTest, PasswordNeverAppearsInLogsDataOrCoreDumps) {
         .output;
   };
   EXPECT_NE(files_containing("a-harmless-value"), "");
+  for (const char* caller : {"success user=root", "denied"}) {
+    const std::string record = absl::StrCat("audit action=Authenticate outcome=", caller,
+                                            " client=127.0.0.1 forwarded_for=127.0.0.1");
+    EXPECT_TRUE(testing::Await(absl::Seconds(10), [&] {
+      return !files_containing(record).empty();
+    })) << record;
+  }
   EXPECT_EQ(files_containing(password), "");
   for (const pid_t pid : {cluster.process(1).pid(), cluster.balancer().pid()}) {
     EXPECT_EQ(testing::ReadFile(absl::StrCat("/proc/", pid, "/coredump_filter")), "00000000\n");

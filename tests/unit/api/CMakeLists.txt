@@ -8,7 +8,7 @@ synod_test(auth_service_test SOURCES services/auth_service_test.cc
 target_compile_definitions(auth_service_test PRIVATE SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 synod_test(admission_test
   SOURCES fair_limits_test.cc hostile_requests_test.cc method_access_test.cc revocation_test.cc
-    services/operator_service_test.cc
+    services/audit_test.cc services/operator_service_test.cc
   DEPS synod::api_test_node synod::grpc_text synod::test_http2 synod::test_support ZLIB::ZLIB)
 synod_test(tokens_test SOURCES tokens_test.cc DEPS synod::api synod::test_support OpenSSL::Crypto)
 synod_test(request_id_test SOURCES request_id_test.cc DEPS synod::api_test_node)

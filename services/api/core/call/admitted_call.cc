@@ -8,6 +8,7 @@
 #include "absl/strings/numbers.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/outcome.h"
+#include "services/api/core/call/call_audit.h"
 #include "services/api/core/error_table.h"
 
 namespace synod::api {
@@ -49,6 +50,7 @@ AdmittedCall::AdmittedCall(const LoopEnvironment& environment, Method method,
     : GrpcCall(args),
       loop_environment_(environment),
       method_(method),
+      remote_host_(args.connection->host()),
       authorizer_(&request_headers(), environment.server.CertificateName(args),
                   environment.server.tokens.get()) {}
 
@@ -81,9 +83,13 @@ void AdmittedCall::TryAdmit(std::optional<group::Failure> read_result) {
     return Accept(/*anonymous=*/false);
   }
   if (!read_result.has_value()) return RetryAfterLinearizableRead(server.options.request_timeout);
-  if (!RequiresUser(method_)) return Accept(/*anonymous=*/true);
   const bool is_auth_failure_final =
       *read_result == group::Failure::kNone || IsQuorumUnavailable(*read_result);
+  // An audited call is recorded when it ends.
+  if (is_auth_failure_final && absl::IsUnauthenticated(principal.status()) && !IsAudited(method_)) {
+    AuditCall(*this, AuditOutcome::kDenied, principal.status());
+  }
+  if (!RequiresUser(method_)) return Accept(/*anonymous=*/true);
   if (is_auth_failure_final) return Reject(principal.status());
   if (*read_result != group::Failure::kTimeoutNotApplied) return Reject(ToStatus(*read_result));
   // Report the timeout as an expired client deadline, not as a fault of this node. Otherwise, a

@@ -12,6 +12,7 @@
 #define SYNOD_SERVICES_API_CORE_CALL_ADMITTED_CALL_H_
 
 #include <optional>
+#include <string>
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
@@ -41,7 +42,10 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   // Returns the ReadGate (see read_gate.h) of the call's event loop.
   ReadGate& read_gate() const { return loop_environment_.read_gate; }
   const Authorizer& authorizer() const { return authorizer_; }
+  // Returns the IP address of the connection's remote end, which may be a balancer.
+  const std::string& remote_host() const { return remote_host_; }
   using GrpcCall::cancelled;
+  using GrpcCall::Metadata;
 
  protected:
   // Returns whether the call was admitted without authentication.
@@ -73,6 +77,7 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
 
   const LoopEnvironment& loop_environment_;
   const etcd::Method method_;
+  const std::string& remote_host_;  // Owned by the connection, which outlives the call.
   Authorizer authorizer_;
   std::optional<MemoryShare> stream_reservation_;  // Held by long-lived calls only.
   bool anonymous_ = false;

@@ -10,6 +10,7 @@
 #include "common/etcd/metadata.h"
 #include "common/etcd/outcome.h"
 #include "common/grpc/slow_clients.h"
+#include "services/api/core/call/call_audit.h"
 #include "services/api/core/error_table.h"
 
 namespace synod::api {
@@ -134,7 +135,9 @@ void Call::RunWithLatestView() {
         etcd::WithOutcome(revision_error, etcd::Reason::kRejected, etcd::Execution::kNotExecuted));
   }
   if (!CheckAccess(*view)) return;
-  authorize_only_ ? OnAuthorized() : Read(*view);
+  if (!authorize_only_) return Read(*view);
+  authorized_ = true;
+  OnAuthorized();
 }
 
 bool Call::CheckAccess(const kv::ReadView& view) {
@@ -212,6 +215,11 @@ void Call::SendResponse(const absl::Status& status, std::string message, HeaderL
   trailers.Add(etcd::kMemberKey, environment().name);
   if (IsObserved(options(), method())) {
     options().observer->OnCallFinished(method(), status, backend().Now() - deadline_.start_time());
+  }
+  if (IsAudited(method())) {
+    const bool started = authorized_ || write_submitter_.has_proposed();
+    AuditCall(*this, CallAuditOutcome(status, started), status,
+              begin_called_ ? &request_message() : nullptr);
   }
   // A call may fail after one of its writes has been applied. In that case, the error must not
   // claim that the call had no effect.

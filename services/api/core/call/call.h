@@ -190,6 +190,7 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
   MemoryShare response_memory_;
   kv::Revision min_revision_ = 0;
   bool authorize_only_ = false;  // Continue in OnAuthorized() instead of Read().
+  bool authorized_ = false;      // OnAuthorized() has been called.
   bool awaited_linearizable_read_ = false;
   bool sending_chunk_ = false;
   bool request_received_ = false;

@@ -129,6 +129,7 @@ void WriteSubmitter::Schedule(kv::Request request) {
 }
 
 void WriteSubmitter::Propose(kv::Request request, group::ProposeCallback done) {
+  has_proposed_ = true;
   // The request ID and the session apply only to this write. The principal is copied rather than
   // moved, because the RPC may propose more writes for the same client.
   kv::Command command{std::move(request),

@@ -61,6 +61,8 @@ class WriteSubmitter {
   // RPC that has already passed these checks. May be called from any thread.
   void SubmitFollowUp(kv::Request request) { Schedule(std::move(request)); }
 
+  // Returns whether any write of this RPC has been proposed.
+  bool has_proposed() const { return has_proposed_; }
   // Returns whether any write of this RPC has been applied.
   bool has_written() const { return has_written_; }
 
@@ -85,6 +87,7 @@ class WriteSubmitter {
   const CallDeadline& deadline_;
   Owner& owner_;
   kv::CommandHeader header_;
+  bool has_proposed_ = false;
   bool has_written_ = false;
 };
 

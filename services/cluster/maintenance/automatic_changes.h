@@ -1,0 +1,32 @@
+// Writes the audit records of changes that a member proposes without a client's request.
+//
+// Thread safety: all functions are thread-safe.
+#ifndef SYNOD_SERVICES_CLUSTER_MAINTENANCE_AUTOMATIC_CHANGES_H_
+#define SYNOD_SERVICES_CLUSTER_MAINTENANCE_AUTOMATIC_CHANGES_H_
+
+#include "common/log/audit_record.h"
+#include "common/log/logger.h"
+#include "services/group/requests/outcome.h"
+
+namespace synod::cluster {
+
+inline AuditOutcome ProposalAuditOutcome(const group::ProposeOutcome& outcome) {
+  if (outcome.failure != group::Failure::kNone) return AuditOutcome::kUnknown;
+  return outcome.result.error == kv::Error::kNone ? AuditOutcome::kSuccess : AuditOutcome::kFailure;
+}
+
+// Records an attempt to raise `alarm`, with the same fields as for the Alarm RPC.
+inline void AuditRaisedAlarm(Logger& logger, const kv::Alarm& alarm,
+                             const group::ProposeOutcome& outcome) {
+  logger.Audit(
+      {.action = "Alarm",
+       .outcome = ProposalAuditOutcome(outcome),
+       .details = {{"member", logger.member_names().NameOf(alarm.member)},
+                   {"member_id", HexId(alarm.member)},
+                   {"alarm", alarm.type == kv::AlarmType::kNoSpace ? "NOSPACE" : "CORRUPT"},
+                   {"change", "ACTIVATE"}}});
+}
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_CLUSTER_MAINTENANCE_AUTOMATIC_CHANGES_H_
