@@ -51,19 +51,23 @@ absl::Status CheckTls(const FlagValues& values) {
 }
 
 void AddRoutingFlags(Flags& flags, FlagValues* values) {
+  flags.BeginGroup("Routing");
   flags.AddChoice("policy", &values->policy, PolicyNames(), "Load balancing policy");
-  flags.Add("weights", &values->weights,
+  flags.Add("weights=NAME=INT,...", &values->weights,
             "Static weights by node name or address (n1=5,n2=3), for the weighted and "
             "least_request policies");
-  flags.Add("hash-metadata-key", &values->hash_metadata_key,
+  flags.Add("hash-metadata-key=KEY", &values->hash_metadata_key,
             "Request metadata whose value selects the backend under the ring_hash policy");
   flags.AddChoice("write-routing", &values->write_routing, {"leader", "policy"},
                   "Whether writes go to the leader or are balanced by --policy");
-  flags.Add("zone", &values->zone, "Zone of this balancer; backends in this zone are preferred");
-  flags.Add("backend-zones", &values->backend_zones,
+  flags.Add("zone=ZONE", &values->zone,
+            "Zone of this balancer; backends in this zone are preferred");
+  flags.Add("backend-zones=NAME=ZONE,...", &values->backend_zones,
             "Zones of the backends by node name or address (n1=a,n2=b)");
   flags.Add("slow-start", &values->slow_start,
             "Time over which a read replica's share of the reads grows; 0 disables slow start");
+
+  flags.BeginGroup("Ejection of failing backends");
   flags.Add("ejection-failures", &values->ejection_failures,
             "Number of consecutive failures after which a backend is ejected; 0 disables ejection");
   flags.Add("ejection-time", &values->ejection_time,
@@ -110,18 +114,13 @@ absl::Status SetRoutingOptions(const FlagValues& values, ControlOptions& control
 }
 
 void AddFailoverFlags(Flags& flags, FlagValues* values) {
-  flags.Add("socket-reuse-port", &values->socket_reuse_port,
-            "Share the listening ports with another balancer (SO_REUSEPORT), so that a replacement "
-            "can start before this one stops");
-  flags.Add("advertise-client-urls", &values->advertise_client_urls,
-            "Comma-separated URLs that replace the members' client URLs in the member list, so "
-            "that clients stay behind the balancer");
+  flags.BeginGroup("Retries");
   flags.Add("retry-max-wait", &values->retry_max_wait,
             "Maximum time that a call waits for the cluster to recover; 0s disables waiting, "
             "sessions and stream resumption");
-  flags.Add("retry-max-request-bytes", &values->retry_max_request_bytes,
+  flags.Add("retry-max-request-bytes", AsSize{&values->retry_max_request_bytes},
             "Size of the largest request that is kept for a retry");
-  flags.Add("retry-memory-bytes", &values->retry_memory_bytes,
+  flags.Add("retry-memory-bytes", AsSize{&values->retry_memory_bytes},
             "Total memory for large requests and responses that are kept for retries");
   flags.Add("retry-budget", &values->retry_budget,
             "Size of each worker's retry budget in tokens; a failure costs 1, a success returns "
@@ -151,45 +150,77 @@ absl::Status ApplyFailoverFlags(const FlagValues& values, ProxyOptions& options)
   return absl::OkStatus();
 }
 
+void AddTlsFlags(Flags& flags, FlagValues* values) {
+  flags.BeginGroup("TLS for clients");
+  values->client_tls.AddTo(flags, "clients");
+  flags.BeginGroup("TLS for administrators");
+  values->admin_tls.AddTo(flags, "administrators");
+  flags.BeginGroup("TLS for backends");
+  flags.Add(
+      "backend-trusted-ca-file=FILE", &values->backend_tls.trusted_ca,
+      "PEM file with the CA that signs the backends' certificates; enables TLS to the backends");
+  flags.Add("backend-cert-file=FILE", &values->backend_tls.certificate,
+            "PEM file with the client certificate to present to the backends");
+  flags.Add("backend-key-file=FILE", &values->backend_tls.key,
+            "PEM file with the private key for --backend-cert-file");
+  flags.BeginGroup("TLS versions and ciphers");
+  values->tls_policy.AddTo(flags);
+}
+
+void AddExamples(Flags& flags) {
+  flags.AddExample("Serve a cluster to clients on other machines",
+                   "--listen=0.0.0.0:2379 --backends=n1:2379,n2:2379,n3:2379");
+  flags.AddExample("Send half of the reads to n1",
+                   "--backends=n1:2379,n2:2379,n3:2379 --policy=weighted --weights=n1=2,n2=1,n3=1");
+  flags.AddExample("Balance any gRPC service whose backends are listed in DNS",
+                   "--generic --listen=0.0.0.0:50051 --backends=dns:///greeter:50051");
+}
+
 }  // namespace
 
 void AddFlags(Flags& flags, FlagValues* values) {
-  flags.Add("listen", &values->listen, "host:port to serve clients on");
-  flags.Add(
-      "backends", &values->backends,
-      "Backends, or seed addresses for member discovery: host:port,host:port or dns:///name:port");
-  AddRoutingFlags(flags, values);
+  AddExamples(flags);
+  flags.BeginGroup("Backends");
+  flags.Add("backends=LIST", &values->backends,
+            "Backends, or seed addresses for member discovery: host:port,host:port or "
+            "dns:///name:port (required)");
   flags.Add("generic", &values->generic,
             "Proxy any gRPC service: disable member discovery and route all calls according to "
             "--policy");
-  flags.Add("admin-listen", &values->admin_listen,
-            "host:port for the HTTP status page, /metrics, /healthz, /readyz and /state");
-  flags.Add("admin-grpc-listen", &values->admin_grpc_listen,
-            "host:port for the gRPC admin service (synod.balancer.v1.Admin)");
-  flags.Add("host-whitelist", &values->host_whitelist,
+  flags.Add("backend-user=NAME:PASSWORD", &values->backend_user,
+            "Credentials (NAME:PASSWORD) for member discovery when authentication is enabled. "
+            "The user does not need any permissions. "
+            "Not required if the nodes accept the certificate in --backend-cert-file");
+
+  flags.BeginGroup("Clients");
+  flags.Add("listen=HOST:PORT", &values->listen, "Address to serve clients on");
+  flags.Add("advertise-client-urls=URLS", &values->advertise_client_urls,
+            "Comma-separated URLs that replace the members' client URLs in the member list, so "
+            "that clients stay behind the balancer");
+  flags.Add("host-whitelist=LIST", &values->host_whitelist,
             "Comma-separated host names allowed in the Host header of plaintext HTTP requests; * "
             "allows all");
   flags.Add("threads", &values->threads, "Number of proxy worker threads; 0 means one per core");
   flags.Add("drain-timeout", &values->drain_timeout,
             "Maximum time to wait for in-flight calls after SIGTERM");
+  flags.Add("socket-reuse-port", &values->socket_reuse_port,
+            "Share the listening ports with another balancer (SO_REUSEPORT), so that a replacement "
+            "can start before this one stops");
+
+  AddRoutingFlags(flags, values);
   AddFailoverFlags(flags, values);
+
+  flags.BeginGroup("Administration");
+  flags.Add("admin-listen=HOST:PORT", &values->admin_listen,
+            "Address for the HTTP status page, /metrics, /healthz, /readyz and /state");
+  flags.Add("admin-grpc-listen=HOST:PORT", &values->admin_grpc_listen,
+            "Address for the gRPC admin service (synod.balancer.v1.Admin)");
+
+  flags.BeginGroup("Logging");
   flags.AddChoice("log-level", &values->log_level, {"debug", "info", "warn", "error"},
                   "Minimum log level; debug is currently equivalent to info");
   flags.AddChoice("log-format", &values->log_format, {"text", "json"}, "Format of log lines");
-  values->client_tls.AddTo(flags, "clients");
-  values->admin_tls.AddTo(flags, "administrators");
-  flags.Add("backend-user", &values->backend_user,
-            "Credentials (NAME:PASSWORD) for member discovery when authentication is enabled. "
-            "The user does not need any permissions. "
-            "Not required if the nodes accept the certificate in --backend-cert-file");
-  flags.Add(
-      "backend-trusted-ca-file", &values->backend_tls.trusted_ca,
-      "PEM file with the CA that signs the backends' certificates; enables TLS to the backends");
-  flags.Add("backend-cert-file", &values->backend_tls.certificate,
-            "PEM file with the client certificate to present to the backends");
-  flags.Add("backend-key-file", &values->backend_tls.key,
-            "PEM file with the private key for --backend-cert-file");
-  values->tls_policy.AddTo(flags);
+  AddTlsFlags(flags, values);
 }
 
 absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values) {

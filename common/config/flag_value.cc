@@ -5,6 +5,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "common/base/byte_size.h"
 
 namespace synod {
 namespace {
@@ -54,6 +55,23 @@ absl::Status Parse(absl::string_view text, absl::Duration* value) {
   return absl::OkStatus();
 }
 
+absl::Status Parse(absl::string_view text, AsSize size) {
+  // A bare number may be negative, because etcd's --quota-backend-bytes gives that a meaning.
+  if (Parse(text, size.bytes).ok()) return absl::OkStatus();
+  const absl::StatusOr<uint64_t> bytes = ParseByteSize(text);
+  if (bytes.ok()) *size.bytes = static_cast<int64_t>(*bytes);
+  return bytes.status();
+}
+
+absl::Status Parse(absl::string_view text, AsSizeOrAuto size) {
+  std::optional<int64_t> bytes;
+  if (text != "auto") {
+    if (auto status = Parse(text, AsSize{&bytes.emplace()}); !status.ok()) return status;
+  }
+  *size.bytes = bytes;
+  return absl::OkStatus();
+}
+
 template <class T>
 std::string FormatValue(const T* value) {
   return absl::StrCat(*value);
@@ -64,6 +82,17 @@ std::string FormatValue(const bool* value) {
 std::string FormatValue(const absl::Duration* value) {
   return absl::FormatDuration(*value);
 }
+// Uses a unit only if the result is exact.
+std::string FormatValue(AsSize size) {
+  if (*size.bytes < 1024) return FormatValue(size.bytes);
+  const auto bytes = static_cast<uint64_t>(*size.bytes);
+  std::string text = FormatByteSize(bytes);
+  std::erase(text, ' ');
+  return ParseByteSize(text).value_or(0) == bytes ? text : FormatValue(size.bytes);
+}
+std::string FormatValue(AsSizeOrAuto size) {
+  return size.bytes->has_value() ? FormatValue(AsSize{&**size.bytes}) : "auto";
+}
 
 }  // namespace
 
@@ -73,11 +102,17 @@ absl::Status SetFlagValue(absl::string_view text, const std::vector<std::string>
     return absl::InvalidArgumentError(
         absl::StrCat("is not one of: ", absl::StrJoin(allowed, ", ")));
   }
-  return std::visit([text](auto* value) { return Parse(text, value); }, target);
+  return std::visit([text](auto value) { return Parse(text, value); }, target);
 }
 
 std::string FlagValueText(FlagTarget target) {
-  return std::visit([](const auto* value) { return FormatValue(value); }, target);
+  return std::visit([](auto value) { return FormatValue(value); }, target);
+}
+
+std::string FlagTypeName(FlagTarget target) {
+  constexpr const char* kNames[] = {"STRING", "", "INT", "INT", "DURATION", "SIZE", "SIZE|auto"};
+  static_assert(std::size(kNames) == std::variant_size_v<FlagTarget>);
+  return kNames[target.index()];
 }
 
 }  // namespace synod

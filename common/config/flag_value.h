@@ -4,6 +4,7 @@
 #define SYNOD_COMMON_CONFIG_FLAG_VALUE_H_
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <variant>
 #include <vector>
@@ -14,8 +15,19 @@
 
 namespace synod {
 
+// Marks an integer as a number of bytes, which may be written with a unit (see byte_size.h).
+struct AsSize {
+  int64_t* bytes;
+};
+
+// Like AsSize, but the flag also accepts "auto", which is stored as nullopt.
+struct AsSizeOrAuto {
+  std::optional<int64_t>* bytes;
+};
+
 // Pointer to the variable that receives a flag's value.
-using FlagTarget = std::variant<std::string*, bool*, int*, int64_t*, absl::Duration*>;
+using FlagTarget =
+    std::variant<std::string*, bool*, int*, int64_t*, absl::Duration*, AsSize, AsSizeOrAuto>;
 
 // Parses `text` into `target`. On error, leaves `target` unchanged and returns InvalidArgument with
 // a message that describes the expected format. The message does not name the flag. If `allowed` is
@@ -25,6 +37,9 @@ absl::Status SetFlagValue(absl::string_view text, const std::vector<std::string>
 
 // Returns the current value, formatted for --help.
 std::string FlagValueText(FlagTarget target);
+
+// Returns the name of the type for --help, such as "DURATION", or an empty string for a switch.
+std::string FlagTypeName(FlagTarget target);
 
 }  // namespace synod
 

@@ -2,8 +2,8 @@
 
 #include <unistd.h>
 
-#include <CLI/CLI.hpp>
 #include <algorithm>
+#include <cstdio>
 #include <filesystem>
 #include <fstream>
 #include <utility>
@@ -15,13 +15,22 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
+#include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "common/base/check.h"
+#include "common/base/suggestion.h"
 #include "common/base/version.h"
 #include "common/config/config_file.h"
 
 namespace synod {
 namespace {
+
+// The flags that select an action instead of a setting. They exist only on the command line.
+constexpr std::pair<const char*, const char*> kActionFlags[] = {
+    {"check-config", "Validate the configuration and exit"},
+    {"version", "Print the version and exit"},
+    {"help", "Print this help and exit"},
+};
 
 // Reads at most one byte more than ParseConfigFile() accepts.
 absl::StatusOr<std::string> ReadConfigText(const std::string& path) {
@@ -71,6 +80,13 @@ absl::Status AddSetting(const std::string& name, const Flags::Setting& setting,
       absl::StrCat(setting.source, ": conflicts with ", existing.source, "; set only one of them"));
 }
 
+// Prefixes an error from SetFlagValue() with the source and the value of `setting`.
+absl::Status WithSource(const Flags::Setting& setting, const absl::Status& status) {
+  if (status.ok()) return status;
+  return absl::InvalidArgumentError(absl::StrCat(
+      setting.source, ": \"", absl::CHexEscape(setting.value), "\" ", status.message()));
+}
+
 // Translates the additional spellings of booleans in YAML 1.1, which is the version that etcd
 // reads.
 std::string YamlBoolText(const std::string& text) {
@@ -84,18 +100,25 @@ std::string YamlBoolText(const std::string& text) {
 
 Flags::Flags(std::string program, std::string environment_prefix, std::string description,
              ForeignSyntax foreign)
-    : program_(std::move(program)),
-      environment_prefix_(std::move(environment_prefix)),
-      description_(std::move(description)),
+    : help_{std::move(program), std::move(environment_prefix), std::move(description)},
       foreign_(std::move(foreign)) {
-  Add("config-file", &config_file_,
+  Add("config-file=FILE", &config_file_,
       "JSON or YAML file that maps flag names to values; comments allowed");
+  for (const auto& [name, text] : kActionFlags) {
+    help_.flags.push_back({current_group_, name, /*type=*/"", /*default_value=*/"", text});
+  }
 }
 
 void Flags::AddChoice(absl::string_view name, FlagTarget value,
                       std::vector<std::string> allowed_values, absl::string_view help) {
-  SYNOD_CHECK(ResolveName(std::string(name)).empty()) << "flag defined twice: " << name;
-  flags_.emplace(std::string(name), Flag{value, std::move(allowed_values), std::string(help)});
+  auto [flag, type] =
+      std::pair<std::string, std::string>(absl::StrSplit(name, absl::MaxSplits('=', 1)));
+  SYNOD_CHECK(ResolveName(flag).empty()) << "flag defined twice: " << flag;
+  if (type.empty()) {
+    type = allowed_values.empty() ? FlagTypeName(value) : absl::StrJoin(allowed_values, "|");
+  }
+  help_.flags.push_back({current_group_, flag, type, FlagValueText(value), std::string(help)});
+  flags_.emplace(flag, Flag{value, std::move(allowed_values)});
 }
 
 absl::StatusOr<FlagsOutcome> Flags::Parse(int argc, const char* const* argv,
@@ -103,7 +126,7 @@ absl::StatusOr<FlagsOutcome> Flags::Parse(int argc, const char* const* argv,
   Settings command_line;
   auto outcome = ParseCommandLine(argc, argv, command_line);
   if (!outcome.ok() || *outcome == FlagsOutcome::kExit) return outcome;
-  const auto variables = ParseEnvironment(environment, environment_prefix_);
+  const auto variables = ParseEnvironment(environment, help_.environment_prefix);
   if (!variables.ok()) return variables.status();
   const auto foreign_variables = ParseEnvironment(environment, foreign_.environment_prefix);
   if (!foreign_variables.ok()) return foreign_variables.status();
@@ -195,8 +218,7 @@ absl::StatusOr<FlagsOutcome> Flags::ParseCommandLine(int argc, const char* const
     const std::string spelling = FlagNameOf(argument);
     const std::string name = ResolveName(spelling);
     if (name.empty()) {
-      const bool has_single_dash = spelling.size() > 1 && !absl::StartsWith(argument, "--");
-      other_arguments.push_back(absl::StrCat(has_single_dash ? "-" : "", argument));
+      other_arguments.emplace_back(argument);
       continue;
     }
     Setting setting{.value = "true", .source = "--" + spelling};
@@ -221,44 +243,43 @@ absl::StatusOr<FlagsOutcome> Flags::ParseCommandLine(int argc, const char* const
     }
     settings[name] = std::move(setting);
   }
-  return ParseOtherArguments(std::move(other_arguments));
+  return ParseOtherArguments(other_arguments);
 }
 
 // Handles --help, --version and --check-config, and rejects everything else.
-absl::StatusOr<FlagsOutcome> Flags::ParseOtherArguments(std::vector<std::string> arguments) const {
-  CLI::App app(description_, program_);
-  app.set_version_flag("--version", absl::StrCat(program_, " ", BuildDescription()));
+absl::StatusOr<FlagsOutcome> Flags::ParseOtherArguments(
+    const std::vector<std::string>& arguments) const {
+  bool help = false;
+  bool version = false;
   bool check_config = false;
-  app.add_flag("--check-config", check_config, "Validate the configuration and exit");
-  std::string unused_value;  // The flags below are registered only for the help text.
-  for (const auto& [name, flag] : flags_) {
-    if (IsSwitch(name)) {
-      app.add_flag("--" + name, unused_value, flag.help);
-      continue;
-    }
-    CLI::Option* const option = app.add_option("--" + name, unused_value, flag.help);
-    option->default_str(FlagValueText(flag.target));
-    if (!flag.allowed_values.empty()) {
-      option->type_name(absl::StrCat("{", absl::StrJoin(flag.allowed_values, "|"), "}"));
+  const std::map<std::string, bool*> actions = {
+      {"h", &help}, {"help", &help}, {"version", &version}, {"check-config", &check_config}};
+  absl::Status status;
+  for (const std::string& argument : arguments) {
+    const std::string name = FlagNameOf(argument);
+    if (const auto action = actions.find(name); action != actions.end()) {
+      const size_t equals = argument.find('=');
+      const std::string value = equals == std::string::npos ? "true" : argument.substr(equals + 1);
+      status.Update(WithSource({value, "--" + name}, SetFlagValue(value, {}, action->second)));
+    } else if (name.empty()) {
+      status.Update(absl::InvalidArgumentError(
+          absl::StrCat("unexpected argument \"", absl::CHexEscape(argument),
+                       "\"; flags have the form --name=value")));
+    } else {
+      // The value is left out because it may be a secret.
+      const auto spell = [](const std::string& flag) { return "--" + flag; };
+      status.Update(absl::InvalidArgumentError(
+          absl::StrCat("unknown flag --", absl::CHexEscape(name),
+                       UnknownNameHint(name, spell, {"check-config", "help", "version"}))));
     }
   }
-  app.allow_extras();
-  try {
-    std::reverse(arguments.begin(), arguments.end());  // CLI11 expects this order.
-    app.parse(arguments);
-  } catch (const CLI::Success& success) {
-    app.exit(success);
+  if (help || version) {
+    const std::string text =
+        help ? FormatHelp(help_) : absl::StrCat(help_.program, " ", BuildDescription(), "\n");
+    std::fputs(text.c_str(), stdout);
     return FlagsOutcome::kExit;
-  } catch (const CLI::ParseError& error) {
-    return absl::InvalidArgumentError(error.what());
   }
-  if (const auto extras = app.remaining(); !extras.empty()) {
-    return absl::InvalidArgumentError(
-        absl::StartsWith(extras.front(), "-")
-            ? absl::StrCat("unknown flag ", extras.front(), "; allowed: ", FormatAllowedNames("--"))
-            : absl::StrCat("unexpected argument \"", extras.front(),
-                           "\"; flags have the form --name=value"));
-  }
+  if (!status.ok()) return status;
   return check_config ? FlagsOutcome::kCheckConfig : FlagsOutcome::kRun;
 }
 
@@ -280,10 +301,11 @@ absl::StatusOr<Flags::Settings> Flags::ParseEnvironment(const Values& environmen
       // The value is left out because it may be a secret.
       warnings_.push_back(absl::StrCat("ignoring unknown environment variable ", variable));
     } else {
-      std::vector<std::string> allowed;
-      for (const auto& entry : flags_) allowed.push_back(VariableNameOf(prefix, entry.first));
+      const auto spell = [&prefix](const std::string& flag) {
+        return VariableNameOf(prefix, flag);
+      };
       return absl::InvalidArgumentError(absl::StrCat("unknown environment variable ", variable,
-                                                     "; allowed: ", absl::StrJoin(allowed, ", ")));
+                                                     UnknownNameHint(spelling, spell)));
     }
   }
   return settings;
@@ -301,7 +323,9 @@ absl::StatusOr<Flags::Settings> Flags::ParseFile() const {
     const std::string name =
         ResolveName(file_key == foreign_.file_keys.end() ? entry.key : file_key->second);
     if (name.empty() || name == "config-file") {
-      return FileError(absl::StrCat("unknown ", key, "; allowed: ", FormatAllowedNames("")));
+      return FileError(
+          absl::StrCat("unknown ", key,
+                       UnknownNameHint(entry.key, [](const std::string& flag) { return flag; })));
     }
     if (entry.is_list && flags_.contains(name) && !HasType<std::string>(name)) {
       return FileError(absl::StrCat(key, " must not be a list"));
@@ -328,17 +352,23 @@ absl::Status Flags::Apply(const Settings& settings) {
     if (flag == flags_.end()) continue;  // A foreign flag.
     const absl::Status status =
         SetFlagValue(setting.value, flag->second.allowed_values, flag->second.target);
-    if (status.ok()) continue;
-    return absl::InvalidArgumentError(absl::StrCat(
-        setting.source, ": \"", absl::CHexEscape(setting.value), "\" ", status.message()));
+    if (!status.ok()) return WithSource(setting, status);
   }
   return absl::OkStatus();
 }
 
-std::string Flags::FormatAllowedNames(absl::string_view prefix) const {
-  std::vector<std::string> flag_names;
-  for (const auto& [name, flag] : flags_) flag_names.push_back(absl::StrCat(prefix, name));
-  return absl::StrJoin(flag_names, ", ");
+std::string Flags::UnknownNameHint(absl::string_view name,
+                                   absl::FunctionRef<std::string(const std::string&)> spell,
+                                   std::vector<std::string> extra_names) const {
+  std::vector<std::string> names = std::move(extra_names);
+  for (const auto& entry : flags_) names.push_back(entry.first);
+  std::ranges::sort(names);
+  const std::optional<std::string> similar = SuggestName(name, names);
+  // The name itself is a match if it is valid only in another source, such as "config-file".
+  const bool suggest = similar && spell(*similar) != name;
+  for (std::string& allowed : names) allowed = spell(allowed);
+  return absl::StrCat(suggest ? absl::StrCat(" (did you mean ", spell(*similar), "?)") : "",
+                      "; allowed: ", absl::StrJoin(names, ", "));
 }
 
 absl::Status Flags::FileError(absl::string_view problem) const {

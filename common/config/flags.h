@@ -3,15 +3,17 @@
 // default.
 //
 //   Flags flags("synod-node", "SYNOD_NODE", "One consensus replica.");
-//   flags.Add("name", &options.name, "Human-readable name of this member");
+//   flags.BeginGroup("Storage");
+//   flags.Add("data-dir=DIR", &options.data_dir, "Path to the data directory");
+//   flags.Add("quota-bytes", AsSize{&options.quota_bytes}, "Maximum size of the database");
 //   if (auto parsed = flags.Parse(argc, argv, environment); !parsed.ok()) ...
 //
 // These forms are equivalent: `--data-dir X`, `--data-dir=X`, `-data-dir=X`, SYNOD_NODE_DATA_DIR=X,
 // and {"data-dir": "X"} in the --config-file (see config_file.h). Parse() returns InvalidArgument
 // for an invalid value, an unknown flag, an unknown key in the file, or an unknown environment
-// variable that has the program's prefix. The error names the offending input and says what is
-// allowed. The variables that Kubernetes sets for a Service, such as SYNOD_NODE_SERVICE_HOST, are
-// ignored. --help, --version, and --check-config are always defined.
+// variable that has the program's prefix. The error names the offending input, suggests a similar
+// name, and says what is allowed. The variables that Kubernetes sets for a Service, such as
+// SYNOD_NODE_SERVICE_HOST, are ignored. --help, --version, and --check-config are always defined.
 //
 // Not thread-safe.
 #ifndef SYNOD_COMMON_CONFIG_FLAGS_H_
@@ -20,11 +22,14 @@
 #include <map>
 #include <set>
 #include <string>
+#include <utility>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
+#include "common/config/flag_help.h"
 #include "common/config/flag_value.h"
 
 namespace synod {
@@ -69,9 +74,17 @@ class Flags {
         ForeignSyntax foreign = {});
   Flags(const Flags&) = delete;
 
+  // Lists the flags that are defined from now on under `title` in --help.
+  void BeginGroup(std::string title) { current_group_ = std::move(title); }
+  // Adds an example to --help. `arguments` is the command line without the program's name.
+  void AddExample(std::string purpose, std::string arguments) {
+    help_.examples.push_back({std::move(purpose), std::move(arguments)});
+  }
+
   // Defines a flag. `value` points to a variable that holds the default and receives the parsed
   // value. Durations are written as "1.5s" or "100ms". A bare number means milliseconds, as in
-  // etcd.
+  // etcd. --help shows the type and the default. To show a more specific type, append it to
+  // `name`, as in "data-dir=DIR".
   void Add(absl::string_view name, FlagTarget value, absl::string_view help) {
     AddChoice(name, value, {}, help);
   }
@@ -101,7 +114,6 @@ class Flags {
   struct Flag {
     FlagTarget target;
     std::vector<std::string> allowed_values;
-    std::string help;
   };
   using Settings = std::map<std::string, Setting>;  // Keyed by flag name, never by alias.
 
@@ -113,18 +125,21 @@ class Flags {
 
   absl::StatusOr<FlagsOutcome> ParseCommandLine(int argc, const char* const* argv,
                                                 Settings& settings) const;
-  absl::StatusOr<FlagsOutcome> ParseOtherArguments(std::vector<std::string> arguments) const;
+  absl::StatusOr<FlagsOutcome> ParseOtherArguments(const std::vector<std::string>& arguments) const;
   absl::StatusOr<Settings> ParseEnvironment(const Values& environment, const std::string& prefix);
   absl::StatusOr<Settings> ParseFile() const;
   absl::Status CheckFileOverrides(const Settings& file, const Settings& foreign_variables,
                                   const Settings& command_line);
   absl::Status Apply(const Settings& settings);
-  std::string FormatAllowedNames(absl::string_view prefix) const;
+  // Returns the end of the error message for the unknown flag `name`: a suggestion and the allowed
+  // names. `spell` converts a flag name to the form that the source of the setting uses.
+  std::string UnknownNameHint(absl::string_view name,
+                              absl::FunctionRef<std::string(const std::string&)> spell,
+                              std::vector<std::string> extra_names = {}) const;
   absl::Status FileError(absl::string_view problem) const;
 
-  const std::string program_;
-  const std::string environment_prefix_;
-  const std::string description_;
+  ProgramHelp help_;
+  std::string current_group_ = "General";
   const ForeignSyntax foreign_;
   std::string config_file_;
   std::map<std::string, Flag> flags_;

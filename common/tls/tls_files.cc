@@ -15,31 +15,31 @@ std::string VerificationFlagPrefix(const std::string& prefix) {  // As in --clie
 
 void TlsPolicy::AddTo(Flags& flags) {
   flags.AddChoice("tls-min-version", &min_version, {"TLS1.2", "TLS1.3"}, "Minimum TLS version");
-  flags.Add("tls-max-version", &max_version,
+  flags.Add("tls-max-version=VERSION", &max_version,
             "Maximum TLS version, TLS1.2 or TLS1.3 (default: no limit)");
-  flags.Add("cipher-suites", &cipher_suites,
+  flags.Add("cipher-suites=LIST", &cipher_suites,
             "Comma-separated list of TLS 1.2 cipher suites (IANA names)");
 }
 
 void ServerTlsFlags::AddTo(Flags& flags, absl::string_view clients) {
-  flags.Add(absl::StrCat(prefix, "cert-file"), &files.certificate,
+  flags.Add(absl::StrCat(prefix, "cert-file=FILE"), &files.certificate,
             absl::StrCat("Path to the TLS certificate (PEM) presented to ", clients,
                          "; reloaded on change"));
-  flags.Add(absl::StrCat(prefix, "key-file"), &files.key, "Path to the TLS private key (PEM)");
+  flags.Add(absl::StrCat(prefix, "key-file=FILE"), &files.key, "Path to the TLS private key (PEM)");
   flags.Add(
       absl::StrCat(prefix, "client-cert-auth"), &client_cert_auth,
       absl::StrCat("Require ", clients, " to present a certificate signed by the trusted CA"));
-  flags.Add(absl::StrCat(prefix, "trusted-ca-file"), &files.trusted_ca,
+  flags.Add(absl::StrCat(prefix, "trusted-ca-file=FILE"), &files.trusted_ca,
             absl::StrCat("Path to the CA certificate (PEM) used to verify ", clients, "; if set, ",
                          clients, " must present a certificate"));
   const std::string rule_prefix = VerificationFlagPrefix(prefix);
-  flags.Add(rule_prefix + "crl-file", &files.crl,
+  flags.Add(rule_prefix + "crl-file=FILE", &files.crl,
             absl::StrCat("Certificate revocation list (PEM or DER) for ", clients,
                          "; reloaded on change"));
-  flags.Add(rule_prefix + "cert-allowed-cn", &files.allowed_common_names,
+  flags.Add(rule_prefix + "cert-allowed-cn=LIST", &files.allowed_common_names,
             absl::StrCat("Comma-separated common names; ", clients,
                          " must present a certificate with one of them"));
-  flags.Add(rule_prefix + "cert-allowed-hostname", &files.allowed_hostnames,
+  flags.Add(rule_prefix + "cert-allowed-hostname=LIST", &files.allowed_hostnames,
             absl::StrCat("Comma-separated host names or IP addresses; ", clients,
                          " must present a certificate valid for one of them"));
 }

@@ -8,7 +8,8 @@ synod_library(node_files
 synod_library(node
   SOURCES
     auto_bootstrap.cc
-    bootstrap.cc http_endpoints.cc load_meter.cc metrics.cc node.cc options.cc peer_endpoint.cc
+    bootstrap.cc http_endpoints.cc load_meter.cc metrics.cc node.cc options.cc
+    flag_definitions.cc peer_endpoint.cc
     force_new_cluster.cc threads.cc
     config/etcd_flag_table.cc config/etcd_flags.cc config/listeners.cc config/logging.cc
     config/tls_flags.cc

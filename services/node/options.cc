@@ -6,144 +6,14 @@
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/byte_size.h"
 #include "services/node/config/etcd_flags.h"
-#include "services/node/config/logging.h"
-#include "services/node/config/tls_flags.h"
+#include "services/node/flag_definitions.h"
 #include "services/storage/disk_budget.h"
 #include "services/storage/log/format/identity.h"
 
 namespace synod::node {
 namespace {
-
-// Raw values of the flags that must be converted before they are stored in NodeOptions.
-struct RawOptions {
-  ListenerFlags listeners;
-  std::string initial_advertise_peer_urls;
-  std::string initial_cluster;
-  std::string initial_cluster_state = "new";
-  std::string disk_reserve_bytes = "auto";
-  std::string max_log_bytes = "auto";
-  std::string auto_compaction_mode = "periodic";
-  std::string auto_compaction_retention = "0";
-  std::string feature_gates;  // Parsed by CheckEtcdFlags().
-  std::string metrics = "extensive";
-  LogFlags log;
-  TlsFlags tls;
-};
-
-void DefineMemberFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
-  flags.Add("name", &options.name, "Human-readable name for this member");
-  flags.Add("data-dir", &options.data_dir, "Path to the data directory (default: <name>.synod)");
-  flags.Add("wal-dir", &options.wal_dir,
-            "Path to a dedicated directory for the log (default: in the data directory)");
-  flags.Add("initial-advertise-peer-urls", &raw.initial_advertise_peer_urls,
-            "List of this member's peer URLs to advertise to the rest of the cluster (default: the "
-            "listen URL)");
-  flags.Add("initial-cluster", &raw.initial_cluster,
-            "Initial cluster configuration for bootstrapping, as name=url,name=url (default: this "
-            "member only)");
-  flags.AddChoice(
-      "initial-cluster-state", &raw.initial_cluster_state, {"new", "existing", "auto"},
-      "What a node without data does: bootstrap a cluster (new), join as a member that was added "
-      "(existing), or ask the members of --initial-cluster and bootstrap or join by itself (auto)");
-  flags.Add("allow-auto-join", &options.auto_join.allow_others,
-            "Let nodes that run with --initial-cluster-state=auto add themselves to the cluster "
-            "through this member");
-  flags.Add("read-replica", &options.auto_join.read_replica,
-            "Join as a member that never votes; requires --initial-cluster-state=auto");
-  flags.Add("instance-id", &options.auto_join.instance_id,
-            "Identifies this deployment of the node, such as a pod's UID; with "
-            "--initial-cluster-state=auto, a removed member joins again once the ID changes");
-  flags.Add("initial-cluster-token", &options.initial_cluster_token,
-            "Initial cluster token, used to distinguish new clusters that have the same URLs; not "
-            "checked when a node joins");
-  flags.Add("force-new-cluster", &options.force_new_cluster,
-            "Turn the data directory into a new one-member cluster after the quorum is permanently "
-            "lost; takes effect once");
-  flags.Add("max-learners", &options.max_learners,
-            "Maximum number of learners (read replicas); members that await automatic promotion do "
-            "not count");
-  flags.Add("strict-reconfig-check", &options.strict_reconfig_check,
-            "Reject membership changes that could cause a loss of quorum (default: true)");
-  flags.Add("heartbeat-interval", &options.heartbeat_interval,
-            "Interval between leader heartbeats");
-  flags.Add("election-timeout", &options.election_timeout,
-            "Maximum time without a heartbeat before a follower starts an election");
-}
-
-void DefineStorageFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
-  flags.Add("snapshot-count", &options.snapshot_count,
-            "Number of applied log entries between database flushes; the log can be truncated "
-            "after each flush");
-  flags.Add(
-      "quota-backend-bytes", &options.quota_backend_bytes,
-      "Raise the NOSPACE alarm when the database reaches this size; 0 or less means no limit");
-  flags.Add("disk-reserve-bytes", &raw.disk_reserve_bytes,
-            "Raise the NOSPACE alarm when free space on the data directory's file system falls "
-            "below this many bytes; 0 disables the check; auto is a quarter of the volume, up to "
-            "512 MiB");
-  flags.Add("max-log-bytes", &raw.max_log_bytes,
-            "Maximum log size retained for lagging members; members further behind catch up from a "
-            "snapshot; auto is an eighth of the volume, up to 1 GiB");
-  flags.Add("corrupt-check-time", &options.corrupt_check_time,
-            "Interval between cluster corruption checks; 0 disables them");
-  flags.Add("max-backup-age", &options.max_backup_age,
-            "Report a warning if the last 'synodctl snapshot save' is older than this; 0 disables "
-            "the check");
-  flags.Add("auto-finalize-delay", &options.auto_finalize_delay,
-            "Time after all members have been upgraded until the cluster version is raised, which "
-            "rules out a rollback; 0 waits for 'synodctl cluster-version finalize'");
-  flags.AddChoice("auto-compaction-mode", &raw.auto_compaction_mode, {"periodic", "revision"},
-                  "Interpret --auto-compaction-retention as a duration (periodic) or a number of "
-                  "revisions (revision)");
-  flags.Add(
-      "auto-compaction-retention", &raw.auto_compaction_retention,
-      "History to retain: a number of hours, a duration such as 30m, or a number of revisions; "
-      "0 disables auto-compaction");
-  flags.Add("watch-progress-notify-interval", &options.watch_progress_notify_interval,
-            "Interval between periodic watch progress notifications; at least 100ms");
-  flags.Add("feature-gates", &raw.feature_gates,
-            "Comma-separated list of etcd's feature gates, such as InitialCorruptCheck=true");
-}
-
-void DefineServingFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
-  flags.Add("auth-token", &options.auth_token,
-            "Authentication token type and options: \"simple\", or "
-            "\"jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m\"");
-  flags.Add("trusted-balancer-cn", &options.trusted_balancer_names,
-            "Comma-separated common names of the balancers that may forward the user name from a "
-            "client's certificate; requires --client-cert-auth");
-  flags.Add("auth-token-ttl", &options.auth_token_ttl, "Lifetime of simple tokens in seconds");
-  flags.Add("bcrypt-cost", &options.bcrypt_cost,
-            "bcrypt cost factor for hashing passwords, from 4 to 31; each increment doubles "
-            "hashing time");
-  flags.Add("host-whitelist", &options.host_whitelist,
-            "Comma-separated host names allowed in the Host header of plaintext HTTP requests; * "
-            "allows all");
-  flags.Add(
-      "cors", &options.cors,
-      "Comma-separated list of origins allowed to call the JSON gateway (CORS); * allows all");
-  flags.Add("max-txn-ops", &options.max_txn_ops,
-            "Maximum number of operations permitted in a transaction");
-  flags.Add("max-request-bytes", &options.max_request_bytes,
-            "Maximum client request size in bytes");
-  flags.Add("log-outputs", &options.log_outputs,
-            "Comma-separated list of log destinations: stderr, stdout, or the path of a file");
-  flags.AddChoice(
-      "metrics", &raw.metrics, {"basic", "extensive"},
-      "Level of detail of /metrics; basic omits the latency histograms of client calls");
-  raw.log.AddTo(flags);
-  raw.listeners.AddTo(flags);
-  flags.Add("enable-grpc-gateway", &options.enable_gateway,
-            "Serve the JSON gateway on the client URLs (default: true)");
-  flags.Add("max-concurrent-streams", &options.max_concurrent_streams,
-            "Maximum number of concurrent calls on each client connection");
-  flags.Add("grpc-keepalive-interval", &options.keepalive_interval,
-            "Time without traffic after which a client is pinged; 0 disables the pings");
-  flags.Add("grpc-keepalive-timeout", &options.keepalive_timeout,
-            "Time for a client to respond to a ping before it is disconnected; 0 means no limit");
-  raw.tls.AddTo(flags);
-}
 
 absl::Status FlagError(absl::string_view flag, absl::string_view problem) {
   return absl::InvalidArgumentError(absl::StrCat("--", flag, ": ", problem));
@@ -287,21 +157,18 @@ absl::Status ParseRetentionFlags(const RawOptions& raw, NodeOptions& options) {
                    is_revision_mode ? "revisions" : "hours or a duration such as 30m"));
 }
 
-absl::Status ParseDiskSizes(const RawOptions& raw, NodeOptions& options) {
-  const auto parse = [](absl::string_view flag, const std::string& text, int64_t min_bytes,
-                        std::optional<int64_t>& bytes) {
-    if (text == "auto" || (absl::SimpleAtoi(text, &bytes.emplace()) && *bytes >= min_bytes)) {
-      return absl::OkStatus();
-    }
-    return FlagError(flag, absl::StrCat("must be at least ", min_bytes, ", or auto"));
-  };
-  absl::Status status =
-      parse("disk-reserve-bytes", raw.disk_reserve_bytes, 0, options.disk_reserve_bytes);
+absl::Status ValidateDiskSizes(const NodeOptions& options) {
+  if (options.disk_reserve_bytes.value_or(0) < 0) {
+    return FlagError("disk-reserve-bytes", "must be at least 0, or auto");
+  }
   // The limit must be at least the size of two log segments, because truncation removes only whole
   // segments.
-  status.Update(parse("max-log-bytes", raw.max_log_bytes, 2 * storage::kLargeSegmentBytes,
-                      options.max_log_bytes));
-  return status;
+  constexpr int64_t kMinLogBytes = 2 * storage::kLargeSegmentBytes;
+  if (options.max_log_bytes.value_or(kMinLogBytes) < kMinLogBytes) {
+    return FlagError("max-log-bytes",
+                     absl::StrCat("must be at least ", FormatByteSize(kMinLogBytes), ", or auto"));
+  }
+  return absl::OkStatus();
 }
 
 absl::Status ValidateAndClampNumericOptions(NodeOptions& options) {
@@ -336,7 +203,8 @@ absl::Status ValidateAndClampNumericOptions(NodeOptions& options) {
   // of a value.
   constexpr int64_t kRequestBytesLimit = 10 << 20;
   if (options.max_request_bytes < 1 || options.max_request_bytes > kRequestBytesLimit) {
-    return FlagError("max-request-bytes", absl::StrCat("must be from 1 to ", kRequestBytesLimit));
+    return FlagError("max-request-bytes",
+                     absl::StrCat("must be from 1 to ", FormatByteSize(kRequestBytesLimit)));
   }
   return absl::OkStatus();
 }
@@ -352,9 +220,7 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
               EtcdSyntax());
   ParsedOptions parsed;
   NodeOptions& options = parsed.options;
-  DefineMemberFlags(flags, options, raw);
-  DefineStorageFlags(flags, options, raw);
-  DefineServingFlags(flags, options, raw);
+  DefineFlags(flags, options, raw);
   const auto outcome = flags.Parse(argc, argv, environment);
   if (!outcome.ok()) return outcome.status();
   parsed.outcome = *outcome;
@@ -372,7 +238,7 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
   if (auto status = ParseTlsFlags(raw, options); !status.ok()) return status;
   if (auto status = ValidateAutoJoinFlags(options); !status.ok()) return status;
   if (auto status = ParseRetentionFlags(raw, options); !status.ok()) return status;
-  if (auto status = ParseDiskSizes(raw, options); !status.ok()) return status;
+  if (auto status = ValidateDiskSizes(options); !status.ok()) return status;
   if (auto status = ValidateAndClampNumericOptions(options); !status.ok()) return status;
   return parsed;
 }

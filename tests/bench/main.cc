@@ -146,42 +146,64 @@ int Run(const Settings& settings) {
   return result->failures.empty() ? 0 : 2;
 }
 
-int Main(int argc, char** argv) {
-  Settings settings;
+void AddExamples(Flags& flags) {
+  flags.AddExample("Measure the maximum write throughput",
+                   "--operation=put --value-bytes=1KiB --duration=30s");
+  flags.AddExample("Measure the latency of a mixed load at a fixed rate",
+                   "--operation=mixed --read-percent=90 --rate=5000 --svg=latency.svg");
+  flags.AddExample("Read the keys of an earlier run without writing anything",
+                   "--operation=get --fill=false");
+}
+
+void DefineFlags(Flags& flags, Settings& settings) {
   LoadOptions& load = settings.load;
-  Flags flags("synod-bench", "SYNOD_BENCH",
-              "Load generator and benchmark for an etcd v3 KV service.");
-  flags.Add("endpoints", &settings.endpoints,
+  flags.BeginGroup("Connections");
+  flags.Add("endpoints=HOST:PORT,...", &settings.endpoints,
             "Comma-separated host:port list; connections are assigned round-robin");
-  flags.Add("trusted-ca-file", &load.trusted_ca_file,
+  flags.Add("trusted-ca-file=FILE", &load.trusted_ca_file,
             "PEM file with the CA that signed the server certificates; enables TLS");
-  flags.Add("operation", &settings.operation,
-            "put, get, serializable-get, range, txn, mixed (gets and puts), or a weighted list "
-            "such as get=8,put=1,range=1");
-  flags.Add("read-percent", &settings.read_percent,
-            "With --operation=mixed: percentage of calls that are linearizable gets");
   flags.Add("connections", &load.connections, "Total number of HTTP/2 connections");
   flags.Add("in-flight", &load.in_flight_per_connection,
             "Maximum number of concurrent calls per connection");
   flags.Add("threads", &load.threads, "Number of client threads");
+
+  flags.BeginGroup("Workload");
+  flags.Add("operation=MIX", &settings.operation,
+            "put, get, serializable-get, range, txn, mixed (gets and puts), or a weighted list "
+            "such as get=8,put=1,range=1");
+  flags.Add("read-percent", &settings.read_percent,
+            "With --operation=mixed: percentage of calls that are linearizable gets");
+  flags.Add("range-keys", &load.dataset.range_keys, "Number of keys per range request");
+  flags.Add("txn-puts", &load.dataset.txn_puts, "Number of puts per transaction");
   flags.Add("rate", &settings.rate,
             "Target calls per second (open loop); 0 sends a new call whenever one completes "
             "(closed loop)");
   flags.Add("warmup", &load.warmup, "Warm-up time before the measurement");
   flags.Add("duration", &load.duration, "Duration of the measurement");
-  flags.Add("first-key", &load.dataset.first_key, "Index of the first key");
+
+  flags.BeginGroup("Data");
   flags.Add("keys", &load.dataset.keys,
             "Number of distinct keys; each call picks its keys uniformly at random");
-  flags.Add("value-bytes", &load.dataset.value_bytes, "Size of each value in bytes");
-  flags.Add("range-keys", &load.dataset.range_keys, "Number of keys per range request");
-  flags.Add("txn-puts", &load.dataset.txn_puts, "Number of puts per transaction");
-  flags.Add("fill", &load.preload_keys, "Preload all keys before the measurement");
-  flags.Add("processes", &settings.pid_list,
-            "Comma-separated PIDs of local processes for which to report CPU time per call");
-  flags.AddChoice("format", &settings.format, {"text", "json"}, "Output format");
-  flags.Add("json", &settings.json_path, "Write the results to this file as JSON");
-  flags.Add("svg", &settings.svg_path, "Write an SVG plot of latency percentiles to this file");
+  flags.Add("first-key", &load.dataset.first_key, "Index of the first key");
+  flags.Add("value-bytes", AsSize{&load.dataset.value_bytes}, "Size of each value");
+  flags.Add("fill", &load.preload_keys,
+            "Write all --keys keys before the measurement, even for a read-only workload");
 
+  flags.BeginGroup("Output");
+  flags.AddChoice("format", &settings.format, {"text", "json"}, "Output format");
+  flags.Add("json=FILE", &settings.json_path, "Write the results to this file as JSON");
+  flags.Add("svg=FILE", &settings.svg_path,
+            "Write an SVG plot of latency percentiles to this file");
+  flags.Add("processes=PID,...", &settings.pid_list,
+            "Comma-separated PIDs of local processes for which to report CPU time per call");
+}
+
+int Main(int argc, char** argv) {
+  Settings settings;
+  Flags flags("synod-bench", "SYNOD_BENCH",
+              "Load generator and benchmark for an etcd v3 KV service.");
+  AddExamples(flags);
+  DefineFlags(flags, settings);
   const auto outcome = flags.Parse(argc, argv, ProcessEnvironment());
   absl::Status status = outcome.status();
   if (status.ok() && *outcome == FlagsOutcome::kExit) return 0;

@@ -29,15 +29,15 @@ absl::Status CheckCanListenOn(const ServerUrl& url) {
 }  // namespace
 
 void ListenerFlags::AddTo(Flags& flags) {
-  flags.Add("listen-client-urls", &client,
+  flags.Add("listen-client-urls=URLS", &client,
             "List of http, https, unix or unixs URLs to listen on for client traffic");
-  flags.Add("listen-client-http-urls", &client_http,
+  flags.Add("listen-client-http-urls=URLS", &client_http,
             "List of additional URLs to listen on for HTTP clients (default: none)");
-  flags.Add("listen-peer-urls", &peer, "List of URLs to listen on for peer traffic");
-  flags.Add("listen-metrics-urls", &metrics,
+  flags.Add("listen-peer-urls=URLS", &peer, "List of URLs to listen on for peer traffic");
+  flags.Add("listen-metrics-urls=URLS", &metrics,
             "List of additional URLs to listen on for the /metrics and health endpoints "
             "(default: none)");
-  flags.Add("advertise-client-urls", &advertised_client,
+  flags.Add("advertise-client-urls=URLS", &advertised_client,
             "List of this member's client URLs to advertise (default: the listen URLs)");
 }
 

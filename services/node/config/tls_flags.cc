@@ -5,14 +5,17 @@
 namespace synod::node {
 
 void TlsFlags::AddTo(Flags& flags) {
+  flags.BeginGroup("TLS for clients");
   client_.AddTo(flags, "clients");
+  flags.BeginGroup("TLS for peers");
   peer_.AddTo(flags, "peers");
-  policy_.AddTo(flags);
   flags.Add(
-      "peer-client-cert-file", &peer_client_certificate_,
+      "peer-client-cert-file=FILE", &peer_client_certificate_,
       "Path to the TLS certificate (PEM) for connecting to peers (default: --peer-cert-file)");
-  flags.Add("peer-client-key-file", &peer_client_key_,
+  flags.Add("peer-client-key-file=FILE", &peer_client_key_,
             "Path to the TLS private key (PEM) of --peer-client-cert-file");
+  flags.BeginGroup("TLS versions and ciphers");
+  policy_.AddTo(flags);
 }
 
 absl::Status TlsFlags::Check(const ListenUrls& urls) const {

@@ -25,12 +25,14 @@ struct Options {
   absl::Duration timeout;
 };
 
-template <class T>
+template <class T, class FlagType = T*>
 void CheckRoundTrip(absl::string_view text) {
   T value{};
-  if (!SetFlagValue(text, {}, &value).ok()) return;
+  if (!SetFlagValue(text, {}, FlagType{&value}).ok()) return;
   T reparsed{};
-  SYNOD_CHECK(SetFlagValue(FlagValueText(&value), {}, &reparsed).ok() && reparsed == value) << text;
+  SYNOD_CHECK(SetFlagValue(FlagValueText(FlagType{&value}), {}, FlagType{&reparsed}).ok() &&
+              reparsed == value)
+      << text;
 }
 
 void ReadConfigFile(absl::string_view text) {
@@ -47,7 +49,7 @@ void ReadConfigFile(absl::string_view text) {
                .nanosecond_flags = {"timeout"}});
   flags.Add("name", &options.name, "");
   flags.Add("pre-vote", &options.pre_vote, "");
-  flags.Add("quota", &options.quota, "");
+  flags.Add("quota", AsSize{&options.quota}, "");
   flags.Add("timeout", &options.timeout, "");
   const std::string config_flag = absl::StrCat("--config-file=/proc/self/fd/", fd);
   const std::array<const char*, 2> arguments = {"fuzz", config_flag.c_str()};
@@ -80,6 +82,7 @@ void Run(absl::string_view input) {
   CheckRoundTrip<bool>(input);
   CheckRoundTrip<int>(input);
   CheckRoundTrip<int64_t>(input);
+  CheckRoundTrip<int64_t, AsSize>(input);
   CheckRoundTrip<absl::Duration>(input);
   ReadConfigFile(input);
   CheckExpansionIsBounded(input);
@@ -97,6 +100,7 @@ std::vector<std::string> Seeds() {
       "1h2m3.5s",
       "-9223372036854775808",
       "true",
+      "1.5GiB",
   };
 }
 

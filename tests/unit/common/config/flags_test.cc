@@ -16,10 +16,11 @@ using Environment = std::map<std::string, std::string>;
 class FlagsTest : public ::testing::Test {
  protected:
   FlagsTest() {
-    flags_.Add("name", &name_, "a name");
+    flags_.Add("name=NAME", &name_, "a name");
     flags_.Add("verbose", &verbose_, "a switch");
     flags_.Add("threads", &threads_, "a number");
-    flags_.Add("quota-bytes", &quota_bytes_, "a big number");
+    flags_.BeginGroup("Limits");
+    flags_.Add("quota-bytes", AsSize{&quota_bytes_}, "a size");
     flags_.Add("election-timeout", &timeout_, "a duration");
     flags_.AddChoice("policy", &policy_, {"random", "weighted"}, "a choice");
   }
@@ -175,14 +176,54 @@ TEST_F(FlagsTest, HelpAndVersionFlagsPrintTextAndExit) {
   EXPECT_THAT(output, HasSubstr("synod-test "));
 }
 
+TEST_F(FlagsTest, HelpShowsGroupsTypesDefaultsAndExamples) {
+  bool fill = true;
+  int64_t round_bytes = 3 << 19;
+  int64_t odd_bytes = 1'000'001;
+  flags_.BeginGroup("Data");
+  flags_.Add("fill", &fill, "Preload");
+  flags_.Add("round", AsSize{&round_bytes}, "A size");
+  flags_.Add("odd", AsSize{&odd_bytes}, std::string(70, 'x'));
+  flags_.AddExample("Run", "--fill --name=" + std::string(60, 'n'));
+  ::testing::internal::CaptureStdout();
+  EXPECT_EQ(*Parse({"--round=1", "--unknown", "-h"}), FlagsOutcome::kExit);
+  const std::string output = ::testing::internal::GetCapturedStdout();
+  EXPECT_THAT(output, HasSubstr("Examples:\n  # Run\n  synod-test --fill \\\n    --name=nnn"));
+  EXPECT_THAT(output, HasSubstr("  --name NAME\n"));
+  EXPECT_THAT(output, HasSubstr("  --election-timeout DURATION\n      a duration (default: 1s)\n"));
+  EXPECT_THAT(output, HasSubstr(R"(
+Data:
+  --fill
+      Preload (on by default; disable with --fill=false)
+  --round SIZE
+      A size (default: 1.5MiB)
+)"));
+  EXPECT_THAT(output, HasSubstr("x\n      (default: 1000001)\n"));
+}
+
+TEST_F(FlagsTest, AcceptsSizesWithUnitsFromEverySource) {
+  std::optional<int64_t> log_bytes;
+  flags_.Add("log-bytes", AsSizeOrAuto{&log_bytes}, "");
+  ASSERT_TRUE(Parse({"--quota-bytes=8GiB"}, {{"SYNOD_TEST_LOG_BYTES", "500MB"}}).ok());
+  EXPECT_EQ(quota_bytes_, int64_t{8} << 30);
+  EXPECT_EQ(log_bytes, 500'000'000);
+  ASSERT_TRUE(
+      Parse({"--config-file", WriteConfigFile("quota-bytes: 1.5Ki\nlog-bytes: auto")}).ok());
+  EXPECT_EQ(quota_bytes_, 1536);
+  EXPECT_EQ(log_bytes, std::nullopt);
+  EXPECT_THAT(ParseError({"--quota-bytes=8gigs"}), HasSubstr("\"8gigs\" is not a size; use 8GiB"));
+}
+
 TEST_F(FlagsTest, RejectsUnknownNamesAndListsAllowedOnes) {
   EXPECT_THAT(ParseError({"--nmae=a"}),
-              HasSubstr("unknown flag --nmae=a; allowed: --config-file, "));
+              HasSubstr("unknown flag --nmae (did you mean --name?); allowed: --check-config, "));
+  EXPECT_THAT(ParseError({"--password=a"}), HasSubstr("unknown flag --password; allowed: "));
   EXPECT_THAT(ParseError({"stray"}), HasSubstr("unexpected argument \"stray\""));
   EXPECT_THAT(ParseError({}, {{"SYNOD_TEST_NMAE", "a"}}),
-              HasSubstr("unknown environment variable SYNOD_TEST_NMAE; allowed: "));
+              HasSubstr("unknown environment variable SYNOD_TEST_NMAE (did you mean "
+                        "SYNOD_TEST_NAME?); allowed: "));
   EXPECT_THAT(ParseError({"--config-file", WriteConfigFile(R"({"nmae": "a"})")}),
-              HasSubstr("unknown key \"nmae\"; allowed: "));
+              HasSubstr("unknown key \"nmae\" (did you mean name?); allowed: "));
 }
 
 TEST_F(FlagsTest, IgnoresEnvironmentVariablesWithOtherPrefix) {
