@@ -32,6 +32,7 @@
 #include "common/grpc/library_logging.h"
 #include "common/http/server/endpoints.h"
 #include "common/http/server/server.h"
+#include "common/log/log_outputs.h"
 #include "common/log/logger.h"
 #include "common/metrics/certificate_endpoints.h"
 #include "common/process/core_files.h"
@@ -76,11 +77,12 @@ int CheckConfig(const Options& options) {
 // The running balancer. Members are destroyed in reverse order of declaration.
 class Balancer {
  public:
-  Balancer(Options options, const Flags* flags, StopSignals* signals)
+  Balancer(Options options, const Flags* flags, StopSignals* signals, Logger::Sink audit_sink)
       : options_(std::move(options)),
         flags_(flags),
         signals_(signals),
-        startup_file_values_(flags->ReadFile().value_or(std::map<std::string, std::string>())) {}
+        startup_file_values_(flags->ReadFile().value_or(std::map<std::string, std::string>())),
+        log_(options_.log, &clock_, StderrSink(), std::move(audit_sink)) {}
 
   absl::Status Start() {
     log_.Info("starting").With("release", BuildRelease()).With("commit", BuildCommit());
@@ -250,7 +252,7 @@ class Balancer {
   const std::map<std::string, std::string> startup_file_values_;
   Flags::Values applied_file_values_ = startup_file_values_;  // As of the last successful reload.
   const SystemClock clock_;
-  Logger log_{options_.log, &clock_};
+  Logger log_;
   CertificateMonitor certificate_monitor_{TlsFlagGroups(options_), &clock_, &log_};
   std::atomic<bool> draining_{false};
   std::atomic<bool> serving_{false};  // True once proxy_ is set.
@@ -277,7 +279,9 @@ int Main(int argc, const char* const* argv) {
   ExcludeMemoryFromCoreDumps();
   DisableGrpcLogging();
 
-  Balancer balancer(*std::move(options), &flags, &signals);
+  auto audit_sink = OpenAuditLogOutputs(options->audit_log_outputs);
+  if (!audit_sink.ok()) return ReportFailure(audit_sink.status());
+  Balancer balancer(*std::move(options), &flags, &signals, *std::move(audit_sink));
   if (auto status = balancer.Start(); !status.ok()) return ReportFailure(status);
   balancer.Run();
   balancer.Drain();

@@ -8,6 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "balancer/policies/policy.h"
+#include "common/log/log_outputs.h"
 #include "common/tls/tls_context.h"
 
 namespace synod::balancer {
@@ -220,6 +221,7 @@ void AddFlags(Flags& flags, FlagValues* values) {
   flags.AddChoice("log-level", &values->log_level, {"debug", "info", "warn", "error"},
                   "Minimum log level; debug is currently equivalent to info");
   flags.AddChoice("log-format", &values->log_format, {"text", "json"}, "Format of log lines");
+  flags.Add("audit-log-outputs=LIST", &values->audit_log_outputs, kAuditLogOutputsHelp);
   AddTlsFlags(flags, values);
 }
 
@@ -274,6 +276,7 @@ absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values) {
                          : std::clamp<int>(std::thread::hardware_concurrency(), 1, kMaxThreads);
   options.proxy.allowed_hosts = AllowedHosts(values.host_whitelist);
   options.proxy.drain_timeout = values.drain_timeout;
+  options.audit_log_outputs = values.audit_log_outputs;
   options.log.level = ParseLogLevel(values.log_level).value_or(LogLevel::kInfo);
   options.log.format = values.log_format == "json" ? LogFormat::kJson : LogFormat::kText;
   return options;

@@ -45,6 +45,7 @@ struct FlagValues {
   int retry_budget = 10;
   std::string log_level = "info";
   std::string log_format = "text";
+  std::string audit_log_outputs;
   ServerTlsFlags client_tls{.prefix = ""};
   ServerTlsFlags admin_tls{.prefix = "admin-"};
   TlsFiles backend_tls;
@@ -63,6 +64,7 @@ struct Options {
   TlsFiles backend_tls;
   ControlOptions control;
   LogOptions log;
+  std::string audit_log_outputs;  // See common/log/log_outputs.h.
 };
 
 // Validates the flags without starting any service. If a flag is invalid, returns an

@@ -8,7 +8,6 @@
 #include <spdlog/spdlog.h>
 
 #include <algorithm>
-#include <cstdio>
 #include <nlohmann/json.hpp>
 #include <string>
 #include <utility>
@@ -18,6 +17,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "common/log/audit_record.h"
+#include "common/log/log_outputs.h"
 
 namespace synod {
 namespace {
@@ -43,10 +43,6 @@ class FunctionSink final : public spdlog::sinks::base_sink<spdlog::details::null
 
   const Logger::Sink write_;
 };
-
-void WriteToStderr(absl::string_view line) {
-  std::fwrite(line.data(), 1, line.size(), stderr);
-}
 
 bool NeedsQuotes(absl::string_view value) {
   return value.empty() || std::any_of(value.begin(), value.end(), [](char c) {
@@ -153,7 +149,7 @@ void LogEntry::AddBallot(absl::string_view key, uint64_t round, NodeId proposer)
   Add(key, round == 0 ? "none" : absl::StrCat(round, ".", logger_->member_names_.NameOf(proposer)));
 }
 
-Logger::Logger(LogOptions options, const Clock* clock) : Logger(options, clock, WriteToStderr) {}
+Logger::Logger(LogOptions options, const Clock* clock) : Logger(options, clock, StderrSink()) {}
 
 Logger::Logger(LogOptions options, const Clock* clock, Sink sink, Sink audit_sink)
     : options_(options),

@@ -1,5 +1,7 @@
 #include "services/node/flag_definitions.h"
 
+#include "common/log/log_outputs.h"
+
 namespace synod::node {
 namespace {
 
@@ -137,6 +139,7 @@ void DefineMonitoringFlags(Flags& flags, NodeOptions& options, RawOptions& raw) 
   raw.log.AddTo(flags);
   flags.Add("log-outputs=LIST", &options.log_outputs,
             "Comma-separated list of log destinations: stderr, stdout, or the path of a file");
+  flags.Add("audit-log-outputs=LIST", &options.audit_log_outputs, kAuditLogOutputsHelp);
   flags.AddChoice(
       "metrics", &raw.metrics, {"basic", "extensive"},
       "Level of detail of /metrics; basic omits the latency histograms of client calls");

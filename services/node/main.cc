@@ -17,6 +17,7 @@
 #include "common/grpc/library_logging.h"
 #include "common/http/server/endpoints.h"
 #include "common/http/server/server.h"
+#include "common/log/log_outputs.h"
 #include "common/log/logger.h"
 #include "common/metrics/certificate_endpoints.h"
 #include "common/process/core_files.h"
@@ -27,7 +28,6 @@
 #include "common/tls/certificates.h"
 #include "services/api/client_server.h"
 #include "services/node/auto_bootstrap.h"
-#include "services/node/config/logging.h"
 #include "services/node/disk/cluster_files.h"
 #include "services/node/disk/etcd_data_dir.h"
 #include "services/node/http_endpoints.h"
@@ -292,9 +292,11 @@ int Run(const NodeOptions& options, StopSignals& signals) {
   SetPrivateUmask();
 
   SystemClock clock;
-  auto log_sink = OpenLogOutputs(options.log_outputs);
+  auto log_sink = OpenLogOutputs("--log-outputs", options.log_outputs);
   if (!log_sink.ok()) return Fail(log_sink.status().message());
-  Logger log(options.log, &clock, *std::move(log_sink));
+  auto audit_sink = OpenAuditLogOutputs(options.audit_log_outputs);
+  if (!audit_sink.ok()) return Fail(audit_sink.status().message());
+  Logger log(options.log, &clock, *std::move(log_sink), *std::move(audit_sink));
   log.Info("starting")
       .With("name", options.name)
       .With("data_dir", options.data_dir)

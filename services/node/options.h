@@ -118,8 +118,9 @@ struct NodeOptions {
   int64_t max_request_bytes = kDefaultMaxRequestBytes;
 
   LogOptions log;
-  std::string log_outputs = "stderr";  // See config/logging.h.
-  bool extensive_metrics = true;       // Whether to export the latency histograms of client calls.
+  std::string log_outputs = "stderr";  // See common/log/log_outputs.h.
+  std::string audit_log_outputs;
+  bool extensive_metrics = true;  // Whether to export the latency histograms of client calls.
 
   // One line for each setting that is accepted but may not do what the operator expects.
   std::vector<std::string> warnings;

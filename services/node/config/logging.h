@@ -6,8 +6,6 @@
 
 #include <string>
 
-#include "absl/status/statusor.h"
-#include "absl/strings/string_view.h"
 #include "common/config/flags.h"
 #include "common/log/logger.h"
 
@@ -20,12 +18,6 @@ struct LogFlags {
   void AddTo(Flags& flags);
   LogOptions ToOptions() const;
 };
-
-// Returns a sink that writes every line to each output in `outputs`, the value of --log-outputs. An
-// output is stdout, stderr, or a file, which is created if necessary and appended to. "default",
-// "systemd/journal" and an empty list mean stderr. Returns FailedPrecondition if a file cannot be
-// opened.
-absl::StatusOr<Logger::Sink> OpenLogOutputs(absl::string_view outputs);
 
 }  // namespace synod::node
 
