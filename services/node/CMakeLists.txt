@@ -8,11 +8,10 @@ synod_library(node_files
 synod_library(node
   SOURCES
     auto_bootstrap.cc
-    bootstrap.cc http_endpoints.cc load_meter.cc metrics.cc node.cc options.cc
-    flag_definitions.cc peer_endpoint.cc
+    bootstrap.cc http_endpoints.cc load_meter.cc metrics.cc node.cc peer_endpoint.cc
     force_new_cluster.cc threads.cc
     config/etcd_flag_table.cc config/etcd_flags.cc config/listeners.cc config/logging.cc
-    config/tls_flags.cc
+    config/flag_definitions.cc config/options.cc config/tls_flags.cc
     disk/data_dir.cc disk/etcd_data_dir.cc
     health/condition_tracker.cc health/health_monitor.cc health/peer_prober.cc
   DEPS

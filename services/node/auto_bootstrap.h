@@ -22,7 +22,7 @@
 #include "common/tls/tls_context.h"
 #include "services/cluster/membership/join_decision.h"
 #include "services/node/bootstrap.h"
-#include "services/node/options.h"
+#include "services/node/config/options.h"
 
 namespace synod::node {
 

@@ -25,7 +25,7 @@
 #include "common/base/clock.h"
 #include "common/base/ids.h"
 #include "services/cluster/membership/identity.h"
-#include "services/node/options.h"
+#include "services/node/config/options.h"
 #include "services/paxos/configuration.h"
 #include "services/peers/peer_transport.h"
 #include "services/storage/log/format/identity.h"

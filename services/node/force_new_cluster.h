@@ -12,7 +12,7 @@
 
 #include "absl/status/status.h"
 #include "common/log/logger.h"
-#include "services/node/options.h"
+#include "services/node/config/options.h"
 
 namespace synod::node {
 

@@ -28,11 +28,11 @@
 #include "common/tls/certificates.h"
 #include "services/api/client_server.h"
 #include "services/node/auto_bootstrap.h"
+#include "services/node/config/options.h"
 #include "services/node/disk/cluster_files.h"
 #include "services/node/disk/etcd_data_dir.h"
 #include "services/node/http_endpoints.h"
 #include "services/node/node.h"
-#include "services/node/options.h"
 #include "services/node/peer_endpoint.h"
 
 namespace synod::node {

@@ -19,7 +19,7 @@
 #include "common/tls/tls_context.h"
 #include "services/cluster/local_member.h"
 #include "services/group/snapshot/snapshot_store.h"
-#include "services/node/options.h"
+#include "services/node/config/options.h"
 #include "services/peers/calls/transport_client.h"
 #include "services/peers/peer_transport.h"
 

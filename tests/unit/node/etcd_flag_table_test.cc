@@ -14,7 +14,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
-#include "services/node/options.h"
+#include "services/node/config/options.h"
 #include "tests/support/process/temp_dir.h"
 
 namespace synod::node {

@@ -2,7 +2,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "services/node/options.h"
+#include "services/node/config/options.h"
 #include "tests/support/process/temp_dir.h"
 
 namespace synod::node {

@@ -1,4 +1,4 @@
-#include "services/node/options.h"
+#include "services/node/config/options.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

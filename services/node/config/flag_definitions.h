@@ -1,15 +1,15 @@
 // The flags of synod-node, with their groups, descriptions and examples for --help. options.cc
 // validates the values.
-#ifndef SYNOD_SERVICES_NODE_FLAG_DEFINITIONS_H_
-#define SYNOD_SERVICES_NODE_FLAG_DEFINITIONS_H_
+#ifndef SYNOD_SERVICES_NODE_CONFIG_FLAG_DEFINITIONS_H_
+#define SYNOD_SERVICES_NODE_CONFIG_FLAG_DEFINITIONS_H_
 
 #include <string>
 
 #include "common/config/flags.h"
 #include "services/node/config/listeners.h"
 #include "services/node/config/logging.h"
+#include "services/node/config/options.h"
 #include "services/node/config/tls_flags.h"
-#include "services/node/options.h"
 
 namespace synod::node {
 
@@ -32,4 +32,4 @@ void DefineFlags(Flags& flags, NodeOptions& options, RawOptions& raw);
 
 }  // namespace synod::node
 
-#endif  // SYNOD_SERVICES_NODE_FLAG_DEFINITIONS_H_
+#endif  // SYNOD_SERVICES_NODE_CONFIG_FLAG_DEFINITIONS_H_

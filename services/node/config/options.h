@@ -1,7 +1,7 @@
 // The configuration of a node. Where etcd has an equivalent flag, the name, syntax and default
 // generally follow etcd.
-#ifndef SYNOD_SERVICES_NODE_OPTIONS_H_
-#define SYNOD_SERVICES_NODE_OPTIONS_H_
+#ifndef SYNOD_SERVICES_NODE_CONFIG_OPTIONS_H_
+#define SYNOD_SERVICES_NODE_CONFIG_OPTIONS_H_
 
 #include <cstdint>
 #include <map>
@@ -139,4 +139,4 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
 
 }  // namespace synod::node
 
-#endif  // SYNOD_SERVICES_NODE_OPTIONS_H_
+#endif  // SYNOD_SERVICES_NODE_CONFIG_OPTIONS_H_

@@ -1,4 +1,4 @@
-#include "services/node/options.h"
+#include "services/node/config/options.h"
 
 #include <algorithm>
 #include <limits>
@@ -8,7 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/byte_size.h"
 #include "services/node/config/etcd_flags.h"
-#include "services/node/flag_definitions.h"
+#include "services/node/config/flag_definitions.h"
 #include "services/storage/disk_budget.h"
 #include "services/storage/log/format/identity.h"
 

@@ -1,4 +1,4 @@
-#include "services/node/flag_definitions.h"
+#include "services/node/config/flag_definitions.h"
 
 #include "common/log/log_outputs.h"
 
