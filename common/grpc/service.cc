@@ -28,11 +28,10 @@ class UnimplementedCall final : public GrpcCall {
 }  // namespace
 
 std::unique_ptr<Exchange> RejectRequest(ServerConnection* connection, HttpResponse response) {
-  HeaderList headers;
-  headers.Add(etcd::kOutcomeKey,
-              etcd::FormatOutcome(
-                  {etcd::Execution::kNotExecuted, etcd::Reason::kRejected, etcd::Fault::kClient}));
-  return std::make_unique<EndpointExchange>(connection, std::move(response), std::move(headers));
+  response.headers.emplace(etcd::kOutcomeKey,
+                           etcd::FormatOutcome({etcd::Execution::kNotExecuted,
+                                                etcd::Reason::kRejected, etcd::Fault::kClient}));
+  return std::make_unique<EndpointExchange>(connection, std::move(response));
 }
 
 std::unique_ptr<Exchange> GrpcService::Begin(const HeaderList& headers,

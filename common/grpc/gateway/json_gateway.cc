@@ -23,11 +23,11 @@ std::unique_ptr<Exchange> Reject(ServerConnection* connection, int http_status,
 
 // Responds to a CORS preflight request.
 std::unique_ptr<Exchange> AllowPreflight(ServerConnection* connection, absl::string_view origin) {
-  HeaderList headers;
-  headers.Add("access-control-allow-origin", origin);
-  headers.Add("access-control-allow-methods", "POST");
-  headers.Add("access-control-allow-headers", "accept, authorization, content-type");
-  return std::make_unique<EndpointExchange>(connection, HttpResponse(), std::move(headers));
+  HttpResponse response;
+  response.headers = {{"access-control-allow-origin", std::string(origin)},
+                      {"access-control-allow-methods", "POST"},
+                      {"access-control-allow-headers", "accept, authorization, content-type"}};
+  return std::make_unique<EndpointExchange>(connection, std::move(response));
 }
 
 }  // namespace

@@ -12,14 +12,16 @@ void EndpointExchange::OnHeaders(HeaderList&& request, bool) {
   is_head_request_ = request.Get(":method") == "HEAD";
   if (endpoints_ == nullptr) return Respond();
   handler_running_ = true;
-  endpoints_->Get(request.Get(":path"), [this, loop = &connection_->loop()](HttpResponse response) {
+  const auto done = [this, loop = &connection_->loop()](HttpResponse response) {
     loop->Post([this, response = std::move(response)] {
       response_ = response;
       handler_running_ = false;
       if (closed_) return connection_->End(this);  // Deletes this.
       Respond();
     });
-  });
+  };
+  const absl::string_view target = request.Get(":path");
+  handler_ ? endpoints_->Run(handler_, target, done) : endpoints_->Get(target, done);
 }
 
 void EndpointExchange::Respond() {
@@ -32,7 +34,7 @@ void EndpointExchange::Respond() {
   headers.Add(":status", absl::StrCat(response_.status));
   headers.Add("content-type", response_.content_type);
   headers.Add("content-length", absl::StrCat(response_.body.size()));
-  headers.Append(extra_headers_);
+  for (const auto& [name, value] : response_.headers) headers.Add(name, value);
   if (!is_head_request_) body.Append(std::move(response_.body));
   body.End(HeaderList());
   connection_->session().SubmitResponse(headers, this);

@@ -18,14 +18,14 @@ namespace synod {
 
 class EndpointExchange final : public Exchange, private Http2Stream {
  public:
-  // Serves the endpoint named by the request path. `endpoints` must outlive the exchange.
-  EndpointExchange(ServerConnection* connection, HttpEndpoints* endpoints)
-      : connection_(connection), endpoints_(endpoints) {}
-  // Serves a fixed response. `headers` are added to the standard headers.
-  EndpointExchange(ServerConnection* connection, HttpResponse response, HeaderList headers = {})
-      : connection_(connection),
-        response_(std::move(response)),
-        extra_headers_(std::move(headers)) {}
+  // Runs `handler`, or the endpoint named by the request path if `handler` is null. `endpoints`
+  // must outlive the exchange.
+  EndpointExchange(ServerConnection* connection, HttpEndpoints* endpoints,
+                   HttpHandler handler = nullptr)
+      : connection_(connection), endpoints_(endpoints), handler_(std::move(handler)) {}
+  // Serves a fixed response.
+  EndpointExchange(ServerConnection* connection, HttpResponse response)
+      : connection_(connection), response_(std::move(response)) {}
 
  private:
   Http2Stream* stream() override { return this; }
@@ -48,8 +48,8 @@ class EndpointExchange final : public Exchange, private Http2Stream {
 
   ServerConnection* const connection_;
   HttpEndpoints* const endpoints_ = nullptr;
+  const HttpHandler handler_ = nullptr;
   HttpResponse response_;
-  const HeaderList extra_headers_ = {};
   absl::Duration response_start_time_;  // Event loop time at which Respond() was called.
   bool is_head_request_ = false;
   bool handler_running_ = false;  // A handler finishes even if the client disconnects.

@@ -60,8 +60,15 @@ void HttpEndpoints::Get(absl::string_view target, std::function<void(HttpRespons
          .body = absl::StrCat("not found: ", parts.first, "\n", description_,
                               "\nendpoints:", known_paths.empty() ? " none" : known_paths, "\n")});
   }
-  const bool queued = pool_.Post([&handler = endpoint->second, query = ParseQuery(parts.second),
-                                  done] { done(handler(query)); });
+  Run(endpoint->second, target, std::move(done));
+}
+
+void HttpEndpoints::Run(const HttpHandler& handler, absl::string_view target,
+                        std::function<void(HttpResponse)> done) {
+  const std::pair<absl::string_view, absl::string_view> parts =
+      absl::StrSplit(target, absl::MaxSplits('?', 1));
+  const bool queued =
+      pool_.Post([&handler, query = ParseQuery(parts.second), done] { done(handler(query)); });
   if (!queued) done({.status = 503, .body = "too many concurrent HTTP requests\n"});
 }
 

@@ -22,6 +22,7 @@ struct HttpResponse {
   int status = 200;
   std::string content_type = "text/plain; charset=utf-8";
   std::string body;
+  std::map<std::string, std::string> headers = {};  // Additional headers, with lowercase names.
 };
 
 // Handlers may run concurrently.
@@ -36,6 +37,11 @@ class HttpEndpoints {
   // Handles a request for `target`, such as "/health?exclude=NOSPACE", and passes the response to
   // `done`. The callback runs either on a pool thread or before Get() returns.
   void Get(absl::string_view target, std::function<void(HttpResponse)> done);
+
+  // Like Get(), but runs `handler` regardless of the path. `handler` must stay valid until `done`
+  // is called.
+  void Run(const HttpHandler& handler, absl::string_view target,
+           std::function<void(HttpResponse)> done);
 
  private:
   const std::map<std::string, HttpHandler> handlers_;

@@ -1,5 +1,7 @@
 #include "common/http/server/origin_policy.h"
 
+#include <arpa/inet.h>
+
 #include <algorithm>
 
 #include "absl/strings/ascii.h"
@@ -39,6 +41,14 @@ bool AllowedHosts::IsListedOrExempt(const HeaderList& request) const {
                        absl::StartsWith(request.Get("content-type"), "application/grpc");
   if (is_grpc && request.Get("origin").data() == nullptr) return true;
   return ContainsIgnoringCase(hosts_, WithoutPort(request.Get(":authority")));
+}
+
+bool AllowedHosts::RulesOutRebinding(const HeaderList& request) const {
+  const std::string host(WithoutPort(request.Get(":authority")));
+  in6_addr address;
+  return request.Get(":scheme") == "https" || host == "localhost" ||
+         inet_pton(AF_INET, host.c_str(), &address) == 1 ||
+         inet_pton(AF_INET6, host.c_str(), &address) == 1 || ContainsIgnoringCase(hosts_, host);
 }
 
 AllowedOrigins::AllowedOrigins(absl::string_view list) {

@@ -34,6 +34,11 @@ class AllowedHosts {
     return hosts_.empty() || IsListedOrExempt(request);
   }
 
+  // A stricter check, for requests that must be safe from DNS rebinding even if all hosts are
+  // allowed. Returns true if the request uses TLS, or if its host is an IP address, localhost, or
+  // listed by name.
+  bool RulesOutRebinding(const HeaderList& request) const;
+
  private:
   bool IsListedOrExempt(const HeaderList& request) const;
 
