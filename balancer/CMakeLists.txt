@@ -2,6 +2,7 @@ add_subdirectory(view)
 add_subdirectory(policies)
 add_subdirectory(failover)
 add_subdirectory(proxy)
+add_subdirectory(console)
 add_subdirectory(control)
 
 synod_binary(synod-balancer

@@ -21,7 +21,9 @@
 #include "absl/status/status.h"
 #include "absl/time/time.h"
 #include "balancer/admin/admin_server.h"
+#include "balancer/admin/console_controls.h"
 #include "balancer/admin/status_handlers.h"
+#include "balancer/admin/traffic_history.h"
 #include "balancer/control/control.h"
 #include "balancer/options.h"
 #include "balancer/proxy/proxy.h"
@@ -94,14 +96,22 @@ class Balancer {
     return StartServing();
   }
 
-  // Handles SIGHUP and polls the certificate monitor until SIGTERM or SIGINT arrives.
+  // Handles SIGHUP, samples the traffic and polls the certificate monitor until SIGTERM or SIGINT
+  // arrives.
   void Run() {
     NotifyServiceManager(ServiceState::kReady, "serving", log_);
+    absl::Duration certificate_poll_time = clock_.Monotonic();
     while (true) {
-      const StopSignals::Request request = signals_->Wait(CertificateMonitor::kPollInterval);
+      const StopSignals::Request request = signals_->Wait(TrafficHistory::kUpdateInterval);
       if (request == StopSignals::Request::kStop) return;
       if (request == StopSignals::Request::kReload) Reload();
-      certificate_monitor_.Poll();
+      const absl::Duration now = clock_.Monotonic();
+      if (request == StopSignals::Request::kReload ||
+          now - certificate_poll_time >= CertificateMonitor::kPollInterval) {
+        certificate_poll_time = now;
+        certificate_monitor_.Poll();
+      }
+      traffic_.Update(*control_->view(), proxy_->counters().unrouted_calls, now);
     }
   }
 
@@ -148,8 +158,12 @@ class Balancer {
   }
 
   absl::Status StartServing() {
-    const StateSource source{[this] { return control_->view(); }, [this] { return Counters(); },
-                             [this] { return control_->Diagnose(); }};
+    const StateSource source{.view = [this] { return control_->view(); },
+                             .counters = [this] { return Counters(); },
+                             .diagnosis = [this] { return control_->Diagnose(); },
+                             .traffic = &traffic_,
+                             .timeline = &control_->timeline(),
+                             .console_controls = options_.console_controls};
     const auto draining = [this] { return draining_.load(); };
     const auto handlers = WithCertificateEndpoints(MakeStatusHandlers(source, draining, &clock_),
                                                    &certificate_monitor_);
@@ -166,27 +180,33 @@ class Balancer {
     serving_ = true;
     control_->SetPublishCallback(
         [this](std::shared_ptr<const View> view) { proxy_->SetView(std::move(view)); });
-    return StartAdmin(handlers);
+    return StartAdmin(handlers, source);
   }
 
   // Returns zeros until proxy_ has been assigned, because an HTTP handler may run before then.
   ProxyCounters Counters() const { return serving_ ? proxy_->counters() : ProxyCounters(); }
 
-  absl::Status StartAdmin(const std::map<std::string, HttpHandler>& handlers) {
+  absl::Status StartAdmin(const std::map<std::string, HttpHandler>& handlers,
+                          const StateSource& source) {
+    const AdminActions actions(control_.get(), &log_);
+    const auto endpoints =
+        std::make_shared<HttpEndpoints>(handlers, "This port is for administration.");
+    const ConsoleControls::Options controls{options_.console_controls, options_.proxy.allowed_hosts,
+                                            actions, endpoints};
     auto http = HttpServer::Start(
         {.program = "synod-balancer",
          .listen = {(admin_tls_ ? "https://" : "http://") + options_.admin_listen.ToString()},
          .tls = admin_tls_,
-         .endpoints = std::make_shared<HttpEndpoints>(handlers, "This port is for administration."),
+         .endpoints = endpoints,
          .logger = &log_,
          .allowed_hosts = options_.proxy.allowed_hosts,
          .share_port = options_.proxy.share_port},
-        &clock_);
+        &clock_, [&](EventLoop*) { return std::make_unique<ConsoleControls>(controls); });
     if (!http.ok()) return http.status();
     http_server_ = *std::move(http);
     auto admin =
         AdminServer::Start({options_.admin_grpc_listen, admin_tls_, options_.proxy.share_port},
-                           control_.get(), &log_, &clock_);
+                           {actions, source, &log_, &clock_});
     if (!admin.ok()) return admin.status();
     admin_server_ = *std::move(admin);
     log_.Info("serving")
@@ -234,8 +254,14 @@ class Balancer {
     NotifyServiceManager(ServiceState::kReloading, "reloading", log_);
     const auto values = flags_->ReadFile();
     const absl::Status status = values.ok() ? ApplyFileValues(*values) : values.status();
+    const Settings settings = control_->settings();
+    log_.Audit(
+        {.action = "ReloadConfiguration",
+         .outcome = AuditOutcomeOf(status),
+         .details = {{"policy", settings.policy}, {"weights", FormatWeights(settings.weights)}},
+         .error = std::string(status.message())});
     if (status.ok()) {
-      log_.Info("configuration reloaded").With("policy", control_->settings().policy);
+      log_.Info("configuration reloaded").With("policy", settings.policy);
     } else {
       log_.Error("failed to reload configuration; keeping the previous settings")
           .With("error", status.message());
@@ -254,6 +280,7 @@ class Balancer {
   const SystemClock clock_;
   Logger log_;
   CertificateMonitor certificate_monitor_{TlsFlagGroups(options_), &clock_, &log_};
+  TrafficHistory traffic_{clock_.Monotonic()};
   std::atomic<bool> draining_{false};
   std::atomic<bool> serving_{false};  // True once proxy_ is set.
   std::unique_ptr<Proxy> proxy_;

@@ -213,7 +213,10 @@ void AddFlags(Flags& flags, FlagValues* values) {
 
   flags.BeginGroup("Administration");
   flags.Add("admin-listen=HOST:PORT", &values->admin_listen,
-            "Address for the HTTP status page, /metrics, /healthz, /readyz and /state");
+            "Address for the web console, /metrics, /healthz, /readyz and /state");
+  flags.Add("console-controls", &values->console_controls,
+            "Let everyone who can connect to --admin-listen change the policy and the weights and "
+            "drain backends in the web console");
   flags.Add("admin-grpc-listen=HOST:PORT", &values->admin_grpc_listen,
             "Address for the gRPC admin service (synod.balancer.v1.Admin)");
 
@@ -267,6 +270,7 @@ absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values) {
     options.control.backend_user = values.backend_user.substr(0, colon);
     options.control.backend_password = values.backend_user.substr(colon + 1);
   }
+  options.console_controls = values.console_controls;
   options.control.generic = values.generic;
   if (options.control.seeds.dns_target)
     options.proxy.backend_dns_name = options.control.seeds.dns_target->host;

@@ -21,6 +21,7 @@ struct FlagValues {
   std::string listen = "127.0.0.1:2379";
   std::string admin_listen = "127.0.0.1:2381";
   std::string admin_grpc_listen = "127.0.0.1:2382";
+  bool console_controls = false;
   std::string backends;
   std::string backend_user;  // NAME:PASSWORD, used for member discovery.
   std::string policy = Settings().policy;
@@ -58,6 +59,7 @@ struct Options {
   ProxyOptions proxy;
   HostPort admin_listen;
   HostPort admin_grpc_listen;
+  bool console_controls = false;
   // Each of these is empty if TLS is disabled for the corresponding connections.
   TlsFiles client_tls;
   TlsFiles admin_tls;

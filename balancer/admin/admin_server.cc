@@ -15,7 +15,7 @@
 #include <utility>
 
 #include "absl/memory/memory.h"
-#include "balancer/admin/state.h"
+#include "common/grpc/grpc_headers.h"
 #include "synod/balancer/v1/admin.grpc.pb.h"
 
 namespace synod::balancer {
@@ -28,47 +28,55 @@ constexpr int kMaxThreads = 32;
 constexpr int kMaxConcurrentCalls = 256;
 constexpr int kMaxRequestBytes = 64 << 10;
 
+AdminCaller CallerOf(const grpc::ServerContext& context) {
+  const auto get = [&metadata = context.client_metadata()](const char* key) {
+    const auto found = metadata.find(key);
+    return found == metadata.end() ? ""
+                                   : PercentDecode({found->second.data(), found->second.size()});
+  };
+  return {"grpc", get(kCallerAddressKey), get(kCallerCertificateKey)};
+}
+
 // Implements the Admin service. It uses gRPC's synchronous API because admin calls are rare, and
 // some of them block until the control loop has applied a change.
 class AdminService final : public proto::Admin::Service {
  public:
-  AdminService(Control* control, Logger* log, const Clock* clock)
-      : control_(control), log_(log), clock_(clock) {}
+  AdminService(const AdminActions& actions, StateSource source)
+      : actions_(actions), source_(std::move(source)) {}
 
   grpc::Status GetState(grpc::ServerContext*, const proto::GetStateRequest*,
                         proto::State* state) override {
     return RespondWithState(absl::OkStatus(), state);
   }
 
-  grpc::Status SetPolicy(grpc::ServerContext*, const proto::SetPolicyRequest* request,
+  grpc::Status SetPolicy(grpc::ServerContext* context, const proto::SetPolicyRequest* request,
                          proto::State* state) override {
-    log_->Info("admin: set policy").With("policy", request->policy());
-    return RespondWithState(control_->SetPolicy(request->policy()), state);
+    return RespondWithState(actions_.SetPolicy(CallerOf(*context), request->policy()), state);
   }
 
-  grpc::Status SetWeights(grpc::ServerContext*, const proto::SetWeightsRequest* request,
+  grpc::Status SetWeights(grpc::ServerContext* context, const proto::SetWeightsRequest* request,
                           proto::State* state) override {
-    log_->Info("admin: set weights").With("count", request->weights_size());
-    return RespondWithState(
-        control_->SetWeights({request->weights().begin(), request->weights().end()}), state);
+    return RespondWithState(actions_.SetWeights(CallerOf(*context), {request->weights().begin(),
+                                                                     request->weights().end()}),
+                            state);
   }
 
-  grpc::Status Drain(grpc::ServerContext*, const proto::DrainRequest* request,
+  grpc::Status Drain(grpc::ServerContext* context, const proto::DrainRequest* request,
                      proto::State* state) override {
-    log_->Info("admin: drain").With("backend", request->backend());
-    return RespondWithState(control_->SetDrained(request->backend(), true), state);
+    return RespondWithState(actions_.SetDrained(CallerOf(*context), request->backend(), true),
+                            state);
   }
 
-  grpc::Status Undrain(grpc::ServerContext*, const proto::DrainRequest* request,
+  grpc::Status Undrain(grpc::ServerContext* context, const proto::DrainRequest* request,
                        proto::State* state) override {
-    log_->Info("admin: undrain").With("backend", request->backend());
-    return RespondWithState(control_->SetDrained(request->backend(), false), state);
+    return RespondWithState(actions_.SetDrained(CallerOf(*context), request->backend(), false),
+                            state);
   }
 
-  grpc::Status AdoptCluster(grpc::ServerContext*, const proto::AdoptClusterRequest* request,
+  grpc::Status AdoptCluster(grpc::ServerContext* context, const proto::AdoptClusterRequest* request,
                             proto::State* state) override {
-    log_->Info("admin: adopt cluster").With("cluster_uuid", request->cluster_uuid());
-    return RespondWithState(control_->AdoptCluster(request->cluster_uuid()), state);
+    return RespondWithState(actions_.AdoptCluster(CallerOf(*context), request->cluster_uuid()),
+                            state);
   }
 
  private:
@@ -77,14 +85,12 @@ class AdminService final : public proto::Admin::Service {
       // Abseil and gRPC status codes have the same numeric values.
       return {static_cast<grpc::StatusCode>(status.code()), std::string(status.message())};
     }
-    FillState(*control_->view(), clock_->Monotonic(), state);
-    *state->mutable_diagnosis() = control_->Diagnose();
+    FillState(source_, state);
     return grpc::Status::OK;
   }
 
-  Control* const control_;
-  Logger* const log_;
-  const Clock* const clock_;
+  const AdminActions actions_;
+  const StateSource source_;
 };
 
 // Creates a socket pair, passes one end to `server` and returns the other end.
@@ -114,13 +120,12 @@ std::shared_ptr<const View> MakeAdminServiceView() {
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<AdminServer>> AdminServer::Start(const Listener& listener,
-                                                                Control* control, Logger* log,
-                                                                const Clock* clock) {
+                                                                const Deps& deps) {
   grpc::EnableDefaultHealthCheckService(true);
   grpc::reflection::InitProtoReflectionServerBuilderPlugin();
   grpc::channelz::experimental::InitChannelzService();
   auto admin = absl::WrapUnique(new AdminServer());
-  admin->service_ = std::make_unique<AdminService>(control, log, clock);
+  admin->service_ = std::make_unique<AdminService>(deps.actions, deps.state);
   grpc::ServerBuilder builder;
   builder.RegisterService(admin->service_.get());
   builder.SetResourceQuota(grpc::ResourceQuota().SetMaxThreads(kMaxThreads));
@@ -133,14 +138,15 @@ absl::StatusOr<std::unique_ptr<AdminServer>> AdminServer::Start(const Listener& 
   options.listen = listener.address.ToString();
   options.tls = listener.tls;
   options.share_port = listener.share_port;
-  options.log = log;
+  options.log = deps.log;
+  options.identify_callers = true;
   options.role = ListenerRole::kControl;
   options.connect = [server = admin->server_.get()](const SocketAddress&) {
     return ConnectViaSocketPair(server);
   };
   options.max_connections_per_backend = 1;
   options.drain_timeout = absl::ZeroDuration();
-  auto proxy = Proxy::Start(std::move(options), MakeAdminServiceView(), clock);
+  auto proxy = Proxy::Start(std::move(options), MakeAdminServiceView(), deps.clock);
   if (!proxy.ok()) return proxy.status();
   admin->proxy_ = *std::move(proxy);
   return admin;

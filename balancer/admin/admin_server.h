@@ -16,7 +16,8 @@
 #include <memory>
 
 #include "absl/status/statusor.h"
-#include "balancer/control/control.h"
+#include "balancer/admin/admin_actions.h"
+#include "balancer/admin/state.h"
 #include "balancer/proxy/proxy.h"
 #include "common/log/logger.h"
 #include "common/net/url.h"
@@ -32,11 +33,18 @@ class AdminServer {
     bool share_port = false;               // See HttpServerOptions::share_port.
   };
 
+  // The referenced objects must outlive the server.
+  struct Deps {
+    AdminActions actions;
+    StateSource state;
+    Logger* log;
+    const Clock* clock;
+  };
+
   // Starts the server. Port 0 selects a free port. Returns FailedPrecondition if the address cannot
-  // be bound. `control`, `log` and `clock` must outlive the server.
+  // be bound.
   static absl::StatusOr<std::unique_ptr<AdminServer>> Start(const Listener& listener,
-                                                            Control* control, Logger* log,
-                                                            const Clock* clock);
+                                                            const Deps& deps);
 
   // Cancels in-flight calls.
   ~AdminServer();

@@ -47,7 +47,8 @@ ClientMetric MakeHistogram(const LatencyHistogram& latency) {
 void AddCompletedCalls(const View& view, const ProxyCounters& counters,
                        std::vector<MetricFamily>& families) {
   // Backends that have the same name are merged, because every series must be unique.
-  std::map<std::string, CallCountsByMethod> by_backend = {{"none", counters.unrouted_calls}};
+  std::map<std::string, CallCountsByMethod> by_backend = {
+      {kNoBackendLabel, counters.unrouted_calls}};
   for (const Backend& backend : view.backends) {
     for (const auto& [id, counts] : backend.stats->completed.Sum())
       by_backend[backend.name][id] += counts;

@@ -1,5 +1,6 @@
 #include "balancer/admin/state.h"
 
+#include <cmath>
 #include <nlohmann/json.hpp>
 #include <optional>
 #include <utility>
@@ -12,11 +13,44 @@
 namespace synod::balancer {
 namespace {
 
-std::optional<double> LatencyUs(const Backend& backend, MethodClass method_class,
-                                absl::Duration now) {
-  const auto latency = EstimatedLatency(backend, method_class, now);
-  if (!latency) return std::nullopt;
-  return absl::ToDoubleMicroseconds(*latency);
+// Backends report their own names, which may be invalid UTF-8. Replaces invalid bytes instead of
+// throwing.
+std::string Serialize(const nlohmann::json& json, int indent) {
+  return json.dump(indent, ' ', false, nlohmann::json::error_handler_t::replace) + "\n";
+}
+
+// Rounds up, because zero means that there is no measurement.
+int64_t ToWholeMicroseconds(absl::Duration latency) {
+  return absl::ToInt64Microseconds(absl::Ceil(latency, absl::Microseconds(1)));
+}
+
+double RoundRate(double rate) {
+  return std::round(rate * 100) / 100;
+}
+
+nlohmann::json TrafficJson(const Traffic& traffic, bool generic) {
+  nlohmann::json json = {{"calls_per_second", RoundRate(traffic.calls_per_second)},
+                         {"errors_per_second", RoundRate(traffic.errors_per_second)}};
+  const auto add_latency = [&](const std::string& prefix,
+                               const std::optional<Percentiles>& latency) {
+    json[prefix + "_us"] = latency ? nlohmann::json(ToWholeMicroseconds(latency->p50)) : nullptr;
+    json[prefix + "_p99_us"] =
+        latency ? nlohmann::json(ToWholeMicroseconds(latency->p99)) : nullptr;
+  };
+  add_latency("read_latency", traffic.read_latency);
+  if (!generic) add_latency("write_latency", traffic.write_latency);
+  return json;
+}
+
+void FillTraffic(const Traffic& traffic, v1::Backend* backend) {
+  if (traffic.read_latency) {
+    backend->set_read_latency_us(ToWholeMicroseconds(traffic.read_latency->p50));
+    backend->set_read_latency_p99_us(ToWholeMicroseconds(traffic.read_latency->p99));
+  }
+  if (traffic.write_latency) {
+    backend->set_write_latency_us(ToWholeMicroseconds(traffic.write_latency->p50));
+    backend->set_write_latency_p99_us(ToWholeMicroseconds(traffic.write_latency->p99));
+  }
 }
 
 template <class T>
@@ -24,7 +58,7 @@ nlohmann::json ToJsonOrNull(const std::optional<T>& value) {
   return value ? nlohmann::json(*value) : nlohmann::json(nullptr);
 }
 
-nlohmann::json BackendJson(const View& view, const Backend& backend, absl::Duration now) {
+nlohmann::json BackendJson(const View& view, const Backend& backend) {
   return {
       {"name", backend.name},
       {"address", backend.address},
@@ -33,6 +67,7 @@ nlohmann::json BackendJson(const View& view, const Backend& backend, absl::Durat
       {"state", std::string(backend.StateName())},
       {"reason", backend.reason},
       {"unreachable", backend.is_unreachable},
+      {"drained", backend.is_drained},
       {"cluster_uuid", backend.cluster_uuid},
       {"release", backend.release},
       {"commit", backend.commit},
@@ -41,8 +76,7 @@ nlohmann::json BackendJson(const View& view, const Backend& backend, absl::Durat
       {"calls_in_flight", backend.stats->in_flight()},
       {"calls_total", backend.stats->calls_total.Sum()},
       {"failures_total", backend.stats->failures_total.load(std::memory_order_relaxed)},
-      {"read_latency_us", ToJsonOrNull(LatencyUs(backend, MethodClass::kRead, now))},
-      {"write_latency_us", ToJsonOrNull(LatencyUs(backend, MethodClass::kWrite, now))},
+      {"lag_slots", backend.lag_slots},
       {"applied_slot", backend.applied_slot},
       {"quorum_contact_age_ms", absl::ToInt64Milliseconds(backend.quorum_contact_age)},
   };
@@ -69,7 +103,7 @@ void RemoveClusterFields(nlohmann::json& state) {
   for (const char* key : {"cluster_id", "cluster_uuid", "leader", "leader_ballot_round", "alarms"})
     state.erase(key);
   for (nlohmann::json& backend : state["backends"]) {
-    for (const char* key : {"role", "cluster_uuid", "leader", "write_latency_us", "applied_slot",
+    for (const char* key : {"role", "cluster_uuid", "leader", "lag_slots", "applied_slot",
                             "quorum_contact_age_ms", "release", "commit"})
       backend.erase(key);
   }
@@ -77,12 +111,11 @@ void RemoveClusterFields(nlohmann::json& state) {
 
 }  // namespace
 
-std::optional<absl::Duration> EstimatedLatency(const Backend& backend, MethodClass method_class,
-                                               absl::Duration now) {
-  return backend.stats->ForClass(method_class).latency.Estimate(now);
-}
-
-void FillState(const View& view, absl::Duration now, v1::State* state) {
+void FillState(const StateSource& source, v1::State* state) {
+  const std::shared_ptr<const View> latest_view = source.view();
+  const View& view = *latest_view;
+  const TrafficSample recent = source.traffic->Recent();
+  *state->mutable_diagnosis() = source.diagnosis();
   state->set_release(BuildRelease());
   state->set_commit(BuildCommit());
   state->set_policy(view.policy);
@@ -111,26 +144,33 @@ void FillState(const View& view, absl::Duration now, v1::State* state) {
     backend_proto->set_calls_total(backend.stats->calls_total.Sum());
     backend_proto->set_failures_total(
         backend.stats->failures_total.load(std::memory_order_relaxed));
-    backend_proto->set_read_latency_us(LatencyUs(backend, MethodClass::kRead, now).value_or(0));
-    backend_proto->set_write_latency_us(LatencyUs(backend, MethodClass::kWrite, now).value_or(0));
+    FillTraffic(recent.Of(backend.name), backend_proto);
     backend_proto->set_applied_slot(backend.applied_slot);
     backend_proto->set_quorum_contact_age_ms(
         static_cast<uint64_t>(absl::ToInt64Milliseconds(backend.quorum_contact_age)));
   }
 }
 
-std::string StateJson(const View& view, const cluster::v1::Diagnosis& diagnosis,
-                      const ProxyCounters& counters, absl::Duration now) {
+std::string StateJson(const StateSource& source) {
+  const std::shared_ptr<const View> latest_view = source.view();
+  const View& view = *latest_view;
+  const TrafficSample recent = source.traffic->Recent();
+  const ProxyCounters counters = source.counters();
   const Backend* const leader = view.ConfirmedLeader();
   nlohmann::json backends = nlohmann::json::array();
-  for (const Backend& backend : view.backends) backends.push_back(BackendJson(view, backend, now));
+  for (const Backend& backend : view.backends) {
+    backends.push_back(BackendJson(view, backend));
+    backends.back().update(TrafficJson(recent.Of(backend.name), view.generic));
+  }
   nlohmann::json state = {
       {"release", BuildRelease()},
       {"commit", BuildCommit()},
-      {"diagnosis", DiagnosisJson(diagnosis)},
+      {"diagnosis", DiagnosisJson(source.diagnosis())},
       {"version", view.version},
       {"policy", view.policy},
       {"policies", PolicyNames()},
+      {"static_weights", view.static_weights},
+      {"console_controls", source.console_controls},
       {"write_routing", std::string(WriteRoutingName(view.write_routing))},
       {"zone", view.zone},
       {"generic", view.generic},  // True if the backends are arbitrary gRPC servers.
@@ -152,10 +192,38 @@ std::string StateJson(const View& view, const cluster::v1::Diagnosis& diagnosis,
         {"connections_closed_for_abuse_total", counters.connections.closed_for_abuse_total}}},
       {"backends", std::move(backends)},
   };
+  state["proxy"].update(TrafficJson(recent.total, view.generic));
   if (view.generic) RemoveClusterFields(state);
-  // Backends report their own names, which may be invalid UTF-8. Replace invalid bytes instead of
-  // throwing.
-  return state.dump(2, ' ', false, nlohmann::json::error_handler_t::replace) + "\n";
+  return Serialize(state, /*indent=*/2);
+}
+
+std::string HistoryJson(const StateSource& source, const Clock& clock) {
+  const absl::Time now = clock.Wall();
+  const absl::Time monotonic_origin = now - clock.Monotonic();
+  const bool generic = source.view()->generic;
+  nlohmann::json samples = nlohmann::json::array();
+  for (const TrafficSample& sample : source.traffic->samples()) {
+    nlohmann::json& json = samples.emplace_back(TrafficJson(sample.total, generic));
+    json["time_ms"] = absl::ToUnixMillis(monotonic_origin + sample.end_time);
+    json["calls_by_backend"] = json["errors_by_code"] = nlohmann::json::object();
+    for (const auto& [name, traffic] : sample.by_backend)
+      json["calls_by_backend"][name] = RoundRate(traffic.calls_per_second);
+    for (const auto& [code, rate] : sample.total.errors_per_second_by_code)
+      json["errors_by_code"][absl::StatusCodeToString(code)] = RoundRate(rate);
+  }
+  nlohmann::json events = nlohmann::json::array();
+  for (const Transition& event : source.timeline->events()) {
+    events.push_back({{"time_ms", absl::ToUnixMillis(event.time)},
+                      {"kind", std::string(event.kind)},
+                      {"severity", event.severity},
+                      {"title", event.title},
+                      {"detail", event.detail}});
+  }
+  return Serialize({{"time_ms", absl::ToUnixMillis(now)},
+                    {"interval_ms", absl::ToInt64Milliseconds(TrafficHistory::kSampleInterval)},
+                    {"samples", std::move(samples)},
+                    {"events", std::move(events)}},
+                   /*indent=*/-1);
 }
 
 }  // namespace synod::balancer

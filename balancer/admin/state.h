@@ -1,38 +1,46 @@
-// Exports the balancer's state for the admin API, /state and /metrics.
+// Exports the balancer's state for the admin API, /state, /history and /metrics.
 #ifndef SYNOD_BALANCER_ADMIN_STATE_H_
 #define SYNOD_BALANCER_ADMIN_STATE_H_
 
 #include <prometheus/metric_family.h>
 
-#include <optional>
+#include <functional>
+#include <memory>
 #include <string>
 #include <vector>
 
 #include "absl/time/time.h"
+#include "balancer/admin/traffic_history.h"
+#include "balancer/control/timeline.h"
 #include "balancer/proxy/proxy.h"
 #include "balancer/view/view.h"
 #include "synod/balancer/v1/admin.pb.h"
 
 namespace synod::balancer {
 
-// Returns the backend's average latency, or nullopt if there are no recent samples. `now` is
-// monotonic time.
-std::optional<absl::Duration> EstimatedLatency(const Backend& backend, MethodClass method_class,
-                                               absl::Duration now);
+// Provides the data that the balancer reports. The referenced objects must outlive all copies.
+struct StateSource {
+  std::function<std::shared_ptr<const View>()> view;
+  std::function<ProxyCounters()> counters;
+  std::function<cluster::v1::Diagnosis()> diagnosis;
+  const TrafficHistory* traffic;
+  const Timeline* timeline;
+  bool console_controls = false;
+};
 
-// Fills `state` from `view`, the balancer's view of its backends. Latency estimates expire, so
-// they are evaluated at the monotonic time `now`.
-void FillState(const View& view, absl::Duration now, v1::State* state);
+void FillState(const StateSource& source, v1::State* state);
 
 // Returns the JSON object served at /state. It contains the diagnosis, the routing settings, the
 // cluster's identity and leader, the proxy counters and one entry per backend.
 //
-// `cluster_id` is hexadecimal, and `leader` is empty if no leader is confirmed. For a backend,
-// `weight` is null if unknown, and the latencies are null if there are no recent samples.
-// `unreachable` is true if the backend is in the "connecting" state because it cannot be reached.
-// In generic mode (--generic), the fields that describe a cluster or its members are omitted.
-std::string StateJson(const View& view, const cluster::v1::Diagnosis& diagnosis,
-                      const ProxyCounters& counters, absl::Duration now);
+// `cluster_id` is hexadecimal, and `leader` is empty if no leader is confirmed. A backend's
+// `weight` is null if unknown. Rates and latencies cover TrafficHistory::kRecentPeriod, and a
+// latency is null if no call was timed. In generic mode (--generic), the fields that describe a
+// cluster or its members are omitted.
+std::string StateJson(const StateSource& source);
+
+// Returns the JSON object served at /history. It contains the traffic samples and the timeline.
+std::string HistoryJson(const StateSource& source, const Clock& clock);
 
 // Returns the synod_balancer_* metrics served at /metrics: the per-backend statistics and the proxy
 // counters. Defined in metrics.cc.

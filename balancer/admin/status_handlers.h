@@ -4,7 +4,6 @@
 
 #include <functional>
 #include <map>
-#include <memory>
 #include <string>
 
 #include "balancer/admin/state.h"
@@ -13,15 +12,10 @@
 
 namespace synod::balancer {
 
-struct StateSource {  // Provides the data that the endpoints report.
-  std::function<std::shared_ptr<const View>()> view;
-  std::function<ProxyCounters()> counters;
-  std::function<cluster::v1::Diagnosis()> diagnosis;
-};
-
 // Returns the handlers, keyed by path:
-//   /                  HTML status page.
-//   /state             The same data as JSON.
+//   /                  The web console. Its other files are under /console/.
+//   /state             The current state as JSON.
+//   /history           The traffic of the last 15 minutes and the timeline as JSON.
 //   /metrics           Prometheus metrics.
 //   /healthz, /livez   200 as long as the process is running.
 //   /readyz            200 if `is_draining` returns false and at least one backend is available.

@@ -20,13 +20,19 @@ synod_library(control
     control.cc
     evidence_collector.cc
     from_proto.cc
+    timeline.cc
     transitions.cc
+    ../admin/admin_actions.cc
     ../admin/admin_server.cc
+    ../admin/console_controls.cc
     ../admin/metrics.cc
     ../admin/state.cc
     ../admin/status_handlers.cc
+    ../admin/traffic_history.cc
   DEPS synod::control_core synod::diagnosis synod::proxy synod::log synod::metrics synod::stubs
   PRIVATE_DEPS
+    synod::console
+    synod::gateway_text
     absl::synchronization
     gRPC::grpc++_reflection
     gRPC::grpcpp_channelz

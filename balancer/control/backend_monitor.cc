@@ -234,7 +234,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
   void MarkDisconnected(const grpc::Status& status, ObservedBackend& observed) const {
     const bool reconnecting = reconnecting_;
     observed.connected = false;
-    observed.unreachable = !reconnecting && IndicatesUnreachable(status);
+    observed.unreachable = reconnecting || IndicatesUnreachable(status);
     observed.error = reconnecting ? "not responding; reconnecting" : DescribeError(status);
   }
 

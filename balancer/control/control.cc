@@ -23,6 +23,8 @@
 namespace synod::balancer {
 namespace {
 
+constexpr absl::Duration kVerdictCheckInterval = absl::Milliseconds(500);
+
 class LoopControl final : public Control {
  public:
   LoopControl(ControlOptions options, Logger* log, const Clock* clock)
@@ -51,6 +53,8 @@ class LoopControl final : public Control {
     const absl::MutexLock lock(&mutex_);
     return latest_view_;
   }
+
+  const Timeline& timeline() const override { return timeline_; }
 
   Settings settings() const override {
     const absl::MutexLock lock(&mutex_);
@@ -225,7 +229,17 @@ class LoopControl final : public Control {
         if (stopping_) return;
       }
       Step();
+      CheckVerdict();
     }
+  }
+
+  void CheckVerdict() {
+    const absl::Duration now = clock_->Monotonic();
+    if (now - verdict_check_time_ < kVerdictCheckInterval) return;
+    verdict_check_time_ = now;
+    const cluster::v1::Diagnosis current = Diagnose();
+    if (std::exchange(verdict_, current.verdict()) != current.verdict())
+      RecordVerdict(current, timeline_);
   }
 
   // Runs one iteration of the loop: copies the inputs, computes the view and publishes it.
@@ -247,13 +261,13 @@ class LoopControl final : public Control {
     error_log_.LogNewErrors(observed, *log_);
     std::shared_ptr<const View> view = updater_.Update(desired, observed, now);
     const bool routing_changed =
-        published_view_ == nullptr || published_view_->version != view->version;
-    if (routing_changed) LogTransitions(published_view_.get(), *view, *log_);
+        previous_view_ == nullptr || previous_view_->version != view->version;
+    RecordTransitions(previous_view_.get(), *view, timeline_);
     if (publish != nullptr && (routing_changed || !initial_view_published_)) {
       publish(view);
       initial_view_published_ = true;
     }
-    if (routing_changed) published_view_ = view;
+    previous_view_ = view;
     // Stopping or reconnecting a monitor blocks, so it must not precede the publication.
     SyncMonitors(AddressesToMonitor(updater_.cluster(), observed, desired.seeds));
     const absl::MutexLock lock(&mutex_);
@@ -302,13 +316,16 @@ class LoopControl final : public Control {
   const ControlOptions options_;
   Logger* const log_;
   const Clock* const clock_;
+  Timeline timeline_{log_, clock_};
 
   // Accessed only by the loop thread.
   ViewUpdater updater_;
   EvidenceCollector evidence_collector_;
   BackendErrorLog error_log_;
   std::map<std::string, std::unique_ptr<BackendMonitor>> monitors_;
-  std::shared_ptr<const View> published_view_;  // The view as of the last routing change.
+  std::shared_ptr<const View> previous_view_;
+  std::string verdict_;
+  absl::Duration verdict_check_time_ = clock_->Monotonic();
   bool initial_view_published_ = false;
 
   mutable absl::Mutex mutex_;

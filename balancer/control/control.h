@@ -21,6 +21,7 @@
 #include "balancer/control/backend_monitor.h"
 #include "balancer/control/core/ejection.h"
 #include "balancer/control/core/settings.h"
+#include "balancer/control/timeline.h"
 #include "balancer/view/view.h"
 #include "common/base/clock.h"
 #include "common/log/logger.h"
@@ -74,6 +75,7 @@ class Control {
   // changes only when the routing changes.
   virtual std::shared_ptr<const View> view() const = 0;
   virtual Settings settings() const = 0;
+  virtual const Timeline& timeline() const = 0;
 
   // Returns the health of the backends as of the latest View.
   virtual cluster::v1::Diagnosis Diagnose() const = 0;

@@ -2,61 +2,145 @@
 
 #include <algorithm>
 #include <string>
+#include <utility>
 
+#include "absl/strings/str_cat.h"
 #include "balancer/control/core/settings.h"
 
 namespace synod::balancer {
 namespace {
 
-const Backend* FindBackendByAddress(const View* view, const std::string& address) {
+// Two members can advertise the same address, so a backend that also has the same name and role is
+// preferred.
+const Backend* FindSameBackend(const View* view, const Backend& backend) {
   if (view == nullptr) return nullptr;
-  for (const Backend& backend : view->backends) {
-    if (backend.address == address) return &backend;
+  const Backend* match = nullptr;
+  for (const Backend& candidate : view->backends) {
+    if (candidate.address != backend.address) continue;
+    if (match == nullptr || (candidate.name == backend.name && candidate.role == backend.role))
+      match = &candidate;
   }
-  return nullptr;
+  return match;
 }
 
-std::string LeaderName(const View* view) {
-  return view != nullptr && view->leader_index ? view->backends[*view->leader_index].name : "";
+const char* SeverityOf(const Backend& backend) {
+  if (backend.is_unreachable) return "critical";
+  if (backend.state == BackendState::kReady) return "healthy";
+  return backend.state == BackendState::kUnhealthy || backend.state == BackendState::kEjected
+             ? "degraded"
+             : "info";
+}
+
+void RecordBackendChange(const Backend* before, const Backend& backend, bool generic,
+                         Timeline& timeline) {
+  // A new reason alone is not a transition, because the reason can change three times within a
+  // second when a node crashes.
+  if (before != nullptr && before->StateName() == backend.StateName() &&
+      before->role == backend.role && before->is_drained == backend.is_drained) {
+    return;
+  }
+  Transition change{.kind = "membership",
+                    .log_event = "backend state",
+                    .log_fields = {{"backend", backend.name}, {"address", backend.address}}};
+  if (!generic) change.log_fields.emplace_back("role", BackendRoleName(backend.role));
+  change.log_fields.emplace_back("state", backend.StateName());
+  change.log_fields.emplace_back("reason", backend.reason);
+  if (before == nullptr) {
+    change.title = absl::StrCat("Backend ", backend.NameAndAddress(), " added");
+  } else if (before->role != backend.role) {
+    change.title = absl::StrCat(backend.name, " changed from ", BackendRoleName(before->role),
+                                " to ", BackendRoleName(backend.role));
+  } else if (before->is_drained != backend.is_drained) {
+    change.kind = "operator";
+    change.title = absl::StrCat(backend.name, backend.is_drained ? " drained" : " undrained");
+  } else {
+    change.kind = "backend";
+    change.severity = SeverityOf(backend);
+    change.title = absl::StrCat(backend.name, " is ", backend.StateName());
+    change.detail = backend.reason;
+  }
+  timeline.Record(std::move(change));
+}
+
+void RecordLeaderChange(const View& before, const View& after, Timeline& timeline) {
+  const Backend* const old_leader = before.ConfirmedLeader();
+  const Backend* const leader = after.ConfirmedLeader();
+  if (leader == nullptr) {
+    if (old_leader == nullptr) return;
+    return timeline.Record({.kind = "election",
+                            .severity = "degraded",
+                            .title = absl::StrCat(old_leader->name, " is no longer the leader"),
+                            .log_event = "leader lost",
+                            .log_fields = {{"previous", old_leader->name}}});
+  }
+  if (old_leader != nullptr && old_leader->name == leader->name &&
+      before.leader_ballot_round == after.leader_ballot_round) {
+    return;
+  }
+  timeline.Record(
+      {.kind = "election",
+       .title = absl::StrCat(leader->name, " is the leader at ballot ", after.leader_ballot_round),
+       .log_event = "leader changed",
+       .log_fields = {{"leader", leader->name},
+                      {"ballot", absl::StrCat(after.leader_ballot_round, ".", leader->name)}}});
+}
+
+void RecordSettingChanges(const View& before, const View& after, Timeline& timeline) {
+  const auto record = [&](std::string title) {
+    timeline.Record(
+        {.kind = "operator",
+         .title = std::move(title),
+         .log_event = "routing changed",
+         .log_fields = {{"policy", after.policy},
+                        {"write_routing", std::string(WriteRoutingName(after.write_routing))},
+                        {"weights", FormatWeights(after.static_weights)}}});
+  };
+  if (before.policy != after.policy) record("Policy set to " + after.policy);
+  if (before.write_routing != after.write_routing) {
+    record(absl::StrCat("Write routing set to ", WriteRoutingName(after.write_routing)));
+  }
+  if (before.static_weights != after.static_weights) {
+    record(after.static_weights.empty() ? "Weights removed"
+                                        : "Weights set to " + FormatWeights(after.static_weights));
+  }
 }
 
 }  // namespace
 
-void LogTransitions(const View* old_view, const View& new_view, Logger& log) {
+void RecordTransitions(const View* old_view, const View& new_view, Timeline& timeline) {
   const std::string previous_uuid = old_view == nullptr ? "" : old_view->cluster_uuid;
   if (previous_uuid != new_view.cluster_uuid) {
-    (previous_uuid.empty() ? log.Info("cluster selected") : log.Warn("cluster changed"))
-        .With("cluster_uuid", new_view.cluster_uuid)
-        .With("previous", previous_uuid);
+    const bool is_first = previous_uuid.empty();
+    timeline.Record(
+        {.kind = "membership",
+         .severity = is_first ? "info" : "warning",
+         .title = is_first ? "Cluster selected" : "Switched to another cluster",
+         .detail = new_view.cluster_uuid,
+         .log_event = is_first ? "cluster selected" : "cluster changed",
+         .log_fields = {{"cluster_uuid", new_view.cluster_uuid}, {"previous", previous_uuid}}});
   }
   for (const Backend& backend : new_view.backends) {
-    const Backend* old_backend = FindBackendByAddress(old_view, backend.address);
-    // Do not log if only `backend.reason` has changed, because the reason can change three times
-    // within a second when a node crashes.
-    if (old_backend != nullptr && old_backend->state == backend.state &&
-        old_backend->role == backend.role)
-      continue;
-    LogEntry entry = log.Info("backend state");
-    entry.With("backend", backend.name).With("address", backend.address);
-    if (!new_view.generic) entry.With("role", BackendRoleName(backend.role));
-    entry.With("state", BackendStateName(backend.state)).With("reason", backend.reason);
+    RecordBackendChange(FindSameBackend(old_view, backend), backend, new_view.generic, timeline);
   }
   if (old_view == nullptr) return;
   for (const Backend& backend : old_view->backends) {
-    if (FindBackendByAddress(&new_view, backend.address) == nullptr) {
-      log.Info("backend removed").With("backend", backend.name).With("address", backend.address);
-    }
+    if (FindSameBackend(&new_view, backend) != nullptr) continue;
+    timeline.Record({.kind = "membership",
+                     .title = absl::StrCat("Backend ", backend.NameAndAddress(), " removed"),
+                     .log_event = "backend removed",
+                     .log_fields = {{"backend", backend.name}, {"address", backend.address}}});
   }
-  if (LeaderName(old_view) != LeaderName(&new_view)) {
-    log.Info("leader changed")
-        .With("leader", LeaderName(&new_view))
-        .With("ballot", new_view.leader_ballot_round);
-  }
-  if (old_view->policy != new_view.policy || old_view->write_routing != new_view.write_routing) {
-    log.Info("routing changed")
-        .With("policy", new_view.policy)
-        .With("write_routing", WriteRoutingName(new_view.write_routing));
-  }
+  RecordLeaderChange(*old_view, new_view, timeline);
+  RecordSettingChanges(*old_view, new_view, timeline);
+}
+
+void RecordVerdict(const cluster::v1::Diagnosis& diagnosis, Timeline& timeline) {
+  timeline.Record(
+      {.kind = "verdict",
+       .severity = diagnosis.verdict(),
+       .title = diagnosis.summary(),
+       .log_event = "verdict changed",
+       .log_fields = {{"verdict", diagnosis.verdict()}, {"summary", diagnosis.summary()}}});
 }
 
 void BackendErrorLog::LogNewErrors(const ObservedBackends& observed, Logger& log) {

@@ -1,4 +1,4 @@
-// Logs one line for each change in a backend's state, the leader or the routing settings.
+// Detects changes of the backends, the leader, the routing settings and the verdict.
 #ifndef SYNOD_BALANCER_CONTROL_TRANSITIONS_H_
 #define SYNOD_BALANCER_CONTROL_TRANSITIONS_H_
 
@@ -7,15 +7,20 @@
 #include <vector>
 
 #include "balancer/control/core/observed.h"
+#include "balancer/control/timeline.h"
 #include "balancer/view/view.h"
 #include "common/log/logger.h"
+#include "synod/cluster/v1/diagnosis.pb.h"
 
 namespace synod::balancer {
 
 // `old_view` is null if `new_view` is the first view.
-void LogTransitions(const View* old_view, const View& new_view, Logger& log);
+void RecordTransitions(const View* old_view, const View& new_view, Timeline& timeline);
 
-// Logs why backends are unreachable. LogTransitions() does not cover this, because the error can
+// Records that the verdict has changed to that of `diagnosis`.
+void RecordVerdict(const cluster::v1::Diagnosis& diagnosis, Timeline& timeline);
+
+// Logs why backends are unreachable. RecordTransitions() does not cover this, because the error can
 // change while the backend's state stays the same. Not thread-safe.
 class BackendErrorLog {
  public:

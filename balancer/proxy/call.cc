@@ -95,6 +95,7 @@ void Call::OnHeaders(HeaderList&& headers, bool end_stream) {
     return Fail({absl::StatusCode::kInvalidArgument, "gRPC requires HTTP/2", "use HTTP/2"}, 415);
   }
   client_state_.PrepareRequest(worker_.options, method_, is_grpc_, headers);
+  if (worker_.options.identify_callers) IdentifyCaller(*client_connection_, headers);
   const RetryRules rules = ChooseRetryRules(headers);
   backend_.Init(std::move(headers), rules);
   if (end_stream) backend_.request_body().End(HeaderList());

@@ -43,6 +43,14 @@ bool HasRequestId(const HeaderList& headers) {
           headers.Get("grpc-metadata-synod-request-id").data() != nullptr);
 }
 
+void IdentifyCaller(const ServerConnection& connection, HeaderList& headers) {
+  headers.RemoveIf([](absl::string_view name) {
+    return name == kCallerAddressKey || name == kCallerCertificateKey;
+  });
+  headers.Add(kCallerAddressKey, PercentEncode(connection.host()));
+  headers.Add(kCallerCertificateKey, PercentEncode(connection.session().PeerName()));
+}
+
 ClientState& ClientState::Of(ServerConnection& connection,
                              const std::shared_ptr<const void>& counter) {
   ClientState* const state = std::any_cast<ClientState>(&connection.service_state);

@@ -19,6 +19,9 @@ namespace synod::balancer {
 // Returns true if the client has assigned its own ID to a write.
 bool HasRequestId(const HeaderList& headers);
 
+// Implements ProxyOptions::identify_callers.
+void IdentifyCaller(const ServerConnection& connection, HeaderList& headers);
+
 // The balancer's state for one client connection.
 class ClientState {
  public:

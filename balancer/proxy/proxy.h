@@ -29,6 +29,10 @@
 
 namespace synod::balancer {
 
+// See ProxyOptions::identify_callers.
+inline constexpr char kCallerAddressKey[] = "synod-caller-address";
+inline constexpr char kCallerCertificateKey[] = "synod-caller-certificate";
+
 struct ProxyOptions {
   std::string listen = {};                       // host:port. Port 0 selects a free port.
   std::shared_ptr<TlsContext> tls = {};          // For client connections. Null disables TLS.
@@ -42,6 +46,9 @@ struct ProxyOptions {
   bool has_backend_client_cert = false;
   // If true, the common name in a client's certificate is passed on as the client's user name.
   bool forward_client_names = false;
+  // If true, every call carries the client's address and the common name in its certificate as
+  // percent-encoded metadata, which the client cannot forge.
+  bool identify_callers = false;
   // Comma-separated URLs that clients see in the member list instead of the nodes' client URLs.
   std::string advertised_urls = {};
   bool share_port = false;                        // See HttpServerOptions::share_port.

@@ -26,6 +26,9 @@ namespace synod::balancer {
 inline constexpr size_t kStatusCodeCount =
     static_cast<size_t>(absl::StatusCode::kUnauthenticated) + 1;
 
+// Takes the place of the backend's name for calls that ended without a backend.
+inline constexpr char kNoBackendLabel[] = "none";
+
 struct CallCounts {
   CallCounts& operator+=(const CallCounts& other);
   CallCounts& operator-=(const CallCounts& other);

@@ -6,6 +6,7 @@
 #define SYNOD_BALANCER_VIEW_VIEW_H_
 
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -44,11 +45,15 @@ struct Backend {
   // True if the backend cannot be reached. The state is then kConnecting or kDraining. Not used for
   // routing.
   bool is_unreachable = false;
+  bool is_drained = false;         // By an operator. Not used for routing.
   std::optional<uint32_t> weight;  // Static or load-based weight, or nullopt if unknown.
   std::string zone = {};           // From --backend-zones. Empty if unknown.
   // Monotonic time at which a read replica caught up. See View::slow_start.
   std::optional<absl::Duration> caught_up_time = {};
   uint64_t applied_slot = 0;
+  // Slots that another member had already applied when this backend last reported. Keeps growing
+  // while the backend does not report.
+  uint64_t lag_slots = 0;
   absl::Duration quorum_contact_age;    // Time since the node was last in contact with a quorum.
   std::shared_ptr<BackendStats> stats;  // Never null.
 
@@ -78,6 +83,8 @@ struct View {
   // Active alarms, such as "NOSPACE", as reported by the most up-to-date node.
   std::vector<std::string> alarms;
   std::string policy;  // One of PolicyNames().
+  // The weights that an operator has set. Routing uses Backend::weight instead.
+  std::map<std::string, uint32_t> static_weights = {};
   // The request metadata whose value is passed as Attempt::hash_key. Empty unless the policy uses a
   // key.
   std::string hash_metadata_key = {};

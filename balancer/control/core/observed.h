@@ -70,8 +70,8 @@ struct ObservedBackend {
   bool connected = false;
   std::string error;       // Reason why the backend is not connected.
   bool timed_out = false;  // True if the error was a timeout rather than a connection failure.
-  // True if the backend cannot be reached. False if the backend closed the connection normally, or
-  // if the balancer is reconnecting after the idle timeout. Ignored while `connected` is true.
+  // True if the backend cannot be reached or was silent for the idle timeout. False if the backend
+  // closed the connection normally. Ignored while `connected` is true.
   bool unreachable = false;
   Health health = Health::kUnknown;
   bool has_cluster_service = true;   // False if WatchView returned UNIMPLEMENTED.

@@ -77,6 +77,10 @@ absl::StatusOr<WeightMap> ParseWeights(absl::string_view text) {
   return weights;
 }
 
+std::string FormatWeights(const WeightMap& weights) {
+  return absl::StrJoin(weights, ",", absl::PairFormatter("="));
+}
+
 absl::StatusOr<ZoneMap> ParseZones(absl::string_view text) {
   ZoneMap zones;
   if (absl::StripAsciiWhitespace(text).empty()) return zones;

@@ -49,6 +49,7 @@ absl::StatusOr<Seeds> ParseSeeds(absl::string_view text);
 // Parses "n1=5,n2=3". An empty string yields no weights. Weights are limited to 1000 to keep the
 // round-robin cycle short.
 absl::StatusOr<WeightMap> ParseWeights(absl::string_view text);
+std::string FormatWeights(const WeightMap& weights);
 
 // Parses "n1=a,n2=b". An empty string yields no zones.
 absl::StatusOr<ZoneMap> ParseZones(absl::string_view text);

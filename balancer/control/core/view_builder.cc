@@ -21,6 +21,7 @@ class ViewBuilder {
     if (const auto policy = MakePolicy(settings.policy); policy.ok() && (*policy)->UsesHashKey()) {
       view.hash_metadata_key = settings.hash_metadata_key;
     }
+    view.static_weights = settings.weights;
     view.write_routing = settings.write_routing;
     view.zone = settings.zone;
     view.slow_start = settings.slow_start;
@@ -104,6 +105,8 @@ class ViewBuilder {
     backend.stats = stats == inputs_.stats.end() ? std::make_shared<BackendStats>() : stats->second;
     backend.weight = WeightOf(backend);
     backend.zone = ZoneOf(backend);
+    backend.is_drained =
+        inputs_.desired.drained.contains(backend.name) || inputs_.desired.drained.contains(address);
     const ObservedBackend& observed = ObservedStateOf(address);
     if (observed.view) {
       backend.cluster_uuid = observed.view->cluster_uuid.ToString();
@@ -158,10 +161,7 @@ class ViewBuilder {
         !inputs_.cluster.IsFromCluster(*observed.view)) {
       return StateOutsideCluster(observed);
     }
-    if (inputs_.desired.drained.count(backend.name) != 0 ||
-        inputs_.desired.drained.count(backend.address) != 0) {
-      return {kDraining, "drained by the administrator"};
-    }
+    if (backend.is_drained) return {kDraining, "drained by the administrator"};
     if (!observed.connected) {
       return {kConnecting, observed.error.empty() ? "not connected yet" : observed.error};
     }

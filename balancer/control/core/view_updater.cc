@@ -13,7 +13,7 @@ std::shared_ptr<const View> ViewUpdater::Update(const DesiredState& desired,
   load_weights_.Update(observed, inputs_.stats, now);
   UpdateSilentNodes(observed);
   inputs_.desired = desired;
-  inputs_.observed = observed;
+  const ObservedBackends previously_observed = std::exchange(inputs_.observed, observed);
   inputs_.load_weights = load_weights_.weights();
   inputs_.now = now;
   inputs_.ejected.clear();
@@ -22,7 +22,10 @@ std::shared_ptr<const View> ViewUpdater::Update(const DesiredState& desired,
   }
   auto view = std::make_shared<View>(BuildView(inputs_));
   replica_tracker_.Update(observed, now, *view);
-  if (latest_view_ != nullptr) ResetFailuresOnReconnect(*view);
+  if (latest_view_ != nullptr) {
+    ResetFailuresOnReconnect(*view);
+    UpdateLag(previously_observed, *view);
+  }
   UpdateEjections(*view, now);
   const bool same_routing = latest_view_ != nullptr && HasSameRouting(*latest_view_, *view);
   view->version = (latest_view_ == nullptr ? 0 : latest_view_->version) + (same_routing ? 0 : 1);
@@ -68,6 +71,32 @@ void ViewUpdater::ResetFailuresOnReconnect(const View& view) {
                              old_backend.state == BackendState::kConnecting;
                     });
     if (was_disconnected) backend.stats->consecutive_failures.store(0, std::memory_order_relaxed);
+  }
+}
+
+// Nodes report at different times. Each report is compared only with earlier reports, because a
+// later report would make every node of a busy cluster appear to lag.
+void ViewUpdater::UpdateLag(const ObservedBackends& previously_observed, View& view) const {
+  uint64_t highest_slot = 0;
+  for (const Backend& backend : latest_view_->backends) {
+    if (backend.cluster_uuid == view.cluster_uuid)
+      highest_slot = std::max(highest_slot, backend.applied_slot);
+  }
+  for (Backend& backend : view.backends) {
+    const auto before = previously_observed.find(backend.address);
+    const auto old_backend =
+        std::ranges::find(latest_view_->backends, backend.address, &Backend::address);
+    if (backend.applied_slot == 0 || backend.cluster_uuid != view.cluster_uuid ||
+        before == previously_observed.end() || old_backend == latest_view_->backends.end()) {
+      continue;
+    }
+    const ObservedBackend& observed = inputs_.observed.at(backend.address);
+    const bool is_between_reports = observed.connected &&
+                                    !inputs_.silent.contains(backend.address) &&
+                                    observed.view_receive_time == before->second.view_receive_time;
+    backend.lag_slots = is_between_reports
+                            ? old_backend->lag_slots
+                            : highest_slot - std::min(highest_slot, backend.applied_slot);
   }
 }
 

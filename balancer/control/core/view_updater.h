@@ -46,6 +46,7 @@ class ViewUpdater {
   void SyncStats(const std::vector<std::string>& seeds);
   void UpdateSilentNodes(const ObservedBackends& observed);
   void ResetFailuresOnReconnect(const View& view);
+  void UpdateLag(const ObservedBackends& previously_observed, View& view) const;
   void UpdateEjections(const View& view, absl::Duration now);
 
   LoadWeights load_weights_;

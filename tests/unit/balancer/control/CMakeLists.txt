@@ -14,7 +14,7 @@ synod_test(balancer_control_test
   SOURCES backend_monitor_test.cc control_test.cc from_proto_test.cc
   DEPS synod::control synod::test_fake_node synod::test_support)
 synod_test(balancer_admin_test
-  SOURCES admin_test.cc
+  SOURCES admin_test.cc history_test.cc
   DEPS
     synod::control synod::test_fake_node synod::test_support
     gRPC::grpc++_reflection gRPC::grpcpp_channelz nlohmann_json::nlohmann_json)

@@ -9,6 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "balancer/admin/admin_server.h"
 #include "balancer/admin/status_handlers.h"
+#include "common/sync/steady_wait.h"
 #include "gmock/gmock.h"
 #include "grpc/health/v1/health.grpc.pb.h"
 #include "gtest/gtest.h"
@@ -32,19 +33,13 @@ class AdminTest : public ::testing::Test {
     for (const auto& node : nodes_) options.seeds.addresses.push_back(node->address());
     std::sort(options.seeds.addresses.begin(), options.seeds.addresses.end());
     control_ = Control::Start(std::move(options), &log_, &clock_);
-    auto admin = AdminServer::Start({.address = {"127.0.0.1", 0}}, control_.get(), &log_, &clock_);
+    auto admin = AdminServer::Start({.address = {"127.0.0.1", 0}}, Deps());
     EXPECT_TRUE(admin.ok()) << admin.status();
     admin_ = *std::move(admin);
-    const StateSource source{[this] { return control_->view(); },
-                             [] {
-                               return ProxyCounters{.connections = {.rejected_total = 3},
-                                                    .calls = {.total = 42, .retries_total = 7}};
-                             },
-                             [this] { return control_->Diagnose(); }};
-    const auto endpoints =
-        std::make_shared<HttpEndpoints>(MakeStatusHandlers(
-                                            source, [this] { return draining_.load(); }, &clock_),
-                                        "for tests");
+    const auto endpoints = std::make_shared<HttpEndpoints>(
+        MakeStatusHandlers(
+            Deps().state, [this] { return draining_.load(); }, &clock_),
+        "for tests");
     auto http = HttpServer::Start(
         {.program = "test", .listen = {"127.0.0.1:0"}, .endpoints = endpoints}, &clock_);
     EXPECT_TRUE(http.ok()) << http.status();
@@ -60,12 +55,30 @@ class AdminTest : public ::testing::Test {
     }));
   }
 
+  AdminServer::Deps Deps() {
+    const ProxyCounters counters{.connections = {.rejected_total = 3},
+                                 .calls = {.total = 42, .retries_total = 7}};
+    const StateSource source{.view = [this] { return control_->view(); },
+                             .counters = [counters] { return counters; },
+                             .diagnosis = [this] { return control_->Diagnose(); },
+                             .traffic = &traffic_,
+                             .timeline = &control_->timeline()};
+    return {AdminActions(control_.get(), &log_), source, &log_, &clock_};
+  }
+
   synod::testing::HttpGetResult Get(const std::string& path) {
     return HttpGet(absl::StrCat("127.0.0.1:", http_->ports().front()), path);
   }
 
   SystemClock clock_;
-  Logger log_{LogOptions{.level = LogLevel::kError}, &clock_};
+  std::string audit_record_;  // The latest one.
+  Event audited_;
+  Logger log_{LogOptions(), &clock_, [](absl::string_view) {},
+              [this](absl::string_view line) {
+                audit_record_ = std::string(line);
+                audited_.Notify();
+              }};
+  TrafficHistory traffic_{absl::ZeroDuration()};
   std::vector<std::unique_ptr<FakeNode>> nodes_;
   std::atomic<bool> draining_{false};
   std::unique_ptr<Control> control_;
@@ -200,8 +213,7 @@ TEST_F(AdminTest, ReflectionListsAdminAndChannelz) {
 }
 
 TEST_F(AdminTest, ReportsPortInUse) {
-  const auto second_server = AdminServer::Start({.address = {"127.0.0.1", admin_->port()}},
-                                                control_.get(), &log_, &clock_);
+  const auto second_server = AdminServer::Start({.address = {"127.0.0.1", admin_->port()}}, Deps());
   EXPECT_EQ(second_server.status().code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_THAT(std::string(second_server.status().message()),
               HasSubstr(absl::StrCat("127.0.0.1:", admin_->port())));
@@ -233,8 +245,6 @@ TEST_F(AdminTest, StateJsonHasExpectedFields) {
   }
 }
 
-// The status page uses the "unreachable" field to choose the color in which it shows a backend's
-// state.
 TEST_F(AdminTest, StateJsonMarksUnreachableBackend) {
   nodes_[2].reset();
   EXPECT_TRUE(Await(absl::Seconds(10), [this] {
@@ -244,28 +254,48 @@ TEST_F(AdminTest, StateJsonMarksUnreachableBackend) {
     }
     return true;
   }));
-  EXPECT_THAT(Get("/").body, HasSubstr("backend.unreachable"));
+  EXPECT_THAT(Get("/state").body, HasSubstr(R"("state": "down")"));
 }
 
-// While a backend is idle, its latency estimate expires. An old value would be misleading.
-TEST(StateTest, ReportsNoLatencyForIdleBackend) {
-  constexpr absl::Duration kSampleTime = absl::Seconds(100);
-  View view;
-  view.backends.emplace_back().stats = std::make_shared<BackendStats>();
-  const auto reported_latency_us = [&](absl::Duration now) {
-    v1::State state;
-    FillState(view, now, &state);
-    const auto json = nlohmann::json::parse(StateJson(view, {}, {}, now))["backends"][0];
-    EXPECT_EQ(json["read_latency_us"].is_null(), state.backends(0).read_latency_us() == 0);
-    return state.backends(0).read_latency_us();
-  };
-  EXPECT_EQ(reported_latency_us(kSampleTime), 0) << "there are no samples yet";
-  view.backends[0]
-      .stats->ForClass(MethodClass::kRead)
-      .latency.Observe(absl::Milliseconds(1), kSampleTime);
-  EXPECT_NEAR(reported_latency_us(kSampleTime), 1000, 1);
-  EXPECT_GT(reported_latency_us(kSampleTime + absl::Seconds(4)), 0);
-  EXPECT_EQ(reported_latency_us(kSampleTime + absl::Seconds(6)), 0);
+TEST_F(AdminTest, ReportsMeasuredLatencyInsteadOfEstimate) {
+  const auto view = control_->view();
+  BackendStats& stats = *view->backends[0].stats;
+  stats.ForClass(MethodClass::kRead).latency.Observe(absl::Microseconds(14), clock_.Monotonic());
+  for (int i = 0; i < 50; ++i) {
+    stats.completed.Record(static_cast<MethodId>(etcd::Method::kRange), absl::StatusCode::kOk,
+                           absl::Milliseconds(i == 0 ? 300 : 20));
+  }
+  traffic_.Update(*view, {}, absl::Seconds(1));
+  v1::State state;
+  FillState(Deps().state, &state);
+  EXPECT_NEAR(state.backends(0).read_latency_us(), 20'000, 2'000);
+  EXPECT_NEAR(state.backends(0).read_latency_p99_us(), 300'000, 30'000);
+  EXPECT_EQ(state.backends(0).write_latency_us(), 0);
+  const auto json = nlohmann::json::parse(Get("/state").body)["backends"][0];
+  EXPECT_EQ(json.at("read_latency_us"), state.backends(0).read_latency_us());
+  EXPECT_EQ(json.at("read_latency_p99_us"), state.backends(0).read_latency_p99_us());
+  EXPECT_TRUE(json.at("write_latency_us").is_null());
+
+  const std::string metrics = Get("/metrics").body;
+  const std::string labels =
+      R"({method="etcdserverpb.KV/Range",backend=")" + view->backends[0].name;
+  EXPECT_THAT(metrics, HasSubstr("calls_completed_total" + labels + "\",code=\"OK\"} 50\n"));
+  EXPECT_THAT(metrics, HasSubstr("duration_seconds_bucket" + labels + "\",le=\"0.016\"} 0\n"));
+  EXPECT_THAT(metrics, HasSubstr("duration_seconds_bucket" + labels + "\",le=\"0.032\"} 49\n"));
+}
+
+TEST_F(AdminTest, AuditsChangeWithUnforgeableCaller) {
+  grpc::ClientContext context;
+  context.AddMetadata(kCallerAddressKey, "forged");
+  context.AddMetadata(kCallerCertificateKey, "forged");
+  v1::DrainRequest request;
+  request.set_backend("n3");
+  v1::State state;
+  ASSERT_TRUE(stub_->Drain(&context, request, &state).ok());
+  ASSERT_TRUE(audited_.WaitWithTimeout(absl::Seconds(10)));
+  EXPECT_THAT(audit_record_, HasSubstr(R"("client":"127.0.0.1")"));
+  EXPECT_THAT(audit_record_, HasSubstr(R"("backend":"n3")"));
+  EXPECT_THAT(audit_record_, ::testing::Not(HasSubstr("forged")));
 }
 
 TEST_F(AdminTest, ServesMetricsAndHealthProbes) {
@@ -273,7 +303,7 @@ TEST_F(AdminTest, ServesMetricsAndHealthProbes) {
   EXPECT_THAT(Get("/metrics").body, HasSubstr("synod_balancer_calls_total 42"));
   EXPECT_THAT(Get("/metrics").body, HasSubstr("synod_balancer_retries_total 7"));
   EXPECT_THAT(Get("/metrics").body, HasSubstr("synod_balancer_connections_rejected_total 3"));
-  EXPECT_THAT(Get("/").body, HasSubstr("<title>Synod balancer</title>"));
+  EXPECT_THAT(Get("/").body, HasSubstr("<title>Synod console</title>"));
   EXPECT_EQ(Get("/healthz").status, 200);
   EXPECT_EQ(Get("/readyz").status, 200);
   for (const char* name : {"n1", "n2", "n3"}) ASSERT_TRUE(control_->SetDrained(name, true).ok());

@@ -55,6 +55,19 @@ TEST_F(ViewUpdaterTest, VersionIncreasesOnlyOnRoutingChange) {
   EXPECT_EQ(Update()->version, 2);
 }
 
+TEST_F(ViewUpdaterTest, LagIgnoresProgressSinceLastReport) {
+  for (uint64_t id : {1, 2, 3}) SetAppliedSlot(id, 1000);
+  Update();
+  paused_ = {AddressOfNode(2)};
+  SetAppliedSlot(1, 1500);
+  Update();
+  const auto view = Update();
+  EXPECT_EQ(BackendOf(*view, 2).lag_slots, 0);
+  EXPECT_EQ(BackendOf(*view, 3).lag_slots, 500);
+  observed_[AddressOfNode(2)].connected = false;
+  EXPECT_EQ(BackendOf(*Update(), 2).lag_slots, 500);
+}
+
 TEST_F(ViewUpdaterTest, StaleBallotDoesNotRestoreOldLeader) {
   observed_[AddressOfNode(3)].view->leader_id = 3;
   observed_[AddressOfNode(3)].view->leader_ballot = {8, 3};  // Round 8, node 3.

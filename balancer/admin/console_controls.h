@@ -1,0 +1,48 @@
+// Serves the requests with which the web console changes the balancer's settings:
+//
+//   POST /control/policy?policy=NAME
+//   POST /control/weights?weights=n1=5,n2=3
+//   POST /control/drain?backend=NAME
+//   POST /control/undrain?backend=NAME
+//
+// Any web page can make a browser send such a request, even with the user's client certificate. A
+// request is therefore accepted only if its Origin header, which a page cannot forge, names this
+// server, and only under a host name that another site cannot rebind (see origin_policy.h).
+//
+// Thread safety: immutable.
+#ifndef SYNOD_BALANCER_ADMIN_CONSOLE_CONTROLS_H_
+#define SYNOD_BALANCER_ADMIN_CONSOLE_CONTROLS_H_
+
+#include <memory>
+#include <utility>
+
+#include "absl/status/status.h"
+#include "balancer/admin/admin_actions.h"
+#include "common/http/server/endpoints.h"
+#include "common/http/server/origin_policy.h"
+#include "common/http/server/server_connection.h"
+
+namespace synod::balancer {
+
+class ConsoleControls final : public HttpService {
+ public:
+  struct Options {
+    bool enabled;  // If false, every change is rejected.
+    AllowedHosts hosts;
+    AdminActions actions;
+    std::shared_ptr<HttpEndpoints> endpoints;  // Provides the threads, because a change blocks.
+  };
+
+  explicit ConsoleControls(Options options) : options_(std::move(options)) {}
+
+  std::unique_ptr<Exchange> Begin(const HeaderList& headers, ServerConnection* connection) override;
+
+ private:
+  absl::Status Authorize(const HeaderList& headers) const;
+
+  const Options options_;
+};
+
+}  // namespace synod::balancer
+
+#endif  // SYNOD_BALANCER_ADMIN_CONSOLE_CONTROLS_H_

@@ -1,0 +1,91 @@
+// Derives call rates, error rates and latency percentiles from the cumulative counters of the
+// proxy, and keeps them for 15 minutes.
+//
+// Thread-safe.
+#ifndef SYNOD_BALANCER_ADMIN_TRAFFIC_HISTORY_H_
+#define SYNOD_BALANCER_ADMIN_TRAFFIC_HISTORY_H_
+
+#include <cstddef>
+#include <deque>
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/status/status.h"
+#include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
+#include "balancer/view/completed_calls.h"
+#include "balancer/view/view.h"
+
+namespace synod::balancer {
+
+struct Percentiles {
+  absl::Duration p50;
+  absl::Duration p99;
+};
+
+// The calls that completed during a period. Every status except OK and CANCELLED is an error.
+struct Traffic {
+  double calls_per_second = 0;
+  double errors_per_second = 0;
+  std::map<absl::StatusCode, double> errors_per_second_by_code = {};
+  // Nullopt if no such call was timed. In generic mode, all calls count as reads.
+  std::optional<Percentiles> read_latency = {};
+  std::optional<Percentiles> write_latency = {};
+};
+
+struct TrafficSample {
+  // Returns the traffic of the backend with this name.
+  Traffic Of(const std::string& backend) const;
+
+  absl::Duration end_time;  // Monotonic.
+  Traffic total;
+  std::map<std::string, Traffic> by_backend;  // Omits idle backends. May include kNoBackendLabel.
+};
+
+class TrafficHistory {
+ public:
+  static constexpr absl::Duration kUpdateInterval = absl::Seconds(1);
+  static constexpr absl::Duration kSampleInterval = absl::Seconds(5);
+  static constexpr absl::Duration kRecentPeriod = absl::Seconds(10);
+  static constexpr absl::Duration kRetention = absl::Minutes(15);
+
+  // `now` is monotonic time.
+  explicit TrafficHistory(absl::Duration now) : update_time_(now), sample_time_(now) {}
+
+  // Reads the counters. Must be called about every kUpdateInterval.
+  void Update(const View& view, CallCountsByMethod unrouted_calls, absl::Duration now);
+
+  // Returns the traffic of the last kRecentPeriod.
+  TrafficSample Recent() const;
+
+  // Returns one sample per kSampleInterval, oldest first.
+  std::vector<TrafficSample> samples() const;
+
+ private:
+  // The calls that completed between two updates.
+  struct Increment {
+    absl::Duration start_time;
+    absl::Duration end_time;
+    std::map<std::string, CallCountsByMethod> by_backend = {};
+  };
+
+  // Combines the increments that ended after `time`.
+  TrafficSample SummarizeSince(absl::Duration time) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+
+  mutable absl::Mutex mutex_;
+  absl::Duration update_time_ ABSL_GUARDED_BY(mutex_);
+  absl::Duration sample_time_ ABSL_GUARDED_BY(mutex_);
+  // The counters as of the last update. The key is not the name, because a backend that is removed
+  // and added again has new counters. The unrouted calls have a null key.
+  std::map<std::shared_ptr<BackendStats>, CallCountsByMethod> totals_ ABSL_GUARDED_BY(mutex_);
+  std::deque<Increment> increments_ ABSL_GUARDED_BY(mutex_);
+  std::deque<TrafficSample> samples_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace synod::balancer
+
+#endif  // SYNOD_BALANCER_ADMIN_TRAFFIC_HISTORY_H_

@@ -1,0 +1,11 @@
+# The web console. Browsers run these files as they are, so there is no JavaScript build step.
+set(files
+  backends.js charts.js controls.js dom.js format.js icon.svg index.html main.js overview.js
+  page.css panels.css time_chart.js topology.js)
+set(source ${CMAKE_CURRENT_BINARY_DIR}/files.cc)
+add_custom_command(OUTPUT ${source}
+  COMMAND ${CMAKE_COMMAND} "-DFILES=${files}" -DOUTPUT=${source} -P embed.cmake
+  WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR}
+  DEPENDS embed.cmake ${files}
+  VERBATIM)
+synod_library(console SOURCES ${source} DEPS absl::span absl::strings)

@@ -1,0 +1,59 @@
+// The verdict, the row of key figures and the timeline.
+
+import { badge, byId, html, note, render, strong } from "./dom.js";
+import {
+  formatCount, formatDateTime, formatLatency, formatPercent, formatRate, pluralize,
+} from "./format.js";
+
+export function renderDiagnosis({ verdict, summary, problems }) {
+  document.title = `${verdict[0].toUpperCase()}${verdict.slice(1)} · Synod console`;
+  // The summary contains a running duration, so a screen reader gets it only once per verdict.
+  if (byId("diagnosis").className !== verdict) render(byId("announcement"), summary);
+  byId("diagnosis").className = verdict;
+  render(byId("verdict"), summary);
+  render(byId("problems"), problems.map(problem => html("li", {},
+    html("p", {}, badge(problem.severity), strong(problem.title)),
+    note(problem.detail),
+    html("p", {}, problem.remedy))));
+}
+
+function figure(label, value, detail, isAbnormal = false) {
+  return html("div", {},
+    html("dt", {}, label),
+    html("dd", { class: isAbnormal ? "value critical" : "value" }, value),
+    html("dd", { class: "note" }, detail));
+}
+
+function latencyFigure(label, p50, p99) {
+  const detail = p99 === null ? "no recent calls" : `p99 ${formatLatency(p99)}`;
+  return figure(`${label}, p50`, formatLatency(p50), detail);
+}
+
+export function renderSummary(state) {
+  const { backends, generic, leader, proxy } = state;
+  const ready = backends.filter(backend => backend.state === "ready").length;
+  const down = backends.filter(backend => backend.state === "down").length;
+  const errorShare = proxy.errors_per_second / proxy.calls_per_second || 0;
+  render(byId("summary"),
+    figure("Backends ready", `${ready} of ${backends.length}`, `${down || "none"} down`,
+      down > 0 || ready === 0),
+    !generic && figure("Leader", leader || "None",
+      `${leader ? "" : "last "}ballot ${state.leader_ballot_round}`, !leader),
+    figure("Calls per second", formatRate(proxy.calls_per_second),
+      `${formatCount(proxy.streams_open)} open, ` +
+      pluralize(proxy.client_connections, "connection")),
+    latencyFigure(generic ? "Latency" : "Read latency",
+      proxy.read_latency_us, proxy.read_latency_p99_us),
+    !generic && latencyFigure("Write latency", proxy.write_latency_us, proxy.write_latency_p99_us),
+    figure("Errors per second", formatRate(proxy.errors_per_second),
+      `${formatPercent(errorShare)} of calls`, errorShare >= 0.01));
+}
+
+export function renderTimeline(events) {
+  const kind = byId("event-kind").value;
+  const items = events.filter(event => !kind || event.kind === kind).reverse().map(event =>
+    html("li", { class: `event ${event.severity}` },
+      html("div", {}, event.title, note(event.detail)),
+      html("time", { class: "note" }, formatDateTime(event.time_ms))));
+  render(byId("timeline"), items.length > 0 ? items : html("li", { class: "note" }, "No events"));
+}
