@@ -23,9 +23,9 @@ namespace {
 using balancer::v1::Admin;
 using balancer::v1::State;
 
-// A latency of zero means that there is no recent measurement.
-std::string FormatLatency(double microseconds) {
-  return microseconds == 0 ? "-" : absl::StrFormat("%.2f ms", microseconds / 1000);
+// `p99_us` is zero if there were no recent calls, or if the balancer is too old to measure latency.
+std::string FormatLatency(double p50_us, double p99_us) {
+  return p99_us == 0 ? "-" : absl::StrFormat("%.2f/%.2f ms", p50_us / 1000, p99_us / 1000);
 }
 
 std::string BackendLabel(const balancer::v1::Backend& backend) {
@@ -56,15 +56,16 @@ void PrintState(const State& state) {
                     backend.has_weight() ? absl::StrCat(backend.weight()) : "-",
                     absl::StrCat(backend.calls_in_flight()), absl::StrCat(backend.calls_total()),
                     absl::StrCat(backend.failures_total()),
-                    FormatLatency(backend.read_latency_us()),
-                    FormatLatency(backend.write_latency_us()), backend.reason()});
+                    FormatLatency(backend.read_latency_us(), backend.read_latency_p99_us()),
+                    FormatLatency(backend.write_latency_us(), backend.write_latency_p99_us()),
+                    backend.reason()});
   }
   std::cout << ready_count << " of " << state.backends_size() << " backends ready\n";
   if (has_weights && state.policy() != "weighted" && state.policy() != "least_request") {
     std::cout << "weights have no effect: only the weighted and least_request policies use them\n";
   }
   std::cout << FormatTable({"BACKEND", "ADDRESS", "STATE", "WEIGHT", "IN FLIGHT", "CALLS",
-                            "FAILURES", "READ", "WRITE", "REASON"},
+                            "FAILURES", "READ P50/P99", "WRITE P50/P99", "REASON"},
                            rows);
 }
 

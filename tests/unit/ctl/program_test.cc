@@ -252,10 +252,11 @@ TEST_F(ProgramTest, BalancerStatusOmitsInapplicableFields) {
   backend->set_name("n1");
   backend->set_read_latency_us(0);
   backend->set_write_latency_us(1500);
+  backend->set_write_latency_p99_us(20'000);
   const std::string status = RunAgainstNode({"lb", "status", admin_flag}).output;
   EXPECT_THAT(status, HasSubstr("policy random, writes to leader, leader unknown\n"));
-  EXPECT_THAT(status, Not(HasSubstr("0.00 ms")));
-  EXPECT_THAT(status, HasSubstr("1.50 ms"));
+  EXPECT_THAT(status, Not(HasSubstr("0.00/")));
+  EXPECT_THAT(status, HasSubstr("1.50/20.00 ms"));
   EXPECT_THAT(status, HasSubstr("0 of 1 backends ready\n"));
   EXPECT_THAT(status, Not(HasSubstr("weights")));
   backend->set_state("ready");
