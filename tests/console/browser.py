@@ -1,0 +1,88 @@
+"""Drives headless Chromium through ChromeDriver, using the W3C WebDriver protocol."""
+import base64
+import json
+import os
+import shutil
+
+from servers import await_true, request
+
+
+def _find_program(name):
+    path = shutil.which(name)
+    if path is None:
+        raise RuntimeError(f"{name} is not on PATH; run: deploy/packages.sh test")
+    return path
+
+
+class Browser:
+    """One browser window. Every host name under .test resolves to 127.0.0.1."""
+
+    def __init__(self, servers):
+        port = servers.reserve_port()
+        servers.start("chromedriver", [_find_program("chromedriver"), f"--port={port}"])
+        await_true("ChromeDriver", lambda: request(f"http://127.0.0.1:{port}/status")[0] == 200)
+        arguments = [
+            "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-sync",
+            "--disable-background-networking", "--disable-component-update", "--no-proxy-server",
+            "--disable-dev-shm-usage", "--hide-scrollbars",
+            "--host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+            f"--user-data-dir={servers.directory / 'profile'}"]
+        if os.geteuid() == 0:
+            arguments.append("--no-sandbox")  # Chromium's sandbox does not run as root.
+        self._url = f"http://127.0.0.1:{port}/session"
+        session = self._call("", capabilities={"alwaysMatch": {
+            "acceptInsecureCerts": True,
+            "goog:chromeOptions": {"binary": _find_program("chromium"), "args": arguments},
+            "goog:loggingPrefs": {"browser": "WARNING"}}})
+        self._url += "/" + session["sessionId"]
+
+    def _call(self, path, **parameters):
+        status, body = request(self._url + path, json.dumps(parameters).encode())
+        if status != 200:
+            raise RuntimeError(f"WebDriver command {path} failed: {body[:500]}")
+        return json.loads(body)["value"]
+
+    def _devtools(self, command, **parameters):
+        return self._call("/goog/cdp/execute", cmd=command, params=parameters)
+
+    def _element(self, selector):
+        (element,) = self._call("/element", using="css selector", value=selector).values()
+        return f"/element/{element}"
+
+    def close(self):
+        request(self._url, method="DELETE")
+
+    def emulate(self, width=1360, color_scheme="light"):
+        self._devtools("Emulation.setDeviceMetricsOverride", width=width, height=800,
+                       deviceScaleFactor=1, mobile=width < 600)
+        self._devtools("Emulation.setEmulatedMedia",
+                       features=[{"name": "prefers-color-scheme", "value": color_scheme}])
+
+    def open(self, url):
+        self._call("/url", url=url)
+
+    def evaluate(self, expression):
+        """Returns the value of a JavaScript expression, or the result if it is a promise."""
+        return self._call("/execute/sync", script=f"return {expression}", args=[])
+
+    def text(self, selector):
+        """Returns the rendered text of all matching elements."""
+        return " ".join(self.evaluate(f"[...document.querySelectorAll({selector!r})]"
+                                      ".map(element => element.innerText).join(' ')").split())
+
+    def click(self, selector):
+        self._call(self._element(selector) + "/click")
+
+    def type(self, selector, text):
+        self._call(self._element(selector) + "/clear")
+        self._call(self._element(selector) + "/value", text=text)
+
+    def take_errors(self):
+        """Returns the script errors, failed requests and policy violations since the last call."""
+        return [entry["message"] for entry in self._call("/se/log", type="browser")]
+
+    def screenshot(self, path):
+        page = self._devtools("Page.getLayoutMetrics")["cssContentSize"]
+        image = self._devtools("Page.captureScreenshot", captureBeyondViewport=True,
+                               clip={**page, "scale": 1})
+        path.write_bytes(base64.b64decode(image["data"]))

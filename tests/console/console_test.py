@@ -1,0 +1,187 @@
+#!/usr/bin/python3 -B
+"""Tests the web console in headless Chromium, against real nodes and a real balancer.
+
+    console_test.py --programs=DIR --screenshots=DIR [unittest arguments]
+"""
+import argparse
+import json
+import pathlib
+import re
+import signal
+import sys
+import unittest
+
+from browser import Browser
+from servers import Servers, await_true, request
+
+_HOSTILE_NAME = "n3<iframe>"
+_LATENCY = r"[\d.]+ [µm]?s"
+
+
+class ConsoleTest(unittest.TestCase):
+    options = None
+
+    @classmethod
+    def setUpClass(cls):
+        cls.browser = Browser(cls.enterClassContext(Servers(cls.options.programs)))
+        cls.addClassCleanup(cls.browser.close)
+
+    def setUp(self):
+        self.servers = self.enterContext(Servers(self.options.programs))
+        self.browser.open("about:blank")
+        self.browser.emulate()
+        self.browser.take_errors()
+
+    def start(self, names, *flags, tls=False):
+        self.address, self.url = self.servers.start_balancer(
+            self.servers.start_cluster(names), *flags, tls=tls)
+        self.browser.open(self.url)
+        self.expect("#verdict", "^Healthy")
+
+    def expect(self, selector, pattern):
+        await_true(f"{pattern} in {selector}",
+                   lambda: re.search(pattern, self.browser.text(selector)),
+                   lambda: (self.browser.text("body"), self.browser.take_errors()))
+
+    def expect_log(self, pattern):
+        await_true(f"{pattern} in the log",
+                   lambda: re.search(pattern, self.servers.log("balancer")),
+                   lambda: self.servers.log("balancer"))
+
+    def state(self):
+        return json.loads(request(self.url + "/state")[1])
+
+    def check_page(self, name, width=1360, color_scheme="light"):
+        """Reloads the page, saves a screenshot, and checks what must hold in every situation."""
+        self.browser.emulate(width, color_scheme)
+        self.browser.open(self.url)
+        self.expect("#backends", "ready|down")
+        self.browser.screenshot(self.options.screenshots / f"{name}.png")
+        self.assertEqual(self.browser.take_errors(), [])
+        self.assertNotRegex(self.browser.text("body"), "undefined|null|NaN")
+        self.assertEqual(self.browser.evaluate("document.documentElement.scrollWidth"), width)
+        clipped_cells = self.browser.evaluate(
+            "[...document.querySelectorAll('td')].map(cell => cell.getBoundingClientRect())"
+            f".filter(box => box.width === 0 || box.right > {width})")
+        self.assertEqual(clipped_cells, [])
+        origins = self.browser.evaluate(
+            "performance.getEntriesByType('resource').map(entry => new URL(entry.name).origin)")
+        self.assertEqual(set(origins), {self.url})
+        background = self.browser.evaluate("getComputedStyle(document.body).backgroundColor")
+        is_dark = max(map(int, re.findall(r"\d+", background))) < 64
+        self.assertEqual(is_dark, color_scheme == "dark")
+
+    def test_follows_cluster_from_healthy_to_no_quorum(self):
+        names = ["n1", "n2", _HOSTILE_NAME]
+        self.start(names, "--retry-max-wait=1s")
+        self.servers.start_load(self.address)
+        self.expect("#topology", r"[1-9]\d*% of calls \S+ leader ready ballot \d+")
+        self.expect("#latency", f"read p50 {_LATENCY} .* write p99 {_LATENCY}")
+        for panel in "#topology", "#timeline", "#throughput", "#backends":
+            self.expect(panel, _HOSTILE_NAME)
+        self.assertEqual(self.browser.evaluate("frames.length"), 0)
+        self.check_page("desktop")
+
+        leader = self.state()["leader"]
+        names.remove(leader)
+        self.servers.processes[leader].kill()
+        self.expect("#verdict", f"^Degraded: {leader} down")
+        self.expect("#topology", rf"{leader} down [\d,]+ slots behind")
+        self.check_page("phone", width=360)
+        self.expect("#timeline", f"({'|'.join(names)}) is the leader at ballot")
+        self.expect("#timeline", f"{leader} is down")
+
+        self.servers.processes[names[0]].send_signal(signal.SIGSTOP)
+        self.expect("#verdict", "^Critical")
+        self.expect("#summary", "2 down Leader None")
+        self.expect("#errors", "UNAVAILABLE")
+        self.check_page("dark", color_scheme="dark")
+
+    def test_reports_alarm_and_lost_contact(self):
+        self.start(["n1"])
+        self.servers.processes["balancer"].send_signal(signal.SIGSTOP)
+        self.expect(".stale .unknown #verdict", "^Unknown: no contact with the balancer")
+        self.browser.screenshot(self.options.screenshots / "stale.png")
+        self.servers.processes["balancer"].send_signal(signal.SIGCONT)
+        self.expect("body:not(.stale) .healthy #verdict", "^Healthy")
+
+        api = f"http://{self.address}/v3/maintenance"
+        member = json.loads(request(api + "/status", b"{}")[1])["leader"]
+        alarm = {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": member}
+        self.assertEqual(request(api + "/alarm", json.dumps(alarm).encode())[0], 200)
+        self.expect(".critical #verdict", "NOSPACE")
+
+    def test_generic_mode_is_read_only_by_default(self):
+        self.start(["n1", "n2"], "--generic")
+        self.servers.start_load(self.address)
+        self.expect("#backends", f"{_LATENCY} / {_LATENCY}")
+        self.check_page("generic")
+        self.assertNotRegex(self.browser.text("body"), "(?i)leader|ballot|slot|write")
+        self.assertEqual(self.browser.text("main button"), "")
+        status, body = request(self.url + "/control/policy?policy=random", b"",
+                               headers={"Origin": self.url})
+        self.assertEqual(status, 403)
+        self.assertIn("--console-controls", body)
+        for path in "/", "/history", "/console/main.js":
+            self.assertEqual(request(f"http://{self.address}{path}")[0], 404)
+
+    def apply(self, expected_event):
+        self.browser.click("#dialog-apply")
+        self.expect("#timeline", expected_event)
+        self.expect("dialog[open]", "^$")
+
+    def test_controls_change_settings_over_tls(self):
+        self.start(["n1"], "--console-controls", tls=True)
+        self.browser.click("[data-action=policy]")
+        position = self.state()["policies"].index("weighted") + 1
+        self.browser.click(f"dialog option:nth-child({position})")
+        self.apply("Policy set to weighted")
+        self.expect_log("SetPolicy .*success .*127.0.0.1.* policy=weighted interface=console")
+
+        self.browser.click("[data-action=weights]")
+        self.browser.type("dialog input", "5000")
+        self.browser.click("#dialog-apply")
+        self.expect("#dialog-error", "1000")
+        self.browser.screenshot(self.options.screenshots / "controls.png")
+        self.browser.type("dialog input", "5")
+        self.apply("Weights set to n1=5")
+
+        self.browser.click("[data-action=drain]")
+        self.expect("dialog", "new calls will fail")
+        self.apply("n1 drained")
+        self.expect("#backends", "draining")
+        self.browser.click("[data-action=undrain]")
+        self.apply("n1 undrained")
+
+    def test_rejects_requests_from_other_sites(self):
+        self.start(["n1"], "--console-controls")
+        drain = "/control/drain?backend=n1"
+        # /healthz has no content security policy, so it can stand in for the attacker's page.
+        self.browser.open(self.url.replace("127.0.0.1", "attacker.test") + "/healthz")
+        self.browser.evaluate(
+            f"fetch('{self.url}{drain}', {{method: 'POST', mode: 'no-cors'}}).then(() => true)")
+        self.expect_log("Drain .*denied .*attacker.test.*Origin header")
+
+        # After DNS rebinding, the attacker's page has the same origin as the console.
+        post = f"fetch('{drain}', {{method: 'POST'}}).then(response => response.text())"
+        self.assertIn("--host-whitelist", self.browser.evaluate(post))
+
+        self.browser.evaluate("new Promise(resolve => document.body.append(Object.assign("
+                              "document.createElement('iframe'),"
+                              f"{{src: '{self.url}', onload: () => resolve()}})))")
+        await_true("the blocked frame",
+                   lambda: "frame-ancestors" in str(self.browser.take_errors()))
+
+        self.assertEqual(request(self.url + drain)[0], 404)
+        for headers in {}, {"Origin": "null"}, {"Origin": f"http://{self.address}"}:
+            self.assertEqual(request(self.url + drain, b"", headers=headers)[0], 403)
+        self.assertFalse(self.state()["backends"][0]["drained"])
+        self.assertEqual(request(self.url + drain, b"", headers={"Origin": self.url})[0], 200)
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(usage=__doc__)
+    parser.add_argument("--programs", type=pathlib.Path, required=True)
+    parser.add_argument("--screenshots", type=pathlib.Path, required=True)
+    ConsoleTest.options, unittest_arguments = parser.parse_known_args()
+    unittest.main(argv=sys.argv[:1] + unittest_arguments, verbosity=2)
