@@ -4,6 +4,7 @@ include(GNUInstallDirs)
 
 install(TARGETS synod-node synod-balancer synodctl)
 install(DIRECTORY config/ DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
+install(DIRECTORY monitoring DESTINATION ${CMAKE_INSTALL_DATADIR}/synod PATTERN README.md EXCLUDE)
 install(DIRECTORY ../docs DESTINATION ${CMAKE_INSTALL_DOCDIR})
 install(FILES ../CHANGELOG.md ../LICENSE ../README.md ../SECURITY.md TYPE DOC)
 install(FILES systemd/sysusers.conf DESTINATION lib/sysusers.d RENAME synod.conf)

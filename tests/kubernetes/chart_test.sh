@@ -12,6 +12,7 @@ programs=${1:-}
 chart=deploy/helm/synod
 command -v helm > /dev/null || tests/kubernetes/install.sh helm
 export PATH=$PATH:${SYNOD_LAB_DIR:-$PWD/build/kubernetes}/helm/bin KUBECONFIG=/dev/null
+PATH+=:$PWD/build/third_party/usr/bin
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
@@ -62,6 +63,8 @@ everything+=,nodes.onePerMachine=true,readReplicas.replicas=2,balancer.autoscali
 everything+=,auth.adminSecret=a,auth.balancerSecret=b,image.pullSecrets[0]=c
 everything+=,nodes.nodeSelector.d=e,jobs.tolerations[0].key=f
 everything+=,networkPolicy.clients[0].ipBlock.cidr=::/0
+everything+=,monitoring.podMonitor.enabled=true,monitoring.rules.enabled=true
+everything+=,monitoring.dashboard.enabled=true
 helm lint --quiet --strict --kube-version 1.34.0 $chart
 helm lint --quiet --strict --kube-version 1.34.0 $chart --set "$everything"
 
@@ -94,6 +97,9 @@ expect_rejected backup.keep=0 keep
 expect_rejected backup.schedule=hourly schedule
 expect_rejected restore.file=backup.db "requires nodes.replicas=1"
 expect_rejected 'ipFamilies={ipv6}' ipFamilies
+expect_rejected monitoring.podMonitor.nodeJob=etcd nodeJob
+expect_rejected "$everything,monitoring.rules.disabled={SynodTypo}" "unknown alerts: SynodTypo"
+expect_rejected "$everything,networkPolicy.monitoring=null" "admit Prometheus"
 
 # A change to a pod template would restart the pods.
 pod_templates() { render "$1" node replica balancer | sed -n '/^  template:/,/^---/p'; }
@@ -116,4 +122,18 @@ issuers=tls.certManager.clientIssuerRef.name=one,tls.certManager.peerIssuerRef.n
 expect "$everything,$issuers" certificates 0 "kind: Issuer" 3 '"name":"one"' 1 '"name":"two"'
 expect 'ipFamilies={IPv6},ipFamilyPolicy=SingleStack' node 4 'ipFamilies: ["IPv6"]' 4 SingleStack
 expect 'ipFamilies={IPv6}' balancer 1 'ipFamilies: ["IPv6"]'
+
+alerts=$(grep -c 'alert: ' deploy/monitoring/alerts.yaml)
+expect "$everything" monitoring "$alerts" "alert: " 2 'replacement: "synod/synod"' \
+  1 "port: http-metrics" 1 "port: http-admin" 1 'grafana_dashboard: "1"'
+custom=monitoring.rules.disabled={SynodSlowDisk},monitoring.rules.runbookUrl=https://wiki/synod
+custom+=,monitoring.rules.alertLabels.team=storage,monitoring.podMonitor.labels.release=mine
+expect "$everything,$custom" monitoring 0 SynodSlowDisk $((alerts - 1)) "team: storage" \
+  1 "runbook_url: https://wiki/synod#no-quorum" 1 "release: mine"
+render monitoring.rules.enabled=true monitoring | sed '1,/^spec:/d' > "$work/rules.yaml"
+promtool check rules "$work/rules.yaml" > /dev/null
+! sed 's|cluster="synod/synod", job=~||g' "$work/rules.yaml" | grep 'job=' ||
+  fail "a selector is not restricted to the release"
+render monitoring.dashboard.enabled=true monitoring | sed '1,/synod.json:/d; s/^    //' |
+  diff -B deploy/monitoring/dashboard.json - || fail "the ConfigMap differs from the dashboard"
 echo "the chart passed all checks"

@@ -127,6 +127,36 @@ jobs:
   nodeSelector: {}
   tolerations: []
 
+# Objects for the Prometheus Operator and Grafana. Set each `labels` to what your installation
+# selects, such as { release: kube-prometheus-stack }. See also networkPolicy.monitoring.
+monitoring:
+  # The `cluster` label of the metrics and alerts. The default is NAMESPACE/NAME.
+  cluster: ""
+  # Scrapes the members and the balancers.
+  podMonitor:
+    enabled: false
+    labels: {}
+    interval: 15s
+    # The `job` label of the members. etcd's alerts and dashboard also select synod-node-etcd.
+    nodeJob: synod-node
+  # The alerts in deploy/monitoring/alerts.yaml. They expect the labels that the PodMonitor sets.
+  rules:
+    enabled: false
+    labels: {}
+    # Additional labels for every alert, such as { team: storage }.
+    alertLabels: {}
+    # Names of alerts to omit, such as SynodBackupStale.
+    disabled: []
+    # The URL at which your team reads docs/operating/runbooks.md.
+    runbookUrl: ""
+  # A ConfigMap for Grafana's dashboard sidecar. The dashboard covers all clusters, so enable it in
+  # only one release.
+  dashboard:
+    enabled: false
+    labels: { grafana_dashboard: "1" }
+    # The default is the namespace of the release.
+    namespace: ""
+
 networkPolicy:
   enabled: true
   # NetworkPolicy peers that may connect to the balancers. An empty list allows all.
