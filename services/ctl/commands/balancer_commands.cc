@@ -11,6 +11,7 @@
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
+#include "common/etcd/metadata.h"
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/output/diagnosis.h"
@@ -80,17 +81,20 @@ absl::StatusOr<State> CallBalancer(const Session& session, const AdminEndpoint& 
     return absl::UnavailableError(absl::StrCat("cannot connect to ", admin.endpoint, " (",
                                                channel.status().message(), ")", kRemedy));
   }
-  auto state = Call<Admin>(session, channel, method, request);
-  if (state.ok()) return state;
-  if (absl::IsUnimplemented(state.status())) {
+  State state;
+  const auto context = session.NewContext();
+  const auto stub = Admin::NewStub(*channel);
+  const absl::Status status = ToAbslStatus((stub.get()->*method)(context.get(), request, &state));
+  if (status.ok()) return state;
+  // During an outage, a client port rejects the call as unavailable, with an outcome trailer.
+  if (absl::IsUnimplemented(status) ||
+      context->GetServerTrailingMetadata().contains(etcd::kOutcomeKey)) {
     return absl::UnimplementedError(
         absl::StrCat(admin.endpoint, " is not a balancer's gRPC admin port", kRemedy));
   }
-  // During an outage, a balancer's client port holds or rejects the call instead of forwarding it.
-  const absl::Status& error = state.status();
-  return absl::Status(error.code(),
-                      absl::StrCat(admin.endpoint, ": ", error.message(),
-                                   ExitCodeOf(error) == kBadConnection ? kRemedy : ""));
+  return absl::Status(status.code(),
+                      absl::StrCat(admin.endpoint, ": ", status.message(),
+                                   ExitCodeOf(status) == kBadConnection ? kRemedy : ""));
 }
 
 // Calls an admin method on every balancer in --admin and prints the states that they return. If the
