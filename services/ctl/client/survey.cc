@@ -7,7 +7,6 @@
 #include <utility>
 #include <vector>
 
-#include "absl/strings/match.h"
 #include "absl/strings/strip.h"
 #include "absl/time/clock.h"
 #include "common/diagnosis/certificate_conditions.h"
@@ -44,12 +43,8 @@ absl::StatusOr<Observation> ObserveAddress(const Session& session, const std::st
                        .view = std::make_shared<cluster::v1::View>(*std::move(view))};
   }
   if (absl::IsUnauthenticated(view.status())) return view.status();
-  absl::Status error = view.status();
-  if (absl::StartsWith(address, "https://")) {
-    // gRPC does not say why a TLS handshake failed, but an HTTP request does.
-    if (const auto body = session.FetchHttp(address, "/livez"); !body.ok()) error = body.status();
-  }
-  return Observation{address, Observation::State::kUnreachable, std::string(error.message())};
+  return Observation{address, Observation::State::kUnreachable,
+                     std::string(view.status().message())};
 }
 
 // Observes the addresses that are not in `observations` yet.
