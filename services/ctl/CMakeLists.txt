@@ -22,24 +22,28 @@ synod_library(ctl
     client/session.cc
     client/survey.cc
     commands/auth/auth_commands.cc
+    commands/auth/role_commands.cc
+    commands/auth/user_commands.cc
+    commands/backup/recover_command.cc
+    commands/backup/snapshot_commands.cc
+    commands/backup/snapshot_save.cc
     commands/balancer_commands.cc
-    commands/data/child_program.cc
     commands/cluster_commands.cc
     commands/cluster_version.cc
     commands/completion.cc
+    commands/data/child_program.cc
     commands/data/kv_commands.cc
     commands/data/lease_commands.cc
     commands/data/lock_commands.cc
+    commands/data/txn_script.cc
+    commands/data/watch_command.cc
     commands/maintenance_commands.cc
     commands/member_commands.cc
     commands/node_commands.cc
-    commands/backup/recover_command.cc
-    commands/auth/role_commands.cc
-    commands/backup/snapshot_commands.cc
-    commands/backup/snapshot_save.cc
-    commands/data/txn_script.cc
-    commands/auth/user_commands.cc
-    commands/data/watch_command.cc
+    commands/top/frame.cc
+    commands/top/full_screen.cc
+    commands/top/sample.cc
+    commands/top/top_command.cc
     files/atomic_file_writer.cc
     files/backup_directory.cc
     output/diagnosis.cc

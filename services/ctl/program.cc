@@ -143,6 +143,7 @@ ExitCode Run(int argc, const char* const* argv) {
   AddBalancerCommands(app, action);
   AddNodeCommands(app, action);
   AddClusterVersionCommand(app, action);
+  AddTopCommand(app, action);
   AddHelpCommand(app, action);
   AddCompletionCommand(app, action);
   absl::Span<const char* const> words(argv, static_cast<size_t>(argc));

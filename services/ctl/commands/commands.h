@@ -52,6 +52,8 @@ void AddBalancerCommands(CLI::App& app, Action& action);
 void AddNodeCommands(CLI::App& app, Action& action);
 // Adds `cluster-version` and `cluster-version finalize`.
 void AddClusterVersionCommand(CLI::App& app, Action& action);
+// Adds `top`.
+void AddTopCommand(CLI::App& app, Action& action);
 // Adds `completion {bash,zsh,fish}`.
 void AddCompletionCommand(CLI::App& app, Action& action);
 
