@@ -100,6 +100,16 @@ TEST(DownloadTest, SnapshotSaveAcceptsPathWithOrWithoutDirectory) {
   std::filesystem::current_path(original_dir);
 }
 
+TEST(DownloadTest, SnapshotSaveWritesToStdout) {
+  FakeChunkServer server;
+  Sha256 hash;
+  hash.Add("contents");
+  const Outcome outcome = RunWithEndpoints(server.address(), {"snapshot", "save", "-"});
+  EXPECT_EQ(outcome.code, kOk);
+  EXPECT_EQ(outcome.output, "contents" + hash.Finish() + "Snapshot written to stdout\n");
+  EXPECT_FALSE(std::filesystem::exists("-"));
+}
+
 // The fake server's snapshot has a valid checksum, but it is not a database.
 TEST(DownloadTest, SnapshotSaveKeepsOldBackupsIfNewOneIsInvalid) {
   FakeChunkServer server;
