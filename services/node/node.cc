@@ -27,17 +27,6 @@ int CpuCoreCount() {
   return std::max(1, static_cast<int>(std::thread::hardware_concurrency()));
 }
 
-// Measures the volume of the data directory. With --wal-dir, the log may be on a second volume, and
-// each result is the smaller of the two.
-absl::StatusOr<storage::VolumeSpace> MeasureVolumes(const std::string& data_dir) {
-  const auto data = storage::MeasureVolume(data_dir);
-  if (!data.ok()) return data;
-  const auto log = storage::MeasureVolume(data_dir + "/log");
-  if (!log.ok()) return log;
-  return storage::VolumeSpace{std::min(data->total_bytes, log->total_bytes),
-                              std::min(data->free_bytes, log->free_bytes)};
-}
-
 // Returns the budget for the volume of the data directory, with the sizes that flags override.
 absl::StatusOr<storage::DiskBudget> MakeDiskBudget(const NodeOptions& options) {
   const absl::StatusOr<storage::VolumeSpace> volume = MeasureVolumes(options.data_dir);

@@ -1,5 +1,6 @@
 #include "services/node/disk/wal_dir.h"
 
+#include <algorithm>
 #include <filesystem>
 #include <system_error>
 
@@ -88,6 +89,15 @@ absl::Status EraseLinkedLog(const std::string& data_dir) {
     if (auto status = env->Remove(absl::StrCat(link, "/", name)); !status.ok()) return status;
   }
   return env->SyncDir(link);
+}
+
+absl::StatusOr<storage::VolumeSpace> MeasureVolumes(const std::string& data_dir) {
+  const auto data = storage::MeasureVolume(data_dir);
+  if (!data.ok()) return data;
+  const auto log = storage::MeasureVolume(data_dir + "/log");
+  if (!log.ok()) return log;
+  return storage::VolumeSpace{std::min(data->total_bytes, log->total_bytes),
+                              std::min(data->free_bytes, log->free_bytes)};
 }
 
 }  // namespace synod::node

@@ -9,6 +9,8 @@
 #include <string>
 
 #include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "services/storage/disk_budget.h"
 
 namespace synod::node {
 
@@ -22,6 +24,10 @@ absl::Status LinkWalDir(const std::string& data_dir, const std::string& wal_dir)
 // leads to. Other files in that directory are kept. Returns FailedPrecondition if the log is in
 // use.
 absl::Status EraseLinkedLog(const std::string& data_dir);
+
+// Measures the volume of the data directory. With --wal-dir, the log may be on a second volume, and
+// each result is the smaller of the two.
+absl::StatusOr<storage::VolumeSpace> MeasureVolumes(const std::string& data_dir);
 
 }  // namespace synod::node
 
