@@ -156,7 +156,10 @@ void BackendErrorLog::LogNewErrors(const ObservedBackends& observed, Logger& log
       continue;
     if (logged_errors.size() == kMaxErrorsPerBackend) logged_errors.erase(logged_errors.begin());
     logged_errors.push_back(backend.error);
-    log.Warn("backend unreachable").With("address", address).With("error", backend.error);
+    log.Warn("backend unreachable")
+        .With("backend", backend.view ? backend.view->name : address)
+        .With("address", address)
+        .With("error", backend.error);
   }
 }
 

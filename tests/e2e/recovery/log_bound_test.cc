@@ -171,12 +171,7 @@ int SnapshotSenderOf(const Cluster& cluster, int node) {
   if (begin == std::string::npos) return 0;
   const std::string line = log.substr(begin, log.find('\n', begin) - begin);
   for (int sender = 1; sender <= cluster.size(); ++sender) {
-    etcdserverpb::StatusResponse status;
-    if (sender == node || !Client(cluster.endpoint(sender)).MemberStatus(kTimeout, &status).ok()) {
-      continue;
-    }
-    const std::string field = absl::StrCat("from=", absl::Hex(status.header().member_id()), " ");
-    if (absl::StrContains(line, field)) return sender;
+    if (absl::StrContains(line, absl::StrCat("from=n", sender, " "))) return sender;
   }
   return 0;
 }

@@ -136,8 +136,7 @@ TEST_F(PeerPortTest, RejectsPeerThatDoesNotSupportClusterVersion) {
   cluster_version_ = 2;
   const absl::Status expected = absl::FailedPreconditionError(
       "node n2 rejected the connection: the cluster version is 2, but the other node runs a "
-      "release "
-      "that supports at most version 1; upgrade that node");
+      "release that supports at most version 1; upgrade that node");
   EXPECT_EQ(AwaitStatus(Open(kExchangePath, GrpcFrame(Hello()))), expected);
   paxos::v1::JoinRequest join;
   join.set_protocol_version(kPeerProtocolVersion);
