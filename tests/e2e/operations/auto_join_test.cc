@@ -113,6 +113,11 @@ TEST_F(SecureAutoJoinTest, ReplacesLostDiskAndScalesUnderLoad) {
   ASSERT_TRUE(AwaitReady({4, 5, 6}));
   EXPECT_THAT(MemberNames(6), ElementsAre("n1", "n2", "n3", "n4", "n5", "n6*"));
   ASSERT_TRUE(testing::Await(kTimeout, [&] { return BalancerReports(4) && BalancerReports(6); }));
+  std::string logs;
+  for (int node = 1; node <= 5; ++node) logs += testing::ReadFile(data_dir(node) + ".log");
+  EXPECT_THAT(logs,
+              ::testing::ContainsRegex(
+                  "audit action=AutoJoin outcome=(success|unknown) certificate=[^\n]+ member=n6 "));
 
   // Prune the leader, a voter that is down, and the read replica.
   ASSERT_NO_FATAL_FAILURE(MoveLeader(4));

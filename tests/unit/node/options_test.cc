@@ -93,6 +93,14 @@ TEST(NodeOptionsTest, ParsesRetentionLikeEtcd) {
   }
 }
 
+TEST(NodeOptionsTest, HelpGivesEveryFlagASpecificType) {
+  ::testing::internal::CaptureStdout();
+  EXPECT_TRUE(Parse({"--help"}).ok());
+  const std::string help = ::testing::internal::GetCapturedStdout();
+  EXPECT_THAT(help, HasSubstr("Storage:\n  --quota-backend-bytes SIZE\n"));
+  EXPECT_THAT(help, ::testing::Not(::testing::ContainsRegex(" STRING\n|-bytes INT\n")));
+}
+
 TEST(NodeOptionsTest, ErrorMessageNamesInvalidFlag) {
   const struct {
     std::vector<const char*> arguments;
