@@ -14,9 +14,10 @@ share=${2:?usage: generate.sh PROGRAM_DIRECTORY SHARE_DIRECTORY}
 # environment is empty so that the caller's settings cannot affect the result.
 help_items() { env -i "$programs/$1" "${@:2}" --help | awk -f "$here/parse-help.awk"; }
 
-# Formats the help items in the given sections (a regular expression) as roff.
+# Formats the help items in the given sections (a regular expression) as roff. With a second
+# argument, each section gets a heading.
 format_items() {
-  sed 's/\\/\\e/g; s/-/\\-/g' | awk -F '\t' -v sections="^($1)\$" '
+  sed 's/\\/\\e/g; s/-/\\-/g' | awk -F '\t' -v headings="${2:-}" -v sections="^($1)\$" '
     $1 !~ sections || $2 ~ /^\\-h,/ { next }
     $1 == "Usage" { print ".PP\n\\fB" $3 "\\fR"; next }
     $1 == "Examples" {
@@ -26,6 +27,7 @@ format_items() {
       print ".EX\n\\&" $3 "\n.EE"
       next
     }
+    headings && $1 != group { group = $1; print ".SS " group }
     $2 == "" { print ".PP\n\\&" $3; next }
     {
       name = details = $2
@@ -62,7 +64,7 @@ write_man_page() {
     echo '.SH DESCRIPTION'
     format_items Description <<< "$items" | sed 1d
     echo '.SH OPTIONS'
-    grep -vE '^(Description|Usage|Commands|Examples)' <<< "$items" | format_items '.*'
+    grep -vE '^(Description|Usage|Commands|Examples)' <<< "$items" | format_items '.*' headings
     if grep -q '^Commands' <<< "$items"; then
       echo '.SH COMMANDS'
       format_subcommands "$items" "$1"
