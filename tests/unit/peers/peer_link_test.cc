@@ -87,7 +87,7 @@ TEST(PeerLinkTest, ClosesStreamsOfRemovedMembers) {
   ASSERT_TRUE(a.AwaitLink(b.id(), absl::StatusCode::kOk));
   b.transport().SetPeers({}, 2);
   ASSERT_TRUE(a.AwaitLink(b.id(), absl::StatusCode::kNotFound));
-  EXPECT_TRUE(absl::StrContains(a.link_status(b.id()).message(), "node 1 has been removed"));
+  EXPECT_TRUE(absl::StrContains(a.link_status(b.id()).message(), "node n1 has been removed"));
 }
 
 // A lagging node cannot determine whether an unknown peer was removed or has just been added.
