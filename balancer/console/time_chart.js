@@ -96,8 +96,9 @@ export class TimeChart {
   }
 
   #plot(x) {
-    const { emptyText, format, logarithmic, stacked } = this.#options;
+    const { format, logarithmic, stacked } = this.#options;
     const { start, end, times } = this.#axis;
+    const emptyText = times.length > 0 ? this.#options.emptyText : "Waiting for the first sample";
     const layers = this.#layers();
     const data = layers.flatMap(layer => layer.top).filter(value => value !== null);
     const makeScale = logarithmic ? logarithmicScale : linearScale;
