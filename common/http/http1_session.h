@@ -46,6 +46,7 @@ class Http1Session final : public HttpSession, public EventLoop::Handler {
   void Reset(Http2Stream* stream, uint32_t code) override;
   void Release(Http2Stream* stream, size_t n) override;  // n body bytes have been consumed.
   bool closed() const override { return transport_ == nullptr; }
+  std::string PeerName() const override { return closed() ? "" : transport_->PeerName(); }
 
   // Stops accepting requests and closes the connection after the current response.
   void Drain();

@@ -49,7 +49,7 @@ class ConsoleTest(unittest.TestCase):
                    lambda: self.servers.log("balancer"))
 
     def state(self):
-        return json.loads(request(self.url + "/state")[1])
+        return json.loads(request(self.url + "/state", tls=self.servers.tls)[1])
 
     def check_page(self, name, width=1360, color_scheme="light"):
         """Reloads the page, saves a screenshot, and checks what must hold in every situation."""
@@ -152,6 +152,13 @@ class ConsoleTest(unittest.TestCase):
         self.expect("#backends", "draining")
         self.browser.click("[data-action=undrain]")
         self.apply("n1 undrained")
+
+    def test_audits_client_certificate(self):
+        _, url = self.servers.start_balancer(
+            self.servers.start_cluster(["n1"]), "--console-controls", "--admin-client-cert-auth",
+            f"--admin-trusted-ca-file={self.servers.directory}/ca.crt", tls=True)
+        request(url + "/control/drain?backend=n1", b"", self.servers.tls, headers={"Origin": url})
+        self.expect_log("Drain outcome=success certificate=admin")
 
     def test_rejects_requests_from_other_sites(self):
         self.start(["n1"], "--console-controls")

@@ -11,15 +11,14 @@ import urllib.request
 
 _TIMEOUT_SECONDS = 60
 _CERTIFICATES = pathlib.Path(__file__).resolve().parents[2] / "deploy/local/certificates.sh"
-_TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-_HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}),
-                                    urllib.request.HTTPSHandler(context=_TLS))
 
 
-def request(url, body=None, **options):
+def request(url, body=None, tls=None, **options):
     """Returns the HTTP status, which is 0 if the server is unreachable, and the body."""
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}),
+                                         urllib.request.HTTPSHandler(context=tls))
     try:
-        response = _HTTP.open(urllib.request.Request(url, body, **options), None, _TIMEOUT_SECONDS)
+        response = opener.open(urllib.request.Request(url, body, **options), None, _TIMEOUT_SECONDS)
     except urllib.error.HTTPError as error:
         response = error
     except OSError as error:
@@ -44,6 +43,7 @@ class Servers(contextlib.ExitStack):
         self._programs = programs
         self.directory = pathlib.Path(self.enter_context(tempfile.TemporaryDirectory()))
         self.processes = {}
+        self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # For requests to the admin port.
 
     def reserve_port(self):
         """The port stays bound, so the kernel does not assign it to a concurrent test."""
@@ -83,7 +83,8 @@ class Servers(contextlib.ExitStack):
         address, admin = self._reserve_address(), self._reserve_address()
         if tls:
             subprocess.run([_CERTIFICATES, self.directory, "admin"], check=True)
-            _TLS.load_verify_locations(self.directory / "ca.crt")
+            self.tls.load_verify_locations(self.directory / "ca.crt")
+            self.tls.load_cert_chain(self.directory / "admin.crt", self.directory / "admin.key")
             flags += (f"--admin-cert-file={self.directory}/admin.crt",
                       f"--admin-key-file={self.directory}/admin.key")
         self.start("balancer", [
@@ -91,7 +92,7 @@ class Servers(contextlib.ExitStack):
             f"--admin-grpc-listen={self._reserve_address()}", f"--backends={','.join(backends)}",
             *flags])
         url = f"{'https' if tls else 'http'}://{admin}"
-        await_true("the balancer", lambda: request(url + "/health")[0] == 200,
+        await_true("the balancer", lambda: request(url + "/health", tls=self.tls)[0] == 200,
                    lambda: self.log("balancer"))
         return address, url
 
