@@ -48,19 +48,17 @@ void TrafficHistory::Update(const View& view, CallCountsByMethod unrouted_calls,
   const absl::MutexLock lock(&mutex_);
   if (now - update_time_ < kUpdateInterval / 2) return;  // Bounds the number of increments.
   Increment& increment = increments_.emplace_back(Increment{std::exchange(update_time_, now), now});
-  auto& totals = totals_;
-  const auto add = [&](const std::string& name, const std::shared_ptr<BackendStats>& key,
+  const auto add = [&](const std::string& name, CallCountsByMethod& previous,
                        CallCountsByMethod current) {
-    CallCountsByMethod& previous = totals[key];
     for (const auto& [id, counts] : current) {
       if (counts.by_code != previous[id].by_code)
         (increment.by_backend[name][id] += counts) -= previous[id];
     }
     previous = std::move(current);
   };
-  add(kNoBackendLabel, nullptr, std::move(unrouted_calls));
+  add(kNoBackendLabel, totals_[nullptr], std::move(unrouted_calls));
   for (const Backend& backend : view.backends)
-    add(backend.name, backend.stats, backend.stats->completed.Sum());
+    add(backend.name, totals_[backend.stats], backend.stats->completed.Sum());
   // A backend can leave the view and return with the same counters for as long as they have another
   // owner.
   std::erase_if(totals_, [](const auto& entry) { return entry.first.use_count() == 1; });

@@ -42,6 +42,9 @@ constexpr std::array kAllowedPaths = {
     // Computes the age of the cluster, which must be measured across restarts.
     "services/cluster/membership/cluster_identity.cc",
     "services/recovery/new_cluster.cc",  // A cluster UUID contains its creation time.
+    // The console shows the time of day of samples and events.
+    "balancer/admin/state.cc",
+    "balancer/control/timeline.cc",
     // Certificate expiration dates are wall-clock times.
     "balancer/main.cc",
     "common/tls/certificates.cc",
