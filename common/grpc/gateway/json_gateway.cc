@@ -26,7 +26,8 @@ std::unique_ptr<Exchange> AllowPreflight(ServerConnection* connection, absl::str
   HttpResponse response;
   response.headers = {{"access-control-allow-origin", std::string(origin)},
                       {"access-control-allow-methods", "POST"},
-                      {"access-control-allow-headers", "accept, authorization, content-type"}};
+                      {"access-control-allow-headers",
+                       "accept, authorization, content-type, traceparent, tracestate"}};
   return std::make_unique<EndpointExchange>(connection, std::move(response));
 }
 
