@@ -128,7 +128,9 @@ LogEntry::LogEntry(Logger* logger, LogLevel level, absl::string_view event)
 
 LogEntry::~LogEntry() {
   if (logger_ == nullptr) return;
-  if (is_transition_) {
+  if (suppressed_count_) {
+    logger_->WriteRateLimited(std::move(line_), *suppressed_count_);
+  } else if (is_transition_) {
     logger_->Write(line_);
   } else if (const auto suppressed_count =
                  logger_->limiter_.Admit(event_, logger_->clock_->Monotonic(), reason_)) {
@@ -139,6 +141,24 @@ LogEntry::~LogEntry() {
 void LogEntry::Add(absl::string_view key, absl::string_view value) {
   if (IsReasonField(key)) absl::StrAppend(&reason_, value, "\n");
   AppendField(logger_->options_.format, key, value, line_);
+}
+
+LogEntry& LogEntry::WithNumber(absl::string_view key, uint64_t value) {
+  return AddUnquoted(key, absl::StrCat(value));
+}
+
+LogEntry& LogEntry::WithMilliseconds(absl::string_view key, absl::Duration value) {
+  return AddUnquoted(key, absl::StrFormat("%.3f", absl::ToDoubleMilliseconds(value)));
+}
+
+LogEntry& LogEntry::AddUnquoted(absl::string_view key, absl::string_view value) {
+  if (logger_ == nullptr) return *this;
+  if (logger_->options_.format == LogFormat::kJson) {
+    absl::StrAppend(&line_, ",\"", key, "\":", value);
+  } else {
+    absl::StrAppend(&line_, " ", key, "=", value);
+  }
+  return *this;
 }
 
 void LogEntry::AddMember(absl::string_view key, NodeId member) {

@@ -104,6 +104,17 @@ class LogEntry {
     return *this;
   }
 
+  // These methods add a field that is a number in JSON, so that log processors can compare it.
+  LogEntry& WithNumber(absl::string_view key, uint64_t value);
+  LogEntry& WithMilliseconds(absl::string_view key, absl::Duration value);
+
+  // For a caller that applies its own RepeatLimiter, to avoid preparing lines that would be
+  // suppressed. `suppressed_count` is the result of that limiter.
+  LogEntry& AlreadyRateLimited(uint64_t suppressed_count) {
+    suppressed_count_ = suppressed_count;
+    return *this;
+  }
+
   // Exempts a warning or an error from rate limiting, because it reports a state transition.
   LogEntry& AsTransition() {
     is_transition_ = true;
@@ -115,11 +126,13 @@ class LogEntry {
 
   LogEntry(Logger* logger, LogLevel level, absl::string_view event);
   void Add(absl::string_view key, absl::string_view value);
+  LogEntry& AddUnquoted(absl::string_view key, absl::string_view value);
   void AddMember(absl::string_view key, NodeId member);
   void AddBallot(absl::string_view key, uint64_t round, NodeId proposer);
 
   Logger* const logger_;  // Null if the level is disabled.
   bool is_transition_;
+  std::optional<uint64_t> suppressed_count_;
   std::string event_;
   std::string reason_;  // The values that distinguish this line from a repeat.
   std::string line_;
