@@ -83,8 +83,8 @@ void LocalMember::Propose(kv::Command command, absl::Duration deadline,
                  deadline, std::move(done));
 }
 
-void LocalMember::AwaitReadable(absl::Duration deadline, group::ReadCallback done) {
-  group_.AwaitReadable(deadline, std::move(done));
+uint64_t LocalMember::AwaitReadable(absl::Duration deadline, group::ReadCallback done) {
+  return group_.AwaitReadable(deadline, std::move(done));
 }
 
 void LocalMember::QueryLease(const LeaseQuery& query, absl::Duration deadline,

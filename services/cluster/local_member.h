@@ -94,7 +94,7 @@ class LocalMember final : public Backend, private group::Host {
 
   // Backend implementation.
   void Propose(kv::Command command, absl::Duration deadline, group::ProposeCallback done) override;
-  void AwaitReadable(absl::Duration deadline, group::ReadCallback done) override;
+  uint64_t AwaitReadable(absl::Duration deadline, group::ReadCallback done) override;
   void QueryLease(const LeaseQuery& query, absl::Duration deadline,
                   LeaseOutcomeCallback done) override;
   void ChangeMembers(MemberChange change, absl::Duration deadline,
@@ -106,6 +106,7 @@ class LocalMember final : public Backend, private group::Host {
   void Defragment(std::shared_ptr<std::atomic<bool>> cancel,
                   std::function<void(absl::Status)> done) override;
   NodeStatus Status() const override;
+  const group::Timeline& timeline() const override { return group_.timeline(); }
   DatabaseSize Size() const override;
   uint64_t ballot_round() const override { return deps_.status_cache->ballot_round(); }
   void SetStatusChangeCallback(std::function<void()> callback) override;

@@ -17,6 +17,7 @@ Group::Group(const Options& options, const Deps& deps, std::unique_ptr<paxos::Re
              Recovered recovered)
     : deps_(deps),
       is_decodable_(options.is_decodable),
+      timeline_(options.self),
       log_writer_({deps.log, deps.metrics, deps.logger, deps.clock},
                   deps.workers->New(WorkerKind::kLog),
                   {std::bind_front(&Group::OnDurable, this),
@@ -29,13 +30,14 @@ Group::Group(const Options& options, const Deps& deps, std::unique_ptr<paxos::Re
       driver_worker_(deps.workers->New(WorkerKind::kDriver)),
       inbox_(InboxLimits(), driver_worker_.get()),
       applier_(options.applier,
-               {deps.state, &pending_, &reads_, &inbox_, deps.host, deps.metrics, deps.clock},
+               {deps.state, &pending_, &reads_, &inbox_, deps.host, deps.metrics, deps.clock,
+                &timeline_},
                std::move(recovered.configurations), *deps.workers),
       catch_up_sender_(options.self, {deps.log, &applier_, deps.host, deps.metrics, deps.logger},
                        deps.workers->New(WorkerKind::kCatchUp)),
       driver_(options.driver,
               {&inbox_, &pending_, &reads_, &leader_tasks_, &log_writer_, &applier_, deps.host,
-               deps.metrics, deps.logger, deps.clock},
+               deps.metrics, deps.logger, deps.clock, &timeline_},
               std::move(core), recovered.truncated_through) {}
 
 Group::~Group() {
@@ -107,18 +109,23 @@ void Group::Receive(std::vector<paxos::Message> messages) {
   inbox_.PostMessages(std::move(messages));
 }
 
-void Group::AwaitReadable(absl::Duration deadline, ReadCallback done) {
+uint64_t Group::AwaitReadable(absl::Duration deadline, ReadCallback done) {
   deps_.metrics->reads.Increment();
-  if (rejecting_requests_.load(std::memory_order_relaxed)) return done(Failure::kStopped);
-  switch (reads_.Add(deadline, done)) {
+  if (rejecting_requests_.load(std::memory_order_relaxed)) {
+    done(Failure::kStopped);
+    return 0;
+  }
+  uint64_t round = 0;
+  switch (reads_.Add(deadline, done, &round)) {
     case ReadBatcher::AddResult::kNeedsNewRound:
       driver_worker_->Wake();
-      return;
+      break;
     case ReadBatcher::AddResult::kJoined:
-      return;
+      break;
     case ReadBatcher::AddResult::kFull:
       done(Failure::kOverloaded);
   }
+  return round;
 }
 
 void Group::OnDurable(LogWriter::DeferredWork work) {

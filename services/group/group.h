@@ -33,6 +33,7 @@
 #include "services/group/requests/outcome.h"
 #include "services/group/requests/pending_table.h"
 #include "services/group/requests/read_batcher.h"
+#include "services/group/requests/timeline.h"
 #include "services/group/runtime/worker.h"
 #include "services/kv/command/command.h"
 #include "services/paxos/replica.h"
@@ -93,8 +94,9 @@ class Group final {
                                           absl::Duration deadline, ProposeCallback done);
 
   // Runs `done` once the local state reflects all writes that had been acknowledged, by any member,
-  // when this method was called.
-  void AwaitReadable(absl::Duration deadline, ReadCallback done);
+  // when this method was called. Returns the read round (see Timeline), or 0 if the read is
+  // rejected.
+  uint64_t AwaitReadable(absl::Duration deadline, ReadCallback done);
 
   // Queues messages from peers. Forwarded requests that cannot be decoded are dropped, so the
   // clients that sent them time out.
@@ -106,6 +108,7 @@ class Group final {
   void OnFetchDone(FetchResult result) { inbox_.PostFetchResult(std::move(result)); }
 
   const Deps& deps() const { return deps_; }
+  const Timeline& timeline() const { return timeline_; }
   LeaderTasks& leader_tasks() { return leader_tasks_; }
   LogWriter& log_writer() { return log_writer_; }
   Applier& applier() { return applier_; }
@@ -127,6 +130,7 @@ class Group final {
   const Deps deps_;
   bool (*const is_decodable_)(absl::string_view request);
   std::atomic<bool> rejecting_requests_{false};
+  Timeline timeline_;
   LogWriter log_writer_;
   PendingTable pending_;  // Must outlive `completions_`, whose callbacks access it.
   CompletionPool completions_;

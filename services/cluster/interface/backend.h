@@ -19,6 +19,7 @@
 #include "services/cluster/interface/member_change.h"
 #include "services/cluster/interface/node_status.h"
 #include "services/group/requests/outcome.h"
+#include "services/group/requests/timeline.h"
 #include "services/kv/command/command.h"
 #include "services/kv/model/types.h"
 #include "services/kv/state_machine.h"
@@ -51,8 +52,8 @@ class Backend {
                        group::ProposeCallback done) = 0;
 
   // Runs `done` once View() reflects every write that any member acknowledged before
-  // AwaitReadable() was called.
-  virtual void AwaitReadable(absl::Duration deadline, group::ReadCallback done) = 0;
+  // AwaitReadable() was called. Returns the read round, for a lookup in timeline().
+  virtual uint64_t AwaitReadable(absl::Duration deadline, group::ReadCallback done) = 0;
 
   // Queries or renews a lease on the leader. `done` runs no later than `deadline`.
   virtual void QueryLease(const LeaseQuery& query, absl::Duration deadline,
@@ -83,6 +84,9 @@ class Backend {
                           std::function<void(absl::Status)> done) = 0;
 
   virtual NodeStatus Status() const = 0;
+
+  // Returns the timing of recent requests.
+  virtual const group::Timeline& timeline() const = 0;
 
   // Returns the database size. This method is expensive, because the storage engine inspects all of
   // its files.

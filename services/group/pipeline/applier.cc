@@ -125,6 +125,7 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
   mailbox_.MarkDone(bytes);
   bytes_since_flush_ += bytes;
   if (!configurations.empty()) deps_.host->OnConfigurationChanged(configurations_);
+  deps_.timeline->OnApplied(slots.front().slot, slots.back().slot, start, deps_.clock->Monotonic());
   Publish(machine.applied(), std::move(results));
 
   deps_.metrics->commands_applied.Increment(static_cast<double>(command_ids.size()));

@@ -29,6 +29,7 @@
 #include "services/group/pipeline/inbox.h"
 #include "services/group/requests/pending_table.h"
 #include "services/group/requests/read_batcher.h"
+#include "services/group/requests/timeline.h"
 #include "services/group/runtime/mailbox.h"
 #include "services/group/runtime/metrics.h"
 #include "services/group/runtime/stall_meter.h"
@@ -60,6 +61,7 @@ class Applier {
     Host* host;
     GroupMetrics* metrics;
     const Clock* clock;
+    Timeline* timeline;
   };
 
   // `configurations` is the configuration history as of the last applied slot.

@@ -33,23 +33,26 @@ Driver::Driver(Options options, const Deps& deps, std::unique_ptr<paxos::Replica
 
 absl::Duration Driver::RunOnce() {
   deps_.inbox->Take(inputs_);
-  ProcessInputs(inputs_);
   const absl::Duration now = deps_.clock->Monotonic();
+  ProcessInputs(inputs_, now);
   Tick(now);
   ProposeWaitingCommands();
   StartReads();
-  ProcessReady();
+  ProcessReady(now);
   ProcessStatus(now);
   return last_tick_time_ + options_.ticks.tick() - deps_.clock->Monotonic();
 }
 
-void Driver::ProcessInputs(Inputs& inputs) {
+void Driver::ProcessInputs(Inputs& inputs, absl::Duration now) {
   const size_t backlog = BacklogBytes();
   core_->SetRejectCommands(backlog > options_.reject_commands_backlog_bytes);
   if (inputs.empty()) return;
   // Process notifications from the other workers first, because finished work frees capacity in the
   // core and can advance chosen_through.
-  if (inputs.persisted_token != 0) core_->OnPersisted(inputs.persisted_token);
+  if (inputs.persisted_token != 0) {
+    deps_.timeline->OnPersisted(inputs.persisted_token, now);
+    core_->OnPersisted(inputs.persisted_token);
+  }
   if (inputs.durable_applied_slot) {
     durable_applied_slot_ = inputs.durable_applied_slot;
     core_->OnApplied(durable_applied_slot_);
@@ -64,6 +67,9 @@ void Driver::ProcessInputs(Inputs& inputs) {
   }
   size_t dropped_count = 0;
   for (paxos::Message& message : inputs.messages) {
+    if (const auto* vote = std::get_if<paxos::Accepted>(&message.body)) {
+      deps_.timeline->OnVote(message.from, *vote, now);
+    }
     if (backlog > BacklogLimit(message)) {
       ++dropped_count;
     } else {
@@ -75,7 +81,9 @@ void Driver::ProcessInputs(Inputs& inputs) {
   // make the core follow that leader again.
   for (const NodeId peer : inputs.down_peers) core_->OnPeerDown(peer);
   if (inputs.transfer_target) core_->TransferLeadership(inputs.transfer_target);
-  UpdateLeader();
+  const paxos::ReplicaStatus status = core_->status();
+  deps_.timeline->OnChosenThrough(status.chosen_through, now);
+  UpdateLeader(status);
   for (paxos::Command& command : inputs.commands) Propose(std::move(command));
 }
 
@@ -93,8 +101,7 @@ size_t Driver::BacklogLimit(const paxos::Message& message) const {
   return std::numeric_limits<size_t>::max();
 }
 
-void Driver::UpdateLeader() {
-  const paxos::ReplicaStatus status = core_->status();
+void Driver::UpdateLeader(const paxos::ReplicaStatus& status) {
   const paxos::Ballot leader = status.leader_ballot;
   accepts_commands_ = status.accepts_commands;
   if (!leader || leader == proposal_ballot_) return;
@@ -107,15 +114,16 @@ void Driver::Tick(absl::Duration now) {
   for (int i = 0; i < due_ticks; ++i) core_->Tick();
   ticked_ = due_ticks > 0;
   if (!ticked_) return;
-  UpdateLeader();
+  UpdateLeader(core_->status());
 
   deps_.pending->Expire(now);
   deps_.reads->Expire(now);
 }
 
-void Driver::ProcessReady() {
+void Driver::ProcessReady(absl::Duration now) {
   while (core_->HasReady()) {
     paxos::Ready ready = core_->TakeReady();
+    deps_.timeline->OnReady(ready, now);
     if (!ready.messages.empty()) deps_.host->Send(std::move(ready.messages));
     if (!ready.records.empty() || !ready.messages_after_sync.empty() ||
         !ready.learn_replies.empty()) {
@@ -287,7 +295,7 @@ void Driver::OnNewLeader(const paxos::ReplicaStatus& status, absl::Duration now)
     return barrier(Failure::kOverloaded);
   }
   StartReads();
-  ProcessReady();
+  ProcessReady(now);
 }
 
 void Driver::UpdateGauges(const paxos::ReplicaStatus& status, absl::Duration time_since_contact) {

@@ -28,6 +28,7 @@
 #include "services/group/pipeline/log_writer.h"
 #include "services/group/requests/pending_table.h"
 #include "services/group/requests/read_batcher.h"
+#include "services/group/requests/timeline.h"
 #include "services/group/runtime/metrics.h"
 #include "services/group/runtime/ticks.h"
 #include "services/paxos/replica.h"
@@ -62,6 +63,7 @@ class Driver {
     GroupMetrics* metrics;
     Logger* logger;
     const Clock* clock;
+    Timeline* timeline;
   };
 
   // `truncated_through` is the last slot that has been truncated from the log.
@@ -71,12 +73,12 @@ class Driver {
   absl::Duration RunOnce();  // Runs one iteration. Returns how long the worker may sleep.
 
  private:
-  void ProcessInputs(Inputs& inputs);
+  void ProcessInputs(Inputs& inputs, absl::Duration now);
   size_t BacklogBytes() const;
   size_t BacklogLimit(const paxos::Message& message) const;
-  void UpdateLeader();
+  void UpdateLeader(const paxos::ReplicaStatus& status);
   void Tick(absl::Duration now);
-  void ProcessReady();
+  void ProcessReady(absl::Duration now);
   void ProcessStatus(absl::Duration now);
 
   void Propose(paxos::Command command);

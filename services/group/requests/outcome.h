@@ -24,7 +24,8 @@ enum class Failure : uint8_t {
 
 struct ProposeOutcome {
   Failure failure = Failure::kNone;
-  kv::Result result;  // Valid if `failure` is kNone.
+  kv::Result result;      // Valid if `failure` is kNone.
+  uint64_t sequence = 0;  // Identifies the command in the Timeline. 0 if it was rejected.
 };
 
 // Each callback runs exactly once, on a completion worker (completion_pool.h).

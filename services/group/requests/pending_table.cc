@@ -7,8 +7,9 @@
 namespace synod::group {
 namespace {
 
-CompletionPool::Completion MakeFailedCompletion(ProposeCallback done, Failure failure) {
-  return [done = std::move(done), failure] { done({failure, {}}); };
+CompletionPool::Completion MakeFailedCompletion(ProposeCallback done, Failure failure,
+                                                uint64_t sequence) {
+  return [done = std::move(done), failure, sequence] { done({failure, {}, sequence}); };
 }
 
 }  // namespace
@@ -45,7 +46,7 @@ bool PendingTable::ReserveMemory(size_t bytes) {
 CompletionPool::Completion PendingTable::MakeCompletion(ProposeCallback done,
                                                         AppliedCommand applied) {
   return [this, done = std::move(done), applied = std::move(applied)]() mutable {
-    done({Failure::kNone, std::move(applied.result)});
+    done({Failure::kNone, std::move(applied.result), applied.sequence});
     reserved_bytes_.fetch_sub(applied.reserved_bytes);
   };
 }
@@ -75,7 +76,8 @@ std::vector<CompletionPool::Completion> PendingTable::FailIf(Predicate predicate
   for (auto it = pending_.begin(); it != pending_.end();) {
     const auto current = it++;
     if (predicate(current->first, current->second)) {
-      completions.push_back(MakeFailedCompletion(std::move(current->second.done), failure));
+      completions.push_back(
+          MakeFailedCompletion(std::move(current->second.done), failure, current->first));
       pending_.erase(current);
       ++failed_total_;
     } else {
@@ -92,7 +94,8 @@ void PendingTable::Fail(absl::Span<const uint64_t> sequences, Failure failure) {
     for (const uint64_t sequence : sequences) {
       const auto it = pending_.find(sequence);
       if (it == pending_.end()) continue;
-      completions.push_back(MakeFailedCompletion(std::move(it->second.done), failure));
+      completions.push_back(
+          MakeFailedCompletion(std::move(it->second.done), failure, /*sequence=*/0));
       pending_.erase(it);
       ++failed_total_;
     }

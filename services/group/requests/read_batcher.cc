@@ -5,10 +5,12 @@
 
 namespace synod::group {
 
-ReadBatcher::AddResult ReadBatcher::Add(absl::Duration deadline, ReadCallback& done) {
+ReadBatcher::AddResult ReadBatcher::Add(absl::Duration deadline, ReadCallback& done,
+                                        uint64_t* round) {
   absl::MutexLock lock(&mutex_);
   if (size_ >= max_reads_) return AddResult::kFull;
   ++size_;
+  if (round != nullptr) *round = round_ + 1;
   waiting_reads_.push_back({deadline, std::move(done)});
   earliest_deadline_ = std::min(earliest_deadline_, deadline);
   return waiting_reads_.size() == 1 && !round_in_flight_ ? AddResult::kNeedsNewRound

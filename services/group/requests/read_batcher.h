@@ -40,7 +40,8 @@ class ReadBatcher {
     kJoined,         // The driver does not need to be woken.
     kFull,           // The read was rejected, and `done` was not consumed.
   };
-  AddResult Add(absl::Duration deadline, ReadCallback& done);
+  // If the read is accepted and `round` is not null, sets `*round` to the round that it will join.
+  AddResult Add(absl::Duration deadline, ReadCallback& done, uint64_t* round = nullptr);
 
   // Starts a round for all waiting reads and returns its ID. Returns nullopt if no read is waiting
   // or a round is already in flight.

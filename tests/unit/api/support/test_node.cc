@@ -142,11 +142,12 @@ void TestNode::ApplyDeferred() {
   if (deferred) ApplyAtNextSlot({*deferred, kInternalHeader});
 }
 
-void TestNode::AwaitReadable(absl::Duration deadline, group::ReadCallback done) {
+uint64_t TestNode::AwaitReadable(absl::Duration deadline, group::ReadCallback done) {
   Enqueue(deadline, [this, done = std::move(done)](group::Failure failure) {
     ApplyDeferred();
     done(failure);
   });
+  return 1;
 }
 
 // A renewal returns the granted TTL. Any other query returns that TTL minus one second.

@@ -77,7 +77,7 @@ class TestNode final : public cluster::Backend {
   kv::Revision Apply(const kv::Request& request);
 
   void Propose(kv::Command command, absl::Duration deadline, group::ProposeCallback done) override;
-  void AwaitReadable(absl::Duration deadline, group::ReadCallback done) override;
+  uint64_t AwaitReadable(absl::Duration deadline, group::ReadCallback done) override;
   void QueryLease(const cluster::LeaseQuery& query, absl::Duration deadline,
                   cluster::LeaseOutcomeCallback done) override;
   void ChangeMembers(cluster::MemberChange change, absl::Duration deadline,
@@ -89,6 +89,7 @@ class TestNode final : public cluster::Backend {
   void Defragment(std::shared_ptr<std::atomic<bool>> cancel,
                   std::function<void(absl::Status)> done) override;
   cluster::NodeStatus Status() const override;
+  const group::Timeline& timeline() const override { return timeline_; }
   cluster::DatabaseSize Size() const override { return {4096, 1024}; }
   uint64_t ballot_round() const override { return 7; }
   void SetStatusChangeCallback(std::function<void()> callback) override;
@@ -108,6 +109,7 @@ class TestNode final : public cluster::Backend {
   kv::Result ApplyAtNextSlot(const kv::Command& command);
 
   SystemClock clock_;
+  const group::Timeline timeline_{NodeId(0xa1)};  // Stays empty, because there is no pipeline.
   std::atomic<int64_t> clock_offset_ms_{0};
   std::atomic<bool> stall_on_next_defragment_{false};
   std::unique_ptr<storage::Engine> engine_;
