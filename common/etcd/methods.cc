@@ -77,6 +77,7 @@ constexpr MethodInfo kMethods[] = {
     {kOpenSession, "/synod.cluster.v1.Cluster/OpenSession", "", kWrite, kAlways},
     {kFinalizeUpgrade, "/synod.cluster.v1.Cluster/FinalizeUpgrade", "", kWrite, kAlways},
     {kRecordBackup, "/synod.cluster.v1.Cluster/RecordBackup", "", kWrite, kAlways},
+    {kTraceWrite, "/synod.cluster.v1.Cluster/TraceWrite", "", kWrite, kAlways},
     {kHealthCheck, "/grpc.health.v1.Health/Check", "", kRead, kAlways},
     {kHealthWatch, "/grpc.health.v1.Health/Watch", "", kStream, kNever},
     {kReflection, "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", "", kStream, kNever},

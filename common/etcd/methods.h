@@ -67,6 +67,7 @@ enum class Method : uint8_t {
   kOpenSession,
   kFinalizeUpgrade,  // Not part of etcd.
   kRecordBackup,     // Not part of etcd.
+  kTraceWrite,       // Not part of etcd.
   kHealthCheck,
   kHealthWatch,
   kReflection,

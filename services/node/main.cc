@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cstdio>
+#include <functional>
 #include <map>
 #include <memory>
 #include <string>
@@ -148,6 +149,7 @@ api::ClientServerOptions MakeClientServerOptions(const NodeOptions& options) {
   client_options.ping_interval = options.keepalive_interval;
   client_options.ping_timeout = options.keepalive_timeout;
   client_options.max_request_bytes = options.max_request_bytes;
+  client_options.slow_request_threshold = options.slow_request_threshold;
   client_options.max_txn_ops = options.max_txn_ops;
   client_options.watch_progress_interval = options.watch_progress_notify_interval;
   // As in etcd: 5 s for disk and network latency, plus two election timeouts.
@@ -244,6 +246,8 @@ absl::Status Serve(const Process& process, Node& node) {
   client_options.conditions = [&node] { return node.health().conditions(); };
   client_options.backups = {options.data_dir, node.disk_budget().backup_reserve_bytes()};
   client_options.logger = &process.log;
+  client_options.fetch_slot_times =
+      std::bind_front(&PeerEndpoint::FetchSlotTimes, &node.peer_endpoint());
   auto client_server = api::ClientServer::Start(std::move(client_options), &node.backend());
   if (!client_server.ok()) return client_server.status();
   auto metrics_server = StartMetricsServer(process, NodeEndpoints(&node));

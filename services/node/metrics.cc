@@ -79,6 +79,10 @@ void CallMetrics::AppendCounters(std::vector<MetricFamily>& families) const {
   families.push_back(CounterFamily("etcd_network_client_grpc_sent_bytes_total",
                                    "Total size of the gRPC messages sent to clients"));
   AddSample(families.back(), {}, sent_bytes);
+  families.push_back(
+      CounterFamily("synod_slow_requests_total",
+                    "Total number of requests that took at least --slow-request-threshold"));
+  AddSample(families.back(), {}, static_cast<double>(slow_total()));
 }
 
 void CallMetrics::AppendLatencies(std::vector<MetricFamily>& families) const {

@@ -36,10 +36,12 @@ class CallMetrics final : public api::CallObserver {
   void OnCallStarted(api::Method method) override;
   void OnCallFinished(api::Method method, const absl::Status& status,
                       absl::Duration latency) override;
+  void OnSlowCall() override { slow_total_.fetch_add(1, std::memory_order_relaxed); }
 
   uint64_t finished_total() const { return finished_total_.load(std::memory_order_relaxed); }
   // Returns the number of failed calls, excluding errors that are the client's fault.
   uint64_t errors_total() const { return errors_total_.load(std::memory_order_relaxed); }
+  uint64_t slow_total() const { return slow_total_.load(std::memory_order_relaxed); }
   uint32_t in_flight() const;
 
  private:
@@ -50,6 +52,7 @@ class CallMetrics final : public api::CallObserver {
   std::atomic<uint64_t> started_total_{0};
   std::atomic<uint64_t> finished_total_{0};
   std::atomic<uint64_t> errors_total_{0};
+  std::atomic<uint64_t> slow_total_{0};
 };
 
 struct NodeMetrics {

@@ -138,7 +138,7 @@ ActivityTotals ReadActivityTotals(const NodeMetrics& metrics) {
   return {.log_syncs = syncs.sample_count,
           .log_sync_time = absl::Seconds(syncs.sample_sum),
           .requests = metrics.calls.finished_total(),
-          .slow_requests = 0,
+          .slow_requests = metrics.calls.slow_total(),
           .failed_requests = metrics.calls.errors_total()};
 }
 

@@ -73,6 +73,7 @@ class Node {
 
   // Returns the observer that api::ClientServer uses to record RPC metrics.
   api::CallObserver* call_observer() { return &metrics_.calls; }
+  PeerEndpoint& peer_endpoint() { return *peer_endpoint_; }
 
  private:
   Node(const NodeOptions& options, const NodeIdentity& identity, std::unique_ptr<DataDir> data_dir,

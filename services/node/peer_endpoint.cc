@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "services/cluster/maintenance/store_hash.h"
+#include "services/peers/calls/peer_calls.h"
 
 namespace synod::node {
 namespace {
@@ -116,6 +117,10 @@ void PeerEndpoint::SetRequestHandlers(peers::PeerTransportOptions& transport) {
     return member != nullptr &&
            member->HandleForwardedChange(std::move(change), timeout, std::move(done));
   };
+  transport.slot_times = [this](Slot slot) {
+    cluster::LocalMember* const member = member_.load();
+    return member == nullptr ? std::nullopt : member->timeline().FindSlot(slot);
+  };
   transport.auto_join = std::bind_front(&PeerEndpoint::AutoJoin, this);
   transport.query_leases = [this](std::vector<cluster::LeaseQuery> queries, absl::Duration timeout,
                                   cluster::LeaseResultsCallback done) {
@@ -145,6 +150,12 @@ absl::StatusOr<kv::HashResponse> PeerEndpoint::HashStore(kv::Revision revision,
   cluster::LocalMember* const member = member_.load();
   if (member == nullptr) return NotServingError();
   return cluster::HashStore(*member, revision, [&] { return canceled_.load() || is_cancelled(); });
+}
+
+absl::StatusOr<group::SlotTimes> PeerEndpoint::FetchSlotTimes(NodeId member, Slot slot,
+                                                              absl::Duration timeout) {
+  return peers::FetchSlotTimes({transport_.get(), member}, slot, timeout,
+                               [this] { return canceled_.load(); });
 }
 
 void PeerEndpoint::CancelCalls() {

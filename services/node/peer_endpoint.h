@@ -5,8 +5,8 @@
 // transport's event loop. Until Serve() is called, the endpoint accepts connections but drops
 // messages and rejects requests.
 //
-// Thread safety: RemoveIdleSnapshots() and transport() are thread-safe. The other methods must not
-// be called concurrently.
+// Thread safety: FetchSlotTimes(), RemoveIdleSnapshots() and transport() are thread-safe. The other
+// methods must not be called concurrently.
 #ifndef SYNOD_SERVICES_NODE_PEER_ENDPOINT_H_
 #define SYNOD_SERVICES_NODE_PEER_ENDPOINT_H_
 
@@ -63,6 +63,9 @@ class PeerEndpoint {
   // Drops all further messages, rejects all further requests, and cancels any snapshot that is
   // being created.
   void StopServing();
+
+  // See peers::FetchSlotTimes().
+  absl::StatusOr<group::SlotTimes> FetchSlotTimes(NodeId member, Slot slot, absl::Duration timeout);
 
   // Deletes the snapshot kept for peers if it has not been used recently.
   void RemoveIdleSnapshots() { snapshots_.RemoveIdle(); }

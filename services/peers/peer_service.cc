@@ -48,6 +48,8 @@ void PeerService::Serve(const std::shared_ptr<IncomingCall>& call) {
       return ChangeMembers(*call);
     case paxos::v1::Request::kQueryLeases:
       return QueryLeases(*call);
+    case paxos::v1::Request::kSlotTimes:
+      return call->respond(FindSlotTimes(*call));
     case paxos::v1::Request::kHashStore:
       return RunOnPool(hash_pool_, &PeerService::HashStore, call);
     case paxos::v1::Request::kOpenSnapshot:
@@ -98,6 +100,26 @@ void PeerService::QueryLeases(const IncomingCall& call) const {
     respond(std::move(response));
   };
   options_.query_leases(std::move(queries), TimeoutOf(call.request), done);
+}
+
+PeerService::Result PeerService::FindSlotTimes(const IncomingCall& call) const {
+  const auto times = options_.slot_times(Slot(call.request.slot_times().slot()));
+  if (!times) return absl::NotFoundError("the member has no timing for the slot");
+  const auto offset_us = [&](absl::Duration time) {
+    return absl::ToInt64Microseconds(time - times->proposed);
+  };
+  paxos::v1::Response response;
+  paxos::v1::SlotTimesResponse& out = *response.mutable_slot_times();
+  out.mutable_ballot()->set_round(times->ballot.round);
+  out.mutable_ballot()->set_node(times->ballot.node.value());
+  if (times->synced) out.set_synced_us(offset_us(*times->synced));
+  if (times->chosen) out.set_chosen_us(offset_us(*times->chosen));
+  for (const auto& [acceptor, time] : times->votes) {
+    paxos::v1::SlotTimesResponse::Vote& vote = *out.add_votes();
+    vote.set_acceptor(acceptor.value());
+    vote.set_time_us(offset_us(time));
+  }
+  return response;
 }
 
 void PeerService::RunOnPool(WorkPool& pool, BlockingMethod method,

@@ -45,6 +45,7 @@ class PeerService final {
 
   void ChangeMembers(const IncomingCall& call) const;
   void QueryLeases(const IncomingCall& call) const;
+  Result FindSlotTimes(const IncomingCall& call) const;
 
   void RunOnPool(WorkPool& pool, BlockingMethod method, const std::shared_ptr<IncomingCall>& call);
   Result HashStore(const IncomingCall& call) const;

@@ -16,6 +16,7 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -31,6 +32,7 @@
 #include "services/cluster/interface/lease_query.h"
 #include "services/cluster/interface/member_change.h"
 #include "services/cluster/interface/peer_info.h"
+#include "services/group/requests/timeline.h"
 #include "services/group/snapshot/snapshot_source.h"
 #include "services/kv/state_machine.h"
 #include "services/paxos/message.h"
@@ -141,6 +143,11 @@ struct PeerTransportOptions {
   std::function<void(std::vector<cluster::LeaseQuery> queries, absl::Duration timeout,
                      cluster::LeaseResultsCallback done)>
       query_leases;
+
+  // Returns this node's timing of a recent slot.
+  std::function<std::optional<group::SlotTimes>(Slot)> slot_times = [](Slot) {
+    return std::nullopt;
+  };
 };
 
 // Totals for one peer. The byte counts cover Paxos messages, RPCs and snapshots.

@@ -15,6 +15,7 @@ namespace {
 constexpr size_t kMaxQueuedReads = 16'384;
 constexpr size_t kMaxQueuedLargeReads = 1'024;
 constexpr size_t kMaxQueuedFullScans = 16;
+constexpr size_t kMaxQueuedTraces = 16;
 constexpr size_t kMaxQueuedPasswordHashes = 1'024;
 
 // Memory budgets shared by all calls. A request counts against the request budget until its call
@@ -46,6 +47,7 @@ CallEnvironment::CallEnvironment(ClientServerOptions server_options, cluster::Ba
       full_scan_pool(1, kMaxQueuedFullScans),
       write_scheduler(backend),
       password_pool(options.password_threads, kMaxQueuedPasswordHashes),
+      trace_pool(1, kMaxQueuedTraces),
       tokens(options.tokens != nullptr
                  ? options.tokens
                  : std::make_shared<const TokenProvider>(nullptr, kDefaultTokenTtl, &clock)) {

@@ -21,6 +21,7 @@
 #include "services/api/core/read_gate.h"
 #include "services/api/core/server_options.h"
 #include "services/api/core/startup_gate.h"
+#include "services/api/core/trace/slow_request_log.h"
 #include "services/api/core/write_scheduler.h"
 #include "services/cluster/interface/backend.h"
 #include "services/kv/model/types.h"
@@ -47,6 +48,8 @@ struct CallEnvironment {
   StartupGate startup_gate;           // See startup_gate.h.
   std::atomic<bool> stopping{false};  // Set when the server begins to shut down.
 
+  SlowRequestLog slow_requests{&options, &backend->timeline()};
+
   // Declaration order matters: each field may depend on earlier ones.
   MemoryBudget request_budget;
   MemoryBudget response_budget;
@@ -59,6 +62,7 @@ struct CallEnvironment {
   FairPool full_scan_pool;  // Runs reads that scan the entire store.
   WriteScheduler write_scheduler;
   FairPool password_pool;  // Hashes and verifies passwords.
+  FairPool trace_pool;     // Collects the times of a traced write from the other members.
 
   const SystemClock clock;
   const std::shared_ptr<const TokenProvider> tokens;  // Issues and verifies auth tokens.

@@ -24,11 +24,12 @@ void ReadGate::OnFlush() {
 
 void ReadGate::SendBatch(std::shared_ptr<Batch> batch) {
   const auto earliest_read = std::min_element(
-      batch->begin(), batch->end(),
+      batch->reads.begin(), batch->reads.end(),
       [](const Read& left, const Read& right) { return left.deadline < right.deadline; });
-  backend_->AwaitReadable(earliest_read->deadline, [this, batch](group::Failure failure) {
-    loop_->Post([this, batch, failure] { OnBatchDone(batch, failure); });
-  });
+  batch->round =
+      backend_->AwaitReadable(earliest_read->deadline, [this, batch](group::Failure failure) {
+        loop_->Post([this, batch, failure] { OnBatchDone(batch, failure); });
+      });
 }
 
 void ReadGate::OnBatchDone(std::shared_ptr<Batch> batch, group::Failure failure) {
@@ -38,15 +39,17 @@ void ReadGate::OnBatchDone(std::shared_ptr<Batch> batch, group::Failure failure)
   if (timed_out()) {
     // The earliest deadline has expired. Retry the reads that still have time left.
     const absl::Duration now = backend_->Now();
-    const auto first_unexpired = std::partition(
-        batch->begin(), batch->end(), [now](const Read& read) { return read.deadline <= now; });
-    if (first_unexpired != batch->end() && first_unexpired != batch->begin()) {
-      SendBatch(std::make_shared<Batch>(std::make_move_iterator(first_unexpired),
-                                        std::make_move_iterator(batch->end())));
-      batch->erase(first_unexpired, batch->end());
+    const auto first_unexpired =
+        std::partition(batch->reads.begin(), batch->reads.end(),
+                       [now](const Read& read) { return read.deadline <= now; });
+    if (first_unexpired != batch->reads.end() && first_unexpired != batch->reads.begin()) {
+      SendBatch(std::make_shared<Batch>(std::vector<Read>(
+          std::make_move_iterator(first_unexpired), std::make_move_iterator(batch->reads.end()))));
+      batch->reads.erase(first_unexpired, batch->reads.end());
     }
   }
-  for (Read& read : *batch) {
+  completing_round_ = batch->round;
+  for (Read& read : batch->reads) {
     if (read.charged_client != nullptr) {
       charged_reads_.Release(*read.charged_client);
     } else {
@@ -54,6 +57,7 @@ void ReadGate::OnBatchDone(std::shared_ptr<Batch> batch, group::Failure failure)
     }
     read.done(failure);
   }
+  completing_round_ = 0;
 }
 
 }  // namespace synod::api

@@ -43,20 +43,28 @@ class ReadGate final : public EventLoop::Handler {
 
   void OnFlush() override;
 
+  // Returns the read round (see group::Timeline) of the read whose callback is running, or 0 if
+  // that read was rejected.
+  uint64_t completing_round() const { return completing_round_; }
+
  private:
   struct Read {
     absl::Duration deadline;
     Callback done;
     std::unique_ptr<ClientId> charged_client;  // Null if the read is not charged to a client.
   };
-  using Batch = std::vector<Read>;
+  struct Batch {
+    std::vector<Read> reads;
+    uint64_t round = 0;
+  };
 
   void SendBatch(std::shared_ptr<Batch> batch);
   void OnBatchDone(std::shared_ptr<Batch> batch, group::Failure failure);
 
   cluster::Backend* const backend_;
   EventLoop* const loop_;
-  Batch next_batch_;  // Reads that arrived in the current loop iteration.
+  uint64_t completing_round_ = 0;
+  std::vector<Read> next_batch_;  // Reads that arrived in the current loop iteration.
   size_t uncharged_read_count_ = 0;
   FairShare charged_reads_{kMaxChargedReads};
 };

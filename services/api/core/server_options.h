@@ -11,6 +11,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "common/http/server/endpoints.h"
 #include "common/http/server/origin_policy.h"
@@ -19,9 +20,15 @@
 #include "services/api/auth/passwords.h"
 #include "services/api/auth/tokens.h"
 #include "services/api/core/call_observer.h"
+#include "services/group/requests/timeline.h"
 #include "synod/cluster/v1/cluster.pb.h"
 
 namespace synod::api {
+
+// Returns the times that another member recorded for `slot`, on that member's clock. Blocks for at
+// most `timeout`. Must be thread-safe.
+using SlotTimesFetcher = std::function<absl::StatusOr<group::SlotTimes>(NodeId member, Slot slot,
+                                                                        absl::Duration timeout)>;
 
 struct ClientServerOptions {
   std::vector<std::string> listen;                // URLs or host:port. Port 0 picks a free port.
@@ -85,6 +92,12 @@ struct ClientServerOptions {
   // A range read that takes longer than this is restarted on a dedicated thread (see
   // large_reads.h), so that it does not block other reads.
   absl::Duration max_small_read_duration = absl::Milliseconds(500);
+
+  // A request that takes at least this long is logged (see trace/slow_request_log.h). Applies only
+  // to the calls that are reported to `observer`.
+  absl::Duration slow_request_threshold = absl::InfiniteDuration();
+  // Used by TraceWrite. Required if the backend replicates to other members.
+  SlotTimesFetcher fetch_slot_times;
 
   CallObserver* observer = nullptr;  // Must outlive the server.
   Logger* logger = nullptr;          // Also receives audit records. Must outlive the server.

@@ -27,7 +27,7 @@ void RegisterMaintenanceService(const LoopEnvironment& environment, GrpcMethods&
 // The Identify and OpenSession methods, which extend etcd's API for balancers.
 void RegisterSessionMethods(const LoopEnvironment& environment, GrpcMethods& methods);
 
-// The FinalizeUpgrade and RecordBackup methods, which extend etcd's API for synodctl.
+// The FinalizeUpgrade, RecordBackup and TraceWrite methods, which extend etcd's API for synodctl.
 void RegisterOperatorMethods(const LoopEnvironment& environment, GrpcMethods& methods);
 
 // The Snapshot method of the Maintenance service (see services/backup).

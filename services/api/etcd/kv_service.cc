@@ -21,6 +21,25 @@ namespace pb = etcdserverpb;
 // the request ID takes 14 bytes.
 constexpr size_t kEnvelopeBytes = 4 + 14;
 
+template <class Request>
+absl::string_view FirstKey(const Request& request) {
+  return request.key();
+}
+
+absl::string_view FirstKey(const pb::CompactionRequest&) {
+  return {};
+}
+
+absl::string_view FirstKey(const pb::TxnRequest& txn) {
+  if (!txn.compare().empty()) return txn.compare(0).key();
+  for (const pb::RequestOp& operation : txn.success()) {
+    if (operation.has_request_range()) return operation.request_range().key();
+    if (operation.has_request_put()) return operation.request_put().key();
+    if (operation.has_request_delete_range()) return operation.request_delete_range().key();
+  }
+  return {};
+}
+
 template <class Request, class Response>
 class KvCall : public UnaryCall<Request, Response> {
  public:
@@ -35,6 +54,8 @@ class KvCall : public UnaryCall<Request, Response> {
     }
     this->Propose(std::move(request));
   }
+
+  absl::string_view LoggedKey() const final { return FirstKey(this->request_); }
 };
 
 class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse> {

@@ -1,10 +1,13 @@
-// Implements the methods with which synodctl finalizes an upgrade and reports a backup. Both are
-// idempotent, so they ignore the metadata that deduplicates writes.
+// Implements the methods with which synodctl finalizes an upgrade, reports a backup and traces a
+// write. All are idempotent, so they ignore the metadata that deduplicates writes.
+#include <algorithm>
 #include <string>
 #include <variant>
 
 #include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
 #include "services/api/core/call/unary_call.h"
+#include "services/api/core/trace/write_trace.h"
 #include "services/api/etcd/etcd_services.h"
 #include "services/cluster/interface/upgrade_readiness.h"
 #include "synod/cluster/v1/cluster.pb.h"
@@ -74,11 +77,62 @@ class RecordBackupCall final
   void OnApplied(kv::Result result) override { Complete(result.revision); }
 };
 
+class TraceWriteCall final
+    : public UnaryCall<cluster::v1::TraceWriteRequest, cluster::v1::TraceWriteResponse> {
+ public:
+  using UnaryCall::UnaryCall;
+
+ private:
+  static constexpr absl::Duration kMaxVoteWait = absl::Seconds(10);
+  static constexpr absl::Duration kVotePollInterval = absl::Milliseconds(10);
+
+  // A linearizable read would add a round trip that an ordinary write does not have.
+  void Begin() override { BeginAuthorization(/*linearizable=*/false); }
+  void OnAuthorized() override { Propose(kv::TxnRequest()); }
+  void OnApplied(kv::Result) override { PostCollection(absl::OkStatus()); }
+
+  // The trace of a write that timed out shows where the write stalled.
+  void Fail(const absl::Status& status) override {
+    const std::optional<WriteProgress> write = Progress().write;
+    const bool timed_out = write && (write->failure == group::Failure::kTimeout ||
+                                     write->failure == group::Failure::kTimeoutLeaderFailed);
+    timed_out ? PostCollection(status) : Call::Fail(status);
+  }
+
+  void PostCollection(const absl::Status& status) {
+    const bool posted = environment().trace_pool.Post(
+        client(), [this, status, progress = Progress()] { Collect(progress, status); });
+    if (!posted) Call::Fail(FailureToStatus(group::Failure::kOverloaded));
+  }
+
+  void Collect(const RequestProgress& progress, const absl::Status& status) {
+    const absl::Duration wait_end =
+        progress.finished + std::min({absl::Milliseconds(request_.wait_ms()), kMaxVoteWait,
+                                      (ClientDeadline() - progress.finished) / 2});
+    const auto wait_for_votes = [&] {
+      if (!status.ok() || cancelled() || environment().stopping || backend().Now() >= wait_end) {
+        return false;
+      }
+      absl::SleepFor(kVotePollInterval);
+      return true;
+    };
+    response_ = CollectWriteTrace(progress, {.status = backend().Status(),
+                                             .timeline = &backend().timeline(),
+                                             .fetch = options().fetch_slot_times,
+                                             .now = [this] { return backend().Now(); },
+                                             .wait_for_votes = wait_for_votes,
+                                             .deadline = ClientDeadline()});
+    response_.set_error(std::string(status.message()));
+    Complete(backend().View()->revision());
+  }
+};
+
 }  // namespace
 
 void RegisterOperatorMethods(const LoopEnvironment& environment, GrpcMethods& methods) {
   RegisterCall<FinalizeUpgradeCall>(environment, Method::kFinalizeUpgrade, methods);
   RegisterCall<RecordBackupCall>(environment, Method::kRecordBackup, methods);
+  RegisterCall<TraceWriteCall>(environment, Method::kTraceWrite, methods);
 }
 
 }  // namespace synod::api

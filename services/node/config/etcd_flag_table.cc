@@ -21,8 +21,8 @@ constexpr absl::string_view kGatewayIsLocal =
 constexpr absl::string_view kLogRetention =
     "the log is truncated automatically; see --max-log-bytes";
 constexpr absl::string_view kNoRaftHttp = "peer connections are monitored with pings";
-constexpr absl::string_view kNoSlowLog =
-    "Synod reports latencies as metrics instead of logging slow requests";
+constexpr absl::string_view kSlowLog =
+    "Sets the default of --slow-request-threshold; the lower of the two flags applies";
 constexpr absl::string_view kCompactionPace = "Synod paces compaction itself";
 constexpr absl::string_view kLeaseCheckpoints =
     "Synod always replicates and stores the remaining TTL of leases";
@@ -160,8 +160,8 @@ constexpr EtcdFlag kEtcdFlags[] = {
      "with copytruncate",
      "false"},
     {"log-rotation-config-json", kNoEffect, "it applies only to --enable-log-rotation"},
-    {"warning-apply-duration", kNoEffect, kNoSlowLog},
-    {"warning-unary-request-duration", kNoEffect, kNoSlowLog},
+    {"warning-apply-duration", kImplemented, kSlowLog},
+    {"warning-unary-request-duration", kImplemented, kSlowLog},
     {"enable-pprof", kNoEffect, "Synod is not a Go program; profile it with perf", "false"},
     {"enable-distributed-tracing", kNoEffect, kNoTracing, "false"},
     {"distributed-tracing-address", kNoEffect, kNoTracing},

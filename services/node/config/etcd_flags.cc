@@ -125,8 +125,9 @@ ForeignSyntax EtcdSyntax() {
   syntax.repeatable_flags = {"feature-gates"};
   syntax.file_keys = EtcdFileKeys();
   // etcd decodes these keys as Go durations. The heartbeat and election keys are in milliseconds.
-  syntax.nanosecond_flags = {"corrupt-check-time", "grpc-keepalive-interval",
-                             "grpc-keepalive-timeout", "watch-progress-notify-interval"};
+  syntax.nanosecond_flags = {
+      "corrupt-check-time",     "grpc-keepalive-interval",        "grpc-keepalive-timeout",
+      "warning-apply-duration", "warning-unary-request-duration", "watch-progress-notify-interval"};
   for (const EtcdFlag& flag : EtcdFlagTable()) {
     if (flag.is_gate() || flag.support == Support::kImplemented) continue;
     if (flag.is_switch() || AliasedGate(flag) != nullptr) {

@@ -6,6 +6,7 @@
 
 #include <string>
 
+#include "absl/time/time.h"
 #include "common/config/flags.h"
 #include "common/log/logger.h"
 
@@ -14,9 +15,14 @@ namespace synod::node {
 struct LogFlags {
   std::string level = "info";
   std::string format = "text";
+  absl::Duration slow_request_threshold = absl::Milliseconds(100);
+  absl::Duration warning_apply_duration;
+  absl::Duration warning_unary_request_duration;
 
   void AddTo(Flags& flags);
   LogOptions ToOptions() const;
+  // Returns the threshold in effect, which is infinite if the slow-request log is disabled.
+  absl::Duration SlowRequestThreshold(const Flags& flags) const;
 };
 
 }  // namespace synod::node

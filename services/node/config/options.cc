@@ -231,6 +231,7 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
   options.join_existing = raw.initial_cluster_state == "existing";
   options.auto_join.enabled = raw.initial_cluster_state == "auto";
   options.log = raw.log.ToOptions();
+  options.slow_request_threshold = raw.log.SlowRequestThreshold(flags);
   options.extensive_metrics = raw.metrics == "extensive";
   if (auto status = ParseEtcdFlags(flags, options); !status.ok()) return status;
   if (auto status = ParseListenerFlags(raw, options); !status.ok()) return status;

@@ -118,6 +118,7 @@ struct NodeOptions {
   int64_t max_request_bytes = kDefaultMaxRequestBytes;
 
   LogOptions log;
+  absl::Duration slow_request_threshold = absl::InfiniteDuration();
   std::string log_outputs = "stderr";  // See common/log/log_outputs.h.
   std::string audit_log_outputs;
   bool extensive_metrics = true;  // Whether to export the latency histograms of client calls.

@@ -188,6 +188,25 @@ absl::StatusOr<kv::HashResponse> FetchHash(Callee callee, kv::Revision revision,
   return kv::HashResponse{hash.hash(), hash.compact_revision(), revision};
 }
 
+absl::StatusOr<group::SlotTimes> FetchSlotTimes(Callee callee, Slot slot, absl::Duration timeout,
+                                                kv::IsCancelled is_cancelled) {
+  paxos::v1::Request request = RequestWithTimeout(timeout);
+  request.mutable_slot_times()->set_slot(slot.value());
+  const auto response = PendingCall(callee, std::move(request))
+                            .Wait(paxos::v1::Response::kSlotTimes, timeout, is_cancelled);
+  if (!response.ok()) return response.status();
+  const paxos::v1::SlotTimesResponse& in = response->slot_times();
+  group::SlotTimes times{.slot = slot,
+                         .ballot = {in.ballot().round(), NodeId(in.ballot().node())},
+                         .proposed = absl::ZeroDuration()};
+  if (in.has_synced_us()) times.synced = absl::Microseconds(in.synced_us());
+  if (in.has_chosen_us()) times.chosen = absl::Microseconds(in.chosen_us());
+  for (const auto& vote : in.votes()) {
+    times.votes.push_back({NodeId(vote.acceptor()), absl::Microseconds(vote.time_us())});
+  }
+  return times;
+}
+
 std::unique_ptr<cluster::SnapshotStream> OpenSnapshotStream(Callee sender,
                                                             const cluster::SnapshotRequest& request,
                                                             std::function<void()> on_ready) {

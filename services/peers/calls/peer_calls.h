@@ -49,6 +49,11 @@ absl::StatusOr<std::vector<cluster::LeaseResult>> QueryLeases(
 absl::StatusOr<kv::HashResponse> FetchHash(Callee callee, kv::Revision revision,
                                            absl::Duration timeout, kv::IsCancelled is_cancelled);
 
+// Returns the callee's timing of a recent slot, without the apply times. Returns Unimplemented if
+// the callee runs a release that records no timing.
+absl::StatusOr<group::SlotTimes> FetchSlotTimes(Callee callee, Slot slot, absl::Duration timeout,
+                                                kv::IsCancelled is_cancelled);
+
 // Starts fetching a snapshot from `sender`, without blocking. The sender stays at most a few chunks
 // ahead of the stream's reader. The transport must outlive the stream. See
 // cluster::PeerClient::OpenSnapshot().

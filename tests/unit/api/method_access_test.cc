@@ -102,6 +102,7 @@ constexpr AccessCase kCases[] = {
     {kOpenSession, Effect::kChange},
     {kFinalizeUpgrade, Effect::kChange},
     {kRecordBackup, Effect::kChange, R"({"revision":1})"},
+    {kTraceWrite, Effect::kRead},  // The traced write changes nothing.
     {kHealthCheck, Effect::kNone},
     {kHealthWatch, Effect::kNone},
     {kReflection, Effect::kNone, R"({"list_services":""})"},

@@ -107,6 +107,7 @@ void Call::AwaitView(bool linearizable, ReadKind kind) {
   }
   awaited_linearizable_read_ = true;
   read_gate().Await(client(), Deadline(), [this](group::Failure failure) {
+    read_round_ = read_gate().completing_round();
     if (failure != group::Failure::kNone) return Fail(FailureToStatus(failure));
     DispatchRead();
   });
@@ -213,9 +214,7 @@ void Call::Complete(kv::Revision revision) {
 
 void Call::SendResponse(const absl::Status& status, std::string message, HeaderList trailers) {
   trailers.Add(etcd::kMemberKey, environment().name);
-  if (IsObserved(options(), method())) {
-    options().observer->OnCallFinished(method(), status, backend().Now() - deadline_.start_time());
-  }
+  if (IsObserved(options(), method())) RecordLatency(status, message.size());
   if (IsAudited(method())) {
     const bool started = authorized_ || write_submitter_.has_proposed();
     AuditCall(*this, CallAuditOutcome(status, started), status,
@@ -226,6 +225,32 @@ void Call::SendResponse(const absl::Status& status, std::string message, HeaderL
   const bool partly_executed = write_submitter_.has_written() && !status.ok();
   Finish(partly_executed ? etcd::WithExecution(status, etcd::Execution::kUnknown) : status,
          std::move(trailers), std::move(message));
+}
+
+// --- Tracing ------------------------------------------------------------------------------------
+
+RequestProgress Call::Progress() {
+  return {.received = deadline_.start_time(),
+          .finished = backend().Now(),
+          .write = write_submitter_.progress(),
+          .read_round = read_round_,
+          .read_started = read_.first_start_time()};
+}
+
+void Call::RecordLatency(const absl::Status& status, size_t response_bytes) {
+  const absl::Duration latency = backend().Now() - deadline_.start_time();
+  options().observer->OnCallFinished(method(), status, latency);
+  // Before Begin(), the latency includes the time that the client takes to send the request.
+  if (!begin_called_ || !environment().slow_requests.IsSlow(method(), latency)) return;
+  options().observer->OnSlowCall();
+  environment().slow_requests.Record({.method = method(),
+                                      .progress = Progress(),
+                                      .status = status,
+                                      .user = authorizer().admitted_principal().user,
+                                      .key = LoggedKey(),
+                                      .request_bytes = request_message().ByteSizeLong(),
+                                      .response_bytes = response_bytes,
+                                      .trace = FindTraceContext(request_headers())});
 }
 
 // --- Hooks that a subclass must override if it starts the corresponding step --------------------

@@ -122,6 +122,8 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
 
   // Returns the deadline for backend operations.
   absl::Duration Deadline() const { return deadline_.value(); }
+  // Like Deadline(), but ignores the server's request timeout.
+  absl::Duration ClientDeadline() const { return deadline_.client_deadline(); }
   // Restarts the server's request timeout, so that time spent waiting for clients does not count
   // against it. Also marks the current read as finished.
   void ResetDeadline();
@@ -134,6 +136,13 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
   absl::Status FailureToStatus(group::Failure failure) const {
     return deadline_.FailureToStatus(failure);
   }
+
+  // --- Tracing ---
+
+  // Returns the progress of the call as if the call finished now.
+  RequestProgress Progress();
+  // Returns the key that identifies the request in the slow-request log, if there is one.
+  virtual absl::string_view LoggedKey() const { return {}; }
 
   // --- Responses ---
 
@@ -182,6 +191,7 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
   // the call fails with `denial`.
   void ReauthorizeAfterLinearizableRead(const absl::Status& denial);
   void SendResponse(const absl::Status& status, std::string message, HeaderList trailers = {});
+  void RecordLatency(const absl::Status& status, size_t response_bytes);
   void ReleaseResponseMemory();
 
   CallDeadline deadline_;
@@ -189,6 +199,7 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
   WriteSubmitter write_submitter_;
   MemoryShare response_memory_;
   kv::Revision min_revision_ = 0;
+  uint64_t read_round_ = 0;      // See RequestProgress.
   bool authorize_only_ = false;  // Continue in OnAuthorized() instead of Read().
   bool authorized_ = false;      // OnAuthorized() has been called.
   bool awaited_linearizable_read_ = false;

@@ -10,6 +10,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <optional>
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
@@ -43,7 +44,11 @@ class ScheduledRead {
 
   // Starts the timer that limits the duration of a small read. Must be called each time the read
   // starts running.
-  void OnStarted() { start_time_ = Now(); }
+  void OnStarted() {
+    start_time_ = Now();
+    if (!first_start_time_) first_start_time_ = start_time_;
+  }
+  std::optional<absl::Duration> first_start_time() const { return first_start_time_; }
 
   size_t max_response_bytes() const;
 
@@ -66,6 +71,7 @@ class ScheduledRead {
   const CallDeadline& deadline_;
   ReadKind kind_ = ReadKind::kNone;
   absl::Duration start_time_;
+  std::optional<absl::Duration> first_start_time_;
 };
 
 }  // namespace synod::api

@@ -144,6 +144,7 @@ void WriteSubmitter::Propose(kv::Request request, group::ProposeCallback done) {
 }
 
 void WriteSubmitter::OnOutcome(group::ProposeOutcome outcome) {
+  progress_ = {outcome.sequence, outcome.failure};
   if (outcome.failure != group::Failure::kNone) return FailWith(outcome.failure);
   if (outcome.result.error != kv::Error::kNone) return owner_.Fail(ToStatus(outcome.result.error));
   has_written_ = true;

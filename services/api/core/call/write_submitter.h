@@ -16,6 +16,7 @@
 #include "absl/strings/string_view.h"
 #include "services/api/core/call/admitted_call.h"
 #include "services/api/core/call/call_deadline.h"
+#include "services/api/core/trace/phases.h"
 #include "services/cluster/interface/backend.h"
 #include "services/group/requests/outcome.h"
 #include "services/kv/command/command.h"
@@ -65,6 +66,8 @@ class WriteSubmitter {
   bool has_proposed() const { return has_proposed_; }
   // Returns whether any write of this RPC has been applied.
   bool has_written() const { return has_written_; }
+  // Returns nullopt until the backend has completed or rejected a write.
+  const std::optional<WriteProgress>& progress() const { return progress_; }
 
  private:
   cluster::Backend& backend() const { return *call_.environment().backend; }
@@ -88,6 +91,7 @@ class WriteSubmitter {
   Owner& owner_;
   kv::CommandHeader header_;
   bool has_proposed_ = false;
+  std::optional<WriteProgress> progress_;
   bool has_written_ = false;
 };
 
