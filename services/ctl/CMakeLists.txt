@@ -44,6 +44,7 @@ synod_library(ctl
     commands/top/full_screen.cc
     commands/top/sample.cc
     commands/top/top_command.cc
+    commands/trace_command.cc
     files/atomic_file_writer.cc
     files/backup_directory.cc
     output/diagnosis.cc

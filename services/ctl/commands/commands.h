@@ -50,6 +50,8 @@ void AddMemberCommands(CLI::App& app, CLI::App& member, Action& action);
 void AddBalancerCommands(CLI::App& app, Action& action);
 // Adds `paxos status` and `doctor`.
 void AddNodeCommands(CLI::App& app, Action& action);
+// Adds `paxos trace`.
+void AddTraceCommand(CLI::App& paxos, Action& action);
 // Adds `cluster-version` and `cluster-version finalize`.
 void AddClusterVersionCommand(CLI::App& app, Action& action);
 // Adds `top`.

@@ -76,6 +76,7 @@ void AddNodeCommands(CLI::App& app, Action& action) {
   auto* paxos = app.add_subcommand("paxos", "Inspects the consensus state")->require_subcommand(1);
   paxos->add_subcommand("status", "Prints the role, ballot and log position of each endpoint")
       ->callback([&action] { action = PaxosStatus; });
+  AddTraceCommand(*paxos, action);
   auto* doctor = app.add_subcommand("doctor", "Checks all members for problems and suggests fixes");
   const auto is_strict = std::make_shared<bool>(false);
   doctor->add_flag("--strict", *is_strict, "Exit with code 5 for warnings too");
