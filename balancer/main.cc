@@ -169,6 +169,12 @@ class Balancer {
                                                    &certificate_monitor_);
     ProxyOptions options = options_.proxy;
     options.log = &log_;
+    if (!options_.access_log_outputs.empty()) {
+      auto sink = OpenLogOutputs("--access-log-outputs", options_.access_log_outputs);
+      if (!sink.ok()) return sink.status();
+      options.access_log =
+          std::make_shared<AccessLog>(options_.access_log, &clock_, *std::move(sink));
+    }
     options.endpoints = std::make_shared<HttpEndpoints>(
         FilterClientPortHandlers(handlers),
         options_.control.generic

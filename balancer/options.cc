@@ -177,6 +177,32 @@ void AddExamples(Flags& flags) {
                    "--generic --listen=0.0.0.0:50051 --backends=dns:///greeter:50051");
 }
 
+void AddAccessLogFlags(Flags& flags, FlagValues* values) {
+  flags.Add("access-log-outputs=LIST", &values->access_log_outputs,
+            "Comma-separated list of destinations for a JSON access log: stderr, stdout, or the "
+            "path of a file (default: no access log)");
+  flags.Add("access-log-sample", &values->access_log.sample_one_in,
+            "Log one in this many calls, in addition to failed, slow and traced calls; 0 logs only "
+            "those calls");
+  flags.Add(
+      "access-log-slow-threshold", &values->access_log.slow_threshold,
+      "Latency from which a unary call is logged regardless of sampling; 0 disables this rule");
+  flags.Add("access-log-max-rate", &values->access_log.max_lines_per_second,
+            "Maximum lines per second for each kind of call: failed, slow, traced and sampled");
+}
+
+absl::Status ApplyAccessLogFlags(const FlagValues& values, Options& options) {
+  if (values.access_log.sample_one_in < 0) {
+    return absl::InvalidArgumentError("--access-log-sample must not be negative");
+  }
+  if (values.access_log.max_lines_per_second < 1) {
+    return absl::InvalidArgumentError("--access-log-max-rate must be at least 1");
+  }
+  options.access_log_outputs = values.access_log_outputs;
+  options.access_log = values.access_log;
+  return absl::OkStatus();
+}
+
 }  // namespace
 
 void AddFlags(Flags& flags, FlagValues* values) {
@@ -225,6 +251,7 @@ void AddFlags(Flags& flags, FlagValues* values) {
                   "Minimum log level; debug is currently equivalent to info");
   flags.AddChoice("log-format", &values->log_format, {"text", "json"}, "Format of log lines");
   flags.Add("audit-log-outputs=LIST", &values->audit_log_outputs, kAuditLogOutputsHelp);
+  AddAccessLogFlags(flags, values);
   AddTlsFlags(flags, values);
 }
 
@@ -255,6 +282,7 @@ absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values) {
   }
   if (status = CheckTls(values); !status.ok()) return status;
   if (status = ApplyFailoverFlags(values, options.proxy); !status.ok()) return status;
+  if (status = ApplyAccessLogFlags(values, options); !status.ok()) return status;
   options.client_tls = values.client_tls.files;
   options.admin_tls = values.admin_tls.files;
   options.backend_tls = values.backend_tls;

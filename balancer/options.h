@@ -47,6 +47,8 @@ struct FlagValues {
   std::string log_level = "info";
   std::string log_format = "text";
   std::string audit_log_outputs;
+  std::string access_log_outputs;
+  AccessLogOptions access_log;
   ServerTlsFlags client_tls{.prefix = ""};
   ServerTlsFlags admin_tls{.prefix = "admin-"};
   TlsFiles backend_tls;
@@ -66,6 +68,8 @@ struct Options {
   TlsFiles backend_tls;
   ControlOptions control;
   LogOptions log;
+  std::string access_log_outputs;  // Empty if the access log is disabled.
+  AccessLogOptions access_log;
   std::string audit_log_outputs;  // See common/log/log_outputs.h.
 };
 

@@ -139,6 +139,9 @@ std::vector<MetricFamily> CollectMetrics(const View& view, const cluster::v1::Di
   add_metric("synod_balancer_connections_closed_for_abuse_total",
              "Client connections closed for sending HTTP/2 stream resets or frames too quickly",
              kCounter, counters.connections.closed_for_abuse_total);
+  add_metric("synod_balancer_access_log_dropped_total",
+             "Access log lines dropped because the output was too slow", kCounter,
+             counters.access_log_dropped_total);
   add_metric("synod_balancer_streams_open", "Calls in flight", kGauge, counters.calls.open);
   add_metric("synod_balancer_view_version",
              "Version of the routing view; increases with every routing change", kGauge,

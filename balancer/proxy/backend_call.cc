@@ -85,6 +85,7 @@ void BackendCall::StartAttempt(Route route) {
   stats_ = ActiveCall({route_.view, route_.backend->stats.get()}, route_.method_class);
   StartLatencyTimer();
   attempt_start_time_ = worker_.loop.now();
+  ++attempt_count_;
   state_ = State::kConnecting;
   worker_.pool.RequestStream(*route_.backend, traffic_class(), this);
 }

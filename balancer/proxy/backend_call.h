@@ -104,6 +104,8 @@ class BackendCall final : private Http2Stream, private BackendPool::Waiter {
   RetryState& retry_state() { return retry_state_; }
   const RetryState& retry_state() const { return retry_state_; }
   const Route& route() const { return route_; }  // Route of the latest attempt.
+  absl::Duration start_time() const { return start_time_; }
+  uint64_t attempt_count() const { return attempt_count_; }
   bool is_open() const { return state_ == State::kOpen; }
   bool may_have_executed() const { return retry_state_.maybe_executed() || is_open(); }
   // Returns true if the client's timeout has probably expired.
@@ -156,6 +158,7 @@ class BackendCall final : private Http2Stream, private BackendPool::Waiter {
   size_t index_;  // Position in Worker::backend_calls.
   HeaderList headers_;
   RetryState retry_state_;
+  uint64_t attempt_count_ = 0;
   std::string last_failure_;
   State state_ = State::kIdle;
   std::optional<EventLoop::TimerId> timer_;

@@ -118,6 +118,7 @@ RetryRules Call::ChooseRetryRules(const HeaderList& headers) const {
 }
 
 void Call::OnData(absl::string_view bytes) {
+  received_bytes_ += bytes.size();
   unreleased_request_bytes_ += bytes.size();
   discarding_request_ ? ReleaseRequestWindow(0) : OnRequestData(bytes);
 }
@@ -175,7 +176,8 @@ void Call::OnResponseBodyChanged(Memory memory) {
   if (response_started()) client_session_->Resume(this);
 }
 
-void Call::OnSent(size_t) {
+void Call::OnSent(size_t bytes) {
+  sent_bytes_ += bytes;
   last_read_time_ = worker_.loop.now();
   UpdateBuffers();
 }
@@ -343,6 +345,19 @@ void Call::RecordCompletion(absl::StatusCode code) {
   const Backend* const backend = backend_.route().backend;
   (backend != nullptr ? backend->stats->completed : worker_.unrouted_calls)
       .Record(method, code, latency);
+
+  if (worker_.options.access_log == nullptr) return;
+  worker_.options.access_log->Record(
+      {.request_headers = backend_.request_headers(),
+       .code = code,
+       .client = client_connection_->host(),
+       .backend = backend != nullptr ? backend->name : absl::string_view(),
+       .attempts = backend_.attempt_count(),
+       .duration = worker_.loop.now() - backend_.start_time(),
+       .latency = latency.value_or(absl::ZeroDuration()),
+       .request_bytes = received_bytes_,
+       .response_bytes = sent_bytes_ + body.unsent_size()},
+      worker_.random);
 }
 
 bool Call::IsTimed(absl::StatusCode code) const {

@@ -94,7 +94,7 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   void OnData(absl::string_view bytes) final;
   void OnEnd(HeaderList&& trailers) final;
   void OnHeadersTooLarge() final;
-  void OnSent(size_t) final;
+  void OnSent(size_t bytes) final;
   void OnSendComplete() final;
   void OnClose(const StreamEnd& end) final;
 
@@ -124,6 +124,8 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   bool discarding_request_ = false;
   bool client_stream_closed_ = false;
   bool is_draining_ = false;
+  uint64_t received_bytes_ = 0;
+  uint64_t sent_bytes_ = 0;
   size_t unreleased_request_bytes_ = 0;  // Request bytes that occupy the flow-control window.
   size_t unread_bytes_ = 0;              // This call's part of Worker::unread_bytes.
   absl::Duration last_read_time_;        // When the client last read, or buffering started.

@@ -70,6 +70,7 @@ ProxyCounters Proxy::counters() const {
   ProxyCounters sum{.connections = server_->counters(),
                     .unrouted_calls = unrouted_calls_.Sum(),
                     .generic_paths = generic_methods_.paths()};
+  if (options_.access_log) sum.access_log_dropped_total = options_.access_log->dropped_total();
   for (const Worker* worker : workers_) {
     sum.calls.open += worker->counters.open;
     sum.calls.total += worker->counters.total;

@@ -17,6 +17,7 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "balancer/policies/retry.h"
+#include "balancer/proxy/logging/access_log.h"
 #include "balancer/view/view.h"
 #include "common/base/clock.h"
 #include "common/http/server/server.h"
@@ -54,6 +55,7 @@ struct ProxyOptions {
   bool share_port = false;                        // See HttpServerOptions::share_port.
   std::shared_ptr<HttpEndpoints> endpoints = {};  // HTTP GET endpoints on the same port.
   int threads = 1;                                // At least 1.
+  std::shared_ptr<AccessLog> access_log = nullptr;
   Logger* log = nullptr;  // Receives warnings, such as lost connections. May be null.
   ListenerRole role = ListenerRole::kClients;  // Determines which connections may be evicted.
   AllowedHosts allowed_hosts = {};             // From --host-whitelist.
@@ -123,6 +125,7 @@ struct ProxyCounters {
   // Calls that ended without a backend. BackendStats::completed counts all other calls.
   CallCountsByMethod unrouted_calls = {};
   std::vector<std::string> generic_paths = {};  // See MethodLabel().
+  uint64_t access_log_dropped_total = 0;
 };
 
 struct Worker;
