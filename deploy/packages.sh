@@ -59,7 +59,7 @@ test_packages=(
   "python3-protobuf            runtime of their generated stubs"
   "iproute2                    connects the network namespaces in which the guide's commands run"
   "jq                          used by the commands in the operator's guide"
-  "chromium                    renders the web console in tests/console"
+  "chromium                    renders the web console in tests/monitoring"
   "chromium-driver             lets those tests control Chromium"
   "fish                        tests synodctl shell completion"
   "zsh                         tests synodctl shell completion"

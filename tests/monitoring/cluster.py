@@ -29,10 +29,11 @@ class Server(Process):
         self.name = name
         self.client_address = free_address()
         self.metrics_address = free_address()  # For a balancer, this is the HTTP admin address.
+        self.metrics_url = f"http://{self.metrics_address}"
 
     def get(self, path):
         """Returns the body of an endpoint on the metrics address."""
-        return fetch(f"http://{self.metrics_address}{path}")
+        return fetch(self.metrics_url + path)
 
     def metrics(self):
         return exposition.parse(self.get("/metrics"))
@@ -45,7 +46,7 @@ class Server(Process):
         return self.call("kv/put", {"key": encode(key), "value": encode(value)})
 
     def wait_until_ready(self):
-        self.wait_for_url(f"http://{self.metrics_address}/readyz")
+        self.wait_for_url(self.metrics_url + "/readyz")
 
 
 class Node(Server):

@@ -6,14 +6,20 @@ import os
 import pathlib
 import shutil
 import socket
+import ssl
 import subprocess
 import time
+import urllib.error
 import urllib.request
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 TIMEOUT_SECONDS = 60
 
-_HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+# Used for all https URLs. A test loads its certificates into this context.
+TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+
+_HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}),
+                                    urllib.request.HTTPSHandler(context=TLS))
 _PORTS = range(15000, 32000)
 
 
@@ -51,6 +57,16 @@ def fetch(url, body=None):
     """Like open_url(), but returns the response body."""
     with open_url(url, body) as response:
         return response.read().decode()
+
+
+def request(url, body=None, **options):
+    """Returns the HTTP status and the body, even for an error. See urllib.request.Request."""
+    try:
+        response = open_url(urllib.request.Request(url, body, **options))
+    except urllib.error.HTTPError as error:
+        response = error
+    with response:
+        return response.status, response.read().decode()
 
 
 def wait_for(description, condition, timeout=TIMEOUT_SECONDS):
@@ -96,6 +112,9 @@ class Process:
 
     def is_running(self):
         return self._child is not None and self._child.poll() is None
+
+    def send_signal(self, number):
+        self._child.send_signal(number)
 
     def kill(self):
         if self._child is not None:

@@ -1,40 +1,43 @@
 """Drives headless Chromium through ChromeDriver, using the W3C WebDriver protocol."""
 import base64
+import contextlib
 import json
 import os
-import shutil
+import pathlib
+import tempfile
 
-from servers import await_true, request
-
-
-def _find_program(name):
-    path = shutil.which(name)
-    if path is None:
-        raise RuntimeError(f"{name} is not on PATH; run: deploy/packages.sh test")
-    return path
+from process import Process, find_tool, free_address, request
 
 
-class Browser:
-    """One browser window. Every host name under .test resolves to 127.0.0.1."""
+class Browser(contextlib.ExitStack):
+    """One browser window, open until the end of the `with` block. Every host name under .test
+    resolves to 127.0.0.1."""
 
-    def __init__(self, servers):
-        port = servers.reserve_port()
-        servers.start("chromedriver", [_find_program("chromedriver"), f"--port={port}"])
-        await_true("ChromeDriver", lambda: request(f"http://127.0.0.1:{port}/status")[0] == 200)
+    def __init__(self):
+        super().__init__()
+        directory = pathlib.Path(
+            self.enter_context(tempfile.TemporaryDirectory(ignore_cleanup_errors=True)))
+        port = free_address().split(":")[1]
+        driver = Process(find_tool("chromedriver"), directory / "chromedriver.log")
+        driver.flags = [f"--port={port}"]
+        driver.start()
+        self.callback(driver.kill)
+        driver.wait_for_url(f"http://127.0.0.1:{port}/status")
         arguments = [
             "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-sync",
             "--disable-background-networking", "--disable-component-update", "--no-proxy-server",
             "--disable-dev-shm-usage", "--hide-scrollbars",
             "--host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
-            f"--user-data-dir={servers.directory / 'profile'}"]
+            f"--user-data-dir={directory / 'profile'}"]
         if os.geteuid() == 0:
             arguments.append("--no-sandbox")  # Chromium's sandbox does not run as root.
         self._url = f"http://127.0.0.1:{port}/session"
         session = self._call("", capabilities={"alwaysMatch": {
             "acceptInsecureCerts": True,
-            "goog:chromeOptions": {"binary": _find_program("chromium"), "args": arguments},
+            "goog:chromeOptions": {"binary": find_tool("chromium"), "args": arguments},
             "goog:loggingPrefs": {"browser": "WARNING"}}})
         self._url += "/" + session["sessionId"]
+        self.callback(request, self._url, method="DELETE")
 
     def _call(self, path, **parameters):
         status, body = request(self._url + path, json.dumps(parameters).encode())
@@ -48,9 +51,6 @@ class Browser:
     def _element(self, selector):
         (element,) = self._call("/element", using="css selector", value=selector).values()
         return f"/element/{element}"
-
-    def close(self):
-        request(self._url, method="DELETE")
 
     def emulate(self, width=1360, color_scheme="light"):
         self._devtools("Emulation.setDeviceMetricsOverride", width=width, height=800,

@@ -8,11 +8,14 @@ import json
 import pathlib
 import re
 import signal
+import subprocess
 import sys
+import tempfile
 import unittest
 
 from browser import Browser
-from servers import Servers, await_true, request
+from cluster import Cluster
+from process import ROOT, TLS, Process, request, wait_for
 
 _HOSTILE_NAME = "n3<iframe>"
 _LATENCY = r"[\d.]+ [µm]?s"
@@ -23,33 +26,57 @@ class ConsoleTest(unittest.TestCase):
 
     @classmethod
     def setUpClass(cls):
-        cls.browser = Browser(cls.enterClassContext(Servers(cls.options.programs)))
-        cls.addClassCleanup(cls.browser.close)
+        cls.browser = cls.enterClassContext(Browser())
+        cls.tls = cls.enterClassContext(tempfile.TemporaryDirectory())
+        subprocess.run([ROOT / "deploy/local/certificates.sh", cls.tls, "admin"], check=True)
+        TLS.load_verify_locations(f"{cls.tls}/ca.crt")
+        TLS.load_cert_chain(f"{cls.tls}/admin.crt", f"{cls.tls}/admin.key")
 
     def setUp(self):
-        self.servers = self.enterContext(Servers(self.options.programs))
         self.browser.open("about:blank")
         self.browser.emulate()
         self.browser.take_errors()
 
+    def start_cluster(self, names, *flags, tls=False):
+        self.cluster = self.enterContext(Cluster(self.options.programs, size=len(names)))
+        self.nodes = dict(zip(names, self.cluster.nodes))
+        for name, node in self.nodes.items():
+            node.name = name
+        balancer = self.cluster.balancer
+        balancer.flags += flags
+        if tls:
+            balancer.metrics_url = f"https://{balancer.metrics_address}"
+            balancer.flags += [f"--admin-cert-file={self.tls}/admin.crt",
+                               f"--admin-key-file={self.tls}/admin.key"]
+        self.address, self.url = balancer.client_address, balancer.metrics_url
+        self.cluster.start()
+
     def start(self, names, *flags, tls=False):
-        self.address, self.url = self.servers.start_balancer(
-            self.servers.start_cluster(names), *flags, tls=tls)
+        self.start_cluster(names, *flags, tls=tls)
         self.browser.open(self.url)
         self.expect("#verdict", "^Healthy")
 
+    def start_load(self):
+        load = Process(self.cluster.programs / "synod-bench", self.cluster.directory / "load.log")
+        load.flags = [f"--endpoints={self.address}", "--operation=mixed", "--rate=50", "--keys=10",
+                      "--duration=5m"]
+        load.start()
+        self.addCleanup(load.kill)
+
+    def await_match(self, pattern, read_text):
+        try:
+            wait_for(pattern, lambda: re.search(pattern, read_text()))
+        except AssertionError:
+            self.fail(f"no {pattern} in: {read_text()}\nerrors: {self.browser.take_errors()}")
+
     def expect(self, selector, pattern):
-        await_true(f"{pattern} in {selector}",
-                   lambda: re.search(pattern, self.browser.text(selector)),
-                   lambda: (self.browser.text("body"), self.browser.take_errors()))
+        self.await_match(pattern, lambda: self.browser.text(selector))
 
     def expect_log(self, pattern):
-        await_true(f"{pattern} in the log",
-                   lambda: re.search(pattern, self.servers.log("balancer")),
-                   lambda: self.servers.log("balancer"))
+        self.await_match(pattern, self.cluster.balancer.log_path.read_text)
 
     def state(self):
-        return json.loads(request(self.url + "/state", tls=self.servers.tls)[1])
+        return json.loads(self.cluster.balancer.get("/state"))
 
     def check_page(self, name, width=1360, color_scheme="light"):
         """Reloads the page, saves a screenshot, and checks what must hold in every situation."""
@@ -74,7 +101,7 @@ class ConsoleTest(unittest.TestCase):
     def test_follows_cluster_from_healthy_to_no_quorum(self):
         names = ["n1", "n2", _HOSTILE_NAME]
         self.start(names, "--retry-max-wait=1s")
-        self.servers.start_load(self.address)
+        self.start_load()
         self.expect("#topology", r"[1-9]\d*% of calls \S+ leader ready ballot \d+")
         self.expect("#latency", f"read p50 {_LATENCY} .* write p99 {_LATENCY}")
         for panel in "#topology", "#timeline", "#throughput", "#backends":
@@ -84,14 +111,14 @@ class ConsoleTest(unittest.TestCase):
 
         leader = self.state()["leader"]
         names.remove(leader)
-        self.servers.processes[leader].kill()
+        self.nodes[leader].kill()
         self.expect("#verdict", f"^Degraded: {leader} down")
         self.expect("#topology", rf"{leader} down [\d,]+ slots behind")
         self.check_page("phone", width=360)
         self.expect("#timeline", f"({'|'.join(names)}) is the leader at ballot")
         self.expect("#timeline", f"{leader} is down")
 
-        self.servers.processes[names[0]].send_signal(signal.SIGSTOP)
+        self.nodes[names[0]].send_signal(signal.SIGSTOP)
         self.expect("#verdict", "^Critical")
         self.expect("#summary", "2 down Leader None")
         self.expect("#errors", "UNAVAILABLE")
@@ -99,10 +126,10 @@ class ConsoleTest(unittest.TestCase):
 
     def test_reports_alarm_and_lost_contact(self):
         self.start(["n1"])
-        self.servers.processes["balancer"].send_signal(signal.SIGSTOP)
+        self.cluster.balancer.send_signal(signal.SIGSTOP)
         self.expect(".stale .unknown #verdict", "^Unknown: no contact with the balancer")
         self.browser.screenshot(self.options.screenshots / "stale.png")
-        self.servers.processes["balancer"].send_signal(signal.SIGCONT)
+        self.cluster.balancer.send_signal(signal.SIGCONT)
         self.expect("body:not(.stale) .healthy #verdict", "^Healthy")
 
         api = f"http://{self.address}/v3/maintenance"
@@ -113,7 +140,7 @@ class ConsoleTest(unittest.TestCase):
 
     def test_generic_mode_is_read_only_by_default(self):
         self.start(["n1", "n2"], "--generic")
-        self.servers.start_load(self.address)
+        self.start_load()
         self.expect("#backends", f"{_LATENCY} / {_LATENCY}")
         self.check_page("generic")
         self.assertNotRegex(self.browser.text("body"), "(?i)leader|ballot|slot|write")
@@ -154,10 +181,9 @@ class ConsoleTest(unittest.TestCase):
         self.apply("n1 undrained")
 
     def test_audits_client_certificate(self):
-        _, url = self.servers.start_balancer(
-            self.servers.start_cluster(["n1"]), "--console-controls", "--admin-client-cert-auth",
-            f"--admin-trusted-ca-file={self.servers.directory}/ca.crt", tls=True)
-        request(url + "/control/drain?backend=n1", b"", self.servers.tls, headers={"Origin": url})
+        self.start_cluster(["n1"], "--console-controls", "--admin-client-cert-auth",
+                           f"--admin-trusted-ca-file={self.tls}/ca.crt", tls=True)
+        request(self.url + "/control/drain?backend=n1", b"", headers={"Origin": self.url})
         self.expect_log("Drain outcome=success certificate=admin")
 
     def test_rejects_requests_from_other_sites(self):
@@ -176,8 +202,7 @@ class ConsoleTest(unittest.TestCase):
         self.browser.evaluate("new Promise(resolve => document.body.append(Object.assign("
                               "document.createElement('iframe'),"
                               f"{{src: '{self.url}', onload: () => resolve()}})))")
-        await_true("the blocked frame",
-                   lambda: "frame-ancestors" in str(self.browser.take_errors()))
+        wait_for("the blocked frame", lambda: "frame-ancestors" in str(self.browser.take_errors()))
 
         self.assertEqual(request(self.url + drain)[0], 404)
         for headers in {}, {"Origin": "null"}, {"Origin": f"http://{self.address}"}:
