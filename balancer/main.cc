@@ -30,6 +30,7 @@
 #include "common/base/clock.h"
 #include "common/base/version.h"
 #include "common/config/flags.h"
+#include "common/diagnosis/certificate_conditions.h"
 #include "common/grpc/credentials.h"
 #include "common/grpc/library_logging.h"
 #include "common/http/server/endpoints.h"
@@ -89,7 +90,7 @@ class Balancer {
   absl::Status Start() {
     log_.Info("starting").With("release", BuildRelease()).With("commit", BuildCommit());
     if (auto status = LoadTls(); !status.ok()) return status;
-    options_.control.certificates = &certificate_monitor_;
+    options_.control.own_conditions = [this] { return OwnConditions(); };
     control_ = Control::Start(options_.control, &log_, &clock_);
     if (auto status = AwaitNodes(); !status.ok()) return status;
     signals_->SetGracePeriod(options_.proxy.drain_timeout + kExitTimeout);
@@ -146,6 +147,13 @@ class Balancer {
       options_.control.backend_credentials = ChannelCredentials(options_.backend_tls);
     }
     return absl::OkStatus();
+  }
+
+  std::vector<cluster::v1::Condition> OwnConditions() const {
+    auto conditions =
+        diagnosis::CertificateConditions(certificate_monitor_.expiries(), clock_.Wall());
+    if (const auto errors = traffic_.ErrorCondition()) conditions.push_back(*errors);
+    return conditions;
   }
 
   absl::Status AwaitNodes() {

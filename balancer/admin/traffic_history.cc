@@ -1,5 +1,6 @@
 #include "balancer/admin/traffic_history.h"
 
+#include <algorithm>
 #include <utility>
 
 namespace synod::balancer {
@@ -34,6 +35,18 @@ Traffic ToTraffic(const CallCountsByMethod& by_method, absl::Duration period) {
     traffic.errors_per_second_by_code[code] = rate;
   }
   return traffic;
+}
+
+// The SynodHighErrorRate alert uses the same status codes.
+double ServerErrorFraction(const Traffic& traffic) {
+  using enum absl::StatusCode;
+  double fraction = 0;
+  for (const auto& [code, rate] : traffic.errors_per_second_by_code) {
+    if (code == kUnknown || code == kInternal || code == kUnavailable || code == kDataLoss) {
+      fraction += rate / traffic.calls_per_second;
+    }
+  }
+  return fraction;
 }
 
 }  // namespace
@@ -78,6 +91,21 @@ TrafficSample TrafficHistory::Recent() const {
 std::vector<TrafficSample> TrafficHistory::samples() const {
   const absl::MutexLock lock(&mutex_);
   return {samples_.begin(), samples_.end()};
+}
+
+std::optional<cluster::v1::Condition> TrafficHistory::ErrorCondition() const {
+  constexpr double kMaxErrorFraction = 0.05;
+  const absl::MutexLock lock(&mutex_);
+  const auto last_normal = std::find_if(samples_.rbegin(), samples_.rend(), [](const auto& sample) {
+    return ServerErrorFraction(sample.total) <= kMaxErrorFraction;
+  });
+  if (last_normal - samples_.rbegin() < 2) return std::nullopt;
+  const absl::Duration duration = update_time_ - std::prev(last_normal)->end_time;
+  cluster::v1::Condition condition;
+  condition.set_kind(cluster::v1::Condition::HIGH_ERROR_RATE);
+  condition.set_value(ServerErrorFraction(samples_.back().total));
+  condition.set_duration_ms(static_cast<uint64_t>(absl::ToInt64Milliseconds(duration)));
+  return condition;
 }
 
 TrafficSample TrafficHistory::SummarizeSince(absl::Duration time) const {

@@ -19,6 +19,7 @@
 #include "absl/time/time.h"
 #include "balancer/view/completed_calls.h"
 #include "balancer/view/view.h"
+#include "synod/cluster/v1/cluster.pb.h"
 
 namespace synod::balancer {
 
@@ -64,6 +65,10 @@ class TrafficHistory {
 
   // Returns one sample per kSampleInterval, oldest first.
   std::vector<TrafficSample> samples() const;
+
+  // Returns a HIGH_ERROR_RATE condition if more than 5% of the calls ended with a server error in
+  // the last two samples. Backends may pass their health checks and still fail every call.
+  std::optional<cluster::v1::Condition> ErrorCondition() const;
 
  private:
   // The calls that completed between two updates.

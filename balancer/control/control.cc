@@ -14,7 +14,6 @@
 #include "balancer/control/core/view_updater.h"
 #include "balancer/control/evidence_collector.h"
 #include "balancer/control/transitions.h"
-#include "common/diagnosis/certificate_conditions.h"
 #include "common/diagnosis/diagnose.h"
 #include "common/net/socket.h"
 #include "common/sync/steady_wait.h"
@@ -65,10 +64,8 @@ class LoopControl final : public Control {
     absl::ReleasableMutexLock lock(&mutex_);
     diagnosis::Evidence evidence = evidence_;
     lock.Release();
-    if (options_.certificates != nullptr) {
-      evidence.other_conditions["the balancer"] =
-          diagnosis::CertificateConditions(options_.certificates->expiries(), clock_->Wall());
-    }
+    if (options_.own_conditions)
+      evidence.other_conditions["the balancer"] = options_.own_conditions();
     return diagnosis::Diagnose(evidence);
   }
 

@@ -25,7 +25,7 @@
 #include "balancer/view/view.h"
 #include "common/base/clock.h"
 #include "common/log/logger.h"
-#include "common/tls/certificates.h"
+#include "synod/cluster/v1/cluster.pb.h"
 #include "synod/cluster/v1/diagnosis.pb.h"
 
 namespace grpc {
@@ -51,8 +51,8 @@ struct ControlOptions {
   absl::Duration tick_interval = absl::Milliseconds(50);
   absl::Duration resolve_interval = absl::Seconds(5);
   ResolveFunction resolve = SystemResolve;
-  // The balancer's own certificates, for Diagnose(). If not null, must outlive the Control.
-  const CertificateMonitor* certificates = nullptr;
+  // Returns the balancer's own conditions, for Diagnose(). Must be thread-safe. May be null.
+  std::function<std::vector<cluster::v1::Condition>()> own_conditions = {};
 };
 
 class Control {

@@ -51,7 +51,8 @@ constexpr KindInfo kKinds[] = {
      "Check that the server is running and healthy, and that its address is correct and "
      "reachable."},
     {Kind::kHighErrorRate, "high_error_rate",
-     "Read the member's log. If the member is overloaded, reduce the load."},
+     "Find the status codes in the console and read the logs. In case of overload, reduce the "
+     "load."},
     {Kind::kSlowRequests, "slow_requests",
      "Look for 'slow request' in the member's log, or run 'synodctl paxos trace'."},
     {Kind::kLowDiskSpace, "low_disk_space",

@@ -49,7 +49,6 @@ constexpr std::array kAllowedPaths = {
     "balancer/main.cc",
     "common/tls/certificates.cc",
     "services/node/main.cc",
-    "balancer/control/control.cc",
     // Measure clock skew and the age of backups.
     "services/node/health/",
     "services/peers/peer_service.cc",

@@ -76,6 +76,19 @@ TEST_F(HistoryTest, TrafficExpiresWithoutDecaying) {
   EXPECT_EQ(traffic_.samples().front().total.calls_per_second, 0);
 }
 
+TEST_F(HistoryTest, ReportsOnlySustainedServerErrors) {
+  const auto is_reported_after = [&](absl::StatusCode code) {
+    Record(etcd::Method::kPut);
+    Record(etcd::Method::kPut, code);
+    AdvanceSeconds(5);
+    return traffic_.ErrorCondition().has_value();
+  };
+  EXPECT_FALSE(is_reported_after(absl::StatusCode::kUnavailable));
+  ASSERT_TRUE(is_reported_after(absl::StatusCode::kInternal));
+  EXPECT_DOUBLE_EQ(traffic_.ErrorCondition()->value(), 0.5);
+  EXPECT_FALSE(is_reported_after(absl::StatusCode::kPermissionDenied));
+}
+
 TEST_F(HistoryTest, ReleasesCountersOfReplacedBackend) {
   for (int i = 0; i < 3; ++i) Record(etcd::Method::kPut);
   AdvanceSeconds(1);
