@@ -12,7 +12,8 @@ synod_test(admission_test
   DEPS synod::api_test_node synod::grpc_text synod::test_http2 synod::test_support ZLIB::ZLIB)
 synod_test(tokens_test SOURCES tokens_test.cc DEPS synod::api synod::test_support OpenSSL::Crypto)
 synod_test(request_id_test SOURCES request_id_test.cc DEPS synod::api_test_node)
-synod_test(call_test SOURCES call_test.cc DEPS synod::api_test_node)
+synod_test(call_test SOURCES call_test.cc trace/request_timing_test.cc trace/slow_request_log_test.cc
+  DEPS synod::api_test_node synod::grpc_text synod::test_http2 synod::test_support)
 synod_test(abandoned_reads_test SOURCES abandoned_reads_test.cc
   DEPS synod::api_test_node synod::test_support)
 synod_test(kv_service_test SOURCES services/kv_service_test.cc DEPS synod::api_test_node)

@@ -73,6 +73,21 @@ TEST(EtcdFlagTableTest, ParserTreatsEveryEntryAsListed) {
   }
 }
 
+TEST(EtcdFlagTableTest, WarningDurationsSetTheDefaultSlowRequestThreshold) {
+  const auto threshold = [](auto... arguments) {
+    const char* const argv[] = {"synod-node", arguments...};
+    return ParseNodeOptions(1 + sizeof...(arguments), argv, {})
+        .value()
+        .options.slow_request_threshold;
+  };
+  EXPECT_EQ(threshold(), absl::Milliseconds(100));
+  EXPECT_EQ(threshold("--experimental-warning-apply-duration=2s"), absl::Seconds(2));
+  EXPECT_EQ(threshold("--warning-apply-duration=2s", "--warning-unary-request-duration=1s"),
+            absl::Seconds(1));
+  EXPECT_EQ(threshold("--warning-apply-duration=2s", "--slow-request-threshold=0"),
+            absl::InfiniteDuration());
+}
+
 std::string DocumentedName(const EtcdFlag& flag) {
   return absl::StrCat(flag.is_gate() ? "`" : "`--", flag.name, "`");
 }

@@ -1,6 +1,6 @@
 synod_test(balancer_proxy_test
   SOURCES
-    fault_attribution_test.cc call_metrics_test.cc cluster_uuid_test.cc
+    access_log_test.cc fault_attribution_test.cc call_metrics_test.cc cluster_uuid_test.cc
     connecting_test.cc failures_test.cc frames_test.cc grpc_semantics_test.cc
     http1_clients_test.cc lifecycle_test.cc limits_test.cc parts_test.cc stream_resets_test.cc
     lock_withdrawal_test.cc message_splitter_test.cc resumable_stream_test.cc session_pool_test.cc
