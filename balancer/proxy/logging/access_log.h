@@ -35,7 +35,7 @@ struct AccessRecord {
   const HeaderList& request_headers;
   absl::StatusCode code = absl::StatusCode::kOk;
   absl::string_view client = {};
-  absl::string_view backend = {};  // Of the last attempt. Empty if no backend was available.
+  absl::string_view backend = {};  // The last attempt's backend. Empty if none was available.
   uint64_t attempts = 0;
   absl::Duration duration = {};  // Measured from the request headers.
   absl::Duration latency = {};   // Measured from the end of the request. Zero for a stream.

@@ -48,7 +48,8 @@ struct CallEnvironment {
   StartupGate startup_gate;           // See startup_gate.h.
   std::atomic<bool> stopping{false};  // Set when the server begins to shut down.
 
-  SlowRequestLog slow_requests{&options, &backend->timeline()};
+  SlowRequestLog slow_requests{options.slow_request_threshold, options.logger,
+                               &backend->timeline()};
 
   // Declaration order matters: each field may depend on earlier ones.
   MemoryBudget request_budget;

@@ -11,7 +11,6 @@
 #include <string>
 #include <vector>
 
-#include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "common/http/server/endpoints.h"
 #include "common/http/server/origin_policy.h"
@@ -20,15 +19,10 @@
 #include "services/api/auth/passwords.h"
 #include "services/api/auth/tokens.h"
 #include "services/api/core/call_observer.h"
-#include "services/group/requests/timeline.h"
+#include "services/api/core/trace/write_trace.h"
 #include "synod/cluster/v1/cluster.pb.h"
 
 namespace synod::api {
-
-// Returns the times that another member recorded for `slot`, on that member's clock. Blocks for at
-// most `timeout`. Must be thread-safe.
-using SlotTimesFetcher = std::function<absl::StatusOr<group::SlotTimes>(NodeId member, Slot slot,
-                                                                        absl::Duration timeout)>;
 
 struct ClientServerOptions {
   std::vector<std::string> listen;                // URLs or host:port. Port 0 picks a free port.

@@ -6,7 +6,6 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
-#include "common/log/logger.h"
 
 namespace synod::api {
 namespace {
@@ -27,7 +26,8 @@ std::string FormatVotes(const group::SlotTimes& slot, const MemberNames& names) 
 
 }  // namespace
 
-bool SlowRequestLog::BlocksByDesign(Method method) {
+bool SlowRequestLog::BlocksByDesign(etcd::Method method) {
+  using etcd::Method;
   switch (method) {
     // Password hashing is deliberately slow.
     case Method::kAuthenticate:
@@ -46,9 +46,9 @@ bool SlowRequestLog::BlocksByDesign(Method method) {
 }
 
 void SlowRequestLog::Record(const SlowRequest& request) {
-  if (options_.logger == nullptr) return;
+  if (logger_ == nullptr) return;
   const RequestProgress& progress = request.progress;
-  const absl::string_view method = MethodName(request.method);
+  const absl::string_view method = etcd::GetMethodInfo(request.method).path.substr(1);
   const std::string code = absl::StatusCodeToString(request.status.code());
   const auto suppressed_count =
       limiter_.Admit(request.trace && request.trace->sampled ? "traced" : "untraced",
@@ -56,7 +56,7 @@ void SlowRequestLog::Record(const SlowRequest& request) {
   if (!suppressed_count) return;
 
   const auto [phases, slot] = SplitIntoPhases(progress, timeline_);
-  LogEntry entry = options_.logger->Warn("slow request");
+  LogEntry entry = logger_->Warn("slow request");
   entry.AlreadyRateLimited(*suppressed_count)
       .With("method", method)
       .With("code", code)
@@ -68,7 +68,7 @@ void SlowRequestLog::Record(const SlowRequest& request) {
   if (slot) {
     entry.With("slot", slot->slot).With("ballot", slot->ballot);
     if (!slot->votes.empty()) {
-      entry.With("votes_ms", FormatVotes(*slot, options_.logger->member_names()));
+      entry.With("votes_ms", FormatVotes(*slot, logger_->member_names()));
     }
   }
   AddTruncated(entry, "key", request.key);

@@ -13,8 +13,8 @@
 #include "absl/time/time.h"
 #include "common/etcd/methods.h"
 #include "common/http/trace_context.h"
+#include "common/log/logger.h"
 #include "common/log/repeat_limiter.h"
-#include "services/api/core/server_options.h"
 #include "services/api/core/trace/phases.h"
 #include "services/group/requests/timeline.h"
 
@@ -38,12 +38,12 @@ class SlowRequestLog {
   static constexpr int kMaxLines = 10;
   static constexpr absl::Duration kInterval = absl::Seconds(10);
 
-  // The arguments must outlive this object.
-  SlowRequestLog(const ClientServerOptions* options, const group::Timeline* timeline)
-      : options_(*options), timeline_(*timeline) {}
+  // `logger`, which may be null, and `timeline` must outlive this object.
+  SlowRequestLog(absl::Duration threshold, Logger* logger, const group::Timeline* timeline)
+      : threshold_(threshold), logger_(logger), timeline_(*timeline) {}
 
   bool IsSlow(etcd::Method method, absl::Duration latency) const {
-    return latency >= options_.slow_request_threshold && !BlocksByDesign(method);
+    return latency >= threshold_ && !BlocksByDesign(method);
   }
 
   // Reports a request for which IsSlow() is true.
@@ -52,7 +52,8 @@ class SlowRequestLog {
  private:
   static bool BlocksByDesign(etcd::Method method);
 
-  const ClientServerOptions& options_;
+  const absl::Duration threshold_;
+  Logger* const logger_;
   const group::Timeline& timeline_;
   RepeatLimiter limiter_{kMaxLines, kInterval};
 };

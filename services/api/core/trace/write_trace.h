@@ -9,14 +9,19 @@
 
 #include <functional>
 
+#include "absl/status/statusor.h"
 #include "absl/time/time.h"
-#include "services/api/core/server_options.h"
 #include "services/api/core/trace/phases.h"
 #include "services/cluster/interface/node_status.h"
 #include "services/group/requests/timeline.h"
 #include "synod/cluster/v1/cluster.pb.h"
 
 namespace synod::api {
+
+// Returns the times that another member recorded for `slot`, on that member's clock. Blocks for at
+// most `timeout`. Must be thread-safe.
+using SlotTimesFetcher = std::function<absl::StatusOr<group::SlotTimes>(NodeId member, Slot slot,
+                                                                        absl::Duration timeout)>;
 
 struct WriteTraceOptions {
   cluster::NodeStatus status;

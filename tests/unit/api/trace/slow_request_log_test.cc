@@ -90,7 +90,7 @@ TEST_F(SlowRequestLogTest, SlowUploadDoesNotCount) {
 
 TEST_F(SlowRequestLogTest, CallsThatBlockByDesignDoNotCount) {
   using enum Method;
-  const SlowRequestLog log(&options_, &node_.timeline());
+  const SlowRequestLog log(options_.slow_request_threshold, options_.logger, &node_.timeline());
   for (const Method method : {kLock, kCampaign, kObserve, kRangeStream, kDefragment, kHashKv,
                               kMoveLeader, kAuthenticate, kUserAdd, kMemberAdd}) {
     EXPECT_FALSE(log.IsSlow(method, absl::Hours(1))) << MethodName(method);
@@ -106,7 +106,7 @@ TEST_F(SlowRequestLogTest, CountsRequestsWhoseLinesAreSuppressed) {
 }
 
 TEST_F(SlowRequestLogTest, LimitsTheRateButKeepsNewErrorsAndTracedRequests) {
-  SlowRequestLog log(&options_, &node_.timeline());
+  SlowRequestLog log(options_.slow_request_threshold, options_.logger, &node_.timeline());
   for (int i = 0; i < SlowRequestLog::kMaxLines + 7; ++i) log.Record({Method::kPut, {}});
   log.Record({.method = Method::kPut, .progress = {}, .trace = TraceContext{"a", "b", true}});
   log.Record({Method::kPut, {}, absl::UnavailableError("no leader")});
