@@ -196,10 +196,14 @@ void Logger::Audit(const AuditRecord& record) {
   }
   // Each category has its own limit, so failed logins cannot hide a successful login or a denied
   // change. The details do not count as a new reason, because a client can vary them freely.
-  const std::string category = absl::StrCat(
-      record.is_authentication ? "authentication " : "change ", AuditOutcomeName(record.outcome));
+  const char* const credential_kind = record.action == "Authenticate" ? "login " : "token ";
+  const std::string category = absl::StrCat(record.is_authentication ? credential_kind : "change ",
+                                            AuditOutcomeName(record.outcome));
+  // A direct client can forge the forwarded address, so that address yields few distinct reasons.
+  constexpr size_t kMaxReasonsPerAddress = 32;
+  const size_t origin = std::hash<std::string>()(record.forwarded_for) % kMaxReasonsPerAddress;
   const std::string reason =
-      absl::StrCat(record.action, " ", record.client, " ", record.forwarded_for, " ", record.user);
+      absl::StrCat(record.action, " ", record.client, " ", origin, " ", record.user);
   if (const auto suppressed_count = audit_limiter_.Admit(category, clock_->Monotonic(), reason)) {
     WriteRateLimited(FormatAuditRecord(options_.format, record), *suppressed_count);
   }

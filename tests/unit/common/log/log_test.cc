@@ -183,6 +183,21 @@ TEST(AuditLogTest, FloodOfFailedLoginsSuppressesNothingElse) {
   EXPECT_THAT(lines, Contains(HasSubstr("AuthDisable outcome=denied")));
 }
 
+TEST(AuditLogTest, ForgedAddressesAndInvalidTokensDoNotHideFailedLogins) {
+  const auto lines = LinesOf({.max_audit_records_per_interval = 5}, [](Logger& logger) {
+    for (int i = 0; i < 300; ++i) {
+      AuditRecord record = FailedLogin("10.0.0.1", i);
+      record.forwarded_for = absl::StrCat("fd00::", i);
+      logger.Audit(record);
+      record.action = "Range";
+      record.client = record.forwarded_for;
+      logger.Audit(record);
+    }
+    logger.Audit(FailedLogin("10.0.0.2", 0));
+  });
+  EXPECT_THAT(lines, Contains(HasSubstr("client=10.0.0.2")));
+}
+
 TEST(AuditLogTest, FailedLoginsDoNotEvictChangesWhileSinkIsBlocked) {
   FakeClock clock;
   absl::Notification unblock_sink;
