@@ -59,11 +59,6 @@ absl::Status AutoJoinStatus(const cluster::MemberOutcome& outcome) {
   return JoinRejectionError(outcome.rejection);
 }
 
-bool IsOutcomeUnknown(group::Failure failure) {
-  using enum group::Failure;
-  return failure != kNone && failure != kOverloaded && failure != kNoLeader;
-}
-
 // Completes `record` and writes it to `logger`, which may be null.
 void AuditJoin(Logger* logger, AuditRecord record, const absl::Status& status, bool is_unknown) {
   record.outcome = is_unknown ? AuditOutcome::kUnknown : AuditOutcomeOf(status);

@@ -11,8 +11,10 @@
 namespace synod::cluster {
 
 inline AuditOutcome ProposalAuditOutcome(const group::ProposeOutcome& outcome) {
-  if (outcome.failure != group::Failure::kNone) return AuditOutcome::kUnknown;
-  return outcome.result.error == kv::Error::kNone ? AuditOutcome::kSuccess : AuditOutcome::kFailure;
+  if (IsOutcomeUnknown(outcome.failure)) return AuditOutcome::kUnknown;
+  const bool succeeded =
+      outcome.failure == group::Failure::kNone && outcome.result.error == kv::Error::kNone;
+  return succeeded ? AuditOutcome::kSuccess : AuditOutcome::kFailure;
 }
 
 // Records an attempt to raise `alarm`, with the same fields as for the Alarm RPC.

@@ -22,6 +22,12 @@ enum class Failure : uint8_t {
   kTimeoutNotApplied = 7,    // A read timed out waiting for its slot to be applied locally.
 };
 
+// Returns whether a request that ended with `failure` may still have taken effect.
+inline bool IsOutcomeUnknown(Failure failure) {
+  using enum Failure;
+  return failure != kNone && failure != kOverloaded && failure != kNoLeader;
+}
+
 struct ProposeOutcome {
   Failure failure = Failure::kNone;
   kv::Result result;      // Valid if `failure` is kNone.
