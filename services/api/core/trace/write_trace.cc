@@ -27,7 +27,11 @@ class WriteTraceCollector {
       AddStep("forwarded", self_, local_.forwarded);
       trace_.set_leader(NameOf(local_.forwarded_to));
     }
-    if (local_.slot) AddSlotSteps(*local_.slot);
+    if (local_.slot) {
+      AddSlotSteps(*local_.slot);
+    } else if (request_.write->failure == group::Failure::kNone) {
+      AddStep("applied", self_, std::nullopt).set_error("the timing is no longer available");
+    }
     std::stable_sort(trace_.mutable_steps()->begin(), trace_.mutable_steps()->end(),
                      [](const Step& a, const Step& b) {
                        return std::pair(!a.has_time_us(), a.time_us()) <
@@ -141,7 +145,7 @@ class WriteTraceCollector {
 
   // A peer's supported versions are known only while the peer is connected.
   bool IsConnected(const cluster::Member& member) const {
-    return member.id == self_ || member.supported_versions.max != 0;
+    return member.id == self_ || member.supported_versions.is_known();
   }
 
   std::string NameOf(NodeId id) const {
