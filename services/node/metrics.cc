@@ -118,6 +118,9 @@ void CallMetrics::OnCallFinished(api::Method method, const absl::Status& status,
   // client's fault.
   if (etcd::OutcomeOf(status).fault != etcd::Fault::kClient) {
     errors_total_.fetch_add(1, std::memory_order_relaxed);
+    if (etcd::GetMethodInfo(method).kind == etcd::MethodKind::kWrite) {
+      write_errors_total_.fetch_add(1, std::memory_order_relaxed);
+    }
   }
 }
 

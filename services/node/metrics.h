@@ -42,6 +42,9 @@ class CallMetrics final : public api::CallObserver {
   // Returns the number of failed calls, excluding errors that are the client's fault.
   uint64_t errors_total() const { return errors_total_.load(std::memory_order_relaxed); }
   uint64_t slow_total() const { return slow_total_.load(std::memory_order_relaxed); }
+  uint64_t write_errors_total() const {
+    return write_errors_total_.load(std::memory_order_relaxed);
+  }
   uint32_t in_flight() const;
 
  private:
@@ -52,6 +55,7 @@ class CallMetrics final : public api::CallObserver {
   std::atomic<uint64_t> started_total_{0};
   std::atomic<uint64_t> finished_total_{0};
   std::atomic<uint64_t> errors_total_{0};
+  std::atomic<uint64_t> write_errors_total_{0};
   std::atomic<uint64_t> slow_total_{0};
 };
 

@@ -139,7 +139,9 @@ ActivityTotals ReadActivityTotals(const NodeMetrics& metrics) {
           .log_sync_time = absl::Seconds(syncs.sample_sum),
           .requests = metrics.calls.finished_total(),
           .slow_requests = metrics.calls.slow_total(),
-          .failed_requests = metrics.calls.errors_total()};
+          .proposals = static_cast<uint64_t>(metrics.group.proposals.Value()),
+          .failed_requests = metrics.calls.errors_total(),
+          .failed_writes = metrics.calls.write_errors_total()};
 }
 
 cluster::MembershipTracker::Callbacks MakeStopCallbacks(const std::string& data_dir, NodeId self,
@@ -324,7 +326,7 @@ void Node::StartMaintenance() {
   maintenance_worker_ = threads_->New(group::WorkerKind::kMaintenance);
   maintenance_worker_->Start([this] {
     disk_space_monitor_->Poll();
-    health_->SampleStorage(MeasureVolumes(options_.data_dir).value_or(storage::VolumeSpace()));
+    health_->SampleStorage([this] { return MeasureVolumes(options_.data_dir); });
     peer_endpoint_->RemoveIdleSnapshots();
     RecordClusterUuid();
     return disk_budget_.check_interval;

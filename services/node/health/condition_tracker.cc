@@ -19,9 +19,10 @@ constexpr double kMinVolumeHeadroomFraction = 0.1;
 constexpr double kAmpleVolumeHeadroomBytes = 4.0 * (1 << 30);
 constexpr double kMinQuotaHeadroomFraction = 0.2;
 
-// An idle node takes no measurements of its disk and requests. It keeps its last assessment for
-// this long.
-constexpr absl::Duration kIdleRetention = absl::Seconds(15);
+// An idle node takes no measurements of its disk and requests. It keeps reporting a condition for
+// twice the interval between the last two abnormal measurements, within these limits.
+constexpr absl::Duration kMinIdleRetention = absl::Seconds(15);
+constexpr absl::Duration kMaxIdleRetention = absl::Minutes(5);
 
 // Returns the score at which a condition begins.
 int ActivationScore(Condition::Kind kind) {
@@ -68,7 +69,7 @@ std::vector<Condition> ConditionTracker::Update(const HealthSample& sample) {
     }
   }
   for (const auto& [key, entry] : entries_) {
-    if (!entry.is_active) continue;
+    if (!entry.is_active || sample.time > entry.visible_until) continue;
     conditions.push_back(MakeCondition(key.first, sample.time - entry.start_time, entry.value));
     conditions.back().set_peer_id(key.second.value());
   }
@@ -91,17 +92,21 @@ void ConditionTracker::ReadActivity(const HealthSample& sample, Readings& readin
   if (sample.log_stall >= kSampleInterval) {  // A hung disk completes no syncs.
     readings[{Condition::SLOW_DISK, {}}] = absl::ToDoubleSeconds(sample.log_stall);
   }
+  // These conditions already explain failed and slow requests.
+  if (!sample.has_leader || sample.storage.nospace_alarm || sample.storage.corrupt_alarm) return;
   const uint64_t requests = totals.requests - previous.requests;
-  read_mean(Condition::SLOW_REQUESTS,
-            static_cast<double>(totals.slow_requests - previous.slow_requests), requests,
-            kMaxSlowFraction);
+  // An occasional large read on a quiet node is not a problem.
+  const uint64_t slow_requests = totals.slow_requests - previous.slow_requests;
+  read_mean(Condition::SLOW_REQUESTS, slow_requests > 1 ? static_cast<double>(slow_requests) : 0,
+            requests, kMaxSlowFraction);
   read_mean(Condition::HIGH_ERROR_RATE,
             static_cast<double>(totals.failed_requests - previous.failed_requests), requests,
             kMaxFailedFraction);
-  if (sample.has_leader) return;
-  // NO_LEADER explains these failures. They must not be held against the node after the election.
-  readings.erase({Condition::SLOW_REQUESTS, {}});
-  readings.erase({Condition::HIGH_ERROR_RATE, {}});
+  // Writes are also judged separately, because reads may far outnumber them.
+  if (const uint64_t failed = totals.failed_writes - previous.failed_writes; failed > 0) {
+    read_mean(Condition::HIGH_ERROR_RATE, static_cast<double>(failed),
+              std::max(failed, totals.proposals - previous.proposals), kMaxFailedFraction);
+  }
 }
 
 void ConditionTracker::ReadReplication(const HealthSample& sample, Readings& readings) {
@@ -143,7 +148,8 @@ void ConditionTracker::ReadStorage(const StorageSample& storage, Readings& readi
 void ConditionTracker::Debounce(const Readings& readings, absl::Duration now) {
   for (const auto& [key, value] : readings) {
     if (!value) continue;
-    Entry& entry = entries_.try_emplace(key, Entry{now}).first->second;
+    Entry& entry = entries_.try_emplace(key, Entry{now, now}).first->second;
+    entry.visible_until = now + std::max(kMinIdleRetention, 2 * (now - entry.last_abnormal_time));
     entry.last_abnormal_time = now;
     entry.value = *value;
     entry.score = std::min(entry.score + 1, ActivationScore(key.first));
@@ -151,7 +157,7 @@ void ConditionTracker::Debounce(const Readings& readings, absl::Duration now) {
   }
   for (auto& [key, entry] : entries_) {
     if (!readings.contains(key)) --entry.score;
-    if (now - entry.last_abnormal_time > kIdleRetention) entry.score = 0;
+    if (now - entry.last_abnormal_time > kMaxIdleRetention) entry.score = 0;
   }
   std::erase_if(entries_, [](const auto& entry) { return entry.second.score == 0; });
 }

@@ -50,7 +50,10 @@ struct ActivityTotals {
   absl::Duration log_sync_time = {};
   uint64_t requests = 0;
   uint64_t slow_requests = 0;
-  uint64_t failed_requests = 0;  // Excludes errors that are the client's fault.
+  uint64_t proposals = 0;
+  // These exclude errors that are the client's fault.
+  uint64_t failed_requests = 0;
+  uint64_t failed_writes = 0;
 };
 
 struct HealthSample {
@@ -92,7 +95,8 @@ class ConditionTracker {
 
   struct Entry {
     absl::Duration start_time;
-    absl::Duration last_abnormal_time = {};
+    absl::Duration last_abnormal_time;
+    absl::Duration visible_until = {};  // Applies if no further measurement is taken.
     double value = 0;
     int score = 0;
     bool is_active = false;

@@ -70,7 +70,12 @@ absl::Duration HealthMonitor::Poll() {
   return ConditionTracker::kSampleInterval;
 }
 
-void HealthMonitor::SampleStorage(const storage::VolumeSpace& volume) {
+void HealthMonitor::SampleStorage(
+    absl::FunctionRef<absl::StatusOr<storage::VolumeSpace>()> measure_volume) {
+  const absl::Duration now = deps_.clock->Monotonic();
+  if (now < next_storage_sample_time_) return;
+  next_storage_sample_time_ = now + ConditionTracker::kSampleInterval;
+  const storage::VolumeSpace volume = measure_volume().value_or(storage::VolumeSpace());
   const auto state = deps_.member->View();
   StorageSample sample{.volume_bytes = volume.total_bytes,
                        .free_bytes = volume.free_bytes,
@@ -85,7 +90,7 @@ void HealthMonitor::SampleStorage(const storage::VolumeSpace& volume) {
     sample.backup_time = sample.has_backup ? absl::FromUnixMillis(backup.response.unix_time_ms)
                                            : uuid.generated_at();
   }
-  free_bytes_gauge_.Set(static_cast<double>(volume.free_bytes));
+  if (volume.total_bytes > 0) free_bytes_gauge_.Set(static_cast<double>(volume.free_bytes));
   const absl::MutexLock lock(&mutex_);
   storage_ = sample;
 }

@@ -2,7 +2,8 @@
 // view, exports them as metrics, and logs when they begin and end. The monitor only observes, so
 // the node's behavior does not depend on it.
 //
-// Thread safety: Poll() must not run concurrently with itself. The other methods are thread-safe.
+// Thread safety: Poll() and SampleStorage() may each be called by one thread. conditions() is
+// thread-safe.
 #ifndef SYNOD_SERVICES_NODE_HEALTH_HEALTH_MONITOR_H_
 #define SYNOD_SERVICES_NODE_HEALTH_HEALTH_MONITOR_H_
 
@@ -11,6 +12,7 @@
 #include <vector>
 
 #include "absl/base/thread_annotations.h"
+#include "absl/functional/function_ref.h"
 #include "absl/synchronization/mutex.h"
 #include "common/base/clock.h"
 #include "common/log/logger.h"
@@ -42,8 +44,9 @@ class HealthMonitor {
   // can report a hung disk.
   absl::Duration Poll();
 
-  // Reads the state of the store for later calls of Poll(). May block on the disk.
-  void SampleStorage(const storage::VolumeSpace& volume);
+  // Reads the state of the store for later calls of Poll(), unless the last sample is recent. May
+  // block on the disk.
+  void SampleStorage(absl::FunctionRef<absl::StatusOr<storage::VolumeSpace>()> measure_volume);
 
   // Returns the conditions as of the last Poll().
   std::vector<Condition> conditions() const;
@@ -56,6 +59,7 @@ class HealthMonitor {
   PeerProber prober_;
   std::map<Condition::Kind, prometheus::Gauge*> duration_gauges_;
   prometheus::Gauge& free_bytes_gauge_;
+  absl::Duration next_storage_sample_time_ = -absl::InfiniteDuration();
 
   mutable absl::Mutex mutex_;
   StorageSample storage_ ABSL_GUARDED_BY(mutex_);

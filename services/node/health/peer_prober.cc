@@ -5,7 +5,6 @@
 #include <string>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "common/base/version.h"
 #include "synod/paxos/v1/peer.pb.h"
 
@@ -35,6 +34,7 @@ std::map<NodeId, PeerSample> PeerProber::Poll(const cluster::NodeStatus& status)
     if (!is_connected) peer.sample = {};
     PeerSample& sample = samples[member.id] = peer.sample;
     sample.is_connected = is_connected;
+    peer.clock_offset_seconds->Set(absl::ToDoubleSeconds(sample.clock_offset));
     if (!is_connected) continue;
     if (peer.send_time) {
       sample.round_trip = std::max(sample.round_trip, now - *peer.send_time);
@@ -60,7 +60,7 @@ PeerProber::Peer& PeerProber::FindOrAdd(NodeId id) {
   if (is_new) {
     prometheus::Histogram::BucketBoundaries bounds;  // The same buckets as in etcd.
     for (int i = 0; i < 16; ++i) bounds.push_back(0.0001 * (1 << i));
-    const std::string label = absl::StrCat(absl::Hex(id.value()));
+    const std::string label = HexId(id);
     entry->second.round_trip_seconds = &round_trips_.Add({{"To", label}}, bounds);
     entry->second.clock_offset_seconds = &clock_offsets_.Add({{"peer", label}});
   }
@@ -84,7 +84,6 @@ void PeerProber::OnResponse(NodeId id, const absl::StatusOr<paxos::v1::Response>
   // Cristian's algorithm assumes that the peer read its clock halfway through the round trip.
   peer.sample.clock_offset =
       absl::FromUnixMicros(probe.unix_time_us()) - (clock_->Wall() - round_trip / 2);
-  peer.clock_offset_seconds->Set(absl::ToDoubleSeconds(peer.sample.clock_offset));
 }
 
 }  // namespace synod::node

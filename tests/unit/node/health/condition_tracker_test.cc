@@ -64,10 +64,10 @@ TEST_F(ConditionTrackerTest, DebouncesSlowSyncs) {
 TEST_F(ConditionTrackerTest, KeepsAssessmentBetweenRareWrites) {
   for (int write = 0; write < 3; ++write) {
     SampleSyncs(1, 80);
-    Sample(9);
+    Sample(59);
   }
-  EXPECT_EQ(Sample(1), "SLOW_DISK 30");
-  EXPECT_EQ(Sample(10), "");
+  EXPECT_EQ(Sample(1), "SLOW_DISK 180");
+  EXPECT_EQ(Sample(61), "");
 }
 
 TEST_F(ConditionTrackerTest, ReportsHungDisk) {
@@ -102,6 +102,19 @@ TEST_F(ConditionTrackerTest, ReportsSlowAndFailedRequestsOnlyWithLeader) {
   EXPECT_EQ(Sample(4, serve), "SLOW_REQUESTS 3, HIGH_ERROR_RATE 3");
   sample_.has_leader = false;
   EXPECT_EQ(Sample(4, serve), "NO_LEADER 3");
+}
+
+TEST_F(ConditionTrackerTest, ReadsDoNotHideFailingWrites) {
+  const auto serve = [&] {
+    sample_.totals.requests += 1000;
+    ++sample_.totals.failed_requests;
+    ++sample_.totals.failed_writes;
+  };
+  EXPECT_EQ(Sample(4, serve), "HIGH_ERROR_RATE 3");
+}
+
+TEST_F(ConditionTrackerTest, ToleratesOneSlowRequestPerSample) {
+  EXPECT_EQ(Sample(9, [&] { sample_.totals.slow_requests = ++sample_.totals.requests; }), "");
 }
 
 TEST_F(ConditionTrackerTest, WarnsBeforeNoSpaceAlarm) {
