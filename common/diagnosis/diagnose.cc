@@ -22,7 +22,7 @@ using MemberState = RosterEntry::State;
 constexpr char kNotCaughtUp[] = "has not caught up with a quorum since it started";
 
 std::string DescribeFailure(const Observation* observation) {
-  if (observation == nullptr) return "it has not published its client URLs";
+  if (observation == nullptr) return "the member has not published its client URLs";
   return absl::StrCat(observation->address, ": ",
                       observation->reason.empty() ? "not a member" : observation->reason);
 }
@@ -99,6 +99,16 @@ struct VoterCensus {
   size_t leaderless = 0;
 };
 
+// A leader that has lost its majority steps down only after an election timeout. Counting the
+// voters reveals the loss sooner, but restricted views do not show reliably which voters are down.
+bool HasQuorum(const Roster& roster, const VoterCensus& voters) {
+  return std::ranges::any_of(roster.members, [&](const RosterEntry& member) {
+    if (member.view() == nullptr || member.state == MemberState::kLeaderless) return false;
+    return member.view()->has_restriction() ? member.state == MemberState::kServing
+                                            : voters.down.size() <= voters.tolerated_failures();
+  });
+}
+
 Finding DescribeQuorumLoss(const Roster& roster, const VoterCensus& voters) {
   std::vector<std::string> causes;
   if (!voters.down.empty()) {
@@ -111,7 +121,7 @@ Finding DescribeQuorumLoss(const Roster& roster, const VoterCensus& voters) {
     if (view == nullptr) continue;
     duration = std::min(duration, ContactAge(*view));
     if (view->cluster_uuid().empty()) {
-      causes.push_back(member.name + " waits for all members in --initial-cluster");
+      causes.push_back(member.name + " is waiting for all members in --initial-cluster");
     } else if (view->starting()) {
       causes.push_back(absl::StrCat(member.name, " ", kNotCaughtUp));
     } else if (member.state == MemberState::kLeaderless) {
@@ -159,14 +169,15 @@ void CheckMember(const RosterEntry& member, const Roster& roster, const VoterCen
       return CheckRotation(member.name, *member.observation, findings);
     case MemberState::kStarting:
       if (!member.Conditions(Condition::LAGGING).empty()) return;  // Reported with its duration.
-      return add(Kind::kMemberLagging, " starting", {}, absl::StrCat("it ", kNotCaughtUp));
+      return add(Kind::kMemberLagging, " starting", {},
+                 absl::StrCat(member.name, " ", kNotCaughtUp));
     case MemberState::kLeaderless:
       return add(Kind::kMemberIsolated, " isolated", ContactAge(*member.view()),
-                 "it is running but has no contact with the leader");
+                 member.name + " is running but has no contact with the leader");
     case MemberState::kHidden:
       return add(Kind::kBackendUnavailable, " unreachable",
                  member.observation ? member.observation->duration : std::nullopt,
-                 DescribeFailure(member.observation) + "; its peers are connected to it");
+                 DescribeFailure(member.observation) + "; the peer links are up");
     case MemberState::kDown:
       return add(Kind::kMemberDown, " down", Downtime(member, roster),
                  DescribeFailure(member.observation));
@@ -194,8 +205,7 @@ void CheckCluster(const Evidence& evidence, const Roster& roster, std::vector<Fi
     return findings.push_back(TotalOutage(evidence, "all members unreachable"));
   }
   const VoterCensus voters(roster);
-  const bool has_quorum =
-      roster.Count(MemberState::kServing) > 0 && voters.down.size() <= voters.tolerated_failures();
+  const bool has_quorum = HasQuorum(roster, voters);
   if (!has_quorum) {
     findings.push_back(DescribeQuorumLoss(roster, voters));
   } else if (std::ranges::none_of(evidence.observations, IsInRotation)) {

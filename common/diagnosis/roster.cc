@@ -125,10 +125,6 @@ const RosterEntry* Roster::Find(uint64_t id) const {
   return id == 0 || member == members.end() ? nullptr : &*member;
 }
 
-size_t Roster::Count(RosterEntry::State state) const {
-  return static_cast<size_t>(std::ranges::count(members, state, &RosterEntry::state));
-}
-
 std::optional<Condition> Roster::Oldest(Condition::Kind kind) const {
   std::optional<Condition> oldest;
   for (const RosterEntry& member : members) {

@@ -42,7 +42,6 @@ struct RosterEntry {
 struct Roster {
   // Returns null if `id` is 0 or not the ID of a member.
   const RosterEntry* Find(uint64_t id) const;
-  size_t Count(RosterEntry::State state) const;
   // Returns the oldest condition of this kind that any member reports.
   std::optional<cluster::v1::Condition> Oldest(cluster::v1::Condition::Kind kind) const;
 

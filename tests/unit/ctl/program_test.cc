@@ -347,7 +347,8 @@ TEST_F(DoctorTest, ReportsMemberWithoutClientUrls) {
   node.SetView(view);
   const Outcome outcome = RunDoctor();
   EXPECT_EQ(outcome.code, kUnhealthy);
-  EXPECT_THAT(outcome.output, HasSubstr("n3 down\n  Detail: it has not published its client URLs"));
+  EXPECT_THAT(outcome.output,
+              HasSubstr("n3 down\n  Detail: the member has not published its client URLs"));
 }
 
 TEST_F(DoctorTest, MergesClientUrlsFromAllEndpoints) {
