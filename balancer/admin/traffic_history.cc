@@ -94,7 +94,7 @@ std::vector<TrafficSample> TrafficHistory::samples() const {
 }
 
 std::optional<cluster::v1::Condition> TrafficHistory::ErrorCondition() const {
-  constexpr double kMaxErrorFraction = 0.05;
+  static constexpr double kMaxErrorFraction = 0.05;
   const absl::MutexLock lock(&mutex_);
   const auto last_normal = std::find_if(samples_.rbegin(), samples_.rend(), [](const auto& sample) {
     return ServerErrorFraction(sample.total) <= kMaxErrorFraction;
