@@ -112,6 +112,9 @@ std::vector<MetricFamily> CollectMetrics(const View& view, const cluster::v1::Di
                          kGauge, [](const Backend& b) { return b.stats->in_flight(); });
   add_per_backend_metric("synod_balancer_backend_ready", "1 if the backend is ready, otherwise 0",
                          kGauge, [](const Backend& b) { return b.state == BackendState::kReady; });
+  add_per_backend_metric("synod_balancer_backend_draining",
+                         "1 if an operator has drained the backend, otherwise 0", kGauge,
+                         [](const Backend& b) { return b.state == BackendState::kDraining; });
   add_per_backend_metric(
       "synod_balancer_backend_read_latency_seconds",
       "Decaying read latency estimate that the performance policy routes by, or 0 if unknown",

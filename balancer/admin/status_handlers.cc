@@ -10,6 +10,7 @@
 #include "common/http/server/health_endpoint.h"
 #include "common/http/server/version_endpoint.h"
 #include "common/metrics/metrics_endpoint.h"
+#include "common/metrics/process_metrics.h"
 
 namespace synod::balancer {
 namespace {
@@ -82,8 +83,10 @@ std::map<std::string, HttpHandler> MakeStatusHandlers(StateSource source,
     return ConsoleResponse("application/json", HistoryJson(source, *clock));
   };
   handlers["/metrics"] = [source, clock](const HttpQuery&) {
-    return MakeMetricsResponse(
-        CollectMetrics(*source.view(), source.diagnosis(), source.counters(), clock->Monotonic()));
+    std::vector<prometheus::MetricFamily> families =
+        CollectMetrics(*source.view(), source.diagnosis(), source.counters(), clock->Monotonic());
+    AppendProcessMetrics(families);
+    return MakeMetricsResponse(families);
   };
   handlers["/healthz"] =
       handlers["/livez"] = [](const HttpQuery&) { return HttpResponse{.body = "ok\n"}; };
