@@ -96,9 +96,10 @@ std::vector<TrafficSample> TrafficHistory::samples() const {
 std::optional<cluster::v1::Condition> TrafficHistory::ErrorCondition() const {
   static constexpr double kMaxErrorFraction = 0.05;
   const absl::MutexLock lock(&mutex_);
-  const auto last_normal = std::find_if(samples_.rbegin(), samples_.rend(), [](const auto& sample) {
-    return ServerErrorFraction(sample.total) <= kMaxErrorFraction;
-  });
+  const auto last_normal =
+      std::find_if(samples_.rbegin(), samples_.rend(), [](const TrafficSample& sample) {
+        return ServerErrorFraction(sample.total) <= kMaxErrorFraction;
+      });
   if (last_normal - samples_.rbegin() < 2) return std::nullopt;
   const absl::Duration duration = update_time_ - std::prev(last_normal)->end_time;
   cluster::v1::Condition condition;
