@@ -30,8 +30,13 @@ async function refresh() {
   // The history is larger, so it is fetched only if it is likely to have a new sample or event.
   const period = history && Math.floor(stateTime / history.interval_ms);
   const key = [period, state.version, state.diagnosis.verdict].join();
-  if (key !== historyKey) history = await fetchJson("history");
-  historyKey = key;
+  if (key === historyKey) return;
+  try {
+    history = await fetchJson("history");
+    historyKey = key;
+  } catch {
+    // The verdict is still current. The next poll requests the history again.
+  }
 }
 
 function renderPage() {
