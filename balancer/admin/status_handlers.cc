@@ -9,6 +9,7 @@
 #include "common/base/version.h"
 #include "common/http/server/health_endpoint.h"
 #include "common/http/server/version_endpoint.h"
+#include "common/metrics/instruments.h"
 #include "common/metrics/metrics_endpoint.h"
 #include "common/metrics/process_metrics.h"
 
@@ -85,6 +86,11 @@ std::map<std::string, HttpHandler> MakeStatusHandlers(StateSource source,
   handlers["/metrics"] = [source, clock](const HttpQuery&) {
     std::vector<prometheus::MetricFamily> families =
         CollectMetrics(*source.view(), source.diagnosis(), source.counters(), clock->Monotonic());
+    const auto errors = source.traffic->ErrorCondition();
+    families.push_back(GaugeFamily("synod_balancer_server_error_ratio",
+                                   "Highest fraction of one method's calls with a server error, or "
+                                   "0 unless it has exceeded 5% for 10 s"));
+    AddSample(families.back(), {}, errors ? errors->value() : 0);
     AppendProcessMetrics(families);
     return MakeMetricsResponse(families);
   };

@@ -1,6 +1,7 @@
 #include "balancer/admin/traffic_history.h"
 
 #include <algorithm>
+#include <numeric>
 #include <utility>
 
 namespace synod::balancer {
@@ -11,20 +12,39 @@ std::optional<Percentiles> PercentilesOf(const LatencyHistogram& histogram) {
   return Percentiles{histogram.Quantile(0.5), histogram.Quantile(0.99)};
 }
 
+// `method` is null in generic mode. Clients of the etcd API can provoke every code but UNAVAILABLE
+// and DATA_LOSS, so the nodes judge the other codes themselves.
+double ServerErrorFraction(const etcd::MethodInfo* method, const CallCounts& counts) {
+  constexpr uint64_t kMinErrors = 3;
+  using enum absl::StatusCode;
+  const auto count = [&](absl::StatusCode code) {
+    return counts.by_code[static_cast<size_t>(code)];
+  };
+  uint64_t errors = count(kUnavailable) + count(kDataLoss);
+  if (method == nullptr) errors += count(kUnknown) + count(kInternal) + count(kDeadlineExceeded);
+  if (errors < kMinErrors) return 0;
+  return static_cast<double>(errors) /
+         static_cast<double>(std::reduce(counts.by_code.begin(), counts.by_code.end()));
+}
+
 Traffic ToTraffic(const CallCountsByMethod& by_method, absl::Duration period) {
   CallCounts all;
+  double error_fraction = 0;
   LatencyHistogram reads;
   LatencyHistogram writes;
   for (const auto& [id, counts] : by_method) {
     all += counts;
     const etcd::MethodInfo* const method = FindClusterMethod(id);
+    error_fraction = std::max(error_fraction, ServerErrorFraction(method, counts));
     // Password hashing is slow on purpose.
     if (method != nullptr && method->method == etcd::Method::kAuthenticate) continue;
     const MethodClass method_class = method == nullptr ? MethodClass::kRead : method->kind;
     if (method_class == MethodClass::kRead) reads += counts.latency;
     if (method_class == MethodClass::kWrite) writes += counts.latency;
   }
-  Traffic traffic{.read_latency = PercentilesOf(reads), .write_latency = PercentilesOf(writes)};
+  Traffic traffic{.max_server_error_fraction = error_fraction,
+                  .read_latency = PercentilesOf(reads),
+                  .write_latency = PercentilesOf(writes)};
   for (size_t i = 0; i < kStatusCodeCount; ++i) {
     if (all.by_code[i] == 0) continue;
     const double rate = static_cast<double>(all.by_code[i]) / absl::ToDoubleSeconds(period);
@@ -35,18 +55,6 @@ Traffic ToTraffic(const CallCountsByMethod& by_method, absl::Duration period) {
     traffic.errors_per_second_by_code[code] = rate;
   }
   return traffic;
-}
-
-// The SynodHighErrorRate alert uses the same status codes.
-double ServerErrorFraction(const Traffic& traffic) {
-  using enum absl::StatusCode;
-  double fraction = 0;
-  for (const auto& [code, rate] : traffic.errors_per_second_by_code) {
-    if (code == kUnknown || code == kInternal || code == kUnavailable || code == kDataLoss) {
-      fraction += rate / traffic.calls_per_second;
-    }
-  }
-  return fraction;
 }
 
 }  // namespace
@@ -98,13 +106,13 @@ std::optional<cluster::v1::Condition> TrafficHistory::ErrorCondition() const {
   const absl::MutexLock lock(&mutex_);
   const auto last_normal =
       std::find_if(samples_.rbegin(), samples_.rend(), [](const TrafficSample& sample) {
-        return ServerErrorFraction(sample.total) <= kMaxErrorFraction;
+        return sample.total.max_server_error_fraction <= kMaxErrorFraction;
       });
   if (last_normal - samples_.rbegin() < 2) return std::nullopt;
   const absl::Duration duration = update_time_ - std::prev(last_normal)->end_time;
   cluster::v1::Condition condition;
   condition.set_kind(cluster::v1::Condition::HIGH_ERROR_RATE);
-  condition.set_value(ServerErrorFraction(samples_.back().total));
+  condition.set_value(samples_.back().total.max_server_error_fraction);
   condition.set_duration_ms(static_cast<uint64_t>(absl::ToInt64Milliseconds(duration)));
   return condition;
 }

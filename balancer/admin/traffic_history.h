@@ -33,6 +33,8 @@ struct Traffic {
   double calls_per_second = 0;
   double errors_per_second = 0;
   std::map<absl::StatusCode, double> errors_per_second_by_code = {};
+  // The fraction of calls with a server error, for the method that has the highest one.
+  double max_server_error_fraction = 0;
   // Nullopt if no such call was timed. In generic mode, all calls count as reads.
   std::optional<Percentiles> read_latency = {};
   std::optional<Percentiles> write_latency = {};
@@ -66,8 +68,8 @@ class TrafficHistory {
   // Returns one sample per kSampleInterval, oldest first.
   std::vector<TrafficSample> samples() const;
 
-  // Returns a HIGH_ERROR_RATE condition if more than 5% of the calls ended with a server error in
-  // the last two samples. Backends may pass their health checks and still fail every call.
+  // Returns a HIGH_ERROR_RATE condition if more than 5% of one method's calls ended with a server
+  // error in the last two samples. Backends may pass their health checks and still fail every call.
   std::optional<cluster::v1::Condition> ErrorCondition() const;
 
  private:

@@ -230,18 +230,11 @@ groups:
             in 15 minutes.
           runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#frequent-leader-changes
 
-      # The delay exceeds the rate window, so a single burst of errors does not fire the alert.
       - alert: SynodHighErrorRate
         expr: |
           synod_condition_duration_seconds{job=~"synod-node.*", condition="high_error_rate"} > 0
           or
-          sum by (cluster, job, instance) (
-            rate(synod_balancer_calls_completed_total{
-              job=~"synod-balancer.*", code=~"UNKNOWN|INTERNAL|UNAVAILABLE|DATA_LOSS"
-            }[2m])
-          ) > 0.05 * sum by (cluster, job, instance) (
-            rate(synod_balancer_calls_completed_total{job=~"synod-balancer.*"}[2m])
-          )
+          synod_balancer_server_error_ratio{job=~"synod-balancer.*"} > 0
         for: 3m
         labels: { severity: critical }
         annotations:
@@ -274,11 +267,14 @@ groups:
           synod_balancer_backend_ready{job=~"synod-balancer.*"} == 0
           unless synod_balancer_backend_draining{job=~"synod-balancer.*"} == 1
           unless on (cluster) ALERTS{alertname=~"SynodNoQuorum|SynodMemberDown|SynodMemberIsolated"}
+          or
+          max by (cluster, instance) (synod_balancer_backend_ready{job=~"synod-balancer.*"}) == 0
+          unless on (cluster) ALERTS{alertname="SynodNoQuorum"}
         for: 2m
         labels: { severity: warning }
         annotations:
           summary: A balancer cannot use a backend.
           description: >-
             The balancer {{ $labels.instance }} of {{ $labels.cluster }} sends no calls to
-            {{ $labels.backend }}.
+            {{ or $labels.backend "any backend" }}.
           runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#backend-unavailable

@@ -39,6 +39,9 @@ tests:
           job="synod-node", cluster="a", instance="n1", condition="peer_unreachable"}
         values: 0+15x60
       - series: synod_balancer_backend_ready{
+          job="synod-balancer", cluster="a", instance="lb", backend="n3"}
+        values: 1x60
+      - series: synod_balancer_backend_ready{
           job="synod-balancer", cluster="a", instance="lb", backend="n2"}
         values: 0x60
       - series: up{job="synod-node", cluster="b", instance="n1"}
@@ -283,7 +286,7 @@ tests:
         exp_samples:
           - { labels: '{alertname="SynodFrequentLeaderChanges", cluster="a"}', value: 1 }
 
-  - name: sustained server errors count, but client errors and bursts do not
+  - name: sustained server errors count, but bursts do not
     interval: 15s
     input_series:
       - series: up{job="synod-node", cluster="a", instance="n1"}
@@ -293,18 +296,10 @@ tests:
       - series: synod_condition_duration_seconds{
           job="synod-node", cluster="a", instance="n1", condition="high_error_rate"}
         values: 0+15x60
-      - series: synod_balancer_calls_completed_total{
-          job="synod-balancer", cluster="a", instance="lb", code="OK"}
-        values: 0+90x60
-      - series: synod_balancer_calls_completed_total{
-          job="synod-balancer", cluster="a", instance="lb", code="UNAVAILABLE"}
-        values: 0+10x60
-      - series: synod_balancer_calls_completed_total{
-          job="synod-balancer", cluster="b", instance="lb", code="NOT_FOUND"}
-        values: 0+10x60
-      - series: synod_balancer_calls_completed_total{
-          job="synod-balancer", cluster="b", instance="lb", code="UNAVAILABLE"}
-        values: 0 500x60
+      - series: synod_balancer_server_error_ratio{job="synod-balancer", cluster="a", instance="lb"}
+        values: 0.5x60
+      - series: synod_balancer_server_error_ratio{job="synod-balancer", cluster="b", instance="lb"}
+        values: 1x4 0x56
     promql_expr_test:
       - eval_time: 2m
         expr: *firing
@@ -345,6 +340,9 @@ tests:
       - series: synod_balancer_backend_ready{
           job="synod-balancer", cluster="a", instance="lb", backend="n1"}
         values: 0x60
+      - series: synod_balancer_backend_ready{
+          job="synod-balancer", cluster="a", instance="lb", backend="n2"}
+        values: 1x60
       - series: synod_balancer_backend_draining{
           job="synod-balancer", cluster="a", instance="lb", backend="n1"}
         values: 1x12 0x40
@@ -355,4 +353,21 @@ tests:
       - eval_time: 6m
         expr: *firing
         exp_samples:
+          - { labels: '{alertname="SynodBackendUnavailable", cluster="a", instance="lb"}', value: 1 }
+
+  - name: a member that is down does not hide a balancer without backends
+    interval: 15s
+    input_series:
+      - series: up{job="synod-node", cluster="a", instance="n2"}
+        values: 0x60
+      - series: etcd_server_has_leader{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: synod_balancer_backend_ready{
+          job="synod-balancer", cluster="a", instance="lb", backend="n1"}
+        values: 0x60
+    promql_expr_test:
+      - eval_time: 3m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodMemberDown", cluster="a", instance="n2"}', value: 1 }
           - { labels: '{alertname="SynodBackendUnavailable", cluster="a", instance="lb"}', value: 1 }

@@ -78,15 +78,15 @@ TEST_F(HistoryTest, TrafficExpiresWithoutDecaying) {
 
 TEST_F(HistoryTest, ReportsOnlySustainedServerErrors) {
   const auto is_reported_after = [&](absl::StatusCode code) {
-    Record(etcd::Method::kPut);
-    Record(etcd::Method::kPut, code);
+    for (int i = 0; i < 100; ++i) Record(etcd::Method::kRange);
+    for (int i = 0; i < 3; ++i) Record(etcd::Method::kPut, code);
     AdvanceSeconds(5);
     return traffic_.ErrorCondition().has_value();
   };
   EXPECT_FALSE(is_reported_after(absl::StatusCode::kUnavailable));
-  ASSERT_TRUE(is_reported_after(absl::StatusCode::kInternal));
-  EXPECT_DOUBLE_EQ(traffic_.ErrorCondition()->value(), 0.5);
-  EXPECT_FALSE(is_reported_after(absl::StatusCode::kPermissionDenied));
+  ASSERT_TRUE(is_reported_after(absl::StatusCode::kUnavailable));
+  EXPECT_DOUBLE_EQ(traffic_.ErrorCondition()->value(), 1);
+  EXPECT_FALSE(is_reported_after(absl::StatusCode::kUnknown));
 }
 
 TEST_F(HistoryTest, ReleasesCountersOfReplacedBackend) {
