@@ -152,7 +152,7 @@ class Balancer {
   std::vector<cluster::v1::Condition> OwnConditions() const {
     auto conditions =
         diagnosis::CertificateConditions(certificate_monitor_.expiries(), clock_.Wall());
-    if (const auto errors = traffic_.ErrorCondition()) conditions.push_back(*errors);
+    for (const auto& condition : traffic_.Conditions()) conditions.push_back(condition);
     return conditions;
   }
 
@@ -294,7 +294,7 @@ class Balancer {
   const SystemClock clock_;
   Logger log_;
   CertificateMonitor certificate_monitor_{TlsFlagGroups(options_), &clock_, &log_};
-  TrafficHistory traffic_{clock_.Monotonic()};
+  TrafficHistory traffic_{clock_.Monotonic(), options_.access_log.slow_threshold};
   std::atomic<bool> draining_{false};
   std::atomic<bool> serving_{false};  // True once proxy_ is set.
   std::unique_ptr<Proxy> proxy_;

@@ -184,9 +184,9 @@ void AddAccessLogFlags(Flags& flags, FlagValues* values) {
   flags.Add("access-log-sample", &values->access_log.sample_one_in,
             "Log one in this many calls, in addition to failed, slow and traced calls; 0 logs only "
             "those calls");
-  flags.Add(
-      "access-log-slow-threshold", &values->access_log.slow_threshold,
-      "Latency from which a unary call is logged regardless of sampling; 0 disables this rule");
+  flags.Add("slow-request-threshold", &values->access_log.slow_threshold,
+            "Latency from which a unary call counts as slow, for the access log and the diagnosis; "
+            "0 means never");
   flags.Add("access-log-max-rate", &values->access_log.max_lines_per_second,
             "Maximum lines per second for each kind of call: failed, slow, traced and sampled");
 }

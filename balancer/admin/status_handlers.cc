@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "balancer/console/files.h"
@@ -64,6 +65,22 @@ HttpResponse ClusterHealthResponse(const View& view, const HttpQuery& query) {
   });
 }
 
+prometheus::MetricFamily ConditionMetrics(const TrafficHistory& traffic) {
+  using cluster::v1::Condition;
+  std::map<Condition::Kind, uint64_t> durations_ms = {{Condition::HIGH_ERROR_RATE, 0},
+                                                      {Condition::SLOW_REQUESTS, 0}};
+  for (const Condition& condition : traffic.Conditions())
+    durations_ms[condition.kind()] = condition.duration_ms();
+  prometheus::MetricFamily family = GaugeFamily(
+      "synod_balancer_condition_duration_seconds",
+      "How long an abnormal condition has lasted, up to 15 minutes, or 0 if it is absent");
+  for (const auto& [kind, duration_ms] : durations_ms) {
+    AddSample(family, {{"condition", absl::AsciiStrToLower(Condition::Kind_Name(kind))}},
+              static_cast<double>(duration_ms) / 1000);
+  }
+  return family;
+}
+
 }  // namespace
 
 std::map<std::string, HttpHandler> MakeStatusHandlers(StateSource source,
@@ -86,11 +103,7 @@ std::map<std::string, HttpHandler> MakeStatusHandlers(StateSource source,
   handlers["/metrics"] = [source, clock](const HttpQuery&) {
     std::vector<prometheus::MetricFamily> families =
         CollectMetrics(*source.view(), source.diagnosis(), source.counters(), clock->Monotonic());
-    const auto errors = source.traffic->ErrorCondition();
-    families.push_back(GaugeFamily("synod_balancer_server_error_ratio",
-                                   "Highest fraction of one method's calls with a server error, or "
-                                   "0 unless it has exceeded 5% for 10 s"));
-    AddSample(families.back(), {}, errors ? errors->value() : 0);
+    families.push_back(ConditionMetrics(*source.traffic));
     AppendProcessMetrics(families);
     return MakeMetricsResponse(families);
   };

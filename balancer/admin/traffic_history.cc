@@ -4,6 +4,8 @@
 #include <numeric>
 #include <utility>
 
+#include "absl/strings/match.h"
+
 namespace synod::balancer {
 namespace {
 
@@ -12,39 +14,53 @@ std::optional<Percentiles> PercentilesOf(const LatencyHistogram& histogram) {
   return Percentiles{histogram.Quantile(0.5), histogram.Quantile(0.99)};
 }
 
-// `method` is null in generic mode. Clients of the etcd API can provoke every code but UNAVAILABLE
-// and DATA_LOSS, so the nodes judge the other codes themselves.
-double ServerErrorFraction(const etcd::MethodInfo* method, const CallCounts& counts) {
-  constexpr uint64_t kMinErrors = 3;
+double FractionOf(const CallCounts& counts, uint64_t affected) {
+  constexpr uint64_t kMinSignificantCount = 5;
+  if (affected < kMinSignificantCount) return 0;
+  const uint64_t total = std::reduce(counts.by_code.begin(), counts.by_code.end());
+  return static_cast<double>(affected) / static_cast<double>(std::max(total, affected));
+}
+
+// `method` is null in generic mode. A client of the etcd API can provoke any status code, even
+// UNAVAILABLE by setting a short deadline. Its errors therefore count only while backends fail.
+uint64_t CountServerErrors(const etcd::MethodInfo* method, const CallCounts& counts,
+                           bool has_backend_failures) {
   using enum absl::StatusCode;
   const auto count = [&](absl::StatusCode code) {
     return counts.by_code[static_cast<size_t>(code)];
   };
-  uint64_t errors = count(kUnavailable) + count(kDataLoss);
-  if (method == nullptr) errors += count(kUnknown) + count(kInternal) + count(kDeadlineExceeded);
-  if (errors < kMinErrors) return 0;
-  return static_cast<double>(errors) /
-         static_cast<double>(std::reduce(counts.by_code.begin(), counts.by_code.end()));
+  const uint64_t errors = count(kUnavailable) + count(kDataLoss) + count(kDeadlineExceeded);
+  if (method == nullptr) return errors + count(kUnknown) + count(kInternal);
+  return has_backend_failures ? errors : 0;
+}
+
+// Considers only the KV service, because other methods, such as those that hash a password, may be
+// slow by design.
+uint64_t CountSlowCalls(const etcd::MethodInfo* method, const CallCounts& counts,
+                        absl::Duration threshold) {
+  if (method == nullptr || !absl::StartsWith(method->path, "/etcdserverpb.KV/") ||
+      threshold <= absl::ZeroDuration()) {
+    return 0;
+  }
+  const size_t bucket =
+      LatencyHistogram::BucketOf(static_cast<uint64_t>(absl::ToInt64Nanoseconds(threshold)));
+  return counts.latency.Count() - counts.latency.CountBelow(bucket + 1);
 }
 
 Traffic ToTraffic(const CallCountsByMethod& by_method, absl::Duration period) {
   CallCounts all;
-  double error_fraction = 0;
   LatencyHistogram reads;
   LatencyHistogram writes;
   for (const auto& [id, counts] : by_method) {
     all += counts;
     const etcd::MethodInfo* const method = FindClusterMethod(id);
-    error_fraction = std::max(error_fraction, ServerErrorFraction(method, counts));
     // Password hashing is slow on purpose.
     if (method != nullptr && method->method == etcd::Method::kAuthenticate) continue;
     const MethodClass method_class = method == nullptr ? MethodClass::kRead : method->kind;
     if (method_class == MethodClass::kRead) reads += counts.latency;
     if (method_class == MethodClass::kWrite) writes += counts.latency;
   }
-  Traffic traffic{.max_server_error_fraction = error_fraction,
-                  .read_latency = PercentilesOf(reads),
-                  .write_latency = PercentilesOf(writes)};
+  Traffic traffic{.read_latency = PercentilesOf(reads), .write_latency = PercentilesOf(writes)};
   for (size_t i = 0; i < kStatusCodeCount; ++i) {
     if (all.by_code[i] == 0) continue;
     const double rate = static_cast<double>(all.by_code[i]) / absl::ToDoubleSeconds(period);
@@ -78,8 +94,12 @@ void TrafficHistory::Update(const View& view, CallCountsByMethod unrouted_calls,
     previous = std::move(current);
   };
   add(kNoBackendLabel, totals_[nullptr], std::move(unrouted_calls));
-  for (const Backend& backend : view.backends)
+  uint64_t failures = 0;
+  for (const Backend& backend : view.backends) {
     add(backend.name, totals_[backend.stats], backend.stats->completed.Sum());
+    failures += backend.stats->failures_total.load(std::memory_order_relaxed);
+  }
+  increment.has_backend_failures = failures > std::exchange(backend_failures_, failures);
   // A backend can leave the view and return with the same counters for as long as they have another
   // owner.
   std::erase_if(totals_, [](const auto& entry) { return entry.first.use_count() == 1; });
@@ -101,28 +121,34 @@ std::vector<TrafficSample> TrafficHistory::samples() const {
   return {samples_.begin(), samples_.end()};
 }
 
-std::optional<cluster::v1::Condition> TrafficHistory::ErrorCondition() const {
-  static constexpr double kMaxErrorFraction = 0.05;
+std::vector<cluster::v1::Condition> TrafficHistory::Conditions() const {
+  using cluster::v1::Condition;
+  constexpr double kMaxNormalFraction = 0.05;
   const absl::MutexLock lock(&mutex_);
-  const auto last_normal =
-      std::find_if(samples_.rbegin(), samples_.rend(), [](const TrafficSample& sample) {
-        return sample.total.max_server_error_fraction <= kMaxErrorFraction;
-      });
-  if (last_normal - samples_.rbegin() < 2) return std::nullopt;
-  const absl::Duration duration = update_time_ - std::prev(last_normal)->end_time;
-  cluster::v1::Condition condition;
-  condition.set_kind(cluster::v1::Condition::HIGH_ERROR_RATE);
-  condition.set_value(samples_.back().total.max_server_error_fraction);
-  condition.set_duration_ms(static_cast<uint64_t>(absl::ToInt64Milliseconds(duration)));
-  return condition;
+  std::vector<Condition> conditions;
+  for (const auto& [kind, fraction] :
+       {std::pair(Condition::HIGH_ERROR_RATE, &TrafficSample::max_server_error_fraction),
+        std::pair(Condition::SLOW_REQUESTS, &TrafficSample::max_slow_fraction)}) {
+    size_t first = samples_.size();
+    while (first > 0 && samples_[first - 1].*fraction > kMaxNormalFraction) --first;
+    if (samples_.size() - first < 2) continue;
+    Condition& condition = conditions.emplace_back();
+    condition.set_kind(kind);
+    condition.set_value(samples_.back().*fraction);
+    condition.set_duration_ms(
+        static_cast<uint64_t>(absl::ToInt64Milliseconds(update_time_ - samples_[first].end_time)));
+  }
+  return conditions;
 }
 
 TrafficSample TrafficHistory::SummarizeSince(absl::Duration time) const {
   absl::Duration period;
+  bool has_backend_failures = false;
   CallCountsByMethod total;
   std::map<std::string, CallCountsByMethod> by_backend;
   for (const Increment& increment : increments_) {
     if (increment.end_time <= time) continue;
+    has_backend_failures |= increment.has_backend_failures;
     period += increment.end_time - increment.start_time;
     for (const auto& [name, by_method] : increment.by_backend) {
       for (const auto& [id, counts] : by_method) {
@@ -132,6 +158,14 @@ TrafficSample TrafficHistory::SummarizeSince(absl::Duration time) const {
     }
   }
   TrafficSample sample{update_time_, ToTraffic(total, period), {}};
+  for (const auto& [id, counts] : total) {
+    const etcd::MethodInfo* const method = FindClusterMethod(id);
+    const double failed =
+        FractionOf(counts, CountServerErrors(method, counts, has_backend_failures));
+    const double slow = FractionOf(counts, CountSlowCalls(method, counts, slow_threshold_));
+    sample.max_server_error_fraction = std::max(sample.max_server_error_fraction, failed);
+    sample.max_slow_fraction = std::max(sample.max_slow_fraction, slow);
+  }
   for (const auto& [name, by_method] : by_backend)
     sample.by_backend[name] = ToTraffic(by_method, period);
   return sample;

@@ -33,8 +33,6 @@ struct Traffic {
   double calls_per_second = 0;
   double errors_per_second = 0;
   std::map<absl::StatusCode, double> errors_per_second_by_code = {};
-  // The fraction of calls with a server error, for the method that has the highest one.
-  double max_server_error_fraction = 0;
   // Nullopt if no such call was timed. In generic mode, all calls count as reads.
   std::optional<Percentiles> read_latency = {};
   std::optional<Percentiles> write_latency = {};
@@ -47,6 +45,10 @@ struct TrafficSample {
   absl::Duration end_time;  // Monotonic.
   Traffic total;
   std::map<std::string, Traffic> by_backend;  // Omits idle backends. May include kNoBackendLabel.
+  // The highest fractions of any one method's calls that had a server error, or were slow. The
+  // latency of a generic service is not judged.
+  double max_server_error_fraction = 0;
+  double max_slow_fraction = 0;
 };
 
 class TrafficHistory {
@@ -56,8 +58,9 @@ class TrafficHistory {
   static constexpr absl::Duration kRecentPeriod = absl::Seconds(10);
   static constexpr absl::Duration kRetention = absl::Minutes(15);
 
-  // `now` is monotonic time.
-  explicit TrafficHistory(absl::Duration now) : update_time_(now), sample_time_(now) {}
+  // `now` is monotonic time. If `slow_threshold` is zero, no call counts as slow.
+  explicit TrafficHistory(absl::Duration now, absl::Duration slow_threshold = {})
+      : slow_threshold_(slow_threshold), update_time_(now), sample_time_(now) {}
 
   // Reads the counters. Must be called about every kUpdateInterval.
   void Update(const View& view, CallCountsByMethod unrouted_calls, absl::Duration now);
@@ -68,9 +71,10 @@ class TrafficHistory {
   // Returns one sample per kSampleInterval, oldest first.
   std::vector<TrafficSample> samples() const;
 
-  // Returns a HIGH_ERROR_RATE condition if more than 5% of one method's calls ended with a server
-  // error in the last two samples. Backends may pass their health checks and still fail every call.
-  std::optional<cluster::v1::Condition> ErrorCondition() const;
+  // Returns HIGH_ERROR_RATE and SLOW_REQUESTS if more than 5% of one method's calls were affected
+  // in the last two samples. Healthy backends cannot report problems on the path that leads to
+  // them.
+  std::vector<cluster::v1::Condition> Conditions() const;
 
  private:
   // The calls that completed between two updates.
@@ -78,12 +82,15 @@ class TrafficHistory {
     absl::Duration start_time;
     absl::Duration end_time;
     std::map<std::string, CallCountsByMethod> by_backend = {};
+    bool has_backend_failures = false;  // See BackendStats::failures_total.
   };
 
   // Combines the increments that ended after `time`.
   TrafficSample SummarizeSince(absl::Duration time) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
+  const absl::Duration slow_threshold_;
   mutable absl::Mutex mutex_;
+  uint64_t backend_failures_ ABSL_GUARDED_BY(mutex_) = 0;  // As of the last update.
   absl::Duration update_time_ ABSL_GUARDED_BY(mutex_);
   absl::Duration sample_time_ ABSL_GUARDED_BY(mutex_);
   // The counters as of the last update. The key is not the name, because a backend that is removed

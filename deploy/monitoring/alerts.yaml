@@ -129,12 +129,15 @@ groups:
       - alert: SynodSlowRequests
         expr: |
           synod_condition_duration_seconds{job=~"synod-node.*", condition="slow_requests"} > 120
+          or
+          synod_balancer_condition_duration_seconds{
+            job=~"synod-balancer.*", condition="slow_requests"} > 120
         labels: { severity: warning }
         annotations:
           summary: Requests are slow.
           description: >-
             Requests to {{ $labels.instance }} in {{ $labels.cluster }} have exceeded
-            --slow-request-threshold for {{ $value | humanizeDuration }}. Its log shows where the
+            --slow-request-threshold for {{ $value | humanizeDuration }}. The logs show where the
             time is spent.
           runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#slow-requests
 
@@ -234,7 +237,8 @@ groups:
         expr: |
           synod_condition_duration_seconds{job=~"synod-node.*", condition="high_error_rate"} > 0
           or
-          synod_balancer_server_error_ratio{job=~"synod-balancer.*"} > 0
+          synod_balancer_condition_duration_seconds{
+            job=~"synod-balancer.*", condition="high_error_rate"} > 0
         for: 3m
         labels: { severity: critical }
         annotations:

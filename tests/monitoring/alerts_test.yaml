@@ -296,9 +296,11 @@ tests:
       - series: synod_condition_duration_seconds{
           job="synod-node", cluster="a", instance="n1", condition="high_error_rate"}
         values: 0+15x60
-      - series: synod_balancer_server_error_ratio{job="synod-balancer", cluster="a", instance="lb"}
+      - series: synod_balancer_condition_duration_seconds{
+          condition="high_error_rate", job="synod-balancer", cluster="a", instance="lb"}
         values: 0.5x60
-      - series: synod_balancer_server_error_ratio{job="synod-balancer", cluster="b", instance="lb"}
+      - series: synod_balancer_condition_duration_seconds{
+          condition="high_error_rate", job="synod-balancer", cluster="b", instance="lb"}
         values: 1x4 0x56
     promql_expr_test:
       - eval_time: 2m

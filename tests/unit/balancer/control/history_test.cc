@@ -76,17 +76,32 @@ TEST_F(HistoryTest, TrafficExpiresWithoutDecaying) {
   EXPECT_EQ(traffic_.samples().front().total.calls_per_second, 0);
 }
 
-TEST_F(HistoryTest, ReportsOnlySustainedServerErrors) {
-  const auto is_reported_after = [&](absl::StatusCode code) {
-    for (int i = 0; i < 100; ++i) Record(etcd::Method::kRange);
-    for (int i = 0; i < 3; ++i) Record(etcd::Method::kPut, code);
+TEST_F(HistoryTest, ReportsOnlySustainedErrorsOfBackends) {
+  const auto fail_puts = [&](absl::StatusCode code, int backend_failures) {
+    for (int i = 0; i < 500; ++i) Record(etcd::Method::kRange);
+    for (int i = 0; i < 5; ++i) Record(etcd::Method::kPut, code);
+    view_.backends[0].stats->failures_total += backend_failures;
     AdvanceSeconds(5);
-    return traffic_.ErrorCondition().has_value();
+    return traffic_.Conditions().size();
   };
-  EXPECT_FALSE(is_reported_after(absl::StatusCode::kUnavailable));
-  ASSERT_TRUE(is_reported_after(absl::StatusCode::kUnavailable));
-  EXPECT_DOUBLE_EQ(traffic_.ErrorCondition()->value(), 1);
-  EXPECT_FALSE(is_reported_after(absl::StatusCode::kUnknown));
+  EXPECT_EQ(fail_puts(absl::StatusCode::kUnavailable, 5), 0u);
+  EXPECT_EQ(fail_puts(absl::StatusCode::kUnknown, 5), 0u);
+  EXPECT_EQ(fail_puts(absl::StatusCode::kUnavailable, 5), 0u);
+  ASSERT_EQ(fail_puts(absl::StatusCode::kUnavailable, 5), 1u);
+  EXPECT_DOUBLE_EQ(traffic_.Conditions()[0].value(), 1);
+  EXPECT_EQ(fail_puts(absl::StatusCode::kUnavailable, 0), 0u);  // The client's deadline is short.
+}
+
+TEST_F(HistoryTest, ReportsSlowKvCalls) {
+  TrafficHistory traffic(absl::ZeroDuration(), /*slow_threshold=*/absl::Milliseconds(10));
+  absl::Duration now;
+  for (const auto method : {etcd::Method::kAuthenticate, etcd::Method::kPut, etcd::Method::kPut}) {
+    EXPECT_TRUE(traffic.Conditions().empty());
+    for (int i = 0; i < 5; ++i) Record(method);
+    traffic.Update(view_, {}, now += TrafficHistory::kSampleInterval);
+  }
+  ASSERT_EQ(traffic.Conditions().size(), 1u);
+  EXPECT_EQ(traffic.Conditions()[0].kind(), cluster::v1::Condition::SLOW_REQUESTS);
 }
 
 TEST_F(HistoryTest, ReleasesCountersOfReplacedBackend) {
