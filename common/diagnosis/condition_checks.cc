@@ -111,7 +111,9 @@ void CheckLinks(const Roster& roster, Condition::Kind kind, std::vector<Finding>
   std::vector<const RosterEntry*> reporters;
   for (const RosterEntry& member : roster.members) {
     using enum RosterEntry::State;
-    if (is_outage && (member.state == kDown || member.state == kLeaderless)) {
+    // The links of a paused member appear slow until they time out.
+    const bool is_silent = kind == Condition::SLOW_LINK && member.view() == nullptr;
+    if (is_silent || (is_outage && (member.state == kDown || member.state == kLeaderless))) {
       explained.insert(&member);
     } else {
       reporters.push_back(&member);
@@ -130,8 +132,10 @@ void CheckLinks(const Roster& roster, Condition::Kind kind, std::vector<Finding>
     std::erase_if(conditions, [&](const Condition& condition) {
       const RosterEntry* const peer = roster.Find(condition.peer_id());
       const bool was_removed = peer == nullptr && condition.peer_id() != 0;
-      return was_removed || explained.contains(peer) ||
-             (is_outage && DurationOf(condition) < kReconnectGracePeriod);
+      if (was_removed || explained.contains(peer)) return true;
+      // The member list is more recent than the conditions.
+      return is_outage && (DurationOf(condition) < kReconnectGracePeriod ||
+                           member->IsConnectedTo(condition.peer_id()));
     });
     if (conditions.empty()) continue;
     explained.insert(member);

@@ -155,8 +155,9 @@ std::optional<absl::Duration> Downtime(const RosterEntry& member, const Roster& 
 
 void CheckMember(const RosterEntry& member, const Roster& roster, const VoterCensus& voters,
                  std::vector<Finding>& findings) {
-  const bool has_no_margin =
-      member.is_voter && voters.down.size() + voters.leaderless >= voters.tolerated_failures();
+  // If only its address is known, the member may be a read replica.
+  const bool has_no_margin = member.id != 0 && member.is_voter &&
+                             voters.down.size() + voters.leaderless >= voters.tolerated_failures();
   const auto add = [&](Kind kind, const char* state, std::optional<absl::Duration> duration,
                        std::string detail) {
     const bool is_failed = kind == Kind::kMemberDown || kind == Kind::kMemberIsolated;
@@ -177,7 +178,7 @@ void CheckMember(const RosterEntry& member, const Roster& roster, const VoterCen
     case MemberState::kHidden:
       return add(Kind::kBackendUnavailable, " unreachable",
                  member.observation ? member.observation->duration : std::nullopt,
-                 DescribeFailure(member.observation) + "; the peer links are up");
+                 DescribeFailure(member.observation) + "; the other members report no lost peer");
     case MemberState::kDown:
       return add(Kind::kMemberDown, " down", Downtime(member, roster),
                  DescribeFailure(member.observation));
@@ -202,7 +203,7 @@ void CheckCoverage(const Roster& roster, std::vector<Finding>& findings) {
 void CheckCluster(const Evidence& evidence, const Roster& roster, std::vector<Finding>& findings) {
   if (auto split_brain = FindSplitBrain(evidence)) return findings.push_back(*split_brain);
   if (std::ranges::none_of(roster.members, &RosterEntry::view)) {
-    return findings.push_back(TotalOutage(evidence, "all members unreachable"));
+    return findings.push_back(TotalOutage(evidence, "no endpoint returned a cluster view"));
   }
   const VoterCensus voters(roster);
   const bool has_quorum = HasQuorum(roster, voters);
@@ -239,7 +240,14 @@ std::string HealthySummary(const Roster& roster) {
 cluster::v1::Diagnosis Diagnose(const Evidence& evidence) {
   std::vector<Finding> findings;
   for (const auto& [name, conditions] : evidence.other_conditions) {
-    for (const Condition& condition : conditions) CheckLocalCondition(name, condition, findings);
+    for (const Condition& condition : conditions) {
+      CheckLocalCondition(name, condition, findings);
+      if (condition.kind() == Condition::CERTIFICATE_EXPIRING && condition.value() < 0 &&
+          condition.flag() == "cert-file") {
+        findings.back().severity = Severity::kCritical;
+        findings.back().impact = "clients cannot connect";
+      }
+    }
   }
   if (!evidence.generic) {
     const Roster roster = BuildRoster(evidence);

@@ -26,8 +26,8 @@ constexpr KindInfo kKinds[] = {
     {Kind::kSplitBrain, "split_brain",
      "Stop the nodes of the unintended cluster, or correct the list of addresses."},
     {Kind::kNoQuorum, "no_quorum",
-     "Start a majority of the voters and check that their peer ports are reachable. If their data "
-     "is lost, follow the disaster recovery guide."},
+     "Check that a majority of the voters are running, can reach each other and have working "
+     "disks. If their data is lost, follow the disaster recovery guide."},
     {Kind::kCorruptAlarm, "corrupt_alarm",
      "Replace the corrupt member, then run 'synodctl alarm disarm'."},
     {Kind::kNoSpaceAlarm, "nospace_alarm",
@@ -54,7 +54,8 @@ constexpr KindInfo kKinds[] = {
      "Find the status codes in the console and read the logs. In case of overload, reduce the "
      "load."},
     {Kind::kSlowRequests, "slow_requests",
-     "Look for 'slow request' in the member's log, or run 'synodctl paxos trace'."},
+     "Look for 'slow request' in the members' logs, and run 'synodctl paxos trace'. If the members "
+     "are fast, check the balancer's CPU and network."},
     {Kind::kLowDiskSpace, "low_disk_space",
      "Enlarge the volume, or free space with 'synodctl compaction' and 'synodctl defrag'."},
     {Kind::kNearQuota, "near_quota",
@@ -73,7 +74,8 @@ constexpr KindInfo kKinds[] = {
     {Kind::kUnusedAddress, "unused_address",
      "Start the server, or remove the address from --endpoints or --backends."},
     {Kind::kMembersUnchecked, "members_unchecked",
-     "Pass --user to synodctl or --backend-user to the balancer, or list every member's address."},
+     "List every member's address, or log in (synodctl --user, synod-balancer --backend-user). A "
+     "login requires a quorum."},
 };
 
 static_assert(std::size(kKinds) == static_cast<size_t>(Kind::kMembersUnchecked) + 1);

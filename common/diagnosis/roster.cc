@@ -81,24 +81,12 @@ bool IsStarting(const View& view) {
   return view.starting() || view.restriction().starting() || view.cluster_uuid().empty();
 }
 
-// Returns whether `witness` has a connection to the member `id`.
-bool IsConnected(const RosterEntry& witness, uint64_t id) {
-  const View* view = witness.view();
-  if (view == nullptr) return false;
-  if (view->has_restriction()) {
-    return !IsStarting(*view) && witness.Conditions(Condition::PEER_UNREACHABLE).empty();
-  }
-  return std::ranges::any_of(view->members(), [id](const cluster::v1::Member& member) {
-    return member.id() == id && member.max_cluster_version() != 0;
-  });
-}
-
 RosterEntry::State StateOf(const RosterEntry& member, const Roster& roster) {
   using enum RosterEntry::State;
   const View* view = member.view();
   if (view == nullptr) {
     const auto is_connected = [&](const RosterEntry& other) {
-      return IsConnected(other, member.id);
+      return other.IsConnectedTo(member.id);
     };
     return std::ranges::any_of(roster.members, is_connected) ? kHidden : kDown;
   }
@@ -118,6 +106,16 @@ std::vector<Condition> RosterEntry::Conditions(Condition::Kind kind) const {
     if (condition.kind() == kind) conditions.push_back(condition);
   }
   return conditions;
+}
+
+bool RosterEntry::IsConnectedTo(uint64_t peer) const {
+  if (view() == nullptr) return false;
+  if (view()->has_restriction()) {
+    return !IsStarting(*view()) && Conditions(Condition::PEER_UNREACHABLE).empty();
+  }
+  return std::ranges::any_of(view()->members(), [peer](const cluster::v1::Member& member) {
+    return member.id() == peer && member.max_cluster_version() != 0;
+  });
 }
 
 const RosterEntry* Roster::Find(uint64_t id) const {

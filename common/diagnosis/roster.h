@@ -32,6 +32,9 @@ struct RosterEntry {
   // Returns the conditions of this kind in the current view.
   std::vector<cluster::v1::Condition> Conditions(cluster::v1::Condition::Kind kind) const;
 
+  // Returns whether the current view proves that there is a connection to `peer`.
+  bool IsConnectedTo(uint64_t peer) const;
+
   uint64_t id = 0;   // 0 if only the address is known.
   std::string name;  // The address or the ID if the name is unknown.
   bool is_voter = true;

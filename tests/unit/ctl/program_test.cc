@@ -374,7 +374,8 @@ TEST_F(DoctorTest, WarningFailsOnlyInStrictMode) {
 TEST_F(DoctorTest, ReportsRefusedConnectionWithoutSuggestingHttps) {
   const Outcome outcome = RunWithEndpoints("127.0.0.1:1", {"doctor", "--dial-timeout=100ms"});
   EXPECT_EQ(outcome.code, kUnhealthy);
-  EXPECT_THAT(outcome.output, HasSubstr("all members unreachable\n  Detail: 127.0.0.1:1: "));
+  EXPECT_THAT(outcome.output,
+              HasSubstr("no endpoint returned a cluster view\n  Detail: 127.0.0.1:1: "));
   EXPECT_THAT(outcome.output, Not(AnyOf(HasSubstr("https"), HasSubstr("TLS"))));
 }
 

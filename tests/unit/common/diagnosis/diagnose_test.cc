@@ -159,7 +159,7 @@ TEST_P(DiagnoseTest, MembersThatOnlyTheObserverCannotReachKeepTheQuorum) {
   Kill(3);
   EXPECT_EQ(Result().verdict(), "degraded");
   Hide(1);
-  EXPECT_EQ(Result().summary(), "Critical: all members unreachable");
+  EXPECT_EQ(Result().summary(), "Critical: no endpoint returned a cluster view");
 }
 
 TEST_P(DiagnoseTest, DistinguishesBrokenLinkFromIsolatedMember) {
@@ -177,6 +177,12 @@ TEST_P(DiagnoseTest, AttributesLinkConditionsToCommonMember) {
   }
   ASSERT_THAT(Titles(), ElementsAre("clock skew between n3 and 2 peers for 40 s"));
   EXPECT_EQ(Result().problems(0).detail(), "the clock of n3 is 30 s ahead");
+}
+
+TEST_P(DiagnoseTest, DoesNotBlameLinksForPausedMember) {
+  Hide(3);
+  for (const int peer : {1, 2}) Report(peer, Condition::SLOW_LINK, 3, 3);
+  EXPECT_THAT(Titles(), ElementsAre("n3 unreachable"));
 }
 
 TEST_P(DiagnoseTest, TakesAlarmsFromMostAdvancedMember) {
