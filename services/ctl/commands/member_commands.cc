@@ -265,7 +265,7 @@ ExitCode MoveLeader(const Session& session, const MemberArguments& arguments) {
     });
     if (!response.ok()) return Session::Fail(response.status());
     ResultPrinter(session.json())
-        .Add({{"leader", id}}, "Leadership transferred to " + Hex(id) + "\n");
+        .Add({{"leader", id}}, "Leadership transferred to " + arguments.name_or_id + "\n");
     return kOk;
   });
 }

@@ -26,6 +26,15 @@ std::string LeaderName(const cluster::v1::View& view) {
   return view.leader_id() == 0 ? "unknown" : absl::StrCat(absl::Hex(view.leader_id()));
 }
 
+std::string ConsensusRole(const cluster::v1::View& view) {
+  if (view.leading()) return "leader";
+  bool is_learner = view.restriction().non_voting();
+  for (const auto& member : view.members()) {
+    if (member.id() == view.member_id()) is_learner = member.non_voting();
+  }
+  return is_learner ? "learner" : "follower";
+}
+
 std::string DescribeBuild(const cluster::v1::View& view) {
   if (view.release().empty()) return "unknown";
   return absl::StrCat(view.release(), " (", view.commit(), ")");
@@ -45,10 +54,9 @@ ExitCode PaxosStatus(const Session& session) {
       std::cout << ToJson(*view) << "\n";
       continue;
     }
-    rows.push_back({view->name(), endpoint, view->leading() ? "leader" : "follower",
-                    LeaderName(*view), absl::StrCat(view->leader_ballot().round()),
-                    absl::StrCat(view->chosen_slot()), absl::StrCat(view->applied_slot()),
-                    absl::StrCat(view->revision()),
+    rows.push_back({view->name(), endpoint, ConsensusRole(*view), LeaderName(*view),
+                    absl::StrCat(view->leader_ballot().round()), absl::StrCat(view->chosen_slot()),
+                    absl::StrCat(view->applied_slot()), absl::StrCat(view->revision()),
                     absl::StrCat(view->quorum_contact_age_ms(), " ms"), DescribeBuild(*view)});
   }
   if (!rows.empty()) {
