@@ -113,7 +113,10 @@ void Run(absl::string_view input) {
   SteppedLoop stepped_loop(RemoteBehavior(client_input).step_duration);
   MaliciousBackend backend(&stepped_loop.loop(), input);
   MemoryBudget retry_memory(options.retry_memory_bytes);
-  Worker worker(&stepped_loop.loop(), {options, resolver, retry_memory},
+  balancer::GenericMethods generic_methods;
+  balancer::CompletedCalls unrouted_calls;
+  Worker worker(&stepped_loop.loop(),
+                {options, resolver, retry_memory, generic_methods, unrouted_calls},
                 MakeSingleBackendView(stats), /*seed=*/1);
   CloseObserver owner;
   ServerConnection connection(&stepped_loop.loop(), std::make_unique<Transport>(sockets.local_fd),
