@@ -67,13 +67,18 @@ void CheckRoutable(const std::shared_ptr<const View>& view, absl::Duration now) 
 
 // Renders the view for the admin API, /state and /metrics.
 void Render(const View& view, const ObservedBackends& observed, absl::Duration now) {
+  const diagnosis::Evidence evidence = balancer::EvidenceCollector().Update(view, observed, now);
+  const balancer::TrafficHistory traffic(now);
+  const balancer::StateSource source{.view = [&] { return std::make_shared<View>(view); },
+                                     .counters = [] { return balancer::ProxyCounters(); },
+                                     .diagnosis = [&] { return diagnosis::Diagnose(evidence); },
+                                     .traffic = &traffic,
+                                     .timeline = nullptr};
   balancer::v1::State state;
-  balancer::FillState(view, now, &state);
-  *state.mutable_diagnosis() =
-      diagnosis::Diagnose(balancer::EvidenceCollector().Update(view, observed, now));
+  balancer::FillState(source, &state);
   SYNOD_CHECK(balancer::v1::State().ParseFromString(state.SerializeAsString()))
       << "the serialized state cannot be parsed";
-  balancer::StateJson(view, state.diagnosis(), {}, now);
+  balancer::StateJson(source);
   balancer::CollectMetrics(view, state.diagnosis(), {}, now);
 }
 
