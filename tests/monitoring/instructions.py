@@ -1,7 +1,9 @@
 #!/usr/bin/python3 -B
 """Compares the instructions per get and per put of two builds. Requires valgrind.
 
-Counts all three nodes and the balancer, with 256 concurrent calls through the balancer.
+Counts all three nodes and the balancer, with 256 concurrent calls through the balancer. Valgrind
+lowers the call rate about fiftyfold, but timers keep their pace. The gross figure therefore
+overstates periodic work, and the net figure subtracts the instructions of an idle cluster.
 """
 import argparse
 import json
@@ -11,6 +13,7 @@ import shlex
 import statistics
 import subprocess
 import sys
+import time
 
 from cluster import Cluster
 
@@ -40,7 +43,7 @@ def take_count(server, directory):
 
 
 def measure(programs, seconds):
-    """Returns the instructions per call, by operation."""
+    """Returns the instructions per call and per idle second, by name."""
     with Cluster(programs) as cluster:
         servers = [cluster.balancer, *cluster.nodes]
         for server in servers:
@@ -57,16 +60,24 @@ def measure(programs, seconds):
                 stdout=sys.stderr, check=True)
             return json.loads(cluster.balancer.get("/state"))["proxy"]["calls_total"]
 
-        results = {}
-        for operation in "put", "get":
-            earlier_calls = run_load(operation, 3, fill="true")
+        def count_during(action):
             for server in servers:
                 take_count(server, cluster.directory)
-            calls = run_load(operation, seconds) - earlier_calls
-            counts = [take_count(server, cluster.directory) // calls for server in servers]
-            print(f"{programs} {operation}: {calls} calls, balancer {counts[0]}, "
-                  f"nodes {sum(counts[1:])}", flush=True)
-            results[operation] = sum(counts)
+            start = time.monotonic()
+            result = action()
+            count = sum(take_count(server, cluster.directory) for server in servers)
+            return result, count, time.monotonic() - start
+
+        runs = {}
+        for operation in "put", "get":
+            earlier_calls = run_load(operation, 3, fill="true")
+            calls, count, elapsed = count_during(lambda: run_load(operation, seconds))
+            runs[operation] = calls - earlier_calls, count, elapsed
+        _, count, elapsed = count_during(lambda: time.sleep(5))
+        results = {"idle second": round(count / elapsed)}
+        for operation, (calls, count, elapsed) in runs.items():
+            results[f"{operation}, gross"] = count // calls
+            results[f"{operation}, net"] = round((count - results["idle second"] * elapsed) / calls)
         return results
 
 
@@ -78,10 +89,10 @@ def main():
     options = parser.parse_args()
     rounds = [[measure(programs, options.seconds) for programs in options.programs]
               for _ in range(options.rounds)]
-    for operation in "get", "put":
-        old, new = ([results[operation] for results in build] for build in zip(*rounds))
+    for name in sorted(rounds[0][0]):
+        old, new = ([results[name] for results in build] for build in zip(*rounds))
         change = statistics.median(new) / statistics.median(old) - 1
-        print(f"{operation}: old {sorted(old)}, new {sorted(new)}, median {change:+.1%}")
+        print(f"{name}: old {sorted(old)}, new {sorted(new)}, median {change:+.1%}")
 
 
 if __name__ == "__main__":
