@@ -46,7 +46,9 @@ void EndpointExchange::OnData(absl::string_view bytes) {
 
 void EndpointExchange::OnHeadersTooLarge() {
   if (handler_running_ || body.ended()) return;  // Ignore oversized trailers.
-  response_ = {.status = 431, .body = "request headers are too large\n"};
+  response_ = {.status = 431,
+               .body = "request headers are too large\n",
+               .headers = std::move(response_.headers)};
   Respond();
 }
 
