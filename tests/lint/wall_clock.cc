@@ -47,8 +47,10 @@ constexpr std::array kAllowedPaths = {
     "balancer/control/timeline.cc",
     // Certificate expiration dates are wall-clock times.
     "balancer/main.cc",
+    "common/metrics/certificate_endpoints.cc",
     "common/tls/certificates.cc",
     "services/node/main.cc",
+    "common/metrics/process_metrics.cc",  // Exports the start time of the process.
     // Measure clock skew and the age of backups.
     "services/node/health/",
     "services/peers/peer_service.cc",

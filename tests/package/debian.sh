@@ -36,7 +36,7 @@ for server in node balancer; do
   done
 done
 for variable in $(grep -o '^#SYNODCTL_\w*' etc/synod/backup.env); do
-  expect "*Env:${variable#\#})*" synodctl --help
+  expect "*env:*${variable#\#})*" synodctl --help
 done
 
 # A misspelled directive causes only a warning, so there must be no output at all.
