@@ -47,6 +47,7 @@ bool EnterMountNamespace() {
 }
 
 // Mounts a tmpfs of `bytes` bytes at `path`, preserving the directory's contents.
+// Stop the nodes before destroying this object, because a node exits if its files disappear.
 class SmallDisk {
  public:
   SmallDisk(const std::string& path, uint64_t bytes) : path_(path) {
@@ -196,6 +197,7 @@ TEST(FullDiskTest, RejectsWritesButServesReadsAndLosesNoData) {
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
   EXPECT_TRUE(
       testing::Await(kTimeout, [&] { return MemberStatusErrors(small_disk_address).empty(); }));
+  cluster.StopNodes();
 }
 
 // Deletes all keys of RecordingWriter, compacts the history and defragments every member.
@@ -287,6 +289,7 @@ TEST(SmallVolumeTest, DefaultsWorkOn512MiB) {
   ASSERT_NO_FATAL_FAILURE(DisarmAlarms(client));
   for (int i = 0; i < 10; ++i) ASSERT_EQ(StatusText(writer.PutNext()), "0 ");
   for (const int node : cluster.members()) EXPECT_TRUE(cluster.process(node).IsRunning());
+  cluster.StopNodes();
 }
 
 TEST(SmallVolumeTest, BacksUpOneKeyOn1GiB) {
@@ -298,6 +301,7 @@ TEST(SmallVolumeTest, BacksUpOneKeyOn1GiB) {
   ASSERT_TRUE(cluster.AwaitServing(kTimeout));
   ASSERT_EQ(StatusText(Client(cluster.balancer_address()).Put("a", "1", kTimeout)), "0 ");
   EXPECT_TRUE(fs::exists(cluster.SaveBackup()));
+  cluster.StopNodes();
 }
 
 }  // namespace
