@@ -200,7 +200,7 @@ TEST_F(OneNodeTest, RejectsDataDirThatIsLockedOrOfAnotherMember) {
   EXPECT_NE(locked_dir_result.exit_code, 0);
   EXPECT_THAT(FatalErrorLine("synod-node", locked_dir_result), HasSubstr(data_dir));
 
-  cluster_.KillNode(1);
+  cluster_.StopNodes();  // A killed node may not have recorded the cluster UUID yet.
   const auto foreign_dir_result = testing::RunToCompletion(
       SecondNodeCommand({{"--data-dir", data_dir}, {"--name", "another"}}), kTimeout);
   EXPECT_FALSE(foreign_dir_result.timed_out);
