@@ -26,7 +26,7 @@ struct AccessLogOptions {
   // One in this many ordinary calls is logged, or none if the value is 0. Calls that are traced,
   // failed or slow are not subject to sampling.
   int sample_one_in = 1;
-  absl::Duration slow_threshold = absl::Milliseconds(100);  // Zero means that no call is slow.
+  absl::Duration slow_threshold = absl::Milliseconds(250);  // Zero means that no call is slow.
   // Applies to each of the four kinds of calls separately, so that one kind cannot hide another.
   int max_lines_per_second = 1000;
 };

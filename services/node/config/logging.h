@@ -15,7 +15,7 @@ namespace synod::node {
 struct LogFlags {
   std::string level = "info";
   std::string format = "text";
-  absl::Duration slow_request_threshold = absl::Milliseconds(100);
+  absl::Duration slow_request_threshold = absl::Milliseconds(250);
   absl::Duration warning_apply_duration;
   absl::Duration warning_unary_request_duration;
 

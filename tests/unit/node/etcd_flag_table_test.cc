@@ -80,7 +80,7 @@ TEST(EtcdFlagTableTest, WarningDurationsSetTheDefaultSlowRequestThreshold) {
         .value()
         .options.slow_request_threshold;
   };
-  EXPECT_EQ(threshold(), absl::Milliseconds(100));
+  EXPECT_EQ(threshold(), absl::Milliseconds(250));
   EXPECT_EQ(threshold("--experimental-warning-apply-duration=2s"), absl::Seconds(2));
   EXPECT_EQ(threshold("--warning-apply-duration=2s", "--warning-unary-request-duration=1s"),
             absl::Seconds(1));
