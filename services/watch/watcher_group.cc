@@ -153,8 +153,10 @@ bool WatcherGroup::WantsBulkDelete(kv::Revision revision, absl::string_view lowe
   return is_wanted;
 }
 
-void WatcherGroup::OnChange(kv::Change change) {
-  Event event{.revision = change.kv.mod_revision, .key = change.kv.key, .deleted = change.deleted};
+void WatcherGroup::OnChange(const kv::Change& change) {
+  Event event{.revision = change.kv.mod_revision,
+              .key = std::string(change.kv.key),
+              .deleted = change.deleted};
   for (Watcher* watcher : matching_watchers_) {
     if (!watcher->Matches(event)) continue;
     const bool wants_prev_kv = watcher->request.prev_kv;

@@ -6,6 +6,7 @@
 #include <utility>
 #include <variant>
 
+#include "etcd/watch.pb.h"
 #include "services/api/core/error_table.h"
 #include "services/kv/command/validate.h"
 
@@ -42,6 +43,46 @@ uint8_t* WriteField(int field, int64_t number, uint8_t* cursor) {
   if (number == 0) return cursor;
   return Output::WriteVarint64ToArray(static_cast<uint64_t>(number),
                                       WriteTag(field, kVarint, cursor));
+}
+
+size_t MessageFieldSize(size_t message_bytes) {
+  return 1 + Output::VarintSize64(message_bytes) + message_bytes;
+}
+uint8_t* WriteMessagePrefix(int field, size_t message_bytes, uint8_t* cursor) {
+  return Output::WriteVarint64ToArray(message_bytes, WriteTag(field, kLengthDelimited, cursor));
+}
+
+// Encodes a field of type mvccpb.KeyValue.
+class KeyValueField {
+ public:
+  explicit KeyValueField(const kv::KeyValueView& pair)
+      : pair_(pair),
+        message_bytes_(EncodedFieldSize(pair.key) + EncodedFieldSize(pair.create_revision) +
+                       EncodedFieldSize(pair.mod_revision) + EncodedFieldSize(pair.version) +
+                       EncodedFieldSize(pair.value) + EncodedFieldSize(pair.lease)) {}
+
+  size_t size() const { return MessageFieldSize(message_bytes_); }
+
+  uint8_t* Write(int field, uint8_t* cursor) const {
+    using Proto = mvccpb::KeyValue;
+    cursor = WriteMessagePrefix(field, message_bytes_, cursor);
+    cursor = WriteField(Proto::kKeyFieldNumber, pair_.key, cursor);
+    cursor = WriteField(Proto::kCreateRevisionFieldNumber, pair_.create_revision, cursor);
+    cursor = WriteField(Proto::kModRevisionFieldNumber, pair_.mod_revision, cursor);
+    cursor = WriteField(Proto::kVersionFieldNumber, pair_.version, cursor);
+    cursor = WriteField(Proto::kValueFieldNumber, pair_.value, cursor);
+    return WriteField(Proto::kLeaseFieldNumber, pair_.lease, cursor);
+  }
+
+ private:
+  const kv::KeyValueView& pair_;
+  const size_t message_bytes_;
+};
+
+// Extends `out` by `bytes` and returns the start of the new space.
+uint8_t* Extend(std::string& out, size_t bytes) {
+  out.resize(out.size() + bytes);
+  return reinterpret_cast<uint8_t*>(out.data() + out.size() - bytes);
 }
 
 // --- Requests ----------------------------------------------------------------------------------
@@ -265,22 +306,24 @@ void ToProto(kv::RangeResponse in, pb::RangeResponse& out) {
 }
 
 void AppendKeyValue(const kv::KeyValueView& key_value, std::string& response) {
-  using KeyValueProto = mvccpb::KeyValue;
-  const size_t size =
-      EncodedFieldSize(key_value.key) + EncodedFieldSize(key_value.create_revision) +
-      EncodedFieldSize(key_value.mod_revision) + EncodedFieldSize(key_value.version) +
-      EncodedFieldSize(key_value.value) + EncodedFieldSize(key_value.lease);
-  const size_t old_size = response.size();
-  response.resize(old_size + 1 + Output::VarintSize64(size) + size);
-  auto* cursor = reinterpret_cast<uint8_t*>(response.data() + old_size);
-  cursor = WriteTag(pb::RangeResponse::kKvsFieldNumber, kLengthDelimited, cursor);
-  cursor = Output::WriteVarint64ToArray(size, cursor);
-  cursor = WriteField(KeyValueProto::kKeyFieldNumber, key_value.key, cursor);
-  cursor = WriteField(KeyValueProto::kCreateRevisionFieldNumber, key_value.create_revision, cursor);
-  cursor = WriteField(KeyValueProto::kModRevisionFieldNumber, key_value.mod_revision, cursor);
-  cursor = WriteField(KeyValueProto::kVersionFieldNumber, key_value.version, cursor);
-  cursor = WriteField(KeyValueProto::kValueFieldNumber, key_value.value, cursor);
-  WriteField(KeyValueProto::kLeaseFieldNumber, key_value.lease, cursor);
+  const KeyValueField field(key_value);
+  field.Write(pb::RangeResponse::kKvsFieldNumber, Extend(response, field.size()));
+}
+
+std::string EncodeEvent(const kv::Change& change, bool with_prev_kv) {
+  using mvccpb::Event;
+  const int64_t type = change.deleted ? Event::DELETE : Event::PUT;
+  const KeyValueField current(change.kv);
+  const size_t previous_bytes =
+      with_prev_kv && change.prev_kv ? KeyValueField(*change.prev_kv).size() : 0;
+  const size_t event_bytes = EncodedFieldSize(type) + current.size() + previous_bytes;
+  std::string encoded;
+  uint8_t* cursor = Extend(encoded, MessageFieldSize(event_bytes));
+  cursor = WriteMessagePrefix(pb::WatchResponse::kEventsFieldNumber, event_bytes, cursor);
+  cursor = WriteField(Event::kTypeFieldNumber, type, cursor);
+  cursor = current.Write(Event::kKvFieldNumber, cursor);
+  if (previous_bytes > 0) KeyValueField(*change.prev_kv).Write(Event::kPrevKvFieldNumber, cursor);
+  return encoded;
 }
 
 void ToProto(kv::PutResponse in, pb::PutResponse& out) {

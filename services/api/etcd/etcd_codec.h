@@ -13,6 +13,7 @@
 #include "absl/status/status.h"
 #include "etcd/kv.pb.h"
 #include "services/kv/model/types.h"
+#include "services/kv/read/changes.h"
 
 namespace synod::api {
 
@@ -36,6 +37,9 @@ void ToProto(kv::DeleteRangeResponse in, etcdserverpb::DeleteRangeResponse& out)
 
 // Appends a key-value pair to an encoded RangeResponse.
 void AppendKeyValue(const kv::KeyValueView& key_value, std::string& response);
+
+// Encodes an event as a partial WatchResponse that can be concatenated with others.
+std::string EncodeEvent(const kv::Change& change, bool with_prev_kv);
 
 // `revision` is the store revision after the transaction. As in etcd, the header of a nested
 // response contains only the revision at which that operation ran.

@@ -9,6 +9,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/api/core/error_table.h"
+#include "services/api/etcd/etcd_codec.h"
 
 namespace synod::api {
 namespace {

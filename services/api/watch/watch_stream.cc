@@ -11,7 +11,6 @@
 #include "common/grpc/message_reader.h"
 #include "common/grpc/slow_clients.h"
 #include "services/api/core/error_table.h"
-#include "services/api/etcd/etcd_codec.h"
 
 namespace synod::api {
 namespace {
@@ -40,15 +39,6 @@ uint64_t NextStreamId() {
 }
 
 }  // namespace
-
-std::string EncodeEvent(const kv::Change& change, bool with_prev_kv) {
-  pb::WatchResponse response;
-  mvccpb::Event* event = response.add_events();
-  event->set_type(change.deleted ? mvccpb::Event::DELETE : mvccpb::Event::PUT);
-  ToProto(change.kv, *event->mutable_kv());
-  if (with_prev_kv && change.prev_kv) ToProto(*change.prev_kv, *event->mutable_prev_kv());
-  return response.SerializeAsString();
-}
 
 WatchStream::WatchStream(const GrpcCallArgs& args, const LoopEnvironment& environment,
                          MemoryBudget* large_event_budget, Owner* owner)

@@ -25,13 +25,9 @@
 #include "etcd/watch.pb.h"
 #include "services/api/core/call/admitted_call.h"
 #include "services/api/core/environment.h"
-#include "services/kv/read/changes.h"
 #include "services/watch/watcher.h"
 
 namespace synod::api {
-
-// Encodes an event as a partial WatchResponse that can be concatenated with others.
-std::string EncodeEvent(const kv::Change& change, bool with_prev_kv);
 
 class WatchStream final : public AdmittedCall, public watch::Stream {
  public:

@@ -41,7 +41,7 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
         record.replaced->dead_since() == Position()) {  // The key was live until this change.
       ReadPrevKv(position, key, record.replaced->version, change);
     }
-    return Emit(std::move(change));
+    return Emit(change);
   }
 
   bool stopped() const { return end_cursor_.has_value(); }
@@ -50,7 +50,13 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
 
  private:
   static Change MakeDeletion(Position position, absl::string_view key) {
-    return {.deleted = true, .kv = {.key = std::string(key), .mod_revision = position.revision}};
+    return {.deleted = true, .kv = {.key = key, .mod_revision = position.revision}};
+  }
+
+  // Returns a view of `version` whose value has been copied to `buffer`.
+  static KeyValueView Retain(absl::string_view key, Version version, std::string& buffer) {
+    version.value = buffer.assign(version.value.data(), version.value.size());
+    return ViewOf(key, version);
   }
 
   // Visits the keys in the range that were live immediately before the range was deleted.
@@ -69,7 +75,7 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
                              Change change = MakeDeletion(position, key);
                              if (interest == Interest::kChangeWithPrevKv)
                                ReadPrevKv(position, key, version, change);
-                             return Emit(std::move(change));
+                             return Emit(change);
                            });
     if (!status.ok()) return Fail(status);
     return !stopped() && status_.ok();
@@ -93,7 +99,7 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
       if (interest == Interest::kChangeWithPrevKv && is_after_compaction) {
         ReadPrevKvBeforeRevision(position.revision, key, change);
       }
-      return Emit(std::move(change));
+      return Emit(change);
     });
     if (!status.ok()) return Fail(status);
     return !stopped() && status_.ok();
@@ -111,7 +117,7 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
         WalkLiveKeys(versions_, {key, {}}, {.read_bound = read_bound, .fetch_values = true},
                      [&](absl::string_view, const Version& version) {
                        found = version.position == position;
-                       if (found) change.kv = ToKeyValue(key, version);
+                       if (found) change.kv = Retain(key, version, value_);
                        return true;
                      });
     if (status.ok() && (found || position.revision == compact_revision_)) return found;
@@ -126,11 +132,10 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
   void ReadPrevKv(Position position, absl::string_view key, const Version& replaced,
                   Change& change) {
     if (position.revision <= compact_revision_) return;
-    std::string value;
     Version previous = replaced;
     if (replaced.mod_revision() < position.revision) {
-      status_ = FetchValue(versions_, key, &previous, &value);
-      if (status_.ok()) change.prev_kv = ToKeyValue(key, previous);
+      status_ = FetchValue(versions_, key, &previous, &prev_value_);
+      if (status_.ok()) change.prev_kv = ViewOf(key, previous);
       return;
     }
     ReadPrevKvBeforeRevision(position.revision, key, change);
@@ -140,13 +145,13 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
     status_ = WalkLiveKeys(versions_, {key, {}},
                            {.read_bound = ReadBoundAfter(revision - 1), .fetch_values = true},
                            [&](absl::string_view, const Version& version) {
-                             change.prev_kv = ToKeyValue(key, version);
+                             change.prev_kv = Retain(key, version, prev_value_);
                              return true;
                            });
   }
 
-  bool Emit(Change change) {
-    if (status_.ok()) reader_.OnChange(std::move(change));
+  bool Emit(const Change& change) {
+    if (status_.ok()) reader_.OnChange(change);
     return status_.ok();
   }
   bool StopAt(Position position, absl::string_view key) {
@@ -167,6 +172,9 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
   ChangeReader& reader_;
   std::optional<ChangeCursor> end_cursor_;
   absl::Status status_;
+  // Storage for the values of the current change.
+  std::string value_;
+  std::string prev_value_;
 };
 
 }  // namespace

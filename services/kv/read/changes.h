@@ -17,11 +17,11 @@ namespace synod::kv {
 
 class Versions;
 
-// A change to one key. Corresponds to an etcd event.
+// A change to one key. Corresponds to an etcd event. Does not own its strings.
 struct Change {
   bool deleted = false;
-  KeyValue kv{};                      // only `key` and `mod_revision` are set for a delete
-  std::optional<KeyValue> prev_kv{};  // the key's previous version, if requested
+  KeyValueView kv{};                      // only `key` and `mod_revision` are set for a delete
+  std::optional<KeyValueView> prev_kv{};  // the key's previous version, if requested
 };
 
 // A point in the history, immediately before the change to `key` at `position`. It identifies where
@@ -50,7 +50,8 @@ class ChangeReader {
   virtual bool WantsBulkDelete(Revision revision, absl::string_view lower,
                                absl::string_view upper) = 0;
 
-  virtual void OnChange(Change change) = 0;
+  // The strings of `change` are valid only during the call.
+  virtual void OnChange(const Change& change) = 0;
 };
 
 // Visits changes in the order in which they were made, starting at `from` and ending after

@@ -6,16 +6,17 @@
 #include <string>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/string_view.h"
 #include "services/kv/model/types.h"
 
 namespace synod::sim {
 
-inline std::string FormatPut(const kv::KeyValue& kv) {
+inline std::string FormatPut(const kv::KeyValueView& kv) {
   return absl::StrCat("put ", kv.key, "=", kv.value, " created ", kv.create_revision, " version ",
                       kv.version);
 }
 
-inline std::string FormatDelete(const std::string& key) {
+inline std::string FormatDelete(absl::string_view key) {
   return absl::StrCat("delete ", key);
 }
 

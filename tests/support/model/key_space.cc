@@ -9,6 +9,10 @@
 namespace synod::kv {
 namespace {
 
+KeyValueView AsView(const KeyValue& kv) {
+  return {kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease};
+}
+
 // `candidate` must not be less than `key`.
 bool IsInRange(const std::string& candidate, const std::string& key, const std::string& range_end) {
   if (range_end.empty()) return candidate == key;
@@ -52,10 +56,11 @@ std::vector<Change> KeySpace::ChangesAt(Revision revision) const {
   for (const auto& [sequence, entry] : entries_by_sequence) {
     Change& change = changes.emplace_back();
     change.deleted = entry->kv.version == 0;
-    change.kv = entry->kv;
+    change.kv = AsView(entry->kv);
     // A put that creates a key has no prev_kv, even if the key was deleted in the same revision.
     const KeyValue* previous = KeyValueAt(entry, revision - 1);
-    if (previous != nullptr && entry->kv.create_revision != revision) change.prev_kv = *previous;
+    if (previous != nullptr && entry->kv.create_revision != revision)
+      change.prev_kv = AsView(*previous);
   }
   return changes;
 }

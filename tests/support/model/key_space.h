@@ -26,7 +26,8 @@ class KeySpace {
   std::vector<const KeyValue*> Select(const std::string& key, const std::string& range_end,
                                       Revision revision) const;
 
-  // Returns the changes made at `revision`, in order. Sets prev_kv as etcd does.
+  // Returns the changes made at `revision`, in order. Sets prev_kv as etcd does. The changes
+  // point into this object.
   std::vector<Change> ChangesAt(Revision revision) const;
 
   // These methods record a change. Changes must be recorded in revision order.

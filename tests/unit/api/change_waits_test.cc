@@ -8,7 +8,8 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "services/api/watch/watch_stream.h"
+#include "etcd/watch.pb.h"
+#include "services/api/etcd/etcd_codec.h"
 #include "tests/unit/api/support/test_node.h"
 
 namespace synod::api {

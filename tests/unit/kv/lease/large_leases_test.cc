@@ -140,9 +140,13 @@ TEST_F(LargeLeasesTest, RevocationWritesNoPerKeyRecords) {
 
 TEST_F(LargeLeasesTest, WatchersSeeEveryDeletedKeyOnce) {
   const Revision revision = store_.revision() + 1;
+  const std::vector<KeyValue> kvs = store_.Range({.key = "k/", .range_end = "k0"}).kvs;
   std::vector<Change> expected;
-  for (const KeyValue& kv : store_.Range({.key = "k/", .range_end = "k0"}).kvs) {
-    if (kv.lease == 1) expected.push_back({true, {.key = kv.key, .mod_revision = revision}, kv});
+  for (const KeyValue& kv : kvs) {
+    if (kv.lease != 1) continue;
+    const KeyValueView previous{kv.key,          kv.value,   kv.create_revision,
+                                kv.mod_revision, kv.version, kv.lease};
+    expected.push_back({true, {.key = kv.key, .mod_revision = revision}, previous});
   }
   const auto expect_changes = [&] {
     ChangeList list;

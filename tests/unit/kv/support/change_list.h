@@ -24,7 +24,7 @@ struct ChangeList final : public ChangeReader {
     ++bulk_delete_count;
     return wants_bulk_deletes;
   }
-  void OnChange(Change change) override { changes.push_back(Text(change)); }
+  void OnChange(const Change& change) override { changes.push_back(Text(change)); }
 
   std::string prefix{};  // Only keys with this prefix are collected.
   bool wants_prev_kv = true;

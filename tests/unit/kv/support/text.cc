@@ -2,6 +2,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "services/kv/mvcc/format.h"
 
 namespace synod::kv {
 namespace {
@@ -85,8 +86,9 @@ std::string Text(const RecordBackupResponse&) {
 }
 
 std::string Text(const Change& change) {
-  return absl::StrCat(change.deleted ? "delete " : "put ", Text(change.kv),
-                      change.prev_kv ? " was " : "", change.prev_kv ? Text(*change.prev_kv) : "");
+  return absl::StrCat(change.deleted ? "delete " : "put ", Text(ToKeyValue(change.kv)),
+                      change.prev_kv ? " was " : "",
+                      change.prev_kv ? Text(ToKeyValue(*change.prev_kv)) : "");
 }
 
 std::string Text(const Result& result) {
