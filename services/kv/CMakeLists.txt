@@ -16,5 +16,5 @@ synod_library(kv
   DEPS
     synod::base synod::engine synod::etcd absl::btree absl::flat_hash_map absl::function_ref
     absl::inlined_vector absl::synchronization
-  PRIVATE_DEPS synod::sha256 PkgConfig::xxhash)
+  PRIVATE_DEPS synod::sha256 absl::flat_hash_set PkgConfig::xxhash)
 synod_raise_inlining_limit(synod_kv)

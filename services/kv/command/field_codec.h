@@ -9,6 +9,7 @@
 #ifndef SYNOD_SERVICES_KV_COMMAND_FIELD_CODEC_H_
 #define SYNOD_SERVICES_KV_COMMAND_FIELD_CODEC_H_
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <optional>
@@ -129,11 +130,13 @@ class FieldReader {
     if (ok()) value = static_cast<E>(byte);
   }
 
-  // Adds items as they are parsed instead of trusting the encoded item count, so that memory use
-  // stays proportional to the input size.
+  // Trusts the encoded item count only up to a small limit, so that malformed input cannot cause a
+  // large allocation.
   template <class T>
   void List(std::vector<T>& list) {
     const auto size = reader_.ReadFixed<uint32_t>();
+    constexpr uint32_t kMaxReservedItems = 128;
+    if (!validate_only_ && ok()) list.reserve(std::min(size, kMaxReservedItems));
     for (uint32_t i = 0; i < size && ok(); ++i) {
       if (validate_only_) list.clear();
       Fields(*this, list.emplace_back());

@@ -1,10 +1,10 @@
 #include "services/kv/command/validate.h"
 
 #include <algorithm>
-#include <set>
 #include <string>
 #include <variant>
 
+#include "absl/container/flat_hash_set.h"
 #include "absl/strings/string_view.h"
 #include "services/kv/command/command.h"
 #include "services/kv/model/key_set.h"
@@ -43,7 +43,7 @@ class WriteFootprint {
   }
 
  private:
-  std::set<absl::string_view> put_keys_;  // points into the request
+  absl::flat_hash_set<absl::string_view> put_keys_;  // points into the request
   KeySet deleted_keys_;
 };
 
