@@ -30,6 +30,19 @@ absl::Status MessageTooLargeError(size_t bytes, size_t max_bytes) {
       absl::StrCat("grpc: received message larger than max (", bytes, " vs. ", max_bytes, ")"));
 }
 
+// Appends `bytes` to a partially received frame of `frame_bytes` bytes. The capacity grows in steps
+// that end exactly at `frame_bytes`, so growing copies at most a third of the frame. Reserving the
+// whole frame at once would let a client claim memory by sending only a length.
+void AppendToFrame(absl::string_view bytes, size_t frame_bytes, std::string& frame) {
+  constexpr size_t kGrowthFactor = 4;
+  if (const size_t needed = frame.size() + bytes.size(); needed > frame.capacity()) {
+    size_t capacity = frame_bytes;
+    while (capacity / kGrowthFactor >= needed) capacity /= kGrowthFactor;
+    frame.reserve(capacity);
+  }
+  frame.append(bytes.data(), bytes.size());
+}
+
 // Decompresses gzip or zlib data. The format is detected from the header.
 absl::Status Decompress(absl::string_view compressed, size_t max_bytes, std::string& out) {
   z_stream stream{};
@@ -93,12 +106,15 @@ absl::Status GrpcMessageReader::Read(absl::string_view bytes,
     if (size > max_message_bytes_) return MessageTooLargeError(size, max_message_bytes_);
     const size_t missing_bytes = kGrpcPrefixBytes + size - partial_message_.size();
     if (bytes.size() < missing_bytes) {
-      partial_message_.append(bytes.data(), bytes.size());
+      AppendToFrame(bytes, kGrpcPrefixBytes + size, partial_message_);
       break;
     }
     // Usually the whole message is in `bytes`, so it does not have to be copied.
     absl::string_view frame = bytes.substr(0, missing_bytes);
-    if (!partial_message_.empty()) frame = partial_message_.append(frame.data(), frame.size());
+    if (!partial_message_.empty()) {
+      AppendToFrame(frame, kGrpcPrefixBytes + size, partial_message_);
+      frame = partial_message_;
+    }
     bytes.remove_prefix(missing_bytes);
     if (absl::Status status = Deliver(frame, on_message); !status.ok()) return status;
     std::string().swap(partial_message_);
