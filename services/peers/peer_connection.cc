@@ -75,9 +75,9 @@ void PeerConnection::SendFrame(Channel channel, std::string frame) {
 }
 
 void PeerConnection::SendMessages(const std::vector<paxos::Message>& messages) {
-  paxos::v1::Envelope& envelope = send_envelope_.Reset();
-  for (const paxos::Message& message : messages) EncodeMessage(message, *envelope.add_messages());
-  SendFrame(kExchange, GrpcFrame(envelope));
+  std::string fields(kGrpcPrefixBytes, '\0');
+  AppendEnvelope(messages, send_envelope_.Reset(), fields);
+  SendFrame(kExchange, GrpcFrame(paxos::v1::Envelope::default_instance(), std::move(fields)));
 }
 
 void PeerConnection::Call(paxos::v1::Request request, PeerTransport::ResponseCallback done) {

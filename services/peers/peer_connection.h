@@ -39,8 +39,9 @@ inline constexpr char kDiscoverPath[] = "/synod.paxos.v1.Peer/Discover";
 inline constexpr char kAutoJoinPath[] = "/synod.paxos.v1.Peer/AutoJoin";
 
 // An envelope is the gRPC message that carries a batch of Paxos messages. Its target size is large
-// enough to amortize framing and small enough to bound latency.
-inline constexpr size_t kTargetEnvelopeBytes = 1 << 20;
+// enough to amortize framing and small enough to stay in the CPU cache while it is copied. A larger
+// message is never split.
+inline constexpr size_t kTargetEnvelopeBytes = 64 << 10;
 // Envelopes from members have no practical size limit, because a single catch-up message may be
 // very large.
 inline constexpr size_t kMaxEnvelopeBytes = std::numeric_limits<int>::max();

@@ -1,5 +1,8 @@
-// Implements EncodeMessage() from peer_codec.h. The messages and their fields are documented in
-// services/paxos/message.h.
+// Implements the encoding functions of peer_codec.h. The messages and their fields are documented
+// in services/paxos/message.h.
+#include <google/protobuf/io/coded_stream.h>
+
+#include <array>
 #include <variant>
 
 #include "services/peers/codec/peer_codec.h"
@@ -18,6 +21,25 @@ void EncodeField(Ballot ballot, wire::Ballot* out) {
 
 void EncodeField(const Value& value, std::string* out) {
   out->assign(value.bytes().data(), value.bytes().size());
+}
+
+// These overloads encode all fields except the one that holds client data.
+void EncodeMetadata(const paxos::Accept& body, wire::Accept* out) {
+  EncodeField(body.ballot, out->mutable_ballot());
+  out->set_slot(body.slot.value());
+  out->set_chosen_through(body.chosen_through.value());
+}
+
+void EncodeMetadata(const paxos::Forward& body, wire::Forward* out) {
+  EncodeField(body.ballot, out->mutable_ballot());
+  out->set_boot_id(body.boot_id);
+  out->set_number(body.number);
+}
+
+void EncodeMetadata(const paxos::Command& command, wire::Command* out) {
+  out->set_origin(command.id.origin.value());
+  out->set_sequence(command.id.sequence);
+  out->set_is_configuration(command.kind == paxos::CommandKind::kConfiguration);
 }
 
 class Encoder {
@@ -67,10 +89,8 @@ class Encoder {
   }
   void operator()(const paxos::Accept& body) {
     auto* out = out_.mutable_accept();
-    EncodeField(body.ballot, out->mutable_ballot());
-    out->set_slot(body.slot.value());
+    EncodeMetadata(body, out);
     EncodeField(body.value, out->mutable_value());
-    out->set_chosen_through(body.chosen_through.value());
   }
   void operator()(const paxos::Accepted& body) {
     auto* out = out_.mutable_accepted();
@@ -112,15 +132,11 @@ class Encoder {
   }
   void operator()(const paxos::Forward& body) {
     auto* out = out_.mutable_forward();
-    EncodeField(body.ballot, out->mutable_ballot());
-    out->set_boot_id(body.boot_id);
-    out->set_number(body.number);
+    EncodeMetadata(body, out);
     for (const paxos::Command& command : body.commands) {
       auto* element = out->add_commands();
-      element->set_origin(command.id.origin.value());
-      element->set_sequence(command.id.sequence);
+      EncodeMetadata(command, element);
       element->set_payload(command.payload);
-      element->set_is_configuration(command.kind == paxos::CommandKind::kConfiguration);
     }
   }
   void operator()(const paxos::CommandsRejected& body) {
@@ -157,11 +173,99 @@ class Encoder {
   wire::Message& out_;
 };
 
+using google::protobuf::io::CodedOutputStream;
+
+uint32_t LengthDelimitedTag(int field) {
+  return static_cast<uint32_t>(field) << 3 | 2;
+}
+
+// Returns the serialized size of a length-delimited field whose contents have `length` bytes.
+size_t FieldSize(int field, size_t length) {
+  return CodedOutputStream::VarintSize32(LengthDelimitedTag(field)) +
+         CodedOutputStream::VarintSize64(length) + length;
+}
+
+size_t SizeWithField(const google::protobuf::MessageLite& metadata, int field, size_t length) {
+  return metadata.ByteSizeLong() + FieldSize(field, length);
+}
+
+// Appends the tag and the length of a field. The caller appends the contents.
+void BeginField(int field, size_t length, std::string& out) {
+  std::array<uint8_t, 16> prefix;
+  uint8_t* end = CodedOutputStream::WriteTagToArray(LengthDelimitedTag(field), prefix.data());
+  end = CodedOutputStream::WriteVarint64ToArray(length, end);
+  out.append(reinterpret_cast<const char*>(prefix.data()),
+             static_cast<size_t>(end - prefix.data()));
+}
+
+// Appends an element of Envelope.messages up to the contents of its body.
+void BeginMessage(int body_field, size_t body_bytes, std::string& out) {
+  wire::Message metadata;
+  metadata.set_group(kWireGroupNumber);
+  BeginField(wire::Envelope::kMessagesFieldNumber, SizeWithField(metadata, body_field, body_bytes),
+             out);
+  metadata.AppendToString(&out);
+  BeginField(body_field, body_bytes, out);
+}
+
+// Protobuf allows fields in any order, so the client data can follow the other fields.
+void AppendAccept(const paxos::Accept& body, wire::Accept& metadata, std::string& out) {
+  constexpr int kValueField = wire::Accept::kValueFieldNumber;
+  const absl::string_view value = body.value.bytes();
+  EncodeMetadata(body, &metadata);
+  BeginMessage(wire::Message::kAcceptFieldNumber,
+               SizeWithField(metadata, kValueField, value.size()), out);
+  metadata.AppendToString(&out);
+  BeginField(kValueField, value.size(), out);
+  out.append(value.data(), value.size());
+}
+
+void AppendForward(const paxos::Forward& body, wire::Forward& metadata, std::string& out) {
+  constexpr int kCommandsField = wire::Forward::kCommandsFieldNumber;
+  constexpr int kPayloadField = wire::Command::kPayloadFieldNumber;
+  EncodeMetadata(body, &metadata);
+  size_t body_bytes = metadata.ByteSizeLong();
+  wire::Command element;
+  for (const paxos::Command& command : body.commands) {
+    EncodeMetadata(command, &element);
+    body_bytes +=
+        FieldSize(kCommandsField, SizeWithField(element, kPayloadField, command.payload.size()));
+  }
+  BeginMessage(wire::Message::kForwardFieldNumber, body_bytes, out);
+  metadata.AppendToString(&out);
+  for (const paxos::Command& command : body.commands) {
+    EncodeMetadata(command, &element);
+    BeginField(kCommandsField, SizeWithField(element, kPayloadField, command.payload.size()), out);
+    element.AppendToString(&out);
+    BeginField(kPayloadField, command.payload.size(), out);
+    out.append(command.payload);
+  }
+}
+
 }  // namespace
 
 void EncodeMessage(const paxos::Message& message, paxos::v1::Message& out) {
   out.set_group(kWireGroupNumber);
   std::visit(Encoder(out), message.body);
+}
+
+void AppendEnvelope(absl::Span<const paxos::Message> messages, paxos::v1::Envelope& scratch,
+                    std::string& out) {
+  size_t estimated_bytes = out.size();
+  for (const paxos::Message& message : messages) estimated_bytes += SizeOf(message);
+  out.reserve(estimated_bytes);
+  for (const paxos::Message& message : messages) {
+    wire::Message& encoded = *scratch.add_messages();
+    if (const auto* accept = std::get_if<paxos::Accept>(&message.body)) {
+      AppendAccept(*accept, *encoded.mutable_accept(), out);
+    } else if (const auto* forward = std::get_if<paxos::Forward>(&message.body)) {
+      AppendForward(*forward, *encoded.mutable_forward(), out);
+    } else {
+      EncodeMessage(message, encoded);
+      BeginField(wire::Envelope::kMessagesFieldNumber, encoded.ByteSizeLong(), out);
+      encoded.AppendToString(&out);
+    }
+  }
 }
 
 }  // namespace synod::peers

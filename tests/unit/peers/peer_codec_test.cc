@@ -100,6 +100,27 @@ TEST(PeerCodecTest, EveryMessageTypeRoundTrips) {
       << "AllMessageTypes() is missing a message type";
 }
 
+TEST(PeerCodecTest, AppendEnvelopeIsEquivalentToEncodeMessage) {
+  std::vector<Message> messages;
+  for (const MessageBody& body : AllMessageTypes()) messages.push_back(MakeMessage(body));
+  // Each of the nested lengths grows from one byte to two somewhere in this range.
+  for (size_t size = 0; size < 130; ++size) {
+    const std::vector<Command> commands = {{{kFrom, size}, std::string(size, 'x')}};
+    messages.push_back(MakeMessage(paxos::Forward{kBallot, 1, 2, commands}));
+    messages.push_back(
+        MakeMessage(paxos::Accept{kBallot, Slot(8), Value::FromCommands(commands), Slot(7)}));
+  }
+  paxos::v1::Envelope expected;
+  for (const Message& message : messages) EncodeMessage(message, *expected.add_messages());
+
+  paxos::v1::Envelope scratch;
+  std::string bytes;
+  AppendEnvelope(messages, scratch, bytes);
+  paxos::v1::Envelope parsed;
+  ASSERT_TRUE(parsed.ParseFromString(bytes));
+  EXPECT_EQ(parsed.SerializeAsString(), expected.SerializeAsString());
+}
+
 TEST(PeerCodecTest, PreservesAcceptFields) {
   const auto decoded =
       Parse(Serialize(MakeMessage(paxos::Accept{kBallot, Slot(8), MakeBatch(), Slot(7)})));
