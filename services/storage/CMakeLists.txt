@@ -7,7 +7,7 @@ synod_library(engine DEPS synod::base absl::status absl::statusor absl::strings)
 # The filesystem abstraction, the acceptor log and snapshots.
 synod_library(storage
   SOURCES
-    disk_budget.cc durable_file.cc posix_env.cc sealed.cc
+    disk_budget.cc durable_file.cc posix_direct_writer.cc posix_env.cc sealed.cc
     snapshot/snapshot.cc snapshot/snapshot_download.cc snapshot/state_directories.cc
     log/acceptor_log.cc log/log_recovery.cc log/slot_index.cc
     log/format/identity.cc log/format/log_files.cc log/format/manifest.cc log/format/record_codec.cc

@@ -17,8 +17,22 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
+#include "absl/types/span.h"
 
 namespace synod::storage {
+
+// Writes a file sequentially, bypassing the page cache. It counts as the file's one writer.
+class DirectWriter {
+ public:
+  static constexpr size_t kBlockBytes = 4096;
+
+  virtual ~DirectWriter() = default;
+
+  // Writes the concatenation of `pieces` after the previous write, and fills the remainder of the
+  // last block with zeros. The data is readable on return, and durable after File::Sync(). The
+  // writer must not be used after an error.
+  virtual absl::Status Append(absl::Span<const absl::string_view> pieces) = 0;
+};
 
 // Thread safety: one writer at a time. ReadAt() may run concurrently with the writer.
 class File {
@@ -35,6 +49,10 @@ class File {
   virtual absl::Status Sync() = 0;
 
   virtual absl::StatusOr<uint64_t> Size() const = 0;
+
+  // Returns a writer that starts at `offset`, which must not exceed Size(). Returns null if direct
+  // I/O is unavailable. The caller then uses WriteAt().
+  virtual std::unique_ptr<DirectWriter> NewDirectWriter(uint64_t /*offset*/) { return nullptr; }
 };
 
 // Thread safety: safe for concurrent use on different paths.

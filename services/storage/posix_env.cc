@@ -19,11 +19,16 @@
 #include "absl/status/status.h"
 #include "absl/strings/str_cat.h"
 #include "services/storage/env.h"
+#include "services/storage/posix_direct_writer.h"
 
 namespace synod::storage {
 namespace {
 
 constexpr size_t kZeroFillBlockBytes = 256 << 10;
+// Files of at least this size are zero-filled with direct I/O, because allocating their pages in
+// the page cache takes more CPU time than writing them. Smaller files stay cached for partial
+// writes.
+constexpr uint64_t kMinDirectFillBytes = 16 << 20;
 constexpr uint64_t kReadAheadBytes = 256 << 10;
 
 absl::Status ErrnoError(absl::string_view operation, absl::string_view path, int error) {
@@ -47,9 +52,12 @@ class PosixFile final : public File {
   absl::Status FillWithZeros(uint64_t size) {
     const std::string zeros(static_cast<size_t>(std::min<uint64_t>(size, kZeroFillBlockBytes)),
                             '\0');
+    const bool is_direct = size >= kMinDirectFillBytes && size % DirectWriter::kBlockBytes == 0;
+    const std::unique_ptr<DirectWriter> writer = is_direct ? NewDirectWriter(0) : nullptr;
     for (uint64_t offset = 0; offset < size; offset += zeros.size()) {
       const absl::string_view block = absl::string_view(zeros).substr(0, size - offset);
-      if (absl::Status status = Write(offset, block); !status.ok()) return status;
+      absl::Status status = writer ? writer->Append({block}) : Write(offset, block);
+      if (!status.ok()) return status;
       constexpr unsigned kWriteAndWait = SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER;
       // A device error must be returned now, because fdatasync will not report it again. If
       // sync_file_range is unsupported, the final Sync() does all the writeback.
@@ -90,6 +98,10 @@ class PosixFile final : public File {
     struct stat info;
     if (::fstat(fd_, &info) != 0) return ErrnoError("stat", path_, errno);
     return static_cast<uint64_t>(info.st_size);
+  }
+
+  std::unique_ptr<DirectWriter> NewDirectWriter(uint64_t offset) override {
+    return NewPosixDirectWriter(path_, fd_, offset);
   }
 
  private:

@@ -245,7 +245,7 @@ absl::Status SegmentedLog::WriteOneBatch(absl::Span<const LogRecord> records) {
 // new segment is added to the manifest before any batch is written to it.
 absl::Status SegmentedLog::Rotate(size_t first_value_bytes) {
   if (!segments_.empty()) {
-    if (absl::Status status = segments_.back()->SyncIdentifiers(); !status.ok()) return status;
+    if (absl::Status status = segments_.back()->FinishWriting(); !status.ok()) return status;
   }
   auto segment = first_value_bytes <= MaxValueBytes(segment_bytes_)
                      ? pool_.Take()

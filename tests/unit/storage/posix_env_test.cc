@@ -31,6 +31,42 @@ TEST_F(PosixEnvTest, CreateZeroedAllocatesZeroFilledBlocks) {
   EXPECT_GE(static_cast<uint64_t>(info.st_blocks) * 512, size) << "the file must not be sparse";
 }
 
+TEST_F(PosixEnvTest, CreateZeroedGivesLargeFilesTheExactSize) {
+  for (const uint64_t size : {16 << 20, (16 << 20) + 5}) {
+    EXPECT_EQ(env_.CreateZeroed(dir_ / std::to_string(size), size).value()->Size().value(), size);
+  }
+}
+
+TEST_F(PosixEnvTest, DirectWriterPreservesEarlierBytesAndIsVisibleToCachedReads) {
+  std::string expected(5 << 20, '-');
+  const auto file = env_.CreateZeroed(dir_ / "f", 0).value();
+  ASSERT_TRUE(file->WriteAt(0, expected).ok());
+  size_t offset = 4096 + 512;
+  const auto writer = file->NewDirectWriter(offset);
+  if (writer == nullptr) {
+    ASSERT_LT(::open((dir_ / "f").c_str(), O_RDWR | O_DIRECT), 0);
+    GTEST_SKIP() << "the filesystem of the temporary directory does not support O_DIRECT";
+  }
+  // The writes end inside a block, at the end of a block, at the end of the buffer and beyond it.
+  for (const size_t size : {512, 3072, 2 << 20, 7, (2 << 20) + 9, 4096}) {
+    std::string data(size, '\0');
+    for (size_t i = 0; i < size; ++i) data[i] = static_cast<char>((offset + i) % 251);
+    ASSERT_TRUE(writer->Append({data.substr(0, 3), "", data.substr(3)}).ok());
+    while ((offset + data.size()) % DirectWriter::kBlockBytes != 0) data.push_back('\0');
+    expected.replace(offset, data.size(), data);
+    offset += size;
+    ASSERT_TRUE(file->ReadAt(0, expected.size() + 1).value() == expected) << size;
+  }
+}
+
+TEST_F(PosixEnvTest, DirectWriterIsUnavailableIfPathNamesAnotherFile) {
+  const auto file = env_.CreateZeroed(dir_ / "f", 4096).value();
+  ASSERT_TRUE(env_.Rename(dir_ / "f", dir_ / "g").ok());
+  EXPECT_EQ(file->NewDirectWriter(0), nullptr);
+  ASSERT_TRUE(env_.CreateZeroed(dir_ / "f", 4096).ok());
+  EXPECT_EQ(file->NewDirectWriter(0), nullptr);
+}
+
 TEST_F(PosixEnvTest, CreateZeroedRejectsExistingPath) {
   ASSERT_TRUE(env_.CreateZeroed(dir_ / "f", 1).ok());
   EXPECT_EQ(env_.CreateZeroed(dir_ / "f", 1).status().code(), absl::StatusCode::kAlreadyExists);

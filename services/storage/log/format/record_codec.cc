@@ -1,7 +1,5 @@
 #include "services/storage/log/format/record_codec.h"
 
-#include <xxhash.h>
-
 #include <initializer_list>
 #include <limits>
 
@@ -9,6 +7,7 @@
 #include "common/base/check.h"
 #include "services/storage/log/format/identity.h"
 #include "services/storage/sealed.h"
+#include "services/storage/xxh3.h"
 
 namespace synod::storage {
 namespace {
@@ -96,8 +95,8 @@ absl::StatusOr<uint64_t> DecodeSegmentHeader(const std::string& path,
   return ByteReader(*encoded_size).ReadFixed<uint64_t>();
 }
 
-EncodedBatch EncodeBatch(const SegmentIdentity& segment, uint64_t offset, uint64_t sequence,
-                         absl::Span<const LogRecord> records) {
+EncodedBatch EncodeBatchHeader(const SegmentIdentity& segment, uint64_t offset, uint64_t sequence,
+                               absl::Span<const LogRecord> records) {
   const size_t values_offset = kBatchHeaderBytes + records.size() * kDescriptorBytes;
   size_t size = values_offset;
   for (const LogRecord& record : records) size += record.value.bytes().size();
@@ -119,7 +118,7 @@ EncodedBatch EncodeBatch(const SegmentIdentity& segment, uint64_t offset, uint64
   }
 
   std::string& out = batch.bytes;
-  out.reserve(RoundUpToSector(size));
+  out.reserve(values_offset);
   AppendFixed<uint64_t>(out, 0);  // Placeholder for the checksum.
   AppendFixed(out, kBatchMagic);
   AppendFixed(out, static_cast<uint32_t>(records.size()));
@@ -130,11 +129,20 @@ EncodedBatch EncodeBatch(const SegmentIdentity& segment, uint64_t offset, uint64
   std::string checksum;
   AppendFixed(checksum, HeaderChecksum(segment, offset, out, records.size()));
   out.replace(0, kChecksumBytes, checksum);
+  return batch;
+}
+
+EncodedBatch EncodeBatch(const SegmentIdentity& segment, uint64_t offset, uint64_t sequence,
+                         absl::Span<const LogRecord> records) {
+  EncodedBatch batch = EncodeBatchHeader(segment, offset, sequence, records);
+  const size_t padded_size = RoundUpToSector(batch.header.bytes);
+  std::string& out = batch.bytes;
+  out.reserve(padded_size);
   for (const LogRecord& record : records) {
     const absl::string_view value = record.value.bytes();
     out.append(value.data(), value.size());
   }
-  out.resize(RoundUpToSector(size));
+  out.resize(padded_size);
   return batch;
 }
 

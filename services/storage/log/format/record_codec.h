@@ -109,6 +109,11 @@ struct EncodedBatch {
 EncodedBatch EncodeBatch(const SegmentIdentity& segment, uint64_t offset, uint64_t sequence,
                          absl::Span<const LogRecord> records);
 
+// Like EncodeBatch(), but `bytes` ends after the descriptors. The caller writes the values and the
+// padding, which avoids copying the values.
+EncodedBatch EncodeBatchHeader(const SegmentIdentity& segment, uint64_t offset, uint64_t sequence,
+                               absl::Span<const LogRecord> records);
+
 // Decodes the header and descriptors of the batch at `offset`. Returns nullopt if no intact header
 // starts there. The checksums of the values are not verified, but each value is guaranteed to lie
 // within the segment.

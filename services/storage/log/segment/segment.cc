@@ -1,6 +1,7 @@
 #include "services/storage/log/segment/segment.h"
 
 #include <algorithm>
+#include <array>
 #include <sstream>
 #include <utility>
 
@@ -64,16 +65,15 @@ size_t Segment::CountRecordsThatFit(absl::Span<const LogRecord> records) const {
 
 absl::StatusOr<std::vector<RecordDescriptor>> Segment::WriteBatch(
     uint64_t sequence, absl::Span<const LogRecord> records) {
-  EncodedBatch batch = EncodeBatch(identity_, end_offset_, sequence, records);
-  SYNOD_CHECK(end_offset_ + batch.bytes.size() <= bytes_) << "segment=" << identity_.id;
-  if (absl::Status status = records_file_->WriteAt(end_offset_, batch.bytes); !status.ok())
-    return status;
+  SYNOD_CHECK(CountRecordsThatFit(records) == records.size()) << "segment=" << identity_.id;
+  absl::StatusOr<BatchHeader> header = WriteRecords(sequence, records);
+  if (!header.ok()) return header.status();
   if (absl::Status status = records_file_->Sync(); !status.ok()) return status;
 
   std::string identifiers;  // One per record, proving that it existed (format/record_codec.h).
   identifiers.reserve(records.size() * kIdentifierBytes);
   uint64_t ordinal = num_records_;
-  for (const RecordDescriptor& record : batch.header.records) {
+  for (const RecordDescriptor& record : header->records) {
     identifiers += EncodeIdentifier(identity_, ordinal++,
                                     {sequence, static_cast<uint32_t>(end_offset_), record});
   }
@@ -82,12 +82,32 @@ absl::StatusOr<std::vector<RecordDescriptor>> Segment::WriteBatch(
       !status.ok()) {
     return status;
   }
-  end_offset_ += batch.bytes.size();
-  for (const RecordDescriptor& record : batch.header.records) TrackRecord(record);
-  return std::move(batch.header.records);
+  end_offset_ += RoundUpToSector(header->bytes);
+  for (const RecordDescriptor& record : header->records) TrackRecord(record);
+  return std::move(header->records);
 }
 
-absl::Status Segment::SyncIdentifiers() {
+absl::StatusOr<BatchHeader> Segment::WriteRecords(uint64_t sequence,
+                                                  absl::Span<const LogRecord> records) {
+  if (!direct_writer_.has_value()) direct_writer_ = records_file_->NewDirectWriter(end_offset_);
+  if (*direct_writer_ == nullptr) {
+    EncodedBatch batch = EncodeBatch(identity_, end_offset_, sequence, records);
+    if (auto status = records_file_->WriteAt(end_offset_, batch.bytes); !status.ok()) return status;
+    return std::move(batch.header);
+  }
+  static constexpr std::array<char, kSectorBytes> kPadding{};
+  EncodedBatch batch = EncodeBatchHeader(identity_, end_offset_, sequence, records);
+  std::vector<absl::string_view> pieces;
+  pieces.reserve(records.size() + 2);
+  pieces.push_back(batch.bytes);
+  for (const LogRecord& record : records) pieces.push_back(record.value.bytes());
+  pieces.emplace_back(kPadding.data(), RoundUpToSector(batch.header.bytes) - batch.header.bytes);
+  if (auto status = (*direct_writer_)->Append(pieces); !status.ok()) return status;
+  return std::move(batch.header);
+}
+
+absl::Status Segment::FinishWriting() {
+  direct_writer_.reset();
   if (damaged_) return absl::OkStatus();
   return identifiers_file_->Sync();
 }

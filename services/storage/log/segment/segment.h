@@ -11,6 +11,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -49,8 +50,9 @@ class Segment {
   absl::StatusOr<std::vector<RecordDescriptor>> WriteBatch(uint64_t sequence,
                                                            absl::Span<const LogRecord> records);
 
-  // Makes the identifiers durable. Called after the last write to the segment.
-  absl::Status SyncIdentifiers();
+  // Makes the identifiers durable and frees the write buffer. Called after the last write to the
+  // segment.
+  absl::Status FinishWriting();
 
   // Rewrites and syncs the last recovered batch and the identifiers. This data may not be on disk
   // yet, because recovery may have read it from the page cache.
@@ -63,6 +65,8 @@ class Segment {
   Slot highest_slot() const { return highest_slot_; }
 
  private:
+  // Writes a batch at `end_offset_` without syncing it.
+  absl::StatusOr<BatchHeader> WriteRecords(uint64_t sequence, absl::Span<const LogRecord> records);
   void TrackRecord(const RecordDescriptor& record);
 
   const std::string dir_;
@@ -70,6 +74,8 @@ class Segment {
   const uint64_t bytes_;
   const std::unique_ptr<File> records_file_;
   const std::unique_ptr<File> identifiers_file_;
+  // Set by the first write. Holds null if direct I/O is unavailable.
+  std::optional<std::unique_ptr<DirectWriter>> direct_writer_;
   uint64_t end_offset_ = kSegmentHeaderBytes;  // Offset of the next batch.
   uint64_t num_records_ = 0;
   bool damaged_ = false;
