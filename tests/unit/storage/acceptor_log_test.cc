@@ -7,6 +7,9 @@
 #include <thread>
 #include <vector>
 
+#include "absl/synchronization/mutex.h"
+#include "services/storage/log/format/log_files.h"
+#include "services/storage/log/segment/segment_pool.h"
 #include "tests/support/process/temp_dir.h"
 #include "tests/unit/storage/support/acceptor_log_fixture.h"
 
@@ -203,6 +206,98 @@ TEST_F(AcceptorLogTest, ValueLargerThanSegmentGetsLargeSegment) {
   Open();
   EXPECT_TRUE(log_->damage().empty());
   EXPECT_EQ(SlotsOf(log_->ReadAbove(Slot(0))).size(), 80);
+}
+
+// The crash tests use FaultEnv, which has no direct I/O.
+TEST(AcceptorLogPosixTest, DirectAndBufferedWritesProduceTheSameSegment) {
+  const auto write_segment = [](Env* env, const std::string& dir) {
+    std::unique_ptr<AcceptorLog> log;
+    for (uint64_t slot = 1; slot <= 20; slot += 2) {
+      if (slot % 3 == 1) {  // Resume in the middle of a block.
+        log.reset();
+        log = AcceptorLog::Open(env, Options(dir)).value();
+      }
+      EXPECT_TRUE(log->Append({Accepted(slot, 1, ValueOf(slot, 300 * slot)),
+                               Accepted(slot + 1, 1, ValueOf(slot + 1, 10))})
+                      .ok());
+      EXPECT_TRUE(log->Sync().ok());
+    }
+    return env->Open(RecordsPath(dir, 1)).value()->ReadAt(0, 1 << 20).value();
+  };
+  testing::TempDir dir;
+  FaultEnv buffered_env;
+  EXPECT_TRUE(write_segment(Env::Posix(), dir / "log") == write_segment(&buffered_env, "log"));
+}
+
+// Counts the segments that a pool reuses and removes. A segment consists of two files.
+class SegmentCountingEnv final : public FaultEnv {
+ public:
+  absl::Status Rename(const std::string& from, const std::string& to) override {
+    absl::MutexLock lock(&mutex_);
+    ++renamed_files_;
+    return FaultEnv::Rename(from, to);
+  }
+  absl::Status Remove(const std::string& path) override {
+    absl::MutexLock lock(&mutex_);
+    ++removed_files_;
+    return FaultEnv::Remove(path);
+  }
+  void AwaitReusedOrRemoved(int segments) {
+    const auto is_done = [&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+      return renamed_files_ + removed_files_ >= 2 * segments;
+    };
+    absl::MutexLock lock(&mutex_, absl::Condition(&is_done));
+  }
+  int reused_segments() {
+    absl::MutexLock lock(&mutex_);
+    return renamed_files_ / 2;
+  }
+
+ private:
+  absl::Mutex mutex_;
+  int renamed_files_ ABSL_GUARDED_BY(mutex_) = 0;
+  int removed_files_ ABSL_GUARDED_BY(mutex_) = 0;
+};
+
+class SegmentPoolTest : public ::testing::Test {
+ protected:
+  void TakeAndRecycle(int count, absl::Duration poll_interval) {
+    ASSERT_TRUE(env_.CreateDirs("log").ok());
+    pool_ = std::make_unique<SegmentPool>(&env_,
+                                          SegmentPoolOptions{.dir = "log",
+                                                             .identity = {ClusterId(1), NodeId(1)},
+                                                             .segment_bytes = 16 << 10,
+                                                             .num_spares = 1,
+                                                             .max_recyclable = 4,
+                                                             .poll_interval = poll_interval});
+    Take(count);
+    for (const auto& segment : segments_) pool_->Recycle(*segment);
+  }
+  void Take(int count) {
+    for (int i = 0; i < count; ++i) segments_.push_back(pool_->Take().value());
+  }
+
+  SegmentCountingEnv env_;
+  std::vector<std::shared_ptr<Segment>> segments_;
+  std::unique_ptr<SegmentPool> pool_;
+};
+
+TEST_F(SegmentPoolTest, ReusesSegmentsThatAreFreedTogether) {
+  TakeAndRecycle(4, absl::Hours(1));
+  Take(5);  // The spare segment may be a new one.
+  EXPECT_EQ(env_.reused_segments(), 4);
+}
+
+TEST_F(SegmentPoolTest, RemovesFreedSegmentsAboveTheLimit) {
+  TakeAndRecycle(7, absl::Hours(1));
+  env_.AwaitReusedOrRemoved(3);
+  EXPECT_LE(env_.reused_segments(), 1);
+}
+
+TEST_F(SegmentPoolTest, KeepsOneFreedSegmentWhenIdle) {
+  TakeAndRecycle(4, absl::Milliseconds(1));
+  env_.AwaitReusedOrRemoved(3);
+  EXPECT_LE(env_.reused_segments(), 1);
 }
 
 // Uses the real filesystem and the background thread that preallocates segments.

@@ -1,6 +1,5 @@
 #include "services/storage/log/segment/segment_pool.h"
 
-#include <algorithm>
 #include <utility>
 
 #include "absl/time/time.h"
@@ -9,7 +8,8 @@
 namespace synod::storage {
 namespace {
 
-constexpr absl::Duration kRetryDelay = absl::Seconds(2);
+// The log counts as idle if it has not taken a segment for this many poll intervals.
+constexpr int kPollsUntilIdle = 5;
 
 }  // namespace
 
@@ -39,6 +39,7 @@ absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::Take() {
   absl::MutexLock lock(&mutex_);
   mutex_.Await(absl::Condition(this, &SegmentPool::IsIdle));
   last_attempt_failed_ = false;
+  busy_polls_left_ = kPollsUntilIdle;
   work_available_.Signal();
   if (ready_segments_.empty()) return PrepareNextSegment(options_.segment_bytes);
   std::shared_ptr<Segment> segment = std::move(ready_segments_.front());
@@ -50,15 +51,20 @@ absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::TakeWithSize(uint64_t byte
   absl::MutexLock lock(&mutex_);
   mutex_.Await(absl::Condition(this, &SegmentPool::IsIdle));
   for (const auto& segment : std::exchange(ready_segments_, {})) RemoveFiles(segment->id());
+  // The freed segments have the wrong size, and the new segment may need their space.
+  while (recyclable_ids_.size() > 1) {
+    RemoveFiles(recyclable_ids_.back());
+    recyclable_ids_.pop_back();
+  }
   return PrepareNextSegment(bytes);
 }
 
 void SegmentPool::Recycle(const Segment& segment) {
-  const size_t max_recyclable_segments = static_cast<size_t>(std::max(options_.num_spares, 1));
   {
     absl::MutexLock lock(&mutex_);
+    // The background thread deletes any surplus, because deleting a large file would delay writes.
     if (!segment.damaged() && segment.bytes() == options_.segment_bytes &&
-        recyclable_ids_.size() < max_recyclable_segments) {
+        (worker_.joinable() || recyclable_ids_.empty())) {
       recyclable_ids_.push_back(segment.id());
       last_attempt_failed_ = false;  // A recycled segment is usable even if the disk is full.
       work_available_.Signal();
@@ -74,23 +80,44 @@ bool SegmentPool::low_on_space() const {
 }
 
 bool SegmentPool::HasWork() const {
-  return stop_requested_ || (!last_attempt_failed_ && !preparing_ &&
-                             ready_segments_.size() < static_cast<size_t>(options_.num_spares));
+  return stop_requested_ || NeedsSpare() || HasSurplus();
+}
+
+bool SegmentPool::NeedsSpare() const {
+  return !last_attempt_failed_ && !preparing_ &&
+         ready_segments_.size() < static_cast<size_t>(options_.num_spares);
+}
+
+bool SegmentPool::HasSurplus() const {
+  return recyclable_ids_.size() > (busy_polls_left_ > 0 ? options_.max_recyclable : 1);
+}
+
+// Releases the mutex during file operations.
+void SegmentPool::RemoveSurplusSegment() {
+  const uint64_t id = recyclable_ids_.front();
+  recyclable_ids_.pop_front();
+  mutex_.Unlock();
+  RemoveFiles(id);
+  mutex_.Lock();
 }
 
 void SegmentPool::WorkerLoop() {
   absl::MutexLock lock(&mutex_);
   while (true) {
-    const bool has_work = work_available_.Await(
-        &mutex_, kRetryDelay, [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return HasWork(); });
+    const bool has_work =
+        work_available_.Await(&mutex_, options_.poll_interval,
+                              [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return HasWork(); });
     if (stop_requested_) return;
     if (!has_work) {
       last_attempt_failed_ = false;
-      continue;
+      if (busy_polls_left_ > 0) --busy_polls_left_;
+    } else if (NeedsSpare()) {
+      auto segment = PrepareNextSegment(options_.segment_bytes);
+      last_attempt_failed_ = !segment.ok();
+      if (segment.ok()) ready_segments_.push_back(*std::move(segment));
+    } else {
+      RemoveSurplusSegment();
     }
-    auto segment = PrepareNextSegment(options_.segment_bytes);
-    last_attempt_failed_ = !segment.ok();
-    if (segment.ok()) ready_segments_.push_back(*std::move(segment));
   }
 }
 

@@ -11,6 +11,11 @@
 // 0, there is no background thread. In that mode, Reserve(), Take() and Recycle() do all the work
 // themselves and keep one segment preallocated. The single-threaded simulator uses this mode.
 //
+// Under heavy load, one truncation frees several segments. Deleting them and zero-filling new ones
+// would double the disk writes of the log. A pool with a background thread therefore keeps up to
+// `max_recyclable` freed segments until the load ends. This does not raise the peak disk usage,
+// because a regular segment is created only if there is none to reuse.
+//
 // Thread safety: low_on_space() is thread-safe. The other methods must be called from the log
 // writer thread.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_SEGMENT_SEGMENT_POOL_H_
@@ -26,6 +31,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/status/statusor.h"
 #include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
 #include "common/sync/steady_wait.h"
 #include "services/storage/env.h"
 #include "services/storage/log/format/identity.h"
@@ -39,6 +45,10 @@ struct SegmentPoolOptions {
   uint64_t segment_bytes = 0;
   int num_spares = 0;
   uint64_t next_id = 1;  // Must exceed the ID of every segment that ever held a record.
+  size_t max_recyclable = 8;
+  // Interval at which an idle background thread retries after a failure and checks for unneeded
+  // segments.
+  absl::Duration poll_interval = absl::Seconds(2);
 };
 
 class SegmentPool {
@@ -71,6 +81,9 @@ class SegmentPool {
  private:
   void WorkerLoop();
   bool HasWork() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  bool NeedsSpare() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  bool HasSurplus() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void RemoveSurplusSegment() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   bool IsIdle() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return !preparing_; }
   absl::StatusOr<std::shared_ptr<Segment>> PrepareNextSegment(uint64_t bytes)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -87,6 +100,7 @@ class SegmentPool {
   uint64_t next_id_ ABSL_GUARDED_BY(mutex_);
   std::deque<std::shared_ptr<Segment>> ready_segments_ ABSL_GUARDED_BY(mutex_);
   std::deque<uint64_t> recyclable_ids_ ABSL_GUARDED_BY(mutex_);  // IDs of segments to reuse.
+  int busy_polls_left_ ABSL_GUARDED_BY(mutex_) = 0;  // Polls until the log counts as idle.
   bool preparing_ ABSL_GUARDED_BY(mutex_) = false;
   // Whether the background thread's last attempt failed. If so, the thread waits before retrying.
   bool last_attempt_failed_ ABSL_GUARDED_BY(mutex_) = false;
