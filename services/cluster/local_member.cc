@@ -44,7 +44,10 @@ LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks cal
 
 MemberChanges::Callbacks LocalMember::MakeMemberChangeCallbacks() {
   return {
-      .await_readable = std::bind_front(&group::Group::AwaitReadable, &group_),
+      .await_readable =
+          [this](absl::Duration deadline, group::ReadCallback done) {
+            return group_.AwaitReadable(deadline, std::move(done));
+          },
       .propose =
           std::bind_front(&group::Group::Propose, &group_, paxos::CommandKind::kConfiguration),
       .transfer_leadership = std::bind_front(&group::Group::TransferLeadership, &group_),
@@ -84,7 +87,7 @@ void LocalMember::Propose(kv::Command command, absl::Duration deadline,
 }
 
 uint64_t LocalMember::AwaitReadable(absl::Duration deadline, group::ReadCallback done) {
-  return group_.AwaitReadable(deadline, std::move(done));
+  return group_.AwaitReadable(deadline, std::move(done), group::ReadBatcher::Dispatch::kInline);
 }
 
 void LocalMember::QueryLease(const LeaseQuery& query, absl::Duration deadline,

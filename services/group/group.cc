@@ -109,14 +109,15 @@ void Group::Receive(std::vector<paxos::Message> messages) {
   inbox_.PostMessages(std::move(messages));
 }
 
-uint64_t Group::AwaitReadable(absl::Duration deadline, ReadCallback done) {
+uint64_t Group::AwaitReadable(absl::Duration deadline, ReadCallback done,
+                              ReadBatcher::Dispatch dispatch) {
   deps_.metrics->reads.Increment();
   if (rejecting_requests_.load(std::memory_order_relaxed)) {
     done(Failure::kStopped);
     return 0;
   }
   uint64_t round = 0;
-  switch (reads_.Add(deadline, done, &round)) {
+  switch (reads_.Add(deadline, done, &round, dispatch)) {
     case ReadBatcher::AddResult::kNeedsNewRound:
       driver_worker_->Wake();
       break;

@@ -96,7 +96,8 @@ class Group final {
   // Runs `done` once the local state reflects all writes that had been acknowledged, by any member,
   // when this method was called. Returns the read round (see Timeline), or 0 if the read is
   // rejected.
-  uint64_t AwaitReadable(absl::Duration deadline, ReadCallback done);
+  uint64_t AwaitReadable(absl::Duration deadline, ReadCallback done,
+                         ReadBatcher::Dispatch dispatch = ReadBatcher::Dispatch::kCompletionPool);
 
   // Queues messages from peers. Forwarded requests that cannot be decoded are dropped, so the
   // clients that sent them time out.

@@ -52,7 +52,8 @@ class Backend {
                        group::ProposeCallback done) = 0;
 
   // Runs `done` once View() reflects every write that any member acknowledged before
-  // AwaitReadable() was called. Returns the read round, for a lookup in timeline().
+  // AwaitReadable() was called. Returns the read round, for a lookup in timeline(). Unlike other
+  // callbacks, `done` runs on a replication thread, so it must only notify another thread.
   virtual uint64_t AwaitReadable(absl::Duration deadline, group::ReadCallback done) = 0;
 
   // Queries or renews a lease on the leader. `done` runs no later than `deadline`.

@@ -34,7 +34,8 @@ struct ProposeOutcome {
   uint64_t sequence = 0;  // Identifies the command in the Timeline. 0 if it was rejected.
 };
 
-// Each callback runs exactly once, on a completion worker (completion_pool.h).
+// Each callback runs exactly once, on a completion worker (completion_pool.h) unless the method
+// that accepts the callback states otherwise.
 using ProposeCallback = std::function<void(ProposeOutcome)>;
 using ReadCallback = std::function<void(Failure)>;
 

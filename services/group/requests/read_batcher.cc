@@ -6,12 +6,12 @@
 namespace synod::group {
 
 ReadBatcher::AddResult ReadBatcher::Add(absl::Duration deadline, ReadCallback& done,
-                                        uint64_t* round) {
+                                        uint64_t* round, Dispatch dispatch) {
   absl::MutexLock lock(&mutex_);
   if (size_ >= max_reads_) return AddResult::kFull;
   ++size_;
   if (round != nullptr) *round = round_ + 1;
-  waiting_reads_.push_back({deadline, std::move(done)});
+  waiting_reads_.push_back({deadline, std::move(done), dispatch});
   earliest_deadline_ = std::min(earliest_deadline_, deadline);
   return waiting_reads_.size() == 1 && !round_in_flight_ ? AddResult::kNeedsNewRound
                                                          : AddResult::kJoined;
@@ -49,7 +49,7 @@ void ReadBatcher::OnConfirmed(uint64_t round, Slot slot) {
       round_reads_.clear();
     }
   }
-  completions_->Post(std::move(completions));
+  Run(std::move(completions));
 }
 
 void ReadBatcher::OnApplied(Slot slot) {
@@ -62,7 +62,7 @@ void ReadBatcher::OnApplied(Slot slot) {
       awaiting_apply_.erase(awaiting_apply_.begin());
     }
   }
-  completions_->Post(std::move(completions));
+  Run(std::move(completions));
 }
 
 void ReadBatcher::FailUnconfirmed(Failure failure) {
@@ -71,7 +71,7 @@ void ReadBatcher::FailUnconfirmed(Failure failure) {
     absl::MutexLock lock(&mutex_);
     CompleteUnconfirmed(failure, completions);
   }
-  completions_->Post(std::move(completions));
+  Run(std::move(completions));
 }
 
 void ReadBatcher::FailAll(Failure failure) {
@@ -82,7 +82,7 @@ void ReadBatcher::FailAll(Failure failure) {
     for (auto& [slot, batch] : awaiting_apply_) Complete(batch, failure, completions);
     awaiting_apply_.clear();
   }
-  completions_->Post(std::move(completions));
+  Run(std::move(completions));
 }
 
 void ReadBatcher::Expire(absl::Duration now) {
@@ -97,12 +97,17 @@ void ReadBatcher::Expire(absl::Duration now) {
       ExpireBatch(batch, now, Failure::kTimeoutNotApplied, completions);
     }
   }
-  completions_->Post(std::move(completions));
+  Run(std::move(completions));
 }
 
 size_t ReadBatcher::size() const {
   absl::MutexLock lock(&mutex_);
   return size_;
+}
+
+void ReadBatcher::Run(Completions completions) {
+  completions_->Post(std::move(completions.pooled));
+  for (CompletionPool::Completion& completion : completions.inlined) completion();
 }
 
 void ReadBatcher::CompleteUnconfirmed(Failure failure, Completions& completions) {
@@ -113,7 +118,8 @@ void ReadBatcher::CompleteUnconfirmed(Failure failure, Completions& completions)
 
 void ReadBatcher::Complete(Batch& batch, Failure failure, Completions& completions) {
   for (Read& read : batch) {
-    completions.push_back([done = std::move(read.done), failure] { done(failure); });
+    auto& list = read.dispatch == Dispatch::kInline ? completions.inlined : completions.pooled;
+    list.push_back([done = std::move(read.done), failure] { done(failure); });
   }
   size_ -= batch.size();
   batch.clear();

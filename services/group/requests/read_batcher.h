@@ -40,8 +40,13 @@ class ReadBatcher {
     kJoined,         // The driver does not need to be woken.
     kFull,           // The read was rejected, and `done` was not consumed.
   };
+  enum class Dispatch : uint8_t {
+    kCompletionPool,
+    kInline,  // `done` runs on the thread that completes the read, and must not block.
+  };
   // If the read is accepted and `round` is not null, sets `*round` to the round that it will join.
-  AddResult Add(absl::Duration deadline, ReadCallback& done, uint64_t* round = nullptr);
+  AddResult Add(absl::Duration deadline, ReadCallback& done, uint64_t* round = nullptr,
+                Dispatch dispatch = Dispatch::kCompletionPool);
 
   // Starts a round for all waiting reads and returns its ID. Returns nullopt if no read is waiting
   // or a round is already in flight.
@@ -71,11 +76,16 @@ class ReadBatcher {
   struct Read {
     absl::Duration deadline;
     ReadCallback done;
+    Dispatch dispatch;
   };
   using Batch = std::vector<Read>;
 
-  using Completions = std::vector<CompletionPool::Completion>;
+  struct Completions {
+    std::vector<CompletionPool::Completion> pooled;
+    std::vector<CompletionPool::Completion> inlined;
+  };
 
+  void Run(Completions completions) ABSL_LOCKS_EXCLUDED(mutex_);
   void Complete(Batch& batch, Failure failure, Completions& completions)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void ExpireBatch(Batch& batch, absl::Duration now, Failure failure, Completions& completions)

@@ -4,6 +4,7 @@
 #include <gtest/gtest.h>
 
 #include <map>
+#include <optional>
 
 #include "tests/support/manual_workers.h"
 
@@ -46,6 +47,22 @@ TEST_F(ReadBatcherTest, BatchesReadsIntoOneRound) {
   batcher_.OnConfirmed(*round, Slot(10));
   EXPECT_EQ(TakeCompleted(), (CompletedReads{{1, kOk}, {2, kOk}}));
   EXPECT_EQ(batcher_.size(), 0u);
+}
+
+TEST_F(ReadBatcherTest, InlineCallbackNeedsNoWorkerAndRunsWithoutLock) {
+  std::optional<Failure> outcome;
+  ReadCallback done = [&](Failure failure) {
+    outcome = failure;
+    EXPECT_EQ(batcher_.size(), 0u);
+  };
+  batcher_.Add(absl::Seconds(10), done, nullptr, ReadBatcher::Dispatch::kInline);
+  Add(1);
+  batcher_.OnConfirmed(*batcher_.StartRound(), Slot(11));
+  EXPECT_EQ(outcome, std::nullopt);
+  batcher_.OnApplied(Slot(11));
+  EXPECT_EQ(outcome, kOk);
+  EXPECT_TRUE(completed_reads_.empty());
+  EXPECT_EQ(TakeCompleted(), (CompletedReads{{1, kOk}}));
 }
 
 // In each round, the leader confirms that it is still the leader. A read is linearizable only if
