@@ -195,7 +195,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   void OnAdmitted() override {
     memory_reservation_.Reassign(client());
     FinishIfDone();  // The server may have started draining while the call awaited admission.
-    if (Metadata(etcd::kHasLeaderKey) == "true" && !server_.backend->Status().leader) {
+    if (Metadata(etcd::kHasLeaderKey) == "true" && !server_.backend->has_leader()) {
       End(ToStatus(group::Failure::kNoLeader));
     }
   }

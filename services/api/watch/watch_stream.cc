@@ -72,7 +72,7 @@ void WatchStream::OnAdmitted() {
   if (!IsUtf8(Metadata(etcd::kClientApiVersionKey))) {
     return owner_->OnCloseRequested(id_, ToStatus(errors::kInvalidClientApiVersion));
   }
-  if (needs_leader() && !environment_.backend->Status().leader) {
+  if (needs_leader() && !environment_.backend->has_leader()) {
     owner_->OnCloseRequested(id_, ToStatus(group::Failure::kNoLeader));
   }
 }

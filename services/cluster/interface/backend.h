@@ -86,6 +86,9 @@ class Backend {
 
   virtual NodeStatus Status() const = 0;
 
+  // Returns whether a leader is known. Unlike Status(), cheap enough to call for every request.
+  virtual bool has_leader() const = 0;
+
   // Returns the timing of recent requests.
   virtual const group::Timeline& timeline() const = 0;
 

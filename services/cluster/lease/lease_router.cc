@@ -40,7 +40,7 @@ class LeaseRouter::Call final : public LeaderCall {
   }
 
   void Fail(group::Failure failure) override {
-    const bool timed_out = failure == group::Failure::kNoLeader && ReadStatus().leader;
+    const bool timed_out = failure == group::Failure::kNoLeader && has_leader();
     done_({timed_out ? group::Failure::kTimeout : failure, {}});
   }
 

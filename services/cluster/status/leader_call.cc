@@ -5,7 +5,7 @@
 namespace synod::cluster {
 
 void LeaderCall::Attempt() {
-  const NodeStatus status = ReadStatus();
+  const StatusCache::Leadership status = deps_.status_cache->leadership();
   if (status.is_leader) return RunAsLeader();
   // Retry if there is no leader, or if this member was just elected and cannot serve requests yet.
   if (!status.leader || status.leader == status.self) return RetryLater(group::Failure::kNoLeader);

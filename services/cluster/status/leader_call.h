@@ -52,7 +52,7 @@ class LeaderCall : public std::enable_shared_from_this<LeaderCall> {
   // Completes the call with `failure`.
   virtual void Fail(group::Failure failure) = 0;
 
-  NodeStatus ReadStatus() const { return deps_.status_cache->Read(deps_.clock->Monotonic()); }
+  bool has_leader() const { return deps_.status_cache->has_leader(); }
 
   // Like shared_from_this(), but returns a pointer to the subclass `Derived`.
   template <class Derived>

@@ -12,6 +12,7 @@ void StatusCache::Publish(const paxos::ReplicaStatus& status, absl::Duration las
               status.leader_serving != replica_status_.leader_serving;
     replica_status_ = status;
     last_contact_ = last_contact;
+    has_leader_.store(static_cast<bool>(status.leader), std::memory_order_relaxed);
   }
   ballot_round_.store(status.promised.round, std::memory_order_relaxed);
   if (changed) change_hook_.Call();
@@ -65,6 +66,11 @@ std::map<NodeId, std::string> StatusCache::names() const {
   std::map<NodeId, std::string> names;
   for (const auto& [node, metadata] : peer_metadata_) names[node] = metadata.name;
   return names;
+}
+
+StatusCache::Leadership StatusCache::leadership() const {
+  absl::MutexLock lock(&mutex_);
+  return {base_status_.self, replica_status_.leader, replica_status_.leader_serving};
 }
 
 NodeStatus StatusCache::Read(absl::Duration now) const {

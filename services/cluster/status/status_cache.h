@@ -63,6 +63,15 @@ class StatusCache {
   // slot, the stall duration, the storage sizes and the load.
   NodeStatus Read(absl::Duration now) const;
 
+  // The fields of NodeStatus that route a request to the leader. Reading them allocates no memory.
+  struct Leadership {
+    NodeId self;
+    NodeId leader;
+    bool is_leader = false;
+  };
+  Leadership leadership() const;
+
+  bool has_leader() const { return has_leader_.load(std::memory_order_relaxed); }
   uint64_t ballot_round() const { return ballot_round_.load(std::memory_order_relaxed); }
 
   // Sets the callback that runs whenever the membership, the leader or this node's role may have
@@ -70,6 +79,7 @@ class StatusCache {
   void SetChangeCallback(std::function<void()> callback) { change_hook_.Set(std::move(callback)); }
 
  private:
+  std::atomic<bool> has_leader_{false};
   std::atomic<uint64_t> ballot_round_{0};  // Round of the promised ballot.
 
   mutable absl::Mutex mutex_;

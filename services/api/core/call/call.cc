@@ -61,7 +61,7 @@ absl::Status Call::ParseMetadata() {
   if (!IsUtf8(Metadata(etcd::kClientApiVersionKey))) {
     return ToStatus(errors::kInvalidClientApiVersion);
   }
-  if (Metadata(etcd::kHasLeaderKey) == "true" && !backend().Status().leader) {
+  if (Metadata(etcd::kHasLeaderKey) == "true" && !backend().has_leader()) {
     return ToStatus(group::Failure::kNoLeader);
   }
   const absl::string_view min_revision = Metadata(etcd::kMinRevisionKey);

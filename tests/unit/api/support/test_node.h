@@ -91,6 +91,7 @@ class TestNode final : public cluster::Backend {
   cluster::NodeStatus Status() const override;
   const group::Timeline& timeline() const override { return timeline_; }
   cluster::DatabaseSize Size() const override { return {4096, 1024}; }
+  bool has_leader() const override { return static_cast<bool>(Status().leader); }
   uint64_t ballot_round() const override { return 7; }
   void SetStatusChangeCallback(std::function<void()> callback) override;
   void SetApplyCallback(std::function<void()> callback) override {
