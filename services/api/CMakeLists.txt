@@ -18,7 +18,7 @@ synod_library(api
     etcd/session_service.cc etcd/snapshot_service.cc
     locks/candidacy.cc locks/election_service.cc locks/lock_service.cc locks/waiting_call.cc
     status/health_service.cc status/status_feed.cc status/view_service.cc
-    watch/change_waits.cc watch/watch_service.cc watch/watch_stream.cc
+    watch/change_waits.cc watch/watch_service.cc watch/watch_service_pool.cc watch/watch_stream.cc
   DEPS synod::base synod::grpc_service synod::group synod::kv synod::protos synod::watch
     absl::synchronization absl::time
   PRIVATE_DEPS synod::backup synod::candidates synod::grpc_text synod::member_codec synod::url

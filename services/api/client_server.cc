@@ -19,7 +19,7 @@
 #include "services/api/status/health_service.h"
 #include "services/api/status/status_feed.h"
 #include "services/api/status/view_service.h"
-#include "services/api/watch/watch_service.h"
+#include "services/api/watch/watch_service_pool.h"
 
 namespace synod::api {
 namespace {
@@ -153,7 +153,7 @@ class GrpcClientServer final : public ClientServer {
                          "etcdserverpb.Cluster", "etcdserverpb.Maintenance", "etcdserverpb.Auth",
                          "v3lockpb.Lock", "v3electionpb.Election"}),
         view_service_(&environment_),
-        watch_service_(&environment_) {}
+        watch_services_(&environment_) {}
 
   ~GrpcClientServer() override {
     if (server_ != nullptr) Shutdown(absl::ZeroDuration());
@@ -163,7 +163,8 @@ class GrpcClientServer final : public ClientServer {
     auto server = HttpServer::Start(
         ToHttpServerOptions(environment_.options), &clock_, [this](EventLoop* loop) {
           return std::make_unique<LoopService>(loop, environment_, &grpc_limits_, &gateway_,
-                                               &health_service_, &view_service_, &watch_service_);
+                                               &health_service_, &view_service_,
+                                               watch_services_.Assign());
         });
     if (!server.ok()) return server.status();
     server_ = *std::move(server);
@@ -179,8 +180,8 @@ class GrpcClientServer final : public ClientServer {
       const bool is_ready = ready();
       health_service_.SetServing(is_ready && is_responsive &&
                                  now - last_leader_seen_time_ <= server_options.leaderless_timeout);
-      watch_service_.Poll(is_responsive &&
-                          now - last_leader_seen_time_ <= server_options.quorum_contact_timeout);
+      watch_services_.Poll(is_responsive &&
+                           now - last_leader_seen_time_ <= server_options.quorum_contact_timeout);
       return std::min(is_ready ? kHealthPollInterval : kStartupPollInterval,
                       view_service_.Publish(changed));
     });
@@ -194,7 +195,7 @@ class GrpcClientServer final : public ClientServer {
     environment_.stopping = true;
     health_service_.Shutdown();
     view_service_.Shutdown();
-    watch_service_.Shutdown();
+    watch_services_.Shutdown();
     server_->Drain(grace_period);
     status_feed_.reset();
   }
@@ -204,7 +205,7 @@ class GrpcClientServer final : public ClientServer {
   const NodeClock clock_;
   HealthService health_service_;
   ViewService view_service_;  // Streams this node's view of the cluster to balancers and tools.
-  WatchService watch_service_;
+  WatchServicePool watch_services_;
   GrpcServerLimits MakeGrpcLimits(MemoryBudget* responses) {
     return {.max_message_bytes = environment_.options.max_request_bytes + kGrpcOverheadBytes,
             .max_decoding_overhead =

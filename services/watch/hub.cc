@@ -40,7 +40,8 @@ Hub::CreateResult Hub::Create(Stream* stream, WatchRequest request, kv::Revision
   int64_t id = request.id;
   const bool needs_id = id == 0 && !request.is_resumed;
   if (!needs_id && watchers.contains(id)) return {Rejection::kDuplicateId};
-  if (!memory_quota_.Acquire(stream->memory_owner(), MemoryUsageOf(request)))
+  if (watcher_memory_ != nullptr &&
+      !watcher_memory_->Resize(stream->memory_owner(), 0, MemoryUsageOf(request)))
     return {Rejection::kMemoryLimit};
   if (needs_id) {
     while (watchers.contains(stream->next_id_)) ++stream->next_id_;
@@ -157,7 +158,9 @@ void Hub::Destroy(Watcher* watcher) {
   RemoveFromGroup(watcher);
   if (watcher->state != State::kSynced) --watcher->stream->unsynced_watcher_count_;
   --watcher_count_;
-  memory_quota_.Release(watcher->stream->memory_owner(), MemoryUsageOf(watcher->request));
+  if (watcher_memory_ != nullptr) {
+    watcher_memory_->Resize(watcher->stream->memory_owner(), MemoryUsageOf(watcher->request), 0);
+  }
   Stream& stream = *watcher->stream;
   const int64_t id = watcher->request.id;
   stream.watchers_.erase(id);
@@ -229,7 +232,7 @@ Hub::RunResult Hub::RunOnce(const kv::ReadView& view) {
   if (!is_readable) return RunResult::kUnreadable;
   if (synced_group_.next_revision() > current_revision_) SendPendingProgress();
   const bool has_more = synced_group_.next_revision() <= current_revision_ ||
-                        !normal_lane_.empty() || !throttled_lane_.empty();
+                        normal_lane_.can_advance() || throttled_lane_.can_advance();
   return has_more ? RunResult::kMore : RunResult::kIdle;
 }
 
@@ -289,6 +292,10 @@ void Hub::DeliverTo(Watcher* watcher, const WatcherGroup& group) {
   if (events_.empty()) return;
   if (!stream.full_ && stream.Deliver(*watcher, events_)) {
     watcher->sent_events_since_timer = true;
+    // Without this check, a replay would read its next page only to discard it.
+    const bool is_replaying =
+        &group != &synced_group_ && group.next_revision() <= current_revision_;
+    stream.full_ = is_replaying && stream.PauseIfFull();
     return;
   }
   stream.full_ = true;

@@ -1,5 +1,5 @@
-// Manages all watchers on a node. Each change is read from the store once per group of watchers and
-// dispatched to the matching watchers. A watcher is in one of four states:
+// Manages the watchers of one thread. Each change is read from the store once per group of watchers
+// and dispatched to the matching watchers. A watcher is in one of four states:
 //
 //   synced    follows new revisions as they are applied
 //   unsynced  reads history in a group, starting at the lowest revision that the group needs
@@ -28,7 +28,7 @@
 #include <cstdint>
 #include <vector>
 
-#include "common/limits/fair_share.h"
+#include "common/limits/memory_budget.h"
 #include "services/kv/model/types.h"
 #include "services/kv/state_machine.h"
 #include "services/watch/watcher.h"
@@ -36,15 +36,21 @@
 
 namespace synod::watch {
 
+// The memory limits that the hubs of a node share. A null budget is unlimited.
+struct HubBudgets {
+  MemoryBudget* watchers = nullptr;
+  MemoryBudget* large_revisions = nullptr;  // See WatcherGroup.
+};
+
 class Hub {
  public:
-  explicit Hub(const EventEncoder& encode, const PageLimits& limits = {})
-      : synced_group_(WatcherGroup::Kind::kSynced, encode, limits),
-        normal_lane_(encode, limits),
-        throttled_lane_(encode, limits) {}
-
-  // Memory limit for all watchers. `memory_quota_` divides it among clients.
-  static constexpr size_t kMaxWatcherBytes = 256 << 20;
+  // The budgets must outlive the hub.
+  explicit Hub(const EventEncoder& encode, const PageLimits& limits = {},
+               const HubBudgets& budgets = {})
+      : synced_group_(WatcherGroup::Kind::kSynced, encode, limits, nullptr),
+        normal_lane_(encode, limits, budgets.large_revisions),
+        throttled_lane_(encode, limits, budgets.large_revisions),
+        watcher_memory_(budgets.watchers) {}
 
   // kMemoryLimit means that the client has exhausted its share of the watcher memory.
   enum class Rejection : uint8_t { kNone, kEmptyRange, kDuplicateId, kMemoryLimit };
@@ -88,6 +94,12 @@ class Hub {
   //   - kUnreadable if the store cannot be read. No further events will be delivered.
   RunResult RunOnce(const kv::ReadView& view);
 
+  // Returns true if a lane is waiting for other hubs to release HubBudgets::large_revisions. The
+  // caller must then call RunOnce() again later, even if it returned kIdle.
+  bool is_out_of_memory() const {
+    return normal_lane_.unsynced.is_out_of_memory() || throttled_lane_.unsynced.is_out_of_memory();
+  }
+
   size_t size() const { return watcher_count_; }
 
  private:
@@ -95,9 +107,11 @@ class Hub {
 
   // Watchers that are catching up with the synced group.
   struct Lane {
-    Lane(const EventEncoder& encode, const PageLimits& limits)
-        : unsynced(WatcherGroup::Kind::kUnsynced, encode, limits) {}
-    bool empty() const { return unsynced.size() == 0 && waiting.size() == 0; }
+    Lane(const EventEncoder& encode, const PageLimits& limits, MemoryBudget* large_revisions)
+        : unsynced(WatcherGroup::Kind::kUnsynced, encode, limits, large_revisions) {}
+    bool can_advance() const {
+      return unsynced.size() + waiting.size() > 0 && !unsynced.is_out_of_memory();
+    }
 
     WatcherGroup unsynced;
     bool isolated = false;  // True if `unsynced` is reserved for a single watcher.
@@ -143,7 +157,7 @@ class Hub {
   std::vector<Stream*> progress_queue_;  // Streams with a pending progress notification.
   std::vector<const Event*> events_;     // Scratch buffer for one watcher's events.
   size_t watcher_count_ = 0;
-  FairShare memory_quota_{kMaxWatcherBytes};
+  MemoryBudget* const watcher_memory_;
 };
 
 }  // namespace synod::watch

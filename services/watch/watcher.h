@@ -110,6 +110,9 @@ class Stream {
   // until Hub::Resume(), so that none of them falls behind the others.
   virtual bool Deliver(const Watcher& watcher, absl::Span<const Event* const> events) = 0;
 
+  // Returns true if the stream is full. This has the same effect as a failed Deliver() call.
+  virtual bool PauseIfFull() { return false; }
+
   // Reports that `watcher` has received all events through `revision`. If `watcher` is null, the
   // report applies to all watchers of the stream.
   virtual void OnProgress(const Watcher* watcher, kv::Revision revision) = 0;

@@ -4,8 +4,6 @@
 #include <map>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
-
 namespace synod::watch {
 namespace {
 
@@ -23,12 +21,20 @@ void WatcherGroup::SkipTo(kv::Revision revision) {
   cursor_ = {{revision, 0}, {}};
   mid_revision_ = false;
   current_revision_ = 0;
+  page_stats_.out_of_memory = false;
 }
 
 void WatcherGroup::Remove(Watcher* watcher) {
   index_.Remove(watcher);
   if (watcher->pending_index > 0) pending_watchers_[watcher->pending_index - 1] = nullptr;
   ResetPending(watcher);
+  if (size() == 0) ClearEvents();
+}
+
+void WatcherGroup::ClearEvents() {
+  events_.clear();
+  event_bytes_ = 0;
+  large_revision_memory_.Resize(0);
 }
 
 void WatcherGroup::ResetPending(Watcher* watcher) {
@@ -81,8 +87,9 @@ void WatcherGroup::FindEvents(const Watcher& watcher, bool first_only,
 }
 
 void WatcherGroup::VisitWatchersOfKey(absl::string_view key,
-                                      absl::FunctionRef<void(Watcher*)> visit) const {
-  index_.VisitOverlapping(key, absl::StrCat(key, absl::string_view("\0", 1)),
+                                      absl::FunctionRef<void(Watcher*)> visit) {
+  key_successor_.assign(key.data(), key.size()).push_back('\0');
+  index_.VisitOverlapping(key, key_successor_,
                           [&](IndexedRange* range) { visit(static_cast<Watcher*>(range)); });
 }
 
@@ -106,7 +113,10 @@ bool WatcherGroup::IsPageFull(kv::Revision revision) {
       page_stats_.changes > 0 && page_stats_.visits >= limits_.max_page_visits;
   if (page_stats_.hit_visit_limit) return true;
   if (revision == current_revision_) {
-    return page_stats_.changes >= limits_.max_page_changes && kind_ == Kind::kUnsynced;
+    if (kind_ == Kind::kSynced) return false;
+    page_stats_.out_of_memory = revision_bytes_ > limits_.max_synced_revision_bytes &&
+                                !large_revision_memory_.Resize(limits_.max_unsynced_revision_bytes);
+    return page_stats_.out_of_memory || page_stats_.changes >= limits_.max_page_changes;
   }
   // If the previous page ended in the middle of a revision, end this page as soon as that revision
   // is complete. The revision's buffered events can then be delivered.

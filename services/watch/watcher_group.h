@@ -17,6 +17,7 @@
 
 #include "absl/functional/function_ref.h"
 #include "absl/strings/string_view.h"
+#include "common/limits/memory_budget.h"
 #include "services/kv/model/types.h"
 #include "services/kv/read/changes.h"
 #include "services/kv/state_machine.h"
@@ -56,8 +57,14 @@ class WatcherGroup final : private kv::ChangeReader {
     kUnsynced,  // Catching up. May read one revision in several pages.
   };
 
-  WatcherGroup(Kind kind, EventEncoder encode, const PageLimits& limits)
-      : kind_(kind), encode_(std::move(encode)), limits_(limits) {}
+  // Before an unsynced group buffers more than `max_synced_revision_bytes` of a revision, it
+  // reserves `max_unsynced_revision_bytes` from `large_revision_memory`, which may be null.
+  WatcherGroup(Kind kind, EventEncoder encode, const PageLimits& limits,
+               MemoryBudget* large_revision_memory)
+      : kind_(kind),
+        encode_(std::move(encode)),
+        limits_(limits),
+        large_revision_memory_(large_revision_memory, ClientId()) {}
 
   size_t size() const { return index_.size(); }
   void VisitAll(absl::FunctionRef<void(Watcher*)> visit) const;
@@ -66,6 +73,8 @@ class WatcherGroup final : private kv::ChangeReader {
   kv::Revision next_revision() const { return cursor_.position.revision; }
   // Returns true if next_revision() has been read partially.
   bool is_mid_revision() const { return mid_revision_; }
+  // Returns true if the last page ended because the memory for a large revision was unavailable.
+  bool is_out_of_memory() const { return size() > 0 && page_stats_.out_of_memory; }
   // All events before the returned revision have been delivered. Later events that have already
   // been read are buffered until the current revision is complete.
   kv::Revision first_undelivered_revision() const {
@@ -95,7 +104,7 @@ class WatcherGroup final : private kv::ChangeReader {
   // Stores the watcher's events in `events`, in order. If `first_only` is set, stores only the
   // first event. The pointers are valid until ClearEvents() is called.
   void FindEvents(const Watcher& watcher, bool first_only, std::vector<const Event*>& events) const;
-  void ClearEvents() { events_.clear(), event_bytes_ = 0; }
+  void ClearEvents();
 
  private:
   Interest InterestIn(kv::Revision revision, absl::string_view key) override;  // See ChangeReader.
@@ -110,10 +119,11 @@ class WatcherGroup final : private kv::ChangeReader {
     std::string busiest_key;
     size_t busiest_key_visits = 0;
     bool hit_visit_limit = false;
+    bool out_of_memory = false;
   };
 
   // Visits the watchers whose range contains `key`.
-  void VisitWatchersOfKey(absl::string_view key, absl::FunctionRef<void(Watcher*)> visit) const;
+  void VisitWatchersOfKey(absl::string_view key, absl::FunctionRef<void(Watcher*)> visit);
   bool IsPageFull(kv::Revision revision);
   static void ResetPending(Watcher* watcher);
   void Rewind();
@@ -124,7 +134,9 @@ class WatcherGroup final : private kv::ChangeReader {
   const Kind kind_;
   const EventEncoder encode_;
   const PageLimits limits_;
+  MemoryShare large_revision_memory_;
   RangeIndex index_;
+  std::string key_successor_;  // Scratch buffer for VisitWatchersOfKey().
   kv::ChangeCursor cursor_;
   bool mid_revision_ = false;
   kv::Revision page_start_revision_ = 0;

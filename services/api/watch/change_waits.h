@@ -1,5 +1,5 @@
 // Allows RPCs such as Lock and Campaign to wait for a key to change. Each wait registers one or two
-// watchers with watch::Hub, which manages all watchers on the node.
+// watchers with watch::Hub, which manages all watchers of a watch thread.
 //
 // Not thread-safe. Used only on the watch thread.
 #ifndef SYNOD_SERVICES_API_WATCH_CHANGE_WAITS_H_

@@ -16,8 +16,8 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-// Limit on the total size of large event responses (64 KiB or more) that clients have not read yet.
-constexpr size_t kLargeEventBudgetBytes = 192 << 20;
+// After this many requests of one stream, other streams and event delivery get a turn.
+constexpr size_t kMaxRequestsPerTask = 256;
 
 // Each progress notification is delayed by a random amount of up to a tenth of the interval.
 // Otherwise, streams that were opened together, such as after a reconnect, would all be notified at
@@ -60,19 +60,14 @@ std::string FormatAsGoRpcError(const absl::Status& status) {
 
 }  // namespace
 
-WatchService::WatchService(const CallEnvironment* environment)
+WatchService::WatchService(const CallEnvironment* environment, WatchMemory* memory)
     : environment_(*environment),
-      large_event_memory_(kLargeEventBudgetBytes),
-      hub_(EncodeEvent),
+      memory_(*memory),
+      hub_(EncodeEvent, {}, {&memory->watchers, &memory->large_revisions}),
       random_(environment->self.value()),
-      thread_(1, std::numeric_limits<size_t>::max()) {
-  environment_.backend->SetApplyCallback([this] {
-    if (awaiting_apply_.exchange(false)) thread_.Post([this] { RunOnce(); });
-  });
-}
+      thread_(1, std::numeric_limits<size_t>::max()) {}
 
 WatchService::~WatchService() {
-  environment_.backend->SetApplyCallback(nullptr);
   lifetime_.End();
 }
 
@@ -80,7 +75,7 @@ void WatchService::Register(const LoopEnvironment& environment, GrpcMethods& met
   WatchStream::Owner* const owner = this;
   methods[etcd::GetMethodInfo(etcd::Method::kWatch).path] = [this, &environment,
                                                              owner](const GrpcCallArgs& args) {
-    return std::make_unique<WatchStream>(args, environment, &large_event_memory_, owner);
+    return std::make_unique<WatchStream>(args, environment, &memory_.large_events, owner);
   };
 }
 
@@ -107,11 +102,13 @@ void WatchService::CancelWait(uint64_t wait_id) {
 }
 
 void WatchService::Poll(bool connected) {
-  if (stream_and_wait_count_.load(std::memory_order_relaxed) > 0) {
-    thread_.Post([this, connected] {
-      connected ? SendDueProgressNotifications() : EndAllAfterLosingContact();
-    });
-  }
+  connected_.store(connected);
+  if (stream_and_wait_count_.load() == 0 || poll_scheduled_.exchange(true)) return;
+  thread_.Post([this] {
+    poll_scheduled_.store(false);
+    connected_.load() ? SendDueProgressNotifications() : EndAllAfterLosingContact();
+    if (hub_.is_out_of_memory()) Wake();
+  });
 }
 
 void WatchService::Shutdown() {
@@ -119,6 +116,10 @@ void WatchService::Shutdown() {
     shut_down_ = true;
     EndAll(ToStatus(group::Failure::kStopped));
   });
+}
+
+void WatchService::Wake() {
+  if (!run_scheduled_.exchange(true)) thread_.Post([this] { RunOnce(); });
 }
 
 // --- Called on the event loops -----------------------------------------------------------------
@@ -132,14 +133,8 @@ void WatchService::OnOpen(WatchStream* stream) {
   });
 }
 
-void WatchService::OnRequest(uint64_t stream_id, WatchStream::Request request) {
-  thread_.Post([this, stream_id, request = std::move(request)]() mutable {
-    const auto found = streams_.find(stream_id);
-    if (found == streams_.end()) return;
-    StreamState& state = found->second;
-    state.backlog.push_back(std::move(request));
-    if (state.backlog.size() == 1) HandleBacklog(state, /*caught_up_count=*/0);
-  });
+void WatchService::OnRequestsQueued(uint64_t stream_id) {
+  Post(stream_id, [this](WatchStream& stream) { HandleRequests(stream, /*caught_up_count=*/0); });
 }
 
 void WatchService::OnWritable(uint64_t stream_id) {
@@ -162,20 +157,21 @@ void WatchService::Post(uint64_t stream_id, std::function<void(WatchStream&)> ta
 
 // --- Called on the watch thread ----------------------------------------------------------------
 
-void WatchService::HandleBacklog(StreamState& state, size_t caught_up_count) {
-  for (size_t handled = 0; !state.backlog.empty(); ++handled) {
-    if (!TryHandleRequest(*state.stream, state.backlog.front(), handled < caught_up_count)) break;
-    state.stream->OnRequestHandled(state.backlog.front());
-    state.backlog.pop_front();
+void WatchService::HandleRequests(WatchStream& stream, size_t caught_up_count) {
+  const auto resume = [this, id = stream.id()](size_t count) {
+    Post(id, [this, count](WatchStream& resumed) { HandleRequests(resumed, count); });
+  };
+  size_t handled_count = 0;
+  while (TryHandleRequest(stream, stream.NextRequest(), caught_up_count > 0)) {
+    if (!stream.PopRequest()) return;
+    if (caught_up_count > 0) --caught_up_count;
+    if (++handled_count == kMaxRequestsPerTask) return resume(caught_up_count);
   }
-  if (state.backlog.empty()) return;
+  // Clients expect responses in request order, so all later requests wait too.
   environment_.backend->AwaitReadable(
       environment_.backend->Now() + environment_.options.request_timeout,
-      [this, alive = lifetime_.token(), id = state.stream->id(),
-       count = state.backlog.size()](group::Failure) {
-        alive.RunIfAlive([&] {
-          Post(id, [this, id, count](WatchStream&) { HandleBacklog(streams_[id], count); });
-        });
+      [resume, alive = lifetime_.token(), count = stream.queued_request_count()](group::Failure) {
+        alive.RunIfAlive([&] { resume(count); });
       });
 }
 
@@ -237,7 +233,7 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, watch::WatchRequest req
       return reject("mvcc: duplicate watch ID provided on the WatchStream");
     case watch::Hub::Rejection::kMemoryLimit:
       return reject(absl::StrCat("synod: this client's share of the watcher memory (",
-                                 watch::Hub::kMaxWatcherBytes >> 20,
+                                 WatchMemory::kMaxWatcherBytes >> 20,
                                  " MiB) is exhausted; cancel watches or use another endpoint"));
   }
   if (state.creator.user.empty()) state.creator = *principal;
@@ -332,16 +328,12 @@ absl::Duration WatchService::NextProgressTime() {
   return environment_.backend->Now() + interval * (1 + random_.NextDouble() / kJitterDivisor);
 }
 
-void WatchService::Wake() {  // Schedules RunOnce(), unless it is already scheduled.
-  if (!std::exchange(run_scheduled_, true)) thread_.Post([this] { RunOnce(); });
-}
-
 void WatchService::RunOnce() {
-  run_scheduled_ = false;
+  // Update the flags before fetching the view. Otherwise, an entry that is applied between these
+  // two steps would not wake this thread.
+  run_scheduled_.store(false);
+  has_watchers_.store(hub_.size() > 0);
   if (hub_.size() == 0) return;
-  // Set the flag before fetching the view. Otherwise, an entry that is applied between these two
-  // steps would not wake this thread.
-  awaiting_apply_.store(true);
   const std::shared_ptr<const kv::ReadView> view = environment_.backend->View();
   RecheckPermissions(*view);
   const watch::Hub::RunResult run_result = hub_.RunOnce(*view);

@@ -1,10 +1,14 @@
-// Implements etcd's Watch service. Manages this node's watch streams and the thread that serves
-// them.
+// Implements etcd's Watch service. Each instance manages one watch thread and the streams that the
+// thread serves. A node runs several instances (see watch_service_pool.h).
 //
-// The watch thread owns the watch::Hub, which holds all watchers on the node. The thread wakes up
-// after the state machine has applied entries. It reads the changes from the latest kv::ReadView
-// and passes the watch events to the event loops. As a result, watchers never block writes or the
-// event loops.
+// The watch thread owns the watch::Hub, which holds the watchers. If it has watchers, the thread
+// wakes up after the state machine has applied entries. It reads the changes from the latest
+// kv::ReadView and passes the watch events to the event loops. As a result, watchers never block
+// writes or the event loops.
+//
+// The thread's task queue is bounded by the limit on long-lived calls. It holds at most one
+// delivery task, one poll, and a constant number of notifications per stream or wait. Events stay
+// in the store, and requests stay in the bounded queue of their stream.
 //
 // When authentication is enabled, watchers are checked against the current permissions. Unlike in
 // etcd, a watcher is canceled when its permission is revoked. A stream is closed when its user is
@@ -22,7 +26,6 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
-#include <list>
 #include <map>
 #include <memory>
 #include <optional>
@@ -46,10 +49,22 @@
 
 namespace synod::api {
 
+// The memory limits that all watch threads of a node share.
+struct WatchMemory {
+  static constexpr size_t kMaxWatcherBytes = 256 << 20;
+
+  MemoryBudget watchers{kMaxWatcherBytes};
+  // Event responses of 64 KiB or more that clients have not read yet.
+  MemoryBudget large_events{192 << 20};
+  // Revisions that are being read. This memory is not attributed to clients.
+  MemoryBudget large_revisions{2 * watch::PageLimits().max_unsynced_revision_bytes,
+                               /*reserves=*/{}};
+};
+
 class WatchService final : private WatchStream::Owner {
  public:
-  // `environment` must outlive the service.
-  explicit WatchService(const CallEnvironment* environment);
+  // Both arguments must outlive the service.
+  WatchService(const CallEnvironment* environment, WatchMemory* memory);
   ~WatchService() override;
 
   // Registers the Watch method. The service must outlive all Watch RPCs.
@@ -60,6 +75,11 @@ class WatchService final : private WatchStream::Owner {
   uint64_t AwaitChange(ChangeWaitRegistry::Request request, ChangeWaitRegistry::Callback callback);
   // Ends the wait with a CANCELLED status. Does nothing if the wait has already ended.
   void CancelWait(uint64_t wait_id);
+
+  // Must be called whenever the backend's view may have advanced. Does not block.
+  void OnApplied() {
+    if (has_watchers_.load()) Wake();
+  }
 
   // Sends the progress notifications that are due. Must be called several times per second.
   // `connected` is false if this node has been out of contact with the cluster for too long, in
@@ -78,24 +98,22 @@ class WatchService final : private WatchStream::Owner {
     // The version of the auth store at which the stream's token was rejected. Remembering the
     // rejection avoids verifying the token's signature again for every request.
     std::optional<AuthVersion> token_rejected_at_version{};
-    // Requests that have not been handled yet. Clients expect responses in request order, so while
-    // one request waits for a linearizable read, all later requests must wait too.
-    std::list<WatchStream::Request> backlog{};
   };
 
   void OnOpen(WatchStream* stream) override;
-  void OnRequest(uint64_t stream_id, WatchStream::Request request) override;
+  void OnRequestsQueued(uint64_t stream_id) override;
   void OnWritable(uint64_t stream_id) override;
   void OnCloseRequested(uint64_t stream_id, const absl::Status& status) override;
 
   // Runs `task` on the watch thread, unless the stream has ended by then.
   void Post(uint64_t stream_id, std::function<void(WatchStream&)> task);
+  void Wake();  // Schedules RunOnce(), unless it is already scheduled.
 
   // The methods below run on the watch thread.
   //
   // Handles queued requests in order until one of them has to wait for a linearizable read. The
   // first `caught_up_count` requests have already waited for such a read and do not wait again.
-  void HandleBacklog(StreamState& state, size_t caught_up_count);
+  void HandleRequests(WatchStream& stream, size_t caught_up_count);
   // A lagging node may deny a request because its auth state is stale. These methods therefore deny
   // a request only if `caught_up` is true. Otherwise they return false without responding, and the
   // caller must retry after a linearizable read.
@@ -113,13 +131,12 @@ class WatchService final : private WatchStream::Owner {
   void End(WatchStream& stream, const absl::Status& status);
   void EndAll(const absl::Status& status);
   absl::Duration NextProgressTime();
-  void Wake();     // Schedules RunOnce(), unless it is already scheduled.
   void RunOnce();  // Rechecks permissions and delivers new events to the watchers.
 
   const CallEnvironment& environment_;
-  MemoryBudget large_event_memory_;  // Budget for large events queued for slow clients.
+  WatchMemory& memory_;
   watch::Hub hub_;
-  ChangeWaitRegistry change_waits_{&hub_, &large_event_memory_};
+  ChangeWaitRegistry change_waits_{&hub_, &memory_.large_events};
   std::map<uint64_t, StreamState> streams_;
   Random random_;
   AuthVersion checked_auth_version_;  // Auth store version at the last permission check.
@@ -129,8 +146,10 @@ class WatchService final : private WatchStream::Owner {
     kv::Revision compact_revision = 0;
   } last_checkpoint_;
   bool shut_down_ = false;
-  bool run_scheduled_ = false;               // A call to RunOnce() has been posted.
-  std::atomic<bool> awaiting_apply_{false};  // If set, applying an entry wakes the watch thread.
+  std::atomic<bool> run_scheduled_{false};  // A call to RunOnce() has been posted.
+  std::atomic<bool> poll_scheduled_{false};
+  std::atomic<bool> connected_{true};      // The argument of the last Poll() call.
+  std::atomic<bool> has_watchers_{false};  // As of the last RunOnce() call.
   std::atomic<uint64_t> last_wait_id_{0};
   std::atomic<size_t> stream_and_wait_count_{0};
   LifetimeGuard lifetime_;  // A linearizable read may complete after the service is destroyed.

@@ -82,21 +82,27 @@ void WatchStream::OnMessage(absl::string_view bytes) {
   const absl::StatusOr<size_t> decoded_bytes = Decode(bytes, request.message);
   if (!decoded_bytes.ok()) return AbortWithStatus(decoded_bytes.status());
   request.bytes = kPerRequestOverheadBytes + *decoded_bytes;
-  if (!ReserveRequestMemory(request.bytes)) {
-    return AbortWithStatus(absl::ResourceExhaustedError(
-        "synod: too many pending requests on the watch stream; wait for the responses"));
-  }
   request.is_resumed = watchers_to_restore_ > 0;
   if (request.is_resumed) --watchers_to_restore_;
-  owner_->OnRequest(id_, std::move(request));
+  if (!QueueRequest(std::move(request))) {
+    AbortWithStatus(absl::ResourceExhaustedError(
+        "synod: too many pending requests on the watch stream; wait for the responses"));
+  }
 }
 
-bool WatchStream::ReserveRequestMemory(size_t bytes) {
-  absl::MutexLock lock(&mutex_);
-  const size_t limit = is_anonymous() ? kMaxAnonymousPendingRequestBytes : kMaxPendingRequestBytes;
-  if (pending_request_bytes_ > 0 && pending_request_bytes_ + bytes > limit) return false;
-  if (!pending_request_memory_.Resize(pending_request_bytes_ + bytes)) return false;
-  pending_request_bytes_ += bytes;
+bool WatchStream::QueueRequest(Request request) {
+  {
+    absl::MutexLock lock(&mutex_);
+    const size_t limit =
+        is_anonymous() ? kMaxAnonymousPendingRequestBytes : kMaxPendingRequestBytes;
+    const size_t total_bytes = pending_request_bytes_ + request.bytes;
+    if (!pending_requests_.empty() && total_bytes > limit) return false;
+    if (!pending_request_memory_.Resize(total_bytes)) return false;
+    pending_request_bytes_ = total_bytes;
+    pending_requests_.push_back(std::move(request));
+    if (pending_requests_.size() > 1) return true;
+  }
+  owner_->OnRequestsQueued(id_);
   return true;
 }
 
@@ -128,10 +134,22 @@ bool WatchStream::AllowsSlowReader() const {
 
 // --- Called on the watch thread ----------------------------------------------------------------
 
-void WatchStream::OnRequestHandled(const Request& request) {
+const WatchStream::Request& WatchStream::NextRequest() const {
   absl::MutexLock lock(&mutex_);
-  pending_request_bytes_ -= request.bytes;
+  return pending_requests_.front();
+}
+
+bool WatchStream::PopRequest() {
+  absl::MutexLock lock(&mutex_);
+  pending_request_bytes_ -= pending_requests_.front().bytes;
   pending_request_memory_.Resize(pending_request_bytes_);
+  pending_requests_.pop_front();
+  return !pending_requests_.empty();
+}
+
+size_t WatchStream::queued_request_count() const {
+  absl::MutexLock lock(&mutex_);
+  return pending_requests_.size();
 }
 
 void WatchStream::FillHeader(kv::Revision revision, pb::WatchResponse& response) const {
@@ -184,7 +202,10 @@ void WatchStream::AppendEventResponse(const watch::Watcher& watcher,
   AddGrpcPrefix(size, frames);
   frames.append(encoded_prefix);
   // Concatenated protobuf encodings are parsed as a single merged message.
-  for (const watch::Event* event : events) absl::StrAppend(&frames, watcher.BytesOf(*event));
+  for (const watch::Event* event : events) {
+    const absl::string_view bytes = watcher.BytesOf(*event);
+    frames.append(bytes.data(), bytes.size());
+  }
 }
 
 bool WatchStream::Deliver(const watch::Watcher& watcher,
@@ -215,9 +236,19 @@ bool WatchStream::Deliver(const watch::Watcher& watcher,
       !large_event_memory_.Resize(large_event_memory_.charged_bytes() + large_event_bytes);
   if (backpressured_) return false;
   buffered_frames_.large_event_bytes += large_event_bytes;
-  buffered_frames_.bytes.append(frames);
+  if (buffered_frames_.bytes.empty()) {
+    buffered_frames_.bytes = std::move(frames);
+  } else {
+    buffered_frames_.bytes.append(frames);
+  }
   SendNext();
   return true;
+}
+
+bool WatchStream::PauseIfFull() {
+  absl::MutexLock lock(&mutex_);
+  backpressured_ = buffered_frames_.bytes.size() >= kMaxBufferedEventBytes;
+  return backpressured_;
 }
 
 bool WatchStream::CheckAndClearOutOfMemory() {
@@ -259,9 +290,11 @@ void WatchStream::OnRevisionTooLarge(const watch::Watcher& watcher, kv::Revision
 
 void WatchStream::End(const absl::Status& status) {
   std::string remaining_frames;
+  std::list<Request> dropped_requests;  // Freed here rather than on the event loop.
   {
     absl::MutexLock lock(&mutex_);
     ended_ = true;
+    dropped_requests.swap(pending_requests_);
     remaining_frames = std::exchange(buffered_frames_.bytes, {});
   }
   Finish(status, {}, std::move(remaining_frames));

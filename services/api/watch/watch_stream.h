@@ -12,6 +12,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <list>
 #include <string>
 
 #include "absl/base/thread_annotations.h"
@@ -33,7 +34,7 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
  public:
   struct Request {
     etcdserverpb::WatchRequest message;
-    size_t bytes = 0;         // Memory reserved for the request until OnRequestHandled() is called.
+    size_t bytes = 0;         // Memory reserved for the request until PopRequest() is called.
     bool is_resumed = false;  // The request restores a watcher (see watch::WatchRequest).
   };
 
@@ -45,7 +46,9 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
     virtual void OnOpen(WatchStream* stream) = 0;
     // The following methods take a stream ID because the stream may be destroyed before the owner
     // processes the notification.
-    virtual void OnRequest(uint64_t stream_id, Request request) = 0;
+    //
+    // OnRequestsQueued() is not called again until PopRequest() has returned false.
+    virtual void OnRequestsQueued(uint64_t stream_id) = 0;
     virtual void OnWritable(uint64_t stream_id) = 0;
     // The owner must respond by calling End().
     virtual void OnCloseRequested(uint64_t stream_id, const absl::Status& status) = 0;
@@ -66,8 +69,11 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   // Sends a control response (a response without events) with `revision` in its header. The
   // response is sent even if the event buffer is full.
   void SendResponse(kv::Revision revision, etcdserverpb::WatchResponse response);
-  // Releases the memory that was reserved for `request`.
-  void OnRequestHandled(const Request& request);
+  // Returns the oldest unhandled request, which must exist. Valid until PopRequest() is called.
+  const Request& NextRequest() const;
+  // Removes that request and releases its memory. Returns true if more requests are queued.
+  bool PopRequest();
+  size_t queued_request_count() const;
   // Finishes the call. The stream may be destroyed by the time this returns.
   void End(const absl::Status& status);
   // Returns true if Deliver() failed because other streams had used up the shared memory budget.
@@ -77,6 +83,7 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
 
   bool Deliver(const watch::Watcher& watcher,
                absl::Span<const watch::Event* const> events) override;
+  bool PauseIfFull() override;
   void OnProgress(const watch::Watcher* watcher, kv::Revision revision) override;
   void OnCheckpoint(kv::Revision revision) override;
   void OnCompacted(const watch::Watcher& watcher, kv::Revision compact_revision) override;
@@ -98,7 +105,7 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   void OnAllSent() override;
   void OnCancel() override;
 
-  bool ReserveRequestMemory(size_t bytes);
+  bool QueueRequest(Request request);  // Returns false if a memory limit is reached.
   void FillHeader(kv::Revision revision, etcdserverpb::WatchResponse& response) const;
   void AppendEventResponse(const watch::Watcher& watcher,
                            absl::Span<const watch::Event* const> events, bool has_more_fragments,
@@ -116,6 +123,7 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   Frames buffered_frames_ ABSL_GUARDED_BY(mutex_);
   // Memory reserved for large events that are buffered or being sent.
   MemoryShare large_event_memory_ ABSL_GUARDED_BY(mutex_);
+  std::list<Request> pending_requests_ ABSL_GUARDED_BY(mutex_);
   size_t pending_request_bytes_ ABSL_GUARDED_BY(mutex_) = 0;  // Size of the unhandled requests.
   MemoryShare pending_request_memory_ ABSL_GUARDED_BY(mutex_);
   // Size of the control responses that are buffered or being sent.

@@ -34,7 +34,8 @@ class ChangeWaitsTest : public ::testing::Test {
   void PutKey(const std::string& key) { node.Apply(kv::PutRequest{.key = key}); }
 
   TestNode node;
-  watch::Hub hub{EncodeEvent};
+  MemoryBudget watcher_memory{16 << 20};
+  watch::Hub hub{EncodeEvent, {}, {.watchers = &watcher_memory}};
   MemoryBudget event_memory{1 << 20};
   ChangeWaitRegistry waits{&hub, &event_memory};
   std::vector<std::string> notifications;

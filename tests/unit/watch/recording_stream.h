@@ -38,6 +38,7 @@ class RecordingStream final : public Stream {
     responses.push_back(absl::StrCat(watcher.request.id, ": ", absl::StrJoin(texts, ", ")));
     return true;
   }
+  bool PauseIfFull() override { return capacity == 0; }
   void OnProgress(const Watcher* watcher, kv::Revision revision) override {
     responses.push_back(
         absl::StrCat(watcher == nullptr ? -1 : watcher->request.id, ": progress ", revision));

@@ -3,6 +3,7 @@
 
 #include <gtest/gtest.h>
 
+#include <list>
 #include <memory>
 #include <string>
 
@@ -50,10 +51,10 @@ class WatchClient {
     if (!finished_) stream_->Finish();
   }
 
-  void Create(const pb::WatchCreateRequest& create) {
+  void Create(const pb::WatchCreateRequest& create, grpc::WriteOptions options = {}) {
     pb::WatchRequest request;
     *request.mutable_create_request() = create;
-    stream_->Write(request);
+    stream_->Write(request, options);
   }
   void Cancel(int64_t id) {
     pb::WatchRequest request;
@@ -263,6 +264,41 @@ TEST_F(WatchServiceTest, EndsOnShutdown) {
   client.Read();
   harness.server->Shutdown(absl::Seconds(1));
   EXPECT_EQ(client.AwaitFinalStatus(), "14 etcdserver: server stopped");
+}
+
+TEST_F(WatchServiceTest, HandlesBurstOfRequestsInOrder) {
+  constexpr int kWatcherCount = 600;
+  for (int i = 0; i < kWatcherCount; ++i) {
+    pb::WatchCreateRequest create = CreateRequestFor("a");
+    create.set_watch_id(i);
+    client.Create(create, grpc::WriteOptions().set_buffer_hint());
+  }
+  client.RequestProgress();
+  for (int i = 0; i < kWatcherCount; ++i) ASSERT_EQ(client.Read(), absl::StrCat(i, "@1 created"));
+  EXPECT_EQ(client.Read(), "-1@1");
+}
+
+TEST(WatchServicePoolTest, EveryThreadDeliversEventsAndShutsDown) {
+  ClientServerOptions options;
+  options.serving_threads = 5;  // Two event loops share a watch thread.
+  NodeWithServer harness(options);
+  grpc::ChannelArguments arguments;
+  arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);  // One connection per channel.
+  std::list<WatchClient> clients;
+  for (int i = 0; i < options.serving_threads; ++i) {
+    clients.emplace_back(grpc::CreateCustomChannel(harness.address(),
+                                                   grpc::InsecureChannelCredentials(), arguments));
+    clients.back().Create(CreateRequestFor("a"));
+    EXPECT_EQ(clients.back().Read(), "0@1 created");
+  }
+  for (int revision = 2; revision < 20; ++revision) {
+    harness.node.Apply(kv::PutRequest{.key = "a", .value = "v"});
+    for (WatchClient& client : clients)
+      ASSERT_EQ(client.Read(), absl::StrCat("0@", revision, " PUT a=v"));
+  }
+  harness.server->Shutdown(absl::Milliseconds(200));
+  for (WatchClient& client : clients)
+    EXPECT_EQ(client.AwaitFinalStatus(), "14 etcdserver: server stopped");
 }
 
 // The backlog far exceeds the stream's buffer limit, so the server must read the remaining events
