@@ -28,8 +28,13 @@ class ByteQueue {
     return absl::string_view(buffer_.data() + consumed_bytes_, size());
   }
 
+  // Makes room for `n` more bytes, which count toward the peak size.
+  void Reserve(size_t n) {
+    if (buffer_.size() + n > buffer_.capacity()) Grow(size() + n);
+  }
+
   void Append(absl::string_view bytes) {
-    if (buffer_.size() + bytes.size() > buffer_.capacity()) Grow(size() + bytes.size());
+    Reserve(bytes.size());
     buffer_.append(bytes.data(), bytes.size());
   }
   // If the queue is empty, takes over the string's buffer instead of copying it.

@@ -48,8 +48,14 @@ uint8_t* WriteField(int field, int64_t number, uint8_t* cursor) {
 size_t MessageFieldSize(size_t message_bytes) {
   return 1 + Output::VarintSize64(message_bytes) + message_bytes;
 }
-uint8_t* WriteMessagePrefix(int field, size_t message_bytes, uint8_t* cursor) {
+uint8_t* WriteLengthPrefix(int field, size_t message_bytes, uint8_t* cursor) {
   return Output::WriteVarint64ToArray(message_bytes, WriteTag(field, kLengthDelimited, cursor));
+}
+
+// Extends `out` by `bytes` and returns the start of the new space.
+uint8_t* Extend(std::string& out, size_t bytes) {
+  out.resize(out.size() + bytes);
+  return reinterpret_cast<uint8_t*>(out.data() + out.size() - bytes);
 }
 
 // Encodes a field of type mvccpb.KeyValue.
@@ -63,27 +69,28 @@ class KeyValueField {
 
   size_t size() const { return MessageFieldSize(message_bytes_); }
 
-  uint8_t* Write(int field, uint8_t* cursor) const {
+  void AppendTo(int field, std::string& out) const {
     using Proto = mvccpb::KeyValue;
-    cursor = WriteMessagePrefix(field, message_bytes_, cursor);
+    // The value is appended separately, because Extend() would fill its space with zeros first.
+    const size_t lease_bytes = EncodedFieldSize(pair_.lease);
+    uint8_t* cursor = Extend(out, size() - pair_.value.size() - lease_bytes);
+    cursor = WriteLengthPrefix(field, message_bytes_, cursor);
     cursor = WriteField(Proto::kKeyFieldNumber, pair_.key, cursor);
     cursor = WriteField(Proto::kCreateRevisionFieldNumber, pair_.create_revision, cursor);
     cursor = WriteField(Proto::kModRevisionFieldNumber, pair_.mod_revision, cursor);
     cursor = WriteField(Proto::kVersionFieldNumber, pair_.version, cursor);
-    cursor = WriteField(Proto::kValueFieldNumber, pair_.value, cursor);
-    return WriteField(Proto::kLeaseFieldNumber, pair_.lease, cursor);
+    if (!pair_.value.empty()) {
+      WriteLengthPrefix(Proto::kValueFieldNumber, pair_.value.size(), cursor);
+      out.append(pair_.value.data(), pair_.value.size());
+    }
+    if (lease_bytes > 0)
+      WriteField(Proto::kLeaseFieldNumber, pair_.lease, Extend(out, lease_bytes));
   }
 
  private:
   const kv::KeyValueView& pair_;
   const size_t message_bytes_;
 };
-
-// Extends `out` by `bytes` and returns the start of the new space.
-uint8_t* Extend(std::string& out, size_t bytes) {
-  out.resize(out.size() + bytes);
-  return reinterpret_cast<uint8_t*>(out.data() + out.size() - bytes);
-}
 
 // --- Requests ----------------------------------------------------------------------------------
 
@@ -306,8 +313,7 @@ void ToProto(kv::RangeResponse in, pb::RangeResponse& out) {
 }
 
 void AppendKeyValue(const kv::KeyValueView& key_value, std::string& response) {
-  const KeyValueField field(key_value);
-  field.Write(pb::RangeResponse::kKvsFieldNumber, Extend(response, field.size()));
+  KeyValueField(key_value).AppendTo(pb::RangeResponse::kKvsFieldNumber, response);
 }
 
 std::string EncodeEvent(const kv::Change& change, bool with_prev_kv) {
@@ -318,11 +324,14 @@ std::string EncodeEvent(const kv::Change& change, bool with_prev_kv) {
       with_prev_kv && change.prev_kv ? KeyValueField(*change.prev_kv).size() : 0;
   const size_t event_bytes = EncodedFieldSize(type) + current.size() + previous_bytes;
   std::string encoded;
-  uint8_t* cursor = Extend(encoded, MessageFieldSize(event_bytes));
-  cursor = WriteMessagePrefix(pb::WatchResponse::kEventsFieldNumber, event_bytes, cursor);
-  cursor = WriteField(Event::kTypeFieldNumber, type, cursor);
-  cursor = current.Write(Event::kKvFieldNumber, cursor);
-  if (previous_bytes > 0) KeyValueField(*change.prev_kv).Write(Event::kPrevKvFieldNumber, cursor);
+  const size_t total_bytes = MessageFieldSize(event_bytes);
+  encoded.reserve(total_bytes);
+  uint8_t* cursor = Extend(encoded, total_bytes - current.size() - previous_bytes);
+  cursor = WriteLengthPrefix(pb::WatchResponse::kEventsFieldNumber, event_bytes, cursor);
+  WriteField(Event::kTypeFieldNumber, type, cursor);
+  current.AppendTo(Event::kKvFieldNumber, encoded);
+  if (previous_bytes > 0)
+    KeyValueField(*change.prev_kv).AppendTo(Event::kPrevKvFieldNumber, encoded);
   return encoded;
 }
 

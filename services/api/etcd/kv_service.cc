@@ -1,6 +1,7 @@
 #include <algorithm>
 #include <limits>
 #include <memory>
+#include <string>
 #include <utility>
 #include <variant>
 
@@ -72,13 +73,45 @@ class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse> {
   }
 
  private:
+  // Room for the numeric fields of one pair and for the fields that follow the last pair.
+  static constexpr size_t kSpareBytes = 128;
+  // The size of a page is estimated once this many bytes have been encoded.
+  static constexpr size_t kSampleBytes = 32 << 10;
+  static constexpr size_t kMaxEstimatedBytes = 4 << 20;
+
+  // Makes room for `pair`, which brings the number of pairs to `pair_count`. Repeated doubling
+  // would copy a page once or twice more, so its size is extrapolated from the request's limit.
+  void ReserveSpace(const kv::KeyValueView& pair, size_t pair_count) {
+    const size_t needed =
+        encoded_fields_.size() + pair.key.size() + pair.value.size() + kSpareBytes;
+    if (needed <= encoded_fields_.capacity()) return;
+    size_t estimate = 0;
+    if (encoded_fields_.size() >= kSampleBytes) {
+      const size_t bytes_per_pair = needed / pair_count * 9 / 8;  // Later pairs may be larger.
+      const auto limit = static_cast<size_t>(range_.limit);
+      const bool is_limited = range_.limit > 0 && limit <= kMaxEstimatedBytes / bytes_per_pair;
+      estimate = is_limited ? limit * bytes_per_pair : kMaxEstimatedBytes;
+    }
+    encoded_fields_.reserve(std::max({needed, estimate, 2 * encoded_fields_.size()}));
+  }
+
   void Read(const kv::ReadView& view) override {
+    size_t pair_count = 0;
     const kv::ReadResult<kv::RangeResponse> result =
         view.Range(range_, {[this] { return IsReadCancelled(); }, max_response_bytes()},
-                   [this](const kv::KeyValueView& pair) { AppendKeyValue(pair, encoded_fields_); });
+                   [&](const kv::KeyValueView& pair) {
+                     ReserveSpace(pair, ++pair_count);
+                     AppendKeyValue(pair, encoded_fields_);
+                   });
     if (result.error != kv::Error::kNone) {
       DropResponse();
       return FailRead(result.error);
+    }
+    // Only the size of a response is charged to the client, so do not keep a large overestimate.
+    if (encoded_fields_.capacity() > 3 * (encoded_fields_.size() + kSpareBytes)) {
+      std::string smaller;
+      smaller.reserve(encoded_fields_.size() + kSpareBytes);
+      smaller.append(encoded_fields_).swap(encoded_fields_);
     }
     response_.set_more(result.response.more);
     response_.set_count(result.response.count);

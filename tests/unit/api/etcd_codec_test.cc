@@ -6,6 +6,9 @@
 #include <cstdint>
 #include <string>
 
+#include "etcd/watch.pb.h"
+#include "services/kv/mvcc/format.h"
+
 namespace synod::api {
 namespace {
 
@@ -29,6 +32,25 @@ TEST(EtcdCodecTest, AppendKeyValueMatchesProtobufEncoding) {
   etcdserverpb::RangeResponse proto_response;
   ToProto(std::move(response), proto_response);
   EXPECT_TRUE(encoded_bytes == proto_response.SerializeAsString());
+}
+
+TEST(EtcdCodecTest, EncodeEventMatchesProtobufEncoding) {
+  for (const size_t size : {0, 1, 127, 128, 16384}) {
+    const std::string value(size, 'v');
+    const kv::KeyValueView pair{"key", value, 2, 300, 4, -5};
+    const kv::KeyValueView tombstone{.key = "key", .mod_revision = 301};
+    for (const kv::Change& change : {kv::Change{false, pair}, kv::Change{false, pair, pair},
+                                     kv::Change{true, tombstone, pair}}) {
+      for (const bool with_prev_kv : {false, true}) {
+        etcdserverpb::WatchResponse response;
+        mvccpb::Event& event = *response.add_events();
+        if (change.deleted) event.set_type(mvccpb::Event::DELETE);
+        ToProto(kv::ToKeyValue(change.kv), *event.mutable_kv());
+        if (with_prev_kv && change.prev_kv) ToProto(kv::ToKeyValue(pair), *event.mutable_prev_kv());
+        EXPECT_EQ(EncodeEvent(change, with_prev_kv), response.SerializeAsString());
+      }
+    }
+  }
 }
 
 }  // namespace
