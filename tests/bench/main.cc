@@ -12,6 +12,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
+#include "absl/synchronization/mutex.h"
 #include "common/config/flags.h"
 #include "tests/bench/load/load.h"
 #include "tests/bench/report/plot.h"
@@ -28,6 +29,7 @@ struct Settings {
   std::string format = "text";
   std::string json_path;
   std::string svg_path;
+  absl::Duration report_interval;
   int rate = 0;
   int read_percent = 90;
 };
@@ -42,6 +44,7 @@ absl::Status ValidateNumericFlags(const LoadOptions& load) {
       {"connections", load.connections, 1},
       {"in-flight", load.in_flight_per_connection, 1},
       {"threads", load.threads, 1},
+      {"watchers", load.watchers, 0},
       {"keys", data.keys, 1},
       {"range-keys", data.range_keys, 1},
       {"txn-puts", data.txn_puts, 1},
@@ -65,7 +68,7 @@ absl::Status ValidateNumericFlags(const LoadOptions& load) {
   return absl::OkStatus();
 }
 
-absl::Status ResolveSettings(Settings& settings) {
+absl::Status ResolveSettings(const Flags& flags, Settings& settings) {
   LoadOptions& load = settings.load;
   load.endpoints = absl::StrSplit(settings.endpoints, ',', absl::SkipEmpty());
   if (load.endpoints.empty()) return absl::InvalidArgumentError("--endpoints is empty");
@@ -81,6 +84,14 @@ absl::Status ResolveSettings(Settings& settings) {
   if (!mix.ok())
     return absl::InvalidArgumentError(absl::StrCat("--operation: ", mix.status().message()));
   load.mix = *mix;
+  if (Contains(load.mix, Operation::kKubernetes)) {
+    load.dataset.key_prefix = "/registry/pods/";
+    if (flags.Find("value-bytes") == nullptr) load.dataset.value_bytes = 4096;
+    if (flags.Find("in-flight") == nullptr) load.in_flight_per_connection = 8;
+  }
+  if (settings.report_interval > absl::ZeroDuration()) {
+    load.progress_interval = settings.report_interval;
+  }
   for (const absl::string_view text : absl::StrSplit(settings.pid_list, ',', absl::SkipEmpty())) {
     if (!absl::SimpleAtoi(text, &load.pids.emplace_back())) {
       return absl::InvalidArgumentError(absl::StrCat("--processes: '", text, "' is not a number"));
@@ -91,14 +102,12 @@ absl::Status ResolveSettings(Settings& settings) {
 }
 
 // Redraws the progress line on the terminal.
-void ShowProgress(const LoadOptions& load, const Progress& progress, uint64_t& previous_calls) {
-  std::fprintf(stderr, "\r\033[K%.0f of %.0f s%s: %llu calls/s, %llu failed",
+void ShowProgress(const LoadOptions& load, const Progress& progress) {
+  std::fprintf(stderr, "\r\033[K%.0f of %.0f s%s: %.0f calls/s, %llu failed",
                absl::ToDoubleSeconds(progress.elapsed),
                absl::ToDoubleSeconds(load.warmup + load.duration),
-               progress.elapsed <= load.warmup ? " (warm-up)" : "",
-               static_cast<unsigned long long>(progress.calls - previous_calls),
+               progress.elapsed <= load.warmup ? " (warm-up)" : "", progress.CallsPerSecond(),
                static_cast<unsigned long long>(progress.failures));
-  previous_calls = progress.calls;
 }
 
 // Writes `text` to `path`, or does nothing if `path` is empty. Prints an error and returns false if
@@ -124,12 +133,13 @@ int Run(const Settings& settings) {
   // that earlier results survive if the run fails.
   if (!CheckWritable(settings.json_path) || !CheckWritable(settings.svg_path)) return 1;
   std::function<void(const Progress&)> on_progress;
-  uint64_t previous_calls = 0;
   const bool is_terminal = isatty(STDERR_FILENO) != 0;
-  if (is_terminal) {
+  if (settings.report_interval > absl::ZeroDuration()) {
     on_progress = [&](const Progress& progress) {
-      ShowProgress(settings.load, progress, previous_calls);
+      std::cout << (settings.format == "json" ? ToJson(progress) : ToText(progress)) << std::flush;
     };
+  } else if (is_terminal) {
+    on_progress = [&](const Progress& progress) { ShowProgress(settings.load, progress); };
   }
   const absl::StatusOr<LoadResult> result = RunLoad(settings.load, on_progress);
   if (is_terminal) std::fputs("\r\033[K", stderr);
@@ -151,6 +161,9 @@ void AddExamples(Flags& flags) {
                    "--operation=put --value-bytes=1KiB --duration=30s");
   flags.AddExample("Measure the latency of a mixed load at a fixed rate",
                    "--operation=mixed --read-percent=90 --rate=5000 --svg=latency.svg");
+  flags.AddExample(
+      "Update and watch objects as Kubernetes does",
+      "--operation=kubernetes --duration=10m --compact-interval=1m --report-interval=10s");
   flags.AddExample("Read the keys of an earlier run without writing anything",
                    "--operation=get --fill=false");
 }
@@ -169,8 +182,16 @@ void DefineFlags(Flags& flags, Settings& settings) {
 
   flags.BeginGroup("Workload");
   flags.Add("operation=MIX", &settings.operation,
-            "put, get, serializable-get, range, txn, mixed (gets and puts), or a weighted list "
-            "such as get=8,put=1,range=1");
+            "put, get, serializable-get, range, txn, mixed (gets and puts), kubernetes, or a "
+            "weighted list such as get=8,put=1,range=1. kubernetes makes compare-and-swap updates "
+            "under /registry/pods/ and defaults to --value-bytes=4KiB --in-flight=8; never run it "
+            "against the store of a Kubernetes cluster");
+  flags.Add("watchers", &load.watchers,
+            "With --operation=kubernetes: number of connections that watch all keys with prev_kv "
+            "and verify that no event is missing");
+  flags.Add("compact-interval", &load.compaction_interval,
+            "At this interval, compact all of the store's history that is older than one interval; "
+            "0s disables compaction");
   flags.Add("read-percent", &settings.read_percent,
             "With --operation=mixed: percentage of calls that are linearizable gets");
   flags.Add("range-keys", &load.dataset.range_keys, "Number of keys per range request");
@@ -185,7 +206,9 @@ void DefineFlags(Flags& flags, Settings& settings) {
   flags.Add("keys", &load.dataset.keys,
             "Number of distinct keys; each call picks its keys uniformly at random");
   flags.Add("first-key", &load.dataset.first_key, "Index of the first key");
-  flags.Add("value-bytes", AsSize{&load.dataset.value_bytes}, "Size of each value");
+  flags.Add("value-bytes", AsSize{&load.dataset.value_bytes},
+            "Size of each value; values are random and incompressible");
+  flags.Add("seed", &load.seed, "Seed for the choice of operations and keys");
   flags.Add("fill", &load.preload_keys,
             "Write all --keys keys before the measurement, even for a read-only workload");
 
@@ -196,9 +219,17 @@ void DefineFlags(Flags& flags, Settings& settings) {
             "Write an SVG plot of latency percentiles to this file");
   flags.Add("processes=PID,...", &settings.pid_list,
             "Comma-separated PIDs of local processes for which to report CPU time per call");
+  flags.Add("disk=DIR", &load.disk_directory,
+            "Report the bytes written to this directory's disk, excluding the fill; waits until "
+            "--processes are idle, so that deferred work is included");
+  flags.Add("report-interval", &settings.report_interval,
+            "Also print the throughput and latency of each interval of this length; 0s prints only "
+            "the final result");
 }
 
 int Main(int argc, char** argv) {
+  // Debian's Abseil enables deadlock detection, which is slow.
+  absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
   Settings settings;
   Flags flags("synod-bench", "SYNOD_BENCH",
               "Load generator and benchmark for an etcd v3 KV service.");
@@ -207,7 +238,7 @@ int Main(int argc, char** argv) {
   const auto outcome = flags.Parse(argc, argv, ProcessEnvironment());
   absl::Status status = outcome.status();
   if (status.ok() && *outcome == FlagsOutcome::kExit) return 0;
-  if (status.ok()) status = ResolveSettings(settings);
+  if (status.ok()) status = ResolveSettings(flags, settings);
   if (!status.ok()) {
     std::cerr << "synod-bench: " << status.message() << "\n";
     return 1;

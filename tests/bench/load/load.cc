@@ -11,14 +11,19 @@
 #include "common/base/clock.h"
 #include "common/log/logger.h"
 #include "common/net/socket.h"
-#include "tests/bench/load/cpu_time.h"
+#include "tests/bench/client/blocking_client.h"
+#include "tests/bench/load/compactor.h"
+#include "tests/bench/load/revision_table.h"
 #include "tests/bench/load/schedule.h"
+#include "tests/bench/load/watchers.h"
 #include "tests/bench/load/worker.h"
+#include "tests/bench/system/cpu_time.h"
+#include "tests/bench/system/disk.h"
 
 namespace synod::bench {
 namespace {
 
-using Workers = std::vector<std::unique_ptr<Worker>>;
+using ProgressCallback = std::function<void(const Progress&)>;
 
 absl::StatusOr<std::vector<Endpoint>> ResolveAll(const std::vector<std::string>& names) {
   std::vector<Endpoint> endpoints;
@@ -30,9 +35,10 @@ absl::StatusOr<std::vector<Endpoint>> ResolveAll(const std::vector<std::string>&
   return endpoints;
 }
 
-// Preloads all keys. The transactions are small enough to stay within any server's limits.
+// Preloads all keys. The transactions are small enough to stay within any server's limits. Larger
+// ones would also inflate the memory use of etcd, which keeps a fixed number of requests in memory.
 absl::Status PutAllKeys(const LoadOptions& options, const Endpoint& endpoint, TlsContext* tls) {
-  constexpr int64_t kMaxTxnBytes = 512 << 10;
+  constexpr int64_t kMaxTxnBytes = 64 << 10;
   Dataset dataset = options.dataset;
   dataset.txn_puts = std::min(
       std::clamp<int64_t>(kMaxTxnBytes / std::max<int64_t>(dataset.value_bytes, 1), 1, 100),
@@ -45,11 +51,12 @@ absl::Status PutAllKeys(const LoadOptions& options, const Endpoint& endpoint, Tl
     next_key += dataset.txn_puts;
     return CallSpec{&request, dataset.first_key + txn_first_key};
   };
-  WorkerOptions worker_options{.connections = {endpoint},
-                               .tls = tls,
-                               .in_flight_per_connection = 4,
-                               .call_timeout = options.call_timeout,
-                               .measurement_start = absl::ZeroDuration()};
+  WorkerOptions worker_options{
+      .connections = {endpoint},
+      .tls = tls,
+      .in_flight_per_connection = dataset.value_bytes > kMaxTxnBytes ? 4 : 32,
+      .call_timeout = options.call_timeout,
+      .measurement_start = absl::ZeroDuration()};
   const Schedule schedule(absl::ZeroDuration(), absl::InfiniteDuration(), absl::ZeroDuration());
   Worker worker(std::move(worker_options), schedule, source);
   worker.Run();
@@ -59,43 +66,189 @@ absl::Status PutAllKeys(const LoadOptions& options, const Endpoint& endpoint, Tl
       worker.completed_calls() == 0 ? "; is a cluster running there?" : ""));
 }
 
-Workers MakeWorkers(const LoadOptions& options, const std::vector<Endpoint>& endpoints,
-                    const std::vector<RequestTemplate>& requests, TlsContext* tls,
-                    absl::Duration begin) {
-  const absl::Duration measurement_start_time = begin + options.warmup;
-  const absl::Duration interval =
-      options.rate > 0 ? absl::Seconds(options.threads / options.rate) : absl::ZeroDuration();
-  Workers workers;
-  for (int i = 0; i < options.threads; ++i) {
-    WorkerOptions worker_options{.connections = {},
-                                 .tls = tls,
-                                 .in_flight_per_connection = options.in_flight_per_connection,
-                                 .call_timeout = options.call_timeout,
-                                 .measurement_start = measurement_start_time};
-    for (int c = i; c < options.connections; c += options.threads) {
-      worker_options.connections.push_back(endpoints[static_cast<size_t>(c) % endpoints.size()]);
-    }
-    // Stagger the schedules so that the calls of all threads are evenly spaced.
-    const Schedule schedule(begin + interval * i / options.threads,
-                            measurement_start_time + options.duration, interval);
-    const auto workload = std::make_shared<Workload>(
-        &requests, options.mix, options.dataset, options.seed * 1000 + static_cast<uint64_t>(i));
-    workers.push_back(std::make_unique<Worker>(std::move(worker_options), schedule,
-                                               [workload] { return workload->Next(); }));
-  }
-  return workers;
+absl::Duration Now() {
+  return SystemClock().Monotonic();
 }
 
-// The number of completed calls and each process's CPU time, taken at the same moment.
-struct Sample {
-  uint64_t calls = 0;
-  std::map<int, absl::Duration> cpu_time;
+void SleepUntil(absl::Duration wake_time) {
+  std::this_thread::sleep_for(absl::ToChronoNanoseconds(wake_time - Now()));
+}
+
+absl::Duration TotalCpuTime(const std::vector<int>& pids) {
+  absl::Duration total;
+  for (const int pid : pids) total += ProcessCpuTime(pid).value_or(absl::ZeroDuration());
+  return total;
+}
+
+// Waits until the disk is synced and the processes are idle. Returns how long they were busy.
+absl::StatusOr<absl::Duration> Settle(const LoadOptions& options) {
+  constexpr absl::Duration kWindow = absl::Milliseconds(200);
+  constexpr absl::Duration kTimeout = absl::Minutes(5);
+  for (const absl::Duration begin = Now(); Now() - begin < kTimeout;) {
+    const auto synced = SyncAndCountDiskBytes(options.disk_directory);
+    if (!synced.ok()) return synced.status();
+    const absl::Duration window_start = Now();
+    const absl::Duration cpu_time = TotalCpuTime(options.pids);
+    SleepUntil(window_start + kWindow);
+    if (TotalCpuTime(options.pids) - cpu_time <= kWindow / 10) return window_start - begin;
+  }
+  return absl::DeadlineExceededError(
+      absl::StrCat("--processes are still busy ", absl::FormatDuration(kTimeout),
+                   " after the load; --disk needs an otherwise idle cluster"));
+}
+
+void AddFailures(const std::map<std::string, uint64_t>& failures, LoadResult& result) {
+  for (const auto& [text, count] : failures) result.failures[text] += count;
+}
+
+// One run of a load: the workers, the clients that accompany them, and the measurements.
+class LoadRun {
+ public:
+  LoadRun(const LoadOptions& options, std::vector<Endpoint> endpoints, TlsContext* tls)
+      : options_(options),
+        endpoints_(std::move(endpoints)),
+        tls_(tls),
+        client_(endpoints_.front(), tls, options.call_timeout) {
+    for (const WeightedOperation& entry : options.mix) {
+      requests_.emplace_back(entry.operation, options.dataset);
+    }
+  }
+
+  // Writes and lists the keys, and starts the watchers.
+  absl::Status Prepare();
+  absl::StatusOr<LoadResult> Measure(const ProgressCallback& progress);
+
+ private:
+  // The number of completed calls and each process's CPU time, taken at the same moment.
+  struct Sample {
+    uint64_t calls = 0;
+    std::map<int, absl::Duration> cpu_time;
+  };
+
+  bool measures_disk() const { return !options_.disk_directory.empty(); }
+  const Endpoint& EndpointOf(int connection) const {
+    return endpoints_[static_cast<size_t>(connection) % endpoints_.size()];
+  }
+  void MakeWorkers();
+  // Blocks from `start` until `end`. Both are relative to begin_.
+  void ReportProgress(absl::Duration start, absl::Duration end, const ProgressCallback& progress);
+  Sample TakeSample() const;
+  LoadResult MergeWorkerResults() const;
+  void FinishWatchers(LoadResult& result);
+  absl::Status FinishDiskMeasurement(LoadResult& result) const;
+
+  const LoadOptions& options_;
+  const std::vector<Endpoint> endpoints_;
+  TlsContext* const tls_;  // May be null.
+  const BlockingClient client_;
+  std::vector<RequestTemplate> requests_;
+  std::unique_ptr<RevisionTable> revisions_;  // Only for the Kubernetes load.
+  std::unique_ptr<Watchers> watchers_;        // Only for the Kubernetes load.
+  std::vector<std::unique_ptr<Worker>> workers_;
+  uint64_t initial_disk_bytes_ = 0;
+  absl::Duration begin_;  // Monotonic time at which the warm-up starts.
 };
 
-Sample TakeSample(const LoadOptions& options, const Workers& workers) {
+absl::Status LoadRun::Prepare() {
+  if (options_.preload_keys) {
+    absl::Status status = PutAllKeys(options_, endpoints_.front(), tls_);
+    if (status.ok() && measures_disk()) status = Settle(options_).status();
+    if (!status.ok()) return status;
+  }
+  if (Contains(options_.mix, Operation::kKubernetes)) {
+    revisions_ = std::make_unique<RevisionTable>(options_.dataset);
+    if (absl::Status status = revisions_->List(client_); !status.ok()) return status;
+    std::vector<Endpoint> endpoints;
+    for (int i = 0; i < options_.watchers; ++i) endpoints.push_back(EndpointOf(i));
+    watchers_ = std::make_unique<Watchers>(endpoints, tls_, revisions_.get());
+  }
+  if (measures_disk()) {
+    const auto disk_bytes = SyncAndCountDiskBytes(options_.disk_directory);
+    if (!disk_bytes.ok()) return disk_bytes.status();
+    initial_disk_bytes_ = *disk_bytes;
+  }
+  return absl::OkStatus();
+}
+
+absl::StatusOr<LoadResult> LoadRun::Measure(const ProgressCallback& progress) {
+  std::unique_ptr<Compactor> compactor;
+  if (options_.compaction_interval > absl::ZeroDuration()) {
+    compactor = std::make_unique<Compactor>(&client_, options_.compaction_interval);
+  }
+  begin_ = Now();
+  MakeWorkers();
+  std::vector<std::thread> threads;
+  for (const auto& worker : workers_) threads.emplace_back([&worker] { worker->Run(); });
+  ReportProgress(absl::ZeroDuration(), options_.warmup, progress);
+  const Sample before = TakeSample();
+  ReportProgress(options_.warmup, options_.warmup + options_.duration, progress);
+  for (std::thread& thread : threads) thread.join();
+
+  LoadResult result = MergeWorkerResults();
+  if (compactor != nullptr) {
+    const Compactor::Result compacted = compactor->Stop();
+    result.compactions = compacted.compactions;
+    AddFailures(compacted.failures, result);
+  }
+  if (watchers_ != nullptr) FinishWatchers(result);
+  if (measures_disk()) {
+    if (absl::Status status = FinishDiskMeasurement(result); !status.ok()) return status;
+  }
+  const Sample after = TakeSample();
+  const auto calls = static_cast<int64_t>(std::max<uint64_t>(after.calls - before.calls, 1));
+  for (const auto& [pid, time] : after.cpu_time) {
+    const auto earlier_sample = before.cpu_time.find(pid);
+    if (earlier_sample == before.cpu_time.end()) continue;
+    result.cpu_time_per_call[pid] = (time - earlier_sample->second) / calls;
+  }
+  return result;
+}
+
+void LoadRun::MakeWorkers() {
+  const absl::Duration measurement_start_time = begin_ + options_.warmup;
+  const absl::Duration interval =
+      options_.rate > 0 ? absl::Seconds(options_.threads / options_.rate) : absl::ZeroDuration();
+  for (int i = 0; i < options_.threads; ++i) {
+    WorkerOptions worker_options{.connections = {},
+                                 .tls = tls_,
+                                 .in_flight_per_connection = options_.in_flight_per_connection,
+                                 .call_timeout = options_.call_timeout,
+                                 .measurement_start = measurement_start_time,
+                                 .revisions = revisions_.get()};
+    for (int c = i; c < options_.connections; c += options_.threads) {
+      worker_options.connections.push_back(EndpointOf(c));
+    }
+    // Stagger the schedules so that the calls of all threads are evenly spaced.
+    const Schedule schedule(begin_ + interval * i / options_.threads,
+                            measurement_start_time + options_.duration, interval);
+    const auto workload = std::make_shared<Workload>(
+        &requests_, options_.mix, options_.dataset,
+        static_cast<uint64_t>(options_.seed) * 1000 + static_cast<uint64_t>(i));
+    workers_.push_back(std::make_unique<Worker>(std::move(worker_options), schedule,
+                                                [workload] { return workload->Next(); }));
+  }
+}
+
+void LoadRun::ReportProgress(absl::Duration start, absl::Duration end,
+                             const ProgressCallback& progress) {
+  for (absl::Duration due = start, previous = start; previous < end;) {
+    due = std::min(due + options_.progress_interval, end);
+    SleepUntil(begin_ + due);
+    Progress report;
+    report.elapsed = Now() - begin_;
+    report.interval = report.elapsed - std::exchange(previous, report.elapsed);
+    for (const auto& worker : workers_) {
+      report.latency.Merge(worker->TakeRecentLatency());
+      report.failures += worker->failed_calls();
+    }
+    if (progress) progress(report);
+  }
+}
+
+LoadRun::Sample LoadRun::TakeSample() const {
   Sample sample;
-  for (const auto& worker : workers) sample.calls += worker->completed_calls();
-  std::vector<int> pids_to_sample = options.pids;
+  for (const auto& worker : workers_) sample.calls += worker->completed_calls();
+  std::vector<int> pids_to_sample = options_.pids;
   pids_to_sample.push_back(getpid());
   for (const int pid : pids_to_sample) {
     // Skip processes that have exited.
@@ -104,23 +257,36 @@ Sample TakeSample(const LoadOptions& options, const Workers& workers) {
   return sample;
 }
 
-void SleepUntil(absl::Duration wake_time) {
-  std::this_thread::sleep_for(absl::ToChronoNanoseconds(wake_time - SystemClock().Monotonic()));
+LoadResult LoadRun::MergeWorkerResults() const {
+  LoadResult result;
+  result.measured_duration = options_.duration;
+  for (const auto& worker : workers_) {
+    for (size_t i = 0; i < kOperationCount; ++i) {
+      result.latency_by_operation[i].Merge(worker->latency()[i]);
+      result.latency.Merge(worker->latency()[i]);
+    }
+    result.skipped_calls += worker->skipped_calls();
+    AddFailures(worker->failures(), result);
+  }
+  return result;
 }
 
-// Blocks until `end`, calling `progress` once per second. Elapsed time is relative to `begin`.
-void ReportProgressUntil(const Workers& workers, absl::Duration begin, absl::Duration end,
-                         const std::function<void(const Progress&)>& progress) {
-  for (absl::Duration now = SystemClock().Monotonic(); now < end;) {
-    SleepUntil(std::min(now + absl::Seconds(1), end));
-    now = SystemClock().Monotonic();
-    Progress current_progress{.elapsed = now - begin};
-    for (const auto& worker : workers) {
-      current_progress.calls += worker->completed_calls();
-      current_progress.failures += worker->failed_calls();
-    }
-    if (progress) progress(current_progress);
-  }
+void LoadRun::FinishWatchers(LoadResult& result) {
+  const absl::Duration start = Now();
+  const Watchers::Result watched = watchers_->Finish(options_.call_timeout);
+  result.kubernetes = {.events = watched.events, .watch_lag = Now() - start};
+  for (const auto& worker : workers_) result.kubernetes->conflicts += worker->conflicts();
+  AddFailures(watched.failures, result);
+}
+
+absl::Status LoadRun::FinishDiskMeasurement(LoadResult& result) const {
+  const auto settle_time = Settle(options_);
+  if (!settle_time.ok()) return settle_time.status();
+  const auto disk_bytes = SyncAndCountDiskBytes(options_.disk_directory);
+  if (!disk_bytes.ok()) return disk_bytes.status();
+  result.disk = {.written_bytes = *disk_bytes - initial_disk_bytes_, .settle_time = *settle_time};
+  for (const auto& worker : workers_) result.disk->put_bytes += worker->put_bytes();
+  return absl::OkStatus();
 }
 
 }  // namespace
@@ -141,43 +307,9 @@ absl::StatusOr<LoadResult> RunLoad(const LoadOptions& options,
   for (const int pid : options.pids) {
     if (const auto time = ProcessCpuTime(pid); !time.ok()) return time.status();
   }
-  if (options.preload_keys) {
-    if (absl::Status put_status = PutAllKeys(options, endpoints->front(), tls.get());
-        !put_status.ok())
-      return put_status;
-  }
-  std::vector<RequestTemplate> requests;
-  for (const WeightedOperation& entry : options.mix)
-    requests.emplace_back(entry.operation, options.dataset);
-
-  const absl::Duration begin = SystemClock().Monotonic();
-  const absl::Duration measurement_start_time = begin + options.warmup;
-  const Workers workers = MakeWorkers(options, *endpoints, requests, tls.get(), begin);
-  std::vector<std::thread> threads;
-  for (const auto& worker : workers) threads.emplace_back([&worker] { worker->Run(); });
-  ReportProgressUntil(workers, begin, measurement_start_time, progress);
-  const Sample before = TakeSample(options, workers);
-  ReportProgressUntil(workers, begin, measurement_start_time + options.duration, progress);
-  const Sample after = TakeSample(options, workers);
-  for (std::thread& thread : threads) thread.join();
-
-  LoadResult result;
-  result.measured_duration = options.duration;
-  for (const auto& worker : workers) {
-    for (size_t i = 0; i < kOperationCount; ++i) {
-      result.latency_by_operation[i].Merge(worker->latency()[i]);
-      result.latency.Merge(worker->latency()[i]);
-    }
-    result.skipped_calls += worker->skipped_calls();
-    for (const auto& [text, count] : worker->failures()) result.failures[text] += count;
-  }
-  const auto calls = static_cast<int64_t>(std::max<uint64_t>(after.calls - before.calls, 1));
-  for (const auto& [pid, time] : after.cpu_time) {
-    const auto earlier_sample = before.cpu_time.find(pid);
-    if (earlier_sample == before.cpu_time.end()) continue;
-    result.cpu_time_per_call[pid] = (time - earlier_sample->second) / calls;
-  }
-  return result;
+  LoadRun run(options, *endpoints, tls.get());
+  if (absl::Status status = run.Prepare(); !status.ok()) return status;
+  return run.Measure(progress);
 }
 
 }  // namespace synod::bench

@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <functional>
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -32,14 +33,40 @@ struct LoadOptions {
   absl::Duration warmup = absl::Seconds(2);
   absl::Duration duration = absl::Seconds(10);
   absl::Duration call_timeout = absl::Seconds(10);
+  absl::Duration progress_interval = absl::Seconds(1);
+
+  int watchers = 3;                    // Only if `mix` contains Operation::kKubernetes.
+  absl::Duration compaction_interval;  // Zero disables compaction.
+
   std::vector<int> pids;  // Processes whose CPU time is measured.
-  uint64_t seed = 1;
+  // If set, the writes to this directory's disk are measured. The measurement of disk writes and
+  // CPU time then continues after the load until `pids` are idle, to include their deferred work.
+  std::string disk_directory;
+  int seed = 1;
 };
 
 struct Progress {
-  absl::Duration elapsed;  // Time since the start of the warm-up.
-  uint64_t calls = 0;      // Completed calls, including failed ones.
-  uint64_t failures = 0;   // Failed calls.
+  absl::Duration elapsed;   // Time since the start of the warm-up.
+  absl::Duration interval;  // Time since the previous report.
+  Histogram latency;        // Calls that succeeded during the interval.
+  uint64_t failures = 0;    // Failed calls since the start of the warm-up.
+
+  double CallsPerSecond() const {
+    return static_cast<double>(latency.count()) / absl::ToDoubleSeconds(interval);
+  }
+};
+
+struct KubernetesResult {
+  uint64_t conflicts = 0;    // Updates with an outdated revision. They do not count as calls.
+  uint64_t events = 0;       // Total across all watchers, including the warm-up.
+  absl::Duration watch_lag;  // Time from the last response to the last event.
+};
+
+// Covers the warm-up and the measurement, but not the preloading of keys.
+struct DiskResult {
+  uint64_t written_bytes = 0;
+  uint64_t put_bytes = 0;      // Total size of the values.
+  absl::Duration settle_time;  // Time after the load until the processes and the disk were idle.
 };
 
 struct LoadResult {
@@ -51,6 +78,9 @@ struct LoadResult {
   // Mean CPU time per call, keyed by PID. Includes this process. The mean is derived from the
   // process's total CPU time, which has a resolution of 10 ms.
   std::map<int, absl::Duration> cpu_time_per_call;
+  uint64_t compactions = 0;
+  std::optional<KubernetesResult> kubernetes;
+  std::optional<DiskResult> disk;
 
   double CallsPerSecond() const {
     return static_cast<double>(latency.count()) / absl::ToDoubleSeconds(measured_duration);
@@ -58,9 +88,10 @@ struct LoadResult {
 };
 
 // Runs the benchmark and blocks until the last call has ended. Calls `progress`, if set, once per
-// second. Returns InvalidArgument for a malformed endpoint or CA file, NotFound if a process in
-// `options.pids` does not exist, and Unavailable if a host name cannot be resolved or the keys
-// cannot be preloaded.
+// `options.progress_interval`. Returns InvalidArgument for a malformed endpoint or CA file,
+// NotFound if a process or the disk does not exist, Unavailable if a host name cannot be resolved
+// or the keys cannot be preloaded or listed, and DeadlineExceeded if the processes do not become
+// idle.
 absl::StatusOr<LoadResult> RunLoad(const LoadOptions& options,
                                    const std::function<void(const Progress&)>& progress = nullptr);
 

@@ -45,27 +45,36 @@ class Worker::DueTimer final : public EventLoop::Handler {
 
 // A reusable object that runs one call at a time (unrelated to Paxos slots). The number of call
 // slots limits the number of calls in flight.
-class Worker::CallSlot final : public UnaryCall {
+class Worker::CallSlot final : public ClientCall {
  public:
   using Headers = std::array<HeaderList, kOperationCount>;
 
   CallSlot(Worker* worker, ClientConnection* connection, const Headers* headers)
-      : UnaryCall(connection), worker_(worker), headers_(*headers) {}
+      : ClientCall(connection), worker_(worker), headers_(*headers) {}
 
   void Begin(const DueCall& next) {
     call = next;
     start_time = worker_->loop_.now();
     is_active = true;
     const RequestTemplate& request = *call.spec.request;
+    const int64_t key = call.spec.first_key;
+    const int64_t mod_revision = is_update() ? worker_->options_.revisions->Get(key) : 0;
+    response.clear();
     Start(headers_[static_cast<size_t>(request.operation())],
-          request.BuildFrame(call.spec.first_key));
+          request.BuildFrame(key, worker_->value_random_, mod_revision));
   }
+
+  bool is_update() const { return call.spec.request->operation() == Operation::kKubernetes; }
 
   DueCall call;
   absl::Duration start_time;  // Later than `call.due_time` if the call waited for a slot.
   bool is_active = false;
+  std::string response;  // Kept only if is_update().
 
  private:
+  void OnResponseData(absl::string_view bytes) override {
+    if (is_update()) absl::StrAppend(&response, bytes);
+  }
   void OnDone(size_t response_bytes, const std::string& error) override {
     is_active = false;
     worker_->Finish(*this, response_bytes, error);
@@ -169,23 +178,44 @@ void Worker::Requeue(CallSlot& slot) {
 }
 
 void Worker::Finish(CallSlot& slot, size_t response_bytes, const std::string& error) {
-  const absl::Duration now = clock_.Monotonic();
-  const RequestTemplate& request = *slot.call.spec.request;
-  const bool is_short_response = error.empty() && response_bytes < request.min_response_bytes();
-  const bool has_failed = is_short_response || !error.empty();
-  // Count every call that was due during the measurement period, no matter when it ended.
-  if (slot.call.due_time >= options_.measurement_start) {
-    if (has_failed) {
-      ++failures_[is_short_response ? "response is missing keys" : error];
-    } else {
-      latency_[static_cast<size_t>(request.operation())].Add(now - slot.call.due_time);
-    }
-  }
+  RecordOutcome(slot, response_bytes, error);
   --active_call_count_;
-  completed_calls_.store(completed_calls() + 1, std::memory_order_relaxed);
-  if (has_failed) failed_calls_.store(this->failed_calls() + 1, std::memory_order_relaxed);
   idle_slots_.push_back(&slot);
   StartDueCalls();
+}
+
+void Worker::RecordOutcome(const CallSlot& slot, size_t response_bytes, std::string error) {
+  const absl::Duration latency = clock_.Monotonic() - slot.call.due_time;
+  const RequestTemplate& request = *slot.call.spec.request;
+  // Count every call that was due during the measurement period, no matter when it ended.
+  const bool is_measured = slot.call.due_time >= options_.measurement_start;
+  if (error.empty() && response_bytes < request.min_response_bytes()) {
+    error = "response is missing keys";
+  }
+  if (error.empty() && slot.is_update()) {
+    const auto updated = options_.revisions->RecordUpdate(slot.call.spec.first_key, slot.response);
+    if (!updated.ok()) {
+      error = std::string(updated.status().message());
+    } else if (!*updated) {
+      if (is_measured) ++conflicts_;
+      return;
+    }
+  }
+  completed_calls_.store(completed_calls() + 1, std::memory_order_relaxed);
+  if (!error.empty()) {
+    failed_calls_.store(failed_calls() + 1, std::memory_order_relaxed);
+    if (is_measured) ++failures_[error];
+    return;
+  }
+  put_bytes_ += request.put_bytes();
+  if (is_measured) latency_[static_cast<size_t>(request.operation())].Add(latency);
+  absl::MutexLock lock(&mutex_);
+  recent_latency_.Add(latency);
+}
+
+Histogram Worker::TakeRecentLatency() {
+  absl::MutexLock lock(&mutex_);
+  return std::exchange(recent_latency_, Histogram());
 }
 
 void Worker::CheckTimeouts() {

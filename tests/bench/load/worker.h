@@ -14,13 +14,17 @@
 #include <string>
 #include <vector>
 
+#include "absl/base/thread_annotations.h"
+#include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "common/base/clock.h"
+#include "common/base/random.h"
 #include "common/http/header_list.h"
 #include "common/net/event_loop.h"
 #include "common/tls/tls_context.h"
-#include "tests/bench/load/client.h"
+#include "tests/bench/client/client.h"
 #include "tests/bench/load/histogram.h"
+#include "tests/bench/load/revision_table.h"
 #include "tests/bench/load/schedule.h"
 #include "tests/bench/load/workload.h"
 
@@ -31,7 +35,8 @@ struct WorkerOptions {
   TlsContext* tls = nullptr;          // Null disables TLS.
   int in_flight_per_connection = 1;
   absl::Duration call_timeout;
-  absl::Duration measurement_start;  // Monotonic time at which the warm-up ends.
+  absl::Duration measurement_start;    // Monotonic time at which the warm-up ends.
+  RevisionTable* revisions = nullptr;  // Required for Operation::kKubernetes.
 };
 
 class Worker final : public ClientConnection::Observer {
@@ -47,9 +52,11 @@ class Worker final : public ClientConnection::Observer {
   void Run();
 
   // These methods return the number of completed and failed calls, including calls made during the
-  // warm-up. They are thread-safe.
+  // warm-up. An update that ends in a conflict counts as neither. The methods are thread-safe.
   uint64_t completed_calls() const { return completed_calls_.load(std::memory_order_relaxed); }
   uint64_t failed_calls() const { return failed_calls_.load(std::memory_order_relaxed); }
+  // Returns the latencies of the calls that have succeeded since the previous call. Thread-safe.
+  Histogram TakeRecentLatency();
 
   // These results are valid after Run() returns. latency() covers successful calls and is indexed
   // by operation. failures() counts calls by error message. skipped_calls() counts the scheduled
@@ -57,6 +64,9 @@ class Worker final : public ClientConnection::Observer {
   const std::array<Histogram, kOperationCount>& latency() const { return latency_; }
   const std::map<std::string, uint64_t>& failures() const { return failures_; }
   uint64_t skipped_calls() const { return schedule_.remaining_calls(); }
+  uint64_t conflicts() const { return conflicts_; }
+  // Returns the total size of the values that were written, including those of the warm-up.
+  uint64_t put_bytes() const { return put_bytes_; }
 
  private:
   class CallSlot;  // Runs one call at a time on a fixed connection.
@@ -72,6 +82,7 @@ class Worker final : public ClientConnection::Observer {
   std::optional<DueCall> TakeDueCall(absl::Duration now);
   CallSlot* TakeIdleSlot();
   void Finish(CallSlot& slot, size_t response_bytes, const std::string& error);
+  void RecordOutcome(const CallSlot& slot, size_t response_bytes, std::string error);
   // Schedules a retry of a call that the server did not process.
   void Requeue(CallSlot& slot);
   // Runs once per second. Cancels calls that have timed out and stops the loop when the run is
@@ -98,6 +109,11 @@ class Worker final : public ClientConnection::Observer {
   std::map<std::string, uint64_t> failures_;
   std::atomic<uint64_t> completed_calls_{0};
   std::atomic<uint64_t> failed_calls_{0};
+  uint64_t conflicts_ = 0;
+  uint64_t put_bytes_ = 0;
+  Random value_random_{RandomNumber()};
+  absl::Mutex mutex_;
+  Histogram recent_latency_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace synod::bench

@@ -1,10 +1,12 @@
 // Generates benchmark requests. The request for each type of operation is encoded only once, as a
-// template. For each RPC, the template is copied and the keys are filled in.
+// template. For each RPC, the template is copied and the keys and values are filled in. Every value
+// consists of new random bytes, so a server can compress neither a value nor a block of values.
 #ifndef SYNOD_TESTS_BENCH_LOAD_WORKLOAD_H_
 #define SYNOD_TESTS_BENCH_LOAD_WORKLOAD_H_
 
 #include <cstddef>
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -14,10 +16,12 @@
 
 namespace synod::bench {
 
-enum class Operation { kPut, kGet, kSerializableGet, kRange, kTxn };
-inline constexpr size_t kOperationCount = 5;
+// kKubernetes is an update as the Kubernetes API server sends it: a transaction that puts the key
+// if its mod_revision is unchanged, and otherwise gets the key.
+enum class Operation { kPut, kGet, kSerializableGet, kRange, kTxn, kKubernetes };
+inline constexpr size_t kOperationCount = 6;
 
-// Returns "put", "get", "serializable-get", "range" or "txn".
+// Returns "put", "get", "serializable-get", "range", "txn" or "kubernetes".
 absl::string_view NameOf(Operation operation);
 // Returns the gRPC method path, such as "/etcdserverpb.KV/Range".
 absl::string_view PathOf(Operation operation);
@@ -31,6 +35,8 @@ struct WeightedOperation {
 // returns an InvalidArgument error that lists the valid operations.
 absl::StatusOr<std::vector<WeightedOperation>> ParseMix(absl::string_view text);
 
+bool Contains(const std::vector<WeightedOperation>& mix, Operation operation);
+
 // The data that a benchmark reads and writes. Keys are numbered consecutively and have the form
 // bench/0000000000.
 struct Dataset {
@@ -39,6 +45,11 @@ struct Dataset {
   int64_t value_bytes = 128;
   int64_t range_keys = 100;  // Keys per range request.
   int64_t txn_puts = 100;    // Puts per transaction.
+  std::string key_prefix = "bench/";
+
+  std::string KeyOf(int64_t number) const;
+  // Returns the number of `key`, or nullopt if the key is not part of the dataset.
+  std::optional<int64_t> NumberOf(absl::string_view key) const;
 };
 
 // The encoded request for one operation. Immutable and therefore thread-safe.
@@ -52,10 +63,12 @@ class RequestTemplate {
   int64_t keys_per_call() const { return keys_per_call_; }
   // Returns the minimum size of a response that contains all requested keys.
   size_t min_response_bytes() const { return min_response_bytes_; }
+  // Returns the total size of the values that one call writes.
+  size_t put_bytes() const { return value_offsets_.size() * value_bytes_; }
 
   // Returns the request with its gRPC length prefix. The request's keys start at key number
-  // `first`.
-  std::string BuildFrame(int64_t first) const;
+  // `first`, and its values are drawn from `random`. A kKubernetes request expects `mod_revision`.
+  std::string BuildFrame(int64_t first, Random& random, int64_t mod_revision = 0) const;
 
  private:
   struct KeyField {
@@ -68,6 +81,9 @@ class RequestTemplate {
   size_t min_response_bytes_ = 1;
   std::string frame_;
   std::vector<KeyField> key_fields_;
+  size_t value_bytes_;
+  std::vector<size_t> value_offsets_;  // Offsets in frame_.
+  size_t revision_offset_ = 0;         // Offset in frame_. Only for kKubernetes.
 };
 
 // Describes one call: the request template to use and the key number to start at.

@@ -1,12 +1,15 @@
 // Benchmarks the watch API of an etcd-compatible server. Measures the resource cost of many
 // watchers, the event delivery latency, and the speed of history replay.
 //
-//   watch-bench ADDRESS PID [EVENTS]
+//   watch-bench deliver ADDRESS PID
+//   watch-bench replay ADDRESS EVENTS
 //
-// PID is the server's process ID. EVENTS is the number of events to replay (default: 1,000,000).
+// `deliver` creates 10,000 watchers, one per key, spread across 1,000 streams, and writes their
+// keys. PID is the server's process ID. `replay` watches the keys of synod-bench from the first
+// revision until it has received EVENTS events.
 //
-// Creates 10,000 watchers, one per key, spread across 1,000 streams. Prints one line per metric,
-// with the label and the value separated by a tab. For every metric, lower values are better.
+// Prints one line per metric, with the label and the value separated by a tab. For every metric,
+// lower values are better.
 #include <grpcpp/grpcpp.h>
 
 #include <algorithm>
@@ -26,8 +29,9 @@
 #include "common/base/random.h"
 #include "etcd/kv.grpc.pb.h"
 #include "etcd/watch.grpc.pb.h"
-#include "tests/bench/load/cpu_time.h"
 #include "tests/bench/load/histogram.h"
+#include "tests/bench/load/workload.h"
+#include "tests/bench/system/cpu_time.h"
 
 namespace synod::bench {
 namespace {
@@ -117,16 +121,39 @@ double ResidentMib(int pid) {
   return static_cast<double>(pages) * 4096 / (1 << 20);
 }
 
+std::shared_ptr<grpc::Channel> Connect(const std::string& address) {
+  grpc::ChannelArguments arguments;
+  arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
+  arguments.SetMaxReceiveMessageSize(-1);
+  return grpc::CreateCustomChannel(address, grpc::InsecureChannelCredentials(), arguments);
+}
+
+void MeasureReplay(const std::string& address, int event_count) {
+  pb::WatchRequest request;
+  pb::WatchCreateRequest& create_request = *request.mutable_create_request();
+  create_request.set_key(Dataset().key_prefix);
+  create_request.set_range_end(create_request.key());
+  ++create_request.mutable_range_end()->back();
+  create_request.set_start_revision(1);
+  const auto stub = pb::Watch::NewStub(Connect(address));
+  EventCounter counter;
+  const SystemClock clock;
+  const absl::Duration start = clock.Monotonic();
+  const Stream stream(stub.get(), {request}, &counter);
+  counter.AwaitMore(1 + event_count);
+  PrintMetric("replay, s", absl::ToDoubleSeconds(clock.Monotonic() - start));
+}
+
 class Bench {
  public:
   Bench(const std::string& address, int pid) : pid_(pid), address_(address) {
-    kv_ = pb::KV::NewStub(Connect());
+    kv_ = pb::KV::NewStub(Connect(address_));
   }
 
   void CreateWatchers() {
     const double rss_before_mib = ResidentMib(pid_);
     for (int i = 0; i < kStreamCount; ++i) {
-      if (i % kStreamsPerConnection == 0) stubs_.push_back(pb::Watch::NewStub(Connect()));
+      if (i % kStreamsPerConnection == 0) stubs_.push_back(pb::Watch::NewStub(Connect(address_)));
       std::vector<pb::WatchRequest> requests;
       for (int key = i; key < kWatcherCount; key += kStreamCount) {
         requests.emplace_back().mutable_create_request()->set_key(KeyOf(key));
@@ -155,24 +182,9 @@ class Bench {
                 absl::ToDoubleMicroseconds(*ProcessCpuTime(pid_) - cpu_time_before) / iterations);
   }
 
-  void MeasureReplay(int event_count) {
-    streams_.clear();
-    pb::WatchRequest request;
-    pb::WatchCreateRequest& create_request = *request.mutable_create_request();
-    create_request.set_key(KeyOf(0));
-    create_request.set_range_end(KeyOf(kWatcherCount));
-    create_request.set_start_revision(Put(0, 1) + 1);
-    for (int i = 0; i < event_count; i += kKeysPerTxn) Put(i % kWatcherCount, kKeysPerTxn);
-    const absl::Duration start = clock_.Monotonic();
-    const Stream stream(stubs_.back().get(), {request}, &counter_);
-    counter_.AwaitMore(1 + event_count);
-    PrintMetric(absl::StrCat(event_count, " events replayed from history, s"),
-                absl::ToDoubleSeconds(clock_.Monotonic() - start));
-  }
-
  private:
-  // Puts `key_count` consecutive keys in one transaction and returns its revision.
-  int64_t Put(uint64_t first_key, int key_count) {
+  // Puts `key_count` consecutive keys in one transaction.
+  void Put(uint64_t first_key, int key_count) {
     pb::TxnRequest txn;
     for (int i = 0; i < key_count; ++i) {
       pb::PutRequest& put = *txn.add_success()->mutable_request_put();
@@ -183,14 +195,6 @@ class Bench {
     pb::TxnResponse response;
     const grpc::Status status = kv_->Txn(&context, txn, &response);
     SYNOD_CHECK(status.ok()) << status.error_message();
-    return response.header().revision();
-  }
-
-  std::shared_ptr<grpc::Channel> Connect() const {
-    grpc::ChannelArguments arguments;
-    arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
-    arguments.SetMaxReceiveMessageSize(-1);
-    return grpc::CreateCustomChannel(address_, grpc::InsecureChannelCredentials(), arguments);
   }
 
   const int pid_;
@@ -207,16 +211,20 @@ class Bench {
 }  // namespace synod::bench
 
 int main(int argc, char** argv) {
-  if (argc < 3 || argc > 4) {
-    std::fprintf(stderr, "usage: watch-bench ADDRESS PID [EVENTS]\n");
+  const std::string mode = argc == 4 ? argv[1] : "";
+  if (mode != "deliver" && mode != "replay") {
+    std::fprintf(stderr, "usage: watch-bench deliver ADDRESS PID | replay ADDRESS EVENTS\n");
     return 1;
   }
   // Debian's Abseil enables deadlock detection, which is slow.
   absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
-  synod::bench::Bench bench(argv[1], std::atoi(argv[2]));
+  if (mode == "replay") {
+    synod::bench::MeasureReplay(argv[2], std::atoi(argv[3]));
+    return 0;
+  }
+  synod::bench::Bench bench(argv[2], std::atoi(argv[3]));
   bench.CreateWatchers();
   bench.MeasureDelivery("put matching 1 watcher", 1, 2000);
   bench.MeasureDelivery("transaction matching 100 watchers", synod::bench::kKeysPerTxn, 200);
-  bench.MeasureReplay(argc > 3 ? std::atoi(argv[3]) : 1'000'000);
   return 0;
 }

@@ -67,6 +67,17 @@ std::string ToText(const LoadResult& result) {
     absl::StrAppendFormat(&text, "cpu       %.1f us per call in process %d\n",
                           absl::ToDoubleMicroseconds(time), pid);
   }
+  if (const auto& kubernetes = result.kubernetes) {
+    absl::StrAppendFormat(
+        &text, "conflicts %d\nevents    %d, the last one %.0f ms after the load\n",
+        kubernetes->conflicts, kubernetes->events, Milliseconds(kubernetes->watch_lag));
+  }
+  if (result.compactions > 0) absl::StrAppend(&text, "compacted ", result.compactions, " times\n");
+  if (const auto& disk = result.disk) {
+    absl::StrAppendFormat(&text,
+                          "disk      %d bytes written for %d bytes put, idle after %.0f ms\n",
+                          disk->written_bytes, disk->put_bytes, Milliseconds(disk->settle_time));
+  }
   if (result.skipped_calls > 0) {
     absl::StrAppendFormat(&text,
                           "skipped   %d scheduled calls never started; raise --connections or "
@@ -90,6 +101,32 @@ std::string ToJson(const LoadResult& result) {
   for (const auto& [pid, time] : result.cpu_time_per_call) {
     json["cpu_us_per_call"][absl::StrCat(pid)] = absl::ToDoubleMicroseconds(time);
   }
+  if (const auto& kubernetes = result.kubernetes) {
+    json["conflicts"] = kubernetes->conflicts;
+    json["events"] = kubernetes->events;
+    json["watch_lag_ms"] = Milliseconds(kubernetes->watch_lag);
+  }
+  json["compactions"] = result.compactions;
+  if (const auto& disk = result.disk) {
+    json["disk_bytes"] = disk->written_bytes;
+    json["put_bytes"] = disk->put_bytes;
+    json["settle_ms"] = Milliseconds(disk->settle_time);
+  }
+  return absl::StrCat(json.dump(), "\n");
+}
+
+std::string ToText(const Progress& progress) {
+  return absl::StrFormat("%7.1f s %.0f calls/s  p99 %.3f  max %.3f ms  %d failed\n",
+                         absl::ToDoubleSeconds(progress.elapsed), progress.CallsPerSecond(),
+                         Milliseconds(progress.latency.Percentile(0.99)),
+                         Milliseconds(progress.latency.Max()), progress.failures);
+}
+
+std::string ToJson(const Progress& progress) {
+  nlohmann::json json = LatencyJson(progress.latency);
+  json["elapsed_seconds"] = absl::ToDoubleSeconds(progress.elapsed);
+  json["calls_per_second"] = progress.CallsPerSecond();
+  json["failed_calls"] = progress.failures;
   return absl::StrCat(json.dump(), "\n");
 }
 

@@ -17,6 +17,10 @@ std::string ToText(const LoadResult& result);
 // Returns a single-line JSON object. Times are in milliseconds unless the key names another unit.
 std::string ToJson(const LoadResult& result);
 
+// These functions return one line for an interval of a run.
+std::string ToText(const Progress& progress);
+std::string ToJson(const Progress& progress);
+
 // Returns a plot of latency in milliseconds by percentile, with one series per operation.
 Plot LatencyPlot(const LoadResult& result);
 

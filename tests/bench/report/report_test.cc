@@ -6,8 +6,8 @@
 
 #include <nlohmann/json.hpp>
 
-#include "tests/bench/load/cpu_time.h"
 #include "tests/bench/report/plot.h"
+#include "tests/bench/system/cpu_time.h"
 
 namespace synod::bench {
 namespace {

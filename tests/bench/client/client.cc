@@ -1,4 +1,4 @@
-#include "tests/bench/load/client.h"
+#include "tests/bench/client/client.h"
 
 #include <utility>
 
@@ -73,14 +73,22 @@ void ClientConnection::OnSessionClosed(absl::string_view reason) {
   ScheduleReconnect();
 }
 
-void UnaryCall::Start(const HeaderList& headers, std::string frame) {
+void ClientCall::Start(const HeaderList& headers, std::string frame) {
+  Submit(headers, std::move(frame), /*end_stream=*/true);
+}
+
+void ClientCall::StartStream(const HeaderList& headers, std::string frame) {
+  Submit(headers, std::move(frame), /*end_stream=*/false);
+}
+
+void ClientCall::Submit(const HeaderList& headers, std::string frame, bool end_stream) {
   response_bytes_ = 0;
   request_started_ = false;
   has_status_ = false;
   error_.clear();
   body = OutgoingBody();
   body.Append(std::move(frame));
-  body.End(HeaderList());
+  if (end_stream) body.End(HeaderList());
   if (connection_->session_->SubmitRequest(headers, this)) {
     ++connection_->open_stream_count_;
   } else {
@@ -90,23 +98,24 @@ void UnaryCall::Start(const HeaderList& headers, std::string frame) {
   }
 }
 
-void UnaryCall::Cancel(absl::string_view error) {
+void ClientCall::Cancel(absl::string_view error) {
   error_ = std::string(error);
   if (connection_->session_ != nullptr) connection_->session_->Reset(this, NGHTTP2_CANCEL);
 }
 
-void UnaryCall::OnHeaders(HeaderList&& headers, bool end_stream) {
+void ClientCall::OnHeaders(HeaderList&& headers, bool end_stream) {
   const absl::string_view status = headers.Get(":status");
   if (status != "200") error_ = absl::StrCat("HTTP status ", status);
   if (end_stream) ReadStatus(headers);
 }
 
-void UnaryCall::OnData(absl::string_view bytes) {
+void ClientCall::OnData(absl::string_view bytes) {
   response_bytes_ += bytes.size();
   connection_->session_->Release(this, bytes.size());
+  OnResponseData(bytes);
 }
 
-void UnaryCall::ReadStatus(const HeaderList& trailers) {
+void ClientCall::ReadStatus(const HeaderList& trailers) {
   const absl::string_view status = trailers.Get("grpc-status");
   has_status_ = !status.empty();
   if (has_status_ && status != "0") {
@@ -114,7 +123,7 @@ void UnaryCall::ReadStatus(const HeaderList& trailers) {
   }
 }
 
-void UnaryCall::OnClose(const StreamEnd& end) {
+void ClientCall::OnClose(const StreamEnd& end) {
   const bool is_retriable = !connection_->is_ready() && (end.unprocessed || !request_started_);
   if (is_retriable && !has_status_ && error_.empty()) return OnUnprocessed();
   if (!has_status_ && error_.empty()) {
@@ -133,7 +142,7 @@ HeaderList RequestHeaders(absl::string_view authority, absl::string_view path,
   headers.Add(":authority", authority);
   headers.Add("te", "trailers");
   headers.Add("content-type", "application/grpc");
-  headers.Add("grpc-timeout", FormatGrpcTimeout(timeout));
+  if (timeout != absl::InfiniteDuration()) headers.Add("grpc-timeout", FormatGrpcTimeout(timeout));
   return headers;
 }
 

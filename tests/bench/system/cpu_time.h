@@ -1,6 +1,6 @@
 // Measures the CPU time of the processes under test.
-#ifndef SYNOD_TESTS_BENCH_LOAD_CPU_TIME_H_
-#define SYNOD_TESTS_BENCH_LOAD_CPU_TIME_H_
+#ifndef SYNOD_TESTS_BENCH_SYSTEM_CPU_TIME_H_
+#define SYNOD_TESTS_BENCH_SYSTEM_CPU_TIME_H_
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
@@ -19,4 +19,4 @@ absl::StatusOr<absl::Duration> ParseProcessCpuTime(absl::string_view stat,
 
 }  // namespace synod::bench
 
-#endif  // SYNOD_TESTS_BENCH_LOAD_CPU_TIME_H_
+#endif  // SYNOD_TESTS_BENCH_SYSTEM_CPU_TIME_H_

@@ -1,16 +1,17 @@
-// A minimal client for unary gRPC calls, built on common/http. A ClientConnection is one HTTP/2
-// connection that reconnects automatically. UnaryCall objects are reusable.
+// A minimal client for gRPC calls, built on common/http. A ClientConnection is one HTTP/2
+// connection that reconnects automatically. ClientCall objects are reusable.
 //
 // Protocol reference: doc/PROTOCOL-HTTP2.md in grpc/grpc.
 //
 // Not thread-safe. One event loop owns a connection and its calls.
-#ifndef SYNOD_TESTS_BENCH_LOAD_CLIENT_H_
-#define SYNOD_TESTS_BENCH_LOAD_CLIENT_H_
+#ifndef SYNOD_TESTS_BENCH_CLIENT_CLIENT_H_
+#define SYNOD_TESTS_BENCH_CLIENT_CLIENT_H_
 
 #include <cstddef>
 #include <cstdint>
 #include <memory>
 #include <string>
+#include <utility>
 
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
@@ -55,7 +56,7 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   void OnFlush() override;
 
  private:
-  friend class UnaryCall;
+  friend class ClientCall;
 
   void ScheduleReconnect();
 
@@ -69,19 +70,23 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   std::string last_error_;
 };
 
-class UnaryCall : private Http2Stream {
+class ClientCall : private Http2Stream {
  public:
-  explicit UnaryCall(ClientConnection* connection) : connection_(connection) {}
+  explicit ClientCall(ClientConnection* connection) : connection_(connection) {}
 
   ClientConnection* connection() const { return connection_; }
 
   // Sends a request. `frame` must include the gRPC length prefix. The call ends with OnDone() or
   // OnUnprocessed(). The connection must be ready, and the previous call must have ended.
   void Start(const HeaderList& headers, std::string frame);
+  // Like Start(), but leaves the request stream open.
+  void StartStream(const HeaderList& headers, std::string frame);
   // Cancels the RPC. OnDone() then reports `error`.
   void Cancel(absl::string_view error);
 
  protected:
+  // Called with each part of the response body, including the gRPC length prefixes.
+  virtual void OnResponseData(absl::string_view bytes) = 0;
   // Called when the RPC ends. `bytes` is the size of the response message, including its length
   // prefix. `error` is empty on success. Otherwise it holds the gRPC status ("14 no leader") or a
   // transport error. This method may start the next RPC.
@@ -99,6 +104,7 @@ class UnaryCall : private Http2Stream {
   void OnSendComplete() override {}
   void OnClose(const StreamEnd& end) override;
 
+  void Submit(const HeaderList& headers, std::string frame, bool end_stream);
   void ReadStatus(const HeaderList& trailers);
 
   ClientConnection* const connection_;
@@ -108,10 +114,30 @@ class UnaryCall : private Http2Stream {
   std::string error_;
 };
 
-// Returns the request headers for a call. `timeout` is sent as grpc-timeout.
+// A single call on a connection of its own. To begin, call connection()->Connect().
+class DedicatedCall : public ClientCall, private ClientConnection::Observer {
+ public:
+  DedicatedCall(EventLoop* loop, const Endpoint& endpoint, TlsContext* tls)
+      : ClientCall(&own_connection_), own_connection_(loop, endpoint, tls, this) {}
+
+ protected:
+  // Must start the call. Called again only if the server did not process the request.
+  virtual void OnConnected() = 0;
+
+ private:
+  void OnReady(ClientConnection*) final {
+    if (!std::exchange(is_started_, true)) OnConnected();
+  }
+  void OnUnprocessed() final { is_started_ = false; }
+
+  ClientConnection own_connection_;
+  bool is_started_ = false;
+};
+
+// Returns the request headers for a call. `timeout` is sent as grpc-timeout unless it is infinite.
 HeaderList RequestHeaders(absl::string_view authority, absl::string_view path,
                           absl::Duration timeout);
 
 }  // namespace synod::bench
 
-#endif  // SYNOD_TESTS_BENCH_LOAD_CLIENT_H_
+#endif  // SYNOD_TESTS_BENCH_CLIENT_CLIENT_H_

@@ -1,4 +1,4 @@
-#include "tests/bench/load/cpu_time.h"
+#include "tests/bench/system/cpu_time.h"
 
 #include <unistd.h>
 
