@@ -1,6 +1,7 @@
 # Functions that start the Synod clusters, etcd clusters and proxies for compare.sh and
-# balancing.sh. All processes listen on loopback and store their data under $work. Source this file
-# after defining $root, $bin, $work, the fail() function and, to run etcd, $etcd.
+# balancing.sh. All processes listen on loopback and store their data under $work. The functions
+# need $root, $bin, $work and fail(). The sides "etcd" and "baseline" also need $etcd, a program,
+# and $baseline, a directory with another release of Synod.
 
 declare -A members=()   # Member PIDs by side. A "side" is a system under test, e.g. synod or etcd.
 declare -A addresses=() # Comma-separated host:port list by side.
@@ -11,7 +12,7 @@ client_flags=()         # synod-bench flags needed to connect to the clusters.
 member_flags=()         # Additional flags for members that are started afterward.
 
 # Member N serves clients on port <prefix>N0 and peers on port <prefix>N1.
-declare -A port_prefixes=([synod]=47 [etcd]=48)
+declare -A port_prefixes=([synod]=47 [etcd]=48 [baseline]=46)
 
 run() { # run NAME PROGRAM ARGUMENT...: starts PROGRAM in the background and sets $pid.
   local name=$1
@@ -21,15 +22,31 @@ run() { # run NAME PROGRAM ARGUMENT...: starts PROGRAM in the background and set
   running[$pid]=$name
 }
 
-stop() { # stop PID...: stops processes started by run(), unless they were already stopped.
-  local process stopped=()
+stop() { stop_with TERM "$@"; }
+
+stop_with() { # stop_with SIGNAL PID...: stops processes started by run(), if they still run.
+  local signal=$1 process stopped=()
+  shift
   for process in "$@"; do
     [ -n "${running[$process]:-}" ] || continue
     unset "running[$process]"
-    kill "$process" 2> /dev/null || true
+    kill "-$signal" "$process" || true
     stopped+=("$process")
   done
-  for process in "${stopped[@]}"; do wait "$process" 2> /dev/null || true; done
+  for process in "${stopped[@]}"; do wait "$process" || true; done
+} 2> /dev/null
+
+retry() { # retry TIMEOUT_SECONDS POLL_SECONDS COMMAND...: repeats COMMAND until it succeeds.
+  local deadline=$((SECONDS + $1))
+  until "${@:3}" &> "$work/retry.log"; do
+    [ $SECONDS -lt $deadline ] || fail "'${*:3}' failed for $1 s: $(tail -n 1 "$work/retry.log")"
+    sleep "$2"
+  done
+}
+
+http_request() { # http_request HOST:PORT/PATH CURL_FLAG...: sends a request to a client port.
+  curl -sSf --http1.1 --noproxy '*' --max-time 5 ${tls:+--cacert "$tls/ca.crt"} \
+    "http${tls:+s}://$1" "${@:2}"
 }
 
 enable_tls() { # Enables TLS for all clusters and clients started afterward.
@@ -43,7 +60,10 @@ enable_tls() { # Enables TLS for all clusters and clients started afterward.
 start_member() {
   local side=$1 i=$2 cluster=$3 state=$4 port=${port_prefixes[$1]} program=$bin/synod-node
   local scheme=http${tls:+s}
-  [ "$side" = synod ] || program=$etcd
+  case $side in
+    etcd) program=$etcd ;;
+    baseline) program=$baseline/synod-node ;;
+  esac
   address=127.0.0.1:$port${i}0
   run "$side-m$i" "$program" "--name=m$i" "--data-dir=$work/$side/m$i" \
     "--listen-client-urls=$scheme://$address" "--advertise-client-urls=$scheme://$address" \
@@ -62,11 +82,16 @@ initial_cluster() { # initial_cluster SIDE COUNT: prints the names and peer URLs
   echo "$cluster"
 }
 
+remove_cluster() { # remove_cluster SIDE: kills the side's members and deletes their data.
+  # shellcheck disable=SC2086 # Word splitting is intended.
+  stop_with KILL ${members[$1]:-}
+  rm -rf "${work:?}/$1"
+  sync -f "$work" # Freeing the space must not slow down the next measurement.
+}
+
 start_cluster() { # start_cluster SIDE COUNT: replaces the side's cluster with an empty one.
   local side=$1 count=$2 port=${port_prefixes[$1]} i pid address
-  # shellcheck disable=SC2086 # Word splitting is intended.
-  stop ${members[$side]:-}
-  rm -rf "${work:?}/$side"
+  remove_cluster "$side"
   mkdir -p "$work/$side"
   for ((i = 1; i <= count; i++)); do
     (exec 3<> "/dev/tcp/127.0.0.1/$port${i}1") 2> /dev/null &&
@@ -80,22 +105,36 @@ start_cluster() { # start_cluster SIDE COUNT: replaces the side's cluster with a
     addresses[$side]+=${addresses[$side]:+,}$address
   done
   await "${addresses[$side]}"
+  [ "$side" != etcd ] || return 0
+  # A new cluster writes the oldest format until it has raised its cluster version.
+  for address in ${addresses[$side]//,/ }; do retry 30 0.1 has_newest_version "$address"; done
+}
+
+has_newest_version() { # has_newest_version ADDRESS
+  http_request "$1/metrics" | awk '{ value[$1] = $2 }
+    END { exit value["synod_cluster_version"] != value["synod_cluster_version_max_supported"] }'
 }
 
 await() { # await ADDRESSES: waits until the cluster at ADDRESSES accepts writes.
   local attempt
   for attempt in 1 2 3 4 5 6 7 8 9 10; do
-    timeout 30 "$bin/synod-bench" "--endpoints=$1" "${client_flags[@]}" --warmup=0s --duration=100ms \
-      --keys=100 \
-      > /dev/null 2>&1 && return
+    timeout 30 "$bin/synod-bench" "--endpoints=$1" "${client_flags[@]}" --warmup=0s \
+      --duration=100ms --keys=100 --operation=get > /dev/null 2>&1 && return
     sleep 0.5
   done
   fail "$1 is not serving after $attempt attempts: $(tail -qn 1 "$work"/*.log)"
 }
 
 leader_of() { # leader_of SIDE: prints the address of the leader.
-  ETCDCTL_API=3 etcdctl "--endpoints=${addresses[$1]}" endpoint status -w json |
-    jq -r '.[] | select(.Status.leader == .Status.header.member_id) | .Endpoint'
+  local attempt address
+  for attempt in {1..50}; do
+    for address in ${addresses[$1]//,/ }; do
+      http_request "$address/metrics" | grep -x 'etcd_server_is_leader 1' > /dev/null &&
+        echo "$address" && return
+    done
+    sleep 0.2
+  done
+  fail "$1 has no leader after $attempt attempts"
 }
 
 # haproxy_configuration PORT HOST:PORT...: prints an HAProxy configuration that uses HTTP/2 for both

@@ -1,28 +1,39 @@
 #!/bin/bash
-# Prints the path of the latest available etcd binary. Builds etcd from its Go module if Go is
-# installed, and otherwise falls back to the Debian package unpacked by deploy/packages.sh. The
-# build is cached. To force a rebuild, remove build/third_party/newest-etcd.
+# Prints the path of a program of the latest available etcd release, which it builds from the Go
+# module. The build is cached. To force a rebuild, remove build/third_party/newest-etcd.
+#
+#   tests/bench/newest_etcd.sh              the server; without Go, falls back to Debian's package
+#   tests/bench/newest_etcd.sh benchmark    etcd's load generator
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 dir=$root/build/third_party/newest-etcd
-module=go.etcd.io/etcd/server/v3
+program=${1:-etcd}
+case $program in
+  etcd) module=go.etcd.io/etcd/server/v3 package=$module ;;
+  benchmark) module=go.etcd.io/etcd/v3 package=$module/tools/benchmark ;;
+  *) echo "newest_etcd.sh: unknown program '$program'; allowed: etcd, benchmark" >&2 && exit 1 ;;
+esac
 PATH=$PATH:/usr/local/go/bin
 
 build() {
-  command -v go > /dev/null || return 1
-  echo "building the newest etcd, which takes a few minutes" >&2
-  rm -rf "$dir"
-  mkdir -p "$dir"
+  local wrapper=$dir/$program-module
+  command -v go > /dev/null || { echo "building $package requires Go" >&2; return 1; }
+  echo "building $package, which takes a few minutes" >&2
+  rm -rf "$wrapper"
+  mkdir -p "$wrapper"
   # Build from a wrapper module, because "go install" rejects the replace directives in etcd's
   # go.mod.
-  (cd "$dir" && go mod init peer && go get $module@latest && go build -o etcd.new $module) \
-    > "$dir/log" 2>&1 || { echo "build failed: $(tail -n 1 "$dir/log")" >&2; return 1; }
-  mv "$dir/etcd.new" "$dir/etcd"
+  (cd "$wrapper" && go mod init peer && go get "$module@latest" &&
+    go build -mod=mod -o "$program" "$package") > "$wrapper/log" 2>&1 ||
+    { echo "build failed: $(tail -n 1 "$wrapper/log")" >&2; return 1; }
+  mv "$wrapper/$program" "$dir/$program"
 }
 
-if [ -x "$dir/etcd" ] || build; then
-  echo "$dir/etcd"
-else
+if [ -x "$dir/$program" ] || build; then
+  echo "$dir/$program"
+elif [ "$program" = etcd ]; then
   echo "falling back to Debian's etcd" >&2
   PATH=$PATH:$root/build/third_party/usr/bin command -v etcd
+else
+  exit 1
 fi
