@@ -15,7 +15,7 @@ constexpr size_t kDescriptorsPerEventLoop = 6;
 constexpr size_t kControlListenerCount = 2;     // Peer and metrics ports, or the two admin ports.
 constexpr size_t kMaxControlDescriptors = 272;  // Per control listener.
 constexpr size_t kMinListenerDescriptors = 8;
-constexpr size_t kMaxEngineFiles = 512;  // Open files per storage engine.
+constexpr size_t kMaxEngineFiles = 4096;  // Open files per storage engine.
 
 size_t MaxConnectionsFor(size_t descriptors) {
   descriptors = std::max(descriptors, kMinListenerDescriptors);

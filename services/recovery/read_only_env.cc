@@ -2,8 +2,6 @@
 
 #include <utility>
 
-#include "services/storage/posix_env.h"
-
 namespace synod::recovery {
 namespace {
 
@@ -28,7 +26,7 @@ class WriteDiscardingFile final : public storage::File {
 class WriteDiscardingEnv final : public storage::Env {
  public:
   FileOrError Open(const std::string& path) override {
-    FileOrError file = storage::OpenPosixFileForReading(path);
+    FileOrError file = storage::Env::Posix()->OpenForReading(path);
     if (!file.ok()) return file;
     return std::make_unique<WriteDiscardingFile>(*std::move(file));
   }

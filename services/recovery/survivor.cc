@@ -6,6 +6,7 @@
 #include <system_error>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/backup/backup_stream.h"
 #include "services/cluster/membership/member_attributes.h"
@@ -13,6 +14,7 @@
 #include "services/node/disk/rocksdb_state_store.h"
 #include "services/recovery/read_only_env.h"
 #include "services/recovery/replacement.h"
+#include "services/storage/engine/value_record.h"
 #include "services/storage/log/format/identity.h"
 
 namespace synod::recovery {
@@ -23,8 +25,9 @@ namespace fs = std::filesystem;
 // The state machine applies this many slots per call, which bounds the memory for the results.
 constexpr size_t kReplayBatchSlots = 64;
 
-// Copies the file or directory `from`, if it exists. RocksDB never modifies a table file, so a
-// symbolic link can stand in for it. Deleting such a file from the copy removes only the link.
+// Copies the file or directory `from`, if it exists. The engine never modifies the SST files and
+// value log files that it finds when it is opened, so symbolic links can stand in for them.
+// Deleting such a file from the copy removes only the link.
 absl::Status CopyState(const fs::path& from, const fs::path& to) {
   std::error_code error;
   const fs::file_status file_status = fs::status(from, error);
@@ -38,7 +41,8 @@ absl::Status CopyState(const fs::path& from, const fs::path& to) {
     }
     return status;
   }
-  if (from.extension() == ".sst") {
+  if (from.extension() == ".sst" ||
+      absl::StartsWith(from.filename().string(), storage::kValueFilePrefix)) {
     const fs::path target = fs::absolute(from, error);
     if (!error) fs::create_symlink(target, to, error);
   } else if (fs::copy_file(from, to, error)) {

@@ -1,8 +1,11 @@
 # The storage code is split into three targets so that the state machine and its tests do not have
 # to link RocksDB.
 
-# The engine interface.
-synod_library(engine DEPS synod::base absl::status absl::statusor absl::strings)
+# The engine interface and the record format of the value log.
+synod_library(engine
+  SOURCES engine/value_record.cc
+  DEPS synod::base absl::status absl::statusor absl::strings
+  PRIVATE_DEPS PkgConfig::xxhash)
 
 # The filesystem abstraction, the acceptor log and snapshots.
 synod_library(storage
@@ -21,6 +24,8 @@ synod_library(storage
 # a node about 20% slower. RocksDB updates a thread-local counter on every key comparison. In a
 # shared library, each such update requires a call into the dynamic loader.
 synod_library(rocksdb_engine
-  SOURCES engine/rocksdb_engine.cc engine/rocksdb_options.cc engine/rocksdb_status.cc
-  DEPS synod::engine
+  SOURCES
+    engine/rocksdb_engine.cc engine/rocksdb_options.cc engine/rocksdb_status.cc
+    engine/rocksdb_value_log.cc engine/value_file.cc engine/value_log.cc
+  DEPS synod::engine synod::storage
   PRIVATE_DEPS RocksDB::rocksdb)

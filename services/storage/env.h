@@ -45,6 +45,9 @@ class File {
   // Reads up to `size` bytes. Returns fewer bytes only at the end of the file.
   virtual absl::StatusOr<std::string> ReadAt(uint64_t offset, size_t size) const = 0;
 
+  // A hint to start writing a range to the device. It does not make the range durable.
+  virtual void StartWriteback(uint64_t /*offset*/, size_t /*size*/) {}
+
   // Calls fdatasync. If it returns OK, everything written before the call is durable.
   virtual absl::Status Sync() = 0;
 
@@ -62,6 +65,11 @@ class Env {
 
   // Opens an existing file. Returns NotFound if the file does not exist.
   virtual absl::StatusOr<std::unique_ptr<File>> Open(const std::string& path) = 0;
+
+  // Like Open(), but needs no write permission. The file must not be written.
+  virtual absl::StatusOr<std::unique_ptr<File>> OpenForReading(const std::string& path) {
+    return Open(path);
+  }
 
   // Creates a file of `size` bytes, filled with zeros. Its blocks are allocated and written up
   // front, so that later syncs have no metadata to flush. Returns AlreadyExists if the path exists.

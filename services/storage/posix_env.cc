@@ -1,6 +1,4 @@
 // The POSIX implementation of Env. Every error includes the operation, the path and errno.
-#include "services/storage/posix_env.h"
-
 #include <dirent.h>
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -87,6 +85,12 @@ class PosixFile final : public File {
     return data;
   }
 
+  // This call does not wait, so it leaves any device error for the next Sync() to report.
+  void StartWriteback(uint64_t offset, size_t size) override {
+    ::sync_file_range(fd_, static_cast<off_t>(offset), static_cast<off_t>(size),
+                      SYNC_FILE_RANGE_WRITE);
+  }
+
   // Never retries, even on EINTR. After a failed sync, the kernel may have dropped the dirty pages,
   // and a retry would report success for lost data.
   absl::Status Sync() override {
@@ -135,6 +139,14 @@ class PosixEnv final : public Env {
   absl::StatusOr<std::unique_ptr<File>> Open(const std::string& path) override {
     const int fd = ::open(path.c_str(), O_RDWR | O_CLOEXEC);
     if (fd < 0) return ErrnoError("open", path, errno);
+    return std::make_unique<PosixFile>(path, fd);
+  }
+
+  absl::StatusOr<std::unique_ptr<File>> OpenForReading(const std::string& path) override {
+    const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
+    if (fd < 0) return ErrnoError("open", path, errno);
+    // Reading a growing file would keep updating its inode. Only the owner may set this flag.
+    ::fcntl(fd, F_SETFL, O_NOATIME);
     return std::make_unique<PosixFile>(path, fd);
   }
 
@@ -218,12 +230,6 @@ class PosixEnv final : public Env {
 };
 
 }  // namespace
-
-absl::StatusOr<std::unique_ptr<File>> OpenPosixFileForReading(const std::string& path) {
-  const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
-  if (fd < 0) return ErrnoError("open", path, errno);
-  return std::make_unique<PosixFile>(path, fd);
-}
 
 Env* Env::Posix() {
   static PosixEnv* const env = new PosixEnv;

@@ -27,8 +27,8 @@
 
 namespace synod::storage {
 
-// The contents of all columns. A copy of an image serves as a snapshot.
-using MemoryImage = std::array<MemoryTree, kNumColumns>;
+// The contents of all columns, followed by the value log. A copy of an image serves as a snapshot.
+using MemoryImage = std::array<MemoryTree, kNumColumns + 1>;
 
 // Encodes `image` in parts of about 8 KiB. Each part contains its index, the total number of parts,
 // and a checksum.

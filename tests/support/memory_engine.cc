@@ -1,10 +1,14 @@
 #include "tests/support/memory_engine.h"
 
+#include <endian.h>
+
 #include <utility>
 #include <vector>
 
 #include "absl/status/status.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/bytes.h"
+#include "common/base/check.h"
 
 namespace synod::storage {
 namespace {
@@ -23,6 +27,41 @@ bool Find(const MemoryTree& tree, absl::string_view key, std::string* value) {
   return found != nullptr;
 }
 
+// The value log is the last tree of an image. It has one entry per append, keyed by the file number
+// and the end offset. The entry for file 0 holds the highest file number that has been used.
+std::string ValueLogKey(uint64_t file, uint64_t end) {
+  std::string key;
+  AppendFixed<uint64_t>(key, htobe64(file));
+  AppendFixed<uint64_t>(key, htobe64(end));
+  return key;
+}
+
+ValueExtent ExtentAt(const MemoryTree::Cursor& cursor) {
+  ByteReader reader(cursor.key());
+  const uint64_t file = be64toh(reader.ReadFixed<uint64_t>());
+  const auto end = static_cast<uint32_t>(be64toh(reader.ReadFixed<uint64_t>()));
+  const auto size = static_cast<uint32_t>(cursor.value().size());
+  return {file, end - size, size};
+}
+
+uint64_t LastValueFile(const MemoryImage& image) {
+  const std::string* const bytes = image.back().Find(ValueLogKey(0, 0));
+  return bytes == nullptr ? 0 : ByteReader(*bytes).ReadFixed<uint64_t>();
+}
+
+absl::StatusOr<std::string> ReadValueLog(const MemoryImage& image, ValueExtent extent) {
+  MemoryTree::Cursor cursor(image.back());
+  std::string bytes;
+  for (cursor.SeekAtLeast(ValueLogKey(extent.file, extent.offset + 1));
+       cursor.valid() && ExtentAt(cursor).file == extent.file && bytes.size() < extent.size;
+       cursor.Next()) {
+    bytes.append(cursor.value(), extent.offset + bytes.size() - ExtentAt(cursor).offset,
+                 extent.size - bytes.size());
+  }
+  if (!bytes.empty()) return bytes;
+  return absl::DataLossError(absl::StrCat(ValueFileName(extent.file), " is missing"));
+}
+
 class MemoryBatch final : public EngineBatch {
  public:
   void Put(Column column, absl::string_view key, absl::string_view value) override {
@@ -31,8 +70,23 @@ class MemoryBatch final : public EngineBatch {
   void Delete(Column column, absl::string_view key) override {
     changes_.push_back({column, false, std::string(key), {}});
   }
+  void AppendValues(absl::string_view records) override { value_records_ = records; }
+  void DeleteValueFile(uint64_t file) override { deleted_files_.push_back(file); }
 
-  void ApplyTo(MemoryImage& image) const {
+  void ApplyTo(MemoryImage& image, ValueExtent& tail) const {
+    MemoryTree& value_log = image.back();
+    if (!value_records_.empty()) {
+      std::string last_file;
+      AppendFixed(last_file, tail.file);
+      if (tail.empty()) value_log.Put(ValueLogKey(0, 0), last_file);
+      tail.size += static_cast<uint32_t>(value_records_.size());
+      value_log.Put(ValueLogKey(tail.file, tail.size), value_records_);
+    }
+    for (const uint64_t file : deleted_files_) {
+      SYNOD_CHECK(file != tail.file && ReadValueLog(image, {file, 0, 1}).ok())
+          << "no sealed value file " << file;
+      value_log.EraseRange(ValueLogKey(file, 0), ValueLogKey(file + 1, 0));
+    }
     for (const Change& change : changes_) {
       MemoryTree& tree = ColumnOf(image, change.column);
       if (change.is_put) {
@@ -51,6 +105,8 @@ class MemoryBatch final : public EngineBatch {
     std::string value;
   };
   std::vector<Change> changes_;
+  absl::string_view value_records_;
+  std::vector<uint64_t> deleted_files_;
 };
 
 class MemoryIterator final : public EngineIterator {
@@ -88,6 +144,10 @@ class MemorySnapshot final : public EngineReader {
     return std::make_unique<MemoryIterator>(ColumnOf(image_, column), lower, upper);
   }
 
+  absl::StatusOr<std::string> ReadValues(ValueExtent extent) const override {
+    return ReadValueLog(image_, extent);
+  }
+
  private:
   const MemoryImage image_;
 };
@@ -97,7 +157,10 @@ class MemorySnapshot final : public EngineReader {
 class MemoryEngine final : public Engine {
  public:
   MemoryEngine(std::shared_ptr<MemoryDisk> disk, std::string dir, MemoryImage image)
-      : disk_(std::move(disk)), dir_(std::move(dir)), image_(std::move(image)) {}
+      : disk_(std::move(disk)),
+        dir_(std::move(dir)),
+        tail_{.file = LastValueFile(image) + 1},
+        image_(std::move(image)) {}
 
   absl::StatusOr<bool> Get(Column column, absl::string_view key,
                            std::string* value) const override {
@@ -109,11 +172,32 @@ class MemoryEngine final : public Engine {
     return std::make_unique<MemoryIterator>(Tree(column), lower, upper);
   }
 
+  absl::StatusOr<std::string> ReadValues(ValueExtent extent) const override {
+    return ReadValueLog(Image(), extent);
+  }
+
+  ValueExtent value_log_tail() const override { return tail_; }
+
+  void SealValueLogTail() override {
+    if (!tail_.empty()) tail_ = {.file = tail_.file + 1};
+  }
+
+  std::vector<ValueExtent> ListValueFiles() const override {
+    std::vector<ValueExtent> files;
+    MemoryTree::Cursor cursor(Image().back());
+    for (cursor.SeekAtLeast(ValueLogKey(1, 0)); cursor.valid(); cursor.Next()) {
+      const ValueExtent extent = ExtentAt(cursor);
+      if (extent.offset == 0) files.push_back({.file = extent.file});
+      files.back().size += extent.size;
+    }
+    return files;
+  }
+
   std::unique_ptr<EngineBatch> NewBatch() override { return std::make_unique<MemoryBatch>(); }
 
   absl::Status Write(EngineBatch& batch) override {
     MemoryImage image = Image();
-    static_cast<const MemoryBatch&>(batch).ApplyTo(image);
+    static_cast<const MemoryBatch&>(batch).ApplyTo(image, tail_);
     Publish(std::move(image));
     return absl::OkStatus();
   }
@@ -141,6 +225,7 @@ class MemoryEngine final : public Engine {
   absl::Status Defragment(std::atomic<bool>*) override { return absl::OkStatus(); }
 
   absl::Status Checkpoint(const std::string& dir) override {
+    SealValueLogTail();
     return disk_->Checkpoint(dir, Image());
   }
 
@@ -171,6 +256,7 @@ class MemoryEngine final : public Engine {
 
   const std::shared_ptr<MemoryDisk> disk_;
   const std::string dir_;
+  ValueExtent tail_;
   mutable absl::Mutex mutex_;
   MemoryImage image_ ABSL_GUARDED_BY(mutex_);
 };

@@ -5,6 +5,11 @@
 // log because lost batches can be replayed from the Paxos log. A crash can lose only the most
 // recent batches, and never leaves a batch partially applied.
 //
+// Besides its columns, the engine has a value log: numbered, append-only files whose contents the
+// engine never moves. The columns refer to values by address (value_record.h). Batches, snapshots,
+// flushes and checkpoints cover the columns and the value log together. The separation of keys and
+// values follows Lu et al., "WiscKey" (FAST 2016).
+//
 // Thread safety: there must be a single writer. Get(), snapshots and iterators may be used from any
 // thread.
 #ifndef SYNOD_SERVICES_STORAGE_ENGINE_ENGINE_H_
@@ -13,10 +18,12 @@
 #include <atomic>
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
+#include "services/storage/engine/value_record.h"
 
 namespace synod::storage {
 
@@ -30,6 +37,14 @@ class EngineBatch {
   virtual ~EngineBatch() = default;
   virtual void Put(Column column, absl::string_view key, absl::string_view value) = 0;
   virtual void Delete(Column column, absl::string_view key) = 0;
+
+  // Appends `records` at Engine::value_log_tail(). They are not copied and must remain valid until
+  // the batch has been written. May be called once per batch.
+  virtual void AppendValues(absl::string_view records) = 0;
+
+  // Deletes a sealed file of the value log. Older snapshots can still read the file. The engine
+  // frees its space after the last of them has been released.
+  virtual void DeleteValueFile(uint64_t file) = 0;
 };
 
 // Iterates over the range [lower, upper) of one column. An empty upper bound means unbounded.
@@ -54,6 +69,10 @@ class EngineReader {
                                    std::string* value) const = 0;
   virtual std::unique_ptr<EngineIterator> NewIterator(Column column, absl::string_view lower,
                                                       absl::string_view upper) const = 0;
+
+  // Reads from the value log without verifying checksums. Returns fewer bytes than requested only
+  // at the end of the file. Returns DataLoss if the file does not exist or is unreadable.
+  virtual absl::StatusOr<std::string> ReadValues(ValueExtent extent) const = 0;
 };
 
 class Engine : public EngineReader {
@@ -63,6 +82,16 @@ class Engine : public EngineReader {
   // Applies the batch atomically across all columns. Once this method returns, readers can see the
   // changes.
   virtual absl::Status Write(EngineBatch& batch) = 0;
+
+  // Returns the whole extent of the file to which the next batch appends. The extent is empty if
+  // the file does not exist yet. Only the writer may call this method and the next two.
+  virtual ValueExtent value_log_tail() const = 0;
+
+  // Makes the next batch start a new file. Opening the engine and Checkpoint() also seal the tail.
+  virtual void SealValueLogTail() = 0;
+
+  // Returns the whole extent of every file of the value log, oldest first.
+  virtual std::vector<ValueExtent> ListValueFiles() const = 0;
 
   // Returns a point-in-time view of all columns. The view must not outlive the engine.
   virtual std::shared_ptr<const EngineReader> Snapshot() = 0;
@@ -89,11 +118,11 @@ class Engine : public EngineReader {
   virtual absl::Status Defragment(std::atomic<bool>* cancel) = 0;
 
   // Creates a consistent copy in `dir`, which must not exist. The copy shares files with this
-  // engine.
+  // engine. Only the writer may call this method.
   virtual absl::Status Checkpoint(const std::string& dir) = 0;
 
   // SizeBytes() returns the bytes on disk and in memtables (etcd's dbSize). SizeInUseBytes()
-  // returns the bytes of live data (etcd's dbSizeInUse).
+  // returns the bytes of live data (etcd's dbSizeInUse), counting the whole value log as live.
   virtual uint64_t SizeBytes() const = 0;
   virtual uint64_t SizeInUseBytes() const = 0;
 };

@@ -8,6 +8,7 @@
 #include <algorithm>
 #include <array>
 #include <filesystem>
+#include <optional>
 #include <system_error>
 #include <utility>
 #include <vector>
@@ -16,6 +17,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/storage/engine/rocksdb_options.h"
 #include "services/storage/engine/rocksdb_status.h"
+#include "services/storage/engine/rocksdb_value_log.h"
 
 namespace synod::storage {
 namespace {
@@ -43,7 +45,10 @@ class RocksdbBatch final : public EngineBatch {
   void Delete(Column column, absl::string_view key) override {
     UpdateStatus(batch_.Delete(HandleOf(column), ToSlice(key)));
   }
+  void AppendValues(absl::string_view records) override { values_.appended_records = records; }
+  void DeleteValueFile(uint64_t file) override { values_.deleted_files.push_back(file); }
 
+  const ValueLogChanges& values() const { return values_; }
   rocksdb::WriteBatch& batch() { return batch_; }
   // Returns the first error from Put() or Delete(). These methods fail if a key or value exceeds 4
   // GiB.
@@ -59,6 +64,7 @@ class RocksdbBatch final : public EngineBatch {
 
   const ColumnHandles& handles_;
   rocksdb::WriteBatch batch_;
+  ValueLogChanges values_;
   rocksdb::Status status_;
 };
 
@@ -91,56 +97,68 @@ class RocksdbIterator final : public EngineIterator {
   std::unique_ptr<rocksdb::Iterator> it_;
 };
 
-// Reads the latest state, a snapshot or the on-disk state, depending on `options`.
-class RocksdbReader : public EngineReader {
- public:
-  RocksdbReader(rocksdb::DB* db, const ColumnHandles& handles, const rocksdb::ReadOptions& options)
-      : db_(db), handles_(handles), options_(options) {}
-
-  absl::StatusOr<bool> Get(Column column, absl::string_view key,
-                           std::string* value) const override {
-    const rocksdb::Status status = db_->Get(options_, HandleOf(column), ToSlice(key), value);
+// Reads the columns in the latest state, a snapshot or the on-disk state, depending on `options`.
+struct ColumnReader {
+  absl::StatusOr<bool> Get(Column column, absl::string_view key, std::string* value) const {
+    const rocksdb::Status status = db->Get(options, HandleOf(column), ToSlice(key), value);
     if (status.IsNotFound()) return false;
     if (!status.ok()) return FromRocksdbRead(status, "read");
     return true;
   }
   std::unique_ptr<EngineIterator> NewIterator(Column column, absl::string_view lower,
-                                              absl::string_view upper) const override {
-    return std::make_unique<RocksdbIterator>(db_, HandleOf(column), options_, lower, upper);
+                                              absl::string_view upper) const {
+    return std::make_unique<RocksdbIterator>(db, HandleOf(column), options, lower, upper);
   }
-
- protected:
   rocksdb::ColumnFamilyHandle* HandleOf(Column column) const {
-    return handles_[static_cast<size_t>(column)];
+    return handles[static_cast<size_t>(column)];
   }
 
-  rocksdb::DB* const db_;
-  const ColumnHandles handles_;
-  const rocksdb::ReadOptions options_;
+  rocksdb::DB* db;
+  ColumnHandles handles;
+  rocksdb::ReadOptions options{};
 };
 
-class RocksdbSnapshot final : public RocksdbReader {
+class RocksdbSnapshot final : public EngineReader {
  public:
-  RocksdbSnapshot(rocksdb::DB* db, const ColumnHandles& handles)
-      : RocksdbReader(db, handles, OptionsFor(db->GetSnapshot())) {}
-  ~RocksdbSnapshot() override { db_->ReleaseSnapshot(options_.snapshot); }
+  RocksdbSnapshot(const ColumnReader& latest, std::shared_ptr<const ValueFiles> value_files)
+      : columns_(latest), value_files_(std::move(value_files)) {
+    columns_.options.snapshot = columns_.db->GetSnapshot();
+  }
+  ~RocksdbSnapshot() override { columns_.db->ReleaseSnapshot(columns_.options.snapshot); }
   RocksdbSnapshot(const RocksdbSnapshot&) = delete;
   RocksdbSnapshot& operator=(const RocksdbSnapshot&) = delete;
 
- private:
-  static rocksdb::ReadOptions OptionsFor(const rocksdb::Snapshot* snapshot) {
-    rocksdb::ReadOptions options;
-    options.snapshot = snapshot;
-    return options;
+  absl::StatusOr<bool> Get(Column column, absl::string_view key,
+                           std::string* value) const override {
+    return columns_.Get(column, key, value);
   }
+  std::unique_ptr<EngineIterator> NewIterator(Column column, absl::string_view lower,
+                                              absl::string_view upper) const override {
+    return columns_.NewIterator(column, lower, upper);
+  }
+  absl::StatusOr<std::string> ReadValues(ValueExtent extent) const override {
+    return ReadValueExtent(*value_files_, extent);
+  }
+
+ private:
+  ColumnReader columns_;
+  const std::shared_ptr<const ValueFiles> value_files_;
 };
 
 class RocksdbEngine final : public Engine {
  public:
-  RocksdbEngine(std::unique_ptr<rocksdb::DB> db, const ColumnHandles& handles)
-      : db_(std::move(db)), handles_(handles), latest_reader_(db_.get(), handles, {}) {}
+  // `db` uses `env`, which uses `value_log`.
+  RocksdbEngine(std::unique_ptr<ValueLog> value_log, std::unique_ptr<rocksdb::Env> env,
+                std::unique_ptr<rocksdb::DB> db, const ColumnHandles& handles)
+      : value_log_(std::move(value_log)),
+        env_(std::move(env)),
+        db_(std::move(db)),
+        handles_(handles) {
+    value_log_worker_.emplace(value_log_.get(), [this] { return Flush(); });
+  }
 
   ~RocksdbEngine() override {
+    value_log_worker_.reset();
     for (rocksdb::ColumnFamilyHandle* handle : handles_) db_->DestroyColumnFamilyHandle(handle);
   }
   RocksdbEngine(const RocksdbEngine&) = delete;
@@ -154,6 +172,9 @@ class RocksdbEngine final : public Engine {
                                               absl::string_view upper) const override {
     return latest_reader_.NewIterator(column, lower, upper);
   }
+  absl::StatusOr<std::string> ReadValues(ValueExtent extent) const override {
+    return ReadValueExtent(*value_log_->files(), extent);
+  }
   std::unique_ptr<EngineBatch> NewBatch() override {
     return std::make_unique<RocksdbBatch>(handles_, last_batch_bytes_ + last_batch_bytes_ / 4);
   }
@@ -162,13 +183,38 @@ class RocksdbEngine final : public Engine {
     auto& rocksdb_batch = static_cast<RocksdbBatch&>(batch);
     if (!rocksdb_batch.status().ok()) return FromRocksdb(rocksdb_batch.status(), "batch");
     last_batch_bytes_ = std::min(rocksdb_batch.batch().GetDataSize(), kMaxBatchReserveBytes);
+    const ValueLogChanges& values = rocksdb_batch.values();
+    const ValueExtent old_tail = value_log_->tail();
+    if (auto status = value_log_->Append(values.appended_records); !status.ok()) return status;
     rocksdb::WriteOptions options;
     options.disableWAL = true;
-    return FromRocksdb(db_->Write(options, &rocksdb_batch.batch()), "write");
+    rocksdb::Status status = UpdateValueLogManifest(old_tail, values, rocksdb_batch.batch());
+    if (status.ok()) status = db_->Write(options, &rocksdb_batch.batch());
+    if (!status.ok()) return FromRocksdb(status, "write");
+    for (const uint64_t file : values.deleted_files) value_log_->Retire(file);
+    const bool has_filled_block =
+        value_log_->tail().size / ValueFile::kBlockBytes > old_tail.size / ValueFile::kBlockBytes;
+    if (has_filled_block || !values.deleted_files.empty()) value_log_worker_->Wake();
+    return absl::OkStatus();
   }
 
+  ValueExtent value_log_tail() const override { return value_log_->tail(); }
+  void SealValueLogTail() override { value_log_->Seal(); }
+  std::vector<ValueExtent> ListValueFiles() const override {
+    const std::shared_ptr<const ValueFiles> files = value_log_->files();
+    std::vector<ValueExtent> extents;
+    for (const auto& [number, file] : *files) extents.push_back(file->extent());
+    return extents;
+  }
+
+  // Write() adds a file before the columns refer to it, and retires a file afterward. The set of
+  // files that is current when the columns are captured therefore has every file that they need.
   std::shared_ptr<const EngineReader> Snapshot() override {
-    return std::make_shared<RocksdbSnapshot>(db_.get(), handles_);
+    while (true) {
+      const std::shared_ptr<const ValueFiles> files = value_log_->files();
+      auto snapshot = std::make_shared<RocksdbSnapshot>(latest_reader_, files);
+      if (files == value_log_->files()) return snapshot;
+    }
   }
 
   absl::Status Flush() override {
@@ -180,7 +226,7 @@ class RocksdbEngine final : public Engine {
   absl::StatusOr<bool> GetDurableMeta(absl::string_view key, std::string* value) override {
     rocksdb::ReadOptions options;
     options.read_tier = rocksdb::kPersistedTier;
-    return RocksdbReader(db_.get(), handles_, options).Get(Column::kMeta, key, value);
+    return ColumnReader{db_.get(), handles_, options}.Get(Column::kMeta, key, value);
   }
 
   absl::Status DropRange(Column column, absl::string_view lower, absl::string_view upper) override {
@@ -208,7 +254,11 @@ class RocksdbEngine final : public Engine {
       }
       if (!status.ok()) return FromRocksdb(status, "defragmentation");
     }
-    return absl::OkStatus();
+    absl::StatusOr<bool> has_removed = true;
+    while (has_removed.value_or(false)) {
+      has_removed = value_log_->RemoveRetiredFile([this] { return Flush(); });
+    }
+    return has_removed.status();
   }
 
   absl::Status Checkpoint(const std::string& dir) override {
@@ -219,16 +269,17 @@ class RocksdbEngine final : public Engine {
     rocksdb::Status status = rocksdb::Checkpoint::Create(db_.get(), &raw_checkpoint);
     const std::unique_ptr<rocksdb::Checkpoint> checkpoint(raw_checkpoint);
     if (status.ok()) status = checkpoint->CreateCheckpoint(dir);
-    return FromRocksdb(status, absl::StrCat("checkpoint ", dir));
+    if (!status.ok()) return FromRocksdb(status, absl::StrCat("checkpoint ", dir));
+    return CheckpointValueLog(*value_log_, dir);
   }
 
   uint64_t SizeBytes() const override {
     return SumIntProperty(rocksdb::DB::Properties::kTotalSstFilesSize) +
-           SumIntProperty(rocksdb::DB::Properties::kSizeAllMemTables);
+           SumIntProperty(rocksdb::DB::Properties::kSizeAllMemTables) + ValueLogBytes();
   }
   uint64_t SizeInUseBytes() const override {
     return SumIntProperty(rocksdb::DB::Properties::kEstimateLiveDataSize) +
-           SumIntProperty(rocksdb::DB::Properties::kCurSizeAllMemTables);
+           SumIntProperty(rocksdb::DB::Properties::kCurSizeAllMemTables) + ValueLogBytes();
   }
 
  private:
@@ -237,9 +288,18 @@ class RocksdbEngine final : public Engine {
     return db_->GetAggregatedIntProperty(name, &sum) ? sum : 0;
   }
 
+  uint64_t ValueLogBytes() const {
+    uint64_t sum = 0;
+    for (const ValueExtent& file : ListValueFiles()) sum += file.size;
+    return sum;
+  }
+
+  const std::unique_ptr<ValueLog> value_log_;
+  const std::unique_ptr<rocksdb::Env> env_;
   const std::unique_ptr<rocksdb::DB> db_;
   const ColumnHandles handles_;
-  const RocksdbReader latest_reader_;
+  const ColumnReader latest_reader_{db_.get(), handles_};
+  std::optional<ValueLogWorker> value_log_worker_;
   size_t last_batch_bytes_ = 0;  // Used to reserve memory for the next batch.
 };
 
@@ -261,9 +321,9 @@ absl::Status OpenError(const rocksdb::Status& status, const std::string& dir) {
   return FromRocksdb(status, absl::StrCat("open ", dir));
 }
 
-// Like DB::VerifyChecksum(), but can be canceled.
+// Like DB::VerifyChecksum(), but includes the value log and can be canceled.
 absl::Status VerifyChecksums(rocksdb::DB* db, const ColumnHandles& handles,
-                             const RocksdbEngineOptions& options) {
+                             const ValueFiles& value_files, const RocksdbEngineOptions& options) {
   // Prevent compactions from deleting SST files before they have been read.
   rocksdb::Status status = db->DisableFileDeletions();
   std::vector<rocksdb::LiveFileMetaData> tables;
@@ -282,6 +342,11 @@ absl::Status VerifyChecksums(rocksdb::DB* db, const ColumnHandles& handles,
   const bool force = false;
   if (const auto enable_status = db->EnableFileDeletions(force); status.ok())
     status = enable_status;
+  for (const auto& [number, file] : value_files) {
+    canceled = canceled || options.is_cancelled();
+    if (canceled || !status.ok()) break;
+    if (absl::Status file_status = file->VerifyChecksums(); !file_status.ok()) return file_status;
+  }
   const std::string operation = absl::StrCat("verify ", options.dir);
   if (canceled) return absl::CancelledError(absl::StrCat("engine: ", operation, ": canceled"));
   return FromRocksdbRead(status, operation);
@@ -296,18 +361,24 @@ absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOpt
     return absl::ErrnoToStatus(error.value(),
                                absl::StrCat("engine: create directory ", options.dir));
   }
+  auto owned_value_log = std::make_unique<ValueLog>(ValueLogOptions(options));
+  ValueLog& value_log = *owned_value_log;
+  std::unique_ptr<rocksdb::Env> env = NewValueLogSyncingEnv(&value_log);
   std::vector<rocksdb::ColumnFamilyHandle*> column_handles;
   rocksdb::DB* db = nullptr;
-  const rocksdb::Status status = rocksdb::DB::Open(
-      DatabaseOptions(options), options.dir, ColumnDescriptors(options), &column_handles, &db);
+  const rocksdb::Status status =
+      rocksdb::DB::Open(DatabaseOptions(options, env.get()), options.dir,
+                        ColumnDescriptors(options), &column_handles, &db);
   if (!status.ok()) return OpenError(status, options.dir);
   ColumnHandles handles;
   std::copy(column_handles.begin(), column_handles.end(), handles.begin());
-  auto engine = std::make_unique<RocksdbEngine>(std::unique_ptr<rocksdb::DB>(db), handles);
-  if (options.verify_checksums) {
-    if (absl::Status verify_status = VerifyChecksums(db, handles, options); !verify_status.ok())
-      return verify_status;
+  auto engine = std::make_unique<RocksdbEngine>(std::move(owned_value_log), std::move(env),
+                                                std::unique_ptr<rocksdb::DB>(db), handles);
+  absl::Status load_status = RecoverValueLog(*db, value_log);
+  if (load_status.ok() && options.verify_checksums) {
+    load_status = VerifyChecksums(db, handles, *value_log.files(), options);
   }
+  if (!load_status.ok()) return load_status;
   return engine;
 }
 

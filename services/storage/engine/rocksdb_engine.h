@@ -16,23 +16,25 @@
 
 #include "absl/status/statusor.h"
 #include "services/storage/engine/engine.h"
+#include "services/storage/env.h"
 
 namespace synod::storage {
 
-inline constexpr size_t kDefaultWriteBufferBytes = 16 << 20;
-
-// Memory usage is about block_cache_bytes + 4 * write_buffer_bytes, regardless of the number of
+// Memory usage is about block_cache_bytes + 5 * write_buffer_bytes, regardless of the number of
 // keys. The defaults are suitable for running several nodes on one machine.
 struct RocksdbEngineOptions {
   std::string dir;  // Created if missing, along with its parents.
   size_t block_cache_bytes = 64 << 20;
   // Size of each column family's memtable. When one memtable is full, all of them are flushed.
-  size_t write_buffer_bytes = kDefaultWriteBufferBytes;
+  // This is also the limit on the values that wait to be written to the value log.
+  size_t write_buffer_bytes = 16 << 20;
   bool verify_checksums = false;  // Whether to verify every block's checksum on open. This is slow.
 
-  // Polled between SST files during verification. If it returns true, OpenRocksdbEngine() fails
+  // Polled between files during verification. If it returns true, OpenRocksdbEngine() fails
   // with a Cancelled error.
   std::function<bool()> is_cancelled = [] { return false; };
+
+  Env* value_log_env = Env::Posix();  // RocksDB does its own I/O.
 };
 
 // Opens the engine. Returns FailedPrecondition if the directory is in use by another process or was

@@ -101,10 +101,23 @@ rocksdb::ColumnFamilyOptions ColumnOptions(const RocksdbEngineOptions& options,
   return column;
 }
 
+// The SST files and the value log share the engine's descriptors equally.
+size_t MaxOpenFiles() {
+  return DescriptorBudget::ForProcess().engine_files / 2;
+}
+
 }  // namespace
 
-rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options) {
+ValueLog::Options ValueLogOptions(const RocksdbEngineOptions& options) {
+  return {.env = options.value_log_env,
+          .dir = options.dir,
+          .max_buffered_bytes = options.write_buffer_bytes,
+          .max_open_files = MaxOpenFiles()};
+}
+
+rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options, rocksdb::Env* env) {
   rocksdb::DBOptions database;
+  database.env = env;
   database.create_if_missing = true;
   database.create_missing_column_families = true;
   database.atomic_flush = true;
@@ -114,7 +127,7 @@ rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options) {
   // Write SST files to disk incrementally, so that a sync of the acceptor log never has to wait for
   // a whole SST file to be written.
   database.bytes_per_sync = kBytesPerSync;
-  database.max_open_files = static_cast<int>(DescriptorBudget::ForProcess().engine_files);
+  database.max_open_files = static_cast<int>(MaxOpenFiles());
   // Memtable insert hints do not work with concurrent writes. The engine has only one writer
   // anyway.
   database.allow_concurrent_memtable_write = false;

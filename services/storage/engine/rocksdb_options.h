@@ -7,10 +7,12 @@
 #include <vector>
 
 #include "services/storage/engine/rocksdb_engine.h"
+#include "services/storage/engine/value_log.h"
 
 namespace synod::storage {
 
-rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options);
+rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options, rocksdb::Env* env);
+ValueLog::Options ValueLogOptions(const RocksdbEngineOptions& options);
 
 // Returns one descriptor per Column, in enum order.
 std::vector<rocksdb::ColumnFamilyDescriptor> ColumnDescriptors(const RocksdbEngineOptions& options);

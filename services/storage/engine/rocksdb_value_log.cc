@@ -1,0 +1,150 @@
+#include "services/storage/engine/rocksdb_value_log.h"
+
+#include <pthread.h>
+#include <rocksdb/file_system.h>
+#include <rocksdb/write_batch.h>
+
+#include <filesystem>
+#include <system_error>
+#include <utility>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
+#include "common/base/bytes.h"
+#include "services/storage/engine/rocksdb_status.h"
+
+namespace synod::storage {
+namespace {
+
+constexpr char kManifestPrefix[] = "engine.values.";
+constexpr char kFileKeyPrefix[] = "engine.values.file.";
+constexpr char kLastFileKey[] = "engine.values.last";
+
+// Interval between attempts to remove a retired file while the log is otherwise idle.
+constexpr absl::Duration kRemovalInterval = absl::Milliseconds(50);
+
+std::string EncodeFixed(auto number) {
+  std::string bytes;
+  AppendFixed(bytes, number);
+  return bytes;
+}
+
+std::string FileKey(uint64_t file) {
+  return kFileKeyPrefix + EncodeFixed(file);
+}
+
+bool DecodeManifestRecord(absl::string_view key, absl::string_view bytes,
+                          ValueLog::Manifest& manifest) {
+  ByteReader reader(bytes);
+  if (key == kLastFileKey) {
+    manifest.last_file = reader.ReadFixed<uint64_t>();
+    return reader.done();
+  }
+  if (!absl::ConsumePrefix(&key, kFileKeyPrefix)) return false;
+  ByteReader key_reader(key);
+  manifest.files.push_back(
+      {.file = key_reader.ReadFixed<uint64_t>(), .size = reader.ReadFixed<uint32_t>()});
+  return key_reader.done() && reader.done();
+}
+
+class ValueLogSyncingFileSystem final : public rocksdb::FileSystemWrapper {
+ public:
+  explicit ValueLogSyncingFileSystem(ValueLog* log)
+      : FileSystemWrapper(rocksdb::FileSystem::Default()), log_(*log) {}
+
+  const char* Name() const override { return "ValueLogSyncingFileSystem"; }
+
+  rocksdb::IOStatus NewWritableFile(const std::string& path, const rocksdb::FileOptions& options,
+                                    std::unique_ptr<rocksdb::FSWritableFile>* file,
+                                    rocksdb::IODebugContext* debug) override {
+    const absl::Status status = absl::EndsWith(path, ".sst") ? log_.Sync() : absl::OkStatus();
+    if (status.ok()) return target()->NewWritableFile(path, options, file, debug);
+    const std::string message(status.message());
+    return absl::IsResourceExhausted(status) ? rocksdb::IOStatus::NoSpace(message)
+                                             : rocksdb::IOStatus::IOError(message);
+  }
+
+ private:
+  ValueLog& log_;
+};
+
+}  // namespace
+
+rocksdb::Status UpdateValueLogManifest(ValueExtent tail, const ValueLogChanges& changes,
+                                       rocksdb::WriteBatch& batch) {
+  rocksdb::Status status;
+  if (!changes.appended_records.empty()) {
+    const auto size = static_cast<uint32_t>(tail.size + changes.appended_records.size());
+    status = batch.Put(FileKey(tail.file), EncodeFixed(size));
+    if (status.ok() && tail.empty()) status = batch.Put(kLastFileKey, EncodeFixed(tail.file));
+  }
+  for (const uint64_t file : changes.deleted_files) {
+    if (status.ok()) status = batch.Delete(FileKey(file));
+  }
+  return status;
+}
+
+absl::Status RecoverValueLog(rocksdb::DB& db, ValueLog& log) {
+  ValueLog::Manifest manifest;
+  const std::unique_ptr<rocksdb::Iterator> it(db.NewIterator({}));
+  for (it->Seek(kManifestPrefix); it->Valid() && it->key().starts_with(kManifestPrefix);
+       it->Next()) {
+    if (!DecodeManifestRecord(it->key().ToString(), it->value().ToString(), manifest)) {
+      return absl::DataLossError("engine: corrupt value log manifest");
+    }
+  }
+  if (!it->status().ok()) return FromRocksdbRead(it->status(), "read value log manifest");
+  return log.Recover(manifest);
+}
+
+std::unique_ptr<rocksdb::Env> NewValueLogSyncingEnv(ValueLog* log) {
+  return rocksdb::NewCompositeEnv(std::make_shared<ValueLogSyncingFileSystem>(log));
+}
+
+absl::Status CheckpointValueLog(ValueLog& log, const std::string& dir) {
+  log.Seal();  // Appending to a linked file would modify the checkpoint.
+  if (absl::Status status = log.Sync(); !status.ok()) return status;
+  const std::shared_ptr<const ValueFiles> files = log.files();
+  for (const auto& [number, file] : *files) {
+    const std::string path = absl::StrCat(dir, "/", ValueFileName(number));
+    std::error_code error;
+    std::filesystem::create_hard_link(file->path(), path, error);
+    if (error) std::filesystem::copy_file(file->path(), path, error);
+    if (error) return absl::ErrnoToStatus(error.value(), absl::StrCat("engine: create ", path));
+  }
+  return absl::OkStatus();
+}
+
+ValueLogWorker::ValueLogWorker(ValueLog* log, std::function<absl::Status()> flush)
+    : log_(*log), flush_(std::move(flush)) {}
+
+ValueLogWorker::~ValueLogWorker() {
+  {
+    absl::MutexLock lock(&mutex_);
+    is_woken_ = is_stopping_ = true;
+  }
+  thread_.join();
+}
+
+void ValueLogWorker::Wake() {
+  absl::MutexLock lock(&mutex_);
+  is_woken_ = true;
+}
+
+bool ValueLogWorker::WaitForWork(absl::Duration timeout) {
+  absl::MutexLock lock(&mutex_);
+  mutex_.AwaitWithTimeout(absl::Condition(&is_woken_), timeout);
+  is_woken_ = false;
+  return !is_stopping_;
+}
+
+void ValueLogWorker::Run() {
+  pthread_setname_np(pthread_self(), "value-log");
+  while (WaitForWork(log_.has_retired_files() ? kRemovalInterval : absl::InfiniteDuration())) {
+    log_.WriteBlocks().IgnoreError();
+    log_.RemoveRetiredFile(flush_).IgnoreError();
+  }
+}
+
+}  // namespace synod::storage

@@ -1,0 +1,172 @@
+#include "services/storage/engine/value_log.h"
+
+#include <algorithm>
+#include <set>
+#include <utility>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "common/base/check.h"
+
+namespace synod::storage {
+namespace {
+
+absl::Status MissingFileError(absl::string_view name) {
+  return absl::DataLossError(absl::StrCat("engine: value log file ", name, " is missing"));
+}
+
+// After a crash, the file may be longer than the manifest says. The excess is never read.
+absl::Status CheckSize(Env& env, const ValueFile& file) {
+  const auto opened = env.OpenForReading(file.path());
+  if (absl::IsNotFound(opened.status())) return MissingFileError(file.path());
+  if (!opened.ok()) return opened.status();
+  const absl::StatusOr<uint64_t> size = (*opened)->Size();
+  if (!size.ok() || *size >= file.extent().size) return size.status();
+  return absl::DataLossError(absl::StrCat("engine: ", file.path(), " is truncated to ", *size,
+                                          " of ", file.extent().size, " bytes"));
+}
+
+}  // namespace
+
+absl::StatusOr<std::string> ReadValueExtent(const ValueFiles& files, ValueExtent extent) {
+  const auto found = files.find(extent.file);
+  if (found == files.end()) return MissingFileError(ValueFileName(extent.file));
+  return found->second->Read(extent.offset, extent.size);
+}
+
+ValueLog::ValueLog(const Options& options)
+    : directory_{options.env, options.dir, static_cast<int64_t>(options.max_open_files)},
+      max_buffered_bytes_(options.max_buffered_bytes) {}
+
+absl::Status ValueLog::Recover(const Manifest& manifest) {
+  auto files = std::make_shared<ValueFiles>();
+  std::set<std::string> listed_names;
+  for (const ValueExtent& extent : manifest.files) {
+    auto file = std::make_shared<ValueFile>(&directory_, extent);
+    if (absl::Status status = CheckSize(*directory_.env, *file); !status.ok()) return status;
+    files->emplace(extent.file, std::move(file));
+    listed_names.insert(ValueFileName(extent.file));
+  }
+  const auto names = directory_.env->List(directory_.path);
+  if (!names.ok()) return names.status();
+  for (const std::string& name : *names) {
+    if (!absl::StartsWith(name, kValueFilePrefix) || listed_names.contains(name)) continue;
+    const absl::Status status = directory_.env->Remove(absl::StrCat(directory_.path, "/", name));
+    if (!status.ok()) return status;
+  }
+  tail_ = {.file = manifest.last_file + 1};
+  absl::MutexLock lock(&mutex_);
+  files_ = std::move(files);
+  return absl::OkStatus();
+}
+
+std::shared_ptr<const ValueFiles> ValueLog::files() const {
+  absl::MutexLock lock(&mutex_);
+  return files_;
+}
+
+ValueLog::FileList ValueLog::UnsyncedFiles() const {
+  absl::MutexLock lock(&mutex_);
+  return unsynced_files_;
+}
+
+absl::Status ValueLog::Append(absl::string_view records) {
+  if (records.empty()) return absl::OkStatus();
+  if (tail_.empty()) {
+    absl::MutexLock lock(&mutex_);
+    tail_file_ = std::make_shared<ValueFile>(&directory_, tail_);
+    unsynced_files_.push_back(tail_file_);
+    auto files = std::make_shared<ValueFiles>(*files_);
+    files->emplace(tail_.file, tail_file_);
+    files_ = std::move(files);
+  }
+  const FileList files = UnsyncedFiles();
+  files.back()->Append(records);
+  tail_ = files.back()->extent();
+  size_t buffered_bytes = 0;
+  for (const auto& file : files) buffered_bytes += file->buffered_bytes();
+  return buffered_bytes > max_buffered_bytes_ ? WriteBlocks() : absl::OkStatus();
+}
+
+void ValueLog::Seal() {
+  if (tail_.empty()) return;
+  tail_ = {.file = tail_.file + 1};
+  absl::MutexLock lock(&mutex_);
+  tail_file_ = nullptr;
+}
+
+absl::Status ValueLog::WriteBlocks() {
+  const FileList files = UnsyncedFiles();
+  for (const auto& file : files) {
+    uint32_t end = file->extent().size;
+    if (file == files.back()) end -= end % ValueFile::kBlockBytes;
+    if (absl::Status status = file->WriteUpTo(end); !status.ok()) return status;
+  }
+  return absl::OkStatus();
+}
+
+absl::Status ValueLog::Sync() {
+  absl::MutexLock sync_lock(&sync_mutex_);
+  if (!sync_status_.ok()) return sync_status_;
+  for (const auto& file : UnsyncedFiles()) {
+    bool is_sealed = false;
+    {
+      absl::MutexLock lock(&mutex_);
+      is_sealed = file != tail_file_;
+    }
+    const ValueExtent extent = file->extent();
+    if (!is_sealed && (extent.empty() || extent == last_synced_)) continue;
+    if (absl::Status status = file->WriteUpTo(extent.size); !status.ok()) return status;
+    sync_status_ = file->Sync(is_sealed);
+    if (sync_status_.ok() && extent.file != last_synced_.file) {
+      sync_status_ = directory_.env->SyncDir(directory_.path);
+    }
+    if (!sync_status_.ok()) return sync_status_;
+    last_synced_ = extent;
+    absl::MutexLock lock(&mutex_);
+    if (is_sealed) std::erase(unsynced_files_, file);
+  }
+  return absl::OkStatus();
+}
+
+void ValueLog::Retire(uint64_t file) {
+  absl::MutexLock lock(&mutex_);
+  SYNOD_CHECK(file != tail_.file && files_->contains(file)) << "no sealed value file " << file;
+  auto files = std::make_shared<ValueFiles>(*files_);
+  retired_files_.push_back(std::move(files->extract(file).mapped()));
+  files_ = std::move(files);
+}
+
+bool ValueLog::has_retired_files() const {
+  absl::MutexLock lock(&mutex_);
+  return !retired_files_.empty();
+}
+
+absl::StatusOr<bool> ValueLog::RemoveRetiredFile(absl::FunctionRef<absl::Status()> flush) {
+  absl::MutexLock removal_lock(&removal_mutex_);
+  size_t retired_count = 0;
+  {
+    absl::MutexLock lock(&mutex_);
+    retired_count = retired_files_.size();
+  }
+  if (retired_count > removable_count_) {
+    if (absl::Status status = flush(); !status.ok()) return status;
+    removable_count_ = retired_count;
+  }
+  std::shared_ptr<ValueFile> file;
+  {
+    absl::MutexLock lock(&mutex_);
+    const auto end = retired_files_.begin() + static_cast<ptrdiff_t>(removable_count_);
+    const auto unused = std::find_if(retired_files_.begin(), end,
+                                     [](const auto& retired) { return retired.use_count() == 1; });
+    if (unused == end) return false;
+    file = std::move(*unused);
+    retired_files_.erase(unused);
+    --removable_count_;
+  }
+  // If this fails, the next Recover() removes the file.
+  if (absl::Status status = directory_.env->Remove(file->path()); !status.ok()) return status;
+  return true;
+}
+
+}  // namespace synod::storage
