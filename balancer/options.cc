@@ -1,13 +1,13 @@
 #include "balancer/options.h"
 
 #include <algorithm>
-#include <thread>
 #include <utility>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "balancer/policies/policy.h"
+#include "common/limits/resource_limits.h"
 #include "common/log/log_outputs.h"
 #include "common/tls/tls_context.h"
 
@@ -303,9 +303,9 @@ absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values) {
   if (options.control.seeds.dns_target)
     options.proxy.backend_dns_name = options.control.seeds.dns_target->host;
   options.proxy.listen = listen_address.ToString();
-  options.proxy.threads =
-      values.threads > 0 ? values.threads
-                         : std::clamp<int>(std::thread::hardware_concurrency(), 1, kMaxThreads);
+  options.proxy.threads = values.threads > 0
+                              ? values.threads
+                              : std::min<int>(ResourceLimits::ForProcess().cpus, kMaxThreads);
   options.proxy.allowed_hosts = AllowedHosts(values.host_whitelist);
   options.proxy.drain_timeout = values.drain_timeout;
   options.audit_log_outputs = values.audit_log_outputs;

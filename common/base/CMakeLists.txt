@@ -5,7 +5,7 @@ synod_library(base
   SOURCES
     byte_size.cc check.cc cluster_uuid.cc random.cc suggestion.cc utf8.cc version.cc
     ../limits/descriptor_budget.cc ../limits/fair_pool.cc ../limits/fair_share.cc
-    ../limits/memory_budget.cc
+    ../limits/memory_budget.cc ../limits/resource_limits.cc
     ../sync/work_pool.cc
   DEPS absl::status absl::statusor absl::strings absl::synchronization absl::time
     Threads::Threads)

@@ -18,6 +18,7 @@
 #include "common/grpc/library_logging.h"
 #include "common/http/server/endpoints.h"
 #include "common/http/server/server.h"
+#include "common/limits/resource_limits.h"
 #include "common/log/log_outputs.h"
 #include "common/log/logger.h"
 #include "common/metrics/certificate_endpoints.h"
@@ -139,8 +140,7 @@ api::ClientServerOptions MakeClientServerOptions(const NodeOptions& options) {
   client_options.trusted_balancer_names =
       absl::StrSplit(options.trusted_balancer_names, ',', absl::SkipEmpty());
   client_options.password_cost = options.bcrypt_cost;
-  client_options.password_threads =
-      std::max(1, static_cast<int>(std::thread::hardware_concurrency()) / 2);
+  client_options.password_threads = std::max(1, ResourceLimits::ForProcess().cpus / 2);
   client_options.allowed_hosts = AllowedHosts(options.host_whitelist);
   client_options.allowed_origins = AllowedOrigins(options.cors);
   client_options.listen = UrlStrings(options.listen.client);
@@ -160,8 +160,7 @@ api::ClientServerOptions MakeClientServerOptions(const NodeOptions& options) {
   client_options.quorum_contact_timeout = 3 * options.election_timeout;
   client_options.leaderless_timeout = options.election_timeout;
   client_options.stall_timeout = client_options.quorum_contact_timeout;
-  client_options.serving_threads =
-      std::max(1, static_cast<int>(std::thread::hardware_concurrency()));
+  client_options.serving_threads = ResourceLimits::ForProcess().cpus;
   return client_options;
 }
 

@@ -7,6 +7,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/random.h"
+#include "common/limits/resource_limits.h"
 #include "common/metrics/process_metrics.h"
 #include "common/sync/steady_wait.h"
 #include "common/tls/tls_context.h"
@@ -24,7 +25,7 @@ namespace {
 constexpr int kNoLeaderTimeoutFactor = 3;
 
 int CpuCoreCount() {
-  return std::max(1, static_cast<int>(std::thread::hardware_concurrency()));
+  return ResourceLimits::ForProcess().cpus;
 }
 
 // Returns the budget for the volume of the data directory, with the sizes that flags override.
@@ -43,13 +44,15 @@ absl::StatusOr<storage::DiskBudget> MakeDiskBudget(const NodeOptions& options) {
 DataDir::Options MakeDataDirOptions(const NodeOptions& options, const NodeIdentity& identity,
                                     const storage::DiskBudget& budget,
                                     const Node::Callbacks& callbacks) {
+  const uint64_t memory_bytes = options.storage_memory_bytes.value_or(
+      DefaultStorageMemoryBytes(ResourceLimits::ForProcess().memory_bytes));
   DataDir::Options data_dir{.path = options.data_dir,
                             .cluster = identity.cluster,
                             .self = identity.self,
                             .initial_configuration = identity.initial_configuration,
                             .new_incarnation = RandomNumber(),
                             .stop_requested = callbacks.stop_requested,
-                            .write_buffer_bytes = budget.write_buffer_bytes};
+                            .state_sizes = StateSizesFor(memory_bytes, budget)};
   data_dir.log.segment_bytes = budget.segment_bytes;
   data_dir.log.large_segment_bytes = storage::kLargeSegmentBytes;
   return data_dir;

@@ -81,6 +81,9 @@ void DefineStorageFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
   flags.Add("max-log-bytes", AsSizeOrAuto{&options.max_log_bytes},
             "Maximum log size retained for lagging members; members further behind catch up from a "
             "snapshot; auto is an eighth of the volume, up to 1 GiB");
+  flags.Add("storage-memory-bytes", AsSizeOrAuto{&options.storage_memory_bytes},
+            "Memory for the database's caches and write buffers; auto is a quarter of the memory "
+            "limit of the cgroup or the machine, up to 160 MiB");
   flags.Add("snapshot-count", &options.snapshot_count,
             "Number of applied log entries between database flushes; the log can be truncated "
             "after each flush");

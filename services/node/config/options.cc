@@ -7,8 +7,10 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/byte_size.h"
+#include "common/limits/resource_limits.h"
 #include "services/node/config/etcd_flags.h"
 #include "services/node/config/flag_definitions.h"
+#include "services/node/disk/state_sizes.h"
 #include "services/storage/disk_budget.h"
 #include "services/storage/log/format/identity.h"
 
@@ -157,7 +159,7 @@ absl::Status ParseRetentionFlags(const RawOptions& raw, NodeOptions& options) {
                    is_revision_mode ? "revisions" : "hours or a duration such as 30m"));
 }
 
-absl::Status ValidateDiskSizes(const NodeOptions& options) {
+absl::Status ValidateStorageSizes(const NodeOptions& options) {
   if (options.disk_reserve_bytes.value_or(0) < 0) {
     return FlagError("disk-reserve-bytes", "must be at least 0, or auto");
   }
@@ -167,6 +169,14 @@ absl::Status ValidateDiskSizes(const NodeOptions& options) {
   if (options.max_log_bytes.value_or(kMinLogBytes) < kMinLogBytes) {
     return FlagError("max-log-bytes",
                      absl::StrCat("must be at least ", FormatByteSize(kMinLogBytes), ", or auto"));
+  }
+  if (!options.storage_memory_bytes) return absl::OkStatus();
+  const uint64_t memory_limit = ResourceLimits::ForProcess().memory_bytes;
+  if (std::cmp_less(*options.storage_memory_bytes, kMinStorageMemoryBytes) ||
+      std::cmp_greater(*options.storage_memory_bytes, memory_limit)) {
+    return FlagError("storage-memory-bytes",
+                     absl::StrCat("must be between ", FormatByteSize(kMinStorageMemoryBytes),
+                                  " and the memory limit (", memory_limit >> 20, "MiB), or auto"));
   }
   return absl::OkStatus();
 }
@@ -239,7 +249,7 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
   if (auto status = ParseTlsFlags(raw, options); !status.ok()) return status;
   if (auto status = ValidateAutoJoinFlags(options); !status.ok()) return status;
   if (auto status = ParseRetentionFlags(raw, options); !status.ok()) return status;
-  if (auto status = ValidateDiskSizes(options); !status.ok()) return status;
+  if (auto status = ValidateStorageSizes(options); !status.ok()) return status;
   if (auto status = ValidateAndClampNumericOptions(options); !status.ok()) return status;
   return parsed;
 }

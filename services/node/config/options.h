@@ -84,6 +84,8 @@ struct NodeOptions {
   // reserve of zero disables the check of the free space.
   std::optional<int64_t> disk_reserve_bytes;
   std::optional<int64_t> max_log_bytes;
+  // If set, replaces the size that is derived from the memory limit (state_sizes.h).
+  std::optional<int64_t> storage_memory_bytes;
 
   // Interval between corruption checks (cluster/maintenance/corruption_checker.h). Zero disables
   // the checks. (In etcd, they are disabled by default.) A check costs each member about four CPU

@@ -55,7 +55,7 @@ class DataDir {
     // File system for the log and the state directories. The storage engine does not use it.
     storage::Env* env = storage::Env::Posix();
     storage::AcceptorLogOptions log = {};  // Segment options. Open() sets the other fields.
-    size_t write_buffer_bytes = storage::kDefaultWriteBufferBytes;  // For the storage engine.
+    StateSizes state_sizes{};
   };
 
   // Opens and locks the directory. Errors:
@@ -101,7 +101,7 @@ class DataDir {
   DataDir(Options options, DirectoryLock lock)
       : options_(std::move(options)),
         lock_(std::move(lock)),
-        state_store_(options_.env, options_.path, options_.write_buffer_bytes) {}
+        state_store_(options_.env, options_.path, options_.state_sizes) {}
   absl::Status Load();
   absl::Status LoadLog();
   absl::Status LoadState();

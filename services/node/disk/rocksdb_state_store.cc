@@ -50,7 +50,9 @@ absl::StatusOr<std::map<uint64_t, std::string>> ListQuarantinedStates(storage::E
 }
 
 absl::StatusOr<std::shared_ptr<group::State>> OpenStateWithOptions(
-    const storage::RocksdbEngineOptions& options) {
+    storage::RocksdbEngineOptions options, const StateSizes& sizes) {
+  options.block_cache_bytes = sizes.block_cache_bytes;
+  options.write_buffer_bytes = sizes.write_buffer_bytes;
   if (auto status = CheckNotMarkedCorrupt(options.dir); !status.ok()) return status;
   auto state = std::make_shared<group::State>();
   state->dir = options.dir;
@@ -61,7 +63,10 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenStateWithOptions(
   if (!engine.ok()) return engine.status();
   state->engine = *std::move(engine);
   static const SystemClock kClock;
-  auto machine = kv::StateMachine::Open(state->engine.get(), {.clock = &kClock});
+  auto machine =
+      kv::StateMachine::Open(state->engine.get(), {.cache_bytes = sizes.version_cache_bytes,
+                                                   .value_file_bytes = sizes.value_file_bytes,
+                                                   .clock = &kClock});
   if (!machine.ok()) return machine.status();
   state->machine = *std::move(machine);
   return state;
@@ -70,15 +75,13 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenStateWithOptions(
 }  // namespace
 
 absl::StatusOr<std::shared_ptr<group::State>> RocksdbStateStore::Open(const std::string& dir) {
-  return OpenStateWithOptions({.dir = dir, .write_buffer_bytes = write_buffer_bytes_});
+  return OpenStateWithOptions({.dir = dir}, sizes_);
 }
 
 absl::StatusOr<std::shared_ptr<group::State>> RocksdbStateStore::OpenVerified(
     const std::string& dir, std::function<bool()> is_cancelled) {
-  storage::RocksdbEngineOptions options{.dir = dir, .write_buffer_bytes = write_buffer_bytes_};
-  options.verify_checksums = true;
-  options.is_cancelled = std::move(is_cancelled);
-  return OpenStateWithOptions(options);
+  return OpenStateWithOptions(
+      {.dir = dir, .verify_checksums = true, .is_cancelled = std::move(is_cancelled)}, sizes_);
 }
 
 absl::Status RocksdbStateStore::MarkCorrupt(const std::string& dir, absl::string_view reason) {

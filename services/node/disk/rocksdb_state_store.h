@@ -13,7 +13,7 @@
 #include <vector>
 
 #include "services/cluster/snapshot/state_store.h"
-#include "services/storage/engine/rocksdb_engine.h"
+#include "services/node/disk/state_sizes.h"
 #include "services/storage/env.h"
 
 namespace synod::node {
@@ -22,9 +22,8 @@ class RocksdbStateStore final : public cluster::StateStore {
  public:
   // `env` must outlive the store. The store uses `env` only for file management, such as moving and
   // deleting directories. RocksDB does its own I/O.
-  RocksdbStateStore(storage::Env* env, std::string data_dir,
-                    size_t write_buffer_bytes = storage::kDefaultWriteBufferBytes)
-      : env_(env), data_dir_(std::move(data_dir)), write_buffer_bytes_(write_buffer_bytes) {}
+  RocksdbStateStore(storage::Env* env, std::string data_dir, StateSizes sizes = {})
+      : env_(env), data_dir_(std::move(data_dir)), sizes_(sizes) {}
 
   absl::StatusOr<std::shared_ptr<group::State>> Open(const std::string& dir) override;
   absl::StatusOr<std::shared_ptr<group::State>> OpenVerified(
@@ -36,7 +35,7 @@ class RocksdbStateStore final : public cluster::StateStore {
  private:
   storage::Env* const env_;
   const std::string data_dir_;
-  const size_t write_buffer_bytes_;
+  const StateSizes sizes_;
 };
 
 }  // namespace synod::node
