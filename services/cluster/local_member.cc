@@ -125,7 +125,9 @@ NodeStatus LocalMember::Status() const {
 
 DatabaseSize LocalMember::Size() const {
   const std::shared_ptr<group::State> state = deps_.state->Get();
-  return {state->engine->SizeBytes(), state->engine->SizeInUseBytes()};
+  const uint64_t engine_bytes = state->engine->SizeInUseBytes();
+  return {state->engine->SizeBytes(),
+          engine_bytes - std::min(engine_bytes, state->machine->garbage_bytes())};
 }
 
 void LocalMember::SetStatusChangeCallback(std::function<void()> callback) {

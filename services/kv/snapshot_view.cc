@@ -20,7 +20,7 @@ namespace {
 constexpr int kKeysPerCancellationCheck = 256;
 
 // Wraps a Versions object (the read interface to the stored key versions, see mvcc/versions.h) for
-// the duration of one read. Once the read is canceled, the Walk methods and GetValue() return a
+// the duration of one read. Once the read is canceled, walks and reads of values return a
 // Cancelled status. The other lookups do not check for cancellation, because the check would cost
 // more than the lookup.
 class CancellableVersions final : public Versions {
@@ -52,6 +52,11 @@ class CancellableVersions final : public Versions {
                         std::string* value) const override {
     if (is_cancelled_()) return absl::CancelledError("read canceled");
     return versions_.GetValue(position, key, value);
+  }
+
+  absl::StatusOr<std::string> ReadValues(storage::ValueExtent extent) const override {
+    if (is_cancelled_()) return absl::CancelledError("read canceled");
+    return versions_.ReadValues(extent);
   }
 
   absl::Status WalkHistory(Position from, Position to, HistoryVisitor visit) const override {

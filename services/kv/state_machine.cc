@@ -1,5 +1,6 @@
 #include "services/kv/state_machine.h"
 
+#include <algorithm>
 #include <atomic>
 #include <memory>
 #include <string>
@@ -26,6 +27,14 @@ namespace {
 using storage::Column;
 
 constexpr size_t kMaxBatchBytes = 8 << 20;
+
+size_t TotalCommandBytes(absl::Span<const SlotCommands> slots) {
+  size_t bytes = 0;
+  for (const SlotCommands& slot : slots) {
+    for (const absl::string_view command : slot.commands) bytes += command.size();
+  }
+  return bytes;
+}
 
 class MvccStateMachine final : public StateMachine {
  public:
@@ -97,13 +106,18 @@ class MvccStateMachine final : public StateMachine {
   }
 
   absl::StatusOr<bool> Sweep() override {
-    WriteSet writes(engine_, stored_versions_, buckets_, options_.large_value_threshold);
-    const absl::StatusOr<bool> has_more = sweeper_.Sweep(engine_, state_.compact_revision, writes);
+    WriteSet writes = NewWriteSet();
+    const absl::StatusOr<bool> has_more =
+        sweeper_.Sweep({state_.revision, state_.compact_revision}, writes);
+    garbage_bytes_.store(sweeper_.garbage_bytes(), std::memory_order_relaxed);
     if (!has_more.ok() || writes.empty()) return has_more;
     const absl::Status status = Write(writes, state_);
     if (!status.ok()) return status;
     return has_more;
   }
+
+  void RequestDefragmentation() override { sweeper_.RequestDefragmentation(); }
+  uint64_t garbage_bytes() const override { return garbage_bytes_.load(std::memory_order_relaxed); }
 
   absl::StatusOr<uint32_t> Hash() const override {
     std::shared_ptr<const ReadView> view;
@@ -117,6 +131,14 @@ class MvccStateMachine final : public StateMachine {
   }
 
  private:
+  // A new cluster version changes the layout from the next batch on, when its format is durable.
+  WriteSet NewWriteSet() {
+    return WriteSet(engine_, stored_versions_, buckets_,
+                    {.uses_value_log = RulesOf(state_.cluster_version).uses_value_log,
+                     .large_value_threshold = options_.large_value_threshold,
+                     .small_value_threshold = options_.small_value_threshold});
+  }
+
   // Applies as many slots as possible in one engine batch, and removes them from the front of
   // `slots`. The batch size limit counts the bytes written rather than the size of the commands,
   // because a small command can write a lot of data.
@@ -125,7 +147,8 @@ class MvccStateMachine final : public StateMachine {
     State state = state_;
     Alarms alarms = alarms_;
     std::shared_ptr<const AuthStore> auth = auth_;
-    WriteSet writes(engine_, stored_versions_, buckets_, options_.large_value_threshold);
+    WriteSet writes = NewWriteSet();
+    writes.ReserveValueBytes(std::min(TotalCommandBytes(slots), kMaxBatchBytes));
     absl::string_view configurations;
     for (; !slots.empty() && writes.bytes() < kMaxBatchBytes; slots.remove_prefix(1)) {
       const SlotCommands& slot = slots.front();
@@ -182,9 +205,10 @@ class MvccStateMachine final : public StateMachine {
       absl::MutexLock lock(&mutex_);
       next_state_ = next;
     }
-    writes.MoveVersionsTo(*cache_, state.batch_number);
+    writes.UpdateCache(*cache_, state.batch_number);
     const absl::Status status = engine_.Write(**batch);
     if (!status.ok()) return status;
+    if (engine_.value_log_tail().size >= options_.value_file_bytes) engine_.SealValueLogTail();
     state_ = state;
     // The next View() call opens a new view. Release the old view now, because it prevents the
     // engine from deleting obsolete files. `old_view` is destroyed after the lock is released.
@@ -217,7 +241,8 @@ class MvccStateMachine final : public StateMachine {
   std::shared_ptr<const Buckets> frozen_buckets_ = buckets_.Freeze();
   const std::shared_ptr<VersionCache> cache_;
   const EngineVersions stored_versions_{engine_, buckets_, *dropped_revision_, {cache_.get()}};
-  Sweeper sweeper_;  // garbage-collects records that compaction has made obsolete
+  Sweeper sweeper_{engine_, options_.value_file_bytes};
+  std::atomic<uint64_t> garbage_bytes_{0};  // mirrors sweeper_.garbage_bytes()
   SessionCache session_cache_;
   State state_;
   std::atomic<ClusterVersion> cluster_version_;  // mirrors state_.cluster_version

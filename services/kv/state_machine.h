@@ -50,9 +50,13 @@ class StateMachine {
     // These options affect only performance.
     size_t cache_bytes = 16 << 20;   // capacity of the cache of recently written versions
     uint32_t max_bucket_keys = 512;  // maximum number of keys per bucket (mvcc/buckets.h)
-    // A value that exceeds this size in bytes is stored in a separate record, so that it is written
-    // only once and never copied to the history.
+    // Before cluster version 3, a value that exceeds this size in bytes is stored in a separate
+    // record, so that it is never copied to the history.
     size_t large_value_threshold = 4096;
+    // Since cluster version 3, all values are stored in the value log. The newest version of a key
+    // also holds a copy of a value of up to this many bytes, which saves a read.
+    size_t small_value_threshold = 128;
+    uint64_t value_file_bytes = 32 << 20;  // size at which a file of the value log is sealed
 
     // Replaces the limits of the cluster version. They affect results and must be the same on all
     // replicas. Only tests set this option.
@@ -108,6 +112,13 @@ class StateMachine {
   // Garbage-collects one batch of the data that compaction has made unreachable. Returns true if
   // there is more to collect. Call from the apply thread.
   virtual absl::StatusOr<bool> Sweep() = 0;
+
+  // Sweep() normally leaves garbage in files that hold mostly live values. After this call, the
+  // next pass of Sweep() also rewrites those files.
+  virtual void RequestDefragmentation() = 0;
+
+  // Returns the size of the garbage that the last pass of Sweep() left in place. Thread-safe.
+  virtual uint64_t garbage_bytes() const = 0;
 
   // Returns ReadView::Hash() of the newest revision. For tests and the simulator.
   virtual absl::StatusOr<uint32_t> Hash() const = 0;

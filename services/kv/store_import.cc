@@ -21,12 +21,13 @@ constexpr int64_t kImportedGrantId = 1;
 
 absl::Status StoreImporter::Put(const KeyValue& kv, uint32_t sub) {  // `sub` is the sub-revision.
   if (absl::Status status = EraseIfPresent(kv.key); !status.ok()) return status;
-  const Version version{.position = {kv.mod_revision, sub},
-                        .create_revision = kv.create_revision,
-                        .version = kv.version,
-                        .lease = kv.lease,
-                        .grant_id = kv.lease != 0 ? kImportedGrantId : 0,
-                        .value = kv.value};
+  Version version{.position = {kv.mod_revision, sub},
+                  .create_revision = kv.create_revision,
+                  .version = kv.version,
+                  .lease = kv.lease,
+                  .grant_id = kv.lease != 0 ? kImportedGrantId : 0,
+                  .value = kv.value};
+  writes().StoreValue(kv.key, version);
   writes().PutNewest(kv.key, nullptr, {version, {}});
   return MaybeWriteBatch(kv.key.size() + kv.value.size());
 }
@@ -56,8 +57,9 @@ absl::Status StoreImporter::SetAuthStore(const AuthStore& auth) {
 }
 
 WriteSet& StoreImporter::writes() {
-  if (!writes_)
-    writes_.emplace(engine_, stored_versions_, buckets_, options_.large_value_threshold);
+  const WriteSet::Layout layout{.uses_value_log = RulesOf(kInitialClusterVersion).uses_value_log,
+                                .large_value_threshold = options_.large_value_threshold};
+  if (!writes_) writes_.emplace(engine_, stored_versions_, buckets_, layout);
   return *writes_;
 }
 
@@ -81,7 +83,7 @@ absl::Status StoreImporter::MaybeWriteBatch(size_t bytes) {
 absl::Status StoreImporter::Write(const State& state) {
   const auto batch = writes_->MakeBatch(state, options_.max_bucket_keys);
   if (!batch.ok()) return batch.status();
-  writes_->MoveVersionsTo(cache_, state.batch_number);
+  writes_->UpdateCache(cache_, state.batch_number);
   if (absl::Status status = engine_.Write(**batch); !status.ok()) return status;
   writes_.reset();
   pending_bytes_ = 0;

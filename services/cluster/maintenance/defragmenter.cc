@@ -35,12 +35,7 @@ absl::Duration Defragmenter::RunOnce() {
     if (!request_) return absl::InfiniteDuration();
     request = std::move(*request_);
   }
-  // Reclaim the space of compacted history. DropHistory() can delete only whole files. The first
-  // call deletes the files that are already obsolete, so that Defragment() does not rewrite them.
-  // The second call deletes any obsolete files that Defragment() has produced.
-  absl::Status status = group_->applier().DropHistory();
-  if (status.ok()) status = group_->deps().state->Get()->engine->Defragment(request.cancel.get());
-  if (status.ok()) status = group_->applier().DropHistory();
+  const absl::Status status = group_->applier().Defragment(request.cancel.get());
   {
     absl::MutexLock lock(&mutex_);
     request_.reset();

@@ -10,7 +10,7 @@
 namespace synod::group {
 namespace {
 
-// DropHistory() sleeps for this long between garbage collection steps to give the apply worker a
+// Defragment() sleeps for this long between garbage collection steps to give the apply worker a
 // chance to acquire the mutex.
 constexpr absl::Duration kGarbageCollectionPause = absl::Milliseconds(1);
 
@@ -55,10 +55,11 @@ absl::Duration Applier::RunOnce() {
   if (!queued_slots_.empty()) Apply(TakeBatch());
   const absl::Duration now = deps_.clock->Monotonic();
   if (!failed_ && now >= next_durable_check_time_) CheckDurableSlot(now);
+  if (!failed_ && is_sweep_due_) is_sweep_due_ = Sweep();
   if (failed_) return absl::InfiniteDuration();
   if (!queued_slots_.empty()) return absl::ZeroDuration();
   stall_meter_.End();
-  return next_durable_check_time_ - now;
+  return is_sweep_due_ ? absl::ZeroDuration() : next_durable_check_time_ - now;
 }
 
 std::vector<paxos::ChosenValue> Applier::TakeBatch() {
@@ -199,17 +200,38 @@ absl::StatusOr<Slot> Applier::Checkpoint(const std::string& dir) {
   return state->machine->applied();
 }
 
-absl::Status Applier::DropHistory() {
-  if (auto status = deps_.state->Get()->engine->Flush(); !status.ok()) return status;
-  absl::StatusOr<bool> has_more = true;
-  while (has_more.ok() && *has_more) {
+absl::Status Applier::Defragment(std::atomic<bool>* cancel) {
+  {
+    absl::MutexLock lock(&mutex_);
+    deps_.state->Get()->machine->RequestDefragmentation();
+  }
+  for (bool has_more = true; has_more;) {
+    if (*cancel) return absl::CancelledError("defragmentation was canceled");
     absl::SleepFor(kGarbageCollectionPause);
     absl::MutexLock lock(&mutex_);
-    has_more = deps_.state->Get()->machine->Sweep();  // One garbage collection step.
+    has_more = !failed_ && Sweep();
+    if (failed_) return absl::InternalError("the state machine has failed");
   }
-  if (!has_more.ok()) return has_more.status();
-  absl::MutexLock lock(&mutex_);
-  return deps_.state->Get()->machine->DurableAppliedSlot().status();
+  // History is dropped only in whole files, and only once its compaction is durable. The first call
+  // deletes the files that are already obsolete, so that the engine does not rewrite them. The
+  // second call deletes any obsolete files that the engine has produced.
+  const auto drop_history = [this] {
+    absl::MutexLock lock(&mutex_);
+    return deps_.state->Get()->machine->DurableAppliedSlot().status();
+  };
+  absl::Status status = deps_.state->Get()->engine->Flush();
+  if (status.ok()) status = drop_history();
+  if (status.ok()) status = deps_.state->Get()->engine->Defragment(cancel);
+  return status.ok() ? drop_history() : status;
+}
+
+bool Applier::Sweep() {
+  const std::shared_ptr<State> state = deps_.state->Get();
+  const absl::StatusOr<bool> has_more = state->machine->Sweep();
+  if (has_more.ok()) return *has_more;
+  failed_ = true;
+  deps_.host->OnStateFailure(*state, "deleting obsolete records", has_more.status());
+  return false;
 }
 
 void Applier::CheckDurableSlot(absl::Duration now) {
@@ -225,13 +247,7 @@ void Applier::CheckDurableSlot(absl::Duration now) {
     durable_slot_ = *durable_slot;
     deps_.inbox->PostDurableSlot(durable_slot_);
   }
-  const absl::StatusOr<bool> has_more = state->machine->Sweep();
-  if (!has_more.ok()) {
-    failed_ = true;
-    deps_.host->OnStateFailure(*state, "deleting obsolete records", has_more.status());
-    return;
-  }
-  if (*has_more) next_durable_check_time_ = now;
+  is_sweep_due_ = true;
   const Slot applied = state->machine->applied();
   if (applied - std::max(durable_slot_, flush_requested_slot_) >= options_.flush_threshold_slots ||
       bytes_since_flush_ >= options_.flush_threshold_bytes) {

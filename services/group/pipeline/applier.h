@@ -87,9 +87,9 @@ class Applier {
   // Copies the durable state to `dir`, which must not exist. Returns the applied slot of the copy.
   absl::StatusOr<Slot> Checkpoint(const std::string& dir);
 
-  // Flushes the applied state, and then deletes the key history below the compaction revision. The
-  // flush comes first because crash recovery may otherwise need that history. Blocks until done.
-  absl::Status DropHistory();
+  // Reclaims all space that compactions have made unreachable. Blocks until done, while slots
+  // continue to be applied. Returns a Cancelled error soon after `*cancel` becomes true.
+  absl::Status Defragment(std::atomic<bool>* cancel);
 
   // Returns the size of the values that have been posted but not yet applied.
   size_t backlog_bytes() const { return mailbox_.backlog(); }
@@ -112,6 +112,8 @@ class Applier {
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Publish(Slot applied, Results results);  // Completes the waiting writes and reads.
   void CheckDurableSlot(absl::Duration now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // Runs one step of garbage collection. Returns true if more steps are needed.
+  bool Sweep() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   absl::Duration Flush();
 
   const Options options_;
@@ -127,6 +129,7 @@ class Applier {
   absl::Mutex mutex_;  // Held while applying slots or replacing the state.
   bool paused_ ABSL_GUARDED_BY(mutex_) = false;
   bool failed_ ABSL_GUARDED_BY(mutex_) = false;
+  bool is_sweep_due_ ABSL_GUARDED_BY(mutex_) = false;
   paxos::ConfigurationHistory configurations_ ABSL_GUARDED_BY(mutex_);
   absl::Duration next_durable_check_time_ ABSL_GUARDED_BY(mutex_);
   Slot durable_slot_ ABSL_GUARDED_BY(mutex_);

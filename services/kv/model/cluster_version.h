@@ -64,6 +64,7 @@ struct ClusterVersionRules {
   // Number of the stored format of the state (mvcc/format.h). Every version has its own number, so
   // a release never opens the state of a version that it does not support.
   uint32_t state_format = 6;
+  bool uses_value_log = false;  // Whether new values go to the engine's value log.
 
   // Size of a command's response, including a fixed overhead per key-value pair. The overhead
   // dominates the memory use when keys and values are small.
@@ -95,7 +96,16 @@ inline constexpr ClusterVersionRules kVersion2Rules = [] {
   return rules;
 }();
 
-inline constexpr ClusterVersionRules kRulesByVersion[] = {kVersion1Rules, kVersion2Rules};
+// Version 3 changes where values are stored. It changes no result.
+inline constexpr ClusterVersionRules kVersion3Rules = [] {
+  ClusterVersionRules rules = kVersion2Rules;
+  rules.state_format = 8;
+  rules.uses_value_log = true;
+  return rules;
+}();
+
+inline constexpr ClusterVersionRules kRulesByVersion[] = {kVersion1Rules, kVersion2Rules,
+                                                          kVersion3Rules};
 
 inline constexpr ClusterVersion kInitialClusterVersion = 1;
 inline constexpr ClusterVersion kNewestClusterVersion = std::size(kRulesByVersion);

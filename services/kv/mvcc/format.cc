@@ -3,6 +3,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/byte_buffer.h"
 #include "common/base/bytes.h"
+#include "services/kv/mvcc/format_fields.h"
 
 namespace synod::kv {
 namespace {
@@ -12,7 +13,6 @@ constexpr absl::string_view kReplacedPrefix = "kv.replaced.";
 constexpr absl::string_view kLeasePrefix = "kv.lease.";
 constexpr absl::string_view kLeaseIndexPrefix = "kv.attached.";
 constexpr size_t kPositionBytes = 12;
-constexpr size_t kVersionOverheadBytes = 49;  // excluding the value
 
 template <std::unsigned_integral T>
 void AppendBigEndian(auto& out, T value) {
@@ -27,47 +27,6 @@ T ReadBigEndian(absl::string_view bytes) {
     value = static_cast<T>(value << 8) | static_cast<uint8_t>(bytes[i]);
   }
   return value;
-}
-
-void AppendNumber(auto& out, int64_t value) {
-  AppendFixed(out, static_cast<uint64_t>(value));
-}
-
-int64_t ReadNumber(ByteReader& reader) {
-  return static_cast<int64_t>(reader.ReadFixed<uint64_t>());
-}
-
-void AppendPosition(auto& out, Position position) {
-  AppendNumber(out, position.revision);
-  AppendFixed(out, position.sub);
-}
-
-Position ReadPosition(ByteReader& reader) {
-  Position position;
-  position.revision = ReadNumber(reader);
-  position.sub = reader.ReadFixed<uint32_t>();
-  return position;
-}
-
-// Appends all fields of `version` except its position.
-void AppendVersionFields(ByteBuffer& out, const Version& version) {
-  AppendNumber(out, version.create_revision);
-  AppendNumber(out, version.version);
-  AppendNumber(out, version.lease);
-  if (version.lease != 0) AppendNumber(out, version.grant_id);
-  AppendBytes(out, version.value);
-  const bool is_out_of_line = version.value_position != Position();  // Value stored separately.
-  AppendFixed(out, static_cast<uint8_t>(is_out_of_line));
-  if (is_out_of_line) AppendPosition(out, version.value_position);
-}
-
-void ReadVersionFields(ByteReader& reader, Version* version) {
-  version->create_revision = ReadNumber(reader);
-  version->version = ReadNumber(reader);
-  version->lease = ReadNumber(reader);
-  version->grant_id = version->lease != 0 ? ReadNumber(reader) : 0;
-  version->value = reader.ReadBytes();
-  version->value_position = reader.ReadFixed<uint8_t>() != 0 ? ReadPosition(reader) : Position();
 }
 
 }  // namespace
@@ -88,69 +47,6 @@ KeyValue ToKeyValue(const KeyValueView& view) {
           .mod_revision = view.mod_revision,
           .version = view.version,
           .lease = view.lease};
-}
-
-std::string EncodeNewest(const NewestRecord& newest) {
-  ByteBuffer out(kVersionOverheadBytes + newest.version.value.size() + newest.skip_path.size());
-  AppendPosition(out, newest.version.position);
-  AppendVersionFields(out, newest.version);
-  out.append(newest.skip_path.data(), newest.skip_path.size());
-  return out.Release();
-}
-
-bool DecodeNewest(absl::string_view bytes, NewestRecord* newest) {
-  ByteReader reader(bytes);
-  newest->version.position = ReadPosition(reader);
-  ReadVersionFields(reader, &newest->version);
-  newest->skip_path = reader.remaining();
-  return reader.ok();
-}
-
-std::string EncodeHistory(const HistoryRecord& record) {
-  ByteBuffer out(1 + 2 * kPositionBytes + kVersionOverheadBytes + record.upper.size() +
-                 (record.replaced ? record.replaced->version.value.size() : 0));
-  AppendFixed(out, static_cast<uint8_t>(record.kind));
-  if (record.kind == HistoryRecord::Kind::kDeleteRange) {
-    out.append(record.upper.data(), record.upper.size());
-    return out.Release();
-  }
-  if (record.kind == HistoryRecord::Kind::kDeleteKeys) {
-    AppendBytes(out, record.upper);
-    out.append(record.keys.data(), record.keys.size());
-    return out.Release();
-  }
-  AppendPosition(out, record.skip_pointer);
-  if (record.replaced) {
-    AppendPosition(out, record.replaced->version.position);
-    AppendPosition(out, record.replaced->bulk_deleted_at);
-    AppendVersionFields(out, record.replaced->version);
-  }
-  return out.Release();
-}
-
-bool DecodeHistory(absl::string_view bytes, HistoryRecord* record) {
-  ByteReader reader(bytes);
-  const auto kind = reader.ReadFixed<uint8_t>();
-  if (kind > static_cast<uint8_t>(HistoryRecord::Kind::kDeleteKeys)) return false;
-  *record = {};
-  record->kind = static_cast<HistoryRecord::Kind>(kind);
-  if (record->kind == HistoryRecord::Kind::kDeleteRange) {
-    record->upper = reader.remaining();
-    return reader.ok();
-  }
-  if (record->kind == HistoryRecord::Kind::kDeleteKeys) {
-    record->upper = reader.ReadBytes();
-    record->keys = reader.remaining();
-    return reader.ok();
-  }
-  record->skip_pointer = ReadPosition(reader);
-  if (reader.ok() && !reader.done()) {
-    VersionLifetime& replaced = record->replaced.emplace();
-    replaced.version.position = ReadPosition(reader);
-    replaced.bulk_deleted_at = ReadPosition(reader);
-    ReadVersionFields(reader, &replaced.version);
-  }
-  return reader.done();
 }
 
 std::string HistoryKey(Position position, absl::string_view key) {

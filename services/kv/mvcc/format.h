@@ -4,7 +4,7 @@
 // historical reads (skip_path.h).
 //
 //   kCurrent  key                      -> the key's newest version or tombstone, and its skip path
-//   kHistory  position, key            -> the kind of change, and the version that it replaced
+//   kHistory  position, key            -> the kind of change, and the new and the replaced version
 //             position, key            -> for a bulk delete: the upper bound of the range
 //             position, key            -> for a bulk lease revocation: a page of the deleted keys
 //   kValues   position, key            -> a large value, keyed by the position of its put
@@ -24,6 +24,10 @@
 //             "kv.configurations"      -> cluster membership (StateMachine::configurations)
 //             "kv.last_backup"         -> time and revision of the last backup (cluster version 2)
 //
+// Since cluster version 3, values are stored in the engine's value log, and versions hold their
+// addresses. Earlier cluster versions stored a value inline, or in kValues if it was large. Those
+// records are not converted, so a store may contain both kinds.
+//
 // Numbers in values are little-endian (common/base/bytes.h). Positions in keys are big-endian, so
 // that bytewise order matches numeric order. Decoders never read out of bounds and return false for
 // malformed input. Decoded string views point into the input.
@@ -40,6 +44,7 @@
 #include "common/base/ids.h"
 #include "services/kv/model/types.h"
 #include "services/kv/mvcc/position.h"
+#include "services/storage/engine/value_record.h"
 
 namespace synod::kv {
 
@@ -57,9 +62,12 @@ struct Version {
   Revision create_revision = 0;
   int64_t version = 0;  // zero for a tombstone, which has no lease and no value
   int64_t lease = 0;
-  int64_t grant_id = 0;       // distinguishes grants that reuse the same lease ID
-  absl::string_view value{};  // empty if the value is stored out of line
-  Position value_position{};  // location of a large value in kValues; Position() if inline
+  int64_t grant_id = 0;  // distinguishes grants that reuse the same lease ID
+  // If the value is stored out of line, this field is either empty or a copy of the value. See
+  // ValueReader (versions.h).
+  absl::string_view value{};
+  storage::ValueExtent value_address{};  // location in the value log, or empty
+  Position value_position{};             // location in kValues, or Position()
 
   bool is_live() const { return version != 0; }
   Revision mod_revision() const { return position.revision; }
@@ -88,15 +96,17 @@ struct VersionLifetime {
   Position dead_since() const { return version.is_live() ? bulk_deleted_at : version.position; }
 };
 
-// Describes how a command changed one key, or all live keys in a range. The record does not contain
-// the new version. That version stays in kCurrent until it is replaced, and then moves to the key's
-// next history record.
+// Describes how a command changed one key, or all live keys in a range. Watches read the new
+// version. Historical reads use the replaced version instead, so that compaction can drop all older
+// records.
 struct HistoryRecord {
   enum class Kind : uint8_t { kPut, kDelete, kDeleteRange, kDeleteKeys };
 
   Kind kind = Kind::kPut;
   Position skip_pointer{};                    // see SkipPath::skip_pointer()
   std::optional<VersionLifetime> replaced{};  // unset if there is no readable older version
+  // The new version of a kPut, without its position. Unset before cluster version 3.
+  std::optional<Version> written{};
   absl::string_view upper{};  // kDeleteRange and kDeleteKeys; exclusive, empty if unbounded
   absl::string_view keys{};   // kDeleteKeys only: sorted keys, encoded with AppendBytes()
 };

@@ -15,6 +15,12 @@ namespace {
 // Estimated number of bytes copied per deleted key, used when the value has not been read.
 constexpr size_t kAssumedVersionBytes = 4096;
 
+// The history refers to the value log even if kCurrent has a copy of the value.
+Version WithoutCopyOfValue(Version version) {
+  if (!version.value_address.empty()) version.value = {};
+  return version;
+}
+
 }  // namespace
 
 absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudget& budget) {
@@ -31,9 +37,9 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudg
 
   PutResponse response;
   if (request.prev_kv && key_exists) {
-    std::string value;
+    ValueReader values(writes_);
     Version previous = old_version;
-    const absl::Status status = FetchValue(writes_, request.key, &previous, &value);
+    const absl::Status status = values.Fetch(request.key, &previous);
     if (!status.ok()) return status;
     response.prev_kv = ToKeyValue(request.key, previous);
     if (!budget.ChargeResponse(*response.prev_kv)) return response;
@@ -51,8 +57,14 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudg
     if (!lease_grant_id.ok()) return lease_grant_id.status();
     new_version.grant_id = *lease_grant_id;
   }
-  new_version.value = request.ignore_value ? old_version.value : absl::string_view(request.value);
-  new_version.value_position = request.ignore_value ? old_version.value_position : Position();
+  if (request.ignore_value) {
+    new_version.value = old_version.value;
+    new_version.value_address = old_version.value_address;
+    new_version.value_position = old_version.value_position;
+  } else {
+    new_version.value = request.value;
+  }
+  writes_.StoreValue(request.key, new_version);
   const absl::Status status = Write(request.key, *found ? &current : nullptr, new_version);
   if (!status.ok()) return status;
   ++change_count_;
@@ -152,11 +164,15 @@ absl::Status Mutation::Write(absl::string_view key, const NewestRecord* current,
                              const Version& new_version) {
   HistoryRecord record{.kind = new_version.is_live() ? HistoryRecord::Kind::kPut
                                                      : HistoryRecord::Kind::kDelete};
+  if (new_version.is_live() && writes_.uses_value_log()) {
+    record.written = WithoutCopyOfValue(new_version);
+  }
   SkipPath path;  // Speeds up searches of the key's history (see skip_path.h).
   if (current != nullptr) {
     const Deletions* deletions = writes_.buckets().DeletionsAt(key);
     const Version& old_version = current->version;
-    const VersionLifetime replaced{old_version, FindDeletionPosition(deletions, old_version)};
+    const VersionLifetime replaced{WithoutCopyOfValue(old_version),
+                                   FindDeletionPosition(deletions, old_version)};
     // A version that was deleted at or before the compaction revision may be garbage-collected at
     // any time, so treat it as absent.
     const bool is_readable = replaced.dead_since() == Position() ||

@@ -39,7 +39,6 @@ class PendingRecords {
 
   bool empty() const { return records_.empty(); }
   const Map& records() const { return records_; }
-  Map& records() { return records_; }
 
  private:
   struct UndoRecord {

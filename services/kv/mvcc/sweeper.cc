@@ -19,12 +19,21 @@ constexpr absl::string_view kFirstKey("\0", 1);
 
 }  // namespace
 
-absl::StatusOr<bool> Sweeper::Sweep(const storage::EngineReader& engine, Revision compact_revision,
-                                    WriteSet& writes) {
-  absl::Status status = SweepKeys(compact_revision, writes);
-  if (status.ok()) status = SweepValues(engine, compact_revision, writes);
+absl::StatusOr<bool> Sweeper::Sweep(RevisionBounds bounds, WriteSet& writes) {
+  absl::Status status = SweepKeys(bounds.compact_revision, writes);
+  if (status.ok()) status = SweepValues(bounds.compact_revision, writes);
+  // The collector starts after the keys have been swept, because dead keys can refer to values.
+  if (!key_pass_.in_progress && !value_collector_.in_progress() &&
+      (is_defragmentation_requested_ || collected_revision_ < key_pass_.compact_revision)) {
+    collected_revision_ = key_pass_.compact_revision;
+    value_collector_.Start(std::exchange(is_defragmentation_requested_, false)
+                               ? ValueCollector::Mode::kDefragment
+                               : ValueCollector::Mode::kSparseFiles);
+  }
+  if (status.ok() && value_collector_.in_progress()) status = value_collector_.Step(bounds, writes);
   if (!status.ok()) return status;
-  return key_pass_.in_progress || value_pass_.in_progress;
+  return key_pass_.in_progress || value_pass_.in_progress || value_collector_.in_progress() ||
+         is_defragmentation_requested_ || collected_revision_ < bounds.compact_revision;
 }
 
 bool Sweeper::MaybeStartPass(Revision compact_revision, absl::string_view first_key, Pass& pass) {
@@ -82,14 +91,13 @@ absl::StatusOr<bool> Sweeper::SweepBucket(Revision compact_revision, WriteSet& w
   return !key_pass_.next_key.empty();
 }
 
-absl::Status Sweeper::SweepValues(const storage::EngineReader& engine, Revision compact_revision,
-                                  WriteSet& writes) {
+absl::Status Sweeper::SweepValues(Revision compact_revision, WriteSet& writes) {
   // Resume where the previous pass ended. This avoids scanning the storage engine's tombstones for
   // records that were already erased.
   const std::string first_key = std::max(value_pass_.next_key, ReplacedValueKey(Position()));
   if (!MaybeStartPass(compact_revision, first_key, value_pass_)) return absl::OkStatus();
   const std::string end = ReplacedValueKey(ReadBoundAfter(compact_revision));
-  const auto it = engine.NewIterator(storage::Column::kMeta, first_key, end);
+  const auto it = engine_.NewIterator(storage::Column::kMeta, first_key, end);
   it->SeekToFirst();
   for (int remaining_records = kSweepBatchSize; it->Valid() && remaining_records > 0;
        it->Next(), --remaining_records) {

@@ -1,6 +1,6 @@
 // Incrementally garbage-collects ("sweeps") data that compaction has made unreachable. A key is
-// unreachable if it was deleted at or before the compaction revision. So is a large value (one that
-// is stored in a separate record) that was overwritten at or before that revision.
+// unreachable if it was deleted at or before the compaction revision. So is a value that was
+// overwritten at or before that revision. See value_collector.h for values in the value log.
 //
 // Sweeping does not change command results, hashes, or reads at or after the compaction revision.
 // Replicas may therefore sweep at different times, and it is safe to start from the beginning after
@@ -15,6 +15,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "services/kv/mvcc/format.h"
+#include "services/kv/mvcc/value_collector.h"
 #include "services/kv/mvcc/write_set.h"
 #include "services/storage/engine/engine.h"
 
@@ -22,10 +23,17 @@ namespace synod::kv {
 
 class Sweeper {
  public:
-  // Erases the next batch of garbage by adding deletions to `writes`. `writes` must be backed by
-  // `engine`. Returns false if no garbage is left for this `compact_revision`.
-  absl::StatusOr<bool> Sweep(const storage::EngineReader& engine, Revision compact_revision,
-                             WriteSet& writes);
+  // See ValueCollector for the parameters.
+  Sweeper(storage::Engine& engine, uint64_t value_file_bytes)
+      : engine_(engine), value_collector_(engine, value_file_bytes) {}
+
+  // Erases the next batch of garbage by adding changes to `writes`, which must be empty and must be
+  // committed before the next call. Returns false if no work is left for this compaction revision.
+  absl::StatusOr<bool> Sweep(RevisionBounds bounds, WriteSet& writes);
+
+  // See the corresponding methods of StateMachine.
+  void RequestDefragmentation() { is_defragmentation_requested_ = true; }
+  uint64_t garbage_bytes() const { return value_collector_.garbage_bytes(); }
 
  private:
   absl::Status SweepKeys(Revision compact_revision, WriteSet& writes);
@@ -33,8 +41,7 @@ class Sweeper {
   // is complete.
   absl::StatusOr<bool> SweepBucket(Revision compact_revision, WriteSet& writes,
                                    int& remaining_records);
-  absl::Status SweepValues(const storage::EngineReader& engine, Revision compact_revision,
-                           WriteSet& writes);
+  absl::Status SweepValues(Revision compact_revision, WriteSet& writes);  // in kValues
 
   // The progress of one full scan for garbage. A new pass starts after the compaction revision
   // advances.
@@ -46,8 +53,12 @@ class Sweeper {
   // Starts a new pass if one is needed. Returns true if a pass is in progress.
   static bool MaybeStartPass(Revision compact_revision, absl::string_view first_key, Pass& pass);
 
+  storage::Engine& engine_;
   Pass key_pass_;
   Pass value_pass_;
+  ValueCollector value_collector_;
+  Revision collected_revision_ = -1;  // the compaction that started the collector's latest pass
+  bool is_defragmentation_requested_ = false;
 };
 
 }  // namespace synod::kv

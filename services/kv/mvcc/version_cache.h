@@ -14,6 +14,7 @@
 #include <cstdint>
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "absl/strings/string_view.h"
 
@@ -29,20 +30,16 @@ class VersionCache {
   bool Find(absl::string_view key, uint64_t batch_number, std::string* bytes) const;
 
   // Call Insert() when a batch writes `key`, and Erase() when `key` is erased from the engine. When
-  // the cache is full, the least recently written entries are evicted.
-  void Insert(absl::string_view key, uint64_t batch_number, std::string bytes);
+  // the cache is full, the oldest entries are evicted.
+  void Insert(absl::string_view key, uint64_t batch_number, absl::string_view bytes);
   void Erase(absl::string_view key);
-
-  size_t size_bytes() const;
 
  private:
   class Shard;
 
-  Shard& ShardOf(absl::string_view key) const;
+  Shard& ShardOf(uint64_t hash) const;
 
-  const size_t shard_count_;
-  const size_t generation_bytes_;  // capacity of one generation (see version_cache.cc)
-  const std::unique_ptr<Shard[]> shards_;
+  std::vector<std::unique_ptr<Shard>> shards_;
 };
 
 }  // namespace synod::kv

@@ -14,6 +14,10 @@ namespace {
 
 using storage::Column;
 
+constexpr size_t kMaxReadAheadBytes = 128 << 10;
+// Copying this many unneeded bytes costs about as much as another read.
+constexpr size_t kMaxReadAheadGapBytes = 4 << 10;
+
 // Finds the newest version of `key` before `read_bound` by walking the history backward from
 // `start`. Returns false if there is no such version. Precondition: `start` >= `read_bound`. The
 // walk visits only records that are newer than the compaction revision. `*found` points into
@@ -71,7 +75,7 @@ class LiveKeyVisitor {
         visible.bulk_deleted_at != Position() && visible.bulk_deleted_at < read_bound;
     if (!visible.version.is_live() || is_bulk_deleted) return true;
     if (options_.fetch_values) {
-      absl::Status fetch_status = FetchValue(versions_, key, &visible.version, &value_buffer_);
+      absl::Status fetch_status = values_.Fetch(key, &visible.version);
       if (!fetch_status.ok()) return Fail(std::move(fetch_status));
     }
     stopped_ = !visit_(key, visible.version);
@@ -91,7 +95,7 @@ class LiveKeyVisitor {
   const ReadOptions options_;
   const VersionVisitor visit_;
   std::string history_buffer_;
-  std::string value_buffer_;
+  ValueReader values_{versions_};
   bool stopped_ = false;
   absl::Status status_;
 };
@@ -154,6 +158,10 @@ absl::Status EngineVersions::GetValue(Position position, absl::string_view key,
   return absl::DataLossError(absl::StrCat("value missing at key ", absl::CHexEscape(value_key)));
 }
 
+absl::StatusOr<std::string> EngineVersions::ReadValues(storage::ValueExtent extent) const {
+  return reader_.ReadValues(extent);
+}
+
 absl::Status EngineVersions::WalkHistory(Position from, Position to, HistoryVisitor visit) const {
   const auto it = reader_.NewIterator(Column::kHistory, HistoryKey(from), HistoryKey(to));
   for (it->SeekToFirst(); it->Valid(); it->Next()) {
@@ -179,12 +187,40 @@ std::array<Span, 2> EdgesOf(const Span& span, const Buckets::CoveredRange& cover
   return {Span{span.lower, lower}, upper.empty() ? empty_span : Span{upper, span.upper}};
 }
 
-absl::Status FetchValue(const Versions& versions, absl::string_view key, Version* version,
-                        std::string* bytes) {
-  if (version->value_position == Position()) return absl::OkStatus();
-  const absl::Status status = versions.GetValue(version->value_position, key, bytes);
-  version->value = *bytes;
-  return status;
+absl::Status ValueReader::Fetch(absl::string_view key, Version* version) {
+  if (version->value_position != Position()) {
+    buffered_ = {};
+    const absl::Status status = versions_.GetValue(version->value_position, key, &buffer_);
+    version->value = buffer_;
+    return status;
+  }
+  const storage::ValueExtent address = version->value_address;
+  if (address.empty() || !version->value.empty()) return absl::OkStatus();
+  if (address.file != buffered_.file || address.offset < buffered_.offset ||
+      address.end() > buffered_.end()) {
+    if (absl::Status status = FillBuffer(address); !status.ok()) return status;
+  }
+  used_bytes_ += address.size;
+  const auto value = storage::ParseValueRecord(
+      address, absl::string_view(buffer_).substr(address.offset - buffered_.offset));
+  if (value.ok()) version->value = *value;
+  return value.status();
+}
+
+// The read-ahead is proportional to the part of the previous read that was used, so no order of
+// values can cause much waste.
+absl::Status ValueReader::FillBuffer(storage::ValueExtent address) {
+  const bool is_sequential = address.file == buffered_.file && address.offset >= buffered_.offset &&
+                             address.offset <= buffered_.end() + kMaxReadAheadGapBytes;
+  if (is_sequential) {
+    address.size += static_cast<uint32_t>(std::min(2 * used_bytes_, kMaxReadAheadBytes));
+  }
+  absl::StatusOr<std::string> bytes = versions_.ReadValues(address);
+  if (!bytes.ok()) return bytes.status();
+  buffer_ = *std::move(bytes);
+  buffered_ = {address.file, address.offset, static_cast<uint32_t>(buffer_.size())};
+  used_bytes_ = 0;
+  return absl::OkStatus();
 }
 
 absl::StatusOr<std::optional<LeaseRecord>> ReadLease(const Versions& versions, int64_t id) {

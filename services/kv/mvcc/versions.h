@@ -49,9 +49,12 @@ class Versions {
   virtual absl::Status GetHistory(Position position, absl::string_view key,
                                   std::string* bytes) const = 0;
 
-  // Reads the out-of-line value that was written for `key` at `position`. The value must exist.
+  // Reads the value that was written to kValues for `key` at `position`. The value must exist.
   virtual absl::Status GetValue(Position position, absl::string_view key,
                                 std::string* value) const = 0;
+
+  // Reads from the value log. See storage::EngineReader::ReadValues().
+  virtual absl::StatusOr<std::string> ReadValues(storage::ValueExtent extent) const = 0;
 
   // Visits every history record in [from, to), in order.
   using HistoryVisitor = absl::FunctionRef<bool(Position position, absl::string_view key,
@@ -93,6 +96,7 @@ class EngineVersions final : public Versions {
                           std::string* bytes) const override;
   absl::Status GetValue(Position position, absl::string_view key,
                         std::string* value) const override;
+  absl::StatusOr<std::string> ReadValues(storage::ValueExtent extent) const override;
   absl::Status WalkHistory(Position from, Position to, HistoryVisitor visit) const override;
   absl::StatusOr<bool> GetMeta(absl::string_view key, std::string* bytes) const override;
   absl::Status WalkMeta(absl::string_view lower, absl::string_view upper,
@@ -123,10 +127,24 @@ constexpr ReadBound ReadBoundAfter(Revision revision) {
   return {revision + 1, 0};
 }
 
-// If the value of `version` is stored out of line, reads it into `*bytes` and points
-// `version->value` at it.
-absl::Status FetchValue(const Versions& versions, absl::string_view key, Version* version,
-                        std::string* bytes);
+// Reads the values that are stored out of line. While the requested values follow each other in the
+// value log, as those of a watch do, the reader fetches many of them at once. Not thread-safe.
+class ValueReader {
+ public:
+  // The reader must not be used across WriteSet::Undo().
+  explicit ValueReader(const Versions& versions) : versions_(versions) {}
+
+  // Sets `version->value` if necessary. The value is valid until the next call.
+  absl::Status Fetch(absl::string_view key, Version* version);
+
+ private:
+  absl::Status FillBuffer(storage::ValueExtent address);
+
+  const Versions& versions_;
+  std::string buffer_;
+  storage::ValueExtent buffered_;  // the part of the value log that is in `buffer_`
+  size_t used_bytes_ = 0;          // total size of the records returned from `buffer_`
+};
 
 // Returns the lease with this ID, or nullopt if there is none.
 absl::StatusOr<std::optional<LeaseRecord>> ReadLease(const Versions& versions, int64_t id);

@@ -12,7 +12,7 @@ using storage::Column;
 
 namespace {
 
-// When a key is deleted individually, rather than by BulkDelete(), its value is copied to the
+// When a key is deleted individually, rather than by BulkDelete(), its version is copied to the
 // history. This is the limit on the bytes copied in one batch, as a multiple of the large-value
 // threshold.
 constexpr size_t kBatchCopyLimitFactor = 1024;
@@ -90,6 +90,12 @@ absl::Status WriteSet::GetValue(Position position, absl::string_view key,
   return absl::OkStatus();
 }
 
+absl::StatusOr<std::string> WriteSet::ReadValues(storage::ValueExtent extent) const {
+  const storage::ValueExtent tail = engine_.value_log_tail();
+  if (extent.file != tail.file || extent.offset < tail.size) return stored_.ReadValues(extent);
+  return std::string(absl::ClippedSubstr(value_records_, extent.offset - tail.size, extent.size));
+}
+
 absl::Status WriteSet::WalkHistory(Position from, Position to, HistoryVisitor visit) const {
   bool stopped = false;
   const absl::Status status = stored_.WalkHistory(
@@ -110,9 +116,8 @@ absl::Status WriteSet::WalkHistory(Position from, Position to, HistoryVisitor vi
 }
 
 void WriteSet::Begin() {
-  history_size_at_begin_ = history_.size();
-  values_size_at_begin_ = values_.size();
-  replaced_values_size_at_begin_ = replaced_values_.size();
+  sizes_at_begin_ = {history_.size(), value_records_.size(), values_.size(),
+                     replaced_values_.size()};
   newest_.Begin();
   meta_.Begin();
   buckets_.Begin();
@@ -121,23 +126,36 @@ void WriteSet::Begin() {
 void WriteSet::Undo() {
   newest_.Undo();
   meta_.Undo();
-  history_.resize(history_size_at_begin_);
-  values_.resize(values_size_at_begin_);
-  replaced_values_.resize(replaced_values_size_at_begin_);
+  history_.resize(sizes_at_begin_.history);
+  value_records_.resize(sizes_at_begin_.value_records);
+  values_.resize(sizes_at_begin_.values);
+  replaced_values_.resize(sizes_at_begin_.replaced_values);
   buckets_.Undo();
+}
+
+void WriteSet::StoreValue(absl::string_view key, Version& version) {
+  if (version.value.empty() || !version.value_address.empty()) return;
+  if (layout_.uses_value_log) {
+    version.value_address = AppendValue(version.value);
+    if (version.value.size() > layout_.small_value_threshold) version.value = {};
+  } else if (version.value.size() > layout_.large_value_threshold) {
+    buffered_bytes_ += version.value.size();
+    values_.push_back({HistoryKey(version.position, key), std::string(version.value)});
+    version.value_position = version.position;
+    version.value = {};
+  }
+}
+
+storage::ValueExtent WriteSet::AppendValue(absl::string_view value) {
+  buffered_bytes_ += value.size();
+  return storage::AppendValueRecord(engine_.value_log_tail(), value, value_records_);
 }
 
 void WriteSet::PutNewest(absl::string_view key, const Version* old_version,
                          const NewestRecord& newest) {
   buckets_.Update(key, old_version, &newest.version);
   buffered_bytes_ += key.size() + newest.version.value.size();
-  NewestRecord stored_record = newest;
-  Version& version = stored_record.version;
-  if (version.value.size() > large_value_threshold_ && version.value_position == Position()) {
-    values_.push_back({HistoryKey(version.position, key), std::string(version.value)});
-    version.value_position = version.position;
-  }
-  if (version.value_position != Position()) version.value = {};  // Stored in Column::kValues.
+  const Version& version = newest.version;
   if (old_version != nullptr && old_version->value_position != Position() &&
       old_version->value_position != version.value_position) {
     replaced_values_.push_back(
@@ -151,7 +169,7 @@ void WriteSet::PutNewest(absl::string_view key, const Version* old_version,
     PutMeta(LeaseIndexKey(version.lease, version.grant_id, key),
             EncodeLeaseIndexValue(version.position));
   }
-  newest_.Set(key, EncodeNewest(stored_record));
+  newest_.Set(key, EncodeNewest(newest));
 }
 
 void WriteSet::EraseNewest(absl::string_view key, const Version& old_version) {
@@ -175,8 +193,8 @@ void WriteSet::DeleteCoveredRange(const Buckets::CoveredRange& covered, Position
 }
 
 bool WriteSet::CanDeleteIndividually(size_t bytes) const {
-  return bytes <= kSmallDeleteFactor * large_value_threshold_ ||
-         buffered_bytes_ + bytes <= kBatchCopyLimitFactor * large_value_threshold_;
+  return bytes <= kSmallDeleteFactor * layout_.large_value_threshold ||
+         buffered_bytes_ + bytes <= kBatchCopyLimitFactor * layout_.large_value_threshold;
 }
 
 absl::Status WriteSet::BulkDelete(absl::string_view lower, absl::string_view upper,
@@ -223,16 +241,18 @@ absl::StatusOr<std::unique_ptr<storage::EngineBatch>> WriteSet::MakeBatch(
   for (const std::string& key : replaced_values_) batch->Put(Column::kMeta, key, "");
   for (const std::string& key : erased_replaced_values_) batch->Delete(Column::kMeta, key);
   for (const std::string& key : erased_values_) batch->Delete(Column::kValues, key);
+  batch->AppendValues(value_records_);
+  for (const uint64_t file : deleted_value_files_) batch->DeleteValueFile(file);
   AddToBatch(*batch, Column::kCurrent, newest_);
   const absl::Status status = buckets_.Write(*this, max_bucket_keys, *batch);
   if (!status.ok()) return status;
   return batch;
 }
 
-void WriteSet::MoveVersionsTo(VersionCache& cache, uint64_t batch) {
-  for (auto& [key, bytes] : newest_.records()) {
+void WriteSet::UpdateCache(VersionCache& cache, uint64_t batch) const {
+  for (const auto& [key, bytes] : newest_.records()) {
     if (bytes) {
-      cache.Insert(key, batch, std::move(*bytes));
+      cache.Insert(key, batch, *bytes);
     } else {
       cache.Erase(key);
     }

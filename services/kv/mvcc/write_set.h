@@ -22,15 +22,18 @@ namespace synod::kv {
 
 class WriteSet final : public Versions {
  public:
+  // Determines where new values are stored. See StateMachine::Options for the sizes.
+  struct Layout {
+    bool uses_value_log = false;
+    size_t large_value_threshold = 0;
+    size_t small_value_threshold = 0;
+  };
+
   // `stored` must read from `engine`. `buckets` is updated in place. `engine`, `stored` and
-  // `buckets` must outlive this object. Values larger than `large_value_threshold` bytes are stored
-  // out of line.
-  WriteSet(storage::Engine& engine, const Versions& stored, Buckets& buckets,
-           size_t large_value_threshold)
-      : engine_(engine),
-        stored_(stored),
-        buckets_(buckets),
-        large_value_threshold_(large_value_threshold) {}
+  // `buckets` must outlive this object. Once a value has been stored, the tail of the value log
+  // must not change until the batch is written.
+  WriteSet(storage::Engine& engine, const Versions& stored, Buckets& buckets, Layout layout)
+      : engine_(engine), stored_(stored), buckets_(buckets), layout_(layout) {}
 
   absl::StatusOr<bool> GetNewest(absl::string_view key, std::string* bytes) const override;
   absl::Status WalkNewest(absl::string_view lower, absl::string_view upper,
@@ -39,6 +42,7 @@ class WriteSet final : public Versions {
                           std::string* bytes) const override;
   absl::Status GetValue(Position position, absl::string_view key,
                         std::string* value) const override;
+  absl::StatusOr<std::string> ReadValues(storage::ValueExtent extent) const override;
   absl::Status WalkHistory(Position from, Position to, HistoryVisitor visit) const override;
   absl::StatusOr<bool> GetMeta(absl::string_view key, std::string* bytes) const override;
   absl::Status WalkMeta(absl::string_view lower, absl::string_view upper,
@@ -48,6 +52,23 @@ class WriteSet final : public Versions {
   // Begin() marks the start of a command. Undo() reverts the changes of that command.
   void Begin();
   void Undo();
+
+  bool uses_value_log() const { return layout_.uses_value_log; }
+
+  // Allocates room for values with a total size of `bytes`, so that they are copied only once.
+  void ReserveValueBytes(size_t bytes) { value_records_.reserve(bytes); }
+
+  // Stores the value of a new version out of line if the layout requires it, and updates `version`
+  // to refer to it. Does nothing if `version` already refers to a stored value.
+  void StoreValue(absl::string_view key, Version& version);
+
+  // These methods let garbage collection move a value. AppendValue() adds a value to the value log.
+  // RewriteNewest() replaces a record with one that differs only in the address of its value.
+  storage::ValueExtent AppendValue(absl::string_view value);
+  void RewriteNewest(absl::string_view key, std::string bytes) {
+    newest_.Set(key, std::move(bytes));
+  }
+  void DeleteValueFile(uint64_t file) { deleted_value_files_.push_back(file); }
 
   // `old_version` is the version being replaced or erased, or null if there is none. Both methods
   // also update the index of lease keys (leases.h).
@@ -70,6 +91,7 @@ class WriteSet final : public Versions {
   absl::Status DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys,
                                absl::string_view upper, Position position);
 
+  // Also replaces a stored record with the same position and key.
   // Precondition: records are appended in strictly increasing order of (position, key).
   void AppendHistory(Position position, absl::string_view key, const HistoryRecord& record);
 
@@ -84,17 +106,19 @@ class WriteSet final : public Versions {
   // Returns the approximate number of bytes buffered.
   size_t bytes() const { return buffered_bytes_; }
 
-  // Returns true if no key or large value has been written or erased.
-  bool empty() const { return newest_.empty() && erased_replaced_values_.empty(); }
+  // Returns true if no key, history record or value has been written or erased.
+  bool empty() const {
+    return newest_.empty() && history_.empty() && erased_replaced_values_.empty() &&
+           deleted_value_files_.empty();
+  }
 
   // Returns a batch that writes `state` and all buffered changes. Also splits buckets that have
-  // more than `max_bucket_keys` keys.
+  // more than `max_bucket_keys` keys. The batch must not outlive this object.
   absl::StatusOr<std::unique_ptr<storage::EngineBatch>> MakeBatch(const State& state,
                                                                   uint32_t max_bucket_keys);
-  // Moves the newest versions into `cache`. `batch` is the batch number (State::batch_number). Must
-  // be called after MakeBatch() and before the batch is written. Keys cannot be read from this
-  // object afterward.
-  void MoveVersionsTo(VersionCache& cache, uint64_t batch);
+  // Adds the newest versions to `cache`. `batch` is the batch number (State::batch_number). Must be
+  // called before the batch is written.
+  void UpdateCache(VersionCache& cache, uint64_t batch) const;
 
  private:
   struct Record {
@@ -108,20 +132,27 @@ class WriteSet final : public Versions {
   storage::Engine& engine_;
   const Versions& stored_;
   Buckets& buckets_;
-  const size_t large_value_threshold_;
+  const Layout layout_;
   size_t buffered_bytes_ = 0;
   PendingRecords newest_;  // records for the kCurrent column
   PendingRecords meta_;
   Records history_;
-  Records values_;                                   // large values, stored out of line
+  std::string value_records_;  // to be appended to the value log
+  std::vector<uint64_t> deleted_value_files_;
+
+  // Changes to the large values in kValues.
+  Records values_;
   std::vector<std::string> replaced_values_;         // keys of GC markers to write
   std::vector<std::string> erased_replaced_values_;  // keys of GC markers to erase
   std::vector<std::string> erased_values_;           // keys to erase from kValues
 
-  // Sizes of the vectors at the start of the current command.
-  size_t history_size_at_begin_ = 0;
-  size_t values_size_at_begin_ = 0;
-  size_t replaced_values_size_at_begin_ = 0;
+  struct Sizes {
+    size_t history = 0;
+    size_t value_records = 0;
+    size_t values = 0;
+    size_t replaced_values = 0;
+  };
+  Sizes sizes_at_begin_;  // at the start of the current command
 };
 
 }  // namespace synod::kv

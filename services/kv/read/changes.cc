@@ -34,7 +34,7 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
     Change change;
     if (record.kind == HistoryRecord::Kind::kDelete) {
       change = MakeDeletion(position, key);
-    } else if (!ReadPut(position, key, change)) {
+    } else if (!ReadPut(position, key, record, change)) {
       return status_.ok();
     }
     if (interest == Interest::kChangeWithPrevKv && record.replaced &&
@@ -108,7 +108,24 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
   // Reads the version that the put at `position` wrote. Returns false if there is no event to
   // report or if an error occurs; the error is stored in status_. At the compaction revision, a put
   // is reported only if it was the last change to the key in that revision.
-  bool ReadPut(Position position, absl::string_view key, Change& change) {
+  bool ReadPut(Position position, absl::string_view key, const HistoryRecord& record,
+               Change& change) {
+    if (record.written && position.revision != compact_revision_) {
+      Version version = *record.written;
+      version.position = position;
+      const absl::Status status = new_values_.Fetch(key, &version);
+      if (status.ok()) {
+        change.kv = ViewOf(key, version);
+        return true;
+      }
+      // Garbage collection does not maintain the addresses in compacted history.
+      if (position.revision > compact_revision_) return Fail(status);
+    }
+    return LookUpPut(position, key, change);
+  }
+
+  // Like ReadPut(), but finds the version through the key's newer versions.
+  bool LookUpPut(Position position, absl::string_view key, Change& change) {
     const ReadBound read_bound = position.revision == compact_revision_
                                      ? ReadBoundAfter(position.revision)
                                      : ReadBound{position.revision, position.sub + 1};
@@ -134,7 +151,7 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
     if (position.revision <= compact_revision_) return;
     Version previous = replaced;
     if (replaced.mod_revision() < position.revision) {
-      status_ = FetchValue(versions_, key, &previous, &prev_value_);
+      status_ = old_values_.Fetch(key, &previous);
       if (status_.ok()) change.prev_kv = ViewOf(key, previous);
       return;
     }
@@ -170,9 +187,11 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
   const ChangeCursor& from_;
   const Revision compact_revision_;
   ChangeReader& reader_;
+  ValueReader new_values_{versions_};
+  ValueReader old_values_{versions_};  // separate, so that new values are read sequentially
   std::optional<ChangeCursor> end_cursor_;
   absl::Status status_;
-  // Storage for the values of the current change.
+  // Storage for the values of the current change, if they were looked up by key.
   std::string value_;
   std::string prev_value_;
 };

@@ -94,7 +94,7 @@ class RangeCollector {
     if (drop_values_) {
       version.value = {};
     } else {
-      status_ = FetchValue(versions_, key, &version, &value_buffer_);
+      status_ = values_.Fetch(key, &version);
     }
     if (!status_.ok() || !budget_.ChargeKeys(CostOf(version, budget_))) return false;
     if (!is_streaming_ && (kvs_.size() / 2 >= std::max(fetch_limit_, kMinSortBatch) ||
@@ -148,7 +148,7 @@ class RangeCollector {
   const bool drop_values_;
   size_t match_count_ = 0;     // number of pairs that passed the filters
   std::vector<KeyValue> kvs_;  // buffered pairs, if not streaming
-  std::string value_buffer_;
+  ValueReader values_{versions_};
   absl::Status status_;
 };
 

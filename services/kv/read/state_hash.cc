@@ -62,7 +62,7 @@ class HistoryHasher {
       std::optional<VersionLifetime> replaced = record.replaced;
       absl::Status status;
       if (replaced && replaced->dead_since() == Position()) {  // The replaced version was live.
-        status = FetchValue(versions_, key, &replaced->version, &value_buffer_);
+        status = values_.Fetch(key, &replaced->version);
       }
       AddChange(position, key, record.kind, replaced);
       return status;
@@ -104,7 +104,7 @@ class HistoryHasher {
   const Versions& versions_;
   const Revision compact_revision_;
   Hasher& hasher_;
-  std::string value_buffer_;
+  ValueReader values_{versions_};
 };
 
 absl::Status HashHistory(const Versions& versions, HashedRange range, Hasher& hasher) {

@@ -88,6 +88,8 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::Open(const std::strin
   auto machine = kv::StateMachine::Open(engine->get(), {.cache_bytes = 4096,
                                                         .max_bucket_keys = 4,
                                                         .large_value_threshold = 8,
+                                                        .small_value_threshold = 4,
+                                                        .value_file_bytes = 256,
                                                         .dedup = options_.dedup});
   if (!machine.ok()) return machine.status();
   auto state = std::make_shared<group::State>();

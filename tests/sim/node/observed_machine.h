@@ -34,6 +34,8 @@ class ObservedMachine final : public kv::StateMachine {
   }
   absl::StatusOr<uint32_t> Hash() const override { return machine_->Hash(); }
   absl::StatusOr<bool> Sweep() override { return machine_->Sweep(); }
+  void RequestDefragmentation() override { machine_->RequestDefragmentation(); }
+  uint64_t garbage_bytes() const override { return machine_->garbage_bytes(); }
 
   // Ignores the response filter and builds all responses, because the simulator compares them
   // across replicas.

@@ -173,7 +173,7 @@ TEST_F(LargeLeasesTest, RevokesInBatchesWhenLeaseExceedsLimits) {
   const std::atomic<Revision> dropped_revision{-1};
   Buckets buckets = *Buckets::Load(store_.engine());
   const EngineVersions stored_versions(store_.engine(), buckets, dropped_revision, {});
-  WriteSet writes(store_.engine(), stored_versions, buckets, 4096);
+  WriteSet writes(store_.engine(), stored_versions, buckets, {.large_value_threshold = 4096});
   Revision revision = store_.revision();
   const auto revoke = [&](const ClusterVersionRules& rules) {
     Mutation mutation(writes, {.revision = revision++});
