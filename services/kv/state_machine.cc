@@ -116,7 +116,9 @@ class MvccStateMachine final : public StateMachine {
     return has_more;
   }
 
-  void RequestDefragmentation() override { sweeper_.RequestDefragmentation(); }
+  void RequestDefragmentation() override {
+    sweeper_.RequestDefragmentation(state_.compact_revision);
+  }
   uint64_t garbage_bytes() const override { return garbage_bytes_.load(std::memory_order_relaxed); }
 
   absl::StatusOr<uint32_t> Hash() const override {

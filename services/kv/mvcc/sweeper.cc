@@ -24,16 +24,18 @@ absl::StatusOr<bool> Sweeper::Sweep(RevisionBounds bounds, WriteSet& writes) {
   if (status.ok()) status = SweepValues(bounds.compact_revision, writes);
   // The collector starts after the keys have been swept, because dead keys can refer to values.
   if (!key_pass_.in_progress && !value_collector_.in_progress() &&
-      (is_defragmentation_requested_ || collected_revision_ < key_pass_.compact_revision)) {
+      (defragment_revision_ || collected_revision_ < key_pass_.compact_revision)) {
     collected_revision_ = key_pass_.compact_revision;
-    value_collector_.Start(std::exchange(is_defragmentation_requested_, false)
-                               ? ValueCollector::Mode::kDefragment
-                               : ValueCollector::Mode::kSparseFiles);
+    const bool should_defragment =
+        defragment_revision_ && *defragment_revision_ <= collected_revision_;
+    if (should_defragment) defragment_revision_.reset();
+    value_collector_.Start(should_defragment ? ValueCollector::Mode::kDefragment
+                                             : ValueCollector::Mode::kSparseFiles);
   }
   if (status.ok() && value_collector_.in_progress()) status = value_collector_.Step(bounds, writes);
   if (!status.ok()) return status;
   return key_pass_.in_progress || value_pass_.in_progress || value_collector_.in_progress() ||
-         is_defragmentation_requested_ || collected_revision_ < bounds.compact_revision;
+         defragment_revision_ || collected_revision_ < bounds.compact_revision;
 }
 
 bool Sweeper::MaybeStartPass(Revision compact_revision, absl::string_view first_key, Pass& pass) {

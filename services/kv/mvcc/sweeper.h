@@ -10,6 +10,7 @@
 #ifndef SYNOD_SERVICES_KV_MVCC_SWEEPER_H_
 #define SYNOD_SERVICES_KV_MVCC_SWEEPER_H_
 
+#include <optional>
 #include <string>
 
 #include "absl/status/status.h"
@@ -32,7 +33,9 @@ class Sweeper {
   absl::StatusOr<bool> Sweep(RevisionBounds bounds, WriteSet& writes);
 
   // See the corresponding methods of StateMachine.
-  void RequestDefragmentation() { is_defragmentation_requested_ = true; }
+  void RequestDefragmentation(Revision compact_revision) {
+    defragment_revision_ = compact_revision;
+  }
   uint64_t garbage_bytes() const { return value_collector_.garbage_bytes(); }
 
  private:
@@ -58,7 +61,7 @@ class Sweeper {
   Pass value_pass_;
   ValueCollector value_collector_;
   Revision collected_revision_ = -1;  // the compaction that started the collector's latest pass
-  bool is_defragmentation_requested_ = false;
+  std::optional<Revision> defragment_revision_;  // the compaction that a pending request must cover
 };
 
 }  // namespace synod::kv

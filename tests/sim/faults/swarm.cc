@@ -252,9 +252,11 @@ void EnableFailureHiding(uint64_t seed, bool use_sessions, RunOptions& options) 
 
 std::optional<absl::Duration> DrawFinalizeDelay(uint64_t seed) {
   // This salt is chosen so that the result is nullopt for the regression seeds in CMakeLists.txt.
-  constexpr uint64_t kSalt = 0xf17a9;
+  constexpr uint64_t kSalt = 0x468cc2;
   Random random(seed ^ kSalt);
-  if (seed <= kMaxPinnedSeed || !random.Chance(0.3)) return std::nullopt;
+  if (seed <= kMaxPinnedSeed || !random.Chance(0.85)) return std::nullopt;
+  // Most runs use the newest storage layout throughout. The others change it under load.
+  if (random.Chance(0.6)) return absl::Milliseconds(1);
   return DrawBetween(random, absl::Milliseconds(500), absl::Seconds(10));
 }
 

@@ -95,7 +95,8 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::Open(const std::strin
   auto state = std::make_shared<group::State>();
   state->dir = dir;
   state->engine = *std::move(engine);
-  state->machine = std::make_unique<ObservedMachine>(*std::move(machine), hooks_);
+  state->machine =
+      std::make_unique<ObservedMachine>(*std::move(machine), *state->engine, coverage_, hooks_);
   return state;
 }
 

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "services/kv/state_machine.h"
+#include "tests/sim/world/coverage.h"
 
 namespace synod::sim {
 
@@ -23,8 +24,13 @@ class ObservedMachine final : public kv::StateMachine {
     std::function<Slot(Slot)> map_durable_slot;
   };
 
-  ObservedMachine(std::unique_ptr<kv::StateMachine> machine, Hooks hooks)
-      : machine_(std::move(machine)), hooks_(std::move(hooks)) {}
+  // `machine` must use `engine`.
+  ObservedMachine(std::unique_ptr<kv::StateMachine> machine, const storage::Engine& engine,
+                  Coverage& coverage, Hooks hooks)
+      : machine_(std::move(machine)),
+        engine_(engine),
+        coverage_(coverage),
+        hooks_(std::move(hooks)) {}
 
   Slot applied() const override { return machine_->applied(); }
   const std::string& configurations() const override { return machine_->configurations(); }
@@ -33,7 +39,6 @@ class ObservedMachine final : public kv::StateMachine {
     return machine_->Precheck(request, header);
   }
   absl::StatusOr<uint32_t> Hash() const override { return machine_->Hash(); }
-  absl::StatusOr<bool> Sweep() override { return machine_->Sweep(); }
   void RequestDefragmentation() override { machine_->RequestDefragmentation(); }
   uint64_t garbage_bytes() const override { return machine_->garbage_bytes(); }
 
@@ -59,8 +64,22 @@ class ObservedMachine final : public kv::StateMachine {
     return hooks_.map_durable_slot(*durable);
   }
 
+  absl::StatusOr<bool> Sweep() override {
+    const uint32_t tail_bytes = engine_.value_log_tail().size;
+    const uint64_t engine_bytes = engine_.SizeBytes();
+    const absl::StatusOr<bool> has_more = machine_->Sweep();
+    if (engine_.value_log_tail().size > tail_bytes) coverage_.Hit(CoveragePoint::kValueMoved);
+    if (engine_.SizeBytes() < engine_bytes &&
+        engine_.ListValueFiles().size() + 1 < engine_.value_log_tail().file) {
+      coverage_.Hit(CoveragePoint::kValueFileDeleted);
+    }
+    return has_more;
+  }
+
  private:
   const std::unique_ptr<kv::StateMachine> machine_;
+  const storage::Engine& engine_;
+  Coverage& coverage_;
   const Hooks hooks_;
 };
 

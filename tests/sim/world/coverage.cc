@@ -68,6 +68,8 @@ constexpr std::array<const char*, kNumCoveragePoints> kNames = {
     "linearizable read by a follower",
     "stale serializable read",
     "read of a compacted revision rejected",
+    "value moved by garbage collection",
+    "value log file deleted",
     "request rejected because a queue was full",
     "store hashed for the corruption check",
     "lease query forwarded",

@@ -81,6 +81,8 @@ enum class CoveragePoint {
   kReadByFollower,         // A follower serves a linearizable read.
   kStaleReadServed,        // A serializable read returns an old revision.
   kCompactedReadRejected,
+  kValueMoved,
+  kValueFileDeleted,
   kOverloaded,   // A request is rejected because a queue is full.
   kStoreHashed,  // A store is hashed for the leader's corruption check.
   kLeaseQueryForwarded,

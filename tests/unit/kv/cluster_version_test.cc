@@ -19,9 +19,9 @@ ClusterVersion RaiseClusterVersion(Store& store, ClusterVersion version) {
 
 // Changing any of these values would change the results of replaying an existing log.
 TEST(ClusterVersionTest, RulesOfReleasedVersionsDoNotChange) {
-  for (const ClusterVersion version : {1u, 2u}) {
+  for (const ClusterVersion version : {1u, 2u, 3u}) {
     const ClusterVersionRules& rules = RulesOf(version);
-    EXPECT_THAT(rules, ::testing::FieldsAre(5 + version, 16u << 20, 128u, 1 << 20,
+    EXPECT_THAT(rules, ::testing::FieldsAre(5 + version, version >= 3, 16u << 20, 128u, 1 << 20,
                                             ::testing::FieldsAre(128, 8, 4, 1024, 128u), 64,
                                             64u << 20, 4u << 20, 1024u,
                                             ::testing::FieldsAre(1 << 19, 1 << 13, 256, 1024, 96u,
@@ -36,7 +36,7 @@ TEST(ClusterVersionTest, EveryVersionHasItsOwnStateFormat) {
 }
 
 TEST(ClusterVersionTest, RaiseIsDurableAndKeepsRevision) {
-  Store store;
+  Store store({}, kInitialClusterVersion);
   const auto old_view = store.machine().View();
   EXPECT_EQ(RaiseClusterVersion(store, 2), 2u);
   EXPECT_EQ(old_view->cluster_version(), 1u);
@@ -47,7 +47,7 @@ TEST(ClusterVersionTest, RaiseIsDurableAndKeepsRevision) {
 }
 
 TEST(ClusterVersionTest, VersionNeverDecreases) {
-  Store store;
+  Store store({}, kInitialClusterVersion);
   RaiseClusterVersion(store, 2);
   for (const ClusterVersion version : {0u, 1u, 2u}) {
     EXPECT_EQ(RaiseClusterVersion(store, version), 2u);
@@ -55,7 +55,7 @@ TEST(ClusterVersionTest, VersionNeverDecreases) {
 }
 
 TEST(ClusterVersionTest, StopsBeforeSlotThatRaisesToUnsupportedVersion) {
-  Store store;
+  Store store({}, kInitialClusterVersion);
   const std::string put = EncodeCommand(PutRequest{.key = "a"});
   const std::string raise = EncodeCommand(RaiseClusterVersionRequest{kNewestClusterVersion + 1});
   const SlotCommands slot{Slot(1), {put, raise}};
@@ -66,7 +66,7 @@ TEST(ClusterVersionTest, StopsBeforeSlotThatRaisesToUnsupportedVersion) {
 }
 
 TEST(ClusterVersionTest, OpenRejectsStateOfUnsupportedVersion) {
-  Store store;
+  Store store({}, kInitialClusterVersion);
   std::string format = EncodeFormat(kNewestClusterVersion);
   ++format[0];
   const auto batch = store.engine().NewBatch();
@@ -78,7 +78,7 @@ TEST(ClusterVersionTest, OpenRejectsStateOfUnsupportedVersion) {
 }
 
 TEST(ClusterVersionTest, NewVersionGovernsTheSlotsAfterTheRaise) {
-  Store store;
+  Store store({}, kInitialClusterVersion);
   const RecordBackupRequest request{{.unix_time_ms = 1000, .revision = 1}};
   EXPECT_EQ(store.machine().Precheck(request, {}), Error::kClusterVersionTooLow);
   const std::string raise = EncodeCommand(RaiseClusterVersionRequest{2});
@@ -89,7 +89,7 @@ TEST(ClusterVersionTest, NewVersionGovernsTheSlotsAfterTheRaise) {
 }
 
 TEST(BackupRecordTest, KeepsLatestReportOfExistingRevision) {
-  Store store;
+  Store store({}, kInitialClusterVersion);
   RaiseClusterVersion(store, 2);
   store.Put("a", "1");
   EXPECT_EQ(store.machine().View()->LastBackup().response, BackupRecord());

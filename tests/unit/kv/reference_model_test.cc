@@ -30,7 +30,8 @@ struct Log {
 // A replica that applies the log at its own pace.
 class Replica {
  public:
-  Replica(const StateMachine::Options& options, Random random) : store_(options), random_(random) {}
+  Replica(const StateMachine::Options& options, ClusterVersion version, Random random)
+      : store_(options, version), random_(random) {}
 
   // Applies the remaining slots in batches of random size. A batch may start with slots that have
   // already been applied.
@@ -60,11 +61,14 @@ class Replica {
     if (random_.Chance(0.2)) {
       ASSERT_TRUE(store_.machine().DurableAppliedSlot().ok());  // May drop compacted history.
     }
-    if (random_.Chance(0.2)) {
+    if (random_.Chance(0.05)) store_.machine().RequestDefragmentation();
+    for (uint64_t steps = random_.Chance(0.5) ? random_.Below(30) : 0; steps > 0; --steps) {
       ASSERT_TRUE(store_.machine().Sweep().ok());  // Garbage-collects compacted data.
     }
     if (random_.Chance(0.05)) store_.Reopen();
   }
+
+  void Upgrade() { store_.SetClusterVersion(kNewestClusterVersion); }
 
   StateMachine& machine() { return store_.machine(); }
 
@@ -151,16 +155,30 @@ class ReferenceModelTest : public ::testing::TestWithParam<uint64_t> {
 };
 
 TEST_P(ReferenceModelTest, ResultsAndReadsMatchModel) {
+  // The cluster versions differ only in their storage layout, so the replicas may use different
+  // ones.
   Replica replicas[] = {
-      Replica({.cache_bytes = 0, .max_bucket_keys = 1, .large_value_threshold = 0}, random_.Fork()),
-      Replica({.cache_bytes = 700, .max_bucket_keys = 4, .large_value_threshold = 1},
-              random_.Fork()),
-      Replica({.cache_bytes = 1 << 20}, random_.Fork()),
+      Replica({.cache_bytes = 0,
+               .max_bucket_keys = 1,
+               .large_value_threshold = 0,
+               .small_value_threshold = 0,
+               .value_file_bytes = 64},
+              kNewestClusterVersion, random_.Fork()),
+      Replica({.cache_bytes = 700,
+               .max_bucket_keys = 4,
+               .large_value_threshold = 1,
+               .small_value_threshold = 1,
+               .value_file_bytes = 200},
+              kInitialClusterVersion, random_.Fork()),
+      Replica({.cache_bytes = 1 << 20},
+              GetParam() % 2 == 0 ? kInitialClusterVersion : kNewestClusterVersion, random_.Fork()),
   };
+  const auto upgrade_step = static_cast<int>(random_.Below(120));
   std::shared_ptr<const ReadView> old_view = replicas[0].machine().View();
   ReferenceModel old_model = model_;
   for (int step = 0; step < 120; ++step) {
     for (uint64_t i = random_.Below(4); i > 0; --i) ASSERT_NO_FATAL_FAILURE(AppendRandomSlot());
+    if (step == upgrade_step) replicas[1].Upgrade();
     for (Replica& replica : replicas) {
       ASSERT_NO_FATAL_FAILURE(replica.RunRandomMaintenance());
       ASSERT_NO_FATAL_FAILURE(replica.CatchUp(log_)) << "step " << step;
@@ -170,6 +188,7 @@ TEST_P(ReferenceModelTest, ResultsAndReadsMatchModel) {
       ASSERT_NO_FATAL_FAILURE(CompareOldView(*old_view, old_model));
       old_view = replicas[step % 3].machine().View();
       old_model = model_;
+      ASSERT_NO_FATAL_FAILURE(CompareChanges(*old_view));
     }
     const auto hash = replicas[0].machine().Hash();
     ASSERT_TRUE(hash.ok()) << hash.status();

@@ -69,6 +69,14 @@ class EngineTest : public ::testing::TestWithParam<EngineKind> {
     ASSERT_TRUE(engine().Write(*batch).ok());
   }
 
+  ValueExtent AppendValues(absl::string_view bytes) {
+    const ValueExtent tail = engine().value_log_tail();
+    const auto batch = engine().NewBatch();
+    batch->AppendValues(bytes);
+    EXPECT_TRUE(engine().Write(*batch).ok());
+    return {tail.file, tail.size, static_cast<uint32_t>(bytes.size())};
+  }
+
   std::unique_ptr<EngineUnderTest> under_test_;
 };
 
@@ -306,6 +314,37 @@ TEST_P(EngineTest, ConcurrentReadsSeeAtomicBatches) {
   }
   stop = true;
   reader.join();
+}
+
+TEST_P(EngineTest, CrashKeepsExactlyTheFlushedValues) {
+  const ValueExtent flushed = AppendValues("flushed");
+  ASSERT_TRUE(engine().Flush().ok());
+  AppendValues(" lost");
+  EXPECT_EQ(*engine().ReadValues({flushed.file, 5, 100}), "ed lost");
+  under_test_->Crash();
+  EXPECT_THAT(engine().ListValueFiles(), ElementsAre(flushed));
+  EXPECT_EQ(*engine().ReadValues({flushed.file, 0, 100}), "flushed");
+  EXPECT_GT(AppendValues("new").file, flushed.file);
+}
+
+TEST_P(EngineTest, SnapshotsAndCheckpointsOutliveDeletedValueFile) {
+  const ValueExtent old_value = AppendValues("old");
+  ASSERT_TRUE(under_test_->Checkpoint("copy").ok());  // Seals the file.
+  auto snapshot = engine().Snapshot();
+  const auto batch = engine().NewBatch();
+  batch->DeleteValueFile(old_value.file);
+  std::atomic<bool> cancel = false;
+  ASSERT_TRUE(engine().Write(*batch).ok() && engine().Defragment(&cancel).ok());
+  EXPECT_TRUE(absl::IsDataLoss(engine().ReadValues(old_value).status()));
+  EXPECT_EQ(*snapshot->ReadValues(old_value), "old");
+  snapshot.reset();
+
+  ASSERT_TRUE(engine().Flush().ok());
+  under_test_->Crash();
+  EXPECT_THAT(engine().ListValueFiles(), IsEmpty());
+  EXPECT_GT(AppendValues("new").file, old_value.file) << "file numbers must not be reused";
+  under_test_->OpenCheckpoint("copy");
+  EXPECT_EQ(*engine().ReadValues(old_value), "old");
 }
 
 INSTANTIATE_TEST_SUITE_P(Engines, EngineTest, ::testing::ValuesIn(AllEngineKinds()),

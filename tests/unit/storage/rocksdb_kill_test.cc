@@ -17,6 +17,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
+#include "common/base/bytes.h"
 #include "common/base/random.h"
 #include "services/storage/engine/rocksdb_engine.h"
 #include "tests/support/process/temp_dir.h"
@@ -31,6 +32,9 @@ std::string HistoryKeyOf(uint64_t applied_index) {
 }
 std::string CurrentKeyOf(uint64_t applied_index) {
   return absl::StrCat("key", applied_index % kNumKeys);
+}
+std::string ValueOf(uint64_t applied_index) {
+  return absl::StrCat(applied_index, std::string(3000, 'v'));
 }
 
 // An assertion for use in child processes. On failure, prints `message` to stderr and exits with
@@ -64,7 +68,7 @@ uint64_t DurableAppliedIndex(Engine& engine) {
   return ParseAppliedIndexOrZero(engine.GetDurableMeta("applied", &value), value);
 }
 
-// Checks that every column reflects exactly the state after the last applied batch.
+// Checks that the columns and the value log reflect exactly the state after the last applied batch.
 void RequireConsistent(const Engine& engine) {
   const uint64_t applied_index = AppliedIndex(engine);
   uint64_t history_length = 0;
@@ -80,6 +84,12 @@ void RequireConsistent(const Engine& engine) {
     Require(
         found.ok() && *found && value.substr(0, value.find(' ')) == absl::StrCat(i),
         absl::StrCat("current column does not match applied index ", applied_index, ": ", value));
+    ByteReader reader(absl::string_view(value).substr(value.find(' ') + 1));
+    const ValueExtent address{reader.ReadFixed<uint64_t>(), reader.ReadFixed<uint32_t>(),
+                              reader.ReadFixed<uint32_t>()};
+    const auto record = engine.ReadValues(address);
+    Require(record.ok(), record.status().message());
+    Require(ParseValueRecord(address, *record).value_or("") == ValueOf(i), "value is corrupt");
   }
 }
 
@@ -90,10 +100,23 @@ void WriteForever(const std::string& dir, int report_fd) {
   for (uint64_t applied_index = AppliedIndex(*engine) + 1;; ++applied_index) {
     const auto batch = engine->NewBatch();
     batch->Put(Column::kMeta, "applied", absl::StrCat(applied_index));
-    batch->Put(Column::kCurrent, CurrentKeyOf(applied_index),
-               absl::StrCat(applied_index, " ", std::string(400, 'v')));
+    std::string record;
+    const ValueExtent address =
+        AppendValueRecord(engine->value_log_tail(), ValueOf(applied_index), record);
+    batch->AppendValues(record);
+    std::string reference = absl::StrCat(applied_index, " ");
+    AppendFixed(reference, address.file);
+    AppendFixed(reference, address.offset);
+    AppendFixed(reference, address.size);
+    batch->Put(Column::kCurrent, CurrentKeyOf(applied_index), reference + std::string(400, ' '));
+    // Once the tail holds the values of all keys, the older files are garbage.
+    const bool is_tail_full = address.offset > 4 * kNumKeys * address.size;
+    for (const ValueExtent& file : engine->ListValueFiles()) {
+      if (is_tail_full && file.file != address.file) batch->DeleteValueFile(file.file);
+    }
     batch->Put(Column::kHistory, HistoryKeyOf(applied_index), std::string(100, 'h'));
     Require(engine->Write(*batch).ok(), "engine write failed");
+    if (is_tail_full) engine->SealValueLogTail();
     if (applied_index % 16 != 0) continue;
     const uint64_t durable_index = DurableAppliedIndex(*engine);
     Require(durable_index <= applied_index, "durable index exceeds applied index");

@@ -101,7 +101,11 @@ class HubModelTest : public ::testing::TestWithParam<uint64_t> {
   Random random_{GetParam()};
   kv::RandomRequests requests_{random_.Fork()};
   kv::ReferenceModel model_;
-  kv::Store store_{{.cache_bytes = 700, .max_bucket_keys = 2, .large_value_threshold = 1}};
+  kv::Store store_{{.cache_bytes = 700,
+                    .max_bucket_keys = 2,
+                    .large_value_threshold = 1,
+                    .small_value_threshold = 1,
+                    .value_file_bytes = 64}};
   // The hub reads changes in pages. These small limits make the pages end at arbitrary points. Some
   // revisions also exceed max_synced_revision_bytes, the size limit for delivery to up-to-date
   // watchers.

@@ -1,5 +1,5 @@
-// Tests for large values. They are stored in their own storage engine column, separately from their
-// keys. A large value must be written once, never copied, and removed when it becomes unreachable.
+// Tests for large values before cluster version 3, which are stored in their own engine column.
+// A large value must be written once, never copied, and removed when it becomes unreachable.
 // Sweep() and SweepAll() run the garbage collection that follows a compaction.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -41,7 +41,7 @@ size_t BytesInOtherColumns(Store& store) {
 // If values were copied, a 20-byte command could make every replica copy a megabyte, and copy it
 // again whenever the log is replayed.
 TEST(LargeValuesTest, LaterWritesToKeyDoNotCopyItsValue) {
-  Store store;
+  Store store({}, kInitialClusterVersion);
   for (int i = 0; i < 10; ++i) store.Put(absl::StrCat("big/", i), LargeValue('x'));  // revision 11
   for (int i = 0; i < 20; ++i) {
     ASSERT_EQ(store.Apply(PutRequest{.key = "big/0", .ignore_value = true}).error, Error::kNone);
@@ -59,7 +59,7 @@ TEST(LargeValuesTest, LaterWritesToKeyDoNotCopyItsValue) {
 }
 
 TEST(LargeValuesTest, ReadsTreatLargeValuesLikeSmallValues) {
-  Store store;
+  Store store({}, kInitialClusterVersion);
   store.Put("a", LargeValue('a'));
   store.Put("b", LargeValue('b'));
   EXPECT_EQ(store
@@ -84,7 +84,7 @@ TEST(LargeValuesTest, ReadsTreatLargeValuesLikeSmallValues) {
 }
 
 TEST(LargeValuesTest, ReplacedValueIsGarbageCollectedAfterCompaction) {
-  Store store;
+  Store store({}, kInitialClusterVersion);
   store.Put("a", LargeValue('1'));  // revision 2
   store.Apply(PutRequest{.key = "a", .ignore_value = true});
   store.Put("a", LargeValue('2'));  // revision 4
@@ -100,7 +100,7 @@ TEST(LargeValuesTest, ReplacedValueIsGarbageCollectedAfterCompaction) {
 }
 
 TEST(LargeValuesTest, RejectedCommandDoesNotStoreItsValue) {
-  Store store;
+  Store store({}, kInitialClusterVersion);
   store.Put("a", LargeValue('1'));
   TxnRequest txn{.success = {PutRequest{.key = "a", .value = LargeValue('2')}}};
   txn.success.insert(txn.success.end(), 20, RangeRequest{.key = "a"});
@@ -115,7 +115,8 @@ TEST(LargeValuesTest, RejectedCommandDoesNotStoreItsValue) {
 // and remove all other values.
 TEST(LargeValuesTest, RandomHistoriesNeitherLoseNorLeakValues) {
   for (uint64_t seed = 1; seed <= 100; ++seed) {
-    Store store({.cache_bytes = 500, .max_bucket_keys = 3, .large_value_threshold = 0});
+    Store store({.cache_bytes = 500, .max_bucket_keys = 3, .large_value_threshold = 0},
+                kInitialClusterVersion);
     Random random(seed);
     RandomRequests requests{random.Fork()};
     for (int i = 0; i < 300; ++i) {

@@ -12,6 +12,7 @@
 #include "absl/strings/string_view.h"
 #include "common/base/check.h"
 #include "services/kv/command/command.h"
+#include "services/kv/mvcc/format.h"
 #include "services/kv/state_machine.h"
 #include "tests/support/memory_engine.h"
 
@@ -19,7 +20,20 @@ namespace synod::kv {
 
 class Store {
  public:
-  explicit Store(const StateMachine::Options& options = {}) : options_(options) { Reopen(); }
+  explicit Store(const StateMachine::Options& options = {},
+                 ClusterVersion version = kNewestClusterVersion)
+      : options_(options) {
+    Reopen();
+    SetClusterVersion(version);
+  }
+
+  // Changes the cluster version without using a slot. Flushes and reopens the store.
+  void SetClusterVersion(ClusterVersion version) {
+    const auto batch = engine_->NewBatch();
+    batch->Put(storage::Column::kMeta, kFormatKey, EncodeFormat(version));
+    SYNOD_CHECK(engine_->Write(*batch).ok() && engine_->Flush().ok());
+    Reopen();
+  }
 
   // Simulates a restart, which loses all unflushed writes.
   void Reopen() {

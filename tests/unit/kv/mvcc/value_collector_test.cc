@@ -1,0 +1,177 @@
+// Tests how the state machine uses the value log. A value must be written once, stay readable as
+// long as some revision refers to it, and be garbage-collected afterward.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <string>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "common/base/random.h"
+#include "tests/unit/kv/support/change_list.h"
+#include "tests/unit/kv/support/random_requests.h"
+#include "tests/unit/kv/support/store.h"
+
+namespace synod::kv {
+namespace {
+
+constexpr uint64_t kRecordBytes = 1000;
+constexpr int kRecordsPerFile = 20;
+
+std::string Value(int number) {
+  std::string value = absl::StrCat(number);
+  value.resize(kRecordBytes - storage::kValueHeaderBytes, '.');
+  return value;
+}
+
+uint64_t LogBytes(Store& store) {
+  uint64_t bytes = 0;
+  for (const storage::ValueExtent& file : store.engine().ListValueFiles()) bytes += file.size;
+  return bytes;
+}
+
+class ValueCollectorTest : public ::testing::Test {
+ protected:
+  // Fills files with `live_per_file` values of the keys k0, k1, ..., and with dead values.
+  void FillFiles(int files, int live_per_file) {
+    for (int i = 0; i < files * kRecordsPerFile; ++i) {
+      const bool is_live = i % kRecordsPerFile < live_per_file;
+      store_.Put(is_live ? absl::StrCat("k", key_count_) : "dead", Value(key_count_));
+      key_count_ += is_live;
+    }
+    store_.Delete("dead");
+  }
+
+  void ExpectOriginalValues(Revision revision = 0) {
+    for (int i = 0; i < key_count_; ++i) {
+      EXPECT_EQ(store_.Get(absl::StrCat("k", i), revision).at(0).value, Value(i));
+    }
+  }
+
+  void CompactAndSweep(Revision revision) {
+    ASSERT_EQ(store_.Compact(revision), Error::kNone);
+    store_.SweepAll();
+  }
+
+  uint64_t StoredRecords() { return LogBytes(store_) / kRecordBytes; }
+
+  Store store_{{.value_file_bytes = kRecordsPerFile * kRecordBytes}};
+  int key_count_ = 0;
+};
+
+TEST_F(ValueCollectorTest, OverwritesAndDeletesDoNotCopyValues) {
+  store_.Put("a", Value(1));
+  store_.Apply(PutRequest{.key = "a", .ignore_value = true});
+  store_.Put("a", Value(2));
+  store_.Delete("a");
+  EXPECT_EQ(StoredRecords(), 2u);
+  EXPECT_LT(store_.engine().SizeBytes(), 3 * kRecordBytes);
+  EXPECT_EQ(store_.Get("a", 3).at(0).value, Value(1));
+}
+
+TEST_F(ValueCollectorTest, RejectedCommandStoresNoValue) {
+  TxnRequest txn{.success = {PutRequest{.key = "a", .value = std::string(1'000'000, 'x')}}};
+  txn.success.insert(txn.success.end(), 20, RangeRequest{.key = "a"});
+  ASSERT_EQ(store_.Apply(txn).error, Error::kResponseTooLarge);
+  EXPECT_EQ(StoredRecords(), 0u);
+}
+
+TEST_F(ValueCollectorTest, OlderClusterVersionsDoNotUseValueLog) {
+  Store store({}, 2);
+  store.Put("a", Value(1));
+  EXPECT_EQ(LogBytes(store), 0u);
+  store.Apply(RaiseClusterVersionRequest{3});
+  store.Put("a", Value(2));
+  EXPECT_EQ(LogBytes(store), kRecordBytes);
+  EXPECT_EQ(store.Get("a", 2).at(0).value, Value(1));
+}
+
+TEST_F(ValueCollectorTest, ReclaimsFilesWithFewLiveKeys) {
+  FillFiles(50, 1);
+  const auto old_view = store_.machine().View();
+  CompactAndSweep(store_.revision());
+  EXPECT_EQ(StoredRecords(), 50u);
+  ExpectOriginalValues();
+  EXPECT_EQ(old_view->Range({.key = "k7"}).response.kvs.at(0).value, Value(7));
+}
+
+TEST_F(ValueCollectorTest, ReclaimsFilesThatOnlyHistoryRefersTo) {
+  FillFiles(5, 1);
+  const Revision revision = store_.revision();
+  store_.Delete("k", "l");
+  CompactAndSweep(revision);
+  EXPECT_EQ(StoredRecords(), 5u);
+  ExpectOriginalValues(revision);
+  CompactAndSweep(store_.revision());
+  EXPECT_EQ(StoredRecords(), 0u);
+}
+
+TEST_F(ValueCollectorTest, DoesNotMoveRecentValues) {
+  FillFiles(3, 0);
+  const auto files = store_.engine().ListValueFiles();
+  CompactAndSweep(kRecordsPerFile - 2);  // The first file keeps three recent values.
+  EXPECT_EQ(store_.engine().ListValueFiles(), files);
+}
+
+TEST_F(ValueCollectorTest, OnlyDefragmentationRewritesMostlyLiveFiles) {
+  FillFiles(4, 15);
+  CompactAndSweep(store_.revision());
+  EXPECT_EQ(StoredRecords(), 80u);
+  EXPECT_EQ(store_.machine().garbage_bytes(), 20 * kRecordBytes);
+  store_.machine().RequestDefragmentation();
+  store_.SweepAll();
+  EXPECT_EQ(StoredRecords(), 60u);
+  EXPECT_EQ(store_.machine().garbage_bytes(), 0u);
+  ExpectOriginalValues();
+}
+
+TEST_F(ValueCollectorTest, SmallCommandsCannotMultiplyCopiesOfValue) {
+  FillFiles(1, 3);
+  ASSERT_EQ(store_.Compact(store_.revision()), Error::kNone);
+  while (StoredRecords() == kRecordsPerFile) ASSERT_TRUE(*store_.machine().Sweep());
+  for (int i = 0; i < 500; ++i) store_.Apply(PutRequest{.key = "k2", .ignore_value = true});
+  store_.SweepAll();
+  EXPECT_LT(StoredRecords(), 3u * kRecordsPerFile);
+  ExpectOriginalValues();
+}
+
+TEST_F(ValueCollectorTest, CollectedChangesAreReportedAsCompacted) {
+  FillFiles(2, 1);
+  CompactAndSweep(store_.revision());
+  ChangeList list;
+  EXPECT_EQ(store_.machine().View()->Changes({{2, 0}, {}}, list).error, Error::kCompacted);
+  EXPECT_THAT(list.changes, ::testing::SizeIs(1)) << "the moved value of k0 is still readable";
+}
+
+TEST_F(ValueCollectorTest, RandomHistoriesNeitherLoseNorLeakValues) {
+  for (uint64_t seed = 1; seed <= 100; ++seed) {
+    Store store({.cache_bytes = 500,
+                 .max_bucket_keys = 3,
+                 .small_value_threshold = 0,
+                 .value_file_bytes = 100});
+    Random random(seed);
+    RandomRequests requests{random.Fork()};
+    for (int i = 0; i < 300; ++i) {
+      const Request request = requests.Command(store.revision());
+      if (!std::holds_alternative<AlarmRequest>(request)) store.Apply(request);
+      const absl::StatusOr<uint32_t> hash = store.machine().Hash();
+      ASSERT_TRUE(hash.ok()) << "seed " << seed;
+      while (random.Chance(0.8)) ASSERT_TRUE(store.machine().Sweep().ok());
+      ASSERT_EQ(store.machine().Hash(), hash) << "seed " << seed;
+      if (random.Chance(0.05)) SYNOD_CHECK(store.engine().Flush().ok());
+      if (random.Chance(0.02)) store.Reopen();
+    }
+    store.Put("last", "");
+    ASSERT_EQ(store.Compact(store.revision()), Error::kNone);
+    store.machine().RequestDefragmentation();
+    store.SweepAll();
+    uint64_t live_bytes = 0;
+    for (const KeyValue& kv : store.Range({.key = NulKey(), .range_end = NulKey()}).kvs) {
+      if (!kv.value.empty()) live_bytes += storage::kValueHeaderBytes + kv.value.size();
+    }
+    ASSERT_EQ(LogBytes(store), live_bytes) << "seed " << seed;
+  }
+}
+
+}  // namespace
+}  // namespace synod::kv
