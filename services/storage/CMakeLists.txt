@@ -25,7 +25,7 @@ synod_library(storage
 # shared library, each such update requires a call into the dynamic loader.
 synod_library(rocksdb_engine
   SOURCES
-    engine/rocksdb_engine.cc engine/rocksdb_options.cc engine/rocksdb_status.cc
-    engine/rocksdb_value_log.cc engine/value_file.cc engine/value_log.cc
+    engine/btree_memtable.cc engine/rocksdb_engine.cc engine/rocksdb_options.cc
+    engine/rocksdb_status.cc engine/rocksdb_value_log.cc engine/value_file.cc engine/value_log.cc
   DEPS synod::engine synod::storage
   PRIVATE_DEPS RocksDB::rocksdb)

@@ -1,19 +1,15 @@
 #include "services/storage/engine/rocksdb_options.h"
 
-#include <endian.h>
 #include <rocksdb/cache.h>
-#include <rocksdb/comparator.h>
 #include <rocksdb/filter_policy.h>
-#include <rocksdb/slice_transform.h>
 #include <rocksdb/table.h>
 
-#include <algorithm>
 #include <cstdint>
-#include <cstring>
 #include <memory>
 #include <string>
 
 #include "common/limits/descriptor_budget.h"
+#include "services/storage/engine/btree_memtable.h"
 
 namespace synod::storage {
 namespace {
@@ -26,45 +22,6 @@ constexpr double kMemtableFilterSizeRatio = 0.01;
 constexpr size_t kBlockBytes = 8 << 10;
 constexpr int kNumLevels = 7;
 constexpr int kNumUncompressedLevels = 2;
-
-// Defines the same order as rocksdb::BytewiseComparator() and has the same name, so both can open
-// the same files. A put takes about 100 comparisons in the memtables. Most keys differ near the
-// start, where comparing words costs half as much as calling memcmp().
-class WordwiseComparator final : public rocksdb::Comparator {
- public:
-  int Compare(const rocksdb::Slice& a, const rocksdb::Slice& b) const override {
-    const size_t common_size = std::min(a.size(), b.size());
-    if (common_size < kWordBytes) return a.compare(b);
-    const size_t last_offset = std::min(common_size, kMaxPrefixBytes) - kWordBytes;
-    for (size_t offset = 0;; offset = std::min(offset + kWordBytes, last_offset)) {
-      const uint64_t a_word = LoadBigEndian(a.data() + offset);
-      const uint64_t b_word = LoadBigEndian(b.data() + offset);
-      if (a_word != b_word) return a_word < b_word ? -1 : 1;
-      if (offset == last_offset) break;
-    }
-    if (common_size > kMaxPrefixBytes) return a.compare(b);
-    return (a.size() > b.size()) - (a.size() < b.size());
-  }
-
-  const char* Name() const override { return bytewise_.Name(); }
-  bool CanKeysWithDifferentByteContentsBeEqual() const override { return false; }
-  void FindShortestSeparator(std::string* start, const rocksdb::Slice& limit) const override {
-    bytewise_.FindShortestSeparator(start, limit);
-  }
-  void FindShortSuccessor(std::string* key) const override { bytewise_.FindShortSuccessor(key); }
-
- private:
-  static constexpr size_t kWordBytes = sizeof(uint64_t);
-  static constexpr size_t kMaxPrefixBytes = 32;  // memcmp() is faster for longer common prefixes.
-
-  static uint64_t LoadBigEndian(const char* bytes) {
-    uint64_t word;
-    std::memcpy(&word, bytes, sizeof word);
-    return be64toh(word);
-  }
-
-  const rocksdb::Comparator& bytewise_ = *rocksdb::BytewiseComparator();
-};
 
 rocksdb::BlockBasedTableOptions TableOptions(const RocksdbEngineOptions& options) {
   rocksdb::BlockBasedTableOptions table;
@@ -82,14 +39,11 @@ rocksdb::BlockBasedTableOptions TableOptions(const RocksdbEngineOptions& options
 
 rocksdb::ColumnFamilyOptions ColumnOptions(const RocksdbEngineOptions& options,
                                            const rocksdb::BlockBasedTableOptions& table) {
-  static const auto* const kComparator = new WordwiseComparator;
   rocksdb::ColumnFamilyOptions column;
-  column.comparator = kComparator;
+  column.memtable_factory = NewBtreeMemtableFactory();
   column.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
   column.write_buffer_size = options.write_buffer_bytes;
   column.max_write_buffer_number = 2;
-  // The keys of a batch are sorted, so each insert can start from the previous insert position.
-  column.memtable_insert_with_hint_prefix_extractor.reset(rocksdb::NewCappedPrefixTransform(0));
   column.target_file_size_base = options.write_buffer_bytes;
   column.max_bytes_for_level_base = 4 * options.write_buffer_bytes;
   // Compaction soon rewrites the first levels, so they are not worth compressing.
@@ -128,9 +82,7 @@ rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options, rocksdb:
   // a whole SST file to be written.
   database.bytes_per_sync = kBytesPerSync;
   database.max_open_files = static_cast<int>(MaxOpenFiles());
-  // Memtable insert hints do not work with concurrent writes. The engine has only one writer
-  // anyway.
-  database.allow_concurrent_memtable_write = false;
+  database.allow_concurrent_memtable_write = false;  // The engine has only one writer.
   database.info_log_level = rocksdb::WARN_LEVEL;
   database.max_log_file_size = kMaxInfoLogBytes;
   database.keep_log_file_num = 2;
@@ -154,8 +106,6 @@ std::vector<rocksdb::ColumnFamilyDescriptor> ColumnDescriptors(
   table_without_filter.filter_policy = nullptr;
   rocksdb::ColumnFamilyOptions history_column_options =
       ColumnOptions(options, table_without_filter);
-  // History records are appended in key order, which the memtable detects without a hint.
-  history_column_options.memtable_insert_with_hint_prefix_extractor = nullptr;
   return {{rocksdb::kDefaultColumnFamilyName, common_options},
           {"current", current_column_options},
           {"history", history_column_options},

@@ -1,0 +1,284 @@
+#include "services/storage/engine/btree_memtable.h"
+
+#include <endian.h>
+
+#include <algorithm>
+#include <array>
+#include <atomic>
+#include <cstdint>
+#include <cstring>
+#include <deque>
+#include <iterator>
+#include <utility>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/container/btree_map.h"
+#include "absl/strings/string_view.h"
+#include "absl/synchronization/mutex.h"
+
+namespace synod::storage {
+namespace {
+
+// An entry is one write. RocksDB starts it with a length-prefixed *internal key*, which consists of
+// the key and a 64-bit tag. Newer entries have higher tags and sort first. In front of each entry,
+// this file stores a pointer to the next older entry of the same key. Entries are immutable.
+using Entry = const char*;
+
+template <class T>
+T LoadUnaligned(const char* bytes) {
+  T value;
+  std::memcpy(&value, bytes, sizeof value);
+  return value;
+}
+
+absl::string_view KeyOf(rocksdb::Slice internal_key) {
+  return {internal_key.data(), internal_key.size() - sizeof(uint64_t)};
+}
+uint64_t TagAfter(absl::string_view key) {
+  return LoadUnaligned<uint64_t>(key.data() + key.size());
+}
+uint64_t TagOf(Entry entry) {
+  return TagAfter(KeyOf(rocksdb::GetLengthPrefixedSlice(entry)));
+}
+Entry OlderEntry(Entry entry) {
+  return LoadUnaligned<Entry>(entry - sizeof(Entry));
+}
+
+// Bytewise order. For short keys, comparing words costs half as much as calling memcmp().
+struct KeyLess {
+  bool operator()(absl::string_view a, absl::string_view b) const {
+    constexpr size_t kWordBytes = sizeof(uint64_t);
+    const size_t size = std::min(a.size(), b.size());
+    if (size < kWordBytes || size > 4 * kWordBytes) return a < b;
+    for (size_t offset = 0;; offset = std::min(offset + kWordBytes, size - kWordBytes)) {
+      const auto a_word = LoadUnaligned<uint64_t>(a.data() + offset);
+      const auto b_word = LoadUnaligned<uint64_t>(b.data() + offset);
+      if (a_word != b_word) return be64toh(a_word) < be64toh(b_word);
+      if (offset == size - kWordBytes) return a.size() < b.size();
+    }
+  }
+};
+
+struct MemtableIndex {
+  // Maps each key to its newest entry. The key points into its oldest entry.
+  using Tree = absl::btree_map<absl::string_view, Entry, KeyLess>;
+
+  mutable absl::Mutex mutex;
+  Tree tree ABSL_GUARDED_BY(mutex);
+};
+
+// An insert invalidates the tree's iterators, so this class copies a window of elements and
+// searches again when it has passed them. It may miss newer entries, which its snapshot would hide
+// anyway.
+class BtreeIterator : public rocksdb::MemTableRep::Iterator {
+ public:
+  explicit BtreeIterator(const MemtableIndex& index) : index_(index) {}
+
+  bool Valid() const override { return entry_ != nullptr; }
+  const char* key() const override { return entry_; }
+
+  void SeekToFirst() override {
+    LoadWindow(kMinWindow, [](const Tree& tree) { return tree.begin(); });
+  }
+
+  void Seek(const rocksdb::Slice& internal_key, const char* /*memtable_key*/) override {
+    const absl::string_view key = KeyOf(internal_key);
+    if (Valid() && current().key == key && TagOf(entry_) > TagAfter(key)) {
+      return SkipNewerThan(TagAfter(key));  // RocksDB seeks to skip the old entries of a key.
+    }
+    LoadWindow(kMinWindow, [key](const Tree& tree) { return tree.lower_bound(key); });
+    if (Valid() && current().key == key) SkipNewerThan(TagAfter(key));
+  }
+
+  void Next() override {
+    entry_ = OlderEntry(entry_);
+    if (entry_ == nullptr) NextKey();
+  }
+
+  // Moving backward takes time proportional to the number of entries of a key. The engine does so
+  // only at startup.
+  void SeekToLast() override {
+    LoadWindow(1, [](const Tree& tree) { return Before(tree, tree.end()); });
+    AdvanceUntilBefore(nullptr);
+  }
+
+  void SeekForPrev(const rocksdb::Slice& internal_key, const char* memtable_key) override {
+    const absl::string_view key = KeyOf(internal_key);
+    Seek(internal_key, memtable_key);
+    if (!Valid()) SeekToLast();
+    while (Valid() &&
+           (current().key == key ? TagOf(entry_) < TagAfter(key) : current().key > key)) {
+      Prev();
+    }
+  }
+
+  void Prev() override {
+    if (entry_ != current().newest)
+      return AdvanceUntilBefore(std::exchange(entry_, current().newest));
+    const absl::string_view key = current().key;
+    LoadWindow(1, [key](const Tree& tree) { return Before(tree, tree.lower_bound(key)); });
+    AdvanceUntilBefore(nullptr);
+  }
+
+ private:
+  using Tree = MemtableIndex::Tree;
+  struct Element {
+    absl::string_view key;
+    Entry newest;
+  };
+  static constexpr size_t kMinWindow = 2;
+  static constexpr size_t kMaxWindow = 32;
+
+  static Tree::const_iterator Before(const Tree& tree, Tree::const_iterator it) {
+    return it == tree.begin() ? tree.end() : std::prev(it);
+  }
+
+  const Element& current() const { return window_[position_]; }
+
+  // Moves to the newest entry of the element that `find` returns.
+  void LoadWindow(size_t max_size, const auto& find) {
+    absl::ReaderMutexLock lock(&index_.mutex);
+    position_ = window_size_ = 0;
+    for (auto it = find(index_.tree); it != index_.tree.end() && window_size_ < max_size; ++it) {
+      window_[window_size_++] = {it->first, it->second};
+    }
+    entry_ = window_size_ == 0 ? nullptr : current().newest;
+  }
+
+  void NextKey() {
+    if (position_ + 1 < window_size_) {
+      entry_ = window_[++position_].newest;
+      return;
+    }
+    const absl::string_view key = current().key;
+    LoadWindow(kMaxWindow, [key](const Tree& tree) { return tree.upper_bound(key); });
+  }
+
+  void SkipNewerThan(uint64_t tag) {
+    if (TagAfter(current().key) > tag) return NextKey();  // Even the oldest entry is newer.
+    while (TagOf(entry_) > tag) entry_ = OlderEntry(entry_);
+  }
+
+  void AdvanceUntilBefore(Entry older) {
+    while (Valid() && OlderEntry(entry_) != older) entry_ = OlderEntry(entry_);
+  }
+
+  const MemtableIndex& index_;
+  std::array<Element, kMaxWindow> window_;
+  size_t window_size_ = 0;
+  size_t position_ = 0;
+  Entry entry_ = nullptr;
+};
+
+// RocksDB expects most iterators to live in its arena, so it destroys them without freeing them.
+// The arena is not part of its public interface. This pool provides the memory instead.
+class IteratorPool {
+ public:
+  BtreeIterator* New(const MemtableIndex& index) {
+    absl::MutexLock lock(&mutex_);
+    const auto unused = std::find_if(slots_.begin(), slots_.end(),
+                                     [](const Slot& slot) { return !slot.is_in_use; });
+    Slot& slot = unused != slots_.end() ? *unused : slots_.emplace_back();
+    return new (slot.storage) PooledIterator(slot.is_in_use, index);
+  }
+
+ private:
+  class SlotLease {
+   public:
+    explicit SlotLease(std::atomic<bool>& is_in_use) : is_in_use_(is_in_use) { is_in_use_ = true; }
+    ~SlotLease() { is_in_use_ = false; }
+
+   private:
+    std::atomic<bool>& is_in_use_;
+  };
+  // The first base class is destroyed last, so nothing touches the slot after its release.
+  struct PooledIterator final : SlotLease, BtreeIterator {
+    PooledIterator(std::atomic<bool>& is_in_use, const MemtableIndex& index)
+        : SlotLease(is_in_use), BtreeIterator(index) {}
+  };
+  struct Slot {
+    std::atomic<bool> is_in_use = false;
+    alignas(PooledIterator) std::byte storage[sizeof(PooledIterator)];
+  };
+
+  absl::Mutex mutex_;
+  std::deque<Slot> slots_ ABSL_GUARDED_BY(mutex_);  // One per concurrent iterator.
+};
+
+class BtreeMemtable final : public rocksdb::MemTableRep {
+ public:
+  using MemTableRep::MemTableRep;
+
+  rocksdb::KeyHandle Allocate(size_t size, char** entry) override {
+    MemTableRep::Allocate(sizeof(Entry) + size, entry);
+    return *entry += sizeof(Entry);
+  }
+
+  void Insert(rocksdb::KeyHandle handle) override {
+    char* const entry = static_cast<char*>(handle);
+    const absl::string_view key = KeyOf(rocksdb::GetLengthPrefixedSlice(entry));
+    absl::MutexLock lock(&index_.mutex);
+    // The hint saves the search for history records, which are written in key order.
+    Entry& newest = index_.tree.try_emplace(index_.tree.end(), key, nullptr)->second;
+    std::memcpy(entry - sizeof(Entry), &newest, sizeof(Entry));
+    newest = entry;
+    key_count_.store(index_.tree.size(), std::memory_order_relaxed);
+  }
+
+  bool Contains(const char* entry) const override {
+    const rocksdb::Slice internal_key = rocksdb::GetLengthPrefixedSlice(entry);
+    BtreeIterator it(index_);
+    it.Seek(internal_key, entry);
+    return it.Valid() && rocksdb::GetLengthPrefixedSlice(it.key()) == internal_key;
+  }
+
+  size_t ApproximateMemoryUsage() override {
+    constexpr size_t kTreeBytesPerKey = 32;
+    return key_count_.load(std::memory_order_relaxed) * kTreeBytesPerKey;
+  }
+
+  Iterator* GetIterator(rocksdb::Arena* arena) override {
+    return arena == nullptr ? new BtreeIterator(index_) : iterators_.New(index_);
+  }
+
+  // Only the base class can decode `key`. It obtains an iterator from GetDynamicPrefixIterator()
+  // and never destroys it, so that iterator is provided on the stack.
+  void Get(const rocksdb::LookupKey& key, void* argument,
+           bool (*visit)(void* argument, const char* entry)) override {
+    struct Lookup final : MemTableRep {
+      explicit Lookup(const MemtableIndex& index) : MemTableRep(nullptr), iterator(index) {}
+      Iterator* GetIterator(rocksdb::Arena*) override { return &iterator; }
+      void Insert(rocksdb::KeyHandle) override {}
+      bool Contains(const char*) const override { return false; }
+      size_t ApproximateMemoryUsage() override { return 0; }
+      BtreeIterator iterator;
+    };
+    Lookup(index_).Get(key, argument, visit);
+  }
+
+ private:
+  MemtableIndex index_;
+  std::atomic<size_t> key_count_ = 0;
+  IteratorPool iterators_;
+};
+
+class BtreeMemtableFactory final : public rocksdb::MemTableRepFactory {
+ public:
+  using MemTableRepFactory::CreateMemTableRep;
+
+  const char* Name() const override { return "BtreeMemtableFactory"; }
+  rocksdb::MemTableRep* CreateMemTableRep(const rocksdb::MemTableRep::KeyComparator&,
+                                          rocksdb::Allocator* allocator,
+                                          const rocksdb::SliceTransform*,
+                                          rocksdb::Logger*) override {
+    return new BtreeMemtable(allocator);
+  }
+};
+
+}  // namespace
+
+std::shared_ptr<rocksdb::MemTableRepFactory> NewBtreeMemtableFactory() {
+  return std::make_shared<BtreeMemtableFactory>();
+}
+
+}  // namespace synod::storage

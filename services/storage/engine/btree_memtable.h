@@ -1,0 +1,21 @@
+// Lets RocksDB index its memtables with Abseil's B-tree instead of a skip list.
+//
+// Debian builds RocksDB with assertions, so the skip list verifies all of its levels after every
+// insert. That took a quarter of a member's CPU time when applying small puts. The B-tree also has
+// one element per key instead of one per write. The files on disk are not affected.
+//
+// Requires bytewise key order and a single writer. Readers may run concurrently with the writer.
+#ifndef SYNOD_SERVICES_STORAGE_ENGINE_BTREE_MEMTABLE_H_
+#define SYNOD_SERVICES_STORAGE_ENGINE_BTREE_MEMTABLE_H_
+
+#include <rocksdb/memtablerep.h>
+
+#include <memory>
+
+namespace synod::storage {
+
+std::shared_ptr<rocksdb::MemTableRepFactory> NewBtreeMemtableFactory();
+
+}  // namespace synod::storage
+
+#endif  // SYNOD_SERVICES_STORAGE_ENGINE_BTREE_MEMTABLE_H_
