@@ -14,6 +14,10 @@ namespace {
 // chance to acquire the mutex.
 constexpr absl::Duration kGarbageCollectionPause = absl::Milliseconds(1);
 
+// At high write rates, the durable slot is checked this often between two flushes. With only the
+// periodic check, the log would outgrow its recycled segments, and new ones must be zero-filled.
+constexpr size_t kDurableChecksPerFlush = 16;
+
 size_t SizeInBytes(const paxos::ChosenValue& chosen) {
   return sizeof chosen + chosen.value.bytes().size();
 }
@@ -124,6 +128,10 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
           {command_ids[i].sequence, std::move((*command_results)[i]), reserved_bytes[i]});
   }
   mailbox_.MarkDone(bytes);
+  const size_t check_interval_bytes = options_.flush_threshold_bytes / kDurableChecksPerFlush;
+  if (bytes_since_flush_ % check_interval_bytes + bytes >= check_interval_bytes) {
+    next_durable_check_time_ = start;
+  }
   bytes_since_flush_ += bytes;
   if (!configurations.empty()) deps_.host->OnConfigurationChanged(configurations_);
   deps_.timeline->OnApplied(slots.front().slot, slots.back().slot, start, deps_.clock->Monotonic());
