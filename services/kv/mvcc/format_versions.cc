@@ -51,13 +51,10 @@ struct CompactEncoding {
   static constexpr uint8_t kHasValuePosition = 8;
 
   static void AppendVarints(ByteBuffer& out, auto... numbers) {
-    char bytes[10 * sizeof...(numbers)];
-    size_t size = 0;
     for (uint64_t number : {static_cast<uint64_t>(numbers)...}) {
-      for (; number >= 0x80; number >>= 7) bytes[size++] = static_cast<char>(number | 0x80);
-      bytes[size++] = static_cast<char>(number);
+      for (; number >= 0x80; number >>= 7) AppendFixed(out, static_cast<uint8_t>(number | 0x80));
+      AppendFixed(out, static_cast<uint8_t>(number));
     }
-    out.append(bytes, size);
   }
 
   template <class... T>

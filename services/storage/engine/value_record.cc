@@ -1,9 +1,8 @@
 #include "services/storage/engine/value_record.h"
 
-#include <xxhash.h>
-
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
+#include "services/storage/xxh3.h"
 
 namespace synod::storage {
 namespace {
