@@ -58,6 +58,7 @@ struct OperationCosts {
   int64_t key_delete = 4;              // each key that a range delete removes, up to the next field
   int64_t max_charged_deletes = 1024;  // further keys are deleted in bulk (mvcc/buckets.h)
   size_t value_bytes_per_key = 128;    // this many bytes take about as long to read as one key
+  int64_t min_value_read = 0;          // reading a value of more than `value_bytes_per_key` bytes
 };
 
 struct ClusterVersionRules {
@@ -96,11 +97,13 @@ inline constexpr ClusterVersionRules kVersion2Rules = [] {
   return rules;
 }();
 
-// Version 3 changes where values are stored. It changes no result.
+// Version 3 stores values in the value log, where reading a range of them takes random reads. The
+// cost of such a read still lets a command fill the largest response.
 inline constexpr ClusterVersionRules kVersion3Rules = [] {
   ClusterVersionRules rules = kVersion2Rules;
   rules.state_format = 8;
   rules.uses_value_log = true;
+  rules.costs.min_value_read = 16;
   return rules;
 }();
 

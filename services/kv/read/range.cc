@@ -11,7 +11,10 @@ namespace {
 
 // Returns the cost, in keys, of reading one version of a key, including its value.
 int64_t CostOf(const Version& version, const RequestBudget& budget) {
-  return 1 + static_cast<int64_t>(version.value.size() / budget.costs().value_bytes_per_key);
+  const OperationCosts& costs = budget.costs();
+  const size_t bytes = version.value.size();
+  return std::max(1 + static_cast<int64_t>(bytes / costs.value_bytes_per_key),
+                  bytes > costs.value_bytes_per_key ? costs.min_value_read : 0);
 }
 
 bool HasRevisionFilters(const RangeRequest& request) {

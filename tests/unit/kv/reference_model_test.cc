@@ -155,8 +155,7 @@ class ReferenceModelTest : public ::testing::TestWithParam<uint64_t> {
 };
 
 TEST_P(ReferenceModelTest, ResultsAndReadsMatchModel) {
-  // The cluster versions differ only in their storage layout, so the replicas may use different
-  // ones.
+  // These requests have the same results at every cluster version, so the replicas may differ.
   Replica replicas[] = {
       Replica({.cache_bytes = 0,
                .max_bucket_keys = 1,

@@ -225,6 +225,9 @@ class CountingVersions final : public Versions {
                         std::string* value) const override {
     return base_.GetValue(position, key, value);
   }
+  absl::StatusOr<std::string> ReadValues(storage::ValueExtent extent) const override {
+    return base_.ReadValues(extent);
+  }
   absl::Status WalkHistory(Position from, Position to, HistoryVisitor visit) const override {
     return base_.WalkHistory(from, to, visit);
   }
