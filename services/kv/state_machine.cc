@@ -116,9 +116,11 @@ class MvccStateMachine final : public StateMachine {
     return has_more;
   }
 
-  void RequestDefragmentation() override {
+  void SetDefragmenting(bool enable) override {
+    if (!enable) return sweeper_.CancelDefragmentation();
     sweeper_.RequestDefragmentation(state_.compact_revision);
   }
+  bool is_defragmenting() const override { return sweeper_.is_defragmenting(); }
   uint64_t garbage_bytes() const override { return garbage_bytes_.load(std::memory_order_relaxed); }
 
   absl::StatusOr<uint32_t> Hash() const override {
@@ -243,7 +245,7 @@ class MvccStateMachine final : public StateMachine {
   std::shared_ptr<const Buckets> frozen_buckets_ = buckets_.Freeze();
   const std::shared_ptr<VersionCache> cache_;
   const EngineVersions stored_versions_{engine_, buckets_, *dropped_revision_, {cache_.get()}};
-  Sweeper sweeper_{engine_, options_.value_file_bytes};
+  Sweeper sweeper_{engine_, {options_.value_file_bytes, options_.spare_disk_bytes}};
   std::atomic<uint64_t> garbage_bytes_{0};  // mirrors sweeper_.garbage_bytes()
   SessionCache session_cache_;
   State state_;

@@ -15,6 +15,8 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <functional>
+#include <limits>
 #include <memory>
 #include <optional>
 #include <string>
@@ -57,6 +59,8 @@ class StateMachine {
     // also holds a copy of a value of up to this many bytes, which saves a read.
     size_t small_value_threshold = 128;
     uint64_t value_file_bytes = 32 << 20;  // size at which a file of the value log is sealed
+    // Returns how much disk space garbage collection may currently use for copies of values.
+    std::function<uint64_t()> spare_disk_bytes = std::numeric_limits<uint64_t>::max;
 
     // Replaces the limits of the cluster version. They affect results and must be the same on all
     // replicas. Only tests set this option.
@@ -113,9 +117,11 @@ class StateMachine {
   // there is more to collect. Call from the apply thread.
   virtual absl::StatusOr<bool> Sweep() = 0;
 
-  // Sweep() normally leaves garbage in files that hold mostly live values. After this call, the
-  // next pass of Sweep() also rewrites those files.
-  virtual void RequestDefragmentation() = 0;
+  // Sweep() normally leaves garbage in files that hold mostly live values. SetDefragmenting(true)
+  // makes it also rewrite those files once. is_defragmenting() returns true until that pass has
+  // ended or has been canceled with SetDefragmenting(false).
+  virtual void SetDefragmenting(bool enable) = 0;
+  virtual bool is_defragmenting() const = 0;
 
   // Returns the size of the garbage that the last pass of Sweep() left in place. Thread-safe.
   virtual uint64_t garbage_bytes() const = 0;

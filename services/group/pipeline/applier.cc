@@ -128,7 +128,7 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
           {command_ids[i].sequence, std::move((*command_results)[i]), reserved_bytes[i]});
   }
   mailbox_.MarkDone(bytes);
-  const size_t check_interval_bytes = options_.flush_threshold_bytes / kDurableChecksPerFlush;
+  const size_t check_interval_bytes = options_.flush_threshold_bytes / kDurableChecksPerFlush + 1;
   if (bytes_since_flush_ % check_interval_bytes + bytes >= check_interval_bytes) {
     next_durable_check_time_ = start;
   }
@@ -209,16 +209,18 @@ absl::StatusOr<Slot> Applier::Checkpoint(const std::string& dir) {
 }
 
 absl::Status Applier::Defragment(std::atomic<bool>* cancel) {
-  {
-    absl::MutexLock lock(&mutex_);
-    deps_.state->Get()->machine->RequestDefragmentation();
-  }
-  for (bool has_more = true; has_more;) {
-    if (*cancel) return absl::CancelledError("defragmentation was canceled");
+  for (bool is_first_step = true;; is_first_step = false) {
     absl::SleepFor(kGarbageCollectionPause);
     absl::MutexLock lock(&mutex_);
-    has_more = !failed_ && Sweep();
+    kv::StateMachine& machine = *deps_.state->Get()->machine;
+    if (*cancel) {
+      machine.SetDefragmenting(false);
+      return absl::CancelledError("defragmentation was canceled");
+    }
+    if (is_first_step) machine.SetDefragmenting(true);
+    if (!failed_) Sweep();
     if (failed_) return absl::InternalError("the state machine has failed");
+    if (!machine.is_defragmenting()) break;
   }
   // History is dropped only in whole files, and only once its compaction is durable. The first call
   // deletes the files that are already obsolete, so that the engine does not rewrite them. The

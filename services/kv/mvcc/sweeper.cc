@@ -21,9 +21,9 @@ constexpr absl::string_view kFirstKey("\0", 1);
 
 absl::StatusOr<bool> Sweeper::Sweep(RevisionBounds bounds, WriteSet& writes) {
   absl::Status status = SweepKeys(bounds.compact_revision, writes);
-  if (status.ok()) status = SweepValues(bounds.compact_revision, writes);
+  if (status.ok()) status = SweepLargeValues(bounds.compact_revision, writes);
   // The collector starts after the keys have been swept, because dead keys can refer to values.
-  if (!key_pass_.in_progress && !value_collector_.in_progress() &&
+  if (!key_pass_.in_progress && !large_value_pass_.in_progress && !value_collector_.in_progress() &&
       (defragment_revision_ || collected_revision_ < key_pass_.compact_revision)) {
     collected_revision_ = key_pass_.compact_revision;
     const bool should_defragment =
@@ -32,10 +32,26 @@ absl::StatusOr<bool> Sweeper::Sweep(RevisionBounds bounds, WriteSet& writes) {
     value_collector_.Start(should_defragment ? ValueCollector::Mode::kDefragment
                                              : ValueCollector::Mode::kSparseFiles);
   }
+  // A new pass finds the files that have become garbage since, and deletes them without copying.
+  if (collected_revision_ < bounds.compact_revision &&
+      value_collector_.mode() == ValueCollector::Mode::kSparseFiles) {
+    value_collector_.FinishEarly();
+  }
+  value_collector_.Resume();
   if (status.ok() && value_collector_.in_progress()) status = value_collector_.Step(bounds, writes);
   if (!status.ok()) return status;
-  return key_pass_.in_progress || value_pass_.in_progress || value_collector_.in_progress() ||
+  return key_pass_.in_progress || large_value_pass_.in_progress || value_collector_.in_progress() ||
          defragment_revision_ || collected_revision_ < bounds.compact_revision;
+}
+
+void Sweeper::CancelDefragmentation() {
+  defragment_revision_.reset();
+  if (is_defragmenting()) value_collector_.Start(ValueCollector::Mode::kSparseFiles);
+}
+
+bool Sweeper::is_defragmenting() const {
+  return defragment_revision_ || (value_collector_.in_progress() &&
+                                  value_collector_.mode() == ValueCollector::Mode::kDefragment);
 }
 
 bool Sweeper::MaybeStartPass(Revision compact_revision, absl::string_view first_key, Pass& pass) {
@@ -93,11 +109,11 @@ absl::StatusOr<bool> Sweeper::SweepBucket(Revision compact_revision, WriteSet& w
   return !key_pass_.next_key.empty();
 }
 
-absl::Status Sweeper::SweepValues(Revision compact_revision, WriteSet& writes) {
+absl::Status Sweeper::SweepLargeValues(Revision compact_revision, WriteSet& writes) {
   // Resume where the previous pass ended. This avoids scanning the storage engine's tombstones for
   // records that were already erased.
-  const std::string first_key = std::max(value_pass_.next_key, ReplacedValueKey(Position()));
-  if (!MaybeStartPass(compact_revision, first_key, value_pass_)) return absl::OkStatus();
+  const std::string first_key = std::max(large_value_pass_.next_key, ReplacedValueKey(Position()));
+  if (!MaybeStartPass(compact_revision, first_key, large_value_pass_)) return absl::OkStatus();
   const std::string end = ReplacedValueKey(ReadBoundAfter(compact_revision));
   const auto it = engine_.NewIterator(storage::Column::kMeta, first_key, end);
   it->SeekToFirst();
@@ -105,8 +121,8 @@ absl::Status Sweeper::SweepValues(Revision compact_revision, WriteSet& writes) {
        it->Next(), --remaining_records) {
     writes.EraseReplacedValue(std::string(it->key()));
   }
-  value_pass_.in_progress = it->Valid();
-  value_pass_.next_key = it->Valid() ? std::string(it->key()) : end;
+  large_value_pass_.in_progress = it->Valid();
+  large_value_pass_.next_key = it->Valid() ? std::string(it->key()) : end;
   return it->status();
 }
 

@@ -12,6 +12,7 @@
 
 #include <optional>
 #include <string>
+#include <utility>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
@@ -25,8 +26,8 @@ namespace synod::kv {
 class Sweeper {
  public:
   // See ValueCollector for the parameters.
-  Sweeper(storage::Engine& engine, uint64_t value_file_bytes)
-      : engine_(engine), value_collector_(engine, value_file_bytes) {}
+  Sweeper(storage::Engine& engine, ValueCollector::Options options)
+      : engine_(engine), value_collector_(engine, std::move(options)) {}
 
   // Erases the next batch of garbage by adding changes to `writes`, which must be empty and must be
   // committed before the next call. Returns false if no work is left for this compaction revision.
@@ -36,6 +37,8 @@ class Sweeper {
   void RequestDefragmentation(Revision compact_revision) {
     defragment_revision_ = compact_revision;
   }
+  void CancelDefragmentation();
+  bool is_defragmenting() const;
   uint64_t garbage_bytes() const { return value_collector_.garbage_bytes(); }
 
  private:
@@ -44,7 +47,7 @@ class Sweeper {
   // is complete.
   absl::StatusOr<bool> SweepBucket(Revision compact_revision, WriteSet& writes,
                                    int& remaining_records);
-  absl::Status SweepValues(Revision compact_revision, WriteSet& writes);  // in kValues
+  absl::Status SweepLargeValues(Revision compact_revision, WriteSet& writes);  // in kValues
 
   // The progress of one full scan for garbage. A new pass starts after the compaction revision
   // advances.
@@ -58,7 +61,7 @@ class Sweeper {
 
   storage::Engine& engine_;
   Pass key_pass_;
-  Pass value_pass_;
+  Pass large_value_pass_;
   ValueCollector value_collector_;
   Revision collected_revision_ = -1;  // the compaction that started the collector's latest pass
   std::optional<Revision> defragment_revision_;  // the compaction that a pending request must cover

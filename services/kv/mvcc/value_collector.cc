@@ -19,10 +19,14 @@ constexpr uint64_t kDefragmentDivisor = 64;  // the same, for Mode::kDefragment
 constexpr uint64_t kMaxRecentDivisor = 16;   // recent values that do not prevent an evacuation
 constexpr uint64_t kMinGarbageDivisor = 32;  // total garbage that justifies another scan
 
+// An evacuation of the whole log takes about this many scans.
+constexpr uint64_t kMaxScans = 32;
+
 }  // namespace
 
 void ValueCollector::Start(Mode mode) {
   mode_ = mode;
+  should_finish_ = is_waiting_for_space_ = false;
   reclaimed_bytes_ = 0;
   files_.clear();
   const uint64_t tail = engine_.value_log_tail().file;
@@ -32,8 +36,12 @@ void ValueCollector::Start(Mode mode) {
   if (!files_.empty()) scan_ = Scan();
 }
 
+void ValueCollector::Resume() {
+  if (!scan_ && is_waiting_for_space_) scan_ = PlanEvacuation();
+}
+
 absl::Status ValueCollector::Step(RevisionBounds bounds, WriteSet& writes) {
-  scan_->step_budget = static_cast<int64_t>(file_bytes_ / kStepsPerFile) + 1;
+  scan_->step_budget = static_cast<int64_t>(options_.file_bytes / kStepsPerFile) + 1;
   if (!scan_->last_revision) {
     const absl::StatusOr<bool> is_done = ScanNewest(writes);
     if (!is_done.ok()) return is_done.status();
@@ -44,7 +52,7 @@ absl::Status ValueCollector::Step(RevisionBounds bounds, WriteSet& writes) {
     if (*is_done) FinishScan(writes);
   }
   // Puts with `ignore_value` have multiplied the references since they were counted.
-  if (scan_ && scan_->max_copied_bytes < 0) Start(mode_);
+  if (scan_ && scan_->remaining_copy_bytes < 0) Start(mode_);
   return absl::OkStatus();
 }
 
@@ -123,7 +131,7 @@ absl::StatusOr<bool> ValueCollector::Visit(Version& version, bool is_recent, Wri
   if (absl::Status status = values.Fetch({}, &with_value); !status.ok()) return status;
   version.value_address = writes.AppendValue(with_value.value);
   scan_->step_budget -= kMoveCostBytes + address.size;
-  scan_->max_copied_bytes -= address.size;
+  scan_->remaining_copy_bytes -= address.size;
   return true;
 }
 
@@ -150,27 +158,43 @@ void ValueCollector::FinishScan(WriteSet& writes) {
       IsWorthScanning(tail->second.garbage_bytes())) {
     engine_.SealValueLogTail();
   }
-  scan_ = PlanEvacuation();
-  if (scan_) return;
+  scan_ = should_finish_ ? std::nullopt : PlanEvacuation();
   garbage_bytes_ = 0;
   for (const auto& [number, file] : files_) garbage_bytes_ += file.garbage_bytes();
 }
 
 std::optional<ValueCollector::Scan> ValueCollector::PlanEvacuation() {
-  // Copies take up space until their scan ends, so start small and grow with the reclaimed space.
-  const uint64_t max_referenced_bytes = file_bytes_ + reclaimed_bytes_ / 2;
-  FileUsage total;
+  std::vector<FileUsage*> candidates;
+  uint64_t log_bytes = 0;
   for (auto& [number, file] : files_) {
+    log_bytes += file.size;
     const bool is_recent =
         mode_ == Mode::kSparseFiles && file.recent_bytes > file.size / kMaxRecentDivisor;
-    if (!IsSparse(file) || is_recent || number == engine_.value_log_tail().file) continue;
-    file.is_evacuating = true;
-    total.size += file.size;
-    total.referenced_bytes += file.referenced_bytes;
-    if (total.referenced_bytes >= max_referenced_bytes) break;
+    if (IsSparse(file) && !is_recent && number != engine_.value_log_tail().file) {
+      candidates.push_back(&file);
+    }
+  }
+  std::ranges::stable_sort(candidates, {}, &FileUsage::referenced_bytes);
+
+  // The copies count toward the quota until the scan ends. They may occupy the disk much longer,
+  // because a view or a checkpoint keeps the evacuated files.
+  const uint64_t target_bytes = options_.file_bytes + log_bytes / kMaxScans + reclaimed_bytes_ / 2;
+  const uint64_t spare_bytes = options_.spare_disk_bytes();
+  FileUsage total;
+  size_t count = 0;
+  is_waiting_for_space_ = false;
+  for (; count < candidates.size() && total.referenced_bytes < target_bytes; ++count) {
+    is_waiting_for_space_ =
+        total.referenced_bytes + candidates[count]->referenced_bytes > spare_bytes;
+    if (is_waiting_for_space_) break;
+    total.size += candidates[count]->size;
+    total.referenced_bytes += candidates[count]->referenced_bytes;
   }
   if (!IsWorthScanning(total.garbage_bytes())) return std::nullopt;
-  return Scan{.is_evacuation = true, .max_copied_bytes = static_cast<int64_t>(total.size)};
+  is_waiting_for_space_ = false;
+  for (size_t i = 0; i < count; ++i) candidates[i]->is_evacuating = true;
+  const uint64_t max_copy_bytes = std::min(total.size, spare_bytes);
+  return Scan{.is_evacuation = true, .remaining_copy_bytes = static_cast<int64_t>(max_copy_bytes)};
 }
 
 bool ValueCollector::IsSparse(const FileUsage& file) const {
@@ -179,7 +203,8 @@ bool ValueCollector::IsSparse(const FileUsage& file) const {
 }
 
 bool ValueCollector::IsWorthScanning(uint64_t garbage_bytes) const {
-  return garbage_bytes > (mode_ == Mode::kDefragment ? 0 : file_bytes_ / kMinGarbageDivisor);
+  return garbage_bytes >
+         (mode_ == Mode::kDefragment ? 0 : options_.file_bytes / kMinGarbageDivisor);
 }
 
 }  // namespace synod::kv

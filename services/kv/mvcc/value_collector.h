@@ -18,9 +18,11 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <optional>
 #include <string>
+#include <utility>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
@@ -35,22 +37,34 @@ class ValueCollector {
   enum class Mode {
     kSparseFiles,  // Evacuates files that are at least half garbage, unless their values are
                    // recent.
-    kDefragment,   // Evacuates all files that contain more than a trace of garbage.
+    kDefragment,   // Evacuates all files that contain at least 1/64 garbage.
   };
 
-  // `file_bytes` is the size at which files are sealed. `engine` must outlive the collector.
-  ValueCollector(storage::Engine& engine, uint64_t file_bytes)
-      : engine_(engine), file_bytes_(file_bytes) {}
+  // See StateMachine::Options.
+  struct Options {
+    uint64_t file_bytes;
+    std::function<uint64_t()> spare_disk_bytes;
+  };
 
-  // Starts a pass. Precondition: !in_progress().
+  // `engine` must outlive the collector.
+  ValueCollector(storage::Engine& engine, Options options)
+      : engine_(engine), options_(std::move(options)) {}
+
+  // Starts a pass, and abandons any current pass.
   void Start(Mode mode);
+  // Continues a pass that has ended for lack of disk space, if there is enough space now.
+  void Resume();
+  // Ends the current pass after the evacuation that is in progress, if any.
+  void FinishEarly() { should_finish_ = scan_ && scan_->is_evacuation; }
+
   bool in_progress() const { return scan_.has_value(); }
+  Mode mode() const { return mode_; }
 
   // Does a bounded amount of work. `writes` must not contain values or history yet, and must be
   // committed before the next call. Precondition: in_progress().
   absl::Status Step(RevisionBounds bounds, WriteSet& writes);
 
-  // Returns the size of the garbage that the last complete pass left in place.
+  // Returns the size of the garbage that was left after the last scan.
   uint64_t garbage_bytes() const { return garbage_bytes_; }
 
  private:
@@ -66,9 +80,9 @@ class ValueCollector {
   };
   struct Scan {
     bool is_evacuation = false;
-    int64_t max_copied_bytes = 0;             // what an evacuation may still copy
+    int64_t remaining_copy_bytes = 0;         // limit on further copies by an evacuation
     int64_t step_budget = 0;                  // work that remains in the current step, in bytes
-    std::optional<Revision> last_revision{};  // of the history; unset while scanning kCurrent
+    std::optional<Revision> last_revision{};  // end of the scan; unset while it is in kCurrent
     Position next_position{};
     std::string next_key{};
   };
@@ -88,11 +102,13 @@ class ValueCollector {
   bool IsWorthScanning(uint64_t garbage_bytes) const;
 
   storage::Engine& engine_;
-  const uint64_t file_bytes_;
+  const Options options_;
   Mode mode_ = Mode::kSparseFiles;
   std::map<uint64_t, FileUsage> files_;  // the files that existed when the pass started
   std::optional<Scan> scan_;
-  uint64_t reclaimed_bytes_ = 0;  // by the current pass
+  bool should_finish_ = false;
+  bool is_waiting_for_space_ = false;
+  uint64_t reclaimed_bytes_ = 0;  // garbage that the current pass has deleted
   uint64_t garbage_bytes_ = 0;
 };
 

@@ -1,5 +1,6 @@
 #include "services/node/disk/rocksdb_state_store.h"
 
+#include <algorithm>
 #include <cstdint>
 #include <map>
 
@@ -49,6 +50,17 @@ absl::StatusOr<std::map<uint64_t, std::string>> ListQuarantinedStates(storage::E
   return quarantined_states;
 }
 
+// Garbage collection must not raise the NOSPACE alarm. Once the reserve has been reached anyway, it
+// may use part of the reserve, because that is the only way to free more space.
+uint64_t SpareDiskBytes(const std::string& dir, uint64_t reserve_bytes) {
+  constexpr uint64_t kMinFreeBytes = 32 << 20;
+  const uint64_t free_bytes =
+      storage::MeasureVolume(dir).value_or(storage::VolumeSpace()).free_bytes;
+  const uint64_t kept_bytes =
+      std::max(kMinFreeBytes, free_bytes > reserve_bytes ? reserve_bytes : 0);
+  return (free_bytes - std::min(free_bytes, kept_bytes)) / 2;
+}
+
 absl::StatusOr<std::shared_ptr<group::State>> OpenStateWithOptions(
     storage::RocksdbEngineOptions options, const StateSizes& sizes) {
   options.block_cache_bytes = sizes.block_cache_bytes;
@@ -63,10 +75,12 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenStateWithOptions(
   if (!engine.ok()) return engine.status();
   state->engine = *std::move(engine);
   static const SystemClock kClock;
-  auto machine =
-      kv::StateMachine::Open(state->engine.get(), {.cache_bytes = sizes.version_cache_bytes,
-                                                   .value_file_bytes = sizes.value_file_bytes,
-                                                   .clock = &kClock});
+  auto machine = kv::StateMachine::Open(
+      state->engine.get(),
+      {.cache_bytes = sizes.version_cache_bytes,
+       .value_file_bytes = sizes.value_file_bytes,
+       .spare_disk_bytes = std::bind_front(SpareDiskBytes, options.dir, sizes.disk_reserve_bytes),
+       .clock = &kClock});
   if (!machine.ok()) return machine.status();
   state->machine = *std::move(machine);
   return state;

@@ -20,6 +20,7 @@ struct StateSizes {
   uint64_t write_buffer_bytes = 16 << 20;
   uint64_t version_cache_bytes = 16 << 20;  // See kv::StateMachine::Options.
   uint64_t value_file_bytes = 32 << 20;
+  uint64_t disk_reserve_bytes = 512 << 20;  // See storage::DiskBudget.
 };
 
 // The rest of `memory_limit_bytes` is left for requests, responses and the page cache.
@@ -34,7 +35,8 @@ constexpr StateSizes StateSizesFor(uint64_t memory_bytes, const storage::DiskBud
   return {.block_cache_bytes = cache_bytes - cache_bytes / 5,
           .write_buffer_bytes = write_buffer_bytes,
           .version_cache_bytes = cache_bytes / 5,
-          .value_file_bytes = disk.segment_bytes / 2};
+          .value_file_bytes = disk.segment_bytes / 2,
+          .disk_reserve_bytes = disk.reserve_bytes};
 }
 
 }  // namespace synod::node

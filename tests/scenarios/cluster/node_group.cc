@@ -102,7 +102,8 @@ class Node::RecordingStateMachine final : public kv::StateMachine {
     return kv::Error::kNone;
   }
   absl::StatusOr<bool> Sweep() override { return false; }
-  void RequestDefragmentation() override {}
+  void SetDefragmenting(bool) override {}
+  bool is_defragmenting() const override { return false; }
   uint64_t garbage_bytes() const override { return 0; }
   absl::StatusOr<Slot> DurableAppliedSlot() override { return node_.durable_state_.slot; }
   absl::StatusOr<uint32_t> Hash() const override { return 0; }

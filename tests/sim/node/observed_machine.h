@@ -39,7 +39,8 @@ class ObservedMachine final : public kv::StateMachine {
     return machine_->Precheck(request, header);
   }
   absl::StatusOr<uint32_t> Hash() const override { return machine_->Hash(); }
-  void RequestDefragmentation() override { machine_->RequestDefragmentation(); }
+  void SetDefragmenting(bool enable) override { machine_->SetDefragmenting(enable); }
+  bool is_defragmenting() const override { return machine_->is_defragmenting(); }
   uint64_t garbage_bytes() const override { return machine_->garbage_bytes(); }
 
   // Ignores the response filter and builds all responses, because the simulator compares them

@@ -61,7 +61,7 @@ class Replica {
     if (random_.Chance(0.2)) {
       ASSERT_TRUE(store_.machine().DurableAppliedSlot().ok());  // May drop compacted history.
     }
-    if (random_.Chance(0.05)) store_.machine().RequestDefragmentation();
+    if (random_.Chance(0.05)) store_.machine().SetDefragmenting(true);
     for (uint64_t steps = random_.Chance(0.5) ? random_.Below(30) : 0; steps > 0; --steps) {
       ASSERT_TRUE(store_.machine().Sweep().ok());  // Garbage-collects compacted data.
     }

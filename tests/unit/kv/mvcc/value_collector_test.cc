@@ -55,7 +55,9 @@ class ValueCollectorTest : public ::testing::Test {
 
   uint64_t StoredRecords() { return LogBytes(store_) / kRecordBytes; }
 
-  Store store_{{.value_file_bytes = kRecordsPerFile * kRecordBytes}};
+  uint64_t spare_disk_bytes_ = 1 << 30;
+  Store store_{{.value_file_bytes = kRecordsPerFile * kRecordBytes,
+                .spare_disk_bytes = [this] { return spare_disk_bytes_; }}};
   int key_count_ = 0;
 };
 
@@ -118,11 +120,34 @@ TEST_F(ValueCollectorTest, OnlyDefragmentationRewritesMostlyLiveFiles) {
   CompactAndSweep(store_.revision());
   EXPECT_EQ(StoredRecords(), 80u);
   EXPECT_EQ(store_.machine().garbage_bytes(), 20 * kRecordBytes);
-  store_.machine().RequestDefragmentation();
+  store_.machine().SetDefragmenting(true);
   store_.SweepAll();
   EXPECT_EQ(StoredRecords(), 60u);
   EXPECT_EQ(store_.machine().garbage_bytes(), 0u);
   ExpectOriginalValues();
+}
+
+TEST_F(ValueCollectorTest, CopiesValuesOnlyIfDiskHasRoom) {
+  FillFiles(2, 0);
+  FillFiles(2, 1);
+  spare_disk_bytes_ = 0;
+  CompactAndSweep(store_.revision());
+  EXPECT_EQ(StoredRecords(), 2u * kRecordsPerFile);
+  spare_disk_bytes_ = kRecordBytes;
+  store_.SweepAll();
+  EXPECT_EQ(StoredRecords(), 2u);
+}
+
+TEST_F(ValueCollectorTest, DefragmentationEndsDespiteConstantCompactions) {
+  FillFiles(4, 15);
+  ASSERT_EQ(store_.Compact(store_.revision()), Error::kNone);
+  store_.machine().SetDefragmenting(true);
+  for (int step = 0; store_.machine().is_defragmenting(); ++step) {
+    ASSERT_LT(step, 1000);
+    store_.Compact(store_.Put("empty", "").revision);
+    ASSERT_TRUE(store_.machine().Sweep().ok());
+  }
+  EXPECT_EQ(StoredRecords(), 60u);
 }
 
 TEST_F(ValueCollectorTest, SmallCommandsCannotMultiplyCopiesOfValue) {
@@ -163,7 +188,7 @@ TEST_F(ValueCollectorTest, RandomHistoriesNeitherLoseNorLeakValues) {
     }
     store.Put("last", "");
     ASSERT_EQ(store.Compact(store.revision()), Error::kNone);
-    store.machine().RequestDefragmentation();
+    store.machine().SetDefragmenting(true);
     store.SweepAll();
     uint64_t live_bytes = 0;
     for (const KeyValue& kv : store.Range({.key = NulKey(), .range_end = NulKey()}).kvs) {
