@@ -18,6 +18,11 @@ constexpr absl::Duration kGarbageCollectionPause = absl::Milliseconds(1);
 // periodic check, the log would outgrow its recycled segments, and new ones must be zero-filled.
 constexpr size_t kDurableChecksPerFlush = 16;
 
+// Garbage collection gets 1/kSweepTimeDivisor of the apply worker's time.
+constexpr int kSweepTimeDivisor = 8;
+constexpr absl::Duration kMinSweepStepTime = absl::Microseconds(50);
+constexpr absl::Duration kMaxSweepBacklog = absl::Milliseconds(100);
+
 size_t SizeInBytes(const paxos::ChosenValue& chosen) {
   return sizeof chosen + chosen.value.bytes().size();
 }
@@ -59,11 +64,11 @@ absl::Duration Applier::RunOnce() {
   if (!queued_slots_.empty()) Apply(TakeBatch());
   const absl::Duration now = deps_.clock->Monotonic();
   if (!failed_ && now >= next_durable_check_time_) CheckDurableSlot(now);
-  if (!failed_ && is_sweep_due_) is_sweep_due_ = Sweep();
+  SweepUntil(now);
   if (failed_) return absl::InfiniteDuration();
   if (!queued_slots_.empty()) return absl::ZeroDuration();
   stall_meter_.End();
-  return is_sweep_due_ ? absl::ZeroDuration() : next_durable_check_time_ - now;
+  return std::max(std::min(next_durable_check_time_, next_sweep_time_) - now, absl::ZeroDuration());
 }
 
 std::vector<paxos::ChosenValue> Applier::TakeBatch() {
@@ -235,6 +240,18 @@ absl::Status Applier::Defragment(std::atomic<bool>* cancel) {
   return status.ok() ? drop_history() : status;
 }
 
+// Pausing between steps keeps the latency of writes low. The steps that became due during a long
+// batch are made up for afterward, so that garbage collection also keeps up with a full load.
+void Applier::SweepUntil(absl::Duration now) {
+  next_sweep_time_ = std::max(next_sweep_time_, now - kMaxSweepBacklog);
+  while (!failed_ && next_sweep_time_ <= now) {
+    const absl::Duration start = deps_.clock->Monotonic();
+    const bool has_more = Sweep();
+    const absl::Duration elapsed = std::max(deps_.clock->Monotonic() - start, kMinSweepStepTime);
+    next_sweep_time_ += has_more ? kSweepTimeDivisor * elapsed : absl::InfiniteDuration();
+  }
+}
+
 bool Applier::Sweep() {
   const std::shared_ptr<State> state = deps_.state->Get();
   const absl::StatusOr<bool> has_more = state->machine->Sweep();
@@ -257,7 +274,7 @@ void Applier::CheckDurableSlot(absl::Duration now) {
     durable_slot_ = *durable_slot;
     deps_.inbox->PostDurableSlot(durable_slot_);
   }
-  is_sweep_due_ = true;
+  if (next_sweep_time_ == absl::InfiniteDuration()) next_sweep_time_ = now;
   const Slot applied = state->machine->applied();
   if (applied - std::max(durable_slot_, flush_requested_slot_) >= options_.flush_threshold_slots ||
       bytes_since_flush_ >= options_.flush_threshold_bytes) {

@@ -114,6 +114,8 @@ class Applier {
   void CheckDurableSlot(absl::Duration now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Runs one step of garbage collection. Returns true if more steps are needed.
   bool Sweep() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // Runs the steps that are due at the monotonic time `now`.
+  void SweepUntil(absl::Duration now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   absl::Duration Flush();
 
   const Options options_;
@@ -129,9 +131,9 @@ class Applier {
   absl::Mutex mutex_;  // Held while applying slots or replacing the state.
   bool paused_ ABSL_GUARDED_BY(mutex_) = false;
   bool failed_ ABSL_GUARDED_BY(mutex_) = false;
-  bool is_sweep_due_ ABSL_GUARDED_BY(mutex_) = false;
   paxos::ConfigurationHistory configurations_ ABSL_GUARDED_BY(mutex_);
   absl::Duration next_durable_check_time_ ABSL_GUARDED_BY(mutex_);
+  absl::Duration next_sweep_time_ ABSL_GUARDED_BY(mutex_) = absl::InfiniteDuration();
   Slot durable_slot_ ABSL_GUARDED_BY(mutex_);
   Slot flush_requested_slot_ ABSL_GUARDED_BY(mutex_);     // Applied slot at the last flush request.
   size_t bytes_since_flush_ ABSL_GUARDED_BY(mutex_) = 0;  // Total size of the applied values.

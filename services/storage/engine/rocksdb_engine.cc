@@ -194,7 +194,8 @@ class RocksdbEngine final : public Engine {
     for (const uint64_t file : values.deleted_files) value_log_->Retire(file);
     const bool has_filled_block =
         value_log_->tail().size / ValueFile::kBlockBytes > old_tail.size / ValueFile::kBlockBytes;
-    if (has_filled_block || !values.deleted_files.empty()) value_log_worker_->Wake();
+    if (has_filled_block) value_log_worker_->OnBlockFilled();
+    if (!values.deleted_files.empty()) value_log_worker_->OnFileRetired();
     return absl::OkStatus();
   }
 

@@ -4,6 +4,7 @@
 #include <rocksdb/file_system.h>
 #include <rocksdb/write_batch.h>
 
+#include <algorithm>
 #include <filesystem>
 #include <system_error>
 #include <utility>
@@ -21,8 +22,11 @@ constexpr char kManifestPrefix[] = "engine.values.";
 constexpr char kFileKeyPrefix[] = "engine.values.file.";
 constexpr char kLastFileKey[] = "engine.values.last";
 
-// Interval between attempts to remove a retired file while the log is otherwise idle.
-constexpr absl::Duration kRemovalInterval = absl::Milliseconds(50);
+// Freeing much space at once can block the disk, so files are removed one at a time. A backlog
+// shortens the interval, such that it would be removed within kRemovalTime.
+constexpr absl::Duration kMinRemovalInterval = absl::Milliseconds(10);
+constexpr absl::Duration kMaxRemovalInterval = absl::Milliseconds(250);
+constexpr absl::Duration kRemovalTime = absl::Seconds(10);
 
 std::string EncodeFixed(auto number) {
   std::string bytes;
@@ -120,30 +124,39 @@ ValueLogWorker::ValueLogWorker(ValueLog* log, std::function<absl::Status()> flus
     : log_(*log), flush_(std::move(flush)) {}
 
 ValueLogWorker::~ValueLogWorker() {
-  {
-    absl::MutexLock lock(&mutex_);
-    is_woken_ = is_stopping_ = true;
-  }
-  thread_.join();
+  is_stopping_ = true;
+  Signal(has_blocks_);
+  Signal(has_retired_files_);
+  writer_.join();
+  remover_.join();
 }
 
-void ValueLogWorker::Wake() {
+void ValueLogWorker::Signal(Trigger& event) {
   absl::MutexLock lock(&mutex_);
-  is_woken_ = true;
+  event.is_set = true;
+  event.condition.Signal();
 }
 
-bool ValueLogWorker::WaitForWork(absl::Duration timeout) {
+bool ValueLogWorker::Await(Trigger& event, absl::Duration timeout) {
   absl::MutexLock lock(&mutex_);
-  mutex_.AwaitWithTimeout(absl::Condition(&is_woken_), timeout);
-  is_woken_ = false;
+  event.condition.Await(&mutex_, timeout, [&] { return event.is_set; });
+  event.is_set = false;
   return !is_stopping_;
 }
 
-void ValueLogWorker::Run() {
-  pthread_setname_np(pthread_self(), "value-log");
-  while (WaitForWork(log_.has_retired_files() ? kRemovalInterval : absl::InfiniteDuration())) {
-    log_.WriteBlocks().IgnoreError();
+void ValueLogWorker::WriteBlocks() {
+  pthread_setname_np(pthread_self(), "value-writer");
+  while (Await(has_blocks_, absl::InfiniteDuration())) log_.WriteBlocks().IgnoreError();
+}
+
+void ValueLogWorker::RemoveFiles() {
+  pthread_setname_np(pthread_self(), "value-remover");
+  for (absl::Duration pause = absl::InfiniteDuration(); Await(has_retired_files_, pause);) {
     log_.RemoveRetiredFile(flush_).IgnoreError();
+    const size_t backlog = log_.retired_file_count();
+    pause = backlog == 0
+                ? absl::InfiniteDuration()
+                : std::clamp(kRemovalTime / backlog, kMinRemovalInterval, kMaxRemovalInterval);
   }
 }
 

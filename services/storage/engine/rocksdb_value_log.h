@@ -12,6 +12,7 @@
 #include <rocksdb/db.h>
 #include <rocksdb/env.h>
 
+#include <atomic>
 #include <cstdint>
 #include <functional>
 #include <memory>
@@ -19,9 +20,9 @@
 #include <thread>
 #include <vector>
 
-#include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
 #include "absl/synchronization/mutex.h"
+#include "common/sync/steady_wait.h"
 #include "services/storage/engine/value_log.h"
 
 namespace synod::storage {
@@ -47,27 +48,39 @@ std::unique_ptr<rocksdb::Env> NewValueLogSyncingEnv(ValueLog* log);
 // Seals `log` and adds its files to the checkpoint in `dir`, as hard links if possible.
 absl::Status CheckpointValueLog(ValueLog& log, const std::string& dir);
 
-// A thread that writes the buffered blocks of a value log and removes its retired files. It does
-// not report errors, because a persistent error also fails a later write or flush of the engine.
+// Two threads that write the buffered blocks of a value log and remove its retired files. They do
+// not report errors. A persistent write error also fails a later write or flush of the engine, and
+// a file that cannot be removed is left to the next startup.
 class ValueLogWorker {
  public:
   // `log` must outlive the worker. See ValueLog::RemoveRetiredFile() for `flush`.
   ValueLogWorker(ValueLog* log, std::function<absl::Status()> flush);
   ~ValueLogWorker();
 
-  void Wake();
+  void OnBlockFilled() { Signal(has_blocks_); }
+  void OnFileRetired() { Signal(has_retired_files_); }
 
  private:
-  void Run();
-  // Waits for Wake() or the timeout. Returns false if the worker must stop.
-  bool WaitForWork(absl::Duration timeout);
+  struct Trigger {
+    bool is_set = false;
+    SteadyCondVar condition;
+  };
+
+  void WriteBlocks();
+  void RemoveFiles();
+
+  void Signal(Trigger& event);
+  // Waits for `event` and clears it. Returns false if the worker must stop.
+  bool Await(Trigger& event, absl::Duration timeout);
 
   ValueLog& log_;
   const std::function<absl::Status()> flush_;
-  absl::Mutex mutex_;
-  bool is_woken_ ABSL_GUARDED_BY(mutex_) = false;
-  bool is_stopping_ ABSL_GUARDED_BY(mutex_) = false;
-  std::thread thread_{[this] { Run(); }};
+  absl::Mutex mutex_;  // Guards the triggers.
+  Trigger has_blocks_;
+  Trigger has_retired_files_;
+  std::atomic<bool> is_stopping_ = false;
+  std::thread writer_{[this] { WriteBlocks(); }};
+  std::thread remover_{[this] { RemoveFiles(); }};
 };
 
 }  // namespace synod::storage

@@ -137,18 +137,14 @@ void ValueLog::Retire(uint64_t file) {
   files_ = std::move(files);
 }
 
-bool ValueLog::has_retired_files() const {
+size_t ValueLog::retired_file_count() const {
   absl::MutexLock lock(&mutex_);
-  return !retired_files_.empty();
+  return retired_files_.size();
 }
 
 absl::StatusOr<bool> ValueLog::RemoveRetiredFile(absl::FunctionRef<absl::Status()> flush) {
   absl::MutexLock removal_lock(&removal_mutex_);
-  size_t retired_count = 0;
-  {
-    absl::MutexLock lock(&mutex_);
-    retired_count = retired_files_.size();
-  }
+  const size_t retired_count = retired_file_count();
   if (retired_count > removable_count_) {
     if (absl::Status status = flush(); !status.ok()) return status;
     removable_count_ = retired_count;

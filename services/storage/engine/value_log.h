@@ -73,7 +73,7 @@ class ValueLog {
   // Removes one retired file that is no longer in use, and returns false if there is none. If
   // necessary, first calls `flush`, which must make the current manifest durable.
   absl::StatusOr<bool> RemoveRetiredFile(absl::FunctionRef<absl::Status()> flush);
-  bool has_retired_files() const;
+  size_t retired_file_count() const;
 
  private:
   using FileList = std::vector<std::shared_ptr<ValueFile>>;
