@@ -4,6 +4,8 @@
 // insert. That took a quarter of a member's CPU time when applying small puts. The B-tree also has
 // one element per key instead of one per write. The files on disk are not affected.
 //
+// Reading a key at a snapshot follows one pointer for each newer write of that key.
+//
 // Requires bytewise key order and a single writer. Readers may run concurrently with the writer.
 #ifndef SYNOD_SERVICES_STORAGE_ENGINE_BTREE_MEMTABLE_H_
 #define SYNOD_SERVICES_STORAGE_ENGINE_BTREE_MEMTABLE_H_

@@ -100,7 +100,7 @@ std::vector<rocksdb::ColumnFamilyDescriptor> ColumnDescriptors(
   rocksdb::ColumnFamilyOptions current_column_options = common_options;
   current_column_options.memtable_whole_key_filtering = true;
   current_column_options.memtable_prefix_bloom_size_ratio = kMemtableFilterSizeRatio;
-  // The kHistory column needs no Bloom filter. Its files do not overlap, and lookups are only for
+  // The kHistory column needs no Bloom filter. Its files rarely overlap, and lookups are only for
   // existing keys.
   rocksdb::BlockBasedTableOptions table_without_filter = table;
   table_without_filter.filter_policy = nullptr;

@@ -21,7 +21,7 @@ inline constexpr uint32_t kValueHeaderBytes = 8;
 // A range of bytes in one file of the value log. The address of a value is the extent of its
 // record, including the header.
 struct ValueExtent {
-  uint64_t file = 0;  // File numbers start at 1 and are never reused.
+  uint64_t file = 0;  // File numbers start at 1. A flushed number is never reused.
   uint32_t offset = 0;
   uint32_t size = 0;
 
