@@ -1,9 +1,10 @@
 synod_test(storage_engine_test
-  SOURCES engine_test.cc support/engine_under_test.cc rocksdb_engine_test.cc value_log_test.cc
+  SOURCES engine/engine_test.cc engine/rocksdb_engine_test.cc engine/value_log_test.cc
+          support/engine_under_test.cc
   DEPS synod::fault_env synod::memory_engine synod::rocksdb_engine synod::test_support)
 
 synod_test(storage_kill_test
-  SOURCES rocksdb_kill_test.cc
+  SOURCES engine/rocksdb_kill_test.cc
   DEPS synod::rocksdb_engine synod::test_support
   LABELS integration)
 
