@@ -1,0 +1,65 @@
+// Runs the same random operations on the B-tree memtable and on RocksDB's skip list.
+#include "services/storage/engine/btree_memtable.h"
+
+#include <gtest/gtest.h>
+#include <rocksdb/db.h>
+
+#include <memory>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "common/base/check.h"
+#include "common/base/random.h"
+#include "tests/support/process/temp_dir.h"
+
+namespace synod::storage {
+namespace {
+
+// Returns the result of every read. Iterators and snapshots stay open during later writes.
+std::vector<std::string> RunRandomOperations(std::shared_ptr<rocksdb::MemTableRepFactory> factory) {
+  const testing::TempDir dir;
+  rocksdb::Options options;
+  options.create_if_missing = true;
+  options.allow_concurrent_memtable_write = false;
+  options.memtable_factory = std::move(factory);
+  rocksdb::DB* raw_db = nullptr;
+  SYNOD_CHECK(rocksdb::DB::Open(options, dir.path(), &raw_db).ok());
+  const std::unique_ptr<rocksdb::DB> db(raw_db);
+  rocksdb::ReadOptions at_snapshot;
+  std::unique_ptr<rocksdb::Iterator> it;
+  Random random(1);
+  const auto random_key = [&] {
+    const uint64_t number = random.Below(random.Chance(0.5) ? 4 : 200);
+    return std::string(number % 5 * 9, 'k') + std::to_string(number);
+  };
+  std::vector<std::string> results;
+  for (int i = 0; i < 20'000; ++i) {
+    if (i % 500 == 0) db->ReleaseSnapshot(std::exchange(at_snapshot.snapshot, db->GetSnapshot()));
+    if (i % 70 == 0) it.reset(db->NewIterator(at_snapshot));
+    if (i % 5000 == 4999) SYNOD_CHECK(db->Flush({}).ok());
+    const std::string key = random_key();
+    SYNOD_CHECK(
+        (random.Chance(0.2) ? db->Delete({}, key) : db->Put({}, key, std::to_string(i))).ok());
+    if (!db->Get(at_snapshot, random_key(), &results.emplace_back()).ok()) results.back() = "none";
+
+    if (it->Valid() && random.Chance(0.9)) {
+      random.Chance(0.8) ? it->Next() : it->Prev();
+    } else if (random.Chance(0.8)) {
+      random.Chance(0.5) ? it->Seek(random_key()) : it->SeekForPrev(random_key());
+    } else {
+      random.Chance(0.5) ? it->SeekToFirst() : it->SeekToLast();
+    }
+    results.push_back(it->Valid() ? it->key().ToString() + "=" + it->value().ToString() : "end");
+  }
+  db->ReleaseSnapshot(at_snapshot.snapshot);
+  return results;
+}
+
+TEST(BtreeMemtableTest, BehavesLikeSkipList) {
+  EXPECT_EQ(RunRandomOperations(NewBtreeMemtableFactory()),
+            RunRandomOperations(std::make_shared<rocksdb::SkipListFactory>()));
+}
+
+}  // namespace
+}  // namespace synod::storage
