@@ -39,7 +39,10 @@ namespace synod::watch {
 // The memory limits that the hubs of a node share. A null budget is unlimited.
 struct HubBudgets {
   MemoryBudget* watchers = nullptr;
-  MemoryBudget* large_revisions = nullptr;  // See WatcherGroup.
+  // See WatcherGroup. A throttled lane can take minutes to read a revision, so the normal lanes
+  // must not wait for its memory.
+  MemoryBudget* large_revisions = nullptr;
+  MemoryBudget* throttled_large_revisions = nullptr;
 };
 
 class Hub {
@@ -49,7 +52,7 @@ class Hub {
                const HubBudgets& budgets = {})
       : synced_group_(WatcherGroup::Kind::kSynced, encode, limits, nullptr),
         normal_lane_(encode, limits, budgets.large_revisions),
-        throttled_lane_(encode, limits, budgets.large_revisions),
+        throttled_lane_(encode, limits, budgets.throttled_large_revisions),
         watcher_memory_(budgets.watchers) {}
 
   // kMemoryLimit means that the client has exhausted its share of the watcher memory.
@@ -96,8 +99,9 @@ class Hub {
 
   // Returns true if a lane is waiting for other hubs to release HubBudgets::large_revisions. The
   // caller must then call RunOnce() again later, even if it returned kIdle.
-  bool is_out_of_memory() const {
-    return normal_lane_.unsynced.is_out_of_memory() || throttled_lane_.unsynced.is_out_of_memory();
+  bool is_waiting_for_memory() const {
+    return normal_lane_.unsynced.is_waiting_for_memory() ||
+           throttled_lane_.unsynced.is_waiting_for_memory();
   }
 
   size_t size() const { return watcher_count_; }
@@ -110,7 +114,7 @@ class Hub {
     Lane(const EventEncoder& encode, const PageLimits& limits, MemoryBudget* large_revisions)
         : unsynced(WatcherGroup::Kind::kUnsynced, encode, limits, large_revisions) {}
     bool can_advance() const {
-      return unsynced.size() + waiting.size() > 0 && !unsynced.is_out_of_memory();
+      return unsynced.size() + waiting.size() > 0 && !unsynced.is_waiting_for_memory();
     }
 
     WatcherGroup unsynced;

@@ -110,7 +110,8 @@ class Stream {
   // until Hub::Resume(), so that none of them falls behind the others.
   virtual bool Deliver(const Watcher& watcher, absl::Span<const Event* const> events) = 0;
 
-  // Returns true if the stream is full. This has the same effect as a failed Deliver() call.
+  // Returns true if the stream is full. As after a failed Deliver() call, the stream must then call
+  // Hub::Resume() once it has room.
   virtual bool PauseIfFull() { return false; }
 
   // Reports that `watcher` has received all events through `revision`. If `watcher` is null, the

@@ -21,7 +21,7 @@ void WatcherGroup::SkipTo(kv::Revision revision) {
   cursor_ = {{revision, 0}, {}};
   mid_revision_ = false;
   current_revision_ = 0;
-  page_stats_.out_of_memory = false;
+  page_stats_.waiting_for_memory = false;
 }
 
 void WatcherGroup::Remove(Watcher* watcher) {
@@ -114,9 +114,10 @@ bool WatcherGroup::IsPageFull(kv::Revision revision) {
   if (page_stats_.hit_visit_limit) return true;
   if (revision == current_revision_) {
     if (kind_ == Kind::kSynced) return false;
-    page_stats_.out_of_memory = revision_bytes_ > limits_.max_synced_revision_bytes &&
-                                !large_revision_memory_.Resize(limits_.max_unsynced_revision_bytes);
-    return page_stats_.out_of_memory || page_stats_.changes >= limits_.max_page_changes;
+    page_stats_.waiting_for_memory =
+        revision_bytes_ > limits_.max_synced_revision_bytes &&
+        !large_revision_memory_.Resize(limits_.max_unsynced_revision_bytes);
+    return page_stats_.waiting_for_memory || page_stats_.changes >= limits_.max_page_changes;
   }
   // If the previous page ended in the middle of a revision, end this page as soon as that revision
   // is complete. The revision's buffered events can then be delivered.

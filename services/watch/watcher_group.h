@@ -74,7 +74,7 @@ class WatcherGroup final : private kv::ChangeReader {
   // Returns true if next_revision() has been read partially.
   bool is_mid_revision() const { return mid_revision_; }
   // Returns true if the last page ended because the memory for a large revision was unavailable.
-  bool is_out_of_memory() const { return size() > 0 && page_stats_.out_of_memory; }
+  bool is_waiting_for_memory() const { return size() > 0 && page_stats_.waiting_for_memory; }
   // All events before the returned revision have been delivered. Later events that have already
   // been read are buffered until the current revision is complete.
   kv::Revision first_undelivered_revision() const {
@@ -119,7 +119,7 @@ class WatcherGroup final : private kv::ChangeReader {
     std::string busiest_key;
     size_t busiest_key_visits = 0;
     bool hit_visit_limit = false;
-    bool out_of_memory = false;
+    bool waiting_for_memory = false;
   };
 
   // Visits the watchers whose range contains `key`.

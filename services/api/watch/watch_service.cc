@@ -63,7 +63,8 @@ std::string FormatAsGoRpcError(const absl::Status& status) {
 WatchService::WatchService(const CallEnvironment* environment, WatchMemory* memory)
     : environment_(*environment),
       memory_(*memory),
-      hub_(EncodeEvent, {}, {&memory->watchers, &memory->large_revisions}),
+      hub_(EncodeEvent, {},
+           {&memory->watchers, &memory->large_revisions, &memory->throttled_large_revisions}),
       random_(environment->self.value()),
       thread_(1, std::numeric_limits<size_t>::max()) {}
 
@@ -107,7 +108,7 @@ void WatchService::Poll(bool connected) {
   thread_.Post([this] {
     poll_scheduled_.store(false);
     connected_.load() ? SendDueProgressNotifications() : EndAllAfterLosingContact();
-    if (hub_.is_out_of_memory()) Wake();
+    if (hub_.is_waiting_for_memory()) Wake();
   });
 }
 

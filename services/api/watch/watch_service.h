@@ -59,6 +59,8 @@ struct WatchMemory {
   // Revisions that are being read. This memory is not attributed to clients.
   MemoryBudget large_revisions{2 * watch::PageLimits().max_unsynced_revision_bytes,
                                /*reserves=*/{}};
+  MemoryBudget throttled_large_revisions{watch::PageLimits().max_unsynced_revision_bytes,
+                                         /*reserves=*/{}};
 };
 
 class WatchService final : private WatchStream::Owner {

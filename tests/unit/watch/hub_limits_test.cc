@@ -44,11 +44,11 @@ TEST(HubLimitsTest, LargeRevisionWaitsForMemoryHeldByAnotherHub) {
   EXPECT_EQ(first.RunOnce(*view), Hub::RunResult::kMore);
   for (int attempt = 0; attempt < 2; ++attempt) {
     EXPECT_EQ(second.RunOnce(*view), Hub::RunResult::kIdle);
-    EXPECT_TRUE(second.is_out_of_memory());
+    EXPECT_TRUE(second.is_waiting_for_memory());
   }
   first.Close(&first_stream);
   EXPECT_EQ(second.RunOnce(*view), Hub::RunResult::kIdle);
-  EXPECT_FALSE(second.is_out_of_memory());
+  EXPECT_FALSE(second.is_waiting_for_memory());
   EXPECT_THAT(second_stream.events_by_watcher[0], SizeIs(4));
   EXPECT_EQ(memory.HeldBy({}), 0u);
 }
