@@ -31,10 +31,10 @@ absl::Status MessageTooLargeError(size_t bytes, size_t max_bytes) {
 }
 
 // Appends `bytes` to a partially received frame of `frame_bytes` bytes. The capacity grows in steps
-// that end exactly at `frame_bytes`, so growing copies at most a third of the frame. Reserving the
+// that end exactly at `frame_bytes`, so no capacity is wasted on a complete frame. Reserving the
 // whole frame at once would let a client claim memory by sending only a length.
 void AppendToFrame(absl::string_view bytes, size_t frame_bytes, std::string& frame) {
-  constexpr size_t kGrowthFactor = 4;
+  constexpr size_t kGrowthFactor = 2;
   if (const size_t needed = frame.size() + bytes.size(); needed > frame.capacity()) {
     size_t capacity = frame_bytes;
     while (capacity / kGrowthFactor >= needed) capacity /= kGrowthFactor;

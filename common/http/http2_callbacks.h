@@ -134,9 +134,10 @@ struct Http2Session::Callbacks {
     if (self->output_.size() >= kOutputLimit) return NGHTTP2_ERR_WOULDBLOCK;
     Http2Stream* stream = self->Find(frame->hd.stream_id);
     if (stream == nullptr) return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
-    // Growing frame by frame would copy a large body a second time.
+    // Growing frame by frame would copy a large body a second time. Small frames indicate a small
+    // flow-control window, so they reserve little.
     self->output_.Reserve(
-        std::min(stream->body.unsent_size(), kOutputLimit - self->output_.size()));
+        std::min({stream->body.unsent_size(), kOutputLimit - self->output_.size(), 8 * length}));
     self->output_.Append(absl::string_view(reinterpret_cast<const char*>(frame_header), 9));
     stream->body.Send(length, self->output_);
     self->bytes_serialized_ += 9 + length;  // An HTTP/2 frame header is 9 bytes long.

@@ -86,11 +86,10 @@ class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse> {
         encoded_fields_.size() + pair.key.size() + pair.value.size() + kSpareBytes;
     if (needed <= encoded_fields_.capacity()) return;
     size_t estimate = 0;
-    if (encoded_fields_.size() >= kSampleBytes) {
+    if (encoded_fields_.size() >= kSampleBytes && range_.limit > 0) {
       const size_t bytes_per_pair = needed / pair_count * 9 / 8;  // Later pairs may be larger.
       const auto limit = static_cast<size_t>(range_.limit);
-      const bool is_limited = range_.limit > 0 && limit <= kMaxEstimatedBytes / bytes_per_pair;
-      estimate = is_limited ? limit * bytes_per_pair : kMaxEstimatedBytes;
+      estimate = std::min(limit, kMaxEstimatedBytes / bytes_per_pair) * bytes_per_pair;
     }
     encoded_fields_.reserve(std::max({needed, estimate, 2 * encoded_fields_.size()}));
   }
@@ -108,7 +107,7 @@ class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse> {
       return FailRead(result.error);
     }
     // Only the size of a response is charged to the client, so do not keep a large overestimate.
-    if (encoded_fields_.capacity() > 3 * (encoded_fields_.size() + kSpareBytes)) {
+    if (encoded_fields_.capacity() > 2 * (encoded_fields_.size() + kSpareBytes)) {
       std::string smaller;
       smaller.reserve(encoded_fields_.size() + kSpareBytes);
       smaller.append(encoded_fields_).swap(encoded_fields_);
