@@ -53,7 +53,8 @@ class Backend {
 
   // Runs `done` once View() reflects every write that any member acknowledged before
   // AwaitReadable() was called. Returns the read round, for a lookup in timeline(). Unlike other
-  // callbacks, `done` runs on a replication thread, so it must only notify another thread.
+  // callbacks, `done` runs on a replication thread, or on the calling thread if the read is
+  // rejected. It must do no more than brief bookkeeping and notifying another thread.
   virtual uint64_t AwaitReadable(absl::Duration deadline, group::ReadCallback done) = 0;
 
   // Queries or renews a lease on the leader. `done` runs no later than `deadline`.

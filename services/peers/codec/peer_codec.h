@@ -33,7 +33,7 @@ void EncodeMessage(const paxos::Message& message, paxos::v1::Message& out);
 
 // Appends a serialized Envelope that holds `messages` to `out`. The result is equivalent to using
 // EncodeMessage(), but the value of an Accept and the commands of a Forward are copied only once.
-// `scratch` provides the memory for temporary messages.
+// `scratch` provides the memory for temporary messages. The caller must clear it between calls.
 void AppendEnvelope(absl::Span<const paxos::Message> messages, paxos::v1::Envelope& scratch,
                     std::string& out);
 
