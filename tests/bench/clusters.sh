@@ -112,7 +112,8 @@ start_cluster() { # start_cluster SIDE COUNT: replaces the side's cluster with a
 
 has_newest_version() { # has_newest_version ADDRESS
   http_request "$1/metrics" | awk '{ value[$1] = $2 }
-    END { exit value["synod_cluster_version"] != value["synod_cluster_version_max_supported"] }'
+    END { version = value["synod_cluster_version"]
+      exit !version || version != value["synod_cluster_version_max_supported"] }'
 }
 
 await() { # await ADDRESSES: waits until the cluster at ADDRESSES accepts writes.

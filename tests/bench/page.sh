@@ -39,7 +39,8 @@ introduction() {
     \('"$runs"' | map(.busy) | max)% before each section. Machines differ and their performance
     varies, so compare only figures within one row.'
   paragraph 'The systems alternate in runs of a few seconds. A run starts only when the previous
-    system is idle and the disk is synced. Unless noted otherwise, each result is the median of
+    system is idle and the disk is synced, so work that is deferred beyond the end of a run counts
+    toward CPU time and disk writes, but not toward throughput. Unless noted otherwise, each result is the median of
     \('"$runs"' | map(.rounds) | max) rounds, followed by the minimum and maximum. The improvement
     factor is computed per round, and a value above 1 means that Synod did better. The *target*
     column shows the goal of the project.'
@@ -82,7 +83,8 @@ disk_writes() {
   heading '### Disk writes'
   paragraph 'The table shows the bytes that each member writes to the block device per byte of value
     put. The count excludes the initial fill. It includes the file system journal, and the writeback
-    and background work that follow a run.'
+    and background work that follow a run. The count covers the whole device. Neither system
+    compacts its history during these runs.'
   table 'versus_etcd((sizes as [$size, $text] | ["put-\($size)", "puts of \($text)", "amplification",
       (select($size | endswith("k")) | field("put-\($size)"; "synod"; "amplification")
         | status("at most 2.5 bytes"; . <= 2.5))]),
@@ -141,7 +143,8 @@ part_soak() {
     \(if .rate > 0 then "at \(.rate | commas) updates per second" else "at full speed" end). It
     completed \(.calls | commas) updates and \(.compactions) compactions, and the three watchers
     received \(.events | commas) events. The p99 latency was \(.p99_ms | number) ms, and the slowest
-    update took \(.max_ms | number) ms.") Every minute, a compaction discards the history that is
+    update took \(.max_ms | number) ms. Including garbage collection, each member wrote
+    \(.amplification | number) bytes to disk per byte put.") Every minute, a compaction discards the history that is
     more than a minute old, so the history reaches its full size after two minutes. The table and
     the plots are based on intervals of 10 s.'
   table 'of("soak-interval"; "synod")

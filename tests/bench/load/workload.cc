@@ -133,6 +133,7 @@ RequestTemplate::RequestTemplate(Operation operation, const Dataset& dataset)
     if (operation == Operation::kRange) {
       keys_per_call_ = dataset.range_keys;
       request.set_range_end(dataset.KeyOf(keys_per_call_));
+      request.set_limit(keys_per_call_);
     }
     request.set_serializable(operation == Operation::kSerializableGet);
     frame_ = GrpcFrame(request);
