@@ -175,6 +175,15 @@ TEST_F(RollingUpgradeTest, UpgradesRollsBackAndFinalizesUnderLoad) {
     EXPECT_EQ(result.exit_code, 0) << result.error;
     EXPECT_TRUE(AwaitMetric(*cluster_, "synod_cluster_version", kv::kNewestClusterVersion));
   });
+  etcdserverpb::RangeResponse latest;
+  Client client(cluster_->endpoint());
+  ASSERT_TRUE(client.Get("a key", Read::kLinearizable, kUpgradeTimeout, &latest).ok());
+  RunUnderLoad("old records collected", [&](CheckedLoad&) {
+    EXPECT_TRUE(client.Compact(latest.header().revision(), kUpgradeTimeout).ok());
+    for (const int node : cluster_->members()) {
+      EXPECT_TRUE(Client(cluster_->endpoint(node)).Defragment(kUpgradeTimeout).ok());
+    }
+  });
   cluster_->SaveBackup();
   EXPECT_TRUE(testing::Await(kUpgradeTimeout, [&] {
     return MetricOf(*cluster_, 1, "synod_backup_last_success_revision") > 0;
