@@ -9,7 +9,7 @@ synod_test(common_test
     net/dialer_test.cc net/socket_test.cc net/url_test.cc
   DEPS
     synod::base synod::config synod::log synod::metrics synod::net synod::tls synod::url
-    absl::synchronization)
+    synod::test_support absl::synchronization)
 synod_test(diagnosis_test SOURCES diagnosis/diagnose_test.cc DEPS synod::diagnosis)
 synod_test(etcd_test SOURCES etcd/etcd_test.cc DEPS synod::etcd)
 synod_test(grpc_service_test

@@ -246,6 +246,21 @@ TEST_F(ClusterTest, RestartRepairsCorruptionFoundDuringApply) {
   EXPECT_TRUE(std::filesystem::exists(options_[2].data_dir + "/state.damaged-1"));
 }
 
+TEST_F(ClusterTest, StartupRepairsTruncatedValueLog) {
+  DefineCluster(3);
+  StartAll();
+  ASSERT_TRUE(testing::Await(kLongTimeout, [&] {
+    return backend(2).View()->cluster_version() == kv::kNewestClusterVersion;
+  }));
+  const std::string value(2000, 'v');
+  MustPut(2, "key", value);
+  nodes_[2].reset();
+  std::filesystem::resize_file(options_[2].data_dir + "/state/" + storage::ValueFileName(1), 1000);
+  Start(2);
+  EXPECT_EQ(Get(2, "key"), value);
+  EXPECT_TRUE(std::filesystem::exists(options_[2].data_dir + "/state.damaged-1"));
+}
+
 TEST_F(ClusterTest, RejectsDataDirOfAnotherMember) {
   DefineCluster(3);
   ASSERT_NO_FATAL_FAILURE(Start(0));

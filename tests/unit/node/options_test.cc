@@ -3,6 +3,8 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include "services/node/disk/state_sizes.h"
+
 namespace synod::node {
 namespace {
 
@@ -11,6 +13,16 @@ using ::testing::HasSubstr;
 absl::StatusOr<ParsedOptions> Parse(std::vector<const char*> arguments) {
   arguments.insert(arguments.begin(), "synod-node");
   return ParseNodeOptions(static_cast<int>(arguments.size()), arguments.data(), {});
+}
+
+TEST(StateSizesTest, DividesQuarterOfMemoryLimit) {
+  const auto sizes_for = [](uint64_t limit_mib) {
+    return StateSizesFor(DefaultStorageMemoryBytes(limit_mib << 20),
+                         storage::DiskBudgetFor(uint64_t{100} << 30));
+  };
+  using ::testing::_;
+  EXPECT_THAT(sizes_for(160), ::testing::FieldsAre(16u << 20, 4u << 20, 4u << 20, _, _));
+  EXPECT_THAT(sizes_for(64'000), ::testing::FieldsAre(64u << 20, 16u << 20, 16u << 20, _, _));
 }
 
 TEST(NodeOptionsTest, DefaultsMatchEtcd) {
@@ -108,6 +120,8 @@ TEST(NodeOptionsTest, ErrorMessageNamesInvalidFlag) {
   } cases[] = {
       {{"--name", ""}, "--name: must not be empty"},
       {{"--disk-reserve-bytes=-1"}, "--disk-reserve-bytes: must be at least 0, or auto"},
+      {{"--storage-memory-bytes=1MiB"}, "--storage-memory-bytes: must be between 16MiB and"},
+      {{"--storage-memory-bytes=1000TiB"}, "--storage-memory-bytes: must be between 16MiB and"},
       {{"--corrupt-check-time=-1s"}, "--corrupt-check-time: \"-1s\" is a negative duration"},
       {{"--listen-client-urls=127.0.0.1:1"}, "--listen-client-urls: \"127.0.0.1:1\" is not a URL"},
       {{"--listen-client-urls=https://a:1"},

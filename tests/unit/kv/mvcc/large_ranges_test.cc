@@ -223,7 +223,7 @@ TEST(ManyDeletesTest, CopiesFewValuesAndCanBeRolledBack) {
   constexpr int kRangeCount = 120;
   constexpr int kKeysPerRange = 50;
   const std::string value(4000, 'v');
-  Store store;
+  Store store({}, kInitialClusterVersion);  // Stores these values inline.
   for (int i = 0; i < kRangeCount * kKeysPerRange; ++i) store.Put(KeyOf(i), value);
   const Revision revision_before = store.revision();
   TxnRequest deletes;

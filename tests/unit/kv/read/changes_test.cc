@@ -116,6 +116,7 @@ TEST_F(ChangesTest, GarbageCollectedHistoryReturnsCompactedError) {
   store_.Put("k", "1");
   store_.Delete("k");
   ASSERT_EQ(store_.Compact(3), Error::kNone);
+  store_.machine().SetDefragmenting(true);
   store_.SweepAll();
   EXPECT_THAT(ChangesFrom(2), IsEmpty());
   EXPECT_EQ(error_, Error::kCompacted);

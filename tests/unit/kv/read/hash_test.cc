@@ -173,7 +173,7 @@ TEST(HashTest, DetectsEveryObservableDifference) {
   }
 }
 
-// Flips one bit in an old version of a key.
+// Makes an old version of a key refer to the wrong value.
 TEST(HashTest, DetectsCorruptedVersion) {
   Store store;
   WriteHistory(store);
@@ -181,11 +181,11 @@ TEST(HashTest, DetectsCorruptedVersion) {
   std::string bytes;
   const std::string key = HistoryKey({4, 0}, "a");  // Holds the replaced version.
   ASSERT_TRUE(*store.engine().Get(storage::Column::kHistory, key, &bytes));
-  const size_t value_offset = bytes.rfind('1');
-  ASSERT_NE(value_offset, std::string::npos);
-  bytes[value_offset] ^= 2;
+  HistoryRecord record;
+  ASSERT_TRUE(DecodeHistory(bytes, &record));
+  record.replaced->version.value_address = record.written->value_address;
   const auto batch = store.engine().NewBatch();
-  batch->Put(storage::Column::kHistory, key, bytes);
+  batch->Put(storage::Column::kHistory, key, EncodeHistory(record));
   ASSERT_TRUE(store.engine().Write(*batch).ok());
   store.ApplyEncoded({});  // Publishes a new view.
   EXPECT_NE(HashOf(store), intact_hash);
