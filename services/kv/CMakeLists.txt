@@ -5,8 +5,9 @@ synod_library(kv
     model/key_range.cc model/key_set.cc
     command/apply_cost.cc command/command.cc command/validate.cc
     mvcc/buckets.cc mvcc/buckets_write.cc mvcc/format.cc mvcc/format_versions.cc mvcc/mutation.cc
-    mvcc/pending_records.cc mvcc/skip_path.cc mvcc/sweeper.cc mvcc/value_collector.cc
-    mvcc/version_cache.cc mvcc/versions.cc mvcc/write_set.cc
+    mvcc/pending_records.cc mvcc/skip_path.cc mvcc/version_cache.cc mvcc/versions.cc
+    mvcc/write_set.cc
+    gc/sweeper.cc gc/value_collector.cc
     read/changes.cc read/range.cc read/state_hash.cc
     lease/leases.cc
     auth/access.cc auth/auth_store.cc

@@ -13,8 +13,8 @@
 // The collector stores nothing, so writes do no bookkeeping for it, and a restart repeats the pass.
 //
 // Not thread-safe. See versions.h for the errors that Step() can return.
-#ifndef SYNOD_SERVICES_KV_MVCC_VALUE_COLLECTOR_H_
-#define SYNOD_SERVICES_KV_MVCC_VALUE_COLLECTOR_H_
+#ifndef SYNOD_SERVICES_KV_GC_VALUE_COLLECTOR_H_
+#define SYNOD_SERVICES_KV_GC_VALUE_COLLECTOR_H_
 
 #include <algorithm>
 #include <cstdint>
@@ -114,4 +114,4 @@ class ValueCollector {
 
 }  // namespace synod::kv
 
-#endif  // SYNOD_SERVICES_KV_MVCC_VALUE_COLLECTOR_H_
+#endif  // SYNOD_SERVICES_KV_GC_VALUE_COLLECTOR_H_

@@ -7,8 +7,8 @@
 // a restart.
 //
 // Not thread-safe.
-#ifndef SYNOD_SERVICES_KV_MVCC_SWEEPER_H_
-#define SYNOD_SERVICES_KV_MVCC_SWEEPER_H_
+#ifndef SYNOD_SERVICES_KV_GC_SWEEPER_H_
+#define SYNOD_SERVICES_KV_GC_SWEEPER_H_
 
 #include <optional>
 #include <string>
@@ -16,8 +16,8 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "services/kv/gc/value_collector.h"
 #include "services/kv/mvcc/format.h"
-#include "services/kv/mvcc/value_collector.h"
 #include "services/kv/mvcc/write_set.h"
 #include "services/storage/engine/engine.h"
 
@@ -69,4 +69,4 @@ class Sweeper {
 
 }  // namespace synod::kv
 
-#endif  // SYNOD_SERVICES_KV_MVCC_SWEEPER_H_
+#endif  // SYNOD_SERVICES_KV_GC_SWEEPER_H_

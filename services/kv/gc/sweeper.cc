@@ -1,4 +1,4 @@
-#include "services/kv/mvcc/sweeper.h"
+#include "services/kv/gc/sweeper.h"
 
 #include <algorithm>
 #include <memory>

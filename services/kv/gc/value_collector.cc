@@ -1,4 +1,4 @@
-#include "services/kv/mvcc/value_collector.h"
+#include "services/kv/gc/value_collector.h"
 
 #include <algorithm>
 #include <utility>
