@@ -176,7 +176,7 @@ absl::Status ValidateStorageSizes(const NodeOptions& options) {
       std::cmp_greater(*options.storage_memory_bytes, memory_limit)) {
     return FlagError("storage-memory-bytes",
                      absl::StrCat("must be between ", FormatByteSize(kMinStorageMemoryBytes),
-                                  " and the memory limit (", memory_limit >> 20, "MiB), or auto"));
+                                  " and the memory limit (", memory_limit >> 20, " MiB), or auto"));
   }
   return absl::OkStatus();
 }

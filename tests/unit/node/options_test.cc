@@ -120,8 +120,8 @@ TEST(NodeOptionsTest, ErrorMessageNamesInvalidFlag) {
   } cases[] = {
       {{"--name", ""}, "--name: must not be empty"},
       {{"--disk-reserve-bytes=-1"}, "--disk-reserve-bytes: must be at least 0, or auto"},
-      {{"--storage-memory-bytes=1MiB"}, "--storage-memory-bytes: must be between 16MiB and"},
-      {{"--storage-memory-bytes=1000TiB"}, "--storage-memory-bytes: must be between 16MiB and"},
+      {{"--storage-memory-bytes=1MiB"}, "--storage-memory-bytes: must be between 16 MiB and"},
+      {{"--storage-memory-bytes=1000TiB"}, "--storage-memory-bytes: must be between 16 MiB and"},
       {{"--corrupt-check-time=-1s"}, "--corrupt-check-time: \"-1s\" is a negative duration"},
       {{"--listen-client-urls=127.0.0.1:1"}, "--listen-client-urls: \"127.0.0.1:1\" is not a URL"},
       {{"--listen-client-urls=https://a:1"},
