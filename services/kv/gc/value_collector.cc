@@ -128,7 +128,13 @@ absl::StatusOr<bool> ValueCollector::Visit(Version& version, bool is_recent, Wri
   if (!file.is_evacuating) return false;
   ValueReader values(writes);
   Version with_value = version;
-  if (absl::Status status = values.Fetch({}, &with_value); !status.ok()) return status;
+  const absl::Status status = values.Fetch({}, &with_value);
+  if (absl::IsDataLoss(status)) {
+    // Failing would discard the whole state, which may be the only copy of the other values.
+    file.is_corrupt = true;
+    return false;
+  }
+  if (!status.ok()) return status;
   version.value_address = writes.AppendValue(with_value.value);
   scan_->step_budget -= kMoveCostBytes + address.size;
   scan_->remaining_copy_bytes -= address.size;
@@ -136,6 +142,7 @@ absl::StatusOr<bool> ValueCollector::Visit(Version& version, bool is_recent, Wri
 }
 
 void ValueCollector::FinishScan(WriteSet& writes) {
+  for (auto& [number, file] : files_) file.is_evacuating &= !file.is_corrupt;
   std::erase_if(files_, [&](const auto& entry) {
     const auto& [number, file] = entry;
     if (!file.is_evacuating && !(file.was_sealed && file.referenced_bytes == 0)) return false;
@@ -170,7 +177,8 @@ std::optional<ValueCollector::Scan> ValueCollector::PlanEvacuation() {
     log_bytes += file.size;
     const bool is_recent =
         mode_ == Mode::kSparseFiles && file.recent_bytes > file.size / kMaxRecentDivisor;
-    if (IsSparse(file) && !is_recent && number != engine_.value_log_tail().file) {
+    if (IsSparse(file) && !is_recent && !file.is_corrupt &&
+        number != engine_.value_log_tail().file) {
       candidates.push_back(&file);
     }
   }

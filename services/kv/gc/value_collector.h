@@ -75,6 +75,7 @@ class ValueCollector {
     uint64_t recent_bytes = 0;  // values that were written after the compaction revision
     bool was_sealed = false;    // whether the file was sealed when the pass started
     bool is_evacuating = false;
+    bool is_corrupt = false;  // whether a referenced value is unreadable
 
     uint64_t garbage_bytes() const { return size - std::min(size, referenced_bytes); }
   };

@@ -166,6 +166,9 @@ void Call::ReauthorizeAfterLinearizableRead(const absl::Status& denial) {
 }
 
 void Call::FailRead(kv::Error error) {
+  if (Logger* const logger = environment().options.logger; logger && error == kv::Error::kCorrupt) {
+    logger->Error("a read found corrupt or unreadable data; rebuild this member's state");
+  }
   if (!read_.ShouldRestartAsLarge(error)) return Fail(read_.ErrorToStatus(error));
   read_.set_kind(ReadKind::kLarge);
   DispatchRead();

@@ -150,6 +150,26 @@ TEST_F(ValueCollectorTest, DefragmentationEndsDespiteConstantCompactions) {
   EXPECT_EQ(StoredRecords(), 60u);
 }
 
+TEST_F(ValueCollectorTest, CorruptValueAffectsOnlyItsKeyAndFile) {
+  FillFiles(3, 2);
+  std::string bytes;
+  NewestRecord newest;
+  ASSERT_TRUE(*store_.engine().Get(storage::Column::kCurrent, "k0", &bytes));
+  ASSERT_TRUE(DecodeNewest(bytes, &newest));
+  ++newest.version.value_address.offset;  // Causes a checksum mismatch.
+  const auto batch = store_.engine().NewBatch();
+  batch->Put(storage::Column::kCurrent, "k0", EncodeNewest(newest));
+  ASSERT_TRUE(store_.engine().Write(*batch).ok() && store_.engine().Flush().ok());
+  store_.Reopen();
+
+  CompactAndSweep(store_.revision());
+  EXPECT_EQ(StoredRecords(), kRecordsPerFile + 5u);
+  EXPECT_EQ(store_.TryRange({.key = "k0"}).error, Error::kCorrupt);
+  CompactAndSweep(store_.Put("k0", Value(0)).revision);
+  EXPECT_EQ(StoredRecords(), 6u);
+  ExpectOriginalValues();
+}
+
 TEST_F(ValueCollectorTest, SmallCommandsCannotMultiplyCopiesOfValue) {
   FillFiles(1, 3);
   ASSERT_EQ(store_.Compact(store_.revision()), Error::kNone);
