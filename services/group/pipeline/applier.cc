@@ -1,9 +1,11 @@
 #include "services/group/pipeline/applier.h"
 
 #include <algorithm>
+#include <limits>
 #include <list>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "common/base/check.h"
 
@@ -13,6 +15,8 @@ namespace {
 // Defragment() sleeps for this long between garbage collection steps to give the apply worker a
 // chance to acquire the mutex.
 constexpr absl::Duration kGarbageCollectionPause = absl::Milliseconds(1);
+// Defragment() succeeds if at most 1/kToleratedGarbageDivisor of the state is still garbage.
+constexpr uint64_t kToleratedGarbageDivisor = 32;
 
 // At high write rates, the durable slot is checked this often between two flushes. With only the
 // periodic check, the log would outgrow its recycled segments, and new ones must be zero-filled.
@@ -213,7 +217,30 @@ absl::StatusOr<Slot> Applier::Checkpoint(const std::string& dir) {
   return state->machine->applied();
 }
 
+// On a nearly full disk, a round stops early, and the space that it frees lets the next continue.
 absl::Status Applier::Defragment(std::atomic<bool>* cancel) {
+  const auto compact_revision = [this] {
+    return deps_.state->Get()->machine->View()->compact_revision();
+  };
+  const kv::Revision requested_revision = compact_revision();
+  uint64_t previous_garbage_bytes = std::numeric_limits<uint64_t>::max();
+  while (true) {
+    if (absl::Status status = DefragmentOnce(cancel); !status.ok()) return status;
+    const std::shared_ptr<State> state = deps_.state->Get();
+    const uint64_t garbage_bytes = state->machine->garbage_bytes();
+    if (garbage_bytes <= state->engine->SizeBytes() / kToleratedGarbageDivisor ||
+        compact_revision() != requested_revision) {  // The garbage may be new.
+      return absl::OkStatus();
+    }
+    if (garbage_bytes >= std::exchange(previous_garbage_bytes, garbage_bytes)) {
+      return absl::ResourceExhaustedError(absl::StrCat(
+          "cannot reclaim ", garbage_bytes,
+          " bytes: the disk has no room to copy the live values, or a value is corrupt"));
+    }
+  }
+}
+
+absl::Status Applier::DefragmentOnce(std::atomic<bool>* cancel) {
   for (bool is_first_step = true;; is_first_step = false) {
     absl::SleepFor(kGarbageCollectionPause);
     absl::MutexLock lock(&mutex_);

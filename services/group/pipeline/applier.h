@@ -88,7 +88,8 @@ class Applier {
   absl::StatusOr<Slot> Checkpoint(const std::string& dir);
 
   // Reclaims all space that compactions have made unreachable. Blocks until done, while slots
-  // continue to be applied. Returns a Cancelled error soon after `*cancel` becomes true.
+  // continue to be applied. Returns a Cancelled error soon after `*cancel` becomes true, and
+  // ResourceExhausted if much garbage cannot be reclaimed.
   absl::Status Defragment(std::atomic<bool>* cancel);
 
   // Returns the size of the values that have been posted but not yet applied.
@@ -116,6 +117,7 @@ class Applier {
   bool Sweep() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Runs the steps that are due at the monotonic time `now`.
   void SweepUntil(absl::Duration now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  absl::Status DefragmentOnce(std::atomic<bool>* cancel);
   absl::Duration Flush();
 
   const Options options_;

@@ -53,11 +53,11 @@ absl::StatusOr<std::map<uint64_t, std::string>> ListQuarantinedStates(storage::E
 // Garbage collection must not raise the NOSPACE alarm. Once the reserve has been reached anyway, it
 // may use part of the reserve, because that is the only way to free more space.
 uint64_t SpareDiskBytes(const std::string& dir, uint64_t reserve_bytes) {
-  constexpr uint64_t kMinFreeBytes = 32 << 20;
+  const uint64_t min_free_bytes = std::clamp<uint64_t>(reserve_bytes / 16, 4 << 20, 32 << 20);
   const uint64_t free_bytes =
       storage::MeasureVolume(dir).value_or(storage::VolumeSpace()).free_bytes;
   const uint64_t kept_bytes =
-      std::max(kMinFreeBytes, free_bytes > reserve_bytes ? reserve_bytes : 0);
+      std::max(min_free_bytes, free_bytes > reserve_bytes ? reserve_bytes : 0);
   return (free_bytes - std::min(free_bytes, kept_bytes)) / 2;
 }
 
