@@ -45,7 +45,8 @@ introduction() {
     factor is computed per round, and a value above 1 means that Synod did better. The *target*
     column shows the goal of the project.'
   paragraph 'By default, the client opens 8 connections, keeps 32 calls in flight on each, and picks
-    keys uniformly. Every value consists of new random bytes and cannot be compressed. Latency is
+    keys uniformly. Every value consists of new random bytes and cannot be compressed. Before reads
+    are compared at each value size, the databases are loaded into the page cache. Latency is
     measured from the time a call was scheduled to start. For an analysis of the bottlenecks, see
     [ARCHITECTURE.md](ARCHITECTURE.md#performance-bottlenecks).'
 }

@@ -62,6 +62,19 @@ start_filled() {
   done
 }
 
+# Loads the databases of all sides into the page cache. Some virtual machines evict idle pages even
+# if memory is free, which would favor the side that was filled last. Pages that have been read
+# twice count as active.
+warm_page_cache() {
+  local side file
+  for side in "${sides[@]}"; do
+    for file in "$work/$side"/m*/{state*/*,member/snap/db}; do
+      # A pattern may match nothing, and a member may delete a file at any time.
+      for _ in 1 2; do dd "if=$file" of=/dev/null bs=256K 2> /dev/null || true; done
+    done
+  done
+}
+
 # alternate FUNCTION ARGUMENT...: calls FUNCTION SIDE ROUND ARGUMENT... for all rounds and sides.
 # Each round starts with a different side.
 alternate() {

@@ -13,6 +13,7 @@ measure_size() {
   start_filled "$1" "$2"
   # Overwrite random keys first, because a store that was only written in key order is easy to read.
   for side in "${sides[@]}"; do measure "$side" 0 "overwrite-$section" --operation=put; done
+  warm_page_cache
   alternate measure_gets
   remove_cluster baseline
   sides=(synod etcd)
@@ -53,6 +54,7 @@ section_1k() { measure_size 100000 1024; }
 section_4k() {
   require_space 15
   measure_size 100000 4096
+  warm_page_cache
   alternate measure page --operation=range --range-keys=500 --connections=3 --in-flight=2
   alternate measure mixed --operation=mixed --read-percent=80
 }
@@ -91,5 +93,6 @@ section_replay() {
     for ((i = 0; i < versions; i++)); do write_keys "$leader" 0 $keys; done
     settle "$side"
   done
+  warm_page_cache
   alternate measure_replay $((keys * versions))
 }
