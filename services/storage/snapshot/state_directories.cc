@@ -98,14 +98,13 @@ std::string StateDirectories::incoming_dir() const {
 
 absl::Status StateDirectories::BeginDownload(const SnapshotDescriptor& snapshot) {
   const bool is_same_snapshot = incoming_ && incoming_->descriptor == snapshot;
-  if (!is_same_snapshot) {
-    if (absl::Status status = Discard(); !status.ok()) return status;
-  }
-  if (!is_same_snapshot || incoming_->complete) {
-    absl::Status status = WriteControlFile(active_index_, IncomingSnapshot{snapshot, false});
-    if (!status.ok()) return status;
-  }
-  return env_->CreateDirs(incoming_dir());
+  absl::Status status = is_same_snapshot ? absl::OkStatus() : Discard();
+  if (status.ok()) status = env_->CreateDirs(incoming_dir());
+  if (!status.ok() || (is_same_snapshot && !incoming_->complete)) return status;
+  // The old files must not reappear after a crash. A value log file from another snapshot can have
+  // the expected name, size and record checksums.
+  if (status = env_->SyncDir(incoming_dir()); !status.ok()) return status;
+  return WriteControlFile(active_index_, IncomingSnapshot{snapshot, false});
 }
 
 absl::Status StateDirectories::MarkComplete() {
