@@ -18,7 +18,7 @@ synod_library(storage
     log/segment/segment.cc log/segment/segment_pool.cc log/segment/segment_recovery.cc
     log/segment/segment_scan.cc log/segment/tolerant_read.cc
   DEPS synod::base synod::paxos absl::btree absl::synchronization Threads::Threads
-  PRIVATE_DEPS PkgConfig::xxhash)
+  PRIVATE_DEPS synod::engine PkgConfig::xxhash)
 
 # The production engine. It links Debian's static RocksDB library, because the shared library makes
 # a node about 20% slower. RocksDB updates a thread-local counter on every key comparison. In a

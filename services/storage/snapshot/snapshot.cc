@@ -1,14 +1,15 @@
 #include "services/storage/snapshot/snapshot.h"
 
-#include <xxhash.h>
-
 #include <algorithm>
 #include <memory>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
+#include "services/storage/engine/value_record.h"
 #include "services/storage/sealed.h"
+#include "services/storage/xxh3.h"
 
 namespace synod::storage {
 namespace {
@@ -95,7 +96,7 @@ absl::StatusOr<SnapshotDescriptor> DescribeSnapshot(Env* env, const std::string&
     if (!file.ok()) return file.status();
     const auto bytes = (*file)->Size();
     if (!bytes.ok()) return bytes.status();
-    const auto checksum = ComputeFileChecksum(**file, *bytes);
+    const auto checksum = HasFileChecksum(name) ? ComputeFileChecksum(**file, *bytes) : 0;
     if (!checksum.ok()) return checksum.status();
     snapshot.files.push_back({name, *bytes, *checksum});
   }
@@ -120,6 +121,10 @@ absl::StatusOr<std::string> ReadSnapshotChunk(Env* env, const std::string& dir,
     return absl::DataLossError(absl::StrCat(path, ": unexpected end of file"));
   }
   return chunk;
+}
+
+bool HasFileChecksum(absl::string_view name) {
+  return !absl::StartsWith(name, kValueFilePrefix);
 }
 
 absl::StatusOr<uint64_t> ComputeFileChecksum(const File& file, uint64_t bytes) {

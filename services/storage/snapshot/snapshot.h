@@ -5,8 +5,8 @@
 //
 // To create a snapshot, call Engine::Checkpoint() with a new directory. Do this between two Apply()
 // calls, so that you know which slot the checkpoint reflects. Then call DescribeSnapshot(), which
-// reads every file and may run on any thread. Checkpoint files are immutable, so chunks may be read
-// from any thread. The directory may be removed once there are no readers.
+// computes checksums and may run on any thread. Checkpoint files are immutable, so chunks may be
+// read from any thread. The directory may be removed once there are no readers.
 #ifndef SYNOD_SERVICES_STORAGE_SNAPSHOT_SNAPSHOT_H_
 #define SYNOD_SERVICES_STORAGE_SNAPSHOT_SNAPSHOT_H_
 
@@ -30,7 +30,7 @@ inline constexpr size_t kMaxSnapshotChunkBytes = 1 << 20;
 struct SnapshotFile {
   std::string name;  // Base name, without a directory.
   uint64_t bytes = 0;
-  uint64_t checksum = 0;  // XXH3-64 of the contents.
+  uint64_t checksum = 0;  // XXH3-64 of the contents, or zero if HasFileChecksum() is false.
 
   friend bool operator==(const SnapshotFile&, const SnapshotFile&) = default;
 };
@@ -65,6 +65,11 @@ absl::StatusOr<SnapshotDescriptor> DescribeSnapshot(Env* env, const std::string&
 absl::StatusOr<std::string> ReadSnapshotChunk(Env* env, const std::string& dir,
                                               const SnapshotDescriptor& snapshot, size_t file_index,
                                               uint64_t offset, size_t max_bytes);
+
+// Returns false for the files of the value log. They make up most of a large snapshot, and reading
+// them in advance would delay the transfer. The receiver relies on the checksums of their records,
+// which it must verify before it installs the snapshot.
+bool HasFileChecksum(absl::string_view name);
 
 // Returns the XXH3-64 checksum of a whole file. `bytes` is the size of the file.
 absl::StatusOr<uint64_t> ComputeFileChecksum(const File& file, uint64_t bytes);

@@ -6,6 +6,17 @@
 #include "common/base/check.h"
 
 namespace synod::storage {
+namespace {
+
+absl::Status VerifyFile(const File& file, const SnapshotFile& expected) {
+  if (!HasFileChecksum(expected.name)) return absl::OkStatus();
+  const absl::StatusOr<uint64_t> checksum = ComputeFileChecksum(file, expected.bytes);
+  if (!checksum.ok() || *checksum == expected.checksum) return checksum.status();
+  return absl::DataLossError(absl::StrCat(
+      "snapshot: ", expected.name, " does not match its checksum; it will be downloaded again"));
+}
+
+}  // namespace
 
 absl::StatusOr<std::unique_ptr<SnapshotDownload>> SnapshotDownload::Start(
     Env* env, StateDirectories* directories, const SnapshotDescriptor& snapshot,
@@ -47,25 +58,22 @@ absl::Status SnapshotDownload::Write(uint64_t snapshot_id, const SnapshotPositio
   }
   if (absl::Status status = open_file_->WriteAt(position_.offset, bytes); !status.ok())
     return status;
+  open_file_->StartWriteback(position_.offset, bytes.size());
   position_.offset += bytes.size();
   return position_.offset == file().bytes ? CompleteFile() : absl::OkStatus();
 }
 
 absl::Status SnapshotDownload::CompleteFile() {
-  const auto checksum = ComputeFileChecksum(*open_file_, file().bytes);
-  const bool checksum_matches = checksum.ok() && *checksum == file().checksum;
-  const absl::Status sync_status = checksum_matches ? open_file_->Sync() : absl::OkStatus();
+  absl::Status status = VerifyFile(*open_file_, file());
+  if (status.ok()) status = open_file_->Sync();
   open_file_.reset();
   position_.offset = 0;
-  if (checksum_matches && sync_status.ok()) {
+  if (status.ok()) {
     ++position_.file;
     return SkipCompleteFiles();
   }
-  if (absl::Status status = env_->Remove(Path(file())); !status.ok()) return status;
-  if (!checksum.ok()) return checksum.status();
-  if (!sync_status.ok()) return sync_status;
-  return absl::DataLossError(absl::StrCat(
-      "snapshot: ", file().name, " does not match its checksum; it will be downloaded again"));
+  const absl::Status remove_status = env_->Remove(Path(file()));
+  return remove_status.ok() ? status : remove_status;
 }
 
 // Advances to the first file that must be fetched. A partially downloaded file is deleted, because
@@ -91,10 +99,8 @@ absl::StatusOr<bool> SnapshotDownload::HasValidFile(const SnapshotFile& expected
   if (!handle.ok()) return handle.status();
   const auto bytes = (*handle)->Size();
   if (!bytes.ok()) return bytes.status();
-  if (*bytes != expected.bytes) return false;
   // Treat an unreadable file as invalid.
-  const auto checksum = ComputeFileChecksum(**handle, *bytes);
-  return checksum.ok() && *checksum == expected.checksum;
+  return *bytes == expected.bytes && VerifyFile(**handle, expected).ok();
 }
 
 absl::Status SnapshotDownload::Finish() {

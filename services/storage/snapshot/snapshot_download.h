@@ -1,8 +1,9 @@
 // Receives a snapshot in chunks from any peer. After a lost connection, a download resumes at the
 // byte where it stopped. After a restart, it resumes at the beginning of the first incomplete file.
 //
-// All data is verified against the checksums in the SnapshotDescriptor. The descriptor itself is
-// trusted, just as a node trusts the chosen log entries that it receives from a peer.
+// Files are verified against the checksums in the SnapshotDescriptor, except as described at
+// HasFileChecksum(). The descriptor itself is trusted, just as a node trusts the chosen log entries
+// that it receives from a peer.
 //
 // Thread safety: not thread-safe.
 #ifndef SYNOD_SERVICES_STORAGE_SNAPSHOT_SNAPSHOT_DOWNLOAD_H_

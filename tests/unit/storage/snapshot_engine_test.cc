@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "services/storage/engine/rocksdb_engine.h"
+#include "services/storage/engine/value_record.h"
 #include "services/storage/snapshot/snapshot.h"
 #include "services/storage/snapshot/snapshot_download.h"
 #include "services/storage/snapshot/state_directories.h"
@@ -50,6 +51,28 @@ void Transfer(Env& sender_env, const std::string& dir, Env& receiver_env, StateD
     ASSERT_TRUE(status.ok()) << status;
   }
   ASSERT_TRUE(download->Finish().ok());
+}
+
+TEST(SnapshotEngineTest, ValueFilesAreVerifiedByTheReceivingEngine) {
+  testing::TempDir dir;
+  Env& env = *Env::Posix();
+  const auto sender = OpenRocksdbEngine({dir / "sender"}).value();
+  std::string records;
+  const ValueExtent address = AppendValueRecord(sender->value_log_tail(), "value", records);
+  const auto batch = sender->NewBatch();
+  batch->AppendValues(records);
+  ASSERT_TRUE(sender->Write(*batch).ok());
+  ASSERT_TRUE(sender->Checkpoint(dir / "checkpoint").ok());
+  const std::string name = ValueFileName(address.file);
+  EXPECT_EQ(DescribeSnapshot(&env, dir / "checkpoint", kTestClusterId, Slot(1))->files.back(),
+            (SnapshotFile{.name = name, .bytes = records.size(), .checksum = 0}));
+
+  const auto dirs = StateDirectories::Open(&env, dir / "receiver").value();
+  Transfer(env, dir / "checkpoint", env, *dirs, Slot(1));
+  const RocksdbEngineOptions options{.dir = dirs->incoming_dir(), .verify_checksums = true};
+  EXPECT_EQ(OpenRocksdbEngine(options).value()->ReadValues(address).value(), records);
+  ASSERT_TRUE(env.Open(options.dir + "/" + name).value()->WriteAt(address.end() - 1, "x").ok());
+  EXPECT_TRUE(absl::IsDataLoss(OpenRocksdbEngine(options).status()));
 }
 
 TEST(SnapshotEngineTest, RocksdbOpensDownloadedSnapshot) {

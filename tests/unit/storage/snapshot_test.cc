@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "common/base/random.h"
+#include "services/storage/engine/value_record.h"
 #include "services/storage/snapshot/snapshot_download.h"
 #include "services/storage/snapshot/state_directories.h"
 #include "tests/support/disk/fault_env.h"
@@ -267,6 +268,23 @@ TEST_F(SnapshotTest, NewSnapshotReplacesPartialDownload) {
   auto download = SnapshotDownload::Start(&env_, dirs.get(), newer_snapshot).value();
   EXPECT_EQ(*download->next(), (SnapshotPosition{0, 0}));
   EXPECT_TRUE(ReadFiles(env_, dirs->incoming_dir()).empty());
+}
+
+// Members store different values under the same file name and offset, each with a valid checksum.
+TEST_F(SnapshotTest, PowerFailureDoesNotRestoreValueFileOfAnotherSnapshot) {
+  WriteFiles(sender_env_, "values", {{ValueFileName(1), "new"}});
+  const auto snapshot = DescribeSnapshot(&sender_env_, "values", kCluster, Slot(91)).value();
+  for (uint64_t seed = 0; seed < 20; ++seed) {
+    const auto env = env_.Clone();
+    auto dirs = StateDirectories::Open(env.get(), "data").value();
+    ASSERT_TRUE(dirs->BeginDownload(snapshot_).ok());
+    WriteFiles(*env, dirs->incoming_dir(), {{ValueFileName(1), "old"}});
+    ASSERT_TRUE(dirs->BeginDownload(snapshot).ok());
+    Random random(seed);
+    env->PowerCycle(random);
+    dirs = StateDirectories::Open(env.get(), "data").value();
+    EXPECT_TRUE(SnapshotDownload::Start(env.get(), dirs.get(), snapshot).value()->next()) << seed;
+  }
 }
 
 TEST_F(SnapshotTest, RestartedDownloadIsNoLongerMarkedComplete) {
