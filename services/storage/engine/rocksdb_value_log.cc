@@ -3,6 +3,8 @@
 #include <pthread.h>
 #include <rocksdb/file_system.h>
 #include <rocksdb/write_batch.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <filesystem>
@@ -22,11 +24,13 @@ constexpr char kManifestPrefix[] = "engine.values.";
 constexpr char kFileKeyPrefix[] = "engine.values.file.";
 constexpr char kLastFileKey[] = "engine.values.last";
 
-// Freeing much space at once can block the disk, so files are removed one at a time. A backlog
-// shortens the interval, such that it would be removed within kRemovalTime.
-constexpr absl::Duration kMinRemovalInterval = absl::Milliseconds(10);
-constexpr absl::Duration kMaxRemovalInterval = absl::Milliseconds(250);
-constexpr absl::Duration kRemovalTime = absl::Seconds(10);
+// Freeing a whole file at once can block the disk for tens of milliseconds, so files are truncated
+// in steps. The pause between two steps is kPauseForOneFile divided by the number of retired files,
+// so that the removal keeps up with any write rate.
+constexpr absl::Duration kPauseForOneFile = absl::Milliseconds(400);
+constexpr absl::Duration kMaxRemovalPause = absl::Milliseconds(25);
+// Applies after an error, and while all retired files are still being read.
+constexpr absl::Duration kRemovalRetryInterval = absl::Milliseconds(250);
 
 std::string EncodeFixed(auto number) {
   std::string bytes;
@@ -120,6 +124,14 @@ absl::Status CheckpointValueLog(ValueLog& log, const std::string& dir) {
   return absl::OkStatus();
 }
 
+bool ShrinkUnsharedFile(const std::string& path) {
+  struct stat info {};
+  if (::stat(path.c_str(), &info) != 0 || info.st_nlink != 1) return false;
+  // An aligned size spares the filesystem from rewriting the last block.
+  const off_t new_size = (info.st_size - 1) / kShrinkBytes * kShrinkBytes;
+  return new_size > 0 && ::truncate(path.c_str(), new_size) == 0;
+}
+
 ValueLogWorker::ValueLogWorker(ValueLog* log, std::function<absl::Status()> flush)
     : log_(*log), flush_(std::move(flush)) {}
 
@@ -152,11 +164,14 @@ void ValueLogWorker::WriteBlocks() {
 void ValueLogWorker::RemoveFiles() {
   pthread_setname_np(pthread_self(), "value-remover");
   for (absl::Duration pause = absl::InfiniteDuration(); Await(has_retired_files_, pause);) {
-    log_.RemoveRetiredFile(flush_).IgnoreError();
+    const bool has_freed_space = log_.RemoveRetiredFile(flush_, ShrinkUnsharedFile).value_or(false);
     const size_t backlog = log_.retired_file_count();
-    pause = backlog == 0
-                ? absl::InfiniteDuration()
-                : std::clamp(kRemovalTime / backlog, kMinRemovalInterval, kMaxRemovalInterval);
+    if (backlog == 0) {
+      pause = absl::InfiniteDuration();
+    } else {
+      pause = has_freed_space ? std::min(kPauseForOneFile / backlog, kMaxRemovalPause)
+                              : kRemovalRetryInterval;
+    }
   }
 }
 

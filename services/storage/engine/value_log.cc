@@ -142,7 +142,8 @@ size_t ValueLog::retired_file_count() const {
   return retired_files_.size();
 }
 
-absl::StatusOr<bool> ValueLog::RemoveRetiredFile(absl::FunctionRef<absl::Status()> flush) {
+absl::StatusOr<bool> ValueLog::RemoveRetiredFile(absl::FunctionRef<absl::Status()> flush,
+                                                 bool (*shrink)(const std::string& path)) {
   absl::MutexLock removal_lock(&removal_mutex_);
   const size_t retired_count = retired_file_count();
   if (retired_count > removable_count_) {
@@ -156,8 +157,12 @@ absl::StatusOr<bool> ValueLog::RemoveRetiredFile(absl::FunctionRef<absl::Status(
     const auto unused = std::find_if(retired_files_.begin(), end,
                                      [](const auto& retired) { return retired.use_count() == 1; });
     if (unused == end) return false;
-    file = std::move(*unused);
-    retired_files_.erase(unused);
+    file = *unused;
+  }
+  if (shrink != nullptr && shrink(file->path())) return true;
+  {
+    absl::MutexLock lock(&mutex_);
+    std::erase(retired_files_, file);
     --removable_count_;
   }
   // If this fails, the next Recover() removes the file.

@@ -72,7 +72,11 @@ class ValueLog {
 
   // Removes one retired file that is no longer in use, and returns false if there is none. If
   // necessary, first calls `flush`, which must make the current manifest durable.
-  absl::StatusOr<bool> RemoveRetiredFile(absl::FunctionRef<absl::Status()> flush);
+  //
+  // To free the space gradually, pass `shrink`. It may truncate the file and return true, which
+  // leaves the rest of the file to later calls.
+  absl::StatusOr<bool> RemoveRetiredFile(absl::FunctionRef<absl::Status()> flush,
+                                         bool (*shrink)(const std::string& path) = nullptr);
   size_t retired_file_count() const;
 
  private:

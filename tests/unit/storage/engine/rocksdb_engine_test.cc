@@ -12,6 +12,7 @@
 #include <string>
 
 #include "absl/strings/str_cat.h"
+#include "services/storage/engine/rocksdb_value_log.h"
 #include "tests/support/process/temp_dir.h"
 
 namespace synod::storage {
@@ -49,6 +50,21 @@ TEST_F(RocksdbEngineTest, VerificationReadsEveryTableUnlessCanceled) {
   poll_count = kNumTables - 1;
   EXPECT_EQ(OpenRocksdbEngine(options).status().code(), absl::StatusCode::kCancelled);
   EXPECT_EQ(poll_count, kNumTables + 1);
+}
+
+TEST_F(RocksdbEngineTest, ShrinksFileOnlyIfNoCheckpointSharesIt) {
+  const std::string path = dir_ / "file";
+  EXPECT_FALSE(ShrinkUnsharedFile(path));
+  std::ofstream(path) << std::string(2 * kShrinkBytes + 1, 'x');
+  std::filesystem::create_hard_link(path, dir_ / "checkpoint");
+  EXPECT_FALSE(ShrinkUnsharedFile(path));
+  EXPECT_EQ(std::filesystem::file_size(path), 2 * kShrinkBytes + 1);
+
+  std::filesystem::remove(dir_ / "checkpoint");
+  EXPECT_TRUE(ShrinkUnsharedFile(path));
+  EXPECT_TRUE(ShrinkUnsharedFile(path));
+  EXPECT_FALSE(ShrinkUnsharedFile(path));
+  EXPECT_EQ(std::filesystem::file_size(path), kShrinkBytes);
 }
 
 TEST_F(RocksdbEngineTest, RejectsDirectoryThatIsAlreadyOpen) {

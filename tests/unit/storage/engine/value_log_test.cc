@@ -164,6 +164,22 @@ TEST_F(ValueLogTest, RemovesRetiredFileAfterItsLastReader) {
   EXPECT_THAT(env_.Paths(), ::testing::IsEmpty());
 }
 
+TEST_F(ValueLogTest, ShrinksRetiredFileOnlyIfItCouldBeRemoved) {
+  const auto shrink = [](const std::string&) { return true; };
+  const auto flush = [this] { return Flush(); };
+  ASSERT_TRUE(Append("value").ok());
+  log_->Seal();
+  auto files_of_reader = log_->files();
+  RetireOldestFile();
+  EXPECT_FALSE(log_->RemoveRetiredFile([] { return absl::InternalError("flush"); }, shrink).ok());
+  EXPECT_FALSE(*log_->RemoveRetiredFile(flush, shrink));
+  files_of_reader.reset();
+  EXPECT_TRUE(*log_->RemoveRetiredFile(flush, shrink));
+  EXPECT_EQ(log_->retired_file_count(), 1);
+  EXPECT_TRUE(*RemoveRetiredFile());
+  EXPECT_THAT(env_.Paths(), ::testing::IsEmpty());
+}
+
 // RocksDB's files are on the real disk, so only the value log loses its unsynced data.
 TEST_F(ValueLogTest, EngineFlushSucceedsOnlyIfValuesAreDurable) {
   const testing::TempDir dir;
