@@ -8,8 +8,9 @@
 namespace synod::storage {
 namespace {
 
-// The log counts as idle if it has not taken a segment for this many poll intervals.
-constexpr int kPollsUntilIdle = 5;
+// The log counts as idle if it has not taken a segment for this many poll intervals. The period
+// must exceed the time in which a moderate load fills a segment.
+constexpr int kPollsUntilIdle = 30;
 
 }  // namespace
 
