@@ -8,10 +8,12 @@ namespace synod::kv {
 namespace {
 
 // Writes are blocked during a step. With 32 MiB files, a step visits at most 1,024 records, and
-// moves at most 128 values or about 256 KiB. The costs are added to the size of a record or value.
+// moves at most 16 values or about 256 KiB, because each move may have to wait for a disk read. A
+// defragmentation moves up to 128 values. The costs are added to the size of a record or value.
 constexpr uint64_t kStepsPerFile = 128;
 constexpr int64_t kRecordCostBytes = 256;
-constexpr int64_t kMoveCostBytes = 2048;
+constexpr int64_t kMoveCostBytes = 16 << 10;
+constexpr int64_t kDefragmentMoveCostBytes = 2 << 10;
 
 // The following limits are fractions of the size of a file.
 constexpr uint64_t kSparseDivisor = 2;       // garbage that makes a file sparse
@@ -106,7 +108,7 @@ absl::StatusOr<bool> ValueCollector::ScanHistory(Revision compact_revision, Writ
     if (record.written) has_moved_new = Visit(*record.written, /*is_recent=*/true, writes);
     if (!has_moved_new.ok()) return has_moved_new;
     if (record.replaced) {
-      has_moved_old = Visit(record.replaced->version, /*is_recent=*/false, writes);
+      has_moved_old = Visit(record.replaced->version, /*is_recent=*/true, writes);
     }
     if (!has_moved_old.ok()) return has_moved_old;
     if (*has_moved_new || *has_moved_old) writes.AppendHistory(position, key, record);
@@ -136,7 +138,8 @@ absl::StatusOr<bool> ValueCollector::Visit(Version& version, bool is_recent, Wri
   }
   if (!status.ok()) return status;
   version.value_address = writes.AppendValue(with_value.value);
-  scan_->step_budget -= kMoveCostBytes + address.size;
+  scan_->step_budget -=
+      address.size + (mode_ == Mode::kDefragment ? kDefragmentMoveCostBytes : kMoveCostBytes);
   scan_->remaining_copy_bytes -= address.size;
   return true;
 }

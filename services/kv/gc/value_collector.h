@@ -72,7 +72,7 @@ class ValueCollector {
     uint64_t size = 0;
     // The bytes that an evacuation would copy. A value counts once for each reference.
     uint64_t referenced_bytes = 0;
-    uint64_t recent_bytes = 0;  // values that were written after the compaction revision
+    uint64_t recent_bytes = 0;  // values written or replaced after the compaction revision
     bool was_sealed = false;    // whether the file was sealed when the pass started
     bool is_evacuating = false;
     bool is_corrupt = false;  // whether a referenced value is unreadable

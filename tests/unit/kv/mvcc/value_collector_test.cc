@@ -115,6 +115,17 @@ TEST_F(ValueCollectorTest, DoesNotMoveRecentValues) {
   EXPECT_EQ(store_.engine().ListValueFiles(), files);
 }
 
+TEST_F(ValueCollectorTest, DoesNotMoveValuesThatTheNextCompactionFrees) {
+  FillFiles(3, 5);
+  const Revision revision = store_.revision();
+  for (int i = 0; i < key_count_; ++i) store_.Put(absl::StrCat("k", i), "");
+  const auto files = store_.engine().ListValueFiles();
+  CompactAndSweep(revision);
+  EXPECT_EQ(store_.engine().ListValueFiles(), files);
+  CompactAndSweep(store_.revision());
+  EXPECT_EQ(StoredRecords(), 0u);
+}
+
 TEST_F(ValueCollectorTest, OnlyDefragmentationRewritesMostlyLiveFiles) {
   FillFiles(4, 15);
   CompactAndSweep(store_.revision());
