@@ -83,6 +83,12 @@ absl::Duration SnapshotReceiver::Download() {
     SetResult(absl::CancelledError("the node is shutting down"));
     return absl::ZeroDuration();
   }
+  // The download would reuse the directory of that state, whose engine accesses files by path.
+  if (!old_state_.expired()) {
+    SetResult(absl::FailedPreconditionError(
+        "the state that the previous snapshot replaced is still in use"));
+    return absl::ZeroDuration();
+  }
   if (!fetcher_) {
     fetcher_.emplace(fetch_, SnapshotFetcher::Deps{deps_.state_storage, deps_.peers, deps_.logger,
                                                    deps_.clock, [this] { worker_->Wake(); },

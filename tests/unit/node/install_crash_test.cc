@@ -334,6 +334,19 @@ TEST_F(InstallCrashTest, RestartCompletesInstallationInterruptedAtAnyStep) {
   }
 }
 
+TEST_F(InstallCrashTest, DoesNotDownloadIntoDirectoryOfOpenState) {
+  const auto node = PrepareInstallation(dir_ / "node");
+  auto old_state = node->state()->Get();
+  ReceiverHarness receiver(*node);
+  receiver.StartFetch(kSnapshotSlot);
+  ASSERT_TRUE(receiver.RunUntilStep(Step::kSwapDirectories));
+  receiver.AdvanceTime(absl::Hours(1));
+  ASSERT_TRUE(receiver.FinishFetch().ok());
+  EXPECT_THAT(receiver.Fetch().status().ToString(), HasSubstr("still in use"));
+  old_state.reset();
+  EXPECT_THAT(receiver.Fetch().status().ToString(), Not(HasSubstr("still in use")));
+}
+
 // A snapshot is downloaded into the "incoming" directory, which later replaces the state directory.
 // The member resumes applying slots before this swap, and it may even truncate its log beyond the
 // snapshot's slot. The incoming directory then holds the only copy of the newly applied slots.
