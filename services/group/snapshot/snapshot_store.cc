@@ -10,11 +10,12 @@ namespace synod::group {
 class SnapshotStore::Snapshot final : public SnapshotSource {
  public:
   Snapshot(storage::Env* env, std::string dir, size_t chunk_bytes,
-           storage::SnapshotDescriptor descriptor)
+           storage::SnapshotDescriptor descriptor, absl::Duration reuse_deadline)
       : env_(env),
         dir_(std::move(dir)),
         chunk_bytes_(chunk_bytes),
-        descriptor_(std::move(descriptor)) {}
+        descriptor_(std::move(descriptor)),
+        reuse_deadline_(reuse_deadline) {}
   ~Snapshot() override {
     // Any leftover files are deleted at the next startup.
     storage::RemoveDirectory(env_, dir_).IgnoreError();
@@ -22,14 +23,20 @@ class SnapshotStore::Snapshot final : public SnapshotSource {
 
   Slot slot() const { return descriptor_.slot; }
   uint64_t id() const { return descriptor_.id(); }
-  bool was_read() const { return was_read_.load(std::memory_order_relaxed); }
+  bool was_read() const { return bytes_read_ > 0; }
+  // A receiver that rejects a corrupt snapshot asks again at once, so that snapshot is never idle.
+  bool CanStartTransfer(Slot min_slot, absl::Duration now) const {
+    return slot() >= min_slot && (now <= reuse_deadline_ || bytes_read_ < descriptor_.TotalBytes());
+  }
 
   std::string descriptor() const override { return descriptor_.Encode(); }
   uint32_t file_count() const override { return static_cast<uint32_t>(descriptor_.files.size()); }
   uint64_t FileBytes(uint32_t file) const override { return descriptor_.files[file].bytes; }
   absl::StatusOr<std::string> Read(uint32_t file, uint64_t offset) const override {
-    was_read_.store(true, std::memory_order_relaxed);
-    return storage::ReadSnapshotChunk(env_, dir_, descriptor_, file, offset, chunk_bytes_);
+    auto chunk = storage::ReadSnapshotChunk(env_, dir_, descriptor_, file, offset, chunk_bytes_);
+    // A read error ends the transfer as well.
+    bytes_read_ += chunk.ok() ? chunk->size() : descriptor_.TotalBytes();
+    return chunk;
   }
 
  private:
@@ -37,7 +44,8 @@ class SnapshotStore::Snapshot final : public SnapshotSource {
   const std::string dir_;
   const size_t chunk_bytes_;
   const storage::SnapshotDescriptor descriptor_;
-  mutable std::atomic<bool> was_read_{false};
+  const absl::Duration reuse_deadline_;  // Applies once the snapshot has been read in full.
+  mutable std::atomic<uint64_t> bytes_read_ = 0;
 };
 
 SnapshotStore::SnapshotStore(Options options, storage::Env* env, CheckpointFn checkpoint,
@@ -58,7 +66,8 @@ absl::StatusOr<std::shared_ptr<const SnapshotSource>> SnapshotStore::Open(Slot m
   absl::MutexLock lock(&mutex_);
   last_use_time_ = clock_->Monotonic();
   if (latest_snapshot_ != nullptr &&
-      (id == 0 ? latest_snapshot_->slot() >= min_slot : latest_snapshot_->id() == id)) {
+      (id == 0 ? latest_snapshot_->CanStartTransfer(min_slot, last_use_time_)
+               : latest_snapshot_->id() == id)) {
     return latest_snapshot_;
   }
   if (id != 0) return absl::NotFoundError("snapshot no longer exists; request a new one");
@@ -85,7 +94,8 @@ absl::StatusOr<std::shared_ptr<const SnapshotStore::Snapshot>> SnapshotStore::Cr
   }
   auto descriptor = storage::DescribeSnapshot(env_, dir, options_.cluster, *slot, &stopping_);
   if (!descriptor.ok()) return descriptor.status();
-  return std::make_shared<const Snapshot>(env_, dir, options_.chunk_bytes, *std::move(descriptor));
+  return std::make_shared<const Snapshot>(env_, dir, options_.chunk_bytes, *std::move(descriptor),
+                                          clock_->Monotonic() + options_.idle_timeout);
 }
 
 void SnapshotStore::RemoveIdle() {

@@ -47,6 +47,14 @@ TEST_F(SnapshotStoreTest, SharesSnapshotBetweenCallers) {
   EXPECT_EQ(store_.Open(kSnapshotSlot, 1234).status().code(), absl::StatusCode::kNotFound);
 }
 
+TEST_F(SnapshotStoreTest, ReplacesOldSnapshotOnceItHasBeenSentInFull) {
+  const auto first = store_.Open(kSnapshotSlot, 0).value();
+  AdvanceTime(absl::Minutes(1));
+  EXPECT_EQ(*store_.Open(kSnapshotSlot, 0), first);
+  ASSERT_TRUE(first->Read(0, 0).ok());
+  EXPECT_NE(*store_.Open(kSnapshotSlot, 0), first);
+}
+
 TEST_F(SnapshotStoreTest, LeavesNoFilesIfRequestedSlotIsNotYetApplied) {
   EXPECT_EQ(store_.Open(Slot(6), 0).status().code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_TRUE(IsEmptyOnDisk());
