@@ -8,12 +8,12 @@ namespace synod::kv {
 namespace {
 
 // Writes are blocked during a step. With 32 MiB files, a step visits at most 1,024 records, and
-// moves at most 16 values or about 256 KiB, because each move may have to wait for a disk read. A
-// defragmentation moves up to 128 values. The costs are added to the size of a record or value.
+// copies at most 16 values or about 256 KiB, because each copy may have to wait for a disk read. A
+// defragmentation copies up to 128 values. The costs are added to the size of a record or value.
 constexpr uint64_t kStepsPerFile = 128;
 constexpr int64_t kRecordCostBytes = 256;
-constexpr int64_t kMoveCostBytes = 16 << 10;
-constexpr int64_t kDefragmentMoveCostBytes = 2 << 10;
+constexpr int64_t kCopyCostBytes = 16 << 10;
+constexpr int64_t kDefragmentCopyCostBytes = 2 << 10;
 
 // The following limits are fractions of the size of a file.
 constexpr uint64_t kSparseDivisor = 2;       // garbage that makes a file sparse
@@ -131,21 +131,22 @@ absl::StatusOr<bool> ValueCollector::Visit(Version& version, bool is_recent, Wri
   ValueReader values(writes);
   Version with_value = version;
   const absl::Status status = values.Fetch({}, &with_value);
-  if (absl::IsDataLoss(status)) {
-    // Failing would discard the whole state, which may be the only copy of the other values.
-    file.is_corrupt = true;
+  if (absl::IsDataLoss(status) || absl::IsResourceExhausted(status)) {
+    // Leave the file to the next pass. Failing would stop the node and, after DataLoss, discard the
+    // whole state, which may be the only copy of the other values.
+    file.is_unreadable = true;
     return false;
   }
   if (!status.ok()) return status;
   version.value_address = writes.AppendValue(with_value.value);
   scan_->step_budget -=
-      address.size + (mode_ == Mode::kDefragment ? kDefragmentMoveCostBytes : kMoveCostBytes);
+      address.size + (mode_ == Mode::kDefragment ? kDefragmentCopyCostBytes : kCopyCostBytes);
   scan_->remaining_copy_bytes -= address.size;
   return true;
 }
 
 void ValueCollector::FinishScan(WriteSet& writes) {
-  for (auto& [number, file] : files_) file.is_evacuating &= !file.is_corrupt;
+  for (auto& [number, file] : files_) file.is_evacuating &= !file.is_unreadable;
   std::erase_if(files_, [&](const auto& entry) {
     const auto& [number, file] = entry;
     if (!file.is_evacuating && !(file.was_sealed && file.referenced_bytes == 0)) return false;
@@ -180,7 +181,7 @@ std::optional<ValueCollector::Scan> ValueCollector::PlanEvacuation() {
     log_bytes += file.size;
     const bool is_recent =
         mode_ == Mode::kSparseFiles && file.recent_bytes > file.size / kMaxRecentDivisor;
-    if (IsSparse(file) && !is_recent && !file.is_corrupt &&
+    if (IsSparse(file) && !is_recent && !file.is_unreadable &&
         number != engine_.value_log_tail().file) {
       candidates.push_back(&file);
     }

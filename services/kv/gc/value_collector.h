@@ -75,7 +75,7 @@ class ValueCollector {
     uint64_t recent_bytes = 0;  // values written or replaced after the compaction revision
     bool was_sealed = false;    // whether the file was sealed when the pass started
     bool is_evacuating = false;
-    bool is_corrupt = false;  // whether a referenced value is unreadable
+    bool is_unreadable = false;  // whether reading a referenced value has failed
 
     uint64_t garbage_bytes() const { return size - std::min(size, referenced_bytes); }
   };

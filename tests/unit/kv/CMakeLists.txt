@@ -10,7 +10,9 @@ synod_test(kv_test
     mvcc/skip_path_test.cc mvcc/value_collector_test.cc mvcc/version_cache_test.cc
     read/changes_test.cc read/hash_test.cc read/range_test.cc
     support/random_requests.cc support/text.cc
-  DEPS synod::kv synod::memory_engine synod::reference_model Threads::Threads
+  DEPS
+    synod::fault_env synod::kv synod::memory_engine synod::reference_model synod::rocksdb_engine
+    synod::test_support Threads::Threads
   SLOW KeyBudgetTest.*:LargeRangesTest.*:Seeds/ReferenceModelTest.*)
 
 # The only multithreaded kv test. tests/tsan.sh runs it under ThreadSanitizer.

@@ -8,6 +8,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/random.h"
+#include "services/storage/engine/rocksdb_engine.h"
+#include "tests/support/disk/fault_env.h"
+#include "tests/support/process/temp_dir.h"
 #include "tests/unit/kv/support/change_list.h"
 #include "tests/unit/kv/support/random_requests.h"
 #include "tests/unit/kv/support/store.h"
@@ -227,6 +230,33 @@ TEST_F(ValueCollectorTest, RandomHistoriesNeitherLoseNorLeakValues) {
     }
     ASSERT_EQ(LogBytes(store), live_bytes) << "seed " << seed;
   }
+}
+
+TEST(ValueCollectorEngineTest, SkipsFileIfDescriptorsAreExhausted) {
+  struct ExhaustedEnv : storage::FaultEnv {
+    absl::StatusOr<std::unique_ptr<storage::File>> OpenForReading(const std::string&) override {
+      return absl::ResourceExhaustedError("too many open files");
+    }
+  } env;
+  const testing::TempDir dir;
+  ASSERT_TRUE(env.CreateDirs(dir / "state").ok());
+  const auto engine =
+      storage::OpenRocksdbEngine({.dir = dir / "state", .value_log_env = &env}).value();
+  const auto machine =
+      StateMachine::Open(engine.get(), {.value_file_bytes = 4 * kRecordBytes}).value();
+  const auto apply = [&](const Request& request) {
+    const std::string command = EncodeCommand(request);
+    ASSERT_TRUE(machine->Apply({{SlotCommands{machine->applied().next(), {command}}}}).ok());
+  };
+  apply(RaiseClusterVersionRequest{3});
+  for (int i = 0; i < 4; ++i) apply(PutRequest{.key = "a", .value = Value(i)});
+  apply(CompactRequest{.revision = machine->View()->revision()});
+  ASSERT_TRUE(engine->Flush().ok());
+
+  absl::StatusOr<bool> has_more = true;
+  while (has_more.value_or(false)) has_more = machine->Sweep();
+  EXPECT_EQ(has_more.status(), absl::OkStatus());
+  EXPECT_EQ(machine->garbage_bytes(), 3 * kRecordBytes);
 }
 
 }  // namespace
