@@ -25,9 +25,9 @@ constexpr char kFileKeyPrefix[] = "engine.values.file.";
 constexpr char kLastFileKey[] = "engine.values.last";
 
 // Freeing a whole file at once can block the disk for tens of milliseconds, so files are truncated
-// in steps. The pause between two steps is kPauseForOneFile divided by the number of retired files,
-// so that the removal keeps up with any write rate.
-constexpr absl::Duration kPauseForOneFile = absl::Milliseconds(400);
+// in steps. The pause between two steps is kRemovalPauseScale divided by the number of retired
+// files, up to kMaxRemovalPause, so a backlog speeds up the removal.
+constexpr absl::Duration kRemovalPauseScale = absl::Milliseconds(400);
 constexpr absl::Duration kMaxRemovalPause = absl::Milliseconds(25);
 // Applies after an error, and while all retired files are still being read.
 constexpr absl::Duration kRemovalRetryInterval = absl::Milliseconds(250);
@@ -127,7 +127,7 @@ absl::Status CheckpointValueLog(ValueLog& log, const std::string& dir) {
 bool ShrinkUnsharedFile(const std::string& path) {
   struct stat info {};
   if (::stat(path.c_str(), &info) != 0 || info.st_nlink != 1) return false;
-  // An aligned size spares the filesystem from rewriting the last block.
+  // An aligned size avoids rewriting the last block.
   const off_t new_size = (info.st_size - 1) / kShrinkBytes * kShrinkBytes;
   return new_size > 0 && ::truncate(path.c_str(), new_size) == 0;
 }
@@ -169,7 +169,7 @@ void ValueLogWorker::RemoveFiles() {
     if (backlog == 0) {
       pause = absl::InfiniteDuration();
     } else {
-      pause = has_freed_space ? std::min(kPauseForOneFile / backlog, kMaxRemovalPause)
+      pause = has_freed_space ? std::min(kRemovalPauseScale / backlog, kMaxRemovalPause)
                               : kRemovalRetryInterval;
     }
   }

@@ -48,9 +48,10 @@ std::unique_ptr<rocksdb::Env> NewValueLogSyncingEnv(ValueLog* log);
 // Seals `log` and adds its files to the checkpoint in `dir`, as hard links if possible.
 absl::Status CheckpointValueLog(ValueLog& log, const std::string& dir);
 
+inline constexpr int64_t kShrinkBytes = 1 << 20;
+
 // Truncates the file at `path` by up to kShrinkBytes. Returns false and leaves the file unchanged
 // if it is not larger than that, if a checkpoint has a hard link to it, or on an error.
-inline constexpr int64_t kShrinkBytes = 1 << 20;
 bool ShrinkUnsharedFile(const std::string& path);
 
 // Two threads that write the buffered blocks of a value log and remove its retired files. They do

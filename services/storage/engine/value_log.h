@@ -74,7 +74,7 @@ class ValueLog {
   // necessary, first calls `flush`, which must make the current manifest durable.
   //
   // To free the space gradually, pass `shrink`. It may truncate the file and return true, which
-  // leaves the rest of the file to later calls.
+  // leaves the rest of the file to later calls. The result is true in that case too.
   absl::StatusOr<bool> RemoveRetiredFile(absl::FunctionRef<absl::Status()> flush,
                                          bool (*shrink)(const std::string& path) = nullptr);
   size_t retired_file_count() const;

@@ -48,7 +48,7 @@ class SnapshotDownload {
 
   // Writes the chunk `bytes` at the position returned by next(). Returns InvalidArgument and has no
   // effect if the chunk is empty, is too long, or has the wrong snapshot ID or position. After the
-  // last chunk of a file, verifies the file's checksum. On a mismatch, resets next() to the start
+  // last chunk of a file, verifies its checksum, if any. On a mismatch, resets next() to the start
   // of the file and returns DataLoss. If the disk is full, keeps the data received so far and
   // returns ResourceExhausted.
   absl::Status Write(uint64_t snapshot_id, const SnapshotPosition& position,

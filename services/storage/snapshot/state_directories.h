@@ -30,7 +30,7 @@ namespace synod::storage {
 // A snapshot that has not been installed yet.
 struct IncomingSnapshot {
   SnapshotDescriptor descriptor;
-  bool complete = false;  // Whether all files are present, verified and durable.
+  bool complete = false;  // Whether all files are present and durable.
 };
 
 class StateDirectories {

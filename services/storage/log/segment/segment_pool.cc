@@ -8,8 +8,8 @@
 namespace synod::storage {
 namespace {
 
-// The log counts as idle if it has not taken a segment for this many poll intervals. The period
-// must exceed the time in which a moderate load fills a segment.
+// The log counts as idle if it has not taken a segment for this many poll intervals. With the
+// default sizes, that corresponds to a write rate below about 1 MiB/s.
 constexpr int kPollsUntilIdle = 30;
 
 }  // namespace
