@@ -7,7 +7,7 @@
 #
 # Sections (default: targets details):
 #   targets        128b 256b 1k 4k 16k kubernetes replay: about 15 minutes and 35 GB of disk
-#   details        small tls proxies watchers scaling cross-check: about 8 minutes
+#   details        stalls small tls proxies watchers scaling cross-check: about 12 minutes
 #   soak           30 minutes of the Kubernetes load on Synod, with a compaction every minute
 #   large-store    memory, restarts and a new member with 10 GB in Synod: needs 36 GB of disk
 #
@@ -43,7 +43,7 @@ for file in "$here/clusters.sh" "$here"/sections/*.sh; do
 done
 
 targets=(128b 256b 1k 4k 16k kubernetes replay)
-details=(small tls proxies watchers scaling cross-check)
+details=(stalls small tls proxies watchers scaling cross-check)
 sections=() baseline='' soak_rate=0
 data=$root/build/bench saved=$root/build/bench/results output=$root/docs
 rounds=5 long=3s short=1.5s shortest=0.7s warmup=0.3s soak_minute_ms=60000

@@ -133,6 +133,20 @@ part_cross_check() {
     | [.[0], "\(.[1]), calls/s", "calls_per_second"], [.[0], "\(.[1]), p99 in ms", "p99_ms"])'
 }
 
+part_stalls() {
+  heading '## Latency during flushes and compactions'
+  paragraph 'Each system runs 2,000 puts of 4 KiB per second on 10,000 keys for 90 s, once. The
+    history is compacted every 15 s, and Synod flushes its state about as often. The table shows the
+    median, minimum and maximum of the intervals of 1 s.'
+  table '(["metric", "Synod", "etcd"] | header),
+    ((["puts/s", "calls_per_second"], ["p50 in ms", "p50_ms"], ["p99 in ms", "p99_ms"])
+      as [$text, $field] | [$text, cell("stalls"; "synod", "etcd"; $field)] | row)'
+  plot stalls 'Put latency in each second' '{
+    x: {title: "seconds"}, y: {title: "milliseconds", scale: "logarithmic"},
+    series: [("synod", "etcd") as $side | {name: series_name($side; "p99"),
+      points: (of("stalls"; $side) | map(select(.calls > 0) | [.elapsed_seconds, .p99_ms]))}]}'
+}
+
 soak_plot() { # soak_plot NAME TITLE UNIT FIELD
   plot "soak-$1" "$2" '{x: {title: "minutes"}, y: {title: "'"$3"'"}, series: [{name: "Synod",
     points: (of("soak-interval"; "synod") | map([.elapsed_seconds / 60, .'"$4"']))}]}'
@@ -301,7 +315,7 @@ page=$saved/page.partial
   disk_writes
   resources
   [ "$(query 'any(.side == "baseline")')" = false ] || previous_release
-  for section in cross-check soak large-store small tls proxies watchers scaling; do
+  for section in cross-check stalls soak large-store small tls proxies watchers scaling; do
     [ ! -e "$saved/$section.jsonl" ] || "part_${section//-/_}"
   done
   failures

@@ -17,6 +17,17 @@ section_small() {
     --connections=3 --in-flight=1
 }
 
+section_stalls() { # Records each second of a fixed-rate load.
+  local side
+  start_filled 10000 4096
+  for side in "${sides[@]}"; do
+    bench "$side" --operation=put --rate=2000 --warmup=0s \
+      "--duration=$((3 * soak_minute_ms / 2))ms" "--compact-interval=$((soak_minute_ms / 4))ms" \
+      "--report-interval=$((soak_minute_ms / 60))ms" |
+      grep elapsed_seconds | record stalls "$side" 0
+  done
+}
+
 section_tls() {
   enable_tls
   start_filled 10000 128
