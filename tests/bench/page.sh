@@ -159,7 +159,8 @@ part_soak() {
     completed \(.calls | commas) updates and \(.compactions) compactions, and the three watchers
     received \(.events | commas) events. The p99 latency was \(.p99_ms | number) ms, and the slowest
     update took \(.max_ms | number) ms. Including garbage collection, each member wrote
-    \(.amplification | number) bytes to disk per byte put.") Every minute, a compaction discards the history that is
+    \(.disk_bytes / .put_bytes / 3 | number) bytes to disk per byte put.")
+    Every minute, a compaction discards the history that is
     more than a minute old, so the history reaches its full size after two minutes. The table and
     the plots are based on intervals of 10 s.'
   table 'of("soak-interval"; "synod")
