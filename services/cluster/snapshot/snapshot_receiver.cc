@@ -83,7 +83,7 @@ absl::Duration SnapshotReceiver::Download() {
     SetResult(absl::CancelledError("the node is shutting down"));
     return absl::ZeroDuration();
   }
-  // The download would reuse the directory of that state, whose engine accesses files by path.
+  // The download would reuse the directory of the old state, whose engine accesses files by path.
   if (!old_state_.expired()) {
     SetResult(absl::FailedPreconditionError(
         "the state that the previous snapshot replaced is still in use"));
