@@ -10,7 +10,7 @@ synod_library(engine
 # The filesystem abstraction, the acceptor log and snapshots.
 synod_library(storage
   SOURCES
-    disk_budget.cc durable_file.cc posix_direct_writer.cc posix_env.cc sealed.cc
+    disk_budget.cc durable_file.cc pacer.cc posix_direct_writer.cc posix_env.cc sealed.cc
     snapshot/snapshot.cc snapshot/snapshot_download.cc snapshot/state_directories.cc
     log/acceptor_log.cc log/log_recovery.cc log/slot_index.cc
     log/format/identity.cc log/format/log_files.cc log/format/manifest.cc log/format/record_codec.cc
@@ -26,6 +26,7 @@ synod_library(storage
 synod_library(rocksdb_engine
   SOURCES
     engine/btree_memtable.cc engine/rocksdb_engine.cc engine/rocksdb_options.cc
-    engine/rocksdb_status.cc engine/rocksdb_value_log.cc engine/value_file.cc engine/value_log.cc
+    engine/rocksdb_pacing.cc engine/rocksdb_status.cc engine/rocksdb_value_log.cc
+    engine/value_file.cc engine/value_log.cc
   DEPS synod::engine synod::storage
   PRIVATE_DEPS RocksDB::rocksdb)

@@ -21,6 +21,8 @@
 
 namespace synod::storage {
 
+class Pacer;
+
 // Writes a file sequentially, bypassing the page cache. It counts as the file's one writer.
 class DirectWriter {
  public:
@@ -44,6 +46,10 @@ class File {
 
   // Reads up to `size` bytes. Returns fewer bytes only at the end of the file.
   virtual absl::StatusOr<std::string> ReadAt(uint64_t offset, size_t size) const = 0;
+
+  // Writes every block of a file that was just returned by Env::Allocate(), so that later syncs
+  // have no metadata to flush. The contents do not change. `pacer` limits the rate unless null.
+  virtual absl::Status InitializeBlocks(Pacer* /*pacer*/) { return absl::OkStatus(); }
 
   // A hint to start writing a range to the device. It does not make the range durable.
   virtual void StartWriteback(uint64_t /*offset*/, size_t /*size*/) {}
@@ -76,6 +82,11 @@ class Env {
   // The file is not durable until Sync() and SyncDir() have been called.
   virtual absl::StatusOr<std::unique_ptr<File>> CreateZeroed(const std::string& path,
                                                              uint64_t size) = 0;
+
+  // Like CreateZeroed(), but may only reserve the space. Call File::InitializeBlocks() next.
+  virtual absl::StatusOr<std::unique_ptr<File>> Allocate(const std::string& path, uint64_t size) {
+    return CreateZeroed(path, size);
+  }
 
   // Replaces `to` if it exists.
   virtual absl::Status Rename(const std::string& from, const std::string& to) = 0;

@@ -17,6 +17,7 @@
 #include "absl/status/status.h"
 #include "absl/strings/str_cat.h"
 #include "services/storage/env.h"
+#include "services/storage/pacer.h"
 #include "services/storage/posix_direct_writer.h"
 
 namespace synod::storage {
@@ -47,13 +48,17 @@ class PosixFile final : public File {
 
   // Writes zeros one block at a time and waits for each block to reach the disk. Otherwise the
   // final sync would submit all blocks at once and delay concurrent syncs of the acceptor log.
-  absl::Status FillWithZeros(uint64_t size) {
+  absl::Status InitializeBlocks(Pacer* pacer) override {
+    const absl::StatusOr<uint64_t> file_size = Size();
+    if (!file_size.ok()) return file_size.status();
+    const uint64_t size = *file_size;
     const std::string zeros(static_cast<size_t>(std::min<uint64_t>(size, kZeroFillBlockBytes)),
                             '\0');
     const bool is_direct = size >= kMinDirectFillBytes && size % DirectWriter::kBlockBytes == 0;
     const std::unique_ptr<DirectWriter> writer = is_direct ? NewDirectWriter(0) : nullptr;
     for (uint64_t offset = 0; offset < size; offset += zeros.size()) {
       const absl::string_view block = absl::string_view(zeros).substr(0, size - offset);
+      if (pacer != nullptr) pacer->Throttle(block.size());
       absl::Status status = writer ? writer->Append({block}) : Write(offset, block);
       if (!status.ok()) return status;
       constexpr unsigned kWriteAndWait = SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER;
@@ -152,23 +157,29 @@ class PosixEnv final : public Env {
 
   absl::StatusOr<std::unique_ptr<File>> CreateZeroed(const std::string& path,
                                                      uint64_t size) override {
+    auto file = Allocate(path, size);
+    if (!file.ok()) return file;
+    if (absl::Status status = (*file)->InitializeBlocks(/*pacer=*/nullptr); !status.ok()) {
+      ::unlink(path.c_str());  // Release the space in case the disk is full.
+      return status;
+    }
+    return file;
+  }
+
+  absl::StatusOr<std::unique_ptr<File>> Allocate(const std::string& path, uint64_t size) override {
     const int fd = ::open(path.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (fd < 0) return ErrnoError("create", path, errno);
     auto file = std::make_unique<PosixFile>(path, fd);
     // Allocate all space up front. If the disk has too little space, fallocate fails immediately,
     // whereas plain writes would fill the disk before failing. Filesystems without fallocate
     // support return EOPNOTSUPP.
-    if (size > 0 && ::fallocate(fd, 0, 0, static_cast<off_t>(size)) != 0 && errno != EOPNOTSUPP &&
-        errno != EINTR) {
+    const auto length = static_cast<off_t>(size);
+    int result = size > 0 ? ::fallocate(fd, 0, 0, length) : 0;
+    if (result != 0 && (errno == EOPNOTSUPP || errno == EINTR)) result = ::ftruncate(fd, length);
+    if (result != 0) {
       const int error = errno;
       ::unlink(path.c_str());
       return ErrnoError("allocate", path, error);
-    }
-    // fallocate only reserves the blocks, so the first sync of each block would still need a
-    // metadata update. Write zeros now to avoid that cost later.
-    if (absl::Status status = file->FillWithZeros(size); !status.ok()) {
-      ::unlink(path.c_str());  // Release the space in case the disk is full.
-      return status;
     }
     return file;
   }

@@ -318,7 +318,7 @@ absl::Duration Applier::Flush() {
   // A snapshot may replace the state during the flush. Hold a reference, so that a failure is
   // attributed to the state that was being flushed.
   const std::shared_ptr<State> state = deps_.state->Get();
-  if (auto status = state->engine->Flush(); !status.ok()) {
+  if (auto status = state->engine->FlushGradually(); !status.ok()) {
     deps_.host->OnStateFailure(*state, "flushing the state engine", status);
   } else {
     deps_.metrics->flush_seconds.Observe(absl::ToDoubleSeconds(deps_.clock->Monotonic() - start));

@@ -97,8 +97,11 @@ class Engine : public EngineReader {
   virtual std::shared_ptr<const EngineReader> Snapshot() = 0;
 
   // Makes all previous writes durable, atomically across columns. Blocks until the flush is
-  // complete. Called at startup, at shutdown and before the log is truncated.
+  // complete.
   virtual absl::Status Flush() = 0;
+
+  // Like Flush(), but may take many seconds longer in order not to delay concurrent writes.
+  virtual absl::Status FlushGradually() { return Flush(); }
 
   // Reads `key` from the kMeta column, ignoring writes that have not been flushed. Returns false if
   // the key is not found. The state machine uses this to find the highest applied slot that would

@@ -13,9 +13,9 @@
 #include <utility>
 #include <vector>
 
-#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/storage/engine/rocksdb_options.h"
+#include "services/storage/engine/rocksdb_pacing.h"
 #include "services/storage/engine/rocksdb_status.h"
 #include "services/storage/engine/rocksdb_value_log.h"
 
@@ -25,6 +25,8 @@ namespace {
 using ColumnHandles = std::array<rocksdb::ColumnFamilyHandle*, kNumColumns>;
 
 constexpr size_t kMaxBatchReserveBytes = 2 << 20;
+// Limit on the full-sized SST files that await deletion. It covers one level-0 compaction.
+constexpr uint64_t kMaxTrashFiles = 8;
 
 rocksdb::Slice ToSlice(absl::string_view bytes) {
   return {bytes.data(), bytes.size()};
@@ -145,16 +147,23 @@ class RocksdbSnapshot final : public EngineReader {
   const std::shared_ptr<const ValueFiles> value_files_;
 };
 
+// The objects that must outlive the database.
+struct DatabaseDeps {
+  explicit DatabaseDeps(const RocksdbEngineOptions& options)
+      : value_log(ValueLogOptions(options)),
+        pacing(env.get(), kMaxTrashFiles * options.write_buffer_bytes) {}
+
+  ValueLog value_log;
+  const std::unique_ptr<rocksdb::Env> env = NewValueLogSyncingEnv(&value_log);
+  RocksdbPacing pacing;
+};
+
 class RocksdbEngine final : public Engine {
  public:
-  // `db` uses `env`, which uses `value_log`.
-  RocksdbEngine(std::unique_ptr<ValueLog> value_log, std::unique_ptr<rocksdb::Env> env,
-                std::unique_ptr<rocksdb::DB> db, const ColumnHandles& handles)
-      : value_log_(std::move(value_log)),
-        env_(std::move(env)),
-        db_(std::move(db)),
-        handles_(handles) {
-    value_log_worker_.emplace(value_log_.get(), [this] { return Flush(); });
+  RocksdbEngine(std::unique_ptr<DatabaseDeps> deps, std::unique_ptr<rocksdb::DB> db,
+                const ColumnHandles& handles)
+      : deps_(std::move(deps)), db_(std::move(db)), handles_(handles) {
+    value_log_worker_.emplace(&value_log_, [this] { return FlushGradually(); });
   }
 
   ~RocksdbEngine() override {
@@ -173,7 +182,7 @@ class RocksdbEngine final : public Engine {
     return latest_reader_.NewIterator(column, lower, upper);
   }
   absl::StatusOr<std::string> ReadValues(ValueExtent extent) const override {
-    return ReadValueExtent(*value_log_->files(), extent);
+    return ReadValueExtent(*value_log_.files(), extent);
   }
   std::unique_ptr<EngineBatch> NewBatch() override {
     return std::make_unique<RocksdbBatch>(handles_, last_batch_bytes_ + last_batch_bytes_ / 4);
@@ -184,25 +193,26 @@ class RocksdbEngine final : public Engine {
     if (!rocksdb_batch.status().ok()) return FromRocksdb(rocksdb_batch.status(), "batch");
     last_batch_bytes_ = std::min(rocksdb_batch.batch().GetDataSize(), kMaxBatchReserveBytes);
     const ValueLogChanges& values = rocksdb_batch.values();
-    const ValueExtent old_tail = value_log_->tail();
-    if (auto status = value_log_->Append(values.appended_records); !status.ok()) return status;
+    const ValueExtent old_tail = value_log_.tail();
+    if (auto status = value_log_.Append(values.appended_records); !status.ok()) return status;
     rocksdb::WriteOptions options;
     options.disableWAL = true;
     rocksdb::Status status = UpdateValueLogManifest(old_tail, values, rocksdb_batch.batch());
     if (status.ok()) status = db_->Write(options, &rocksdb_batch.batch());
     if (!status.ok()) return FromRocksdb(status, "write");
-    for (const uint64_t file : values.deleted_files) value_log_->Retire(file);
+    deps_->pacing.OnWrite(rocksdb_batch.batch().GetDataSize(), values.appended_records.size());
+    for (const uint64_t file : values.deleted_files) value_log_.Retire(file);
     const bool has_filled_block =
-        value_log_->tail().size / ValueFile::kBlockBytes > old_tail.size / ValueFile::kBlockBytes;
+        value_log_.tail().size / ValueFile::kBlockBytes > old_tail.size / ValueFile::kBlockBytes;
     if (has_filled_block) value_log_worker_->OnBlockFilled();
     if (!values.deleted_files.empty()) value_log_worker_->OnFileRetired();
     return absl::OkStatus();
   }
 
-  ValueExtent value_log_tail() const override { return value_log_->tail(); }
-  void SealValueLogTail() override { value_log_->Seal(); }
+  ValueExtent value_log_tail() const override { return value_log_.tail(); }
+  void SealValueLogTail() override { value_log_.Seal(); }
   std::vector<ValueExtent> ListValueFiles() const override {
-    const std::shared_ptr<const ValueFiles> files = value_log_->files();
+    const std::shared_ptr<const ValueFiles> files = value_log_.files();
     std::vector<ValueExtent> extents;
     for (const auto& [number, file] : *files) extents.push_back(file->extent());
     return extents;
@@ -212,13 +222,17 @@ class RocksdbEngine final : public Engine {
   // files that is current when the columns are captured therefore has every file that they need.
   std::shared_ptr<const EngineReader> Snapshot() override {
     while (true) {
-      const std::shared_ptr<const ValueFiles> files = value_log_->files();
+      const std::shared_ptr<const ValueFiles> files = value_log_.files();
       auto snapshot = std::make_shared<RocksdbSnapshot>(latest_reader_, files);
-      if (files == value_log_->files()) return snapshot;
+      if (files == value_log_.files()) return snapshot;
     }
   }
 
   absl::Status Flush() override {
+    const Pacer::Bypass bypass = deps_->pacing.BypassFlushLimit();
+    return FlushGradually();
+  }
+  absl::Status FlushGradually() override {
     const std::vector<rocksdb::ColumnFamilyHandle*> columns(handles_.begin(), handles_.end());
     return FromRocksdb(db_->Flush(rocksdb::FlushOptions(), columns), "flush");
   }
@@ -243,6 +257,33 @@ class RocksdbEngine final : public Engine {
   }
 
   absl::Status Defragment(std::atomic<bool>* cancel) override {
+    return deps_->pacing.RunUnlimited([&] { return ReclaimSpace(cancel); });
+  }
+
+  absl::Status Checkpoint(const std::string& dir) override {
+    if (std::error_code error; std::filesystem::exists(dir, error)) {
+      return absl::AlreadyExistsError(absl::StrCat("engine: checkpoint: ", dir, " exists"));
+    }
+    const Pacer::Bypass bypass = deps_->pacing.BypassFlushLimit();
+    rocksdb::Checkpoint* raw_checkpoint = nullptr;
+    rocksdb::Status status = rocksdb::Checkpoint::Create(db_.get(), &raw_checkpoint);
+    const std::unique_ptr<rocksdb::Checkpoint> checkpoint(raw_checkpoint);
+    if (status.ok()) status = checkpoint->CreateCheckpoint(dir);
+    if (!status.ok()) return FromRocksdb(status, absl::StrCat("checkpoint ", dir));
+    return CheckpointValueLog(value_log_, dir);
+  }
+
+  uint64_t SizeBytes() const override {
+    return SumIntProperty(rocksdb::DB::Properties::kTotalSstFilesSize) +
+           SumIntProperty(rocksdb::DB::Properties::kSizeAllMemTables) + ValueLogBytes();
+  }
+  uint64_t SizeInUseBytes() const override {
+    return SumIntProperty(rocksdb::DB::Properties::kEstimateLiveDataSize) +
+           SumIntProperty(rocksdb::DB::Properties::kCurSizeAllMemTables) + ValueLogBytes();
+  }
+
+ private:
+  absl::Status ReclaimSpace(std::atomic<bool>* cancel) {
     if (absl::Status status = Flush(); !status.ok()) return status;
     rocksdb::CompactRangeOptions options;
     options.exclusive_manual_compaction = false;
@@ -257,33 +298,11 @@ class RocksdbEngine final : public Engine {
     }
     absl::StatusOr<bool> has_removed = true;
     while (has_removed.value_or(false)) {
-      has_removed = value_log_->RemoveRetiredFile([this] { return Flush(); });
+      has_removed = value_log_.RemoveRetiredFile([this] { return Flush(); });
     }
     return has_removed.status();
   }
 
-  absl::Status Checkpoint(const std::string& dir) override {
-    if (std::error_code error; std::filesystem::exists(dir, error)) {
-      return absl::AlreadyExistsError(absl::StrCat("engine: checkpoint: ", dir, " exists"));
-    }
-    rocksdb::Checkpoint* raw_checkpoint = nullptr;
-    rocksdb::Status status = rocksdb::Checkpoint::Create(db_.get(), &raw_checkpoint);
-    const std::unique_ptr<rocksdb::Checkpoint> checkpoint(raw_checkpoint);
-    if (status.ok()) status = checkpoint->CreateCheckpoint(dir);
-    if (!status.ok()) return FromRocksdb(status, absl::StrCat("checkpoint ", dir));
-    return CheckpointValueLog(*value_log_, dir);
-  }
-
-  uint64_t SizeBytes() const override {
-    return SumIntProperty(rocksdb::DB::Properties::kTotalSstFilesSize) +
-           SumIntProperty(rocksdb::DB::Properties::kSizeAllMemTables) + ValueLogBytes();
-  }
-  uint64_t SizeInUseBytes() const override {
-    return SumIntProperty(rocksdb::DB::Properties::kEstimateLiveDataSize) +
-           SumIntProperty(rocksdb::DB::Properties::kCurSizeAllMemTables) + ValueLogBytes();
-  }
-
- private:
   uint64_t SumIntProperty(const std::string& name) const {
     uint64_t sum = 0;
     return db_->GetAggregatedIntProperty(name, &sum) ? sum : 0;
@@ -295,32 +314,14 @@ class RocksdbEngine final : public Engine {
     return sum;
   }
 
-  const std::unique_ptr<ValueLog> value_log_;
-  const std::unique_ptr<rocksdb::Env> env_;
+  const std::unique_ptr<DatabaseDeps> deps_;
+  ValueLog& value_log_ = deps_->value_log;
   const std::unique_ptr<rocksdb::DB> db_;
   const ColumnHandles handles_;
   const ColumnReader latest_reader_{db_.get(), handles_};
   std::optional<ValueLogWorker> value_log_worker_;
   size_t last_batch_bytes_ = 0;  // Used to reserve memory for the next batch.
 };
-
-absl::Status OpenError(const rocksdb::Status& status, const std::string& dir) {
-  const std::string text = status.ToString();
-  // Check whether the directory is locked. The first message below comes from the OS when another
-  // process holds the lock. The second comes from RocksDB when this process holds it.
-  if (status.IsIOError() && (absl::StrContains(text, "Resource temporarily unavailable") ||
-                             absl::StrContains(text, "lock hold by current process"))) {
-    return absl::FailedPreconditionError(absl::StrCat(
-        "engine: ", dir, " is already open; stop the process that is using it or choose ",
-        "another data directory (", text, ")"));
-  }
-  if (status.IsInvalidArgument()) {
-    return absl::FailedPreconditionError(absl::StrCat(
-        "engine: ", dir, " has an unsupported layout; use the Synod version that created it (",
-        text, ")"));
-  }
-  return FromRocksdb(status, absl::StrCat("open ", dir));
-}
 
 // Like DB::VerifyChecksum(), but includes the value log and can be canceled.
 absl::Status VerifyChecksums(rocksdb::DB* db, const ColumnHandles& handles,
@@ -362,19 +363,19 @@ absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOpt
     return absl::ErrnoToStatus(error.value(),
                                absl::StrCat("engine: create directory ", options.dir));
   }
-  auto owned_value_log = std::make_unique<ValueLog>(ValueLogOptions(options));
-  ValueLog& value_log = *owned_value_log;
-  std::unique_ptr<rocksdb::Env> env = NewValueLogSyncingEnv(&value_log);
+  auto deps = std::make_unique<DatabaseDeps>(options);
+  ValueLog& value_log = deps->value_log;
+  rocksdb::DBOptions database_options = DatabaseOptions(options, deps->env.get());
+  deps->pacing.Install(database_options);
   std::vector<rocksdb::ColumnFamilyHandle*> column_handles;
   rocksdb::DB* db = nullptr;
-  const rocksdb::Status status =
-      rocksdb::DB::Open(DatabaseOptions(options, env.get()), options.dir,
-                        ColumnDescriptors(options), &column_handles, &db);
-  if (!status.ok()) return OpenError(status, options.dir);
+  const rocksdb::Status status = rocksdb::DB::Open(
+      database_options, options.dir, ColumnDescriptors(options), &column_handles, &db);
+  if (!status.ok()) return FromRocksdbOpen(status, options.dir);
   ColumnHandles handles;
   std::copy(column_handles.begin(), column_handles.end(), handles.begin());
-  auto engine = std::make_unique<RocksdbEngine>(std::move(owned_value_log), std::move(env),
-                                                std::unique_ptr<rocksdb::DB>(db), handles);
+  auto engine =
+      std::make_unique<RocksdbEngine>(std::move(deps), std::unique_ptr<rocksdb::DB>(db), handles);
   absl::Status load_status = RecoverValueLog(*db, value_log);
   if (load_status.ok() && options.verify_checksums) {
     load_status = VerifyChecksums(db, handles, *value_log.files(), options);

@@ -44,6 +44,7 @@ rocksdb::ColumnFamilyOptions ColumnOptions(const RocksdbEngineOptions& options,
   column.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
   column.write_buffer_size = options.write_buffer_bytes;
   column.max_write_buffer_number = 2;
+  column.level0_file_num_compaction_trigger = kLevel0CompactionTrigger;
   column.target_file_size_base = options.write_buffer_bytes;
   column.max_bytes_for_level_base = 4 * options.write_buffer_bytes;
   // Compaction soon rewrites the first levels, so they are not worth compressing.

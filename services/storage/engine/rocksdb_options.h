@@ -11,6 +11,9 @@
 
 namespace synod::storage {
 
+// The number of level-0 files at which a column is compacted.
+inline constexpr int kLevel0CompactionTrigger = 4;
+
 rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options, rocksdb::Env* env);
 ValueLog::Options ValueLogOptions(const RocksdbEngineOptions& options);
 

@@ -44,4 +44,22 @@ absl::Status FromRocksdbRead(const rocksdb::Status& status, absl::string_view op
   return is_eio ? absl::DataLossError(converted.message()) : converted;
 }
 
+absl::Status FromRocksdbOpen(const rocksdb::Status& status, absl::string_view dir) {
+  const std::string text = status.ToString();
+  // Check whether the directory is locked. The first message below comes from the OS when another
+  // process holds the lock. The second comes from RocksDB when this process holds it.
+  if (status.IsIOError() && (absl::StrContains(text, "Resource temporarily unavailable") ||
+                             absl::StrContains(text, "lock hold by current process"))) {
+    return absl::FailedPreconditionError(absl::StrCat(
+        "engine: ", dir, " is already open; stop the process that is using it or choose ",
+        "another data directory (", text, ")"));
+  }
+  if (status.IsInvalidArgument()) {
+    return absl::FailedPreconditionError(absl::StrCat(
+        "engine: ", dir, " has an unsupported layout; use the Synod version that created it (",
+        text, ")"));
+  }
+  return FromRocksdb(status, absl::StrCat("open ", dir));
+}
+
 }  // namespace synod::storage

@@ -18,6 +18,10 @@ absl::Status FromRocksdb(const rocksdb::Status& status, absl::string_view operat
 // not cause data to be discarded.
 absl::Status FromRocksdbRead(const rocksdb::Status& status, absl::string_view operation);
 
+// Like FromRocksdb(), but for opening the database in `dir`. Returns FailedPrecondition if the
+// database is locked or has an unsupported layout.
+absl::Status FromRocksdbOpen(const rocksdb::Status& status, absl::string_view dir);
+
 }  // namespace synod::storage
 
 #endif  // SYNOD_SERVICES_STORAGE_ENGINE_ROCKSDB_STATUS_H_

@@ -236,6 +236,7 @@ absl::Status SegmentedLog::WriteOneBatch(absl::Span<const LogRecord> records) {
   const auto descriptors = segment.WriteBatch(next_sequence_, records);
   if (!descriptors.ok()) return descriptors.status();
   ++next_sequence_;
+  for (const LogRecord& record : records) pool_.OnLogWrite(record.value.bytes().size());
   absl::MutexLock lock(&mutex_);
   for (const RecordDescriptor& record : *descriptors) index_.Add(segment.id(), record);
   return absl::OkStatus();

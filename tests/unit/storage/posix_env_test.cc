@@ -6,6 +6,7 @@
 #include <string>
 
 #include "services/storage/env.h"
+#include "services/storage/pacer.h"
 #include "tests/support/process/temp_dir.h"
 
 namespace synod::storage {
@@ -65,6 +66,15 @@ TEST_F(PosixEnvTest, DirectWriterIsUnavailableIfPathNamesAnotherFile) {
   EXPECT_EQ(file->NewDirectWriter(0), nullptr);
   ASSERT_TRUE(env_.CreateZeroed(dir_ / "f", 4096).ok());
   EXPECT_EQ(file->NewDirectWriter(0), nullptr);
+}
+
+TEST_F(PosixEnvTest, AllocatedFileReadsAsZerosBeforeAndAfterInitialization) {
+  const std::string zeros(300'000, '\0');
+  const auto file = env_.Allocate(dir_ / "f", zeros.size()).value();
+  EXPECT_TRUE(file->ReadAt(0, 2 * zeros.size()).value() == zeros);
+  Pacer pacer({});
+  ASSERT_TRUE(file->InitializeBlocks(&pacer).ok());
+  EXPECT_TRUE(file->ReadAt(0, 2 * zeros.size()).value() == zeros);
 }
 
 TEST_F(PosixEnvTest, CreateZeroedRejectsExistingPath) {

@@ -12,14 +12,18 @@ namespace {
 // default sizes, that corresponds to a write rate below about 1 MiB/s.
 constexpr int kPollsUntilIdle = 30;
 
+// A new segment is ready when the current one is about half full.
+constexpr Pacer::Options kZeroFillPacing = {.rate_multiplier = 2, .min_bytes_per_second = 8 << 20};
+
 }  // namespace
 
 SegmentPool::SegmentPool(Env* env, SegmentPoolOptions options)
-    : env_(env), options_(std::move(options)), next_id_(options_.next_id) {
+    : env_(env), options_(std::move(options)), pacer_(kZeroFillPacing), next_id_(options_.next_id) {
   if (options_.num_spares > 0) worker_ = std::thread(&SegmentPool::WorkerLoop, this);
 }
 
 SegmentPool::~SegmentPool() {
+  const Pacer::Bypass bypass(&pacer_);
   {
     absl::MutexLock lock(&mutex_);
     stop_requested_ = true;
@@ -29,6 +33,7 @@ SegmentPool::~SegmentPool() {
 }
 
 void SegmentPool::Reserve() {
+  const Pacer::Bypass bypass(&pacer_);
   absl::MutexLock lock(&mutex_);
   if (worker_.joinable() || !ready_segments_.empty()) return;
   // If this fails, the log keeps using its current segment, and Take() tries again later.
@@ -37,6 +42,7 @@ void SegmentPool::Reserve() {
 }
 
 absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::Take() {
+  const Pacer::Bypass bypass(&pacer_);
   absl::MutexLock lock(&mutex_);
   mutex_.Await(absl::Condition(this, &SegmentPool::IsIdle));
   last_attempt_failed_ = false;
@@ -49,6 +55,7 @@ absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::Take() {
 }
 
 absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::TakeWithSize(uint64_t bytes) {
+  const Pacer::Bypass bypass(&pacer_);
   absl::MutexLock lock(&mutex_);
   mutex_.Await(absl::Condition(this, &SegmentPool::IsIdle));
   for (const auto& segment : std::exchange(ready_segments_, {})) RemoveFiles(segment->id());
@@ -159,6 +166,12 @@ absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::Prepare(uint64_t id, uint6
   auto identifiers =
       PrepareFile(IdentifiersPath(dir, id), IdentifierFileBytes(bytes), old_identifiers_path);
   if (!identifiers.ok()) return identifiers.status();
+  // Both files are allocated before this slow step, so the reserve exists if the disk fills up.
+  if (!recycled_id) {
+    for (File* file : {records->get(), identifiers->get()}) {
+      if (absl::Status status = file->InitializeBlocks(&pacer_); !status.ok()) return status;
+    }
+  }
   const std::string header = EncodeSegmentHeader(identity, bytes);
   if (absl::Status status = (*records)->WriteAt(0, header); !status.ok()) return status;
   if (absl::Status status = (*records)->Sync(); !status.ok()) return status;
@@ -170,7 +183,7 @@ absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::Prepare(uint64_t id, uint6
 
 absl::StatusOr<std::unique_ptr<File>> SegmentPool::PrepareFile(
     const std::string& path, uint64_t bytes, const std::optional<std::string>& recycled_path) {
-  if (!recycled_path) return env_->CreateZeroed(path, bytes);
+  if (!recycled_path) return env_->Allocate(path, bytes);
   if (absl::Status status = env_->Rename(*recycled_path, path); !status.ok()) return status;
   return env_->Open(path);
 }

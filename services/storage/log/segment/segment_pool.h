@@ -36,6 +36,7 @@
 #include "services/storage/env.h"
 #include "services/storage/log/format/identity.h"
 #include "services/storage/log/segment/segment.h"
+#include "services/storage/pacer.h"
 
 namespace synod::storage {
 
@@ -75,6 +76,10 @@ class SegmentPool {
   // deletion only wastes space and is retried by the next AcceptorLog::Open().
   void Recycle(const Segment& segment);
 
+  // Reports that the log has used `bytes` of its current segment. The background thread zero-fills
+  // the next segment at a proportional rate.
+  void OnLogWrite(uint64_t bytes) { pacer_.OnForegroundWrite(bytes); }
+
   // Returns whether the last attempt to create a segment failed because the disk was full.
   bool low_on_space() const;
 
@@ -95,6 +100,7 @@ class SegmentPool {
 
   Env* const env_;
   const SegmentPoolOptions options_;
+  Pacer pacer_;
   mutable absl::Mutex mutex_;
   SteadyCondVar work_available_;  // Signaled when the background thread may have work.
   uint64_t next_id_ ABSL_GUARDED_BY(mutex_);

@@ -1,0 +1,132 @@
+#include "services/storage/engine/rocksdb_pacing.h"
+
+#include <rocksdb/db.h>
+#include <rocksdb/listener.h>
+#include <rocksdb/rate_limiter.h>
+#include <rocksdb/sst_file_manager.h>
+
+#include <algorithm>
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "common/base/clock.h"
+#include "services/storage/engine/rocksdb_options.h"
+
+namespace synod::storage {
+namespace {
+
+// A flush finishes when the next memtables are about half full.
+constexpr double kFlushRateMultiplier = 2;
+// Counts both reads and writes. The rate that compaction needs depends on the size of the store and
+// on the keys, so it starts low and doubles with each level-0 file above the compaction trigger.
+constexpr double kCompactionRateMultiplier = 2;
+constexpr int kMaxCompactionRateDoublings = 20;
+// The acceptor log cannot be truncated until a flush finishes, so large values must speed it up
+// too. This is the ratio of the flush threshold to the memtable size in disk_budget.h.
+constexpr uint64_t kValueBytesDivisor = 8;
+// RocksDB calls the limiter when it writes its buffer, so this bounds the CPU time between pauses.
+constexpr size_t kFileBufferBytes = 32 << 10;
+// Deleting the inputs of a compaction at once can block the disk for over 100 ms.
+constexpr int64_t kDeletedBytesPerSecond = 32 << 20;
+constexpr uint64_t kDeletionStepBytes = 1 << 20;
+
+}  // namespace
+
+class RocksdbPacing::RateLimiter final : public rocksdb::RateLimiter {
+ public:
+  explicit RateLimiter(RocksdbPacing* pacing)
+      : rocksdb::RateLimiter(Mode::kAllIo), pacing_(*pacing) {}
+
+  // Flushes use IO_HIGH and compactions use IO_LOW. During a write stall, both use IO_USER.
+  using rocksdb::RateLimiter::Request;
+  void Request(int64_t bytes, rocksdb::Env::IOPriority priority, rocksdb::Statistics*) override {
+    const uint64_t compaction_cost = static_cast<uint64_t>(bytes) / pacing_.compaction_speedup();
+    if (priority == rocksdb::Env::IO_HIGH) {
+      // Compaction yields its share to the flush, which keeps their combined load even.
+      pacing_.compactions_.Charge(compaction_cost, SystemClock().Monotonic());
+      pacing_.flushes_.Throttle(static_cast<uint64_t>(bytes));
+    } else if (priority == rocksdb::Env::IO_LOW) {
+      pacing_.compactions_.Throttle(compaction_cost);
+    }
+  }
+  int64_t GetSingleBurstBytes() const override { return kFileBufferBytes; }
+
+  // There is no fixed rate and there are no statistics. RocksDB treats a rate of 0 as unknown.
+  void SetBytesPerSecond(int64_t) override {}
+  int64_t GetBytesPerSecond() const override { return 0; }
+  int64_t GetTotalBytesThrough(rocksdb::Env::IOPriority) const override { return 0; }
+  int64_t GetTotalRequests(rocksdb::Env::IOPriority) const override { return 0; }
+
+ private:
+  RocksdbPacing& pacing_;
+};
+
+class RocksdbPacing::Listener final : public rocksdb::EventListener {
+ public:
+  explicit Listener(RocksdbPacing* pacing) : pacing_(*pacing) {}
+
+  void OnFlushCompleted(rocksdb::DB* db, const rocksdb::FlushJobInfo&) override {
+    UpdateSpeedup(*db);
+  }
+  void OnCompactionBegin(rocksdb::DB* db, const rocksdb::CompactionJobInfo&) override {
+    UpdateSpeedup(*db);
+  }
+  void OnCompactionCompleted(rocksdb::DB*, const rocksdb::CompactionJobInfo&) override {
+    // RocksDB accepts the limit only as a fraction of the total size.
+    rocksdb::SstFileManager& manager = *pacing_.file_manager_;
+    manager.SetMaxTrashDBRatio(static_cast<double>(pacing_.max_trash_bytes_) /
+                               static_cast<double>(manager.GetTotalSize() + 1));
+  }
+
+ private:
+  // RocksDB compacts the level that exceeds its target the most, so a backlog in any level
+  // eventually increases the number of level-0 files.
+  void UpdateSpeedup(rocksdb::DB& db) {
+    std::vector<rocksdb::LiveFileMetaData> files;
+    db.GetLiveFilesMetaData(&files);
+    std::map<std::string, int> level0_counts;
+    int max_count = 0;
+    for (const rocksdb::LiveFileMetaData& file : files) {
+      if (file.level == 0)
+        max_count = std::max(max_count, ++level0_counts[file.column_family_name]);
+    }
+    const int excess = max_count - kLevel0CompactionTrigger;
+    pacing_.compaction_speedup_ = uint64_t{1} << std::clamp(excess, 0, kMaxCompactionRateDoublings);
+  }
+
+  RocksdbPacing& pacing_;
+};
+
+RocksdbPacing::RocksdbPacing(rocksdb::Env* env, uint64_t max_trash_bytes)
+    : max_trash_bytes_(max_trash_bytes),
+      file_manager_(rocksdb::NewSstFileManager(env, /*info_log=*/nullptr, /*trash_dir=*/"",
+                                               kDeletedBytesPerSecond,
+                                               /*delete_existing_trash=*/false, /*status=*/nullptr,
+                                               /*max_trash_db_ratio=*/0, kDeletionStepBytes)),
+      flushes_({.rate_multiplier = kFlushRateMultiplier}),
+      compactions_({.rate_multiplier = kCompactionRateMultiplier}) {}
+
+void RocksdbPacing::Install(rocksdb::DBOptions& options) {
+  options.rate_limiter = std::make_shared<RateLimiter>(this);
+  options.listeners.push_back(std::make_shared<Listener>(this));
+  options.sst_file_manager = file_manager_;
+  options.writable_file_max_buffer_size = kFileBufferBytes;
+}
+
+absl::Status RocksdbPacing::RunUnlimited(absl::FunctionRef<absl::Status()> work) {
+  const Pacer::Bypass flush_bypass(&flushes_);
+  const Pacer::Bypass compaction_bypass(&compactions_);
+  file_manager_->SetDeleteRateBytesPerSecond(0);
+  absl::Status status = work();
+  file_manager_->SetDeleteRateBytesPerSecond(kDeletedBytesPerSecond);
+  return status;
+}
+
+void RocksdbPacing::OnWrite(uint64_t batch_bytes, uint64_t value_bytes) {
+  flushes_.OnForegroundWrite(std::max(batch_bytes, value_bytes / kValueBytesDivisor));
+  compactions_.OnForegroundWrite(batch_bytes);
+}
+
+}  // namespace synod::storage

@@ -1,0 +1,58 @@
+// Limits RocksDB's flushes and compactions to the pace of the engine's writes (see pacer.h), and
+// frees obsolete SST files gradually.
+//
+// RocksDB's own auto-tuned limiter adapts over minutes, so it stalls writes after a sudden increase
+// in load. Lowering the priority of the background threads would starve them on a busy machine.
+//
+// Thread safety: safe for concurrent use.
+#ifndef SYNOD_SERVICES_STORAGE_ENGINE_ROCKSDB_PACING_H_
+#define SYNOD_SERVICES_STORAGE_ENGINE_ROCKSDB_PACING_H_
+
+#include <rocksdb/options.h>
+
+#include <atomic>
+#include <cstdint>
+#include <memory>
+
+#include "absl/functional/function_ref.h"
+#include "absl/status/status.h"
+#include "services/storage/pacer.h"
+
+namespace synod::storage {
+
+class RocksdbPacing {
+ public:
+  // Obsolete files are deleted at once while more than about `max_trash_bytes` await deletion.
+  // `env` must outlive this object.
+  RocksdbPacing(rocksdb::Env* env, uint64_t max_trash_bytes);
+
+  // Makes the database that is opened with `options` use this object, which must outlive it.
+  void Install(rocksdb::DBOptions& options);
+
+  // Reports a write of `batch_bytes` to the memtables and of `value_bytes` to the value log.
+  void OnWrite(uint64_t batch_bytes, uint64_t value_bytes);
+
+  // Lifts the limit on flushes for the lifetime of the result.
+  Pacer::Bypass BypassFlushLimit() { return Pacer::Bypass(&flushes_); }
+
+  // Lifts all limits while `work` runs, and returns its result. Concurrent calls may restore the
+  // limit on deletions early.
+  absl::Status RunUnlimited(absl::FunctionRef<absl::Status()> work);
+
+  // Returns the factor by which the compaction limit is currently raised because of a backlog.
+  uint64_t compaction_speedup() const { return compaction_speedup_; }
+
+ private:
+  class RateLimiter;
+  class Listener;
+
+  const uint64_t max_trash_bytes_;
+  const std::shared_ptr<rocksdb::SstFileManager> file_manager_;
+  Pacer flushes_;
+  Pacer compactions_;
+  std::atomic<uint64_t> compaction_speedup_ = 1;
+};
+
+}  // namespace synod::storage
+
+#endif  // SYNOD_SERVICES_STORAGE_ENGINE_ROCKSDB_PACING_H_
