@@ -7,12 +7,12 @@
 #
 # Sections (default: targets details):
 #   targets        128b 256b 1k 4k 16k kubernetes replay: about 15 minutes and 35 GB of disk
-#   details        stalls small tls proxies watchers scaling cross-check: about 12 minutes
+#   details        stalls small tls proxies watchers scaling cross-check: about 18 minutes
 #   soak           30 minutes of the Kubernetes load on Synod, with a compaction every minute
 #   large-store    memory, restarts and a new member with 10 GB in Synod: needs 36 GB of disk
 #
 # Flags:
-#   --baseline=DIR    also measure the gets and memory of the synod-node in DIR, an earlier release
+#   --baseline=DIR    also measure the gets, memory and stalls of the earlier synod-node in DIR
 #   --rate=N          updates per second in the soak (default: as many as possible)
 #   --rounds=N        runs per workload (default: 5)
 #   --seconds=N       duration of the write workloads in "targets" (default: 3)

@@ -133,18 +133,34 @@ part_cross_check() {
     | [.[0], "\(.[1]), calls/s", "calls_per_second"], [.[0], "\(.[1]), p99 in ms", "p99_ms"])'
 }
 
+stalls_of() { # stalls_of LOAD TITLE: prints a table and a plot of the intervals.
+  local sides='(map(select(.load == "'"$1"'").side) | unique | reverse) as $sides'
+  table "$sides"' | (["metric", ($sides[] | side_name)] | header),
+    ((["puts/s", "calls_per_second"], ["p50 in ms", "p50_ms"], ["p99 in ms", "p99_ms"])
+      as [$text, $field] | [$text, cell("'"$1"'"; $sides[]; $field)] | row)'
+  plot "$1" "$2" "$sides"' | {
+    x: {title: "seconds"}, y: {title: "milliseconds", scale: "logarithmic"},
+    series: [$sides[] as $side | {name: series_name($side; "p99"),
+      points: (of("'"$1"'"; $side) | map(select(.calls > 0) | [.elapsed_seconds, .p99_ms]))}]}'
+}
+
 part_stalls() {
   heading '## Latency during flushes and compactions'
-  paragraph 'Each system runs 2,000 puts of 4 KiB per second on 10,000 keys for 90 s, once. The
-    history is compacted every 15 s, and Synod flushes its state about as often. The table shows the
-    median, minimum and maximum of the intervals of 1 s.'
-  table '(["metric", "Synod", "etcd"] | header),
-    ((["puts/s", "calls_per_second"], ["p50 in ms", "p50_ms"], ["p99 in ms", "p99_ms"])
-      as [$text, $field] | [$text, cell("stalls"; "synod", "etcd"; $field)] | row)'
-  plot stalls 'Put latency in each second' '{
+  paragraph 'Each load runs once for 90 s, and the history is compacted every 20 s. The tables show
+    the median, minimum and maximum of the intervals of 1 s. The first load is 2,000 puts of 4 KiB
+    per second on 10,000 keys. Synod flushes its state at least every 17 s.'
+  stalls_of stalls 'Latency of 4 KiB puts in each second'
+  paragraph 'The second load is 8,000 puts of 256 B per second on 500,000 keys, which causes much
+    larger flushes and compactions in RocksDB. It is not run on etcd, whose maximum rate is lower.'
+  stalls_of stalls-256b 'Latency of 256 B puts in each second'
+  paragraph 'As a control, `dd` appends 512 KiB at a time with a sync while no cluster runs. The
+    slowest append of each second takes
+    \(of("disk-stalls"; "disk") | map(.max_us / 1000) | spread) ms. Pauses of the disk itself delay
+    the writes of any system.'
+  plot stalls-disk 'Latency of the disk alone in each second' '{
     x: {title: "seconds"}, y: {title: "milliseconds", scale: "logarithmic"},
-    series: [("synod", "etcd") as $side | {name: series_name($side; "p99"),
-      points: (of("stalls"; $side) | map(select(.calls > 0) | [.elapsed_seconds, .p99_ms]))}]}'
+    series: [{name: "slowest append", points: (of("disk-stalls"; "disk")
+      | map(select(.max_us > 0) | [.elapsed_seconds, .max_us / 1000]))}]}'
 }
 
 soak_plot() { # soak_plot NAME TITLE UNIT FIELD

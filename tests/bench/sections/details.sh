@@ -17,15 +17,42 @@ section_small() {
     --connections=3 --in-flight=1
 }
 
-section_stalls() { # Records each second of a fixed-rate load.
+# measure_stalls LOAD KEYS VALUE_BYTES RATE: records each second of a fixed-rate load.
+measure_stalls() {
   local side
-  start_filled 10000 4096
+  start_filled "$2" "$3"
   for side in "${sides[@]}"; do
-    bench "$side" --operation=put --rate=2000 --warmup=0s \
-      "--duration=$((3 * soak_minute_ms / 2))ms" "--compact-interval=$((soak_minute_ms / 4))ms" \
+    bench "$side" --operation=put "--rate=$4" --warmup=0s \
+      "--duration=$((3 * soak_minute_ms / 2))ms" "--compact-interval=$((soak_minute_ms / 3))ms" \
       "--report-interval=$((soak_minute_ms / 60))ms" |
-      grep elapsed_seconds | record stalls "$side" 0
+      grep elapsed_seconds | record "$1" "$side" 0
   done
+  for side in "${sides[@]}"; do remove_cluster "$side"; done
+}
+
+# Records the slowest synchronous append of each second while no cluster runs. Some virtual disks
+# pause periodically, and those pauses must not be attributed to the systems under test.
+measure_disk_stalls() {
+  local second end start elapsed slowest
+  head -c 512K /dev/urandom > "$work/block"
+  for ((second = 1; second <= 90; second++)); do
+    end=$((${EPOCHREALTIME/[.,]/} + soak_minute_ms * 1000 / 60)) slowest=0
+    while start=${EPOCHREALTIME/[.,]/} && ((start < end)); do
+      dd "if=$work/block" "of=$work/appended" bs=512K oflag=append,dsync conv=notrunc status=none
+      elapsed=$((${EPOCHREALTIME/[.,]/} - start))
+      slowest=$((elapsed > slowest ? elapsed : slowest))
+      sleep 0.005
+    done
+    echo "{\"max_us\": $slowest, \"elapsed_seconds\": $second}"
+  done | record disk-stalls disk 0
+}
+
+section_stalls() {
+  require_space 10
+  measure_stalls stalls 10000 4096 2000
+  sides=(synod ${baseline:+baseline})
+  measure_stalls stalls-256b 500000 256 8000
+  measure_disk_stalls
 }
 
 section_tls() {
