@@ -56,6 +56,13 @@ bool DecodeManifestRecord(absl::string_view key, absl::string_view bytes,
   return key_reader.done() && reader.done();
 }
 
+// Returns whether truncating `path` affects no other path. Checkpoints share files through hard
+// links, and disaster recovery shares them through symbolic links.
+bool IsUnsharedFile(const std::string& path) {
+  struct stat info {};
+  return ::lstat(path.c_str(), &info) == 0 && S_ISREG(info.st_mode) && info.st_nlink == 1;
+}
+
 class ValueLogSyncingFileSystem final : public rocksdb::FileSystemWrapper {
  public:
   explicit ValueLogSyncingFileSystem(ValueLog* log)
@@ -71,6 +78,13 @@ class ValueLogSyncingFileSystem final : public rocksdb::FileSystemWrapper {
     const std::string message(status.message());
     return absl::IsResourceExhausted(status) ? rocksdb::IOStatus::NoSpace(message)
                                              : rocksdb::IOStatus::IOError(message);
+  }
+
+  // RocksDB calls this only to decide whether it may truncate an obsolete file before deleting it.
+  rocksdb::IOStatus NumFileLinks(const std::string& path, const rocksdb::IOOptions&,
+                                 uint64_t* count, rocksdb::IODebugContext*) override {
+    *count = IsUnsharedFile(path) ? 1 : 2;
+    return rocksdb::IOStatus::OK();
   }
 
  private:
@@ -126,7 +140,7 @@ absl::Status CheckpointValueLog(ValueLog& log, const std::string& dir) {
 
 bool ShrinkUnsharedFile(const std::string& path) {
   struct stat info {};
-  if (::stat(path.c_str(), &info) != 0 || info.st_nlink != 1) return false;
+  if (!IsUnsharedFile(path) || ::stat(path.c_str(), &info) != 0) return false;
   // An aligned size avoids rewriting the last block.
   const off_t new_size = (info.st_size - 1) / kShrinkBytes * kShrinkBytes;
   return new_size > 0 && ::truncate(path.c_str(), new_size) == 0;

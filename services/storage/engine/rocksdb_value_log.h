@@ -43,6 +43,7 @@ absl::Status RecoverValueLog(rocksdb::DB& db, ValueLog& log);
 // Returns an Env that syncs `log` before it creates an SST file, and fails if the sync fails. A
 // write becomes durable only through an SST file that is created after the write, so every flush
 // covers the value log, including the flushes that RocksDB starts. `log` must outlive the Env.
+// The Env also prevents RocksDB from truncating the target of a symbolic link.
 std::unique_ptr<rocksdb::Env> NewValueLogSyncingEnv(ValueLog* log);
 
 // Seals `log` and adds its files to the checkpoint in `dir`, as hard links if possible.
@@ -51,7 +52,7 @@ absl::Status CheckpointValueLog(ValueLog& log, const std::string& dir);
 inline constexpr int64_t kShrinkBytes = 1 << 20;
 
 // Truncates the file at `path` by up to kShrinkBytes. Returns false and leaves the file unchanged
-// if it is not larger than that, if a checkpoint has a hard link to it, or on an error.
+// if it is not larger than that, if it is a symbolic link or has other hard links, or on an error.
 bool ShrinkUnsharedFile(const std::string& path);
 
 // Two threads that write the buffered blocks of a value log and remove its retired files. They do

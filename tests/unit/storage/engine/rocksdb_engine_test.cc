@@ -12,6 +12,7 @@
 #include <string>
 
 #include "absl/strings/str_cat.h"
+#include "services/storage/engine/rocksdb_options.h"
 #include "services/storage/engine/rocksdb_value_log.h"
 #include "tests/support/process/temp_dir.h"
 
@@ -50,6 +51,25 @@ TEST_F(RocksdbEngineTest, VerificationReadsEveryTableUnlessCanceled) {
   poll_count = kNumTables - 1;
   EXPECT_EQ(OpenRocksdbEngine(options).status().code(), absl::StatusCode::kCancelled);
   EXPECT_EQ(poll_count, kNumTables + 1);
+}
+
+// Disaster recovery opens a copy of the state that consists of symbolic links to the original.
+TEST_F(RocksdbEngineTest, NeverShrinksTargetOfSymbolicLink) {
+  const std::string original = dir_ / "original";
+  const std::string link = dir_ / "link";
+  std::ofstream(original) << std::string(2 * kShrinkBytes, 'x');
+  std::filesystem::create_symlink(original, link);
+  EXPECT_FALSE(ShrinkUnsharedFile(link));
+  EXPECT_EQ(std::filesystem::file_size(original), 2 * kShrinkBytes);
+
+  // RocksDB truncates an obsolete SST file only if its link count is 1.
+  ValueLog log(ValueLogOptions(Options()));
+  const auto env = NewValueLogSyncingEnv(&log);
+  uint64_t count = 0;
+  ASSERT_TRUE(env->NumFileLinks(original, &count).ok());
+  EXPECT_EQ(count, 1);
+  ASSERT_TRUE(env->NumFileLinks(link, &count).ok());
+  EXPECT_GT(count, 1);
 }
 
 TEST_F(RocksdbEngineTest, ShrinksFileOnlyIfNoCheckpointSharesIt) {
