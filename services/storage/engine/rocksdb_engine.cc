@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "absl/synchronization/mutex.h"
 #include "services/storage/engine/rocksdb_options.h"
 #include "services/storage/engine/rocksdb_pacing.h"
 #include "services/storage/engine/rocksdb_status.h"
@@ -233,6 +234,7 @@ class RocksdbEngine final : public Engine {
     return FlushGradually();
   }
   absl::Status FlushGradually() override {
+    absl::MutexLock lock(&flush_mutex_);
     const std::vector<rocksdb::ColumnFamilyHandle*> columns(handles_.begin(), handles_.end());
     return FromRocksdb(db_->Flush(rocksdb::FlushOptions(), columns), "flush");
   }
@@ -319,6 +321,8 @@ class RocksdbEngine final : public Engine {
   const std::unique_ptr<rocksdb::DB> db_;
   const ColumnHandles handles_;
   const ColumnReader latest_reader_{db_.get(), handles_};
+  // Concurrent flushes could each seal a memtable, and two sealed memtables stop all writes.
+  absl::Mutex flush_mutex_;
   std::optional<ValueLogWorker> value_log_worker_;
   size_t last_batch_bytes_ = 0;  // Used to reserve memory for the next batch.
 };
