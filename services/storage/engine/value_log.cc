@@ -145,20 +145,21 @@ size_t ValueLog::retired_file_count() const {
 absl::StatusOr<bool> ValueLog::RemoveRetiredFile(absl::FunctionRef<absl::Status()> flush,
                                                  bool (*shrink)(const std::string& path)) {
   absl::MutexLock removal_lock(&removal_mutex_);
-  const size_t retired_count = retired_file_count();
-  if (retired_count > removable_count_) {
-    if (absl::Status status = flush(); !status.ok()) return status;
-    removable_count_ = retired_count;
-  }
-  std::shared_ptr<ValueFile> file;
-  {
+  const auto find_unused = [this](size_t count) -> std::shared_ptr<ValueFile> {
     absl::MutexLock lock(&mutex_);
-    const auto end = retired_files_.begin() + static_cast<ptrdiff_t>(removable_count_);
-    const auto unused = std::find_if(retired_files_.begin(), end,
-                                     [](const auto& retired) { return retired.use_count() == 1; });
-    if (unused == end) return false;
-    file = *unused;
+    for (size_t i = 0; i < count; ++i) {
+      if (retired_files_[i].use_count() == 1) return retired_files_[i];
+    }
+    return nullptr;
+  };
+  std::shared_ptr<ValueFile> file = find_unused(removable_count_);
+  // A flush can take seconds, so it must not delay the files that are already removable.
+  if (const size_t count = retired_file_count(); file == nullptr && count > removable_count_) {
+    if (absl::Status status = flush(); !status.ok()) return status;
+    removable_count_ = count;
+    file = find_unused(count);
   }
+  if (file == nullptr) return false;
   if (shrink != nullptr && shrink(file->path())) return true;
   {
     absl::MutexLock lock(&mutex_);
