@@ -3,7 +3,7 @@
 // not injected anywhere else.
 //
 // The durability contract follows POSIX. WriteAt() is not durable until Sync() on the same file
-// returns OK. CreateZeroed(), Rename() and Remove() are not durable until SyncDir() on the
+// returns OK. Creating, renaming or removing a file is not durable until SyncDir() on the
 // directory returns OK. After a failed Sync(), the durable contents of the file are unknown and the
 // caller must stop the process.
 #ifndef SYNOD_SERVICES_STORAGE_ENV_H_

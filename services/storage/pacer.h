@@ -42,7 +42,7 @@ class Pacer {
 
   explicit Pacer(const Options& options) : options_(options) {}
 
-  // Never blocks.
+  // Adds `bytes` to the measured foreground rate. Never blocks.
   void OnForegroundWrite(uint64_t bytes) {
     foreground_bytes_.fetch_add(bytes, std::memory_order_relaxed);
   }

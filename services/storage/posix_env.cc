@@ -174,8 +174,8 @@ class PosixEnv final : public Env {
     // whereas plain writes would fill the disk before failing. Filesystems without fallocate
     // support return EOPNOTSUPP.
     const auto length = static_cast<off_t>(size);
-    int result = size > 0 ? ::fallocate(fd, 0, 0, length) : 0;
-    if (result != 0 && (errno == EOPNOTSUPP || errno == EINTR)) result = ::ftruncate(fd, length);
+    auto result = size > 0 ? TEMP_FAILURE_RETRY(::fallocate(fd, 0, 0, length)) : 0;
+    if (result != 0 && errno == EOPNOTSUPP) result = ::ftruncate(fd, length);
     if (result != 0) {
       const int error = errno;
       ::unlink(path.c_str());

@@ -51,7 +51,8 @@ GroupMetrics::GroupMetrics(prometheus::Registry& registry)
           NewCounter(registry, "etcd_server_proposals_applied_total", "Highest applied slot")),
       apply_backlog_bytes(NewGauge(registry, "synod_apply_backlog_bytes",
                                    "Size in bytes of chosen values waiting to be applied")),
-      flush_seconds(NewLatencyHistogram(registry, "synod_flush_seconds",
-                                        "Latency of state engine flushes")) {}
+      flush_seconds(
+          NewLatencyHistogram(registry, "synod_flush_seconds",
+                              "Duration of state engine flushes, including pacing delays")) {}
 
 }  // namespace synod::group

@@ -19,8 +19,9 @@ namespace {
 
 // A flush finishes when the next memtables are about half full.
 constexpr double kFlushRateMultiplier = 2;
-// Counts both reads and writes. The rate that compaction needs depends on the size of the store and
-// on the keys, so it starts low and doubles with each level-0 file above the compaction trigger.
+// This limit covers both reads and writes. The rate that compaction needs depends on the size of
+// the store and on the keys, so it starts low and doubles with each level-0 file above the
+// compaction trigger.
 constexpr double kCompactionRateMultiplier = 2;
 constexpr int kMaxCompactionRateDoublings = 20;
 // The acceptor log cannot be truncated until a flush finishes, so large values must speed it up
@@ -28,7 +29,7 @@ constexpr int kMaxCompactionRateDoublings = 20;
 constexpr uint64_t kValueBytesDivisor = 8;
 // RocksDB calls the limiter when it writes its buffer, so this bounds the CPU time between pauses.
 constexpr size_t kFileBufferBytes = 32 << 10;
-// Deleting the inputs of a compaction at once can block the disk for over 100 ms.
+// Deleting all inputs of a compaction together can block the disk for over 100 ms.
 constexpr int64_t kDeletedBytesPerSecond = 32 << 20;
 constexpr uint64_t kDeletionStepBytes = 1 << 20;
 
@@ -39,7 +40,8 @@ class RocksdbPacing::RateLimiter final : public rocksdb::RateLimiter {
   explicit RateLimiter(RocksdbPacing* pacing)
       : rocksdb::RateLimiter(Mode::kAllIo), pacing_(*pacing) {}
 
-  // Flushes use IO_HIGH and compactions use IO_LOW. During a write stall, both use IO_USER.
+  // Flushes use IO_HIGH and compactions use IO_LOW. Jobs that start during a write stall use
+  // IO_USER.
   using rocksdb::RateLimiter::Request;
   void Request(int64_t bytes, rocksdb::Env::IOPriority priority, rocksdb::Statistics*) override {
     const uint64_t compaction_cost = static_cast<uint64_t>(bytes) / pacing_.compaction_speedup();
@@ -69,18 +71,23 @@ class RocksdbPacing::Listener final : public rocksdb::EventListener {
 
   void OnFlushCompleted(rocksdb::DB* db, const rocksdb::FlushJobInfo&) override {
     UpdateSpeedup(*db);
+    UpdateTrashLimit();
   }
   void OnCompactionBegin(rocksdb::DB* db, const rocksdb::CompactionJobInfo&) override {
     UpdateSpeedup(*db);
   }
   void OnCompactionCompleted(rocksdb::DB*, const rocksdb::CompactionJobInfo&) override {
+    UpdateTrashLimit();
+  }
+
+ private:
+  void UpdateTrashLimit() {
     // RocksDB accepts the limit only as a fraction of the total size.
     rocksdb::SstFileManager& manager = *pacing_.file_manager_;
     manager.SetMaxTrashDBRatio(static_cast<double>(pacing_.max_trash_bytes_) /
                                static_cast<double>(manager.GetTotalSize() + 1));
   }
 
- private:
   // RocksDB compacts the level that exceeds its target the most, so a backlog in any level
   // eventually increases the number of level-0 files.
   void UpdateSpeedup(rocksdb::DB& db) {
@@ -89,8 +96,8 @@ class RocksdbPacing::Listener final : public rocksdb::EventListener {
     std::map<std::string, int> level0_counts;
     int max_count = 0;
     for (const rocksdb::LiveFileMetaData& file : files) {
-      if (file.level == 0)
-        max_count = std::max(max_count, ++level0_counts[file.column_family_name]);
+      if (file.level != 0) continue;
+      max_count = std::max(max_count, ++level0_counts[file.column_family_name]);
     }
     const int excess = max_count - kLevel0CompactionTrigger;
     pacing_.compaction_speedup_ = uint64_t{1} << std::clamp(excess, 0, kMaxCompactionRateDoublings);

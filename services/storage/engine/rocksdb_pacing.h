@@ -22,7 +22,7 @@ namespace synod::storage {
 
 class RocksdbPacing {
  public:
-  // Obsolete files are deleted at once while more than about `max_trash_bytes` await deletion.
+  // Obsolete files are deleted immediately while more than about `max_trash_bytes` await deletion.
   // `env` must outlive this object.
   RocksdbPacing(rocksdb::Env* env, uint64_t max_trash_bytes);
 

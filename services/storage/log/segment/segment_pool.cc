@@ -166,7 +166,7 @@ absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::Prepare(uint64_t id, uint6
   auto identifiers =
       PrepareFile(IdentifiersPath(dir, id), IdentifierFileBytes(bytes), old_identifiers_path);
   if (!identifiers.ok()) return identifiers.status();
-  // Both files are allocated before this slow step, so the reserve exists if the disk fills up.
+  // Allocating both files before this slow step reserves their space on most filesystems.
   if (!recycled_id) {
     for (File* file : {records->get(), identifiers->get()}) {
       if (absl::Status status = file->InitializeBlocks(&pacer_); !status.ok()) return status;
