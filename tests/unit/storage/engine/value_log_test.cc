@@ -164,6 +164,21 @@ TEST_F(ValueLogTest, RemovesRetiredFileAfterItsLastReader) {
   EXPECT_THAT(env_.Paths(), ::testing::IsEmpty());
 }
 
+TEST_F(ValueLogTest, FlushesOnlyIfNoRetiredFileIsRemovable) {
+  const auto failing_flush = [] { return absl::InternalError("flush"); };
+  for (int i = 0; i < 3; ++i) {
+    ASSERT_TRUE(Append("value").ok());
+    log_->Seal();
+  }
+  RetireOldestFile();
+  RetireOldestFile();
+  EXPECT_TRUE(*RemoveRetiredFile());
+  RetireOldestFile();
+  EXPECT_TRUE(log_->RemoveRetiredFile(failing_flush).value_or(false));
+  EXPECT_FALSE(log_->RemoveRetiredFile(failing_flush).ok());
+  EXPECT_EQ(log_->retired_file_count(), 1);
+}
+
 TEST_F(ValueLogTest, ShrinksRetiredFileOnlyIfItCouldBeRemoved) {
   const auto shrink = [](const std::string&) { return true; };
   const auto flush = [this] { return Flush(); };
