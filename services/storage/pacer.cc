@@ -26,7 +26,10 @@ absl::Duration Pacer::Charge(uint64_t bytes, absl::Duration now) {
                                    absl::ToDoubleSeconds(now - sample_time_);
     sample_time_ = now;
   }
-  if (foreground_bytes_per_second_ == 0 || bypass_count_ > 0) return absl::ZeroDuration();
+  if (bypass_count_ > 0 || foreground_bytes_per_second_ == 0 ||
+      foreground_bytes_per_second_ > options_.max_foreground_bytes_per_second) {
+    return absl::ZeroDuration();
+  }
   const double limit = std::max(options_.rate_multiplier * foreground_bytes_per_second_,
                                 options_.min_bytes_per_second);
   const absl::Duration start = std::max(finish_time_, now - kMaxCatchUp);

@@ -11,6 +11,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <limits>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
@@ -26,6 +27,8 @@ class Pacer {
   struct Options {
     double rate_multiplier = 1;             // Background bytes allowed per foreground byte.
     double min_bytes_per_second = 1 << 20;  // Lower bound for the limit. Must be positive.
+    // There is no limit while the foreground rate exceeds this value.
+    double max_foreground_bytes_per_second = std::numeric_limits<double>::infinity();
   };
 
   // Lifts the limit for its lifetime, for callers that wait for the background work.

@@ -142,6 +142,7 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
     next_durable_check_time_ = start;
   }
   bytes_since_flush_ += bytes;
+  deps_.state->Get()->engine->OnLogApplied(bytes);
   if (!configurations.empty()) deps_.host->OnConfigurationChanged(configurations_);
   deps_.timeline->OnApplied(slots.front().slot, slots.back().slot, start, deps_.clock->Monotonic());
   Publish(machine.applied(), std::move(results));

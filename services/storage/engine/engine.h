@@ -103,6 +103,10 @@ class Engine : public EngineReader {
   // Like Flush(), but may take many seconds longer in order not to delay concurrent writes.
   virtual absl::Status FlushGradually() { return Flush(); }
 
+  // Reports that `bytes` of the acceptor log have been applied, whether or not they changed the
+  // state. Flushes speed up accordingly, because the log grows until they finish.
+  virtual void OnLogApplied(uint64_t /*bytes*/) {}
+
   // Reads `key` from the kMeta column, ignoring writes that have not been flushed. Returns false if
   // the key is not found. The state machine uses this to find the highest applied slot that would
   // survive a crash.

@@ -26,8 +26,6 @@ namespace {
 using ColumnHandles = std::array<rocksdb::ColumnFamilyHandle*, kNumColumns>;
 
 constexpr size_t kMaxBatchReserveBytes = 2 << 20;
-// Limit on the full-sized SST files that await deletion. It covers one level-0 compaction.
-constexpr uint64_t kMaxTrashFiles = 8;
 
 rocksdb::Slice ToSlice(absl::string_view bytes) {
   return {bytes.data(), bytes.size()};
@@ -151,8 +149,7 @@ class RocksdbSnapshot final : public EngineReader {
 // The objects that must outlive the database.
 struct DatabaseDeps {
   explicit DatabaseDeps(const RocksdbEngineOptions& options)
-      : value_log(ValueLogOptions(options)),
-        pacing(env.get(), kMaxTrashFiles * options.write_buffer_bytes) {}
+      : value_log(ValueLogOptions(options)), pacing(env.get(), options.write_buffer_bytes) {}
 
   ValueLog value_log;
   const std::unique_ptr<rocksdb::Env> env = NewValueLogSyncingEnv(&value_log);
@@ -201,7 +198,7 @@ class RocksdbEngine final : public Engine {
     rocksdb::Status status = UpdateValueLogManifest(old_tail, values, rocksdb_batch.batch());
     if (status.ok()) status = db_->Write(options, &rocksdb_batch.batch());
     if (!status.ok()) return FromRocksdb(status, "write");
-    deps_->pacing.OnWrite(rocksdb_batch.batch().GetDataSize(), values.appended_records.size());
+    deps_->pacing.OnWrite(rocksdb_batch.batch().GetDataSize());
     for (const uint64_t file : values.deleted_files) value_log_.Retire(file);
     const bool has_filled_block =
         value_log_.tail().size / ValueFile::kBlockBytes > old_tail.size / ValueFile::kBlockBytes;
@@ -238,6 +235,7 @@ class RocksdbEngine final : public Engine {
     const std::vector<rocksdb::ColumnFamilyHandle*> columns(handles_.begin(), handles_.end());
     return FromRocksdb(db_->Flush(rocksdb::FlushOptions(), columns), "flush");
   }
+  void OnLogApplied(uint64_t bytes) override { deps_->pacing.OnLogApplied(bytes); }
 
   // Because the write-ahead log is disabled, kPersistedTier makes the read skip the memtables.
   absl::StatusOr<bool> GetDurableMeta(absl::string_view key, std::string* value) override {

@@ -24,14 +24,19 @@ constexpr double kFlushRateMultiplier = 2;
 // compaction trigger.
 constexpr double kCompactionRateMultiplier = 2;
 constexpr int kMaxCompactionRateDoublings = 20;
-// The acceptor log cannot be truncated until a flush finishes, so large values must speed it up
-// too. This is the ratio of the flush threshold to the memtable size in disk_budget.h.
-constexpr uint64_t kValueBytesDivisor = 8;
+// The weight of a log byte relative to a memtable byte is the ratio of the memtable size to the
+// flush threshold in disk_budget.h. The log then grows by at most about one threshold during a
+// flush.
+constexpr uint64_t kLogBytesDivisor = 8;
+// If a memtable fills faster than this, a paced flush has too little time left for its syncs.
+constexpr double kMinMemtableFillSeconds = 1;
 // RocksDB calls the limiter when it writes its buffer, so this bounds the CPU time between pauses.
 constexpr size_t kFileBufferBytes = 32 << 10;
 // Deleting all inputs of a compaction together can block the disk for over 100 ms.
 constexpr int64_t kDeletedBytesPerSecond = 32 << 20;
 constexpr uint64_t kDeletionStepBytes = 1 << 20;
+// Limit on the full-sized SST files that await deletion. It covers one level-0 compaction.
+constexpr uint64_t kMaxTrashFiles = 8;
 
 }  // namespace
 
@@ -106,13 +111,15 @@ class RocksdbPacing::Listener final : public rocksdb::EventListener {
   RocksdbPacing& pacing_;
 };
 
-RocksdbPacing::RocksdbPacing(rocksdb::Env* env, uint64_t max_trash_bytes)
-    : max_trash_bytes_(max_trash_bytes),
+RocksdbPacing::RocksdbPacing(rocksdb::Env* env, uint64_t write_buffer_bytes)
+    : max_trash_bytes_(kMaxTrashFiles * write_buffer_bytes),
       file_manager_(rocksdb::NewSstFileManager(env, /*info_log=*/nullptr, /*trash_dir=*/"",
                                                kDeletedBytesPerSecond,
                                                /*delete_existing_trash=*/false, /*status=*/nullptr,
                                                /*max_trash_db_ratio=*/0, kDeletionStepBytes)),
-      flushes_({.rate_multiplier = kFlushRateMultiplier}),
+      flushes_({.rate_multiplier = kFlushRateMultiplier,
+                .max_foreground_bytes_per_second =
+                    static_cast<double>(write_buffer_bytes) / kMinMemtableFillSeconds}),
       compactions_({.rate_multiplier = kCompactionRateMultiplier}) {}
 
 void RocksdbPacing::Install(rocksdb::DBOptions& options) {
@@ -131,9 +138,13 @@ absl::Status RocksdbPacing::RunUnlimited(absl::FunctionRef<absl::Status()> work)
   return status;
 }
 
-void RocksdbPacing::OnWrite(uint64_t batch_bytes, uint64_t value_bytes) {
-  flushes_.OnForegroundWrite(std::max(batch_bytes, value_bytes / kValueBytesDivisor));
-  compactions_.OnForegroundWrite(batch_bytes);
+void RocksdbPacing::OnWrite(uint64_t bytes) {
+  flushes_.OnForegroundWrite(bytes);
+  compactions_.OnForegroundWrite(bytes);
+}
+
+void RocksdbPacing::OnLogApplied(uint64_t bytes) {
+  flushes_.OnForegroundWrite(bytes / kLogBytesDivisor);
 }
 
 }  // namespace synod::storage

@@ -22,15 +22,16 @@ namespace synod::storage {
 
 class RocksdbPacing {
  public:
-  // Obsolete files are deleted immediately while more than about `max_trash_bytes` await deletion.
-  // `env` must outlive this object.
-  RocksdbPacing(rocksdb::Env* env, uint64_t max_trash_bytes);
+  // `write_buffer_bytes` is the size of one memtable. `env` must outlive this object.
+  RocksdbPacing(rocksdb::Env* env, uint64_t write_buffer_bytes);
 
   // Makes the database that is opened with `options` use this object, which must outlive it.
   void Install(rocksdb::DBOptions& options);
 
-  // Reports a write of `batch_bytes` to the memtables and of `value_bytes` to the value log.
-  void OnWrite(uint64_t batch_bytes, uint64_t value_bytes);
+  // Reports a write of `bytes` to the memtables.
+  void OnWrite(uint64_t bytes);
+  // See Engine::OnLogApplied().
+  void OnLogApplied(uint64_t bytes);
 
   // Lifts the limit on flushes for the lifetime of the result.
   Pacer::Bypass BypassFlushLimit() { return Pacer::Bypass(&flushes_); }
@@ -46,7 +47,7 @@ class RocksdbPacing {
   class RateLimiter;
   class Listener;
 
-  const uint64_t max_trash_bytes_;
+  const uint64_t max_trash_bytes_;  // Above this backlog, files are deleted immediately.
   const std::shared_ptr<rocksdb::SstFileManager> file_manager_;
   Pacer flushes_;
   Pacer compactions_;

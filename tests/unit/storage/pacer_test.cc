@@ -29,7 +29,9 @@ class PacerTest : public ::testing::Test {
   // Lets the pacer measure a new foreground rate.
   void Adapt(double foreground_rate) { Simulate(foreground_rate, 3 * Pacer::kSampleInterval); }
 
-  Pacer pacer_{{.rate_multiplier = 2, .min_bytes_per_second = 1e6}};
+  Pacer pacer_{{.rate_multiplier = 2,
+                .min_bytes_per_second = 1e6,
+                .max_foreground_bytes_per_second = 300e6}};
   absl::Duration now_ = absl::Hours(1);
 };
 
@@ -49,6 +51,11 @@ TEST_F(PacerTest, LiftsLimitWhenForegroundStops) {
   Adapt(1);
   Adapt(0);
   EXPECT_NEAR(Simulate(0), kUnlimitedRate, 1);
+}
+
+TEST_F(PacerTest, LiftsLimitAboveMaximumForegroundRate) {
+  Adapt(310);
+  EXPECT_NEAR(Simulate(310), kUnlimitedRate, 1);
 }
 
 TEST_F(PacerTest, LiftsLimitUntilLastBypassEnds) {

@@ -14,7 +14,8 @@ namespace {
 
 class RocksdbPacingTest : public ::testing::Test {
  protected:
-  static constexpr uint64_t kMaxTrashBytes = 1 << 20;
+  static constexpr uint64_t kWriteBufferBytes = 1 << 20;
+  static constexpr uint64_t kMaxTrashBytes = 8 * kWriteBufferBytes;
 
   void SetUp() override {
     options_.create_if_missing = true;
@@ -34,7 +35,7 @@ class RocksdbPacingTest : public ::testing::Test {
   }
 
   testing::TempDir dir_;
-  RocksdbPacing pacing_{rocksdb::Env::Default(), kMaxTrashBytes};
+  RocksdbPacing pacing_{rocksdb::Env::Default(), kWriteBufferBytes};
   rocksdb::Options options_;
   std::unique_ptr<rocksdb::DB> db_;
 };
