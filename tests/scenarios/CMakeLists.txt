@@ -15,7 +15,8 @@ synod_library(scenarios
     commands/membership_commands.cc
     runner.cc
     script.cc
-  DEPS synod::base synod::fault_env synod::paxos synod::group synod::scenario_format synod::storage)
+  DEPS synod::base synod::fault_env synod::paxos synod::group synod::memory_engine
+       synod::scenario_format synod::storage)
 target_compile_definitions(synod_scenarios PUBLIC
   SYNOD_SCENARIOS_DIR="${CMAKE_CURRENT_SOURCE_DIR}")
 

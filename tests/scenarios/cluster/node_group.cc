@@ -5,6 +5,7 @@
 #include "tests/scenarios/cluster/format.h"
 #include "tests/scenarios/cluster/node.h"
 #include "tests/support/forwarding_replica.h"
+#include "tests/support/memory_engine.h"
 #include "tests/support/null_telemetry.h"
 
 namespace synod::scenarios {
@@ -115,6 +116,7 @@ class Node::RecordingStateMachine final : public kv::StateMachine {
 
 std::shared_ptr<group::State> Node::NewState() {
   auto state = std::make_shared<group::State>();
+  state->engine = storage::OpenMemoryEngine(std::make_shared<storage::MemoryDisk>()).value();
   state->machine = std::make_unique<RecordingStateMachine>(*this);
   return state;
 }
