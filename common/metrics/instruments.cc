@@ -25,7 +25,7 @@ prometheus::Gauge& NewGauge(prometheus::Registry& registry, const char* name, co
 
 prometheus::Histogram& NewLatencyHistogram(prometheus::Registry& registry, const char* name,
                                            const char* help) {
-  return NewHistogram(registry, name, help, 0.0000625, 18);
+  return NewHistogram(registry, name, help, 0.0000625, 21);
 }
 
 prometheus::Histogram& NewSizeHistogram(prometheus::Registry& registry, const char* name,

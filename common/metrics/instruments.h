@@ -19,7 +19,7 @@ namespace synod {
 prometheus::Counter& NewCounter(prometheus::Registry& registry, const char* name, const char* help);
 prometheus::Gauge& NewGauge(prometheus::Registry& registry, const char* name, const char* help);
 
-// Each bucket's upper bound is twice the previous one. The bounds range from 62.5 us to 8 s for
+// Each bucket's upper bound is twice the previous one. The bounds range from 62.5 us to 65 s for
 // latencies, and from 1 to 4096 for sizes.
 prometheus::Histogram& NewLatencyHistogram(prometheus::Registry& registry, const char* name,
                                            const char* help);
