@@ -147,15 +147,15 @@ stalls_of() { # stalls_of LOAD TITLE: prints a table and a plot of the intervals
 part_stalls() {
   heading '## Latency during flushes and compactions'
   paragraph 'Each load runs once for 90 s, and the history is compacted every 20 s. The tables show
-    the median, minimum and maximum of the intervals of 1 s. The first load is 2,000 puts of 4 KiB
-    per second on 10,000 keys. Synod flushes its state at least every 17 s.'
+    the median, minimum and maximum over 1 s intervals. The first load is 2,000 puts of 4 KiB
+    per second on 10,000 keys. At this rate, Synod flushes its state at least every 17 s.'
   stalls_of stalls 'Latency of 4 KiB puts in each second'
   paragraph 'The second load is 8,000 puts of 256 B per second on 500,000 keys, which causes much
     larger flushes and compactions in RocksDB. It is not run on etcd, whose maximum rate is lower.'
   stalls_of stalls-256b 'Latency of 256 B puts in each second'
   paragraph 'As a control, `dd` appends 512 KiB at a time with a sync while no cluster runs. The
     slowest append of each second takes
-    \(of("disk-stalls"; "disk") | map(.max_us / 1000) | spread) ms. Pauses of the disk itself delay
+    \(of("disk-stalls"; "disk") | map(.max_us / 1000) | spread) ms. Disk stalls delay
     the writes of any system.'
   plot stalls-disk 'Latency of the disk alone in each second' '{
     x: {title: "seconds"}, y: {title: "milliseconds", scale: "logarithmic"},
@@ -177,8 +177,8 @@ part_soak() {
     update took \(.max_ms | number) ms. Including garbage collection, each member wrote
     \(.disk_bytes / .put_bytes / 3 | number) bytes to disk per byte put.")
     Every minute, a compaction discards the history that is
-    more than a minute old, so the history reaches its full size after two minutes. The table and
-    the plots are based on intervals of 10 s.'
+    more than a minute old, so the history reaches its full size after two minutes. That size is
+    proportional to the throughput. The table and the plots are based on intervals of 10 s.'
   table 'of("soak-interval"; "synod")
     | (["metric", "minutes 3 to 12", "minutes 12 to 21", "minutes 21 to 30"] | header),
       ((["updates/s", "calls_per_second"], ["p99 in ms", "p99_ms"],

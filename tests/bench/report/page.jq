@@ -57,5 +57,5 @@ def disk_percentages($side):
   (map(select(.load == "disk")) | group_by(.side) | map(map(.mb_per_second) | median) | max) as $max
   | disk_rates($side) | map(100 * . / $max);
 
-def side_name: {synod: "Synod", etcd: "etcd", baseline: "earlier release"}[.];
+def side_name: {synod: "Synod", etcd: "etcd", baseline: "previous release"}[.];
 def series_name($side; $what): ($side | side_name) + ", " + $what;
