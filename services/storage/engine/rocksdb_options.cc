@@ -16,6 +16,8 @@ namespace {
 
 constexpr int kMaxBackgroundJobs = 2;
 constexpr size_t kMaxInfoLogBytes = 1 << 20;
+// RocksDB rewrites its manifest at this size. The default of 1 GiB could fill a small volume.
+constexpr uint64_t kMaxManifestBytes = 4 << 20;
 constexpr size_t kBytesPerSync = 256 << 10;
 constexpr int kFilterBitsPerKey = 10;
 constexpr double kMemtableFilterSizeRatio = 0.01;
@@ -83,6 +85,7 @@ rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options, rocksdb:
   // a whole SST file to be written.
   database.bytes_per_sync = kBytesPerSync;
   database.max_open_files = static_cast<int>(MaxOpenFiles());
+  database.max_manifest_file_size = kMaxManifestBytes;
   database.allow_concurrent_memtable_write = false;  // The engine has only one writer.
   database.info_log_level = rocksdb::WARN_LEVEL;
   database.max_log_file_size = kMaxInfoLogBytes;

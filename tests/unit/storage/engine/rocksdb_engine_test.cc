@@ -53,6 +53,28 @@ TEST_F(RocksdbEngineTest, VerificationReadsEveryTableUnlessCanceled) {
   EXPECT_EQ(poll_count, kNumTables + 1);
 }
 
+// Every flush and compaction appends the boundary keys of its tables to RocksDB's manifest.
+TEST_F(RocksdbEngineTest, ManifestStaysSmallWithLargeKeys) {
+  const std::string key(128 << 10, 'k');
+  {
+    const auto engine = OpenRocksdbEngine(Options()).value();
+    for (int i = 0; i < 64; ++i) {
+      const auto batch = engine->NewBatch();
+      batch->Put(Column::kCurrent, key, absl::StrCat(i));
+      ASSERT_TRUE(engine->Write(*batch).ok() && engine->Flush().ok());
+    }
+    ASSERT_TRUE(engine->Checkpoint(dir_ / "checkpoint").ok());
+  }
+  for (const auto& file : std::filesystem::directory_iterator(Options().dir)) {
+    EXPECT_LT(file.file_size(), 12 << 20) << file.path();
+  }
+  RocksdbEngineOptions options = Options();
+  options.dir = dir_ / "checkpoint";
+  std::string value;
+  ASSERT_TRUE(OpenRocksdbEngine(options).value()->Get(Column::kCurrent, key, &value).value());
+  EXPECT_EQ(value, "63");
+}
+
 // Disaster recovery opens a copy of the state that consists of symbolic links to the original.
 TEST_F(RocksdbEngineTest, NeverShrinksTargetOfSymbolicLink) {
   const std::string original = dir_ / "original";
