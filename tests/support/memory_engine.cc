@@ -211,6 +211,9 @@ class MemoryEngine final : public Engine {
     return absl::OkStatus();
   }
 
+  void OnLogApplied(uint64_t bytes) override { applied_log_bytes_ += bytes; }
+  uint64_t applied_log_bytes() const { return applied_log_bytes_; }
+
   absl::StatusOr<bool> GetDurableMeta(absl::string_view key, std::string* value) override {
     return MemorySnapshot(disk_->Load(dir_)).Get(Column::kMeta, key, value);
   }
@@ -256,6 +259,7 @@ class MemoryEngine final : public Engine {
 
   const std::shared_ptr<MemoryDisk> disk_;
   const std::string dir_;
+  uint64_t applied_log_bytes_ = 0;
   ValueExtent tail_;
   mutable absl::Mutex mutex_;
   MemoryImage image_ ABSL_GUARDED_BY(mutex_);
@@ -268,6 +272,10 @@ absl::StatusOr<std::unique_ptr<Engine>> OpenMemoryEngine(std::shared_ptr<MemoryD
   auto image = disk->Open(dir);
   if (!image.ok()) return image.status();
   return std::make_unique<MemoryEngine>(std::move(disk), dir, *std::move(image));
+}
+
+uint64_t AppliedLogBytes(const Engine& engine) {
+  return static_cast<const MemoryEngine&>(engine).applied_log_bytes();
 }
 
 }  // namespace synod::storage

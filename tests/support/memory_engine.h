@@ -8,6 +8,7 @@
 #ifndef SYNOD_TESTS_SUPPORT_MEMORY_ENGINE_H_
 #define SYNOD_TESTS_SUPPORT_MEMORY_ENGINE_H_
 
+#include <cstdint>
 #include <memory>
 #include <string>
 
@@ -21,6 +22,9 @@ namespace synod::storage {
 // `dir`. Returns DataLoss if that state is corrupt.
 absl::StatusOr<std::unique_ptr<Engine>> OpenMemoryEngine(std::shared_ptr<MemoryDisk> disk,
                                                          const std::string& dir = "engine");
+
+// Returns the sum of the sizes passed to OnLogApplied(). `engine` must be a memory engine.
+uint64_t AppliedLogBytes(const Engine& engine);
 
 }  // namespace synod::storage
 

@@ -1,4 +1,4 @@
-// Creates an empty in-memory store for testing the leader's background tasks.
+// Creates an empty in-memory store for tests that need a real state machine.
 #ifndef SYNOD_TESTS_UNIT_GROUP_EMPTY_STATE_H_
 #define SYNOD_TESTS_UNIT_GROUP_EMPTY_STATE_H_
 

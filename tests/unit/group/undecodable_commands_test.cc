@@ -7,7 +7,7 @@
 #include <string>
 
 #include "services/kv/command/command.h"
-#include "tests/support/memory_engine.h"
+#include "tests/unit/group/empty_state.h"
 #include "tests/unit/group/group_harness.h"
 
 namespace synod::group {
@@ -20,13 +20,6 @@ class UndecodableCommandsTest : public ::testing::Test {
     for (int i = 0; i < 30; ++i) group_.AdvanceTime(absl::Milliseconds(100));
   }
 
-  static std::shared_ptr<State> NewState() {
-    auto state = std::make_shared<State>();
-    state->engine = storage::OpenMemoryEngine(std::make_shared<storage::MemoryDisk>()).value();
-    state->machine = kv::StateMachine::Open(state->engine.get()).value();
-    return state;
-  }
-
   std::optional<kv::Error> Propose(const kv::Request& request) {
     const auto error = std::make_shared<std::optional<kv::Error>>();
     group_->Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(request),
@@ -37,7 +30,7 @@ class UndecodableCommandsTest : public ::testing::Test {
     return *error;
   }
 
-  AppliedState state_{NewState()};
+  AppliedState state_{EmptyState()};
   GroupHarness group_{&state_, 32 << 20, 128 << 20,
                       testing::ConfigurationOf({GroupHarness::kSelf})};
 };

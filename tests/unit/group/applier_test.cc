@@ -1,0 +1,35 @@
+#include <gtest/gtest.h>
+
+#include <string>
+
+#include "services/kv/command/command.h"
+#include "tests/support/memory_engine.h"
+#include "tests/unit/group/empty_state.h"
+#include "tests/unit/group/group_harness.h"
+
+namespace synod::group {
+namespace {
+
+// A failed transaction grows the log but not the state. If flushes were paced by the state alone,
+// the log could fill the disk during a flush.
+TEST(ApplierTest, ReportsFailedTransactionsAsLogGrowth) {
+  AppliedState state(EmptyState());
+  GroupHarness group(&state, /*reject_threshold_bytes=*/32 << 20,
+                     /*drop_threshold_bytes=*/128 << 20,
+                     testing::ConfigurationOf({GroupHarness::kSelf}));
+  for (int i = 0; i < 30; ++i) group.AdvanceTime(absl::Milliseconds(100));
+  const kv::Revision initial_revision = state.View()->revision();
+
+  const std::string value(4096, 'v');
+  const kv::TxnRequest txn{.compare = {{.target = kv::CompareTarget::kValue, .key = "missing"}},
+                           .success = {kv::PutRequest{.key = "k", .value = value}}};
+  group->Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(txn), absl::InfiniteDuration(),
+                 [](const ProposeOutcome&) {});
+  group.Run();
+
+  EXPECT_EQ(state.View()->revision(), initial_revision);
+  EXPECT_GE(storage::AppliedLogBytes(*state.Get()->engine), value.size());
+}
+
+}  // namespace
+}  // namespace synod::group
