@@ -63,6 +63,10 @@ struct MemtableIndex {
   // Maps each key to its newest entry. The key points into its oldest entry.
   using Tree = absl::btree_map<absl::string_view, Entry, KeyLess>;
 
+  explicit MemtableIndex(OverwrittenEntriesCallback callback)
+      : on_overwritten_entries(std::move(callback)) {}
+
+  const OverwrittenEntriesCallback on_overwritten_entries;
   mutable absl::Mutex mutex;
   Tree tree ABSL_GUARDED_BY(mutex);
 };
@@ -92,7 +96,10 @@ class BtreeIterator : public rocksdb::MemTableRep::Iterator {
 
   void Next() override {
     entry_ = OlderEntry(entry_);
-    if (entry_ == nullptr) NextKey();
+    if (entry_ == nullptr) return NextKey();
+    if (++overwritten_count_ == kEntriesPerCallback) {
+      index_.on_overwritten_entries(std::exchange(overwritten_count_, 0));
+    }
   }
 
   // Moving backward takes time proportional to the number of entries of a key. The engine does so
@@ -128,6 +135,7 @@ class BtreeIterator : public rocksdb::MemTableRep::Iterator {
   };
   static constexpr size_t kMinWindow = 2;
   static constexpr size_t kMaxWindow = 32;
+  static constexpr uint64_t kEntriesPerCallback = 4096;
 
   static Tree::const_iterator Before(const Tree& tree, Tree::const_iterator it) {
     return it == tree.begin() ? tree.end() : std::prev(it);
@@ -168,6 +176,7 @@ class BtreeIterator : public rocksdb::MemTableRep::Iterator {
   size_t window_size_ = 0;
   size_t position_ = 0;
   Entry entry_ = nullptr;
+  uint64_t overwritten_count_ = 0;  // Visited since the last callback.
 };
 
 // RocksDB expects most iterators to live in its arena, so it destroys them without freeing them.
@@ -207,7 +216,8 @@ class IteratorPool {
 
 class BtreeMemtable final : public rocksdb::MemTableRep {
  public:
-  using MemTableRep::MemTableRep;
+  BtreeMemtable(rocksdb::Allocator* allocator, OverwrittenEntriesCallback callback)
+      : MemTableRep(allocator), index_(std::move(callback)) {}
 
   rocksdb::KeyHandle Allocate(size_t size, char** entry) override {
     MemTableRep::Allocate(sizeof(Entry) + size, entry);
@@ -264,6 +274,9 @@ class BtreeMemtable final : public rocksdb::MemTableRep {
 
 class BtreeMemtableFactory final : public rocksdb::MemTableRepFactory {
  public:
+  explicit BtreeMemtableFactory(OverwrittenEntriesCallback callback)
+      : on_overwritten_entries_(std::move(callback)) {}
+
   using MemTableRepFactory::CreateMemTableRep;
 
   const char* Name() const override { return "BtreeMemtableFactory"; }
@@ -271,14 +284,18 @@ class BtreeMemtableFactory final : public rocksdb::MemTableRepFactory {
                                           rocksdb::Allocator* allocator,
                                           const rocksdb::SliceTransform*,
                                           rocksdb::Logger*) override {
-    return new BtreeMemtable(allocator);
+    return new BtreeMemtable(allocator, on_overwritten_entries_);
   }
+
+ private:
+  const OverwrittenEntriesCallback on_overwritten_entries_;
 };
 
 }  // namespace
 
-std::shared_ptr<rocksdb::MemTableRepFactory> NewBtreeMemtableFactory() {
-  return std::make_shared<BtreeMemtableFactory>();
+std::shared_ptr<rocksdb::MemTableRepFactory> NewBtreeMemtableFactory(
+    OverwrittenEntriesCallback on_overwritten_entries) {
+  return std::make_shared<BtreeMemtableFactory>(std::move(on_overwritten_entries));
 }
 
 }  // namespace synod::storage

@@ -12,11 +12,18 @@
 
 #include <rocksdb/memtablerep.h>
 
+#include <cstdint>
+#include <functional>
 #include <memory>
 
 namespace synod::storage {
 
-std::shared_ptr<rocksdb::MemTableRepFactory> NewBtreeMemtableFactory();
+// Called whenever an iterator has visited another `count` entries that a newer write has replaced.
+// It runs on the iterator's thread and may block, because the memtable is not locked.
+using OverwrittenEntriesCallback = std::function<void(uint64_t count)>;
+
+std::shared_ptr<rocksdb::MemTableRepFactory> NewBtreeMemtableFactory(
+    OverwrittenEntriesCallback on_overwritten_entries);
 
 }  // namespace synod::storage
 

@@ -369,10 +369,11 @@ absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOpt
   ValueLog& value_log = deps->value_log;
   rocksdb::DBOptions database_options = DatabaseOptions(options, deps->env.get());
   deps->pacing.Install(database_options);
+  const auto columns = ColumnDescriptors(options, deps->pacing.NewMemtableFactory());
   std::vector<rocksdb::ColumnFamilyHandle*> column_handles;
   rocksdb::DB* db = nullptr;
-  const rocksdb::Status status = rocksdb::DB::Open(
-      database_options, options.dir, ColumnDescriptors(options), &column_handles, &db);
+  const rocksdb::Status status =
+      rocksdb::DB::Open(database_options, options.dir, columns, &column_handles, &db);
   if (!status.ok()) return FromRocksdbOpen(status, options.dir);
   ColumnHandles handles;
   std::copy(column_handles.begin(), column_handles.end(), handles.begin());

@@ -9,7 +9,6 @@
 #include <string>
 
 #include "common/limits/descriptor_budget.h"
-#include "services/storage/engine/btree_memtable.h"
 
 namespace synod::storage {
 namespace {
@@ -39,10 +38,11 @@ rocksdb::BlockBasedTableOptions TableOptions(const RocksdbEngineOptions& options
   return table;
 }
 
-rocksdb::ColumnFamilyOptions ColumnOptions(const RocksdbEngineOptions& options,
-                                           const rocksdb::BlockBasedTableOptions& table) {
+rocksdb::ColumnFamilyOptions ColumnOptions(
+    const RocksdbEngineOptions& options, const rocksdb::BlockBasedTableOptions& table,
+    const std::shared_ptr<rocksdb::MemTableRepFactory>& memtables) {
   rocksdb::ColumnFamilyOptions column;
-  column.memtable_factory = NewBtreeMemtableFactory();
+  column.memtable_factory = memtables;
   column.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
   column.write_buffer_size = options.write_buffer_bytes;
   column.max_write_buffer_number = 2;
@@ -96,9 +96,10 @@ rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options, rocksdb:
 }
 
 std::vector<rocksdb::ColumnFamilyDescriptor> ColumnDescriptors(
-    const RocksdbEngineOptions& options) {
+    const RocksdbEngineOptions& options,
+    const std::shared_ptr<rocksdb::MemTableRepFactory>& memtables) {
   const rocksdb::BlockBasedTableOptions table = TableOptions(options);
-  const rocksdb::ColumnFamilyOptions common_options = ColumnOptions(options, table);
+  const rocksdb::ColumnFamilyOptions common_options = ColumnOptions(options, table, memtables);
   // Most reads of the kCurrent column are for keys that are not in the memtable, so give the
   // memtable a Bloom filter.
   rocksdb::ColumnFamilyOptions current_column_options = common_options;
@@ -109,7 +110,7 @@ std::vector<rocksdb::ColumnFamilyDescriptor> ColumnDescriptors(
   rocksdb::BlockBasedTableOptions table_without_filter = table;
   table_without_filter.filter_policy = nullptr;
   rocksdb::ColumnFamilyOptions history_column_options =
-      ColumnOptions(options, table_without_filter);
+      ColumnOptions(options, table_without_filter, memtables);
   return {{rocksdb::kDefaultColumnFamilyName, common_options},
           {"current", current_column_options},
           {"history", history_column_options},

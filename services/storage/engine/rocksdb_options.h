@@ -4,6 +4,7 @@
 
 #include <rocksdb/db.h>
 
+#include <memory>
 #include <vector>
 
 #include "services/storage/engine/rocksdb_engine.h"
@@ -18,7 +19,9 @@ rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options, rocksdb:
 ValueLog::Options ValueLogOptions(const RocksdbEngineOptions& options);
 
 // Returns one descriptor per Column, in enum order.
-std::vector<rocksdb::ColumnFamilyDescriptor> ColumnDescriptors(const RocksdbEngineOptions& options);
+std::vector<rocksdb::ColumnFamilyDescriptor> ColumnDescriptors(
+    const RocksdbEngineOptions& options,
+    const std::shared_ptr<rocksdb::MemTableRepFactory>& memtables);
 
 }  // namespace synod::storage
 

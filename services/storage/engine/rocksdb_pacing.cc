@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "common/base/clock.h"
+#include "services/storage/engine/btree_memtable.h"
 #include "services/storage/engine/rocksdb_options.h"
 
 namespace synod::storage {
@@ -32,6 +33,9 @@ constexpr uint64_t kLogBytesDivisor = 8;
 constexpr double kMinMemtableFillSeconds = 1;
 // RocksDB calls the limiter when it writes its buffer, so this bounds the CPU time between pauses.
 constexpr size_t kFileBufferBytes = 32 << 10;
+// Discarding an overwritten entry takes about as much CPU time as flushing this many bytes. Every
+// entry is larger, so overwrites never make a flush slower than writes of distinct keys would.
+constexpr uint64_t kOverwrittenEntryCostBytes = 8;
 // Deleting all inputs of a compaction together can block the disk for over 100 ms.
 constexpr int64_t kDeletedBytesPerSecond = 32 << 20;
 constexpr uint64_t kDeletionStepBytes = 1 << 20;
@@ -49,13 +53,10 @@ class RocksdbPacing::RateLimiter final : public rocksdb::RateLimiter {
   // IO_USER.
   using rocksdb::RateLimiter::Request;
   void Request(int64_t bytes, rocksdb::Env::IOPriority priority, rocksdb::Statistics*) override {
-    const uint64_t compaction_cost = static_cast<uint64_t>(bytes) / pacing_.compaction_speedup();
     if (priority == rocksdb::Env::IO_HIGH) {
-      // Compaction yields its share to the flush, which keeps their combined load even.
-      pacing_.compactions_.Charge(compaction_cost, SystemClock().Monotonic());
-      pacing_.flushes_.Throttle(static_cast<uint64_t>(bytes));
+      pacing_.ThrottleFlush(static_cast<uint64_t>(bytes));
     } else if (priority == rocksdb::Env::IO_LOW) {
-      pacing_.compactions_.Throttle(compaction_cost);
+      pacing_.compactions_.Throttle(static_cast<uint64_t>(bytes) / pacing_.compaction_speedup());
     }
   }
   int64_t GetSingleBurstBytes() const override { return kFileBufferBytes; }
@@ -74,6 +75,9 @@ class RocksdbPacing::Listener final : public rocksdb::EventListener {
  public:
   explicit Listener(RocksdbPacing* pacing) : pacing_(*pacing) {}
 
+  void OnFlushBegin(rocksdb::DB*, const rocksdb::FlushJobInfo&) override {
+    pacing_.flush_thread_ = std::this_thread::get_id();
+  }
   void OnFlushCompleted(rocksdb::DB* db, const rocksdb::FlushJobInfo&) override {
     UpdateSpeedup(*db);
     UpdateTrashLimit();
@@ -127,6 +131,20 @@ void RocksdbPacing::Install(rocksdb::DBOptions& options) {
   options.listeners.push_back(std::make_shared<Listener>(this));
   options.sst_file_manager = file_manager_;
   options.writable_file_max_buffer_size = kFileBufferBytes;
+}
+
+std::shared_ptr<rocksdb::MemTableRepFactory> RocksdbPacing::NewMemtableFactory() {
+  return NewBtreeMemtableFactory([this](uint64_t count) {
+    if (std::this_thread::get_id() != flush_thread_) return;  // Reads must not be delayed.
+    ThrottleFlush(count * kOverwrittenEntryCostBytes);
+  });
+}
+
+void RocksdbPacing::ThrottleFlush(uint64_t bytes) {
+  charged_flush_bytes_ += bytes;
+  // Compaction yields its share to the flush, which keeps their combined load even.
+  compactions_.Charge(bytes / compaction_speedup(), SystemClock().Monotonic());
+  flushes_.Throttle(bytes);
 }
 
 absl::Status RocksdbPacing::RunUnlimited(absl::FunctionRef<absl::Status()> work) {

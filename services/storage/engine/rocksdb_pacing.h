@@ -13,6 +13,7 @@
 #include <atomic>
 #include <cstdint>
 #include <memory>
+#include <thread>
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
@@ -27,6 +28,9 @@ class RocksdbPacing {
 
   // Makes the database that is opened with `options` use this object, which must outlive it.
   void Install(rocksdb::DBOptions& options);
+  // Returns a factory of B-tree memtables (btree_memtable.h) for that database. They pace a flush
+  // while it discards overwritten entries, which causes no I/O that the rate limiter could delay.
+  std::shared_ptr<rocksdb::MemTableRepFactory> NewMemtableFactory();
 
   // Reports a write of `bytes` to the memtables.
   void OnWrite(uint64_t bytes);
@@ -42,16 +46,23 @@ class RocksdbPacing {
 
   // Returns the factor by which the compaction limit is currently raised because of a backlog.
   uint64_t compaction_speedup() const { return compaction_speedup_; }
+  // Returns the total number of bytes that have counted against the flush limit.
+  uint64_t charged_flush_bytes() const { return charged_flush_bytes_; }
 
  private:
   class RateLimiter;
   class Listener;
+
+  void ThrottleFlush(uint64_t bytes);
 
   const uint64_t max_trash_bytes_;  // Above this backlog, files are deleted immediately.
   const std::shared_ptr<rocksdb::SstFileManager> file_manager_;
   Pacer flushes_;
   Pacer compactions_;
   std::atomic<uint64_t> compaction_speedup_ = 1;
+  std::atomic<uint64_t> charged_flush_bytes_ = 0;
+  // The background thread of the latest flush. The database runs one flush at a time.
+  std::atomic<std::thread::id> flush_thread_;
 };
 
 }  // namespace synod::storage

@@ -57,7 +57,7 @@ std::vector<std::string> RunRandomOperations(std::shared_ptr<rocksdb::MemTableRe
 }
 
 TEST(BtreeMemtableTest, BehavesLikeSkipList) {
-  EXPECT_EQ(RunRandomOperations(NewBtreeMemtableFactory()),
+  EXPECT_EQ(RunRandomOperations(NewBtreeMemtableFactory([](uint64_t) {})),
             RunRandomOperations(std::make_shared<rocksdb::SkipListFactory>()));
 }
 

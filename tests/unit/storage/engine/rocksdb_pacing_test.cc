@@ -5,6 +5,7 @@
 #include <rocksdb/sst_file_manager.h>
 
 #include <memory>
+#include <string>
 
 #include "services/storage/engine/rocksdb_options.h"
 #include "tests/support/process/temp_dir.h"
@@ -20,6 +21,9 @@ class RocksdbPacingTest : public ::testing::Test {
   void SetUp() override {
     options_.create_if_missing = true;
     options_.disable_auto_compactions = true;
+    options_.atomic_flush = true;
+    options_.allow_concurrent_memtable_write = false;
+    options_.memtable_factory = pacing_.NewMemtableFactory();
     pacing_.Install(options_);
     rocksdb::DB* db = nullptr;
     ASSERT_TRUE(rocksdb::DB::Open(options_, dir_ / "db", &db).ok());
@@ -48,6 +52,26 @@ TEST_F(RocksdbPacingTest, SpeedsUpCompactionDuringBacklog) {
   ASSERT_TRUE(db_->CompactRange({}, nullptr, nullptr).ok());
   AddLevel0Files(1);
   EXPECT_EQ(pacing_.compaction_speedup(), 1);
+}
+
+TEST_F(RocksdbPacingTest, ChargesFlushForOverwrittenEntries) {
+  constexpr uint64_t kWrites = 20'000;
+  for (uint64_t i = 0; i < kWrites; ++i) ASSERT_TRUE(db_->Put({}, "key", "value").ok());
+  ASSERT_TRUE(db_->Flush({}).ok());  // Writes a file of about 1 KiB.
+  EXPECT_GT(pacing_.charged_flush_bytes(), 4 * kWrites);
+  EXPECT_LT(pacing_.charged_flush_bytes(), 16 * kWrites);
+}
+
+TEST_F(RocksdbPacingTest, DoesNotChargeReadsForOverwrittenEntries) {
+  AddLevel0Files(1);
+  const uint64_t charged_bytes = pacing_.charged_flush_bytes();
+  // With many more entries per key, RocksDB would seek instead of visiting them.
+  for (int i = 0; i < 20'000; ++i) ASSERT_TRUE(db_->Put({}, std::to_string(i / 4), "").ok());
+  const std::unique_ptr<rocksdb::Iterator> it(db_->NewIterator({}));
+  int key_count = 0;
+  for (it->SeekToFirst(); it->Valid(); it->Next()) ++key_count;
+  EXPECT_EQ(key_count, 5001);
+  EXPECT_EQ(pacing_.charged_flush_bytes(), charged_bytes);
 }
 
 TEST_F(RocksdbPacingTest, ConvertsTrashLimitToFractionOfTotalSize) {
