@@ -18,8 +18,9 @@
 
 namespace synod::storage {
 
-// Called whenever an iterator has visited another `count` entries that a newer write has replaced.
-// It runs on the iterator's thread and may block, because the memtable is not locked.
+// Called whenever an iterator's Next() has visited another `count` entries that newer writes have
+// replaced. The callback runs on the iterator's thread, so calls can be concurrent. It may block,
+// because the memtable is not locked. Must not be null.
 using OverwrittenEntriesCallback = std::function<void(uint64_t count)>;
 
 std::shared_ptr<rocksdb::MemTableRepFactory> NewBtreeMemtableFactory(

@@ -13,6 +13,7 @@
 namespace synod::storage {
 namespace {
 
+// One flush and one compaction. RocksdbPacing assumes that flushes do not run concurrently.
 constexpr int kMaxBackgroundJobs = 2;
 constexpr size_t kMaxInfoLogBytes = 1 << 20;
 // RocksDB rewrites its manifest at this size. The default of 1 GiB could fill a small volume.
@@ -40,9 +41,9 @@ rocksdb::BlockBasedTableOptions TableOptions(const RocksdbEngineOptions& options
 
 rocksdb::ColumnFamilyOptions ColumnOptions(
     const RocksdbEngineOptions& options, const rocksdb::BlockBasedTableOptions& table,
-    const std::shared_ptr<rocksdb::MemTableRepFactory>& memtables) {
+    const std::shared_ptr<rocksdb::MemTableRepFactory>& memtable_factory) {
   rocksdb::ColumnFamilyOptions column;
-  column.memtable_factory = memtables;
+  column.memtable_factory = memtable_factory;
   column.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
   column.write_buffer_size = options.write_buffer_bytes;
   column.max_write_buffer_number = 2;
@@ -97,9 +98,10 @@ rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options, rocksdb:
 
 std::vector<rocksdb::ColumnFamilyDescriptor> ColumnDescriptors(
     const RocksdbEngineOptions& options,
-    const std::shared_ptr<rocksdb::MemTableRepFactory>& memtables) {
+    const std::shared_ptr<rocksdb::MemTableRepFactory>& memtable_factory) {
   const rocksdb::BlockBasedTableOptions table = TableOptions(options);
-  const rocksdb::ColumnFamilyOptions common_options = ColumnOptions(options, table, memtables);
+  const rocksdb::ColumnFamilyOptions common_options =
+      ColumnOptions(options, table, memtable_factory);
   // Most reads of the kCurrent column are for keys that are not in the memtable, so give the
   // memtable a Bloom filter.
   rocksdb::ColumnFamilyOptions current_column_options = common_options;
@@ -110,7 +112,7 @@ std::vector<rocksdb::ColumnFamilyDescriptor> ColumnDescriptors(
   rocksdb::BlockBasedTableOptions table_without_filter = table;
   table_without_filter.filter_policy = nullptr;
   rocksdb::ColumnFamilyOptions history_column_options =
-      ColumnOptions(options, table_without_filter, memtables);
+      ColumnOptions(options, table_without_filter, memtable_factory);
   return {{rocksdb::kDefaultColumnFamilyName, common_options},
           {"current", current_column_options},
           {"history", history_column_options},

@@ -21,7 +21,7 @@ ValueLog::Options ValueLogOptions(const RocksdbEngineOptions& options);
 // Returns one descriptor per Column, in enum order.
 std::vector<rocksdb::ColumnFamilyDescriptor> ColumnDescriptors(
     const RocksdbEngineOptions& options,
-    const std::shared_ptr<rocksdb::MemTableRepFactory>& memtables);
+    const std::shared_ptr<rocksdb::MemTableRepFactory>& memtable_factory);
 
 }  // namespace synod::storage
 

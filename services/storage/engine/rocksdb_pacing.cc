@@ -33,8 +33,9 @@ constexpr uint64_t kLogBytesDivisor = 8;
 constexpr double kMinMemtableFillSeconds = 1;
 // RocksDB calls the limiter when it writes its buffer, so this bounds the CPU time between pauses.
 constexpr size_t kFileBufferBytes = 32 << 10;
-// Discarding an overwritten entry takes about as much CPU time as flushing this many bytes. Every
-// entry is larger, so overwrites never make a flush slower than writes of distinct keys would.
+// Discarding an overwritten entry takes about as much CPU time as flushing this many bytes. An
+// entry in an SST file is larger than this, so discarding an entry is always faster than keeping
+// it.
 constexpr uint64_t kOverwrittenEntryCostBytes = 8;
 // Deleting all inputs of a compaction together can block the disk for over 100 ms.
 constexpr int64_t kDeletedBytesPerSecond = 32 << 20;
@@ -50,7 +51,7 @@ class RocksdbPacing::RateLimiter final : public rocksdb::RateLimiter {
       : rocksdb::RateLimiter(Mode::kAllIo), pacing_(*pacing) {}
 
   // Flushes use IO_HIGH and compactions use IO_LOW. Jobs that start during a write stall use
-  // IO_USER.
+  // IO_USER, and their I/O is not limited. Such a flush is still charged for overwritten entries.
   using rocksdb::RateLimiter::Request;
   void Request(int64_t bytes, rocksdb::Env::IOPriority priority, rocksdb::Statistics*) override {
     if (priority == rocksdb::Env::IO_HIGH) {

@@ -28,8 +28,8 @@ class RocksdbPacing {
 
   // Makes the database that is opened with `options` use this object, which must outlive it.
   void Install(rocksdb::DBOptions& options);
-  // Returns a factory of B-tree memtables (btree_memtable.h) for that database. They pace a flush
-  // while it discards overwritten entries, which causes no I/O that the rate limiter could delay.
+  // Returns a factory of B-tree memtables (btree_memtable.h) that charge a flush for discarding
+  // overwritten entries. Discarding causes no I/O, so the rate limiter cannot pace it.
   std::shared_ptr<rocksdb::MemTableRepFactory> NewMemtableFactory();
 
   // Reports a write of `bytes` to the memtables.
