@@ -8,6 +8,7 @@
 # Sections (default: targets details):
 #   targets        128b 256b 1k 4k 16k kubernetes replay: about 15 minutes and 35 GB of disk
 #   details        stalls small tls proxies watchers scaling cross-check: about 18 minutes
+#   background     Synod's put latency with and without flushes and compactions: 13 minutes
 #   soak           30 minutes of the Kubernetes load on Synod, with a compaction every minute
 #   large-store    memory, restarts and a new member with 10 GB in Synod: needs 36 GB of disk
 #

@@ -163,6 +163,27 @@ part_stalls() {
       | map(select(.max_us > 0) | [.elapsed_seconds, .max_us / 1000]))}]}'
 }
 
+part_background() {
+  local rate
+  heading '## Latency by kind of background work'
+  paragraph 'Measured on \(.[] | select(.section == "background").date). One Synod cluster serves
+    puts of 256 B on 500,000 keys for six minutes at each rate, and the history is compacted every
+    minute. A second counts toward a flush or a RocksDB compaction if that work used more than 1 ms
+    of CPU time on all members together. A second can appear in several rows. The last row still
+    includes other background work, such as deleting files and any longer garbage collection.'
+  paragraph 'Latencies are in milliseconds. Each cell shows the median, minimum and maximum over the
+    seconds. Steal time, in which the hypervisor withholds a CPU, raises the p99 and can hide small
+    effects. The last two columns cover only the seconds with less than 10 ms of steal time.'
+  for rate in 1000 4000; do
+    table '(["at \('$rate' | commas) puts/s", "seconds", "p50", "p99", "slowest put",
+        "seconds with low steal time", "p99 with low steal time"] | header),
+      (of("background-'$rate'"; "synod") | map(select(.calls > 0)) | group_by_background_work
+        | to_entries[] | [.key,
+          (.value | (length | number), (map(.p50_ms), map(.p99_ms), map(.max_ms) | spread)),
+          (.value | map(select(.steal_cpu_ms == 0).p99_ms) | (length | number), spread)] | row)'
+  done
+}
+
 soak_plot() { # soak_plot NAME TITLE UNIT FIELD
   plot "soak-$1" "$2" '{x: {title: "minutes"}, y: {title: "'"$3"'"}, series: [{name: "Synod",
     points: (of("soak-interval"; "synod") | map([.elapsed_seconds / 60, .'"$4"']))}]}'
@@ -296,6 +317,7 @@ instructions() {
 deploy/build.sh release
 tests/bench/compare.sh                         # the comparisons with etcd; see --help
 tests/bench/compare.sh kubernetes 4k           # repeat only these sections
+tests/bench/compare.sh background              # latency by kind of background work
 tests/bench/compare.sh soak large-store        # the long runs
 tests/bench/page.sh build/bench/results docs   # regenerate this page from the saved results
 build/release/bin/synod-bench --help           # run a single workload against a cluster
@@ -332,7 +354,8 @@ page=$saved/page.partial
   disk_writes
   resources
   [ "$(query 'any(.side == "baseline")')" = false ] || previous_release
-  for section in cross-check stalls soak large-store small tls proxies watchers scaling; do
+  for section in cross-check stalls background soak large-store small tls proxies watchers \
+    scaling; do
     [ ! -e "$saved/$section.jsonl" ] || "part_${section//-/_}"
   done
   failures

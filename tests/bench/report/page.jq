@@ -57,5 +57,19 @@ def disk_percentages($side):
   (map(select(.load == "disk")) | group_by(.side) | map(map(.mb_per_second) | median) | max) as $max
   | disk_rates($side) | map(100 * . / $max);
 
+# Groups the intervals of one load of sections/background.sh. The groups may overlap.
+def group_by_background_work:
+  def has_flush: .flush_cpu_ms > 1;
+  def has_compaction: .compaction_cpu_ms > 1;
+  def follows_history_compaction: .elapsed_seconds - 1 | round | . >= 60 and . % 60 < 5;
+  {
+    "flush": map(select(has_flush)),
+    "last second of a flush":
+      [range(1; length) as $i | select(.[$i] | has_flush | not) | .[$i - 1] | select(has_flush)],
+    "RocksDB compaction": map(select(has_compaction)),
+    "first 5 s after a history compaction": map(select(follows_history_compaction)),
+    "none of these": map(select(has_flush or has_compaction or follows_history_compaction | not))
+  };
+
 def side_name: {synod: "Synod", etcd: "etcd", baseline: "previous release"}[.];
 def series_name($side; $what): ($side | side_name) + ", " + $what;
