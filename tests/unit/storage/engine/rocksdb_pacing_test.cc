@@ -30,9 +30,16 @@ class RocksdbPacingTest : public ::testing::Test {
     db_.reset(db);
   }
 
+  // Bypasses the WAL, as the engine does. Obsolete WAL files would count as trash.
+  bool Put(const std::string& key) {
+    rocksdb::WriteOptions options;
+    options.disableWAL = true;
+    return db_->Put(options, key, "value").ok();
+  }
+
   void AddLevel0Files(int count) {
     for (int i = 0; i < count; ++i) {
-      ASSERT_TRUE(db_->Put({}, "key", "value").ok() && db_->Flush({}).ok());
+      ASSERT_TRUE(Put("key") && db_->Flush({}).ok());
     }
     // Flush() can return before the listeners have run.
     ASSERT_TRUE(db_->PauseBackgroundWork().ok() && db_->ContinueBackgroundWork().ok());
@@ -56,7 +63,7 @@ TEST_F(RocksdbPacingTest, SpeedsUpCompactionDuringBacklog) {
 
 TEST_F(RocksdbPacingTest, ChargesFlushForOverwrittenEntries) {
   constexpr uint64_t kWrites = 20'000;
-  for (uint64_t i = 0; i < kWrites; ++i) ASSERT_TRUE(db_->Put({}, "key", "value").ok());
+  for (uint64_t i = 0; i < kWrites; ++i) ASSERT_TRUE(Put("key"));
   ASSERT_TRUE(db_->Flush({}).ok());  // Writes a file of about 1 KiB.
   EXPECT_GT(pacing_.charged_flush_bytes(), 4 * kWrites);
   EXPECT_LT(pacing_.charged_flush_bytes(), 16 * kWrites);
@@ -66,7 +73,7 @@ TEST_F(RocksdbPacingTest, DoesNotChargeReadsForOverwrittenEntries) {
   AddLevel0Files(1);
   const uint64_t charged_bytes = pacing_.charged_flush_bytes();
   // With many more entries per key, RocksDB would seek instead of visiting them.
-  for (int i = 0; i < 20'000; ++i) ASSERT_TRUE(db_->Put({}, std::to_string(i / 4), "").ok());
+  for (int i = 0; i < 20'000; ++i) ASSERT_TRUE(Put(std::to_string(i / 4)));
   const std::unique_ptr<rocksdb::Iterator> it(db_->NewIterator({}));
   int key_count = 0;
   for (it->SeekToFirst(); it->Valid(); it->Next()) ++key_count;
