@@ -12,7 +12,7 @@ client_flags=()         # synod-bench flags needed to connect to the clusters.
 member_flags=()         # Additional flags for members that are started afterward.
 
 # Member N serves clients on port <prefix>N0 and peers on port <prefix>N1.
-declare -A port_prefixes=([synod]=47 [etcd]=48 [baseline]=46)
+declare -A port_prefixes=([synod]=47 [etcd]=48 [baseline]=46 [control]=45)
 
 run() { # run NAME PROGRAM ARGUMENT...: starts PROGRAM in the background and sets $pid.
   local name=$1
@@ -31,6 +31,7 @@ stop_with() { # stop_with SIGNAL PID...: stops processes started by run(), if th
     [ -n "${running[$process]:-}" ] || continue
     unset "running[$process]"
     kill "-$signal" "$process" || true
+    kill -CONT "$process" || true # A suspended process cannot handle the signal.
     stopped+=("$process")
   done
   for process in "${stopped[@]}"; do wait "$process" || true; done

@@ -212,6 +212,27 @@ part_soak() {
   soak_plot disk 'Largest data directory' MB disk_mb
 }
 
+part_aging() {
+  heading '## A long run compared with a control cluster'
+  paragraph 'The speed of a shared machine drifts. To separate that drift from the effects of age,
+    this run suspends the Kubernetes load every 20 s, keeping its connections and watches open.
+    During each pause, it times an arithmetic loop and then runs a new client for 3 s against an
+    otherwise idle control cluster. If Synod slowed down with age, the ratio of the throughputs
+    would fall. The long-running cluster reached revision
+    \(field("aging"; "synod"; "revision") | max | commas). Times exclude the pauses.'
+  table '(["metric", "minutes 0 to 10", "minutes 10 to 20", "minutes 20 to 30"] | header),
+    (["long-running cluster, updates/s", field("aging"; "synod"; "calls_per_second")],
+      ["control cluster, updates/s", field("aging"; "control"; "calls_per_second")],
+      ["ratio", ratios("aging"; "synod"; "control"; "calls_per_second")],
+      ["arithmetic loop, ms", field("aging"; "machine"; "ms")]
+      | [.[0], (.[1] | .[:30], .[30:60], .[60:] | spread)] | row)'
+  plot aging 'Throughput compared with a control cluster' '
+    def points($side): of("aging"; $side) | map([.x / 3, .calls_per_second]);
+    {x: {title: "minutes"}, y: {title: "updates per second"}, series: [
+      {name: "long-running", points: points("synod")},
+      {name: "control", points: points("control")}]}'
+}
+
 part_large_store() {
   heading '## A store of 10 GB'
   paragraph 'Three Synod members hold 2,500,000 keys of 4 KiB. One follower is restarted and then
@@ -318,7 +339,7 @@ deploy/build.sh release
 tests/bench/compare.sh                         # the comparisons with etcd; see --help
 tests/bench/compare.sh kubernetes 4k           # repeat only these sections
 tests/bench/compare.sh background              # latency by kind of background work
-tests/bench/compare.sh soak large-store        # the long runs
+tests/bench/compare.sh soak aging large-store  # the long runs
 tests/bench/page.sh build/bench/results docs   # regenerate this page from the saved results
 build/release/bin/synod-bench --help           # run a single workload against a cluster
 ```
@@ -354,7 +375,7 @@ page=$saved/page.partial
   disk_writes
   resources
   [ "$(query 'any(.side == "baseline")')" = false ] || previous_release
-  for section in cross-check stalls background soak large-store small tls proxies watchers \
+  for section in cross-check stalls background soak aging large-store small tls proxies watchers \
     scaling; do
     [ ! -e "$saved/$section.jsonl" ] || "part_${section//-/_}"
   done

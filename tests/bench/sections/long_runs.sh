@@ -26,6 +26,52 @@ section_soak() {
   log "soak: $(tail -n 1 "$results" | jq -c '{calls, events, compactions, failures}')"
 }
 
+# The speed of a shared machine drifts, so the soak alone cannot show whether a cluster slows down
+# with age. The aging section alternates the same load with short runs on a control cluster.
+
+revision_of() { # revision_of SIDE
+  http_request "${addresses[$1]##*,}/v3/kv/range" --data '{"key": "AA=="}' | jq -r .header.revision
+}
+
+measure_update_rate() { # measure_update_rate ROUND: observes the running load for 20 s.
+  local first last elapsed
+  first=$(revision_of synod)
+  timed sleep "$((soak_minute_ms / 3))e-3"
+  last=$(revision_of synod)
+  jq -n "{revision: $last, calls_per_second: (($last - $first) / $elapsed)}" |
+    record aging synod "$1"
+}
+
+measure_cpu_speed() { # measure_cpu_speed ROUND: times a fixed amount of arithmetic.
+  local elapsed
+  timed awk "BEGIN { for (i = 0; i < $((5000000 / divisor)); i++) sum += i }"
+  jq -n "{ms: (1000 * $elapsed)}" | record aging machine "$1"
+}
+
+section_aging() {
+  local pid round client
+  sides=(synod control)
+  require_space 20
+  start_kubernetes
+  client=("$bin/synod-bench" "${dataset[@]}" --operation=kubernetes --fill=false --format=json)
+  run aging "${client[@]}" "--endpoints=${addresses[synod]}" --warmup=0s --duration=2h \
+    "--compact-interval=${soak_minute_ms}ms" "--report-interval=$((soak_minute_ms / 6))ms"
+  for ((round = 1; round <= 90; round++)); do
+    measure_update_rate $round
+    # Suspending the client keeps its connections and watches open, so they age with the cluster.
+    # The pause must be shorter than the client's call timeout of 10 s.
+    kill -STOP "$pid"
+    sleep "$warmup" # Let the members finish the calls in flight.
+    measure_cpu_speed $round
+    "${client[@]}" "--endpoints=${addresses[control]}" "--warmup=$((soak_minute_ms / 120))ms" \
+      "--duration=$((soak_minute_ms / 24))ms" "--compact-interval=$((soak_minute_ms / 30))ms" |
+      record aging control $round
+    kill -CONT "$pid"
+  done
+  stop "$pid"
+  record aging-interval synod 0 < "$work/aging.log" # The page lists any failed calls.
+}
+
 # In the large store, m3 is restarted and replaced while m1 and m2 serve a load.
 
 ctl() { "$bin/synodctl" "--endpoints=${addresses[synod]%,*}" "$@"; }
