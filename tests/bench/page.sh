@@ -199,7 +199,8 @@ part_soak() {
     \(.disk_bytes / .put_bytes / 3 | number) bytes to disk per byte put.")
     Every minute, a compaction discards the history that is
     more than a minute old, so the history reaches its full size after two minutes. That size is
-    proportional to the throughput. The table and the plots are based on intervals of 10 s.'
+    proportional to the throughput. The table and the plots are based on intervals of 10 s. They
+    include any [drift in the speed of the machine](ARCHITECTURE.md#performance-bottlenecks).'
   table 'of("soak-interval"; "synod")
     | (["metric", "minutes 3 to 12", "minutes 12 to 21", "minutes 21 to 30"] | header),
       ((["updates/s", "calls_per_second"], ["p99 in ms", "p99_ms"],
