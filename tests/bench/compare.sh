@@ -10,7 +10,7 @@
 #   details        stalls small tls proxies watchers scaling cross-check: about 18 minutes
 #   background     Synod's put latency with and without flushes and compactions: 13 minutes
 #   soak           30 minutes of the Kubernetes load on Synod, with a compaction every minute
-#   aging          the load of the soak, alternating with a control cluster: 36 minutes
+#   aging          the Kubernetes load at full speed, alternating with a control cluster: 37 minutes
 #   large-store    memory, restarts and a new member with 10 GB in Synod: needs 36 GB of disk
 #
 # Flags:

@@ -215,12 +215,14 @@ part_soak() {
 
 part_aging() {
   heading '## A long run compared with a control cluster'
-  paragraph 'The speed of a shared machine drifts. To separate that drift from the effects of age,
-    this run suspends the Kubernetes load every 20 s, keeping its connections and watches open.
+  paragraph 'The speed of a shared machine drifts. To separate that drift from degradation over
+    time, this run suspends the Kubernetes load every 20 s, keeping its connections and watches open.
     During each pause, it times an arithmetic loop and then runs a new client for 3 s against an
-    otherwise idle control cluster. If Synod slowed down with age, the ratio of the throughputs
-    would fall. The long-running cluster reached revision
-    \(field("aging"; "synod"; "revision") | max | commas). Times exclude the pauses.'
+    otherwise idle control cluster, which compacts every 2 s. The loads differ, so only the
+    [trend of the ratio](ARCHITECTURE.md#performance-bottlenecks) is meaningful. Background work
+    continues during the pauses, which can hide a backlog and slow down the loop. The watches of the
+    long-running client are not checked for missing events. The long-running cluster reached revision
+    \(field("aging"; "synod"; "revision") | max | commas). Elapsed minutes exclude the pauses.'
   table '(["metric", "minutes 0 to 10", "minutes 10 to 20", "minutes 20 to 30"] | header),
     (["long-running cluster, updates/s", field("aging"; "synod"; "calls_per_second")],
       ["control cluster, updates/s", field("aging"; "control"; "calls_per_second")],
@@ -328,7 +330,7 @@ failures() {
   table '[(.[] | "- \(.load) at \(.side): \(.failures // {} | to_entries[] | "\(.value) × \(.key)")"),
       (map(select(.failed_calls > 0)) | group_by(.load)[] | max_by(.failed_calls)
         | "- \(.load) at \(.side): \(.failed_calls) failed calls")]
-    | .[] // "No call failed and no watch event was missing in any run."'
+    | .[] // "No call failed and no run reported a missing watch event."'
 }
 
 instructions() {
