@@ -53,6 +53,6 @@ GroupMetrics::GroupMetrics(prometheus::Registry& registry)
                                    "Size in bytes of chosen values waiting to be applied")),
       flush_seconds(
           NewLatencyHistogram(registry, "synod_flush_seconds",
-                              "Duration of state engine flushes, including pacing delays")) {}
+                              "Duration of flushes triggered by log growth, including pacing")) {}
 
 }  // namespace synod::group
