@@ -9,13 +9,14 @@
 #   targets        128b 256b 1k 4k 16k kubernetes replay: about 15 minutes and 35 GB of disk
 #   details        stalls small tls proxies watchers scaling cross-check: about 18 minutes
 #   background     Synod's put latency with and without flushes and compactions: 13 minutes
-#   soak           30 minutes of the Kubernetes load on Synod, with a compaction every minute
+#   soak           soak-fixed soak-full: the Kubernetes load for 30 minutes at a fixed rate and
+#                  for 45 minutes at full speed, with a compaction every minute
 #   aging          the Kubernetes load at full speed, alternating with a control cluster: 37 minutes
 #   large-store    memory, restarts and a new member with 10 GB in Synod: needs 36 GB of disk
 #
 # Flags:
 #   --baseline=DIR    also measure the gets, memory and stalls of the earlier synod-node in DIR
-#   --rate=N          updates per second in the soak (default: as many as possible)
+#   --rate=N          updates per second in soak-fixed (default: 2000)
 #   --rounds=N        runs per workload (default: 5)
 #   --seconds=N       duration of the write workloads in "targets" (default: 3)
 #   --quick           test the scripts with tiny sizes; writes to build/bench/quick, not to docs
@@ -46,7 +47,7 @@ done
 
 targets=(128b 256b 1k 4k 16k kubernetes replay)
 details=(stalls small tls proxies watchers scaling cross-check)
-sections=() baseline='' soak_rate=0
+sections=() baseline='' soak_rate=2000
 data=$root/build/bench saved=$root/build/bench/results output=$root/docs
 rounds=5 long=3s short=1.5s shortest=0.7s warmup=0.3s soak_minute_ms=60000
 divisor=1 # All key and event counts are divided by this number.
@@ -67,6 +68,7 @@ for argument in "$@"; do
     --output=*) output=$value ;;
     --help) sed -n '2,/^set/s/^# \?//p' "$0" && exit ;;
     targets) sections+=("${targets[@]}") ;;
+    soak) sections+=(soak-fixed soak-full) ;;
     details) sections+=("${details[@]}") ;;
     *)
       declare -F "section_${argument//-/_}" > /dev/null ||

@@ -185,28 +185,40 @@ part_background() {
 }
 
 soak_plot() { # soak_plot NAME TITLE UNIT FIELD
-  plot "soak-$1" "$2" '{x: {title: "minutes"}, y: {title: "'"$3"'"}, series: [{name: "Synod",
-    points: (of("soak-interval"; "synod") | map([.elapsed_seconds / 60, .'"$4"']))}]}'
+  plot "soak-$1" "$2" '
+    def points($load): of($load; "synod") | map([.elapsed_seconds / 60, .'"$4"']);
+    {x: {title: "minutes"}, y: {title: "'"$3"'"}, series: [
+      {name: "fixed rate", points: points("soak-fixed-interval")},
+      {name: "full speed", points: points("soak-full-interval")}]
+      | map(select(.points != []))}'
 }
 
-part_soak() {
-  heading '## Thirty minutes of the Kubernetes load'
-  paragraph '\(of("soak"; "synod")[0] | "Synod ran the load
-    \(if .rate > 0 then "at \(.rate | commas) updates per second" else "at full speed" end). It
+soak_summary() { # soak_summary LOAD PERIODS: PERIODS is a JSON array of [start, end] in minutes.
+  [ -e "$saved/$1.jsonl" ] || return 0
+  paragraph '\(of("'"$1"'"; "synod")[0] | "At
+    \(if .rate > 0 then "\(.rate | commas) updates per second" else "full speed" end), Synod
     completed \(.calls | commas) updates and \(.compactions) compactions, and the three watchers
     received \(.events | commas) events. The p99 latency was \(.p99_ms | number) ms, and the slowest
     update took \(.max_ms | number) ms. Including garbage collection, each member wrote
-    \(.disk_bytes / .put_bytes / 3 | number) bytes to disk per byte put.")
-    Every minute, a compaction discards the history that is
-    more than a minute old, so the history reaches its full size after two minutes. That size is
-    proportional to the throughput. The table and the plots are based on intervals of 10 s. They
-    include any [drift in the speed of the machine](ARCHITECTURE.md#performance-bottlenecks).'
-  table 'of("soak-interval"; "synod")
-    | (["metric", "minutes 3 to 12", "minutes 12 to 21", "minutes 21 to 30"] | header),
+    \(.disk_bytes / .put_bytes / 3 | number) bytes to disk per byte put.")'
+  table 'of("'"$1"'-interval"; "synod") | '"$2"' as $periods
+    | (["metric", ($periods[] | "minutes \(.[0]) to \(.[1])")] | header),
       ((["updates/s", "calls_per_second"], ["p99 in ms", "p99_ms"],
         ["highest memory use of any member, MB", "rss_mb"],
         ["largest data directory, MB", "disk_mb"]) as [$text, $field]
-        | [$text, (.[18:72], .[72:126], .[126:] | map(.[$field]) | spread)] | row)'
+        | [$text, ($periods[] as [$from, $to] | .[6 * $from:6 * $to] | map(.[$field]) | spread)]
+        | row)'
+}
+
+part_soak() {
+  heading '## Long runs of the Kubernetes load'
+  paragraph 'The load runs twice, each time on a new cluster: for 30 minutes at a fixed rate, and
+    for 45 minutes at full speed. Every minute, a compaction discards the history that is
+    more than a minute old, so the history reaches its full size after two minutes. That size is
+    proportional to the throughput. The tables and the plots are based on intervals of 10 s. They
+    include any [drift in the speed of the machine](ARCHITECTURE.md#performance-bottlenecks).'
+  soak_summary soak-fixed '[[3, 12], [12, 21], [21, 30]]'
+  soak_summary soak-full '[[3, 12], [12, 21], [21, 30], [30, 45]]'
   soak_plot throughput Throughput 'updates per second' calls_per_second
   soak_plot p99 'Update latency, p99' milliseconds p99_ms
   soak_plot memory 'Highest memory use of any member' MB rss_mb
@@ -380,7 +392,7 @@ page=$saved/page.partial
   [ "$(query 'any(.side == "baseline")')" = false ] || previous_release
   for section in cross-check stalls background soak aging large-store small tls proxies watchers \
     scaling; do
-    [ ! -e "$saved/$section.jsonl" ] || "part_${section//-/_}"
+    if compgen -G "$saved/$section*.jsonl" > /dev/null; then "part_${section//-/_}"; fi
   done
   failures
   instructions

@@ -1,30 +1,34 @@
 # The sections of compare.sh that run Synod alone, for a long time or with a lot of data.
 
-record_soak() { # Records the lines that synod-bench prints, with the members' resource use.
+record_soak() { # record_soak LOAD RATE: records synod-bench's output and the members' resource use.
   local line load
   while read -r line; do
-    [[ $line == *elapsed_seconds* ]] && load=soak-interval || load=soak
+    [[ $line == *elapsed_seconds* ]] && load=$1-interval || load=$1
     { echo "$line" && memory_of synod && disk_use_of synod; } |
-      jq -s --argjson rate "$soak_rate" 'add + {$rate}' | record $load synod 0
+      jq -s --argjson rate "$2" 'add + {$rate}' | record "$load" synod 0
     if (($(free_bytes) < 2 * 10 ** 9)); then
       remove_cluster synod
-      fail "the disk is almost full; limit the soak with --rate"
+      fail "the disk is almost full; free some space or choose another disk with --data"
     fi
   done
 }
 
-section_soak() {
+run_soak() { # run_soak LOAD RATE MINUTES: RATE is in updates per second, or 0 for no limit.
   sides=(synod)
   require_space 20
   start_kubernetes
   # Exit code 2 stands for failed calls or missing events, which the page lists.
   {
-    bench synod --operation=kubernetes "--rate=$soak_rate" --warmup=0s \
-      "--duration=$((30 * soak_minute_ms))ms" "--compact-interval=${soak_minute_ms}ms" \
+    bench synod --operation=kubernetes "--rate=$2" --warmup=0s \
+      "--duration=$(($3 * soak_minute_ms))ms" "--compact-interval=${soak_minute_ms}ms" \
       "--report-interval=$((soak_minute_ms / 6))ms" || [ $? = 2 ]
-  } | record_soak
-  log "soak: $(tail -n 1 "$results" | jq -c '{calls, events, compactions, failures}')"
+  } | record_soak "$1" "$2"
+  log "$1: $(tail -n 1 "$results" | jq -c '{calls, events, compactions, failures}')"
 }
+
+section_soak_fixed() { run_soak soak-fixed "$soak_rate" 30; }
+
+section_soak_full() { run_soak soak-full 0 45; }
 
 # The speed of a shared machine drifts, so the soak alone cannot show whether a cluster slows down
 # with age. The aging section alternates the same load with short runs on a control cluster.
