@@ -216,7 +216,7 @@ part_soak() {
     for 45 minutes at full speed. Every minute, a compaction discards the history that is
     more than a minute old, so the history reaches its full size after two minutes. That size is
     proportional to the throughput. The tables and the plots are based on intervals of 10 s. They
-    include any [drift in the speed of the machine](ARCHITECTURE.md#performance-bottlenecks).'
+    include any [stalls and drift of the machine](ARCHITECTURE.md#performance-bottlenecks).'
   soak_summary soak-fixed '[[3, 12], [12, 21], [21, 30]]'
   soak_summary soak-full '[[3, 12], [12, 21], [21, 30], [30, 45]]'
   soak_plot throughput Throughput 'updates per second' calls_per_second
