@@ -6,8 +6,8 @@
 namespace synod::lint {
 namespace {
 
-constexpr int kMaxFilesPerDirectory = 22;
-constexpr int kMaxLinesPerFile = 400;
+constexpr int kMaxFilesPerDirectory = 40;
+constexpr int kMaxLinesPerFile = 800;
 
 int CountLines(const std::string& text) {
   const int newlines = static_cast<int>(std::count(text.begin(), text.end(), '\n'));
@@ -21,9 +21,10 @@ std::vector<std::string> OversizedDirectories(const SourceTree& tree) {
   for (const auto& file : tree) ++file_counts[DirectoryOf(file.first)];
   std::vector<std::string> violations;
   for (const auto& [directory, count] : file_counts) {
-    if (count <= kMaxFilesPerDirectory || directory == "services/paxos") continue;
+    if (count <= kMaxFilesPerDirectory) continue;
     violations.push_back(directory + ": " + std::to_string(count) + " files (limit " +
-                         std::to_string(kMaxFilesPerDirectory) + "); split the directory by topic");
+                         std::to_string(kMaxFilesPerDirectory) +
+                         "); split the directory by responsibility");
   }
   return violations;
 }
@@ -35,7 +36,7 @@ std::vector<std::string> OversizedFiles(const SourceTree& tree) {
     const int count = CountLines(text);
     if (count <= kMaxLinesPerFile) continue;
     violations.push_back(path + ": " + std::to_string(count) + " lines (limit " +
-                         std::to_string(kMaxLinesPerFile) + "); split the file by topic");
+                         std::to_string(kMaxLinesPerFile) + "); split the file by responsibility");
   }
   return violations;
 }

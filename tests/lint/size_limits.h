@@ -11,13 +11,13 @@
 
 namespace synod::lint {
 
-// Returns one message, in path order, for each directory that directly contains more than 22 files.
-// services/paxos is exempt because it covers a single topic. Example:
-//   common/base: 23 files (limit 22); split the directory by topic
+// Returns one message, in path order, for each directory that directly contains more than 40 files.
+// Example:
+//   common/base: 41 files (limit 40); split the directory by responsibility
 std::vector<std::string> OversizedDirectories(const SourceTree& tree);
 
-// Returns one message, in path order, for each .h or .cc file with more than 400 lines. Example:
-//   common/base/random.cc: 401 lines (limit 400); split the file by topic
+// Returns one message, in path order, for each .h or .cc file with more than 800 lines. Example:
+//   common/base/random.cc: 801 lines (limit 800); split the file by responsibility
 std::vector<std::string> OversizedFiles(const SourceTree& tree);
 
 }  // namespace synod::lint

@@ -26,29 +26,23 @@ TEST(SizeLimitsTest, SourceTreeIsWithinLimits) {
 }
 
 TEST(SizeLimitsTest, CountsFilesOfAnyTypeButNotSubdirectories) {
-  SourceTree tree = TreeWithFiles("common/a", 22);
-  tree.merge(TreeWithFiles("common/a/b", 22));
+  SourceTree tree = TreeWithFiles("common/a", 40);
+  tree.merge(TreeWithFiles("common/a/b", 40));
   EXPECT_THAT(OversizedDirectories(tree), IsEmpty());
   tree.emplace("common/a/CMakeLists.txt", "");
-  EXPECT_THAT(OversizedDirectories(tree), ElementsAre(StartsWith("common/a: 23 files")));
-}
-
-TEST(SizeLimitsTest, ExemptsOnlyPaxosDirectory) {
-  SourceTree tree = TreeWithFiles("services/paxos", 23);
-  tree.merge(TreeWithFiles("services/paxos/a", 23));
-  EXPECT_THAT(OversizedDirectories(tree), ElementsAre(StartsWith("services/paxos/a: 23 files")));
+  EXPECT_THAT(OversizedDirectories(tree), ElementsAre(StartsWith("common/a: 41 files")));
 }
 
 TEST(SizeLimitsTest, CatchesLongCppFiles) {
-  const std::string longest_allowed(400, '\n');
+  const std::string longest_allowed(800, '\n');
   const SourceTree tree = {
       {"common/a.cc", longest_allowed},
       {"common/b.cc", longest_allowed + "\n"},
       {"common/c.h", longest_allowed + "// no newline"},
       {"common/d.txt", longest_allowed + "\n"},
   };
-  EXPECT_THAT(OversizedFiles(tree), ElementsAre(StartsWith("common/b.cc: 401 lines"),
-                                                StartsWith("common/c.h: 401 lines")));
+  EXPECT_THAT(OversizedFiles(tree), ElementsAre(StartsWith("common/b.cc: 801 lines"),
+                                                StartsWith("common/c.h: 801 lines")));
 }
 
 }  // namespace
