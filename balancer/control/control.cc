@@ -14,10 +14,10 @@
 #include "balancer/control/core/view_updater.h"
 #include "balancer/control/evidence_collector.h"
 #include "balancer/control/transitions.h"
+#include "common/base/steady_wait.h"
+#include "common/base/work_pool.h"
 #include "common/diagnosis/diagnose.h"
 #include "common/net/socket.h"
-#include "common/sync/steady_wait.h"
-#include "common/sync/work_pool.h"
 
 namespace synod::balancer {
 namespace {

@@ -6,7 +6,7 @@ synod_library(proxy
     call.cc
     call_metadata.cc
     forwarded_call.cc
-    logging/access_log.cc
+    access_log.cc
     proxy.cc
     resumable_call.cc
     session_broker.cc

@@ -17,15 +17,15 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "balancer/policies/retry.h"
-#include "balancer/proxy/logging/access_log.h"
+#include "balancer/proxy/access_log.h"
 #include "balancer/view/view.h"
 #include "common/base/clock.h"
+#include "common/base/work_pool.h"
 #include "common/http/server/server.h"
 #include "common/limits/memory_budget.h"
 #include "common/log/logger.h"
 #include "common/net/name_lookup.h"
 #include "common/net/socket.h"
-#include "common/sync/work_pool.h"
 #include "common/tls/tls_context.h"
 
 namespace synod::balancer {

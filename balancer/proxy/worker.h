@@ -18,10 +18,10 @@
 #include "balancer/proxy/session_broker.h"
 #include "balancer/view/view.h"
 #include "common/base/random.h"
+#include "common/base/work_pool.h"
 #include "common/http/server/server_connection.h"
 #include "common/limits/memory_budget.h"
 #include "common/net/event_loop.h"
-#include "common/sync/work_pool.h"
 
 namespace synod::balancer {
 

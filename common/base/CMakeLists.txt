@@ -1,12 +1,11 @@
 # Basic utilities used by all other targets. The headers of `base` depend only on Abseil. The target
-# also contains common/limits (resource limits) and common/sync (threading primitives), because they
-# are too small for targets of their own.
+# also contains common/limits (resource limits), which is too small for a target of its own.
 synod_library(base
   SOURCES
     byte_size.cc check.cc cluster_uuid.cc random.cc suggestion.cc utf8.cc version.cc
     ../limits/descriptor_budget.cc ../limits/fair_pool.cc ../limits/fair_share.cc
     ../limits/memory_budget.cc ../limits/resource_limits.cc
-    ../sync/work_pool.cc
+    work_pool.cc
   DEPS absl::status absl::statusor absl::strings absl::synchronization absl::time
     Threads::Threads)
 target_compile_definitions(synod_base PRIVATE SYNOD_RELEASE="${PROJECT_VERSION}")

@@ -1,7 +1,7 @@
 // Turns the members' views into a verdict and a list of problems.
 //
 // Each node compares its own measurements with thresholds and reports the abnormal ones as
-// conditions (services/node/health/condition_tracker.h). Durations therefore do not depend on how
+// conditions (services/node/condition_tracker.h). Durations therefore do not depend on how
 // long the observer has been running. Diagnose() combines the views. It decides whether there is a
 // quorum, attributes each symptom to a member, and omits symptoms that another problem explains.
 //

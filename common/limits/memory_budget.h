@@ -10,9 +10,9 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/functional/function_ref.h"
 #include "absl/synchronization/mutex.h"
+#include "common/base/steady_wait.h"
 #include "common/limits/client_id.h"
 #include "common/limits/fair_share.h"
-#include "common/sync/steady_wait.h"
 
 namespace synod {
 

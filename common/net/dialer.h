@@ -19,11 +19,11 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "common/base/work_pool.h"
 #include "common/net/event_loop.h"
 #include "common/net/name_lookup.h"
 #include "common/net/socket.h"
 #include "common/net/transport.h"
-#include "common/sync/work_pool.h"
 #include "common/tls/tls_context.h"
 
 namespace synod {

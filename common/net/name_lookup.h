@@ -14,10 +14,10 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "common/base/work_pool.h"
 #include "common/net/event_loop.h"
 #include "common/net/socket.h"
 #include "common/net/task_scope.h"
-#include "common/sync/work_pool.h"
 
 namespace synod {
 

@@ -11,8 +11,8 @@
 #include <functional>
 #include <utility>
 
+#include "common/base/lifetime_guard.h"
 #include "common/net/event_loop.h"
-#include "common/sync/lifetime_guard.h"
 
 namespace synod {
 

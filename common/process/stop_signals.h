@@ -19,7 +19,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
-#include "common/sync/steady_wait.h"
+#include "common/base/steady_wait.h"
 
 namespace synod {
 

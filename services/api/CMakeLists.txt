@@ -10,9 +10,9 @@ synod_library(api
     auth/tokens.cc
     core/environment.cc core/error_table.cc core/large_reads.cc core/read_gate.cc
     core/startup_gate.cc core/write_queue.cc core/write_scheduler.cc
-    core/call/admitted_call.cc core/call/authorizer.cc core/call/call.cc core/call/call_deadline.cc
-    core/call/call_audit.cc core/call/scheduled_read.cc core/call/write_submitter.cc
-    core/trace/phases.cc core/trace/slow_request_log.cc core/trace/write_trace.cc
+    call/admitted_call.cc call/authorizer.cc call/call.cc call/call_deadline.cc
+    call/call_audit.cc call/scheduled_read.cc call/write_submitter.cc
+    core/phases.cc core/slow_request_log.cc core/write_trace.cc
     etcd/auth_service.cc etcd/cluster_service.cc etcd/etcd_codec.cc etcd/kv_service.cc
     etcd/lease_service.cc etcd/maintenance_service.cc etcd/operator_service.cc
     etcd/session_service.cc etcd/snapshot_service.cc

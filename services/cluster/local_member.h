@@ -18,7 +18,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "common/sync/hook.h"
+#include "common/base/hook.h"
 #include "services/cluster/interface/backend.h"
 #include "services/cluster/interface/peer_client.h"
 #include "services/cluster/lease/lease_router.h"

@@ -5,7 +5,6 @@
 #   commands/   the flags and the implementation of each command
 #   client/     connections, authentication and retries
 #   output/     JSON, tables and progress
-#   files/      atomic file writes and the directory of scheduled backups
 synod_library(ctl
   SOURCES
     cli/examples.cc
@@ -21,32 +20,32 @@ synod_library(ctl
     client/retry.cc
     client/session.cc
     client/survey.cc
-    commands/auth/auth_commands.cc
-    commands/auth/role_commands.cc
-    commands/auth/user_commands.cc
-    commands/backup/recover_command.cc
-    commands/backup/snapshot_commands.cc
-    commands/backup/snapshot_save.cc
+    commands/auth_commands.cc
+    commands/role_commands.cc
+    commands/user_commands.cc
+    commands/recover_command.cc
+    commands/snapshot_commands.cc
+    commands/snapshot_save.cc
     commands/balancer_commands.cc
     commands/cluster_commands.cc
     commands/cluster_version.cc
     commands/completion.cc
-    commands/data/child_program.cc
-    commands/data/kv_commands.cc
-    commands/data/lease_commands.cc
-    commands/data/lock_commands.cc
-    commands/data/txn_script.cc
-    commands/data/watch_command.cc
+    commands/child_program.cc
+    commands/kv_commands.cc
+    commands/lease_commands.cc
+    commands/lock_commands.cc
+    commands/txn_script.cc
+    commands/watch_command.cc
     commands/maintenance_commands.cc
     commands/member_commands.cc
     commands/node_commands.cc
-    commands/top/frame.cc
-    commands/top/full_screen.cc
-    commands/top/sample.cc
-    commands/top/top_command.cc
+    commands/frame.cc
+    commands/full_screen.cc
+    commands/sample.cc
+    commands/top_command.cc
     commands/trace_command.cc
-    files/atomic_file_writer.cc
-    files/backup_directory.cc
+    commands/atomic_file_writer.cc
+    commands/backup_directory.cc
     output/diagnosis.cc
     output/json.cc
     output/progress_meter.cc

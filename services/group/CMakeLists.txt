@@ -5,7 +5,6 @@
 #   group.h     connects the stages of the pipeline
 #   pipeline/   the stages: inbox, driver, log writer, applier, catch-up sender and leader tasks
 #   requests/   client requests that are waiting for a result, and their timing
-#   snapshot/   snapshots of the applied state, for members that are far behind
 #   runtime/    workers, mailboxes, ticks and metrics
 synod_library(group
   SOURCES
@@ -13,7 +12,7 @@ synod_library(group
     pipeline/applied_state.cc pipeline/applier.cc pipeline/catch_up_sender.cc pipeline/driver.cc
     pipeline/inbox.cc pipeline/leader_tasks.cc pipeline/log_writer.cc
     requests/completion_pool.cc requests/pending_table.cc requests/read_batcher.cc
-    requests/timeline.cc runtime/metrics.cc snapshot/snapshot_store.cc
+    requests/timeline.cc runtime/metrics.cc pipeline/snapshot_store.cc
   DEPS
     synod::base synod::kv synod::log synod::metrics synod::paxos synod::storage
     absl::any_invocable absl::btree absl::function_ref absl::inlined_vector absl::span

@@ -7,7 +7,7 @@ synod_library(kv
     mvcc/buckets.cc mvcc/buckets_write.cc mvcc/format.cc mvcc/format_versions.cc mvcc/mutation.cc
     mvcc/pending_records.cc mvcc/skip_path.cc mvcc/version_cache.cc mvcc/versions.cc
     mvcc/write_set.cc
-    gc/sweeper.cc gc/value_collector.cc
+    mvcc/sweeper.cc mvcc/value_collector.cc
     read/changes.cc read/range.cc read/state_hash.cc
     lease/leases.cc
     auth/access.cc auth/auth_store.cc

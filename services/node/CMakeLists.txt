@@ -13,7 +13,7 @@ synod_library(node
     config/etcd_flag_table.cc config/etcd_flags.cc config/listeners.cc config/logging.cc
     config/flag_definitions.cc config/options.cc config/tls_flags.cc
     disk/data_dir.cc disk/etcd_data_dir.cc
-    health/condition_tracker.cc health/health_monitor.cc health/peer_prober.cc
+    condition_tracker.cc health_monitor.cc peer_prober.cc
   DEPS
     synod::api synod::cluster synod::config synod::log synod::metrics synod::peers synod::storage
     synod::diagnosis synod::node_files synod::url absl::synchronization prometheus-cpp::core

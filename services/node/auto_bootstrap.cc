@@ -23,8 +23,8 @@
 #include "services/node/disk/data_dir.h"
 #include "services/node/disk/wal_dir.h"
 #include "services/node/peer_endpoint.h"
-#include "services/peers/calls/join_call.h"
-#include "services/storage/log/format/identity.h"
+#include "services/peers/join_call.h"
+#include "services/storage/log/identity.h"
 
 namespace synod::node {
 namespace {

@@ -13,9 +13,9 @@
 #include "services/cluster/membership/member_attributes.h"
 #include "services/node/disk/cluster_files.h"
 #include "services/node/disk/data_dir.h"
-#include "services/peers/calls/join_call.h"
+#include "services/peers/join_call.h"
 #include "services/storage/env.h"
-#include "services/storage/log/format/identity.h"
+#include "services/storage/log/identity.h"
 
 namespace synod::node {
 namespace {

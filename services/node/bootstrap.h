@@ -28,7 +28,7 @@
 #include "services/node/config/options.h"
 #include "services/paxos/configuration.h"
 #include "services/peers/peer_transport.h"
-#include "services/storage/log/format/identity.h"
+#include "services/storage/log/identity.h"
 
 namespace synod::node {
 

@@ -5,11 +5,11 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/steady_wait.h"
 #include "common/http/server/health_endpoint.h"
 #include "common/http/server/version_endpoint.h"
 #include "common/metrics/metrics_endpoint.h"
 #include "common/metrics/process_metrics.h"
-#include "common/sync/steady_wait.h"
 #include "services/api/status/view_service.h"
 
 namespace synod::node {

@@ -7,9 +7,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/random.h"
+#include "common/base/steady_wait.h"
 #include "common/limits/resource_limits.h"
 #include "common/metrics/process_metrics.h"
-#include "common/sync/steady_wait.h"
 #include "common/tls/tls_context.h"
 #include "services/cluster/maintenance/initial_check.h"
 #include "services/node/auto_bootstrap.h"

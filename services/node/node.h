@@ -18,7 +18,7 @@
 #include "services/node/bootstrap.h"
 #include "services/node/config/options.h"
 #include "services/node/disk/data_dir.h"
-#include "services/node/health/health_monitor.h"
+#include "services/node/health_monitor.h"
 #include "services/node/load_meter.h"
 #include "services/node/metrics.h"
 #include "services/node/peer_endpoint.h"

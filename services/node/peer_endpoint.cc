@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "services/cluster/maintenance/store_hash.h"
-#include "services/peers/calls/peer_calls.h"
+#include "services/peers/peer_calls.h"
 
 namespace synod::node {
 namespace {

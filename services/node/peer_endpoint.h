@@ -18,10 +18,10 @@
 #include "common/log/logger.h"
 #include "common/tls/tls_context.h"
 #include "services/cluster/local_member.h"
-#include "services/group/snapshot/snapshot_store.h"
+#include "services/group/pipeline/snapshot_store.h"
 #include "services/node/config/options.h"
-#include "services/peers/calls/transport_client.h"
 #include "services/peers/peer_transport.h"
+#include "services/peers/transport_client.h"
 
 namespace synod::node {
 

@@ -10,7 +10,7 @@
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
-#include "common/sync/steady_wait.h"
+#include "common/base/steady_wait.h"
 
 namespace synod::node {
 namespace {

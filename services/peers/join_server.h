@@ -1,5 +1,5 @@
 // Serves the RPCs of nodes that do not know their member ID yet: Join, Discover and AutoJoin. See
-// calls/join_call.h for the client side. These RPCs need no handshake, so they are subject to the
+// join_call.h for the client side. These RPCs need no handshake, so they are subject to the
 // limits on untrusted connections (peer_server.h).
 //
 // Thread safety: the calls run on the transport's event loop.

@@ -9,8 +9,8 @@
 #include <memory>
 
 #include "absl/status/statusor.h"
-#include "common/sync/work_pool.h"
-#include "services/group/snapshot/snapshot_source.h"
+#include "common/base/work_pool.h"
+#include "services/group/pipeline/snapshot_source.h"
 #include "services/peers/peer_transport.h"
 #include "synod/paxos/v1/peer.pb.h"
 

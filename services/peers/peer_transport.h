@@ -3,7 +3,7 @@
 // keep-alives, membership changes, store hashes and snapshots (synod/paxos/v1/peer.proto).
 //
 // Paxos messages are dropped while a peer is unreachable or its queue is full. If a connection is
-// lost, the transport redials at once and then with jittered backoff. See calls/peer_calls.h for
+// lost, the transport redials at once and then with jittered backoff. See peer_calls.h for
 // typed wrappers around Call().
 //
 // Thread safety: all methods are thread-safe, but SetPeers() must not run concurrently with itself.
@@ -32,8 +32,8 @@
 #include "services/cluster/interface/lease_query.h"
 #include "services/cluster/interface/member_change.h"
 #include "services/cluster/interface/peer_info.h"
+#include "services/group/pipeline/snapshot_source.h"
 #include "services/group/requests/timeline.h"
-#include "services/group/snapshot/snapshot_source.h"
 #include "services/kv/state_machine.h"
 #include "services/paxos/message.h"
 

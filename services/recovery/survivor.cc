@@ -15,7 +15,7 @@
 #include "services/recovery/read_only_env.h"
 #include "services/recovery/replacement.h"
 #include "services/storage/engine/value_record.h"
-#include "services/storage/log/format/identity.h"
+#include "services/storage/log/identity.h"
 
 namespace synod::recovery {
 namespace {

@@ -13,10 +13,10 @@ synod_library(storage
     disk_budget.cc durable_file.cc pacer.cc posix_direct_writer.cc posix_env.cc sealed.cc
     snapshot/snapshot.cc snapshot/snapshot_download.cc snapshot/state_directories.cc
     log/acceptor_log.cc log/log_recovery.cc log/slot_index.cc
-    log/format/identity.cc log/format/log_files.cc log/format/manifest.cc log/format/record_codec.cc
-    log/format/sequence_ranges.cc
-    log/segment/segment.cc log/segment/segment_pool.cc log/segment/segment_recovery.cc
-    log/segment/segment_scan.cc log/segment/tolerant_read.cc
+    log/identity.cc log/log_files.cc log/manifest.cc log/record_codec.cc
+    log/sequence_ranges.cc
+    log/segment.cc log/segment_pool.cc log/segment_recovery.cc
+    log/segment_scan.cc log/tolerant_read.cc
   DEPS synod::base synod::paxos absl::btree absl::synchronization Threads::Threads
   PRIVATE_DEPS synod::engine PkgConfig::xxhash)
 

@@ -12,7 +12,7 @@ struct Pattern {
   const char* description;
 };
 
-// In Debian 12's Abseil, timed waits use wall-clock deadlines (see common/sync/steady_wait.h).
+// In Debian 12's Abseil, timed waits use wall-clock deadlines (see common/base/steady_wait.h).
 constexpr std::array kPatterns = {
     Pattern{"absl::Now(", "reads the wall clock"},
     Pattern{"GetCurrentTimeNanos", "reads the wall clock"},

@@ -35,7 +35,7 @@ class CallObserver {
   // Called once for each OnCallStarted(), with the status that is returned to the client.
   virtual void OnCallFinished(Method method, const absl::Status& status,
                               absl::Duration latency) = 0;
-  // Called for every slow call (see trace/slow_request_log.h), even if it is not logged.
+  // Called for every slow call (see slow_request_log.h), even if it is not logged.
   virtual void OnSlowCall() {}
 };
 

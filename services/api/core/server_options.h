@@ -19,7 +19,7 @@
 #include "services/api/auth/passwords.h"
 #include "services/api/auth/tokens.h"
 #include "services/api/core/call_observer.h"
-#include "services/api/core/trace/write_trace.h"
+#include "services/api/core/write_trace.h"
 #include "synod/cluster/v1/cluster.pb.h"
 
 namespace synod::api {
@@ -87,7 +87,7 @@ struct ClientServerOptions {
   // large_reads.h), so that it does not block other reads.
   absl::Duration max_small_read_duration = absl::Milliseconds(500);
 
-  // A request that takes at least this long is logged (see trace/slow_request_log.h). Applies only
+  // A request that takes at least this long is logged (see slow_request_log.h). Applies only
   // to the calls that are reported to `observer`.
   absl::Duration slow_request_threshold = absl::InfiniteDuration();
   // Used by TraceWrite. Required if the backend replicates to other members.

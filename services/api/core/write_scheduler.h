@@ -16,8 +16,8 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
-#include "common/sync/lifetime_guard.h"
-#include "common/sync/steady_wait.h"
+#include "common/base/lifetime_guard.h"
+#include "common/base/steady_wait.h"
 #include "services/api/core/write_queue.h"
 #include "services/cluster/interface/backend.h"
 

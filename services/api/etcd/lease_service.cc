@@ -13,8 +13,8 @@
 #include "common/grpc/message_reader.h"
 #include "common/grpc/slow_clients.h"
 #include "etcd/lease.pb.h"
-#include "services/api/core/call/admitted_call.h"
-#include "services/api/core/call/unary_call.h"
+#include "services/api/call/admitted_call.h"
+#include "services/api/call/unary_call.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_services.h"
 

@@ -9,7 +9,7 @@
 #include "absl/strings/str_split.h"
 #include "common/etcd/etcd_version.h"
 #include "etcd/maintenance.pb.h"
-#include "services/api/core/call/unary_call.h"
+#include "services/api/call/unary_call.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_services.h"
 

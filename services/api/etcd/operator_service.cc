@@ -6,8 +6,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
-#include "services/api/core/call/unary_call.h"
-#include "services/api/core/trace/write_trace.h"
+#include "services/api/call/unary_call.h"
+#include "services/api/core/write_trace.h"
 #include "services/api/etcd/etcd_services.h"
 #include "services/cluster/interface/upgrade_readiness.h"
 #include "synod/cluster/v1/cluster.pb.h"

@@ -3,7 +3,7 @@
 #include <variant>
 
 #include "common/base/random.h"
-#include "services/api/core/call/unary_call.h"
+#include "services/api/call/unary_call.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_services.h"
 #include "synod/cluster/v1/cluster.pb.h"

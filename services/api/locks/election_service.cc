@@ -7,7 +7,7 @@
 #include "common/etcd/metadata.h"
 #include "etcd/election.pb.h"
 #include "etcd/watch.pb.h"
-#include "services/api/core/call/unary_call.h"
+#include "services/api/call/unary_call.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_codec.h"
 #include "services/api/locks/candidacy.h"

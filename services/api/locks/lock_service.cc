@@ -1,7 +1,7 @@
 #include <utility>
 
 #include "etcd/lock.pb.h"
-#include "services/api/core/call/unary_call.h"
+#include "services/api/call/unary_call.h"
 #include "services/api/core/error_table.h"
 #include "services/api/locks/candidacy.h"
 #include "services/api/locks/lock_services.h"

@@ -14,7 +14,7 @@
 
 #include "absl/status/status.h"
 #include "common/net/event_loop.h"
-#include "services/api/core/call/call.h"
+#include "services/api/call/call.h"
 #include "services/api/watch/watch_service.h"
 #include "services/watch/watcher.h"
 

@@ -24,7 +24,7 @@
 #include "common/grpc/server_call.h"
 #include "common/limits/memory_budget.h"
 #include "etcd/watch.pb.h"
-#include "services/api/core/call/admitted_call.h"
+#include "services/api/call/admitted_call.h"
 #include "services/api/core/environment.h"
 #include "services/watch/watcher.h"
 

@@ -20,7 +20,7 @@
 #include "services/cluster/interface/lease_query.h"
 #include "services/cluster/interface/member_change.h"
 #include "services/cluster/interface/peer_info.h"
-#include "services/group/snapshot/snapshot_source.h"
+#include "services/group/pipeline/snapshot_source.h"
 #include "services/kv/model/types.h"
 #include "services/paxos/message.h"
 

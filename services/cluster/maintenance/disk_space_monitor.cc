@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "common/sync/await_result.h"
+#include "common/base/await_result.h"
 #include "services/cluster/maintenance/automatic_changes.h"
 
 namespace synod::cluster {

@@ -3,7 +3,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "common/sync/await_result.h"
+#include "common/base/await_result.h"
 
 namespace synod::cluster {
 namespace {

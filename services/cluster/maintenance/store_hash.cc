@@ -1,7 +1,7 @@
 #include "services/cluster/maintenance/store_hash.h"
 
 #include "absl/strings/str_cat.h"
-#include "common/sync/await_result.h"
+#include "common/base/await_result.h"
 
 namespace synod::cluster {
 namespace {

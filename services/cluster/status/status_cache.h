@@ -17,7 +17,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
-#include "common/sync/hook.h"
+#include "common/base/hook.h"
 #include "services/cluster/interface/node_status.h"
 #include "services/cluster/interface/peer_info.h"
 #include "services/paxos/replica.h"

@@ -12,7 +12,7 @@
 #include "services/node/config/flag_definitions.h"
 #include "services/node/disk/state_sizes.h"
 #include "services/storage/disk_budget.h"
-#include "services/storage/log/format/identity.h"
+#include "services/storage/log/identity.h"
 
 namespace synod::node {
 namespace {

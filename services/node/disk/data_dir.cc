@@ -11,7 +11,7 @@
 #include "services/kv/state_machine.h"
 #include "services/node/disk/cluster_files.h"
 #include "services/storage/env.h"
-#include "services/storage/log/format/identity.h"
+#include "services/storage/log/identity.h"
 
 namespace synod::node {
 namespace {

@@ -22,7 +22,7 @@
 
 #include "absl/status/status.h"
 #include "absl/synchronization/mutex.h"
-#include "common/sync/steady_wait.h"
+#include "common/base/steady_wait.h"
 #include "services/storage/engine/value_log.h"
 
 namespace synod::storage {

@@ -11,10 +11,10 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/mutex.h"
-#include "services/storage/log/format/record_codec.h"
 #include "services/storage/log/log_recovery.h"
-#include "services/storage/log/segment/segment.h"
-#include "services/storage/log/segment/segment_pool.h"
+#include "services/storage/log/record_codec.h"
+#include "services/storage/log/segment.h"
+#include "services/storage/log/segment_pool.h"
 #include "services/storage/log/slot_index.h"
 
 namespace synod::storage {

@@ -6,8 +6,8 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "services/storage/log/format/log_files.h"
-#include "services/storage/log/segment/segment_recovery.h"
+#include "services/storage/log/log_files.h"
+#include "services/storage/log/segment_recovery.h"
 
 namespace synod::storage {
 namespace {

@@ -11,9 +11,9 @@
 
 #include "absl/status/statusor.h"
 #include "services/storage/env.h"
-#include "services/storage/log/format/identity.h"
-#include "services/storage/log/format/manifest.h"
-#include "services/storage/log/segment/segment.h"
+#include "services/storage/log/identity.h"
+#include "services/storage/log/manifest.h"
+#include "services/storage/log/segment.h"
 #include "services/storage/log/slot_index.h"
 
 namespace synod::storage {

@@ -21,7 +21,7 @@
 #include "absl/container/btree_set.h"
 #include "common/base/ids.h"
 #include "services/paxos/message.h"
-#include "services/storage/log/format/record_codec.h"
+#include "services/storage/log/record_codec.h"
 
 namespace synod::storage {
 

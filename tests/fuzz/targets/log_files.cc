@@ -1,15 +1,15 @@
 // Fuzzes the metadata files in a node's data directory: the log's identity file, the manifest that
 // stores the Paxos promises, and the state-control file, which identifies the active state
 // directory. Any file that parses must round-trip.
-#include "services/storage/log/format/log_files.h"
+#include "services/storage/log/log_files.h"
 
 #include <xxhash.h>
 
 #include <array>
 
 #include "common/base/check.h"
-#include "services/storage/log/format/identity.h"
-#include "services/storage/log/format/manifest.h"
+#include "services/storage/log/identity.h"
+#include "services/storage/log/manifest.h"
 #include "services/storage/sealed.h"
 #include "services/storage/snapshot/state_directories.h"
 #include "tests/fuzz/target.h"

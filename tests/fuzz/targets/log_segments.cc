@@ -7,7 +7,7 @@
 
 #include "common/base/bytes.h"
 #include "common/base/check.h"
-#include "services/storage/log/segment/segment_scan.h"
+#include "services/storage/log/segment_scan.h"
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {

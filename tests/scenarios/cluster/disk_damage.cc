@@ -4,7 +4,7 @@
 #include <cstdint>
 #include <optional>
 
-#include "services/storage/log/format/log_files.h"
+#include "services/storage/log/log_files.h"
 
 namespace synod::scenarios {
 namespace {

@@ -5,7 +5,7 @@
 #include <string>
 
 #include "common/base/ids.h"
-#include "services/storage/log/format/record_codec.h"
+#include "services/storage/log/record_codec.h"
 #include "tests/support/disk/fault_env.h"
 
 namespace synod::scenarios {

@@ -15,7 +15,7 @@
 #include "common/base/random.h"
 #include "services/api/locks/candidates.h"
 #include "services/cluster/local_member.h"
-#include "services/group/snapshot/snapshot_store.h"
+#include "services/group/pipeline/snapshot_store.h"
 #include "services/kv/command/command.h"
 #include "services/paxos/replica.h"
 #include "services/watch/hub.h"
@@ -155,7 +155,7 @@ class Node final : private cluster::PeerClient {
   // ID, or an empty ID if the write is rejected immediately.
   paxos::CommandId Write(kv::Command command, WriteCallback done);
   // Serves a read from a state whose revision is at least `min_revision`. This corresponds to the
-  // synod-min-revision header (api/core/call/call.h).
+  // synod-min-revision header (api/call/call.h).
   void Read(const kv::RangeRequest& request, kv::Revision min_revision, ReadCallback done);
   // Queries or renews a lease. The result is kRetry if no leader responds within `timeout`. `done`
   // runs exactly once, unless the process dies first.
@@ -167,7 +167,7 @@ class Node final : private cluster::PeerClient {
                    std::function<void()> on_granted);
 
   // Calls `done` with true once the store has reached `min_revision`, or with false if the node
-  // cannot catch up. Mirrors the admission of a Watch stream (api/core/call/admitted_call.h).
+  // cannot catch up. Mirrors the admission of a Watch stream (api/call/admitted_call.h).
   // Requires HasJoined().
   void AwaitRevision(kv::Revision min_revision, std::function<void(bool)> done);
 

@@ -12,7 +12,7 @@
 #include "common/base/ids.h"
 #include "common/base/random.h"
 #include "services/cluster/interface/peer_client.h"
-#include "services/group/snapshot/snapshot_store.h"
+#include "services/group/pipeline/snapshot_store.h"
 #include "tests/sim/node/node_options.h"
 #include "tests/sim/world/network.h"
 #include "tests/sim/world/process.h"

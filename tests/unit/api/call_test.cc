@@ -1,7 +1,7 @@
 // Tests for behavior common to all unary calls: errors, deadlines, metadata, cancellation and
 // metrics. Text() formats a status as "OK" or as "CODE message", where CODE is the numeric gRPC
 // status code.
-#include "services/api/core/call/call.h"
+#include "services/api/call/call.h"
 
 #include <gtest/gtest.h>
 

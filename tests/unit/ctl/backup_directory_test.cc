@@ -1,4 +1,4 @@
-#include "services/ctl/files/backup_directory.h"
+#include "services/ctl/commands/backup_directory.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

@@ -6,7 +6,7 @@
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/str_cat.h"
-#include "services/ctl/commands/top/frame.h"
+#include "services/ctl/commands/frame.h"
 
 namespace synod::ctl {
 namespace {

@@ -1,4 +1,4 @@
-#include "services/ctl/commands/data/txn_script.h"
+#include "services/ctl/commands/txn_script.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

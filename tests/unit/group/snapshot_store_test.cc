@@ -1,4 +1,4 @@
-#include "services/group/snapshot/snapshot_store.h"
+#include "services/group/pipeline/snapshot_store.h"
 
 #include <gtest/gtest.h>
 

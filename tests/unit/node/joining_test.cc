@@ -7,11 +7,11 @@
 #include <vector>
 
 #include "absl/synchronization/mutex.h"
-#include "common/sync/steady_wait.h"
+#include "common/base/steady_wait.h"
 #include "services/cluster/membership/identity.h"
 #include "services/node/bootstrap.h"
 #include "services/storage/env.h"
-#include "services/storage/log/format/identity.h"
+#include "services/storage/log/identity.h"
 #include "tests/support/process/temp_dir.h"
 
 namespace synod::node {

@@ -10,7 +10,7 @@
 #include <utility>
 #include <vector>
 
-#include "common/sync/steady_wait.h"
+#include "common/base/steady_wait.h"
 #include "services/node/disk/data_dir.h"
 #include "tests/support/manual_clock.h"
 #include "tests/support/process/temp_dir.h"

@@ -16,7 +16,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/mutex.h"
-#include "common/sync/await_result.h"
+#include "common/base/await_result.h"
 #include "services/node/node.h"
 #include "tests/support/await.h"
 #include "tests/support/process/tcp_ports.h"

@@ -15,7 +15,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "services/group/snapshot/snapshot_store.h"
+#include "services/group/pipeline/snapshot_store.h"
 #include "services/kv/command/command.h"
 #include "services/node/disk/rocksdb_state_store.h"
 #include "services/peers/peer_transport.h"

@@ -1,4 +1,4 @@
-#include "services/peers/calls/lease_link.h"
+#include "services/peers/lease_link.h"
 
 #include <gtest/gtest.h>
 

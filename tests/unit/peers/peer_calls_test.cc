@@ -1,6 +1,6 @@
 // Tests the RPCs between members: joining the cluster, fetching a snapshot, fetching a store hash
 // and changing the membership.
-#include "services/peers/calls/peer_calls.h"
+#include "services/peers/peer_calls.h"
 
 #include <gtest/gtest.h>
 
@@ -14,7 +14,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "services/peers/calls/join_call.h"
+#include "services/peers/join_call.h"
 #include "synod/paxos/v1/peer.pb.h"
 #include "tests/support/await.h"
 #include "tests/unit/peers/peer_node.h"

@@ -15,8 +15,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/mutex.h"
-#include "common/sync/steady_wait.h"
-#include "services/peers/calls/peer_calls.h"
+#include "common/base/steady_wait.h"
+#include "services/peers/peer_calls.h"
 #include "services/peers/peer_transport.h"
 
 namespace synod::peers {

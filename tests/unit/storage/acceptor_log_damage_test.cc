@@ -11,8 +11,8 @@
 #include <utility>
 
 #include "services/storage/log/acceptor_log.h"
-#include "services/storage/log/format/log_files.h"
-#include "services/storage/log/format/record_codec.h"
+#include "services/storage/log/log_files.h"
+#include "services/storage/log/record_codec.h"
 #include "tests/unit/storage/support/damaged_log.h"
 
 namespace synod::storage {

@@ -15,7 +15,7 @@
 
 #include "common/base/random.h"
 #include "services/storage/log/acceptor_log.h"
-#include "services/storage/log/format/record_codec.h"
+#include "services/storage/log/record_codec.h"
 #include "tests/unit/storage/support/damaged_log.h"
 
 namespace synod::storage {

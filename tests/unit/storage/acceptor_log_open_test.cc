@@ -9,7 +9,7 @@
 #include <memory>
 #include <string>
 
-#include "services/storage/log/format/log_files.h"
+#include "services/storage/log/log_files.h"
 #include "tests/unit/storage/support/acceptor_log_fixture.h"
 #include "tests/unit/storage/support/next_format.h"
 

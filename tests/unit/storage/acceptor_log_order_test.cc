@@ -8,8 +8,8 @@
 #include <string>
 
 #include "common/base/random.h"
-#include "services/storage/log/format/log_files.h"
-#include "services/storage/log/format/record_codec.h"
+#include "services/storage/log/log_files.h"
+#include "services/storage/log/record_codec.h"
 #include "tests/unit/storage/support/acceptor_log_fixture.h"
 
 namespace synod::storage {

@@ -13,7 +13,7 @@
 
 #include "common/base/random.h"
 #include "services/storage/log/acceptor_log.h"
-#include "services/storage/log/format/log_files.h"
+#include "services/storage/log/log_files.h"
 #include "tests/support/disk/fault_env.h"
 #include "tests/unit/storage/support/log_model.h"
 

@@ -8,7 +8,7 @@
 
 #include <string>
 
-#include "services/storage/log/format/log_files.h"
+#include "services/storage/log/log_files.h"
 #include "tests/unit/storage/support/acceptor_log_fixture.h"
 
 namespace synod::storage {

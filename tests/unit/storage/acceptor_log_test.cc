@@ -8,8 +8,8 @@
 #include <vector>
 
 #include "absl/synchronization/mutex.h"
-#include "services/storage/log/format/log_files.h"
-#include "services/storage/log/segment/segment_pool.h"
+#include "services/storage/log/log_files.h"
+#include "services/storage/log/segment_pool.h"
 #include "tests/support/process/temp_dir.h"
 #include "tests/unit/storage/support/acceptor_log_fixture.h"
 

@@ -16,9 +16,9 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "services/storage/env.h"
-#include "services/storage/log/format/log_files.h"
-#include "services/storage/log/format/manifest.h"
-#include "services/storage/log/format/record_codec.h"
+#include "services/storage/log/log_files.h"
+#include "services/storage/log/manifest.h"
+#include "services/storage/log/record_codec.h"
 #include "services/storage/sealed.h"
 #include "tests/support/process/temp_dir.h"
 

@@ -1,4 +1,4 @@
-#include "services/storage/log/segment/segment_scan.h"
+#include "services/storage/log/segment_scan.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "services/storage/log/format/record_codec.h"
+#include "services/storage/log/record_codec.h"
 #include "tests/unit/storage/support/log_model.h"
 
 namespace synod::storage {

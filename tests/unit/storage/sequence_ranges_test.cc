@@ -1,4 +1,4 @@
-#include "services/storage/log/format/sequence_ranges.h"
+#include "services/storage/log/sequence_ranges.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

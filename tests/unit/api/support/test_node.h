@@ -12,7 +12,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "common/base/clock.h"
-#include "common/sync/hook.h"
+#include "common/base/hook.h"
 #include "services/cluster/interface/backend.h"
 #include "services/kv/state_machine.h"
 #include "services/storage/engine/engine.h"

@@ -9,7 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "balancer/admin/admin_server.h"
 #include "balancer/admin/status_handlers.h"
-#include "common/sync/steady_wait.h"
+#include "common/base/steady_wait.h"
 #include "gmock/gmock.h"
 #include "grpc/health/v1/health.grpc.pb.h"
 #include "gtest/gtest.h"

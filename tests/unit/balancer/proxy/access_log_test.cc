@@ -1,4 +1,4 @@
-#include "balancer/proxy/logging/access_log.h"
+#include "balancer/proxy/access_log.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

@@ -1,6 +1,6 @@
 // Tests SteadyCondVar and Event, whose timeouts use the monotonic clock. A test cannot change the
 // system clock, so these tests check only that waits end at the right time.
-#include "common/sync/steady_wait.h"
+#include "common/base/steady_wait.h"
 
 #include <thread>
 

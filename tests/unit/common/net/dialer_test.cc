@@ -13,9 +13,9 @@
 #include <vector>
 
 #include "common/base/clock.h"
+#include "common/base/steady_wait.h"
+#include "common/base/work_pool.h"
 #include "common/net/backoff.h"
-#include "common/sync/steady_wait.h"
-#include "common/sync/work_pool.h"
 
 namespace synod {
 namespace {

@@ -1,0 +1,69 @@
+// The access log, which has one JSON line for each selected call. docs/operating/tracing.md lists
+// the fields. The only request headers that it reveals are the path, the user agent and the trace
+// context.
+//
+// A background thread writes the lines. If the output is too slow, lines are dropped and counted,
+// so a worker never waits for I/O.
+//
+// Thread safety: safe for concurrent use.
+#ifndef SYNOD_BALANCER_PROXY_ACCESS_LOG_H_
+#define SYNOD_BALANCER_PROXY_ACCESS_LOG_H_
+
+#include <cstdint>
+
+#include "absl/status/status.h"
+#include "absl/strings/string_view.h"
+#include "absl/time/time.h"
+#include "common/base/clock.h"
+#include "common/base/random.h"
+#include "common/http/header_list.h"
+#include "common/log/logger.h"
+#include "common/log/repeat_limiter.h"
+
+namespace synod::balancer {
+
+struct AccessLogOptions {
+  // One in this many ordinary calls is logged, or none if the value is 0. Calls that are traced,
+  // failed or slow are not subject to sampling.
+  int sample_one_in = 1;
+  absl::Duration slow_threshold = absl::Milliseconds(250);  // Zero means that no call is slow.
+  // Applies to each of the four kinds of calls separately, so that one kind cannot hide another.
+  int max_lines_per_second = 1000;
+};
+
+struct AccessRecord {
+  const HeaderList& request_headers;
+  absl::StatusCode code = absl::StatusCode::kOk;
+  absl::string_view client = {};
+  absl::string_view backend = {};  // The last attempt's backend. Empty if none was available.
+  uint64_t attempts = 0;
+  absl::Duration duration = {};  // Measured from the request headers.
+  absl::Duration latency = {};   // Measured from the end of the request. Zero for a stream.
+  uint64_t request_bytes = 0;
+  uint64_t response_bytes = 0;
+};
+
+class AccessLog {
+ public:
+  // `clock` must outlive the log. The destructor waits until all lines have been written.
+  AccessLog(const AccessLogOptions& options, const Clock* clock, Logger::Sink sink);
+
+  // Logs a completed call if it is selected. `random` belongs to the calling thread.
+  void Record(const AccessRecord& call, Random& random);
+
+  // Returns the number of lines dropped because the output was too slow.
+  uint64_t dropped_total() const { return logger_.dropped_total(); }
+
+ private:
+  // Returns why `call` is logged, or an empty string if it is not logged.
+  absl::string_view Select(const AccessRecord& call, bool is_traced, Random& random) const;
+
+  const AccessLogOptions options_;
+  const Clock* const clock_;
+  RepeatLimiter limiter_;
+  Logger logger_;
+};
+
+}  // namespace synod::balancer
+
+#endif  // SYNOD_BALANCER_PROXY_ACCESS_LOG_H_

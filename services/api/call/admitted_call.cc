@@ -1,0 +1,157 @@
+#include "services/api/call/admitted_call.h"
+
+#include <algorithm>
+#include <memory>
+#include <utility>
+
+#include "absl/hash/hash.h"
+#include "absl/strings/numbers.h"
+#include "common/etcd/metadata.h"
+#include "common/etcd/outcome.h"
+#include "services/api/call/call_audit.h"
+#include "services/api/core/error_table.h"
+
+namespace synod::api {
+namespace {
+
+// Maximum decompressed message size for callers that are admitted without credentials.
+constexpr size_t kMaxAnonymousMessageBytes = 64 << 10;
+
+// Deciding whether to admit a call may take at most this fraction of the client's timeout, so that
+// a rejection reaches the client before its deadline.
+constexpr double kAdmissionTimeoutFraction = 0.8;
+
+// Returns whether anyone may call `method`. Credentials are ignored for these methods, because
+// clients still send their old, possibly invalid token when they request a new one.
+bool IsPublic(Method method) {
+  return method == Method::kAuthenticate || method == Method::kAuthStatus;
+}
+
+// Returns whether `method` rejects unauthenticated callers. As in etcd, an unauthenticated Watch
+// stream stays open, but each request to create a watcher is denied. Clients respond to the denial
+// by refreshing their token.
+bool RequiresUser(Method method) {
+  return !IsPublic(method) && method != Method::kWatch;
+}
+
+bool IsLongLived(Method method) {
+  return etcd::GetMethodInfo(method).kind == etcd::MethodKind::kStream;
+}
+
+}  // namespace
+
+bool IsQuorumUnavailable(group::Failure failure) {
+  return failure == group::Failure::kNoLeader || failure == group::Failure::kTimeout ||
+         failure == group::Failure::kTimeoutLeaderFailed;
+}
+
+AdmittedCall::AdmittedCall(const LoopEnvironment& environment, Method method,
+                           const GrpcCallArgs& args)
+    : GrpcCall(args),
+      loop_environment_(environment),
+      method_(method),
+      remote_host_(args.connection->host()),
+      authorizer_(&request_headers(), environment.server.CertificateName(args),
+                  environment.server.tokens.get()) {}
+
+AdmittedCall::~AdmittedCall() {
+  if (stream_reservation_.has_value()) loop_environment_.revocation_monitor.Remove(this);
+}
+
+void AdmittedCall::OnStart() {  // See admitted_call.h for how admission works.
+  TryAdmit(std::nullopt);
+}
+
+void AdmittedCall::TryAdmit(std::optional<group::Failure> read_result) {
+  const CallEnvironment& server = loop_environment_.server;
+  if (!server.startup_gate.is_open()) return AdmitWhileStarting(read_result);
+  if (IsPublic(method_)) return Accept(/*anonymous=*/true);
+  const std::shared_ptr<const kv::ReadView> view = server.backend->View();
+  if (method_ == Method::kWatch && IsBehindClient(*view)) {
+    if (!read_result.has_value()) return RetryAfterLinearizableRead(server.options.request_timeout);
+    return Reject(*read_result == group::Failure::kNone ? ToStatus(kv::Error::kFutureRevision)
+                                                        : ToStatus(*read_result));
+  }
+  if (!view->auth().enabled()) return Accept(/*anonymous=*/false);
+
+  absl::StatusOr<kv::Principal> principal = authorizer_.Authenticate(view->auth());
+  if (principal.ok()) {
+    ClientId user_client_id = client();
+    user_client_id.principal = absl::HashOf(absl::string_view("user"), principal->user);
+    ChargeTo(user_client_id);
+    authorizer_.set_admitted_principal(*std::move(principal));
+    return Accept(/*anonymous=*/false);
+  }
+  if (!read_result.has_value()) return RetryAfterLinearizableRead(server.options.request_timeout);
+  const bool is_auth_failure_final =
+      *read_result == group::Failure::kNone || IsQuorumUnavailable(*read_result);
+  // An audited call is recorded when it ends.
+  if (is_auth_failure_final && absl::IsUnauthenticated(principal.status()) && !IsAudited(method_)) {
+    AuditCall(*this, AuditOutcome::kDenied, principal.status());
+  }
+  if (!RequiresUser(method_)) return Accept(/*anonymous=*/true);
+  if (is_auth_failure_final) return Reject(principal.status());
+  if (*read_result != group::Failure::kTimeoutNotApplied) return Reject(ToStatus(*read_result));
+  // Report the timeout as an expired client deadline, not as a fault of this node. Otherwise, a
+  // caller without valid credentials could make this member appear unhealthy.
+  Reject(etcd::WithOutcome(ToStatus(*read_result), etcd::Reason::kDeadline,
+                           etcd::Execution::kNotExecuted));
+}
+
+bool AdmittedCall::IsBehindClient(const kv::ReadView& view) const {
+  kv::Revision min_revision = 0;
+  return absl::SimpleAtoi(Metadata(etcd::kMinRevisionKey), &min_revision) &&
+         view.revision() < min_revision;
+}
+
+void AdmittedCall::AdmitWhileStarting(std::optional<group::Failure> read_result) {
+  CallEnvironment& server = loop_environment_.server;
+  const bool is_status_call = method_ == Method::kStatus;
+  if (!read_result.has_value()) {
+    constexpr absl::Duration kMaxStatusWait = absl::Milliseconds(200);
+    return RetryAfterLinearizableRead(is_status_call ? kMaxStatusWait
+                                                     : server.options.quorum_contact_timeout);
+  }
+  if (*read_result == group::Failure::kNone) {
+    server.startup_gate.Open();
+    return TryAdmit(read_result);
+  }
+  if (is_status_call) return Accept(/*anonymous=*/true);  // StatusCall sends a minimal response.
+  const bool has_etcd_equivalent =
+      *read_result == group::Failure::kNoLeader || *read_result == group::Failure::kStopped;
+  Reject(has_etcd_equivalent ? ToStatus(*read_result) : StillStartingError());
+}
+
+void AdmittedCall::RetryAfterLinearizableRead(absl::Duration max_wait) {
+  PauseRequest();
+  const absl::Duration deadline = loop_environment_.server.backend->Now() +
+                                  std::min(max_wait, timeout() * kAdmissionTimeoutFraction);
+  loop_environment_.read_gate.Await(client(), deadline, [this](group::Failure failure) {
+    ResumeRequest([this, failure] { TryAdmit(failure); });
+  });
+}
+
+void AdmittedCall::Accept(bool anonymous) {
+  anonymous_ = anonymous;
+  if (anonymous) SetMaxMessageBytes(kMaxAnonymousMessageBytes);
+  if (IsLongLived(method_)) {
+    CallEnvironment& server = loop_environment_.server;
+    stream_reservation_.emplace(anonymous ? &server.anonymous_stream_budget : &server.stream_budget,
+                                client());
+    if (!stream_reservation_->Resize(1)) return Reject(ToStatus(group::Failure::kOverloaded));
+    loop_environment_.revocation_monitor.Add(this);
+  }
+  OnAdmitted();
+}
+
+void AdmittedCall::CheckCredentials(const kv::AuthStore& auth_store) {
+  if (const kv::Principal& admitted = authorizer_.admitted_principal(); !admitted.user.empty()) {
+    if (!HasCurrentCredentials(admitted, auth_store))
+      AbortWithStatus(ToStatus(errors::kInvalidAuthToken));
+  } else if (RequiresUser(method_)) {  // Authentication was enabled after admission.
+    if (const auto principal = authorizer_.Authenticate(auth_store); !principal.ok())
+      AbortWithStatus(principal.status());
+  }
+}
+
+}  // namespace synod::api

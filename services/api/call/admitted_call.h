@@ -1,0 +1,88 @@
+// Base class of all etcd API calls. It admits or rejects a call, using only the gRPC metadata. The
+// decision is made before any message is decompressed or parsed, and before the method reserves any
+// resources.
+//
+// Admission authenticates the caller and determines which client is charged for the call's
+// resources. Authorization depends on the request, so it is left to each method (see authorizer.h).
+// Authentication can fail merely because the local auth store is stale. Before rejecting a call,
+// the member therefore performs a linearizable read and tries again.
+//
+// Thread safety: same as GrpcCall. After admission, any thread may use the const methods.
+#ifndef SYNOD_SERVICES_API_CALL_ADMITTED_CALL_H_
+#define SYNOD_SERVICES_API_CALL_ADMITTED_CALL_H_
+
+#include <optional>
+#include <string>
+
+#include "absl/status/status.h"
+#include "absl/time/time.h"
+#include "common/etcd/methods.h"
+#include "common/grpc/server_call.h"
+#include "common/limits/memory_budget.h"
+#include "services/api/auth/revocation_monitor.h"
+#include "services/api/call/authorizer.h"
+#include "services/api/core/environment.h"
+#include "services/group/requests/outcome.h"
+#include "services/kv/auth/auth_store.h"
+
+namespace synod::api {
+
+// Returns whether `failure`, the result of a linearizable read, indicates that no quorum is
+// available. In that case, the member falls back on its local state to authorize the caller.
+bool IsQuorumUnavailable(group::Failure failure);
+
+class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
+ public:
+  // `environment` must outlive the call.
+  AdmittedCall(const LoopEnvironment& environment, etcd::Method method, const GrpcCallArgs& args);
+  ~AdmittedCall() override;
+
+  etcd::Method method() const { return method_; }
+  CallEnvironment& environment() const { return loop_environment_.server; }
+  // Returns the ReadGate (see read_gate.h) of the call's event loop.
+  ReadGate& read_gate() const { return loop_environment_.read_gate; }
+  const Authorizer& authorizer() const { return authorizer_; }
+  // Returns the IP address of the connection's remote end, which may be a balancer.
+  const std::string& remote_host() const { return remote_host_; }
+  using GrpcCall::cancelled;
+  using GrpcCall::Metadata;
+
+ protected:
+  // Returns whether the call was admitted without authentication.
+  bool is_anonymous() const { return anonymous_; }
+
+  // Runs before the first message, unless the call is rejected or canceled first.
+  virtual void OnAdmitted() {}
+  // Ends a call that was not admitted. The default implementation sends `status` and then runs
+  // OnCancel().
+  virtual void Reject(const absl::Status& status) { AbortWithStatus(status); }
+
+ private:
+  void OnStart() final;
+  void CheckCredentials(const kv::AuthStore& auth_store) final;
+
+  // Admits or rejects the call, or schedules another attempt. `read_result` is nullopt on the first
+  // attempt. On a retry, it is the result of the linearizable read that the call waited for.
+  void TryAdmit(std::optional<group::Failure> read_result);
+  // Returns true if `view` is older than the client's synod-min-revision. A Watch stream is not
+  // admitted until the member has caught up, so that its responses never report an older revision.
+  bool IsBehindClient(const kv::ReadView& view) const;
+
+  // Handles a call that arrives before the member has completed its first linearizable read. The
+  // call waits briefly for that read to succeed, so that clients do not get errors during the first
+  // election.
+  void AdmitWhileStarting(std::optional<group::Failure> read_result);
+  void RetryAfterLinearizableRead(absl::Duration max_wait);
+  void Accept(bool anonymous);
+
+  const LoopEnvironment& loop_environment_;
+  const etcd::Method method_;
+  const std::string& remote_host_;  // Owned by the connection, which outlives the call.
+  Authorizer authorizer_;
+  std::optional<MemoryShare> stream_reservation_;  // Held by long-lived calls only.
+  bool anonymous_ = false;
+};
+
+}  // namespace synod::api
+
+#endif  // SYNOD_SERVICES_API_CALL_ADMITTED_CALL_H_

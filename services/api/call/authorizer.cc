@@ -1,0 +1,38 @@
+#include "services/api/call/authorizer.h"
+
+#include <optional>
+#include <utility>
+
+#include "common/etcd/metadata.h"
+#include "services/api/core/error_table.h"
+
+namespace synod::api {
+
+Credentials Authorizer::credentials() const {
+  return {metadata_.Get(etcd::kTokenKey), metadata_.Get(etcd::kAuthorizationKey),
+          certificate_name_};
+}
+
+absl::StatusOr<kv::Principal> Authorizer::Identify(const kv::AuthStore& auth_store) const {
+  if (HasCurrentCredentials(admitted_principal_, auth_store)) return admitted_principal_;
+  std::optional<kv::Principal> principal = ResolvePrincipal(credentials(), tokens_, auth_store);
+  if (!principal.has_value()) return ToStatus(errors::kInvalidAuthToken);
+  return *std::move(principal);
+}
+
+absl::StatusOr<kv::Principal> Authorizer::Authenticate(const kv::AuthStore& auth_store) const {
+  absl::StatusOr<kv::Principal> principal = Identify(auth_store);
+  if (principal.ok() && principal->user.empty()) return ToStatus(kv::Error::kUserEmpty);
+  return principal;
+}
+
+absl::Status Authorizer::Authorize(const kv::RequiredAccess& access, const kv::ReadView& view,
+                                   kv::IsCancelled is_cancelled) const {
+  if (!view.auth().enabled() || access.level == kv::RequiredAccess::Level::kPublic)
+    return absl::OkStatus();
+  const absl::StatusOr<kv::Principal> principal = Identify(view.auth());
+  return principal.ok() ? ToStatus(view.Authorize(*principal, access, is_cancelled))
+                        : principal.status();
+}
+
+}  // namespace synod::api

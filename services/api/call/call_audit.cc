@@ -1,0 +1,162 @@
+#include "services/api/call/call_audit.h"
+
+#include <arpa/inet.h>
+
+#include <string>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "absl/strings/strip.h"
+#include "common/etcd/metadata.h"
+#include "common/etcd/outcome.h"
+#include "common/net/url.h"
+#include "etcd/auth.pb.h"
+#include "etcd/cluster.pb.h"
+#include "etcd/kv.pb.h"
+#include "etcd/maintenance.pb.h"
+#include "services/api/core/error_table.h"
+#include "synod/cluster/v1/cluster.pb.h"
+
+namespace synod::api {
+namespace {
+
+namespace pb = etcdserverpb;
+using google::protobuf::Message;
+
+// Returns null if `message` has another type.
+template <class Request>
+const Request* RequestAs(const Message* message) {
+  return dynamic_cast<const Request*>(message);
+}
+
+AuditRecord::Details AuthDetails(const Message* message) {
+  if (const auto* request = RequestAs<pb::AuthenticateRequest>(message))
+    return {{"target_user", request->name()}};
+  if (const auto* request = RequestAs<pb::AuthUserAddRequest>(message))
+    return {{"target_user", request->name()}};
+  if (const auto* request = RequestAs<pb::AuthUserDeleteRequest>(message))
+    return {{"target_user", request->name()}};
+  if (const auto* request = RequestAs<pb::AuthUserChangePasswordRequest>(message))
+    return {{"target_user", request->name()}};
+  if (const auto* request = RequestAs<pb::AuthUserGrantRoleRequest>(message))
+    return {{"target_user", request->user()}, {"role", request->role()}};
+  if (const auto* request = RequestAs<pb::AuthUserRevokeRoleRequest>(message))
+    return {{"target_user", request->name()}, {"role", request->role()}};
+  if (const auto* request = RequestAs<pb::AuthRoleAddRequest>(message))
+    return {{"role", request->name()}};
+  if (const auto* request = RequestAs<pb::AuthRoleDeleteRequest>(message))
+    return {{"role", request->role()}};
+  if (const auto* request = RequestAs<pb::AuthRoleGrantPermissionRequest>(message)) {
+    return {{"role", request->name()},
+            {"permission", authpb::Permission::Type_Name(request->perm().permtype())},
+            {"key", request->perm().key()},
+            {"range_end", request->perm().range_end()}};
+  }
+  if (const auto* request = RequestAs<pb::AuthRoleRevokePermissionRequest>(message))
+    return {
+        {"role", request->role()}, {"key", request->key()}, {"range_end", request->range_end()}};
+  return {};
+}
+
+// Invalid URLs are omitted, because they may contain credentials.
+template <class Request>
+std::string ValidPeerUrls(const Request& request) {
+  const auto urls = NormalizePeerUrls({request.peerurls().begin(), request.peerurls().end()});
+  return urls.ok() ? absl::StrJoin(*urls, ",") : "";
+}
+
+AuditRecord::Details RequestDetails(const Message* message, const MemberNames& names) {
+  const auto member = [&names](uint64_t id, AuditRecord::Details details = {}) {
+    details.insert(details.begin(),
+                   {{"member", names.NameOf(NodeId(id))}, {"member_id", HexId(NodeId(id))}});
+    return details;
+  };
+  if (const auto* request = RequestAs<pb::MemberAddRequest>(message)) {
+    return {{"peer_urls", ValidPeerUrls(*request)},
+            {"learner", request->islearner() ? "true" : "false"}};
+  }
+  if (const auto* request = RequestAs<pb::MemberRemoveRequest>(message))
+    return member(request->id());
+  if (const auto* request = RequestAs<pb::MemberUpdateRequest>(message))
+    return member(request->id(), {{"peer_urls", ValidPeerUrls(*request)}});
+  if (const auto* request = RequestAs<pb::MemberPromoteRequest>(message))
+    return member(request->id());
+  if (const auto* request = RequestAs<pb::MoveLeaderRequest>(message))
+    return member(request->targetid());
+  if (const auto* request = RequestAs<pb::AlarmRequest>(message)) {
+    return member(request->memberid(),
+                  {{"alarm", pb::AlarmType_Name(request->alarm())},
+                   {"change", pb::AlarmRequest::AlarmAction_Name(request->action())}});
+  }
+  if (const auto* request = RequestAs<pb::CompactionRequest>(message))
+    return {{"revision", absl::StrCat(request->revision())}};
+  if (const auto* request = RequestAs<cluster::v1::RecordBackupRequest>(message))
+    return {{"revision", absl::StrCat(request->revision())}};
+  return AuthDetails(message);
+}
+
+// Health checks list the alarms all the time. If the request has not been read, the call counts as
+// such a query unless it was denied.
+bool IsAlarmQuery(Method method, AuditOutcome outcome, const Message* message) {
+  if (method != Method::kAlarm || outcome == AuditOutcome::kDenied) return false;
+  const auto* request = RequestAs<pb::AlarmRequest>(message);
+  return request == nullptr || request->action() == pb::AlarmRequest::GET;
+}
+
+std::string AuthenticatedUser(const AdmittedCall& call, AuditOutcome outcome,
+                              const Message* message) {
+  if (const auto* login = RequestAs<pb::AuthenticateRequest>(message)) {
+    return outcome == AuditOutcome::kSuccess ? login->name() : "";
+  }
+  const std::string& user = call.authorizer().admitted_principal().user;
+  if (!user.empty() || outcome == AuditOutcome::kDenied || outcome == AuditOutcome::kFailure) {
+    return user;
+  }
+  // Authentication may have been enabled after the call was admitted.
+  const auto view = call.environment().backend->View();
+  return call.authorizer().Identify(view->auth()).value_or(kv::Principal()).user;
+}
+
+// Returns the client's IP address according to a balancer, or an empty string. Balancers of earlier
+// releases send a hash instead of the address.
+std::string ForwardedAddress(const AdmittedCall& call) {
+  const absl::string_view client = call.Metadata(etcd::kClientKey);
+  const std::string host(client.substr(0, client.find('/')));
+  const std::string ipv6(absl::StripSuffix(absl::StripPrefix(host, "["), "]"));
+  in6_addr address;
+  const bool is_address = inet_pton(AF_INET, host.c_str(), &address) == 1 ||
+                          inet_pton(AF_INET6, ipv6.c_str(), &address) == 1;
+  return is_address ? host : "";
+}
+
+}  // namespace
+
+AuditOutcome CallAuditOutcome(const absl::Status& status, bool started) {
+  // etcd reports these two denials as INVALID_ARGUMENT.
+  if (status == ToStatus(errors::kAuthFailed) || status == ToStatus(kv::Error::kUserEmpty)) {
+    return AuditOutcome::kDenied;
+  }
+  if (started && !status.ok() && etcd::OutcomeOf(status).execution == etcd::Execution::kUnknown) {
+    return AuditOutcome::kUnknown;
+  }
+  return AuditOutcomeOf(status);
+}
+
+void AuditCall(const AdmittedCall& call, AuditOutcome outcome, const absl::Status& status,
+               const Message* request) {
+  Logger* const logger = call.environment().options.logger;
+  const Method method = call.method();
+  if (logger == nullptr || IsAlarmQuery(method, outcome, request)) return;
+  const absl::string_view path = etcd::GetMethodInfo(method).path;
+  logger->Audit({.action = path.substr(path.rfind('/') + 1),
+                 .outcome = outcome,
+                 .is_authentication = method == Method::kAuthenticate || !IsAudited(method),
+                 .user = AuthenticatedUser(call, outcome, request),
+                 .certificate = std::string(call.authorizer().credentials().certificate_name),
+                 .client = call.remote_host(),
+                 .forwarded_for = ForwardedAddress(call),
+                 .details = RequestDetails(request, logger->member_names()),
+                 .error = std::string(status.message())});
+}
+
+}  // namespace synod::api

@@ -1,0 +1,62 @@
+// Writes the audit records (see common/log/audit_record.h) of logins and administrative calls.
+//
+// A record is written when the node finishes a call, not when the client receives the response, so
+// a client cannot avoid the record by disconnecting.
+//
+// Thread safety: the functions may be called by whichever thread is handling the call.
+#ifndef SYNOD_SERVICES_API_CALL_CALL_AUDIT_H_
+#define SYNOD_SERVICES_API_CALL_CALL_AUDIT_H_
+
+#include "absl/status/status.h"
+#include "common/etcd/methods.h"
+#include "common/log/audit_record.h"
+#include "services/api/call/admitted_call.h"
+
+namespace synod::api {
+
+// Returns whether calls to `method` are recorded. Calls to other methods are recorded only if they
+// present an invalid token.
+constexpr bool IsAudited(etcd::Method method) {
+  using enum etcd::Method;
+  switch (method) {
+    case kAuthenticate:
+    case kAuthEnable:
+    case kAuthDisable:
+    case kUserAdd:
+    case kUserDelete:
+    case kUserChangePassword:
+    case kUserGrantRole:
+    case kUserRevokeRole:
+    case kRoleAdd:
+    case kRoleDelete:
+    case kRoleGrantPermission:
+    case kRoleRevokePermission:
+    case kMemberAdd:
+    case kMemberRemove:
+    case kMemberUpdate:
+    case kMemberPromote:
+    case kMoveLeader:
+    case kAlarm:
+    case kCompact:
+    case kDefragment:
+    case kSnapshot:
+    case kRecordBackup:
+    case kFinalizeUpgrade:
+      return true;
+    default:
+      return false;
+  }
+}
+
+// Classifies the final status of a call. `started` is true if the caller was authorized and the
+// operation was started. Only then can a failed call have had an effect.
+AuditOutcome CallAuditOutcome(const absl::Status& status, bool started);
+
+// Writes a record for `call`. `request` is the request message of the call's method, or null if the
+// request has not been read. Only fields that cannot contain secrets are copied from it.
+void AuditCall(const AdmittedCall& call, AuditOutcome outcome, const absl::Status& status,
+               const google::protobuf::Message* request = nullptr);
+
+}  // namespace synod::api
+
+#endif  // SYNOD_SERVICES_API_CALL_CALL_AUDIT_H_

@@ -1,0 +1,154 @@
+#include "services/api/call/write_submitter.h"
+
+#include <cstddef>
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <utility>
+
+#include "absl/hash/hash.h"
+#include "absl/status/statusor.h"
+#include "absl/strings/str_cat.h"
+#include "services/api/core/error_table.h"
+#include "services/kv/auth/access.h"
+#include "services/kv/command/apply_cost.h"
+#include "services/kv/command/validate.h"
+#include "services/kv/dedup/request_id.h"
+
+namespace synod::api {
+namespace {
+
+// The limit leaves room for two UUIDs. It is kept small because replicas store the IDs of recent
+// writes.
+constexpr size_t kMaxRequestIdBytes = 80;
+
+}  // namespace
+
+absl::Status WriteSubmitter::SetRequestId(absl::string_view request_id) {
+  if (request_id.size() > kMaxRequestIdBytes) {
+    return absl::InvalidArgumentError(absl::StrCat("synod: synod-request-id is too long (",
+                                                   request_id.size(), " bytes, limit ",
+                                                   kMaxRequestIdBytes, ")"));
+  }
+  if (request_id.data() != nullptr && !kv::ParseRequestId(request_id).has_value()) {
+    return absl::InvalidArgumentError(absl::StrCat(
+        "synod: invalid synod-request-id '", request_id,
+        "'; must be REVISION/TEXT, where REVISION is a store revision observed before the first "
+        "attempt and TEXT is unique to this write"));
+  }
+  header_.request_id = std::string(request_id);
+  return absl::OkStatus();
+}
+
+void WriteSubmitter::Submit(kv::Request request) {
+  if (Precheck(request).ok()) return Schedule(std::move(request));
+  // The local state may be stale: an alarm may have been cleared, or the user may have been granted
+  // permission. Check again after a linearizable read. Unlike a proposal, the read adds nothing to
+  // the log.
+  call_.read_gate().Await(call_.client(), deadline_.value(),
+                          [this, request = std::move(request)](group::Failure failure) mutable {
+                            if (failure != group::Failure::kNone) return FailWith(failure);
+                            Recheck(std::move(request));
+                          });
+}
+
+void WriteSubmitter::Recheck(kv::Request request) {
+  const absl::Status rejection = Precheck(request);
+  if (rejection.ok()) return Schedule(std::move(request));
+  if (header_.is_deduplicated() &&
+      backend().CheckAdmission(request, header_) == kv::Error::kNoSpace) {
+    return HandleRetryDuringNoSpaceAlarm(std::move(request));
+  }
+  owner_.Fail(rejection);
+}
+
+void WriteSubmitter::HandleRetryDuringNoSpaceAlarm(kv::Request request) {
+  const std::shared_ptr<const kv::ReadView> view = backend().View();
+  absl::StatusOr<kv::Principal> principal = call_.authorizer().Identify(view->auth());
+  if (!principal.ok()) return owner_.Fail(principal.status());
+  header_.principal = *std::move(principal);
+  auto [error, result] = view->FindRetryResult({std::move(request), header_});
+  if (error == kv::Error::kNone) error = result ? result->error : kv::Error::kNoSpace;
+  if (error != kv::Error::kNone) return owner_.Fail(ToStatus(error));
+  has_written_ = true;
+  owner_.OnApplied(*std::move(result));
+}
+
+absl::Status WriteSubmitter::Precheck(const kv::Request& request) {
+  kv::Error error = backend().CheckAdmission(request, header_);
+  if (error != kv::Error::kUserEmpty) return ToStatus(error);  // kUserEmpty: a user is required.
+  const std::shared_ptr<const kv::ReadView> view = backend().View();
+  absl::StatusOr<kv::Principal> principal = call_.authorizer().Identify(view->auth());
+  if (!principal.ok()) return principal.status();
+  header_.principal = *std::move(principal);
+  error = backend().CheckAdmission(request, header_);
+  if (error != kv::Error::kNone || !view->auth().enabled()) return ToStatus(error);
+  // Check permissions now, so that a write that would be denied does not take up space in the log.
+  // This check skips the keys attached to leases, because they would have to be read from the
+  // store. The state machine performs the full check.
+  kv::RequiredAccess access = kv::RequiredAccessFor(request);
+  access.leases.clear();
+  error = view->Authorize(header_.principal, access, [] { return false; });
+  if (error != kv::Error::kNone) header_.principal = {};  // Recheck() identifies the caller again.
+  return ToStatus(error);
+}
+
+void WriteSubmitter::Schedule(kv::Request request) {
+  if (const size_t key_bytes = kv::MaxPutKeyBytes(request); key_bytes > kv::kMaxKeyBytes) {
+    return owner_.Fail(absl::InvalidArgumentError(
+        absl::StrCat("synod: key is too long (", key_bytes, " bytes, limit ", kv::kMaxKeyBytes,
+                     "); move the excess data into the value")));
+  }
+  WriteScheduler& scheduler = call_.environment().write_scheduler;
+  const int64_t cost = kv::EstimateApplyCost(request);
+  if (scheduler.TryStartUnqueued(cost)) {  // Fast path that bypasses the write queue.
+    return Propose(std::move(request), [this, cost](group::ProposeOutcome outcome) {
+      call_.environment().write_scheduler.FinishUnqueued(cost, outcome);
+      OnOutcome(std::move(outcome));
+    });
+  }
+  // The write queue treats all connections of an authenticated user as a single client.
+  const ClientId charged_client =
+      header_.principal.user.empty() ? call_.client() : ClientId{call_.client().principal};
+  const WriteQueue::Charge charge{charged_client, cost};
+  auto start = [this, charge, request = std::move(request)]() mutable {
+    Propose(std::move(request), [this, charge](group::ProposeOutcome outcome) {
+      call_.environment().write_scheduler.Finish(charge, outcome);
+      OnOutcome(std::move(outcome));
+    });
+  };
+  const bool queued = scheduler.Submit({
+      .charge = charge,
+      .deadline = deadline_.value(),
+      .start = std::move(start),
+      // Report overload rather than a timeout. The write was never proposed, and a long wait in the
+      // queue does not mean that the member is unhealthy.
+      .expire = [this] { FailWith(group::Failure::kOverloaded); },
+  });
+  if (!queued) FailWith(group::Failure::kOverloaded);
+}
+
+void WriteSubmitter::Propose(kv::Request request, group::ProposeCallback done) {
+  has_proposed_ = true;
+  // The request ID and the session apply only to this write. The principal is copied rather than
+  // moved, because the RPC may propose more writes for the same client.
+  kv::Command command{std::move(request),
+                      {.request_id = std::exchange(header_.request_id, {}),
+                       .principal = header_.principal,
+                       .member = header_.member,
+                       .session = ExchangeSession(std::nullopt)}};
+  if (command.header.is_deduplicated() && header_.principal.user.empty()) {
+    command.header.client_hash = static_cast<uint8_t>(absl::HashOf(call_.client().groups().back()));
+  }
+  backend().Propose(std::move(command), deadline_.value(), std::move(done));
+}
+
+void WriteSubmitter::OnOutcome(group::ProposeOutcome outcome) {
+  progress_ = {outcome.sequence, outcome.failure};
+  if (outcome.failure != group::Failure::kNone) return FailWith(outcome.failure);
+  if (outcome.result.error != kv::Error::kNone) return owner_.Fail(ToStatus(outcome.result.error));
+  has_written_ = true;
+  owner_.OnApplied(std::move(outcome.result));
+}
+
+}  // namespace synod::api

@@ -1,0 +1,100 @@
+// Submits the writes of one RPC. For each write, it checks alarms and permissions against the local
+// state, waits for the write scheduler (core/write_scheduler.h), and proposes the command.
+//
+// The command carries the caller's principal. The state machine checks permissions when it applies
+// the write (see kv/auth/access.h). The local checks are only an optimization: they avoid logging
+// writes that would be rejected anyway.
+//
+// Thread safety: used by one thread at a time.
+#ifndef SYNOD_SERVICES_API_CALL_WRITE_SUBMITTER_H_
+#define SYNOD_SERVICES_API_CALL_WRITE_SUBMITTER_H_
+
+#include <optional>
+#include <utility>
+
+#include "absl/status/status.h"
+#include "absl/strings/string_view.h"
+#include "services/api/call/admitted_call.h"
+#include "services/api/call/call_deadline.h"
+#include "services/api/core/phases.h"
+#include "services/cluster/interface/backend.h"
+#include "services/group/requests/outcome.h"
+#include "services/kv/command/command.h"
+#include "services/kv/model/types.h"
+
+namespace synod::api {
+
+class WriteSubmitter {
+ public:
+  // Receives the outcome of each write. Exactly one of the two methods is called per write, on an
+  // arbitrary thread. Either method may destroy the submitter.
+  class Owner {
+   public:
+    virtual ~Owner() = default;
+    // Called when the write has been applied locally without an error.
+    virtual void OnApplied(kv::Result result) = 0;
+    virtual void Fail(const absl::Status& status) = 0;
+  };
+
+  // The arguments must outlive this object.
+  WriteSubmitter(const AdmittedCall* call, const CallDeadline* deadline, Owner* owner)
+      : call_(*call), deadline_(*deadline), owner_(*owner) {}
+
+  // Sets the client-chosen ID that is used to deduplicate the next write. `request_id.data()` is
+  // null if the client sent no ID. Returns InvalidArgument if the ID is malformed or too long.
+  absl::Status SetRequestId(absl::string_view request_id);
+
+  // Sets the session that the next write belongs to, and returns the previous setting.
+  std::optional<kv::SessionWrite> ExchangeSession(std::optional<kv::SessionWrite> session) {
+    return std::exchange(header_.session, session);
+  }
+
+  // Causes all later writes to be submitted on behalf of this member rather than the client. Such
+  // writes are exempt from permission checks.
+  void ActAsMember() { header_.member = call_.environment().self; }
+
+  // Proposes `request`, unless an alarm blocks it or the caller lacks permission. The local state
+  // may be stale, so a failed check is repeated after a linearizable read. The write is rejected
+  // only if the check fails again. Must be called on the event loop.
+  void Submit(kv::Request request);
+
+  // Like Submit(), but skips the alarm and permission checks. Intended for additional writes by an
+  // RPC that has already passed these checks. May be called from any thread.
+  void SubmitFollowUp(kv::Request request) { Schedule(std::move(request)); }
+
+  // Returns whether any write of this RPC has been proposed.
+  bool has_proposed() const { return has_proposed_; }
+  // Returns whether any write of this RPC has been applied.
+  bool has_written() const { return has_written_; }
+  // Returns nullopt until the backend has completed or rejected a write.
+  const std::optional<WriteProgress>& progress() const { return progress_; }
+
+ private:
+  cluster::Backend& backend() const { return *call_.environment().backend; }
+
+  // Returns an error if the local state shows that the write would be rejected. Also identifies the
+  // caller if the write requires a principal.
+  absl::Status Precheck(const kv::Request& request);
+  // Repeats a failed Precheck() after a linearizable read.
+  void Recheck(kv::Request request);
+  // Handles a deduplicated write while the NOSPACE alarm is active. Nothing is proposed.
+  // If an earlier attempt of the write was applied, responds with the stored result. Otherwise,
+  // fails with the alarm's error. Must be called after a linearizable read.
+  void HandleRetryDuringNoSpaceAlarm(kv::Request request);
+  void Schedule(kv::Request request);
+  void Propose(kv::Request request, group::ProposeCallback done);
+  void OnOutcome(group::ProposeOutcome outcome);
+  void FailWith(group::Failure failure) { owner_.Fail(deadline_.FailureToStatus(failure)); }
+
+  const AdmittedCall& call_;
+  const CallDeadline& deadline_;
+  Owner& owner_;
+  kv::CommandHeader header_;
+  bool has_proposed_ = false;
+  std::optional<WriteProgress> progress_;
+  bool has_written_ = false;
+};
+
+}  // namespace synod::api
+
+#endif  // SYNOD_SERVICES_API_CALL_WRITE_SUBMITTER_H_

@@ -1,0 +1,206 @@
+// The `recover` command, which works on a data directory and does not connect to a server.
+#include <CLI/CLI.hpp>
+#include <algorithm>
+#include <filesystem>
+#include <iostream>
+#include <limits>
+#include <memory>
+#include <string>
+#include <system_error>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "common/process/directory_lock.h"
+#include "common/process/private_files.h"
+#include "services/ctl/commands/atomic_file_writer.h"
+#include "services/ctl/commands/commands.h"
+#include "services/ctl/output/progress_meter.h"
+#include "services/ctl/output/result_printer.h"
+#include "services/recovery/new_cluster.h"
+#include "services/storage/env.h"
+
+namespace synod::ctl {
+namespace {
+
+struct RecoverArguments {
+  std::string source_dir;
+  std::string snapshot;
+  recovery::NewMember member;
+};
+
+// Returns an error if `output` is `source_dir` or is inside it.
+absl::Status CheckOutsideSource(const std::string& output, const std::string& source_dir) {
+  namespace fs = std::filesystem;
+  std::error_code error;  // An inaccessible path is reported when it is used.
+  const fs::path source = fs::canonical(source_dir, error);
+  if (error) return absl::OkStatus();
+  const fs::path target = fs::weakly_canonical(fs::absolute(output, error), error);
+  if (std::ranges::mismatch(source, target).in1 != source.end()) return absl::OkStatus();
+  return absl::InvalidArgumentError(
+      absl::StrCat(output, " is inside ", source_dir, ", which is never modified; choose another ",
+                   "path, or use synod-node --force-new-cluster to recover in place"));
+}
+
+Json RecoveryReportToJson(const recovery::Report& report) {
+  return {{"cluster_id", report.cluster.value()},
+          {"member_id", report.self.id.value()},
+          {"name", report.self.name},
+          {"chosen_slot", report.chosen.slot.value()},
+          {"chosen_revision", report.chosen.revision},
+          {"last_slot", report.last.slot.value()},
+          {"last_revision", report.last.revision},
+          {"accepted_commands", report.accepted_commands},
+          {"skipped_membership_changes", report.skipped_membership_changes},
+          {"dropped_slots", report.dropped_slots},
+          {"auth_enabled", report.auth_enabled},
+          {"warnings", recovery::FormatWarnings(report)}};
+}
+
+absl::StatusOr<std::unique_ptr<recovery::Survivor>> OpenSurvivorAndPrintReport(
+    const std::string& source_dir, const std::string& work_parent_dir, ResultPrinter& result) {
+  auto survivor = WithProgress("Reading " + source_dir, [&] {
+    return recovery::Survivor::Open({.data_dir = source_dir, .work_parent_dir = work_parent_dir});
+  });
+  if (!survivor.ok()) return survivor;
+  const recovery::Report& report = (*survivor)->report();
+  result.Add(RecoveryReportToJson(report),
+             absl::StrJoin(recovery::FormatSummary(report), "\n") + "\n");
+  for (const std::string& warning : recovery::FormatWarnings(report)) {
+    std::cerr << "Warning: " << warning << "\n";
+  }
+  return survivor;
+}
+
+absl::Status RecoverToSnapshot(const RecoverArguments& arguments, ResultPrinter& result) {
+  const std::string& path = arguments.snapshot;
+  if (auto status = CheckOutsideSource(path, arguments.source_dir); !status.ok()) return status;
+  AtomicFileWriter file(path);
+  if (auto status = file.Create(); !status.ok()) return status;
+  const auto survivor = OpenSurvivorAndPrintReport(arguments.source_dir, file.directory(), result);
+  if (!survivor.ok()) return survivor.status();
+  absl::Status status = WithProgress("Writing " + path, [&] {
+    return (*survivor)->WriteSnapshot(
+        [&file](absl::string_view chunk) { return file.Write(chunk); });
+  });
+  if (status.ok()) status = file.Finish();
+  if (status.ok()) result.Add({{"snapshot", path}}, "Snapshot saved at " + path + "\n");
+  return status;
+}
+
+absl::Status RecoverToDataDir(const RecoverArguments& arguments, ResultPrinter& result) {
+  storage::Env* const env = storage::Env::Posix();
+  recovery::NewMember member = arguments.member;
+  const std::string& dir = member.data_dir;
+  absl::Status status = CheckOutsideSource(dir, arguments.source_dir);
+  if (status.ok()) status = env->CreateDirs(dir);
+  if (!status.ok()) return status;
+  const auto lock = DirectoryLock::Acquire(dir);
+  if (!lock.ok()) return lock.status();
+  if (status = recovery::CheckDataDirEmpty(dir); !status.ok()) return status;
+
+  auto survivor = OpenSurvivorAndPrintReport(arguments.source_dir, dir, result);
+  if (!survivor.ok()) return survivor.status();
+  const recovery::Report report = (*survivor)->report();
+  if (member.name.empty()) member.name = report.self.name;
+  if (member.peer_urls.empty()) {
+    member.peer_urls = absl::StrJoin(report.self.peer_urls, ",");
+  }
+  if (member.name.empty() || member.peer_urls.empty()) {
+    return absl::InvalidArgumentError(
+        "the data directory does not record this member's name and peer URLs; set --name and "
+        "--initial-advertise-peer-urls");
+  }
+  const auto uuid = WithProgress(
+      "Writing " + dir, [&] { return recovery::CreateNewCluster(*std::move(survivor), member); });
+  if (!uuid.ok()) return uuid.status();
+  const int64_t revision = report.last.revision + member.bump_revision;
+  const Json new_cluster = {{"uuid", uuid->ToString()},
+                            {"revision", revision},
+                            {"name", member.name},
+                            {"data_dir", dir},
+                            {"peer_urls", member.peer_urls}};
+  result.Add({{"new_cluster", new_cluster}},
+             absl::StrCat("Created cluster ", uuid->ToString(), " at revision ", revision,
+                          ". Start its only member with:\n  synod-node --name=", member.name,
+                          " --data-dir=", dir, " --initial-advertise-peer-urls=", member.peer_urls,
+                          " ...\n"));
+  return absl::OkStatus();
+}
+
+absl::Status PrintRecoveryReport(const RecoverArguments& arguments, ResultPrinter& result) {
+  std::error_code error;
+  const std::string temp_dir = std::filesystem::temp_directory_path(error);
+  if (error) return absl::ErrnoToStatus(error.value(), "cannot use $TMPDIR");
+  return OpenSurvivorAndPrintReport(arguments.source_dir, temp_dir, result).status();
+}
+
+ExitCode RunRecover(const Session& session, const RecoverArguments& arguments) {
+  ResultPrinter result(session.json());
+  SetPrivateUmask();
+  const auto lock = DirectoryLock::Acquire(arguments.source_dir, "log");
+  absl::Status status = lock.status();
+  if (absl::IsFailedPrecondition(status)) {
+    status = absl::FailedPreconditionError(
+        absl::StrCat(status.message(), "; specify the data directory of a stopped node"));
+  } else if (status.ok() && !arguments.snapshot.empty()) {
+    status = RecoverToSnapshot(arguments, result);
+  } else if (status.ok() && !arguments.member.data_dir.empty()) {
+    status = RecoverToDataDir(arguments, result);
+  } else if (status.ok()) {
+    status = PrintRecoveryReport(arguments, result);
+  }
+  if (status.ok()) return kOk;
+  Session::Fail(status);
+  return kError;  // The other exit codes describe connections and servers.
+}
+
+}  // namespace
+
+void AddRecoverCommand(CLI::App& app, Action& action) {
+  const auto arguments = std::make_shared<RecoverArguments>();
+  recovery::NewMember& member = arguments->member;
+  const auto check_path = [](const std::string& value) -> std::string {
+    if (value == "-") return "cannot write to stdout; specify a path";
+    return value.empty() ? "must not be empty" : "";
+  };
+  auto* command = app.add_subcommand(
+      "recover", "Recovers the data of a stopped member after the cluster has lost its quorum");
+  command->add_option("source", arguments->source_dir, "The member's data directory (not modified)")
+      ->required();
+  auto* snapshot =
+      command->add_option("--snapshot", arguments->snapshot, "Write the data to this snapshot file")
+          ->type_name("FILE")
+          ->check(check_path);
+  auto* data_dir = command
+                       ->add_option("--data-dir", member.data_dir,
+                                    "Create a one-member cluster in this empty directory")
+                       ->type_name("DIR")
+                       ->check(check_path)
+                       ->excludes(snapshot);
+  auto* dry_run = command->add_flag("--dry-run")
+                      ->description("Only print what would be recovered")
+                      ->excludes(snapshot, data_dir);
+  command->add_option("--name", member.name, "Name of the new member (default: unchanged)")
+      ->type_name("NAME")
+      ->needs(data_dir);
+  command
+      ->add_option("--initial-advertise-peer-urls", member.peer_urls,
+                   "Peer URLs of the new member (default: unchanged)")
+      ->type_name("URLS")
+      ->needs(data_dir);
+  command
+      ->add_option("--bump-revision", member.bump_revision, "Amount to add to the latest revision")
+      ->capture_default_str()
+      ->check(CLI::Range(int64_t{1}, std::numeric_limits<int64_t>::max()))
+      ->needs(data_dir);
+  command->callback([=, &action] {
+    const bool has_mode = snapshot->count() + data_dir->count() + dry_run->count() > 0;
+    action = [arguments, has_mode](const Session& session) {
+      if (has_mode) return RunRecover(session, *arguments);
+      return Session::FailUsage("recover requires --snapshot=FILE, --data-dir=DIR or --dry-run");
+    };
+  });
+}
+
+}  // namespace synod::ctl

@@ -1,0 +1,222 @@
+#include "services/kv/mvcc/value_collector.h"
+
+#include <algorithm>
+#include <utility>
+#include <vector>
+
+namespace synod::kv {
+namespace {
+
+// Writes are blocked during a step. With 32 MiB files, a step visits at most 1,024 records, and
+// copies at most 16 values or about 256 KiB, because each copy may have to wait for a disk read. A
+// defragmentation copies up to 128 values. The costs are added to the size of a record or value.
+constexpr uint64_t kStepsPerFile = 128;
+constexpr int64_t kRecordCostBytes = 256;
+constexpr int64_t kCopyCostBytes = 16 << 10;
+constexpr int64_t kDefragmentCopyCostBytes = 2 << 10;
+
+// The following limits are fractions of the size of a file.
+constexpr uint64_t kSparseDivisor = 2;       // garbage that makes a file sparse
+constexpr uint64_t kDefragmentDivisor = 64;  // the same, for Mode::kDefragment
+constexpr uint64_t kMaxRecentDivisor = 16;   // recent values that do not prevent an evacuation
+constexpr uint64_t kMinGarbageDivisor = 32;  // total garbage that justifies another scan
+
+// An evacuation of the whole log takes about this many scans.
+constexpr uint64_t kMaxScans = 32;
+
+}  // namespace
+
+void ValueCollector::Start(Mode mode) {
+  mode_ = mode;
+  should_finish_ = is_waiting_for_space_ = false;
+  reclaimed_bytes_ = 0;
+  files_.clear();
+  const uint64_t tail = engine_.value_log_tail().file;
+  for (const storage::ValueExtent& file : engine_.ListValueFiles()) {
+    files_[file.file] = {.size = file.size, .was_sealed = file.file != tail};
+  }
+  if (!files_.empty()) scan_ = Scan();
+}
+
+void ValueCollector::Resume() {
+  if (!scan_ && is_waiting_for_space_) scan_ = PlanEvacuation();
+}
+
+absl::Status ValueCollector::Step(RevisionBounds bounds, WriteSet& writes) {
+  scan_->step_budget = static_cast<int64_t>(options_.file_bytes / kStepsPerFile) + 1;
+  if (!scan_->last_revision) {
+    const absl::StatusOr<bool> is_done = ScanNewest(writes);
+    if (!is_done.ok()) return is_done.status();
+    if (*is_done) scan_->last_revision = bounds.revision;
+  } else {
+    const absl::StatusOr<bool> is_done = ScanHistory(bounds.compact_revision, writes);
+    if (!is_done.ok()) return is_done.status();
+    if (*is_done) FinishScan(writes);
+  }
+  // Puts with `ignore_value` have multiplied the references since they were counted.
+  if (scan_ && scan_->remaining_copy_bytes < 0) Start(mode_);
+  return absl::OkStatus();
+}
+
+absl::StatusOr<bool> ValueCollector::ScanNewest(WriteSet& writes) {
+  std::vector<std::pair<std::string, std::string>> updated_records;
+  absl::StatusOr<bool> is_done = true;
+  const std::string first_key = std::exchange(scan_->next_key, {});
+  const absl::Status status =
+      writes.WalkNewest(first_key, {}, [&](absl::string_view key, absl::string_view bytes) {
+        if (scan_->step_budget <= 0) {
+          scan_->next_key = std::string(key);
+          is_done = false;
+          return false;
+        }
+        scan_->step_budget -= kRecordCostBytes + static_cast<int64_t>(key.size() + bytes.size());
+        NewestRecord newest;
+        const absl::StatusOr<bool> has_changed =
+            DecodeNewest(bytes, &newest) ? Visit(newest.version, /*is_recent=*/false, writes)
+                                         : CorruptRecordError("version record", key);
+        if (!has_changed.ok()) is_done = has_changed.status();
+        if (has_changed.value_or(false)) updated_records.emplace_back(key, EncodeNewest(newest));
+        return is_done.ok();
+      });
+  if (!status.ok()) return status;
+  for (auto& [key, bytes] : updated_records) writes.RewriteNewest(key, std::move(bytes));
+  return is_done;
+}
+
+absl::StatusOr<bool> ValueCollector::ScanHistory(Revision compact_revision, WriteSet& writes) {
+  const Position from = std::max(scan_->next_position, ReadBoundAfter(compact_revision));
+  const Position to = ReadBoundAfter(*scan_->last_revision);
+  if (from >= to) return true;
+  const auto it = engine_.NewIterator(
+      storage::Column::kHistory,
+      HistoryKey(from, from == scan_->next_position ? scan_->next_key : ""), HistoryKey(to));
+  for (it->SeekToFirst(); it->Valid(); it->Next()) {
+    Position position;
+    absl::string_view key;
+    HistoryRecord record;
+    if (!DecodeHistoryKey(it->key(), &position, &key) || !DecodeHistory(it->value(), &record)) {
+      return CorruptRecordError("history record", it->key());
+    }
+    if (scan_->step_budget <= 0) {
+      scan_->next_position = position;
+      scan_->next_key = std::string(key);
+      return false;
+    }
+    scan_->step_budget -= kRecordCostBytes + static_cast<int64_t>(key.size() + it->value().size());
+    absl::StatusOr<bool> has_moved_new = false;
+    absl::StatusOr<bool> has_moved_old = false;
+    if (record.written) has_moved_new = Visit(*record.written, /*is_recent=*/true, writes);
+    if (!has_moved_new.ok()) return has_moved_new;
+    if (record.replaced) {
+      has_moved_old = Visit(record.replaced->version, /*is_recent=*/true, writes);
+    }
+    if (!has_moved_old.ok()) return has_moved_old;
+    if (*has_moved_new || *has_moved_old) writes.AppendHistory(position, key, record);
+  }
+  if (!it->status().ok()) return it->status();
+  return true;
+}
+
+absl::StatusOr<bool> ValueCollector::Visit(Version& version, bool is_recent, WriteSet& writes) {
+  const storage::ValueExtent address = version.value_address;
+  const auto found = files_.find(address.file);
+  if (found == files_.end()) return false;
+  FileUsage& file = found->second;
+  if (!scan_->is_evacuation) {
+    file.size = std::max(file.size, address.end());  // The tail may have grown.
+    file.referenced_bytes += address.size;
+    if (is_recent) file.recent_bytes += address.size;
+  }
+  if (!file.is_evacuating) return false;
+  ValueReader values(writes);
+  Version with_value = version;
+  const absl::Status status = values.Fetch({}, &with_value);
+  if (absl::IsDataLoss(status) || absl::IsResourceExhausted(status)) {
+    // Leave the file to the next pass. Failing would stop the node and, after DataLoss, discard the
+    // whole state, which may be the only copy of the other values.
+    file.is_unreadable = true;
+    return false;
+  }
+  if (!status.ok()) return status;
+  version.value_address = writes.AppendValue(with_value.value);
+  scan_->step_budget -=
+      address.size + (mode_ == Mode::kDefragment ? kDefragmentCopyCostBytes : kCopyCostBytes);
+  scan_->remaining_copy_bytes -= address.size;
+  return true;
+}
+
+void ValueCollector::FinishScan(WriteSet& writes) {
+  for (auto& [number, file] : files_) file.is_evacuating &= !file.is_unreadable;
+  std::erase_if(files_, [&](const auto& entry) {
+    const auto& [number, file] = entry;
+    if (!file.is_evacuating && !(file.was_sealed && file.referenced_bytes == 0)) return false;
+    writes.DeleteValueFile(number);
+    reclaimed_bytes_ += file.garbage_bytes();
+    return true;
+  });
+  // Whatever has been appended to the former tail since it was scanned is still referenced.
+  for (const storage::ValueExtent& extent : engine_.ListValueFiles()) {
+    const auto found = files_.find(extent.file);
+    if (found == files_.end()) continue;
+    const uint64_t new_bytes = extent.size - std::exchange(found->second.size, extent.size);
+    found->second.referenced_bytes += new_bytes;
+    found->second.recent_bytes += new_bytes;
+  }
+  // Only a sealed file can be evacuated. Sealing is safe here, because the first scan appends no
+  // values. If the tail has recent values, sealing it lets a later pass evacuate it.
+  if (const auto tail = files_.find(engine_.value_log_tail().file);
+      !scan_->is_evacuation && tail != files_.end() && IsSparse(tail->second) &&
+      IsWorthScanning(tail->second.garbage_bytes())) {
+    engine_.SealValueLogTail();
+  }
+  scan_ = should_finish_ ? std::nullopt : PlanEvacuation();
+  garbage_bytes_ = 0;
+  for (const auto& [number, file] : files_) garbage_bytes_ += file.garbage_bytes();
+}
+
+std::optional<ValueCollector::Scan> ValueCollector::PlanEvacuation() {
+  std::vector<FileUsage*> candidates;
+  uint64_t log_bytes = 0;
+  for (auto& [number, file] : files_) {
+    log_bytes += file.size;
+    const bool is_recent =
+        mode_ == Mode::kSparseFiles && file.recent_bytes > file.size / kMaxRecentDivisor;
+    if (IsSparse(file) && !is_recent && !file.is_unreadable &&
+        number != engine_.value_log_tail().file) {
+      candidates.push_back(&file);
+    }
+  }
+  std::ranges::stable_sort(candidates, {}, &FileUsage::referenced_bytes);
+
+  // The copies count toward the quota until the scan ends. They may occupy the disk much longer,
+  // because a view or a checkpoint keeps the evacuated files.
+  const uint64_t target_bytes = options_.file_bytes + log_bytes / kMaxScans + reclaimed_bytes_ / 2;
+  const uint64_t spare_bytes = options_.spare_disk_bytes();
+  FileUsage total;
+  size_t count = 0;
+  is_waiting_for_space_ = false;
+  for (; count < candidates.size() && total.referenced_bytes < target_bytes; ++count) {
+    is_waiting_for_space_ =
+        total.referenced_bytes + candidates[count]->referenced_bytes > spare_bytes;
+    if (is_waiting_for_space_) break;
+    total.size += candidates[count]->size;
+    total.referenced_bytes += candidates[count]->referenced_bytes;
+  }
+  if (!IsWorthScanning(total.garbage_bytes())) return std::nullopt;
+  is_waiting_for_space_ = false;
+  for (size_t i = 0; i < count; ++i) candidates[i]->is_evacuating = true;
+  const uint64_t max_copy_bytes = std::min(total.size, spare_bytes);
+  return Scan{.is_evacuation = true, .remaining_copy_bytes = static_cast<int64_t>(max_copy_bytes)};
+}
+
+bool ValueCollector::IsSparse(const FileUsage& file) const {
+  const uint64_t divisor = mode_ == Mode::kDefragment ? kDefragmentDivisor : kSparseDivisor;
+  return file.garbage_bytes() * divisor >= file.size;
+}
+
+bool ValueCollector::IsWorthScanning(uint64_t garbage_bytes) const {
+  return garbage_bytes >
+         (mode_ == Mode::kDefragment ? 0 : options_.file_bytes / kMinGarbageDivisor);
+}
+
+}  // namespace synod::kv

@@ -1,0 +1,165 @@
+#include "services/node/condition_tracker.h"
+
+#include <algorithm>
+
+#include "common/diagnosis/certificate_conditions.h"
+
+namespace synod::node {
+namespace {
+
+using cluster::v1::Condition;
+
+// docs/operating/runbooks.md states these thresholds.
+constexpr absl::Duration kSlowSyncTime = absl::Milliseconds(50);
+constexpr absl::Duration kMinSlowRoundTrip = absl::Milliseconds(100);
+constexpr absl::Duration kMaxClockOffset = absl::Seconds(1);
+constexpr double kMaxSlowFraction = 0.01;
+constexpr double kMaxFailedFraction = 0.05;
+constexpr double kMinVolumeHeadroomFraction = 0.1;
+constexpr double kAmpleVolumeHeadroomBytes = 4.0 * (1 << 30);
+constexpr double kMinQuotaHeadroomFraction = 0.2;
+
+// An idle node takes no measurements of its disk and requests. It keeps reporting a condition for
+// twice the interval between the last two abnormal measurements, within these limits.
+constexpr absl::Duration kMinIdleRetention = absl::Seconds(15);
+constexpr absl::Duration kMaxIdleRetention = absl::Minutes(5);
+
+// Returns the score at which a condition begins.
+int ActivationScore(Condition::Kind kind) {
+  switch (kind) {
+    case Condition::LAGGING:
+    case Condition::SLOW_DISK:
+    case Condition::SLOW_LINK:
+    case Condition::CLOCK_SKEW:
+      return 3;
+    case Condition::SLOW_REQUESTS:
+    case Condition::HIGH_ERROR_RATE:
+      return 4;
+    default:
+      return 1;
+  }
+}
+
+Condition MakeCondition(Condition::Kind kind, absl::Duration duration, double value) {
+  Condition condition;
+  condition.set_kind(kind);
+  condition.set_duration_ms(static_cast<uint64_t>(absl::ToInt64Milliseconds(duration)));
+  condition.set_value(value);
+  return condition;
+}
+
+}  // namespace
+
+std::vector<Condition> ConditionTracker::Update(const HealthSample& sample) {
+  Readings readings;
+  ReadActivity(sample, readings);
+  ReadReplication(sample, readings);
+  ReadStorage(sample.storage, readings);
+  Debounce(readings, sample.time);
+
+  // The durations for certificates and backups follow from dates, so they survive a restart.
+  std::vector<Condition> conditions =
+      diagnosis::CertificateConditions(sample.certificates, sample.wall_time);
+  if (sample.storage.backup_time && limits_.max_backup_age > absl::ZeroDuration()) {
+    const absl::Duration age = sample.wall_time - *sample.storage.backup_time;
+    if (age > limits_.max_backup_age) {
+      conditions.push_back(
+          MakeCondition(Condition::STALE_BACKUP, age - limits_.max_backup_age,
+                        sample.storage.has_backup ? absl::ToDoubleSeconds(age) : 0));
+    }
+  }
+  for (const auto& [key, entry] : entries_) {
+    if (!entry.is_active || sample.time > entry.visible_until) continue;
+    conditions.push_back(MakeCondition(key.first, sample.time - entry.start_time, entry.value));
+    conditions.back().set_peer_id(key.second.value());
+  }
+  return conditions;
+}
+
+void ConditionTracker::ReadActivity(const HealthSample& sample, Readings& readings) {
+  const ActivityTotals& totals = sample.totals;
+  const ActivityTotals previous = std::exchange(previous_totals_, totals);
+  const auto read_mean = [&](Condition::Kind kind, double sum, uint64_t count, double limit) {
+    if (count == 0) {
+      readings[{kind, {}}] = std::nullopt;
+    } else if (const double mean = sum / static_cast<double>(count); mean > limit) {
+      readings[{kind, {}}] = mean;
+    }
+  };
+  read_mean(Condition::SLOW_DISK,
+            absl::ToDoubleSeconds(totals.log_sync_time - previous.log_sync_time),
+            totals.log_syncs - previous.log_syncs, absl::ToDoubleSeconds(kSlowSyncTime));
+  if (sample.log_stall >= kSampleInterval) {  // A hung disk completes no syncs.
+    readings[{Condition::SLOW_DISK, {}}] = absl::ToDoubleSeconds(sample.log_stall);
+  }
+  // These conditions already explain failed and slow requests.
+  if (!sample.has_leader || sample.storage.nospace_alarm || sample.storage.corrupt_alarm) return;
+  const uint64_t requests = totals.requests - previous.requests;
+  // An occasional large read on a quiet node is not a problem.
+  const uint64_t slow_requests = totals.slow_requests - previous.slow_requests;
+  read_mean(Condition::SLOW_REQUESTS, slow_requests > 1 ? static_cast<double>(slow_requests) : 0,
+            requests, kMaxSlowFraction);
+  read_mean(Condition::HIGH_ERROR_RATE,
+            static_cast<double>(totals.failed_requests - previous.failed_requests), requests,
+            kMaxFailedFraction);
+  // Writes are also judged separately, because reads may far outnumber them.
+  if (const uint64_t failed = totals.failed_writes - previous.failed_writes; failed > 0) {
+    read_mean(Condition::HIGH_ERROR_RATE, static_cast<double>(failed),
+              std::max(failed, totals.proposals - previous.proposals), kMaxFailedFraction);
+  }
+}
+
+void ConditionTracker::ReadReplication(const HealthSample& sample, Readings& readings) {
+  if (!sample.has_leader) readings[{Condition::NO_LEADER, {}}] = 0;
+  Slot chosen = sample.chosen;
+  for (const auto& [id, peer] : sample.peers) {
+    chosen = std::max(chosen, peer.chosen);
+    if (!peer.is_connected) readings[{Condition::PEER_UNREACHABLE, id}] = 0;
+    if (peer.runs_other_build) readings[{Condition::MIXED_VERSIONS, {}}] = 0;
+    if (peer.round_trip > std::max(kMinSlowRoundTrip, limits_.heartbeat_interval)) {
+      readings[{Condition::SLOW_LINK, id}] = absl::ToDoubleSeconds(peer.round_trip);
+    }
+    if (absl::AbsDuration(peer.clock_offset) - peer.round_trip / 2 > kMaxClockOffset) {
+      readings[{Condition::CLOCK_SKEW, id}] = absl::ToDoubleSeconds(peer.clock_offset);
+    }
+  }
+  // Lag is judged by time, because the number of slots in flight grows with the load.
+  if (sample.applied < std::min(chosen, previous_chosen_)) {
+    readings[{Condition::LAGGING, {}}] =
+        static_cast<double>(chosen.value() - sample.applied.value());
+  }
+  previous_chosen_ = chosen;
+}
+
+void ConditionTracker::ReadStorage(const StorageSample& storage, Readings& readings) const {
+  if (storage.nospace_alarm) readings[{Condition::NOSPACE_ALARM, *storage.nospace_alarm}] = 0;
+  if (storage.corrupt_alarm) readings[{Condition::CORRUPT_ALARM, *storage.corrupt_alarm}] = 0;
+  const auto read_headroom = [&](Condition::Kind kind, uint64_t high, uint64_t low, double limit) {
+    const auto headroom = static_cast<double>(high - std::min(high, low));
+    if (headroom < limit) readings[{kind, {}}] = headroom;
+  };
+  read_headroom(Condition::LOW_DISK_SPACE, storage.free_bytes, limits_.reserve_bytes,
+                std::min(kMinVolumeHeadroomFraction * static_cast<double>(storage.volume_bytes),
+                         kAmpleVolumeHeadroomBytes));
+  read_headroom(Condition::NEAR_QUOTA, limits_.quota_bytes, storage.database_bytes,
+                kMinQuotaHeadroomFraction * static_cast<double>(limits_.quota_bytes));
+}
+
+void ConditionTracker::Debounce(const Readings& readings, absl::Duration now) {
+  for (const auto& [key, value] : readings) {
+    if (!value) continue;
+    Entry& entry = entries_.try_emplace(key, Entry{now, now}).first->second;
+    entry.visible_until = now + std::max(kMinIdleRetention, 2 * (now - entry.last_abnormal_time));
+    entry.last_abnormal_time = now;
+    entry.value = *value;
+    entry.score = std::min(entry.score + 1, ActivationScore(key.first));
+    if (entry.score == ActivationScore(key.first)) entry.is_active = true;
+  }
+  for (auto& [key, entry] : entries_) {
+    if (!readings.contains(key)) --entry.score;
+    if (now - entry.last_abnormal_time > kMaxIdleRetention) entry.score = 0;
+  }
+  std::erase_if(entries_, [](const auto& entry) { return entry.second.score == 0; });
+}
+
+}  // namespace synod::node

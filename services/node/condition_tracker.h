@@ -1,0 +1,118 @@
+// Decides which of a node's measurements are abnormal, and tracks for how long. All thresholds of
+// the diagnosis (common/diagnosis/diagnose.h) and of the alerts that mirror it are defined here.
+//
+// Noisy measurements are debounced with a score, which an abnormal sample increments and a normal
+// sample decrements. The condition begins when the score reaches a limit and ends when it is zero.
+//
+// Deterministic. Not thread-safe.
+#ifndef SYNOD_SERVICES_NODE_CONDITION_TRACKER_H_
+#define SYNOD_SERVICES_NODE_CONDITION_TRACKER_H_
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <utility>
+#include <vector>
+
+#include "absl/time/time.h"
+#include "common/base/ids.h"
+#include "common/tls/certificates.h"
+#include "synod/cluster/v1/cluster.pb.h"
+
+namespace synod::node {
+
+struct PeerSample {
+  bool is_connected = false;  // If false, the other fields have their default values.
+  absl::Duration round_trip = {};
+  // How far the peer's clock is ahead. The error is at most half of `round_trip`.
+  absl::Duration clock_offset = {};
+  Slot chosen = {};
+  bool runs_other_build = false;
+};
+
+// The measurements that may block on the disk.
+struct StorageSample {
+  uint64_t volume_bytes = 0;  // 0 if unknown.
+  uint64_t free_bytes = 0;
+  uint64_t database_bytes = 0;
+  // For each active alarm, a member that it was raised for.
+  std::optional<NodeId> nospace_alarm = {};
+  std::optional<NodeId> corrupt_alarm = {};
+  // The time of the last backup, or of the cluster's creation if `has_backup` is false. Unset if
+  // the cluster cannot record backups yet.
+  std::optional<absl::Time> backup_time = {};
+  bool has_backup = false;
+};
+
+// Totals since the node started.
+struct ActivityTotals {
+  uint64_t log_syncs = 0;
+  absl::Duration log_sync_time = {};
+  uint64_t requests = 0;
+  uint64_t slow_requests = 0;
+  uint64_t proposals = 0;
+  // These exclude errors that are the client's fault.
+  uint64_t failed_requests = 0;
+  uint64_t failed_writes = 0;
+};
+
+struct HealthSample {
+  absl::Duration time;  // Monotonic.
+  absl::Time wall_time;
+  bool has_leader = false;
+  Slot chosen = {};
+  Slot applied = {};
+  absl::Duration log_stall = {};  // How long the current log write has been running.
+  ActivityTotals totals = {};
+  StorageSample storage = {};
+  std::map<NodeId, PeerSample> peers = {};
+  std::vector<CertificateExpiry> certificates = {};
+};
+
+class ConditionTracker {
+ public:
+  using Condition = cluster::v1::Condition;
+
+  static constexpr absl::Duration kSampleInterval = absl::Seconds(1);
+
+  struct Limits {
+    absl::Duration heartbeat_interval = {};
+    uint64_t reserve_bytes = 0;          // Free space at which the NOSPACE alarm is raised.
+    uint64_t quota_bytes = 0;            // 0 disables NEAR_QUOTA.
+    absl::Duration max_backup_age = {};  // Zero disables STALE_BACKUP.
+  };
+
+  explicit ConditionTracker(const Limits& limits) : limits_(limits) {}
+
+  // Returns the conditions that hold after `sample`. Call this every kSampleInterval.
+  std::vector<Condition> Update(const HealthSample& sample);
+
+ private:
+  using Key = std::pair<Condition::Kind, NodeId>;
+  // The abnormal measurements of one sample. A missing key means "normal", and an unset value means
+  // that there was nothing to measure.
+  using Readings = std::map<Key, std::optional<double>>;
+
+  struct Entry {
+    absl::Duration start_time;
+    absl::Duration last_abnormal_time;
+    absl::Duration visible_until = {};  // Applies if no further measurement is taken.
+    double value = 0;
+    int score = 0;
+    bool is_active = false;
+  };
+
+  void ReadActivity(const HealthSample& sample, Readings& readings);
+  void ReadReplication(const HealthSample& sample, Readings& readings);
+  void ReadStorage(const StorageSample& storage, Readings& readings) const;
+  void Debounce(const Readings& readings, absl::Duration now);
+
+  const Limits limits_;
+  ActivityTotals previous_totals_;
+  Slot previous_chosen_;  // The highest slot that any member had chosen in the previous sample.
+  std::map<Key, Entry> entries_;
+};
+
+}  // namespace synod::node
+
+#endif  // SYNOD_SERVICES_NODE_CONDITION_TRACKER_H_

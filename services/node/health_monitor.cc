@@ -1,0 +1,121 @@
+#include "services/node/health_monitor.h"
+
+#include <algorithm>
+#include <string>
+#include <utility>
+
+#include "absl/strings/ascii.h"
+#include "common/metrics/instruments.h"
+
+namespace synod::node {
+namespace {
+
+using cluster::v1::Condition;
+
+std::string ConditionName(Condition::Kind kind) {
+  return absl::AsciiStrToLower(Condition::Kind_Name(kind));
+}
+
+// Returns true if the component that detects the condition logs it in more detail.
+bool IsLoggedElsewhere(Condition::Kind kind) {
+  return kind == Condition::NO_LEADER || kind == Condition::PEER_UNREACHABLE ||
+         kind == Condition::CERTIFICATE_EXPIRING;
+}
+
+std::optional<NodeId> AlarmOwner(const kv::ReadView& state, kv::AlarmType type) {
+  const std::vector<kv::Alarm> alarms = state.Alarms(type).response.alarms;
+  return alarms.empty() ? std::nullopt : std::optional(alarms.front().member);
+}
+
+}  // namespace
+
+HealthMonitor::HealthMonitor(const ConditionTracker::Limits& limits, Deps deps)
+    : deps_(std::move(deps)),
+      tracker_(limits),
+      prober_(deps_.transport, *deps_.registry, deps_.clock),
+      free_bytes_gauge_(NewGauge(*deps_.registry, "synod_disk_free_bytes",
+                                 "Free space in bytes on the volume of the data directory")) {
+  auto& durations = prometheus::BuildGauge()
+                        .Name("synod_condition_duration_seconds")
+                        .Help("How long an abnormal condition has lasted, or 0 if it is absent")
+                        .Register(*deps_.registry);
+  for (int number = Condition::Kind_MIN + 1; number <= Condition::Kind_MAX; ++number) {
+    const auto kind = static_cast<Condition::Kind>(number);
+    duration_gauges_[kind] = &durations.Add({{"condition", ConditionName(kind)}});
+  }
+}
+
+absl::Duration HealthMonitor::Poll() {
+  const cluster::NodeStatus status = deps_.member->Status();
+  HealthSample sample{.time = deps_.clock->Monotonic(),
+                      .wall_time = deps_.clock->Wall(),
+                      .has_leader = static_cast<bool>(status.leader),
+                      .chosen = status.chosen,
+                      .applied = status.applied,
+                      .log_stall = deps_.member->group().log_writer().stalled_for(),
+                      .totals = deps_.totals(),
+                      .peers = prober_.Poll(status),
+                      .certificates = deps_.certificates()};
+  const absl::MutexLock lock(&mutex_);
+  sample.storage = storage_;
+  const std::vector<Condition> previous = std::exchange(conditions_, tracker_.Update(sample));
+  LogChanges(previous, conditions_);
+  for (const auto& [kind, gauge] : duration_gauges_) {
+    uint64_t longest_ms = 0;
+    for (const Condition& condition : conditions_) {
+      if (condition.kind() == kind) longest_ms = std::max(longest_ms, condition.duration_ms());
+    }
+    gauge->Set(static_cast<double>(longest_ms) / 1000);
+  }
+  return ConditionTracker::kSampleInterval;
+}
+
+void HealthMonitor::SampleStorage(
+    absl::FunctionRef<absl::StatusOr<storage::VolumeSpace>()> measure_volume) {
+  const absl::Duration now = deps_.clock->Monotonic();
+  if (now < next_storage_sample_time_) return;
+  next_storage_sample_time_ = now + ConditionTracker::kSampleInterval;
+  const storage::VolumeSpace volume = measure_volume().value_or(storage::VolumeSpace());
+  const auto state = deps_.member->View();
+  StorageSample sample{.volume_bytes = volume.total_bytes,
+                       .free_bytes = volume.free_bytes,
+                       .database_bytes = deps_.member->Size().bytes,
+                       .nospace_alarm = AlarmOwner(*state, kv::AlarmType::kNoSpace),
+                       .corrupt_alarm = AlarmOwner(*state, kv::AlarmType::kCorrupt)};
+  const ClusterUuid uuid = deps_.member->Status().cluster_uuid;
+  const kv::ReadResult<kv::BackupRecord> backup = state->LastBackup();
+  if (uuid && backup.error == kv::Error::kNone &&
+      state->cluster_version() > kv::kInitialClusterVersion) {
+    sample.has_backup = backup.response.unix_time_ms != 0;
+    sample.backup_time = sample.has_backup ? absl::FromUnixMillis(backup.response.unix_time_ms)
+                                           : uuid.generated_at();
+  }
+  if (volume.total_bytes > 0) free_bytes_gauge_.Set(static_cast<double>(volume.free_bytes));
+  const absl::MutexLock lock(&mutex_);
+  storage_ = sample;
+}
+
+std::vector<Condition> HealthMonitor::conditions() const {
+  const absl::MutexLock lock(&mutex_);
+  return conditions_;
+}
+
+void HealthMonitor::LogChanges(const std::vector<Condition>& before,
+                               const std::vector<Condition>& after) const {
+  const auto log_if_missing = [&](const Condition& condition, const std::vector<Condition>& others,
+                                  bool began) {
+    const auto matches = [&](const Condition& other) {
+      return other.kind() == condition.kind() && other.peer_id() == condition.peer_id();
+    };
+    if (IsLoggedElsewhere(condition.kind()) || std::ranges::any_of(others, matches)) return;
+    LogEntry entry =
+        began ? deps_.logger->Warn("condition began") : deps_.logger->Info("condition ended");
+    entry.AsTransition().With("condition", ConditionName(condition.kind()));
+    if (condition.peer_id() != 0) entry.With("member", NodeId(condition.peer_id()));
+    if (began && condition.value() != 0) entry.With("value", condition.value());
+  };
+  for (const Condition& condition : before) log_if_missing(condition, after, /*began=*/false);
+  for (const Condition& condition : after) log_if_missing(condition, before, /*began=*/true);
+}
+
+}  // namespace synod::node

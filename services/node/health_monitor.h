@@ -1,0 +1,71 @@
+// Samples a node's health. Publishes the resulting conditions (condition_tracker.h) for the node's
+// view, exports them as metrics, and logs when they begin and end. The monitor only observes, so
+// the node's behavior does not depend on it.
+//
+// Thread safety: Poll() and SampleStorage() may each be called by one thread. conditions() is
+// thread-safe.
+#ifndef SYNOD_SERVICES_NODE_HEALTH_MONITOR_H_
+#define SYNOD_SERVICES_NODE_HEALTH_MONITOR_H_
+
+#include <functional>
+#include <map>
+#include <vector>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/functional/function_ref.h"
+#include "absl/synchronization/mutex.h"
+#include "common/base/clock.h"
+#include "common/log/logger.h"
+#include "services/cluster/local_member.h"
+#include "services/node/condition_tracker.h"
+#include "services/node/peer_prober.h"
+#include "services/storage/disk_budget.h"
+
+namespace synod::node {
+
+class HealthMonitor {
+ public:
+  using Condition = cluster::v1::Condition;
+
+  // See PeerProber for the lifetime of `transport`. The other objects must outlive the monitor.
+  struct Deps {
+    cluster::LocalMember* member;
+    peers::PeerTransport* transport;
+    prometheus::Registry* registry;
+    std::function<ActivityTotals()> totals;
+    std::function<std::vector<CertificateExpiry>()> certificates;
+    Logger* logger;
+    const Clock* clock;
+  };
+
+  HealthMonitor(const ConditionTracker::Limits& limits, Deps deps);
+
+  // Takes a sample and returns the delay until the next one. Does not access the disk, so that it
+  // can report a hung disk.
+  absl::Duration Poll();
+
+  // Reads the state of the store for later calls of Poll(), unless the last sample is recent. May
+  // block on the disk.
+  void SampleStorage(absl::FunctionRef<absl::StatusOr<storage::VolumeSpace>()> measure_volume);
+
+  // Returns the conditions as of the last Poll().
+  std::vector<Condition> conditions() const;
+
+ private:
+  void LogChanges(const std::vector<Condition>& before, const std::vector<Condition>& after) const;
+
+  const Deps deps_;
+  ConditionTracker tracker_;
+  PeerProber prober_;
+  std::map<Condition::Kind, prometheus::Gauge*> duration_gauges_;
+  prometheus::Gauge& free_bytes_gauge_;
+  absl::Duration next_storage_sample_time_ = -absl::InfiniteDuration();
+
+  mutable absl::Mutex mutex_;
+  StorageSample storage_ ABSL_GUARDED_BY(mutex_);
+  std::vector<Condition> conditions_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace synod::node
+
+#endif  // SYNOD_SERVICES_NODE_HEALTH_MONITOR_H_

@@ -1,0 +1,79 @@
+#include "services/peers/transport_client.h"
+
+#include "services/peers/peer_calls.h"
+
+namespace synod::peers {
+namespace {
+
+// Long enough to hash a 100 GB store. Despite this long timeout, the call fails within seconds if
+// the connection breaks.
+constexpr absl::Duration kHashTimeout = absl::Hours(1);
+
+}  // namespace
+
+TransportClient::TransportClient(Options options, PeerTransport* transport, const Clock* clock)
+    : options_(std::move(options)),
+      transport_(transport),
+      clock_(clock),
+      lease_link_(transport, options_.lease_call_timeout) {}
+
+void TransportClient::SetPeers(cluster::PeerUrls peers, uint64_t configuration_version) {
+  {
+    absl::MutexLock lock(&mutex_);
+    pending_update_ = PeerUpdate{std::move(peers), configuration_version};
+  }
+  // Post() fails if the queue is full. In that case, one of the queued tasks applies this update.
+  update_pool_.Post([this] { ApplyPeerUpdate(); });
+}
+
+void TransportClient::ApplyPeerUpdate() {
+  std::optional<PeerUpdate> update;
+  {
+    absl::MutexLock lock(&mutex_);
+    update.swap(pending_update_);
+  }
+  if (update) transport_->SetPeers(std::move(update->peers), update->configuration_version);
+}
+
+void TransportClient::Send(std::vector<paxos::Message> messages) {
+  transport_->Send(std::move(messages));
+}
+
+void TransportClient::ForwardMemberChange(NodeId leader, cluster::MemberChange change,
+                                          absl::Duration deadline,
+                                          cluster::ForwardedChangeCallback done) {
+  const bool posted = call_pool_.Post([=, this] {
+    const absl::Duration remaining = deadline - clock_->Monotonic();
+    // If the caller has timed out, the change must not take effect later.
+    if (remaining <= absl::ZeroDuration()) {
+      return done(
+          absl::FailedPreconditionError("deadline exceeded before the change was forwarded"));
+    }
+    done(peers::ForwardMemberChange({transport_, leader}, change, remaining,
+                                    [this] { return canceled_.load(); }));
+  });
+  if (!posted) done(absl::FailedPreconditionError("too many pending membership changes"));
+}
+
+void TransportClient::ForwardLeaseQuery(NodeId leader, const cluster::LeaseQuery& query,
+                                        cluster::LeaseResultCallback done) {
+  lease_link_.Query(leader, query, std::move(done));
+}
+
+void TransportClient::FetchHash(cluster::HashQuery query, cluster::HashCallback done) {
+  const bool posted = call_pool_.Post([=, this] {
+    const auto is_cancelled = [&] { return canceled_.load() || query.is_cancelled(); };
+    done(query.member == options_.self
+             ? options_.hash_local_store(query.revision, is_cancelled)
+             : peers::FetchHash({transport_, query.member}, query.revision, kHashTimeout,
+                                is_cancelled));
+  });
+  if (!posted) done(absl::ResourceExhaustedError("too many pending hash requests"));
+}
+
+std::unique_ptr<cluster::SnapshotStream> TransportClient::OpenSnapshot(
+    NodeId sender, const cluster::SnapshotRequest& request, std::function<void()> on_ready) {
+  return OpenSnapshotStream({transport_, sender}, request, std::move(on_ready));
+}
+
+}  // namespace synod::peers

@@ -1,0 +1,80 @@
+// Implements cluster::PeerClient on top of a PeerTransport. The functions in peer_calls.h are
+// blocking, so this class runs them on its own threads.
+//
+// Thread safety: all methods are thread-safe.
+#ifndef SYNOD_SERVICES_PEERS_TRANSPORT_CLIENT_H_
+#define SYNOD_SERVICES_PEERS_TRANSPORT_CLIENT_H_
+
+#include <atomic>
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <utility>
+#include <vector>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
+#include "common/base/clock.h"
+#include "common/base/work_pool.h"
+#include "services/cluster/interface/peer_client.h"
+#include "services/peers/lease_link.h"
+#include "services/peers/peer_transport.h"
+
+namespace synod::peers {
+
+class TransportClient final : public cluster::PeerClient {
+ public:
+  struct Options {
+    NodeId self;
+    absl::Duration lease_call_timeout;
+    // Handles FetchHash() when the member to query is `self`. See PeerTransportOptions::hash_store.
+    std::function<absl::StatusOr<kv::HashResponse>(kv::Revision, kv::IsCancelled)> hash_local_store;
+  };
+
+  // `transport` and `clock` must outlive the client.
+  TransportClient(Options options, PeerTransport* transport, const Clock* clock);
+
+  // Completes all calls and stops the threads. No other method may be called concurrently.
+  ~TransportClient() override { CancelCalls(); }
+
+  // Makes all current and future ForwardMemberChange() and FetchHash() calls fail with Cancelled.
+  // Does not wait for them to finish.
+  void CancelCalls() { canceled_.store(true); }
+
+  void SetPeers(cluster::PeerUrls peers, uint64_t configuration_version) override;
+  void Send(std::vector<paxos::Message> messages) override;
+  void ForwardMemberChange(NodeId leader, cluster::MemberChange change, absl::Duration deadline,
+                           cluster::ForwardedChangeCallback done) override;
+  void ForwardLeaseQuery(NodeId leader, const cluster::LeaseQuery& query,
+                         cluster::LeaseResultCallback done) override;
+  void FetchHash(cluster::HashQuery query, cluster::HashCallback done) override;
+  std::unique_ptr<cluster::SnapshotStream> OpenSnapshot(NodeId sender,
+                                                        const cluster::SnapshotRequest& request,
+                                                        std::function<void()> on_ready) override;
+
+ private:
+  struct PeerUpdate {
+    cluster::PeerUrls peers;
+    uint64_t configuration_version = 0;
+  };
+
+  void ApplyPeerUpdate();
+
+  const Options options_;
+  PeerTransport* const transport_;
+  const Clock* const clock_;
+  std::atomic<bool> canceled_{false};
+  absl::Mutex mutex_;
+  std::optional<PeerUpdate> pending_update_ ABSL_GUARDED_BY(mutex_);
+
+  // These members own threads, so they are declared last and destroyed first.
+  WorkPool update_pool_{/*threads=*/1, /*max_tasks=*/2};  // Runs ApplyPeerUpdate().
+  LeaseLink lease_link_;                                  // Forwards lease queries to the leader.
+  WorkPool call_pool_{/*threads=*/1, /*max_tasks=*/256};  // Runs membership and hash calls.
+};
+
+}  // namespace synod::peers
+
+#endif  // SYNOD_SERVICES_PEERS_TRANSPORT_CLIENT_H_

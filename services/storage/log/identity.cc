@@ -1,0 +1,93 @@
+#include "services/storage/log/identity.h"
+
+#include <xxhash.h>
+
+#include <algorithm>
+#include <cstdint>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
+#include "absl/strings/str_split.h"
+#include "absl/strings/strip.h"
+#include "common/base/format.h"
+#include "services/storage/durable_file.h"
+#include "services/storage/log/log_files.h"
+
+namespace synod::storage {
+namespace {
+
+constexpr size_t kMaxIdentityBytes = 4096;
+
+// The format version is on a line of its own. Future versions may change only what follows that
+// line. The last line of the file holds the checksum of all preceding lines.
+constexpr absl::string_view kHeaderPrefix = "synod acceptor log\nformat ";
+
+std::string ChecksumLine(absl::string_view text) {
+  return absl::StrFormat("checksum %016x\n", XXH3_64bits(text.data(), text.size()));
+}
+
+std::string Encode(const LogIdentity& identity) {
+  const std::string text =
+      absl::StrFormat("%s%d\ncluster %016x\nnode %016x\n", kHeaderPrefix, kLogFormatVersion,
+                      identity.cluster.value(), identity.node.value());
+  return text + ChecksumLine(text);
+}
+
+bool ParseHexLine(absl::string_view line, absl::string_view name, uint64_t& value) {
+  const std::pair<absl::string_view, absl::string_view> parts = absl::StrSplit(line, ' ');
+  return parts.first == name && absl::SimpleHexAtoi(parts.second, &value);
+}
+
+}  // namespace
+
+absl::Status WriteIdentity(Env* env, const std::string& dir, const LogIdentity& identity) {
+  return WriteDurably(env, dir, kIdentityFileName, Encode(identity));
+}
+
+absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir) {
+  const std::string path = IdentityPath(dir);
+  const auto file = env->Open(path);
+  if (!file.ok()) return file.status();
+  const auto text = (*file)->ReadAt(0, kMaxIdentityBytes);
+  if (!text.ok()) return text.status();
+  const std::vector<absl::string_view> lines = absl::StrSplit(*text, '\n');
+  const size_t checksum_offset = std::min(text->rfind("checksum "), text->size());
+  const bool is_intact =
+      text->substr(checksum_offset) == ChecksumLine(text->substr(0, checksum_offset));
+  absl::string_view rest = *text;
+  uint32_t format = 0;
+  if (is_intact && absl::ConsumePrefix(&rest, kHeaderPrefix) &&
+      absl::SimpleAtoi(rest.substr(0, rest.find('\n')), &format)) {
+    if (auto status = CheckFormat(path, format, kLogFormatVersion); !status.ok()) return status;
+  }
+  uint64_t cluster = 0;
+  uint64_t node = 0;
+  if (lines.size() >= 4 && ParseHexLine(lines[2], "cluster", cluster) &&
+      ParseHexLine(lines[3], "node", node)) {
+    const LogIdentity actual{ClusterId(cluster), NodeId(node)};
+    if (*text == Encode(actual)) return actual;
+  }
+  return absl::DataLossError(absl::StrCat(path, ": damaged"));
+}
+
+absl::Status CheckIdentity(Env* env, const std::string& dir, const LogIdentity& expected) {
+  const auto actual = ReadIdentity(env, dir);
+  if (absl::IsDataLoss(actual.status())) {
+    return absl::DataLossError(absl::StrCat(
+        actual.status().message(),
+        "; if this is the correct data directory, the file should contain:\n", Encode(expected)));
+  }
+  if (!actual.ok()) return actual.status();
+  if (*actual == expected) return absl::OkStatus();
+  return absl::FailedPreconditionError(absl::StrFormat(
+      "%s: directory belongs to node %x of cluster %x, expected node %x of cluster %x; check "
+      "--data-dir, --name and the --initial-cluster flags; a member added at runtime requires "
+      "--initial-cluster-state=existing",
+      IdentityPath(dir), actual->node.value(), actual->cluster.value(), expected.node.value(),
+      expected.cluster.value()));
+}
+
+}  // namespace synod::storage

@@ -1,0 +1,45 @@
+// The identity file records which cluster and node an acceptor log directory belongs to. The file
+// is human-readable text and is written once.
+#ifndef SYNOD_SERVICES_STORAGE_LOG_IDENTITY_H_
+#define SYNOD_SERVICES_STORAGE_LOG_IDENTITY_H_
+
+#include <cstdint>
+#include <string>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "common/base/ids.h"
+#include "services/storage/env.h"
+
+namespace synod::storage {
+
+// Format version of the directory. It covers the set of files, their layout and the encoding of the
+// stored commands. The version is checked before any file is modified. Increment it whenever an
+// older release would misread the data.
+inline constexpr uint32_t kLogFormatVersion = 6;
+
+// The manifest and every record descriptor (see docs/storage.md) have a field for a Paxos group
+// number. Synod runs a single Paxos group, so this is the only valid number.
+inline constexpr uint64_t kStoredGroupNumber = 1;
+
+struct LogIdentity {
+  ClusterId cluster;
+  NodeId node;
+
+  friend bool operator==(const LogIdentity&, const LogIdentity&) = default;
+};
+
+// Writes the identity atomically and durably.
+absl::Status WriteIdentity(Env* env, const std::string& dir, const LogIdentity& identity);
+
+// Returns the identity of the directory. Returns NotFound if there is no identity file,
+// FailedPrecondition if the file has a different format version, and DataLoss if it is corrupt.
+absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir);
+
+// Returns OK if the directory belongs to `expected`, and FailedPrecondition if it belongs to
+// another cluster or node. Other errors are the same as for ReadIdentity().
+absl::Status CheckIdentity(Env* env, const std::string& dir, const LogIdentity& expected);
+
+}  // namespace synod::storage
+
+#endif  // SYNOD_SERVICES_STORAGE_LOG_IDENTITY_H_

@@ -1,0 +1,149 @@
+#include "services/storage/log/segment.h"
+
+#include <algorithm>
+#include <array>
+#include <sstream>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "common/base/check.h"
+#include "services/storage/log/log_files.h"
+#include "services/storage/log/tolerant_read.h"
+
+namespace synod::storage {
+namespace {
+
+absl::Status UnreadableRecordError(const std::string& path, const RecordDescriptor& record,
+                                   absl::string_view reason) {
+  return absl::DataLossError(absl::StrCat(path, ": offset ", record.offset, ": ",
+                                          Describe(record.key), ": cannot be read: ", reason));
+}
+
+}  // namespace
+
+std::string Describe(const RecordKey& key) {
+  std::ostringstream out;
+  out << "slot " << key.slot;
+  if (key.kind == RecordKind::kAccepted) out << ", accepted at ballot " << key.ballot;
+  if (key.kind == RecordKind::kLearned) out << ", learned";
+  return out.str();
+}
+
+uint64_t MaxValueBytes(uint64_t segment_bytes) {
+  return segment_bytes - kSegmentHeaderBytes - kBatchHeaderBytes - kDescriptorBytes;
+}
+
+Segment::Segment(std::string dir, SegmentIdentity identity, uint64_t bytes,
+                 std::unique_ptr<File> records, std::unique_ptr<File> identifiers)
+    : dir_(std::move(dir)),
+      identity_(identity),
+      bytes_(bytes),
+      records_file_(std::move(records)),
+      identifiers_file_(std::move(identifiers)) {}
+
+void Segment::Restore(const SegmentScan& scan, bool damaged) {
+  end_offset_ = scan.end_offset;
+  damaged_ = damaged;
+  for (const ScannedBatch& batch : scan.batches) {
+    for (const ScannedRecord& record : batch.records) TrackRecord(record.descriptor);
+  }
+}
+
+size_t Segment::CountRecordsThatFit(absl::Span<const LogRecord> records) const {
+  if (damaged_) return 0;
+  const uint64_t num_free_identifiers =
+      IdentifierFileBytes(bytes_) / kIdentifierBytes - num_records_;
+  uint64_t needed_bytes = kBatchHeaderBytes;
+  size_t count = 0;
+  while (count < std::min<uint64_t>(records.size(), num_free_identifiers)) {
+    needed_bytes += kDescriptorBytes + records[count].value.bytes().size();
+    if (end_offset_ + needed_bytes > bytes_) break;
+    ++count;
+  }
+  return count;
+}
+
+absl::StatusOr<std::vector<RecordDescriptor>> Segment::WriteBatch(
+    uint64_t sequence, absl::Span<const LogRecord> records) {
+  SYNOD_CHECK(CountRecordsThatFit(records) == records.size()) << "segment=" << identity_.id;
+  absl::StatusOr<BatchHeader> header = WriteRecords(sequence, records);
+  if (!header.ok()) return header.status();
+  if (absl::Status status = records_file_->Sync(); !status.ok()) return status;
+
+  std::string identifiers;  // One per record, proving that it existed (format/record_codec.h).
+  identifiers.reserve(records.size() * kIdentifierBytes);
+  uint64_t ordinal = num_records_;
+  for (const RecordDescriptor& record : header->records) {
+    identifiers += EncodeIdentifier(identity_, ordinal++,
+                                    {sequence, static_cast<uint32_t>(end_offset_), record});
+  }
+  if (absl::Status status =
+          identifiers_file_->WriteAt(num_records_ * kIdentifierBytes, identifiers);
+      !status.ok()) {
+    return status;
+  }
+  end_offset_ += RoundUpToSector(header->bytes);
+  for (const RecordDescriptor& record : header->records) TrackRecord(record);
+  return std::move(header->records);
+}
+
+absl::StatusOr<BatchHeader> Segment::WriteRecords(uint64_t sequence,
+                                                  absl::Span<const LogRecord> records) {
+  if (!direct_writer_.has_value()) direct_writer_ = records_file_->NewDirectWriter(end_offset_);
+  if (*direct_writer_ == nullptr) {
+    EncodedBatch batch = EncodeBatch(identity_, end_offset_, sequence, records);
+    if (auto status = records_file_->WriteAt(end_offset_, batch.bytes); !status.ok()) return status;
+    return std::move(batch.header);
+  }
+  static constexpr std::array<char, kSectorBytes> kPadding{};
+  EncodedBatch batch = EncodeBatchHeader(identity_, end_offset_, sequence, records);
+  std::vector<absl::string_view> pieces;
+  pieces.reserve(records.size() + 2);
+  pieces.push_back(batch.bytes);
+  for (const LogRecord& record : records) pieces.push_back(record.value.bytes());
+  pieces.emplace_back(kPadding.data(), RoundUpToSector(batch.header.bytes) - batch.header.bytes);
+  if (auto status = (*direct_writer_)->Append(pieces); !status.ok()) return status;
+  return std::move(batch.header);
+}
+
+absl::Status Segment::FinishWriting() {
+  direct_writer_.reset();
+  if (damaged_) return absl::OkStatus();
+  return identifiers_file_->Sync();
+}
+
+absl::Status Segment::RewriteTail(const SegmentScan& scan) {
+  if (!scan.last_batch.empty()) {
+    const uint64_t offset = scan.end_offset - scan.last_batch.size();
+    if (absl::Status status = records_file_->WriteAt(offset, scan.last_batch); !status.ok()) {
+      return status;
+    }
+    if (absl::Status status = records_file_->Sync(); !status.ok()) return status;
+  }
+  if (absl::Status status = identifiers_file_->WriteAt(0, scan.identifiers); !status.ok())
+    return status;
+  return identifiers_file_->Sync();
+}
+
+absl::StatusOr<paxos::Value> Segment::ReadValue(const RecordDescriptor& record) const {
+  const std::string path = RecordsPath(dir_, id());
+  // Substitute zeros for unreadable sectors, as the startup scan does. If those sectors contained
+  // only zeros anyway, the checksum still matches.
+  TolerantReadResult read = ReadTolerantly(*records_file_, record.offset, record.length);
+  if (!IsValueIntact(identity_, record, read.bytes)) {
+    return UnreadableRecordError(path, record,
+                                 read.unreadable_ranges.empty()
+                                     ? "the value does not match its checksum"
+                                     : "input/output error");
+  }
+  auto value = paxos::Value::Parse(std::move(read.bytes));
+  if (!value.ok()) return UnreadableRecordError(path, record, value.status().message());
+  return value;
+}
+
+void Segment::TrackRecord(const RecordDescriptor& record) {
+  ++num_records_;
+  highest_slot_ = std::max(highest_slot_, record.key.slot);
+}
+
+}  // namespace synod::storage

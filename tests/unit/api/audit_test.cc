@@ -1,0 +1,134 @@
+// Tests which calls appear in the audit log, and with which caller and outcome.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/strings/ascii.h"
+#include "common/log/logger.h"
+#include "etcd/auth.pb.h"
+#include "services/api/call/call_audit.h"
+#include "tests/unit/api/support/auth_fixture.h"
+
+namespace synod::api {
+namespace {
+
+using ::testing::ElementsAre;
+using ::testing::StartsWith;
+
+class AuditTest : public AuthFixture {
+ protected:
+  AuditTest() {
+    options_.logger = &logger_.emplace(LogOptions(), &clock_, [this](absl::string_view line) {
+      constexpr absl::string_view kPrefix = "audit action=";
+      if (const size_t start = line.find(kPrefix); start != absl::string_view::npos) {
+        records_.emplace_back(absl::StripAsciiWhitespace(line.substr(start + kPrefix.size())));
+      }
+    });
+    ServeWithAuth();
+  }
+  ~AuditTest() override { server_.reset(); }
+
+  void CallJson(const std::string& user, Method method, const std::string& json,
+                const test::Headers& headers = {}) {
+    RawClient client = Connect(user);
+    client.AwaitStatus(client.StartJson(method, json, headers));
+  }
+
+  // Stops the server, which waits for all calls to finish, and flushes the log.
+  std::vector<std::string> StopAndGetRecords() {
+    server_.reset();
+    logger_.reset();
+    return records_;
+  }
+
+  std::vector<std::string> records_;
+  std::optional<Logger> logger_;
+};
+
+TEST_F(AuditTest, RecordsLoginsAndInvalidTokensWithoutSecrets) {
+  CallJson("", Method::kAuthenticate, R"({"name": "u", "password": "pass"})");
+  CallJson("", Method::kAuthenticate, R"({"name": "u\nforged", "password": "wrong"})");
+  CallJson("", Method::kRange, R"({"key": "YQ=="})", {{"token", "forged"}});
+  EXPECT_THAT(
+      StopAndGetRecords(),
+      ElementsAre(
+          "Authenticate outcome=success user=u client=127.0.0.1 target_user=u",
+          R"(Authenticate outcome=denied client=127.0.0.1 target_user="u\nforged" )"
+          R"(error="etcdserver: authentication failed, invalid user ID or password")",
+          R"(Range outcome=denied client=127.0.0.1 error="etcdserver: invalid auth token")"));
+}
+
+TEST_F(AuditTest, RecordsChangesButNotQueriesOrData) {
+  logger_->member_names().Update({{NodeId(10), "n2"}});
+  const std::string new_user = R"({"name": "v", "password": "secret"})";
+  CallJson("admin", Method::kUserAdd, new_user, {{"synod-client", "[fd00::7]/1"}});
+  CallJson("admin", Method::kUserAdd, new_user, {{"synod-client", "not an address/1"}});
+  CallJson("u", Method::kMemberRemove, R"({"ID": 10})");
+  CallJson("admin", Method::kMemberAdd, R"({"peerURLs": ["http://name:secret@a:1"]})");
+  CallJson("admin", Method::kUserList, "{}");
+  CallJson("admin", Method::kAlarm, R"({"action": "GET"})");
+  CallJson("admin", Method::kPut, R"({"key": "YQ=="})");
+  CallJson("admin", Method::kAuthDisable, "{}");
+  EXPECT_THAT(
+      StopAndGetRecords(),
+      ElementsAre(
+          "UserAdd outcome=success user=admin client=127.0.0.1 forwarded_for=[fd00::7] "
+          "target_user=v",
+          StartsWith("UserAdd outcome=failure user=admin client=127.0.0.1 target_user=v error="),
+          StartsWith("MemberRemove outcome=denied user=u client=127.0.0.1 member=n2 member_id=a "),
+          StartsWith("MemberAdd outcome=failure user=admin client=127.0.0.1 learner=false "),
+          "AuthDisable outcome=success user=admin client=127.0.0.1"));
+}
+
+TEST_F(AuditTest, RecordsEveryAdministrativeCallOfAnonymousClientAsDenied) {
+  std::vector<::testing::Matcher<std::string>> expected;
+  RawClient client = Connect();
+  for (const etcd::MethodInfo& info : etcd::AllMethods()) {
+    if (!IsAudited(info.method)) continue;
+    client.AwaitStatus(client.Start(info.method, WithGrpcPrefix("")));
+    expected.push_back(StartsWith(
+        absl::StrCat(info.path.substr(info.path.rfind('/') + 1), " outcome=denied client=")));
+  }
+  EXPECT_THAT(StopAndGetRecords(), ::testing::ElementsAreArray(expected));
+}
+
+TEST_F(AuditTest, RecordsChangeThatCompletesAfterClientCancels) {
+  etcdserverpb::AuthRoleAddRequest request;
+  request.set_name("r");
+  node_.Stall(true);
+  RawClient client = Connect("admin");
+  const int32_t call = client.Start(Method::kRoleAdd, GrpcFrame(request));
+  // The response to a later call proves that the server has processed all earlier frames.
+  const auto round_trip = [&client] {
+    EXPECT_EQ(client.AwaitStatus(client.Start(Method::kHealthCheck, WithGrpcPrefix(""))), "OK");
+  };
+  round_trip();
+  EXPECT_TRUE(node_.AwaitStalledRequests(1));
+  client.peer().Reset(call, NGHTTP2_CANCEL);
+  round_trip();
+  node_.Stall(false);
+  EXPECT_THAT(StopAndGetRecords(),
+              ElementsAre("RoleAdd outcome=success user=admin client=127.0.0.1 role=r"));
+}
+
+TEST_F(AuditTest, TimeoutHasUnknownOutcomeOnlyIfChangeWasProposed) {
+  node_.FailWith(group::Failure::kTimeout);
+  CallJson("admin", Method::kRoleAdd, R"({"name": "r"})");
+  CallJson("u", Method::kRoleAdd, R"({"name": "r"})");
+  EXPECT_THAT(StopAndGetRecords(), ElementsAre(StartsWith("RoleAdd outcome=unknown user=admin "),
+                                               StartsWith("RoleAdd outcome=failure user=u ")));
+}
+
+TEST_F(AuditTest, RecordsStartAndEndOfSnapshot) {
+  RawClient client = Connect("admin");
+  EXPECT_EQ(client.AwaitStatus(client.Start(Method::kSnapshot, WithGrpcPrefix(""))), "OK");
+  EXPECT_THAT(StopAndGetRecords(),
+              ElementsAre("Snapshot outcome=started user=admin client=127.0.0.1",
+                          "Snapshot outcome=success user=admin client=127.0.0.1"));
+}
+
+}  // namespace
+}  // namespace synod::api
