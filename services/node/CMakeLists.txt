@@ -1,8 +1,3 @@
-# A separate target, because services/recovery works on the same files.
-synod_library(node_files
-  SOURCES disk/cluster_files.cc disk/rocksdb_state_store.cc disk/wal_dir.cc
-  DEPS synod::cluster PRIVATE_DEPS synod::rocksdb_engine)
-
 # All of the node's code except main() is in a library, so that tests can run a whole cluster in one
 # process.
 synod_library(node
@@ -12,11 +7,10 @@ synod_library(node
     force_new_cluster.cc threads.cc
     config/etcd_flag_table.cc config/etcd_flags.cc config/listeners.cc config/logging.cc
     config/flag_definitions.cc config/options.cc config/tls_flags.cc
-    disk/data_dir.cc disk/etcd_data_dir.cc
     condition_tracker.cc health_monitor.cc peer_prober.cc
   DEPS
     synod::api synod::cluster synod::config synod::log synod::metrics synod::peers synod::storage
-    synod::diagnosis synod::node_files synod::url absl::synchronization prometheus-cpp::core
+    synod::diagnosis synod::datadir synod::url absl::synchronization prometheus-cpp::core
   PRIVATE_DEPS synod::recovery synod::rocksdb_engine synod::service_manager)
 
 synod_binary(synod-node SOURCES main.cc

@@ -15,8 +15,8 @@
 #include "common/net/socket.h"
 #include "common/process/directory_lock.h"
 #include "services/cluster/membership/member_attributes.h"
+#include "services/datadir/cluster_files.h"
 #include "services/node/bootstrap.h"
-#include "services/node/disk/cluster_files.h"
 #include "services/recovery/new_cluster.h"
 #include "services/recovery/replacement.h"
 

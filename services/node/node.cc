@@ -12,10 +12,10 @@
 #include "common/metrics/process_metrics.h"
 #include "common/tls/tls_context.h"
 #include "services/cluster/maintenance/initial_check.h"
+#include "services/datadir/cluster_files.h"
+#include "services/datadir/identity_errors.h"
+#include "services/datadir/wal_dir.h"
 #include "services/node/auto_bootstrap.h"
-#include "services/node/disk/cluster_files.h"
-#include "services/node/disk/identity_errors.h"
-#include "services/node/disk/wal_dir.h"
 #include "services/node/force_new_cluster.h"
 
 namespace synod::node {

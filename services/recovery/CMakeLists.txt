@@ -9,4 +9,4 @@ synod_library(recovery
     new_cluster.cc read_only_env.cc replacement.cc report.cc restore.cc selection.cc survivor.cc
     work_directory.cc
   DEPS synod::backup synod::base synod::storage
-  PRIVATE_DEPS synod::cluster synod::net synod::node_files synod::rocksdb_engine)
+  PRIVATE_DEPS synod::cluster synod::net synod::datadir synod::rocksdb_engine)

@@ -6,7 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/clock.h"
 #include "services/backup/backup_file.h"
-#include "services/node/disk/cluster_files.h"
+#include "services/datadir/cluster_files.h"
 #include "services/recovery/replacement.h"
 #include "services/storage/durable_file.h"
 

@@ -4,7 +4,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "services/node/disk/cluster_files.h"
+#include "services/datadir/cluster_files.h"
 #include "services/recovery/work_directory.h"
 
 namespace synod::recovery {

@@ -11,7 +11,7 @@
 #include "services/backup/backup_stream.h"
 #include "services/cluster/membership/member_attributes.h"
 #include "services/cluster/snapshot/state_recovery.h"
-#include "services/node/disk/rocksdb_state_store.h"
+#include "services/datadir/rocksdb_state_store.h"
 #include "services/recovery/read_only_env.h"
 #include "services/recovery/replacement.h"
 #include "services/storage/engine/value_record.h"

@@ -8,9 +8,9 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/byte_size.h"
 #include "common/limits/resource_limits.h"
+#include "services/datadir/state_sizes.h"
 #include "services/node/config/etcd_flags.h"
 #include "services/node/config/flag_definitions.h"
-#include "services/node/disk/state_sizes.h"
 #include "services/storage/disk_budget.h"
 #include "services/storage/log/identity.h"
 

@@ -104,7 +104,7 @@ class AcceptorLog {
   // Opens or creates the log in options.dir. Succeeds even if segments are corrupt, truncated or
   // missing. State() and damage() report what was lost. An incomplete write at the end of the log
   // was never acknowledged and is dropped. The caller must hold the directory lock
-  // (node/disk/data_dir.h).
+  // (datadir/data_dir.h).
   //
   // Returns FailedPrecondition if the directory belongs to another cluster or node or has an
   // unsupported format. Returns DataLoss if the identity file is lost, if both copies of the

@@ -8,7 +8,7 @@
 // single rename, no matter how many files the engine has, and exactly one directory is active at
 // any time. Without a control file, `state` is active.
 //
-// Thread safety: not thread-safe. Only one process may use a data directory (node/disk/data_dir.h).
+// Thread safety: not thread-safe. Only one process may use a data directory (datadir/data_dir.h).
 #ifndef SYNOD_SERVICES_STORAGE_SNAPSHOT_STATE_DIRECTORIES_H_
 #define SYNOD_SERVICES_STORAGE_SNAPSHOT_STATE_DIRECTORIES_H_
 

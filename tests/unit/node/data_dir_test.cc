@@ -1,5 +1,5 @@
 // Tests for opening corrupt or incomplete data directories.
-#include "services/node/disk/data_dir.h"
+#include "services/datadir/data_dir.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -12,8 +12,8 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "services/datadir/rocksdb_state_store.h"
 #include "services/kv/command/command.h"
-#include "services/node/disk/rocksdb_state_store.h"
 #include "services/storage/snapshot/snapshot.h"
 #include "services/storage/snapshot/snapshot_download.h"
 #include "tests/support/process/temp_dir.h"

@@ -19,8 +19,8 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "services/datadir/data_dir.h"
 #include "services/kv/command/command.h"
-#include "services/node/disk/data_dir.h"
 #include "services/storage/snapshot/snapshot.h"
 #include "tests/support/process/temp_dir.h"
 #include "tests/unit/node/receiver_harness.h"

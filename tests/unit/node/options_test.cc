@@ -3,7 +3,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "services/node/disk/state_sizes.h"
+#include "services/datadir/state_sizes.h"
 
 namespace synod::node {
 namespace {

@@ -21,7 +21,7 @@
 #include "absl/time/time.h"
 #include "common/base/steady_wait.h"
 #include "services/cluster/snapshot/snapshot_receiver.h"
-#include "services/node/disk/data_dir.h"
+#include "services/datadir/data_dir.h"
 #include "services/peers/peer_transport.h"
 #include "services/peers/transport_client.h"
 #include "tests/support/await.h"

@@ -15,9 +15,9 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "services/datadir/rocksdb_state_store.h"
 #include "services/group/pipeline/snapshot_store.h"
 #include "services/kv/command/command.h"
-#include "services/node/disk/rocksdb_state_store.h"
 #include "services/peers/peer_transport.h"
 #include "tests/unit/node/receiver_harness.h"
 

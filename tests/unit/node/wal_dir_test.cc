@@ -1,12 +1,12 @@
-#include "services/node/disk/wal_dir.h"
+#include "services/datadir/wal_dir.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include <filesystem>
 
-#include "services/node/disk/cluster_files.h"
-#include "services/node/disk/data_dir.h"
+#include "services/datadir/cluster_files.h"
+#include "services/datadir/data_dir.h"
 #include "tests/support/process/temp_dir.h"
 
 namespace synod::node {

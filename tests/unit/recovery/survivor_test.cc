@@ -10,8 +10,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/cluster/membership/member_attributes.h"
+#include "services/datadir/rocksdb_state_store.h"
 #include "services/kv/command/command.h"
-#include "services/node/disk/rocksdb_state_store.h"
 #include "tests/support/process/temp_dir.h"
 
 namespace synod::recovery {

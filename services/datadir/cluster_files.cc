@@ -1,4 +1,4 @@
-#include "services/node/disk/cluster_files.h"
+#include "services/datadir/cluster_files.h"
 
 #include <filesystem>
 #include <optional>
@@ -6,7 +6,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "services/node/disk/wal_dir.h"
+#include "services/datadir/wal_dir.h"
 #include "services/storage/durable_file.h"
 #include "services/storage/sealed.h"
 

@@ -1,4 +1,4 @@
-#include "services/node/disk/rocksdb_state_store.h"
+#include "services/datadir/rocksdb_state_store.h"
 
 #include <algorithm>
 #include <cstdint>

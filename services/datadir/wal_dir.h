@@ -3,8 +3,8 @@
 // log, and a node that is restarted without the flag cannot mistake the log for lost.
 //
 // Not thread-safe.
-#ifndef SYNOD_SERVICES_NODE_DISK_WAL_DIR_H_
-#define SYNOD_SERVICES_NODE_DISK_WAL_DIR_H_
+#ifndef SYNOD_SERVICES_DATADIR_WAL_DIR_H_
+#define SYNOD_SERVICES_DATADIR_WAL_DIR_H_
 
 #include <string>
 
@@ -31,4 +31,4 @@ absl::StatusOr<storage::VolumeSpace> MeasureVolumes(const std::string& data_dir)
 
 }  // namespace synod::node
 
-#endif  // SYNOD_SERVICES_NODE_DISK_WAL_DIR_H_
+#endif  // SYNOD_SERVICES_DATADIR_WAL_DIR_H_

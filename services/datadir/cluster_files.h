@@ -8,8 +8,8 @@
 //   instance-id         The last --instance-id under which the node joined or served as a member.
 //
 // Thread safety: all functions are stateless. They block on disk I/O.
-#ifndef SYNOD_SERVICES_NODE_DISK_CLUSTER_FILES_H_
-#define SYNOD_SERVICES_NODE_DISK_CLUSTER_FILES_H_
+#ifndef SYNOD_SERVICES_DATADIR_CLUSTER_FILES_H_
+#define SYNOD_SERVICES_DATADIR_CLUSTER_FILES_H_
 
 #include <string>
 
@@ -61,4 +61,4 @@ absl::Status WriteInstanceId(storage::Env* env, const std::string& data_dir, abs
 
 }  // namespace synod::node
 
-#endif  // SYNOD_SERVICES_NODE_DISK_CLUSTER_FILES_H_
+#endif  // SYNOD_SERVICES_DATADIR_CLUSTER_FILES_H_

@@ -1,4 +1,4 @@
-#include "services/node/disk/data_dir.h"
+#include "services/datadir/data_dir.h"
 
 #include <unistd.h>
 
@@ -8,8 +8,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/cluster/snapshot/state_recovery.h"
+#include "services/datadir/cluster_files.h"
 #include "services/kv/state_machine.h"
-#include "services/node/disk/cluster_files.h"
 #include "services/storage/env.h"
 #include "services/storage/log/identity.h"
 

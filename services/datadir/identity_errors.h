@@ -1,6 +1,6 @@
 // The errors with which a node stops if its data directory does not match its cluster's records.
-#ifndef SYNOD_SERVICES_NODE_DISK_IDENTITY_ERRORS_H_
-#define SYNOD_SERVICES_NODE_DISK_IDENTITY_ERRORS_H_
+#ifndef SYNOD_SERVICES_DATADIR_IDENTITY_ERRORS_H_
+#define SYNOD_SERVICES_DATADIR_IDENTITY_ERRORS_H_
 
 #include <string>
 
@@ -35,4 +35,4 @@ inline absl::Status DuplicateClusterError(NodeId self, NodeId peer, ClusterUuid 
 
 }  // namespace synod::node
 
-#endif  // SYNOD_SERVICES_NODE_DISK_IDENTITY_ERRORS_H_
+#endif  // SYNOD_SERVICES_DATADIR_IDENTITY_ERRORS_H_

@@ -1,8 +1,8 @@
 // Divides --storage-memory-bytes among the caches and write buffers of a member's state. None of
 // these sizes affects the result of a command. Values are cached by the operating system, which
 // reclaims that memory when the process reaches its limit.
-#ifndef SYNOD_SERVICES_NODE_DISK_STATE_SIZES_H_
-#define SYNOD_SERVICES_NODE_DISK_STATE_SIZES_H_
+#ifndef SYNOD_SERVICES_DATADIR_STATE_SIZES_H_
+#define SYNOD_SERVICES_DATADIR_STATE_SIZES_H_
 
 #include <algorithm>
 #include <cstdint>
@@ -41,4 +41,4 @@ constexpr StateSizes StateSizesFor(uint64_t memory_bytes, const storage::DiskBud
 
 }  // namespace synod::node
 
-#endif  // SYNOD_SERVICES_NODE_DISK_STATE_SIZES_H_
+#endif  // SYNOD_SERVICES_DATADIR_STATE_SIZES_H_

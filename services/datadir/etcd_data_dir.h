@@ -3,8 +3,8 @@
 // notice.
 //
 // Thread safety: keeps no shared state.
-#ifndef SYNOD_SERVICES_NODE_DISK_ETCD_DATA_DIR_H_
-#define SYNOD_SERVICES_NODE_DISK_ETCD_DATA_DIR_H_
+#ifndef SYNOD_SERVICES_DATADIR_ETCD_DATA_DIR_H_
+#define SYNOD_SERVICES_DATADIR_ETCD_DATA_DIR_H_
 
 #include <cstdint>
 #include <string>
@@ -33,4 +33,4 @@ absl::Status CheckNotEtcdDataDir(const MigrationFlags& flags);
 
 }  // namespace synod::node
 
-#endif  // SYNOD_SERVICES_NODE_DISK_ETCD_DATA_DIR_H_
+#endif  // SYNOD_SERVICES_DATADIR_ETCD_DATA_DIR_H_

@@ -2,8 +2,8 @@
 // <data-dir>/state.damaged-<n>. Only the two newest such directories are kept.
 //
 // Thread safety: see cluster::StateStore.
-#ifndef SYNOD_SERVICES_NODE_DISK_ROCKSDB_STATE_STORE_H_
-#define SYNOD_SERVICES_NODE_DISK_ROCKSDB_STATE_STORE_H_
+#ifndef SYNOD_SERVICES_DATADIR_ROCKSDB_STATE_STORE_H_
+#define SYNOD_SERVICES_DATADIR_ROCKSDB_STATE_STORE_H_
 
 #include <cstddef>
 #include <functional>
@@ -13,7 +13,7 @@
 #include <vector>
 
 #include "services/cluster/snapshot/state_store.h"
-#include "services/node/disk/state_sizes.h"
+#include "services/datadir/state_sizes.h"
 #include "services/storage/env.h"
 
 namespace synod::node {
@@ -40,4 +40,4 @@ class RocksdbStateStore final : public cluster::StateStore {
 
 }  // namespace synod::node
 
-#endif  // SYNOD_SERVICES_NODE_DISK_ROCKSDB_STATE_STORE_H_
+#endif  // SYNOD_SERVICES_DATADIR_ROCKSDB_STATE_STORE_H_

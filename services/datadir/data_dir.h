@@ -9,8 +9,8 @@
 //   <data-dir>/snapshots/          snapshots created for other members
 //
 // The directory is locked against other processes for the lifetime of the DataDir object.
-#ifndef SYNOD_SERVICES_NODE_DISK_DATA_DIR_H_
-#define SYNOD_SERVICES_NODE_DISK_DATA_DIR_H_
+#ifndef SYNOD_SERVICES_DATADIR_DATA_DIR_H_
+#define SYNOD_SERVICES_DATADIR_DATA_DIR_H_
 
 #include <cstdint>
 #include <functional>
@@ -24,8 +24,8 @@
 #include "common/base/cluster_uuid.h"
 #include "common/base/ids.h"
 #include "common/process/directory_lock.h"
+#include "services/datadir/rocksdb_state_store.h"
 #include "services/group/pipeline/applied_state.h"
-#include "services/node/disk/rocksdb_state_store.h"
 #include "services/paxos/configuration.h"
 #include "services/paxos/record.h"
 #include "services/storage/env.h"
@@ -120,4 +120,4 @@ class DataDir {
 
 }  // namespace synod::node
 
-#endif  // SYNOD_SERVICES_NODE_DISK_DATA_DIR_H_
+#endif  // SYNOD_SERVICES_DATADIR_DATA_DIR_H_

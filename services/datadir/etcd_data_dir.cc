@@ -1,4 +1,4 @@
-#include "services/node/disk/etcd_data_dir.h"
+#include "services/datadir/etcd_data_dir.h"
 
 #include <unistd.h>
 

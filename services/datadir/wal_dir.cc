@@ -1,4 +1,4 @@
-#include "services/node/disk/wal_dir.h"
+#include "services/datadir/wal_dir.h"
 
 #include <algorithm>
 #include <filesystem>
