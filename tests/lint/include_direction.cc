@@ -55,6 +55,7 @@ const std::vector<Rule>& Rules() {
       {"services/ctl",
        {"common", "protos", "services/backup/backup_file.h", "services/migration",
         "services/recovery", "services/storage/env.h"}},
+      {"services/bench", {"common", "protos"}},
       {"services/migration",
        {"common", "protos", "services/storage", "services/kv", "services/backup"}},
       {"services/recovery",

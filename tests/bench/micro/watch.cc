@@ -29,9 +29,9 @@
 #include "common/base/random.h"
 #include "etcd/kv.grpc.pb.h"
 #include "etcd/watch.grpc.pb.h"
-#include "tests/bench/load/histogram.h"
-#include "tests/bench/load/workload.h"
-#include "tests/bench/system/cpu_time.h"
+#include "services/bench/cpu_time.h"
+#include "services/bench/histogram.h"
+#include "services/bench/workload.h"
 
 namespace synod::bench {
 namespace {

@@ -11,7 +11,7 @@
 #include <utility>
 #include <vector>
 
-#include "tests/bench/report/plot.h"
+#include "services/bench/plot.h"
 
 namespace synod::bench {
 namespace {

@@ -1,0 +1,13 @@
+# synod-bench, a load generator for any server of the etcd API.
+synod_library(bench
+  SOURCES
+    blocking_client.cc client.cc compactor.cc cpu_time.cc disk.cc histogram.cc load.cc plot.cc
+    report.cc revision_table.cc watchers.cc worker.cc workload.cc
+  DEPS
+    synod::base synod::http synod::net synod::tls absl::status absl::statusor absl::strings
+    absl::synchronization absl::time
+  PRIVATE_DEPS
+    synod::grpc_service synod::grpc_text synod::protos synod::url absl::cleanup absl::str_format
+    nlohmann_json::nlohmann_json)
+synod_binary(synod-bench SOURCES main.cc
+  DEPS synod::allocator synod::bench synod::commit synod::config)

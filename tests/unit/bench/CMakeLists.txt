@@ -1,0 +1,9 @@
+synod_test(bench_test
+  SOURCES
+    histogram_test.cc load_test.cc revision_table_test.cc schedule_test.cc
+    workload_test.cc program_test.cc report_test.cc
+  DEPS
+    synod::bench synod::grpc_service synod::protos synod::test_support nlohmann_json::nlohmann_json
+  LABELS integration)
+target_compile_definitions(bench_test PRIVATE SYNOD_BENCH_PROGRAM="$<TARGET_FILE:synod-bench>")
+add_dependencies(bench_test synod-bench)
