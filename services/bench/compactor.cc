@@ -11,7 +11,7 @@ Compactor::Compactor(const BlockingClient* client, absl::Duration interval) : cl
     do {
       const absl::Status status = RunOnce();
       if (!status.ok()) ++result_.failures[std::string(status.message())];
-    } while (!stop_.WaitForNotificationWithTimeout(interval));
+    } while (!stop_.WaitWithTimeout(interval));
   });
 }
 

@@ -11,8 +11,8 @@
 #include <thread>
 
 #include "absl/status/status.h"
-#include "absl/synchronization/notification.h"
 #include "absl/time/time.h"
+#include "common/base/steady_wait.h"
 #include "services/bench/blocking_client.h"
 
 namespace synod::bench {
@@ -38,7 +38,7 @@ class Compactor {
   int64_t next_revision_ = 0;  // Revision of the next compaction.
   int64_t compacted_revision_ = 0;
   Result result_;
-  absl::Notification stop_;
+  Event stop_;
   std::thread thread_;
 };
 
