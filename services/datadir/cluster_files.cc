@@ -10,7 +10,7 @@
 #include "services/storage/durable_file.h"
 #include "services/storage/sealed.h"
 
-namespace synod::node {
+namespace synod::datadir {
 namespace {
 
 constexpr absl::string_view kUuidFile = "cluster-uuid";
@@ -109,4 +109,4 @@ absl::Status WriteInstanceId(storage::Env* env, const std::string& data_dir, abs
   return storage::WriteDurably(env, data_dir, kInstanceIdFile, id);
 }
 
-}  // namespace synod::node
+}  // namespace synod::datadir

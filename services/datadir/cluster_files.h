@@ -19,7 +19,7 @@
 #include "common/base/cluster_uuid.h"
 #include "services/storage/env.h"
 
-namespace synod::node {
+namespace synod::datadir {
 
 // The subdirectory in which --force-new-cluster keeps the member's previous data.
 inline constexpr char kPreRecoveryDir[] = "pre-recovery";
@@ -59,6 +59,6 @@ absl::StatusOr<std::string> ReadInstanceId(storage::Env* env, const std::string&
 // Writes the instance-id file atomically and durably.
 absl::Status WriteInstanceId(storage::Env* env, const std::string& data_dir, absl::string_view id);
 
-}  // namespace synod::node
+}  // namespace synod::datadir
 
 #endif  // SYNOD_SERVICES_DATADIR_CLUSTER_FILES_H_

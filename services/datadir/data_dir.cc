@@ -13,7 +13,7 @@
 #include "services/storage/env.h"
 #include "services/storage/log/identity.h"
 
-namespace synod::node {
+namespace synod::datadir {
 namespace {
 
 absl::Status DataDirError(absl::StatusCode code, const std::string& path,
@@ -143,4 +143,4 @@ absl::Status DataDir::RecordClusterUuid(ClusterUuid uuid) {
   return absl::OkStatus();
 }
 
-}  // namespace synod::node
+}  // namespace synod::datadir

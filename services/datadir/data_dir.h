@@ -32,7 +32,7 @@
 #include "services/storage/log/acceptor_log.h"
 #include "services/storage/snapshot/state_directories.h"
 
-namespace synod::node {
+namespace synod::datadir {
 
 // Returns DataLoss, with recovery instructions, if the directory has a state but no log.
 absl::Status CheckLogNotLost(storage::Env* env, const std::string& data_dir);
@@ -118,6 +118,6 @@ class DataDir {
   std::vector<std::string> warnings_;
 };
 
-}  // namespace synod::node
+}  // namespace synod::datadir
 
 #endif  // SYNOD_SERVICES_DATADIR_DATA_DIR_H_

@@ -16,7 +16,7 @@
 #include "common/limits/request_size.h"
 #include "common/net/initial_cluster.h"
 
-namespace synod::node {
+namespace synod::datadir {
 namespace {
 
 // The recommended destination of a migration. A subdirectory of etcd's directory is on the same
@@ -110,4 +110,4 @@ absl::Status CheckNotEtcdDataDir(const MigrationFlags& flags) {
       MigrationCommand(flags, etcd_dir, new_dir)));
 }
 
-}  // namespace synod::node
+}  // namespace synod::datadir

@@ -13,7 +13,7 @@
 #include "absl/status/status.h"
 #include "common/net/url.h"
 
-namespace synod::node {
+namespace synod::datadir {
 
 // The values of the node's flags that a migration depends on.
 struct MigrationFlags {
@@ -31,6 +31,6 @@ struct MigrationFlags {
 // etcd's default. The message ends with the shell command that migrates the data. Modifies no file.
 absl::Status CheckNotEtcdDataDir(const MigrationFlags& flags);
 
-}  // namespace synod::node
+}  // namespace synod::datadir
 
 #endif  // SYNOD_SERVICES_DATADIR_ETCD_DATA_DIR_H_

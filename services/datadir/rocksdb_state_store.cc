@@ -13,7 +13,7 @@
 #include "services/storage/engine/rocksdb_engine.h"
 #include "services/storage/snapshot/snapshot.h"
 
-namespace synod::node {
+namespace synod::datadir {
 namespace {
 
 // A file with this name marks a state directory as corrupt and holds the error message. The file is
@@ -131,4 +131,4 @@ std::vector<std::string> RocksdbStateStore::PruneQuarantine() {
   return messages;
 }
 
-}  // namespace synod::node
+}  // namespace synod::datadir

@@ -16,7 +16,7 @@
 #include "services/datadir/state_sizes.h"
 #include "services/storage/env.h"
 
-namespace synod::node {
+namespace synod::datadir {
 
 class RocksdbStateStore final : public cluster::StateStore {
  public:
@@ -38,6 +38,6 @@ class RocksdbStateStore final : public cluster::StateStore {
   const StateSizes sizes_;
 };
 
-}  // namespace synod::node
+}  // namespace synod::datadir
 
 #endif  // SYNOD_SERVICES_DATADIR_ROCKSDB_STATE_STORE_H_

@@ -9,7 +9,7 @@
 
 #include "services/storage/disk_budget.h"
 
-namespace synod::node {
+namespace synod::datadir {
 
 inline constexpr uint64_t kMinStorageMemoryBytes = 16 << 20;
 inline constexpr uint64_t kMaxDefaultStorageMemoryBytes = 160 << 20;
@@ -39,6 +39,6 @@ constexpr StateSizes StateSizesFor(uint64_t memory_bytes, const storage::DiskBud
           .disk_reserve_bytes = disk.reserve_bytes};
 }
 
-}  // namespace synod::node
+}  // namespace synod::datadir
 
 #endif  // SYNOD_SERVICES_DATADIR_STATE_SIZES_H_

@@ -9,7 +9,7 @@
 #include "common/process/directory_lock.h"
 #include "services/storage/env.h"
 
-namespace synod::node {
+namespace synod::datadir {
 namespace {
 
 absl::Status WalDirError(const std::string& wal_dir, absl::string_view problem) {
@@ -100,4 +100,4 @@ absl::StatusOr<storage::VolumeSpace> MeasureVolumes(const std::string& data_dir)
                               std::min(data->free_bytes, log->free_bytes)};
 }
 
-}  // namespace synod::node
+}  // namespace synod::datadir

@@ -12,7 +12,7 @@
 #include "absl/status/statusor.h"
 #include "services/storage/disk_budget.h"
 
-namespace synod::node {
+namespace synod::datadir {
 
 // Durably creates both directories and the link, unless they exist. Never moves or deletes a file.
 // Returns FailedPrecondition if `data_dir` keeps its log elsewhere, if `wal_dir` contains etcd's
@@ -29,6 +29,6 @@ absl::Status EraseLinkedLog(const std::string& data_dir);
 // each result is the smaller of the two.
 absl::StatusOr<storage::VolumeSpace> MeasureVolumes(const std::string& data_dir);
 
-}  // namespace synod::node
+}  // namespace synod::datadir
 
 #endif  // SYNOD_SERVICES_DATADIR_WAL_DIR_H_

@@ -189,21 +189,21 @@ absl::StatusOr<NodeIdentity> BootstrapOrJoin(const NodeOptions& options,
 // cluster's membership.
 absl::Status PrepareEmptyDataDir(storage::Env* env, const NodeOptions& options) {
   const std::string& path = options.data_dir;
-  if (!CheckLogNotLost(env, path).ok()) {
+  if (!datadir::CheckLogNotLost(env, path).ok()) {
     return absl::DataLossError(absl::StrCat(
         "--data-dir ", path,
         " has a state but no log. If the log was moved, move it back; never restore it from a "
         "backup. Otherwise empty the data directory to join as a new member"));
   }
   absl::Status status;
-  if (!options.wal_dir.empty()) status = LinkWalDir(path, options.wal_dir);
+  if (!options.wal_dir.empty()) status = datadir::LinkWalDir(path, options.wal_dir);
   if (!status.ok()) return status;
   status = env->CreateDirs(path);
   if (status.ok() && access(path.c_str(), R_OK | W_OK | X_OK) != 0) {
     status = absl::ErrnoToStatus(errno, "cannot use the directory");
   }
   if (status.ok() && !options.auto_join.instance_id.empty()) {
-    status = WriteInstanceId(env, path, options.auto_join.instance_id);
+    status = datadir::WriteInstanceId(env, path, options.auto_join.instance_id);
   }
   if (status.ok()) return status;
   return absl::PermissionDeniedError(absl::StrCat("--data-dir ", path, ": ", status.message()));
@@ -213,17 +213,17 @@ absl::Status PrepareEmptyDataDir(storage::Env* env, const NodeOptions& options) 
 absl::Status IdleIfRemoved(storage::Env* env, const NodeOptions& options,
                            const AutoBootstrapDeps& deps) {
   const std::string& path = options.data_dir;
-  const absl::Status removal = CheckNotRemoved(env, path);
+  const absl::Status removal = datadir::CheckNotRemoved(env, path);
   if (removal.ok()) return removal;
   // The previous process may have been stopped before it had erased everything.
-  if (auto status = EraseRemovedMember(env, path); !status.ok()) return status;
+  if (auto status = datadir::EraseRemovedMember(env, path); !status.ok()) return status;
   std::string reason(removal.message());
   if (const std::string& instance_id = options.auto_join.instance_id; !instance_id.empty()) {
-    const absl::StatusOr<std::string> removed_instance_id = ReadInstanceId(env, path);
+    const absl::StatusOr<std::string> removed_instance_id = datadir::ReadInstanceId(env, path);
     if (!removed_instance_id.ok()) return removed_instance_id.status();
     if (*removed_instance_id != instance_id) {
       deps.logger->Info("joining again after a removal").With("instance_id", instance_id);
-      return ClearRemoved(env, path);
+      return datadir::ClearRemoved(env, path);
     }
     reason += ", or change --instance-id (on Kubernetes, delete the pod)";
   }
@@ -286,7 +286,7 @@ absl::StatusOr<bool> EraseIfRemoved(const NodeOptions& options, const AutoBootst
     }
     absl::SleepFor(kMinWaitDelay);
   }
-  const absl::Status status = EraseRemovedMember(storage::Env::Posix(), options.data_dir);
+  const absl::Status status = datadir::EraseRemovedMember(storage::Env::Posix(), options.data_dir);
   if (!status.ok()) return status;
   deps.logger->Info("erased the data of the removed member").With("data_dir", options.data_dir);
   return true;

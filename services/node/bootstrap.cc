@@ -177,19 +177,19 @@ absl::StatusOr<RunningCluster> DiscoverCluster(const NodeOptions& options,
 
 absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCallbacks& callbacks) {
   storage::Env* const env = storage::Env::Posix();
-  if (auto status = CheckNotRemoved(env, options.data_dir); !status.ok()) return status;
+  if (auto status = datadir::CheckNotRemoved(env, options.data_dir); !status.ok()) return status;
   const std::optional<cluster::Identity> initial_identity = InitialIdentity(options);
   const bool may_bootstrap =
       initial_identity && !options.join_existing && !options.auto_join.enabled;
   const auto stored = storage::ReadIdentity(env, absl::StrCat(options.data_dir, "/log"));
   if (stored.ok()) {
     NodeIdentity identity = StoredIdentity(options, *stored);
-    const absl::StatusOr<ClusterUuid> uuid = ReadClusterUuid(env, options.data_dir);
+    const absl::StatusOr<ClusterUuid> uuid = datadir::ReadClusterUuid(env, options.data_dir);
     const bool needs_flags = may_bootstrap && uuid.ok() && !*uuid;
     if (identity.initial_configuration || !needs_flags) return identity;
   } else if (absl::IsNotFound(stored.status()) && options.join_existing) {
     // Check for a lost log before contacting the cluster.
-    if (auto status = CheckLogNotLost(env, options.data_dir); !status.ok()) return status;
+    if (auto status = datadir::CheckLogNotLost(env, options.data_dir); !status.ok()) return status;
     auto running_cluster = DiscoverCluster(options, callbacks);
     if (!running_cluster.ok()) return running_cluster.status();
     return NodeIdentity{

@@ -80,8 +80,8 @@ absl::Status CheckOtherVotersStopped(const recovery::Report& report) {
 absl::Status ForceNewCluster(const NodeOptions& options,
                              const std::function<bool()>& stop_requested, Logger* logger) {
   const std::string& dir = options.data_dir;
-  absl::Status status = CheckNotDuplicateCluster(storage::Env::Posix(), dir);
-  if (status.ok()) status = CheckNotRemoved(storage::Env::Posix(), dir);
+  absl::Status status = datadir::CheckNotDuplicateCluster(storage::Env::Posix(), dir);
+  if (status.ok()) status = datadir::CheckNotRemoved(storage::Env::Posix(), dir);
   if (status.ok()) status = CheckLogIsReplaceable(dir);
   if (!status.ok()) return status;
   logger->Info("recovering a new cluster from the data directory");
@@ -98,7 +98,7 @@ absl::Status ForceNewCluster(const NodeOptions& options,
   logger->Warn("created a new one-member cluster; remove --force-new-cluster")
       .With("cluster_uuid", uuid->ToString())
       .With("revision", report.last.revision + recovery::kDefaultRevisionBump)
-      .With("old_data", absl::StrCat(dir, "/", kPreRecoveryDir));
+      .With("old_data", absl::StrCat(dir, "/", datadir::kPreRecoveryDir));
   return absl::OkStatus();
 }
 

@@ -211,8 +211,8 @@ absl::StatusOr<std::unique_ptr<Node>> StartNode(const Process& process) {
 // recorded.
 bool RecordInstanceIdIfReady(const Process& process, const Node& node) {
   if (!IsReady(node) || node.membership().removed()) return false;
-  const absl::Status status = WriteInstanceId(storage::Env::Posix(), process.options.data_dir,
-                                              process.options.auto_join.instance_id);
+  const absl::Status status = datadir::WriteInstanceId(
+      storage::Env::Posix(), process.options.data_dir, process.options.auto_join.instance_id);
   if (!status.ok()) process.log.Warn("cannot record --instance-id").With("error", status.message());
   return status.ok();
 }
@@ -274,7 +274,7 @@ absl::Status StopNode(const Process& process, std::unique_ptr<Node> node) {
   return EraseIfRemoved(process.options, deps, member, status.members).status();
 }
 
-MigrationFlags MigrationFlagsOf(const NodeOptions& options) {
+datadir::MigrationFlags MigrationFlagsOf(const NodeOptions& options) {
   return {.name = options.name,
           .data_dir = options.data_dir,
           .wal_dir = options.wal_dir,
@@ -286,7 +286,7 @@ MigrationFlags MigrationFlagsOf(const NodeOptions& options) {
 
 int Run(const NodeOptions& options, StopSignals& signals) {
   signals.SetGracePeriod(absl::ZeroDuration());
-  if (auto status = CheckNotEtcdDataDir(MigrationFlagsOf(options)); !status.ok())
+  if (auto status = datadir::CheckNotEtcdDataDir(MigrationFlagsOf(options)); !status.ok())
     return Fail(status.message());
   // Check before the data directory is created, so that a port conflict leaves no files behind.
   if (auto status = CheckCanListenOnAll(options.listen); !status.ok())

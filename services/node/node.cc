@@ -5,7 +5,10 @@
 #include <thread>
 #include <utility>
 
+#include "absl/status/status.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/cluster_uuid.h"
+#include "common/base/ids.h"
 #include "common/base/random.h"
 #include "common/base/steady_wait.h"
 #include "common/limits/resource_limits.h"
@@ -13,13 +16,34 @@
 #include "common/tls/tls_context.h"
 #include "services/cluster/maintenance/initial_check.h"
 #include "services/datadir/cluster_files.h"
-#include "services/datadir/identity_errors.h"
 #include "services/datadir/wal_dir.h"
 #include "services/node/auto_bootstrap.h"
 #include "services/node/force_new_cluster.h"
 
 namespace synod::node {
 namespace {
+
+absl::Status DataDirWipedError(const std::string& data_dir, NodeId self) {
+  return absl::FailedPreconditionError(absl::StrCat(
+      "the other members remember a different log for this member: --data-dir ", data_dir,
+      " was wiped or replaced, so its Paxos state is lost. If this node is still a member, remove "
+      "it "
+      "(synodctl member remove ",
+      HexId(self),
+      "), add it again (synodctl member add), and start it with an empty data directory and "
+      "--initial-cluster-state=existing. If the cluster has never been available, empty the data "
+      "directories of all members and restart them instead"));
+}
+
+absl::Status DuplicateClusterError(NodeId self, NodeId peer, ClusterUuid existing_uuid) {
+  return absl::FailedPreconditionError(absl::StrCat(
+      "this node started with an empty data directory to bootstrap a new cluster, but member ",
+      HexId(peer), " of the existing cluster ", existing_uuid.ToString(),
+      " still lists it as a member. To rejoin, run 'synodctl member remove ", HexId(self),
+      "' and 'synodctl member add' in that cluster, empty the data directory, and start this node "
+      "with "
+      "--initial-cluster-state=existing"));
+}
 
 // How long a client request waits for a leader, as a multiple of the election timeout.
 constexpr int kNoLeaderTimeoutFactor = 3;
@@ -30,7 +54,7 @@ int CpuCoreCount() {
 
 // Returns the budget for the volume of the data directory, with the sizes that flags override.
 absl::StatusOr<storage::DiskBudget> MakeDiskBudget(const NodeOptions& options) {
-  const absl::StatusOr<storage::VolumeSpace> volume = MeasureVolumes(options.data_dir);
+  const absl::StatusOr<storage::VolumeSpace> volume = datadir::MeasureVolumes(options.data_dir);
   if (!volume.ok()) {
     return absl::Status(volume.status().code(),
                         absl::StrCat("--data-dir ", volume.status().message()));
@@ -41,18 +65,19 @@ absl::StatusOr<storage::DiskBudget> MakeDiskBudget(const NodeOptions& options) {
   return budget;
 }
 
-DataDir::Options MakeDataDirOptions(const NodeOptions& options, const NodeIdentity& identity,
-                                    const storage::DiskBudget& budget,
-                                    const Node::Callbacks& callbacks) {
+datadir::DataDir::Options MakeDataDirOptions(const NodeOptions& options,
+                                             const NodeIdentity& identity,
+                                             const storage::DiskBudget& budget,
+                                             const Node::Callbacks& callbacks) {
   const uint64_t memory_bytes = options.storage_memory_bytes.value_or(
-      DefaultStorageMemoryBytes(ResourceLimits::ForProcess().memory_bytes));
-  DataDir::Options data_dir{.path = options.data_dir,
-                            .cluster = identity.cluster,
-                            .self = identity.self,
-                            .initial_configuration = identity.initial_configuration,
-                            .new_incarnation = RandomNumber(),
-                            .stop_requested = callbacks.stop_requested,
-                            .state_sizes = StateSizesFor(memory_bytes, budget)};
+      datadir::DefaultStorageMemoryBytes(ResourceLimits::ForProcess().memory_bytes));
+  datadir::DataDir::Options data_dir{.path = options.data_dir,
+                                     .cluster = identity.cluster,
+                                     .self = identity.self,
+                                     .initial_configuration = identity.initial_configuration,
+                                     .new_incarnation = RandomNumber(),
+                                     .stop_requested = callbacks.stop_requested,
+                                     .state_sizes = datadir::StateSizesFor(memory_bytes, budget)};
   data_dir.log.segment_bytes = budget.segment_bytes;
   data_dir.log.large_segment_bytes = storage::kLargeSegmentBytes;
   return data_dir;
@@ -85,7 +110,7 @@ absl::StatusOr<RunningCluster> RediscoverCluster(const NodeOptions& options,
 absl::StatusOr<RunningCluster> FetchMembers(const NodeOptions& options,
                                             const AutoBootstrapDeps& deps,
                                             const NodeIdentity& identity,
-                                            std::unique_ptr<DataDir>& data_dir) {
+                                            std::unique_ptr<datadir::DataDir>& data_dir) {
   const ClusterUuid uuid = data_dir->cluster_uuid();
   JoinCallbacks callbacks = NetworkJoinCallbacks(deps.clock, deps.stop_requested, deps.client_tls);
   if (!options.auto_join.enabled) return RediscoverCluster(options, callbacks, identity, uuid);
@@ -113,7 +138,7 @@ cluster::NodeStatus MakeInitialStatus(const NodeOptions& options, const NodeIden
 }
 
 cluster::MembershipTracker::Options MakeMembershipOptions(const NodeIdentity& identity,
-                                                          const DataDir& data_dir) {
+                                                          const datadir::DataDir& data_dir) {
   cluster::MembershipTracker::Options options{
       .cluster = identity.cluster,
       .self = identity.self,
@@ -156,7 +181,7 @@ cluster::MembershipTracker::Callbacks MakeStopCallbacks(const std::string& data_
   const auto on_duplicate_cluster = [=](NodeId peer, ClusterUuid existing_uuid) {
     const absl::Status error = DuplicateClusterError(self, peer, existing_uuid);
     const absl::Status marker_status =
-        MarkDuplicateCluster(storage::Env::Posix(), data_dir, error.message());
+        datadir::MarkDuplicateCluster(storage::Env::Posix(), data_dir, error.message());
     if (!marker_status.ok()) {
       logger->Error("cannot write the duplicate-cluster marker")
           .With("error", marker_status.message());
@@ -184,14 +209,15 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
           : Bootstrap(options, NetworkJoinCallbacks(clock, callbacks.stop_requested, client_tls));
   if (!identity.ok()) return identity.status();
   if (!options.wal_dir.empty()) {
-    if (auto status = LinkWalDir(options.data_dir, options.wal_dir); !status.ok()) return status;
+    if (auto status = datadir::LinkWalDir(options.data_dir, options.wal_dir); !status.ok())
+      return status;
   }
   const auto disk_budget = MakeDiskBudget(options);
   if (!disk_budget.ok()) return disk_budget.status();
   auto opened_data_dir =
-      DataDir::Open(MakeDataDirOptions(options, *identity, *disk_budget, callbacks));
+      datadir::DataDir::Open(MakeDataDirOptions(options, *identity, *disk_budget, callbacks));
   if (!opened_data_dir.ok()) return opened_data_dir.status();
-  std::unique_ptr<DataDir> data_dir = *std::move(opened_data_dir);
+  std::unique_ptr<datadir::DataDir> data_dir = *std::move(opened_data_dir);
   for (const std::string& warning : data_dir->warnings()) logger->Warn(warning);
 
   paxos::RecoveredState recovered = data_dir->TakeRecoveredState();
@@ -228,7 +254,7 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
 }
 
 Node::Node(const NodeOptions& options, const NodeIdentity& identity,
-           std::unique_ptr<DataDir> data_dir, const storage::DiskBudget& disk_budget,
+           std::unique_ptr<datadir::DataDir> data_dir, const storage::DiskBudget& disk_budget,
            Logger* logger, const Clock* clock, const Callbacks& callbacks)
     : options_(options),
       disk_budget_(disk_budget),
@@ -316,7 +342,7 @@ void Node::StartMaintenance() {
       .With("max_log_bytes", disk_budget_.max_log_bytes)
       .With("segment_bytes", disk_budget_.segment_bytes);
   const auto free_bytes = [this]() -> absl::StatusOr<uint64_t> {
-    const auto volume = MeasureVolumes(options_.data_dir);
+    const auto volume = datadir::MeasureVolumes(options_.data_dir);
     if (!volume.ok()) return volume.status();
     return volume->free_bytes;
   };
@@ -329,7 +355,7 @@ void Node::StartMaintenance() {
   maintenance_worker_ = threads_->New(group::WorkerKind::kMaintenance);
   maintenance_worker_->Start([this] {
     disk_space_monitor_->Poll();
-    health_->SampleStorage([this] { return MeasureVolumes(options_.data_dir); });
+    health_->SampleStorage([this] { return datadir::MeasureVolumes(options_.data_dir); });
     peer_endpoint_->RemoveIdleSnapshots();
     RecordClusterUuid();
     return disk_budget_.check_interval;

@@ -76,9 +76,9 @@ class Node {
   PeerEndpoint& peer_endpoint() { return *peer_endpoint_; }
 
  private:
-  Node(const NodeOptions& options, const NodeIdentity& identity, std::unique_ptr<DataDir> data_dir,
-       const storage::DiskBudget& disk_budget, Logger* logger, const Clock* clock,
-       const Callbacks& callbacks);
+  Node(const NodeOptions& options, const NodeIdentity& identity,
+       std::unique_ptr<datadir::DataDir> data_dir, const storage::DiskBudget& disk_budget,
+       Logger* logger, const Clock* clock, const Callbacks& callbacks);
 
   void StartMember(paxos::RecoveredState recovered, group::FatalHandler fatal);
   void StartHealthMonitor(const Callbacks& callbacks);
@@ -92,7 +92,7 @@ class Node {
   const Clock* const clock_;
 
   // The order matters, because later fields use earlier ones.
-  const std::unique_ptr<DataDir> data_dir_;
+  const std::unique_ptr<datadir::DataDir> data_dir_;
   NodeMetrics metrics_;
   LoadMeter load_meter_;
   cluster::StatusCache status_cache_;

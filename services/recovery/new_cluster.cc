@@ -48,7 +48,7 @@ absl::StatusOr<ClusterUuid> CreateNewCluster(std::unique_ptr<Survivor> survivor,
                                                    .bump_revision = member.bump_revision,
                                                    .cluster_uuid = uuid})
                             .status();
-  if (status.ok()) status = node::WriteClusterUuid(env, new_dir, uuid);
+  if (status.ok()) status = datadir::WriteClusterUuid(env, new_dir, uuid);
   if (status.ok()) status = storage::WriteDurably(env, new_dir + "/log", kRecoveredMarker, "");
   if (status.ok()) status = ReplaceDataDir(env, new_dir, member.data_dir);
   if (!status.ok()) return status;

@@ -33,9 +33,9 @@ absl::Status MoveEntry(storage::Env* env, const std::string& name, const std::st
 absl::Status MoveOldFilesAside(storage::Env* env, const std::string& data_dir) {
   const auto names = env->List(data_dir);
   if (!names.ok()) return names.status();
-  const std::string old_dir = absl::StrCat(data_dir, "/", node::kPreRecoveryDir);
+  const std::string old_dir = absl::StrCat(data_dir, "/", datadir::kPreRecoveryDir);
   for (const std::string& name : *names) {  // The names are sorted, so the log moves first.
-    if (!node::IsMemberData(name)) continue;
+    if (!datadir::IsMemberData(name)) continue;
     absl::Status status = env->CreateDirs(old_dir);
     if (status.ok()) status = MoveEntry(env, name, data_dir, old_dir);
     if (!status.ok()) return status;
@@ -68,7 +68,7 @@ absl::Status MoveCommittedFiles(storage::Env* env, const std::string& data_dir) 
 
 absl::Status ReplaceDataDir(storage::Env* env, const std::string& new_dir,
                             const std::string& data_dir) {
-  absl::Status status = RemoveTree(env, absl::StrCat(data_dir, "/", node::kPreRecoveryDir));
+  absl::Status status = RemoveTree(env, absl::StrCat(data_dir, "/", datadir::kPreRecoveryDir));
   if (status.ok()) status = env->Rename(new_dir, absl::StrCat(data_dir, "/", kCommittedDir));
   return status.ok() ? MoveCommittedFiles(env, data_dir) : status;
 }

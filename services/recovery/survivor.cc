@@ -156,7 +156,7 @@ absl::Status Survivor::OpenState(storage::AcceptorLog& log) {
   }
   const auto directories = storage::StateDirectories::Open(env, copy_dir);
   if (!directories.ok()) return directories.status();
-  node::RocksdbStateStore store(env, copy_dir);
+  datadir::RocksdbStateStore store(env, copy_dir);
   auto state = cluster::RecoverState({report_.cluster, env, directories->get(), &store}, log,
                                      options_.stop_requested, report_.problems);
   if (!state.ok()) return state.status();

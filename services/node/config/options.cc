@@ -172,11 +172,12 @@ absl::Status ValidateStorageSizes(const NodeOptions& options) {
   }
   if (!options.storage_memory_bytes) return absl::OkStatus();
   const uint64_t memory_limit = ResourceLimits::ForProcess().memory_bytes;
-  if (std::cmp_less(*options.storage_memory_bytes, kMinStorageMemoryBytes) ||
+  if (std::cmp_less(*options.storage_memory_bytes, datadir::kMinStorageMemoryBytes) ||
       std::cmp_greater(*options.storage_memory_bytes, memory_limit)) {
-    return FlagError("storage-memory-bytes",
-                     absl::StrCat("must be between ", FormatByteSize(kMinStorageMemoryBytes),
-                                  " and the memory limit (", memory_limit >> 20, " MiB), or auto"));
+    return FlagError(
+        "storage-memory-bytes",
+        absl::StrCat("must be between ", FormatByteSize(datadir::kMinStorageMemoryBytes),
+                     " and the memory limit (", memory_limit >> 20, " MiB), or auto"));
   }
   return absl::OkStatus();
 }

@@ -1,6 +1,6 @@
 // The storage that survives a crash of a simulated node. It has two parts: the simulated disk and
 // the durable data of the in-memory storage engine. The disk holds the acceptor log, the state
-// directories, and the snapshots. NodeStorage replaces the production node::DataDir and uses the
+// directories, and the snapshots. NodeStorage replaces the production datadir::DataDir and uses the
 // same recovery code.
 #ifndef SYNOD_TESTS_SIM_NODE_NODE_STORAGE_H_
 #define SYNOD_TESTS_SIM_NODE_NODE_STORAGE_H_

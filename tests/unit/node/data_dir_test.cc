@@ -45,15 +45,15 @@ void Fill(group::State& state) {
 
 class DataDirTest : public ::testing::Test {
  protected:
-  absl::StatusOr<std::unique_ptr<DataDir>> Open() {
-    return DataDir::Open({dir_.path(), kOwnCluster, kOwnNodeId, std::nullopt, 7});
+  absl::StatusOr<std::unique_ptr<datadir::DataDir>> Open() {
+    return datadir::DataDir::Open({dir_.path(), kOwnCluster, kOwnNodeId, std::nullopt, 7});
   }
   // Simulates a completed download of a snapshot taken at slot 10. The snapshot is not yet
   // installed. Returns the snapshot's directory.
   std::string ReceiveSnapshot() {
     storage::Env* const env = storage::Env::Posix();
     {
-      const auto state = *RocksdbStateStore(env, dir_.path()).Open(dir_ / "sender");
+      const auto state = *datadir::RocksdbStateStore(env, dir_.path()).Open(dir_ / "sender");
       Fill(*state);
       EXPECT_TRUE(state->engine->Checkpoint(dir_ / "snapshot").ok());
     }
@@ -66,11 +66,13 @@ class DataDirTest : public ::testing::Test {
     return directories->incoming_dir();
   }
 
-  static absl::Status MarkStateCorrupt(DataDir& dir, absl::string_view reason) {
+  static absl::Status MarkStateCorrupt(datadir::DataDir& dir, absl::string_view reason) {
     return dir.state_storage().store->MarkCorrupt(dir.state()->Get()->dir, reason);
   }
 
-  static Slot AppliedSlotOf(const DataDir& dir) { return dir.state()->Get()->machine->applied(); }
+  static Slot AppliedSlotOf(const datadir::DataDir& dir) {
+    return dir.state()->Get()->machine->applied();
+  }
 
   const testing::TempDir dir_;
 };
@@ -194,8 +196,8 @@ TEST_F(DataDirTest, DiscardsSnapshotWhoseFilesAreMissing) {
 TEST_F(DataDirTest, CanceledOpenDefersSnapshotInstallation) {
   ASSERT_TRUE(Open().ok());
   ReceiveSnapshot();
-  const auto canceled_open =
-      DataDir::Open({dir_.path(), kOwnCluster, kOwnNodeId, std::nullopt, 7, [] { return true; }});
+  const auto canceled_open = datadir::DataDir::Open(
+      {dir_.path(), kOwnCluster, kOwnNodeId, std::nullopt, 7, [] { return true; }});
   EXPECT_TRUE(absl::IsCancelled(canceled_open.status())) << canceled_open.status();
   const auto data_dir = Open();
   ASSERT_TRUE(data_dir.ok()) << data_dir.status();

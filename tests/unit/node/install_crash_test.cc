@@ -176,7 +176,7 @@ class InstallCrashTest : public ::testing::Test {
     return std::exchange(crash_images_, {});
   }
 
-  void MakeOldState(DataDir& node) {
+  void MakeOldState(datadir::DataDir& node) {
     group::State& state = *node.state()->Get();
     Apply(state, kDurableSlot);
     ASSERT_TRUE(state.engine->Flush().ok());
@@ -196,7 +196,7 @@ class InstallCrashTest : public ::testing::Test {
 
   // Places all files of another member's snapshot in the node's download ("incoming") directory.
   // The receiver can then finish the download without contacting the sender.
-  void ReceiveSnapshot(DataDir& node) {
+  void ReceiveSnapshot(datadir::DataDir& node) {
     const cluster::StateStorage state_storage = node.state_storage();
     {
       const auto sender = *state_storage.store->Open(dir_ / "sender");
@@ -212,8 +212,9 @@ class InstallCrashTest : public ::testing::Test {
   }
 
   // Creates a data directory that contains the old state, its log and the files of the snapshot.
-  std::unique_ptr<DataDir> PrepareInstallation(const std::string& path) {
-    std::unique_ptr<DataDir> node = *DataDir::Open(ReceiverDataDirOptions(path, &env_));
+  std::unique_ptr<datadir::DataDir> PrepareInstallation(const std::string& path) {
+    std::unique_ptr<datadir::DataDir> node =
+        *datadir::DataDir::Open(ReceiverDataDirOptions(path, &env_));
     MakeOldState(*node);
     ReceiveSnapshot(*node);
     return node;
@@ -229,12 +230,12 @@ class InstallCrashTest : public ::testing::Test {
   }
 
   Slot RecoverAndVerify(const std::string& image, bool* completed_install) {
-    const auto open_result = DataDir::Open(ReceiverDataDirOptions(image, &env_));
+    const auto open_result = datadir::DataDir::Open(ReceiverDataDirOptions(image, &env_));
     if (!open_result.ok()) {
       ADD_FAILURE() << open_result.status();
       return Slot();
     }
-    DataDir& node = **open_result;
+    datadir::DataDir& node = **open_result;
     *completed_install = !node.warnings().empty();
     if (*completed_install) {
       EXPECT_THAT(node.warnings(), ElementsAre(HasSubstr("completed interrupted installation")));
@@ -307,7 +308,7 @@ TEST_F(InstallCrashTest, RecoversOldOrNewStateWithAllVotes) {
   for (const std::string& interrupted_image :
        {mid_install_images.front(), mid_install_images.back()}) {
     CaptureBeforeEveryChange(interrupted_image);
-    { const auto node = *DataDir::Open(ReceiverDataDirOptions(interrupted_image, &env_)); }
+    { const auto node = *datadir::DataDir::Open(ReceiverDataDirOptions(interrupted_image, &env_)); }
     for (const std::string& image : FinishCapturing(interrupted_image)) {
       SCOPED_TRACE(image);
       bool completed_install = false;
@@ -363,7 +364,7 @@ TEST_F(InstallCrashTest, RestartKeepsSlotsAppliedBeforeDirectorySwap) {
     ASSERT_TRUE(state.engine->Flush().ok());
     ASSERT_TRUE(node->log()->TruncateThrough(kLaterSlot, storage::TruncationKind::kDurable).ok());
   }
-  const auto node = DataDir::Open(ReceiverDataDirOptions(dir_ / "node", &env_));
+  const auto node = datadir::DataDir::Open(ReceiverDataDirOptions(dir_ / "node", &env_));
   ASSERT_TRUE(node.ok()) << node.status();
   EXPECT_THAT((*node)->warnings(), ElementsAre(HasSubstr("completed interrupted installation")));
   ExpectStateAt(*(*node)->state()->Get(), kLaterSlot);

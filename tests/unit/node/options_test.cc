@@ -17,8 +17,8 @@ absl::StatusOr<ParsedOptions> Parse(std::vector<const char*> arguments) {
 
 TEST(StateSizesTest, DividesQuarterOfMemoryLimit) {
   const auto sizes_for = [](uint64_t limit_mib) {
-    return StateSizesFor(DefaultStorageMemoryBytes(limit_mib << 20),
-                         storage::DiskBudgetFor(uint64_t{100} << 30));
+    return datadir::StateSizesFor(datadir::DefaultStorageMemoryBytes(limit_mib << 20),
+                                  storage::DiskBudgetFor(uint64_t{100} << 30));
   };
   using ::testing::_;
   EXPECT_THAT(sizes_for(160), ::testing::FieldsAre(16u << 20, 4u << 20, 4u << 20, _, _));

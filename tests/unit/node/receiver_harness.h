@@ -42,8 +42,10 @@ inline const paxos::Configuration kMembers =
 // Maximum real time to wait for another thread.
 inline constexpr absl::Duration kTransferTimeout = absl::Seconds(20);
 
-inline DataDir::Options ReceiverDataDirOptions(const std::string& path, storage::Env* env) {
-  DataDir::Options options{path, kCluster, kReceiverId, kMembers, 7};  // 7 is the ID of the log.
+inline datadir::DataDir::Options ReceiverDataDirOptions(const std::string& path,
+                                                        storage::Env* env) {
+  datadir::DataDir::Options options{path, kCluster, kReceiverId, kMembers,
+                                    7};  // 7 is the ID of the log.
   options.env = env;
   options.log.segment_bytes = 16 << 10;
   options.log.spare_segments = 0;  // No background thread will modify files.
@@ -66,7 +68,7 @@ class ReceiverHarness {
   using Step = cluster::SnapshotReceiver::Step;
 
   // `data_dir` must outlive the harness. A fatal error fails the test.
-  explicit ReceiverHarness(DataDir& data_dir)
+  explicit ReceiverHarness(datadir::DataDir& data_dir)
       : group_(data_dir.state()),
         log_writer_({data_dir.log(), &telemetry().metrics, &telemetry().logger, &clock_},
                     log_workers_.New(group::WorkerKind::kLog),

@@ -98,8 +98,8 @@ class SnapshotFetchTest : public ::testing::Test {
   SenderGate creation_gate_;  // Holds the sender after it has created the snapshot.
   SenderGate read_gate_;      // Holds the sender when it reads a snapshot file.
   std::unique_ptr<TestSender> sender_;
-  const std::unique_ptr<DataDir> data_dir_ =
-      *DataDir::Open(ReceiverDataDirOptions(dir_ / "receiver", storage::Env::Posix()));
+  const std::unique_ptr<datadir::DataDir> data_dir_ =
+      *datadir::DataDir::Open(ReceiverDataDirOptions(dir_ / "receiver", storage::Env::Posix()));
   const std::string initial_dir_ = directories().active_dir();
   std::optional<ReceiverHarness> receiver_;
 };

@@ -69,7 +69,7 @@ struct TestSenderOptions {
 class TestSender {
  public:
   TestSender(std::string dir, const TestSenderOptions& sender_options, const Clock* clock)
-      : state_(*RocksdbStateStore(storage::Env::Posix(), dir).Open(dir + "/state")),
+      : state_(*datadir::RocksdbStateStore(storage::Env::Posix(), dir).Open(dir + "/state")),
         store_(
             {dir + "/snapshots", sender_options.cluster}, storage::Env::Posix(),
             [this, sender_options](const std::string& checkpoint_dir) -> absl::StatusOr<Slot> {

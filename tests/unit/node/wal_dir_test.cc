@@ -17,7 +17,7 @@ using ::testing::HasSubstr;
 class WalDirTest : public ::testing::Test {
  protected:
   std::string Link(const std::string& data, const std::string& wal) const {
-    return std::string(LinkWalDir(dir_ / data, dir_ / wal).message());
+    return std::string(datadir::LinkWalDir(dir_ / data, dir_ / wal).message());
   }
   bool Exists(const std::string& name) const { return std::filesystem::exists(dir_ / name); }
 
@@ -44,19 +44,19 @@ TEST_F(WalDirTest, CopyOfDataDirCannotOpenLogThatIsInUse) {
   ASSERT_EQ(Link("data", "wal"), "");
   ASSERT_EQ(Link("copy", "wal"), "");
   const auto open = [this](const std::string& name) {
-    DataDir::Options options;
+    datadir::DataDir::Options options;
     options.env = storage::Env::Posix();
     options.path = dir_ / name;
     options.cluster = ClusterId(1);
     options.self = NodeId(1);
     options.new_incarnation = 1;
-    return DataDir::Open(std::move(options));
+    return datadir::DataDir::Open(std::move(options));
   };
   const auto original = open("data");
   ASSERT_TRUE(original.ok()) << original.status();
   EXPECT_THAT(std::string(open("copy").status().message()),
               HasSubstr("copy/log: in use by another process"));
-  EXPECT_TRUE(absl::IsFailedPrecondition(EraseLinkedLog(dir_ / "copy")));
+  EXPECT_TRUE(absl::IsFailedPrecondition(datadir::EraseLinkedLog(dir_ / "copy")));
 }
 
 TEST_F(WalDirTest, RejectsLogOfEtcd) {
@@ -69,7 +69,7 @@ TEST_F(WalDirTest, RemovedMemberErasesOnlyItsLog) {
   ASSERT_EQ(Link("data", "wal"), "");
   testing::WriteFile(dir_ / "wal/identity", "x");
   testing::WriteFile(dir_ / "wal/unrelated", "x");
-  ASSERT_TRUE(EraseRemovedMember(storage::Env::Posix(), dir_ / "data").ok());
+  ASSERT_TRUE(datadir::EraseRemovedMember(storage::Env::Posix(), dir_ / "data").ok());
   EXPECT_FALSE(Exists("wal/identity"));
   EXPECT_TRUE(Exists("wal/unrelated"));
   EXPECT_EQ(Link("data", "wal"), "");

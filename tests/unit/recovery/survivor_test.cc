@@ -55,7 +55,7 @@ class SurvivorTest : public ::testing::Test {
   }
 
   void WriteState(const std::string& dir, uint64_t last_slot) {
-    const auto state = node::RocksdbStateStore(env_, dir_.path()).Open(dir).value();
+    const auto state = datadir::RocksdbStateStore(env_, dir_.path()).Open(dir).value();
     for (uint64_t slot = 1; slot <= last_slot; ++slot) {
       const std::string command = PutCommand(slot);
       ASSERT_TRUE(state->machine->Apply({{kv::SlotCommands{Slot(slot), {command}}}}).ok());
