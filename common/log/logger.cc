@@ -105,6 +105,22 @@ std::string FormatAuditRecord(LogFormat format, const AuditRecord& record) {
 
 }  // namespace
 
+void MemberNames::Update(const std::map<NodeId, std::string>& names) {
+  constexpr size_t kMaxNames = 1024;
+  absl::MutexLock lock(&mutex_);
+  if (names_.size() >= kMaxNames) names_.clear();
+  for (const auto& [id, name] : names) {
+    if (!name.empty()) names_[id] = name;
+  }
+}
+
+std::string MemberNames::NameOf(NodeId id) const {
+  if (!id) return "none";
+  absl::MutexLock lock(&mutex_);
+  const auto name = names_.find(id);
+  return name == names_.end() ? HexId(id) : name->second;
+}
+
 absl::string_view LogLevelName(LogLevel level) {
   constexpr absl::string_view kNames[] = {"debug", "info", "warn", "error"};
   return kNames[static_cast<size_t>(level)];

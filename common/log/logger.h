@@ -23,17 +23,19 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <sstream>
 #include <string>
 #include <type_traits>
 
+#include "absl/base/thread_annotations.h"
 #include "absl/strings/string_view.h"
+#include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "common/base/clock.h"
 #include "common/base/ids.h"
-#include "common/log/member_names.h"
 #include "common/log/repeat_limiter.h"
 
 namespace spdlog {
@@ -44,6 +46,24 @@ class thread_pool;
 }  // namespace spdlog
 
 namespace synod {
+
+// Maps member IDs to the names under which the members appear in the log.
+//
+// Thread safety: safe for concurrent use.
+class MemberNames {
+ public:
+  // Records the names of all current members. Empty names are ignored. The names of former members
+  // are kept, up to a limit, because log lines refer to a member after its removal.
+  void Update(const std::map<NodeId, std::string>& names);
+
+  // Returns the name of the member, its hexadecimal ID if the name is unknown, or "none" for
+  // NodeId().
+  std::string NameOf(NodeId id) const;
+
+ private:
+  mutable absl::Mutex mutex_;
+  std::map<NodeId, std::string> names_ ABSL_GUARDED_BY(mutex_);
+};
 
 class Logger;
 struct AuditRecord;

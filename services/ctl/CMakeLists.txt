@@ -7,11 +7,9 @@
 #   output/     JSON, tables and progress
 synod_library(ctl
   SOURCES
-    cli/examples.cc
     cli/flag_types.cc
     cli/help.cc
     cli/parse_error.cc
-    client/cluster_view.cc
     client/http_get.cc
     client/lease_renewer.cc
     client/long_running_command.cc
@@ -21,8 +19,6 @@ synod_library(ctl
     client/session.cc
     client/survey.cc
     commands/auth_commands.cc
-    commands/role_commands.cc
-    commands/user_commands.cc
     commands/recover_command.cc
     commands/snapshot_commands.cc
     commands/snapshot_save.cc
@@ -51,7 +47,6 @@ synod_library(ctl
     output/progress_meter.cc
     output/table.cc
     output/terminal.cc
-    output/text.cc
     program.cc
   DEPS
     synod::diagnosis

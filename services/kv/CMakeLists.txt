@@ -2,10 +2,10 @@
 # engine interface. It uses no threads, sockets or disk I/O of its own.
 synod_library(kv
   SOURCES
-    model/key_range.cc model/key_set.cc
+    model/key_range.cc
     command/apply_cost.cc command/command.cc command/validate.cc
-    mvcc/buckets.cc mvcc/buckets_write.cc mvcc/format.cc mvcc/format_versions.cc mvcc/mutation.cc
-    mvcc/pending_records.cc mvcc/skip_path.cc mvcc/version_cache.cc mvcc/versions.cc
+    mvcc/buckets.cc mvcc/format.cc mvcc/mutation.cc
+    mvcc/skip_path.cc mvcc/version_cache.cc mvcc/versions.cc
     mvcc/write_set.cc
     mvcc/sweeper.cc mvcc/value_collector.cc
     read/changes.cc read/range.cc read/state_hash.cc

@@ -14,7 +14,7 @@
 #include "common/limits/resource_limits.h"
 #include "common/metrics/process_metrics.h"
 #include "common/tls/tls_context.h"
-#include "services/cluster/maintenance/initial_check.h"
+#include "services/cluster/maintenance/corruption_checker.h"
 #include "services/datadir/cluster_files.h"
 #include "services/datadir/wal_dir.h"
 #include "services/node/auto_bootstrap.h"

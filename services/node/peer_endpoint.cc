@@ -5,7 +5,7 @@
 #include <utility>
 #include <vector>
 
-#include "services/cluster/maintenance/store_hash.h"
+#include "services/cluster/maintenance/corruption_checker.h"
 #include "services/peers/peer_calls.h"
 
 namespace synod::node {

@@ -1,6 +1,6 @@
 # Protobuf encoding of Paxos messages. It does not depend on gRPC, so the simulator can use it.
 synod_library(peer_codec
-  SOURCES codec/peer_decoder.cc codec/peer_encoder.cc
+  SOURCES codec/peer_codec.cc
   DEPS synod::paxos synod::protos)
 
 # Protobuf encoding of members and membership changes.

@@ -18,22 +18,63 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
+#include <functional>
+#include <map>
 #include <memory>
+#include <optional>
+#include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
 #include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
 #include "common/base/ids.h"
 #include "common/net/event_loop.h"
 #include "common/net/task_scope.h"
 #include "common/net/url.h"
 #include "services/paxos/message.h"
-#include "services/peers/link_reporter.h"
 #include "services/peers/peer_connection.h"
 #include "services/peers/peer_dialer.h"
 
 namespace synod::peers {
+
+// Reports the status of a peer link. A report is made whenever the link goes up or down, or fails
+// for a new reason. A failure that recurs on each connection attempt is not reported again.
+//
+// Thread safety: not thread-safe.
+class LinkReporter {
+ public:
+  // Minimum interval between two reports of the same failure reason. A peer may have two addresses
+  // that fail for different reasons. Without this limit, the alternating reasons would cause a
+  // report on every attempt.
+  static constexpr absl::Duration kRepeatInterval = absl::Seconds(30);
+
+  explicit LinkReporter(std::function<void(const absl::Status&)> report)
+      : report_(std::move(report)) {}
+
+  // `status` is OK when the link is up. `now` must come from a monotonic clock.
+  void Update(const absl::Status& status, absl::Duration now) {
+    if (!report_ || last_reported_status_ == status) return;
+    std::erase_if(failure_report_times_, [&](const auto& entry) {
+      return status.ok() || now - entry.second >= kRepeatInterval;
+    });
+    if (!status.ok() && !failure_report_times_.emplace(status.ToString(), now).second) return;
+    last_reported_status_ = status;
+    report_(status);
+  }
+
+  // Ignores all further updates.
+  void Stop() { report_ = nullptr; }
+
+ private:
+  std::function<void(const absl::Status&)> report_;
+  std::optional<absl::Status> last_reported_status_;
+  // When each recent failure was reported, keyed by its status text. Cleared when the link comes
+  // up.
+  std::map<std::string, absl::Duration> failure_report_times_;
+};
 
 class PeerLink final : public EventLoop::Handler, public PeerConnection::Observer {
  public:

@@ -10,12 +10,12 @@ synod_library(engine
 # The filesystem abstraction, the acceptor log and snapshots.
 synod_library(storage
   SOURCES
-    disk_budget.cc durable_file.cc pacer.cc posix_direct_writer.cc posix_env.cc sealed.cc
+    disk_budget.cc durable_file.cc pacer.cc posix_env.cc sealed.cc
     snapshot/snapshot.cc snapshot/snapshot_download.cc snapshot/state_directories.cc
     log/acceptor_log.cc log/log_recovery.cc log/slot_index.cc
     log/identity.cc log/log_files.cc log/manifest.cc log/record_codec.cc
     log/sequence_ranges.cc
-    log/segment.cc log/segment_pool.cc log/segment_recovery.cc
+    log/segment.cc log/segment_pool.cc
     log/segment_scan.cc log/tolerant_read.cc
   DEPS synod::base synod::paxos absl::btree absl::synchronization Threads::Threads
   PRIVATE_DEPS synod::engine PkgConfig::xxhash)

@@ -33,12 +33,12 @@ constexpr std::array kPatterns = {
 
 // Files and directories that may use the wall clock.
 constexpr std::array kAllowedPaths = {
-    "common/base/clock.h",              // The clock abstraction itself.
-    "services/api/",                    // gRPC deadlines are wall-clock times.
-    "services/ctl/",                    // gRPC deadlines.
-    "balancer/control/subscription.h",  // gRPC deadlines.
-    "balancer/admin/admin_server.cc",   // gRPC deadlines.
-    "balancer/proxy/proxy.cc",          // Seeds a random number generator.
+    "common/base/clock.h",                  // The clock abstraction itself.
+    "services/api/",                        // gRPC deadlines are wall-clock times.
+    "services/ctl/",                        // gRPC deadlines.
+    "balancer/control/backend_monitor.cc",  // gRPC deadlines.
+    "balancer/admin/admin_server.cc",       // gRPC deadlines.
+    "balancer/proxy/proxy.cc",              // Seeds a random number generator.
     // Computes the age of the cluster, which must be measured across restarts.
     "services/cluster/membership/cluster_identity.cc",
     "services/recovery/new_cluster.cc",  // A cluster UUID contains its creation time.
@@ -47,7 +47,7 @@ constexpr std::array kAllowedPaths = {
     "balancer/control/timeline.cc",
     // Certificate expiration dates are wall-clock times.
     "balancer/main.cc",
-    "common/metrics/certificate_endpoints.cc",
+    "common/metrics/metrics_endpoint.cc",
     "common/tls/certificates.cc",
     "services/node/main.cc",
     "common/metrics/process_metrics.cc",  // Exports the start time of the process.

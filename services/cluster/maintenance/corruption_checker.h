@@ -19,9 +19,12 @@
 #include <memory>
 #include <vector>
 
+#include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/types/span.h"
 #include "common/base/ids.h"
+#include "common/log/logger.h"
+#include "services/cluster/interface/backend.h"
 #include "services/cluster/interface/peer_client.h"
 #include "services/group/group.h"
 
@@ -62,6 +65,27 @@ class CorruptionChecker {
   const group::Group::Deps& deps_;
   const HashFetcher fetch_hash_;
 };
+
+// Returns the hash of the store at `revision`. If this member is lagging, it catches up first.
+// Thread-safe. Blocks, possibly for minutes. Errors:
+//   Unavailable  This member cannot complete a linearizable read.
+//   OutOfRange   The revision has been compacted or has not been applied by any member.
+//   Cancelled    `is_cancelled` returned true.
+//   DataLoss     The store cannot be read.
+absl::StatusOr<kv::HashResponse> HashStore(Backend& backend, kv::Revision revision,
+                                           kv::IsCancelled is_cancelled);
+
+// The check that a member runs before it serves clients (etcd's InitialCorruptCheck feature gate).
+// Thread-safe. Blocks while the members hash their stores.
+//
+// Compares this member's store with those of the other voters, one voter at a time, until a
+// majority agrees with it. As in etcd, a voter that cannot provide a comparable hash is skipped, so
+// a member can start without a quorum. Errors:
+//   DataLoss   The hashes differ and no majority agrees with this member, or the store is
+//              unreadable.
+//   Cancelled  `is_cancelled` returned true.
+absl::Status RunInitialCheck(Backend& backend, PeerClient& peers, Logger& logger,
+                             const std::function<bool()>& is_cancelled);
 
 }  // namespace synod::cluster
 

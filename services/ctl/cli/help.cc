@@ -10,11 +10,163 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
-#include "services/ctl/cli/examples.h"
-#include "services/ctl/output/text.h"
+#include "absl/strings/string_view.h"
+#include "absl/strings/strip.h"
+#include "services/ctl/output/terminal.h"
 
 namespace synod::ctl {
 namespace {
+
+// An example in the help. A test checks that every command has one and that all of them parse.
+struct Example {
+  const char* command;  // Such as "member add". Empty for synodctl itself.
+  const char* description;
+  const char* command_line;
+};
+
+constexpr Example kExamples[] = {
+    {"", "Write a key through the local balancer", "synodctl put greeting hello"},
+    {"", "Check the health of a remote cluster",
+     "synodctl --endpoints=node1:2379,node2:2379 doctor"},
+    {"get", "Get one key", "synodctl get greeting"},
+    {"get", "List the keys that start with a prefix",
+     "synodctl get /services/ --prefix --keys-only"},
+    {"get", "Get the value that a key had at revision 42", "synodctl get greeting --rev=42"},
+    {"put", "Set a key", "synodctl put greeting hello"},
+    {"put", "Read the value from a file", "synodctl put /config/app < app.json"},
+    {"put", "Set a key that is deleted when a lease expires",
+     "synodctl put /services/web up --lease=694d77aa9e38260f"},
+    {"del", "Delete one key", "synodctl del greeting"},
+    {"del", "Delete all keys with a prefix, and print them",
+     "synodctl del /jobs/ --prefix --prev-kv"},
+    {"txn", "Create a key if it does not exist, and read it otherwise",
+     R"sh(printf 'create("owner") = "0"\n\nput owner alice\n\nget owner\n\n' | synodctl txn)sh"},
+    {"watch", "Print every change under a prefix", "synodctl watch /services/ --prefix"},
+    {"watch", "Replay the changes since revision 42", "synodctl watch greeting --rev=42"},
+    {"watch", "Run a command after each change",
+     "synodctl watch /config/app -- systemctl reload app"},
+    {"lease grant", "Create a lease that expires after 60 seconds", "synodctl lease grant 60"},
+    {"lease revoke", "Revoke a lease and delete its keys",
+     "synodctl lease revoke 694d77aa9e38260f"},
+    {"lease timetolive", "Show the remaining time and the attached keys",
+     "synodctl lease timetolive 694d77aa9e38260f --keys"},
+    {"lease keep-alive", "Renew a lease until interrupted",
+     "synodctl lease keep-alive 694d77aa9e38260f"},
+    {"lease list", "List the IDs of all leases", "synodctl lease list"},
+    {"lock", "Run a command on one machine at a time",
+     "synodctl lock deploy -- ./deploy.sh production"},
+    {"lock", "Hold a lock until interrupted", "synodctl lock deploy"},
+    {"elect", "Campaign, and remain the leader until interrupted",
+     "synodctl elect scheduler host1"},
+    {"elect", "Print each new leader", "synodctl elect scheduler --listen"},
+    {"doctor", "Print the verdict, and a remedy for each problem", "synodctl doctor"},
+    {"doctor", "Check the cluster without the balancer",
+     "synodctl doctor --endpoints=node1:2379,node2:2379,node3:2379"},
+    {"top", "Monitor the cluster until q is pressed", "synodctl top"},
+    {"top", "Print one sample", "synodctl top -n 1"},
+    {"top", "Record a sample every 10 seconds",
+     "synodctl top --interval=10s -w json > samples.jsonl"},
+    {"endpoint status", "Compare all members in a table",
+     "synodctl endpoint status --cluster -w table"},
+    {"endpoint health", "Check that every member can reach a quorum",
+     "synodctl endpoint health --cluster"},
+    {"endpoint hashkv", "Check that all members have the same data at revision 42",
+     "synodctl endpoint hashkv --cluster --rev=42"},
+    {"paxos status", "Compare the ballots and log positions of two nodes",
+     "synodctl paxos status --endpoints=node1:2379,node2:2379"},
+    {"paxos trace", "Show where a write spends its time", "synodctl paxos trace"},
+    {"alarm list", "Check whether an alarm is blocking writes", "synodctl alarm list"},
+    {"alarm disarm", "Allow writes again after freeing up space", "synodctl alarm disarm"},
+    {"member list", "List the members in a table", "synodctl member list -w table"},
+    {"member list", "List the members while there is no quorum",
+     "synodctl member list --consistency=s"},
+    {"member add", "Add a member that votes once it has caught up",
+     "synodctl member add n4 --peer-urls=http://node4:2380"},
+    {"member add", "Add a member that does not vote",
+     "synodctl member add n4 --peer-urls=http://node4:2380 --learner"},
+    {"member remove", "Remove a member by name", "synodctl member remove n3"},
+    {"member remove", "Remove a member that has never started, and so has no name",
+     "synodctl member remove 8e9e05c52164694d"},
+    {"member update", "Move a member to another address",
+     "synodctl member update n3 --peer-urls=http://node5:2380"},
+    {"member promote", "Turn a learner into a voter", "synodctl member promote n4"},
+    {"member prune", "Shrink the cluster to three members",
+     "synodctl member prune --keep=n1,n2,n3"},
+    {"move-leader", "Make n1 the leader", "synodctl move-leader n1"},
+    {"lb status", "Show the backends of the local balancer", "synodctl lb status"},
+    {"lb status", "Show every balancer behind a DNS name",
+     "synodctl lb status --admin=dns:///balancers:2382"},
+    {"lb policy", "Send requests to the backends in turn", "synodctl lb policy round_robin"},
+    {"lb weights", "Give n1 five times the share of n3", "synodctl lb weights n1=5,n2=3,n3=1"},
+    {"lb drain", "Take n2 out of rotation for maintenance", "synodctl lb drain n2"},
+    {"lb undrain", "Put n2 back into rotation", "synodctl lb undrain n2"},
+    {"lb adopt", "Switch to a cluster that was restored from a backup",
+     "synodctl lb adopt 3f2b8c1e-7a54-4d09-b6e3-91c0d5a8f742"},
+    {"compaction", "Discard the history before revision 42", "synodctl compaction 42"},
+    {"defrag", "Reclaim disk space on all members, one at a time",
+     "synodctl defrag --cluster --command-timeout=10m"},
+    {"cluster-version", "Check which members have been upgraded", "synodctl cluster-version"},
+    {"cluster-version finalize", "Enable the new formats after upgrading all members",
+     "synodctl cluster-version finalize"},
+    {"downgrade validate", "Check a target version", "synodctl downgrade validate 3.6"},
+    {"downgrade enable", "Request a downgrade", "synodctl downgrade enable 3.6"},
+    {"downgrade cancel", "Cancel a downgrade", "synodctl downgrade cancel"},
+    {"snapshot save", "Save a backup to a file", "synodctl snapshot save backup.db"},
+    {"snapshot save", "Save a timestamped backup, and keep the last seven",
+     "synodctl snapshot save --dir=/var/backups/synod --keep=7"},
+    {"snapshot save", "Compress a backup without a temporary file",
+     "synodctl snapshot save - | gzip > backup.db.gz"},
+    {"snapshot status", "Verify a backup, and show its revision and size",
+     "synodctl snapshot status backup.db -w table"},
+    {"snapshot restore", "Restore a one-member cluster",
+     "synodctl snapshot restore backup.db --name=n1 --data-dir=/var/lib/synod"},
+    {"recover", "Show what a surviving member holds", "synodctl recover /var/lib/synod --dry-run"},
+    {"recover", "Turn the member's data into a backup",
+     "synodctl recover /var/lib/synod --snapshot=recovered.db"},
+    {"migrate", "Check whether etcd's data fits into a quota",
+     "synodctl migrate /var/lib/etcd --dry-run --quota-backend-bytes=8GiB"},
+    {"migrate", "Migrate a one-member cluster",
+     "synodctl migrate /var/lib/etcd --name=n1 --data-dir=/var/lib/synod"},
+    {"auth enable", "Require credentials, after adding the user root", "synodctl auth enable"},
+    {"auth disable", "Stop requiring credentials", "synodctl auth disable --user=root"},
+    {"auth status", "Check whether credentials are required", "synodctl auth status"},
+    {"user add", "Add a user, and prompt for the password", "synodctl user add alice"},
+    {"user add", "Add a user who authenticates with a client certificate",
+     "synodctl user add backup --no-password"},
+    {"user passwd", "Prompt for a new password", "synodctl user passwd alice"},
+    {"user passwd", "Read the new password from a file",
+     "synodctl user passwd alice --interactive=false < password.txt"},
+    {"user delete", "Delete the user alice", "synodctl user delete alice"},
+    {"user get", "Show everything that alice may access", "synodctl user get alice --detail"},
+    {"user list", "List the names of all users", "synodctl user list"},
+    {"user grant-role", "Grant the role app to alice", "synodctl user grant-role alice app"},
+    {"user revoke-role", "Revoke the role app from alice", "synodctl user revoke-role alice app"},
+    {"role add", "Add a role without permissions", "synodctl role add app"},
+    {"role delete", "Delete the role app", "synodctl role delete app"},
+    {"role get", "Show the keys that a role may read and write", "synodctl role get app"},
+    {"role list", "List the names of all roles", "synodctl role list"},
+    {"role grant-permission", "Allow reads and writes under a prefix",
+     "synodctl role grant-permission app readwrite /app/ --prefix"},
+    {"role revoke-permission", "Revoke access to a prefix",
+     "synodctl role revoke-permission app /app/ --prefix"},
+    {"version", "Print the release and the etcd API version", "synodctl version"},
+    {"help", "Print the help of a command", "synodctl help member add"},
+    {"help", "Describe all commands in JSON", "synodctl help -w json"},
+    {"completion bash", "Enable completion in ~/.bashrc", "source <(synodctl completion bash)"},
+    {"completion zsh", "Enable completion in ~/.zshrc, after compinit",
+     "source <(synodctl completion zsh)"},
+    {"completion fish", "Enable completion in config.fish", "synodctl completion fish | source"},
+};
+
+// Returns the examples of the command at `path`, such as "synodctl member add".
+std::vector<Example> FindExamples(absl::string_view path) {
+  const absl::string_view command = absl::StripAsciiWhitespace(absl::StripPrefix(path, "synodctl"));
+  std::vector<Example> examples;
+  for (const Example& example : kExamples) {
+    if (example.command == command) examples.push_back(example);
+  }
+  return examples;
+}
 
 constexpr size_t kHelpWidth = 100;
 constexpr size_t kHelpTextColumn = 30;

@@ -20,7 +20,7 @@
 #include "services/ctl/client/http_get.h"
 #include "services/ctl/client/password.h"
 #include "services/ctl/client/unary_call.h"
-#include "services/ctl/output/text.h"
+#include "services/ctl/output/terminal.h"
 
 namespace synod::ctl {
 namespace {

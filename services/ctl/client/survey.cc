@@ -10,12 +10,13 @@
 #include "absl/strings/strip.h"
 #include "absl/time/clock.h"
 #include "common/diagnosis/certificate_conditions.h"
-#include "services/ctl/client/cluster_view.h"
+#include "synod/cluster/v1/cluster.grpc.pb.h"
 
 namespace synod::ctl {
 namespace {
 
 using diagnosis::Observation;
+
 using ObservationMap = std::map<std::string, Observation>;
 
 // Bounds the number of threads, because the member lists come from the network.
@@ -93,6 +94,20 @@ std::vector<cluster::v1::Condition> EndpointCertificates(const Session& session,
 }
 
 }  // namespace
+
+absl::StatusOr<cluster::v1::View> FetchView(
+    const Session& session, const absl::StatusOr<std::shared_ptr<grpc::Channel>>& channel) {
+  if (!channel.ok()) return channel.status();
+  const auto context = session.NewContext();
+  const auto stub = cluster::v1::Cluster::NewStub(*channel);
+  const auto reader = stub->WatchView(context.get(), {});
+  cluster::v1::View view;
+  if (reader->Read(&view)) {
+    context->TryCancel();
+    return view;
+  }
+  return ToAbslStatus(reader->Finish());
+}
 
 absl::StatusOr<diagnosis::Evidence> Survey::Run() {
   const std::set<std::string> endpoints(session_.endpoints().begin(), session_.endpoints().end());

@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "services/ctl/client/cluster_view.h"
+#include "services/ctl/client/survey.h"
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/output/table.h"

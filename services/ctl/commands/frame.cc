@@ -8,7 +8,7 @@
 #include "absl/strings/str_format.h"
 #include "common/diagnosis/findings.h"
 #include "services/ctl/output/table.h"
-#include "services/ctl/output/text.h"
+#include "services/ctl/output/terminal.h"
 
 namespace synod::ctl {
 namespace {

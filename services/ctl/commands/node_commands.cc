@@ -7,7 +7,6 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/diagnosis/diagnose.h"
-#include "services/ctl/client/cluster_view.h"
 #include "services/ctl/client/survey.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/output/diagnosis.h"

@@ -18,7 +18,7 @@
 #include "common/etcd/outcome.h"
 #include "etcd/maintenance.grpc.pb.h"
 #include "services/backup/backup_file.h"
-#include "services/ctl/client/cluster_view.h"
+#include "services/ctl/client/survey.h"
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/atomic_file_writer.h"
 #include "services/ctl/commands/backup_directory.h"

@@ -8,7 +8,6 @@
 #include "common/base/clock.h"
 #include "services/ctl/output/table.h"
 #include "services/ctl/output/terminal.h"
-#include "services/ctl/output/text.h"
 
 namespace synod::ctl {
 

@@ -1,8 +1,12 @@
-// Queries the terminal. The functions are thread-safe.
+// Queries the terminal and prepares text for it. The functions are thread-safe.
 #ifndef SYNOD_SERVICES_CTL_OUTPUT_TERMINAL_H_
 #define SYNOD_SERVICES_CTL_OUTPUT_TERMINAL_H_
 
 #include <cstddef>
+#include <string>
+#include <vector>
+
+#include "absl/strings/string_view.h"
 
 namespace synod::ctl {
 
@@ -20,6 +24,13 @@ bool IsInteractiveTerminal(int fd);
 
 // Returns the default size if the terminal does not report one.
 TerminalSize GetTerminalSize(int fd);
+
+// Splits `text` at whitespace into lines of at most `width` bytes. A longer word is not split.
+std::vector<std::string> WrapWords(absl::string_view text, size_t width);
+
+// Replaces ASCII control characters with spaces, so that text from a server stays on one line and
+// cannot contain escape sequences.
+std::string ToSingleLine(absl::string_view text);
 
 }  // namespace synod::ctl
 

@@ -17,7 +17,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "services/kv/model/key_set.h"
+#include "services/kv/model/key_range.h"
 #include "services/kv/model/types.h"
 #include "services/storage/engine/engine.h"
 

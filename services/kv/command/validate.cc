@@ -7,7 +7,7 @@
 #include "absl/container/flat_hash_set.h"
 #include "absl/strings/string_view.h"
 #include "services/kv/command/command.h"
-#include "services/kv/model/key_set.h"
+#include "services/kv/model/key_range.h"
 
 namespace synod::kv {
 namespace {

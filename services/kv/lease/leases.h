@@ -29,7 +29,7 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "services/kv/command/command.h"
-#include "services/kv/model/key_set.h"
+#include "services/kv/model/key_range.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/mvcc/mutation.h"
 #include "services/kv/mvcc/versions.h"

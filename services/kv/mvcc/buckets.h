@@ -38,7 +38,7 @@ namespace synod::kv {
 class Versions;
 
 // Returns the position at which one of `deletions` deleted `version`, or Position() if none did.
-// Uses only the version's position and lease. See position.h for Position. `deletions` may be null.
+// Uses only the version's position and lease. See format.h for Position. `deletions` may be null.
 Position FindDeletionPosition(const Deletions* deletions, const Version& version);
 
 class Buckets {

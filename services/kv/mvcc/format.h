@@ -1,6 +1,6 @@
 // The encoding of the state machine's records in the engine. See "MVCC layout" in docs/storage.md.
 // The table lists the column, key, and value of each kind of record. A position consists of a
-// revision and a sub-revision (position.h). A skip path is a list of pointers that speeds up
+// revision and a sub-revision. A skip path is a list of pointers that speeds up
 // historical reads (skip_path.h).
 //
 //   kCurrent  key                      -> the key's newest version or tombstone, and its skip path
@@ -43,10 +43,19 @@
 #include "absl/strings/string_view.h"
 #include "common/base/ids.h"
 #include "services/kv/model/types.h"
-#include "services/kv/mvcc/position.h"
 #include "services/storage/engine/value_record.h"
 
 namespace synod::kv {
+
+// Identifies one change, like etcd's (main, sub) revision pair. `sub` is the zero-based index of
+// the change within its revision. The default value means "no position" and sorts before every
+// valid position.
+struct Position {
+  Revision revision = 0;
+  uint32_t sub = 0;
+
+  friend auto operator<=>(const Position&, const Position&) = default;
+};
 
 inline constexpr char kFormatKey[] = "kv.format";
 inline constexpr char kStateKey[] = "kv.state";

@@ -55,7 +55,7 @@ class Mutation {
   // The buckets (see buckets.h) at the two ends of a deleted range may be only partly inside the
   // range. This method deletes the live keys in `span`, which covers such a part, and returns how
   // many it deleted. `span` overlaps at most two buckets. `position` identifies the change (see
-  // position.h).
+  // format.h).
   absl::StatusOr<int64_t> DeleteRangeEdge(const Span& span, Position position);
   absl::Status Delete(absl::string_view key, Position position);
 

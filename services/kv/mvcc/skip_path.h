@@ -22,7 +22,7 @@
 
 #include "absl/container/inlined_vector.h"
 #include "absl/strings/string_view.h"
-#include "services/kv/mvcc/position.h"
+#include "services/kv/mvcc/format.h"
 
 namespace synod::kv {
 

@@ -120,7 +120,7 @@ struct RevisionBounds {
 };
 
 // The point in the history at which a read takes place. The read sees all changes before this
-// position (position.h), and no others.
+// position (format.h), and no others.
 using ReadBound = Position;
 inline constexpr ReadBound kNewest{std::numeric_limits<Revision>::max(), 0};
 constexpr ReadBound ReadBoundAfter(Revision revision) {

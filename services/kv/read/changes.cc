@@ -19,7 +19,7 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
       : versions_(versions), from_(from), compact_revision_(compact_revision), reader_(reader) {}
 
   // Reports the changes in one history record. `position` is the record's revision and sub-revision
-  // (see mvcc/position.h). Returns false to end the walk. In that case, either stopped() is true or
+  // (see mvcc/format.h). Returns false to end the walk. In that case, either stopped() is true or
   // status() is an error.
   bool Visit(Position position, absl::string_view key, const HistoryRecord& record) {
     if (record.kind == HistoryRecord::Kind::kDeleteRange) {

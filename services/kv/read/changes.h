@@ -11,7 +11,7 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "services/kv/model/types.h"
-#include "services/kv/mvcc/position.h"
+#include "services/kv/mvcc/format.h"
 
 namespace synod::kv {
 

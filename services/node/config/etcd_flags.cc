@@ -8,10 +8,248 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
-#include "services/node/config/etcd_flag_table.h"
 
 namespace synod::node {
 namespace {
+
+using enum EtcdFlag::Support;
+
+constexpr absl::string_view kNoBolt = "Synod stores its data in RocksDB, not bbolt";
+constexpr absl::string_view kNoDiscovery =
+    "Synod has no discovery service; list the members in --initial-cluster";
+constexpr absl::string_view kOnlyForDiscovery =
+    "it applies only to discovery, which Synod does not use";
+constexpr absl::string_view kOnlyForProxy = "it applies only to etcd's v2 proxy";
+constexpr absl::string_view kNoTracing = "Synod does not export traces";
+constexpr absl::string_view kNoAutoTls =
+    "Synod does not generate self-signed certificates, which cannot be verified; provide "
+    "certificate files";
+constexpr absl::string_view kNoV2 = "Synod serves only the v3 API";
+constexpr absl::string_view kGatewayIsLocal =
+    "the JSON gateway runs in the process and needs no client certificate";
+constexpr absl::string_view kLogRetention =
+    "the log is truncated automatically; see --max-log-bytes";
+constexpr absl::string_view kNoRaftHttp = "peer connections are monitored with pings";
+constexpr absl::string_view kSlowLog =
+    "Sets the default of --slow-request-threshold; the lower of the two flags applies";
+constexpr absl::string_view kCompactionPace = "Synod paces compaction itself";
+constexpr absl::string_view kLeaseCheckpoints =
+    "Synod always replicates and stores the remaining TTL of leases";
+constexpr absl::string_view kObsolete = "etcd ignores it too";
+
+constexpr EtcdFlag kEtcdFlags[] = {
+    // Member.
+    {"name", kImplemented},
+    {"data-dir", kImplemented, "The default is <name>.synod"},
+    {"wal-dir", kImplemented, "Holds the Paxos log; <data-dir>/log becomes a symbolic link to it"},
+    {"config-file", kImplemented,
+     "Flags override the file, and ETCD_* variables must agree with it; etcd ignores both"},
+    {"version", kImplemented},
+    {"heartbeat-interval", kImplemented},
+    {"election-timeout", kImplemented},
+    {"snapshot-count", kImplemented},
+    {"quota-backend-bytes", kImplemented, "0 means no limit instead of 2 GiB"},
+    {"max-txn-ops", kImplemented},
+    {"max-request-bytes", kImplemented, "At most 10 MiB"},
+    {"watch-progress-notify-interval", kImplemented},
+    {"feature-gates", kImplemented},
+    {"initial-election-tick-advance", kNoEffect,
+     "Synod chooses the time of its first election itself", "false"},
+    {"pre-vote", kNoEffect, "Synod always holds a pre-vote", "true"},
+
+    // Listeners.
+    {"listen-client-urls", kImplemented},
+    {"listen-client-http-urls", kImplemented,
+     "Additional client URLs; gRPC and HTTP are not separated. Without the gateway, they serve "
+     "only metrics and health"},
+    {"listen-peer-urls", kImplemented},
+    {"listen-metrics-urls", kImplemented},
+    {"advertise-client-urls", kImplemented, "The default is --listen-client-urls"},
+    {"enable-grpc-gateway", kImplemented},
+    {"max-concurrent-streams", kImplemented, "The default is 1000"},
+    {"grpc-keepalive-interval", kImplemented, "Checked every 10 s"},
+    {"grpc-keepalive-timeout", kImplemented, "Checked every 10 s"},
+    {"grpc-keepalive-min-time", kNoEffect, "Synod allows every client 100 pings per second"},
+    {"socket-reuse-address", kNoEffect, "Synod always sets SO_REUSEADDR", "true"},
+    {"socket-reuse-port", kNoEffect, "a node never shares its ports with another process", "false"},
+    {"raft-read-timeout", kNoEffect, kNoRaftHttp},
+    {"raft-write-timeout", kNoEffect, kNoRaftHttp},
+
+    // Cluster.
+    {"initial-advertise-peer-urls", kImplemented,
+     "Unix domain sockets cannot be advertised to peers"},
+    {"initial-cluster", kImplemented},
+    {"initial-cluster-state", kImplemented},
+    {"initial-cluster-token", kImplemented},
+    {"force-new-cluster", kImplemented},
+    {"max-learners", kImplemented},
+    {"strict-reconfig-check", kImplemented},
+    {"downgrade-check-time", kNoEffect, "Synod does not use etcd's downgrade procedure"},
+
+    // Discovery.
+    {"discovery", kRejected, kNoDiscovery},
+    {"discovery-srv", kRejected, kNoDiscovery},
+    {"discovery-endpoints", kRejected, kNoDiscovery},
+    {"discovery-token", kRejected, kNoDiscovery},
+    {"discovery-cacert", kNoEffect, kOnlyForDiscovery},
+    {"discovery-cert", kNoEffect, kOnlyForDiscovery},
+    {"discovery-dial-timeout", kNoEffect, kOnlyForDiscovery},
+    {"discovery-fallback", kNoEffect, kOnlyForDiscovery},
+    {"discovery-insecure-skip-tls-verify", kNoEffect, kOnlyForDiscovery, "false"},
+    {"discovery-insecure-transport", kNoEffect, kOnlyForDiscovery, "true"},
+    {"discovery-keepalive-time", kNoEffect, kOnlyForDiscovery},
+    {"discovery-keepalive-timeout", kNoEffect, kOnlyForDiscovery},
+    {"discovery-key", kNoEffect, kOnlyForDiscovery},
+    {"discovery-password", kNoEffect, kOnlyForDiscovery},
+    {"discovery-proxy", kNoEffect, kOnlyForDiscovery},
+    {"discovery-request-timeout", kNoEffect, kOnlyForDiscovery},
+    {"discovery-srv-name", kNoEffect, kOnlyForDiscovery},
+    {"discovery-user", kNoEffect, kOnlyForDiscovery},
+
+    // Security.
+    {"cert-file", kImplemented},
+    {"key-file", kImplemented},
+    {"client-cert-auth", kImplemented},
+    {"trusted-ca-file", kImplemented},
+    {"client-crl-file", kImplemented},
+    {"client-cert-allowed-hostname", kImplemented},
+    {"peer-cert-file", kImplemented},
+    {"peer-key-file", kImplemented},
+    {"peer-client-cert-file", kImplemented},
+    {"peer-client-key-file", kImplemented},
+    {"peer-client-cert-auth", kImplemented},
+    {"peer-trusted-ca-file", kImplemented},
+    {"peer-crl-file", kImplemented},
+    {"peer-cert-allowed-cn", kImplemented},
+    {"peer-cert-allowed-hostname", kImplemented},
+    {"cipher-suites", kImplemented},
+    {"tls-min-version", kImplemented},
+    {"tls-max-version", kImplemented},
+    {"auth-token", kImplemented},
+    {"auth-token-ttl", kImplemented},
+    {"bcrypt-cost", kImplemented},
+    {"host-whitelist", kImplemented},
+    {"cors", kImplemented, "The default allows no other origin instead of all"},
+    {"auto-tls", kRejected, kNoAutoTls, "false"},
+    {"peer-auto-tls", kRejected, kNoAutoTls, "false"},
+    {"self-signed-cert-validity", kNoEffect, "it applies only to --auto-tls and --peer-auto-tls"},
+    {"client-cert-file", kNoEffect, kGatewayIsLocal},
+    {"client-key-file", kNoEffect, kGatewayIsLocal},
+    {"peer-skip-client-san-verification", kRejected,
+     "Synod never compares a peer's certificate with its source address; restrict peers with "
+     "--peer-cert-allowed-cn or --peer-cert-allowed-hostname",
+     "true"},
+
+    // Storage.
+    {"auto-compaction-mode", kImplemented},
+    {"auto-compaction-retention", kImplemented},
+    {"corrupt-check-time", kImplemented, "The default is 12h instead of 0"},
+    {"unsafe-no-fsync", kRejected,
+     "Paxos is safe only if every vote is durable, so Synod always syncs its log", "false"},
+    {"compact-hash-check-time", kNoEffect, "Synod compares hashes every --corrupt-check-time"},
+    {"compaction-batch-limit", kNoEffect, kCompactionPace},
+    {"compaction-sleep-interval", kNoEffect, kCompactionPace},
+    {"max-snapshots", kNoEffect, kLogRetention},
+    {"max-wals", kNoEffect, kLogRetention},
+    {"snapshot-catchup-entries", kNoEffect, kLogRetention},
+    {"backend-batch-interval", kNoEffect, kNoBolt},
+    {"backend-batch-limit", kNoEffect, kNoBolt},
+    {"backend-bbolt-freelist-type", kNoEffect, kNoBolt},
+    {"bootstrap-defrag-threshold-megabytes", kNoEffect, kNoBolt},
+    {"memory-mlock", kNoEffect, kNoBolt, "false"},
+
+    // Logs, metrics and traces.
+    {"log-level", kImplemented, "panic and fatal mean error"},
+    {"log-format", kImplemented, "The default is text, for which console is another name"},
+    {"log-outputs", kImplemented, "default and systemd/journal mean stderr"},
+    {"metrics", kImplemented, "The default is extensive"},
+    {"logger", kRejected, "zap is the only value that etcd accepts; see --log-format", "zap"},
+    {"enable-log-rotation", kRejected,
+     "Synod does not rotate log files, so the disk would fill up; log to stderr, or use logrotate "
+     "with copytruncate",
+     "false"},
+    {"log-rotation-config-json", kNoEffect, "it applies only to --enable-log-rotation"},
+    {"warning-apply-duration", kImplemented, kSlowLog},
+    {"warning-unary-request-duration", kImplemented, kSlowLog},
+    {"enable-pprof", kNoEffect, "Synod is not a Go program; profile it with perf", "false"},
+    {"enable-distributed-tracing", kNoEffect, kNoTracing, "false"},
+    {"distributed-tracing-address", kNoEffect, kNoTracing},
+    {"distributed-tracing-instance-id", kNoEffect, kNoTracing},
+    {"distributed-tracing-sampling-rate", kNoEffect, kNoTracing},
+    {"distributed-tracing-service-name", kNoEffect, kNoTracing},
+
+    // The v2 API.
+    {"enable-v2", kRejected, kNoV2, "false"},
+    {"experimental-enable-v2v3", kRejected, kNoV2},
+    {"v2-deprecation", kNoEffect, kNoV2},
+    {"proxy", kRejected, "Synod has no v2 proxy; use synod-balancer", "off"},
+    {"proxy-dial-timeout", kNoEffect, kOnlyForProxy},
+    {"proxy-failure-wait", kNoEffect, kOnlyForProxy},
+    {"proxy-read-timeout", kNoEffect, kOnlyForProxy},
+    {"proxy-refresh-interval", kNoEffect, kOnlyForProxy},
+    {"proxy-write-timeout", kNoEffect, kOnlyForProxy},
+
+    // Feature gates.
+    {"InitialCorruptCheck", kImplemented,
+     "The member exits at startup if its data differs from that of its peers"},
+    {"CompactHashCheck", kImplemented,
+     "Enables the periodic corruption check even if --corrupt-check-time is 0"},
+    {"LeaseCheckpoint", kNoEffect, kLeaseCheckpoints, "true"},
+    {"LeaseCheckpointPersist", kNoEffect, kLeaseCheckpoints, "true"},
+    {"StopGRPCServiceOnDefrag", kNoEffect, "a member keeps serving during defragmentation",
+     "false"},
+    {"TxnModeWriteWithSharedBuffer", kNoEffect, kNoBolt, "true"},
+    {"FastLeaseKeepAlive", kNoEffect, "it tunes etcd's implementation of lease renewal", "true"},
+    {"PriorityRequest", kNoEffect, "it tunes etcd's overload protection", "false"},
+    {"SetMemberLocalAddr", kRejected,
+     "the routing table chooses the source address of peer connections", "false"},
+    {"AllAlpha", kRejected, "it includes SetMemberLocalAddr; enable the gates individually",
+     "false"},
+    {"AllBeta", kNoEffect, "none of the beta gates applies to Synod", "true"},
+
+    // Names that etcd 3.7 has removed.
+    {"experimental-bootstrap-defrag-threshold-megabytes", kAlias,
+     "bootstrap-defrag-threshold-megabytes"},
+    {"experimental-compact-hash-check-enabled", kAlias, "CompactHashCheck"},
+    {"experimental-compact-hash-check-time", kAlias, "compact-hash-check-time"},
+    {"experimental-compaction-batch-limit", kAlias, "compaction-batch-limit"},
+    {"experimental-compaction-sleep-interval", kAlias, "compaction-sleep-interval"},
+    {"experimental-corrupt-check-time", kAlias, "corrupt-check-time"},
+    {"experimental-distributed-tracing-address", kAlias, "distributed-tracing-address"},
+    {"experimental-distributed-tracing-instance-id", kAlias, "distributed-tracing-instance-id"},
+    {"experimental-distributed-tracing-sampling-rate", kAlias, "distributed-tracing-sampling-rate"},
+    {"experimental-distributed-tracing-service-name", kAlias, "distributed-tracing-service-name"},
+    {"experimental-downgrade-check-time", kAlias, "downgrade-check-time"},
+    {"experimental-enable-distributed-tracing", kAlias, "enable-distributed-tracing"},
+    {"experimental-enable-lease-checkpoint", kAlias, "LeaseCheckpoint"},
+    {"experimental-enable-lease-checkpoint-persist", kAlias, "LeaseCheckpointPersist"},
+    {"experimental-initial-corrupt-check", kAlias, "InitialCorruptCheck"},
+    {"experimental-memory-mlock", kAlias, "memory-mlock"},
+    {"experimental-peer-skip-client-san-verification", kAlias, "peer-skip-client-san-verification"},
+    {"experimental-snapshot-catchup-entries", kAlias, "snapshot-catchup-entries"},
+    {"experimental-stop-grpc-service-on-defrag", kAlias, "StopGRPCServiceOnDefrag"},
+    {"experimental-txn-mode-write-with-shared-buffer", kAlias, "TxnModeWriteWithSharedBuffer"},
+    {"experimental-warning-apply-duration", kAlias, "warning-apply-duration"},
+    {"experimental-warning-unary-request-duration", kAlias, "warning-unary-request-duration"},
+    {"experimental-watch-progress-notify-interval", kAlias, "watch-progress-notify-interval"},
+
+    // Flags of etcd 0.4 and of test builds, which etcd parses as switches.
+    {"cluster-active-size", kNoEffect, kObsolete, "false"},
+    {"cluster-remove-delay", kNoEffect, kObsolete, "false"},
+    {"cluster-sync-interval", kNoEffect, kObsolete, "false"},
+    {"config", kNoEffect, kObsolete, "false"},
+    {"force", kNoEffect, kObsolete, "false"},
+    {"max-result-buffer", kNoEffect, kObsolete, "false"},
+    {"max-retry-attempts", kNoEffect, kObsolete, "false"},
+    {"peer-election-timeout", kNoEffect, kObsolete, "false"},
+    {"peer-heartbeat-interval", kNoEffect, kObsolete, "false"},
+    {"retry-interval", kNoEffect, kObsolete, "false"},
+    {"snapshot", kNoEffect, kObsolete, "false"},
+    {"test.coverprofile", kNoEffect, kObsolete, "false"},
+    {"test.outputdir", kNoEffect, kObsolete, "false"},
+    {"v", kNoEffect, kObsolete, "false"},
+    {"vv", kNoEffect, kObsolete, "false"},
+};
 
 using Support = EtcdFlag::Support;
 using GateSettings = std::map<absl::string_view, Flags::Setting>;  // Keyed by the gate's name.
@@ -118,6 +356,17 @@ std::map<std::string, std::string> EtcdFileKeys() {
 }
 
 }  // namespace
+
+absl::Span<const EtcdFlag> EtcdFlagTable() {
+  return kEtcdFlags;
+}
+
+const EtcdFlag* FindEtcdFlag(absl::string_view name) {
+  for (const EtcdFlag& flag : kEtcdFlags) {
+    if (flag.name == name) return &flag;
+  }
+  return nullptr;
+}
 
 ForeignSyntax EtcdSyntax() {
   ForeignSyntax syntax;

@@ -91,7 +91,7 @@ struct NodeOptions {
   // the checks. (In etcd, they are disabled by default.) A check costs each member about four CPU
   // seconds per gigabyte of data.
   absl::Duration corrupt_check_time = kDefaultCorruptCheckTime;
-  bool initial_corrupt_check = false;  // See cluster/maintenance/initial_check.h.
+  bool initial_corrupt_check = false;  // See cluster/maintenance/corruption_checker.h.
 
   // How long all members must have supported a newer cluster version before the leader raises the
   // version (cluster/maintenance/upgrade_finalizer.h). Zero leaves it to the operator.

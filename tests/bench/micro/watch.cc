@@ -29,8 +29,8 @@
 #include "common/base/random.h"
 #include "etcd/kv.grpc.pb.h"
 #include "etcd/watch.grpc.pb.h"
-#include "services/bench/cpu_time.h"
 #include "services/bench/histogram.h"
+#include "services/bench/resource_usage.h"
 #include "services/bench/workload.h"
 
 namespace synod::bench {

@@ -6,8 +6,8 @@
 
 #include <nlohmann/json.hpp>
 
-#include "services/bench/cpu_time.h"
 #include "services/bench/plot.h"
+#include "services/bench/resource_usage.h"
 
 namespace synod::bench {
 namespace {

@@ -37,7 +37,7 @@ std::vector<Json> HelpOfAllCommands() {
 TEST(CommandLineTest, EveryCommandHasExamplesThatParse) {
   for (const Json& command : HelpOfAllCommands()) {
     const std::string name = command["name"];
-    EXPECT_FALSE(command["examples"].empty()) << "add " << name << " to cli/examples.cc";
+    EXPECT_FALSE(command["examples"].empty()) << "add " << name << " to cli/help.cc";
     for (const Json& example : command["examples"]) {
       std::string line = example["command_line"];
       ASSERT_THAT(line, HasSubstr(name));

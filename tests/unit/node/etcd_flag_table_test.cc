@@ -1,6 +1,5 @@
 // Checks the table of etcd's flags against etcd's releases, against the parser and against
 // docs/operating/etcd-flags.md.
-#include "services/node/config/etcd_flag_table.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -14,6 +13,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
+#include "services/node/config/etcd_flags.h"
 #include "services/node/config/options.h"
 #include "tests/support/process/temp_dir.h"
 
@@ -130,7 +130,7 @@ std::string GenerateTables() {
 
 TEST(EtcdFlagTableTest, DocumentIsUpToDate) {
   const std::string marker_line =
-      "<!-- The rest is generated from services/node/config/etcd_flag_table.cc by node_test. -->\n";
+      "<!-- The rest is generated from services/node/config/etcd_flags.cc by node_test. -->\n";
   const std::string path = SYNOD_SOURCE_DIR "/docs/operating/etcd-flags.md";
   const std::string document = testing::ReadFile(path);
   const size_t marker = document.find(marker_line);

@@ -1,6 +1,8 @@
 // Tests which peers may connect, and how connections are opened, replaced and closed. The second
 // argument of SetPeers() is the configuration version.
 
+#include "services/peers/peer_link.h"
+
 #include <gtest/gtest.h>
 
 #include <atomic>
@@ -11,7 +13,6 @@
 
 #include "absl/strings/match.h"
 #include "absl/time/clock.h"
-#include "services/peers/link_reporter.h"
 #include "tests/support/await.h"
 #include "tests/support/process/delay_proxy.h"
 #include "tests/support/process/tcp_ports.h"

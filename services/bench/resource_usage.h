@@ -1,6 +1,9 @@
-// Measures the CPU time of the processes under test.
-#ifndef SYNOD_SERVICES_BENCH_CPU_TIME_H_
-#define SYNOD_SERVICES_BENCH_CPU_TIME_H_
+// Measures the CPU time and the disk writes of the processes under test.
+#ifndef SYNOD_SERVICES_BENCH_RESOURCE_USAGE_H_
+#define SYNOD_SERVICES_BENCH_RESOURCE_USAGE_H_
+
+#include <cstdint>
+#include <string>
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
@@ -17,6 +20,11 @@ absl::StatusOr<absl::Duration> ProcessCpuTime(int pid);
 absl::StatusOr<absl::Duration> ParseProcessCpuTime(absl::string_view stat,
                                                    int64_t ticks_per_second);
 
+// Syncs the file system that contains `directory`, so that no writeback is left out. Then returns
+// the number of bytes that all processes have written to its block device since boot, as in
+// /proc/diskstats. Returns NotFound if the directory does not exist or is not on a block device.
+absl::StatusOr<uint64_t> SyncAndCountDiskBytes(const std::string& directory);
+
 }  // namespace synod::bench
 
-#endif  // SYNOD_SERVICES_BENCH_CPU_TIME_H_
+#endif  // SYNOD_SERVICES_BENCH_RESOURCE_USAGE_H_

@@ -1,12 +1,17 @@
-#include "services/bench/cpu_time.h"
+#include "services/bench/resource_usage.h"
 
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <sys/sysmacros.h>
 #include <unistd.h>
 
+#include <cerrno>
 #include <fstream>
 #include <sstream>
 #include <string>
 #include <vector>
 
+#include "absl/cleanup/cleanup.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
@@ -39,6 +44,25 @@ absl::StatusOr<absl::Duration> ProcessCpuTime(int pid) {
   std::stringstream text;
   text << file.rdbuf();
   return ParseProcessCpuTime(text.str(), sysconf(_SC_CLK_TCK));
+}
+
+absl::StatusOr<uint64_t> SyncAndCountDiskBytes(const std::string& directory) {
+  const int fd = open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+  if (fd < 0) return absl::ErrnoToStatus(errno, "cannot open " + directory);
+  const absl::Cleanup close_directory = [fd] { close(fd); };
+  struct stat info;
+  if (fstat(fd, &info) != 0 || syncfs(fd) != 0) {
+    return absl::ErrnoToStatus(errno, "cannot sync " + directory);
+  }
+  // See Documentation/block/stat.rst in the Linux sources.
+  constexpr int kWriteSectorsField = 7;
+  constexpr uint64_t kSectorBytes = 512;
+  std::ifstream file(
+      absl::StrCat("/sys/dev/block/", major(info.st_dev), ":", minor(info.st_dev), "/stat"));
+  uint64_t field = 0;
+  for (int i = 0; i < kWriteSectorsField; ++i) file >> field;
+  if (!file) return absl::NotFoundError(directory + " is not on a block device");
+  return field * kSectorBytes;
 }
 
 }  // namespace synod::bench
