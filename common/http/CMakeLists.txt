@@ -3,7 +3,7 @@ synod_library(http
   SOURCES
     server/origin_policy.cc
     client_connection.cc header_list.cc server/health_endpoint.cc http1_parser.cc http1_session.cc http2_session.cc
-    http2_session_frames.cc server/endpoint_exchange.cc server/endpoints.cc server/connection_rejector.cc request_validation.cc server/server.cc
+    server/endpoint_exchange.cc server/endpoints.cc server/connection_rejector.cc request_validation.cc server/server.cc
     server/server_connection.cc server/server_thread.cc trace_context.cc
   DEPS
     synod::etcd synod::net synod::log absl::flat_hash_map absl::inlined_vector absl::span
