@@ -18,7 +18,7 @@ synod_library(gateway_text
 synod_library(grpc_service
   SOURCES
     client_call.cc decoded_size.cc gateway/json_call.cc gateway/json_gateway.cc gateway/json_codec.cc message_reader.cc
-    server_call.cc service.cc slow_client_timer.cc
+    server_call.cc service.cc slow_clients.cc
   DEPS synod::etcd synod::http absl::flat_hash_map absl::function_ref absl::statusor protobuf::libprotobuf
   PRIVATE_DEPS synod::gateway_text synod::grpc_text absl::cleanup ZLIB::ZLIB)
 synod_raise_inlining_limit(synod_grpc_service)

@@ -28,7 +28,7 @@
 #include "absl/time/time.h"
 #include "common/grpc/message_reader.h"
 #include "common/grpc/method_stats.h"
-#include "common/grpc/slow_client_timer.h"
+#include "common/grpc/slow_clients.h"
 #include "common/http/header_list.h"
 #include "common/http/http2_stream.h"
 #include "common/http/http_session.h"

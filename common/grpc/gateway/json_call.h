@@ -24,7 +24,7 @@
 #include "common/grpc/gateway/json_codec.h"
 #include "common/grpc/server_call.h"
 #include "common/grpc/service.h"
-#include "common/grpc/slow_client_timer.h"
+#include "common/grpc/slow_clients.h"
 #include "common/http/header_list.h"
 #include "common/http/http2_stream.h"
 #include "common/http/http_session.h"

@@ -1,4 +1,4 @@
-#include "common/grpc/slow_client_timer.h"
+#include "common/grpc/slow_clients.h"
 
 namespace synod {
 namespace {
