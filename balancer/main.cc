@@ -28,6 +28,7 @@
 #include "balancer/options.h"
 #include "balancer/proxy/proxy.h"
 #include "common/base/clock.h"
+#include "common/base/status_macros.h"
 #include "common/base/version.h"
 #include "common/config/flags.h"
 #include "common/diagnosis/certificate_conditions.h"
@@ -89,10 +90,10 @@ class Balancer {
 
   absl::Status Start() {
     log_.Info("starting").With("release", BuildRelease()).With("commit", BuildCommit());
-    if (auto status = LoadTls(); !status.ok()) return status;
+    RETURN_IF_ERROR(LoadTls());
     options_.control.own_conditions = [this] { return OwnConditions(); };
     control_ = Control::Start(options_.control, &log_, &clock_);
-    if (auto status = AwaitNodes(); !status.ok()) return status;
+    RETURN_IF_ERROR(AwaitNodes());
     signals_->SetGracePeriod(options_.proxy.drain_timeout + kExitTimeout);
     return StartServing();
   }
@@ -138,9 +139,7 @@ class Balancer {
     };
     for (const auto& [files, side, context] : contexts) {
       if (files.empty()) continue;
-      auto loaded_context = TlsContext::Load(side, files, &clock_, &log_);
-      if (!loaded_context.ok()) return loaded_context.status();
-      context = *std::move(loaded_context);
+      ASSIGN_OR_RETURN(context, TlsContext::Load(side, files, &clock_, &log_));
     }
     options_.proxy.has_backend_client_cert = !options_.backend_tls.certificate.empty();
     if (!options_.backend_tls.empty()) {
@@ -178,19 +177,17 @@ class Balancer {
     ProxyOptions options = options_.proxy;
     options.log = &log_;
     if (!options_.access_log_outputs.empty()) {
-      auto sink = OpenLogOutputs("--access-log-outputs", options_.access_log_outputs);
-      if (!sink.ok()) return sink.status();
+      ASSIGN_OR_RETURN(auto sink,
+                       OpenLogOutputs("--access-log-outputs", options_.access_log_outputs));
       options.access_log =
-          std::make_shared<AccessLog>(options_.access_log, &clock_, *std::move(sink));
+          std::make_shared<AccessLog>(options_.access_log, &clock_, std::move(sink));
     }
     options.endpoints = std::make_shared<HttpEndpoints>(
         FilterClientPortHandlers(handlers),
         options_.control.generic
             ? "This port serves gRPC. Use a gRPC client."
             : "This port serves the etcd v3 gRPC API. Use a client such as etcdctl.");
-    auto proxy = Proxy::Start(std::move(options), control_->view(), &clock_);
-    if (!proxy.ok()) return proxy.status();
-    proxy_ = *std::move(proxy);
+    ASSIGN_OR_RETURN(proxy_, Proxy::Start(std::move(options), control_->view(), &clock_));
     serving_ = true;
     control_->SetPublishCallback(
         [this](std::shared_ptr<const View> view) { proxy_->SetView(std::move(view)); });
@@ -207,22 +204,20 @@ class Balancer {
         std::make_shared<HttpEndpoints>(handlers, "This port is for administration.");
     const ConsoleControls::Options controls{options_.console_controls, options_.proxy.allowed_hosts,
                                             actions, endpoints};
-    auto http = HttpServer::Start(
-        {.program = "synod-balancer",
-         .listen = {(admin_tls_ ? "https://" : "http://") + options_.admin_listen.ToString()},
-         .tls = admin_tls_,
-         .endpoints = endpoints,
-         .logger = &log_,
-         .allowed_hosts = options_.proxy.allowed_hosts,
-         .share_port = options_.proxy.share_port},
-        &clock_, [&](EventLoop*) { return std::make_unique<ConsoleControls>(controls); });
-    if (!http.ok()) return http.status();
-    http_server_ = *std::move(http);
-    auto admin =
-        AdminServer::Start({options_.admin_grpc_listen, admin_tls_, options_.proxy.share_port},
-                           {actions, source, &log_, &clock_});
-    if (!admin.ok()) return admin.status();
-    admin_server_ = *std::move(admin);
+    ASSIGN_OR_RETURN(
+        http_server_,
+        HttpServer::Start(
+            {.program = "synod-balancer",
+             .listen = {(admin_tls_ ? "https://" : "http://") + options_.admin_listen.ToString()},
+             .tls = admin_tls_,
+             .endpoints = endpoints,
+             .logger = &log_,
+             .allowed_hosts = options_.proxy.allowed_hosts,
+             .share_port = options_.proxy.share_port},
+            &clock_, [&](EventLoop*) { return std::make_unique<ConsoleControls>(controls); }));
+    ASSIGN_OR_RETURN(admin_server_, AdminServer::Start({options_.admin_grpc_listen, admin_tls_,
+                                                        options_.proxy.share_port},
+                                                       {actions, source, &log_, &clock_}));
     log_.Info("serving")
         .With("listen", ReplacePort(options_.proxy.listen, proxy_->port()))
         .With("admin", ReplacePort(options_.admin_listen.ToString(), http_server_->ports().front()))
@@ -251,15 +246,12 @@ class Balancer {
           .With("key", key);
       changed_values.erase(key);
     }
-    const auto settings = WithFileValues(control_->settings(), changed_values);
-    if (!settings.ok()) return settings.status();
+    ASSIGN_OR_RETURN(const auto settings, WithFileValues(control_->settings(), changed_values));
     std::optional<Seeds> seeds;
     if (const auto text = changed_values.find("backends"); text != changed_values.end()) {
-      auto parsed_seeds = ParseSeeds(text->second);
-      if (!parsed_seeds.ok()) return parsed_seeds.status();
-      seeds = *std::move(parsed_seeds);
+      ASSIGN_OR_RETURN(seeds, ParseSeeds(text->second));
     }
-    const absl::Status status = control_->ApplySettings(*settings, seeds);
+    const absl::Status status = control_->ApplySettings(settings, seeds);
     if (status.ok()) applied_file_values_ = values;
     return status;
   }

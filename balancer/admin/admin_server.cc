@@ -15,6 +15,7 @@
 #include <utility>
 
 #include "absl/memory/memory.h"
+#include "common/base/status_macros.h"
 #include "common/grpc/grpc_headers.h"
 #include "synod/balancer/v1/admin.grpc.pb.h"
 
@@ -146,9 +147,8 @@ absl::StatusOr<std::unique_ptr<AdminServer>> AdminServer::Start(const Listener& 
   };
   options.max_connections_per_backend = 1;
   options.drain_timeout = absl::ZeroDuration();
-  auto proxy = Proxy::Start(std::move(options), MakeAdminServiceView(), deps.clock);
-  if (!proxy.ok()) return proxy.status();
-  admin->proxy_ = *std::move(proxy);
+  ASSIGN_OR_RETURN(admin->proxy_,
+                   Proxy::Start(std::move(options), MakeAdminServiceView(), deps.clock));
   return admin;
 }
 

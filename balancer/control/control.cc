@@ -14,6 +14,7 @@
 #include "balancer/control/core/view_updater.h"
 #include "balancer/control/evidence_collector.h"
 #include "balancer/control/transitions.h"
+#include "common/base/status_macros.h"
 #include "common/base/steady_wait.h"
 #include "common/base/work_pool.h"
 #include "common/diagnosis/diagnose.h"
@@ -84,12 +85,11 @@ class LoopControl final : public Control {
   }
 
   absl::Status SetDrained(absl::string_view backend, bool drained) override {
-    const auto target = FindBackend(backend);
-    if (!target.ok()) return target.status();
+    ASSIGN_OR_RETURN(const auto target, FindBackend(backend));
     AwaitGeneration(ApplyChangeAndWake([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
-      desired_.drained.erase(target->name);
-      desired_.drained.erase(target->address);
-      if (drained) desired_.drained.insert(target->name);
+      desired_.drained.erase(target.name);
+      desired_.drained.erase(target.address);
+      if (drained) desired_.drained.insert(target.name);
     }));
     return absl::OkStatus();
   }
@@ -347,10 +347,9 @@ class LoopControl final : public Control {
 }  // namespace
 
 absl::StatusOr<std::vector<std::string>> SystemResolve(const HostPort& name) {
-  const auto addresses = Resolve(name.ToString(), /*numeric_only=*/false);
-  if (!addresses.ok()) return addresses.status();
+  ASSIGN_OR_RETURN(const auto addresses, Resolve(name.ToString(), /*numeric_only=*/false));
   std::vector<std::string> result;
-  for (const SocketAddress& address : *addresses) result.push_back(address.ToString());
+  for (const SocketAddress& address : addresses) result.push_back(address.ToString());
   return result;
 }
 

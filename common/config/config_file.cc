@@ -16,6 +16,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "common/base/check.h"
+#include "common/base/status_macros.h"
 
 namespace synod {
 namespace {
@@ -211,14 +212,13 @@ absl::StatusOr<ConfigFile> ParseConfigFile(absl::string_view text) {
   if (start.empty()) return absl::InvalidArgumentError("is empty");
   ConfigFile file;
   file.is_yaml = start.front() != '{' && start.front() != '/';
-  const absl::StatusOr<Json> document = file.is_yaml ? YamlReader(text).Read() : ParseJson(text);
-  if (!document.ok()) return document.status();
-  if (!document->is_object()) {
+  ASSIGN_OR_RETURN(const Json document, file.is_yaml ? YamlReader(text).Read() : ParseJson(text));
+  if (!document.is_object()) {
     return absl::InvalidArgumentError(
         "is not a JSON object or a YAML map of flag names and values");
   }
   absl::Status status;
-  for (const auto& [key, value] : document->items()) {
+  for (const auto& [key, value] : document.items()) {
     if (!value.is_object()) {
       status.Update(AddEntry(key, value, file));
       continue;

@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "common/base/byte_size.h"
+#include "common/base/status_macros.h"
 
 namespace synod {
 namespace {
@@ -66,7 +67,7 @@ absl::Status Parse(absl::string_view text, AsSize size) {
 absl::Status Parse(absl::string_view text, AsSizeOrAuto size) {
   std::optional<int64_t> bytes;
   if (text != "auto") {
-    if (auto status = Parse(text, AsSize{&bytes.emplace()}); !status.ok()) return status;
+    RETURN_IF_ERROR(Parse(text, AsSize{&bytes.emplace()}));
   }
   *size.bytes = bytes;
   return absl::OkStatus();

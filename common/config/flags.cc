@@ -18,6 +18,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "common/base/check.h"
+#include "common/base/status_macros.h"
 #include "common/base/suggestion.h"
 #include "common/base/version.h"
 #include "common/config/config_file.h"
@@ -126,30 +127,27 @@ absl::StatusOr<FlagsOutcome> Flags::Parse(int argc, const char* const* argv,
   Settings command_line;
   auto outcome = ParseCommandLine(argc, argv, command_line);
   if (!outcome.ok() || *outcome == FlagsOutcome::kExit) return outcome;
-  const auto variables = ParseEnvironment(environment, help_.environment_prefix);
-  if (!variables.ok()) return variables.status();
-  const auto foreign_variables = ParseEnvironment(environment, foreign_.environment_prefix);
-  if (!foreign_variables.ok()) return foreign_variables.status();
+  ASSIGN_OR_RETURN(const auto variables, ParseEnvironment(environment, help_.environment_prefix));
+  ASSIGN_OR_RETURN(const auto foreign_variables,
+                   ParseEnvironment(environment, foreign_.environment_prefix));
 
-  const Settings* const overrides[] = {&*foreign_variables, &*variables, &command_line};
+  const Settings* const overrides[] = {&foreign_variables, &variables, &command_line};
   for (const Settings* source : overrides) {
     for (const auto& [name, setting] : *source) {
       flags_overriding_file_.insert(name);
       if (name == "config-file") config_file_ = setting.value;
     }
   }
-  const absl::StatusOr<Settings> file = config_file_.empty() ? Settings() : ParseFile();
-  if (!file.ok()) return file.status();
+  ASSIGN_OR_RETURN(const Settings file, config_file_.empty() ? Settings() : ParseFile());
 
   // Apply the sources in order of increasing precedence. Overridden values are still validated, so
   // that a flag cannot hide a typo in the file or the environment.
-  if (auto status = Apply(*file); !status.ok()) return status;
+  RETURN_IF_ERROR(Apply(file));
   for (const Settings* source : overrides) {
-    if (auto status = Apply(*source); !status.ok()) return status;
+    RETURN_IF_ERROR(Apply(*source));
   }
   if (!config_file_.empty() && !foreign_.environment_prefix.empty()) {
-    const absl::Status status = CheckFileOverrides(*file, *foreign_variables, command_line);
-    if (!status.ok()) return status;
+    RETURN_IF_ERROR(CheckFileOverrides(file, foreign_variables, command_line));
   }
   return outcome;
 }
@@ -180,10 +178,9 @@ const Flags::Setting* Flags::Find(const std::string& name) const {
 }
 
 absl::StatusOr<Flags::Values> Flags::ReadFile() const {
-  const auto settings = ParseFile();
-  if (!settings.ok()) return settings.status();
+  ASSIGN_OR_RETURN(const auto settings, ParseFile());
   Values values;
-  for (const auto& [name, setting] : *settings) values[name] = setting.value;
+  for (const auto& [name, setting] : settings) values[name] = setting.value;
   return values;
 }
 
@@ -294,7 +291,7 @@ absl::StatusOr<Flags::Settings> Flags::ParseEnvironment(const Values& environmen
     const std::string spelling = absl::AsciiStrToLower(absl::StrReplaceAll(suffix, {{"_", "-"}}));
     const std::string name = ResolveName(spelling);
     if (!name.empty() && variable == VariableNameOf(prefix, spelling)) {
-      if (auto status = AddSetting(name, {value, variable}, settings); !status.ok()) return status;
+      RETURN_IF_ERROR(AddSetting(name, {value, variable}, settings));
     } else if (IsKubernetesServiceVariable(variable, value)) {
       continue;
     } else if (is_foreign) {
@@ -340,7 +337,7 @@ absl::StatusOr<Flags::Settings> Flags::ParseFile() const {
       }
       if (file->is_yaml) setting.value += "ns";
     }
-    if (auto status = AddSetting(name, setting, settings); !status.ok()) return status;
+    RETURN_IF_ERROR(AddSetting(name, setting, settings));
   }
   return settings;
 }

@@ -15,6 +15,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "common/base/check.h"
+#include "common/base/status_macros.h"
 #include "common/net/url.h"
 
 namespace synod {
@@ -139,17 +140,15 @@ std::string SocketAddress::ToString() const {
 }
 
 absl::StatusOr<std::vector<SocketAddress>> Resolve(absl::string_view host_port, bool numeric_only) {
-  const auto name = ParseHostPort(host_port);
-  if (!name.ok()) return name.status();
+  ASSIGN_OR_RETURN(const HostPort name, ParseHostPort(host_port));
   addrinfo hints{};
   hints.ai_socktype = SOCK_STREAM;
   hints.ai_flags = AI_NUMERICSERV | (numeric_only ? AI_NUMERICHOST : 0);
   addrinfo* found = nullptr;
-  const int error =
-      getaddrinfo(name->host.c_str(), absl::StrCat(name->port).c_str(), &hints, &found);
+  const int error = getaddrinfo(name.host.c_str(), absl::StrCat(name.port).c_str(), &hints, &found);
   if (error != 0) {
     return absl::UnavailableError(
-        absl::StrCat("cannot resolve ", name->host, ": ", gai_strerror(error)));
+        absl::StrCat("cannot resolve ", name.host, ": ", gai_strerror(error)));
   }
   std::vector<SocketAddress> addresses;
   for (const addrinfo* entry = found; entry != nullptr; entry = entry->ai_next) {
@@ -170,9 +169,8 @@ std::string TlsServerName(absl::string_view host_port, absl::string_view resolve
 
 absl::StatusOr<std::vector<int>> ListenAll(const std::string& host_port, int count,
                                            bool share_port) {
-  auto resolved = ResolveListenAddress(host_port);
-  if (!resolved.ok()) return resolved.status();
-  SocketAddress& address = *resolved;
+  ASSIGN_OR_RETURN(auto resolved, ResolveListenAddress(host_port));
+  SocketAddress& address = resolved;
   std::vector<int> sockets;
   auto close_all = absl::MakeCleanup([&sockets] {
     for (int fd : sockets) close(fd);

@@ -11,6 +11,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
+#include "common/base/status_macros.h"
 
 namespace synod {
 namespace {
@@ -131,9 +132,8 @@ absl::StatusOr<Url> ParseUrl(absl::string_view text) {
 absl::StatusOr<std::vector<Url>> ParseUrlList(absl::string_view text) {
   std::vector<Url> urls;
   for (const absl::string_view part : absl::StrSplit(text, ',')) {
-    auto url = ParseUrl(absl::StripAsciiWhitespace(part));
-    if (!url.ok()) return url.status();
-    urls.push_back(*std::move(url));
+    ASSIGN_OR_RETURN(Url url, ParseUrl(absl::StripAsciiWhitespace(part)));
+    urls.push_back(std::move(url));
   }
   return urls;
 }
@@ -149,9 +149,8 @@ bool HasUnixScheme(absl::string_view text) {
 
 absl::StatusOr<ServerUrl> ParseServerUrl(absl::string_view text) {
   if (!HasUnixScheme(text)) {
-    const auto url = ParseUrl(text);
-    if (!url.ok()) return url.status();
-    return ServerUrl{.tls = url->scheme == "https", .address = url->address};
+    ASSIGN_OR_RETURN(const Url url, ParseUrl(text));
+    return ServerUrl{.tls = url.scheme == "https", .address = url.address};
   }
   absl::string_view path = text.substr(text.find(':') + 1);
   absl::ConsumePrefix(&path, "//");
@@ -167,9 +166,8 @@ absl::StatusOr<ServerUrl> ParseServerUrl(absl::string_view text) {
 absl::StatusOr<std::vector<ServerUrl>> ParseServerUrlList(absl::string_view text) {
   std::vector<ServerUrl> urls;
   for (const absl::string_view part : absl::StrSplit(text, ',')) {
-    auto url = ParseServerUrl(absl::StripAsciiWhitespace(part));
-    if (!url.ok()) return url.status();
-    if (std::find(urls.begin(), urls.end(), *url) == urls.end()) urls.push_back(*std::move(url));
+    ASSIGN_OR_RETURN(ServerUrl url, ParseServerUrl(absl::StripAsciiWhitespace(part)));
+    if (std::find(urls.begin(), urls.end(), url) == urls.end()) urls.push_back(std::move(url));
   }
   return urls;
 }
@@ -187,10 +185,9 @@ absl::StatusOr<std::vector<std::string>> NormalizePeerUrls(const std::vector<std
       return absl::InvalidArgumentError(
           absl::StrCat("a peer URL is ", text.size(), " bytes long; the limit is ", kMaxUrlBytes));
     }
-    const auto url = ParseUrl(text);
-    if (!url.ok()) return url.status();
-    if (url->address.port == 0) return InvalidAddress(text, "has port 0");
-    urls.insert(url->ToString());
+    ASSIGN_OR_RETURN(const Url url, ParseUrl(text));
+    if (url.address.port == 0) return InvalidAddress(text, "has port 0");
+    urls.insert(url.ToString());
   }
   return std::vector<std::string>(urls.begin(), urls.end());
 }
@@ -205,16 +202,15 @@ absl::StatusOr<std::vector<ClusterMember>> ParseCluster(absl::string_view text) 
     if (name.empty() || address.empty()) {
       return InvalidAddress(part, "is not a valid member; expected name=http://host:port");
     }
-    auto url = ParseUrl(absl::StripAsciiWhitespace(address));
-    if (!url.ok()) return url.status();
-    if (!seen_urls.insert(url->ToString()).second)
+    ASSIGN_OR_RETURN(Url url, ParseUrl(absl::StripAsciiWhitespace(address)));
+    if (!seen_urls.insert(url.ToString()).second)
       return InvalidAddress(address, "is listed more than once");
     auto member = std::find_if(members.begin(), members.end(),
                                [n = name](const ClusterMember& m) { return m.name == n; });
     if (member == members.end()) {
       member = members.insert(member, ClusterMember{std::string(name), {}});
     }
-    member->peer_urls.push_back(*std::move(url));
+    member->peer_urls.push_back(std::move(url));
   }
   return members;
 }

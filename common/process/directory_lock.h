@@ -15,6 +15,7 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/string_view.h"
+#include "common/base/status_macros.h"
 
 namespace synod {
 
@@ -24,7 +25,7 @@ class DirectoryLock {
   // Error messages start with the path.
   static absl::StatusOr<DirectoryLock> Acquire(const std::string& path) {
     DirectoryLock lock;
-    if (auto status = lock.Add(path); !status.ok()) return status;
+    RETURN_IF_ERROR(lock.Add(path));
     return lock;
   }
 
@@ -32,9 +33,8 @@ class DirectoryLock {
   // symbolic link or a mount point, in which case a copy of `path` shares it.
   static absl::StatusOr<DirectoryLock> Acquire(const std::string& path,
                                                absl::string_view subdirectory) {
-    absl::StatusOr<DirectoryLock> lock = Acquire(path);
-    if (!lock.ok()) return lock;
-    const absl::Status status = lock->Add(absl::StrCat(path, "/", subdirectory));
+    ASSIGN_OR_RETURN(DirectoryLock lock, Acquire(path));
+    const absl::Status status = lock.Add(absl::StrCat(path, "/", subdirectory));
     if (!status.ok() && !absl::IsNotFound(status)) return status;
     return lock;
   }

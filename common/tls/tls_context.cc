@@ -17,6 +17,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/synchronization/mutex.h"
 #include "common/base/check.h"
+#include "common/base/status_macros.h"
 #include "common/tls/peer_rules.h"
 
 namespace synod {
@@ -122,7 +123,7 @@ absl::StatusOr<SslContext> MakeContext(TlsContext::Side side, const TlsFiles& fi
   const SslContext context(SSL_CTX_new(is_server ? TLS_server_method() : TLS_client_method()),
                            SSL_CTX_free);
   SYNOD_CHECK(context != nullptr) << TakeLastOpenSslError();
-  if (auto status = ApplyPolicy(context.get(), files.policy); !status.ok()) return status;
+  RETURN_IF_ERROR(ApplyPolicy(context.get(), files.policy));
   SSL_CTX_set_options(context.get(), SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_TICKET |
                                          SSL_OP_NO_COMPRESSION | SSL_OP_IGNORE_UNEXPECTED_EOF);
   SSL_CTX_set_session_cache_mode(context.get(), SSL_SESS_CACHE_OFF);
@@ -130,7 +131,7 @@ absl::StatusOr<SslContext> MakeContext(TlsContext::Side side, const TlsFiles& fi
   SSL_CTX_set_mode(context.get(), SSL_MODE_ENABLE_PARTIAL_WRITE |
                                       SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER |
                                       SSL_MODE_RELEASE_BUFFERS);
-  if (auto status = LoadFiles(context.get(), side, files); !status.ok()) return status;
+  RETURN_IF_ERROR(LoadFiles(context.get(), side, files));
   if (is_server) {
     SSL_CTX_set_alpn_select_cb(context.get(), ChooseProtocol, nullptr);
     const bool verify_client = !files.trusted_ca.empty();
@@ -249,10 +250,9 @@ absl::Status TlsContext::Check(const TlsFiles& files) {
 absl::StatusOr<std::shared_ptr<TlsContext>> TlsContext::Load(Side side, const TlsFiles& files,
                                                              const Clock* clock, Logger* logger) {
   const FileStamps stamps = StatFiles(files);
-  auto context = MakeContext(side, files);
-  if (!context.ok()) return context.status();
+  ASSIGN_OR_RETURN(auto context, MakeContext(side, files));
   return std::make_shared<ReloadingTlsContext>(side, files, clock, logger, stamps,
-                                               *std::move(context));
+                                               std::move(context));
 }
 
 }  // namespace synod

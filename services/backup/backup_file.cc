@@ -15,6 +15,7 @@
 #include "absl/container/flat_hash_set.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/sha256.h"
+#include "common/base/status_macros.h"
 #include "etcd/mvcc.pb.h"
 #include "etcd/stored_lease.pb.h"
 #include "services/backup/etcd_store.h"
@@ -67,16 +68,15 @@ class ReadOnlyFile {
 absl::Status CheckHash(const BoltFile::ReadAtFunction& read, uint64_t bytes) {
   Sha256 hash;
   for (uint64_t offset = 0; offset < bytes;) {
-    const auto chunk =
-        read(offset, static_cast<size_t>(std::min<uint64_t>(kHashChunkBytes, bytes - offset)));
-    if (!chunk.ok()) return chunk.status();
-    if (chunk->empty()) return CorruptionError("file was truncated while being read");
-    hash.Add(*chunk);
-    offset += chunk->size();
+    ASSIGN_OR_RETURN(
+        const auto chunk,
+        read(offset, static_cast<size_t>(std::min<uint64_t>(kHashChunkBytes, bytes - offset))));
+    if (chunk.empty()) return CorruptionError("file was truncated while being read");
+    hash.Add(chunk);
+    offset += chunk.size();
   }
-  const auto expected = read(bytes, Sha256::kDigestBytes);
-  if (!expected.ok()) return expected.status();
-  if (hash.Finish() == *expected) return absl::OkStatus();
+  ASSIGN_OR_RETURN(const auto expected, read(bytes, Sha256::kDigestBytes));
+  if (hash.Finish() == expected) return absl::OkStatus();
   return CorruptionError("SHA-256 mismatch; copy or save the snapshot again");
 }
 
@@ -107,12 +107,10 @@ class Crc32c {
 absl::StatusOr<std::string> FindValue(const BoltFile& backup, const std::string& bucket,
                                       absl::string_view target_key) {
   std::string found_value;
-  const absl::Status status =
-      backup.Walk(bucket, [&](absl::string_view key, absl::string_view value) {
-        if (key == target_key) found_value = std::string(value);
-        return absl::OkStatus();
-      });
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(backup.Walk(bucket, [&](absl::string_view key, absl::string_view value) {
+    if (key == target_key) found_value = std::string(value);
+    return absl::OkStatus();
+  }));
   return found_value;
 }
 
@@ -204,7 +202,7 @@ absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check,
         "use --skip-hash-check to accept such a copy");
   }
   if (has_hash) {
-    if (absl::Status status = CheckHash(read, bytes); !status.ok()) return status;
+    RETURN_IF_ERROR(CheckHash(read, bytes));
   }
   return backup;
 }
@@ -213,13 +211,11 @@ absl::StatusOr<uint32_t> HashRecords(const BoltFile& backup) {
   Crc32c hash;
   for (const auto& [bucket, root] : backup.buckets()) {
     hash.Add(bucket);
-    const absl::Status status =
-        backup.Walk(bucket, [&](absl::string_view key, absl::string_view value) {
-          hash.Add(key);
-          hash.Add(value);
-          return absl::OkStatus();
-        });
-    if (!status.ok()) return status;
+    RETURN_IF_ERROR(backup.Walk(bucket, [&](absl::string_view key, absl::string_view value) {
+      hash.Add(key);
+      hash.Add(value);
+      return absl::OkStatus();
+    }));
   }
   return hash.value();
 }
@@ -234,11 +230,10 @@ absl::Status WalkChanges(const BoltFile& backup, absl::FunctionRef<void(const Ke
 absl::StatusOr<kv::Revision> ReadCompactRevision(const BoltFile& backup) {
   kv::Revision max_revision = 0;
   for (const char* name : {kFinishedCompactionKey, kScheduledCompactionKey}) {
-    const absl::StatusOr<std::string> bytes = FindValue(backup, kMetaBucket, name);
-    if (!bytes.ok()) return bytes.status();
-    if (bytes->empty()) continue;
+    ASSIGN_OR_RETURN(const std::string bytes, FindValue(backup, kMetaBucket, name));
+    if (bytes.empty()) continue;
     RevisionKey key;
-    if (!DecodeRevisionKey(*bytes, &key) || key.revision > kMaxRevision) {
+    if (!DecodeRevisionKey(bytes, &key) || key.revision > kMaxRevision) {
       return CorruptionError("invalid compaction revision");
     }
     max_revision = std::max(max_revision, key.revision);
@@ -248,19 +243,17 @@ absl::StatusOr<kv::Revision> ReadCompactRevision(const BoltFile& backup) {
 
 absl::StatusOr<kv::AuthStore> ReadAuthStore(const BoltFile& backup) {
   StoredAuth stored;
-  absl::Status status = ReadBucket(backup, kAuthBucket, stored.auth);
-  if (status.ok()) status = ReadBucket(backup, kRoleBucket, stored.roles);
-  if (status.ok()) status = ReadBucket(backup, kUserBucket, stored.users);
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(ReadBucket(backup, kAuthBucket, stored.auth));
+  RETURN_IF_ERROR(ReadBucket(backup, kRoleBucket, stored.roles));
+  RETURN_IF_ERROR(ReadBucket(backup, kUserBucket, stored.users));
   return FromStoredAuth(stored);
 }
 
 absl::StatusOr<BackupStatus> GetBackupStatus(const BoltFile& backup) {
-  const absl::StatusOr<uint32_t> hash = HashRecords(backup);
-  if (!hash.ok()) return hash.status();
+  ASSIGN_OR_RETURN(const uint32_t hash, HashRecords(backup));
   BackupStatus result;
   absl::flat_hash_set<uint64_t> live_key_hashes;
-  const absl::Status status =
+  RETURN_IF_ERROR(
       WalkVersions(backup, [&](const RevisionKey& revision_key, const mvccpb::KeyValue& kv) {
         result.revision = std::max(result.revision, revision_key.revision);
         if (kv.key().empty()) return absl::OkStatus();
@@ -268,33 +261,28 @@ absl::StatusOr<BackupStatus> GetBackupStatus(const BoltFile& backup) {
         revision_key.is_tombstone ? live_key_hashes.erase(key_hash)
                                   : live_key_hashes.insert(key_hash).second;
         return absl::OkStatus();
-      });
-  if (!status.ok()) return status;
-  const absl::StatusOr<kv::Revision> compact_revision = ReadCompactRevision(backup);
-  if (!compact_revision.ok()) return compact_revision.status();
-  absl::StatusOr<std::string> version = FindValue(backup, kMetaBucket, kStorageVersionKey);
-  if (!version.ok()) return version.status();
-  result.revision = std::max(result.revision, *compact_revision);
-  result.hash = *hash;
+      }));
+  ASSIGN_OR_RETURN(const kv::Revision compact_revision, ReadCompactRevision(backup));
+  ASSIGN_OR_RETURN(std::string version, FindValue(backup, kMetaBucket, kStorageVersionKey));
+  result.revision = std::max(result.revision, compact_revision);
+  result.hash = hash;
   result.key_count = static_cast<int64_t>(live_key_hashes.size());
   result.size_bytes = backup.bytes();
-  result.version = *std::move(version);
+  result.version = std::move(version);
   return result;
 }
 
 absl::Status Import(const BoltFile& backup, const ImportOptions& options, storage::Engine* engine) {
-  const absl::StatusOr<kv::Revision> compact_revision = ReadCompactRevision(backup);
-  if (!compact_revision.ok()) return compact_revision.status();
-  kv::Revision max_revision = std::max<kv::Revision>(1, *compact_revision);
+  ASSIGN_OR_RETURN(const kv::Revision compact_revision, ReadCompactRevision(backup));
+  kv::Revision max_revision = std::max<kv::Revision>(1, compact_revision);
   kv::StoreImporter store(engine);
-  absl::Status status =
+  RETURN_IF_ERROR(
       WalkVersions(backup, [&](const RevisionKey& revision_key, const mvccpb::KeyValue& kv) {
         max_revision = std::max(max_revision, revision_key.revision);
         return ImportVersion(revision_key, kv, store);
-      });
-  if (status.ok()) status = ImportLeases(backup, store);
-  if (status.ok()) status = ImportAuthStore(backup, store);
-  if (!status.ok()) return status;
+      }));
+  RETURN_IF_ERROR(ImportLeases(backup, store));
+  RETURN_IF_ERROR(ImportAuthStore(backup, store));
   if (options.revision_bump < 1 || options.revision_bump > kMaxRevision) {
     return absl::InvalidArgumentError("revision bump must be between 1 and 2^60");
   }

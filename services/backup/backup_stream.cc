@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
 #include "etcd/mvcc.pb.h"
 #include "etcd/stored_lease.pb.h"
 #include "services/backup/bolt_writer.h"
@@ -92,13 +93,12 @@ class BackupStream::PageGenerator {
   // Returns about kChunkBytes of pages, or an empty string at the end.
   absl::StatusOr<std::string> Next() {
     while (!finished_ && out_.size() < kChunkBytes) {
-      const absl::StatusOr<bool> has_record = reader_.Next();
-      if (!has_record.ok()) return has_record.status();
+      ASSIGN_OR_RETURN(const bool has_record, reader_.Next());
       const size_t bucket =
-          *has_record ? static_cast<size_t>(reader_.key()[0]) : kBuckets.size() - 1;
+          has_record ? static_cast<size_t>(reader_.key()[0]) : kBuckets.size() - 1;
       // Empty buckets must be written too.
       while (buckets_started_ <= bucket) writer_.BeginBucket(kBuckets[buckets_started_++]);
-      if (*has_record) {
+      if (has_record) {
         writer_.Add(reader_.key().substr(1), reader_.value());
       } else {
         writer_.Finish();
@@ -126,9 +126,8 @@ absl::StatusOr<std::unique_ptr<BackupStream>> BackupStream::Create(const kv::Rea
                                                                    SortedRecords::Options options,
                                                                    kv::IsCancelled is_cancelled) {
   std::unique_ptr<BackupStream> stream(new BackupStream(std::move(options)));
-  absl::Status status = stream->CopyRecords(view, is_cancelled);
-  if (status.ok()) status = stream->ComputeSize(is_cancelled);
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(stream->CopyRecords(view, is_cancelled));
+  RETURN_IF_ERROR(stream->ComputeSize(is_cancelled));
   return stream;
 }
 
@@ -174,9 +173,8 @@ absl::Status BackupStream::ComputeSize(kv::IsCancelled is_cancelled) {
   PageGenerator generator(records_);
   for (;;) {
     if (is_cancelled()) return ToStatus(kv::Error::kCancelled);
-    const absl::StatusOr<std::string> chunk = generator.Next();
-    if (!chunk.ok()) return chunk.status();
-    if (chunk->empty()) break;
+    ASSIGN_OR_RETURN(const std::string chunk, generator.Next());
+    if (chunk.empty()) break;
   }
   bytes_left_ = generator.page_count() * BoltWriter::kPageBytes;
   header_ = BoltWriter::FileHeader(generator.page_count());

@@ -6,6 +6,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
+#include "common/base/status_macros.h"
 
 namespace synod::backup {
 namespace {
@@ -37,11 +38,10 @@ absl::StatusOr<std::optional<Meta>> FindMeta(const BoltFile::ReadAtFunction& rea
   std::optional<Meta> found;
   for (uint32_t offset = 0; offset <= kMaxPageBytes;
        offset = offset == 0 ? kMinPageBytes : 2 * offset) {
-    const auto bytes = read(offset, kPageHeaderBytes + kMetaBytes);
-    if (!bytes.ok()) return bytes.status();
+    ASSIGN_OR_RETURN(const auto bytes, read(offset, kPageHeaderBytes + kMetaBytes));
     Meta meta;
-    if (bytes->size() < kPageHeaderBytes ||
-        !ReadMeta(absl::string_view(*bytes).substr(kPageHeaderBytes), &meta) ||
+    if (bytes.size() < kPageHeaderBytes ||
+        !ReadMeta(absl::string_view(bytes).substr(kPageHeaderBytes), &meta) ||
         !IsValidPageSize(meta.page_bytes) || (offset != 0 && offset != meta.page_bytes)) {
       continue;
     }
@@ -61,12 +61,11 @@ struct BoltFile::WalkState {
 };
 
 absl::StatusOr<BoltFile> BoltFile::Open(ReadAtFunction read, uint64_t file_bytes) {
-  const absl::StatusOr<std::optional<Meta>> meta = FindMeta(read);
-  if (!meta.ok()) return meta.status();
-  if (!*meta) {
+  ASSIGN_OR_RETURN(const std::optional<Meta> meta, FindMeta(read));
+  if (!meta) {
     return absl::InvalidArgumentError("not an etcd snapshot: no valid bbolt meta page found");
   }
-  BoltFile file(std::move(read), **meta);
+  BoltFile file(std::move(read), *meta);
   const uint64_t page_count = file_bytes / file.meta_.page_bytes;
   if (file.meta_.page_count > page_count) {
     return absl::DataLossError(absl::StrCat("truncated snapshot: found ", page_count, " of ",
@@ -82,8 +81,7 @@ absl::StatusOr<BoltFile> BoltFile::Open(ReadAtFunction read, uint64_t file_bytes
     return absl::OkStatus();
   };
   WalkState state{add_bucket};
-  if (absl::Status status = file.WalkPage(file.meta_.root_page, 0, state); !status.ok())
-    return status;
+  RETURN_IF_ERROR(file.WalkPage(file.meta_.root_page, 0, state));
   return file;
 }
 
@@ -111,14 +109,13 @@ absl::Status BoltFile::WalkTree(absl::string_view bucket, WalkState& state) cons
 }
 
 absl::Status BoltFile::WalkPage(uint64_t id, int depth, WalkState& state) const {
-  const absl::StatusOr<std::string> page = ReadPage(id);
-  if (!page.ok()) return page.status();
+  ASSIGN_OR_RETURN(const std::string page, ReadPage(id));
   // A valid tree references each page only once, so a traversal cannot read more bytes than the
   // file contains.
-  state.visited_bytes += page->size();
+  state.visited_bytes += page.size();
   if (state.visited_bytes > bytes() || depth > kMaxTreeDepth)
     return CorruptPageError(id, "is part of a cycle");
-  return WalkElements(*page, id, depth, state);
+  return WalkElements(page, id, depth, state);
 }
 
 absl::StatusOr<std::string> BoltFile::ReadPage(uint64_t id) const {

@@ -12,6 +12,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
+#include "common/base/status_macros.h"
 
 namespace synod::backup {
 namespace {
@@ -59,9 +60,7 @@ absl::Status SortedRecords::SpillRun() {
   std::sort(buffered_records_.begin(), buffered_records_.end(),
             [&](const BufferedRecord& a, const BufferedRecord& b) { return key(a) < key(b); });
   if (fd_ < 0) {
-    const absl::StatusOr<int> file = CreateTempFile(options_.dir);
-    if (!file.ok()) return file.status();
-    fd_ = *file;
+    ASSIGN_OR_RETURN(fd_, CreateTempFile(options_.dir));
   }
   struct statvfs disk;
   if (fstatvfs(fd_, &disk) != 0) return TempFileError("cannot query free space for", options_.dir);
@@ -75,10 +74,10 @@ absl::Status SortedRecords::SpillRun() {
   for (const BufferedRecord& record : buffered_records_) {
     out.append(buffer_, record.offset, record.bytes);
     if (out.size() < kMaxChunkBytes) continue;
-    if (absl::Status status = Write(out); !status.ok()) return status;
+    RETURN_IF_ERROR(Write(out));
     out.clear();
   }
-  if (absl::Status status = Write(out); !status.ok()) return status;
+  RETURN_IF_ERROR(Write(out));
   runs_.push_back({begin, bytes_written_});
   std::string().swap(buffer_);
   std::vector<BufferedRecord>().swap(buffered_records_);
@@ -109,11 +108,11 @@ class SortedRecords::Reader::RunReader {
     record_offset_ += record_bytes();
     key_bytes_ = value_bytes_ = 0;
     if (record_offset_ == buffer_.size() && file_offset_ == end_offset_) return false;
-    if (absl::Status status = FillBuffer(kRecordHeaderBytes); !status.ok()) return status;
+    RETURN_IF_ERROR(FillBuffer(kRecordHeaderBytes));
     ByteReader lengths(absl::string_view(buffer_).substr(record_offset_, kRecordHeaderBytes));
     key_bytes_ = lengths.ReadFixed<uint32_t>();
     value_bytes_ = lengths.ReadFixed<uint32_t>();
-    if (absl::Status status = FillBuffer(record_bytes()); !status.ok()) return status;
+    RETURN_IF_ERROR(FillBuffer(record_bytes()));
     return true;
   }
 
@@ -181,9 +180,8 @@ absl::StatusOr<bool> SortedRecords::Reader::Next() {
     merge_heap_.pop_back();
   }
   for (; !runs_to_advance_.empty(); runs_to_advance_.pop_back()) {
-    const absl::StatusOr<bool> has_record = runs_to_advance_.back()->Next();
-    if (!has_record.ok()) return has_record;
-    if (!*has_record) continue;
+    ASSIGN_OR_RETURN(const bool has_record, runs_to_advance_.back()->Next());
+    if (!has_record) continue;
     merge_heap_.push_back(std::move(runs_to_advance_.back()));
     std::push_heap(merge_heap_.begin(), merge_heap_.end(), has_greater_key);
   }

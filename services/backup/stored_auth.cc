@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
 #include "etcd/auth_types.pb.h"
 #include "services/backup/etcd_store.h"
 
@@ -108,10 +109,10 @@ absl::StatusOr<kv::AuthStore> FromStoredAuth(const StoredAuth& stored) {
     builder.SetRevision(auth_revision);
   }
   for (const auto& [name, bytes] : stored.roles) {
-    if (absl::Status status = builder.AddRole(name, bytes); !status.ok()) return status;
+    RETURN_IF_ERROR(builder.AddRole(name, bytes));
   }
   for (const auto& [name, bytes] : stored.users) {
-    if (absl::Status status = builder.AddUser(name, bytes); !status.ok()) return status;
+    RETURN_IF_ERROR(builder.AddUser(name, bytes));
   }
   const auto enabled = stored.auth.find(kAuthEnabledKey);
   if (enabled != stored.auth.end() && enabled->second == kEnabledValue &&

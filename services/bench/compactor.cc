@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "common/base/status_macros.h"
 #include "etcd/kv.pb.h"
 
 namespace synod::bench {
@@ -27,16 +28,14 @@ absl::Status Compactor::RunOnce() {
   etcdserverpb::RangeRequest get;
   get.set_key("compact_rev_key");  // Any key will do. Only the response header is used.
   etcdserverpb::RangeResponse current;
-  absl::Status status = client_.Call("/etcdserverpb.KV/Range", get, &current);
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(client_.Call("/etcdserverpb.KV/Range", get, &current));
   const int64_t revision = std::exchange(next_revision_, current.header().revision());
   if (revision <= compacted_revision_) return absl::OkStatus();
 
   etcdserverpb::CompactionRequest request;
   request.set_revision(revision);
   etcdserverpb::CompactionResponse response;
-  status = client_.Call("/etcdserverpb.KV/Compact", request, &response);
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(client_.Call("/etcdserverpb.KV/Compact", request, &response));
   compacted_revision_ = revision;
   ++result_.compactions;
   return absl::OkStatus();

@@ -9,6 +9,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/clock.h"
+#include "common/base/status_macros.h"
 #include "common/log/logger.h"
 #include "common/net/socket.h"
 #include "services/bench/blocking_client.h"
@@ -27,9 +28,8 @@ using ProgressCallback = std::function<void(const Progress&)>;
 absl::StatusOr<std::vector<Endpoint>> ResolveAll(const std::vector<std::string>& names) {
   std::vector<Endpoint> endpoints;
   for (const std::string& name : names) {
-    const auto addresses = Resolve(name, /*numeric_only=*/false);
-    if (!addresses.ok()) return addresses.status();
-    endpoints.push_back({name, addresses->front()});
+    ASSIGN_OR_RETURN(const auto addresses, Resolve(name, /*numeric_only=*/false));
+    endpoints.push_back({name, addresses.front()});
   }
   return endpoints;
 }
@@ -84,8 +84,7 @@ absl::StatusOr<absl::Duration> Settle(const LoadOptions& options) {
   constexpr absl::Duration kWindow = absl::Milliseconds(200);
   constexpr absl::Duration kTimeout = absl::Minutes(5);
   for (const absl::Duration begin = Now(); Now() - begin < kTimeout;) {
-    const auto synced = SyncAndCountDiskBytes(options.disk_directory);
-    if (!synced.ok()) return synced.status();
+    RETURN_IF_ERROR(SyncAndCountDiskBytes(options.disk_directory).status());
     const absl::Duration window_start = Now();
     const absl::Duration cpu_time = TotalCpuTime(options.pids);
     SleepUntil(window_start + kWindow);
@@ -150,21 +149,18 @@ class LoadRun {
 
 absl::Status LoadRun::Prepare() {
   if (options_.preload_keys) {
-    absl::Status status = PutAllKeys(options_, endpoints_.front(), tls_);
-    if (status.ok() && measures_disk()) status = Settle(options_).status();
-    if (!status.ok()) return status;
+    RETURN_IF_ERROR(PutAllKeys(options_, endpoints_.front(), tls_));
+    if (measures_disk()) RETURN_IF_ERROR(Settle(options_).status());
   }
   if (Contains(options_.mix, Operation::kKubernetes)) {
     revisions_ = std::make_unique<RevisionTable>(options_.dataset);
-    if (absl::Status status = revisions_->List(client_); !status.ok()) return status;
+    RETURN_IF_ERROR(revisions_->List(client_));
     std::vector<Endpoint> endpoints;
     for (int i = 0; i < options_.watchers; ++i) endpoints.push_back(EndpointOf(i));
     watchers_ = std::make_unique<Watchers>(endpoints, tls_, revisions_.get());
   }
   if (measures_disk()) {
-    const auto disk_bytes = SyncAndCountDiskBytes(options_.disk_directory);
-    if (!disk_bytes.ok()) return disk_bytes.status();
-    initial_disk_bytes_ = *disk_bytes;
+    ASSIGN_OR_RETURN(initial_disk_bytes_, SyncAndCountDiskBytes(options_.disk_directory));
   }
   return absl::OkStatus();
 }
@@ -191,7 +187,7 @@ absl::StatusOr<LoadResult> LoadRun::Measure(const ProgressCallback& progress) {
   }
   if (watchers_ != nullptr) FinishWatchers(result);
   if (measures_disk()) {
-    if (absl::Status status = FinishDiskMeasurement(result); !status.ok()) return status;
+    RETURN_IF_ERROR(FinishDiskMeasurement(result));
   }
   const Sample after = TakeSample();
   const auto calls = static_cast<int64_t>(std::max<uint64_t>(after.calls - before.calls, 1));
@@ -279,11 +275,9 @@ void LoadRun::FinishWatchers(LoadResult& result) {
 }
 
 absl::Status LoadRun::FinishDiskMeasurement(LoadResult& result) const {
-  const auto settle_time = Settle(options_);
-  if (!settle_time.ok()) return settle_time.status();
-  const auto disk_bytes = SyncAndCountDiskBytes(options_.disk_directory);
-  if (!disk_bytes.ok()) return disk_bytes.status();
-  result.disk = {.written_bytes = *disk_bytes - initial_disk_bytes_, .settle_time = *settle_time};
+  ASSIGN_OR_RETURN(const absl::Duration settle_time, Settle(options_));
+  ASSIGN_OR_RETURN(const uint64_t disk_bytes, SyncAndCountDiskBytes(options_.disk_directory));
+  result.disk = {.written_bytes = disk_bytes - initial_disk_bytes_, .settle_time = settle_time};
   for (const auto& worker : workers_) result.disk->put_bytes += worker->put_bytes();
   return absl::OkStatus();
 }
@@ -292,22 +286,19 @@ absl::Status LoadRun::FinishDiskMeasurement(LoadResult& result) const {
 
 absl::StatusOr<LoadResult> RunLoad(const LoadOptions& options,
                                    const std::function<void(const Progress&)>& progress) {
-  const auto endpoints = ResolveAll(options.endpoints);
-  if (!endpoints.ok()) return endpoints.status();
+  ASSIGN_OR_RETURN(const auto endpoints, ResolveAll(options.endpoints));
   const SystemClock clock;
   Logger log({.level = LogLevel::kError}, &clock);
   std::shared_ptr<TlsContext> tls;
   if (!options.trusted_ca_file.empty()) {
     const TlsFiles files{.certificate = {}, .key = {}, .trusted_ca = options.trusted_ca_file};
-    auto tls_context = TlsContext::Load(TlsContext::Side::kClient, files, &clock, &log);
-    if (!tls_context.ok()) return tls_context.status();
-    tls = *std::move(tls_context);
+    ASSIGN_OR_RETURN(tls, TlsContext::Load(TlsContext::Side::kClient, files, &clock, &log));
   }
   for (const int pid : options.pids) {
-    if (const auto time = ProcessCpuTime(pid); !time.ok()) return time.status();
+    RETURN_IF_ERROR(ProcessCpuTime(pid).status());
   }
-  LoadRun run(options, *endpoints, tls.get());
-  if (absl::Status status = run.Prepare(); !status.ok()) return status;
+  LoadRun run(options, endpoints, tls.get());
+  RETURN_IF_ERROR(run.Prepare());
   return run.Measure(progress);
 }
 

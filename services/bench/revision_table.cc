@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <optional>
 
+#include "common/base/status_macros.h"
 #include "etcd/kv.pb.h"
 #include "etcd/mvcc.pb.h"
 
@@ -35,8 +36,7 @@ absl::Status RevisionTable::List(const BlockingClient& client) {
     request.set_key(dataset_.KeyOf(first));
     request.set_range_end(dataset_.KeyOf(std::min(first + kKeysPerPage, end)));
     etcdserverpb::RangeResponse response;
-    absl::Status status = client.Call(PathOf(Operation::kRange), request, &response);
-    if (!status.ok()) return status;
+    RETURN_IF_ERROR(client.Call(PathOf(Operation::kRange), request, &response));
     if (request.revision() == 0) request.set_revision(response.header().revision());
     for (const mvccpb::KeyValue& kv : response.kvs()) {
       if (const auto key = dataset_.NumberOf(kv.key())) Record(*key, kv.mod_revision());

@@ -6,6 +6,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
 #include "services/datadir/wal_dir.h"
 #include "services/storage/durable_file.h"
 #include "services/storage/sealed.h"
@@ -21,9 +22,8 @@ constexpr absl::string_view kInstanceIdFile = "instance-id";
 
 absl::StatusOr<std::string> ReadSmallFile(storage::Env* env, const std::string& path) {
   constexpr size_t kMaxBytes = 4096;
-  const auto file = env->Open(path);
-  if (!file.ok()) return file.status();
-  return (*file)->ReadAt(0, kMaxBytes);
+  ASSIGN_OR_RETURN(const auto file, env->Open(path));
+  return file->ReadAt(0, kMaxBytes);
 }
 
 }  // namespace
@@ -67,15 +67,13 @@ absl::Status CheckNotDuplicateCluster(storage::Env* env, const std::string& data
 
 absl::Status EraseRemovedMember(storage::Env* env, const std::string& data_dir) {
   if (CheckNotRemoved(env, data_dir).ok()) {
-    const absl::Status status = storage::WriteDurably(
-        env, data_dir, kRemovedFile,
-        "This member was removed from its cluster. Delete this file to let the node join again.\n");
-    if (!status.ok()) return status;
+    RETURN_IF_ERROR(storage::WriteDurably(env, data_dir, kRemovedFile,
+                                          "This member was removed from its cluster. Delete this "
+                                          "file to let the node join again.\n"));
   }
-  if (auto status = EraseLinkedLog(data_dir); !status.ok()) return status;
-  const auto names = env->List(data_dir);
-  if (!names.ok()) return names.status();
-  for (const std::string& name : *names) {
+  RETURN_IF_ERROR(EraseLinkedLog(data_dir));
+  ASSIGN_OR_RETURN(const auto names, env->List(data_dir));
+  for (const std::string& name : names) {
     if (!IsMemberData(name) && name != kPreRecoveryDir) continue;
     const std::string path = absl::StrCat(data_dir, "/", name);
     std::error_code error;
@@ -95,8 +93,8 @@ absl::Status CheckNotRemoved(storage::Env* env, const std::string& data_dir) {
 }
 
 absl::Status ClearRemoved(storage::Env* env, const std::string& data_dir) {
-  const absl::Status status = env->Remove(absl::StrCat(data_dir, "/", kRemovedFile));
-  return status.ok() ? env->SyncDir(data_dir) : status;
+  RETURN_IF_ERROR(env->Remove(absl::StrCat(data_dir, "/", kRemovedFile)));
+  return env->SyncDir(data_dir);
 }
 
 absl::StatusOr<std::string> ReadInstanceId(storage::Env* env, const std::string& data_dir) {

@@ -7,6 +7,7 @@
 #include <cstring>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
 #include "services/cluster/snapshot/state_recovery.h"
 #include "services/datadir/cluster_files.h"
 #include "services/kv/state_machine.h"
@@ -56,11 +57,9 @@ absl::StatusOr<std::unique_ptr<DataDir>> DataDir::Open(Options options) {
   if (auto create_status = options.env->CreateDirs(path); !create_status.ok()) {
     return DataDirError(absl::StatusCode::kPermissionDenied, path, create_status.message());
   }
-  auto lock = LockDirectory(path);
-  if (!lock.ok()) return lock.status();
-  std::unique_ptr<DataDir> data_dir(new DataDir(std::move(options), *std::move(lock)));
-  if (auto log_status = CheckLogNotLost(data_dir->options_.env, path); !log_status.ok())
-    return log_status;
+  ASSIGN_OR_RETURN(DirectoryLock lock, LockDirectory(path));
+  std::unique_ptr<DataDir> data_dir(new DataDir(std::move(options), std::move(lock)));
+  RETURN_IF_ERROR(CheckLogNotLost(data_dir->options_.env, path));
   if (auto status = data_dir->Load(); !status.ok()) {
     return DataDirError(status.code(), path, status.message());
   }
@@ -73,10 +72,10 @@ DataDir::~DataDir() {
 }
 
 absl::Status DataDir::Load() {
-  if (auto status = CheckNotDuplicateCluster(options_.env, path()); !status.ok()) return status;
+  RETURN_IF_ERROR(CheckNotDuplicateCluster(options_.env, path()));
   // Load the log first, because opening it verifies that the directory belongs to this member.
-  if (auto status = LoadLog(); !status.ok()) return status;
-  if (auto status = LoadState(); !status.ok()) return status;
+  RETURN_IF_ERROR(LoadLog());
+  RETURN_IF_ERROR(LoadState());
   const Slot applied = state_->Get()->machine->applied();
   // Delete old quarantined copies of the state (corrupt copies that were set aside) only if they
   // cannot be needed for recovery: the log is intact, and the current state includes every slot
@@ -86,10 +85,8 @@ absl::Status DataDir::Load() {
       warnings_.push_back(std::move(warning));
     }
   }
-  auto recovered_state =
-      cluster::RecoverReplica(*log_, *state_->Get()->machine, options_.initial_configuration);
-  if (!recovered_state.ok()) return recovered_state.status();
-  recovered_state_ = *std::move(recovered_state);
+  ASSIGN_OR_RETURN(recovered_state_, cluster::RecoverReplica(*log_, *state_->Get()->machine,
+                                                             options_.initial_configuration));
   return LoadClusterUuid(recovered_state_.configurations);
 }
 
@@ -99,21 +96,17 @@ absl::Status DataDir::LoadLog() {
   log_options.cluster = options_.cluster;
   log_options.node = options_.self;
   log_options.new_incarnation = options_.new_incarnation;
-  auto log = storage::AcceptorLog::Open(options_.env, log_options);
-  if (!log.ok()) return log.status();
-  log_ = *std::move(log);
+  ASSIGN_OR_RETURN(log_, storage::AcceptorLog::Open(options_.env, log_options));
   for (const std::string& location : log_->damage())
     warnings_.push_back("log corrupt: " + location);
   return absl::OkStatus();
 }
 
 absl::Status DataDir::LoadState() {
-  auto directories = storage::StateDirectories::Open(options_.env, options_.path);
-  if (!directories.ok()) return directories.status();
-  directories_ = *std::move(directories);
-  auto state = cluster::RecoverState(state_storage(), *log_, options_.stop_requested, warnings_);
-  if (!state.ok()) return state.status();
-  state_ = std::make_unique<group::AppliedState>(*std::move(state));
+  ASSIGN_OR_RETURN(directories_, storage::StateDirectories::Open(options_.env, options_.path));
+  ASSIGN_OR_RETURN(auto state, cluster::RecoverState(state_storage(), *log_,
+                                                     options_.stop_requested, warnings_));
+  state_ = std::make_unique<group::AppliedState>(std::move(state));
   return absl::OkStatus();
 }
 
@@ -138,7 +131,7 @@ absl::Status DataDir::RecordClusterUuid(ClusterUuid uuid) {
                      ", but the state belongs to cluster ", uuid.ToString(),
                      "; if the state was copied here, delete it so that it is rebuilt"));
   }
-  if (auto status = WriteClusterUuid(options_.env, path(), uuid); !status.ok()) return status;
+  RETURN_IF_ERROR(WriteClusterUuid(options_.env, path(), uuid));
   cluster_uuid_ = uuid;
   return absl::OkStatus();
 }

@@ -8,6 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "common/base/clock.h"
+#include "common/base/status_macros.h"
 #include "services/kv/state_machine.h"
 #include "services/storage/durable_file.h"
 #include "services/storage/engine/rocksdb_engine.h"
@@ -37,10 +38,9 @@ constexpr size_t kMaxQuarantinedStates = 2;
 // Returns the paths of the quarantined states, keyed by number.
 absl::StatusOr<std::map<uint64_t, std::string>> ListQuarantinedStates(storage::Env* env,
                                                                       const std::string& data_dir) {
-  const auto names = env->List(data_dir);
-  if (!names.ok()) return names.status();
+  ASSIGN_OR_RETURN(const auto names, env->List(data_dir));
   std::map<uint64_t, std::string> quarantined_states;
-  for (absl::string_view name : *names) {
+  for (absl::string_view name : names) {
     uint64_t number = 0;
     absl::string_view digits = name;
     if (absl::ConsumePrefix(&digits, kQuarantinePrefix) && absl::SimpleAtoi(digits, &number)) {
@@ -65,24 +65,21 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenStateWithOptions(
     storage::RocksdbEngineOptions options, const StateSizes& sizes) {
   options.block_cache_bytes = sizes.block_cache_bytes;
   options.write_buffer_bytes = sizes.write_buffer_bytes;
-  if (auto status = CheckNotMarkedCorrupt(options.dir); !status.ok()) return status;
+  RETURN_IF_ERROR(CheckNotMarkedCorrupt(options.dir));
   auto state = std::make_shared<group::State>();
   state->dir = options.dir;
   // Create the directory durably. Once the log is truncated, the state in this directory is the
   // only local copy of the truncated data.
-  if (auto status = storage::Env::Posix()->CreateDirs(options.dir); !status.ok()) return status;
-  auto engine = storage::OpenRocksdbEngine(options);
-  if (!engine.ok()) return engine.status();
-  state->engine = *std::move(engine);
+  RETURN_IF_ERROR(storage::Env::Posix()->CreateDirs(options.dir));
+  ASSIGN_OR_RETURN(state->engine, storage::OpenRocksdbEngine(options));
   static const SystemClock kClock;
-  auto machine = kv::StateMachine::Open(
-      state->engine.get(),
-      {.cache_bytes = sizes.version_cache_bytes,
-       .value_file_bytes = sizes.value_file_bytes,
-       .spare_disk_bytes = std::bind_front(SpareDiskBytes, options.dir, sizes.disk_reserve_bytes),
-       .clock = &kClock});
-  if (!machine.ok()) return machine.status();
-  state->machine = *std::move(machine);
+  ASSIGN_OR_RETURN(state->machine, kv::StateMachine::Open(
+                                       state->engine.get(),
+                                       {.cache_bytes = sizes.version_cache_bytes,
+                                        .value_file_bytes = sizes.value_file_bytes,
+                                        .spare_disk_bytes = std::bind_front(
+                                            SpareDiskBytes, options.dir, sizes.disk_reserve_bytes),
+                                        .clock = &kClock}));
   return state;
 }
 
@@ -103,14 +100,12 @@ absl::Status RocksdbStateStore::MarkCorrupt(const std::string& dir, absl::string
 }
 
 absl::StatusOr<std::string> RocksdbStateStore::Quarantine(const std::string& dir) {
-  const auto quarantined_states_by_number = ListQuarantinedStates(env_, data_dir_);
-  if (!quarantined_states_by_number.ok()) return quarantined_states_by_number.status();
+  ASSIGN_OR_RETURN(const auto quarantined_states_by_number, ListQuarantinedStates(env_, data_dir_));
   const uint64_t number =
-      quarantined_states_by_number->empty() ? 1 : quarantined_states_by_number->rbegin()->first + 1;
+      quarantined_states_by_number.empty() ? 1 : quarantined_states_by_number.rbegin()->first + 1;
   const std::string quarantine_dir = absl::StrCat(data_dir_, "/", kQuarantinePrefix, number);
-  absl::Status status = env_->Rename(dir, quarantine_dir);
-  if (status.ok()) status = env_->SyncDir(data_dir_);
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(env_->Rename(dir, quarantine_dir));
+  RETURN_IF_ERROR(env_->SyncDir(data_dir_));
   return quarantine_dir;
 }
 

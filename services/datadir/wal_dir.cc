@@ -6,6 +6,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
 #include "common/process/directory_lock.h"
 #include "services/storage/env.h"
 
@@ -63,8 +64,8 @@ absl::Status LinkWalDir(const std::string& data_dir, const std::string& wal_dir)
     return WalDirError(wal_dir, status.message());
   }
   if (fs::equivalent(link, wal_dir, error)) return absl::OkStatus();  // --wal-dir=<data-dir>/log
-  if (auto status = CheckWalDirIsUnused(wal_dir, link); !status.ok()) return status;
-  if (auto status = env->CreateDirs(data_dir); !status.ok()) return status;
+  RETURN_IF_ERROR(CheckWalDirIsUnused(wal_dir, link));
+  RETURN_IF_ERROR(env->CreateDirs(data_dir));
   if (fs::equivalent(data_dir, wal_dir, error)) {
     return WalDirError(wal_dir, "is the data directory; use another directory or remove the flag");
   }
@@ -79,25 +80,21 @@ absl::Status EraseLinkedLog(const std::string& data_dir) {
   const std::string link = data_dir + "/log";
   std::error_code error;
   if (!std::filesystem::is_symlink(link, error)) return absl::OkStatus();
-  const auto lock = DirectoryLock::Acquire(link);
-  if (!lock.ok()) return lock.status();
+  ASSIGN_OR_RETURN(const DirectoryLock lock, DirectoryLock::Acquire(link));
   storage::Env* const env = storage::Env::Posix();
-  const auto names = env->List(link);
-  if (!names.ok()) return names.status();
-  for (const std::string& name : *names) {
+  ASSIGN_OR_RETURN(const auto names, env->List(link));
+  for (const std::string& name : names) {
     if (!IsLogFile(name)) continue;
-    if (auto status = env->Remove(absl::StrCat(link, "/", name)); !status.ok()) return status;
+    RETURN_IF_ERROR(env->Remove(absl::StrCat(link, "/", name)));
   }
   return env->SyncDir(link);
 }
 
 absl::StatusOr<storage::VolumeSpace> MeasureVolumes(const std::string& data_dir) {
-  const auto data = storage::MeasureVolume(data_dir);
-  if (!data.ok()) return data;
-  const auto log = storage::MeasureVolume(data_dir + "/log");
-  if (!log.ok()) return log;
-  return storage::VolumeSpace{std::min(data->total_bytes, log->total_bytes),
-                              std::min(data->free_bytes, log->free_bytes)};
+  ASSIGN_OR_RETURN(const auto data, storage::MeasureVolume(data_dir));
+  ASSIGN_OR_RETURN(const auto log, storage::MeasureVolume(data_dir + "/log"));
+  return storage::VolumeSpace{std::min(data.total_bytes, log.total_bytes),
+                              std::min(data.free_bytes, log.free_bytes)};
 }
 
 }  // namespace synod::datadir

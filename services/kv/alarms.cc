@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "common/base/bytes.h"
+#include "common/base/status_macros.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/mvcc/versions.h"
 
@@ -70,10 +71,9 @@ std::string Alarms::Encode() const {
 
 absl::StatusOr<Alarms> Alarms::Load(const storage::EngineReader& reader) {
   std::string bytes;
-  const absl::StatusOr<bool> found = reader.Get(storage::Column::kMeta, kAlarmsKey, &bytes);
-  if (!found.ok()) return found.status();
+  ASSIGN_OR_RETURN(const bool found, reader.Get(storage::Column::kMeta, kAlarmsKey, &bytes));
   Alarms alarms;
-  if (*found && !alarms.Decode(bytes)) return CorruptRecordError("alarm list", kAlarmsKey);
+  if (found && !alarms.Decode(bytes)) return CorruptRecordError("alarm list", kAlarmsKey);
   return alarms;
 }
 

@@ -6,6 +6,7 @@
 #include <variant>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
 #include "services/kv/auth/access.h"
 #include "services/kv/dedup/lookup.h"
 #include "services/kv/lease/leases.h"
@@ -41,9 +42,8 @@ absl::StatusOr<Error> CommandRunner::Authorize(const Command& command) const {
 }
 
 absl::StatusOr<Result> CommandRunner::Execute(const Command& command) {
-  const absl::StatusOr<Error> auth_error = Authorize(command);
-  if (!auth_error.ok()) return auth_error.status();
-  if (*auth_error != Error::kNone) return Reject(*auth_error);
+  ASSIGN_OR_RETURN(const Error auth_error, Authorize(command));
+  if (auth_error != Error::kNone) return Reject(auth_error);
   const Error error = CheckAlarms(alarms_.active(), command.request);
   if (error != Error::kNone) return Reject(error);
   if (MinClusterVersion(command.request) > cluster_version_) {
@@ -69,8 +69,7 @@ absl::StatusOr<Result> CommandRunner::ExecuteDeduplicated(const Command& command
   }
   absl::StatusOr<Result> result = Execute(command);
   if (!result.ok()) return result;
-  const absl::Status status = dedup_table_.Record(command, *result);
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(dedup_table_.Record(command, *result));
   return result;
 }
 
@@ -97,9 +96,8 @@ absl::StatusOr<Result> CommandRunner::FinishMutation(const Mutation& mutation,
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const PutRequest& request) {
-  const absl::StatusOr<Error> error = CheckPut(writes_, request);
-  if (!error.ok()) return error.status();
-  if (*error != Error::kNone) return Reject(*error);
+  ASSIGN_OR_RETURN(const Error error, CheckPut(writes_, request));
+  if (error != Error::kNone) return Reject(error);
   Mutation mutation(writes_, bounds());
   RequestBudget budget = RequestBudget::ForWrite(rules_);
   return FinishMutation(mutation, mutation.Put(request, budget), budget);
@@ -113,14 +111,12 @@ absl::StatusOr<Result> CommandRunner::Handle(const DeleteRangeRequest& request) 
 
 absl::StatusOr<Result> CommandRunner::Handle(const TxnRequest& request) {
   RequestBudget budget = RequestBudget::ForTxn(rules_);
-  const absl::StatusOr<TxnPath> path = ChooseBranches(writes_, request, budget);
-  if (!path.ok()) return path.status();
+  ASSIGN_OR_RETURN(const TxnPath path, ChooseBranches(writes_, request, budget));
   if (budget.error() != Error::kNone) return Reject(budget.error());
-  const absl::StatusOr<Error> error = CheckTxn(writes_, request, *path, bounds());
-  if (!error.ok()) return error.status();
-  if (*error != Error::kNone) return Reject(*error);
+  ASSIGN_OR_RETURN(const Error error, CheckTxn(writes_, request, path, bounds()));
+  if (error != Error::kNone) return Reject(error);
   Mutation mutation(writes_, bounds());
-  return FinishMutation(mutation, RunTxn(mutation, request, *path, budget), budget);
+  return FinishMutation(mutation, RunTxn(mutation, request, path, budget), budget);
 }
 
 // `request.physical` is ignored here because it affects only the timing of the response. Compaction
@@ -149,45 +145,38 @@ absl::StatusOr<Result> CommandRunner::Handle(const AuthRequest& request) {
   writes_.PutMeta(kAuthKey, std::move(bytes));
   auth_ = updated_auth;
   if (const auto* delete_user = std::get_if<DeleteUser>(&request.change)) {
-    const absl::Status status = dedup_table_.RemoveUser(delete_user->name);
-    if (!status.ok()) return status;
+    RETURN_IF_ERROR(dedup_table_.RemoveUser(delete_user->name));
   }
   return MakeResult(AuthResponse{PasswordHashOf(request.change)});
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const OpenSessionRequest& request) {
-  const absl::StatusOr<int64_t> id =
-      dedup_table_.OpenSession(header_->principal.user, request.secret);
-  if (!id.ok()) return id.status();
-  return MakeResult(OpenSessionResponse{*id});
+  ASSIGN_OR_RETURN(const int64_t id,
+                   dedup_table_.OpenSession(header_->principal.user, request.secret));
+  return MakeResult(OpenSessionResponse{id});
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const LeaseGrantRequest& request) {
-  const auto existing_lease = ReadLease(writes_, request.id);
-  if (!existing_lease.ok()) return existing_lease.status();
-  if (existing_lease->has_value()) return Reject(Error::kLeaseExists);
-  const absl::StatusOr<LeaseGrantResponse> grant_response = GrantLease(writes_, request);
-  if (!grant_response.ok()) return grant_response.status();
-  return MakeResult(*grant_response);
+  ASSIGN_OR_RETURN(const auto existing_lease, ReadLease(writes_, request.id));
+  if (existing_lease.has_value()) return Reject(Error::kLeaseExists);
+  ASSIGN_OR_RETURN(const LeaseGrantResponse grant_response, GrantLease(writes_, request));
+  return MakeResult(grant_response);
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const LeaseRevokeRequest& request) {
-  const absl::StatusOr<bool> is_from_lease_leader = IsFromLeaseLeader(writes_, *header_);
-  if (!is_from_lease_leader.ok()) return is_from_lease_leader.status();
-  if (!*is_from_lease_leader) return Reject(Error::kLeaderChanged);  // Sent by a stale leader.
+  ASSIGN_OR_RETURN(const bool is_from_lease_leader, IsFromLeaseLeader(writes_, *header_));
+  if (!is_from_lease_leader) return Reject(Error::kLeaderChanged);  // Sent by a stale leader.
   Mutation mutation(writes_, bounds());
-  const auto revoke_response = RevokeLease(writes_, mutation, request, rules_);
-  if (!revoke_response.ok()) return revoke_response.status();
-  if (!revoke_response->has_value()) return Reject(Error::kLeaseNotFound);
+  ASSIGN_OR_RETURN(const auto revoke_response, RevokeLease(writes_, mutation, request, rules_));
+  if (!revoke_response.has_value()) return Reject(Error::kLeaseNotFound);
   state_.revision = mutation.revision();
-  return MakeResult(**revoke_response);
+  return MakeResult(*revoke_response);
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const LeaseCheckpointRequest& request) {
-  const auto response = CheckpointLeases(writes_, *header_, request);
-  if (!response.ok()) return response.status();
-  if (!response->has_value()) return Reject(Error::kLeaderChanged);
-  return MakeResult(**response);
+  ASSIGN_OR_RETURN(const auto response, CheckpointLeases(writes_, *header_, request));
+  if (!response.has_value()) return Reject(Error::kLeaderChanged);
+  return MakeResult(*response);
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const RaiseClusterVersionRequest& request) {

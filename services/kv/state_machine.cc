@@ -11,6 +11,7 @@
 #include "absl/synchronization/mutex.h"
 #include "common/base/check.h"
 #include "common/base/format.h"
+#include "common/base/status_macros.h"
 #include "services/kv/alarms.h"
 #include "services/kv/command_runner.h"
 #include "services/kv/mvcc/buckets.h"
@@ -69,8 +70,7 @@ class MvccStateMachine final : public StateMachine {
                                             ResponseFilter should_keep) override {
     std::vector<Result> results;
     while (!slots.empty()) {
-      if (absl::Status status = ApplyBatch(slots, should_keep, results); !status.ok())
-        return status;
+      RETURN_IF_ERROR(ApplyBatch(slots, should_keep, results));
     }
     return results;
   }
@@ -95,13 +95,11 @@ class MvccStateMachine final : public StateMachine {
 
   absl::StatusOr<Slot> DurableAppliedSlot() override {
     std::string bytes;
-    const absl::StatusOr<bool> found = engine_.GetDurableMeta(kStateKey, &bytes);
-    if (!found.ok()) return found.status();
-    if (!*found) return Slot();
+    ASSIGN_OR_RETURN(const bool found, engine_.GetDurableMeta(kStateKey, &bytes));
+    if (!found) return Slot();
     State durable_state;
     if (!DecodeState(bytes, &durable_state)) return CorruptRecordError("durable state", kStateKey);
-    const absl::Status status = DropHistory(durable_state.compact_revision);
-    if (!status.ok()) return status;
+    RETURN_IF_ERROR(DropHistory(durable_state.compact_revision));
     return durable_state.applied;
   }
 
@@ -111,8 +109,7 @@ class MvccStateMachine final : public StateMachine {
         sweeper_.Sweep({state_.revision, state_.compact_revision}, writes);
     garbage_bytes_.store(sweeper_.garbage_bytes(), std::memory_order_relaxed);
     if (!has_more.ok() || writes.empty()) return has_more;
-    const absl::Status status = Write(writes, state_);
-    if (!status.ok()) return status;
+    RETURN_IF_ERROR(Write(writes, state_));
     return has_more;
   }
 
@@ -173,7 +170,7 @@ class MvccStateMachine final : public StateMachine {
         }
         results.push_back(*std::move(result));
       }
-      if (absl::Status status = runner.Finish(); !status.ok()) return status;
+      RETURN_IF_ERROR(runner.Finish());
       if (!slot.configurations.empty()) configurations = slot.configurations;
       state.applied = slot.slot;
     }
@@ -181,7 +178,7 @@ class MvccStateMachine final : public StateMachine {
 
     if (!configurations.empty()) writes.PutMeta(kConfigurationsKey, std::string(configurations));
     auth_ = std::move(auth);
-    if (absl::Status status = Write(writes, state); !status.ok()) return status;
+    RETURN_IF_ERROR(Write(writes, state));
     alarms_ = std::move(alarms);
     active_alarms_.store(alarms_.active(), std::memory_order_relaxed);
     auth_enabled_.store(auth_->enabled(), std::memory_order_relaxed);
@@ -200,8 +197,7 @@ class MvccStateMachine final : public StateMachine {
   absl::Status Write(WriteSet& writes, State state) {
     ++state.batch_number;
     const bool buckets_changed = buckets_.has_changes();
-    const auto batch = writes.MakeBatch(state, options_.max_bucket_keys);
-    if (!batch.ok()) return batch.status();
+    ASSIGN_OR_RETURN(const auto batch, writes.MakeBatch(state, options_.max_bucket_keys));
     if (buckets_changed) frozen_buckets_ = buckets_.Freeze();
     const MemoryState next{state.batch_number, frozen_buckets_, auth_, cache_,
                            state.cluster_version};
@@ -210,8 +206,7 @@ class MvccStateMachine final : public StateMachine {
       next_state_ = next;
     }
     writes.UpdateCache(*cache_, state.batch_number);
-    const absl::Status status = engine_.Write(**batch);
-    if (!status.ok()) return status;
+    RETURN_IF_ERROR(engine_.Write(*batch));
     if (engine_.value_log_tail().size >= options_.value_file_bytes) engine_.SealValueLogTail();
     state_ = state;
     // The next View() call opens a new view. Release the old view now, because it prevents the
@@ -266,22 +261,19 @@ class MvccStateMachine final : public StateMachine {
 absl::StatusOr<State> LoadState(storage::Engine* engine) {
   std::string format_bytes;
   std::string state_bytes;
-  const absl::StatusOr<bool> has_format = engine->Get(Column::kMeta, kFormatKey, &format_bytes);
-  if (!has_format.ok()) return has_format.status();
-  const absl::StatusOr<bool> has_state = engine->Get(Column::kMeta, kStateKey, &state_bytes);
-  if (!has_state.ok()) return has_state.status();
+  ASSIGN_OR_RETURN(const bool has_format, engine->Get(Column::kMeta, kFormatKey, &format_bytes));
+  ASSIGN_OR_RETURN(const bool has_state, engine->Get(Column::kMeta, kStateKey, &state_bytes));
 
   State state;
-  if (!*has_format && !*has_state) {
+  if (!has_format && !has_state) {
     const std::unique_ptr<storage::EngineBatch> batch = engine->NewBatch();
     batch->Put(Column::kMeta, kFormatKey, EncodeFormat(state.cluster_version));
     batch->Put(Column::kMeta, kStateKey, EncodeState(state));
-    const absl::Status status = engine->Write(*batch);
-    if (!status.ok()) return status;
+    RETURN_IF_ERROR(engine->Write(*batch));
     return state;
   }
   uint32_t format = 0;
-  if (!*has_format || !DecodeFormat(format_bytes, &format)) {
+  if (!has_format || !DecodeFormat(format_bytes, &format)) {
     return CorruptRecordError("format number", kFormatKey);
   }
   // Find the version that has this format. If there is none, the closest one is reported.
@@ -290,8 +282,8 @@ absl::StatusOr<State> LoadState(storage::Engine* engine) {
     ++state.cluster_version;
   }
   const uint32_t supported_format = RulesOf(state.cluster_version).state_format;
-  if (auto status = CheckFormat("state", format, supported_format); !status.ok()) return status;
-  if (!*has_state || !DecodeState(state_bytes, &state))
+  RETURN_IF_ERROR(CheckFormat("state", format, supported_format));
+  if (!has_state || !DecodeState(state_bytes, &state))
     return CorruptRecordError("state", kStateKey);
   return state;
 }
@@ -322,23 +314,16 @@ absl::Status CheckHistoryEnd(const storage::Engine& engine, const State& state) 
 
 absl::StatusOr<std::unique_ptr<StateMachine>> StateMachine::Open(storage::Engine* engine,
                                                                  const Options& options) {
-  absl::StatusOr<State> state = LoadState(engine);
-  if (!state.ok()) return state.status();
-  const absl::Status status = CheckHistoryEnd(*engine, *state);
-  if (!status.ok()) return status;
-  absl::StatusOr<Buckets> buckets = Buckets::Load(*engine);
-  if (!buckets.ok()) return buckets.status();
-  absl::StatusOr<Alarms> alarms = Alarms::Load(*engine);
-  if (!alarms.ok()) return alarms.status();
-  absl::StatusOr<AuthStore> auth = AuthStore::Load(*engine);
-  if (!auth.ok()) return auth.status();
+  ASSIGN_OR_RETURN(State state, LoadState(engine));
+  RETURN_IF_ERROR(CheckHistoryEnd(*engine, state));
+  ASSIGN_OR_RETURN(Buckets buckets, Buckets::Load(*engine));
+  ASSIGN_OR_RETURN(Alarms alarms, Alarms::Load(*engine));
+  ASSIGN_OR_RETURN(AuthStore auth, AuthStore::Load(*engine));
   std::string configurations;
-  const absl::StatusOr<bool> found =
-      engine->Get(Column::kMeta, kConfigurationsKey, &configurations);
-  if (!found.ok()) return found.status();
+  RETURN_IF_ERROR(engine->Get(Column::kMeta, kConfigurationsKey, &configurations).status());
   return std::make_unique<MvccStateMachine>(
-      engine, options, *state, *std::move(buckets),
-      MvccStateMachine::Metadata{*std::move(alarms), *std::move(auth), std::move(configurations)});
+      engine, options, state, std::move(buckets),
+      MvccStateMachine::Metadata{std::move(alarms), std::move(auth), std::move(configurations)});
 }
 
 }  // namespace synod::kv

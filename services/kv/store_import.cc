@@ -4,6 +4,7 @@
 #include <memory>
 #include <utility>
 
+#include "common/base/status_macros.h"
 #include "services/kv/dedup/table.h"
 #include "services/kv/mvcc/format.h"
 
@@ -20,7 +21,7 @@ constexpr int64_t kImportedGrantId = 1;
 }  // namespace
 
 absl::Status StoreImporter::Put(const KeyValue& kv, uint32_t sub) {  // `sub` is the sub-revision.
-  if (absl::Status status = EraseIfPresent(kv.key); !status.ok()) return status;
+  RETURN_IF_ERROR(EraseIfPresent(kv.key));
   Version version{.position = {kv.mod_revision, sub},
                   .create_revision = kv.create_revision,
                   .version = kv.version,
@@ -33,7 +34,7 @@ absl::Status StoreImporter::Put(const KeyValue& kv, uint32_t sub) {  // `sub` is
 }
 
 absl::Status StoreImporter::Delete(absl::string_view key) {
-  if (absl::Status status = EraseIfPresent(key); !status.ok()) return status;
+  RETURN_IF_ERROR(EraseIfPresent(key));
   return MaybeWriteBatch(key.size());
 }
 
@@ -66,9 +67,8 @@ WriteSet& StoreImporter::writes() {
 absl::Status StoreImporter::EraseIfPresent(absl::string_view key) {
   writes().Begin();
   std::string bytes;
-  const absl::StatusOr<bool> found = writes().GetNewest(key, &bytes);
-  if (!found.ok()) return found.status();
-  if (!*found) return absl::OkStatus();
+  ASSIGN_OR_RETURN(const bool found, writes().GetNewest(key, &bytes));
+  if (!found) return absl::OkStatus();
   NewestRecord old_record;
   if (!DecodeNewest(bytes, &old_record)) return CorruptRecordError("version record", key);
   writes().EraseNewest(key, old_record.version);
@@ -81,10 +81,9 @@ absl::Status StoreImporter::MaybeWriteBatch(size_t bytes) {
 }
 
 absl::Status StoreImporter::Write(const State& state) {
-  const auto batch = writes_->MakeBatch(state, options_.max_bucket_keys);
-  if (!batch.ok()) return batch.status();
+  ASSIGN_OR_RETURN(const auto batch, writes_->MakeBatch(state, options_.max_bucket_keys));
   writes_->UpdateCache(cache_, state.batch_number);
-  if (absl::Status status = engine_.Write(**batch); !status.ok()) return status;
+  RETURN_IF_ERROR(engine_.Write(*batch));
   writes_.reset();
   pending_bytes_ = 0;
   return absl::OkStatus();
@@ -98,7 +97,7 @@ absl::Status StoreImporter::Finish(const InitialState& initial_state) {
   const State state{.applied = initial_state.applied,
                     .revision = initial_state.revision,
                     .compact_revision = initial_state.revision};
-  if (absl::Status status = Write(state); !status.ok()) return status;
+  RETURN_IF_ERROR(Write(state));
   return engine_.Flush();
 }
 

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "common/base/check.h"
+#include "common/base/status_macros.h"
 
 namespace synod::kv {
 namespace {
@@ -27,13 +28,11 @@ class BranchCursor {
 
 absl::Status AppendChosenBranches(const Versions& versions, const TxnRequest& request,
                                   RequestBudget& budget, TxnPath* path) {
-  const absl::StatusOr<bool> succeeded = EvaluateCompares(versions, request.compare, budget);
-  if (!succeeded.ok()) return succeeded.status();
-  path->push_back(*succeeded);
-  for (const Operation& operation : *succeeded ? request.success : request.failure) {
+  ASSIGN_OR_RETURN(const bool succeeded, EvaluateCompares(versions, request.compare, budget));
+  path->push_back(succeeded);
+  for (const Operation& operation : succeeded ? request.success : request.failure) {
     if (const auto* nested = std::get_if<TxnRequest>(&operation)) {
-      const absl::Status status = AppendChosenBranches(versions, *nested, budget, path);
-      if (!status.ok()) return status;
+      RETURN_IF_ERROR(AppendChosenBranches(versions, *nested, budget, path));
     }
   }
   return absl::OkStatus();
@@ -137,26 +136,23 @@ class TxnRunner {
 
 absl::StatusOr<Error> CheckPut(const Versions& versions, const PutRequest& request) {
   if (request.lease != 0) {
-    const auto lease = ReadLease(versions, request.lease);
-    if (!lease.ok()) return lease.status();
-    if (!lease->has_value()) return Error::kLeaseNotFound;
+    ASSIGN_OR_RETURN(const auto lease, ReadLease(versions, request.lease));
+    if (!lease.has_value()) return Error::kLeaseNotFound;
   }
   if (!request.ignore_value && !request.ignore_lease) return Error::kNone;
   bool found = false;
-  const absl::Status status =
+  RETURN_IF_ERROR(
       WalkLiveKeys(versions, {request.key, {}}, {}, [&](absl::string_view, const Version&) {
         found = true;
         return false;
-      });
-  if (!status.ok()) return status;
+      }));
   return found ? Error::kNone : Error::kKeyNotFound;
 }
 
 absl::StatusOr<TxnPath> ChooseBranches(const Versions& versions, const TxnRequest& request,
                                        RequestBudget& budget) {
   TxnPath path;
-  const absl::Status status = AppendChosenBranches(versions, request, budget, &path);
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(AppendChosenBranches(versions, request, budget, &path));
   return path;
 }
 

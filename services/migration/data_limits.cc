@@ -9,6 +9,7 @@
 #include "absl/container/flat_hash_map.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
 #include "services/backup/backup_file.h"
 #include "services/kv/auth/auth_store.h"
 #include "services/kv/command/validate.h"
@@ -57,7 +58,7 @@ std::string DescribeKeyViolation(absl::string_view key, size_t value_bytes,
 
 absl::StatusOr<LiveKeys> FindLiveKeys(const backup::BoltFile& database, const DataLimits& limits) {
   LiveKeys keys;
-  const absl::Status status = backup::WalkChanges(database, [&](const backup::KeyChange& change) {
+  RETURN_IF_ERROR(backup::WalkChanges(database, [&](const backup::KeyChange& change) {
     const XXH128_hash_t digest = XXH3_128bits(change.key.data(), change.key.size());
     const LiveKeys::Hash hash(digest.high64, digest.low64);
     keys.all.erase(hash);
@@ -67,8 +68,7 @@ absl::StatusOr<LiveKeys> FindLiveKeys(const backup::BoltFile& database, const Da
                       static_cast<uint32_t>(change.value.size()), change.lease};
     std::string violation = DescribeKeyViolation(change.key, change.value.size(), limits);
     if (!violation.empty()) keys.violations[hash] = std::move(violation);
-  });
-  if (!status.ok()) return status;
+  }));
   return keys;
 }
 
@@ -128,20 +128,18 @@ void CheckTotalSize(const DataLimits& limits, const storage::VolumeSpace& volume
 
 absl::StatusOr<LimitReport> CheckDataLimits(const backup::BoltFile& database,
                                             const DataLimits& limits) {
-  const absl::StatusOr<storage::VolumeSpace> volume = storage::MeasureVolume(limits.data_dir);
-  if (!volume.ok()) return volume.status();
-  const absl::StatusOr<LiveKeys> keys = FindLiveKeys(database, limits);
-  if (!keys.ok()) return keys.status();
+  ASSIGN_OR_RETURN(const storage::VolumeSpace volume, storage::MeasureVolume(limits.data_dir));
+  ASSIGN_OR_RETURN(const LiveKeys keys, FindLiveKeys(database, limits));
   LimitReport report;
-  report.key_count = keys->all.size();
-  for (const auto& [hash, key] : keys->all) {
+  report.key_count = keys.all.size();
+  for (const auto& [hash, key] : keys.all) {
     report.estimated_bytes += kStoredKeyOverheadBytes + key.key_bytes + key.value_bytes;
   }
-  for (const auto& [hash, violation] : keys->violations) report.violations.push_back(violation);
+  for (const auto& [hash, violation] : keys.violations) report.violations.push_back(violation);
   std::sort(report.violations.begin(), report.violations.end());
-  CheckLeases(*keys, report);
+  CheckLeases(keys, report);
   CheckAuthStore(database, report);
-  CheckTotalSize(limits, *volume, report);
+  CheckTotalSize(limits, volume, report);
   return report;
 }
 

@@ -15,6 +15,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "common/base/status_macros.h"
 #include "services/backup/etcd_store.h"
 #include "services/migration/etcd_wal.h"
 
@@ -49,18 +50,17 @@ absl::StatusOr<backup::BoltFile> OpenDatabase(const std::string& path, backup::H
 absl::Status CheckDatabaseIsComplete(const backup::BoltFile& database,
                                      const EtcdSourceOptions& options) {
   uint64_t consistent_index = 0;
-  absl::Status status =
+  RETURN_IF_ERROR(
       database.Walk(backup::kMetaBucket, [&](absl::string_view key, absl::string_view value) {
         if (key != kConsistentIndexKey) return absl::OkStatus();
         for (const char byte : value) {
           consistent_index = consistent_index << 8 | static_cast<uint8_t>(byte);
         }
         return absl::OkStatus();
-      });
-  if (!status.ok()) return status;
+      }));
   const std::string wal_dir =
       options.wal_dir.empty() ? options.path + "/member/wal" : options.wal_dir;
-  status = CheckWalApplied(wal_dir, consistent_index);
+  absl::Status status = CheckWalApplied(wal_dir, consistent_index);
   if (absl::IsNotFound(status)) {
     return absl::NotFoundError(absl::StrCat(
         "no WAL in ", wal_dir, "; set --wal-dir to the value that etcd was started with"));
@@ -112,7 +112,7 @@ absl::Status CheckAllMembersAreMigrated(const backup::BoltFile& database,
 absl::StatusOr<backup::BoltFile> OpenSnapshotFile(const EtcdSourceOptions& options) {
   auto database = OpenDatabase(options.path, backup::HashCheck::kRequired);
   if (!database.ok() || options.allow_fewer_members) return database;
-  if (auto status = CheckAllMembersAreMigrated(*database, options); !status.ok()) return status;
+  RETURN_IF_ERROR(CheckAllMembersAreMigrated(*database, options));
   return database;
 }
 
@@ -127,11 +127,9 @@ absl::StatusOr<backup::BoltFile> OpenEtcdSource(const EtcdSourceOptions& options
     return absl::FailedPreconditionError(absl::StrCat("etcd is still running on ", options.path,
                                                       "; stop its clients, then stop it"));
   }
-  auto database = OpenDatabase(path, backup::HashCheck::kSkipped);
-  if (!database.ok()) return database;
-  absl::Status status = CheckDatabaseIsComplete(*database, options);
-  if (status.ok()) status = CheckAllMembersAreMigrated(*database, options);
-  if (!status.ok()) return status;
+  ASSIGN_OR_RETURN(auto database, OpenDatabase(path, backup::HashCheck::kSkipped));
+  RETURN_IF_ERROR(CheckDatabaseIsComplete(database, options));
+  RETURN_IF_ERROR(CheckAllMembersAreMigrated(database, options));
   return database;
 }
 
@@ -144,12 +142,11 @@ absl::StatusOr<uint64_t> Fingerprint(const backup::BoltFile& database) {
   };
   for (const char* bucket : {backup::kKeyBucket, backup::kLeaseBucket, backup::kAuthBucket,
                              backup::kRoleBucket, backup::kUserBucket}) {
-    if (auto status = database.Walk(bucket, add); !status.ok()) return status;
+    RETURN_IF_ERROR(database.Walk(bucket, add));
   }
   // The compaction revision can determine the revision of the imported store.
-  const absl::StatusOr<kv::Revision> compact_revision = backup::ReadCompactRevision(database);
-  if (!compact_revision.ok()) return compact_revision.status();
-  return XXH3_64bits_withSeed(&*compact_revision, sizeof(kv::Revision), hash);
+  ASSIGN_OR_RETURN(const kv::Revision compact_revision, backup::ReadCompactRevision(database));
+  return XXH3_64bits_withSeed(&compact_revision, sizeof(kv::Revision), hash);
 }
 
 }  // namespace synod::migration

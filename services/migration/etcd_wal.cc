@@ -7,6 +7,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
+#include "common/base/status_macros.h"
 #include "etcd/stored_wal.pb.h"
 #include "services/storage/env.h"
 
@@ -79,15 +80,12 @@ class WalScanner {
 }  // namespace
 
 absl::Status CheckWalApplied(const std::string& wal_dir, uint64_t consistent_index) {
-  auto names = storage::Env::Posix()->List(wal_dir);
-  if (!names.ok()) return names.status();
-  std::erase_if(*names, [](const std::string& name) { return !absl::EndsWith(name, ".wal"); });
-  if (names->empty()) return absl::NotFoundError(absl::StrCat("no WAL file in ", wal_dir));
+  ASSIGN_OR_RETURN(auto names, storage::Env::Posix()->List(wal_dir));
+  std::erase_if(names, [](const std::string& name) { return !absl::EndsWith(name, ".wal"); });
+  if (names.empty()) return absl::NotFoundError(absl::StrCat("no WAL file in ", wal_dir));
   WalScanner scanner(consistent_index);
-  for (const std::string& name : *names) {
-    if (auto status = scanner.ScanFile(absl::StrCat(wal_dir, "/", name)); !status.ok()) {
-      return status;
-    }
+  for (const std::string& name : names) {
+    RETURN_IF_ERROR(scanner.ScanFile(absl::StrCat(wal_dir, "/", name)));
   }
   if (scanner.unapplied_records() == 0) return absl::OkStatus();
   return absl::FailedPreconditionError(absl::StrCat("etcd's WAL has ", scanner.unapplied_records(),

@@ -16,6 +16,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/clock.h"
 #include "common/base/random.h"
+#include "common/base/status_macros.h"
 #include "common/process/service_manager.h"
 #include "services/cluster/membership/join_decision.h"
 #include "services/cluster/membership/member_attributes.h"
@@ -52,20 +53,19 @@ class EmptyPeerPort {
 
   absl::Status Listen(const NodeOptions& options,
                       const std::optional<cluster::Identity>& initial_identity) {
-    auto transport_options = PeerListenerOptions(options, deps_.logger, deps_.clock);
-    if (!transport_options.ok()) return transport_options.status();
+    ASSIGN_OR_RETURN(auto transport_options,
+                     PeerListenerOptions(options, deps_.logger, deps_.clock));
     cluster::DiscoveryResult self;
     if (initial_identity) self = {initial_identity->cluster, initial_identity->self};
-    transport_options->discover = [self](const auto&) { return self; };
-    transport_options->join = [](const auto&) { return NoDataError(); };
-    transport_options->screen_hello = [this](const std::string& name, ClusterUuid uuid) {
+    transport_options.discover = [self](const auto&) { return self; };
+    transport_options.join = [](const auto&) { return NoDataError(); };
+    transport_options.screen_hello = [this](const std::string& name, ClusterUuid uuid) {
       absl::MutexLock lock(&mutex_);
       if (uuid) last_dial_ = {name, deps_.clock->Monotonic()};
       return NoDataError();
     };
-    auto transport = peers::PeerTransport::Start(*std::move(transport_options), nullptr);
-    if (!transport.ok()) return transport.status();
-    transport_ = *std::move(transport);
+    ASSIGN_OR_RETURN(transport_,
+                     peers::PeerTransport::Start(std::move(transport_options), nullptr));
     return absl::OkStatus();
   }
 
@@ -152,12 +152,10 @@ absl::StatusOr<NodeIdentity> BootstrapOrJoin(const NodeOptions& options,
                                       LocalPeerUrls(options), options.auto_join.read_replica},
                              .initial_identity = InitialIdentity(options)};
   EmptyPeerPort peer_port(deps);
-  if (auto status = peer_port.Listen(options, inputs.initial_identity); !status.ok()) {
-    return status;
-  }
+  RETURN_IF_ERROR(peer_port.Listen(options, inputs.initial_identity));
   const absl::Duration may_bootstrap_at = deps.clock->Monotonic() + kMinListenTime;
   NodeIdentity identity;
-  const absl::Status status = WaitForCluster(deps, [&] {
+  RETURN_IF_ERROR(WaitForCluster(deps, [&] {
     const bool may_bootstrap = deps.clock->Monotonic() >= may_bootstrap_at;
     inputs.seeds = QuerySeeds(options, options.initial_cluster, deps.client_tls.get());
     inputs.dialed_by = peer_port.dialed_by();
@@ -180,8 +178,7 @@ absl::StatusOr<NodeIdentity> BootstrapOrJoin(const NodeOptions& options,
     deps.logger->Info("bootstrapping a cluster").With("voters", options.initial_cluster.size());
     identity = InitialMemberIdentity(*inputs.initial_identity);
     return absl::OkStatus();
-  });
-  if (!status.ok()) return status;
+  }));
   return identity;
 }
 
@@ -216,12 +213,11 @@ absl::Status IdleIfRemoved(storage::Env* env, const NodeOptions& options,
   const absl::Status removal = datadir::CheckNotRemoved(env, path);
   if (removal.ok()) return removal;
   // The previous process may have been stopped before it had erased everything.
-  if (auto status = datadir::EraseRemovedMember(env, path); !status.ok()) return status;
+  RETURN_IF_ERROR(datadir::EraseRemovedMember(env, path));
   std::string reason(removal.message());
   if (const std::string& instance_id = options.auto_join.instance_id; !instance_id.empty()) {
-    const absl::StatusOr<std::string> removed_instance_id = datadir::ReadInstanceId(env, path);
-    if (!removed_instance_id.ok()) return removed_instance_id.status();
-    if (*removed_instance_id != instance_id) {
+    ASSIGN_OR_RETURN(const std::string removed_instance_id, datadir::ReadInstanceId(env, path));
+    if (removed_instance_id != instance_id) {
       deps.logger->Info("joining again after a removal").With("instance_id", instance_id);
       return datadir::ClearRemoved(env, path);
     }
@@ -262,12 +258,12 @@ absl::StatusOr<NodeIdentity> AutoBootstrap(const NodeOptions& options,
                                            const AutoBootstrapDeps& deps) {
   storage::Env* const env = storage::Env::Posix();
   const std::string& path = options.data_dir;
-  if (auto status = IdleIfRemoved(env, options, deps); !status.ok()) return status;
+  RETURN_IF_ERROR(IdleIfRemoved(env, options, deps));
   if (!absl::IsNotFound(storage::ReadIdentity(env, path + "/log").status())) {
     return Bootstrap(options,
                      NetworkJoinCallbacks(deps.clock, deps.stop_requested, deps.client_tls));
   }
-  if (auto status = PrepareEmptyDataDir(env, options); !status.ok()) return status;
+  RETURN_IF_ERROR(PrepareEmptyDataDir(env, options));
   return BootstrapOrJoin(options, deps);
 }
 
@@ -286,8 +282,7 @@ absl::StatusOr<bool> EraseIfRemoved(const NodeOptions& options, const AutoBootst
     }
     absl::SleepFor(kMinWaitDelay);
   }
-  const absl::Status status = datadir::EraseRemovedMember(storage::Env::Posix(), options.data_dir);
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(datadir::EraseRemovedMember(storage::Env::Posix(), options.data_dir));
   deps.logger->Info("erased the data of the removed member").With("data_dir", options.data_dir);
   return true;
 }

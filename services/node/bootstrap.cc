@@ -9,6 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/time/clock.h"
+#include "common/base/status_macros.h"
 #include "services/cluster/membership/identity.h"
 #include "services/cluster/membership/member_attributes.h"
 #include "services/datadir/cluster_files.h"
@@ -177,7 +178,7 @@ absl::StatusOr<RunningCluster> DiscoverCluster(const NodeOptions& options,
 
 absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCallbacks& callbacks) {
   storage::Env* const env = storage::Env::Posix();
-  if (auto status = datadir::CheckNotRemoved(env, options.data_dir); !status.ok()) return status;
+  RETURN_IF_ERROR(datadir::CheckNotRemoved(env, options.data_dir));
   const std::optional<cluster::Identity> initial_identity = InitialIdentity(options);
   const bool may_bootstrap =
       initial_identity && !options.join_existing && !options.auto_join.enabled;
@@ -189,11 +190,10 @@ absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCal
     if (identity.initial_configuration || !needs_flags) return identity;
   } else if (absl::IsNotFound(stored.status()) && options.join_existing) {
     // Check for a lost log before contacting the cluster.
-    if (auto status = datadir::CheckLogNotLost(env, options.data_dir); !status.ok()) return status;
-    auto running_cluster = DiscoverCluster(options, callbacks);
-    if (!running_cluster.ok()) return running_cluster.status();
+    RETURN_IF_ERROR(datadir::CheckLogNotLost(env, options.data_dir));
+    ASSIGN_OR_RETURN(auto running_cluster, DiscoverCluster(options, callbacks));
     return NodeIdentity{
-        running_cluster->cluster, running_cluster->self, {}, *std::move(running_cluster)};
+        running_cluster.cluster, running_cluster.self, {}, std::move(running_cluster)};
   }
   // If the directory is corrupt or belongs to another member, DataDir::Open() reports the error.
   if (initial_identity) return InitialMemberIdentity(*initial_identity);

@@ -12,6 +12,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "common/base/status_macros.h"
 #include "common/net/socket.h"
 #include "common/process/directory_lock.h"
 #include "services/cluster/membership/member_attributes.h"
@@ -85,18 +86,19 @@ absl::Status ForceNewCluster(const NodeOptions& options,
   if (status.ok()) status = CheckLogIsReplaceable(dir);
   if (!status.ok()) return status;
   logger->Info("recovering a new cluster from the data directory");
-  auto survivor = recovery::Survivor::Open(
-      {.data_dir = dir, .work_parent_dir = dir, .stop_requested = stop_requested});
-  if (!survivor.ok()) return survivor.status();
-  const recovery::Report report = (*survivor)->report();
+  ASSIGN_OR_RETURN(auto survivor, recovery::Survivor::Open({.data_dir = dir,
+                                                            .work_parent_dir = dir,
+                                                            .stop_requested = stop_requested}));
+  const recovery::Report report = survivor->report();
   if (status = CheckOtherVotersStopped(report); !status.ok()) return status;
   for (const std::string& line : recovery::FormatSummary(report)) logger->Info(line);
   for (const std::string& line : recovery::FormatWarnings(report)) logger->Warn(line);
-  const auto uuid = recovery::CreateNewCluster(
-      *std::move(survivor), {dir, options.name, absl::StrJoin(LocalPeerUrls(options), ",")});
-  if (!uuid.ok()) return uuid.status();
+  ASSIGN_OR_RETURN(
+      const ClusterUuid uuid,
+      recovery::CreateNewCluster(std::move(survivor),
+                                 {dir, options.name, absl::StrJoin(LocalPeerUrls(options), ",")}));
   logger->Warn("created a new one-member cluster; remove --force-new-cluster")
-      .With("cluster_uuid", uuid->ToString())
+      .With("cluster_uuid", uuid.ToString())
       .With("revision", report.last.revision + recovery::kDefaultRevisionBump)
       .With("old_data", absl::StrCat(dir, "/", datadir::kPreRecoveryDir));
   return absl::OkStatus();
@@ -106,10 +108,9 @@ absl::Status LockAndRecover(const NodeOptions& options, const std::function<bool
                             Logger* logger) {
   storage::Env* const env = storage::Env::Posix();
   const std::string& dir = options.data_dir;
-  const auto lock = DirectoryLock::Acquire(dir, "log");
-  if (!lock.ok()) return lock.status();
+  ASSIGN_OR_RETURN(const DirectoryLock lock, DirectoryLock::Acquire(dir, "log"));
   if (recovery::IsBeingReplaced(dir)) logger->Warn("completing an interrupted recovery");
-  if (auto status = recovery::FinishReplacement(env, dir); !status.ok()) return status;
+  RETURN_IF_ERROR(recovery::FinishReplacement(env, dir));
   if (!HasRecoveredMarker(dir)) {
     return options.force_new_cluster ? ForceNewCluster(options, stop_requested, logger)
                                      : absl::OkStatus();

@@ -14,6 +14,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/synchronization/mutex.h"
 #include "common/base/clock.h"
+#include "common/base/status_macros.h"
 #include "common/base/steady_wait.h"
 #include "common/base/version.h"
 #include "common/grpc/library_logging.h"
@@ -233,11 +234,11 @@ void WaitForStopRequest(const Process& process, const Node& node) {
 // Serves clients until a stop is requested.
 absl::Status Serve(const Process& process, Node& node) {
   const NodeOptions& options = process.options;
-  auto tokens = api::TokenProvider::Create(options.auth_token,
-                                           absl::Seconds(options.auth_token_ttl), &process.clock);
-  if (!tokens.ok()) return tokens.status();
+  ASSIGN_OR_RETURN(auto tokens,
+                   api::TokenProvider::Create(
+                       options.auth_token, absl::Seconds(options.auth_token_ttl), &process.clock));
   api::ClientServerOptions client_options = MakeClientServerOptions(options);
-  client_options.tokens = *std::move(tokens);
+  client_options.tokens = std::move(tokens);
   client_options.http_endpoints = MakeEndpoints(process, NodeEndpoints(&node));
   client_options.tls = process.client_tls;
   client_options.observer = node.call_observer();
@@ -246,17 +247,16 @@ absl::Status Serve(const Process& process, Node& node) {
   client_options.logger = &process.log;
   client_options.fetch_slot_times =
       std::bind_front(&PeerEndpoint::FetchSlotTimes, &node.peer_endpoint());
-  auto client_server = api::ClientServer::Start(std::move(client_options), &node.backend());
-  if (!client_server.ok()) return client_server.status();
-  auto metrics_server = StartMetricsServer(process, NodeEndpoints(&node));
-  if (!metrics_server.ok()) return metrics_server.status();
+  ASSIGN_OR_RETURN(auto client_server,
+                   api::ClientServer::Start(std::move(client_options), &node.backend()));
+  ASSIGN_OR_RETURN(auto metrics_server, StartMetricsServer(process, NodeEndpoints(&node)));
 
   process.log.Info("serving").With("name", options.name);
   NotifyServiceManager(ServiceState::kReady, "serving", process.log);
   WaitForStopRequest(process, node);
   process.log.Info("stopping");
   NotifyServiceManager(ServiceState::kStopping, "stopping", process.log);
-  StopServing(**client_server, node);
+  StopServing(*client_server, node);
   return absl::OkStatus();
 }
 
@@ -267,9 +267,9 @@ absl::Status StopNode(const Process& process, std::unique_ptr<Node> node) {
   const cluster::FormerMember member{status.cluster, status.cluster_uuid, status.self,
                                      node->membership().members().version()};
   node.reset();
-  const auto tls = LoadPeerClientTls(process.options, &process.log, &process.clock);
-  if (!tls.ok()) return tls.status();
-  const AutoBootstrapDeps deps{*tls, [] { return false; }, &process.log, &process.clock};
+  ASSIGN_OR_RETURN(const auto tls,
+                   LoadPeerClientTls(process.options, &process.log, &process.clock));
+  const AutoBootstrapDeps deps{tls, [] { return false; }, &process.log, &process.clock};
   return EraseIfRemoved(process.options, deps, member, status.members).status();
 }
 

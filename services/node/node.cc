@@ -10,6 +10,7 @@
 #include "common/base/cluster_uuid.h"
 #include "common/base/ids.h"
 #include "common/base/random.h"
+#include "common/base/status_macros.h"
 #include "common/base/steady_wait.h"
 #include "common/limits/resource_limits.h"
 #include "common/metrics/process_metrics.h"
@@ -123,9 +124,9 @@ absl::StatusOr<RunningCluster> FetchMembers(const NodeOptions& options,
   if (status.ok()) return discovered;
   if (!absl::IsFailedPrecondition(status)) return status;
   data_dir.reset();
-  const auto erased = EraseIfRemoved(options, deps, {identity.cluster, uuid, identity.self}, {});
-  if (!erased.ok()) return erased.status();
-  return *erased ? absl::CancelledError("member removed from cluster") : status;
+  ASSIGN_OR_RETURN(const bool erased,
+                   EraseIfRemoved(options, deps, {identity.cluster, uuid, identity.self}, {}));
+  return erased ? absl::CancelledError("member removed from cluster") : status;
 }
 
 cluster::NodeStatus MakeInitialStatus(const NodeOptions& options, const NodeIdentity& identity) {
@@ -195,60 +196,47 @@ cluster::MembershipTracker::Callbacks MakeStopCallbacks(const std::string& data_
 
 absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Logger* logger,
                                                   const Clock* clock, Callbacks callbacks) {
-  const auto loaded_tls = LoadPeerClientTls(options, logger, clock);
-  if (!loaded_tls.ok()) return loaded_tls.status();
-  const std::shared_ptr<TlsContext>& client_tls = *loaded_tls;
-  if (auto status = RecoverDataDirIfForced(options, callbacks.stop_requested, logger);
-      !status.ok()) {
-    return status;
-  }
+  ASSIGN_OR_RETURN(const auto loaded_tls, LoadPeerClientTls(options, logger, clock));
+  const std::shared_ptr<TlsContext>& client_tls = loaded_tls;
+  RETURN_IF_ERROR(RecoverDataDirIfForced(options, callbacks.stop_requested, logger));
   const AutoBootstrapDeps deps{client_tls, callbacks.stop_requested, logger, clock};
-  auto identity =
+  ASSIGN_OR_RETURN(
+      auto identity,
       options.auto_join.enabled
           ? AutoBootstrap(options, deps)
-          : Bootstrap(options, NetworkJoinCallbacks(clock, callbacks.stop_requested, client_tls));
-  if (!identity.ok()) return identity.status();
+          : Bootstrap(options, NetworkJoinCallbacks(clock, callbacks.stop_requested, client_tls)));
   if (!options.wal_dir.empty()) {
-    if (auto status = datadir::LinkWalDir(options.data_dir, options.wal_dir); !status.ok())
-      return status;
+    RETURN_IF_ERROR(datadir::LinkWalDir(options.data_dir, options.wal_dir));
   }
-  const auto disk_budget = MakeDiskBudget(options);
-  if (!disk_budget.ok()) return disk_budget.status();
-  auto opened_data_dir =
-      datadir::DataDir::Open(MakeDataDirOptions(options, *identity, *disk_budget, callbacks));
-  if (!opened_data_dir.ok()) return opened_data_dir.status();
-  std::unique_ptr<datadir::DataDir> data_dir = *std::move(opened_data_dir);
+  ASSIGN_OR_RETURN(const auto disk_budget, MakeDiskBudget(options));
+  ASSIGN_OR_RETURN(
+      std::unique_ptr<datadir::DataDir> data_dir,
+      datadir::DataDir::Open(MakeDataDirOptions(options, identity, disk_budget, callbacks)));
   for (const std::string& warning : data_dir->warnings()) logger->Warn(warning);
 
   paxos::RecoveredState recovered = data_dir->TakeRecoveredState();
   if (!recovered.configurations.empty()) {
     const paxos::Configuration& latest = *recovered.configurations.latest().configuration;
-    if (auto status = CheckDataDirOwner(options, *identity, latest); !status.ok()) return status;
-  } else if (!identity->running_cluster) {
-    auto discovered = FetchMembers(options, deps, *identity, data_dir);
-    if (!discovered.ok()) return discovered.status();
-    identity->running_cluster = *std::move(discovered);
+    RETURN_IF_ERROR(CheckDataDirOwner(options, identity, latest));
+  } else if (!identity.running_cluster) {
+    ASSIGN_OR_RETURN(identity.running_cluster, FetchMembers(options, deps, identity, data_dir));
   }
-  if (const std::optional<RunningCluster>& discovered = identity->running_cluster) {
-    if (auto status = data_dir->RecordClusterUuid(discovered->cluster_uuid); !status.ok()) {
-      return status;
-    }
+  if (const std::optional<RunningCluster>& discovered = identity.running_cluster) {
+    RETURN_IF_ERROR(data_dir->RecordClusterUuid(discovered->cluster_uuid));
     for (const auto& [peer, urls] : discovered->peers) recovered.contacts.push_back(peer);
   }
 
   std::unique_ptr<Node> node(
-      new Node(options, *identity, std::move(data_dir), *disk_budget, logger, clock, callbacks));
-  auto peer_endpoint = PeerEndpoint::Listen(
-      options, {&node->membership_, &node->status_cache_, client_tls, logger, clock});
-  if (!peer_endpoint.ok()) return peer_endpoint.status();
-  node->peer_endpoint_ = *std::move(peer_endpoint);
+      new Node(options, identity, std::move(data_dir), disk_budget, logger, clock, callbacks));
+  ASSIGN_OR_RETURN(node->peer_endpoint_,
+                   PeerEndpoint::Listen(options, {&node->membership_, &node->status_cache_,
+                                                  client_tls, logger, clock}));
   node->StartMember(std::move(recovered), callbacks.fatal);
   node->StartHealthMonitor(callbacks);
   node->StartMaintenance();
   if (options.initial_corrupt_check) {
-    const absl::Status status = cluster::RunInitialCheck(
-        *node->member_, *node->peer_endpoint_->client(), *logger, callbacks.stop_requested);
-    if (!status.ok()) return status;
+    RETURN_IF_ERROR(cluster::RunInitialCheck(*node->member_, *node->peer_endpoint_->client(),
+                                             *logger, callbacks.stop_requested));
   }
   return node;
 }
@@ -342,9 +330,8 @@ void Node::StartMaintenance() {
       .With("max_log_bytes", disk_budget_.max_log_bytes)
       .With("segment_bytes", disk_budget_.segment_bytes);
   const auto free_bytes = [this]() -> absl::StatusOr<uint64_t> {
-    const auto volume = datadir::MeasureVolumes(options_.data_dir);
-    if (!volume.ok()) return volume.status();
-    return volume->free_bytes;
+    ASSIGN_OR_RETURN(const auto volume, datadir::MeasureVolumes(options_.data_dir));
+    return volume.free_bytes;
   };
   disk_space_monitor_.emplace(
       cluster::DiskSpaceMonitor::Limits{disk_budget_.reserve_bytes,

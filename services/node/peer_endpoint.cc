@@ -5,6 +5,7 @@
 #include <utility>
 #include <vector>
 
+#include "common/base/status_macros.h"
 #include "services/cluster/maintenance/corruption_checker.h"
 #include "services/peers/peer_calls.h"
 
@@ -49,9 +50,8 @@ absl::StatusOr<peers::PeerTransportOptions> PeerListenerOptions(const NodeOption
   transport.listen = UrlStrings(options.listen.peer);
   transport.logger = logger;
   if (AnyUsesTls(options.listen.peer)) {
-    auto tls = TlsContext::Load(TlsContext::Side::kServer, options.peer_tls, clock, logger);
-    if (!tls.ok()) return tls.status();
-    transport.server_tls = *std::move(tls);
+    ASSIGN_OR_RETURN(transport.server_tls,
+                     TlsContext::Load(TlsContext::Side::kServer, options.peer_tls, clock, logger));
   } else if (!options.peer_tls.empty()) {
     logger->Warn("the peer port is not encrypted; the peer TLS files apply only to https peer URLs")
         .With("listen_peer_url", options.listen.peer.front().ToString());
@@ -62,9 +62,8 @@ absl::StatusOr<peers::PeerTransportOptions> PeerListenerOptions(const NodeOption
 absl::StatusOr<std::unique_ptr<PeerEndpoint>> PeerEndpoint::Listen(const NodeOptions& options,
                                                                    const Deps& deps) {
   const cluster::NodeStatus status = deps.status_cache->Read(deps.clock->Monotonic());
-  auto listener_options = PeerListenerOptions(options, deps.logger, deps.clock);
-  if (!listener_options.ok()) return listener_options.status();
-  peers::PeerTransportOptions transport = *std::move(listener_options);
+  ASSIGN_OR_RETURN(peers::PeerTransportOptions transport,
+                   PeerListenerOptions(options, deps.logger, deps.clock));
   transport.cluster = status.cluster;
   transport.self = status.self;
   transport.client_tls = deps.client_tls;
@@ -77,13 +76,14 @@ absl::StatusOr<std::unique_ptr<PeerEndpoint>> PeerEndpoint::Listen(const NodeOpt
   endpoint->SetRequestHandlers(transport);
   const peers::TransportClient::Options client_options{status.self, options.election_timeout,
                                                        transport.hash_store};
-  auto started_transport = peers::PeerTransport::Start(
-      std::move(transport), [self = endpoint.get()](std::vector<paxos::Message> messages) {
-        cluster::LocalMember* const member = self->member_.load();
-        if (member != nullptr) member->group().Receive(std::move(messages));
-      });
-  if (!started_transport.ok()) return started_transport.status();
-  endpoint->transport_ = *std::move(started_transport);
+  ASSIGN_OR_RETURN(
+      endpoint->transport_,
+      peers::PeerTransport::Start(std::move(transport),
+                                  [self = endpoint.get()](std::vector<paxos::Message> messages) {
+                                    cluster::LocalMember* const member = self->member_.load();
+                                    if (member != nullptr)
+                                      member->group().Receive(std::move(messages));
+                                  }));
   endpoint->client_ = std::make_unique<peers::TransportClient>(
       client_options, endpoint->transport_.get(), deps.clock);
   return endpoint;

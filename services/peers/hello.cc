@@ -4,6 +4,7 @@
 #include <string>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
 #include "services/peers/codec/peer_codec.h"
 
 namespace synod::peers {
@@ -94,9 +95,7 @@ cluster::PeerMetadata MetadataOf(const paxos::v1::Hello& hello) {
 }
 
 absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::Hello& hello) {
-  if (auto status = CheckProtocolVersion(options, hello.protocol_version()); !status.ok()) {
-    return status;
-  }
+  RETURN_IF_ERROR(CheckProtocolVersion(options, hello.protocol_version()));
   if (ClusterId(hello.cluster_id()) != options.cluster) {
     return HelloRejectedError(
         options, "the sender is in cluster ", absl::Hex(hello.cluster_id()),
@@ -110,7 +109,7 @@ absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::He
     return HelloRejectedError(options, "the connection is meant for node ", absl::Hex(hello.to()),
                               "; check the peer URLs in --initial-cluster");
   }
-  if (auto status = CheckHelloIdentity(options, hello); !status.ok()) return status;
+  RETURN_IF_ERROR(CheckHelloIdentity(options, hello));
   return CheckClusterVersion(options, hello.max_cluster_version());
 }
 

@@ -6,6 +6,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/clock.h"
+#include "common/base/status_macros.h"
 #include "common/grpc/client_call.h"
 #include "common/grpc/message_reader.h"
 #include "common/net/dialer.h"
@@ -113,34 +114,34 @@ absl::StatusOr<Response> CallPeerPort(const Url& url, TlsContext* tls, const cha
 absl::StatusOr<cluster::JoinResult> RequestJoin(const Url& url, TlsContext* tls,
                                                 const std::vector<std::string>& peer_urls,
                                                 absl::Duration timeout) {
-  const auto response = CallPeerPort<paxos::v1::JoinResponse>(url, tls, kJoinPath,
-                                                              MakeJoinRequest(peer_urls), timeout);
-  if (!response.ok()) return response.status();
-  cluster::JoinResult join_result{ClusterId(response->cluster_id()),
-                                  NodeId(response->member_id()),
-                                  response->configuration_version(),
+  ASSIGN_OR_RETURN(const auto response,
+                   CallPeerPort<paxos::v1::JoinResponse>(url, tls, kJoinPath,
+                                                         MakeJoinRequest(peer_urls), timeout));
+  cluster::JoinResult join_result{ClusterId(response.cluster_id()),
+                                  NodeId(response.member_id()),
+                                  response.configuration_version(),
                                   {}};
-  for (const cluster::v1::Member& member : response->members()) {
+  for (const cluster::v1::Member& member : response.members()) {
     join_result.members.push_back(DecodeMember(member));
   }
-  join_result.cluster_uuid = ClusterUuid::Parse(response->cluster_uuid()).value_or(ClusterUuid());
+  join_result.cluster_uuid = ClusterUuid::Parse(response.cluster_uuid()).value_or(ClusterUuid());
   return join_result;
 }
 
 absl::StatusOr<cluster::DiscoveryResult> RequestDiscovery(const Url& url, TlsContext* tls,
                                                           const std::vector<std::string>& peer_urls,
                                                           absl::Duration timeout) {
-  const auto response = CallPeerPort<paxos::v1::DiscoverResponse>(
-      url, tls, kDiscoverPath, MakeJoinRequest(peer_urls), timeout);
-  if (!response.ok()) return response.status();
-  const std::optional<ClusterUuid> uuid = ClusterUuid::Parse(response->cluster_uuid());
+  ASSIGN_OR_RETURN(const auto response,
+                   CallPeerPort<paxos::v1::DiscoverResponse>(url, tls, kDiscoverPath,
+                                                             MakeJoinRequest(peer_urls), timeout));
+  const std::optional<ClusterUuid> uuid = ClusterUuid::Parse(response.cluster_uuid());
   if (!uuid) return absl::InternalError("the response has a malformed cluster UUID");
-  cluster::DiscoveryResult result{.cluster = ClusterId(response->cluster_id()),
-                                  .seed = NodeId(response->member_id()),
-                                  .configuration_version = response->configuration_version(),
+  cluster::DiscoveryResult result{.cluster = ClusterId(response.cluster_id()),
+                                  .seed = NodeId(response.member_id()),
+                                  .configuration_version = response.configuration_version(),
                                   .cluster_uuid = *uuid,
-                                  .knows_caller = response->knows_caller()};
-  for (const cluster::v1::Member& member : response->members()) {
+                                  .knows_caller = response.knows_caller()};
+  for (const cluster::v1::Member& member : response.members()) {
     result.members.push_back(DecodeMember(member));
   }
   return result;

@@ -8,6 +8,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/clock.h"
+#include "common/base/status_macros.h"
 #include "common/base/steady_wait.h"
 #include "services/peers/codec/member_codec.h"
 #include "synod/paxos/v1/peer.pb.h"
@@ -145,10 +146,10 @@ absl::StatusOr<cluster::MemberOutcome> ForwardMemberChange(Callee leader,
                                                            kv::IsCancelled is_cancelled) {
   paxos::v1::Request request = RequestWithTimeout(timeout);
   EncodeMemberChange(change, *request.mutable_change_members());
-  const auto response = PendingCall(leader, std::move(request))
-                            .Wait(paxos::v1::Response::kChangeMembers, timeout, is_cancelled);
-  if (!response.ok()) return response.status();
-  return DecodeMemberOutcome(response->change_members());
+  ASSIGN_OR_RETURN(const auto response,
+                   PendingCall(leader, std::move(request))
+                       .Wait(paxos::v1::Response::kChangeMembers, timeout, is_cancelled));
+  return DecodeMemberOutcome(response.change_members());
 }
 
 absl::StatusOr<std::vector<cluster::LeaseResult>> QueryLeases(
@@ -161,11 +162,11 @@ absl::StatusOr<std::vector<cluster::LeaseResult>> QueryLeases(
     out.set_renew(query.renew);
     out.set_grant_id(query.grant_id);
   }
-  const auto response = PendingCall(leader, std::move(request))
-                            .Wait(paxos::v1::Response::kQueryLeases, timeout, is_cancelled);
-  if (!response.ok()) return response.status();
+  ASSIGN_OR_RETURN(const auto response,
+                   PendingCall(leader, std::move(request))
+                       .Wait(paxos::v1::Response::kQueryLeases, timeout, is_cancelled));
   std::vector<cluster::LeaseResult> results;
-  for (const paxos::v1::LeaseResult& in : response->query_leases().results()) {
+  for (const paxos::v1::LeaseResult& in : response.query_leases().results()) {
     if (in.kind() > static_cast<uint32_t>(cluster::LeaseResult::Kind::kOk)) break;
     results.push_back({static_cast<cluster::LeaseResult::Kind>(in.kind()),
                        static_cast<int64_t>(in.ttl_seconds())});
@@ -181,10 +182,10 @@ absl::StatusOr<kv::HashResponse> FetchHash(Callee callee, kv::Revision revision,
   paxos::v1::Request request = RequestWithTimeout(timeout);
   request.mutable_hash_store()->set_revision(revision);
   request.mutable_hash_store()->set_hash_version(kv::kHashVersion);
-  const auto response = PendingCall(callee, std::move(request))
-                            .Wait(paxos::v1::Response::kHashStore, timeout, is_cancelled);
-  if (!response.ok()) return response.status();
-  const paxos::v1::HashStoreResponse& hash = response->hash_store();
+  ASSIGN_OR_RETURN(const auto response,
+                   PendingCall(callee, std::move(request))
+                       .Wait(paxos::v1::Response::kHashStore, timeout, is_cancelled));
+  const paxos::v1::HashStoreResponse& hash = response.hash_store();
   return kv::HashResponse{hash.hash(), hash.compact_revision(), revision};
 }
 
@@ -192,10 +193,10 @@ absl::StatusOr<group::SlotTimes> FetchSlotTimes(Callee callee, Slot slot, absl::
                                                 kv::IsCancelled is_cancelled) {
   paxos::v1::Request request = RequestWithTimeout(timeout);
   request.mutable_slot_times()->set_slot(slot.value());
-  const auto response = PendingCall(callee, std::move(request))
-                            .Wait(paxos::v1::Response::kSlotTimes, timeout, is_cancelled);
-  if (!response.ok()) return response.status();
-  const paxos::v1::SlotTimesResponse& in = response->slot_times();
+  ASSIGN_OR_RETURN(const auto response,
+                   PendingCall(callee, std::move(request))
+                       .Wait(paxos::v1::Response::kSlotTimes, timeout, is_cancelled));
+  const paxos::v1::SlotTimesResponse& in = response.slot_times();
   group::SlotTimes times{.slot = slot,
                          .ballot = {in.ballot().round(), NodeId(in.ballot().node())},
                          .proposed = absl::ZeroDuration()};

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
 #include "common/grpc/service.h"
 #include "common/net/socket.h"
 #include "services/peers/hello.h"
@@ -97,20 +98,18 @@ class AcceptedStream final : public GrpcCall {
       return absl::InvalidArgumentError("the hello cannot be parsed");
     }
     const paxos::v1::Hello& hello = envelope.hello();
-    const absl::Status screened = server_->deps.options.screen_hello(
-        hello.name(), ClusterUuid::Parse(hello.cluster_uuid()).value_or(ClusterUuid()));
-    if (!screened.ok()) return screened;
-    if (absl::Status status = CheckHello(server_->deps.options, hello); !status.ok()) return status;
-    const absl::StatusOr<PeerLink*> link = server_->find_link(hello);
-    if (!link.ok()) return link.status();
+    RETURN_IF_ERROR(server_->deps.options.screen_hello(
+        hello.name(), ClusterUuid::Parse(hello.cluster_uuid()).value_or(ClusterUuid())));
+    RETURN_IF_ERROR(CheckHello(server_->deps.options, hello));
+    ASSIGN_OR_RETURN(auto* link, server_->find_link(hello));
     if (server_->connections.contains(http_connection_)) {
       return absl::FailedPreconditionError("this connection has already sent a hello");
     }
-    auto new_connection = std::make_unique<AcceptedConnection>(server_, http_connection_,
-                                                               NodeId(hello.from()), *link);
+    auto new_connection =
+        std::make_unique<AcceptedConnection>(server_, http_connection_, NodeId(hello.from()), link);
     Attach(new_connection.get());
     new_connection->AttachExchange(this, hello);
-    (*link)->Accept(std::move(new_connection));
+    link->Accept(std::move(new_connection));
     return absl::OkStatus();
   }
 

@@ -8,6 +8,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/clock.h"
+#include "common/base/status_macros.h"
 #include "common/base/version.h"
 #include "services/peers/codec/member_codec.h"
 
@@ -136,11 +137,11 @@ PeerService::Result PeerService::HashStore(const IncomingCall& call) const {
         "hash format mismatch: requested version ", request.hash_version(),
         ", this node uses version ", kv::kHashVersion, "; run the same release on all nodes"));
   }
-  const auto hash = options_.hash_store(request.revision(), [&] { return call.canceled.load(); });
-  if (!hash.ok()) return hash.status();
+  ASSIGN_OR_RETURN(const auto hash,
+                   options_.hash_store(request.revision(), [&] { return call.canceled.load(); }));
   paxos::v1::Response response;
-  response.mutable_hash_store()->set_hash(hash->hash);
-  response.mutable_hash_store()->set_compact_revision(hash->compact_revision);
+  response.mutable_hash_store()->set_hash(hash.hash);
+  response.mutable_hash_store()->set_compact_revision(hash.compact_revision);
   return response;
 }
 
@@ -148,15 +149,15 @@ PeerService::Result PeerService::OpenSnapshot(const IncomingCall& call) const {
   call.snapshot_cursor->source.reset();
   if (call.canceled.load()) return absl::CancelledError();
   const paxos::v1::OpenSnapshotRequest& request = call.request.open_snapshot();
-  const auto open_result = options_.open_snapshot(Slot(request.min_slot()), request.snapshot_id());
-  if (!open_result.ok()) return open_result.status();
-  const group::SnapshotSource& source = **open_result;
+  ASSIGN_OR_RETURN(const auto open_result,
+                   options_.open_snapshot(Slot(request.min_slot()), request.snapshot_id()));
+  const group::SnapshotSource& source = *open_result;
   if (request.file() > source.file_count() ||
       (request.file() < source.file_count() &&
        request.offset() > source.FileBytes(request.file()))) {
     return absl::OutOfRangeError("the position is beyond the end of the snapshot");
   }
-  *call.snapshot_cursor = {*open_result, {request.snapshot_id(), request.file(), request.offset()}};
+  *call.snapshot_cursor = {open_result, {request.snapshot_id(), request.file(), request.offset()}};
   paxos::v1::Response response;
   response.set_snapshot_descriptor(source.descriptor());
   return response;

@@ -9,6 +9,7 @@
 #include "absl/synchronization/mutex.h"
 #include "common/base/check.h"
 #include "common/base/clock.h"
+#include "common/base/status_macros.h"
 #include "common/base/steady_wait.h"
 #include "common/http/server/server.h"
 #include "services/peers/hello.h"
@@ -35,13 +36,12 @@ class LoopPeerTransport final : public PeerTransport {
   }
 
   absl::Status Start() {
-    auto server = HttpServer::Start(PeerServerOptions(options_), &clock_, [this](EventLoop* loop) {
-      deps_.loop = loop;
-      return MakePeerServer(
-          deps_, [this](const paxos::v1::Hello& hello) { return FindLinkForHello(hello); });
-    });
-    if (!server.ok()) return server.status();
-    server_ = *std::move(server);
+    ASSIGN_OR_RETURN(
+        server_, HttpServer::Start(PeerServerOptions(options_), &clock_, [this](EventLoop* loop) {
+          deps_.loop = loop;
+          return MakePeerServer(
+              deps_, [this](const paxos::v1::Hello& hello) { return FindLinkForHello(hello); });
+        }));
     return absl::OkStatus();
   }
 
@@ -190,7 +190,7 @@ class LoopPeerTransport final : public PeerTransport {
 absl::StatusOr<std::unique_ptr<PeerTransport>> PeerTransport::Start(PeerTransportOptions options,
                                                                     Receiver receiver) {
   auto transport = std::make_unique<LoopPeerTransport>(std::move(options), std::move(receiver));
-  if (absl::Status status = transport->Start(); !status.ok()) return status;
+  RETURN_IF_ERROR(transport->Start());
   return transport;
 }
 

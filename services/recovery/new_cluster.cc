@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/clock.h"
+#include "common/base/status_macros.h"
 #include "services/backup/backup_file.h"
 #include "services/datadir/cluster_files.h"
 #include "services/recovery/replacement.h"
@@ -16,11 +17,10 @@ namespace {
 constexpr char kRecoveredMarker[] = "recovered";
 
 absl::Status SaveSnapshot(const Survivor& survivor, const std::string& path) {
-  const auto file = storage::Env::Posix()->CreateZeroed(path, 0);
-  if (!file.ok()) return file.status();
+  ASSIGN_OR_RETURN(const auto file, storage::Env::Posix()->CreateZeroed(path, 0));
   uint64_t offset = 0;
   return survivor.WriteSnapshot([&](absl::string_view chunk) {
-    return (*file)->WriteAt(std::exchange(offset, offset + chunk.size()), chunk);
+    return file->WriteAt(std::exchange(offset, offset + chunk.size()), chunk);
   });
 }
 
@@ -29,29 +29,27 @@ absl::Status SaveSnapshot(const Survivor& survivor, const std::string& path) {
 absl::StatusOr<ClusterUuid> CreateNewCluster(std::unique_ptr<Survivor> survivor,
                                              const NewMember& member) {
   storage::Env* const env = storage::Env::Posix();
-  const auto work_dir = WorkDirectory::Create(member.data_dir);
-  if (!work_dir.ok()) return work_dir.status();
-  const std::string snapshot_path = (*work_dir)->path() + "/snapshot.db";
-  if (auto status = SaveSnapshot(*survivor, snapshot_path); !status.ok()) return status;
+  ASSIGN_OR_RETURN(const auto work_dir, WorkDirectory::Create(member.data_dir));
+  const std::string snapshot_path = work_dir->path() + "/snapshot.db";
+  RETURN_IF_ERROR(SaveSnapshot(*survivor, snapshot_path));
   survivor.reset();  // Frees its disk space and closes the files that may be replaced.
 
-  const auto snapshot =
-      backup::OpenBackup(snapshot_path, backup::HashCheck::kRequired, [](uint64_t) {});
-  if (!snapshot.ok()) return snapshot.status();
-  const std::string new_dir = (*work_dir)->path() + "/new";
+  ASSIGN_OR_RETURN(
+      const auto snapshot,
+      backup::OpenBackup(snapshot_path, backup::HashCheck::kRequired, [](uint64_t) {}));
+  const std::string new_dir = work_dir->path() + "/new";
   const ClusterUuid uuid = ClusterUuid::Generate(SystemClock().Wall());
   // A unique token yields IDs that no old member knows, even after repeated recoveries.
-  absl::Status status = RestoreDataDir(*snapshot, {.name = member.name,
-                                                   .data_dir = new_dir,
-                                                   .initial_advertise_peer_urls = member.peer_urls,
-                                                   .initial_cluster_token = uuid.ToString(),
-                                                   .bump_revision = member.bump_revision,
-                                                   .cluster_uuid = uuid})
-                            .status();
-  if (status.ok()) status = datadir::WriteClusterUuid(env, new_dir, uuid);
-  if (status.ok()) status = storage::WriteDurably(env, new_dir + "/log", kRecoveredMarker, "");
-  if (status.ok()) status = ReplaceDataDir(env, new_dir, member.data_dir);
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(RestoreDataDir(snapshot, {.name = member.name,
+                                            .data_dir = new_dir,
+                                            .initial_advertise_peer_urls = member.peer_urls,
+                                            .initial_cluster_token = uuid.ToString(),
+                                            .bump_revision = member.bump_revision,
+                                            .cluster_uuid = uuid})
+                      .status());
+  RETURN_IF_ERROR(datadir::WriteClusterUuid(env, new_dir, uuid));
+  RETURN_IF_ERROR(storage::WriteDurably(env, new_dir + "/log", kRecoveredMarker, ""));
+  RETURN_IF_ERROR(ReplaceDataDir(env, new_dir, member.data_dir));
   return uuid;
 }
 

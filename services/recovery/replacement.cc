@@ -4,6 +4,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
 #include "services/datadir/cluster_files.h"
 #include "services/recovery/work_directory.h"
 
@@ -23,22 +24,18 @@ std::vector<std::string> ListIfReadable(const std::string& dir) {
 // Durably moves the entry `name` from one directory to another.
 absl::Status MoveEntry(storage::Env* env, const std::string& name, const std::string& from_dir,
                        const std::string& to_dir) {
-  absl::Status status =
-      env->Rename(absl::StrCat(from_dir, "/", name), absl::StrCat(to_dir, "/", name));
-  if (status.ok()) status = env->SyncDir(to_dir);
-  if (status.ok()) status = env->SyncDir(from_dir);
-  return status;
+  RETURN_IF_ERROR(env->Rename(absl::StrCat(from_dir, "/", name), absl::StrCat(to_dir, "/", name)));
+  RETURN_IF_ERROR(env->SyncDir(to_dir));
+  return env->SyncDir(from_dir);
 }
 
 absl::Status MoveOldFilesAside(storage::Env* env, const std::string& data_dir) {
-  const auto names = env->List(data_dir);
-  if (!names.ok()) return names.status();
+  ASSIGN_OR_RETURN(const auto names, env->List(data_dir));
   const std::string old_dir = absl::StrCat(data_dir, "/", datadir::kPreRecoveryDir);
-  for (const std::string& name : *names) {  // The names are sorted, so the log moves first.
+  for (const std::string& name : names) {  // The names are sorted, so the log moves first.
     if (!datadir::IsMemberData(name)) continue;
-    absl::Status status = env->CreateDirs(old_dir);
-    if (status.ok()) status = MoveEntry(env, name, data_dir, old_dir);
-    if (!status.ok()) return status;
+    RETURN_IF_ERROR(env->CreateDirs(old_dir));
+    RETURN_IF_ERROR(MoveEntry(env, name, data_dir, old_dir));
   }
   return absl::OkStatus();
 }
@@ -68,18 +65,16 @@ absl::Status MoveCommittedFiles(storage::Env* env, const std::string& data_dir) 
 
 absl::Status ReplaceDataDir(storage::Env* env, const std::string& new_dir,
                             const std::string& data_dir) {
-  absl::Status status = RemoveTree(env, absl::StrCat(data_dir, "/", datadir::kPreRecoveryDir));
-  if (status.ok()) status = env->Rename(new_dir, absl::StrCat(data_dir, "/", kCommittedDir));
-  return status.ok() ? MoveCommittedFiles(env, data_dir) : status;
+  RETURN_IF_ERROR(RemoveTree(env, absl::StrCat(data_dir, "/", datadir::kPreRecoveryDir)));
+  RETURN_IF_ERROR(env->Rename(new_dir, absl::StrCat(data_dir, "/", kCommittedDir)));
+  return MoveCommittedFiles(env, data_dir);
 }
 
 absl::Status FinishReplacement(storage::Env* env, const std::string& data_dir) {
-  const auto names = env->List(data_dir);
-  if (!names.ok()) return names.status();
-  for (const std::string& name : *names) {
+  ASSIGN_OR_RETURN(const auto names, env->List(data_dir));
+  for (const std::string& name : names) {
     if (!IsWorkDirectory(name)) continue;
-    if (auto status = RemoveTree(env, absl::StrCat(data_dir, "/", name)); !status.ok())
-      return status;
+    RETURN_IF_ERROR(RemoveTree(env, absl::StrCat(data_dir, "/", name)));
   }
   return MoveCommittedFiles(env, data_dir);
 }

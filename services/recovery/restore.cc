@@ -2,6 +2,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/random.h"
+#include "common/base/status_macros.h"
 #include "common/net/initial_cluster.h"
 #include "services/backup/backup_file.h"
 #include "services/cluster/membership/identity.h"
@@ -27,24 +28,22 @@ absl::Status AnnotateBackupError(const absl::Status& status) {
 
 absl::Status ImportState(const backup::BoltFile& backup, const std::string& dir,
                          const backup::ImportOptions& options) {
-  if (auto created = storage::Env::Posix()->CreateDirs(dir); !created.ok()) return created;
-  auto engine = storage::OpenRocksdbEngine({dir});
-  if (!engine.ok()) return engine.status();
-  return AnnotateBackupError(backup::Import(backup, options, engine->get()));
+  RETURN_IF_ERROR(storage::Env::Posix()->CreateDirs(dir));
+  ASSIGN_OR_RETURN(auto engine, storage::OpenRocksdbEngine({dir}));
+  return AnnotateBackupError(backup::Import(backup, options, engine.get()));
 }
 
 absl::Status CreateLog(const std::string& dir, const cluster::Identity& identity) {
-  const absl::StatusOr<storage::VolumeSpace> volume = storage::MeasureVolume(dir);
-  if (!volume.ok()) return volume.status();
-  auto log = storage::AcceptorLog::Open(
-      storage::Env::Posix(),
-      {.dir = dir,
-       .cluster = identity.cluster,
-       .node = identity.self,
-       .segment_bytes = storage::DiskBudgetFor(volume->total_bytes).segment_bytes,
-       .new_incarnation = RandomNumber()});
-  if (!log.ok()) return log.status();
-  return (*log)->TruncateThrough(kRestoredSlot, storage::TruncationKind::kDurable);
+  ASSIGN_OR_RETURN(const storage::VolumeSpace volume, storage::MeasureVolume(dir));
+  ASSIGN_OR_RETURN(auto log,
+                   storage::AcceptorLog::Open(
+                       storage::Env::Posix(),
+                       {.dir = dir,
+                        .cluster = identity.cluster,
+                        .node = identity.self,
+                        .segment_bytes = storage::DiskBudgetFor(volume.total_bytes).segment_bytes,
+                        .new_incarnation = RandomNumber()}));
+  return log->TruncateThrough(kRestoredSlot, storage::TruncationKind::kDurable);
 }
 
 }  // namespace
@@ -55,16 +54,16 @@ absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
   const std::string name = ValueOrDefault(options.name, kDefaultMemberName);
   const std::string dir = ValueOrDefault(options.data_dir, DefaultDataDir(name));
   const std::string token = ValueOrDefault(options.initial_cluster_token, kDefaultClusterToken);
-  const auto members =
+  ASSIGN_OR_RETURN(
+      const auto members,
       ParseInitialCluster({.name = name,
                            .initial_cluster = options.initial_cluster,
-                           .initial_advertise_peer_urls = options.initial_advertise_peer_urls});
-  if (!members.ok()) return members.status();
-  if (auto status = CheckDataDirEmpty(dir); !status.ok()) return status;
+                           .initial_advertise_peer_urls = options.initial_advertise_peer_urls}));
+  RETURN_IF_ERROR(CheckDataDirEmpty(dir));
   const absl::StatusOr<uint32_t> hash = backup::HashRecords(backup);
   if (!hash.ok()) return AnnotateBackupError(hash.status());
   cluster::Identity identity =
-      cluster::DeriveIdentity(name, *members, cluster::RestoredClusterToken(token));
+      cluster::DeriveIdentity(name, members, cluster::RestoredClusterToken(token));
   identity.cluster = cluster::RestoredClusterId(
       identity.cluster,
       absl::StrCat(options.fingerprint.value_or(*hash), " ", options.bump_revision));

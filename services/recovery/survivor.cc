@@ -8,6 +8,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
 #include "services/backup/backup_stream.h"
 #include "services/cluster/membership/member_attributes.h"
 #include "services/cluster/snapshot/state_recovery.h"
@@ -53,10 +54,9 @@ absl::Status CopyState(const fs::path& from, const fs::path& to) {
   const fs::file_status file_status = fs::status(from, error);
   if (file_status.type() == fs::file_type::not_found) return absl::OkStatus();
   if (fs::is_directory(file_status)) {
-    const auto names = storage::Env::Posix()->List(from);
-    if (!names.ok()) return names.status();
+    ASSIGN_OR_RETURN(const auto names, storage::Env::Posix()->List(from));
     absl::Status status = storage::Env::Posix()->CreateDirs(to);
-    for (const std::string& name : *names) {
+    for (const std::string& name : names) {
       if (status.ok()) status = CopyState(from / name, to / name);
     }
     return status;
@@ -108,8 +108,7 @@ absl::StatusOr<Report::Position> ApplyValues(absl::Span<const paxos::ChosenValue
         slot.commands.push_back(command.payload);
       }
     }
-    const auto results = machine.Apply(batch, [](size_t, size_t) { return false; });
-    if (!results.ok()) return results.status();
+    RETURN_IF_ERROR(machine.Apply(batch, [](size_t, size_t) { return false; }).status());
   }
   return Report::Position{machine.applied(), machine.View()->revision()};
 }
@@ -144,9 +143,8 @@ std::vector<std::string> FormatWarnings(const Report& report) {
 }
 
 absl::StatusOr<std::unique_ptr<Survivor>> Survivor::Open(Options options) {
-  auto work_dir = WorkDirectory::Create(options.work_parent_dir);
-  if (!work_dir.ok()) return work_dir.status();
-  std::unique_ptr<Survivor> survivor(new Survivor(std::move(options), *std::move(work_dir)));
+  ASSIGN_OR_RETURN(auto work_dir, WorkDirectory::Create(options.work_parent_dir));
+  std::unique_ptr<Survivor> survivor(new Survivor(std::move(options), std::move(work_dir)));
   if (const absl::Status status = survivor->Load(); !status.ok()) {
     return absl::Status(status.code(), absl::StrCat("cannot recover ", survivor->options_.data_dir,
                                                     ": ", status.message()));
@@ -171,19 +169,19 @@ absl::Status Survivor::Load() {
   if (!identity.ok()) return identity.status();
   report_.cluster = identity->cluster;
   report_.self.id = identity->node;
-  const auto log = storage::AcceptorLog::Open(
-      ReadOnlyEnv(),
-      {.dir = log_dir, .cluster = identity->cluster, .node = identity->node, .spare_segments = 0});
-  if (!log.ok()) return log.status();
-  for (const std::string& location : (*log)->damage()) {
+  ASSIGN_OR_RETURN(const auto log,
+                   storage::AcceptorLog::Open(ReadOnlyEnv(), {.dir = log_dir,
+                                                              .cluster = identity->cluster,
+                                                              .node = identity->node,
+                                                              .spare_segments = 0}));
+  for (const std::string& location : log->damage()) {
     report_.problems.push_back("log corrupt: " + location);
   }
-  if (auto status = OpenState(**log); !status.ok()) return status;
+  RETURN_IF_ERROR(OpenState(*log));
 
   const Slot applied = state_->machine->applied();
-  auto values = (*log)->ReadAbove(applied);
-  if (!values.ok()) return values.status();
-  const Selection selection = SelectValues((*log)->State(), applied, *std::move(values));
+  ASSIGN_OR_RETURN(auto values, log->ReadAbove(applied));
+  const Selection selection = SelectValues(log->State(), applied, std::move(values));
   if (!applied && selection.values.empty()) {
     return absl::FailedPreconditionError(
         "this member never received the cluster's data; use another member or a backup");
@@ -201,13 +199,10 @@ absl::Status Survivor::OpenState(storage::AcceptorLog& log) {
     auto status = CopyState(fs::path(options_.data_dir) / name, fs::path(copy_dir) / name);
     if (!status.ok()) return status;
   }
-  const auto directories = storage::StateDirectories::Open(env, copy_dir);
-  if (!directories.ok()) return directories.status();
+  ASSIGN_OR_RETURN(const auto directories, storage::StateDirectories::Open(env, copy_dir));
   datadir::RocksdbStateStore store(env, copy_dir);
-  auto state = cluster::RecoverState({report_.cluster, env, directories->get(), &store}, log,
-                                     options_.stop_requested, report_.problems);
-  if (!state.ok()) return state.status();
-  state_ = *std::move(state);
+  ASSIGN_OR_RETURN(state_, cluster::RecoverState({report_.cluster, env, directories.get(), &store},
+                                                 log, options_.stop_requested, report_.problems));
   const Slot applied = state_->machine->applied();
   const Slot truncated_through = log.State().truncated_through;
   if (applied >= truncated_through) return absl::OkStatus();
@@ -221,14 +216,12 @@ absl::Status Survivor::Replay(const Selection& selection) {
   const auto values = absl::MakeConstSpan(selection.values);
   const auto accepted_values = values.subspan(selection.chosen_count);
   kv::StateMachine& machine = *state_->machine;
-  const auto chosen =
-      ApplyValues(values.first(selection.chosen_count), machine, options_.stop_requested);
-  if (!chosen.ok()) return chosen.status();
-  const auto last = ApplyValues(accepted_values, machine, options_.stop_requested);
-  if (!last.ok()) return last.status();
+  ASSIGN_OR_RETURN(const auto chosen, ApplyValues(values.first(selection.chosen_count), machine,
+                                                  options_.stop_requested));
+  ASSIGN_OR_RETURN(const auto last, ApplyValues(accepted_values, machine, options_.stop_requested));
 
-  report_.chosen = *chosen;
-  report_.last = *last;
+  report_.chosen = chosen;
+  report_.last = last;
   for (const paxos::ChosenValue& accepted : accepted_values) {
     report_.accepted_commands += accepted.value.Commands().size();
     if (accepted.value.kind() == paxos::Value::Kind::kConfiguration) {
@@ -250,13 +243,13 @@ absl::Status Survivor::Replay(const Selection& selection) {
 
 absl::Status Survivor::WriteSnapshot(
     absl::FunctionRef<absl::Status(absl::string_view)> write) const {
-  const auto stream = backup::BackupStream::Create(
-      *state_->machine->View(), {.dir = work_dir_->path()}, options_.stop_requested);
-  if (!stream.ok()) return stream.status();
+  ASSIGN_OR_RETURN(const auto stream, backup::BackupStream::Create(*state_->machine->View(),
+                                                                   {.dir = work_dir_->path()},
+                                                                   options_.stop_requested));
   while (true) {
-    const absl::StatusOr<std::string> chunk = (*stream)->Next();
+    const absl::StatusOr<std::string> chunk = stream->Next();
     if (!chunk.ok() || chunk->empty()) return chunk.status();
-    if (auto status = write(*chunk); !status.ok()) return status;
+    RETURN_IF_ERROR(write(*chunk));
   }
 }
 

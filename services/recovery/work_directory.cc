@@ -4,6 +4,7 @@
 #include <cstdlib>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
 
 namespace synod::recovery {
 
@@ -26,8 +27,7 @@ absl::Status RemoveTree(storage::Env* env, const std::string& path) {
   const auto names = env->List(path);
   if (!names.ok()) return status;
   for (const std::string& name : *names) {
-    if (auto removed = RemoveTree(env, absl::StrCat(path, "/", name)); !removed.ok())
-      return removed;
+    RETURN_IF_ERROR(RemoveTree(env, absl::StrCat(path, "/", name)));
   }
   return env->Remove(path);
 }

@@ -1,6 +1,7 @@
 #include "services/storage/durable_file.h"
 
 #include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
 
 namespace synod::storage {
 
@@ -11,11 +12,10 @@ absl::Status WriteDurably(Env* env, const std::string& dir, absl::string_view na
   if (absl::Status status = env->Remove(temp_path); !status.ok() && !absl::IsNotFound(status)) {
     return status;
   }
-  auto file = env->CreateZeroed(temp_path, 0);
-  if (!file.ok()) return file.status();
-  if (absl::Status status = (*file)->WriteAt(0, contents); !status.ok()) return status;
-  if (absl::Status status = (*file)->Sync(); !status.ok()) return status;
-  if (absl::Status status = env->Rename(temp_path, path); !status.ok()) return status;
+  ASSIGN_OR_RETURN(auto file, env->CreateZeroed(temp_path, 0));
+  RETURN_IF_ERROR(file->WriteAt(0, contents));
+  RETURN_IF_ERROR(file->Sync());
+  RETURN_IF_ERROR(env->Rename(temp_path, path));
   return env->SyncDir(dir);
 }
 

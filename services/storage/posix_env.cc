@@ -19,6 +19,7 @@
 
 #include "absl/status/status.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
 #include "services/storage/env.h"
 #include "services/storage/pacer.h"
 
@@ -92,7 +93,7 @@ class PosixDirectWriter final : public DirectWriter {
     for (absl::string_view piece : pieces) {
       while (!piece.empty()) {
         if (size_ == buffer_.size()) {
-          if (absl::Status status = WriteBuffer(); !status.ok()) return status;
+          RETURN_IF_ERROR(WriteBuffer());
         }
         const size_t copied = piece.copy(buffer_.data() + size_, buffer_.size() - size_);
         piece.remove_prefix(copied);
@@ -178,9 +179,7 @@ class PosixFile final : public File {
   // Writes zeros one block at a time and waits for each block to reach the disk. Otherwise the
   // final sync would submit all blocks at once and delay concurrent syncs of the acceptor log.
   absl::Status InitializeBlocks(Pacer* pacer) override {
-    const absl::StatusOr<uint64_t> file_size = Size();
-    if (!file_size.ok()) return file_size.status();
-    const uint64_t size = *file_size;
+    ASSIGN_OR_RETURN(const uint64_t size, Size());
     const std::string zeros(static_cast<size_t>(std::min<uint64_t>(size, kZeroFillBlockBytes)),
                             '\0');
     const bool is_direct = size >= kMinDirectFillBytes && size % DirectWriter::kBlockBytes == 0;
@@ -188,8 +187,7 @@ class PosixFile final : public File {
     for (uint64_t offset = 0; offset < size; offset += zeros.size()) {
       const absl::string_view block = absl::string_view(zeros).substr(0, size - offset);
       if (pacer != nullptr) pacer->Throttle(block.size());
-      absl::Status status = writer ? writer->Append({block}) : Write(offset, block);
-      if (!status.ok()) return status;
+      RETURN_IF_ERROR(writer ? writer->Append({block}) : Write(offset, block));
       constexpr unsigned kWriteAndWait = SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER;
       // A device error must be returned now, because fdatasync will not report it again. If
       // sync_file_range is unsupported, the final Sync() does all the writeback.
@@ -286,9 +284,8 @@ class PosixEnv final : public Env {
 
   absl::StatusOr<std::unique_ptr<File>> CreateZeroed(const std::string& path,
                                                      uint64_t size) override {
-    auto file = Allocate(path, size);
-    if (!file.ok()) return file;
-    if (absl::Status status = (*file)->InitializeBlocks(/*pacer=*/nullptr); !status.ok()) {
+    ASSIGN_OR_RETURN(auto file, Allocate(path, size));
+    if (absl::Status status = file->InitializeBlocks(/*pacer=*/nullptr); !status.ok()) {
       ::unlink(path.c_str());  // Release the space in case the disk is full.
       return status;
     }
@@ -342,7 +339,7 @@ class PosixEnv final : public Env {
       prefix /= part;
       if (part.empty() || ::mkdir(prefix.c_str(), 0700) == 0) {
         if (part.empty()) continue;
-        if (absl::Status status = SyncDir(parent.string()); !status.ok()) return status;
+        RETURN_IF_ERROR(SyncDir(parent.string()));
       } else if (const int error = errno;
                  error != EEXIST || !std::filesystem::is_directory(prefix)) {
         return ErrnoError("create directory", prefix.string(), error == EEXIST ? ENOTDIR : error);

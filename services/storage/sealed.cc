@@ -8,6 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
 #include "common/base/format.h"
+#include "common/base/status_macros.h"
 
 namespace synod::storage {
 namespace {
@@ -37,10 +38,7 @@ absl::StatusOr<absl::string_view> Unseal(absl::string_view name, absl::string_vi
       checksum != XXH3_64bits_withSeed(bytes.data(), checksum_offset, seed)) {
     return absl::DataLossError(absl::StrCat(name, ": damaged"));
   }
-  if (auto status = CheckFormat(name, FormatVersionOf(bytes), FormatVersionOf(magic));
-      !status.ok()) {
-    return status;
-  }
+  RETURN_IF_ERROR(CheckFormat(name, FormatVersionOf(bytes), FormatVersionOf(magic)));
   return contents;
 }
 

@@ -12,6 +12,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "balancer/policies/policy.h"
+#include "common/base/status_macros.h"
 #include "common/base/utf8.h"
 
 namespace synod::balancer {
@@ -35,9 +36,7 @@ absl::StatusOr<HostPort> ParseBackendAddress(absl::string_view text) {
 absl::StatusOr<Seeds> ParseSeeds(absl::string_view text) {
   Seeds seeds;  // The backends from which the balancer discovers the cluster.
   if (absl::StartsWith(text, kDnsScheme)) {
-    auto name = ParseBackendAddress(absl::StripPrefix(text, kDnsScheme));
-    if (!name.ok()) return name.status();
-    seeds.dns_target = *std::move(name);
+    ASSIGN_OR_RETURN(seeds.dns_target, ParseBackendAddress(absl::StripPrefix(text, kDnsScheme)));
     return seeds;
   }
   for (const absl::string_view item : absl::StrSplit(text, ',')) {
@@ -157,21 +156,15 @@ absl::StatusOr<Settings> WithFileValues(Settings current,
     current.policy = policy->second;
   }
   if (const auto text = values.find("weights"); text != values.end()) {
-    auto weights = ParseWeights(text->second);
-    if (!weights.ok()) return weights.status();
-    current.weights = *std::move(weights);
+    ASSIGN_OR_RETURN(current.weights, ParseWeights(text->second));
   }
   if (const auto text = values.find("write-routing"); text != values.end()) {
-    auto routing = ParseWriteRouting(text->second);
-    if (!routing.ok()) return routing.status();
-    current.write_routing = *routing;
+    ASSIGN_OR_RETURN(current.write_routing, ParseWriteRouting(text->second));
   }
   if (const auto text = values.find("backend-zones"); text != values.end()) {
-    auto zones = ParseZones(text->second);
-    if (!zones.ok()) return zones.status();
-    current.backend_zones = *std::move(zones);
+    ASSIGN_OR_RETURN(current.backend_zones, ParseZones(text->second));
   }
-  if (auto status = CheckSettings(current); !status.ok()) return status;
+  RETURN_IF_ERROR(CheckSettings(current));
   return current;
 }
 

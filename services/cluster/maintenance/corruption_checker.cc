@@ -7,6 +7,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/await_result.h"
+#include "common/base/status_macros.h"
 #include "services/cluster/maintenance/automatic_changes.h"
 #include "services/kv/command/command.h"
 
@@ -188,24 +189,23 @@ absl::Status RunInitialCheck(Backend& backend, PeerClient& peers, Logger& logger
   if (other_voters.empty()) return absl::OkStatus();
   const size_t voter_count = other_voters.size() + (is_voter ? 1 : 0);
 
-  const absl::StatusOr<kv::HashResponse> local = HashLatestRevision(backend, is_cancelled);
-  if (!local.ok()) return local.status();
+  ASSIGN_OR_RETURN(const kv::HashResponse local, HashLatestRevision(backend, is_cancelled));
   size_t agreeing = is_voter ? 1 : 0;
   std::vector<NodeId> disagreeing;
   for (const NodeId peer : other_voters) {
     const auto hash = AwaitResult<absl::StatusOr<kv::HashResponse>>([&](auto done) {
-      peers.FetchHash({peer, local->revision, is_cancelled}, done);
+      peers.FetchHash({peer, local.revision, is_cancelled}, done);
     });
     if (is_cancelled()) return absl::CancelledError("shutdown requested");
-    if (!hash.ok() || hash->compact_revision != local->compact_revision) {
+    if (!hash.ok() || hash->compact_revision != local.compact_revision) {
       logger.Warn("initial corruption check: skipping member")
           .With("member", peer)
           .With("reason", hash.ok() ? "different compaction revision" : hash.status().message());
-    } else if (hash->hash != local->hash) {
+    } else if (hash->hash != local.hash) {
       logger.Error("initial corruption check: hash mismatch").With("member", peer);
       disagreeing.push_back(peer);
     } else if (2 * ++agreeing > voter_count) {
-      logger.Info("initial corruption check passed").With("revision", local->revision);
+      logger.Info("initial corruption check passed").With("revision", local.revision);
       return absl::OkStatus();
     }
   }
@@ -215,7 +215,7 @@ absl::Status RunInitialCheck(Backend& backend, PeerClient& peers, Logger& logger
   }
   return absl::DataLossError(absl::StrCat(
       "the initial corruption check found that this member's data differs from that of member ",
-      logger.member_names().NameOf(disagreeing.front()), " at revision ", local->revision,
+      logger.member_names().NameOf(disagreeing.front()), " at revision ", local.revision,
       "; replace this member (synodctl member remove and member add), or start it without "
       "InitialCorruptCheck to inspect it"));
 }

@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "common/base/status_macros.h"
 #include "services/cluster/membership/member_attributes.h"
 
 namespace synod::cluster {
@@ -16,7 +17,7 @@ MembershipTracker::MembershipTracker(Options options, const Deps& deps, Callback
 absl::Status MembershipTracker::Update(const paxos::ConfigurationHistory& configurations) {
   const paxos::Configuration& latest = *configurations.latest().configuration;
   members_.Set(configurations);
-  if (auto status = identity_.Update(latest); !status.ok()) return status;
+  RETURN_IF_ERROR(identity_.Update(latest));
   deps_.status_cache->SetMembers(VersionOf(configurations), MembersOf(latest));
   UpdateLoggedNames(configurations);
   return absl::OkStatus();

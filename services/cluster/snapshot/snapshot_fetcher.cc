@@ -4,6 +4,7 @@
 #include <variant>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
 
 namespace synod::cluster {
 namespace {
@@ -76,26 +77,24 @@ void SnapshotFetcher::EndAttempt(const absl::Status& status) {
 
 absl::Status SnapshotFetcher::StartDownload(const storage::SnapshotDescriptor& descriptor) {
   if (download_ != nullptr) return absl::OkStatus();
-  auto download = storage::SnapshotDownload::Start(deps_.state_storage.env, &directories(),
-                                                   descriptor, deps_.is_cancelled);
-  if (!download.ok()) return download.status();
-  download_ = *std::move(download);
+  ASSIGN_OR_RETURN(download_,
+                   storage::SnapshotDownload::Start(deps_.state_storage.env, &directories(),
+                                                    descriptor, deps_.is_cancelled));
   return absl::OkStatus();
 }
 
 absl::Status SnapshotFetcher::OnBegin(const SnapshotBegin& begin) {
-  const auto descriptor = storage::SnapshotDescriptor::Parse(begin.descriptor);
-  if (!descriptor.ok()) return descriptor.status();
-  if (descriptor->cluster != deps_.state_storage.cluster || descriptor->slot < fetch_.min_slot ||
-      (snapshot_id_ != 0 && snapshot_id_ != descriptor->id())) {
+  ASSIGN_OR_RETURN(const auto descriptor, storage::SnapshotDescriptor::Parse(begin.descriptor));
+  if (descriptor.cluster != deps_.state_storage.cluster || descriptor.slot < fetch_.min_slot ||
+      (snapshot_id_ != 0 && snapshot_id_ != descriptor.id())) {
     return absl::InvalidArgumentError("received snapshot does not match the request");
   }
-  snapshot_id_ = descriptor->id();
+  snapshot_id_ = descriptor.id();
   deps_.logger->Info("fetching a snapshot")
       .With("from", fetch_.from)
-      .With("slot", descriptor->slot)
-      .With("bytes", descriptor->TotalBytes());
-  return StartDownload(*descriptor);
+      .With("slot", descriptor.slot)
+      .With("bytes", descriptor.TotalBytes());
+  return StartDownload(descriptor);
 }
 
 absl::Status SnapshotFetcher::OnEnd(const SnapshotEnd& end) {

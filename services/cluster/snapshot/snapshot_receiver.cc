@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
+#include "common/base/status_macros.h"
 
 namespace synod::cluster {
 namespace {
@@ -109,23 +110,22 @@ absl::Status SnapshotReceiver::VerifyAndPauseApplier() {
   const storage::StateDirectories& directories = *deps_.state_storage.directories;
   // Verify every database block, because the checksums used during the transfer cannot detect
   // corruption on the sender's disk.
-  auto state = deps_.state_storage.store->OpenVerified(directories.incoming_dir(),
-                                                       [this] { return cancelled_.load(); });
-  if (!state.ok()) return state.status();
-  const kv::StateMachine& machine = *(*state)->machine;
+  ASSIGN_OR_RETURN(auto state,
+                   deps_.state_storage.store->OpenVerified(directories.incoming_dir(),
+                                                           [this] { return cancelled_.load(); }));
+  const kv::StateMachine& machine = *state->machine;
   const Slot slot = directories.incoming()->descriptor.slot;
   if (machine.applied() != slot) {
     return absl::DataLossError(absl::StrCat("snapshot slot mismatch: the descriptor has slot ",
                                             slot.value(), ", the state has slot ",
                                             machine.applied().value()));
   }
-  const auto configurations = paxos::ConfigurationHistory::Parse(machine.configurations());
-  if (!configurations.ok()) return configurations.status();
+  RETURN_IF_ERROR(paxos::ConfigurationHistory::Parse(machine.configurations()).status());
   if (deps_.applier->Pause() >= slot) {
     deps_.applier->Resume();
     return absl::FailedPreconditionError("snapshot no longer needed; the node has caught up");
   }
-  new_state_ = *std::move(state);
+  new_state_ = std::move(state);
   return absl::OkStatus();
 }
 

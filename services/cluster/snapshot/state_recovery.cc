@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
 #include "services/group/recovery.h"
 
 namespace synod::cluster {
@@ -13,23 +14,21 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenOrReplaceActiveState(
   const std::string dir = state_storage.directories->active_dir();
   auto state = state_storage.store->Open(dir);
   if (!absl::IsDataLoss(state.status())) return state;
-  const auto quarantine_dir = state_storage.store->Quarantine(dir);
-  if (!quarantine_dir.ok()) return quarantine_dir.status();
+  ASSIGN_OR_RETURN(const std::string quarantine_dir, state_storage.store->Quarantine(dir));
   warnings.push_back(absl::StrCat("the state is corrupt: ", state.status().message(),
-                                  "; it was moved to ", *quarantine_dir, " and will be rebuilt"));
+                                  "; it was moved to ", quarantine_dir, " and will be rebuilt"));
   return state_storage.store->Open(dir);
 }
 
 absl::Status VerifyIncomingSnapshot(const StateStorage& state_storage,
                                     std::function<bool()> stop_requested) {
   const storage::StateDirectories& directories = *state_storage.directories;
-  const auto state =
-      state_storage.store->OpenVerified(directories.incoming_dir(), std::move(stop_requested));
-  if (!state.ok()) return state.status();
+  ASSIGN_OR_RETURN(const auto state, state_storage.store->OpenVerified(directories.incoming_dir(),
+                                                                       std::move(stop_requested)));
   // A directory that has lost its files opens as an empty state. A state that is ahead of the
   // snapshot's slot is valid, because the member may have applied more slots to the new state
   // before it crashed.
-  const Slot applied = (*state)->machine->applied();
+  const Slot applied = state->machine->applied();
   const Slot expected = directories.incoming()->descriptor.slot;
   if (applied >= expected) return absl::OkStatus();
   return absl::DataLossError(absl::StrCat("the snapshot's state has slot ", applied.value(),
@@ -55,15 +54,14 @@ absl::StatusOr<std::shared_ptr<group::State>> RecoverState(const StateStorage& s
                                                            std::function<bool()> stop_requested,
                                                            std::vector<std::string>& warnings) {
   storage::StateDirectories& directories = *state_storage.directories;
-  auto state = OpenOrReplaceActiveState(state_storage, warnings);
-  if (!state.ok()) return state;
+  ASSIGN_OR_RETURN(auto state, OpenOrReplaceActiveState(state_storage, warnings));
 
   const auto discard_incoming = [&]() -> absl::StatusOr<std::shared_ptr<group::State>> {
-    if (auto status = directories.Discard(); !status.ok()) return status;
+    RETURN_IF_ERROR(directories.Discard());
     return state;
   };
   switch (storage::ChooseIncomingAction(directories.incoming(), state_storage.cluster,
-                                        (*state)->machine->applied())) {
+                                        state->machine->applied())) {
     case storage::IncomingAction::kNone:
     case storage::IncomingAction::kResume:
       return state;
@@ -80,7 +78,7 @@ absl::StatusOr<std::shared_ptr<group::State>> RecoverState(const StateStorage& s
   }
   if (!status.ok()) return status;
 
-  state->reset();  // Install() removes the old state's directory.
+  state.reset();  // Install() removes the old state's directory.
   const Slot slot = directories.incoming()->descriptor.slot;
   status = log.TruncateThrough(slot, storage::TruncationKind::kDurable);
   if (status.ok()) status = directories.Install();
@@ -93,12 +91,10 @@ absl::StatusOr<std::shared_ptr<group::State>> RecoverState(const StateStorage& s
 absl::StatusOr<paxos::RecoveredState> RecoverReplica(
     const storage::AcceptorLog& log, const kv::StateMachine& machine,
     const std::optional<paxos::Configuration>& initial_configuration) {
-  auto values = log.ReadAbove(machine.applied());
-  if (!values.ok()) return values.status();
-  auto configurations = RecoverConfigurations(log, machine, initial_configuration);
-  if (!configurations.ok()) return configurations.status();
+  ASSIGN_OR_RETURN(auto values, log.ReadAbove(machine.applied()));
+  ASSIGN_OR_RETURN(auto configurations, RecoverConfigurations(log, machine, initial_configuration));
   return group::Recover(log.State(), log.incarnation(), machine.applied(),
-                        *std::move(configurations), *std::move(values));
+                        std::move(configurations), std::move(values));
 }
 
 }  // namespace synod::cluster

@@ -14,6 +14,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "common/base/clock.h"
+#include "common/base/status_macros.h"
 #include "common/log/logger.h"
 #include "common/net/socket.h"
 #include "common/net/transport.h"
@@ -91,9 +92,8 @@ absl::Status ProbeTlsSettings(const SocketAddress& address, const TlsFiles* tls,
   absl::StatusOr<std::shared_ptr<TlsContext>> context = nullptr;
   if (tls != nullptr) context = TlsContext::Load(TlsContext::Side::kClient, *tls, &clock, &log);
   if (!context.ok()) return context.status();
-  const absl::StatusOr<int> fd = StartConnect(address);
-  if (!fd.ok()) return fd.status();
-  HttpExchange exchange(*fd, *context ? (*context)->Connect(*fd, server_name) : nullptr, timeout);
+  ASSIGN_OR_RETURN(const int fd, StartConnect(address));
+  HttpExchange exchange(fd, *context ? (*context)->Connect(fd, server_name) : nullptr, timeout);
   if (absl::Status status = exchange.Open(); !status.ok()) {
     if (tls == nullptr) return status;
     return absl::UnavailableError(absl::StrCat(
@@ -117,14 +117,11 @@ absl::StatusOr<std::string> HttpGet(absl::string_view endpoint, absl::string_vie
   Logger log({.level = LogLevel::kError}, &clock);
   std::shared_ptr<TlsContext> context;
   if (absl::ConsumePrefix(&endpoint, "https://")) {
-    auto loaded_context = TlsContext::Load(TlsContext::Side::kClient, tls, &clock, &log);
-    if (!loaded_context.ok()) return loaded_context.status();
-    context = *std::move(loaded_context);
+    ASSIGN_OR_RETURN(context, TlsContext::Load(TlsContext::Side::kClient, tls, &clock, &log));
   }
-  const auto addresses = Resolve(endpoint, /*numeric_only=*/false);
-  if (!addresses.ok()) return addresses.status();
+  ASSIGN_OR_RETURN(const auto addresses, Resolve(endpoint, /*numeric_only=*/false));
   absl::Status connect_status;
-  for (const SocketAddress& address : *addresses) {
+  for (const SocketAddress& address : addresses) {
     const absl::StatusOr<int> fd = StartConnect(address);
     if (!fd.ok()) {
       connect_status.Update(fd.status());
@@ -143,13 +140,13 @@ absl::StatusOr<std::string> HttpGet(absl::string_view endpoint, absl::string_vie
 absl::Status ProbeConnection(absl::string_view target, const TlsFiles* tls,
                              const std::string& server_name, absl::Duration timeout) {
   std::signal(SIGPIPE, SIG_IGN);
-  const absl::StatusOr<std::vector<SocketAddress>> addresses =
-      absl::ConsumePrefix(&target, "unix:") ? std::vector{UnixSocketAddress(std::string(target))}
-                                            : Resolve(target, /*numeric_only=*/false);
-  if (!addresses.ok()) return addresses.status();
+  ASSIGN_OR_RETURN(const std::vector<SocketAddress> addresses,
+                   absl::ConsumePrefix(&target, "unix:")
+                       ? std::vector{UnixSocketAddress(std::string(target))}
+                       : Resolve(target, /*numeric_only=*/false));
   const std::string name = server_name.empty() ? TlsServerName(target, "") : server_name;
   absl::Status first_error;
-  for (const SocketAddress& address : *addresses) {
+  for (const SocketAddress& address : addresses) {
     const absl::Status status = ProbeSocket(address, timeout);
     if (status.ok()) return ProbeTlsSettings(address, tls, name, timeout);
     first_error.Update(status);

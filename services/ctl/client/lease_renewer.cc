@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <memory>
 
+#include "common/base/status_macros.h"
 #include "etcd/lease.grpc.pb.h"
 #include "services/ctl/client/retry.h"
 
@@ -25,8 +26,7 @@ absl::StatusOr<pb::LeaseKeepAliveResponse> SendKeepAlive(
     got_response = stream->Write(request) && stream->WritesDone() && stream->Read(&response);
     return ToAbslStatus(stream->Finish());
   };
-  const absl::Status status = session.CallWithTokenRefresh(*channel, attempt);
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(session.CallWithTokenRefresh(*channel, attempt));
   if (!got_response) return absl::UnavailableError("keep-alive stream ended without a response");
   return response;
 }

@@ -2,6 +2,7 @@
 
 #include <csignal>
 
+#include "common/base/status_macros.h"
 #include "etcd/lease.grpc.pb.h"
 #include "services/ctl/client/retry.h"
 #include "services/ctl/client/unary_call.h"
@@ -32,10 +33,8 @@ absl::StatusOr<std::unique_ptr<LongRunningCommand>> LongRunningCommand::Start(
   if (ttl_seconds != 0) {
     pb::LeaseGrantRequest request;
     request.set_ttl(ttl_seconds);
-    const auto response =
-        ctl::Call<pb::Lease>(*session, session->Connect(), &pb::Lease::Stub::LeaseGrant, request);
-    if (!response.ok()) return response.status();
-    grant_response = *response;
+    ASSIGN_OR_RETURN(grant_response, ctl::Call<pb::Lease>(*session, session->Connect(),
+                                                          &pb::Lease::Stub::LeaseGrant, request));
   }
   return std::unique_ptr<LongRunningCommand>(
       new LongRunningCommand(session, grant_response.id(), absl::Seconds(grant_response.ttl())));

@@ -9,6 +9,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
+#include "common/base/status_macros.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/credentials.h"
 #include "common/net/socket.h"
@@ -32,10 +33,9 @@ constexpr absl::string_view kTlsScheme = "https://";
 // socket is normalized to a unix or unixs URL.
 absl::StatusOr<std::string> ParseEndpoint(absl::string_view text, bool tls) {
   if (HasUnixScheme(text)) {
-    absl::StatusOr<ServerUrl> url = ParseServerUrl(text);
-    if (!url.ok()) return url.status();
-    url->tls |= tls;  // As in etcdctl, the TLS flags also apply to a unix URL.
-    return url->ToString();
+    ASSIGN_OR_RETURN(ServerUrl url, ParseServerUrl(text));
+    url.tls |= tls;  // As in etcdctl, the TLS flags also apply to a unix URL.
+    return url.ToString();
   }
   // Like etcd's clients, accept a URL in addition to host:port.
   if (absl::ConsumePrefix(&text, kTlsScheme)) {
@@ -43,9 +43,8 @@ absl::StatusOr<std::string> ParseEndpoint(absl::string_view text, bool tls) {
   } else if (absl::ConsumePrefix(&text, "http://")) {
     tls = false;
   }
-  const absl::StatusOr<HostPort> address = ParseHostPort(text);
-  if (!address.ok()) return address.status();
-  return absl::StrCat(tls ? kTlsScheme : "", address->ToString());
+  ASSIGN_OR_RETURN(const HostPort address, ParseHostPort(text));
+  return absl::StrCat(tls ? kTlsScheme : "", address.ToString());
 }
 
 // Parses a comma-separated list whose entries are endpoints or have the form dns:///name:port.
@@ -54,13 +53,10 @@ absl::StatusOr<std::vector<AdminEndpoint>> ParseAdminEndpoints(absl::string_view
   for (absl::string_view text : absl::StrSplit(list, ',')) {
     AdminEndpoint& admin = admins.emplace_back();
     if (absl::ConsumePrefix(&text, "dns:///")) {
-      const absl::StatusOr<HostPort> address = ParseHostPort(text);
-      if (!address.ok()) return address.status();
-      admin.dns_name = address->host;
+      ASSIGN_OR_RETURN(const HostPort address, ParseHostPort(text));
+      admin.dns_name = address.host;
     }
-    absl::StatusOr<std::string> endpoint = ParseEndpoint(text, tls);
-    if (!endpoint.ok()) return endpoint.status();
-    admin.endpoint = *std::move(endpoint);
+    ASSIGN_OR_RETURN(admin.endpoint, ParseEndpoint(text, tls));
   }
   return admins;
 }
@@ -117,22 +113,18 @@ absl::StatusOr<Session> Session::Make(const GlobalFlags& flags) {
     return absl::InvalidArgumentError("--cert and --key must be specified together");
   }
   if (tls) {  // The check is conditional because loading the system CAs takes about 100 ms.
-    const absl::Status tls_status = TlsContext::Check(flags.tls);
-    if (!tls_status.ok()) return tls_status;
+    RETURN_IF_ERROR(TlsContext::Check(flags.tls));
   }
   session.tls_files_ = flags.tls;
   session.tls_credentials_ = ChannelCredentials(flags.tls);
   for (const absl::string_view text : absl::StrSplit(flags.endpoints, ',', absl::SkipEmpty())) {
-    absl::StatusOr<std::string> endpoint = ParseEndpoint(text, tls);
-    if (!endpoint.ok()) return endpoint.status();
-    session.endpoints_.push_back(*std::move(endpoint));
+    ASSIGN_OR_RETURN(std::string endpoint, ParseEndpoint(text, tls));
+    session.endpoints_.push_back(std::move(endpoint));
   }
   if (session.endpoints_.empty()) {
     return absl::InvalidArgumentError("--endpoints is empty; expected host:port[,host:port...]");
   }
-  auto admins = ParseAdminEndpoints(flags.admin, tls);
-  if (!admins.ok()) return admins.status();
-  session.admin_endpoints_ = *std::move(admins);
+  ASSIGN_OR_RETURN(session.admin_endpoints_, ParseAdminEndpoints(flags.admin, tls));
   session.dial_timeout_ = flags.dial_timeout;
   session.command_timeout_ = flags.command_timeout;
   session.output_format_ = flags.output;
@@ -142,9 +134,7 @@ absl::StatusOr<Session> Session::Make(const GlobalFlags& flags) {
     if (!flags.password.empty()) {
       return absl::InvalidArgumentError("--password and --password-file are mutually exclusive");
     }
-    auto password = ReadPasswordFile(flags.password_file);
-    if (!password.ok()) return password.status();
-    session.password_ = *std::move(password);
+    ASSIGN_OR_RETURN(session.password_, ReadPasswordFile(flags.password_file));
   } else if (flags.password.empty() && !flags.user.empty()) {
     const size_t colon = flags.user.find(':');
     session.user_ = flags.user.substr(0, colon);
@@ -156,11 +146,11 @@ absl::StatusOr<Session> Session::Make(const GlobalFlags& flags) {
 
 absl::StatusOr<Session> Session::WithAllMembers() const {
   using etcdserverpb::Cluster;
-  const auto list = Call<Cluster>(*this, Connect(), &Cluster::Stub::MemberList, {});
-  if (!list.ok()) return list.status();
+  ASSIGN_OR_RETURN(const auto list,
+                   Call<Cluster>(*this, Connect(), &Cluster::Stub::MemberList, {}));
   Session cluster_session = *this;
   cluster_session.endpoints_.clear();
-  for (const etcdserverpb::Member& member : list->members()) {
+  for (const etcdserverpb::Member& member : list.members()) {
     cluster_session.endpoints_.insert(cluster_session.endpoints_.end(), member.clienturls().begin(),
                                       member.clienturls().end());
   }
@@ -169,9 +159,8 @@ absl::StatusOr<Session> Session::WithAllMembers() const {
 
 absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::ConnectTo(
     const std::string& endpoint) const {
-  auto channel = Dial(endpoint);
-  if (!channel.ok()) return channel;
-  if (const absl::Status status = EnsureToken(*channel); !status.ok()) return status;
+  ASSIGN_OR_RETURN(auto channel, Dial(endpoint));
+  RETURN_IF_ERROR(EnsureToken(channel));
   return channel;
 }
 
@@ -184,9 +173,8 @@ absl::StatusOr<std::vector<AdminEndpoint>> Session::ResolveAdminEndpoints() cons
     }
     absl::string_view host_port = admin.endpoint;
     const absl::string_view scheme = absl::ConsumePrefix(&host_port, kTlsScheme) ? kTlsScheme : "";
-    const auto addresses = Resolve(host_port, /*numeric_only=*/false);
-    if (!addresses.ok()) return addresses.status();
-    for (const SocketAddress& address : *addresses) {
+    ASSIGN_OR_RETURN(const auto addresses, Resolve(host_port, /*numeric_only=*/false));
+    for (const SocketAddress& address : addresses) {
       admins.push_back({absl::StrCat(scheme, address.ToString()), admin.dns_name});
     }
   }
@@ -244,11 +232,10 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::Dial(const std::string& 
   std::string server_name = dns_name;
   std::string target(address);
   if (HasUnixScheme(endpoint)) {
-    const absl::StatusOr<ServerUrl> url = ParseServerUrl(endpoint);
-    if (!url.ok()) return url.status();
-    tls = url->tls;
-    target = "unix:" + url->socket_path;
-    server_name = UnixTlsServerName(url->socket_path);
+    ASSIGN_OR_RETURN(const ServerUrl url, ParseServerUrl(endpoint));
+    tls = url.tls;
+    target = "unix:" + url.socket_path;
+    server_name = UnixTlsServerName(url.socket_path);
   }
   if (tls && !server_name.empty()) arguments.SetSslTargetNameOverride(server_name);
   auto channel = grpc::CreateCustomChannel(
@@ -281,7 +268,7 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::ConnectStartingAt(size_t
       continue;
     }
     *index = candidate;
-    if (const absl::Status status = EnsureToken(*channel); !status.ok()) return status;
+    RETURN_IF_ERROR(EnsureToken(*channel));
     return channel;
   }
   return absl::UnavailableError(absl::StrCat("cannot connect to ", absl::StrJoin(failures, " or "),

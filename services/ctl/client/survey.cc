@@ -9,6 +9,7 @@
 
 #include "absl/strings/strip.h"
 #include "absl/time/clock.h"
+#include "common/base/status_macros.h"
 #include "common/diagnosis/certificate_conditions.h"
 #include "synod/cluster/v1/cluster.grpc.pb.h"
 
@@ -57,9 +58,8 @@ absl::Status ObserveAll(const Session& session, const std::set<std::string>& add
     results.push_back(std::async(std::launch::async, ObserveAddress, std::cref(session), address));
   }
   for (auto& result : results) {
-    const absl::StatusOr<Observation> observation = result.get();
-    if (!observation.ok()) return observation.status();
-    observations[observation->address] = *observation;
+    ASSIGN_OR_RETURN(const Observation observation, result.get());
+    observations[observation.address] = observation;
   }
   return absl::OkStatus();
 }
@@ -119,7 +119,7 @@ absl::StatusOr<diagnosis::Evidence> Survey::Run() {
   // A member may know addresses that the endpoints do not, which takes a third round.
   ObservationMap observations;
   for (int round = 0; round < 3; ++round) {
-    if (auto status = ObserveAll(session_, addresses, observations); !status.ok()) return status;
+    RETURN_IF_ERROR(ObserveAll(session_, addresses, observations));
     addresses = ListedAddresses(observations);
   }
   if (!addresses.empty()) members = addresses;

@@ -8,6 +8,7 @@
 #include <memory>
 
 #include "absl/status/statusor.h"
+#include "common/base/status_macros.h"
 #include "services/ctl/client/session.h"
 #include "services/ctl/output/json.h"
 
@@ -31,8 +32,7 @@ absl::StatusOr<Response> Call(const Session& session,
     const auto context = session.NewContext();
     return ToAbslStatus((stub.get()->*method)(context.get(), request, &response));
   };
-  const absl::Status status = session.CallWithTokenRefresh(*channel, attempt);
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(session.CallWithTokenRefresh(*channel, attempt));
   return response;
 }
 

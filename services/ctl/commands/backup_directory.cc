@@ -7,6 +7,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
+#include "common/base/status_macros.h"
 #include "services/storage/env.h"
 
 namespace synod::ctl {
@@ -28,14 +29,13 @@ std::string ClusterSuffix(ClusterUuid cluster) {
 
 absl::StatusOr<BackupDirectory> BackupDirectory::Open(const std::string& path) {
   storage::Env* const env = storage::Env::Posix();
-  if (auto status = env->CreateDirs(path); !status.ok()) return status;
-  auto lock = DirectoryLock::Acquire(path);
-  if (!lock.ok()) return lock.status();
-  BackupDirectory directory(path, *std::move(lock));
-  const auto partial_files = directory.List(absl::StrCat(kTimePattern, kPartialFilePattern));
-  if (!partial_files.ok()) return partial_files.status();
-  for (const std::string& file : *partial_files) {
-    if (auto status = env->Remove(file); !status.ok()) return status;
+  RETURN_IF_ERROR(env->CreateDirs(path));
+  ASSIGN_OR_RETURN(DirectoryLock lock, DirectoryLock::Acquire(path));
+  BackupDirectory directory(path, std::move(lock));
+  ASSIGN_OR_RETURN(const auto partial_files,
+                   directory.List(absl::StrCat(kTimePattern, kPartialFilePattern)));
+  for (const std::string& file : partial_files) {
+    RETURN_IF_ERROR(env->Remove(file));
   }
   return directory;
 }
@@ -52,22 +52,21 @@ std::string BackupDirectory::StalePath(absl::string_view path) {
 
 absl::StatusOr<std::vector<std::string>> BackupDirectory::Prune(
     ClusterUuid cluster, size_t keep, const std::string& new_backup) const {
-  auto backups = List(absl::StrCat(kTimePattern, ClusterSuffix(cluster), R"(\.db)"));
-  if (!backups.ok()) return backups;
-  keep -= std::erase(*backups, new_backup);
-  backups->resize(backups->size() - std::min(backups->size(), keep));
-  for (const std::string& file : *backups) {
-    if (auto status = storage::Env::Posix()->Remove(file); !status.ok()) return status;
+  ASSIGN_OR_RETURN(auto backups,
+                   List(absl::StrCat(kTimePattern, ClusterSuffix(cluster), R"(\.db)")));
+  keep -= std::erase(backups, new_backup);
+  backups.resize(backups.size() - std::min(backups.size(), keep));
+  for (const std::string& file : backups) {
+    RETURN_IF_ERROR(storage::Env::Posix()->Remove(file));
   }
   return backups;
 }
 
 absl::StatusOr<std::vector<std::string>> BackupDirectory::List(const std::string& pattern) const {
-  const auto names = storage::Env::Posix()->List(path_);
-  if (!names.ok()) return names.status();
+  ASSIGN_OR_RETURN(const auto names, storage::Env::Posix()->List(path_));
   const std::regex regex(pattern);
   std::vector<std::string> paths;
-  for (const std::string& name : *names) {
+  for (const std::string& name : names) {
     if (!std::regex_match(name, regex)) continue;
     const std::filesystem::path path = std::filesystem::path(path_) / name;
     std::error_code ignored;

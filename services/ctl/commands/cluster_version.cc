@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
 #include "services/ctl/client/survey.h"
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
@@ -21,11 +22,10 @@ absl::Status NodeNotUpgradedError() {
 }
 
 absl::StatusOr<cluster::v1::View> FetchViewWithVersions(const Session& session) {
-  auto view = FetchView(session, session.Connect());
-  if (!view.ok()) return view;
-  if (view->cluster_version() == 0) return NodeNotUpgradedError();
-  if (!view->has_restriction()) return view;
-  return view->restriction().starting()
+  ASSIGN_OR_RETURN(auto view, FetchView(session, session.Connect()));
+  if (view.cluster_version() == 0) return NodeNotUpgradedError();
+  if (!view.has_restriction()) return view;
+  return view.restriction().starting()
              ? absl::UnavailableError("the node is still starting; retry or use another endpoint")
              : absl::UnauthenticatedError("authentication is enabled; set --user");
 }

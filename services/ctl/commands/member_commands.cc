@@ -15,6 +15,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/time/clock.h"
 #include "common/base/clock.h"
+#include "common/base/status_macros.h"
 #include "etcd/cluster.grpc.pb.h"
 #include "etcd/maintenance.grpc.pb.h"
 #include "services/ctl/cli/flag_types.h"
@@ -184,27 +185,26 @@ absl::StatusOr<PruneStep> PruneOneMember(const Session& session, const MemberArg
     }
     return PruneStep{.lacks_quorum = true};
   }
-  auto selected = SelectMembersToPrune(*list, arguments);
-  if (!selected.ok()) return selected.status();
-  if (selected->empty()) return PruneStep();
-  const auto status = Call<pb::Maintenance>(session, channel, &pb::Maintenance::Stub::Status, {});
-  if (!status.ok()) return status.status();
+  ASSIGN_OR_RETURN(auto selected, SelectMembersToPrune(*list, arguments));
+  if (selected.empty()) return PruneStep();
+  ASSIGN_OR_RETURN(const auto status,
+                   Call<pb::Maintenance>(session, channel, &pb::Maintenance::Stub::Status, {}));
   // The member that serves these requests goes last, because it may be the only endpoint. The
   // leader goes late, so that it hands leadership to a member that stays.
-  std::ranges::sort(*selected, {}, [&](const pb::Member& member) {
-    return std::tuple(member.id() == status->header().member_id(), member.id() == status->leader(),
+  std::ranges::sort(selected, {}, [&](const pb::Member& member) {
+    return std::tuple(member.id() == status.header().member_id(), member.id() == status.leader(),
                       member.name());
   });
   // The cluster may reject the removal of a running voter until a failed one has been removed.
   absl::Status error;
-  for (const pb::Member& member : *selected) {
+  for (const pb::Member& member : selected) {
     pb::MemberRemoveRequest request;
     request.set_id(member.id());
     error = Call<pb::Cluster>(session, channel, &pb::Cluster::Stub::MemberRemove, request).status();
     if (error.ok()) {
       return PruneStep{.removed = member,
                        .cluster_id = list->header().cluster_id(),
-                       .remaining = selected->size() - 1};
+                       .remaining = selected.size() - 1};
     }
     if (!absl::IsUnavailable(error)) break;
   }
@@ -248,9 +248,8 @@ ExitCode MemberPrune(const Session& session, const MemberArguments& arguments) {
 // Connects to the leader, because only the leader can transfer leadership.
 absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectToLeader(const Session& session) {
   if (auto channel = session.ConnectToMemberWithRole(Session::Role::kLeader)) return channel;
-  const absl::StatusOr<Session> members = session.WithAllMembers();
-  if (!members.ok()) return members.status();
-  if (auto channel = members->ConnectToMemberWithRole(Session::Role::kLeader)) return channel;
+  ASSIGN_OR_RETURN(const Session members, session.WithAllMembers());
+  if (auto channel = members.ConnectToMemberWithRole(Session::Role::kLeader)) return channel;
   return absl::NotFoundError(
       "no reachable member is the leader; add the leader to --endpoints or run 'synodctl doctor'");
 }

@@ -11,6 +11,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "common/base/status_macros.h"
 #include "common/process/directory_lock.h"
 #include "common/process/private_files.h"
 #include "services/ctl/commands/atomic_file_writer.h"
@@ -59,11 +60,11 @@ Json RecoveryReportToJson(const recovery::Report& report) {
 
 absl::StatusOr<std::unique_ptr<recovery::Survivor>> OpenSurvivorAndPrintReport(
     const std::string& source_dir, const std::string& work_parent_dir, ResultPrinter& result) {
-  auto survivor = WithProgress("Reading " + source_dir, [&] {
-    return recovery::Survivor::Open({.data_dir = source_dir, .work_parent_dir = work_parent_dir});
-  });
-  if (!survivor.ok()) return survivor;
-  const recovery::Report& report = (*survivor)->report();
+  ASSIGN_OR_RETURN(auto survivor, WithProgress("Reading " + source_dir, [&] {
+                     return recovery::Survivor::Open(
+                         {.data_dir = source_dir, .work_parent_dir = work_parent_dir});
+                   }));
+  const recovery::Report& report = survivor->report();
   result.Add(RecoveryReportToJson(report),
              absl::StrJoin(recovery::FormatSummary(report), "\n") + "\n");
   for (const std::string& warning : recovery::FormatWarnings(report)) {
@@ -74,14 +75,13 @@ absl::StatusOr<std::unique_ptr<recovery::Survivor>> OpenSurvivorAndPrintReport(
 
 absl::Status RecoverToSnapshot(const RecoverArguments& arguments, ResultPrinter& result) {
   const std::string& path = arguments.snapshot;
-  if (auto status = CheckOutsideSource(path, arguments.source_dir); !status.ok()) return status;
+  RETURN_IF_ERROR(CheckOutsideSource(path, arguments.source_dir));
   AtomicFileWriter file(path);
-  if (auto status = file.Create(); !status.ok()) return status;
-  const auto survivor = OpenSurvivorAndPrintReport(arguments.source_dir, file.directory(), result);
-  if (!survivor.ok()) return survivor.status();
+  RETURN_IF_ERROR(file.Create());
+  ASSIGN_OR_RETURN(const auto survivor,
+                   OpenSurvivorAndPrintReport(arguments.source_dir, file.directory(), result));
   absl::Status status = WithProgress("Writing " + path, [&] {
-    return (*survivor)->WriteSnapshot(
-        [&file](absl::string_view chunk) { return file.Write(chunk); });
+    return survivor->WriteSnapshot([&file](absl::string_view chunk) { return file.Write(chunk); });
   });
   if (status.ok()) status = file.Finish();
   if (status.ok()) result.Add({{"snapshot", path}}, "Snapshot saved at " + path + "\n");
@@ -95,13 +95,11 @@ absl::Status RecoverToDataDir(const RecoverArguments& arguments, ResultPrinter& 
   absl::Status status = CheckOutsideSource(dir, arguments.source_dir);
   if (status.ok()) status = env->CreateDirs(dir);
   if (!status.ok()) return status;
-  const auto lock = DirectoryLock::Acquire(dir);
-  if (!lock.ok()) return lock.status();
+  ASSIGN_OR_RETURN(const DirectoryLock lock, DirectoryLock::Acquire(dir));
   if (status = recovery::CheckDataDirEmpty(dir); !status.ok()) return status;
 
-  auto survivor = OpenSurvivorAndPrintReport(arguments.source_dir, dir, result);
-  if (!survivor.ok()) return survivor.status();
-  const recovery::Report report = (*survivor)->report();
+  ASSIGN_OR_RETURN(auto survivor, OpenSurvivorAndPrintReport(arguments.source_dir, dir, result));
+  const recovery::Report report = survivor->report();
   if (member.name.empty()) member.name = report.self.name;
   if (member.peer_urls.empty()) {
     member.peer_urls = absl::StrJoin(report.self.peer_urls, ",");
@@ -111,17 +109,17 @@ absl::Status RecoverToDataDir(const RecoverArguments& arguments, ResultPrinter& 
         "the data directory does not record this member's name and peer URLs; set --name and "
         "--initial-advertise-peer-urls");
   }
-  const auto uuid = WithProgress(
-      "Writing " + dir, [&] { return recovery::CreateNewCluster(*std::move(survivor), member); });
-  if (!uuid.ok()) return uuid.status();
+  ASSIGN_OR_RETURN(const auto uuid, WithProgress("Writing " + dir, [&] {
+                     return recovery::CreateNewCluster(std::move(survivor), member);
+                   }));
   const int64_t revision = report.last.revision + member.bump_revision;
-  const Json new_cluster = {{"uuid", uuid->ToString()},
+  const Json new_cluster = {{"uuid", uuid.ToString()},
                             {"revision", revision},
                             {"name", member.name},
                             {"data_dir", dir},
                             {"peer_urls", member.peer_urls}};
   result.Add({{"new_cluster", new_cluster}},
-             absl::StrCat("Created cluster ", uuid->ToString(), " at revision ", revision,
+             absl::StrCat("Created cluster ", uuid.ToString(), " at revision ", revision,
                           ". Start its only member with:\n  synod-node --name=", member.name,
                           " --data-dir=", dir, " --initial-advertise-peer-urls=", member.peer_urls,
                           " ...\n"));

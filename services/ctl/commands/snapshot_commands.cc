@@ -8,6 +8,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "common/base/status_macros.h"
 #include "common/net/initial_cluster.h"
 #include "common/process/private_files.h"
 #include "services/backup/backup_file.h"
@@ -117,23 +118,23 @@ ExitCode RestoreSnapshot(const Session& session, const SnapshotArguments& argume
 // Prints the data that exceeds a limit. Returns an error if the migration must not proceed.
 absl::Status ReportLimits(const backup::BoltFile& database, const MigrateArguments& arguments,
                           ResultPrinter& result) {
-  const auto report = WithProgress(
-      "Checking limits", [&] { return migration::CheckDataLimits(database, arguments.limits); });
-  if (!report.ok()) return report.status();
-  result.Add({{"keys", report->key_count},
-              {"estimated_bytes", report->estimated_bytes},
+  ASSIGN_OR_RETURN(const auto report, WithProgress("Checking limits", [&] {
+                     return migration::CheckDataLimits(database, arguments.limits);
+                   }));
+  result.Add({{"keys", report.key_count},
+              {"estimated_bytes", report.estimated_bytes},
               {"violations", Json::array()}},
-             absl::StrCat("Keys: ", report->key_count, " (about ",
-                          FormatBytes(report->estimated_bytes), ")\n"));
-  for (const std::string& violation : report->violations) {
+             absl::StrCat("Keys: ", report.key_count, " (about ",
+                          FormatBytes(report.estimated_bytes), ")\n"));
+  for (const std::string& violation : report.violations) {
     result.Append("violations", violation, "Exceeds a limit: " + violation + "\n");
   }
-  if (report->violations.empty() || (report->can_import && arguments.ignore_limits)) {
+  if (report.violations.empty() || (report.can_import && arguments.ignore_limits)) {
     return absl::OkStatus();
   }
   return absl::FailedPreconditionError(
       absl::StrCat("the data exceeds Synod's limits, so nothing was written; change it in etcd",
-                   report->can_import ? ", or add --ignore-limits to migrate it as it is" : ""));
+                   report.can_import ? ", or add --ignore-limits to migrate it as it is" : ""));
 }
 
 ExitCode Migrate(const Session& session, MigrateArguments arguments) {

@@ -14,6 +14,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "common/base/sha256.h"
+#include "common/base/status_macros.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/outcome.h"
 #include "etcd/maintenance.grpc.pb.h"
@@ -113,9 +114,8 @@ absl::StatusOr<Download> DownloadSnapshot(const Session& session, const Channel&
 // local data of one member instead.
 absl::StatusOr<Download> DownloadBestSnapshot(const Session& session, bool force,
                                               const SnapshotSink& sink) {
-  const absl::StatusOr<Channel> channel = ConnectToFollower(session);
-  if (!channel.ok()) return channel.status();
-  auto download = DownloadSnapshot(session, *channel, Consistency::kLinearizable, sink);
+  ASSIGN_OR_RETURN(const Channel channel, ConnectToFollower(session));
+  auto download = DownloadSnapshot(session, channel, Consistency::kLinearizable, sink);
   if (absl::IsUnavailable(download.status()) && session.endpoints().size() > 1) {
     // The follower may be cut off from a working cluster.
     if (const Channel leader = session.ConnectToMemberWithRole(Session::Role::kLeader)) {
@@ -123,7 +123,7 @@ absl::StatusOr<Download> DownloadBestSnapshot(const Session& session, bool force
     }
   }
   if (!absl::IsUnavailable(download.status()) || !force) return download;
-  return DownloadSnapshot(session, *channel, Consistency::kAllowStale, sink);
+  return DownloadSnapshot(session, channel, Consistency::kAllowStale, sink);
 }
 
 // Reads the file back and parses every record.
@@ -153,9 +153,8 @@ absl::StatusOr<Download> SaveToFile(const Session& session, const SaveArguments&
   const bool is_scheduled = !arguments.dir.empty();
   const bool is_stale = download->consistency == Consistency::kAllowStale;
   download->path = is_scheduled && is_stale ? BackupDirectory::StalePath(path) : path;
-  absl::Status status = is_scheduled ? VerifyBackup(file.temp_path()) : absl::OkStatus();
-  if (status.ok()) status = file.FinishAs(download->path);
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(is_scheduled ? VerifyBackup(file.temp_path()) : absl::OkStatus());
+  RETURN_IF_ERROR(file.FinishAs(download->path));
   return download;
 }
 
@@ -194,21 +193,20 @@ void RecordBackup(const Session& session, const Download& download) {
 absl::Status SaveAndRecord(const Session& session, const SaveArguments& arguments,
                            const std::string& path, ResultPrinter& result) {
   const bool to_stdout = path == kStdoutPath;
-  const absl::StatusOr<Download> download =
-      to_stdout ? SaveToStdout(session, arguments.force) : SaveToFile(session, arguments, path);
-  if (!download.ok()) return download.status();
-  const bool is_stale = download->consistency == Consistency::kAllowStale;
+  ASSIGN_OR_RETURN(const Download download, to_stdout ? SaveToStdout(session, arguments.force)
+                                                      : SaveToFile(session, arguments, path));
+  const bool is_stale = download.consistency == Consistency::kAllowStale;
   if (is_stale) {
     std::cerr << "Warning: this backup was taken without a quorum and may lack acknowledged "
                  "writes\n";
   }
   result.Add(
-      {{"path", download->path}, {"revision", download->revision}, {"stale", is_stale}},
-      to_stdout ? "Snapshot written to stdout\n" : "Snapshot saved at " + download->path + "\n");
-  if (!download->version.empty()) {
-    result.Add({{"version", download->version}}, "Server version " + download->version + "\n");
+      {{"path", download.path}, {"revision", download.revision}, {"stale", is_stale}},
+      to_stdout ? "Snapshot written to stdout\n" : "Snapshot saved at " + download.path + "\n");
+  if (!download.version.empty()) {
+    result.Add({{"version", download.version}}, "Server version " + download.version + "\n");
   }
-  if (!is_stale) RecordBackup(session, *download);
+  if (!is_stale) RecordBackup(session, download);
   return absl::OkStatus();
 }
 
@@ -222,24 +220,22 @@ absl::StatusOr<ClusterUuid> FetchClusterUuid(const Session& session) {
 
 absl::Status SaveToDirectory(const Session& session, const SaveArguments& arguments,
                              ResultPrinter& result) {
-  const auto directory = BackupDirectory::Open(arguments.dir);
-  if (!directory.ok()) return directory.status();
-  const absl::StatusOr<ClusterUuid> uuid = FetchClusterUuid(session);
-  if (!uuid.ok()) return uuid.status();
+  ASSIGN_OR_RETURN(const auto directory, BackupDirectory::Open(arguments.dir));
+  ASSIGN_OR_RETURN(const ClusterUuid uuid, FetchClusterUuid(session));
   const auto prune = [&](const std::string& new_backup) {
     if (arguments.keep == 0) return absl::OkStatus();
-    const auto deleted = directory->Prune(*uuid, static_cast<size_t>(arguments.keep), new_backup);
-    if (!deleted.ok()) return deleted.status();
-    for (const std::string& file : *deleted) {
+    ASSIGN_OR_RETURN(const auto deleted,
+                     directory.Prune(uuid, static_cast<size_t>(arguments.keep), new_backup));
+    for (const std::string& file : deleted) {
       result.Append("deleted", file, "Deleted " + file + "\n");
     }
     return absl::OkStatus();
   };
   // Remove any surplus first, so that lowering --keep makes room on a full disk.
-  if (auto status = prune(/*new_backup=*/""); !status.ok()) return status;
-  const std::string path = directory->PathFor(absl::Now(), *uuid);
-  const absl::Status status = SaveAndRecord(session, arguments, path, result);
-  return status.ok() ? prune(path) : status;
+  RETURN_IF_ERROR(prune(/*new_backup=*/""));
+  const std::string path = directory.PathFor(absl::Now(), uuid);
+  RETURN_IF_ERROR(SaveAndRecord(session, arguments, path, result));
+  return prune(path);
 }
 
 ExitCode SaveSnapshot(const Session& session, const SaveArguments& arguments) {

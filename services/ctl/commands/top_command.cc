@@ -16,6 +16,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/time/clock.h"
 #include "common/base/clock.h"
+#include "common/base/status_macros.h"
 #include "etcd/maintenance.grpc.pb.h"
 #include "services/ctl/cli/flag_types.h"
 #include "services/ctl/client/survey.h"
@@ -46,9 +47,8 @@ class ClusterSampler {
     due_ = clock_.Monotonic() + interval_;
     // Running members respond at the start of a survey. The remainder is spent on timeouts.
     const absl::Time time = absl::Now();
-    const auto evidence = survey_.Run();
-    if (!evidence.ok()) return evidence.status();
-    last_ = BuildSample(*evidence, time, last_);
+    ASSIGN_OR_RETURN(const auto evidence, survey_.Run());
+    last_ = BuildSample(evidence, time, last_);
     std::vector<std::future<void>> requests;
     for (MemberSample& member : last_.members) {
       if (!member.responded) continue;

@@ -8,6 +8,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
 #include "etcd/kv.pb.h"
 
 namespace synod::ctl {
@@ -90,12 +91,11 @@ absl::StatusOr<Compare> ParseCompare(absl::string_view line) {
 }
 
 absl::StatusOr<RequestOp> ParseOperation(absl::string_view line) {
-  absl::StatusOr<std::vector<std::string>> words = SplitWords(line);
-  if (!words.ok()) return words.status();
+  ASSIGN_OR_RETURN(std::vector<std::string> words, SplitWords(line));
   bool prefix = false;
   bool prev_kv = false;
   std::vector<std::string> positional;
-  for (std::string& word : *words) {
+  for (std::string& word : words) {
     if (word == "--prefix") {
       prefix = true;
     } else if (word == "--prev-kv") {
@@ -185,14 +185,12 @@ absl::StatusOr<etcdserverpb::TxnRequest> ReadTxn(std::istream& input) {
       continue;
     }
     if (section == 0) {
-      absl::StatusOr<Compare> compare = ParseCompare(text);
-      if (!compare.ok()) return compare.status();
-      *txn.add_compare() = *std::move(compare);
+      ASSIGN_OR_RETURN(Compare compare, ParseCompare(text));
+      *txn.add_compare() = std::move(compare);
       continue;
     }
-    absl::StatusOr<RequestOp> operation = ParseOperation(text);
-    if (!operation.ok()) return operation.status();
-    *(section == 1 ? txn.add_success() : txn.add_failure()) = *std::move(operation);
+    ASSIGN_OR_RETURN(RequestOp operation, ParseOperation(text));
+    *(section == 1 ? txn.add_success() : txn.add_failure()) = std::move(operation);
   }
   return txn;
 }

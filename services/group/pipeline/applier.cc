@@ -8,6 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "common/base/check.h"
+#include "common/base/status_macros.h"
 
 namespace synod::group {
 namespace {
@@ -191,12 +192,12 @@ void Applier::Resume() {
 
 absl::Status Applier::Replace(std::shared_ptr<State> state) {
   const Slot installed_slot = state->machine->applied();
-  auto configurations = paxos::ConfigurationHistory::Parse(state->machine->configurations());
-  if (!configurations.ok()) return configurations.status();
+  ASSIGN_OR_RETURN(auto configurations,
+                   paxos::ConfigurationHistory::Parse(state->machine->configurations()));
   {
     absl::MutexLock lock(&mutex_);
     SYNOD_CHECK(paused_) << "the applier must be paused before its state is replaced";
-    configurations_ = *std::move(configurations);
+    configurations_ = std::move(configurations);
     deps_.state->Replace(std::move(state));
     durable_slot_ = installed_slot;
     flush_requested_slot_ = installed_slot;
@@ -212,9 +213,9 @@ absl::Status Applier::Replace(std::shared_ptr<State> state) {
 absl::StatusOr<Slot> Applier::Checkpoint(const std::string& dir) {
   const std::shared_ptr<State> state = deps_.state->Get();
   // Flush first, so that most of the work is done without holding the mutex.
-  if (auto status = state->engine->Flush(); !status.ok()) return status;
+  RETURN_IF_ERROR(state->engine->Flush());
   absl::MutexLock lock(&mutex_);
-  if (auto status = state->engine->Checkpoint(dir); !status.ok()) return status;
+  RETURN_IF_ERROR(state->engine->Checkpoint(dir));
   return state->machine->applied();
 }
 
@@ -226,7 +227,7 @@ absl::Status Applier::Defragment(std::atomic<bool>* cancel) {
   const kv::Revision requested_revision = compact_revision();
   uint64_t previous_garbage_bytes = std::numeric_limits<uint64_t>::max();
   while (true) {
-    if (absl::Status status = DefragmentOnce(cancel); !status.ok()) return status;
+    RETURN_IF_ERROR(DefragmentOnce(cancel));
     const std::shared_ptr<State> state = deps_.state->Get();
     const uint64_t garbage_bytes = state->machine->garbage_bytes();
     if (garbage_bytes <= state->engine->SizeBytes() / kToleratedGarbageDivisor ||
@@ -262,10 +263,10 @@ absl::Status Applier::DefragmentOnce(std::atomic<bool>* cancel) {
     absl::MutexLock lock(&mutex_);
     return deps_.state->Get()->machine->DurableAppliedSlot().status();
   };
-  absl::Status status = deps_.state->Get()->engine->Flush();
-  if (status.ok()) status = drop_history();
-  if (status.ok()) status = deps_.state->Get()->engine->Defragment(cancel);
-  return status.ok() ? drop_history() : status;
+  RETURN_IF_ERROR(deps_.state->Get()->engine->Flush());
+  RETURN_IF_ERROR(drop_history());
+  RETURN_IF_ERROR(deps_.state->Get()->engine->Defragment(cancel));
+  return drop_history();
 }
 
 // Pausing between steps keeps the latency of writes low. The steps that became due during a long

@@ -5,6 +5,8 @@
 #include <utility>
 #include <variant>
 
+#include "common/base/status_macros.h"
+
 namespace synod::group {
 namespace {
 
@@ -89,9 +91,7 @@ absl::Status LogWriter::RunPendingTruncations(size_t first_index) {
     if (!truncation.slot) continue;
     const auto kind =
         truncation.done ? storage::TruncationKind::kDurable : storage::TruncationKind::kLazy;
-    if (auto status = deps_.log->TruncateThrough(truncation.slot, kind); !status.ok()) {
-      return status;
-    }
+    RETURN_IF_ERROR(deps_.log->TruncateThrough(truncation.slot, kind));
     size_bytes_.store(deps_.log->SizeBytes(), std::memory_order_relaxed);
     pending_truncation_count_.fetch_sub(1, std::memory_order_release);
     if (truncation.done) truncation_callbacks_.push_back(std::move(truncation.done));
@@ -130,7 +130,7 @@ absl::Status LogWriter::AppendPendingRecords() {
   for (; appended_count_ < pending_items_.size(); ++appended_count_) {
     const std::vector<paxos::Record>& records = pending_items_[appended_count_].records;
     if (records.empty()) continue;
-    if (auto status = deps_.log->Append(records); !status.ok()) return status;
+    RETURN_IF_ERROR(deps_.log->Append(records));
   }
   return absl::OkStatus();
 }

@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "absl/status/statusor.h"
+#include "common/base/status_macros.h"
 
 namespace synod::group {
 
@@ -49,9 +50,8 @@ class SnapshotSource {
       position.offset = 0;
     }
     if (position.file == file_count()) return SnapshotChunk();
-    absl::StatusOr<std::string> data = Read(position.file, position.offset);
-    if (!data.ok()) return data.status();
-    SnapshotChunk chunk{position.file, position.offset, *std::move(data)};
+    ASSIGN_OR_RETURN(std::string data, Read(position.file, position.offset));
+    SnapshotChunk chunk{position.file, position.offset, std::move(data)};
     position.offset += chunk.data.size();
     return chunk;
   }

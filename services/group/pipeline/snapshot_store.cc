@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
 
 namespace synod::group {
 
@@ -72,7 +73,7 @@ absl::StatusOr<std::shared_ptr<const SnapshotSource>> SnapshotStore::Open(Slot m
   }
   if (id != 0) return absl::NotFoundError("snapshot no longer exists; request a new one");
 
-  if (auto status = env_->CreateDirs(options_.dir); !status.ok()) return status;
+  RETURN_IF_ERROR(env_->CreateDirs(options_.dir));
   const std::string dir = absl::StrCat(options_.dir, "/", ++snapshots_created_);
   auto created = Create(dir, min_slot);
   if (!created.ok()) {
@@ -86,15 +87,14 @@ absl::StatusOr<std::shared_ptr<const SnapshotSource>> SnapshotStore::Open(Slot m
 
 absl::StatusOr<std::shared_ptr<const SnapshotStore::Snapshot>> SnapshotStore::Create(
     const std::string& dir, Slot min_slot) {
-  const auto slot = checkpoint_(dir);
-  if (!slot.ok()) return slot.status();
-  if (*slot < min_slot) {
+  ASSIGN_OR_RETURN(const auto slot, checkpoint_(dir));
+  if (slot < min_slot) {
     return absl::FailedPreconditionError(absl::StrCat(
-        "applied slot ", slot->value(), " is below the requested slot ", min_slot.value()));
+        "applied slot ", slot.value(), " is below the requested slot ", min_slot.value()));
   }
-  auto descriptor = storage::DescribeSnapshot(env_, dir, options_.cluster, *slot, &stopping_);
-  if (!descriptor.ok()) return descriptor.status();
-  return std::make_shared<const Snapshot>(env_, dir, options_.chunk_bytes, *std::move(descriptor),
+  ASSIGN_OR_RETURN(auto descriptor,
+                   storage::DescribeSnapshot(env_, dir, options_.cluster, slot, &stopping_));
+  return std::make_shared<const Snapshot>(env_, dir, options_.chunk_bytes, std::move(descriptor),
                                           clock_->Monotonic() + options_.idle_timeout);
 }
 

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "common/base/status_macros.h"
 #include "services/kv/lease/leases.h"
 #include "services/kv/mvcc/versions.h"
 
@@ -122,15 +123,14 @@ absl::StatusOr<bool> CanAccessLeaseKeys(const User& user, const RequiredAccess::
   if (keys.lease != 0)  // Lease ID 0 stands for all leases.
     return ContainsAllLeaseKeys(permitted_keys, versions, keys.lease, keys.grant_id);
   for (int64_t after_id = 0;;) {
-    const auto leases = ListLeases(versions, after_id, kLeasesPerPage);
-    if (!leases.ok()) return leases.status();
-    for (const Lease& lease : *leases) {
+    ASSIGN_OR_RETURN(const auto leases, ListLeases(versions, after_id, kLeasesPerPage));
+    for (const Lease& lease : leases) {
       const absl::StatusOr<bool> all_keys_permitted =
           ContainsAllLeaseKeys(permitted_keys, versions, lease.id, lease.grant_id);
       if (!all_keys_permitted.ok() || !*all_keys_permitted) return all_keys_permitted;
     }
-    if (leases->size() < kLeasesPerPage) return true;
-    after_id = leases->back().id;
+    if (leases.size() < kLeasesPerPage) return true;
+    after_id = leases.back().id;
   }
 }
 
@@ -171,9 +171,8 @@ absl::StatusOr<Error> CheckAccess(const AuthStore& auth, const Principal& princi
     if (!PermittedKeys(*user, keys.type).Covers(keys.span)) return Error::kPermissionDenied;
   }
   for (const RequiredAccess::LeaseKeys& keys : access.leases) {
-    const absl::StatusOr<bool> permitted = CanAccessLeaseKeys(*user, keys, versions);
-    if (!permitted.ok()) return permitted.status();
-    if (!*permitted) return Error::kPermissionDenied;
+    ASSIGN_OR_RETURN(const bool permitted, CanAccessLeaseKeys(*user, keys, versions));
+    if (!permitted) return Error::kPermissionDenied;
   }
   return Error::kNone;
 }

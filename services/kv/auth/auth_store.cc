@@ -5,6 +5,7 @@
 #include <variant>
 
 #include "common/base/bytes.h"
+#include "common/base/status_macros.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/mvcc/versions.h"
 
@@ -243,10 +244,9 @@ bool AuthStore::Decode(absl::string_view bytes) {
 
 absl::StatusOr<AuthStore> AuthStore::Load(const storage::EngineReader& reader) {
   std::string bytes;
-  const absl::StatusOr<bool> found = reader.Get(storage::Column::kMeta, kAuthKey, &bytes);
-  if (!found.ok()) return found.status();
+  ASSIGN_OR_RETURN(const bool found, reader.Get(storage::Column::kMeta, kAuthKey, &bytes));
   AuthStore auth;
-  if (*found && !auth.Decode(bytes)) return CorruptRecordError("auth store", kAuthKey);
+  if (found && !auth.Decode(bytes)) return CorruptRecordError("auth store", kAuthKey);
   return auth;
 }
 

@@ -4,6 +4,8 @@
 #include <string>
 #include <utility>
 
+#include "common/base/status_macros.h"
+
 namespace synod::kv {
 namespace {
 
@@ -17,10 +19,9 @@ LeaderBallot BallotOf(const CommandHeader& header) {
 
 absl::StatusOr<LeaseState> ReadLeaseState(const Versions& versions) {
   std::string bytes;
-  const absl::StatusOr<bool> found = versions.GetMeta(kLeaseStateKey, &bytes);
-  if (!found.ok()) return found.status();
+  ASSIGN_OR_RETURN(const bool found, versions.GetMeta(kLeaseStateKey, &bytes));
   LeaseState state;
-  if (*found && !DecodeLeaseState(bytes, &state)) {
+  if (found && !DecodeLeaseState(bytes, &state)) {
     return CorruptRecordError("lease state", kLeaseStateKey);
   }
   return state;
@@ -84,9 +85,7 @@ absl::Status WalkLeaseIndex(const Versions& versions, const LeaseRecord& lease, 
       return FindDeletionPosition(buckets.DeletionsAt(key), version) != Position() || visit(key);
     };
     const std::string begin = LeaseIndexKey(lease.id, lease.grant_id, span.lower);
-    if (absl::Status status = versions.WalkMeta(begin, end, visit_record); !status.ok()) {
-      return status;
-    }
+    RETURN_IF_ERROR(versions.WalkMeta(begin, end, visit_record));
     if (record_count <= kIndexRecordsPerSeek || !SkipDeadBuckets(buckets, span))
       return corruption_status;
   }
@@ -96,32 +95,27 @@ absl::Status WalkLeaseIndex(const Versions& versions, const LeaseRecord& lease, 
 }  // namespace
 
 absl::StatusOr<std::optional<Lease>> FindLease(const Versions& versions, int64_t id) {
-  const absl::StatusOr<std::optional<LeaseRecord>> record = ReadLease(versions, id);
-  if (!record.ok()) return record.status();
-  if (!record->has_value()) return std::nullopt;
-  const absl::StatusOr<LeaseState> state = ReadLeaseState(versions);
-  if (!state.ok()) return state.status();
-  return ToLease(**record, state->time_ms);
+  ASSIGN_OR_RETURN(const std::optional<LeaseRecord> record, ReadLease(versions, id));
+  if (!record.has_value()) return std::nullopt;
+  ASSIGN_OR_RETURN(const LeaseState state, ReadLeaseState(versions));
+  return ToLease(*record, state.time_ms);
 }
 
 absl::StatusOr<std::vector<Lease>> ListLeases(const Versions& versions, int64_t after_id,
                                               size_t limit) {
-  const absl::StatusOr<LeaseState> state = ReadLeaseState(versions);
-  if (!state.ok()) return state.status();
+  ASSIGN_OR_RETURN(const LeaseState state, ReadLeaseState(versions));
   std::vector<Lease> leases;
   absl::Status corruption_status;
-  const absl::Status status =
-      versions.WalkMeta(LeaseKey(after_id) + '\0', LeaseKeysEnd(),
-                        [&](absl::string_view key, absl::string_view bytes) {
-                          LeaseRecord record;
-                          if (!DecodeLease(key, bytes, &record)) {
-                            corruption_status = CorruptRecordError("lease", key);
-                            return false;
-                          }
-                          leases.push_back(ToLease(record, state->time_ms));
-                          return leases.size() < limit;
-                        });
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(versions.WalkMeta(LeaseKey(after_id) + '\0', LeaseKeysEnd(),
+                                    [&](absl::string_view key, absl::string_view bytes) {
+                                      LeaseRecord record;
+                                      if (!DecodeLease(key, bytes, &record)) {
+                                        corruption_status = CorruptRecordError("lease", key);
+                                        return false;
+                                      }
+                                      leases.push_back(ToLease(record, state.time_ms));
+                                      return leases.size() < limit;
+                                    }));
   if (!corruption_status.ok()) return corruption_status;
   return leases;
 }
@@ -135,30 +129,27 @@ absl::Status WalkLeaseKeys(const Versions& versions, int64_t id,
 
 absl::StatusOr<bool> ContainsAllLeaseKeys(const KeySet& allowed_keys, const Versions& versions,
                                           int64_t id, int64_t grant_id) {
-  const absl::StatusOr<std::optional<LeaseRecord>> lease =
-      ReadLeaseIfGrantMatches(versions, id, grant_id);
-  if (!lease.ok()) return lease.status();
-  if (!lease->has_value()) return true;
+  ASSIGN_OR_RETURN(const std::optional<LeaseRecord> lease,
+                   ReadLeaseIfGrantMatches(versions, id, grant_id));
+  if (!lease.has_value()) return true;
   // Look for the lease's keys only in the gaps between the allowed ranges. Scanning the allowed
   // ranges could be slow, because they may contain the records of many deleted keys.
   for (auto gap = allowed_keys.NextGap(""); gap.has_value();
        gap = allowed_keys.NextGap(gap->upper)) {
     bool found = false;
-    const absl::Status status = WalkLeaseIndex(versions, **lease, *gap, [&](absl::string_view) {
+    RETURN_IF_ERROR(WalkLeaseIndex(versions, *lease, *gap, [&](absl::string_view) {
       found = true;
       return false;
-    });
-    if (!status.ok()) return status;
+    }));
     if (found || gap->upper.empty()) return !found;
   }
   return true;
 }
 
 absl::StatusOr<LeaseGrantResponse> GrantLease(WriteSet& writes, const LeaseGrantRequest& request) {
-  absl::StatusOr<LeaseState> state = ReadLeaseState(writes);
-  if (!state.ok()) return state.status();
-  const LeaseRecord lease{.id = request.id, .grant_id = ++state->last_grant_id, .ttl = request.ttl};
-  writes.PutMeta(kLeaseStateKey, EncodeLeaseState(*state));
+  ASSIGN_OR_RETURN(LeaseState state, ReadLeaseState(writes));
+  const LeaseRecord lease{.id = request.id, .grant_id = ++state.last_grant_id, .ttl = request.ttl};
+  writes.PutMeta(kLeaseStateKey, EncodeLeaseState(state));
   writes.PutMeta(LeaseKey(lease.id), EncodeLease(lease));
   return LeaseGrantResponse{.id = lease.id, .ttl = lease.ttl, .grant_id = lease.grant_id};
 }
@@ -166,21 +157,20 @@ absl::StatusOr<LeaseGrantResponse> GrantLease(WriteSet& writes, const LeaseGrant
 absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes, Mutation& mutation,
                                                                const LeaseRevokeRequest& request,
                                                                const ClusterVersionRules& rules) {
-  absl::StatusOr<std::optional<LeaseRecord>> found =
-      ReadLeaseIfGrantMatches(writes, request.id, request.grant_id);
-  if (!found.ok()) return found.status();
-  if (!found->has_value()) {
+  ASSIGN_OR_RETURN(std::optional<LeaseRecord> found,
+                   ReadLeaseIfGrantMatches(writes, request.id, request.grant_id));
+  if (!found.has_value()) {
     if (request.grant_id == 0) return std::nullopt;
     return LeaseRevokeResponse{.id = request.id, .grant_id = request.grant_id};
   }
-  LeaseRecord& lease = **found;
+  LeaseRecord& lease = *found;
   const int64_t max_keys =
       request.allow_large ? rules.max_keys_per_command : rules.max_small_lease_keys;
 
   std::vector<std::string> keys;
   size_t key_bytes = 0;
   std::string first_remaining_key;  // the first key that does not fit in this batch
-  absl::Status status = WalkLeaseIndex(writes, lease, {}, [&](absl::string_view key) {
+  RETURN_IF_ERROR(WalkLeaseIndex(writes, lease, {}, [&](absl::string_view key) {
     if (std::ssize(keys) == max_keys || key_bytes >= rules.max_revoked_key_bytes) {
       first_remaining_key = std::string(key);
       return false;
@@ -188,14 +178,12 @@ absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes,
     keys.emplace_back(key);
     key_bytes += key.size();
     return true;
-  });
-  if (!status.ok()) return status;
+  }));
   LeaseRevokeResponse response{
       .id = lease.id, .more = !first_remaining_key.empty(), .grant_id = lease.grant_id};
   if (response.more && !request.allow_large) return response;
 
-  status = mutation.DeleteLeaseKeys(lease.id, keys, first_remaining_key);
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(mutation.DeleteLeaseKeys(lease.id, keys, first_remaining_key));
   response.keys = std::ssize(keys);
   if (response.more) {
     lease.first_key = std::move(first_remaining_key);
@@ -208,28 +196,25 @@ absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes,
 
 absl::StatusOr<bool> IsFromLeaseLeader(const Versions& versions, const CommandHeader& header) {
   if (header.ballot_round == 0) return true;
-  const absl::StatusOr<LeaseState> state = ReadLeaseState(versions);
-  if (!state.ok()) return state.status();
-  return BallotOf(header) == state->ballot;
+  ASSIGN_OR_RETURN(const LeaseState state, ReadLeaseState(versions));
+  return BallotOf(header) == state.ballot;
 }
 
 absl::StatusOr<std::optional<LeaseCheckpointResponse>> CheckpointLeases(
     WriteSet& writes, const CommandHeader& header, const LeaseCheckpointRequest& request) {
-  absl::StatusOr<LeaseState> state = ReadLeaseState(writes);
-  if (!state.ok()) return state.status();
-  if (BallotOf(header) < state->ballot) return std::nullopt;
-  state->ballot = BallotOf(header);
-  state->time_ms = std::max(state->time_ms, request.time_ms);
-  writes.PutMeta(kLeaseStateKey, EncodeLeaseState(*state));
+  ASSIGN_OR_RETURN(LeaseState state, ReadLeaseState(writes));
+  if (BallotOf(header) < state.ballot) return std::nullopt;
+  state.ballot = BallotOf(header);
+  state.time_ms = std::max(state.time_ms, request.time_ms);
+  writes.PutMeta(kLeaseStateKey, EncodeLeaseState(state));
   for (const LeaseCheckpointRequest::Deadline& deadline : request.leases) {
-    absl::StatusOr<std::optional<LeaseRecord>> lease =
-        ReadLeaseIfGrantMatches(writes, deadline.id, deadline.grant_id);
-    if (!lease.ok()) return lease.status();
-    if (!lease->has_value()) continue;
-    (*lease)->deadline_ms = deadline.time_ms;
-    writes.PutMeta(LeaseKey(deadline.id), EncodeLease(**lease));
+    ASSIGN_OR_RETURN(std::optional<LeaseRecord> lease,
+                     ReadLeaseIfGrantMatches(writes, deadline.id, deadline.grant_id));
+    if (!lease.has_value()) continue;
+    lease->deadline_ms = deadline.time_ms;
+    writes.PutMeta(LeaseKey(deadline.id), EncodeLease(*lease));
   }
-  return LeaseCheckpointResponse{state->time_ms};
+  return LeaseCheckpointResponse{state.time_ms};
 }
 
 }  // namespace synod::kv

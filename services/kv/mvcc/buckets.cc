@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "common/base/status_macros.h"
 #include "services/kv/mvcc/versions.h"
 
 namespace synod::kv {
@@ -234,9 +235,7 @@ absl::Status Buckets::SplitAt(const Versions& versions, absl::string_view key) {
   const Location location = Locate(key);
   if (*At(location).lower == key) return absl::OkStatus();
   std::vector<Bucket> parts;
-  const absl::Status status =
-      Split(versions, {.split_key = key}, At(location), UpperBoundOf(location), parts);
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(Split(versions, {.split_key = key}, At(location), UpperBoundOf(location), parts));
   const Bucket empty_bucket{.lower = parts.back().lower};
   undo_log_.push_back({At(location)});
   undo_log_.push_back({empty_bucket, /*is_new=*/true});
@@ -294,8 +293,7 @@ absl::Status Buckets::Write(const Versions& versions, uint32_t max_keys,
   // Iterate backward, so that splitting a chunk does not shift the unvisited chunks.
   for (size_t chunk = chunks_.size(); chunk-- > 0;) {
     if (!chunks_[chunk]->is_dirty) continue;
-    const absl::Status status = RebalanceBuckets(versions, max_keys, chunk, batch);
-    if (!status.ok()) return status;
+    RETURN_IF_ERROR(RebalanceBuckets(versions, max_keys, chunk, batch));
     RebalanceChunk(chunk);
   }
   return absl::OkStatus();
@@ -316,9 +314,8 @@ absl::Status Buckets::RebalanceBuckets(const Versions& versions, uint32_t max_ke
     if (bucket.total_keys > max_keys) {
       const SplitPoints equal_parts{.keys_per_part =
                                         bucket.total_keys / (2 * bucket.total_keys / max_keys) + 1};
-      const absl::Status status =
-          Split(versions, equal_parts, bucket, UpperBoundOf({chunk, i}), balanced_buckets);
-      if (!status.ok()) return status;
+      RETURN_IF_ERROR(
+          Split(versions, equal_parts, bucket, UpperBoundOf({chunk, i}), balanced_buckets));
     } else if (!balanced_buckets.empty() && can_merge(balanced_buckets.back(), bucket)) {
       balanced_buckets.back().total_keys += bucket.total_keys;
       balanced_buckets.back().live_keys += bucket.live_keys;

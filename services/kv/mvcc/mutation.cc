@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "common/base/status_macros.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/mvcc/skip_path.h"
 #include "services/kv/mvcc/versions.h"
@@ -26,9 +27,8 @@ Version WithoutCopyOfValue(Version version) {
 absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudget& budget) {
   std::string bytes;
   NewestRecord current;
-  const absl::StatusOr<bool> found = writes_.GetNewest(request.key, &bytes);
-  if (!found.ok()) return found.status();
-  if (*found && !DecodeNewest(bytes, &current))
+  ASSIGN_OR_RETURN(const bool found, writes_.GetNewest(request.key, &bytes));
+  if (found && !DecodeNewest(bytes, &current))
     return CorruptRecordError("version record", request.key);
   const Version& old_version = current.version;
   const Deletions* deletions = writes_.buckets().DeletionsAt(request.key);
@@ -39,8 +39,7 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudg
   if (request.prev_kv && key_exists) {
     ValueReader values(writes_);
     Version previous = old_version;
-    const absl::Status status = values.Fetch(request.key, &previous);
-    if (!status.ok()) return status;
+    RETURN_IF_ERROR(values.Fetch(request.key, &previous));
     response.prev_kv = ToKeyValue(request.key, previous);
     if (!budget.ChargeResponse(*response.prev_kv)) return response;
   }
@@ -53,9 +52,7 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudg
   if (key_exists && new_version.lease == old_version.lease) {
     new_version.grant_id = old_version.grant_id;
   } else if (new_version.lease != 0) {
-    const absl::StatusOr<int64_t> lease_grant_id = AttachToLease(new_version.lease, request.key);
-    if (!lease_grant_id.ok()) return lease_grant_id.status();
-    new_version.grant_id = *lease_grant_id;
+    ASSIGN_OR_RETURN(new_version.grant_id, AttachToLease(new_version.lease, request.key));
   }
   if (request.ignore_value) {
     new_version.value = old_version.value;
@@ -65,18 +62,16 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudg
     new_version.value = request.value;
   }
   writes_.StoreValue(request.key, new_version);
-  const absl::Status status = Write(request.key, *found ? &current : nullptr, new_version);
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(Write(request.key, found ? &current : nullptr, new_version));
   ++change_count_;
   return response;
 }
 
 absl::StatusOr<int64_t> Mutation::AttachToLease(int64_t lease, const std::string& key) {
-  absl::StatusOr<std::optional<LeaseRecord>> found = ReadLease(writes_, lease);
-  if (!found.ok()) return found.status();
-  if (!found->has_value())
+  ASSIGN_OR_RETURN(std::optional<LeaseRecord> found, ReadLease(writes_, lease));
+  if (!found.has_value())
     return CorruptRecordError("version record (its lease does not exist)", key);
-  LeaseRecord& record = **found;
+  LeaseRecord& record = *found;
   if (key < record.first_key) {
     record.first_key = key;
     writes_.PutMeta(LeaseKey(lease), EncodeLease(record));
@@ -89,12 +84,11 @@ absl::StatusOr<DeleteRangeResponse> Mutation::DeleteRange(const DeleteRangeReque
   DeleteRangeResponse response;
   const KeyRange range{request.key, request.range_end};
   if (request.prev_kv) {
-    const absl::Status status = WalkLiveKeys(
-        writes_, range, {.fetch_values = true}, [&](absl::string_view key, const Version& version) {
-          response.prev_kvs.push_back(ToKeyValue(key, version));
-          return budget.ChargeResponse(response.prev_kvs.back());
-        });
-    if (!status.ok()) return status;
+    RETURN_IF_ERROR(WalkLiveKeys(writes_, range, {.fetch_values = true},
+                                 [&](absl::string_view key, const Version& version) {
+                                   response.prev_kvs.push_back(ToKeyValue(key, version));
+                                   return budget.ChargeResponse(response.prev_kvs.back());
+                                 }));
     if (budget.error() != Error::kNone) return response;
   }
 
@@ -102,12 +96,10 @@ absl::StatusOr<DeleteRangeResponse> Mutation::DeleteRange(const DeleteRangeReque
   if (span.empty() || !budget.ChargeKeys(budget.costs().range)) return response;
   const Buckets::CoveredRange covered = writes_.buckets().FindCoveredRange(span.lower, span.upper);
   const auto [left_edge, right_edge] = EdgesOf(span, covered);
-  const absl::StatusOr<int64_t> left_deleted_count = DeleteRangeEdge(left_edge, next_position());
-  if (!left_deleted_count.ok()) return left_deleted_count.status();
+  ASSIGN_OR_RETURN(const int64_t left_deleted_count, DeleteRangeEdge(left_edge, next_position()));
   if (covered.live_keys > 0) writes_.DeleteCoveredRange(covered, next_position());
-  const absl::StatusOr<int64_t> right_deleted_count = DeleteRangeEdge(right_edge, next_position());
-  if (!right_deleted_count.ok()) return right_deleted_count.status();
-  response.deleted = *left_deleted_count + covered.live_keys + *right_deleted_count;
+  ASSIGN_OR_RETURN(const int64_t right_deleted_count, DeleteRangeEdge(right_edge, next_position()));
+  response.deleted = left_deleted_count + covered.live_keys + right_deleted_count;
   if (response.deleted > 0) ++change_count_;
   // All replicas must charge the same amount to the budget. Their bucket boundaries may differ, so
   // estimate the number of individual deletes instead of counting them.
@@ -146,7 +138,7 @@ absl::Status Mutation::DeleteLeaseKeys(int64_t lease, absl::Span<const std::stri
     return writes_.DeleteLeaseKeys(lease, keys, upper, position);
   }
   for (const std::string& key : keys) {
-    if (absl::Status status = Delete(key, position); !status.ok()) return status;
+    RETURN_IF_ERROR(Delete(key, position));
   }
   return absl::OkStatus();
 }
@@ -154,9 +146,8 @@ absl::Status Mutation::DeleteLeaseKeys(int64_t lease, absl::Span<const std::stri
 absl::Status Mutation::Delete(absl::string_view key, Position position) {
   std::string bytes;
   NewestRecord current;
-  const absl::StatusOr<bool> found = writes_.GetNewest(key, &bytes);
-  if (!found.ok()) return found.status();
-  if (!*found || !DecodeNewest(bytes, &current)) return CorruptRecordError("version record", key);
+  ASSIGN_OR_RETURN(const bool found, writes_.GetNewest(key, &bytes));
+  if (!found || !DecodeNewest(bytes, &current)) return CorruptRecordError("version record", key);
   return Write(key, &current, {.position = position});
 }
 

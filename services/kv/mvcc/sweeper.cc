@@ -5,6 +5,7 @@
 #include <utility>
 #include <vector>
 
+#include "common/base/status_macros.h"
 #include "services/kv/mvcc/buckets.h"
 #include "services/kv/mvcc/versions.h"
 
@@ -63,9 +64,8 @@ bool Sweeper::MaybeStartPass(Revision compact_revision, absl::string_view first_
 absl::Status Sweeper::SweepKeys(Revision compact_revision, WriteSet& writes) {
   if (!MaybeStartPass(compact_revision, kFirstKey, key_pass_)) return absl::OkStatus();
   for (int remaining_records = kSweepBatchSize; key_pass_.in_progress && remaining_records > 0;) {
-    const absl::StatusOr<bool> has_more = SweepBucket(compact_revision, writes, remaining_records);
-    if (!has_more.ok()) return has_more.status();
-    key_pass_.in_progress = *has_more;
+    ASSIGN_OR_RETURN(key_pass_.in_progress,
+                     SweepBucket(compact_revision, writes, remaining_records));
   }
   return absl::OkStatus();
 }
@@ -82,7 +82,7 @@ absl::StatusOr<bool> Sweeper::SweepBucket(Revision compact_revision, WriteSet& w
   absl::Status decode_status;
   const std::string start_key(std::max(bucket.lower, absl::string_view(key_pass_.next_key)));
   key_pass_.next_key = std::string(bucket.upper);
-  const absl::Status status = writes.WalkNewest(
+  RETURN_IF_ERROR(writes.WalkNewest(
       start_key, bucket.upper, [&](absl::string_view key, absl::string_view bytes) {
         if (remaining_records == 0) {
           key_pass_.next_key = std::string(key);
@@ -102,8 +102,7 @@ absl::StatusOr<bool> Sweeper::SweepBucket(Revision compact_revision, WriteSet& w
         }
         --remaining_records;
         return true;
-      });
-  if (!status.ok()) return status;
+      }));
   if (!decode_status.ok()) return decode_status;
   for (const DeadKey& entry : dead_keys) writes.EraseNewest(entry.key, entry.version);
   return !key_pass_.next_key.empty();

@@ -4,6 +4,8 @@
 #include <utility>
 #include <vector>
 
+#include "common/base/status_macros.h"
+
 namespace synod::kv {
 namespace {
 
@@ -45,13 +47,11 @@ void ValueCollector::Resume() {
 absl::Status ValueCollector::Step(RevisionBounds bounds, WriteSet& writes) {
   scan_->step_budget = static_cast<int64_t>(options_.file_bytes / kStepsPerFile) + 1;
   if (!scan_->last_revision) {
-    const absl::StatusOr<bool> is_done = ScanNewest(writes);
-    if (!is_done.ok()) return is_done.status();
-    if (*is_done) scan_->last_revision = bounds.revision;
+    ASSIGN_OR_RETURN(const bool is_done, ScanNewest(writes));
+    if (is_done) scan_->last_revision = bounds.revision;
   } else {
-    const absl::StatusOr<bool> is_done = ScanHistory(bounds.compact_revision, writes);
-    if (!is_done.ok()) return is_done.status();
-    if (*is_done) FinishScan(writes);
+    ASSIGN_OR_RETURN(const bool is_done, ScanHistory(bounds.compact_revision, writes));
+    if (is_done) FinishScan(writes);
   }
   // Puts with `ignore_value` have multiplied the references since they were counted.
   if (scan_ && scan_->remaining_copy_bytes < 0) Start(mode_);
@@ -62,7 +62,7 @@ absl::StatusOr<bool> ValueCollector::ScanNewest(WriteSet& writes) {
   std::vector<std::pair<std::string, std::string>> updated_records;
   absl::StatusOr<bool> is_done = true;
   const std::string first_key = std::exchange(scan_->next_key, {});
-  const absl::Status status =
+  RETURN_IF_ERROR(
       writes.WalkNewest(first_key, {}, [&](absl::string_view key, absl::string_view bytes) {
         if (scan_->step_budget <= 0) {
           scan_->next_key = std::string(key);
@@ -77,8 +77,7 @@ absl::StatusOr<bool> ValueCollector::ScanNewest(WriteSet& writes) {
         if (!has_changed.ok()) is_done = has_changed.status();
         if (has_changed.value_or(false)) updated_records.emplace_back(key, EncodeNewest(newest));
         return is_done.ok();
-      });
-  if (!status.ok()) return status;
+      }));
   for (auto& [key, bytes] : updated_records) writes.RewriteNewest(key, std::move(bytes));
   return is_done;
 }

@@ -8,6 +8,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
+#include "common/base/status_macros.h"
 
 namespace synod::kv {
 namespace {
@@ -27,8 +28,7 @@ absl::StatusOr<bool> FindOlderVersion(const Versions& versions, absl::string_vie
                                       std::string* bytes) {
   Position position = start;
   while (true) {
-    absl::Status status = versions.GetHistory(position, key, bytes);
-    if (!status.ok()) return status;
+    RETURN_IF_ERROR(versions.GetHistory(position, key, bytes));
     HistoryRecord record;
     if (!DecodeHistory(*bytes, &record)) {
       return CorruptRecordError("history record", HistoryKey(position, key));
@@ -138,9 +138,8 @@ absl::Status EngineVersions::Walk(Column column, absl::string_view lower, absl::
 absl::Status EngineVersions::GetHistory(Position position, absl::string_view key,
                                         std::string* bytes) const {
   const std::string history_key = HistoryKey(position, key);
-  absl::StatusOr<bool> found = reader_.Get(Column::kHistory, history_key, bytes);
-  if (!found.ok()) return found.status();
-  if (*found) return absl::OkStatus();
+  ASSIGN_OR_RETURN(bool found, reader_.Get(Column::kHistory, history_key, bytes));
+  if (found) return absl::OkStatus();
   if (position.revision <= dropped_revision_.load()) {
     return absl::OutOfRangeError(
         absl::StrCat("revision ", position.revision, " has been compacted"));
@@ -152,9 +151,8 @@ absl::Status EngineVersions::GetHistory(Position position, absl::string_view key
 absl::Status EngineVersions::GetValue(Position position, absl::string_view key,
                                       std::string* value) const {
   const std::string value_key = HistoryKey(position, key);
-  const absl::StatusOr<bool> found = reader_.Get(Column::kValues, value_key, value);
-  if (!found.ok()) return found.status();
-  if (*found) return absl::OkStatus();
+  ASSIGN_OR_RETURN(const bool found, reader_.Get(Column::kValues, value_key, value));
+  if (found) return absl::OkStatus();
   return absl::DataLossError(absl::StrCat("value missing at key ", absl::CHexEscape(value_key)));
 }
 
@@ -198,7 +196,7 @@ absl::Status ValueReader::Fetch(absl::string_view key, Version* version) {
   if (address.empty() || !version->value.empty()) return absl::OkStatus();
   if (address.file != buffered_.file || address.offset < buffered_.offset ||
       address.end() > buffered_.end()) {
-    if (absl::Status status = FillBuffer(address); !status.ok()) return status;
+    RETURN_IF_ERROR(FillBuffer(address));
   }
   used_bytes_ += address.size;
   const auto value = storage::ParseValueRecord(
@@ -215,9 +213,7 @@ absl::Status ValueReader::FillBuffer(storage::ValueExtent address) {
   if (is_sequential) {
     address.size += static_cast<uint32_t>(std::min(2 * used_bytes_, kMaxReadAheadBytes));
   }
-  absl::StatusOr<std::string> bytes = versions_.ReadValues(address);
-  if (!bytes.ok()) return bytes.status();
-  buffer_ = *std::move(bytes);
+  ASSIGN_OR_RETURN(buffer_, versions_.ReadValues(address));
   buffered_ = {address.file, address.offset, static_cast<uint32_t>(buffer_.size())};
   used_bytes_ = 0;
   return absl::OkStatus();
@@ -226,9 +222,8 @@ absl::Status ValueReader::FillBuffer(storage::ValueExtent address) {
 absl::StatusOr<std::optional<LeaseRecord>> ReadLease(const Versions& versions, int64_t id) {
   const std::string key = LeaseKey(id);
   std::string bytes;
-  const absl::StatusOr<bool> found = versions.GetMeta(key, &bytes);
-  if (!found.ok()) return found.status();
-  if (!*found) return std::nullopt;
+  ASSIGN_OR_RETURN(const bool found, versions.GetMeta(key, &bytes));
+  if (!found) return std::nullopt;
   LeaseRecord lease;
   if (!DecodeLease(key, bytes, &lease)) return CorruptRecordError("lease", key);
   return lease;
@@ -248,10 +243,9 @@ absl::Status WalkLiveKeys(const Versions& versions, KeyRange range, const ReadOp
                           VersionVisitor visit) {
   if (!range.range_end.empty()) return WalkLiveKeysInSpan(versions, SpanOf(range), options, visit);
   std::string bytes;
-  const absl::StatusOr<bool> found = versions.GetNewest(range.key, &bytes);
-  if (!found.ok()) return found.status();
+  ASSIGN_OR_RETURN(const bool found, versions.GetNewest(range.key, &bytes));
   LiveKeyVisitor visitor(versions, options, visit);
-  if (*found) visitor(range.key, bytes, versions.buckets().DeletionsAt(range.key));
+  if (found) visitor(range.key, bytes, versions.buckets().DeletionsAt(range.key));
   return visitor.status();
 }
 
@@ -277,12 +271,11 @@ namespace {
 absl::StatusOr<int64_t> CountByWalking(const Versions& versions, const Span& span,
                                        const ReadOptions& options) {
   int64_t count = 0;
-  const absl::Status status =
+  RETURN_IF_ERROR(
       WalkLiveKeysInSpan(versions, span, options, [&](absl::string_view, const Version&) {
         ++count;
         return options.budget == nullptr || options.budget->ChargeKeys(1);
-      });
-  if (!status.ok()) return status;
+      }));
   return count;
 }
 
@@ -345,14 +338,13 @@ absl::StatusOr<int64_t> CountLiveKeys(const Versions& versions, KeyRange range,
   const Buckets::CoveredRange covered = versions.buckets().FindCoveredRange(span.lower, span.upper);
   int64_t count = covered.live_keys;
   for (const Span& edge : EdgesOf(span, covered)) {
-    const absl::StatusOr<int64_t> edge_count = CountByWalking(versions, edge, {});
-    if (!edge_count.ok()) return edge_count;
-    count += *edge_count;
+    ASSIGN_OR_RETURN(const int64_t edge_count, CountByWalking(versions, edge, {}));
+    count += edge_count;
   }
   if (read_bound == kNewest) return count;
-  const auto delta = CountDeltaSince(versions, span, read_bound, covered.live_keys);
-  if (!delta.ok()) return delta.status();
-  return *delta ? count + **delta : CountByWalking(versions, span, {.read_bound = read_bound});
+  ASSIGN_OR_RETURN(const auto delta,
+                   CountDeltaSince(versions, span, read_bound, covered.live_keys));
+  return delta ? count + *delta : CountByWalking(versions, span, {.read_bound = read_bound});
 }
 
 }  // namespace synod::kv

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "common/base/bytes.h"
+#include "common/base/status_macros.h"
 
 namespace synod::kv {
 
@@ -150,12 +151,11 @@ absl::StatusOr<std::string> WriteSet::ReadValues(storage::ValueExtent extent) co
 
 absl::Status WriteSet::WalkHistory(Position from, Position to, HistoryVisitor visit) const {
   bool stopped = false;
-  const absl::Status status = stored_.WalkHistory(
+  RETURN_IF_ERROR(stored_.WalkHistory(
       from, to, [&](Position position, absl::string_view key, const HistoryRecord& record) {
         stopped = !visit(position, key, record);
         return !stopped;
-      });
-  if (!status.ok()) return status;
+      }));
   for (const Record& pending : history_) {
     Position position;
     absl::string_view key;
@@ -260,7 +260,7 @@ absl::Status WriteSet::BulkDelete(absl::string_view lower, absl::string_view upp
 absl::Status WriteSet::DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys,
                                        absl::string_view upper, Position position) {
   if (!upper.empty()) {
-    if (absl::Status status = buckets_.SplitAt(*this, upper); !status.ok()) return status;
+    RETURN_IF_ERROR(buckets_.SplitAt(*this, upper));
   }
   buckets_.DeleteLeaseKeys(lease, keys, position);
   while (!keys.empty()) {
@@ -296,8 +296,7 @@ absl::StatusOr<std::unique_ptr<storage::EngineBatch>> WriteSet::MakeBatch(
   batch->AppendValues(value_records_);
   for (const uint64_t file : deleted_value_files_) batch->DeleteValueFile(file);
   AddToBatch(*batch, Column::kCurrent, newest_);
-  const absl::Status status = buckets_.Write(*this, max_bucket_keys, *batch);
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(buckets_.Write(*this, max_bucket_keys, *batch));
   return batch;
 }
 

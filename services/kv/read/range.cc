@@ -4,6 +4,7 @@
 #include <limits>
 #include <utility>
 
+#include "common/base/status_macros.h"
 #include "services/kv/command/validate.h"
 
 namespace synod::kv {
@@ -211,21 +212,17 @@ absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const Range
   RangeCollector collector(versions, request, budget, sink);
   if (!IsPointRead(request) && !budget.ChargeKeys(budget.costs().range)) return response;
   bool visited_all_keys = true;
-  absl::Status status = WalkLiveKeys(versions, range, {.read_bound = read_bound, .budget = &budget},
-                                     [&](absl::string_view key, const Version& version) {
-                                       visited_all_keys =
-                                           !request.count_only && !collector.is_full();
-                                       if (!visited_all_keys) return false;
-                                       ++response.count;
-                                       return collector.Add(key, version);
-                                     });
-  if (status.ok()) status = collector.status();
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(WalkLiveKeys(versions, range, {.read_bound = read_bound, .budget = &budget},
+                               [&](absl::string_view key, const Version& version) {
+                                 visited_all_keys = !request.count_only && !collector.is_full();
+                                 if (!visited_all_keys) return false;
+                                 ++response.count;
+                                 return collector.Add(key, version);
+                               }));
+  RETURN_IF_ERROR(collector.status());
   response.more = collector.Finish();
   if (visited_all_keys || request.skip_count) return response;
-  const absl::StatusOr<int64_t> count = CountLiveKeys(versions, range, read_bound, budget);
-  if (!count.ok()) return count.status();
-  response.count = *count;
+  ASSIGN_OR_RETURN(response.count, CountLiveKeys(versions, range, read_bound, budget));
   return response;
 }
 
@@ -246,15 +243,14 @@ absl::StatusOr<bool> EvaluateCompares(const Versions& versions,
     bool compare_holds = true;
     bool is_key_missing = true;
     const ReadOptions options{.fetch_values = compare.target == CompareTarget::kValue};
-    const absl::Status status = WalkLiveKeys(
+    RETURN_IF_ERROR(WalkLiveKeys(
         versions, {compare.key, compare.range_end}, options,
         [&](absl::string_view, const Version& version) {
           is_key_missing = false;
           compare_holds = budget.ChargeKeys(options.fetch_values ? CostOf(version, budget) : 1) &&
                           CompareHolds(compare, version);
           return compare_holds;
-        });
-    if (!status.ok()) return status;
+        }));
     // A missing key has no value, so comparing its value always fails. Its version, revisions, and
     // lease are treated as zero.
     if (is_key_missing)

@@ -6,6 +6,7 @@
 #include <optional>
 #include <string>
 
+#include "common/base/status_macros.h"
 #include "services/kv/mvcc/format.h"
 
 namespace synod::kv {
@@ -125,9 +126,8 @@ absl::StatusOr<uint32_t> HashStore(const Versions& versions, HashedRange range) 
   Hasher hasher;
   hasher.Add(range.revision);
   hasher.Add(range.compact_revision);
-  absl::Status status = HashLiveKeys(versions, range.revision, hasher);
-  if (status.ok()) status = HashHistory(versions, range, hasher);
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(HashLiveKeys(versions, range.revision, hasher));
+  RETURN_IF_ERROR(HashHistory(versions, range, hasher));
   return hasher.Finish();
 }
 

@@ -8,6 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
+#include "common/base/status_macros.h"
 
 namespace synod::node {
 namespace {
@@ -309,7 +310,7 @@ absl::Status ParseGateList(const Flags::Setting& list, GateSettings& gates) {
     if (gate == nullptr || !gate->is_gate()) return UnknownGateError(list, name);
     Flags::Setting setting{std::string(absl::StripAsciiWhitespace(parts.second)),
                            absl::StrCat(list.source, ": ", name)};
-    if (auto status = NormalizeBool(setting); !status.ok()) return status;
+    RETURN_IF_ERROR(NormalizeBool(setting));
     gates[gate->name] = std::move(setting);
   }
   return absl::OkStatus();
@@ -319,14 +320,14 @@ absl::Status ParseGateList(const Flags::Setting& list, GateSettings& gates) {
 absl::StatusOr<GateSettings> FindGates(const Flags& flags) {
   GateSettings gates;
   if (const Flags::Setting* const list = flags.Find("feature-gates")) {
-    if (auto status = ParseGateList(*list, gates); !status.ok()) return status;
+    RETURN_IF_ERROR(ParseGateList(*list, gates));
   }
   for (const EtcdFlag& flag : EtcdFlagTable()) {
     const EtcdFlag* const gate = AliasedGate(flag);
     const Flags::Setting* const found = flags.Find(std::string(flag.name));
     if (gate == nullptr || found == nullptr) continue;
     Flags::Setting setting = *found;
-    if (auto status = NormalizeBool(setting); !status.ok()) return status;
+    RETURN_IF_ERROR(NormalizeBool(setting));
     const Flags::Setting& existing = gates.emplace(gate->name, setting).first->second;
     if (existing.value != setting.value) {
       return absl::InvalidArgumentError(absl::StrCat(setting.source, ": conflicts with ",
@@ -392,20 +393,17 @@ ForeignSyntax EtcdSyntax() {
 
 absl::StatusOr<FeatureGates> CheckEtcdFlags(const Flags& flags,
                                             std::vector<std::string>& warnings) {
-  const absl::StatusOr<GateSettings> gates = FindGates(flags);
-  if (!gates.ok()) return gates.status();
-  for (const auto& [name, setting] : *gates) {
-    if (auto status = CheckSetting(*FindEtcdFlag(name), setting, warnings); !status.ok()) {
-      return status;
-    }
+  ASSIGN_OR_RETURN(const GateSettings gates, FindGates(flags));
+  for (const auto& [name, setting] : gates) {
+    RETURN_IF_ERROR(CheckSetting(*FindEtcdFlag(name), setting, warnings));
   }
   for (const EtcdFlag& flag : EtcdFlagTable()) {
     const Flags::Setting* const setting = flags.Find(std::string(flag.name));
     if (setting == nullptr || flag.support == Support::kAlias) continue;
-    if (auto status = CheckSetting(flag, *setting, warnings); !status.ok()) return status;
+    RETURN_IF_ERROR(CheckSetting(flag, *setting, warnings));
   }
   const auto is_enabled = [&](absl::string_view name) {
-    return gates->contains(name) && gates->at(name).value == "true";
+    return gates.contains(name) && gates.at(name).value == "true";
   };
   return FeatureGates{.initial_corrupt_check = is_enabled("InitialCorruptCheck"),
                       .compact_hash_check = is_enabled("CompactHashCheck")};

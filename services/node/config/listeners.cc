@@ -8,6 +8,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "common/base/status_macros.h"
 #include "common/net/socket.h"
 
 namespace synod::node {
@@ -19,10 +20,9 @@ absl::Status ListenerError(absl::string_view flag, absl::string_view problem) {
 
 absl::Status CheckCanListenOn(const ServerUrl& url) {
   if (!url.is_unix()) return CheckCanListen(url.address.ToString());
-  const absl::StatusOr<int> fd = ListenUnix(url.socket_path);
-  if (!fd.ok()) return fd.status();
+  ASSIGN_OR_RETURN(const int fd, ListenUnix(url.socket_path));
   unlink(url.socket_path.c_str());
-  close(*fd);
+  close(fd);
   return absl::OkStatus();
 }
 
@@ -72,7 +72,7 @@ absl::StatusOr<ListenUrls> ListenerFlags::Parse(bool has_gateway,
       }
     }
   }
-  if (auto status = CheckNoAddressConflicts(tcp_listeners); !status.ok()) return status;
+  RETURN_IF_ERROR(CheckNoAddressConflicts(tcp_listeners));
   auto advertised = ParseServerUrlList(advertised_client.empty() ? client : advertised_client);
   if (!advertised.ok()) {
     return ListenerError("advertise-client-urls", advertised.status().message());
@@ -108,7 +108,7 @@ std::string DefaultAdvertisedPeerUrls(const ListenUrls& urls) {
 absl::Status CheckCanListenOnAll(const ListenUrls& urls) {
   for (const std::vector<ServerUrl>* list : {&urls.client, &urls.peer, &urls.metrics}) {
     for (const ServerUrl& url : *list) {
-      if (auto status = CheckCanListenOn(url); !status.ok()) return status;
+      RETURN_IF_ERROR(CheckCanListenOn(url));
     }
   }
   return absl::OkStatus();

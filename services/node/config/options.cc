@@ -9,6 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
 #include "common/base/byte_size.h"
+#include "common/base/status_macros.h"
 #include "common/config/flags.h"
 #include "common/limits/resource_limits.h"
 #include "common/log/log_outputs.h"
@@ -249,9 +250,7 @@ bool HasHttpsUrl(const std::vector<Url>& urls) {
 }
 
 absl::Status ParseListenerFlags(const RawOptions& raw, NodeOptions& options) {
-  auto urls = raw.listeners.Parse(options.enable_gateway, options.warnings);
-  if (!urls.ok()) return urls.status();
-  options.listen = *std::move(urls);
+  ASSIGN_OR_RETURN(options.listen, raw.listeners.Parse(options.enable_gateway, options.warnings));
   constexpr int64_t kStreamsLimit = std::numeric_limits<uint32_t>::max();
   if (options.max_concurrent_streams < 0 || options.max_concurrent_streams > kStreamsLimit) {
     return FlagError("max-concurrent-streams", absl::StrCat("must be from 0 to ", kStreamsLimit));
@@ -266,10 +265,9 @@ absl::Status ParseListenerFlags(const RawOptions& raw, NodeOptions& options) {
 
 absl::Status ParseEtcdFlags(const Flags& flags, NodeOptions& options) {
   options.warnings = flags.warnings();
-  const absl::StatusOr<FeatureGates> gates = CheckEtcdFlags(flags, options.warnings);
-  if (!gates.ok()) return gates.status();
-  options.initial_corrupt_check = gates->initial_corrupt_check;
-  if (gates->compact_hash_check && options.corrupt_check_time == absl::ZeroDuration()) {
+  ASSIGN_OR_RETURN(const FeatureGates gates, CheckEtcdFlags(flags, options.warnings));
+  options.initial_corrupt_check = gates.initial_corrupt_check;
+  if (gates.compact_hash_check && options.corrupt_check_time == absl::ZeroDuration()) {
     options.corrupt_check_time = kDefaultCorruptCheckTime;
   }
   return absl::OkStatus();
@@ -338,7 +336,7 @@ absl::Status ValidateAutoJoinFlags(const NodeOptions& options) {
 }
 
 absl::Status ParseTlsFlags(const RawOptions& raw, NodeOptions& options) {
-  if (auto status = raw.tls.Check(options.listen); !status.ok()) return status;
+  RETURN_IF_ERROR(raw.tls.Check(options.listen));
   options.client_tls = raw.tls.ClientFiles();
   options.client_cert_auth = raw.tls.client_cert_auth();
   options.peer_tls = raw.tls.PeerFiles();
@@ -454,9 +452,7 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
   ParsedOptions parsed;
   NodeOptions& options = parsed.options;
   DefineFlags(flags, options, raw);
-  const auto outcome = flags.Parse(argc, argv, environment);
-  if (!outcome.ok()) return outcome.status();
-  parsed.outcome = *outcome;
+  ASSIGN_OR_RETURN(parsed.outcome, flags.Parse(argc, argv, environment));
   if (parsed.outcome == FlagsOutcome::kExit) return parsed;
 
   if (options.name.empty()) return FlagError("name", "must not be empty");
@@ -466,14 +462,14 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
   options.log = raw.log.ToOptions();
   options.slow_request_threshold = raw.log.SlowRequestThreshold(flags);
   options.extensive_metrics = raw.metrics == "extensive";
-  if (auto status = ParseEtcdFlags(flags, options); !status.ok()) return status;
-  if (auto status = ParseListenerFlags(raw, options); !status.ok()) return status;
-  if (auto status = ParseClusterFlags(raw, options); !status.ok()) return status;
-  if (auto status = ParseTlsFlags(raw, options); !status.ok()) return status;
-  if (auto status = ValidateAutoJoinFlags(options); !status.ok()) return status;
-  if (auto status = ParseRetentionFlags(raw, options); !status.ok()) return status;
-  if (auto status = ValidateStorageSizes(options); !status.ok()) return status;
-  if (auto status = ValidateAndClampNumericOptions(options); !status.ok()) return status;
+  RETURN_IF_ERROR(ParseEtcdFlags(flags, options));
+  RETURN_IF_ERROR(ParseListenerFlags(raw, options));
+  RETURN_IF_ERROR(ParseClusterFlags(raw, options));
+  RETURN_IF_ERROR(ParseTlsFlags(raw, options));
+  RETURN_IF_ERROR(ValidateAutoJoinFlags(options));
+  RETURN_IF_ERROR(ParseRetentionFlags(raw, options));
+  RETURN_IF_ERROR(ValidateStorageSizes(options));
+  RETURN_IF_ERROR(ValidateAndClampNumericOptions(options));
   return parsed;
 }
 

@@ -1,5 +1,6 @@
 #include "services/node/config/tls_flags.h"
 
+#include "common/base/status_macros.h"
 #include "common/tls/tls_context.h"
 
 namespace synod::node {
@@ -20,13 +21,13 @@ void TlsFlags::AddTo(Flags& flags) {
 
 absl::Status TlsFlags::Check(const ListenUrls& urls) const {
   const bool serves_tls = AnyUsesTls(urls.client) || AnyUsesTls(urls.metrics);
-  absl::Status status = client_.Check(serves_tls ? "--listen-client-urls has an https URL" : "");
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(client_.Check(serves_tls ? "--listen-client-urls has an https URL" : ""));
   if (!serves_tls && !client_.files.empty()) {
     return absl::InvalidArgumentError(
         "--listen-client-urls: must include an https URL when --cert-file is set");
   }
-  status = peer_.Check(AnyUsesTls(urls.peer) ? "--listen-peer-urls has an https URL" : "");
+  absl::Status status =
+      peer_.Check(AnyUsesTls(urls.peer) ? "--listen-peer-urls has an https URL" : "");
   if (!status.ok()) return status;
   if (peer_client_certificate_.empty() != peer_client_key_.empty()) {
     return absl::InvalidArgumentError(

@@ -5,6 +5,7 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
 #include "common/net/url.h"
 
 namespace synod::peers {
@@ -80,9 +81,8 @@ absl::StatusOr<cluster::JoinMember> DecodeJoinMember(const paxos::v1::JoinMember
     return absl::InvalidArgumentError(
         "the member name contains a comma, an equal sign or a control character");
   }
-  auto urls = NormalizePeerUrls(ToVector(in.peer_urls()));
-  if (!urls.ok()) return urls.status();
-  return cluster::JoinMember{NodeId(in.id()), in.name(), *std::move(urls), in.non_voting(),
+  ASSIGN_OR_RETURN(auto urls, NormalizePeerUrls(ToVector(in.peer_urls())));
+  return cluster::JoinMember{NodeId(in.id()), in.name(), std::move(urls), in.non_voting(),
                              NodeId(in.replaced_id())};
 }
 
@@ -95,23 +95,20 @@ absl::StatusOr<cluster::MemberChange> DecodeMemberChange(
   using Request = paxos::v1::ChangeMembersRequest;
   switch (in.change_case()) {
     case Request::kAdd: {
-      auto urls = NormalizePeerUrls(ToVector(in.add().peer_urls()));
-      if (!urls.ok()) return urls.status();
-      return cluster::AddMember{*std::move(urls), in.add().non_voting()};
+      ASSIGN_OR_RETURN(auto urls, NormalizePeerUrls(ToVector(in.add().peer_urls())));
+      return cluster::AddMember{std::move(urls), in.add().non_voting()};
     }
     case Request::kRemoveId:
       return cluster::RemoveMember{NodeId(in.remove_id())};
     case Request::kUpdate: {
-      auto urls = NormalizePeerUrls(ToVector(in.update().peer_urls()));
-      if (!urls.ok()) return urls.status();
-      return cluster::UpdateMember{NodeId(in.update().id()), *std::move(urls)};
+      ASSIGN_OR_RETURN(auto urls, NormalizePeerUrls(ToVector(in.update().peer_urls())));
+      return cluster::UpdateMember{NodeId(in.update().id()), std::move(urls)};
     }
     case Request::kPromoteId:
       return cluster::PromoteMember{NodeId(in.promote_id())};
     case Request::kJoin: {
-      auto member = DecodeJoinMember(in.join());
-      if (!member.ok()) return member.status();
-      return *std::move(member);
+      ASSIGN_OR_RETURN(auto member, DecodeJoinMember(in.join()));
+      return member;
     }
     case Request::CHANGE_NOT_SET:
       break;

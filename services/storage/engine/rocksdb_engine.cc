@@ -15,6 +15,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/mutex.h"
+#include "common/base/status_macros.h"
 #include "services/storage/engine/rocksdb_options.h"
 #include "services/storage/engine/rocksdb_pacing.h"
 #include "services/storage/engine/rocksdb_status.h"
@@ -192,7 +193,7 @@ class RocksdbEngine final : public Engine {
     last_batch_bytes_ = std::min(rocksdb_batch.batch().GetDataSize(), kMaxBatchReserveBytes);
     const ValueLogChanges& values = rocksdb_batch.values();
     const ValueExtent old_tail = value_log_.tail();
-    if (auto status = value_log_.Append(values.appended_records); !status.ok()) return status;
+    RETURN_IF_ERROR(value_log_.Append(values.appended_records));
     rocksdb::WriteOptions options;
     options.disableWAL = true;
     rocksdb::Status status = UpdateValueLogManifest(old_tail, values, rocksdb_batch.batch());
@@ -284,7 +285,7 @@ class RocksdbEngine final : public Engine {
 
  private:
   absl::Status ReclaimSpace(std::atomic<bool>* cancel) {
-    if (absl::Status status = Flush(); !status.ok()) return status;
+    RETURN_IF_ERROR(Flush());
     rocksdb::CompactRangeOptions options;
     options.exclusive_manual_compaction = false;
     options.bottommost_level_compaction = rocksdb::BottommostLevelCompaction::kForceOptimized;
@@ -349,7 +350,7 @@ absl::Status VerifyChecksums(rocksdb::DB* db, const ColumnHandles& handles,
   for (const auto& [number, file] : value_files) {
     canceled = canceled || options.is_cancelled();
     if (canceled || !status.ok()) break;
-    if (absl::Status file_status = file->VerifyChecksums(); !file_status.ok()) return file_status;
+    RETURN_IF_ERROR(file->VerifyChecksums());
   }
   const std::string operation = absl::StrCat("verify ", options.dir);
   if (canceled) return absl::CancelledError(absl::StrCat("engine: ", operation, ": canceled"));
@@ -379,11 +380,10 @@ absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOpt
   std::copy(column_handles.begin(), column_handles.end(), handles.begin());
   auto engine =
       std::make_unique<RocksdbEngine>(std::move(deps), std::unique_ptr<rocksdb::DB>(db), handles);
-  absl::Status load_status = RecoverValueLog(*db, value_log);
-  if (load_status.ok() && options.verify_checksums) {
-    load_status = VerifyChecksums(db, handles, *value_log.files(), options);
+  RETURN_IF_ERROR(RecoverValueLog(*db, value_log));
+  if (options.verify_checksums) {
+    RETURN_IF_ERROR(VerifyChecksums(db, handles, *value_log.files(), options));
   }
-  if (!load_status.ok()) return load_status;
   return engine;
 }
 

@@ -15,6 +15,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "common/base/bytes.h"
+#include "common/base/status_macros.h"
 #include "services/storage/engine/rocksdb_status.h"
 
 namespace synod::storage {
@@ -126,7 +127,7 @@ std::unique_ptr<rocksdb::Env> NewValueLogSyncingEnv(ValueLog* log) {
 
 absl::Status CheckpointValueLog(ValueLog& log, const std::string& dir) {
   log.Seal();  // Appending to a linked file would modify the checkpoint.
-  if (absl::Status status = log.Sync(); !status.ok()) return status;
+  RETURN_IF_ERROR(log.Sync());
   const std::shared_ptr<const ValueFiles> files = log.files();
   for (const auto& [number, file] : *files) {
     const std::string path = absl::StrCat(dir, "/", ValueFileName(number));

@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
+#include "common/base/status_macros.h"
 
 namespace synod::storage {
 namespace {
@@ -49,16 +50,14 @@ absl::Status ValueFile::WriteUpTo(uint32_t end) {
   absl::MutexLock write_lock(&write_mutex_);
   while (written_bytes_ < end) {
     if (writer_ == nullptr) {
-      auto file = directory_.env->CreateZeroed(path_, 0);
-      if (!file.ok()) return file.status();
-      writer_ = *std::move(file);
+      ASSIGN_OR_RETURN(writer_, directory_.env->CreateZeroed(path_, 0));
     }
     absl::string_view bytes;
     {
       absl::MutexLock lock(&mutex_);
       bytes = blocks_.front();
     }
-    if (absl::Status status = writer_->WriteAt(written_bytes_, bytes); !status.ok()) return status;
+    RETURN_IF_ERROR(writer_->WriteAt(written_bytes_, bytes));
     // Otherwise Sync() would submit the whole file at once and delay syncs of the acceptor log.
     writer_->StartWriteback(written_bytes_, bytes.size());
     absl::MutexLock lock(&mutex_);
@@ -129,12 +128,11 @@ absl::Status ValueFile::VerifyChecksums() const {
   for (ValueExtent address{.file = number_}; address.offset < size_;) {
     address.size = kValueHeaderBytes + ByteReader(unparsed).ReadFixed<uint32_t>();
     if (unparsed.size() < address.size && address.end() <= size_) {
-      auto bytes = Read(address.offset, std::max(address.size, kBlockBytes));
-      if (!bytes.ok()) return bytes.status();
-      unparsed = buffer = *std::move(bytes);
+      ASSIGN_OR_RETURN(auto bytes, Read(address.offset, std::max(address.size, kBlockBytes)));
+      unparsed = buffer = std::move(bytes);
       continue;
     }
-    if (const auto value = ParseValueRecord(address, unparsed); !value.ok()) return value.status();
+    RETURN_IF_ERROR(ParseValueRecord(address, unparsed).status());
     unparsed.remove_prefix(address.size);
     address.offset += address.size;
   }

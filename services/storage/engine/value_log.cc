@@ -7,6 +7,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
+#include "common/base/status_macros.h"
 
 namespace synod::storage {
 namespace {
@@ -43,16 +44,14 @@ absl::Status ValueLog::Recover(const Manifest& manifest) {
   std::set<std::string> listed_names;
   for (const ValueExtent& extent : manifest.files) {
     auto file = std::make_shared<ValueFile>(&directory_, extent);
-    if (absl::Status status = CheckSize(*directory_.env, *file); !status.ok()) return status;
+    RETURN_IF_ERROR(CheckSize(*directory_.env, *file));
     files->emplace(extent.file, std::move(file));
     listed_names.insert(ValueFileName(extent.file));
   }
-  const auto names = directory_.env->List(directory_.path);
-  if (!names.ok()) return names.status();
-  for (const std::string& name : *names) {
+  ASSIGN_OR_RETURN(const auto names, directory_.env->List(directory_.path));
+  for (const std::string& name : names) {
     if (!absl::StartsWith(name, kValueFilePrefix) || listed_names.contains(name)) continue;
-    const absl::Status status = directory_.env->Remove(absl::StrCat(directory_.path, "/", name));
-    if (!status.ok()) return status;
+    RETURN_IF_ERROR(directory_.env->Remove(absl::StrCat(directory_.path, "/", name)));
   }
   tail_ = {.file = manifest.last_file + 1};
   absl::MutexLock lock(&mutex_);
@@ -100,7 +99,7 @@ absl::Status ValueLog::WriteBlocks() {
   for (const auto& file : files) {
     uint32_t end = file->extent().size;
     if (file == files.back()) end -= end % ValueFile::kBlockBytes;
-    if (absl::Status status = file->WriteUpTo(end); !status.ok()) return status;
+    RETURN_IF_ERROR(file->WriteUpTo(end));
   }
   return absl::OkStatus();
 }
@@ -116,7 +115,7 @@ absl::Status ValueLog::Sync() {
     }
     const ValueExtent extent = file->extent();
     if (!is_sealed && (extent.empty() || extent == last_synced_)) continue;
-    if (absl::Status status = file->WriteUpTo(extent.size); !status.ok()) return status;
+    RETURN_IF_ERROR(file->WriteUpTo(extent.size));
     sync_status_ = file->Sync(is_sealed);
     if (sync_status_.ok() && extent.file != last_synced_.file) {
       sync_status_ = directory_.env->SyncDir(directory_.path);
@@ -155,7 +154,7 @@ absl::StatusOr<bool> ValueLog::RemoveRetiredFile(absl::FunctionRef<absl::Status(
   std::shared_ptr<ValueFile> file = find_unused(removable_count_);
   // A flush can take seconds, so it must not delay the files that are already removable.
   if (const size_t count = retired_file_count(); file == nullptr && count > removable_count_) {
-    if (absl::Status status = flush(); !status.ok()) return status;
+    RETURN_IF_ERROR(flush());
     removable_count_ = count;
     file = find_unused(count);
   }
@@ -167,7 +166,7 @@ absl::StatusOr<bool> ValueLog::RemoveRetiredFile(absl::FunctionRef<absl::Status(
     --removable_count_;
   }
   // If this fails, the next Recover() removes the file.
-  if (absl::Status status = directory_.env->Remove(file->path()); !status.ok()) return status;
+  RETURN_IF_ERROR(directory_.env->Remove(file->path()));
   return true;
 }
 

@@ -11,6 +11,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/mutex.h"
+#include "common/base/status_macros.h"
 #include "services/storage/log/log_recovery.h"
 #include "services/storage/log/record_codec.h"
 #include "services/storage/log/segment.h"
@@ -170,7 +171,7 @@ LogState SegmentedLog::State() const {
 }
 
 absl::Status SegmentedLog::Append(absl::Span<const paxos::Record> records) {
-  if (absl::Status failure = LatchedError(); !failure.ok()) return failure;
+  RETURN_IF_ERROR(LatchedError());
   if (awaiting_space_) {
     return absl::ResourceExhaustedError(
         "acceptor log: disk is full; cannot append until a sync succeeds");
@@ -196,9 +197,9 @@ absl::Status SegmentedLog::Sync() {
 }
 
 absl::Status SegmentedLog::SyncPending() {
-  if (absl::Status failure = LatchedError(); !failure.ok()) return failure;
+  RETURN_IF_ERROR(LatchedError());
   // Persist promises first. No record on disk may have a ballot above the durable promise.
-  if (absl::Status status = StoreAcceptorState(); !status.ok()) return status;
+  RETURN_IF_ERROR(StoreAcceptorState());
   size_t num_written = 0;
   absl::Status status;
   while (status.ok() && num_written < pending_records_.size()) {
@@ -233,12 +234,11 @@ ManifestState SegmentedLog::NextManifest() const {
 
 absl::Status SegmentedLog::WriteOneBatch(absl::Span<const LogRecord> records) {
   Segment& segment = *segments_.back();
-  const auto descriptors = segment.WriteBatch(next_sequence_, records);
-  if (!descriptors.ok()) return descriptors.status();
+  ASSIGN_OR_RETURN(const auto descriptors, segment.WriteBatch(next_sequence_, records));
   ++next_sequence_;
   for (const LogRecord& record : records) pool_.OnLogWrite(record.value.bytes().size());
   absl::MutexLock lock(&mutex_);
-  for (const RecordDescriptor& record : *descriptors) index_.Add(segment.id(), record);
+  for (const RecordDescriptor& record : descriptors) index_.Add(segment.id(), record);
   return absl::OkStatus();
 }
 
@@ -246,7 +246,7 @@ absl::Status SegmentedLog::WriteOneBatch(absl::Span<const LogRecord> records) {
 // new segment is added to the manifest before any batch is written to it.
 absl::Status SegmentedLog::Rotate(size_t first_value_bytes) {
   if (!segments_.empty()) {
-    if (absl::Status status = segments_.back()->FinishWriting(); !status.ok()) return status;
+    RETURN_IF_ERROR(segments_.back()->FinishWriting());
   }
   auto segment = first_value_bytes <= MaxValueBytes(segment_bytes_)
                      ? pool_.Take()
@@ -257,7 +257,7 @@ absl::Status SegmentedLog::Rotate(size_t first_value_bytes) {
   }
   ManifestState next_manifest = NextManifest();
   next_manifest.segments.push_back({(*segment)->id(), next_sequence_});
-  if (absl::Status status = manifest_->Store(std::move(next_manifest)); !status.ok()) return status;
+  RETURN_IF_ERROR(manifest_->Store(std::move(next_manifest)));
   {
     absl::MutexLock lock(&mutex_);
     segments_.push_back(*std::move(segment));
@@ -267,7 +267,7 @@ absl::Status SegmentedLog::Rotate(size_t first_value_bytes) {
 }
 
 absl::Status SegmentedLog::Truncate(Slot slot, TruncationKind kind) {
-  if (absl::Status failure = LatchedError(); !failure.ok()) return failure;
+  RETURN_IF_ERROR(LatchedError());
   Segments obsolete_segments;
   {
     absl::MutexLock lock(&mutex_);
@@ -290,7 +290,7 @@ absl::Status SegmentedLog::Truncate(Slot slot, TruncationKind kind) {
       next_manifest.segments.begin(),
       next_manifest.segments.begin() + static_cast<ptrdiff_t>(obsolete_segments.size()));
   next_manifest.lost_batches.EraseBelow(next_manifest.segments.front().first_sequence);
-  if (absl::Status status = manifest_->Store(std::move(next_manifest)); !status.ok()) return status;
+  RETURN_IF_ERROR(manifest_->Store(std::move(next_manifest)));
   {
     absl::MutexLock lock(&mutex_);
     segments_.erase(segments_.begin(),
@@ -330,7 +330,7 @@ absl::StatusOr<std::vector<paxos::AcceptedValue>> SegmentedLog::ReadAbove(Slot f
     records = PinRecords(index_.FindAfterSlot(first));
   }
   std::vector<paxos::AcceptedValue> values;
-  if (absl::Status status = ReadPinnedRecords(records, values); !status.ok()) return status;
+  RETURN_IF_ERROR(ReadPinnedRecords(records, values));
   return values;
 }
 
@@ -351,9 +351,8 @@ absl::Status SegmentedLog::ReadPinnedRecords(const std::vector<PinnedRecord>& re
                                              std::vector<paxos::AcceptedValue>& values) {
   values.reserve(records.size());
   for (const auto& [record, segment] : records) {
-    auto value = segment->ReadValue(record);
-    if (!value.ok()) return value.status();
-    values.push_back({record.key.slot, record.key.ballot, *std::move(value)});
+    ASSIGN_OR_RETURN(auto value, segment->ReadValue(record));
+    values.push_back({record.key.slot, record.key.ballot, std::move(value)});
   }
   return absl::OkStatus();
 }
@@ -379,11 +378,10 @@ absl::StatusOr<std::unique_ptr<AcceptorLog>> AcceptorLog::Open(Env* env,
         kSegmentAlignmentBytes, " between ", kMinSegmentBytes, " and ", kMaxSegmentBytes,
         ", and spare_segments must not be negative"));
   }
-  auto recovered =
-      RecoverLog(env, options.dir, {options.cluster, options.node}, options.new_incarnation);
-  if (!recovered.ok()) return recovered.status();
-  auto log = std::make_unique<SegmentedLog>(env, options, *std::move(recovered));
-  if (absl::Status status = log->Start(); !status.ok()) return status;
+  ASSIGN_OR_RETURN(auto recovered, RecoverLog(env, options.dir, {options.cluster, options.node},
+                                              options.new_incarnation));
+  auto log = std::make_unique<SegmentedLog>(env, options, std::move(recovered));
+  RETURN_IF_ERROR(log->Start());
   return log;
 }
 

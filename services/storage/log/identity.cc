@@ -13,6 +13,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "common/base/format.h"
+#include "common/base/status_macros.h"
 #include "services/storage/durable_file.h"
 #include "services/storage/log/log_files.h"
 
@@ -49,26 +50,24 @@ absl::Status WriteIdentity(Env* env, const std::string& dir, const LogIdentity& 
 
 absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir) {
   const std::string path = IdentityPath(dir);
-  const auto file = env->Open(path);
-  if (!file.ok()) return file.status();
-  const auto text = (*file)->ReadAt(0, kMaxIdentityBytes);
-  if (!text.ok()) return text.status();
-  const std::vector<absl::string_view> lines = absl::StrSplit(*text, '\n');
-  const size_t checksum_offset = std::min(text->rfind("checksum "), text->size());
+  ASSIGN_OR_RETURN(const auto file, env->Open(path));
+  ASSIGN_OR_RETURN(const std::string text, file->ReadAt(0, kMaxIdentityBytes));
+  const std::vector<absl::string_view> lines = absl::StrSplit(text, '\n');
+  const size_t checksum_offset = std::min(text.rfind("checksum "), text.size());
   const bool is_intact =
-      text->substr(checksum_offset) == ChecksumLine(text->substr(0, checksum_offset));
-  absl::string_view rest = *text;
+      text.substr(checksum_offset) == ChecksumLine(text.substr(0, checksum_offset));
+  absl::string_view rest = text;
   uint32_t format = 0;
   if (is_intact && absl::ConsumePrefix(&rest, kHeaderPrefix) &&
       absl::SimpleAtoi(rest.substr(0, rest.find('\n')), &format)) {
-    if (auto status = CheckFormat(path, format, kLogFormatVersion); !status.ok()) return status;
+    RETURN_IF_ERROR(CheckFormat(path, format, kLogFormatVersion));
   }
   uint64_t cluster = 0;
   uint64_t node = 0;
   if (lines.size() >= 4 && ParseHexLine(lines[2], "cluster", cluster) &&
       ParseHexLine(lines[3], "node", node)) {
     const LogIdentity actual{ClusterId(cluster), NodeId(node)};
-    if (*text == Encode(actual)) return actual;
+    if (text == Encode(actual)) return actual;
   }
   return absl::DataLossError(absl::StrCat(path, ": damaged"));
 }

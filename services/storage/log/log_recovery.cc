@@ -10,6 +10,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
 #include "services/storage/env.h"
 #include "services/storage/log/log_files.h"
 #include "services/storage/log/segment.h"
@@ -44,9 +45,8 @@ absl::StatusOr<LoadedFile> ReadFile(Env* env, std::string path) {
     return loaded_file;
   }
   if (!file.ok()) return file.status();
-  const auto size = (*file)->Size();
-  if (!size.ok()) return size.status();
-  TolerantReadResult read = ReadTolerantly(**file, 0, std::min(*size, kMaxSegmentBytes));
+  ASSIGN_OR_RETURN(const uint64_t size, (*file)->Size());
+  TolerantReadResult read = ReadTolerantly(**file, 0, std::min(size, kMaxSegmentBytes));
   loaded_file.file = *std::move(file);
   loaded_file.bytes = std::move(read.bytes);
   for (const UnreadableRange& range : read.unreadable_ranges) {
@@ -86,30 +86,28 @@ absl::StatusOr<RecoveredSegment> RecoverSegment(Env* env, const std::string& dir
                                                 uint64_t first_sequence,
                                                 std::optional<uint64_t> end_sequence,
                                                 const SequenceRanges& lost_batches) {
-  auto records = ReadFile(env, RecordsPath(dir, identity.id));
-  if (!records.ok()) return records.status();
-  auto identifiers = ReadFile(env, IdentifiersPath(dir, identity.id));
-  if (!identifiers.ok()) return identifiers.status();
-  const auto stored_segment_bytes = DecodeSegmentHeader(records->path, identity, records->bytes);
+  ASSIGN_OR_RETURN(auto records, ReadFile(env, RecordsPath(dir, identity.id)));
+  ASSIGN_OR_RETURN(auto identifiers, ReadFile(env, IdentifiersPath(dir, identity.id)));
+  const auto stored_segment_bytes = DecodeSegmentHeader(records.path, identity, records.bytes);
   if (absl::IsFailedPrecondition(stored_segment_bytes.status()))
     return stored_segment_bytes.status();
-  if (records->file != nullptr && !stored_segment_bytes.ok()) {
-    records->damage.push_back(absl::StrCat(records->path, ": offset 0: corrupt segment header"));
+  if (records.file != nullptr && !stored_segment_bytes.ok()) {
+    records.damage.push_back(absl::StrCat(records.path, ": offset 0: corrupt segment header"));
   }
   if (stored_segment_bytes.ok()) {
-    CheckSize(*records, *stored_segment_bytes);
-    CheckSize(*identifiers, IdentifierFileBytes(*stored_segment_bytes));
+    CheckSize(records, *stored_segment_bytes);
+    CheckSize(identifiers, IdentifierFileBytes(*stored_segment_bytes));
   }
 
   RecoveredSegment result;
   result.scan =
-      ScanSegment(identity, first_sequence, end_sequence, records->bytes, identifiers->bytes);
-  for (const LoadedFile* loaded_file : {&*records, &*identifiers}) {
+      ScanSegment(identity, first_sequence, end_sequence, records.bytes, identifiers.bytes);
+  for (const LoadedFile* loaded_file : {&records, &identifiers}) {
     result.damage.insert(result.damage.end(), loaded_file->damage.begin(),
                          loaded_file->damage.end());
   }
   for (const SegmentDamage& damage : result.scan.damage) {
-    result.damage.push_back(FormatDamage(records->path, damage));
+    result.damage.push_back(FormatDamage(records.path, damage));
   }
 
   // The scan assumes that anything after the last known batch is a torn write that was never
@@ -117,8 +115,8 @@ absl::StatusOr<RecoveredSegment> RecoverSegment(Env* env, const std::string& dir
   // have happened, report the next batch as lost.
   const uint64_t first_unknown_sequence = result.scan.next_sequence;
   const bool tail_may_be_lost =
-      !stored_segment_bytes.ok() || records->bytes.size() != *stored_segment_bytes ||
-      records->unreadable_end > result.scan.known_data_end || !identifiers->damage.empty() ||
+      !stored_segment_bytes.ok() || records.bytes.size() != *stored_segment_bytes ||
+      records.unreadable_end > result.scan.known_data_end || !identifiers.damage.empty() ||
       lost_batches.Contains({first_unknown_sequence, first_unknown_sequence + 1});
   if (!end_sequence && tail_may_be_lost) {
     do {
@@ -126,13 +124,13 @@ absl::StatusOr<RecoveredSegment> RecoverSegment(Env* env, const std::string& dir
     } while (lost_batches.Contains({result.scan.next_sequence, result.scan.next_sequence + 1}));
     result.scan.batches.push_back({{first_unknown_sequence, result.scan.next_sequence}, false, {}});
     result.damage.push_back(
-        absl::StrCat(records->path, ": offset ", result.scan.known_data_end,
+        absl::StrCat(records.path, ": offset ", result.scan.known_data_end,
                      ": acknowledged batches may be missing after this offset"));
   }
 
   result.segment =
-      std::make_shared<Segment>(dir, identity, stored_segment_bytes.value_or(records->bytes.size()),
-                                std::move(records->file), std::move(identifiers->file));
+      std::make_shared<Segment>(dir, identity, stored_segment_bytes.value_or(records.bytes.size()),
+                                std::move(records.file), std::move(identifiers.file));
   result.segment->Restore(result.scan, !result.damage.empty());
   return result;
 }
@@ -144,37 +142,31 @@ constexpr size_t kMaxDamageLines = 100;  // Maximum number of corrupt regions to
 // fails.
 absl::Status CreateLog(Env* env, const std::string& dir, const LogIdentity& identity,
                        uint64_t new_incarnation) {
-  if (absl::Status status = env->CreateDirs(dir); !status.ok()) return status;
-  const auto names = env->List(dir);
-  if (!names.ok()) return names.status();
-  const auto segment = std::find_if(names->begin(), names->end(), [](const std::string& name) {
+  RETURN_IF_ERROR(env->CreateDirs(dir));
+  ASSIGN_OR_RETURN(const auto names, env->List(dir));
+  const auto segment = std::find_if(names.begin(), names.end(), [](const std::string& name) {
     return ParseSegmentId(name).has_value();
   });
-  if (segment != names->end()) {
+  if (segment != names.end()) {
     return absl::DataLossError(absl::StrCat(
         dir,
         ": found log segments but no `identity` file; restore the file, or remove the "
         "member from the cluster and add it again with a new ID and an empty data directory"));
   }
-  if (absl::Status status = Manifest::Create(env, dir, identity, new_incarnation); !status.ok()) {
-    return status;
-  }
+  RETURN_IF_ERROR(Manifest::Create(env, dir, identity, new_incarnation));
   return WriteIdentity(env, dir, identity);
 }
 
 // Removes the files of segments that the manifest does not list. These segments were either
 // preallocated or waiting to be recycled, so they hold no live data.
 absl::Status RemoveOrphanFiles(Env* env, const std::string& dir, const ManifestState& manifest) {
-  const auto names = env->List(dir);
-  if (!names.ok()) return names.status();
-  for (const std::string& name : *names) {
+  ASSIGN_OR_RETURN(const auto names, env->List(dir));
+  for (const std::string& name : names) {
     const auto id = ParseSegmentId(name);
     const auto has_same_id = [&](const SegmentManifest& segment) { return segment.id == id; };
     if (!id || std::any_of(manifest.segments.begin(), manifest.segments.end(), has_same_id))
       continue;
-    if (absl::Status status = env->Remove(absl::StrCat(dir, "/", name)); !status.ok()) {
-      return status;
-    }
+    RETURN_IF_ERROR(env->Remove(absl::StrCat(dir, "/", name)));
   }
   return absl::OkStatus();
 }
@@ -199,13 +191,13 @@ class LogReplayer {
     // if it is not known to be chosen, since a lost record may have superseded it.
     log_.index.MarkSuspectVotesLost(manifest_.acceptor.lost_through);
     for (size_t i = 0; i < manifest_.segments.size(); ++i) {
-      if (absl::Status status = ReplaySegment(i); !status.ok()) return status;
+      RETURN_IF_ERROR(ReplaySegment(i));
     }
     if (num_damage_lines_ > kMaxDamageLines) {
       log_.damage.push_back(
           absl::StrCat("and ", num_damage_lines_ - kMaxDamageLines, " more corrupt regions"));
     }
-    if (absl::Status status = PersistLosses(); !status.ok()) return status;
+    RETURN_IF_ERROR(PersistLosses());
     return RewriteTail();
   }
 
@@ -215,19 +207,19 @@ class LogReplayer {
     std::optional<uint64_t> end_sequence;
     if (segment_index + 1 < manifest_.segments.size())
       end_sequence = manifest_.segments[segment_index + 1].first_sequence;
-    auto recovered = RecoverSegment(env_, dir_, {identity_.cluster, identity_.node, entry.id},
-                                    entry.first_sequence, end_sequence, manifest_.lost_batches);
-    if (!recovered.ok()) return recovered.status();
-    for (const ScannedBatch& batch : recovered->scan.batches) {
-      if (absl::Status status = ReplayBatch(entry.id, batch); !status.ok()) return status;
+    ASSIGN_OR_RETURN(auto recovered,
+                     RecoverSegment(env_, dir_, {identity_.cluster, identity_.node, entry.id},
+                                    entry.first_sequence, end_sequence, manifest_.lost_batches));
+    for (const ScannedBatch& batch : recovered.scan.batches) {
+      RETURN_IF_ERROR(ReplayBatch(entry.id, batch));
     }
-    for (std::string& line : recovered->damage) {
+    for (std::string& line : recovered.damage) {
       if (++num_damage_lines_ <= kMaxDamageLines) log_.damage.push_back(std::move(line));
     }
-    log_.segments.push_back(std::move(recovered->segment));
-    log_.next_sequence = recovered->scan.next_sequence;
+    log_.segments.push_back(std::move(recovered.segment));
+    log_.next_sequence = recovered.scan.next_sequence;
     log_.next_segment_id = std::max(log_.next_segment_id, entry.id + 1);
-    last_segment_scan_ = std::move(recovered->scan);
+    last_segment_scan_ = std::move(recovered.scan);
     return absl::OkStatus();
   }
 
@@ -236,7 +228,7 @@ class LogReplayer {
     // lost ones.
     if (!batch.complete) RecordLoss(batch.sequences);
     for (const ScannedRecord& record : batch.records) {
-      if (absl::Status status = CheckPromise(record.descriptor.key); !status.ok()) return status;
+      RETURN_IF_ERROR(CheckPromise(record.descriptor.key));
       if (record.intact) {
         log_.index.Add(segment, record.descriptor);
       } else {
@@ -270,8 +262,7 @@ class LogReplayer {
       for (const SequenceRange& range : new_losses_) next.lost_batches.Add(range);
       next.acceptor.lost_through = next.acceptor.promised;
       next.acceptor.repaired = false;
-      absl::Status status = log_.manifest->Store(std::move(next));
-      if (!status.ok()) return status;
+      RETURN_IF_ERROR(log_.manifest->Store(std::move(next)));
     }
     // Treat slots that have no record as lost. This applies even if the segment with the lost
     // batches has been freed. Those batches may have held records for slots that are not truncated
@@ -308,14 +299,11 @@ absl::StatusOr<RecoveredLog> RecoverLog(Env* env, const std::string& dir,
   if (absl::IsNotFound(identity_status))
     identity_status = CreateLog(env, dir, identity, new_incarnation);
   if (!identity_status.ok()) return identity_status;
-  auto manifest = Manifest::Open(env, dir, identity);
-  if (!manifest.ok()) return manifest.status();
+  ASSIGN_OR_RETURN(auto manifest, Manifest::Open(env, dir, identity));
   RecoveredLog log;
-  log.manifest = *std::move(manifest);
-  if (absl::Status status = LogReplayer(env, dir, identity, log).Run(); !status.ok()) return status;
-  if (absl::Status status = RemoveOrphanFiles(env, dir, log.manifest->state()); !status.ok()) {
-    return status;
-  }
+  log.manifest = std::move(manifest);
+  RETURN_IF_ERROR(LogReplayer(env, dir, identity, log).Run());
+  RETURN_IF_ERROR(RemoveOrphanFiles(env, dir, log.manifest->state()));
   return log;
 }
 

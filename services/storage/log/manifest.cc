@@ -9,6 +9,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
+#include "common/base/status_macros.h"
 #include "services/storage/log/log_files.h"
 #include "services/storage/sealed.h"
 
@@ -101,12 +102,12 @@ std::string EncodeManifest(const ManifestCopy& contents, const LogIdentity& iden
 // sealed.h for other errors.
 absl::StatusOr<ManifestCopy> DecodeManifest(const std::string& path, absl::string_view bytes,
                                             const LogIdentity& identity, size_t copy) {
-  const auto body = Unseal(path, kMagic, bytes, ChecksumSeed(identity, copy));
-  if (!body.ok()) return body.status();
+  ASSIGN_OR_RETURN(const absl::string_view body,
+                   Unseal(path, kMagic, bytes, ChecksumSeed(identity, copy)));
 
   ManifestCopy contents;
   ManifestState& state = contents.state;
-  ByteReader reader(*body);
+  ByteReader reader(body);
   contents.generation = reader.ReadFixed<uint64_t>();
   state.incarnation = reader.ReadFixed<uint64_t>();
   for (auto remaining = reader.ReadFixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
@@ -140,7 +141,7 @@ absl::StatusOr<std::unique_ptr<File>> OpenCopy(Env* env, const std::string& dir,
   if (file.ok() || !absl::IsNotFound(file.status())) return file;
   file = env->CreateZeroed(path, kInitialFileBytes);
   if (!file.ok()) return file;
-  if (absl::Status status = env->SyncDir(dir); !status.ok()) return status;
+  RETURN_IF_ERROR(env->SyncDir(dir));
   return file;
 }
 
@@ -154,13 +155,12 @@ absl::Status Manifest::Create(Env* env, const std::string& dir, const LogIdentit
     if (absl::Status status = env->Remove(path); !status.ok() && !absl::IsNotFound(status)) {
       return status;
     }
-    auto file = env->CreateZeroed(path, kInitialFileBytes);
-    if (!file.ok()) return file.status();
-    manifest.files_[copy] = *std::move(file);
+    ASSIGN_OR_RETURN(auto file, env->CreateZeroed(path, kInitialFileBytes));
+    manifest.files_[copy] = std::move(file);
   }
   ManifestState state;
   state.incarnation = incarnation;
-  if (absl::Status status = manifest.Store(std::move(state)); !status.ok()) return status;
+  RETURN_IF_ERROR(manifest.Store(std::move(state)));
   return env->SyncDir(dir);
 }
 
@@ -169,17 +169,15 @@ absl::StatusOr<std::unique_ptr<Manifest>> Manifest::Open(Env* env, const std::st
   std::array<std::optional<ManifestCopy>, 2> copies;
   std::unique_ptr<Manifest> manifest(new Manifest(identity));
   for (size_t copy = 0; copy < kCopySuffixes.size(); ++copy) {
-    auto file = OpenCopy(env, dir, copy);
-    if (!file.ok()) return file.status();
-    const auto size = (*file)->Size();
-    if (!size.ok()) return size.status();
+    ASSIGN_OR_RETURN(auto file, OpenCopy(env, dir, copy));
+    ASSIGN_OR_RETURN(const uint64_t size, file->Size());
     // Treat an unreadable copy as corrupt.
-    const auto bytes = (*file)->ReadAt(0, *size);
+    const auto bytes = file->ReadAt(0, size);
     auto decoded =
         DecodeManifest(ManifestPath(dir, kCopySuffixes[copy]), bytes.value_or(""), identity, copy);
     if (absl::IsFailedPrecondition(decoded.status())) return decoded.status();
     if (decoded.ok()) copies[copy] = *std::move(decoded);
-    manifest->files_[copy] = *std::move(file);
+    manifest->files_[copy] = std::move(file);
   }
   if (!copies[0] && !copies[1]) {
     return absl::DataLossError(absl::StrCat(
@@ -197,7 +195,7 @@ absl::StatusOr<std::unique_ptr<Manifest>> Manifest::Open(Env* env, const std::st
   // older copy is known to be durable.
   const size_t first = copies[1 - newer_copy] ? newer_copy : 1 - newer_copy;
   for (const size_t copy : {first, 1 - first}) {
-    if (absl::Status status = manifest->WriteCopy(copy); !status.ok()) return status;
+    RETURN_IF_ERROR(manifest->WriteCopy(copy));
   }
   return manifest;
 }
@@ -205,14 +203,14 @@ absl::StatusOr<std::unique_ptr<Manifest>> Manifest::Open(Env* env, const std::st
 absl::Status Manifest::Store(ManifestState state) {
   state_ = std::move(state);
   for (size_t copy = 0; copy < kCopySuffixes.size(); ++copy) {
-    if (absl::Status status = WriteCopy(copy); !status.ok()) return status;
+    RETURN_IF_ERROR(WriteCopy(copy));
   }
   return absl::OkStatus();
 }
 
 absl::Status Manifest::WriteCopy(size_t copy) {
   const std::string bytes = EncodeManifest({++generation_, state_}, identity_, copy);
-  if (absl::Status status = files_[copy]->WriteAt(0, bytes); !status.ok()) return status;
+  RETURN_IF_ERROR(files_[copy]->WriteAt(0, bytes));
   return files_[copy]->Sync();
 }
 

@@ -5,6 +5,7 @@
 
 #include "common/base/bytes.h"
 #include "common/base/check.h"
+#include "common/base/status_macros.h"
 #include "services/storage/log/identity.h"
 #include "services/storage/sealed.h"
 #include "services/storage/xxh3.h"
@@ -89,10 +90,9 @@ std::string EncodeSegmentHeader(const SegmentIdentity& segment, uint64_t segment
 absl::StatusOr<uint64_t> DecodeSegmentHeader(const std::string& path,
                                              const SegmentIdentity& segment,
                                              absl::string_view bytes) {
-  const auto encoded_size =
-      Unseal(path, kSegmentMagic, bytes, LocationSeed(kHeaderSeed, segment, 0));
-  if (!encoded_size.ok()) return encoded_size.status();
-  return ByteReader(*encoded_size).ReadFixed<uint64_t>();
+  ASSIGN_OR_RETURN(const absl::string_view encoded_size,
+                   Unseal(path, kSegmentMagic, bytes, LocationSeed(kHeaderSeed, segment, 0)));
+  return ByteReader(encoded_size).ReadFixed<uint64_t>();
 }
 
 EncodedBatch EncodeBatchHeader(const SegmentIdentity& segment, uint64_t offset, uint64_t sequence,

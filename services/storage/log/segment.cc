@@ -7,6 +7,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
+#include "common/base/status_macros.h"
 #include "services/storage/log/log_files.h"
 #include "services/storage/log/tolerant_read.h"
 
@@ -66,25 +67,20 @@ size_t Segment::CountRecordsThatFit(absl::Span<const LogRecord> records) const {
 absl::StatusOr<std::vector<RecordDescriptor>> Segment::WriteBatch(
     uint64_t sequence, absl::Span<const LogRecord> records) {
   SYNOD_CHECK(CountRecordsThatFit(records) == records.size()) << "segment=" << identity_.id;
-  absl::StatusOr<BatchHeader> header = WriteRecords(sequence, records);
-  if (!header.ok()) return header.status();
-  if (absl::Status status = records_file_->Sync(); !status.ok()) return status;
+  ASSIGN_OR_RETURN(BatchHeader header, WriteRecords(sequence, records));
+  RETURN_IF_ERROR(records_file_->Sync());
 
   std::string identifiers;  // One per record, proving that it existed (format/record_codec.h).
   identifiers.reserve(records.size() * kIdentifierBytes);
   uint64_t ordinal = num_records_;
-  for (const RecordDescriptor& record : header->records) {
+  for (const RecordDescriptor& record : header.records) {
     identifiers += EncodeIdentifier(identity_, ordinal++,
                                     {sequence, static_cast<uint32_t>(end_offset_), record});
   }
-  if (absl::Status status =
-          identifiers_file_->WriteAt(num_records_ * kIdentifierBytes, identifiers);
-      !status.ok()) {
-    return status;
-  }
-  end_offset_ += RoundUpToSector(header->bytes);
-  for (const RecordDescriptor& record : header->records) TrackRecord(record);
-  return std::move(header->records);
+  RETURN_IF_ERROR(identifiers_file_->WriteAt(num_records_ * kIdentifierBytes, identifiers));
+  end_offset_ += RoundUpToSector(header.bytes);
+  for (const RecordDescriptor& record : header.records) TrackRecord(record);
+  return std::move(header.records);
 }
 
 absl::StatusOr<BatchHeader> Segment::WriteRecords(uint64_t sequence,
@@ -92,7 +88,7 @@ absl::StatusOr<BatchHeader> Segment::WriteRecords(uint64_t sequence,
   if (!direct_writer_.has_value()) direct_writer_ = records_file_->NewDirectWriter(end_offset_);
   if (*direct_writer_ == nullptr) {
     EncodedBatch batch = EncodeBatch(identity_, end_offset_, sequence, records);
-    if (auto status = records_file_->WriteAt(end_offset_, batch.bytes); !status.ok()) return status;
+    RETURN_IF_ERROR(records_file_->WriteAt(end_offset_, batch.bytes));
     return std::move(batch.header);
   }
   static constexpr std::array<char, kSectorBytes> kPadding{};
@@ -102,7 +98,7 @@ absl::StatusOr<BatchHeader> Segment::WriteRecords(uint64_t sequence,
   pieces.push_back(batch.bytes);
   for (const LogRecord& record : records) pieces.push_back(record.value.bytes());
   pieces.emplace_back(kPadding.data(), RoundUpToSector(batch.header.bytes) - batch.header.bytes);
-  if (auto status = (*direct_writer_)->Append(pieces); !status.ok()) return status;
+  RETURN_IF_ERROR((*direct_writer_)->Append(pieces));
   return std::move(batch.header);
 }
 
@@ -115,13 +111,10 @@ absl::Status Segment::FinishWriting() {
 absl::Status Segment::RewriteTail(const SegmentScan& scan) {
   if (!scan.last_batch.empty()) {
     const uint64_t offset = scan.end_offset - scan.last_batch.size();
-    if (absl::Status status = records_file_->WriteAt(offset, scan.last_batch); !status.ok()) {
-      return status;
-    }
-    if (absl::Status status = records_file_->Sync(); !status.ok()) return status;
+    RETURN_IF_ERROR(records_file_->WriteAt(offset, scan.last_batch));
+    RETURN_IF_ERROR(records_file_->Sync());
   }
-  if (absl::Status status = identifiers_file_->WriteAt(0, scan.identifiers); !status.ok())
-    return status;
+  RETURN_IF_ERROR(identifiers_file_->WriteAt(0, scan.identifiers));
   return identifiers_file_->Sync();
 }
 

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "absl/time/time.h"
+#include "common/base/status_macros.h"
 #include "services/storage/log/log_files.h"
 
 namespace synod::storage {
@@ -161,30 +162,28 @@ absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::Prepare(uint64_t id, uint6
     old_records_path = RecordsPath(dir, *recycled_id);
     old_identifiers_path = IdentifiersPath(dir, *recycled_id);
   }
-  auto records = PrepareFile(RecordsPath(dir, id), bytes, old_records_path);
-  if (!records.ok()) return records.status();
-  auto identifiers =
-      PrepareFile(IdentifiersPath(dir, id), IdentifierFileBytes(bytes), old_identifiers_path);
-  if (!identifiers.ok()) return identifiers.status();
+  ASSIGN_OR_RETURN(auto records, PrepareFile(RecordsPath(dir, id), bytes, old_records_path));
+  ASSIGN_OR_RETURN(auto identifiers, PrepareFile(IdentifiersPath(dir, id),
+                                                 IdentifierFileBytes(bytes), old_identifiers_path));
   // Allocating both files before this slow step reserves their space on most filesystems.
   if (!recycled_id) {
-    for (File* file : {records->get(), identifiers->get()}) {
-      if (absl::Status status = file->InitializeBlocks(&pacer_); !status.ok()) return status;
+    for (File* file : {records.get(), identifiers.get()}) {
+      RETURN_IF_ERROR(file->InitializeBlocks(&pacer_));
     }
   }
   const std::string header = EncodeSegmentHeader(identity, bytes);
-  if (absl::Status status = (*records)->WriteAt(0, header); !status.ok()) return status;
-  if (absl::Status status = (*records)->Sync(); !status.ok()) return status;
-  if (absl::Status status = (*identifiers)->Sync(); !status.ok()) return status;
-  if (absl::Status status = env_->SyncDir(dir); !status.ok()) return status;
-  return std::make_shared<Segment>(dir, identity, bytes, *std::move(records),
-                                   *std::move(identifiers));
+  RETURN_IF_ERROR(records->WriteAt(0, header));
+  RETURN_IF_ERROR(records->Sync());
+  RETURN_IF_ERROR(identifiers->Sync());
+  RETURN_IF_ERROR(env_->SyncDir(dir));
+  return std::make_shared<Segment>(dir, identity, bytes, std::move(records),
+                                   std::move(identifiers));
 }
 
 absl::StatusOr<std::unique_ptr<File>> SegmentPool::PrepareFile(
     const std::string& path, uint64_t bytes, const std::optional<std::string>& recycled_path) {
   if (!recycled_path) return env_->Allocate(path, bytes);
-  if (absl::Status status = env_->Rename(*recycled_path, path); !status.ok()) return status;
+  RETURN_IF_ERROR(env_->Rename(*recycled_path, path));
   return env_->Open(path);
 }
 

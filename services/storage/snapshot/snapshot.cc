@@ -7,6 +7,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
+#include "common/base/status_macros.h"
 #include "services/storage/engine/value_record.h"
 #include "services/storage/sealed.h"
 #include "services/storage/xxh3.h"
@@ -44,9 +45,9 @@ std::string SnapshotDescriptor::Encode() const {
 }
 
 absl::StatusOr<SnapshotDescriptor> SnapshotDescriptor::Parse(absl::string_view bytes) {
-  const auto contents = Unseal("snapshot descriptor", kSnapshotMagic, bytes);
-  if (!contents.ok()) return contents.status();
-  ByteReader reader(*contents);
+  ASSIGN_OR_RETURN(const absl::string_view contents,
+                   Unseal("snapshot descriptor", kSnapshotMagic, bytes));
+  ByteReader reader(contents);
   SnapshotDescriptor snapshot;
   snapshot.cluster = ClusterId(reader.ReadFixed<uint64_t>());
   snapshot.slot = Slot(reader.ReadFixed<uint64_t>());
@@ -81,24 +82,21 @@ uint64_t SnapshotDescriptor::TotalBytes() const {
 absl::StatusOr<SnapshotDescriptor> DescribeSnapshot(Env* env, const std::string& dir,
                                                     ClusterId cluster, Slot slot,
                                                     const std::atomic<bool>* cancel) {
-  const auto names = env->List(dir);
-  if (!names.ok()) return names.status();
-  if (names->size() > kMaxSnapshotFiles) {
+  ASSIGN_OR_RETURN(const auto names, env->List(dir));
+  if (names.size() > kMaxSnapshotFiles) {
     return absl::ResourceExhaustedError(absl::StrCat(
-        "snapshot ", dir, ": too many files (", names->size(), ", limit ", kMaxSnapshotFiles, ")"));
+        "snapshot ", dir, ": too many files (", names.size(), ", limit ", kMaxSnapshotFiles, ")"));
   }
   SnapshotDescriptor snapshot{cluster, slot, {}};
-  for (const std::string& name : *names) {
+  for (const std::string& name : names) {
     if (cancel != nullptr && cancel->load()) {
       return absl::CancelledError(absl::StrCat("snapshot ", dir, ": canceled"));
     }
-    auto file = env->Open(absl::StrCat(dir, "/", name));
-    if (!file.ok()) return file.status();
-    const auto bytes = (*file)->Size();
-    if (!bytes.ok()) return bytes.status();
-    const auto checksum = HasFileChecksum(name) ? ComputeFileChecksum(**file, *bytes) : 0;
-    if (!checksum.ok()) return checksum.status();
-    snapshot.files.push_back({name, *bytes, *checksum});
+    ASSIGN_OR_RETURN(auto file, env->Open(absl::StrCat(dir, "/", name)));
+    ASSIGN_OR_RETURN(const uint64_t bytes, file->Size());
+    ASSIGN_OR_RETURN(const auto checksum,
+                     HasFileChecksum(name) ? ComputeFileChecksum(*file, bytes) : 0);
+    snapshot.files.push_back({name, bytes, checksum});
   }
   return snapshot;
 }
@@ -114,9 +112,8 @@ absl::StatusOr<std::string> ReadSnapshotChunk(Env* env, const std::string& dir,
   const uint64_t size = std::min<uint64_t>(
       {std::max<size_t>(1, max_bytes), kMaxSnapshotChunkBytes, entry.bytes - offset});
   const std::string path = absl::StrCat(dir, "/", entry.name);
-  const auto file = env->Open(path);
-  if (!file.ok()) return file.status();
-  auto chunk = (*file)->ReadAt(offset, size);
+  ASSIGN_OR_RETURN(const auto file, env->Open(path));
+  auto chunk = file->ReadAt(offset, size);
   if (chunk.ok() && chunk->size() != size) {
     return absl::DataLossError(absl::StrCat(path, ": unexpected end of file"));
   }
@@ -132,12 +129,12 @@ absl::StatusOr<uint64_t> ComputeFileChecksum(const File& file, uint64_t bytes) {
                                                                        XXH3_freeState);
   XXH3_64bits_reset(state.get());
   for (uint64_t offset = 0; offset < bytes;) {
-    const auto chunk =
-        file.ReadAt(offset, std::min<uint64_t>(kMaxSnapshotChunkBytes, bytes - offset));
-    if (!chunk.ok()) return chunk.status();
-    if (chunk->empty()) return absl::DataLossError("unexpected end of file");
-    XXH3_64bits_update(state.get(), chunk->data(), chunk->size());
-    offset += chunk->size();
+    ASSIGN_OR_RETURN(
+        const std::string chunk,
+        file.ReadAt(offset, std::min<uint64_t>(kMaxSnapshotChunkBytes, bytes - offset)));
+    if (chunk.empty()) return absl::DataLossError("unexpected end of file");
+    XXH3_64bits_update(state.get(), chunk.data(), chunk.size());
+    offset += chunk.size();
   }
   return XXH3_64bits_digest(state.get());
 }
@@ -147,9 +144,7 @@ absl::Status RemoveDirectory(Env* env, const std::string& dir) {
   if (absl::IsNotFound(names.status())) return absl::OkStatus();
   if (!names.ok()) return names.status();
   for (const std::string& name : *names) {
-    if (absl::Status status = env->Remove(absl::StrCat(dir, "/", name)); !status.ok()) {
-      return status;
-    }
+    RETURN_IF_ERROR(env->Remove(absl::StrCat(dir, "/", name)));
   }
   absl::Status remove_status = env->Remove(dir);
   return absl::IsNotFound(remove_status) ? absl::OkStatus() : remove_status;

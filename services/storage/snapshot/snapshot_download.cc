@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
+#include "common/base/status_macros.h"
 
 namespace synod::storage {
 namespace {
@@ -23,8 +24,8 @@ absl::StatusOr<std::unique_ptr<SnapshotDownload>> SnapshotDownload::Start(
     std::function<bool()> is_cancelled) {
   std::unique_ptr<SnapshotDownload> download(
       new SnapshotDownload(env, directories, std::move(is_cancelled)));
-  if (absl::Status status = directories->BeginDownload(snapshot); !status.ok()) return status;
-  if (absl::Status status = download->SkipCompleteFiles(); !status.ok()) return status;
+  RETURN_IF_ERROR(directories->BeginDownload(snapshot));
+  RETURN_IF_ERROR(download->SkipCompleteFiles());
   return download;
 }
 
@@ -52,12 +53,9 @@ absl::Status SnapshotDownload::Write(uint64_t snapshot_id, const SnapshotPositio
                                                    file().bytes - position_.offset, " bytes"));
   }
   if (open_file_ == nullptr) {
-    auto new_file = env_->CreateZeroed(Path(file()), 0);
-    if (!new_file.ok()) return new_file.status();
-    open_file_ = *std::move(new_file);
+    ASSIGN_OR_RETURN(open_file_, env_->CreateZeroed(Path(file()), 0));
   }
-  if (absl::Status status = open_file_->WriteAt(position_.offset, bytes); !status.ok())
-    return status;
+  RETURN_IF_ERROR(open_file_->WriteAt(position_.offset, bytes));
   open_file_->StartWriteback(position_.offset, bytes.size());
   position_.offset += bytes.size();
   return position_.offset == file().bytes ? CompleteFile() : absl::OkStatus();
@@ -72,8 +70,8 @@ absl::Status SnapshotDownload::CompleteFile() {
     ++position_.file;
     return SkipCompleteFiles();
   }
-  const absl::Status remove_status = env_->Remove(Path(file()));
-  return remove_status.ok() ? status : remove_status;
+  RETURN_IF_ERROR(env_->Remove(Path(file())));
+  return status;
 }
 
 // Advances to the first file that must be fetched. A partially downloaded file is deleted, because
@@ -81,14 +79,12 @@ absl::Status SnapshotDownload::CompleteFile() {
 absl::Status SnapshotDownload::SkipCompleteFiles() {
   for (; position_.file < snapshot().files.size(); ++position_.file) {
     if (is_cancelled_()) return absl::CancelledError("snapshot: download canceled");
-    const auto is_valid = HasValidFile(file());
-    if (!is_valid.ok()) return is_valid.status();
-    if (*is_valid) continue;
+    ASSIGN_OR_RETURN(const bool is_valid, HasValidFile(file()));
+    if (is_valid) continue;
     absl::Status remove_status = env_->Remove(Path(file()));
     if (!remove_status.ok() && !absl::IsNotFound(remove_status)) return remove_status;
     if (file().bytes > 0) return absl::OkStatus();
-    if (auto empty_file = env_->CreateZeroed(Path(file()), 0); !empty_file.ok())
-      return empty_file.status();
+    RETURN_IF_ERROR(env_->CreateZeroed(Path(file()), 0).status());
   }
   return absl::OkStatus();
 }
@@ -97,23 +93,19 @@ absl::StatusOr<bool> SnapshotDownload::HasValidFile(const SnapshotFile& expected
   const auto handle = env_->Open(Path(expected));
   if (absl::IsNotFound(handle.status())) return false;
   if (!handle.ok()) return handle.status();
-  const auto bytes = (*handle)->Size();
-  if (!bytes.ok()) return bytes.status();
+  ASSIGN_OR_RETURN(const uint64_t bytes, (*handle)->Size());
   // Treat an unreadable file as invalid.
-  return *bytes == expected.bytes && VerifyFile(**handle, expected).ok();
+  return bytes == expected.bytes && VerifyFile(**handle, expected).ok();
 }
 
 absl::Status SnapshotDownload::Finish() {
   SYNOD_CHECK(!next());
   // Sync every file, because a file written before a restart may exist only in the page cache.
   for (const SnapshotFile& entry : snapshot().files) {
-    auto handle = env_->Open(Path(entry));
-    if (!handle.ok()) return handle.status();
-    if (absl::Status status = (*handle)->Sync(); !status.ok()) return status;
+    ASSIGN_OR_RETURN(auto handle, env_->Open(Path(entry)));
+    RETURN_IF_ERROR(handle->Sync());
   }
-  if (absl::Status status = env_->SyncDir(directories_->incoming_dir()); !status.ok()) {
-    return status;
-  }
+  RETURN_IF_ERROR(env_->SyncDir(directories_->incoming_dir()));
   return directories_->MarkComplete();
 }
 

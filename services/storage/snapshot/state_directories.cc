@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
 #include "common/base/check.h"
+#include "common/base/status_macros.h"
 #include "services/storage/durable_file.h"
 #include "services/storage/sealed.h"
 
@@ -47,9 +48,9 @@ bool Decode(absl::string_view body, size_t& active_index,
 
 absl::StatusOr<std::unique_ptr<StateDirectories>> StateDirectories::Open(Env* env,
                                                                          std::string root) {
-  if (absl::Status status = env->CreateDirs(root); !status.ok()) return status;
+  RETURN_IF_ERROR(env->CreateDirs(root));
   std::unique_ptr<StateDirectories> directories(new StateDirectories(env, std::move(root)));
-  if (absl::Status status = directories->LoadControlFile(); !status.ok()) return status;
+  RETURN_IF_ERROR(directories->LoadControlFile());
   return directories;
 }
 
@@ -63,9 +64,8 @@ absl::Status StateDirectories::LoadControlFile() {
   } else if (!file.ok()) {
     return file.status();
   } else {
-    const auto size = (*file)->Size();
-    if (!size.ok()) return size.status();
-    const std::string bytes = (*file)->ReadAt(0, *size).value_or("");
+    ASSIGN_OR_RETURN(const uint64_t size, (*file)->Size());
+    const std::string bytes = (*file)->ReadAt(0, size).value_or("");
     const auto body = Unseal(path, kControlFileMagic, bytes);
     if (absl::IsFailedPrecondition(body.status())) return body.status();
     if (!body.ok() || !Decode(*body, active_index_, incoming_)) return ControlFileError("damaged");
@@ -114,8 +114,7 @@ absl::Status StateDirectories::MarkComplete() {
 
 absl::Status StateDirectories::Install() {
   SYNOD_CHECK(incoming_ && incoming_->complete);
-  if (absl::Status status = WriteControlFile(1 - active_index_, std::nullopt); !status.ok())
-    return status;
+  RETURN_IF_ERROR(WriteControlFile(1 - active_index_, std::nullopt));
   RemoveDirectory(env_, incoming_dir()).IgnoreError();  // Retried by the next Open().
   return absl::OkStatus();
 }
@@ -123,16 +122,14 @@ absl::Status StateDirectories::Install() {
 absl::Status StateDirectories::Discard() {
   // Update the control file first, so that a partially deleted snapshot is never seen as complete.
   if (incoming_) {
-    if (absl::Status status = WriteControlFile(active_index_, std::nullopt); !status.ok())
-      return status;
+    RETURN_IF_ERROR(WriteControlFile(active_index_, std::nullopt));
   }
   return RemoveDirectory(env_, incoming_dir());
 }
 
 absl::Status StateDirectories::WriteControlFile(size_t active_index,
                                                 std::optional<IncomingSnapshot> incoming) {
-  absl::Status status = WriteDurably(env_, root_, kControlFileName, Encode(active_index, incoming));
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(WriteDurably(env_, root_, kControlFileName, Encode(active_index, incoming)));
   active_index_ = active_index;
   incoming_ = std::move(incoming);
   return absl::OkStatus();
