@@ -5,8 +5,8 @@
 #
 #   tests/bench/compare.sh [FLAG...] [SECTION...]
 #
-# Sections (default: targets details):
-#   targets        128b 256b 1k 4k 16k kubernetes replay: about 15 minutes and 35 GB of disk
+# Sections (default: typical details):
+#   typical        128b 256b 1k 4k 16k kubernetes replay: about 15 minutes and 35 GB of disk
 #   details        stalls small tls proxies watchers scaling cross-check: about 18 minutes
 #   background     Synod's put latency with and without flushes and compactions: 13 minutes
 #   soak           soak-fixed soak-full: the Kubernetes load for 30 minutes at a fixed rate and
@@ -18,7 +18,7 @@
 #   --baseline=DIR    also measure the gets, memory and stalls of the earlier synod-node in DIR
 #   --rate=N          updates per second in soak-fixed (default: 2000)
 #   --rounds=N        runs per workload (default: 5)
-#   --seconds=N       duration of the write workloads in "targets" (default: 3)
+#   --seconds=N       duration of the write workloads in "typical" (default: 3)
 #   --quick           test the scripts with tiny sizes; writes to build/bench/quick, not to docs
 #   --data=DIR        where the members store data; must be on a block device (default: build/bench)
 #   --results=DIR     where each section saves its results (default: build/bench/results)
@@ -45,7 +45,7 @@ for file in "$here/clusters.sh" "$here"/sections/*.sh; do
   source "$file"
 done
 
-targets=(128b 256b 1k 4k 16k kubernetes replay)
+typical=(128b 256b 1k 4k 16k kubernetes replay)
 details=(stalls small tls proxies watchers scaling cross-check)
 sections=() baseline='' soak_rate=2000
 data=$root/build/bench saved=$root/build/bench/results output=$root/docs
@@ -67,7 +67,7 @@ for argument in "$@"; do
     --results=*) saved=$value ;;
     --output=*) output=$value ;;
     --help) sed -n '2,/^set/s/^# \?//p' "$0" && exit ;;
-    targets) sections+=("${targets[@]}") ;;
+    typical) sections+=("${typical[@]}") ;;
     soak) sections+=(soak-fixed soak-full) ;;
     details) sections+=("${details[@]}") ;;
     *)
@@ -77,7 +77,7 @@ for argument in "$@"; do
       ;;
   esac
 done
-[ ${#sections[@]} -gt 0 ] || sections=("${targets[@]}" "${details[@]}")
+[ ${#sections[@]} -gt 0 ] || sections=("${typical[@]}" "${details[@]}")
 
 for program in "$bin"/{synod-node,synod-balancer,synodctl,synod-bench,bench-plot,watch-bench} \
   ${baseline:+"$baseline/synod-node"}; do
