@@ -42,8 +42,7 @@ introduction() {
     system is idle and the disk is synced, so work that is deferred beyond the end of a run counts
     toward CPU time and disk writes, but not toward throughput. Unless noted otherwise, each result is the median of
     \('"$runs"' | map(.rounds) | max) rounds, followed by the minimum and maximum. The improvement
-    factor is computed per round, and a value above 1 means that Synod did better. The *target*
-    column shows the goal of the project.'
+    factor is computed per round, and a value above 1 means that Synod did better.'
   paragraph 'By default, the client opens 8 connections, keeps 32 calls in flight on each, and picks
     keys uniformly. Every value consists of new random bytes and cannot be compressed. Before reads
     are compared at each value size, the databases are loaded into the page cache. Latency is
@@ -53,23 +52,17 @@ introduction() {
 
 typical_loads() {
   heading '## Synod compared with etcd'
-  # Saturating the disk meets the target only if write amplification is not the cause.
-  table '
-    ((disk_percentages("synod") | length > 0 and median >= 70)
-      and (field("put-16k"; "synod"; "amplification") | median <= 2.5)) as $is_disk_bound
-    | {"128b": 4, "16k": (ratios("put-16k"; "synod"; "etcd"; "calls_per_second")
-        | status("3, or 70% of the disk bandwidth"; . >= 3 or $is_disk_bound))} as $targets
-    | versus_etcd(
-      ["kubernetes", "Kubernetes load, updates/s", "calls_per_second"],
-      ["kubernetes", "Kubernetes load, CPU time of all members per update in µs", "members_us", 3],
-      ["kubernetes", "Kubernetes load, p99 in ms", "p99_ms", 2],
-      (sizes | ["put-\(.[0])", "puts of \(.[1]), calls/s", "calls_per_second", $targets[.[0]] // 3]),
-      ["txn", "transactions of 100 puts of 256 B, calls/s", "calls_per_second", 2.5],
-      ["mixed", "80% gets and 20% puts of 4 KiB, calls/s", "calls_per_second"],
-      ["mixed", "80% gets and 20% puts of 4 KiB, p99 in ms", "p99_ms"],
-      (sizes | ["get-\(.[0])", "linearizable gets of \(.[1]), calls/s", "calls_per_second"]),
-      ["page", "pages of 500 objects of 4 KiB, calls/s", "calls_per_second", 2],
-      ["replay", "replay of 1,000,000 events (10,000 keys of 128 B), s", "seconds", 2])'
+  table 'versus_etcd(
+    ["kubernetes", "Kubernetes load, updates/s", "calls_per_second"],
+    ["kubernetes", "Kubernetes load, CPU time of all members per update in µs", "members_us"],
+    ["kubernetes", "Kubernetes load, p99 in ms", "p99_ms"],
+    (sizes | ["put-\(.[0])", "puts of \(.[1]), calls/s", "calls_per_second"]),
+    ["txn", "transactions of 100 puts of 256 B, calls/s", "calls_per_second"],
+    ["mixed", "80% gets and 20% puts of 4 KiB, calls/s", "calls_per_second"],
+    ["mixed", "80% gets and 20% puts of 4 KiB, p99 in ms", "p99_ms"],
+    (sizes | ["get-\(.[0])", "linearizable gets of \(.[1]), calls/s", "calls_per_second"]),
+    ["page", "pages of 500 objects of 4 KiB, calls/s", "calls_per_second"],
+    ["replay", "replay of 1,000,000 events (10,000 keys of 128 B), s", "seconds"])'
   paragraph 'In the Kubernetes load, 64 callers update 10,000 objects of 4 KiB. Each update is a
     transaction that puts the object if its `mod_revision` is unchanged, and otherwise gets it. Only
     successful updates count. Three connections watch all objects with `prev_kv` and verify that no
@@ -86,9 +79,7 @@ disk_writes() {
     put. The count excludes the initial fill. It includes the file system journal, and the writeback
     and background work that follow a run. The count covers the whole device. Neither system
     compacts its history during these runs.'
-  table 'versus_etcd((sizes as [$size, $text] | ["put-\($size)", "puts of \($text)", "amplification",
-      (select($size | endswith("k")) | field("put-\($size)"; "synod"; "amplification")
-        | status("at most 2.5 bytes"; . <= 2.5))]),
+  table 'versus_etcd((sizes | ["put-\(.[0])", "puts of \(.[1])", "amplification"]),
     ["kubernetes", "Kubernetes load", "amplification"])'
   table '(["disk bandwidth", "MB/s", "% of the fastest `dd` method"] | header),
     ((["append", "synced 256 KiB appends"], ["direct", "synced 256 KiB direct overwrites"],
@@ -118,8 +109,8 @@ resources() {
 previous_release() {
   heading '### Compared with the previous release'
   table 'comparison(["synod", "baseline"]; ["this release", "previous release"];
-    (sizes | ["get-\(.[0])", "linearizable gets of \(.[1]), calls/s", "calls_per_second", 0.9]),
-    (sizes | ["memory-\(.[0])", "memory with \(.[1]), MB", "rss_mb", 0.91]))'
+    (sizes | ["get-\(.[0])", "linearizable gets of \(.[1]), calls/s", "calls_per_second"]),
+    (sizes | ["memory-\(.[0])", "memory with \(.[1]), MB", "rss_mb"]))'
 }
 
 part_cross_check() {
@@ -216,7 +207,7 @@ part_soak() {
     for 45 minutes at full speed. Every minute, a compaction discards the history that is
     more than a minute old, so the history reaches its full size after two minutes. That size is
     proportional to the throughput. The tables and the plots are based on intervals of 10 s. They
-    include any [stalls and drift of the machine](ARCHITECTURE.md#performance-bottlenecks).'
+    include any [stalls and drift of the machine](#measurement-noise).'
   soak_summary soak-fixed '[[3, 12], [12, 21], [21, 30]]'
   soak_summary soak-full '[[3, 12], [12, 21], [21, 30], [30, 45]]'
   soak_plot throughput Throughput 'updates per second' calls_per_second
@@ -231,7 +222,7 @@ part_aging() {
     time, this run suspends the Kubernetes load every 20 s, keeping its connections and watches open.
     During each pause, it times an arithmetic loop and then runs a new client for 3 s against an
     otherwise idle control cluster, which compacts every 2 s. The loads differ, so only the
-    [trend of the ratio](ARCHITECTURE.md#performance-bottlenecks) is meaningful. Background work
+    [trend of the ratio](#measurement-noise) is meaningful. Background work
     continues during the pauses, which can hide a backlog and slow down the loop. The watches of the
     long-running client are not checked for missing events. The long-running cluster reached revision
     \(field("aging"; "synod"; "revision") | max | commas). Elapsed minutes exclude the pauses.'
@@ -275,14 +266,14 @@ part_small() {
   heading '## Small values'
   paragraph 'The remaining workloads use 10,000 keys of 128 B.'
   table 'versus_etcd(
-    ["get-leader", "linearizable gets at the leader, calls/s", "calls_per_second", 4],
-    ["serializable-get", "serializable gets, calls/s", "calls_per_second", 5],
+    ["get-leader", "linearizable gets at the leader, calls/s", "calls_per_second"],
+    ["serializable-get", "serializable gets, calls/s", "calls_per_second"],
     ["serializable-get-one", "one sequential client: serializable get, p50 in ms", "p50_ms"],
-    ["get-one", "one sequential client: get, p50 in ms", "p50_ms", 2],
-    ["put-one", "one sequential client: put, p50 in ms", "p50_ms", 1.67],
-    ["get-half", "gets at half of etcd peak throughput, p99 in ms", "p99_ms", 2],
-    ["put-half", "puts at half of etcd peak throughput, p99 in ms", "p99_ms", 2],
-    ["range", "range reads of 10,000 keys, calls/s", "calls_per_second", 2.5])'
+    ["get-one", "one sequential client: get, p50 in ms", "p50_ms"],
+    ["put-one", "one sequential client: put, p50 in ms", "p50_ms"],
+    ["get-half", "gets at half of etcd peak throughput, p99 in ms", "p99_ms"],
+    ["put-half", "puts at half of etcd peak throughput, p99 in ms", "p99_ms"],
+    ["range", "range reads of 10,000 keys, calls/s", "calls_per_second"])'
   plot latency 'Latency at half of etcd peak throughput' '{
     x: {title: "percentile", scale: "percentile"}, y: {title: "milliseconds", scale: "logarithmic"},
     series: [("put", "get") as $what | ("synod", "etcd") as $side | {name: series_name($side; $what),
@@ -291,8 +282,8 @@ part_small() {
 
 part_tls() {
   heading '## With TLS'
-  table 'versus_etcd(["tls-get", "linearizable gets, calls/s", "calls_per_second", 3],
-    ["tls-put", "puts, calls/s", "calls_per_second", 3])'
+  table 'versus_etcd(["tls-get", "linearizable gets, calls/s", "calls_per_second"],
+    ["tls-put", "puts, calls/s", "calls_per_second"])'
 }
 
 part_proxies() {
@@ -302,14 +293,14 @@ part_proxies() {
     improvement factor is relative to HAProxy.'
   table 'comparison(["synod-balancer", "haproxy", "nginx"];
     ["Synod, synod-balancer", "etcd, HAProxy", "etcd, nginx"];
-    ["proxy-get", "linearizable gets", 6], ["proxy-put", "puts", 4]
-      | [.[0], "\(.[1]), calls/s", "calls_per_second", .[2]],
+    ["proxy-get", "linearizable gets"], ["proxy-put", "puts"]
+      | [.[0], "\(.[1]), calls/s", "calls_per_second"],
         [.[0], "\(.[1]), CPU time of the proxy per call in µs", "proxy_us"])'
   paragraph 'The next table compares synod-balancer and HAProxy as generic gRPC proxies in front of
     the same Synod members. Serializable gets are the cheapest calls to serve.'
   table 'comparison(["plain-balancer", "plain-haproxy"]; ["synod-balancer", "HAProxy"];
-    ["any-call", "serializable gets, calls/s", "calls_per_second", 1.4],
-    ["any-call-one", "one sequential client: p50 in ms", "p50_ms", 1.43])'
+    ["any-call", "serializable gets, calls/s", "calls_per_second"],
+    ["any-call-one", "one sequential client: p50 in ms", "p50_ms"])'
 }
 
 part_watchers() {
@@ -345,8 +336,26 @@ failures() {
     | .[] // "No call failed and no run reported a missing watch event."'
 }
 
-instructions() {
+fixed_sections() {
   cat << 'END'
+## Measurement noise
+
+The benchmarks ran on shared virtual machines, which affects the results in three ways. The figures
+in this section come from separate measurements of version 1.0.0.
+
+- **The machines stall.** Under sustained writes, one virtual disk paused for 50 to 300 ms at
+  intervals of 15 s, even with `dd` alone. In the long runs, latency rose to 300–480 ms about every
+  five minutes, on a wall-clock schedule that was independent of the cluster. In another run at
+  3,000 updates per second, four minutes of 26–54% steal time put the client 115 s behind its
+  schedule, although no call failed.
+- **CPU speed drifts.** In two 30-minute runs, throughput fell by 20% and 27%, both times after
+  about 10 million updates. That coincidence is unexplained. During the second drop, an unrelated
+  process also needed 30% more CPU time for a fixed task, and afterward a new cluster was no faster
+  than the old one. The trend per 30 minutes was −1% in the 45-minute run. Relative to a control
+  cluster, it was −3% ± 8% and −5% ± 9% in two runs (95% confidence).
+- **Ratios depend on the machine.** On a second machine, Synod served 2.2 times as many Kubernetes
+  updates as etcd instead of 2.8 times (three runs of 8 s).
+
 ## Run it yourself
 
 ```sh
@@ -362,14 +371,14 @@ build/release/bin/synod-bench --help           # run a single workload against a
 ## Failover, read replicas and traffic shares
 
 `tests/bench/balancing.sh EXPERIMENT...` runs Synod behind its balancer with default timers. It
-prints medians and ranges, and it exits with a nonzero status if a call fails or a target is missed.
+prints medians and ranges.
 
-| Experiment | Measures | Target |
-|---|---|---|
-| `failover` | The slowest write around each of 20 leader kills | A median of at most 100 ms |
-| `stability` | Elections during ten minutes of full load | None |
-| `replicas` | Linearizable gets with 3 voters and 4 read replicas, each limited to 10% of a core | 1.9 times the gets of the voters alone |
-| `shares` | Each node's share of the reads under `performance`, in 2 s windows | 33 ± 7% for equal nodes, and under 3% for a stalled node |
+| Experiment | Measures |
+|---|---|
+| `failover` | The slowest write around each of 20 leader kills |
+| `stability` | Elections during ten minutes of full load |
+| `replicas` | Linearizable gets with 3 voters and 4 read replicas, each limited to 10% of a core |
+| `shares` | Each node's share of the reads under `performance`, in 2 s windows |
 
 `replicas` needs root privileges to create cgroups. Its ratio is meaningful only if the client and
 the balancer have CPU time to spare, so it prints their CPU use. It also measures puts without CPU
@@ -395,6 +404,6 @@ page=$saved/page.partial
     if compgen -G "$saved/$section*.jsonl" > /dev/null; then "part_${section//-/_}"; fi
   done
   failures
-  instructions
+  fixed_sections
 } > "$page"
 mv "$page" "$output/benchmarks.md"

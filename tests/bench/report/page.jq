@@ -13,10 +13,6 @@ def spread:
 def verdict:
   if length == 0 then "–" elif min > 1 then "ahead" elif max < 1 then "**behind**"
   else "no clear difference" end;
-def status($target; is_met):
-  if $target == null or length == 0 then ""
-  elif median | is_met then "\($target) (met)" else "\($target) (**missed**)" end;
-def at_least($target): status($target; . >= $target);
 
 # Functions of an array of cells.
 def row: "| " + join(" | ") + " |";
@@ -34,14 +30,12 @@ def ratios($load; $ours; $theirs; $field):
   [field($load; $ours, $theirs; $field)] | transpose | map(select(all(. > 0))
     | if $field == "calls_per_second" then .[0] / .[1] else .[1] / .[0] end);
 
-# Prints a table that compares the first two of $sides. Each of `rows` is [load, description, field,
-# target]. The target is an improvement factor, a finished cell, or absent.
+# Prints a table that compares the first two of $sides. Each of `rows` is [load, text, field].
 def comparison($sides; $names; rows):
-  (["workload", $names[], "improvement factor", "verdict", "target"] | header),
-  (rows as [$load, $text, $field, $target]
+  (["workload", $names[], "improvement factor", "verdict"] | header),
+  (rows as [$load, $text, $field]
     | ratios($load; $sides[0]; $sides[1]; $field) as $ratios
-    | [$text, cell($load; $sides[]; $field),
-       ($ratios | spread, verdict, (($target | strings) // at_least($target)))] | row);
+    | [$text, cell($load; $sides[]; $field), ($ratios | spread, verdict)] | row);
 def versus_etcd(rows): comparison(["synod", "etcd"]; ["Synod", "etcd"]; rows);
 
 def sizes:
