@@ -1,4 +1,4 @@
-// The gRPC metadata keys used by clients, balancers and nodes.
+// The gRPC metadata keys used by clients, balancers and nodes. See docs/balancer-protocol.md.
 #ifndef SYNOD_COMMON_ETCD_METADATA_H_
 #define SYNOD_COMMON_ETCD_METADATA_H_
 

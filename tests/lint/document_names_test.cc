@@ -1,5 +1,6 @@
-// The appendix of docs/protocol.md lists the functions, tests and scenarios for each protocol rule.
-// This test checks that all of them exist.
+// Checks that the names in the reference documents agree with the code. The appendix of
+// docs/protocol.md lists the functions, tests and scenarios for each protocol rule, and
+// docs/balancer-protocol.md lists the metadata keys.
 #include <cctype>
 #include <filesystem>
 #include <fstream>
@@ -11,10 +12,13 @@
 
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
+#include "tests/lint/source_tree.h"
 
 namespace synod::lint {
 namespace {
 
+using ::testing::ContainerEq;
+using ::testing::ElementsAre;
 using ::testing::IsSupersetOf;
 using ::testing::SizeIs;
 
@@ -44,6 +48,43 @@ std::set<std::string> WordsInDirectory(const char* directory) {
     words.merge(WordsOf(ReadFileContents(file.path())));
   }
   return words;
+}
+
+// Returns the names of the form synod-* that appear in `text` between `before` and `after`. A name
+// that ends in a hyphen is only a prefix, so it is omitted.
+std::set<std::string> SynodNamesBetween(const std::string& text, const std::string& before,
+                                        char after) {
+  std::set<std::string> names;
+  const std::string marker = before + "synod-";
+  for (size_t at = text.find(marker); at != std::string::npos; at = text.find(marker, at + 1)) {
+    const size_t begin = at + before.size();
+    const size_t end = text.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789-_", begin);
+    if (end != std::string::npos && text[end] == after && text[end - 1] != '-') {
+      names.insert(text.substr(begin, end - begin));
+    }
+  }
+  return names;
+}
+
+// Returns all string literals of the form synod-*, except for the names of the programs.
+std::set<std::string> MetadataKeysIn(const SourceTree& tree) {
+  std::set<std::string> keys;
+  for (const auto& [path, text] : tree) keys.merge(SynodNamesBetween(text, "\"", '"'));
+  for (const char* program : {"synod-balancer", "synod-bench", "synod-node"}) keys.erase(program);
+  return keys;
+}
+
+TEST(DocumentNamesTest, FindsMetadataKeysInAnyStringLiteral) {
+  const SourceTree tree = {
+      {"common/a.h", R"(constexpr char kZoneKey[] = "synod-zone";)"},
+      {"services/b.cc", R"(Add("synod-trace-bin", "synod-node", "synod-", "synod-x: failed");)"}};
+  EXPECT_THAT(MetadataKeysIn(tree), ElementsAre("synod-trace-bin", "synod-zone"));
+}
+
+TEST(DocumentNamesTest, BalancerProtocolHasTableRowForEachMetadataKey) {
+  const std::string document = ReadFileContents(SYNOD_SOURCE_DIR "/docs/balancer-protocol.md");
+  EXPECT_THAT(SynodNamesBetween(document, "\n| `", '`'),
+              ContainerEq(MetadataKeysIn(ReadProductionSources(SYNOD_SOURCE_DIR))));
 }
 
 TEST(DocumentNamesTest, RulesReferToExistingFunctionsAndTests) {
