@@ -3,7 +3,7 @@
 
 The target of every relative link in a Markdown file must exist, and so must the heading that the
 link names. A path such as docs/testing.md in any other file, for example in a comment or an error
-message, must exist too. The index of the operator's guide must list every page.
+message, must exist too. Each index must list every page in its directory.
 """
 import functools
 import pathlib
@@ -11,7 +11,7 @@ import re
 import sys
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-GUIDE_INDEX = ROOT / "docs/operating/README.md"
+INDEXES = (ROOT / "docs/README.md", ROOT / "docs/operating/README.md")
 _CODE_BLOCK = re.compile(r"^( *)```.*?^\1```", re.MULTILINE | re.DOTALL)
 
 
@@ -60,9 +60,10 @@ def problems():
                 yield f"{path}:{line}: {target} does not exist"
             elif anchor and target.suffix == ".md" and anchor not in anchors(target):
                 yield f"{path}:{line}: {target.name} has no heading #{anchor}"
-    listed = {GUIDE_INDEX, *(target for _, target, _ in references(GUIDE_INDEX))}
-    for page in sorted(set(GUIDE_INDEX.parent.glob("*.md")) - listed):
-        yield f"{GUIDE_INDEX}: does not list {page.name}"
+    for index in INDEXES:
+        listed = {index, *(target for _, target, _ in references(index))}
+        for page in sorted(set(index.parent.glob("*.md")) - listed):
+            yield f"{index}: does not list {page.name}"
 
 
 if __name__ == "__main__":
