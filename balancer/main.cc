@@ -157,8 +157,7 @@ class Balancer {
 
   absl::Status AwaitNodes() {
     if (!options_.control.settings.weights.empty()) {
-      auto status = control_->AwaitValidWeightNames(kNodeDiscoveryTimeout);
-      if (!status.ok()) return status;
+      RETURN_IF_ERROR(control_->AwaitValidWeightNames(kNodeDiscoveryTimeout));
     }
     control_->AwaitReady(kBackendReadyTimeout);
     return absl::OkStatus();

@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "balancer/policies/policy.h"
+#include "common/base/status_macros.h"
 #include "common/limits/resource_limits.h"
 #include "common/log/log_outputs.h"
 #include "common/tls/tls_context.h"
@@ -36,9 +37,8 @@ void AssignOrRecordError(absl::string_view flag, absl::StatusOr<T> parsed, T& ta
 absl::Status CheckTls(const FlagValues& values) {
   for (const ServerTlsFlags* tls : {&values.client_tls, &values.admin_tls}) {
     const bool has_ca = !tls->files.trusted_ca.empty();
-    const auto status =
-        tls->Check(has_ca ? absl::StrCat("--", tls->prefix, "trusted-ca-file requires TLS") : "");
-    if (!status.ok()) return status;
+    RETURN_IF_ERROR(
+        tls->Check(has_ca ? absl::StrCat("--", tls->prefix, "trusted-ca-file requires TLS") : ""));
   }
   const TlsFiles& backend_tls = values.backend_tls;
   if (backend_tls.certificate.empty() != backend_tls.key.empty()) {
@@ -270,25 +270,24 @@ absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values) {
                       options.admin_grpc_listen, status);
   AssignOrRecordError("backends", ParseSeeds(values.backends), options.control.seeds, status);
   if (!status.ok()) return status;
-  status = CheckNoAddressConflicts({{"listen", listen_address},
-                                    {"admin-listen", options.admin_listen},
-                                    {"admin-grpc-listen", options.admin_grpc_listen}});
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(CheckNoAddressConflicts({{"listen", listen_address},
+                                           {"admin-listen", options.admin_listen},
+                                           {"admin-grpc-listen", options.admin_grpc_listen}}));
 
-  if (status = SetRoutingOptions(values, options.control); !status.ok()) return status;
+  RETURN_IF_ERROR(SetRoutingOptions(values, options.control));
   if (values.threads < 0 || values.threads > kMaxThreads) {
     return absl::InvalidArgumentError(absl::StrCat(
         "--threads: ", values.threads, " is out of range; must be between 0 and ", kMaxThreads));
   }
-  if (status = CheckTls(values); !status.ok()) return status;
-  if (status = ApplyFailoverFlags(values, options.proxy); !status.ok()) return status;
-  if (status = ApplyAccessLogFlags(values, options); !status.ok()) return status;
+  RETURN_IF_ERROR(CheckTls(values));
+  RETURN_IF_ERROR(ApplyFailoverFlags(values, options.proxy));
+  RETURN_IF_ERROR(ApplyAccessLogFlags(values, options));
   options.client_tls = values.client_tls.files;
   options.admin_tls = values.admin_tls.files;
   options.backend_tls = values.backend_tls;
   for (TlsFiles* files : {&options.client_tls, &options.admin_tls, &options.backend_tls}) {
     files->policy = values.tls_policy;
-    if (status = TlsContext::Check(*files); !status.ok()) return status;
+    RETURN_IF_ERROR(TlsContext::Check(*files));
   }
   if (!values.backend_user.empty()) {
     const size_t colon = values.backend_user.find(':');

@@ -66,9 +66,7 @@ absl::Status Parse(absl::string_view text, AsSize size) {
 
 absl::Status Parse(absl::string_view text, AsSizeOrAuto size) {
   std::optional<int64_t> bytes;
-  if (text != "auto") {
-    RETURN_IF_ERROR(Parse(text, AsSize{&bytes.emplace()}));
-  }
+  if (text != "auto") RETURN_IF_ERROR(Parse(text, AsSize{&bytes.emplace()}));
   *size.bytes = bytes;
   return absl::OkStatus();
 }

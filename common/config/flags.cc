@@ -143,9 +143,7 @@ absl::StatusOr<FlagsOutcome> Flags::Parse(int argc, const char* const* argv,
   // Apply the sources in order of increasing precedence. Overridden values are still validated, so
   // that a flag cannot hide a typo in the file or the environment.
   RETURN_IF_ERROR(Apply(file));
-  for (const Settings* source : overrides) {
-    RETURN_IF_ERROR(Apply(*source));
-  }
+  for (const Settings* source : overrides) RETURN_IF_ERROR(Apply(*source));
   if (!config_file_.empty() && !foreign_.environment_prefix.empty()) {
     RETURN_IF_ERROR(CheckFileOverrides(file, foreign_variables, command_line));
   }

@@ -169,8 +169,7 @@ std::string TlsServerName(absl::string_view host_port, absl::string_view resolve
 
 absl::StatusOr<std::vector<int>> ListenAll(const std::string& host_port, int count,
                                            bool share_port) {
-  ASSIGN_OR_RETURN(auto resolved, ResolveListenAddress(host_port));
-  SocketAddress& address = resolved;
+  ASSIGN_OR_RETURN(SocketAddress address, ResolveListenAddress(host_port));
   std::vector<int> sockets;
   auto close_all = absl::MakeCleanup([&sockets] {
     for (int fd : sockets) close(fd);

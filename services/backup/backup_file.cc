@@ -201,9 +201,7 @@ absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check,
         "snapshot has no SHA-256 trailer: it is truncated or was copied from a data directory; "
         "use --skip-hash-check to accept such a copy");
   }
-  if (has_hash) {
-    RETURN_IF_ERROR(CheckHash(read, bytes));
-  }
+  if (has_hash) RETURN_IF_ERROR(CheckHash(read, bytes));
   return backup;
 }
 

@@ -108,12 +108,8 @@ absl::StatusOr<kv::AuthStore> FromStoredAuth(const StoredAuth& stored) {
       return absl::DataLossError("corrupt snapshot: invalid auth revision");
     builder.SetRevision(auth_revision);
   }
-  for (const auto& [name, bytes] : stored.roles) {
-    RETURN_IF_ERROR(builder.AddRole(name, bytes));
-  }
-  for (const auto& [name, bytes] : stored.users) {
-    RETURN_IF_ERROR(builder.AddUser(name, bytes));
-  }
+  for (const auto& [name, bytes] : stored.roles) RETURN_IF_ERROR(builder.AddRole(name, bytes));
+  for (const auto& [name, bytes] : stored.users) RETURN_IF_ERROR(builder.AddUser(name, bytes));
   const auto enabled = stored.auth.find(kAuthEnabledKey);
   if (enabled != stored.auth.end() && enabled->second == kEnabledValue &&
       !builder.Apply(kv::EnableAuth())) {

@@ -186,9 +186,7 @@ absl::StatusOr<LoadResult> LoadRun::Measure(const ProgressCallback& progress) {
     AddFailures(compacted.failures, result);
   }
   if (watchers_ != nullptr) FinishWatchers(result);
-  if (measures_disk()) {
-    RETURN_IF_ERROR(FinishDiskMeasurement(result));
-  }
+  if (measures_disk()) RETURN_IF_ERROR(FinishDiskMeasurement(result));
   const Sample after = TakeSample();
   const auto calls = static_cast<int64_t>(std::max<uint64_t>(after.calls - before.calls, 1));
   for (const auto& [pid, time] : after.cpu_time) {
@@ -294,9 +292,7 @@ absl::StatusOr<LoadResult> RunLoad(const LoadOptions& options,
     const TlsFiles files{.certificate = {}, .key = {}, .trusted_ca = options.trusted_ca_file};
     ASSIGN_OR_RETURN(tls, TlsContext::Load(TlsContext::Side::kClient, files, &clock, &log));
   }
-  for (const int pid : options.pids) {
-    RETURN_IF_ERROR(ProcessCpuTime(pid).status());
-  }
+  for (const int pid : options.pids) RETURN_IF_ERROR(ProcessCpuTime(pid).status());
   LoadRun run(options, endpoints, tls.get());
   RETURN_IF_ERROR(run.Prepare());
   return run.Measure(progress);

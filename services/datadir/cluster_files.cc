@@ -38,9 +38,8 @@ absl::StatusOr<ClusterUuid> ReadClusterUuid(storage::Env* env, const std::string
   const auto bytes = ReadSmallFile(env, path);
   if (absl::IsNotFound(bytes.status())) return ClusterUuid();
   if (!bytes.ok()) return bytes.status();
-  const auto text = storage::Unseal(path, kUuidMagic, *bytes);  // Checks the magic and checksum.
-  if (!text.ok()) return text.status();
-  const std::optional<ClusterUuid> uuid = ClusterUuid::Parse(*text);
+  ASSIGN_OR_RETURN(const auto text, storage::Unseal(path, kUuidMagic, *bytes));
+  const std::optional<ClusterUuid> uuid = ClusterUuid::Parse(text);
   if (!uuid) return absl::DataLossError(absl::StrCat(path, ": does not contain a valid UUID"));
   return *uuid;
 }

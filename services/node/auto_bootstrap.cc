@@ -192,10 +192,8 @@ absl::Status PrepareEmptyDataDir(storage::Env* env, const NodeOptions& options) 
         " has a state but no log. If the log was moved, move it back; never restore it from a "
         "backup. Otherwise empty the data directory to join as a new member"));
   }
-  absl::Status status;
-  if (!options.wal_dir.empty()) status = datadir::LinkWalDir(path, options.wal_dir);
-  if (!status.ok()) return status;
-  status = env->CreateDirs(path);
+  if (!options.wal_dir.empty()) RETURN_IF_ERROR(datadir::LinkWalDir(path, options.wal_dir));
+  absl::Status status = env->CreateDirs(path);
   if (status.ok() && access(path.c_str(), R_OK | W_OK | X_OK) != 0) {
     status = absl::ErrnoToStatus(errno, "cannot use the directory");
   }

@@ -81,16 +81,15 @@ absl::Status CheckOtherVotersStopped(const recovery::Report& report) {
 absl::Status ForceNewCluster(const NodeOptions& options,
                              const std::function<bool()>& stop_requested, Logger* logger) {
   const std::string& dir = options.data_dir;
-  absl::Status status = datadir::CheckNotDuplicateCluster(storage::Env::Posix(), dir);
-  if (status.ok()) status = datadir::CheckNotRemoved(storage::Env::Posix(), dir);
-  if (status.ok()) status = CheckLogIsReplaceable(dir);
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(datadir::CheckNotDuplicateCluster(storage::Env::Posix(), dir));
+  RETURN_IF_ERROR(datadir::CheckNotRemoved(storage::Env::Posix(), dir));
+  RETURN_IF_ERROR(CheckLogIsReplaceable(dir));
   logger->Info("recovering a new cluster from the data directory");
   ASSIGN_OR_RETURN(auto survivor, recovery::Survivor::Open({.data_dir = dir,
                                                             .work_parent_dir = dir,
                                                             .stop_requested = stop_requested}));
   const recovery::Report report = survivor->report();
-  if (status = CheckOtherVotersStopped(report); !status.ok()) return status;
+  RETURN_IF_ERROR(CheckOtherVotersStopped(report));
   for (const std::string& line : recovery::FormatSummary(report)) logger->Info(line);
   for (const std::string& line : recovery::FormatWarnings(report)) logger->Warn(line);
   ASSIGN_OR_RETURN(

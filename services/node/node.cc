@@ -196,8 +196,7 @@ cluster::MembershipTracker::Callbacks MakeStopCallbacks(const std::string& data_
 
 absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Logger* logger,
                                                   const Clock* clock, Callbacks callbacks) {
-  ASSIGN_OR_RETURN(const auto loaded_tls, LoadPeerClientTls(options, logger, clock));
-  const std::shared_ptr<TlsContext>& client_tls = loaded_tls;
+  ASSIGN_OR_RETURN(const auto client_tls, LoadPeerClientTls(options, logger, clock));
   RETURN_IF_ERROR(RecoverDataDirIfForced(options, callbacks.stop_requested, logger));
   const AutoBootstrapDeps deps{client_tls, callbacks.stop_requested, logger, clock};
   ASSIGN_OR_RETURN(

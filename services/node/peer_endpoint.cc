@@ -76,14 +76,12 @@ absl::StatusOr<std::unique_ptr<PeerEndpoint>> PeerEndpoint::Listen(const NodeOpt
   endpoint->SetRequestHandlers(transport);
   const peers::TransportClient::Options client_options{status.self, options.election_timeout,
                                                        transport.hash_store};
-  ASSIGN_OR_RETURN(
-      endpoint->transport_,
-      peers::PeerTransport::Start(std::move(transport),
-                                  [self = endpoint.get()](std::vector<paxos::Message> messages) {
-                                    cluster::LocalMember* const member = self->member_.load();
-                                    if (member != nullptr)
-                                      member->group().Receive(std::move(messages));
-                                  }));
+  const auto receive = [self = endpoint.get()](std::vector<paxos::Message> messages) {
+    cluster::LocalMember* const member = self->member_.load();
+    if (member != nullptr) member->group().Receive(std::move(messages));
+  };
+  ASSIGN_OR_RETURN(endpoint->transport_,
+                   peers::PeerTransport::Start(std::move(transport), receive));
   endpoint->client_ = std::make_unique<peers::TransportClient>(
       client_options, endpoint->transport_.get(), deps.clock);
   return endpoint;

@@ -46,19 +46,18 @@ absl::Status MoveCommittedFiles(storage::Env* env, const std::string& data_dir) 
   if (absl::IsNotFound(pending.status())) return absl::OkStatus();
   if (!pending.ok()) return pending.status();
   // The commit must be durable before anything is moved.
-  absl::Status status = env->SyncDir(data_dir);
+  RETURN_IF_ERROR(env->SyncDir(data_dir));
   // Move the old log out first and the new log in last, so that the directory never holds a log
   // together with a state of the other cluster.
-  if (status.ok() && std::ranges::count(*pending, "state") > 0) {
-    status = MoveOldFilesAside(env, data_dir);
-    if (status.ok()) status = MoveEntry(env, "state", committed_dir, data_dir);
+  if (std::ranges::count(*pending, "state") > 0) {
+    RETURN_IF_ERROR(MoveOldFilesAside(env, data_dir));
+    RETURN_IF_ERROR(MoveEntry(env, "state", committed_dir, data_dir));
   }
-  if (status.ok() && std::ranges::count(*pending, "log") > 0) {
-    status = MoveEntry(env, "log", committed_dir, data_dir);
+  if (std::ranges::count(*pending, "log") > 0) {
+    RETURN_IF_ERROR(MoveEntry(env, "log", committed_dir, data_dir));
   }
-  if (status.ok()) status = env->Remove(committed_dir);
-  if (status.ok()) status = env->SyncDir(data_dir);
-  return status;
+  RETURN_IF_ERROR(env->Remove(committed_dir));
+  return env->SyncDir(data_dir);
 }
 
 }  // namespace

@@ -79,8 +79,7 @@ absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
     storage::RemoveDirectory(env, state_dir).IgnoreError();
     return status;
   }
-  status = CreateLog(dir + "/log", identity);
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(CreateLog(dir + "/log", identity));
   return dir;
 }
 

@@ -55,11 +55,9 @@ absl::Status CopyState(const fs::path& from, const fs::path& to) {
   if (file_status.type() == fs::file_type::not_found) return absl::OkStatus();
   if (fs::is_directory(file_status)) {
     ASSIGN_OR_RETURN(const auto names, storage::Env::Posix()->List(from));
-    absl::Status status = storage::Env::Posix()->CreateDirs(to);
-    for (const std::string& name : names) {
-      if (status.ok()) status = CopyState(from / name, to / name);
-    }
-    return status;
+    RETURN_IF_ERROR(storage::Env::Posix()->CreateDirs(to));
+    for (const std::string& name : names) RETURN_IF_ERROR(CopyState(from / name, to / name));
+    return absl::OkStatus();
   }
   if (from.extension() == ".sst" ||
       absl::StartsWith(from.filename().string(), storage::kValueFilePrefix)) {
@@ -196,8 +194,7 @@ absl::Status Survivor::OpenState(storage::AcceptorLog& log) {
   storage::Env* const env = storage::Env::Posix();
   const std::string& copy_dir = work_dir_->path();
   for (const char* name : {"state", "state-2", "state-control"}) {  // See StateDirectories.
-    auto status = CopyState(fs::path(options_.data_dir) / name, fs::path(copy_dir) / name);
-    if (!status.ok()) return status;
+    RETURN_IF_ERROR(CopyState(fs::path(options_.data_dir) / name, fs::path(copy_dir) / name));
   }
   ASSIGN_OR_RETURN(const auto directories, storage::StateDirectories::Open(env, copy_dir));
   datadir::RocksdbStateStore store(env, copy_dir);

@@ -92,9 +92,7 @@ class PosixDirectWriter final : public DirectWriter {
   absl::Status Append(absl::Span<const absl::string_view> pieces) override {
     for (absl::string_view piece : pieces) {
       while (!piece.empty()) {
-        if (size_ == buffer_.size()) {
-          RETURN_IF_ERROR(WriteBuffer());
-        }
+        if (size_ == buffer_.size()) RETURN_IF_ERROR(WriteBuffer());
         const size_t copied = piece.copy(buffer_.data() + size_, buffer_.size() - size_);
         piece.remove_prefix(copied);
         size_ += copied;

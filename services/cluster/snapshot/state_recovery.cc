@@ -80,9 +80,8 @@ absl::StatusOr<std::shared_ptr<group::State>> RecoverState(const StateStorage& s
 
   state.reset();  // Install() removes the old state's directory.
   const Slot slot = directories.incoming()->descriptor.slot;
-  status = log.TruncateThrough(slot, storage::TruncationKind::kDurable);
-  if (status.ok()) status = directories.Install();
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(log.TruncateThrough(slot, storage::TruncationKind::kDurable));
+  RETURN_IF_ERROR(directories.Install());
   warnings.push_back(
       absl::StrCat("completed interrupted installation of the snapshot at slot ", slot.value()));
   return OpenOrReplaceActiveState(state_storage, warnings);

@@ -34,9 +34,7 @@ absl::StatusOr<BackupDirectory> BackupDirectory::Open(const std::string& path) {
   BackupDirectory directory(path, std::move(lock));
   ASSIGN_OR_RETURN(const auto partial_files,
                    directory.List(absl::StrCat(kTimePattern, kPartialFilePattern)));
-  for (const std::string& file : partial_files) {
-    RETURN_IF_ERROR(env->Remove(file));
-  }
+  for (const std::string& file : partial_files) RETURN_IF_ERROR(env->Remove(file));
   return directory;
 }
 
@@ -56,9 +54,7 @@ absl::StatusOr<std::vector<std::string>> BackupDirectory::Prune(
                    List(absl::StrCat(kTimePattern, ClusterSuffix(cluster), R"(\.db)")));
   keep -= std::erase(backups, new_backup);
   backups.resize(backups.size() - std::min(backups.size(), keep));
-  for (const std::string& file : backups) {
-    RETURN_IF_ERROR(storage::Env::Posix()->Remove(file));
-  }
+  for (const std::string& file : backups) RETURN_IF_ERROR(storage::Env::Posix()->Remove(file));
   return backups;
 }
 

@@ -92,11 +92,10 @@ absl::Status RecoverToDataDir(const RecoverArguments& arguments, ResultPrinter& 
   storage::Env* const env = storage::Env::Posix();
   recovery::NewMember member = arguments.member;
   const std::string& dir = member.data_dir;
-  absl::Status status = CheckOutsideSource(dir, arguments.source_dir);
-  if (status.ok()) status = env->CreateDirs(dir);
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(CheckOutsideSource(dir, arguments.source_dir));
+  RETURN_IF_ERROR(env->CreateDirs(dir));
   ASSIGN_OR_RETURN(const DirectoryLock lock, DirectoryLock::Acquire(dir));
-  if (status = recovery::CheckDataDirEmpty(dir); !status.ok()) return status;
+  RETURN_IF_ERROR(recovery::CheckDataDirEmpty(dir));
 
   ASSIGN_OR_RETURN(auto survivor, OpenSurvivorAndPrintReport(arguments.source_dir, dir, result));
   const recovery::Report report = survivor->report();

@@ -153,7 +153,7 @@ absl::StatusOr<Download> SaveToFile(const Session& session, const SaveArguments&
   const bool is_scheduled = !arguments.dir.empty();
   const bool is_stale = download->consistency == Consistency::kAllowStale;
   download->path = is_scheduled && is_stale ? BackupDirectory::StalePath(path) : path;
-  RETURN_IF_ERROR(is_scheduled ? VerifyBackup(file.temp_path()) : absl::OkStatus());
+  if (is_scheduled) RETURN_IF_ERROR(VerifyBackup(file.temp_path()));
   RETURN_IF_ERROR(file.FinishAs(download->path));
   return download;
 }

@@ -106,16 +106,16 @@ absl::StatusOr<std::vector<Lease>> ListLeases(const Versions& versions, int64_t 
   ASSIGN_OR_RETURN(const LeaseState state, ReadLeaseState(versions));
   std::vector<Lease> leases;
   absl::Status corruption_status;
-  RETURN_IF_ERROR(versions.WalkMeta(LeaseKey(after_id) + '\0', LeaseKeysEnd(),
-                                    [&](absl::string_view key, absl::string_view bytes) {
-                                      LeaseRecord record;
-                                      if (!DecodeLease(key, bytes, &record)) {
-                                        corruption_status = CorruptRecordError("lease", key);
-                                        return false;
-                                      }
-                                      leases.push_back(ToLease(record, state.time_ms));
-                                      return leases.size() < limit;
-                                    }));
+  const auto add_lease = [&](absl::string_view key, absl::string_view bytes) {
+    LeaseRecord record;
+    if (!DecodeLease(key, bytes, &record)) {
+      corruption_status = CorruptRecordError("lease", key);
+      return false;
+    }
+    leases.push_back(ToLease(record, state.time_ms));
+    return leases.size() < limit;
+  };
+  RETURN_IF_ERROR(versions.WalkMeta(LeaseKey(after_id) + '\0', LeaseKeysEnd(), add_lease));
   if (!corruption_status.ok()) return corruption_status;
   return leases;
 }

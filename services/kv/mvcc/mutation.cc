@@ -84,11 +84,11 @@ absl::StatusOr<DeleteRangeResponse> Mutation::DeleteRange(const DeleteRangeReque
   DeleteRangeResponse response;
   const KeyRange range{request.key, request.range_end};
   if (request.prev_kv) {
-    RETURN_IF_ERROR(WalkLiveKeys(writes_, range, {.fetch_values = true},
-                                 [&](absl::string_view key, const Version& version) {
-                                   response.prev_kvs.push_back(ToKeyValue(key, version));
-                                   return budget.ChargeResponse(response.prev_kvs.back());
-                                 }));
+    const auto add_previous = [&](absl::string_view key, const Version& version) {
+      response.prev_kvs.push_back(ToKeyValue(key, version));
+      return budget.ChargeResponse(response.prev_kvs.back());
+    };
+    RETURN_IF_ERROR(WalkLiveKeys(writes_, range, {.fetch_values = true}, add_previous));
     if (budget.error() != Error::kNone) return response;
   }
 
@@ -137,9 +137,7 @@ absl::Status Mutation::DeleteLeaseKeys(int64_t lease, absl::Span<const std::stri
   if (!writes_.CanDeleteIndividually(keys.size() * kAssumedVersionBytes)) {
     return writes_.DeleteLeaseKeys(lease, keys, upper, position);
   }
-  for (const std::string& key : keys) {
-    RETURN_IF_ERROR(Delete(key, position));
-  }
+  for (const std::string& key : keys) RETURN_IF_ERROR(Delete(key, position));
   return absl::OkStatus();
 }
 

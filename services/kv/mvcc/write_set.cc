@@ -251,17 +251,15 @@ bool WriteSet::CanDeleteIndividually(size_t bytes) const {
 
 absl::Status WriteSet::BulkDelete(absl::string_view lower, absl::string_view upper,
                                   Position position) {
-  absl::Status status = buckets_.SplitAt(*this, lower);
-  if (status.ok()) status = buckets_.SplitAt(*this, upper);
-  if (status.ok()) DeleteCoveredRange(buckets_.FindCoveredRange(lower, upper), position);
-  return status;
+  RETURN_IF_ERROR(buckets_.SplitAt(*this, lower));
+  RETURN_IF_ERROR(buckets_.SplitAt(*this, upper));
+  DeleteCoveredRange(buckets_.FindCoveredRange(lower, upper), position);
+  return absl::OkStatus();
 }
 
 absl::Status WriteSet::DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys,
                                        absl::string_view upper, Position position) {
-  if (!upper.empty()) {
-    RETURN_IF_ERROR(buckets_.SplitAt(*this, upper));
-  }
+  if (!upper.empty()) RETURN_IF_ERROR(buckets_.SplitAt(*this, upper));
   buckets_.DeleteLeaseKeys(lease, keys, position);
   while (!keys.empty()) {
     std::string page;

@@ -212,13 +212,14 @@ absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const Range
   RangeCollector collector(versions, request, budget, sink);
   if (!IsPointRead(request) && !budget.ChargeKeys(budget.costs().range)) return response;
   bool visited_all_keys = true;
-  RETURN_IF_ERROR(WalkLiveKeys(versions, range, {.read_bound = read_bound, .budget = &budget},
-                               [&](absl::string_view key, const Version& version) {
-                                 visited_all_keys = !request.count_only && !collector.is_full();
-                                 if (!visited_all_keys) return false;
-                                 ++response.count;
-                                 return collector.Add(key, version);
-                               }));
+  const auto collect = [&](absl::string_view key, const Version& version) {
+    visited_all_keys = !request.count_only && !collector.is_full();
+    if (!visited_all_keys) return false;
+    ++response.count;
+    return collector.Add(key, version);
+  };
+  RETURN_IF_ERROR(
+      WalkLiveKeys(versions, range, {.read_bound = read_bound, .budget = &budget}, collect));
   RETURN_IF_ERROR(collector.status());
   response.more = collector.Finish();
   if (visited_all_keys || request.skip_count) return response;

@@ -107,9 +107,7 @@ std::string DefaultAdvertisedPeerUrls(const ListenUrls& urls) {
 
 absl::Status CheckCanListenOnAll(const ListenUrls& urls) {
   for (const std::vector<ServerUrl>* list : {&urls.client, &urls.peer, &urls.metrics}) {
-    for (const ServerUrl& url : *list) {
-      RETURN_IF_ERROR(CheckCanListenOn(url));
-    }
+    for (const ServerUrl& url : *list) RETURN_IF_ERROR(CheckCanListenOn(url));
   }
   return absl::OkStatus();
 }

@@ -245,9 +245,7 @@ absl::Status SegmentedLog::WriteOneBatch(absl::Span<const LogRecord> records) {
 // Starts a new segment. The old segment, including its identifier file, is made durable first. The
 // new segment is added to the manifest before any batch is written to it.
 absl::Status SegmentedLog::Rotate(size_t first_value_bytes) {
-  if (!segments_.empty()) {
-    RETURN_IF_ERROR(segments_.back()->FinishWriting());
-  }
+  if (!segments_.empty()) RETURN_IF_ERROR(segments_.back()->FinishWriting());
   auto segment = first_value_bytes <= MaxValueBytes(segment_bytes_)
                      ? pool_.Take()
                      : pool_.TakeWithSize(large_segment_bytes_);

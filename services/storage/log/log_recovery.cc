@@ -190,9 +190,7 @@ class LogReplayer {
     // because the segments that contained the lost batches may have been freed. A vote is "suspect"
     // if it is not known to be chosen, since a lost record may have superseded it.
     log_.index.MarkSuspectVotesLost(manifest_.acceptor.lost_through);
-    for (size_t i = 0; i < manifest_.segments.size(); ++i) {
-      RETURN_IF_ERROR(ReplaySegment(i));
-    }
+    for (size_t i = 0; i < manifest_.segments.size(); ++i) RETURN_IF_ERROR(ReplaySegment(i));
     if (num_damage_lines_ > kMaxDamageLines) {
       log_.damage.push_back(
           absl::StrCat("and ", num_damage_lines_ - kMaxDamageLines, " more corrupt regions"));
@@ -299,9 +297,8 @@ absl::StatusOr<RecoveredLog> RecoverLog(Env* env, const std::string& dir,
   if (absl::IsNotFound(identity_status))
     identity_status = CreateLog(env, dir, identity, new_incarnation);
   if (!identity_status.ok()) return identity_status;
-  ASSIGN_OR_RETURN(auto manifest, Manifest::Open(env, dir, identity));
   RecoveredLog log;
-  log.manifest = std::move(manifest);
+  ASSIGN_OR_RETURN(log.manifest, Manifest::Open(env, dir, identity));
   RETURN_IF_ERROR(LogReplayer(env, dir, identity, log).Run());
   RETURN_IF_ERROR(RemoveOrphanFiles(env, dir, log.manifest->state()));
   return log;

@@ -155,8 +155,7 @@ absl::Status Manifest::Create(Env* env, const std::string& dir, const LogIdentit
     if (absl::Status status = env->Remove(path); !status.ok() && !absl::IsNotFound(status)) {
       return status;
     }
-    ASSIGN_OR_RETURN(auto file, env->CreateZeroed(path, kInitialFileBytes));
-    manifest.files_[copy] = std::move(file);
+    ASSIGN_OR_RETURN(manifest.files_[copy], env->CreateZeroed(path, kInitialFileBytes));
   }
   ManifestState state;
   state.incarnation = incarnation;
@@ -194,17 +193,13 @@ absl::StatusOr<std::unique_ptr<Manifest>> Manifest::Open(Env* env, const std::st
   // If one copy is corrupt, rewrite it first. Otherwise start with the newer copy, because the
   // older copy is known to be durable.
   const size_t first = copies[1 - newer_copy] ? newer_copy : 1 - newer_copy;
-  for (const size_t copy : {first, 1 - first}) {
-    RETURN_IF_ERROR(manifest->WriteCopy(copy));
-  }
+  for (const size_t copy : {first, 1 - first}) RETURN_IF_ERROR(manifest->WriteCopy(copy));
   return manifest;
 }
 
 absl::Status Manifest::Store(ManifestState state) {
   state_ = std::move(state);
-  for (size_t copy = 0; copy < kCopySuffixes.size(); ++copy) {
-    RETURN_IF_ERROR(WriteCopy(copy));
-  }
+  for (size_t copy = 0; copy < kCopySuffixes.size(); ++copy) RETURN_IF_ERROR(WriteCopy(copy));
   return absl::OkStatus();
 }
 

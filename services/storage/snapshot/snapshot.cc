@@ -143,9 +143,7 @@ absl::Status RemoveDirectory(Env* env, const std::string& dir) {
   const auto names = env->List(dir);
   if (absl::IsNotFound(names.status())) return absl::OkStatus();
   if (!names.ok()) return names.status();
-  for (const std::string& name : *names) {
-    RETURN_IF_ERROR(env->Remove(absl::StrCat(dir, "/", name)));
-  }
+  for (const std::string& name : *names) RETURN_IF_ERROR(env->Remove(absl::StrCat(dir, "/", name)));
   absl::Status remove_status = env->Remove(dir);
   return absl::IsNotFound(remove_status) ? absl::OkStatus() : remove_status;
 }

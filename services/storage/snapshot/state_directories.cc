@@ -98,12 +98,12 @@ std::string StateDirectories::incoming_dir() const {
 
 absl::Status StateDirectories::BeginDownload(const SnapshotDescriptor& snapshot) {
   const bool is_same_snapshot = incoming_ && incoming_->descriptor == snapshot;
-  absl::Status status = is_same_snapshot ? absl::OkStatus() : Discard();
-  if (status.ok()) status = env_->CreateDirs(incoming_dir());
-  if (!status.ok() || (is_same_snapshot && !incoming_->complete)) return status;
+  if (!is_same_snapshot) RETURN_IF_ERROR(Discard());
+  RETURN_IF_ERROR(env_->CreateDirs(incoming_dir()));
+  if (is_same_snapshot && !incoming_->complete) return absl::OkStatus();
   // The old files must not reappear after a crash. A value log file from another snapshot can have
   // the expected name, size and record checksums.
-  if (status = env_->SyncDir(incoming_dir()); !status.ok()) return status;
+  RETURN_IF_ERROR(env_->SyncDir(incoming_dir()));
   return WriteControlFile(active_index_, IncomingSnapshot{snapshot, false});
 }
 
@@ -121,9 +121,7 @@ absl::Status StateDirectories::Install() {
 
 absl::Status StateDirectories::Discard() {
   // Update the control file first, so that a partially deleted snapshot is never seen as complete.
-  if (incoming_) {
-    RETURN_IF_ERROR(WriteControlFile(active_index_, std::nullopt));
-  }
+  if (incoming_) RETURN_IF_ERROR(WriteControlFile(active_index_, std::nullopt));
   return RemoveDirectory(env_, incoming_dir());
 }
 
