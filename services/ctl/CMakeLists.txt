@@ -25,6 +25,7 @@ synod_library(ctl
     commands/balancer_commands.cc
     commands/cluster_commands.cc
     commands/cluster_version.cc
+    commands/commands.cc
     commands/completion.cc
     commands/child_program.cc
     commands/kv_commands.cc

@@ -82,21 +82,19 @@ void AddHelpCommand(CLI::App& app, Action& action) {
   const auto words = std::make_shared<std::vector<std::string>>();
   auto* help = app.add_subcommand("help", "Prints help for a command");
   help->add_option("command", *words, "Command name, such as 'member add'");
-  help->callback([&app, &action, words] {
-    action = [&app, words](const Session& session) {
-      const CLI::App* current = &app;
-      for (const std::string& word : *words) {
-        const auto found = current->get_subcommands(
-            [&word](const CLI::App* command) { return command->get_name() == word; });
-        if (found.empty()) {
-          return Session::FailInput(
-              absl::InvalidArgumentError(DescribeUnknownCommand(*current, word)));
-        }
-        current = found.front();
+  SetAction(help, action, [&app, words](const Session& session) {
+    const CLI::App* current = &app;
+    for (const std::string& word : *words) {
+      const auto found = current->get_subcommands(
+          [&word](const CLI::App* command) { return command->get_name() == word; });
+      if (found.empty()) {
+        return Session::FailInput(
+            absl::InvalidArgumentError(DescribeUnknownCommand(*current, word)));
       }
-      ResultPrinter(session.json()).Add(HelpToJson(*current), FormatHelp(*current));
-      return kOk;
-    };
+      current = found.front();
+    }
+    ResultPrinter(session.json()).Add(HelpToJson(*current), FormatHelp(*current));
+    return kOk;
   });
 }
 

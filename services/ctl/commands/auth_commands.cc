@@ -20,6 +20,14 @@ using namespace etcdserverpb;  // NOLINT
 
 constexpr char kRootName[] = "root";
 
+// Like CallAndPrint(), for a response whose text form is the line `confirmation`.
+template <class Request, class Response>
+ExitCode CallAndConfirm(const Session& session, UnaryMethod<Auth, Request, Response> method,
+                        const Request& request, const std::string& confirmation) {
+  return CallAndPrint<Auth>(session, method, request,
+                            [&](const Response&) { std::cout << confirmation << "\n"; });
+}
+
 // Enables authentication. If the root user exists but lacks the root role, this function first
 // creates the role and grants it to the user, as etcdctl does.
 ExitCode EnableAuthentication(const Session& session) {
@@ -66,37 +74,17 @@ ExitCode PrintAuthStatus(const Session& session) {
                             });
 }
 
-using namespace etcdserverpb;  // NOLINT
-
 struct RoleFlags {
   std::string name;
   std::string permission_type;
-  std::string key;
-  std::string end;
-  bool prefix = false;
-  bool from_key = false;
+  RangeFlags range;
 };
 using RoleCommand = ExitCode (*)(const Session&, const RoleFlags&);
 
-const std::string& OpenRangeEnd() {  // etcd's range_end for a range with no upper bound.
-  static const auto& end = *new std::string(1, '\0');
-  return end;
-}
-
-// Returns the start key of the permission. Keys cannot be empty, so an empty argument means the
-// smallest possible key.
-std::string RangeStart(const RoleFlags& flags) {
-  return flags.key.empty() ? std::string(1, '\0') : flags.key;
-}
-std::string RangeEnd(const RoleFlags& flags) {
-  if (flags.from_key || (flags.prefix && flags.key.empty())) return OpenRangeEnd();
-  return flags.prefix ? PrefixEnd(flags.key) : flags.end;
-}
-
 // Formats a range as "[a, b)" or "[a, <open ended>".
 std::string FormatRange(const std::string& key, const std::string& end) {
-  return end == OpenRangeEnd() ? absl::StrCat("[", key, ", <open ended>")
-                               : absl::StrCat("[", key, ", ", end, ")");
+  return end == std::string(1, '\0') ? absl::StrCat("[", key, ", <open ended>")
+                                     : absl::StrCat("[", key, ", ", end, ")");
 }
 
 std::string FormatPermission(const authpb::Permission& permission) {
@@ -111,18 +99,14 @@ std::string FormatPermission(const authpb::Permission& permission) {
 ExitCode AddRole(const Session& session, const RoleFlags& flags) {
   AuthRoleAddRequest request;
   request.set_name(flags.name);
-  return CallAndPrint<Auth>(
-      session, &Auth::Stub::RoleAdd, request,
-      [&flags](const AuthRoleAddResponse&) { std::cout << "Role " << flags.name << " created\n"; });
+  return CallAndConfirm(session, &Auth::Stub::RoleAdd, request, "Role " + flags.name + " created");
 }
 
 ExitCode DeleteRole(const Session& session, const RoleFlags& flags) {
   AuthRoleDeleteRequest request;
   request.set_role(flags.name);
-  return CallAndPrint<Auth>(session, &Auth::Stub::RoleDelete, request,
-                            [&flags](const AuthRoleDeleteResponse&) {
-                              std::cout << "Role " << flags.name << " deleted\n";
-                            });
+  return CallAndConfirm(session, &Auth::Stub::RoleDelete, request,
+                        "Role " + flags.name + " deleted");
 }
 
 std::string FormatRole(const std::string& name, const AuthRoleGetResponse& role) {
@@ -167,51 +151,23 @@ ExitCode GrantRolePermission(const Session& session, const RoleFlags& flags) {
     return Session::FailUsage(absl::StrCat("invalid permission type: ", flags.permission_type));
   }
   permission.set_permtype(type);
-  permission.set_key(RangeStart(flags));
-  permission.set_range_end(RangeEnd(flags));
-  return CallAndPrint<Auth>(session, &Auth::Stub::RoleGrantPermission, request,
-                            [&flags](const AuthRoleGrantPermissionResponse&) {
-                              std::cout << "Role " << flags.name << " updated\n";
-                            });
+  permission.set_key(PrefixStart(flags.range.key));
+  permission.set_range_end(flags.range.RangeEnd());
+  return CallAndConfirm(session, &Auth::Stub::RoleGrantPermission, request,
+                        "Role " + flags.name + " updated");
 }
 
 ExitCode RevokeRolePermission(const Session& session, const RoleFlags& flags) {
   AuthRoleRevokePermissionRequest request;
   request.set_role(flags.name);
-  request.set_key(RangeStart(flags));
-  request.set_range_end(RangeEnd(flags));
-  return CallAndPrint<Auth>(
-      session, &Auth::Stub::RoleRevokePermission, request,
-      [&](const AuthRoleRevokePermissionResponse&) {
-        const std::string& end = request.range_end();
-        std::cout << "Permission of "
-                  << (end.empty() ? "key " + flags.key : "range " + FormatRange(flags.key, end))
-                  << " is revoked from role " << flags.name << "\n";
-      });
+  request.set_key(PrefixStart(flags.range.key));
+  request.set_range_end(flags.range.RangeEnd());
+  const std::string& end = request.range_end();
+  const std::string keys =
+      end.empty() ? "key " + flags.range.key : "range " + FormatRange(flags.range.key, end);
+  return CallAndConfirm(session, &Auth::Stub::RoleRevokePermission, request,
+                        "Permission of " + keys + " is revoked from role " + flags.name);
 }
-
-// Adds a subcommand that takes a role name as its first argument.
-CLI::App* AddCommand(CLI::App& group, Action& action, const std::shared_ptr<RoleFlags>& flags,
-                     const std::string& name, const std::string& description, RoleCommand run) {
-  auto* command = group.add_subcommand(name, description);
-  command->add_option("role", flags->name, "Role name")->required();
-  command->callback([flags, run, &action] {
-    action = [flags, run](const Session& session) { return run(session, *flags); };
-  });
-  return command;
-}
-
-void AddRangeFlags(CLI::App& command, RoleFlags& flags) {
-  command.add_option("key", flags.key, "Key")->required();
-  auto* end = command.add_option("endkey", flags.end, "End of the key range (exclusive)");
-  auto* prefix = command.add_flag("--prefix", flags.prefix, "Match all keys with the given prefix");
-  auto* from_key = command.add_flag("--from-key", flags.from_key,
-                                    "Match all keys greater than or equal to the given key");
-  prefix->excludes(end);
-  from_key->excludes(end)->excludes(prefix);
-}
-
-using namespace etcdserverpb;  // NOLINT
 
 struct UserFlags {
   std::string name;
@@ -249,19 +205,15 @@ ExitCode AddUser(const Session& session, const UserFlags& flags) {
     if (!password.ok()) return Session::FailUsage(password.status().message());
     request.set_password(*password);
   }
-  return CallAndPrint<Auth>(session, &Auth::Stub::UserAdd, request,
-                            [&request](const AuthUserAddResponse&) {
-                              std::cout << "User " << request.name() << " created\n";
-                            });
+  return CallAndConfirm(session, &Auth::Stub::UserAdd, request,
+                        "User " + request.name() + " created");
 }
 
 ExitCode DeleteUser(const Session& session, const UserFlags& flags) {
   AuthUserDeleteRequest request;
   request.set_name(flags.name);
-  return CallAndPrint<Auth>(session, &Auth::Stub::UserDelete, request,
-                            [&flags](const AuthUserDeleteResponse&) {
-                              std::cout << "User " << flags.name << " deleted\n";
-                            });
+  return CallAndConfirm(session, &Auth::Stub::UserDelete, request,
+                        "User " + flags.name + " deleted");
 }
 
 ExitCode GetUser(const Session& session, const UserFlags& flags) {
@@ -304,40 +256,23 @@ ExitCode ChangePassword(const Session& session, const UserFlags& flags) {
   AuthUserChangePasswordRequest request;
   request.set_name(flags.name);
   request.set_password(*password);
-  return CallAndPrint<Auth>(
-      session, &Auth::Stub::UserChangePassword, request,
-      [](const AuthUserChangePasswordResponse&) { std::cout << "Password updated\n"; });
+  return CallAndConfirm(session, &Auth::Stub::UserChangePassword, request, "Password updated");
 }
 
 ExitCode GrantRole(const Session& session, const UserFlags& flags) {
   AuthUserGrantRoleRequest request;
   request.set_user(flags.name);
   request.set_role(flags.role);
-  return CallAndPrint<Auth>(
-      session, &Auth::Stub::UserGrantRole, request, [&flags](const AuthUserGrantRoleResponse&) {
-        std::cout << "Role " << flags.role << " is granted to user " << flags.name << "\n";
-      });
+  return CallAndConfirm(session, &Auth::Stub::UserGrantRole, request,
+                        "Role " + flags.role + " is granted to user " + flags.name);
 }
 
 ExitCode RevokeRole(const Session& session, const UserFlags& flags) {
   AuthUserRevokeRoleRequest request;
   request.set_name(flags.name);
   request.set_role(flags.role);
-  return CallAndPrint<Auth>(
-      session, &Auth::Stub::UserRevokeRole, request, [&flags](const AuthUserRevokeRoleResponse&) {
-        std::cout << "Role " << flags.role << " is revoked from user " << flags.name << "\n";
-      });
-}
-
-// Adds a subcommand that takes a user name as its first argument.
-CLI::App* AddCommand(CLI::App& group, Action& action, const std::shared_ptr<UserFlags>& flags,
-                     const std::string& name, const std::string& description, UserCommand run) {
-  auto* command = group.add_subcommand(name, description);
-  command->add_option("user", flags->name, "User name")->required();
-  command->callback([flags, run, &action] {
-    action = [flags, run](const Session& session) { return run(session, *flags); };
-  });
-  return command;
+  return CallAndConfirm(session, &Auth::Stub::UserRevokeRole, request,
+                        "Role " + flags.role + " is revoked from user " + flags.name);
 }
 
 }  // namespace
@@ -360,7 +295,10 @@ void AddRoleCommands(CLI::App& app, Action& action) {
       app.add_subcommand("role", "Manages roles and their permissions")->require_subcommand(1);
   const auto flags = std::make_shared<RoleFlags>();
   const auto add_command = [&](const char* name, const char* description, RoleCommand run) {
-    return AddCommand(*role, action, flags, name, description, run);
+    auto* command = role->add_subcommand(name, description);
+    command->add_option("role", flags->name, "Role name")->required();
+    return SetAction(command, action,
+                     [flags, run](const Session& session) { return run(session, *flags); });
   };
   add_command("add", "Adds a new role", AddRole);
   add_command("delete", "Deletes a role and revokes it from all users", DeleteRole);
@@ -370,18 +308,20 @@ void AddRoleCommands(CLI::App& app, Action& action) {
                             GrantRolePermission);
   grant->add_option("type", flags->permission_type, "Permission type: read, write or readwrite")
       ->required();
-  AddRangeFlags(*grant, *flags);
-  AddRangeFlags(
-      *add_command("revoke-permission", "Revokes a role's access to a key or a range of keys",
-                   RevokeRolePermission),
-      *flags);
+  auto* revoke =
+      add_command("revoke-permission", "Revokes a role's access to a key or a range of keys",
+                  RevokeRolePermission);
+  for (CLI::App* command : {grant, revoke}) flags->range.AddTo(*command, "endkey");
 }
 
 void AddUserCommands(CLI::App& app, Action& action) {
   auto* user = app.add_subcommand("user", "Manages users")->require_subcommand(1);
   const auto flags = std::make_shared<UserFlags>();
   const auto add_command = [&](const char* name, const char* description, UserCommand run) {
-    return AddCommand(*user, action, flags, name, description, run);
+    auto* command = user->add_subcommand(name, description);
+    command->add_option("user", flags->name, "User name")->required();
+    return SetAction(command, action,
+                     [flags, run](const Session& session) { return run(session, *flags); });
   };
   auto* add = add_command("add", "Adds a new user, given as NAME or NAME:PASSWORD", AddUser);
   add->add_option("--new-user-password", flags->password, "Password of the new user")

@@ -151,12 +151,10 @@ void AddDrainCommand(CLI::App& lb, Action& action, const std::string& name, cons
   const auto backend = std::make_shared<std::string>();
   auto* command = lb.add_subcommand(name, help);
   command->add_option("backend", *backend, "Node name or address")->required();
-  command->callback([backend, method, &action] {
-    action = [backend, method](const Session& session) {
-      balancer::v1::DrainRequest request;
-      request.set_backend(*backend);
-      return CallAdmin(session, method, request);
-    };
+  SetAction(command, action, [backend, method](const Session& session) {
+    balancer::v1::DrainRequest request;
+    request.set_backend(*backend);
+    return CallAdmin(session, method, request);
   });
 }
 
@@ -164,12 +162,10 @@ void AddAdoptCommand(CLI::App& lb, Action& action) {
   const auto uuid = std::make_shared<std::string>();
   auto* command = lb.add_subcommand("adopt", "Switches the balancer to a different cluster");
   command->add_option("uuid", *uuid, "Cluster UUID, as shown by 'lb status'")->required();
-  command->callback([uuid, &action] {
-    action = [uuid](const Session& session) {
-      balancer::v1::AdoptClusterRequest request;
-      request.set_cluster_uuid(*uuid);
-      return CallAdmin(session, &Admin::Stub::AdoptCluster, request);
-    };
+  SetAction(command, action, [uuid](const Session& session) {
+    balancer::v1::AdoptClusterRequest request;
+    request.set_cluster_uuid(*uuid);
+    return CallAdmin(session, &Admin::Stub::AdoptCluster, request);
   });
 }
 
@@ -193,12 +189,10 @@ void AddBalancerCommands(CLI::App& app, Action& action) {
           "name", *policy,
           "Policy name, such as performance or round_robin; an unknown name lists all policies")
       ->required();
-  set_policy->callback([policy, &action] {
-    action = [policy](const Session& session) {
-      balancer::v1::SetPolicyRequest request;
-      request.set_policy(*policy);
-      return CallAdmin(session, &Admin::Stub::SetPolicy, request);
-    };
+  SetAction(set_policy, action, [policy](const Session& session) {
+    balancer::v1::SetPolicyRequest request;
+    request.set_policy(*policy);
+    return CallAdmin(session, &Admin::Stub::SetPolicy, request);
   });
 
   const auto weights = std::make_shared<std::string>();
@@ -207,12 +201,10 @@ void AddBalancerCommands(CLI::App& app, Action& action) {
   set_weights
       ->add_option("weights", *weights, "Comma-separated NAME=WEIGHT pairs, such as n1=5,n2=3,n3=1")
       ->required();
-  set_weights->callback([weights, &action] {
-    action = [weights](const Session& session) {
-      const auto request = ParseWeights(*weights);
-      if (!request.ok()) return Session::FailInput(request.status());
-      return CallAdmin(session, &Admin::Stub::SetWeights, *request);
-    };
+  SetAction(set_weights, action, [weights](const Session& session) {
+    const auto request = ParseWeights(*weights);
+    if (!request.ok()) return Session::FailInput(request.status());
+    return CallAdmin(session, &Admin::Stub::SetWeights, *request);
   });
 
   AddDrainCommand(*lb, action, "drain", "Stops sending new requests to a backend",

@@ -190,10 +190,8 @@ void AddClusterCommands(CLI::App& app, Action& action) {
       list->add_option("--consistency")
           ->description("Linearizable (l) or serializable (s); serializable needs no quorum")
           ->check(CLI::IsMember({"l", "s"}));
-  list->callback([consistency, &action] {
-    action = [consistency](const Session& session) {
-      return MemberList(session, consistency->as<std::string>() != "s");
-    };
+  SetAction(list, action, [consistency](const Session& session) {
+    return MemberList(session, consistency->as<std::string>() != "s");
   });
   AddMemberCommands(app, *member, action);
   auto* endpoint =

@@ -19,6 +19,22 @@ namespace synod::ctl {
 
 using Action = std::function<ExitCode(const Session&)>;
 
+// Makes the parser store `run` in `action` if it selects `command`. Returns `command`.
+CLI::App* SetAction(CLI::App* command, Action& action, const Action& run);
+
+// The arguments that select a key or a range of keys.
+struct RangeFlags {
+  std::string key;
+  std::string end;
+  bool prefix = false;
+  bool from_key = false;
+
+  // `end_name` is the name of the second positional argument in the help.
+  void AddTo(CLI::App& command, const char* end_name);
+  // Returns the `range_end` field of a request.
+  std::string RangeEnd() const;
+};
+
 // Adds `get`, `put`, `del`, `txn` and `compaction`.
 void AddKvCommands(CLI::App& app, Action& action);
 // Adds `lease {grant,revoke,timetolive,list,keep-alive}`.

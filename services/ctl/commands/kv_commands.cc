@@ -19,29 +19,6 @@ namespace {
 
 using namespace etcdserverpb;  // NOLINT
 
-struct RangeFlags {
-  std::string key;
-  std::string end;
-  bool prefix = false;
-  bool from_key = false;
-};
-
-void AddRangeFlags(CLI::App& command, RangeFlags& flags) {
-  command.add_option("key", flags.key, "Key")->required();
-  auto* end = command.add_option("range_end", flags.end, "End of the key range (exclusive)");
-  auto* prefix = command.add_flag("--prefix", flags.prefix, "Match all keys with the given prefix");
-  auto* from_key = command.add_flag("--from-key", flags.from_key,
-                                    "Match all keys greater than or equal to the given key");
-  prefix->excludes(end);
-  from_key->excludes(end)->excludes(prefix);
-}
-
-std::string RangeEnd(const RangeFlags& flags) {
-  if (flags.prefix) return PrefixEnd(flags.key);
-  if (flags.from_key) return std::string(1, '\0');
-  return flags.end;
-}
-
 std::string RangeStart(const RangeFlags& flags) {
   return flags.prefix || flags.from_key ? PrefixStart(flags.key) : flags.key;
 }
@@ -104,7 +81,7 @@ struct GetFlags {
 RangeRequest MakeRangeRequest(const GetFlags& flags) {
   RangeRequest request = flags.filters;
   request.set_key(RangeStart(flags.range));
-  request.set_range_end(RangeEnd(flags.range));
+  request.set_range_end(flags.range.RangeEnd());
   request.set_limit(flags.limit);
   request.set_revision(flags.revision);
   request.set_serializable(flags.consistency == "s");
@@ -162,7 +139,11 @@ ExitCode GetStreaming(const Session& session, const GetFlags& flags) {
   if (!channel.ok()) return Session::Fail(channel.status());
   RangeResponse merged;
   const auto on_chunk = [&](const RangeResponse& chunk) {
-    session.json() ? merged.MergeFrom(chunk) : Print(chunk, flags.value_only);
+    if (session.json()) {
+      merged.MergeFrom(chunk);
+    } else {
+      Print(chunk, flags.value_only);
+    }
   };
   const absl::Status status =
       ReadRangeStream(session, *KV::NewStub(*channel), MakeRangeRequest(flags), on_chunk);
@@ -174,7 +155,7 @@ ExitCode GetStreaming(const Session& session, const GetFlags& flags) {
 void AddGetCommand(CLI::App& app, Action& action) {
   auto* command = app.add_subcommand("get", "Gets a key or a range of keys");
   const auto flags = std::make_shared<GetFlags>();
-  AddRangeFlags(*command, flags->range);
+  flags->range.AddTo(*command, "range_end");
   command->add_option("--limit", flags->limit, "Maximum number of results");
   command->add_option("--rev", flags->revision, "Revision to read at (default: latest revision)");
   command->add_option("--order", flags->order, "Sort order of the results")
@@ -199,15 +180,13 @@ void AddGetCommand(CLI::App& app, Action& action) {
                   "Minimum modification revision");
   add_filter_flag("--max-mod-rev", &RangeRequest::set_max_mod_revision,
                   "Maximum modification revision");
-  command->callback([flags, &action] {
-    action = [flags](const Session& session) {
-      if (flags->count_only && !session.json()) {
-        return Session::FailInput(absl::InvalidArgumentError("--count-only requires -w json"));
-      }
-      if (flags->stream) return GetStreaming(session, *flags);
-      return CallKv(session, &KV::Stub::Range, MakeRangeRequest(*flags),
-                    [&](const RangeResponse& response) { Print(response, flags->value_only); });
-    };
+  SetAction(command, action, [flags](const Session& session) {
+    if (flags->count_only && !session.json()) {
+      return Session::FailInput(absl::InvalidArgumentError("--count-only requires -w json"));
+    }
+    if (flags->stream) return GetStreaming(session, *flags);
+    return CallKv(session, &KV::Stub::Range, MakeRangeRequest(*flags),
+                  [&](const RangeResponse& response) { Print(response, flags->value_only); });
   });
 }
 
@@ -250,13 +229,11 @@ void AddPutCommand(CLI::App& app, Action& action) {
   command->add_flag("--prev-kv", flags->prev_kv, "Return the previous key-value pair");
   command->add_flag("--ignore-value", flags->ignore_value, "Keep the key's current value");
   command->add_flag("--ignore-lease", flags->ignore_lease, "Keep the key's current lease");
-  command->callback([flags, &action] {
-    action = [flags](const Session& session) {
-      const absl::StatusOr<PutRequest> request = MakePutRequest(*flags);
-      if (!request.ok()) return Session::FailInput(request.status());
-      return CallKv(session, &KV::Stub::Put, *request,
-                    [](const PutResponse& response) { Print(response); });
-    };
+  SetAction(command, action, [flags](const Session& session) {
+    const absl::StatusOr<PutRequest> request = MakePutRequest(*flags);
+    if (!request.ok()) return Session::FailInput(request.status());
+    return CallKv(session, &KV::Stub::Put, *request,
+                  [](const PutResponse& response) { Print(response); });
   });
 }
 
@@ -267,18 +244,16 @@ void AddDelCommand(CLI::App& app, Action& action) {
   };
   auto* command = app.add_subcommand("del", "Deletes a key or a range of keys");
   const auto flags = std::make_shared<Flags>();
-  AddRangeFlags(*command, flags->range);
+  flags->range.AddTo(*command, "range_end");
   command->add_flag("--prev-kv", flags->prev_kv, "Return the deleted key-value pairs");
   command->add_flag("--range")->description("Ignored; accepted for etcdctl compatibility");
-  command->callback([flags, &action] {
-    action = [flags](const Session& session) {
-      DeleteRangeRequest request;
-      request.set_key(RangeStart(flags->range));
-      request.set_range_end(RangeEnd(flags->range));
-      request.set_prev_kv(flags->prev_kv);
-      return CallKv(session, &KV::Stub::DeleteRange, request,
-                    [](const DeleteRangeResponse& response) { Print(response); });
-    };
+  SetAction(command, action, [flags](const Session& session) {
+    DeleteRangeRequest request;
+    request.set_key(RangeStart(flags->range));
+    request.set_range_end(flags->range.RangeEnd());
+    request.set_prev_kv(flags->prev_kv);
+    return CallKv(session, &KV::Stub::DeleteRange, request,
+                  [](const DeleteRangeResponse& response) { Print(response); });
   });
 }
 
@@ -287,13 +262,11 @@ void AddTxnCommand(CLI::App& app, Action& action) {
   command->footer(
       "The input has three sections, separated by empty lines: "
       "comparisons, success requests and failure requests.");
-  command->callback([&action] {
-    action = [](const Session& session) {
-      const absl::StatusOr<TxnRequest> request = ReadTxn(std::cin);
-      if (!request.ok()) return Session::FailInput(request.status());
-      return CallKv(session, &KV::Stub::Txn, *request,
-                    [](const TxnResponse& response) { Print(response); });
-    };
+  SetAction(command, action, [](const Session& session) {
+    const absl::StatusOr<TxnRequest> request = ReadTxn(std::cin);
+    if (!request.ok()) return Session::FailInput(request.status());
+    return CallKv(session, &KV::Stub::Txn, *request,
+                  [](const TxnResponse& response) { Print(response); });
   });
 }
 
@@ -307,15 +280,13 @@ void AddCompactionCommand(CLI::App& app, Action& action) {
   command->add_option("revision", flags->revision, "Oldest revision to keep")->required();
   command->add_flag("--physical", flags->physical,
                     "Ignored; accepted for etcdctl compatibility (use 'defrag' to reclaim space)");
-  command->callback([flags, &action] {
-    action = [flags](const Session& session) {
-      CompactionRequest request;
-      request.set_revision(flags->revision);
-      request.set_physical(flags->physical);
-      return CallKv(session, &KV::Stub::Compact, request, [&](const CompactionResponse&) {
-        std::cout << "compacted revision " << flags->revision << "\n";
-      });
-    };
+  SetAction(command, action, [flags](const Session& session) {
+    CompactionRequest request;
+    request.set_revision(flags->revision);
+    request.set_physical(flags->physical);
+    return CallKv(session, &KV::Stub::Compact, request, [&](const CompactionResponse&) {
+      std::cout << "compacted revision " << flags->revision << "\n";
+    });
   });
 }
 

@@ -46,12 +46,10 @@ CLI::App* AddLeaseIdCommand(CLI::App& lease, Action& action, const std::string& 
   auto* command = lease.add_subcommand(name, description);
   const auto id_text = std::make_shared<std::string>();
   command->add_option("lease", *id_text, "Lease ID in hexadecimal")->required();
-  command->callback([id_text, &action, run] {
-    action = [id_text, run](const Session& session) {
-      int64_t id = 0;
-      if (absl::SimpleHexAtoi(*id_text, &id)) return run(session, id);
-      return Session::FailUsage(absl::StrCat("\"", *id_text, "\" is not a hexadecimal lease ID"));
-    };
+  SetAction(command, action, [id_text, run](const Session& session) {
+    int64_t id = 0;
+    if (absl::SimpleHexAtoi(*id_text, &id)) return run(session, id);
+    return Session::FailUsage(absl::StrCat("\"", *id_text, "\" is not a hexadecimal lease ID"));
   });
   return command;
 }
@@ -60,21 +58,19 @@ void AddGrantCommand(CLI::App& lease, Action& action) {
   auto* command = lease.add_subcommand("grant", "Creates a lease");
   const auto ttl = std::make_shared<int64_t>(0);
   command->add_option("ttl", *ttl, "Time to live in seconds")->required();
-  command->callback([ttl, &action] {
-    action = [ttl](const Session& session) {
-      LeaseGrantRequest request;
-      request.set_ttl(*ttl);
-      const auto response =
-          Call<Lease>(session, session.Connect(), &Lease::Stub::LeaseGrant, request);
-      if (!response.ok()) return Session::Fail(WrapLeaseError(response.status(), "grant"));
-      if (session.json()) {
-        return PrintLeaseJson(
-            response->header(),
-            {{"ID", response->id()}, {"TTL", response->ttl()}, {"Error", response->error()}});
-      }
-      std::cout << LeaseLabel(response->id()) << " granted with TTL(" << response->ttl() << "s)\n";
-      return kOk;
-    };
+  SetAction(command, action, [ttl](const Session& session) {
+    LeaseGrantRequest request;
+    request.set_ttl(*ttl);
+    const auto response =
+        Call<Lease>(session, session.Connect(), &Lease::Stub::LeaseGrant, request);
+    if (!response.ok()) return Session::Fail(WrapLeaseError(response.status(), "grant"));
+    if (session.json()) {
+      return PrintLeaseJson(
+          response->header(),
+          {{"ID", response->id()}, {"TTL", response->ttl()}, {"Error", response->error()}});
+    }
+    std::cout << LeaseLabel(response->id()) << " granted with TTL(" << response->ttl() << "s)\n";
+    return kOk;
   });
 }
 

@@ -82,10 +82,8 @@ void AddDowngradeCommands(CLI::App& app, Action& action) {
       std::cout << "Downgrade " << verb << " success, cluster version " << response.version()
                 << "\n";
     };
-    command->callback([request, print, &action] {
-      action = [request, print](const Session& session) {
-        return CallAndPrint<Maintenance>(session, &Maintenance::Stub::Downgrade, *request, print);
-      };
+    SetAction(command, action, [request, print](const Session& session) {
+      return CallAndPrint<Maintenance>(session, &Maintenance::Stub::Downgrade, *request, print);
     });
   };
   add_command("validate", Request::VALIDATE,

@@ -87,9 +87,8 @@ void AddNodeCommands(CLI::App& app, Action& action) {
   auto* doctor = app.add_subcommand("doctor", "Checks all members for problems and suggests fixes");
   const auto is_strict = std::make_shared<bool>(false);
   doctor->add_flag("--strict", *is_strict, "Exit with code 5 for warnings too");
-  doctor->callback([is_strict, &action] {
-    action = [is_strict](const Session& session) { return Doctor(session, *is_strict); };
-  });
+  SetAction(doctor, action,
+            [is_strict](const Session& session) { return Doctor(session, *is_strict); });
 }
 
 }  // namespace synod::ctl

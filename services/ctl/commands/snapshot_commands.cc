@@ -188,9 +188,8 @@ void AddMigrateCommand(CLI::App& app, Action& action) {
   const auto arguments = std::make_shared<MigrateArguments>();
   auto* migrate = app.add_subcommand(
       "migrate", "Checks etcd's data against Synod's limits and copies it into a data directory");
-  migrate->callback([&action, arguments] {
-    action = [arguments](const Session& session) { return Migrate(session, *arguments); };
-  });
+  SetAction(migrate, action,
+            [arguments](const Session& session) { return Migrate(session, *arguments); });
   migrate
       ->add_option("source", arguments->source.path,
                    "Data directory of a stopped etcd member, or an etcd snapshot file")
@@ -218,12 +217,10 @@ void AddSnapshotCommands(CLI::App& app, Action& action) {
                        ->require_subcommand(1);
   const auto arguments = std::make_shared<SnapshotArguments>();
   const auto add_command = [&](const char* name, const char* description, auto command) {
-    auto* subcommand =
-        snapshot->add_subcommand(name, description)->callback([&action, arguments, command] {
-          action = [arguments, command](const Session& session) {
-            return command(session, *arguments);
-          };
-        });
+    auto* subcommand = snapshot->add_subcommand(name, description);
+    SetAction(subcommand, action, [arguments, command](const Session& session) {
+      return command(session, *arguments);
+    });
     subcommand->add_option("file", arguments->file, "Snapshot file")->required();
     return subcommand;
   };

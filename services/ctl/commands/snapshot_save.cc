@@ -272,9 +272,8 @@ void AddSnapshotSaveCommand(CLI::App& snapshot, Action& action) {
       ->needs(dir);
   command->add_flag("--force", arguments->force,
                     "Without a quorum, save a member's local data, which may lack recent writes");
-  command->callback([&action, arguments] {
-    action = [arguments](const Session& session) { return SaveSnapshot(session, *arguments); };
-  });
+  SetAction(command, action,
+            [arguments](const Session& session) { return SaveSnapshot(session, *arguments); });
 }
 
 }  // namespace synod::ctl

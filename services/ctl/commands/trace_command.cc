@@ -74,9 +74,7 @@ void AddTraceCommand(CLI::App& paxos, Action& action) {
   auto wait = std::make_shared<absl::Duration>(absl::Seconds(2));
   AddDurationFlag(*command, "--wait", *wait,
                   "Time to wait for late votes, up to 10s or half of --command-timeout");
-  command->callback([&action, wait] {
-    action = [wait](const Session& session) { return TraceWrite(session, *wait); };
-  });
+  SetAction(command, action, [wait](const Session& session) { return TraceWrite(session, *wait); });
 }
 
 }  // namespace synod::ctl
