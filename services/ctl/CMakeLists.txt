@@ -21,7 +21,6 @@ synod_library(ctl
     commands/auth_commands.cc
     commands/recover_command.cc
     commands/snapshot_commands.cc
-    commands/snapshot_save.cc
     commands/balancer_commands.cc
     commands/cluster_commands.cc
     commands/cluster_version.cc
@@ -40,7 +39,6 @@ synod_library(ctl
     commands/full_screen.cc
     commands/sample.cc
     commands/top_command.cc
-    commands/trace_command.cc
     commands/atomic_file_writer.cc
     commands/backup_directory.cc
     output/diagnosis.cc

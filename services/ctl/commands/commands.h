@@ -48,10 +48,8 @@ void AddLockCommands(CLI::App& app, const std::vector<std::string>& program, Act
 void AddClusterCommands(CLI::App& app, Action& action);
 // Adds `alarm {list,disarm}`, `defrag` and `downgrade`.
 void AddMaintenanceCommands(CLI::App& app, Action& action);
-// Adds `snapshot {status,restore}` and `migrate`, and calls AddSnapshotSaveCommand().
+// Adds `snapshot {save,status,restore}` and `migrate`.
 void AddSnapshotCommands(CLI::App& app, Action& action);
-// Adds `snapshot save`.
-void AddSnapshotSaveCommand(CLI::App& snapshot, Action& action);
 // Adds `recover`.
 void AddRecoverCommand(CLI::App& app, Action& action);
 // Adds `auth {enable,disable,status}`.
@@ -64,10 +62,8 @@ void AddRoleCommands(CLI::App& app, Action& action);
 void AddMemberCommands(CLI::App& app, CLI::App& member, Action& action);
 // Adds `lb {status,policy,weights,drain,undrain,adopt}`.
 void AddBalancerCommands(CLI::App& app, Action& action);
-// Adds `paxos status` and `doctor`.
+// Adds `paxos {status,trace}` and `doctor`.
 void AddNodeCommands(CLI::App& app, Action& action);
-// Adds `paxos trace`.
-void AddTraceCommand(CLI::App& paxos, Action& action);
 // Adds `cluster-version` and `cluster-version finalize`.
 void AddClusterVersionCommand(CLI::App& app, Action& action);
 // Adds `top`.
