@@ -9,6 +9,7 @@
 
 #include "balancer/admin/state.h"
 #include "common/diagnosis/findings.h"
+#include "common/metrics/instruments.h"
 #include "common/metrics/metrics_endpoint.h"
 
 namespace synod::balancer {
@@ -21,12 +22,6 @@ using prometheus::MetricType;
 double LatencySeconds(const Backend& backend, MethodClass method_class, absl::Duration now) {
   return absl::ToDoubleSeconds(
       backend.stats->ForClass(method_class).latency.Estimate(now).value_or(absl::ZeroDuration()));
-}
-
-ClientMetric MakeMetric(MetricType type, double value) {
-  ClientMetric metric;
-  (type == MetricType::Counter ? metric.counter.value : metric.gauge.value) = value;
-  return metric;
 }
 
 // Exports one bucket for each doubling from 62.5 us to 16 s.
@@ -53,11 +48,9 @@ void AddCompletedCalls(const View& view, const ProxyCounters& counters,
     for (const auto& [id, counts] : backend.stats->completed.Sum())
       by_backend[backend.name][id] += counts;
   }
-  MetricFamily codes{
+  MetricFamily codes = CounterFamily(
       "synod_balancer_calls_completed_total",
-      "Client calls by final gRPC status and by the backend of the last attempt, or none",
-      MetricType::Counter,
-      {}};
+      "Client calls by final gRPC status and by the backend of the last attempt, or none");
   MetricFamily durations{"synod_balancer_call_duration_seconds",
                          "Time from the end of a request to its final status, including retries; "
                          "excludes streams, blocking calls and canceled calls",
@@ -69,11 +62,9 @@ void AddCompletedCalls(const View& view, const ProxyCounters& counters,
       if (method.empty()) continue;
       for (size_t code = 0; code < kStatusCodeCount; ++code) {
         if (counts.by_code[code] == 0) continue;
-        codes.metric.push_back(MakeMetric(MetricType::Counter, counts.by_code[code]));
-        codes.metric.back().label = {
-            {"method", method},
-            {"backend", backend},
-            {"code", absl::StatusCodeToString(static_cast<absl::StatusCode>(code))}};
+        const std::string name = absl::StatusCodeToString(static_cast<absl::StatusCode>(code));
+        AddSample(codes, {{"method", method}, {"backend", backend}, {"code", name}},
+                  counts.by_code[code]);
       }
       if (counts.latency.Count() == 0) continue;
       durations.metric.push_back(MakeHistogram(counts.latency));
@@ -93,13 +84,13 @@ std::vector<MetricFamily> CollectMetrics(const View& view, const cluster::v1::Di
                                           auto value) {
     MetricFamily family{std::move(name), std::move(help), type, {}};
     for (const Backend& backend : view.backends) {
-      family.metric.push_back(MakeMetric(type, value(backend)));
-      family.metric.back().label = {{"backend", backend.name}, {"address", backend.address}};
+      AddSample(family, {{"backend", backend.name}, {"address", backend.address}}, value(backend));
     }
     families.push_back(std::move(family));
   };
   const auto add_metric = [&](std::string name, std::string help, MetricType type, double value) {
-    families.push_back({std::move(name), std::move(help), type, {MakeMetric(type, value)}});
+    families.push_back({std::move(name), std::move(help), type, {}});
+    AddSample(families.back(), {}, value);
   };
   constexpr auto kCounter = MetricType::Counter;
   constexpr auto kGauge = MetricType::Gauge;

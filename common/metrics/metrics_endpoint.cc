@@ -34,14 +34,10 @@ HttpResponse MakeMetricsResponse(const std::vector<prometheus::MetricFamily>& me
           prometheus::TextSerializer().Serialize(metrics)};
 }
 
-prometheus::MetricFamily BuildInfoMetric(std::string name) {
-  prometheus::ClientMetric metric;
-  metric.label = {{"release", BuildRelease()}, {"commit", BuildCommit()}};
-  metric.gauge.value = 1;
-  return {std::move(name),
-          "Always 1; the labels identify the running build",
-          prometheus::MetricType::Gauge,
-          {std::move(metric)}};
+prometheus::MetricFamily BuildInfoMetric(const char* name) {
+  auto family = GaugeFamily(name, "Always 1; the labels identify the running build");
+  AddSample(family, {{"release", BuildRelease()}, {"commit", BuildCommit()}}, 1);
+  return family;
 }
 
 std::map<std::string, HttpHandler> WithCertificateEndpoints(

@@ -16,7 +16,7 @@ namespace synod {
 HttpResponse MakeMetricsResponse(const std::vector<prometheus::MetricFamily>& metrics);
 
 // Returns a gauge with the value 1 whose labels are the release and the commit of this program.
-prometheus::MetricFamily BuildInfoMetric(std::string name);
+prometheus::MetricFamily BuildInfoMetric(const char* name);
 
 // Returns `handlers` with two additions: the /certificates endpoint, which `synodctl doctor` reads,
 // and the synod_certificate_* gauges in /metrics. `monitor` must outlive the handlers.
