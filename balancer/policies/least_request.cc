@@ -1,9 +1,8 @@
 // The `least_request` policy picks the candidate with the fewest in-flight calls of the same method
 // class. If the weights differ, it picks at random with probability proportional to weight / (calls
 // in flight + 1). This is Envoy's weighted least request algorithm with active_request_bias = 1.
-#include "balancer/policies/choose.h"
+#include "balancer/policies/candidates.h"
 #include "balancer/policies/policy.h"
-#include "balancer/policies/weights.h"
 
 namespace synod::balancer {
 namespace {

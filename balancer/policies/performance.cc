@@ -12,7 +12,7 @@
 #include <array>
 #include <vector>
 
-#include "balancer/policies/choose.h"
+#include "balancer/policies/candidates.h"
 #include "balancer/policies/policy.h"
 #include "balancer/policies/slow_threshold.h"
 

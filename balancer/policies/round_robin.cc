@@ -4,7 +4,7 @@
 #include <array>
 #include <limits>
 
-#include "balancer/policies/by_address.h"
+#include "balancer/policies/candidates.h"
 #include "balancer/policies/policy.h"
 
 namespace synod::balancer {

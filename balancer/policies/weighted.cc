@@ -8,9 +8,8 @@
 #include <array>
 #include <utility>
 
-#include "balancer/policies/by_address.h"
+#include "balancer/policies/candidates.h"
 #include "balancer/policies/policy.h"
-#include "balancer/policies/weights.h"
 
 namespace synod::balancer {
 namespace {

@@ -24,7 +24,7 @@
 #include "common/http/server/server.h"
 #include "common/limits/memory_budget.h"
 #include "common/log/logger.h"
-#include "common/net/name_lookup.h"
+#include "common/net/dialer.h"
 #include "common/net/socket.h"
 #include "common/tls/tls_context.h"
 

@@ -1,5 +1,5 @@
 synod_library(metrics
   SOURCES
-    atomic_histogram.cc instruments.cc metrics_endpoint.cc
+    instruments.cc metrics_endpoint.cc
     process_metrics.cc
   DEPS synod::http prometheus-cpp::core)

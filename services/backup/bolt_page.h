@@ -28,7 +28,6 @@ namespace synod::backup {
 
 inline constexpr size_t kPageHeaderBytes = 16;
 inline constexpr size_t kElementBytes = 16;
-inline constexpr size_t kBucketHeaderBytes = 16;
 
 enum PageKind : uint16_t {
   kBranchPage = 0x01,

@@ -7,12 +7,15 @@
 #ifndef SYNOD_SERVICES_BENCH_CLIENT_H_
 #define SYNOD_SERVICES_BENCH_CLIENT_H_
 
+#include <google/protobuf/message_lite.h>
+
 #include <cstddef>
 #include <cstdint>
 #include <memory>
 #include <string>
 #include <utility>
 
+#include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "common/http/header_list.h"
@@ -137,6 +140,30 @@ class DedicatedCall : public ClientCall, private ClientConnection::Observer {
 // Returns the request headers for a call. `timeout` is sent as grpc-timeout unless it is infinite.
 HeaderList RequestHeaders(absl::string_view authority, absl::string_view path,
                           absl::Duration timeout);
+
+// A blocking gRPC client for the occasional calls that prepare or accompany a measurement. Each
+// call uses a new connection.
+//
+// Thread-safe.
+class BlockingClient {
+ public:
+  // Uses TLS if `tls` is not null. `tls` must outlive the client. `timeout` applies to each call.
+  BlockingClient(Endpoint endpoint, TlsContext* tls, absl::Duration timeout)
+      : endpoint_(std::move(endpoint)), tls_(tls), timeout_(timeout) {}
+
+  // Calls the unary method at `path`. Returns Unavailable, with the reason, if the call fails.
+  absl::Status Call(absl::string_view path, const google::protobuf::MessageLite& request,
+                    google::protobuf::MessageLite* response) const;
+
+ private:
+  const Endpoint endpoint_;
+  TlsContext* const tls_;
+  const absl::Duration timeout_;
+};
+
+// Parses the body of a unary response, which starts with the gRPC length prefix. Returns false if
+// the body is malformed.
+bool ParseResponse(absl::string_view body, google::protobuf::MessageLite* response);
 
 }  // namespace synod::bench
 

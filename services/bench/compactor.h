@@ -13,7 +13,7 @@
 #include "absl/status/status.h"
 #include "absl/time/time.h"
 #include "common/base/steady_wait.h"
-#include "services/bench/blocking_client.h"
+#include "services/bench/client.h"
 
 namespace synod::bench {
 

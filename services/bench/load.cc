@@ -12,7 +12,7 @@
 #include "common/base/status_macros.h"
 #include "common/log/logger.h"
 #include "common/net/socket.h"
-#include "services/bench/blocking_client.h"
+#include "services/bench/client.h"
 #include "services/bench/compactor.h"
 #include "services/bench/resource_usage.h"
 #include "services/bench/revision_table.h"

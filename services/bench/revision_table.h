@@ -12,7 +12,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "services/bench/blocking_client.h"
+#include "services/bench/client.h"
 #include "services/bench/workload.h"
 
 namespace mvccpb {

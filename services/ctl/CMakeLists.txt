@@ -15,7 +15,6 @@ synod_library(ctl
     client/long_running_command.cc
     client/member_lookup.cc
     client/password.cc
-    client/retry.cc
     client/session.cc
     client/survey.cc
     commands/auth_commands.cc

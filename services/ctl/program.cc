@@ -15,7 +15,7 @@
 #include "services/ctl/cli/help.h"
 #include "services/ctl/cli/parse_error.h"
 #include "services/ctl/commands/commands.h"
-#include "services/ctl/output/result_printer.h"
+#include "services/ctl/output/json.h"
 
 namespace synod::ctl {
 namespace {

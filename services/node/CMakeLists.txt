@@ -6,7 +6,7 @@ synod_library(node
     bootstrap.cc http_endpoints.cc load_meter.cc metrics.cc node.cc peer_endpoint.cc
     force_new_cluster.cc threads.cc
     config/etcd_flags.cc config/listeners.cc
-    config/options.cc config/tls_flags.cc
+    config/options.cc
     condition_tracker.cc health_monitor.cc peer_prober.cc
   DEPS
     synod::api synod::cluster synod::config synod::log synod::metrics synod::peers synod::storage

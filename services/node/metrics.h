@@ -15,7 +15,6 @@
 #include <map>
 #include <vector>
 
-#include "common/metrics/atomic_histogram.h"
 #include "common/metrics/instruments.h"
 #include "services/api/core/call_observer.h"
 #include "services/cluster/interface/backend.h"

@@ -6,7 +6,7 @@
 #   new_cluster.h   combines the two, and installs the result atomically (replacement.h)
 synod_library(recovery
   SOURCES
-    new_cluster.cc read_only_env.cc replacement.cc restore.cc selection.cc survivor.cc
+    new_cluster.cc replacement.cc restore.cc selection.cc survivor.cc
     work_directory.cc
   DEPS synod::backup synod::base synod::storage
   PRIVATE_DEPS synod::cluster synod::net synod::datadir synod::rocksdb_engine)

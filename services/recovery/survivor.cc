@@ -13,13 +13,62 @@
 #include "services/cluster/membership/member_attributes.h"
 #include "services/cluster/snapshot/state_recovery.h"
 #include "services/datadir/rocksdb_state_store.h"
-#include "services/recovery/read_only_env.h"
 #include "services/recovery/replacement.h"
 #include "services/storage/engine/value_record.h"
+#include "services/storage/env.h"
 #include "services/storage/log/identity.h"
 
 namespace synod::recovery {
 namespace {
+
+using FileOrError = absl::StatusOr<std::unique_ptr<storage::File>>;
+
+class WriteDiscardingFile final : public storage::File {
+ public:
+  // If `file` is null, the file is empty.
+  explicit WriteDiscardingFile(std::unique_ptr<storage::File> file) : file_(std::move(file)) {}
+
+  absl::StatusOr<std::string> ReadAt(uint64_t offset, size_t size) const override {
+    return file_ == nullptr ? std::string() : file_->ReadAt(offset, size);
+  }
+  absl::StatusOr<uint64_t> Size() const override { return file_ == nullptr ? 0 : file_->Size(); }
+  absl::Status WriteAt(uint64_t, absl::string_view) override { return absl::OkStatus(); }
+  absl::Status Sync() override { return absl::OkStatus(); }
+
+ private:
+  const std::unique_ptr<storage::File> file_;
+};
+
+// An Env that reads the real file system and discards all modifications. Opening an acceptor log
+// rewrites some of its files and preallocates others. With this Env, the ordinary code can open a
+// log that must remain unchanged, even on a read-only file system. The log never reads back what it
+// writes while it is being opened.
+//
+// Thread safety: see storage::Env.
+class WriteDiscardingEnv final : public storage::Env {
+ public:
+  FileOrError Open(const std::string& path) override {
+    FileOrError file = storage::Env::Posix()->OpenForReading(path);
+    if (!file.ok()) return file;
+    return std::make_unique<WriteDiscardingFile>(*std::move(file));
+  }
+  absl::StatusOr<std::vector<std::string>> List(const std::string& dir) override {
+    return Posix()->List(dir);
+  }
+  FileOrError CreateZeroed(const std::string&, uint64_t) override {
+    return std::make_unique<WriteDiscardingFile>(nullptr);
+  }
+  absl::Status Rename(const std::string&, const std::string&) override { return absl::OkStatus(); }
+  absl::Status Remove(const std::string&) override { return absl::OkStatus(); }
+  absl::Status SyncDir(const std::string&) override { return absl::OkStatus(); }
+  absl::Status CreateDirs(const std::string&) override { return absl::OkStatus(); }
+};
+
+// Returns the Env. It is never destroyed.
+storage::Env* ReadOnlyEnv() {
+  static WriteDiscardingEnv* const env = new WriteDiscardingEnv;
+  return env;
+}
 
 absl::string_view DescribeGap(Gap gap) {
   switch (gap) {

@@ -28,7 +28,6 @@
 #include "services/group/pipeline/applied_state.h"
 #include "services/group/pipeline/applier.h"
 #include "services/group/pipeline/log_writer.h"
-#include "services/group/runtime/fatal.h"
 #include "services/group/runtime/worker.h"
 #include "services/paxos/ready.h"
 

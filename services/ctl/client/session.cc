@@ -9,6 +9,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
+#include "absl/time/clock.h"
 #include "common/base/status_macros.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/credentials.h"
@@ -327,6 +328,19 @@ ExitCode Session::FailInput(const absl::Status& status) {
 ExitCode Session::FailUsage(absl::string_view message) {
   Fail(absl::InvalidArgumentError(message));
   return kBadArguments;
+}
+
+absl::Status RetryWhileUnavailable(const Session& session,
+                                   absl::StatusOr<std::shared_ptr<grpc::Channel>> channel,
+                                   Session::Attempt attempt,
+                                   absl::FunctionRef<bool()> is_cancelled) {
+  while (true) {
+    absl::Status status =
+        channel.ok() ? session.CallWithTokenRefresh(*channel, attempt) : channel.status();
+    if (!absl::IsUnavailable(status) || is_cancelled()) return status;
+    absl::SleepFor(kRetryInterval);
+    channel = session.Connect();
+  }
 }
 
 }  // namespace synod::ctl

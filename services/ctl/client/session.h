@@ -173,6 +173,16 @@ class Session {
 // Converts the status of an RPC. A response from an HTTP server without gRPC yields Unimplemented.
 absl::Status ToAbslStatus(const grpc::Status& status);
 
+inline constexpr absl::Duration kRetryInterval = absl::Milliseconds(500);
+
+// Runs `attempt` on `channel`, and refreshes the auth token if necessary. If the connection or the
+// attempt fails with Unavailable, this function waits for kRetryInterval, reconnects and tries
+// again. Stops retrying when `is_cancelled` returns true. Returns the status of the last attempt.
+absl::Status RetryWhileUnavailable(const Session& session,
+                                   absl::StatusOr<std::shared_ptr<grpc::Channel>> channel,
+                                   Session::Attempt attempt,
+                                   absl::FunctionRef<bool()> is_cancelled);
+
 }  // namespace synod::ctl
 
 #endif  // SYNOD_SERVICES_CTL_CLIENT_SESSION_H_

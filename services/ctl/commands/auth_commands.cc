@@ -11,7 +11,7 @@
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/commands/txn_script.h"
-#include "services/ctl/output/result_printer.h"
+#include "services/ctl/output/json.h"
 
 namespace synod::ctl {
 namespace {

@@ -20,11 +20,11 @@
 #include "etcd/maintenance.grpc.pb.h"
 #include "services/ctl/cli/flag_types.h"
 #include "services/ctl/client/member_lookup.h"
-#include "services/ctl/client/retry.h"
+#include "services/ctl/client/session.h"
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
+#include "services/ctl/output/json.h"
 #include "services/ctl/output/progress_meter.h"
-#include "services/ctl/output/result_printer.h"
 
 namespace synod::ctl {
 namespace {

@@ -16,8 +16,8 @@
 #include "common/process/private_files.h"
 #include "services/ctl/commands/atomic_file_writer.h"
 #include "services/ctl/commands/commands.h"
+#include "services/ctl/output/json.h"
 #include "services/ctl/output/progress_meter.h"
-#include "services/ctl/output/result_printer.h"
 #include "services/recovery/new_cluster.h"
 #include "services/storage/env.h"
 

@@ -14,7 +14,7 @@
 #include "common/base/utf8.h"
 #include "common/etcd/metadata.h"
 #include "etcd/watch.grpc.pb.h"
-#include "services/ctl/client/retry.h"
+#include "services/ctl/client/session.h"
 #include "services/ctl/commands/child_program.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/commands/txn_script.h"

@@ -6,8 +6,6 @@
 #include <utility>
 #include <variant>
 
-#include "services/group/pipeline/log_budget.h"
-
 namespace synod::group {
 namespace {
 

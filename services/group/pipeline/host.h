@@ -53,7 +53,7 @@ class Host {
   virtual void OnWiped() = 0;
   virtual void OnRemoved() = 0;
 
-  // Called when `operation` fails on the acceptor log. The process must stop (fatal.h).
+  // Called when `operation` fails on the acceptor log. The process must stop (FatalHandler).
   virtual void OnLogFailure(absl::string_view operation, const absl::Status& error) = 0;
 
   // Called when `operation` fails on `state`, the key-value state (applied_state.h). The group does

@@ -2,8 +2,8 @@
 // with a single sync, and then releases the work that was waiting for their records.
 //
 // One iteration of the writer's loop writes and syncs the records, and the next iteration releases
-// the dependent work. A failed write or sync terminates the process (fatal.h), unless the disk is
-// full. In that case, the unwritten records and all dependent work remain pending until space is
+// the dependent work. A failed write or sync terminates the process (FatalHandler), unless the disk
+// is full. In that case, the unwritten records and all dependent work remain pending until space is
 // available. Truncations continue in the meantime because they may free space.
 //
 // Thread safety: Post(), the truncation methods and the accessors are thread-safe.
@@ -20,7 +20,6 @@
 
 #include "common/base/clock.h"
 #include "common/log/logger.h"
-#include "services/group/runtime/fatal.h"
 #include "services/group/runtime/mailbox.h"
 #include "services/group/runtime/metrics.h"
 #include "services/group/runtime/stall_meter.h"

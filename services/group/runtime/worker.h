@@ -11,6 +11,8 @@
 #include <functional>
 #include <memory>
 
+#include "absl/status/status.h"
+#include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 
 namespace synod::group {
@@ -55,6 +57,13 @@ class WorkerFactory {
   virtual ~WorkerFactory() = default;
   virtual std::unique_ptr<Worker> New(WorkerKind kind) = 0;
 };
+
+// Handles unrecoverable errors. If a replica may have lost a Paxos promise, crashing is safer than
+// continuing.
+//
+// Called at most once per thread with the failed operation and its error. In production, the
+// handler terminates the process. If the handler returns, the calling thread does no further work.
+using FatalHandler = std::function<void(absl::string_view operation, const absl::Status& error)>;
 
 }  // namespace synod::group
 

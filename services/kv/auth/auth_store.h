@@ -53,7 +53,7 @@ class AuthStore {
   uint64_t revision() const { return revision_; }
   // Returns the key that signs auth tokens. The key is empty while authentication is disabled.
   // After a restore from a backup, it is also empty until an InitTokenKey change
-  // (model/auth_change.h) is applied.
+  // (model/types.h) is applied.
   const std::string& token_key() const { return token_key_; }
   const NameMap<User>& users() const { return users_; }
   const NameMap<Role>& roles() const { return roles_; }

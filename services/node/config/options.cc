@@ -5,6 +5,7 @@
 #include <string>
 #include <utility>
 
+#include "absl/status/status.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
@@ -14,15 +15,95 @@
 #include "common/limits/resource_limits.h"
 #include "common/log/log_outputs.h"
 #include "common/log/logger.h"
-#include "services/datadir/state_sizes.h"
+#include "common/tls/tls_context.h"
+#include "common/tls/tls_files.h"
+#include "services/datadir/rocksdb_state_store.h"
 #include "services/node/config/etcd_flags.h"
 #include "services/node/config/listeners.h"
-#include "services/node/config/tls_flags.h"
 #include "services/storage/disk_budget.h"
 #include "services/storage/log/identity.h"
 
 namespace synod::node {
 namespace {
+
+// The TLS flags of a node, for its client, metrics and peer connections.
+//
+// Not thread-safe.
+class TlsFlags {
+ public:
+  void AddTo(Flags& flags);
+
+  // Returns InvalidArgument if the flags contradict each other or the schemes of `urls`, or if a
+  // file cannot be loaded.
+  absl::Status Check(const ListenUrls& urls) const;
+
+  bool client_cert_auth() const { return client_.client_cert_auth; }
+  TlsFiles ClientFiles() const;      // For the client and metrics listeners.
+  TlsFiles PeerFiles() const;        // For the peer listeners.
+  TlsFiles PeerClientFiles() const;  // For outgoing peer connections.
+
+ private:
+  ServerTlsFlags client_{.prefix = ""};
+  ServerTlsFlags peer_{.prefix = "peer-"};
+  std::string peer_client_certificate_;
+  std::string peer_client_key_;
+  TlsPolicy policy_;
+};
+
+void TlsFlags::AddTo(Flags& flags) {
+  flags.BeginGroup("TLS for clients");
+  client_.AddTo(flags, "clients");
+  flags.BeginGroup("TLS for peers");
+  peer_.AddTo(flags, "peers");
+  flags.Add(
+      "peer-client-cert-file=FILE", &peer_client_certificate_,
+      "Path to the TLS certificate (PEM) for connecting to peers (default: --peer-cert-file)");
+  flags.Add("peer-client-key-file=FILE", &peer_client_key_,
+            "Path to the TLS private key (PEM) of --peer-client-cert-file");
+  flags.BeginGroup("TLS versions and ciphers");
+  policy_.AddTo(flags);
+}
+
+absl::Status TlsFlags::Check(const ListenUrls& urls) const {
+  const bool serves_tls = AnyUsesTls(urls.client) || AnyUsesTls(urls.metrics);
+  RETURN_IF_ERROR(client_.Check(serves_tls ? "--listen-client-urls has an https URL" : ""));
+  if (!serves_tls && !client_.files.empty()) {
+    return absl::InvalidArgumentError(
+        "--listen-client-urls: must include an https URL when --cert-file is set");
+  }
+  absl::Status status =
+      peer_.Check(AnyUsesTls(urls.peer) ? "--listen-peer-urls has an https URL" : "");
+  if (!status.ok()) return status;
+  if (peer_client_certificate_.empty() != peer_client_key_.empty()) {
+    return absl::InvalidArgumentError(
+        "--peer-client-cert-file must be set together with --peer-client-key-file");
+  }
+  for (const TlsFiles& files : {ClientFiles(), PeerFiles(), PeerClientFiles()}) {
+    status.Update(TlsContext::Check(files));
+  }
+  return status;
+}
+
+TlsFiles TlsFlags::ClientFiles() const {
+  TlsFiles files = client_.files;
+  files.policy = policy_;
+  return files;
+}
+
+TlsFiles TlsFlags::PeerFiles() const {
+  TlsFiles files = peer_.files;
+  files.policy = policy_;
+  return files;
+}
+
+TlsFiles TlsFlags::PeerClientFiles() const {
+  TlsFiles files = PeerFiles();
+  if (!peer_client_certificate_.empty()) {
+    files.certificate = peer_client_certificate_;
+    files.key = peer_client_key_;
+  }
+  return files;
+}
 
 // The logging flags. They accept etcd's values in addition to Synod's.
 struct LogFlags {

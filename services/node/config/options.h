@@ -84,7 +84,7 @@ struct NodeOptions {
   // reserve of zero disables the check of the free space.
   std::optional<int64_t> disk_reserve_bytes;
   std::optional<int64_t> max_log_bytes;
-  // If set, replaces the size that is derived from the memory limit (state_sizes.h).
+  // If set, replaces the size that is derived from the memory limit (rocksdb_state_store.h).
   std::optional<int64_t> storage_memory_bytes;
 
   // Interval between corruption checks (cluster/maintenance/corruption_checker.h). Zero disables

@@ -1,11 +1,12 @@
-#include "services/group/pipeline/log_budget.h"
 
 #include <gtest/gtest.h>
+
+#include "services/group/pipeline/driver.h"
 
 namespace synod::group {
 namespace {
 
-constexpr uint64_t kMaxBytes = 1000;  // Limit on the log size. See LogUsage in log_budget.h.
+constexpr uint64_t kMaxBytes = 1000;  // Limit on the log size. See LogUsage in driver.h.
 
 TEST(LogBudgetTest, DoesNotTruncateWithinLimit) {
   EXPECT_EQ(TruncationSlotForLimit({Slot(3), Slot(90), kMaxBytes}, kMaxBytes), Slot(3));

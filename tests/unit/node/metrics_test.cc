@@ -9,7 +9,6 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "common/metrics/atomic_histogram.h"
 #include "common/metrics/instruments.h"
 
 namespace synod::node {
