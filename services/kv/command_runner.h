@@ -33,7 +33,7 @@ class CommandRunner {
     Alarms& alarms;
     std::shared_ptr<const AuthStore>& auth;  // copy-on-write, so older views are unaffected
     const DedupLimits& dedup_limits;
-    SessionCache& session_cache;
+    DedupCache& dedup_cache;
   };
 
   // `clock` measures Result::apply_time and may be null.
@@ -45,7 +45,7 @@ class CommandRunner {
         state_(deps.state),
         alarms_(deps.alarms),
         auth_(deps.auth),
-        dedup_table_(deps.writes, deps.state, deps.dedup_limits, deps.session_cache) {}
+        dedup_table_(deps.writes, deps.state, deps.dedup_limits, deps.dedup_cache) {}
 
   // Returns FailedPrecondition if the command cannot be decoded. Engine errors are returned
   // unchanged.

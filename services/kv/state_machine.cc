@@ -159,7 +159,7 @@ class MvccStateMachine final : public StateMachine {
           << state.applied.value();
       const DedupLimits& dedup =
           options_.dedup ? *options_.dedup : RulesOf(state.cluster_version).dedup;
-      CommandRunner runner({writes, state, alarms, auth, dedup, session_cache_}, options_.clock);
+      CommandRunner runner({writes, state, alarms, auth, dedup, dedup_cache_}, options_.clock);
       for (const absl::string_view command : slot.commands) {
         absl::StatusOr<Result> result = runner.Run(command);
         if (!result.ok()) return result.status();
@@ -242,7 +242,7 @@ class MvccStateMachine final : public StateMachine {
   const EngineVersions stored_versions_{engine_, buckets_, *dropped_revision_, {cache_.get()}};
   Sweeper sweeper_{engine_, {options_.value_file_bytes, options_.spare_disk_bytes}};
   std::atomic<uint64_t> garbage_bytes_{0};  // mirrors sweeper_.garbage_bytes()
-  SessionCache session_cache_;
+  DedupCache dedup_cache_;
   State state_;
   std::atomic<ClusterVersion> cluster_version_;  // mirrors state_.cluster_version
   Alarms alarms_;

@@ -24,6 +24,14 @@ std::string NumberedKey(absl::string_view prefix, int64_t number) {
   return key;
 }
 
+int64_t NumberInKey(absl::string_view prefix, absl::string_view key) {
+  uint64_t number = 0;
+  for (const char byte : key.substr(prefix.size(), kKeyNumberBytes)) {
+    number = number << 8 | static_cast<uint8_t>(byte);
+  }
+  return static_cast<int64_t>(number);
+}
+
 std::string DeletedAccountKey(int64_t account) {  // See table.h for the term "account".
   return NumberedKey(absl::StrCat(kAccountPrefix, "deleted."), account);
 }
@@ -38,14 +46,6 @@ std::string RequestIdPrefix(int64_t account) {
 
 std::string RequestIdKey(int64_t account, const RequestId& id) {
   return absl::StrCat(NumberedKey(RequestIdPrefix(account), id.revision), id.name);
-}
-
-Revision RevisionOfRequestIdKey(absl::string_view key) {
-  uint64_t revision = 0;
-  for (const char byte : key.substr(RequestIdPrefix(0).size(), kKeyNumberBytes)) {
-    revision = revision << 8 | static_cast<uint8_t>(byte);
-  }
-  return static_cast<Revision>(revision);
 }
 
 std::string SessionPrefix(int64_t account) {

@@ -96,13 +96,14 @@ std::string AccountKey(absl::string_view user);
 
 std::string RequestIdPrefix(int64_t account);
 std::string RequestIdKey(int64_t account, const RequestId& id);
-Revision RevisionOfRequestIdKey(absl::string_view key);
 
 std::string SessionPrefix(int64_t account);
 std::string SessionKey(int64_t account, int64_t session);
 
 // Returns `prefix` followed by the 8-byte big-endian encoding of `number`.
 std::string NumberedKey(absl::string_view prefix, int64_t number);
+// Returns the number that follows `prefix` in `key`.
+int64_t NumberInKey(absl::string_view prefix, absl::string_view key);
 
 template <class Record>
 std::string EncodeRecord(const Record& record, size_t expected_bytes = 63) {

@@ -5,14 +5,14 @@
 #include <utility>
 #include <vector>
 
+#include "common/base/status_macros.h"
 #include "services/kv/dedup/request_id.h"
 #include "services/kv/dedup/response_codec.h"
 #include "services/kv/dedup/session.h"
 
 namespace synod::kv {
 
-DedupTable::DedupTable(WriteSet& writes, State& state, const DedupLimits& limits,
-                       SessionCache& cache)
+DedupTable::DedupTable(WriteSet& writes, State& state, const DedupLimits& limits, DedupCache& cache)
     : writes_(writes),
       state_(state),
       limits_(limits),
@@ -49,11 +49,11 @@ absl::Status DedupTable::Flush() {
       slot = {};
     }
     while (!slots.empty() && !slots.back().in_use) slots.pop_back();
-    session.record.last_use = static_cast<int64_t>(state_.applied.value());
+    MarkUsed(session.account, id, session.record);
     std::string encoded =
         EncodeRecord(session.record, /*expected_bytes=*/session.encoded_bytes + 256);
     writes_.PutMeta(SessionKey(session.account, id), encoded);
-    cache_.Put(id, std::move(encoded), std::move(session.record));
+    cache_.sessions.Put(id, std::move(encoded), std::move(session.record));
   }
   sessions_.clear();
   return reader_.status();
@@ -61,17 +61,15 @@ absl::Status DedupTable::Flush() {
 
 absl::StatusOr<int64_t> DedupTable::OpenSession(absl::string_view user, int64_t secret) {
   int64_t id = 0;
-  const absl::Status status = Update(user, [&](DedupAccount& account) {
+  RETURN_IF_ERROR(Update(user, [&](DedupAccount& account) {
     if (account.session_count >= limits_.max_sessions_per_principal) EvictLruSession(account);
     id = ++totals_.counter;
-    writes_.PutMeta(
-        SessionKey(account.number, id),
-        EncodeRecord(SessionRecord{.secret = secret,
-                                   .last_use = static_cast<int64_t>(state_.applied.value())}));
+    SessionRecord session{.secret = secret};
+    MarkUsed(account.number, id, session);
+    writes_.PutMeta(SessionKey(account.number, id), EncodeRecord(session));
     ++account.session_count;
     ++account.session_entries;
-  });
-  if (!status.ok()) return status;
+  }));
   return id;
 }
 
@@ -88,7 +86,7 @@ absl::Status DedupTable::Update(absl::string_view user,
   if (account.number == 0) account.number = ++totals_.counter;  // New account; see records.h.
   const int64_t entries_before = account.entries();
   change(account);
-  if (account.deleted) writes_.EraseMeta(std::exchange(key, DeletedAccountKey(account.number)));
+  if (account.deleted) EraseAccount(std::exchange(key, DeletedAccountKey(account.number)));
   SaveAccount(key, std::move(account), entries_before);
   while (totals_.entries > limits_.max_entries && totals_.evictable_account_count > 0 &&
          reader_.status().ok()) {
@@ -104,12 +102,32 @@ void DedupTable::SaveAccount(const std::string& key, DedupAccount account, int64
   // An empty account is erased only if its user was deleted. Any other account must be kept,
   // because its horizon (the highest revision of any evicted request ID) is still needed to reject
   // old request IDs.
-  if (account.deleted && account.entries() == 0) return writes_.EraseMeta(key);
+  if (account.deleted && account.entries() == 0) return EraseAccount(key);
   account.evictable =
       account.deleted || std::max(account.id_entries, account.session_entries) >=
                              limits_.guaranteed_entries + limits_.eviction_batch_size;
   if (account.evictable) ++totals_.evictable_account_count;
   writes_.PutMeta(key, EncodeRecord(account));
+  if (!cache_.evictable_accounts) return;
+  if (account.evictable) {
+    (*cache_.evictable_accounts)[key] = account.entries();
+  } else {
+    cache_.evictable_accounts->erase(key);
+  }
+}
+
+void DedupTable::EraseAccount(const std::string& key) {
+  writes_.EraseMeta(key);
+  if (cache_.evictable_accounts) cache_.evictable_accounts->erase(key);
+}
+
+void DedupTable::MarkUsed(int64_t account, int64_t id, SessionRecord& session) {
+  const auto position = static_cast<int64_t>(state_.applied.value());
+  if (const auto lru = cache_.session_lru.find(account); lru != cache_.session_lru.end()) {
+    lru->second.erase({session.last_use, id});
+    lru->second.emplace(position, id);
+  }
+  session.last_use = position;
 }
 
 void DedupTable::AddRequestId(DedupAccount& account, const Command& command, Result& result) {
@@ -143,7 +161,7 @@ DedupTable::LoadedSession* DedupTable::LoadSession(const CommandHeader& header) 
   const std::string key = SessionKey(account->number, id);
   const std::optional<std::string> encoded = reader_.GetBytes(key);
   if (!encoded) return nullptr;
-  std::optional<SessionRecord> record = cache_.Take(id, *encoded);
+  std::optional<SessionRecord> record = cache_.sessions.Take(id, *encoded);
   if (!record) record = reader_.Decode<SessionRecord>(key, *encoded);
   if (!record) return nullptr;
   return &(sessions_[id] = {user, account->number, *std::move(record), encoded->size()});
@@ -196,21 +214,31 @@ void DedupTable::ReleaseEntry(const DedupEntry& entry) {
 }
 
 void DedupTable::EvictFromLargestAccount() {
-  std::string victim_key;
-  DedupAccount victim;
-  reader_.Walk(kAccountPrefix, "", [&](absl::string_view key, absl::string_view bytes) {
-    DedupAccount account = reader_.Decode<DedupAccount>(key, bytes).value_or(DedupAccount());
-    if (account.evictable && account.entries() > victim.entries()) {
-      victim_key = std::string(key);
-      victim = std::move(account);
-    }
-    return !victim.deleted;
-  });
-  if (victim_key.empty()) return reader_.MarkCorrupt(kDedupTotalsKey);
-  const int64_t entries_before = victim.entries();
-  victim.id_entries >= victim.session_entries ? EvictOldestRequestIds(victim)
-                                              : EvictLruSession(victim);
-  SaveAccount(victim_key, std::move(victim), entries_before);
+  auto& accounts = cache_.evictable_accounts;
+  if (!accounts) {
+    accounts.emplace();
+    reader_.Walk(kAccountPrefix, "", [&](absl::string_view key, absl::string_view bytes) {
+      const auto account = reader_.Decode<DedupAccount>(key, bytes);
+      if (account && account->evictable) accounts->emplace(key, account->entries());
+      return true;
+    });
+  }
+  if (accounts->empty()) return reader_.MarkCorrupt(kDedupTotalsKey);
+  // The accounts of deleted users sort first. Few other accounts are large enough to be evictable.
+  auto selected = accounts->begin();
+  if (selected->first >= AccountKey("")) {
+    selected =
+        std::ranges::max_element(*accounts, {}, [](const auto& entry) { return entry.second; });
+  }
+  const auto [key, entries_before] = *selected;
+  std::optional<DedupAccount> victim = reader_.Get<DedupAccount>(key);
+  if (!victim) return reader_.MarkCorrupt(key);
+  if (victim->id_entries >= victim->session_entries) {
+    EvictOldestRequestIds(*victim);
+  } else {
+    EvictLruSession(*victim);
+  }
+  SaveAccount(key, *std::move(victim), entries_before);
 }
 
 void DedupTable::EvictOldestRequestIds(DedupAccount& account) {
@@ -229,23 +257,26 @@ void DedupTable::EvictOldestRequestIds(DedupAccount& account) {
   }
   account.id_entries -= std::ssize(evicted_entries);
   account.last_evicted_key = evicted_entries.back().first;
-  account.horizon = RevisionOfRequestIdKey(account.last_evicted_key);
+  account.horizon = NumberInKey(RequestIdPrefix(account.number), account.last_evicted_key);
 }
 
 void DedupTable::EvictLruSession(DedupAccount& account) {
   if (!Flush().ok()) return;
-  std::string victim_key;
-  std::optional<SessionRecord> victim;
-  reader_.Walk(SessionPrefix(account.number), "",
-               [&](absl::string_view key, absl::string_view bytes) {
-                 std::optional<SessionRecord> session = reader_.Decode<SessionRecord>(key, bytes);
-                 if (session && (!victim || session->last_use < victim->last_use)) {
-                   victim_key = std::string(key);
-                   victim = std::move(session);
-                 }
-                 return true;
-               });
-  if (!victim) return reader_.MarkCorrupt(SessionPrefix(account.number));
+  const std::string prefix = SessionPrefix(account.number);
+  auto& lru = cache_.session_lru[account.number];
+  if (lru.empty()) {
+    reader_.Walk(prefix, "", [&](absl::string_view key, absl::string_view bytes) {
+      const auto session = reader_.Decode<SessionRecord>(key, bytes);
+      if (session) lru.emplace(session->last_use, NumberInKey(prefix, key));
+      return true;
+    });
+  }
+  if (lru.empty()) return reader_.MarkCorrupt(prefix);
+  const std::string victim_key = SessionKey(account.number, lru.begin()->second);
+  lru.erase(lru.begin());
+  if (lru.empty() && account.deleted) cache_.session_lru.erase(account.number);
+  const auto victim = reader_.Get<SessionRecord>(victim_key);
+  if (!victim) return reader_.MarkCorrupt(victim_key);
   for (const SessionSlot& slot : victim->slots) ReleaseEntry(slot.entry);
   writes_.EraseMeta(victim_key);
   --account.session_count;

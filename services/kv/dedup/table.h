@@ -37,7 +37,9 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
+#include <utility>
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
@@ -55,10 +57,22 @@
 
 namespace synod::kv {
 
+// In-memory state that is derived from the table and kept between log slots. The indexes let an
+// eviction find its victim without a scan. Each index is built when an eviction first needs it and
+// mirrors every later write, so results do not depend on when a replica was started. The cache must
+// be discarded if a WriteSet is.
+struct DedupCache {
+  SessionCache sessions;
+  // The (last use, session ID) pairs of an account's sessions, keyed by account number.
+  std::map<int64_t, std::set<std::pair<int64_t, int64_t>>> session_lru;
+  // The entry count of each evictable account, keyed by the account's record key.
+  std::optional<std::map<std::string, int64_t>> evictable_accounts;
+};
+
 class DedupTable {
  public:
   // All arguments must outlive the table.
-  DedupTable(WriteSet& writes, State& state, const DedupLimits& limits, SessionCache& cache);
+  DedupTable(WriteSet& writes, State& state, const DedupLimits& limits, DedupCache& cache);
 
   // Initializes the table of a store that was restored at `revision`. A backup does not include the
   // table, so all request IDs with earlier revisions are rejected.
@@ -106,6 +120,9 @@ class DedupTable {
   // Writes the account and updates `totals_`. `entries_before` is the number of entries that
   // `totals_` currently counts for this account.
   void SaveAccount(const std::string& key, DedupAccount account, int64_t entries_before);
+  void EraseAccount(const std::string& key);
+  // Sets the last use of a session to the current log position.
+  void MarkUsed(int64_t account, int64_t id, SessionRecord& session);
 
   void AddRequestId(DedupAccount& account, const Command& command, Result& result);
   absl::Status AddToSession(const Command& command, const Result& result);
@@ -119,7 +136,7 @@ class DedupTable {
   WriteSet& writes_;
   State& state_;
   const DedupLimits& limits_;
-  SessionCache& cache_;
+  DedupCache& cache_;
   RecordReader reader_;
   LargeResponses large_responses_;
   DedupTotals totals_;                         // valid only within a single public method call

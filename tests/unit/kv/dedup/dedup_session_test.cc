@@ -4,7 +4,9 @@
 // number.
 #include <gtest/gtest.h>
 
+#include <random>
 #include <string>
+#include <vector>
 
 #include "services/kv/dedup/session_cache.h"
 #include "tests/unit/kv/support/dedup_store.h"
@@ -35,6 +37,13 @@ class SessionTest : public ::testing::Test {
     return store_.Apply(request, {.principal = DedupStore::PrincipalFor(session.user),
                                   .session = SessionWrite{session.id, session.secret, sequence,
                                                           first_incomplete_sequence}});
+  }
+
+  // Stores a record that makes any command fail if the command decodes it.
+  void StoreUndecodableRecord(const std::string& key) {
+    const auto batch = store_.engine().NewBatch();
+    batch->Put(storage::Column::kMeta, key, "?");
+    ASSERT_TRUE(store_.engine().Write(*batch).ok());
   }
 
   DedupStore store_;
@@ -176,6 +185,69 @@ TEST_F(SessionTest, SurvivesFloodOfRequestIdWritesAndOtherUsersSessions) {
   EXPECT_TRUE(Write(session, 0, 0).is_duplicate);
   EXPECT_LE(store_.CountDedupRecords("session"), 2u)
       << "results stored in sessions should count toward the table's entry limit";
+}
+
+TEST_F(SessionTest, RepeatedEvictionDoesNotScanSessions) {
+  for (int i = 0; i <= kSmallDedupLimits.max_sessions_per_principal; ++i) OpenSession();
+  StoreUndecodableRecord(SessionKey(/*account=*/1, /*session=*/1000));
+  for (int i = 0; i < 20; ++i) EXPECT_EQ(Write(OpenSession(), 0, 0).error, Error::kNone);
+}
+
+TEST_F(SessionTest, RepeatedEvictionDoesNotScanAccounts) {
+  store_.EnableAuthentication();
+  store_.Flood("alice", 100, DeleteMissingKey());
+  StoreUndecodableRecord(AccountKey("carol"));
+  store_.Flood("bob", 100, DeleteMissingKey());
+}
+
+// Applies a fixed workload that causes every kind of eviction, including ties within a slot.
+// Returns a hash of the table's records after each slot.
+uint64_t HashOfEvictionWorkload(int slots_per_restart) {
+  DedupStore store;
+  store.EnableAuthentication();
+  std::mt19937 random(1);
+  const std::string users[] = {"root", "alice", "bob"};
+  int64_t newest_session = 0;
+  uint64_t hash = 0;
+  for (int slot = 1; slot <= 2000; ++slot) {
+    std::vector<std::string> commands(1 + random() % 8);
+    for (std::string& command : commands) {
+      CommandHeader header{.principal = DedupStore::PrincipalFor(users[random() % 3])};
+      Request request = DeleteMissingKey();
+      if (const auto choice = random() % 8; choice == 0) {
+        request = OpenSessionRequest{1};
+      } else if (choice == 1) {
+        header.request_id = store.NewRequestId(store.revision());
+      } else {
+        header.session = SessionWrite{newest_session - static_cast<int64_t>(random() % 8), 1,
+                                      slot * kSlots + static_cast<int64_t>(random() % 8), 0};
+      }
+      command = EncodeCommand(request, header);
+    }
+    for (const Result& result : store.ApplyEncoded({commands.begin(), commands.end()})) {
+      if (const auto* open = std::get_if<OpenSessionResponse>(&result.response))
+        newest_session = open->id;
+    }
+    for (const char* user : {"bob", "alice"}) {
+      if (random() % 50 != 0) continue;
+      store.ChangeAuth(DeleteUser{user});
+      store.AddAdmin(user);
+    }
+    if (slot % slots_per_restart == 0) {
+      EXPECT_TRUE(store.engine().Flush().ok());
+      store.Reopen();
+    }
+    const auto it = store.engine().NewIterator(storage::Column::kMeta, "kv.dedup.", "kv.dedup/");
+    for (it->SeekToFirst(); it->Valid(); it->Next()) {
+      for (const char byte : absl::StrCat(it->key(), it->value()))
+        hash = hash * 131 + static_cast<uint8_t>(byte);
+    }
+  }
+  return hash;
+}
+
+TEST(EvictionOrderTest, DoesNotDependOnRestarts) {
+  EXPECT_EQ(HashOfEvictionWorkload(1), HashOfEvictionWorkload(2000));
 }
 
 }  // namespace
