@@ -94,6 +94,11 @@ void Call::OnHeaders(HeaderList&& headers, bool end_stream) {
   if (client_connection_->uses_http1() && IsGrpcContentType(headers.Get("content-type"))) {
     return Fail({absl::StatusCode::kInvalidArgument, "gRPC requires HTTP/2", "use HTTP/2"}, 415);
   }
+  // A client cannot use a session through the balancer, but could evict the balancer's sessions.
+  if (IsMethod(method_, etcd::Method::kOpenSession)) {
+    return Fail({absl::StatusCode::kUnimplemented, "OpenSession is not forwarded",
+                 "use synod-request-id to deduplicate writes"});
+  }
   client_state_.PrepareRequest(worker_.options, method_, is_grpc_, headers);
   if (worker_.options.identify_callers) IdentifyCaller(*client_connection_, headers);
   const RetryRules rules = ChooseRetryRules(headers);

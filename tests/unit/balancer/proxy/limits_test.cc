@@ -8,6 +8,7 @@
 #include <string>
 #include <vector>
 
+#include "common/etcd/methods.h"
 #include "tests/unit/balancer/proxy/proxy_fixture.h"
 
 namespace synod::balancer {
@@ -247,6 +248,18 @@ TEST(LimitsTest, ReservesTenPercentOfConnectionsForOtherHosts) {
   EXPECT_FALSE(try_connect(1));
   EXPECT_TRUE(try_connect(2));
   EXPECT_FALSE(try_connect(3));
+}
+
+TEST(ReservedMethodsTest, DoesNotForwardOpenSession) {
+  const etcd::MethodInfo& method = etcd::GetMethodInfo(etcd::Method::kOpenSession);
+  EXPECT_TRUE(method.gateway_path.empty());
+  TestProxy proxy(kUnusedBackends, {}, kClusterMode);
+  const auto client = RawPeer::Connect(proxy.port());
+  const test::RawStream& call =
+      client->stream(client->Request(GrpcRequest(std::string(method.path)), std::string(5, '\0')));
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return call.ended; }));
+  EXPECT_EQ(call.Header("grpc-status"), "12");
+  EXPECT_THAT(call.Header("synod-outcome"), StartsWith("not-executed"));
 }
 
 }  // namespace
