@@ -12,12 +12,17 @@
 #include "common/base/check.h"
 #include "common/etcd/metadata.h"
 #include "common/http/request_validation.h"
+#include "common/net/socket.h"
 
 namespace synod {
 namespace {
 
 constexpr size_t kReadBytes = 64 << 10;
 constexpr int kMaxReadsPerIteration = 4;  // Keeps one connection from starving the others.
+
+constexpr size_t kTurnBytes = 16 << 10;  // One DATA frame.
+// No stream can overtake the data in the socket's send buffer, which could grow to megabytes.
+constexpr int kMaxUnsentSocketBytes = 128 << 10;
 
 // First bytes of the HTTP/2 client connection preface.
 constexpr absl::string_view kPrefaceStart = "PRI";
@@ -234,6 +239,7 @@ void Http2Session::Start() {
   nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings.data(), settings.size());
   nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0,
                                         static_cast<int32_t>(options_.connection_window));
+  if (!awaiting_preface_) LimitUnsentBytes(transport_->fd(), kMaxUnsentSocketBytes);
   loop_->Add(transport_->fd(), options_.is_server ? EPOLLIN : EPOLLOUT, this);
   ScheduleFlush();
 }
@@ -361,6 +367,7 @@ void Http2Session::End(absl::string_view reason, bool by_peer) {
   transport_.reset();
   std::vector<Http2Stream*> streams;
   streams.swap(streams_);
+  turn_queue_.clear();
   for (Http2Stream* stream : streams) stream->id_ = 0;
   for (Http2Stream* stream : streams) {
     const bool headers_unsent = stream->headers_offset_ == Http2Stream::kNotSerialized ||
@@ -427,6 +434,7 @@ void Http2Session::ReadSome() {
         loop_->Remove(transport_->fd());
         return owner_->OnOtherProtocol(std::move(transport_), initial_bytes_);
       }
+      LimitUnsentBytes(transport_->fd(), kMaxUnsentSocketBytes);
     }
     const ssize_t n = nghttp2_session_mem_recv(
         session_, reinterpret_cast<const uint8_t*>(bytes.data()), bytes.size());
@@ -464,10 +472,30 @@ bool Http2Session::SerializeFrames() {
       Close(absl::StrCat("HTTP/2: ", nghttp2_strerror(static_cast<int>(n))));
       return false;
     }
+    if (n == 0 && StartNextTurn()) continue;
     if (n == 0) return true;
     output_.Append(absl::string_view(reinterpret_cast<const char*>(data), static_cast<size_t>(n)));
     bytes_serialized_ += static_cast<uint64_t>(n);
   }
+  return true;
+}
+
+// Resumes the first stream in turn_queue_. Returns false if there is none or if the connection
+// cannot send data, in which case the current turn may not be over.
+bool Http2Session::StartNextTurn() {
+  if (turn_queue_.empty() || output_.size() >= kOutputLimit ||
+      nghttp2_session_get_remote_window_size(session_) <= 0) {
+    return false;
+  }
+  Http2Stream* const stream = turn_queue_.front();
+  // The oldest stream gets half of the bandwidth. With equal shares, concurrent large messages
+  // would all hold their memory until the end, and under overload they would all time out.
+  const bool is_oldest = std::ranges::none_of(
+      turn_queue_, [&](const Http2Stream* other) { return other->id_ < stream->id_; });
+  stream->turn_bytes_ = is_oldest ? kTurnBytes * turn_queue_.size() : kTurnBytes;
+  turn_queue_.erase(turn_queue_.begin());
+  turn_stream_id_ = stream->id_;
+  nghttp2_session_resume_data(session_, stream->id_);
   return true;
 }
 
@@ -509,6 +537,7 @@ void Http2Session::Register(Http2Stream* stream, int32_t id) {
   stream->deferred_ = false;
   stream->headers_offset_ = Http2Stream::kNotSerialized;
   stream->bytes_remaining_.reset();
+  stream->turn_bytes_ = kTurnBytes;
   streams_.push_back(stream);
 }
 
@@ -517,6 +546,7 @@ void Http2Session::Unregister(Http2Stream* stream) {
   streams_[stream->index_] = last;
   last->index_ = stream->index_;
   streams_.pop_back();
+  std::erase(turn_queue_, stream);
   stream->id_ = 0;
 }
 
@@ -616,6 +646,13 @@ ssize_t Http2Session::ReadBody(int32_t id, size_t length, uint32_t* flags) {
   if (n == 0 && !stream->body.ended()) {
     stream->deferred_ = true;
     return NGHTTP2_ERR_DEFERRED;
+  }
+  if (options_.interleave_streams && n > 0) {
+    if (stream->turn_bytes_ == 0 || (!turn_queue_.empty() && id != turn_stream_id_)) {
+      turn_queue_.push_back(stream);
+      return NGHTTP2_ERR_DEFERRED;
+    }
+    stream->turn_bytes_ -= std::min(stream->turn_bytes_, n);
   }
   *flags |= NGHTTP2_DATA_FLAG_NO_COPY;
   if (n == unsent_size && stream->body.ended()) {

@@ -5,6 +5,10 @@
 // iteration. At most kOutputLimit bytes are buffered for the socket. Any further data stays in the
 // streams' buffers, and flow control then slows down the senders.
 //
+// Streams with data to send take turns, so that a small message does not wait for large ones. The
+// session schedules the turns itself, because nghttp2 has removed RFC 7540 priorities and applies
+// RFC 9218 priorities only in servers.
+//
 // Invariants:
 //  1. nghttp2 is driven only from OnEvents(), OnFlush(), and Start(). Callbacks only submit frames.
 //  2. When the session ends, streams are notified before the owner. The owner is notified once.
@@ -44,6 +48,8 @@ struct SessionOptions {
   // that an unread stream does not stall the other streams. A connection therefore buffers at most
   // early_release_bytes + connection_window bytes of received data.
   size_t early_release_bytes = 0;
+  // If false, a stream sends data only while no older stream can.
+  bool interleave_streams = true;
 };
 
 class Http2Session final : public HttpSession, public EventLoop::Handler {
@@ -148,6 +154,7 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   void Open();  // Continues the TCP connect or the TLS handshake.
   void ReadSome();
   bool SerializeFrames();
+  bool StartNextTurn();
   bool WriteSome();
   void SetWriteBlocked(bool blocked);
   // Returns the amount by which unreleased_bytes_ exceeds early_release_bytes, or 0.
@@ -188,7 +195,9 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   uint32_t header_sections_sent_ = 0;
   absl::Duration last_read_time_;
   std::vector<Http2Stream*> streams_;
-  size_t unreleased_bytes_ = 0;  // Delivered to streams but not yet passed to Release().
+  std::vector<Http2Stream*> turn_queue_;  // Streams that wait for a turn, in FIFO order.
+  int32_t turn_stream_id_ = 0;            // The stream that left turn_queue_ last.
+  size_t unreleased_bytes_ = 0;           // Delivered to streams but not yet passed to Release().
   ByteQueue output_{kOutputSpareBytes};
   uint64_t bytes_serialized_ = 0;  // Total bytes appended to output_.
   uint64_t bytes_written_ = 0;     // Total bytes written to the socket.

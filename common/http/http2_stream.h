@@ -136,6 +136,7 @@ class Http2Stream {
   bool deferred_ = false;  // nghttp2 is waiting for Resume().
   int32_t id_ = 0;         // 0 if not attached to a session.
   size_t index_ = 0;       // Index in Http2Session::streams_.
+  size_t turn_bytes_ = 0;  // Bytes that the stream may send before it needs another turn.
   uint64_t headers_offset_ = kNotSerialized;  // Output offset of the HEADERS frame.
 };
 

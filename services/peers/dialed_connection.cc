@@ -120,10 +120,10 @@ DialerOptions PeerPortDialerOptions(const Url& url, TlsContext* tls) {
 std::unique_ptr<ClientConnection> StartPeerPortConnection(EventLoop* loop,
                                                           std::unique_ptr<Transport> transport,
                                                           ClientConnection::Observer* observer) {
-  LimitUnsentBytes(transport->fd(), kMaxUnsentSocketBytes);
   ClientConnectionOptions options;
   options.session.stream_window = kStreamWindowBytes;
   options.session.connection_window = kConnectionWindowBytes;
+  options.session.interleave_streams = false;  // Paxos messages precede snapshot data.
   options.ping_interval = kPingInterval;
   options.ping_timeout = kPingInterval;
   auto http = std::make_unique<ClientConnection>(loop, std::move(transport), options, observer);

@@ -49,8 +49,6 @@ inline constexpr size_t kMaxEnvelopeBytes = std::numeric_limits<int>::max();
 // HTTP/2 flow-control windows, sized for high-latency links.
 inline constexpr uint32_t kStreamWindowBytes = 8 << 20;
 inline constexpr uint32_t kConnectionWindowBytes = 16 << 20;
-// Limits how much snapshot data can be queued in the socket ahead of a heartbeat.
-inline constexpr int kMaxUnsentSocketBytes = 128 << 10;
 
 // A PING is sent when the connection has been idle for this long. The peer then has the same amount
 // of time to respond.

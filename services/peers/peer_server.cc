@@ -354,7 +354,6 @@ void AcceptedConnection::AttachExchange(AcceptedStream* stream, const paxos::v1:
 void AcceptedConnection::AttachSnapshots(AcceptedStream* stream) {
   streams_[kSnapshots] = stream;
   http_connection_->MarkIdentified();  // Stops the handshake timeout.
-  LimitUnsentBytes(http_connection_->fd(), kMaxUnsentSocketBytes);
   Open();
 }
 
@@ -411,6 +410,7 @@ HttpServerOptions PeerServerOptions(const PeerTransportOptions& options) {
   server.max_streams_per_connection = kMaxStreamsPerConnection;
   server.stream_buffer_bytes = kStreamWindowBytes;
   server.connection_buffer_bytes = kConnectionWindowBytes;
+  server.interleave_streams = false;      // Paxos messages precede snapshot data.
   server.header_timeout = kPingInterval;  // Also the interval between timeout checks.
   server.ping_interval = kPingInterval;
   server.ping_timeout = kPingInterval;

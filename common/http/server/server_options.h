@@ -37,6 +37,7 @@ struct HttpServerOptions {
   AllowedHosts allowed_hosts = {};  // Requests for any other host get status 421.
   // Allows listening on a port that another process of the same user is listening on.
   bool share_port = false;
+  bool interleave_streams = true;  // See SessionOptions.
 
   // Limits. Exceeding a limit increments a counter and returns an explicit error.
   size_t max_connections = 10'000;  // Capped by the file descriptors available to `role`.
