@@ -55,7 +55,7 @@ HttpResponse HandleLivez(cluster::Backend& backend) {
   return {.body = "ok\n"};
 }
 
-HttpResponse HandleReadyz(const Node& node) {
+HttpResponse CheckMembership(const Node& node) {
   if (const std::string reason = CheckLinearizableRead(node.backend()); !reason.empty()) {
     return {.status = 503, .body = absl::StrCat("[-]linearizable_read: ", reason, "\n")};
   }
@@ -64,6 +64,14 @@ HttpResponse HandleReadyz(const Node& node) {
     return {.status = 503, .body = "[-]non_learner: AWAITING PROMOTION\n"};
   }
   return {.body = "ok\n"};
+}
+
+HttpResponse HandleReadyz(const Node& node) {
+  // The linearizable read comes first, so that the alarms are current.
+  HttpResponse response = CheckMembership(node);
+  if (node.backend().View()->Alarms(kv::AlarmType::kCorrupt).response.alarms.empty())
+    return response;
+  return {.status = 503, .body = "[-]data_corruption: ALARM CORRUPT\n"};
 }
 
 }  // namespace
@@ -78,8 +86,8 @@ std::map<std::string, HttpHandler> NodeEndpoints(Node* node) {
   };
 }
 
-bool IsReady(const Node& node) {
-  return HandleReadyz(node).status == 200;
+bool IsActiveMember(const Node& node) {
+  return CheckMembership(node).status == 200;
 }
 
 std::map<std::string, HttpHandler> StartupEndpoints() {

@@ -17,11 +17,11 @@ namespace synod::node {
 //   ?serializable=true, it only has to serve a local read.
 // - /livez checks that the node can serve a local read. Restart the node if this check fails.
 // - /readyz checks that the node can serve a linearizable read and is not waiting to be promoted to
-//   a voter. If the check fails, route clients elsewhere.
+//   a voter, and that no member has a CORRUPT alarm. If the check fails, route clients elsewhere.
 std::map<std::string, HttpHandler> NodeEndpoints(Node* node);
 
-// Returns whether /readyz would succeed. Blocks for at most two seconds.
-bool IsReady(const Node& node);
+// Returns whether /readyz would succeed if there were no alarm. Blocks for at most two seconds.
+bool IsActiveMember(const Node& node);
 
 // Returns the handlers for a process that does not run a member yet. It is live but not ready.
 std::map<std::string, HttpHandler> StartupEndpoints();

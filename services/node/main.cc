@@ -210,7 +210,7 @@ absl::StatusOr<std::unique_ptr<Node>> StartNode(const Process& process) {
 // already removed, the ID is not recorded, so the node joins again. Returns whether the ID was
 // recorded.
 bool RecordInstanceIdIfReady(const Process& process, const Node& node) {
-  if (!IsReady(node) || node.membership().removed()) return false;
+  if (!IsActiveMember(node) || node.membership().removed()) return false;
   const absl::Status status = datadir::WriteInstanceId(
       storage::Env::Posix(), process.options.data_dir, process.options.auto_join.instance_id);
   if (!status.ok()) process.log.Warn("cannot record --instance-id").With("error", status.message());

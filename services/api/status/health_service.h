@@ -1,5 +1,6 @@
 // Implements grpc.health.v1.Health. Reports SERVING while the node can serve writes and
-// linearizable reads.
+// linearizable reads. Alarms do not affect the status, because a balancer must still forward the
+// calls that list and disarm them.
 //
 // The service name "" stands for the server as a whole. All known services have the same status as
 // the server. Any other name is reported as unknown.

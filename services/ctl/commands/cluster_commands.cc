@@ -12,6 +12,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
+#include "common/base/status_macros.h"
 #include "etcd/cluster.grpc.pb.h"
 #include "etcd/kv.grpc.pb.h"
 #include "etcd/maintenance.grpc.pb.h"
@@ -118,19 +119,29 @@ ExitCode EndpointStatus(const Session& session) {
       StatusRow);
 }
 
-// Sends a linearizable read to each endpoint to verify that the endpoint can reach a quorum.
-ExitCode EndpointHealth(const Session& session) {
+// Verifies that `endpoint` can reach a quorum and, like etcdctl, that no alarm is active.
+absl::Status CheckEndpointHealth(const Session& session, const std::string& endpoint) {
+  const auto channel = session.ConnectTo(endpoint);
   etcdserverpb::RangeRequest request;
   request.set_key("health");
+  const absl::Status status = Call<KV>(session, channel, &KV::Stub::Range, request).status();
+  // A permission error also proves that the endpoint reached a quorum.
+  if (!absl::IsPermissionDenied(status)) RETURN_IF_ERROR(status);
+  ASSIGN_OR_RETURN(const auto response,
+                   Call<Maintenance>(session, channel, &Maintenance::Stub::Alarm, {}));
+  std::string names;
+  for (const auto& alarm : response.alarms())
+    names += " " + etcdserverpb::AlarmType_Name(alarm.alarm());
+  return names.empty() ? absl::OkStatus() : absl::UnavailableError("Active Alarm(s):" + names);
+}
+
+ExitCode EndpointHealth(const Session& session) {
   std::vector<Row> rows;
   Json json_objects = Json::array();
   bool all_healthy = true;
   for (const std::string& endpoint : session.endpoints()) {
     const auto start_time = std::chrono::steady_clock::now();
-    absl::Status status =
-        Call<KV>(session, session.ConnectTo(endpoint), &KV::Stub::Range, request).status();
-    // A permission error also proves that the endpoint reached a quorum.
-    if (absl::IsPermissionDenied(status)) status = absl::OkStatus();
+    const absl::Status status = CheckEndpointHealth(session, endpoint);
     const std::string elapsed =
         absl::FormatDuration(absl::FromChrono(std::chrono::steady_clock::now() - start_time));
     all_healthy = all_healthy && status.ok();
