@@ -10,11 +10,11 @@
 #include <vector>
 
 #include "absl/strings/ascii.h"
-#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "common/base/clock.h"
 #include "common/base/status_macros.h"
+#include "common/http/http1_parser.h"
 #include "common/log/logger.h"
 #include "common/net/socket.h"
 #include "common/net/transport.h"
@@ -53,12 +53,12 @@ class HttpExchange {
       response.append(buffer.data(), read.bytes);
       if (read.kind == IoResult::kWouldBlock && !WaitForEvent(POLLIN)) return TimeoutError();
       if (read.kind != IoResult::kClosed) continue;
-      const size_t header_end = response.find("\r\n\r\n");
-      if (header_end == std::string::npos) return absl::UnavailableError(read.error);
-      const absl::string_view status_line =
-          absl::string_view(response).substr(0, response.find('\r'));
-      if (!absl::StrContains(status_line, " 200")) return absl::UnavailableError(status_line);
-      return response.substr(header_end + 4);
+      if (response.empty()) return absl::UnavailableError(read.error);
+      const absl::StatusOr<Http1Response> parsed = ParseHttp1Response(response);
+      if (!parsed.ok()) return absl::UnavailableError(parsed.status().message());
+      if (parsed->status == 200) return parsed->body;
+      return absl::UnavailableError(
+          absl::StrCat("HTTP ", parsed->status, " ", HttpReasonPhrase(parsed->status)));
     }
     return absl::UnavailableError("HTTP response exceeds 64 KiB");
   }
