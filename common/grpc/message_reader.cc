@@ -10,6 +10,7 @@
 #include "absl/cleanup/cleanup.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
+#include "common/base/status_macros.h"
 
 namespace synod {
 namespace {
@@ -116,7 +117,7 @@ absl::Status GrpcMessageReader::Read(absl::string_view bytes,
       frame = partial_message_;
     }
     bytes.remove_prefix(missing_bytes);
-    if (absl::Status status = Deliver(frame, on_message); !status.ok()) return status;
+    RETURN_IF_ERROR(Deliver(frame, on_message));
     std::string().swap(partial_message_);
   }
   return absl::OkStatus();
@@ -141,8 +142,7 @@ absl::Status GrpcMessageReader::Deliver(absl::string_view frame,
                      kMaxSustainedCompressionRatio, ":1; disable compression"));
   }
   std::string decompressed;
-  if (absl::Status status = Decompress(message, max_message_bytes_, decompressed); !status.ok())
-    return status;
+  RETURN_IF_ERROR(Decompress(message, max_message_bytes_, decompressed));
   compressed_bytes_ += message.size();
   decompressed_bytes_ += decompressed.size();
   on_message(decompressed);

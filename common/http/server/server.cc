@@ -10,6 +10,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/strip.h"
 #include "common/base/check.h"
+#include "common/base/status_macros.h"
 #include "common/http/server/connection_limit.h"
 #include "common/http/server/endpoint_exchange.h"
 #include "common/http/server/server_thread.h"
@@ -64,7 +65,7 @@ absl::StatusOr<std::unique_ptr<HttpServer>> HttpServer::Start(HttpServerOptions 
     }
   });
   for (const std::string& address : server->options_.listen) {
-    if (auto status = server->Listen(address, sockets); !status.ok()) return status;
+    RETURN_IF_ERROR(server->Listen(address, sockets));
   }
   std::move(close_all).Cancel();
   for (const auto& thread_sockets : sockets) {
@@ -81,22 +82,19 @@ absl::Status HttpServer::Listen(absl::string_view address,
   const bool tls = absl::StartsWith(address, "https://") || absl::StartsWith(address, "unixs:");
   SYNOD_CHECK(!tls || options_.tls != nullptr) << address;
   if (HasUnixScheme(address)) {
-    const absl::StatusOr<ServerUrl> url = ParseServerUrl(address);
-    if (!url.ok()) return url.status();
-    const absl::StatusOr<int> fd = ListenUnix(url->socket_path);
-    if (!fd.ok()) return fd.status();
-    socket_paths_.push_back(url->socket_path);
+    ASSIGN_OR_RETURN(const ServerUrl url, ParseServerUrl(address));
+    ASSIGN_OR_RETURN(const int fd, ListenUnix(url.socket_path));
+    socket_paths_.push_back(url.socket_path);
     ports_.push_back(0);
     // Unix domain sockets cannot share an address. The first thread accepts for all threads.
-    sockets.front().push_back({*fd, tls});
+    sockets.front().push_back({fd, tls});
     return absl::OkStatus();
   }
   absl::ConsumePrefix(&address, tls ? "https://" : "http://");
-  const absl::StatusOr<std::vector<int>> listeners =
-      ListenAll(std::string(address), options_.threads, options_.share_port);
-  if (!listeners.ok()) return listeners.status();
-  ports_.push_back(LocalPort(listeners->front()));
-  for (size_t i = 0; i < sockets.size(); ++i) sockets[i].push_back({(*listeners)[i], tls});
+  ASSIGN_OR_RETURN(const std::vector<int> listeners,
+                   ListenAll(std::string(address), options_.threads, options_.share_port));
+  ports_.push_back(LocalPort(listeners.front()));
+  for (size_t i = 0; i < sockets.size(); ++i) sockets[i].push_back({listeners[i], tls});
   return absl::OkStatus();
 }
 

@@ -5,6 +5,7 @@
 #include <utility>
 #include <vector>
 
+#include "common/base/status_macros.h"
 #include "services/kv/auth/access.h"
 #include "services/kv/dedup/records.h"
 #include "services/kv/dedup/request_id.h"
@@ -133,7 +134,7 @@ absl::StatusOr<std::optional<RetryResult>> FindResultInSession(RecordReader& rea
                                                                Revision revision,
                                                                const Command& command) {
   std::optional<RetryResult> retry = RetryLookup(reader, command, revision).FindInSession(session);
-  if (!reader.status().ok()) return reader.status();
+  RETURN_IF_ERROR(reader.status());
   return retry;
 }
 
@@ -148,12 +149,12 @@ absl::StatusOr<std::optional<RetryResult>> FindRetryResult(const Versions& versi
     return FindResultInSession(reader, session ? &*session : nullptr, revision, command);
   }
   std::optional<RetryResult> retry = lookup.FindByRequestId();
-  if (!reader.status().ok()) return reader.status();
+  RETURN_IF_ERROR(reader.status());
   if (!retry || !auth.enabled()) return retry;
-  const absl::StatusOr<Error> auth_error =
-      CheckAccess(auth, header.principal, RequiredAccessFor(command.request), versions);
-  if (!auth_error.ok()) return auth_error.status();
-  if (*auth_error != Error::kNone) return lookup.Reject(*auth_error);
+  ASSIGN_OR_RETURN(
+      const Error auth_error,
+      CheckAccess(auth, header.principal, RequiredAccessFor(command.request), versions));
+  if (auth_error != Error::kNone) return lookup.Reject(auth_error);
   return retry;
 }
 
