@@ -13,7 +13,6 @@
 #include "common/grpc/message_reader.h"
 #include "common/grpc/service.h"
 #include "common/log/audit_record.h"
-#include "common/net/socket.h"
 #include "common/net/task_scope.h"
 #include "services/peers/codec/member_codec.h"
 #include "services/peers/hello.h"

@@ -103,8 +103,6 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   // handshake), which exempts the connection from HttpServerOptions::identify_timeout.
   void MarkIdentified() { identify_deadline_ = absl::InfiniteDuration(); }
 
-  // Returns the socket, for setting options while the session is open.
-  int fd() const { return fd_; }
   EventLoop& loop() const { return *loop_; }
   // Returns the client's IP address.
   const std::string& host() const { return host_; }
