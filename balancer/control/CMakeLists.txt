@@ -29,7 +29,7 @@ synod_library(control
     ../admin/state.cc
     ../admin/status_handlers.cc
     ../admin/traffic_history.cc
-  DEPS synod::control_core synod::diagnosis synod::proxy synod::log synod::metrics synod::stubs
+  DEPS synod::control_core synod::diagnosis synod::proxy synod::log synod::etcd_http synod::metrics synod::stubs
   PRIVATE_DEPS
     synod::console
     synod::gateway_text

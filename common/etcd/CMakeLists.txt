@@ -3,3 +3,5 @@ synod_library(etcd
   SOURCES methods.cc outcome.cc session_write.cc
   DEPS absl::span absl::status absl::strings
   PRIVATE_DEPS absl::cord absl::flat_hash_map)
+
+synod_library(etcd_http SOURCES http_responses.cc DEPS synod::http)

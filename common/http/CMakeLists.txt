@@ -2,11 +2,11 @@
 synod_library(http
   SOURCES
     server/origin_policy.cc
-    client_connection.cc header_list.cc server/health_endpoint.cc http1_parser.cc http1_session.cc http2_session.cc
+    client_connection.cc header_list.cc http1_parser.cc http1_session.cc http2_session.cc
     server/endpoint_exchange.cc server/endpoints.cc server/connection_rejector.cc request_validation.cc server/server.cc
     server/server_connection.cc server/server_thread.cc trace_context.cc
   DEPS
-    synod::etcd synod::net synod::log absl::flat_hash_map absl::inlined_vector absl::span
+    synod::net synod::log absl::flat_hash_map absl::inlined_vector absl::span
     absl::synchronization PkgConfig::nghttp2
   PRIVATE_DEPS absl::cleanup absl::memory Boost::headers)
 # Exclude the HTTP/1.1 parser from the unity build to keep Boost's headers and macros out of the

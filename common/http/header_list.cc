@@ -5,7 +5,6 @@
 #include <string_view>
 
 #include "common/base/check.h"
-#include "common/etcd/metadata.h"
 
 namespace synod {
 namespace {
@@ -14,7 +13,7 @@ namespace {
 constexpr size_t kTypicalTextBytes = 384;
 constexpr size_t kTypicalFieldCount = 12;
 
-// The names that most gRPC calls use, in static storage.
+// The names that most gRPC calls use, in static storage. The choice affects only speed.
 class CommonNames {
  public:
   constexpr CommonNames(std::initializer_list<std::string_view> names) {
@@ -48,12 +47,12 @@ constexpr CommonNames kCommonNames = {":authority",
                                       "grpc-timeout",
                                       "te",
                                       "user-agent",
-                                      etcd::kClientKey,
-                                      etcd::kClusterKey,
-                                      etcd::kMemberKey,
-                                      etcd::kMinRevisionKey,
-                                      etcd::kRevisionKey,
-                                      etcd::kSessionKey};
+                                      "synod-client",
+                                      "synod-cluster",
+                                      "synod-member",
+                                      "synod-min-revision",
+                                      "synod-revision",
+                                      "synod-session"};
 
 }  // namespace
 

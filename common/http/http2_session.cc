@@ -10,7 +10,6 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
-#include "common/etcd/metadata.h"
 #include "common/http/request_validation.h"
 #include "common/net/socket.h"
 
@@ -34,8 +33,8 @@ constexpr size_t kMaxReasonBytes = 256;
 // value with all the earlier values in the table. In a proxy, this overhead would account for a
 // fifth of the CPU time.
 bool IsPerCallHeader(absl::string_view name) {
-  return name == "grpc-timeout" || name == etcd::kRevisionKey || name == etcd::kRequestIdKey ||
-         name == etcd::kSessionKey || name == etcd::kMinRevisionKey || name == "traceparent" ||
+  return name == "grpc-timeout" || name == "synod-revision" || name == "synod-request-id" ||
+         name == "synod-session" || name == "synod-min-revision" || name == "traceparent" ||
          name == "grpc-trace-bin";
 }
 
@@ -258,8 +257,8 @@ HeaderList::NvArray Http2Session::PrepareHeaders(const HeaderList& headers) {
   if (header_sections_sent_++ % kSectionsPerCycle >= kIndexedSectionsPerCycle) return nv;
   for (size_t i = 0; i < nv.size(); ++i) {
     const absl::string_view name = headers.name(i);
-    if (name == "grpc-timeout" || name == etcd::kRevisionKey || name == etcd::kMinRevisionKey ||
-        name == etcd::kSessionKey || name == etcd::kClientKey) {
+    if (name == "grpc-timeout" || name == "synod-revision" || name == "synod-min-revision" ||
+        name == "synod-session" || name == "synod-client") {
       nv[i].flags &= static_cast<uint8_t>(~NGHTTP2_NV_FLAG_NO_INDEX);
     }
   }

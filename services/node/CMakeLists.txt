@@ -11,7 +11,7 @@ synod_library(node
   DEPS
     synod::api synod::cluster synod::config synod::log synod::metrics synod::peers synod::storage
     synod::diagnosis synod::datadir synod::url absl::synchronization prometheus-cpp::core
-  PRIVATE_DEPS synod::recovery synod::rocksdb_engine synod::service_manager)
+  PRIVATE_DEPS synod::etcd_http synod::recovery synod::rocksdb_engine synod::service_manager)
 
 synod_binary(synod-node SOURCES main.cc
   DEPS synod::allocator synod::commit synod::node synod::service_manager synod::stop_signals)

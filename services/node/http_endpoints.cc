@@ -6,8 +6,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/steady_wait.h"
-#include "common/http/server/health_endpoint.h"
-#include "common/http/server/version_endpoint.h"
+#include "common/etcd/http_responses.h"
 #include "common/metrics/metrics_endpoint.h"
 #include "common/metrics/process_metrics.h"
 #include "services/api/status/view_service.h"

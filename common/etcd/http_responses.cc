@@ -1,9 +1,10 @@
-#include "common/http/server/health_endpoint.h"
+#include "common/etcd/http_responses.h"
 
 #include <algorithm>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/string_view.h"
+#include "common/etcd/etcd_version.h"
 
 namespace synod {
 namespace {
@@ -29,6 +30,12 @@ HttpResponse MakeHealthResponse(
     if (!HasParameter(query, "exclude", alarm)) return MakeResponse("ALARM " + alarm);
   }
   return MakeResponse(unhealthy_reason(HasParameter(query, "serializable", "true")));
+}
+
+HttpResponse MakeVersionResponse() {
+  return {.content_type = "application/json",
+          .body = absl::StrCat("{\"etcdserver\":\"", kEtcdVersion, "\",\"etcdcluster\":\"",
+                               kEtcdVersion, "\"}")};
 }
 
 }  // namespace synod

@@ -1,6 +1,6 @@
-// The etcd-compatible /health endpoint, shared by nodes and balancers.
-#ifndef SYNOD_COMMON_HTTP_SERVER_HEALTH_ENDPOINT_H_
-#define SYNOD_COMMON_HTTP_SERVER_HEALTH_ENDPOINT_H_
+// The responses of etcd's /health and /version endpoints, shared by nodes and balancers.
+#ifndef SYNOD_COMMON_ETCD_HTTP_RESPONSES_H_
+#define SYNOD_COMMON_ETCD_HTTP_RESPONSES_H_
 
 #include <string>
 
@@ -19,6 +19,9 @@ namespace synod {
 HttpResponse MakeHealthResponse(const HttpQuery& query, absl::Span<const std::string> alarms,
                                 absl::FunctionRef<std::string(bool serializable)> unhealthy_reason);
 
+// Returns the etcd version whose API Synod implements.
+HttpResponse MakeVersionResponse();
+
 }  // namespace synod
 
-#endif  // SYNOD_COMMON_HTTP_SERVER_HEALTH_ENDPOINT_H_
+#endif  // SYNOD_COMMON_ETCD_HTTP_RESPONSES_H_
