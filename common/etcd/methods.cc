@@ -138,6 +138,11 @@ const MethodInfo* FindMethod(absl::string_view target) {
   return Lookup(by_gateway_path, target.substr(0, target.find('?')));
 }
 
+absl::string_view GrpcPathOf(absl::string_view target) {
+  const MethodInfo* const method = FindMethod(target);
+  return method == nullptr ? "" : method->path;
+}
+
 bool IsGatewayPath(absl::string_view target) {
   return ConsumeGatewayPrefix(target);
 }

@@ -107,6 +107,9 @@ const MethodInfo& GetMethodInfo(Method method);
 // query string. Returns null if there is no such method.
 const MethodInfo* FindMethod(absl::string_view target);
 
+// Returns the gRPC path of FindMethod(target), or an empty string if there is no such method.
+absl::string_view GrpcPathOf(absl::string_view target);
+
 // Returns whether `target` starts with one of the JSON gateway's prefixes, such as /v3/. The rest
 // of the path need not be a valid method.
 bool IsGatewayPath(absl::string_view target);

@@ -108,7 +108,8 @@ class LoopService final : public HttpService {
     if (!IsForThisCluster(headers)) return nullptr;
     const bool is_gateway_request =
         environment_.server.options.enable_gateway && etcd::IsGatewayPath(headers.Get(":path"));
-    return is_gateway_request ? gateway_.Begin(headers, connection, methods_)
+    return is_gateway_request ? gateway_.Begin(headers, etcd::GrpcPathOf(headers.Get(":path")),
+                                               connection, methods_)
                               : grpc_service_.Begin(headers, connection);
   }
 

@@ -41,8 +41,10 @@ class EchoService final : public HttpService {
  public:
   std::unique_ptr<Exchange> Begin(const HeaderList& headers,
                                   ServerConnection* connection) override {
-    return etcd::IsGatewayPath(headers.Get(":path")) ? gateway_.Begin(headers, connection, methods_)
-                                                     : grpc_.Begin(headers, connection);
+    return etcd::IsGatewayPath(headers.Get(":path"))
+               ? gateway_.Begin(headers, etcd::GrpcPathOf(headers.Get(":path")), connection,
+                                methods_)
+               : grpc_.Begin(headers, connection);
   }
 
   MemoryBudget& request_memory() { return request_memory_; }

@@ -39,8 +39,6 @@ HeaderList MakeInnerCallHeaders(absl::string_view method, const HeaderList& head
     if (absl::ConsumePrefix(&name, kMetadataPrefix) && name == etcd::kClientKey) continue;
     result.Add(name, name == ":path" ? method : headers.value(i));
   }
-  const absl::string_view token = headers.Get(etcd::kAuthorizationKey);
-  if (!token.empty() && result.Get(etcd::kTokenKey).empty()) result.Add(etcd::kTokenKey, token);
   return result;
 }
 

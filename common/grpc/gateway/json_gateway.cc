@@ -6,7 +6,6 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
-#include "common/etcd/methods.h"
 #include "common/grpc/gateway/gateway_errors.h"
 #include "common/http/server/endpoint_exchange.h"
 
@@ -37,7 +36,7 @@ JsonGateway::JsonGateway(const GrpcServerLimits* limits, AllowedOrigins origins)
     : origins_(std::move(origins)),
       environment_{*limits, JsonCodec(), FairPool(kConversionThreads, kMaxQueuedConversions)} {}
 
-std::unique_ptr<Exchange> JsonGateway::Begin(const HeaderList& headers,
+std::unique_ptr<Exchange> JsonGateway::Begin(const HeaderList& headers, absl::string_view path,
                                              ServerConnection* connection,
                                              const GrpcMethods& methods) {
   const absl::string_view origin = headers.Get("origin");
@@ -50,12 +49,10 @@ std::unique_ptr<Exchange> JsonGateway::Begin(const HeaderList& headers,
   if (!origin.empty() && headers.Get(":method") == "OPTIONS") {
     return AllowPreflight(connection, origin);
   }
-  const etcd::MethodInfo* const info = etcd::FindMethod(headers.Get(":path"));
-  if (info == nullptr) return Reject(connection, 404, absl::NotFoundError("Not Found"));
+  if (path.empty()) return Reject(connection, 404, absl::NotFoundError("Not Found"));
   if (headers.Get(":method") != "POST") {
     return Reject(connection, 405, absl::UnimplementedError("Method Not Allowed"));
   }
-  const absl::string_view path = info->path;
   const auto* method = google::protobuf::DescriptorPool::generated_pool()->FindMethodByName(
       absl::StrReplaceAll(path.substr(1), {{"/", "."}}));
   const auto factory = methods.find(path);

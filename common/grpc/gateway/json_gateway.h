@@ -3,8 +3,7 @@
 //
 // Each request creates a regular call (server_call.h) with the same handler, limits, and lifecycle
 // as a gRPC call. The gateway sits between that call and the connection and converts the messages.
-// Request headers become metadata, and the `authorization` header supplies the auth token. A
-// streaming response is a sequence of {"result":...} lines.
+// Request headers become metadata. A streaming response is a sequence of {"result":...} lines.
 //
 // Thread safety: the gateway is thread-safe, but the Exchange objects that it creates are not.
 #ifndef SYNOD_COMMON_GRPC_GATEWAY_JSON_GATEWAY_H_
@@ -31,9 +30,10 @@ class JsonGateway {
   explicit JsonGateway(const GrpcServerLimits* limits, AllowedOrigins origins = {});
 
   // Returns the Exchange (the per-request handler, see http/server/server_connection.h) for a
-  // request for one of the gateway's URL paths. `methods` must outlive the Exchange.
-  std::unique_ptr<Exchange> Begin(const HeaderList& headers, ServerConnection* connection,
-                                  const GrpcMethods& methods);
+  // request for one of the gateway's URL paths. `path` is the gRPC path of the method that the URL
+  // stands for, or empty if there is none. `methods` must outlive the Exchange.
+  std::unique_ptr<Exchange> Begin(const HeaderList& headers, absl::string_view path,
+                                  ServerConnection* connection, const GrpcMethods& methods);
 
  private:
   const AllowedOrigins origins_;

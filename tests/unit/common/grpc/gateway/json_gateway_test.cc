@@ -12,6 +12,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "common/etcd/methods.h"
 #include "common/grpc/gateway/gateway_errors.h"
 #include "common/http/server/server.h"
 #include "etcd/kv.pb.h"
@@ -49,8 +50,9 @@ class RangeCall final : public GrpcCall {
     if (request_.key().empty()) return Finish(absl::InvalidArgumentError("no \"key\""));
     etcdserverpb::RangeResponse response;
     response.add_kvs()->set_key(request_.key());
-    response.mutable_kvs(0)->set_value(request_.limit() > 0 ? std::string(request_.limit(), 'v')
-                                                            : std::string(Metadata("token")));
+    response.mutable_kvs(0)->set_value(request_.limit() > 0
+                                           ? std::string(request_.limit(), 'v')
+                                           : std::string(Metadata("authorization")));
     if (!Metadata("synod-client").empty()) return Finish(absl::AlreadyExistsError("has client ID"));
     std::string frame = GrpcFrame(response);
     if (!Metadata("truncate").empty()) frame.pop_back();
@@ -95,7 +97,8 @@ class JsonGatewayTest : public ::testing::Test {
     explicit Service(JsonGatewayTest* test) : test_(*test) {}
     std::unique_ptr<Exchange> Begin(const HeaderList& headers,
                                     ServerConnection* connection) override {
-      return test_.gateway_.Begin(headers, connection, test_.methods_);
+      return test_.gateway_.Begin(headers, etcd::GrpcPathOf(headers.Get(":path")), connection,
+                                  test_.methods_);
     }
 
    private:
@@ -216,11 +219,11 @@ TEST_F(JsonGatewayTest, IgnoresInputAfterFirstJsonObject) {
   EXPECT_THAT(RoundTrip("/v3/kv/range", R"({"key":"Zm9v"}{"key":"Zg=="})"), EndsWith(expected));
 }
 
-TEST_F(JsonGatewayTest, ReadsTokenFromHeader) {
+TEST_F(JsonGatewayTest, PassesHeadersAsMetadata) {
   const std::string key = R"({"key":"Zm9v"})";
   const std::string expected = absl::StrCat("\"value\":\"", absl::Base64Escape("secret"), "\"}]}");
   EXPECT_THAT(RoundTrip("/v3/kv/range", key, "Authorization: secret\r\n"), EndsWith(expected));
-  EXPECT_THAT(RoundTrip("/v3/kv/range", key, "Grpc-Metadata-Token: secret\r\n"),
+  EXPECT_THAT(RoundTrip("/v3/kv/range", key, "Grpc-Metadata-Authorization: secret\r\n"),
               EndsWith(expected));
 }
 
