@@ -68,7 +68,7 @@ constexpr Example kExamples[] = {
      "synodctl top --interval=10s -w json > samples.jsonl"},
     {"endpoint status", "Compare all members in a table",
      "synodctl endpoint status --cluster -w table"},
-    {"endpoint health", "Check that every member can reach a quorum",
+    {"endpoint health", "Check every member for a quorum and alarms",
      "synodctl endpoint health --cluster"},
     {"endpoint hashkv", "Check that all members have the same data at revision 42",
      "synodctl endpoint hashkv --cluster --rev=42"},

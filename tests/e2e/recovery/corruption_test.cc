@@ -5,12 +5,14 @@
 #include <string>
 #include <vector>
 
+#include "absl/strings/match.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "tests/e2e/support/client.h"
 #include "tests/e2e/support/cluster.h"
 #include "tests/support/await.h"
 #include "tests/support/corrupt_value.h"
+#include "tests/support/process/http_get.h"
 
 namespace synod::e2e {
 namespace {
@@ -102,6 +104,34 @@ TEST_F(CorruptionTest, DetectsAndRepairsCorruptMember) {
   const size_t passed_checks_before = PassedCheckCount();
   EXPECT_TRUE(testing::Await(kTimeout, [&] { return PassedCheckCount() > passed_checks_before; }));
   EXPECT_THAT(MembersWithAlarms(), IsEmpty());
+}
+
+TEST_F(CorruptionTest, HealthChecksFailWhileAlarmIsActive) {
+  for (const bool is_active : {true, false}) {
+    using Request = etcdserverpb::AlarmRequest;
+    etcdserverpb::AlarmResponse response;
+    ASSERT_TRUE(client
+                    .Alarm(is_active ? Request::ACTIVATE : Request::DEACTIVATE,
+                           MemberIdOf(kCorruptNode), etcdserverpb::CORRUPT, kTimeout, &response)
+                    .ok());
+    const auto reflects_alarm = [&](const std::string& address, const std::string& path) {
+      return testing::Await(kTimeout, [&] {
+        const testing::HttpGetResult result = testing::HttpGet(address, path);
+        return is_active ? result.status == 503 && absl::StrContains(result.body, "CORRUPT")
+                         : result.status == 200;
+      });
+    };
+    for (int node = 1; node <= cluster.size(); ++node) {
+      ASSERT_TRUE(reflects_alarm(cluster.metrics_address(node), "/readyz"));
+      EXPECT_TRUE(reflects_alarm(cluster.metrics_address(node), "/health"));
+      EXPECT_EQ(testing::HttpGet(cluster.metrics_address(node), "/livez").status, 200);
+    }
+    EXPECT_TRUE(reflects_alarm(cluster.admin_address(), "/health"));
+    EXPECT_EQ(testing::HttpGet(cluster.admin_address(), "/readyz").status, 200);
+    const testing::Command check =
+        cluster.CtlCommand(Program("synodctl"), 1, {"endpoint", "health"});
+    EXPECT_EQ(testing::RunToCompletion(check, kTimeout).exit_code, is_active ? 5 : 0);
+  }
 }
 
 }  // namespace
