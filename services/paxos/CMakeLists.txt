@@ -8,15 +8,14 @@ synod_library(paxos
     configuration.cc
     incarnations.cc
     election.cc
+    leader.cc
     learner.cc
     message.cc
     outbox.cc
     promises.cc
     proposer.cc
     read_index.cc
-    replica_core.cc
-    replica_failover.cc
-    replica_messages.cc
-    replica_membership.cc
+    replica.cc
+    replicated_log.cc
     value.cc
   DEPS synod::base absl::inlined_vector)

@@ -18,10 +18,12 @@ namespace synod::paxos {
 
 class CatchUp {
  public:
-  explicit CatchUp(int retry_ticks) : retry_ticks_(retry_ticks) {}
+  explicit CatchUp(int retry_ticks, std::vector<NodeId> peers = {})
+      : peers_(std::move(peers)), retry_ticks_(retry_ticks) {}
 
   // Sets the peers that may be queried.
   void SetPeers(std::vector<NodeId> peers) { peers_ = std::move(peers); }
+  void AddPeer(NodeId peer);
 
   // Records that `peer` knows the chosen value of every slot up to `chosen_through`.
   void ObservePeer(NodeId peer, Slot chosen_through);
@@ -32,6 +34,12 @@ class CatchUp {
   // Returns the peer to query for the slots above `chosen_through`, or nullopt if no request is due
   // at `now` (in ticks).
   std::optional<NodeId> PeerToQuery(Slot chosen_through, uint64_t now);
+  // Like PeerToQuery(), but for a node that has no state and knows nothing about its peers' logs.
+  std::optional<NodeId> PeerToQueryForSnapshot(uint64_t now);
+
+  // At most one snapshot is fetched at a time, and no request is due during the fetch.
+  bool TryStartSnapshotFetch() { return !std::exchange(is_fetching_snapshot_, true); }
+  void EndSnapshotFetch() { is_fetching_snapshot_ = false; }
 
   // Records a response, which allows the next request to be sent immediately.
   void OnResponse();
@@ -43,6 +51,8 @@ class CatchUp {
   NodeId most_advanced_peer_;
   std::optional<uint64_t> request_sent_tick_;
   size_t consecutive_timeouts_ = 0;
+  size_t snapshot_queries_ = 0;
+  bool is_fetching_snapshot_ = false;
 };
 
 }  // namespace synod::paxos

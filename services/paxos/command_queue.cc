@@ -8,7 +8,7 @@ namespace synod::paxos {
 
 bool CommandQueue::Push(Command command) {
   const size_t size = SizeOf(command);
-  if (bytes_ + size > max_bytes_) return false;
+  if (rejecting_ || bytes_ + size > max_bytes_) return false;
   bytes_ += size;
   commands_.push_back(std::move(command));
   return true;

@@ -17,8 +17,9 @@ class CommandQueue {
  public:
   explicit CommandQueue(size_t max_bytes) : max_bytes_(max_bytes) {}
 
-  // Appends `command`. Returns false if the queue would exceed its size limit.
+  // Appends `command`. Returns false if the queue is rejecting or would exceed its size limit.
   bool Push(Command command);
+  void set_rejecting(bool rejecting) { rejecting_ = rejecting; }
 
   // Removes and returns a batch that starts with the first command. Subsequent commands of the same
   // kind are added as long as the batch fits in `max_bytes`. A configuration change is never
@@ -37,6 +38,7 @@ class CommandQueue {
  private:
   size_t max_bytes_;
   size_t bytes_ = 0;
+  bool rejecting_ = false;
   std::deque<Command> commands_;
 };
 

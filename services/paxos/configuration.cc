@@ -8,6 +8,7 @@
 #include "absl/status/status.h"
 #include "common/base/bytes.h"
 #include "common/base/check.h"
+#include "common/base/status_macros.h"
 
 namespace synod::paxos {
 namespace {
@@ -102,9 +103,8 @@ std::string ConfigurationChange::Encode() const {
 absl::StatusOr<ConfigurationChange> ConfigurationChange::Parse(absl::string_view bytes) {
   ByteReader reader(bytes);
   const Slot base_slot(reader.ReadFixed<uint64_t>());
-  absl::StatusOr<Configuration> next = Configuration::Parse(reader.remaining());
-  if (!next.ok()) return next.status();
-  return ConfigurationChange{base_slot, *std::move(next)};
+  ASSIGN_OR_RETURN(Configuration next, Configuration::Parse(reader.remaining()));
+  return ConfigurationChange{base_slot, std::move(next)};
 }
 
 void Tally::Add(NodeId node) {
@@ -208,10 +208,9 @@ absl::StatusOr<ConfigurationHistory> ConfigurationHistory::Parse(absl::string_vi
   for (auto remaining = reader.ReadFixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
     const Slot chosen_at(reader.ReadFixed<uint64_t>());
     const Slot effective_from(reader.ReadFixed<uint64_t>());
-    absl::StatusOr<Configuration> configuration = Configuration::Parse(reader.ReadBytes());
-    if (!configuration.ok()) return configuration.status();
+    ASSIGN_OR_RETURN(Configuration configuration, Configuration::Parse(reader.ReadBytes()));
     history.epochs_.push_back({chosen_at, effective_from,
-                               std::make_shared<const Configuration>(*std::move(configuration))});
+                               std::make_shared<const Configuration>(std::move(configuration))});
   }
   const auto in_order = [](const Epoch& a, const Epoch& b) {
     return a.chosen_at < b.chosen_at && a.effective_from < b.effective_from;

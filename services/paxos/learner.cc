@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "common/base/check.h"
+
 namespace synod::paxos {
 
 void Learner::Choose(Slot slot, Value value) {
@@ -39,6 +41,7 @@ std::vector<ChosenValue> Learner::TakeChosen() {
 }
 
 void Learner::Advance(Slot slot, Value value) {
+  SYNOD_CHECK(slot == chosen_through_.next()) << "slot=" << slot << " leaves a gap";
   chosen_through_ = slot;
   newly_chosen_.push_back({slot, std::move(value)});
 }

@@ -26,6 +26,10 @@ class Outbox {
 
   // Precondition: `to` is another node.
   void Send(NodeId to, MessageBody body);
+  template <class Body>
+  void Broadcast(const std::vector<NodeId>& peers, const Body& body) {
+    for (const NodeId peer : peers) Send(peer, body);
+  }
   // Sends a message once all earlier records are durable. If `to` is this node, IsSyncing() must be
   // true. (A node sends itself only new votes and promises, and each of them requires a new
   // record.)

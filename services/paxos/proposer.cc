@@ -95,7 +95,8 @@ Accept Proposer::StartProposal(Value value, Slot chosen_through, uint64_t now) {
   const Slot slot = next_slot_;
   ++next_slot_;
   in_flight_bytes_ += value.bytes().size();
-  in_flight_.try_emplace(slot, InFlightProposal{value, Tally(), now});
+  const bool is_new = in_flight_.try_emplace(slot, InFlightProposal{value, Tally(), now}).second;
+  SYNOD_CHECK(is_new) << "slot=" << slot << " was proposed twice";
   return {ballot_, slot, std::move(value), chosen_through};
 }
 

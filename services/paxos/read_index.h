@@ -7,7 +7,7 @@
 //   2. The read slot is recorded when the round starts, before any acknowledgment is processed.
 //
 // If the leader and one follower form a quorum, a ReadRequest from that follower is confirmation
-// enough, and no round is needed (see the ReadRequest handler in Replica::Core).
+// enough, and no round is needed (see Leader::OnReadRequest()).
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_READ_INDEX_H_

@@ -167,9 +167,6 @@ class Replica {
   // Returns the highest slot known to be durably applied on every member. The log may be truncated
   // through this slot. Returns Slot() until all members have reported their progress.
   virtual Slot truncated_through() const = 0;
-
- protected:
-  class Core;  // Defined in replica_core.h.
 };
 
 }  // namespace synod::paxos
