@@ -1,5 +1,5 @@
 // Convenience functions that register unlabeled metrics in a Prometheus registry, and that build
-// metric families from values that are read during a scrape.
+// metric families from values that are read during a scrape, and a lock-free histogram.
 //
 // Thread safety: same as the registry.
 #ifndef SYNOD_COMMON_METRICS_INSTRUMENTS_H_

@@ -26,15 +26,6 @@
 namespace synod::storage {
 namespace {
 
-// The O_DIRECT implementation of DirectWriter (env.h).
-//
-// Like the page cache, it writes whole blocks of 4 KiB, and writes a partially filled block again
-// with the same leading bytes. Smaller writes would fail on a device with 4 KiB sectors, and would
-// cost a read-modify-write cycle on a device that emulates 512-byte sectors.
-//
-// Reads still use the page cache and its readahead. Linux invalidates the cached pages that a
-// direct write covers before the write returns.
-
 bool IsSameFile(int first_fd, int second_fd) {
   struct stat first;
   struct stat second;
@@ -73,6 +64,14 @@ class HugePageBuffer {
   char* data_ = nullptr;
 };
 
+// The O_DIRECT implementation of DirectWriter (env.h).
+//
+// Like the page cache, it writes whole blocks of 4 KiB, and writes a partially filled block again
+// with the same leading bytes. Smaller writes would fail on a device with 4 KiB sectors, and would
+// cost a read-modify-write cycle on a device that emulates 512-byte sectors.
+//
+// Reads still use the page cache and its readahead. Linux invalidates the cached pages that a
+// direct write covers before the write returns.
 class PosixDirectWriter final : public DirectWriter {
  public:
   PosixDirectWriter(std::string path, int fd) : path_(std::move(path)), fd_(fd) {}
