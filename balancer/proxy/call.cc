@@ -5,7 +5,6 @@
 
 #include "absl/strings/str_cat.h"
 #include "balancer/failover/call_result.h"
-#include "balancer/failover/resumable_stream.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/outcome.h"
 #include "common/grpc/gateway/gateway_errors.h"
@@ -24,14 +23,6 @@ constexpr absl::Duration kHighWatermarkStallTimeout = absl::Seconds(1);
 // clients reject oversized headers.
 constexpr size_t kMaxErrorMessageBytes = 4 << 10;
 
-// A client that requires a leader wants to learn of an outage. Like etcd, the balancer tolerates
-// three election timeouts without a leader.
-constexpr absl::Duration kMaxWaitIfLeaderRequired = absl::Seconds(3);
-
-bool RequiresLeader(const HeaderList& headers) {
-  return headers.Get(etcd::kHasLeaderKey) == "true";
-}
-
 bool IsMethod(const etcd::MethodInfo* info, etcd::Method method) {
   return info != nullptr && info->method == method;
 }
@@ -42,14 +33,6 @@ bool IsEndless(const etcd::MethodInfo* info) {
       IsMethod(info, etcd::Method::kRangeStream))
     return false;
   return info->kind == etcd::MethodKind::kStream || IsMethod(info, etcd::Method::kWatchView);
-}
-
-// Calls that diagnose the cluster or save its data must not wait for the cluster to recover.
-bool WaitsForRecovery(const etcd::MethodInfo* info) {
-  if (info == nullptr || IsMethod(info, etcd::Method::kHealthCheck)) return false;
-  return info->kind == etcd::MethodKind::kRead || info->kind == etcd::MethodKind::kWrite ||
-         info->retry_policy == etcd::RetryPolicy::kWithSession ||
-         IsMethod(info, etcd::Method::kRangeStream) || ResumableStream::Supports(info->method);
 }
 
 // Returns the status of a response that ends without one.
@@ -101,25 +84,11 @@ void Call::OnHeaders(HeaderList&& headers, bool end_stream) {
   }
   client_state_.PrepareRequest(worker_.options, method_, is_grpc_, headers);
   if (worker_.options.identify_callers) IdentifyCaller(*client_connection_, headers);
-  const RetryRules rules = ChooseRetryRules(headers);
+  const RetryRules rules = ChooseRetryRules(
+      method_, headers, worker_.hides_failures() ? worker_.options.max_wait : absl::ZeroDuration());
   backend_.Init(std::move(headers), rules);
   if (end_stream) backend_.request_body().End(HeaderList());
   Begin();
-}
-
-RetryRules Call::ChooseRetryRules(const HeaderList& headers) const {
-  RetryRules rules{
-      .idempotent = etcd::IsIdempotent(method_, HasRequestId(headers)),
-      .may_crash_backend = method_ != nullptr &&
-                           method_->retry_policy == etcd::RetryPolicy::kAlways &&
-                           !IsMethod(method_, etcd::Method::kSnapshot),
-      .timeout = ParseGrpcTimeout(headers.Get("grpc-timeout")).value_or(absl::InfiniteDuration())};
-  if (worker_.hides_failures() && WaitsForRecovery(method_)) {
-    rules.max_wait = worker_.options.max_wait;
-    if (RequiresLeader(headers))
-      rules.max_wait = std::min(rules.max_wait, kMaxWaitIfLeaderRequired);
-  }
-  return rules;
 }
 
 void Call::OnData(absl::string_view bytes) {

@@ -101,7 +101,6 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   void OnRequestSent() final { UpdateBuffers(); }
   void OnBackendDone(const CallFailure* failure) final;
 
-  RetryRules ChooseRetryRules(const HeaderList& headers) const;
   // Adds the status of `failure` to `headers`, and returns the error message.
   std::string AddErrorHeaders(const CallFailure& failure, HeaderList& headers) const;
   void DiscardRemainingRequest();

@@ -37,12 +37,6 @@ bool IsFromProxy(const HeaderList& headers) {
 
 }  // namespace
 
-bool HasRequestId(const HeaderList& headers) {
-  return headers.Get(etcd::kRequestIdKey).data() != nullptr ||
-         (etcd::IsGatewayPath(headers.Get(":path")) &&
-          headers.Get("grpc-metadata-synod-request-id").data() != nullptr);
-}
-
 void IdentifyCaller(const ServerConnection& connection, HeaderList& headers) {
   headers.RemoveIf([](absl::string_view name) {
     return name == kCallerAddressKey || name == kCallerCertificateKey;

@@ -16,9 +16,6 @@
 
 namespace synod::balancer {
 
-// Returns true if the client has assigned its own ID to a write.
-bool HasRequestId(const HeaderList& headers);
-
 // Implements ProxyOptions::identify_callers.
 void IdentifyCaller(const ServerConnection& connection, HeaderList& headers);
 

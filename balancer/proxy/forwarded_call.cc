@@ -4,11 +4,9 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
-#include "balancer/failover/call_result.h"
 #include "common/base/random.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/queue_entry.h"
-#include "common/etcd/session_write.h"
 #include "common/grpc/message_reader.h"
 
 namespace synod::balancer {
@@ -34,7 +32,7 @@ void ForwardedCall::Begin() {
     backend_.request_headers().Add(etcd::kLockLeaseKey, absl::StrCat(RandomNumber() >> 1 | 1),
                                    /*never_index=*/true);
   }
-  NeedsSession() ? AcquireSessionSlot() : backend_.Start();
+  backend_.StartInSession();
 }
 
 void ForwardedCall::OnRequestData(absl::string_view bytes) {
@@ -58,59 +56,16 @@ bool ForwardedCall::CanRetry() const {
 void ForwardedCall::PrepareRetry() {
   backend_.request_body().Rewind();
   response_body() = OutgoingBody();
-  if (slot_ && is_long_lived()) {
-    slot_->Supersede();
-    SetSessionHeader();
-  }
   if (queued_key_ != nullptr) backend_.request_headers().SetOrAdd(etcd::kAlreadyQueuedKey, "1");
 }
 
-// --- Sessions ------------------------------------------------------------------------------------
-
-// A write with the client's own request ID is already deduplicated, even across balancers.
-bool ForwardedCall::NeedsSession() const {
-  if (method_->retry_policy != etcd::RetryPolicy::kWithRequestId && !is_long_lived()) return false;
-  return !HasRequestId(request_headers());
-}
-
-void ForwardedCall::AcquireSessionSlot() {
-  worker_.sessions.Acquire(this);
-  if (worker_.sessions.IsWaiting(this)) backend_.AwaitStart();
-}
-
 void ForwardedCall::OnSessionSlot(std::optional<SessionPool::Slot> slot) {
-  backend_.retry_state().set_idempotent(slot.has_value());
-  if (slot) {
-    slot_.emplace(*std::move(slot));
-    SetSessionHeader();
-  } else {
-    ++worker_.counters.unprotected_writes_total;
-  }
-  backend_.Start();
-}
-
-void ForwardedCall::SetSessionHeader() {
-  backend_.request_headers().SetOrAdd(etcd::kSessionKey, etcd::FormatSessionWrite(slot_->Id()),
-                                      /*never_index=*/true);
-}
-
-void ForwardedCall::OnSessionExpired() {
-  slot_->MarkExpired();
-  slot_.reset();
-  worker_.sessions.ForgetUser(request_headers());
-  backend_.Cancel(CallResult::kClientError);
-  if (!CanRetry() || !backend_.retry_state().OnSessionExpired()) {
-    return Fail({.reason = "the cluster has evicted the session of this write"});
-  }
-  backend_.request_headers().RemoveIf(
-      [](absl::string_view name) { return name == etcd::kSessionKey; });
-  PrepareRetry();
-  AcquireSessionSlot();
+  backend_.OnSessionSlot(std::move(slot));
 }
 
 void ForwardedCall::OnFinished() {
   worker_.sessions.Cancel(this);
-  slot_.reset();
+  backend_.ReleaseSessionSlot();
 }
 
 // --- The response --------------------------------------------------------------------------------
@@ -124,10 +79,6 @@ std::optional<size_t> ForwardedCall::MaxHeldResponseBytes() const {
 }
 
 void ForwardedCall::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
-  if (slot_) {
-    const std::optional<etcd::Outcome> outcome = FindOutcome(headers);
-    if (outcome && outcome->reason == etcd::Reason::kNoSession) return OnSessionExpired();
-  }
   if (end_stream || !MaxHeldResponseBytes()) return Commit(headers, end_stream);
   if (is_long_lived()) TakeQueueEntry(headers);
   held_headers_ = std::move(headers);

@@ -2,9 +2,8 @@
 //
 // The call can be retried while its whole request is buffered and the client has not received any
 // part of the response. The response to a unary call is therefore held until it is complete, unless
-// it is too large. A write first obtains a slot in a session (session_broker.h), which makes it
-// safe to retry even if an earlier attempt was executed. If a Lock or Campaign call ends without
-// success, its key is withdrawn from the queue (queued_key.h).
+// it is too large. If a Lock or Campaign call ends without success, its key is withdrawn from the
+// queue (queued_key.h).
 //
 // Not thread-safe. Each call belongs to one worker.
 #ifndef SYNOD_BALANCER_PROXY_FORWARDED_CALL_H_
@@ -36,6 +35,8 @@ class ForwardedCall final : public Call, private SessionBroker::Waiter {
 
   bool CanRetry() const override;
   void PrepareRetry() override;
+  void RequestSessionSlot() override { worker_.sessions.Acquire(this); }
+  void OnSessionExpired() override { worker_.sessions.ForgetUser(request_headers()); }
   void OnResponseHeaders(HeaderList&& headers, bool end_stream) override;
   void OnResponseData(absl::string_view bytes) override;
   void OnResponseEnd(HeaderList&& trailers) override;
@@ -46,10 +47,6 @@ class ForwardedCall final : public Call, private SessionBroker::Waiter {
   }
   void OnSessionSlot(std::optional<SessionPool::Slot> slot) override;
 
-  bool NeedsSession() const;
-  void AcquireSessionSlot();
-  void SetSessionHeader();
-  void OnSessionExpired();
   // Records the queue entry in `headers`, if there is one, and removes it from them.
   void TakeQueueEntry(HeaderList& headers);
   // Returns how much of the response may be held, or nullopt if even the headers are sent at once.
@@ -57,7 +54,6 @@ class ForwardedCall final : public Call, private SessionBroker::Waiter {
   // Starts the response, which rules out further attempts.
   void Commit(const HeaderList& headers, bool end_stream);
 
-  std::optional<SessionPool::Slot> slot_;
   HeaderList held_headers_;                // The headers of a response that is being held.
   std::unique_ptr<QueuedKey> queued_key_;  // Null unless the call has a key to withdraw.
 };

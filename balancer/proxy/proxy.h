@@ -16,6 +16,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
+#include "balancer/failover/call_state_machine.h"
 #include "balancer/policies/retry.h"
 #include "balancer/proxy/access_log.h"
 #include "balancer/view/view.h"
@@ -104,19 +105,6 @@ struct ProxyOptions {
   // Time allowed for a client to send the HTTP/2 preface and its first request headers.
   absl::Duration header_timeout = absl::Seconds(10);
   absl::Duration drain_timeout = absl::Seconds(10);
-};
-
-// Call counters. Each worker has an atomic instance, and Proxy::counters() returns their sum.
-template <class Number>
-struct CallCounters {
-  Number open{0};
-  Number total{0};
-  Number rejections_total{0};          // Calls that the balancer itself rejected.
-  Number replays_total{0};             // Transparent retries of attempts that were never processed.
-  Number retries_total{0};             // Retries of attempts that may have reached a backend.
-  Number preemptions_total{0};         // Calls preempted to free a stream for another client.
-  Number moves_total{0};               // Attempts abandoned in favor of another backend.
-  Number unprotected_writes_total{0};  // Writes sent without a session, which are not retried.
 };
 
 struct ProxyCounters {

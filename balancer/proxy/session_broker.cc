@@ -158,7 +158,7 @@ void SessionBroker::Await(Waiter* waiter, etcd::Method method, const std::string
 // A request to open a session continues without waiters, so that clients with very short deadlines
 // eventually get a session. The number of such requests is limited by the number of users.
 void SessionBroker::Cancel(Waiter* waiter) {
-  if (!IsWaiting(waiter)) return;
+  if (waits_.empty() || !waits_.contains(waiter)) return;
   const auto [request, position] = waits_.extract(waiter).mapped();
   request->waiters.erase(position);
   if (request->waiters.empty() && request->method == etcd::Method::kIdentify) Remove(*request);

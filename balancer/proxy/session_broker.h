@@ -52,7 +52,6 @@ class SessionBroker {
   void Acquire(Waiter* waiter);
   // Does nothing if `waiter` is not waiting.
   void Cancel(Waiter* waiter);
-  bool IsWaiting(const Waiter* waiter) const { return !waits_.empty() && waits_.contains(waiter); }
 
   // Discards the cached user of the credentials in `headers`. The user changes when authentication
   // is enabled or disabled.

@@ -30,16 +30,14 @@ bool HasNewlyReadyBackend(const View& before, const View& after) {
 
 Worker::Worker(EventLoop* event_loop, const Shared& shared,
                const std::shared_ptr<const View>& initial_view, uint64_t seed)
-    : options(shared.options),
+    : CallContext(CopyViewForWorker(*initial_view), seed, shared.options.retry_budget),
+      options(shared.options),
       retry_memory(shared.retry_memory),
       generic_methods(shared.generic_methods),
       unrouted_calls(shared.unrouted_calls),
       loop(*event_loop),
-      view(CopyViewForWorker(*initial_view)),
       random(~seed),
-      router(view, seed),
-      pool(event_loop, &shared.resolver, options),
-      retry_budget(options.retry_budget) {
+      pool(event_loop, &shared.resolver, options) {
   pool.SetView(*view);
 }
 
@@ -53,7 +51,8 @@ void Worker::SetView(std::shared_ptr<const View> new_view) {
     const bool should_rebalance = HasNewlyReadyBackend(*previous, *view);
     for (BackendCall* call : backend_calls) {
       call->OnViewChanged();
-      if (should_rebalance) call->ScheduleRebalance(previous);
+      if (should_rebalance)
+        call->ScheduleRebalance(previous, options.rebalance_period * random.NextDouble());
     }
   });
 }

@@ -6,13 +6,11 @@
 #ifndef SYNOD_BALANCER_PROXY_WORKER_H_
 #define SYNOD_BALANCER_PROXY_WORKER_H_
 
-#include <atomic>
 #include <cstdint>
 #include <memory>
 #include <vector>
 
-#include "balancer/policies/retry.h"
-#include "balancer/policies/router.h"
+#include "balancer/failover/call_state_machine.h"
 #include "balancer/proxy/backend_pool.h"
 #include "balancer/proxy/proxy.h"
 #include "balancer/proxy/session_broker.h"
@@ -27,7 +25,7 @@ namespace synod::balancer {
 
 class BackendCall;
 
-struct Worker final : public HttpService {
+struct Worker final : public HttpService, public CallContext {
   // Dependencies shared by the workers of a proxy. `resolver` runs DNS lookups and must be
   // destroyed before the worker. The other objects must outlive the worker.
   struct Shared {
@@ -57,12 +55,8 @@ struct Worker final : public HttpService {
   GenericMethods::Cache generic_method_cache;
   CompletedCalls& unrouted_calls;
   EventLoop& loop;
-  std::shared_ptr<const View> view;
   Random random;
-  Router router;
   BackendPool pool;
-  RetryBudget retry_budget;
-  CallCounters<std::atomic<uint64_t>> counters;
   size_t unread_bytes = 0;  // Buffered response bytes that clients have not read yet.
   // Every ClientState holds a reference, so the use count follows the number of client connections.
   const std::shared_ptr<const void> client_counter = std::make_shared<char>();

@@ -1,0 +1,402 @@
+#include "balancer/failover/call_state_machine.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "balancer/failover/call_result.h"
+#include "balancer/failover/resumable_stream.h"
+#include "common/etcd/metadata.h"
+#include "common/etcd/outcome.h"
+#include "common/grpc/grpc_headers.h"
+
+namespace synod::balancer {
+namespace {
+
+using Verdict = RetryState::Verdict;
+
+// A stream was healthy if it lasted for kMinHealthyDuration. Without a quorum, a node may take its
+// whole request timeout to fail a call, so the stream must have lasted longer than that.
+constexpr absl::Duration kMinHealthyDuration = absl::Seconds(1);
+constexpr absl::Duration kMinHealthyDurationWithoutQuorum = absl::Seconds(10);
+
+// If a call should move but cannot be retried at the moment, it checks again after this delay.
+constexpr absl::Duration kMoveRecheckInterval = absl::Seconds(1);
+
+// A client that requires a leader wants to learn of an outage. Like etcd, the balancer tolerates
+// three election timeouts without a leader.
+constexpr absl::Duration kMaxWaitIfLeaderRequired = absl::Seconds(3);
+
+// Calls that diagnose the cluster or save its data must not wait for the cluster to recover.
+bool WaitsForRecovery(const etcd::MethodInfo& info) {
+  if (info.method == etcd::Method::kHealthCheck) return false;
+  return info.kind == etcd::MethodKind::kRead || info.kind == etcd::MethodKind::kWrite ||
+         info.retry_policy == etcd::RetryPolicy::kWithSession ||
+         info.method == etcd::Method::kRangeStream || ResumableStream::Supports(info.method);
+}
+
+}  // namespace
+
+bool HasRequestId(const HeaderList& headers) {
+  return headers.Get(etcd::kRequestIdKey).data() != nullptr ||
+         (etcd::IsGatewayPath(headers.Get(":path")) &&
+          headers.Get("grpc-metadata-synod-request-id").data() != nullptr);
+}
+
+bool RequiresLeader(const HeaderList& headers) {
+  return headers.Get(etcd::kHasLeaderKey) == "true";
+}
+
+RetryRules ChooseRetryRules(const etcd::MethodInfo* method, const HeaderList& headers,
+                            absl::Duration max_wait) {
+  if (RequiresLeader(headers)) max_wait = std::min(max_wait, kMaxWaitIfLeaderRequired);
+  return {
+      .idempotent = etcd::IsIdempotent(method, HasRequestId(headers)),
+      .may_crash_backend = method != nullptr &&
+                           method->retry_policy == etcd::RetryPolicy::kAlways &&
+                           method->method != etcd::Method::kSnapshot,
+      .max_wait = method != nullptr && WaitsForRecovery(*method) ? max_wait : absl::ZeroDuration(),
+      .timeout = ParseGrpcTimeout(headers.Get("grpc-timeout")).value_or(absl::InfiniteDuration())};
+}
+
+void CallStateMachine::Init(HeaderList headers, const RetryRules& rules) {
+  headers_ = std::move(headers);
+  retry_state_ = RetryState(rules, start_time_);
+}
+
+// The client's timer started slightly before ours, so the last 10% of the timeout count as expired.
+bool CallStateMachine::IsPastDeadline() const {
+  return Now() - start_time_ >= retry_state_.rules().timeout * 0.9;
+}
+
+// --- Attempts ------------------------------------------------------------------------------------
+
+void CallStateMachine::Start() {
+  CancelTimer();
+  if (retry_state_.maybe_executed() && route_.view->cluster_uuid != context_.view->cluster_uuid) {
+    // The new cluster knows nothing of the earlier attempts, so it would execute the call again.
+    return Fail({.reason = last_failure_});
+  }
+  StartAttempt(retry_state_.Pick(context_.router, headers_.Get(":path"), Now(), hash_key()));
+}
+
+void CallStateMachine::StartAttempt(Route route) {
+  route_ = std::move(route);
+  response_ = Response::kNone;
+  has_connected_ = false;
+  if (route_.backend == nullptr) {
+    if (retry_state_.CanWait(Now())) return Wait();
+    return FailAfterRetries(last_failure_);
+  }
+  // A node may restart as a member of another cluster before the control plane notices. This header
+  // lets such a node reject the request.
+  const std::string& uuid = route_.view->cluster_uuid;
+  if (!uuid.empty()) headers_.SetOrAdd(etcd::kClusterKey, uuid);
+  if (slot_) {
+    // Every attempt of a Lock or Campaign call must be executed, because its node has to wait.
+    if (attempt_count_ > 0 && method_->retry_policy == etcd::RetryPolicy::kWithSession)
+      slot_->Supersede();
+    headers_.SetOrAdd(etcd::kSessionKey, etcd::FormatSessionWrite(slot_->Id()),
+                      /*never_index=*/true);
+  }
+  // Use the reference count of this worker's copy of the view (via shared_ptr's aliasing
+  // constructor), so that workers do not contend for a shared counter.
+  stats_ = ActiveCall({route_.view, route_.backend->stats.get()}, route_.method_class);
+  StartLatencyTimer();
+  attempt_start_time_ = Now();
+  ++attempt_count_;
+  state_ = State::kConnecting;
+  Connect();
+}
+
+// The timer starts only after the whole request has arrived, because the upload time depends on the
+// client. Authenticate is never timed, because its duration depends on the bcrypt cost.
+void CallStateMachine::StartLatencyTimer() {
+  if (!body.ended() || response_ != Response::kNone) return;
+  if (method_ != nullptr && method_->method == etcd::Method::kAuthenticate) return;
+  stats_.StartLatencyTimer(Now());
+}
+
+void CallStateMachine::OnConnected() {
+  state_ = State::kIdle;
+  attempt_start_time_ = Now();
+  const absl::Duration timeout = retry_state_.rules().timeout;
+  const absl::Duration elapsed = attempt_start_time_ - start_time_;
+  if (timeout != absl::InfiniteDuration() && elapsed > absl::ZeroDuration()) {
+    if (elapsed >= timeout) {
+      return Fail({.code = absl::StatusCode::kDeadlineExceeded,
+                   .reason = absl::StrCat("deadline exceeded before backend ",
+                                          route_.backend->NameAndAddress(), " could be reached")});
+    }
+    headers_.Set("grpc-timeout", FormatGrpcTimeout(timeout - elapsed));
+  }
+  has_connected_ = true;
+  if (!SendRequest()) return OnConnectFailed(/*unreachable=*/false, "not accepting new streams");
+  state_ = State::kOpen;
+}
+
+void CallStateMachine::OnConnectFailed(bool unreachable, absl::string_view reason) {
+  state_ = State::kIdle;
+  Cancel(unreachable ? CallResult::kFailed : CallResult::kCancelled);
+  const FailedAttempt attempt{.kind = FailedAttempt::Kind::kUnprocessed};
+  Proceed(Decide(attempt), attempt,
+          absl::StrCat(unreachable ? "cannot reach backend " : "backend ",
+                       route_.backend->NameAndAddress(), ": ", reason));
+}
+
+void CallStateMachine::Cancel(CallResult result, uint32_t reset_code) {
+  CancelTimer();
+  stats_.Finish(result, Now());
+  ReleaseStream(std::exchange(state_, State::kIdle), reset_code);
+}
+
+// --- Sessions ------------------------------------------------------------------------------------
+
+// A write with the client's own request ID is already deduplicated, even across balancers.
+void CallStateMachine::StartInSession() {
+  using enum etcd::RetryPolicy;
+  if (retry_state_.rules().max_wait == absl::ZeroDuration() || method_->retry_policy == kAlways ||
+      method_->retry_policy == kNever || HasRequestId(headers_)) {
+    return Start();
+  }
+  state_ = State::kAwaitingSession;
+  owner_.RequestSessionSlot();
+  if (state_ == State::kAwaitingSession) SetTimer(retry_state_.wait_deadline() - Now());
+}
+
+void CallStateMachine::OnSessionSlot(std::optional<SessionPool::Slot> slot) {
+  retry_state_.set_idempotent(slot.has_value());
+  if (slot) {
+    slot_.emplace(*std::move(slot));
+  } else {
+    ++context_.counters.unprotected_writes_total;
+  }
+  Start();
+}
+
+void CallStateMachine::RenewSession() {
+  slot_->MarkExpired();
+  slot_.reset();
+  owner_.OnSessionExpired();
+  Cancel(CallResult::kClientError);
+  if (!owner_.CanRetry() || !retry_state_.OnSessionExpired()) {
+    return Fail({.reason = "the cluster has evicted the session of this write"});
+  }
+  headers_.RemoveIf([](absl::string_view name) { return name == etcd::kSessionKey; });
+  owner_.PrepareRetry();
+  StartInSession();
+}
+
+// --- Responses -----------------------------------------------------------------------------------
+
+void CallStateMachine::OnHeaders(HeaderList&& headers, bool end_stream) {
+  // Trailers-only responses and JSON gateway responses carry their error in the headers.
+  const CallResult result = ClassifyResult(headers);
+  if (InterceptFailure(headers, result)) return;
+  const bool succeeded = result == CallResult::kCompleted;
+  if (end_stream && succeeded) context_.retry_budget.OnSuccess();
+  if (end_stream || !succeeded) {
+    stats_.Finish(result, Now());
+  } else {
+    stats_.OnResponseStarted(Now());
+  }
+  response_ = end_stream  ? Response::kComplete
+              : succeeded ? Response::kStarted
+                          : Response::kStartedWithError;
+  owner_.OnResponseHeaders(std::move(headers), end_stream);
+}
+
+void CallStateMachine::OnEnd(HeaderList&& trailers) {
+  if (response_ != Response::kStartedWithError) {
+    const CallResult result = ClassifyResult(trailers);
+    if (InterceptFailure(trailers, result)) return;
+    if (result == CallResult::kCompleted) context_.retry_budget.OnSuccess();
+    stats_.Finish(result, Now());
+  }
+  response_ = Response::kComplete;
+  owner_.OnResponseEnd(std::move(trailers));
+}
+
+void CallStateMachine::OnClose(const StreamEnd& end) {
+  state_ = State::kIdle;
+  Cancel(ClassifyResult(end));
+  if (response_ == Response::kComplete) return owner_.OnBackendDone(nullptr);
+  const bool is_unprocessed = end.unprocessed && response_ == Response::kNone;
+  if (!end.connection_lost && !is_unprocessed) return Fail({.reset_code = end.code});
+
+  // A read that spans an election is slow because of the election, not because it is expensive.
+  const bool may_be_cause = end.closed_by_peer && response_ == Response::kNone &&
+                            route_.view->leader_ballot_round == context_.view->leader_ballot_round;
+  const FailedAttempt attempt{
+      .kind =
+          is_unprocessed ? FailedAttempt::Kind::kUnprocessed : FailedAttempt::Kind::kConnectionLost,
+      .time_until_close = may_be_cause ? Now() - attempt_start_time_ : absl::ZeroDuration()};
+  const std::string backend = route_.backend->NameAndAddress();
+  Proceed(Decide(attempt), attempt,
+          end.connection_lost
+              ? absl::StrCat("connection to backend ", backend, " lost: ", end.reason)
+              : absl::StrCat("backend ", backend,
+                             " ended the stream: ", nghttp2_http2_strerror(end.code)));
+}
+
+// --- Failures ------------------------------------------------------------------------------------
+
+bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result) {
+  if (result == CallResult::kCompleted) return false;
+  std::optional<etcd::Outcome> outcome = FindOutcome(response);
+  if (slot_ && outcome && outcome->reason == etcd::Reason::kNoSession) {
+    RenewSession();
+    return true;
+  }
+  if (std::optional<FailedAttempt> attempt = FindRetryableFailure(response, result)) {
+    // Late in a call that cannot wait, the error is more useful to the client than another attempt.
+    const absl::Duration now = Now();
+    attempt->request_buffered =
+        retry_state_.CanWait(now) || now - start_time_ < retry_state_.rules().timeout / 2;
+    const Verdict verdict = Decide(*attempt);
+    if (verdict != Verdict::kFail || (IsQuorumMissing() && owner_.CanRetry())) {
+      std::string reason =
+          absl::StrCat("backend ", route_.backend->NameAndAddress(),
+                       " responded: ", PercentDecode(response.Get("grpc-message")));
+      Cancel(result, NGHTTP2_NO_ERROR);
+      Proceed(verdict, *attempt, std::move(reason));
+      return true;
+    }
+  }
+  if (outcome && retry_state_.maybe_executed()) {
+    outcome->execution = etcd::Execution::kUnknown;
+    response.Set(etcd::kOutcomeKey, etcd::FormatOutcome(*outcome));
+  }
+  return false;
+}
+
+Verdict CallStateMachine::Decide(FailedAttempt attempt) {
+  ResetLimitsIfStreamWasHealthy();
+  attempt.request_buffered = attempt.request_buffered && owner_.CanRetry();
+  return retry_state_.OnFailure(attempt, route_, context_.retry_budget, Now());
+}
+
+void CallStateMachine::Proceed(Verdict verdict, const FailedAttempt& attempt, std::string reason) {
+  if (verdict == Verdict::kFail)
+    return IsQuorumMissing() ? FailAfterRetries(reason) : Fail({.reason = std::move(reason)});
+  if (verdict == Verdict::kSuspectedCrash) {
+    return Fail(
+        {.code = absl::StatusCode::kAborted,
+         .reason = absl::StrCat(
+             reason, " after ",
+             absl::FormatDuration(absl::Trunc(attempt.time_until_close, absl::Milliseconds(1))),
+             " of work on this read; it may have caused the failure and was not retried"),
+         .advice = "paginate the read"});
+  }
+  const bool is_transparent_retry = attempt.kind == FailedAttempt::Kind::kUnprocessed;
+  ++(is_transparent_retry ? context_.counters.replays_total : context_.counters.retries_total);
+  last_failure_ = std::move(reason);
+  owner_.PrepareRetry();
+  if (verdict == Verdict::kRetry) return Start();
+  Wait();
+}
+
+void CallStateMachine::ResetLimitsIfStreamWasHealthy() {
+  if (route_.method_class != MethodClass::kStream || !has_connected_) return;
+  if (method_->retry_policy == etcd::RetryPolicy::kAlways) return;  // The call is finite.
+  const absl::Duration now = Now();
+  const absl::Duration min_duration =
+      HasQuorum(*context_.view) ? kMinHealthyDuration : kMinHealthyDurationWithoutQuorum;
+  if (now - attempt_start_time_ >= min_duration) retry_state_.ResetLimits(now);
+}
+
+bool CallStateMachine::IsQuorumMissing() const {
+  return retry_state_.rules().max_wait > absl::ZeroDuration() && !HasQuorum(*context_.view);
+}
+
+void CallStateMachine::FailAfterRetries(const std::string& reason) {
+  if (IsQuorumMissing())
+    return Fail({.reason = DescribeMissingQuorum(*context_.view), .is_missing_quorum = true});
+  if (route_.error.empty()) return Fail({.reason = reason});
+  Fail({.reason = reason.empty() ? route_.error
+                                 : absl::StrCat(route_.error, "; previous attempt: ", reason)});
+}
+
+void CallStateMachine::Fail(const CallFailure& failure) {
+  if (is_open()) retry_state_.OnMoved(route_, /*is_sent=*/true);
+  Cancel(CallResult::kCancelled);
+  owner_.OnBackendDone(&failure);
+}
+
+// --- Waiting and moving --------------------------------------------------------------------------
+
+void CallStateMachine::Wait() {
+  state_ = State::kWaiting;
+  SetTimer(retry_state_.NextWait(Now()));
+}
+
+void CallStateMachine::OnViewChanged() {
+  if (state_ == State::kWaiting) {
+    retry_state_.OnViewChanged();
+    SetTimer(absl::ZeroDuration());
+  } else if (state_ >= State::kConnecting &&
+             retry_state_.ShouldMove(route_, *context_.view, is_open())) {
+    SetTimer(absl::ZeroDuration());
+  }
+}
+
+void CallStateMachine::ScheduleRebalance(const std::shared_ptr<const View>& before,
+                                         absl::Duration delay) {
+  if (!is_rebalanced_ || !is_open() || has_timer_) return;
+  SetTimer(delay);
+  view_before_rebalance_ = before;
+}
+
+void CallStateMachine::OnTimer() {
+  has_timer_ = false;
+  if (state_ >= State::kConnecting) return MoveOrRebalance();
+  if (state_ == State::kAwaitingSession) return FailAfterRetries("timed out waiting for a session");
+  if (!retry_state_.CanWait(Now())) return FailAfterRetries(last_failure_);
+  Start();
+}
+
+void CallStateMachine::MoveOrRebalance() {
+  const std::shared_ptr<const View> before = std::move(view_before_rebalance_);
+  std::optional<Route> target;
+  if (!retry_state_.ShouldMove(route_, *context_.view, is_open())) {
+    if (before == nullptr) return;
+    target = context_.router.Pick({.path = headers_.Get(":path"), .hash_key = hash_key()}, Now());
+    const Backend* const backend = target->backend;
+    if (backend == nullptr || backend->state != BackendState::kReady ||
+        IsReady(*before, backend->address) || backend->address == route_.backend->address ||
+        target->view->cluster_uuid != route_.view->cluster_uuid) {
+      return;
+    }
+  }
+  if (response_ == Response::kComplete) return;
+  if (!owner_.CanRetry()) return SetTimer(kMoveRecheckInterval);
+
+  ++context_.counters.moves_total;
+  last_failure_ =
+      absl::StrCat("backend ", route_.backend->NameAndAddress(), " is no longer usable");
+  ResetLimitsIfStreamWasHealthy();
+  retry_state_.OnMoved(route_, is_open());
+  Cancel(CallResult::kCancelled, NGHTTP2_NO_ERROR);
+  owner_.PrepareRetry();
+  if (target) return StartAttempt(*std::move(target));
+  Start();
+}
+
+void CallStateMachine::SetTimer(absl::Duration delay) {
+  CancelTimer();
+  has_timer_ = true;
+  StartTimer(delay);
+}
+
+void CallStateMachine::CancelTimer() {
+  if (!std::exchange(has_timer_, false)) return;
+  StopTimer();
+  view_before_rebalance_ = nullptr;
+}
+
+absl::string_view CallStateMachine::hash_key() const {
+  const std::string& name = context_.view->hash_metadata_key;
+  return name.empty() ? absl::string_view() : headers_.Get(name);
+}
+
+}  // namespace synod::balancer

@@ -1,0 +1,224 @@
+// The backend side of a call: a sequence of attempts, each of which is a stream to a backend.
+//
+// RetryState (policies/retry.h) decides whether a failed attempt is retried at once, retried after
+// a wait, or reported. The decision depends on how the stream ended and on whether the backend
+// executed the call, which the backend reports in the outcome header (common/etcd/outcome.h). An
+// attempt is also abandoned if a new view shows that its backend is no longer usable.
+//
+// A write first obtains a slot in a session, which makes it safe to retry even if an earlier
+// attempt was executed.
+//
+// Deterministic and not thread-safe. A subclass provides the clock, the timer and the streams, so
+// the proxy (proxy/backend_call.h) and the simulator both run this code.
+#ifndef SYNOD_BALANCER_FAILOVER_CALL_STATE_MACHINE_H_
+#define SYNOD_BALANCER_FAILOVER_CALL_STATE_MACHINE_H_
+
+#include <atomic>
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "absl/status/status.h"
+#include "absl/strings/string_view.h"
+#include "absl/time/time.h"
+#include "balancer/failover/session_pool.h"
+#include "balancer/policies/retry.h"
+#include "balancer/policies/router.h"
+#include "balancer/view/backend_stats.h"
+#include "common/etcd/methods.h"
+#include "common/http/http2_stream.h"
+
+namespace synod::balancer {
+
+// Call counters. Each worker has an atomic instance, and Proxy::counters() returns their sum.
+template <class Number>
+struct CallCounters {
+  Number open{0};
+  Number total{0};
+  Number rejections_total{0};          // Calls that the balancer itself rejected.
+  Number replays_total{0};             // Transparent retries of attempts that were never processed.
+  Number retries_total{0};             // Retries of attempts that may have reached a backend.
+  Number preemptions_total{0};         // Calls preempted to free a stream for another client.
+  Number moves_total{0};               // Attempts abandoned in favor of another backend.
+  Number unprotected_writes_total{0};  // Writes sent without a session, which are not retried.
+};
+
+// The state that the calls of one thread share.
+struct CallContext {
+  CallContext(const std::shared_ptr<const View>& initial_view, uint64_t seed,
+              const RetryBudget::Options& budget)
+      : view(initial_view), router(view, seed), retry_budget(budget) {}
+
+  std::shared_ptr<const View> view;
+  Router router;
+  RetryBudget retry_budget;
+  CallCounters<std::atomic<uint64_t>> counters;
+};
+
+// Returns true if the client has assigned its own ID to a write.
+bool HasRequestId(const HeaderList& headers);
+// Returns true if the client wants the call to fail while the cluster has no leader.
+bool RequiresLeader(const HeaderList& headers);
+
+// Returns the rules for a client's call. `method` is null if the method is unknown.
+RetryRules ChooseRetryRules(const etcd::MethodInfo* method, const HeaderList& headers,
+                            absl::Duration max_wait);
+
+// Why a call ended without a complete response from a backend.
+struct CallFailure {
+  absl::StatusCode code = absl::StatusCode::kUnavailable;
+  std::string reason = {};
+  absl::string_view advice = {};  // A string literal. If empty, the default advice applies.
+  bool is_missing_quorum = false;
+  // In OnBackendDone(): the code with which the backend reset the stream, if it did. To
+  // Call::Fail(): the code with which to reset the backend stream, if not CANCEL.
+  std::optional<uint32_t> reset_code = {};
+};
+
+class CallStateMachine : protected Http2Stream {
+ public:
+  class Owner {
+   public:
+    virtual ~Owner() = default;
+
+    // Returns true if the request can be sent again and the client can accept another response.
+    virtual bool CanRetry() const = 0;
+    // Called when an attempt has been abandoned and another will follow. The owner must restore
+    // request_body() and discard any response that it is holding.
+    virtual void PrepareRetry() = 0;
+    // Called when part of request_body() has been sent.
+    virtual void OnRequestSent() {}
+    // These methods are called only after StartInSession(). The owner must respond to
+    // RequestSessionSlot() with OnSessionSlot(), and may do so before returning.
+    virtual void RequestSessionSlot() {}
+    virtual void OnSessionExpired() {}
+
+    // These methods deliver the response of the current attempt. The owner may call Cancel() and
+    // Start() from them.
+    virtual void OnResponseHeaders(HeaderList&& headers, bool end_stream) = 0;
+    virtual void OnResponseData(absl::string_view bytes) = 0;
+    virtual void OnResponseEnd(HeaderList&& trailers) = 0;
+
+    // Called when the call is over. `failure` is null if the response was complete. May delete the
+    // state machine.
+    virtual void OnBackendDone(const CallFailure* failure) = 0;
+  };
+
+  // `method` is null if the method is unknown. All arguments must outlive the call.
+  CallStateMachine(CallContext* context, const etcd::MethodInfo* method, Owner* owner,
+                   absl::Duration now)
+      : owner_(*owner), context_(*context), method_(method), start_time_(now) {}
+
+  // Must be called once, before Start(). The timeouts in `rules` begin now.
+  void Init(HeaderList headers, const RetryRules& rules);
+
+  // Starts an attempt. May call OnBackendDone() before returning.
+  void Start();
+  // Like Start(), but first waits for a session slot if the call needs one in order to be retried.
+  void StartInSession();
+  // Ends that wait. Without a slot, the write is not retried once it may have been executed.
+  void OnSessionSlot(std::optional<SessionPool::Slot> slot);
+  // Frees the slot. No attempt may follow.
+  void ReleaseSessionSlot() { slot_.reset(); }
+  // Ends the current attempt or wait without notifying the owner. `reset_code` is sent to the
+  // backend. CANCEL tells a node that the client is gone, and NO_ERROR that it may try again.
+  void Cancel(CallResult result, uint32_t reset_code = NGHTTP2_CANCEL);
+
+  HeaderList& request_headers() { return headers_; }
+  const HeaderList& request_headers() const { return headers_; }
+  OutgoingBody& request_body() { return body; }
+  const OutgoingBody& request_body() const { return body; }
+
+  // These methods only schedule work. `before` is the view before a backend became ready. The call
+  // is routed again after `delay`, and it moves if the policy picks such a backend.
+  void OnViewChanged();
+  void ScheduleRebalance(const std::shared_ptr<const View>& before, absl::Duration delay);
+  void EnableRebalancing() { is_rebalanced_ = true; }
+
+  RetryState& retry_state() { return retry_state_; }
+  const RetryState& retry_state() const { return retry_state_; }
+  const Route& route() const { return route_; }  // Route of the latest attempt.
+  absl::Duration start_time() const { return start_time_; }
+  uint64_t attempt_count() const { return attempt_count_; }
+  bool is_open() const { return state_ == State::kOpen; }
+  bool may_have_executed() const { return retry_state_.maybe_executed() || is_open(); }
+  // Returns true if the client's timeout has probably expired.
+  bool IsPastDeadline() const;
+
+ protected:
+  enum class State : uint8_t { kIdle, kAwaitingSession, kWaiting, kConnecting, kOpen };
+
+  virtual absl::Duration Now() const = 0;
+  // Calls OnTimer() after `delay`, unless StopTimer() is called first. At most one timer runs.
+  virtual void StartTimer(absl::Duration delay) = 0;
+  virtual void StopTimer() = 0;
+  // Requests a stream to route().backend. Calls OnConnected() or OnConnectFailed(), possibly before
+  // returning.
+  virtual void Connect() = 0;
+  // Sends the request on that stream, or returns false if the connection accepts no new streams.
+  // The response is delivered to the methods of Http2Stream.
+  virtual bool SendRequest() = 0;
+  // Releases the stream, or the request for one, of a call that was in `state`. No further events
+  // of the attempt may be delivered.
+  virtual void ReleaseStream(State state, uint32_t reset_code) = 0;
+
+  void OnTimer();
+  void OnConnected();
+  // `unreachable` is false if the backend is only at capacity.
+  void OnConnectFailed(bool unreachable, absl::string_view reason);
+  void OnHeaders(HeaderList&& headers, bool end_stream) final;
+  void OnEnd(HeaderList&& trailers) final;
+  void OnSent(size_t) final { owner_.OnRequestSent(); }
+  void OnSendComplete() final {}
+  void OnClose(const StreamEnd& end) final;
+  // Must be called when request_body() ends during an attempt.
+  void StartLatencyTimer();
+  // Ends the call without another attempt.
+  void Fail(const CallFailure& failure);
+
+  Owner& owner_;
+
+ private:
+  enum class Response : uint8_t { kNone, kStarted, kStartedWithError, kComplete };
+
+  void StartAttempt(Route route);
+  void RenewSession();
+  // Handles the headers or trailers that carry the status. Returns true if the attempt failed and
+  // the owner must not see the response.
+  bool InterceptFailure(HeaderList& response, CallResult result);
+  RetryState::Verdict Decide(FailedAttempt attempt);
+  void Proceed(RetryState::Verdict verdict, const FailedAttempt& attempt, std::string reason);
+  void ResetLimitsIfStreamWasHealthy();
+  void Wait();
+  void MoveOrRebalance();
+  void SetTimer(absl::Duration delay);
+  void CancelTimer();
+  bool IsQuorumMissing() const;
+  void FailAfterRetries(const std::string& reason);
+  absl::string_view hash_key() const;
+
+  CallContext& context_;
+  const etcd::MethodInfo* const method_;
+  const absl::Duration start_time_;
+  HeaderList headers_;
+  RetryState retry_state_;
+  std::optional<SessionPool::Slot> slot_;
+  uint64_t attempt_count_ = 0;
+  std::string last_failure_;
+  State state_ = State::kIdle;
+  bool has_timer_ = false;
+  bool is_rebalanced_ = false;
+  std::shared_ptr<const View> view_before_rebalance_;  // Set while a rebalance is scheduled.
+
+  // The current attempt.
+  Route route_;
+  ActiveCall stats_;
+  bool has_connected_ = false;
+  absl::Duration attempt_start_time_;
+  Response response_ = Response::kNone;
+};
+
+}  // namespace synod::balancer
+
+#endif  // SYNOD_BALANCER_FAILOVER_CALL_STATE_MACHINE_H_
