@@ -69,6 +69,12 @@ bool CallStateMachine::IsPastDeadline() const {
   return Now() - start_time_ >= retry_state_.rules().timeout * 0.9;
 }
 
+bool CallStateMachine::is_write() const {
+  return method_ != nullptr && method_->retry_policy != etcd::RetryPolicy::kAlways &&
+         (method_->kind == etcd::MethodKind::kWrite ||
+          method_->retry_policy == etcd::RetryPolicy::kWithSession);
+}
+
 // --- Attempts ------------------------------------------------------------------------------------
 
 void CallStateMachine::Start() {
@@ -222,7 +228,8 @@ void CallStateMachine::OnClose(const StreamEnd& end) {
   Cancel(ClassifyResult(end));
   if (response_ == Response::kComplete) return owner_.OnBackendDone(nullptr);
   const bool is_unprocessed = end.unprocessed && response_ == Response::kNone;
-  if (!end.connection_lost && !is_unprocessed) return Fail({.reset_code = end.code});
+  // A client may take a reset for a rejection, so a write fails with UNAVAILABLE instead.
+  if (!end.connection_lost && !is_unprocessed && !is_write()) return Fail({.reset_code = end.code});
 
   // A read that spans an election is slow because of the election, not because it is expensive.
   const bool may_be_cause = end.closed_by_peer && response_ == Response::kNone &&
@@ -230,6 +237,7 @@ void CallStateMachine::OnClose(const StreamEnd& end) {
   const FailedAttempt attempt{
       .kind =
           is_unprocessed ? FailedAttempt::Kind::kUnprocessed : FailedAttempt::Kind::kConnectionLost,
+      .request_buffered = end.connection_lost || is_unprocessed,
       .time_until_close = may_be_cause ? Now() - attempt_start_time_ : absl::ZeroDuration()};
   const std::string backend = route_.backend->NameAndAddress();
   Proceed(Decide(attempt), attempt,
@@ -242,7 +250,10 @@ void CallStateMachine::OnClose(const StreamEnd& end) {
 // --- Failures ------------------------------------------------------------------------------------
 
 bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result) {
-  if (result == CallResult::kCompleted) return false;
+  const bool may_have_written = retry_state_.maybe_executed() && is_write();
+  if (result == CallResult::kCompleted && !may_have_written) return false;
+  const absl::StatusCode code = FindStatusCode(response).value_or(absl::StatusCode::kOk);
+  if (result == CallResult::kCompleted && code == absl::StatusCode::kOk) return false;
   std::optional<etcd::Outcome> outcome = FindOutcome(response);
   if (slot_ && outcome && outcome->reason == etcd::Reason::kNoSession) {
     RenewSession();
@@ -263,11 +274,29 @@ bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result)
       return true;
     }
   }
-  if (outcome && retry_state_.maybe_executed()) {
-    outcome->execution = etcd::Execution::kUnknown;
+  if (may_have_written && !CoversEarlierAttempts(response, outcome.value_or(etcd::Outcome()))) {
+    Cancel(result);
+    // The backend's message is omitted, because some clients search for it to recognize an error.
+    Fail({.reason = absl::StrCat("backend ", route_.backend->NameAndAddress(),
+                                 " rejected a retry with status code ", static_cast<int>(code),
+                                 "; previous attempt: ", last_failure_)});
+    return true;
+  }
+  if (outcome && (outcome->is_stored || retry_state_.maybe_executed())) {
+    if (!std::exchange(outcome->is_stored, false)) outcome->execution = etcd::Execution::kUnknown;
     response.Set(etcd::kOutcomeKey, etcd::FormatOutcome(*outcome));
   }
   return false;
+}
+
+bool CallStateMachine::CoversEarlierAttempts(const HeaderList& response,
+                                             const etcd::Outcome& outcome) const {
+  // Each attempt of a Lock or Campaign call has a stored result of its own.
+  if (outcome.is_stored) return method_->retry_policy == etcd::RetryPolicy::kWithRequestId;
+  const auto code = ParseGrpcStatus(response.Get("grpc-status"));
+  // A node uses UNKNOWN for a failure that follows the write, such as the expiry of a lock's lease.
+  if (code == absl::StatusCode::kUnknown) return outcome.execution == etcd::Execution::kUnknown;
+  return code == absl::StatusCode::kUnavailable;
 }
 
 Verdict CallStateMachine::Decide(FailedAttempt attempt) {

@@ -6,7 +6,9 @@
 // attempt is also abandoned if a new view shows that its backend is no longer usable.
 //
 // A write first obtains a slot in a session, which makes it safe to retry even if an earlier
-// attempt was executed.
+// attempt was executed. Once an attempt of a write may have been executed, the call ends with the
+// write's result or with UNAVAILABLE. Any other error would tell the client that nothing happened,
+// and the client would repeat the write. For example, etcd's clients do so if a token has expired.
 //
 // Deterministic and not thread-safe. A subclass provides the clock, the timer and the streams, so
 // the proxy (proxy/backend_call.h) and the simulator both run this code.
@@ -27,6 +29,7 @@
 #include "balancer/policies/router.h"
 #include "balancer/view/backend_stats.h"
 #include "common/etcd/methods.h"
+#include "common/etcd/outcome.h"
 #include "common/http/http2_stream.h"
 
 namespace synod::balancer {
@@ -143,6 +146,8 @@ class CallStateMachine : protected Http2Stream {
   uint64_t attempt_count() const { return attempt_count_; }
   bool is_open() const { return state_ == State::kOpen; }
   bool may_have_executed() const { return retry_state_.maybe_executed() || is_open(); }
+  // Returns true if the method is known to change the state of the cluster.
+  bool is_write() const;
   // Returns true if the client's timeout has probably expired.
   bool IsPastDeadline() const;
 
@@ -187,6 +192,8 @@ class CallStateMachine : protected Http2Stream {
   // Handles the headers or trailers that carry the status. Returns true if the attempt failed and
   // the owner must not see the response.
   bool InterceptFailure(HeaderList& response, CallResult result);
+  // Returns true if the error in `response` remains true if an earlier attempt was executed.
+  bool CoversEarlierAttempts(const HeaderList& response, const etcd::Outcome& outcome) const;
   RetryState::Verdict Decide(FailedAttempt attempt);
   void Proceed(RetryState::Verdict verdict, const FailedAttempt& attempt, std::string reason);
   void ResetLimitsIfStreamWasHealthy();

@@ -193,8 +193,13 @@ void Call::OnBackendDone(const CallFailure* failure) {
   ResetStream(*failure->reset_code);
 }
 
-void Call::Fail(const CallFailure& failure, int http_status) {
+void Call::Fail(CallFailure failure, int http_status) {
   if (phase_ >= Phase::kComplete) return;
+  if (backend_.is_write() && may_have_executed() &&
+      failure.code != absl::StatusCode::kUnavailable) {
+    failure = {.reason = std::move(failure.reason)};
+    http_status = 0;
+  }
   RecordCompletion(failure.code);
   HeaderList headers;
   if (!response_started()) {
@@ -220,7 +225,7 @@ void Call::Fail(const CallFailure& failure, int http_status) {
 
 // The message says what failed, whether the call was executed, and whether a retry is safe.
 std::string Call::AddErrorHeaders(const CallFailure& failure, HeaderList& headers) const {
-  const bool maybe_executed = backend_.may_have_executed() || response_started();
+  const bool maybe_executed = may_have_executed();
   // A session does not make it safe for the client to retry, because the client's retry is a new
   // write.
   const bool is_retryable = !maybe_executed ||
@@ -295,6 +300,9 @@ void Call::OnClose(const StreamEnd& end) {
 }
 
 void Call::ResetStream(uint32_t reset_code) {
+  // The response to a write has begun, so it must not end in RESOURCE_EXHAUSTED. The only reset
+  // code that maps to UNAVAILABLE is REFUSED_STREAM, which would make the client repeat the write.
+  if (backend_.is_write()) reset_code = NGHTTP2_INTERNAL_ERROR;
   // A gRPC server also uses CANCEL when the deadline expires.
   const bool timed_out = reset_code == NGHTTP2_CANCEL && backend_.IsPastDeadline();
   RecordCompletion(timed_out ? absl::StatusCode::kDeadlineExceeded : StatusCodeOfReset(reset_code));

@@ -72,7 +72,8 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   // the client gets an error response. Otherwise, a gRPC call ends with error trailers, and a
   // non-gRPC call has its stream reset. A nonzero `http_status` overrides the status that is
   // derived from the error code for non-gRPC clients.
-  void Fail(const CallFailure& failure, int http_status = 0);
+  // A write that may have been executed always fails with UNAVAILABLE.
+  void Fail(CallFailure failure, int http_status = 0);
 
   bool request_ended() const { return request_end_time_.has_value(); }
   bool response_started() const { return phase_ != Phase::kAwaitingResponse; }
@@ -101,6 +102,7 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   void OnRequestSent() final { UpdateBuffers(); }
   void OnBackendDone(const CallFailure* failure) final;
 
+  bool may_have_executed() const { return backend_.may_have_executed() || response_started(); }
   // Adds the status of `failure` to `headers`, and returns the error message.
   std::string AddErrorHeaders(const CallFailure& failure, HeaderList& headers) const;
   void DiscardRemainingRequest();

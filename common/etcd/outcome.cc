@@ -86,7 +86,8 @@ Outcome OutcomeOf(const absl::Status& status) {
 std::string FormatOutcome(const Outcome& outcome) {
   return absl::StrCat(kExecutionNames[static_cast<size_t>(outcome.execution)],
                       ";reason=", kReasonNames[static_cast<size_t>(outcome.reason)],
-                      ";fault=", kFaultNames[static_cast<size_t>(outcome.fault)]);
+                      ";fault=", kFaultNames[static_cast<size_t>(outcome.fault)],
+                      outcome.is_stored ? ";stored" : "");
 }
 
 std::optional<Outcome> ParseOutcome(absl::string_view text) {
@@ -94,15 +95,18 @@ std::optional<Outcome> ParseOutcome(absl::string_view text) {
   if (!execution) return std::nullopt;
   std::optional<Reason> reason;
   std::optional<Fault> fault;
+  bool is_stored = false;
   for (absl::string_view parameter : absl::StrSplit(text, ';')) {
     if (absl::ConsumePrefix(&parameter, "reason=")) {
       reason = FromName<Reason>(kReasonNames, parameter);
     } else if (absl::ConsumePrefix(&parameter, "fault=")) {
       fault = FromName<Fault>(kFaultNames, parameter);
+    } else if (parameter == "stored") {
+      is_stored = true;
     }
   }
   if (!fault) return std::nullopt;
-  return Outcome{*execution, reason.value_or(Reason::kOther), *fault};
+  return Outcome{*execution, reason.value_or(Reason::kOther), *fault, is_stored};
 }
 
 }  // namespace synod::etcd

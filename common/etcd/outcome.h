@@ -54,6 +54,9 @@ struct Outcome {
   Execution execution = Execution::kUnknown;
   Reason reason = Reason::kOther;
   Fault fault = Fault::kClient;
+  // The error is the stored result of a write in a session, so it holds for all attempts of the
+  // write. Any other error describes only one attempt. The wire format is a ";stored" suffix.
+  bool is_stored = false;
 
   bool operator==(const Outcome&) const = default;
 };

@@ -130,6 +130,7 @@ void WriteSubmitter::Schedule(kv::Request request) {
 
 void WriteSubmitter::Propose(kv::Request request, group::ProposeCallback done) {
   has_proposed_ = true;
+  is_in_session_ = header_.session.has_value();
   // The request ID and the session apply only to this write. The principal is copied rather than
   // moved, because the RPC may propose more writes for the same client.
   kv::Command command{std::move(request),
@@ -146,7 +147,8 @@ void WriteSubmitter::Propose(kv::Request request, group::ProposeCallback done) {
 void WriteSubmitter::OnOutcome(group::ProposeOutcome outcome) {
   progress_ = {outcome.sequence, outcome.failure};
   if (outcome.failure != group::Failure::kNone) return FailWith(outcome.failure);
-  if (outcome.result.error != kv::Error::kNone) return owner_.Fail(ToStatus(outcome.result.error));
+  if (const kv::Error error = outcome.result.error; error != kv::Error::kNone)
+    return owner_.Fail(is_in_session_ ? SessionWriteError(error) : ToStatus(error));
   has_written_ = true;
   owner_.OnApplied(std::move(outcome.result));
 }

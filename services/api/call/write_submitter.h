@@ -91,6 +91,7 @@ class WriteSubmitter {
   Owner& owner_;
   kv::CommandHeader header_;
   bool has_proposed_ = false;
+  bool is_in_session_ = false;  // Describes the latest proposal.
   std::optional<WriteProgress> progress_;
   bool has_written_ = false;
 };

@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "absl/strings/cord.h"
 #include "absl/strings/str_cat.h"
 #include "common/etcd/outcome.h"
 
@@ -135,6 +136,15 @@ absl::Status ToStatus(kv::Error error) {
     default:
       return AuthErrorToStatus(error);
   }
+}
+
+absl::Status SessionWriteError(kv::Error error) {
+  absl::Status status = ToStatus(error);
+  etcd::Outcome outcome = etcd::OutcomeOf(status);
+  outcome.is_stored = error != kv::Error::kSessionNotFound &&
+                      error != kv::Error::kRequestIdTooOld && error != kv::Error::kRequestIdInUse;
+  status.SetPayload(etcd::kOutcomePayload, absl::Cord(etcd::FormatOutcome(outcome)));
+  return status;
 }
 
 absl::Status ToStatus(cluster::MemberRejection rejection) {

@@ -21,6 +21,10 @@ absl::Status ToStatus(kv::Error error);
 absl::Status ToStatus(cluster::MemberRejection rejection);
 absl::Status ToStatus(group::Failure failure);
 
+// Like ToStatus(), for an error that the state machine returned for a write in a session. Sets
+// Outcome::is_stored if the session has recorded the error as the result of the write.
+absl::Status SessionWriteError(kv::Error error);
+
 // An etcd error that has no counterpart in the enums above.
 struct EtcdError {
   absl::StatusCode code;

@@ -30,6 +30,15 @@ test::Headers UnavailableResponse(const std::string& outcome) {
   return headers;
 }
 
+constexpr char kRejectedOutcome[] = "not-executed;reason=rejected;fault=client";
+
+test::Headers RejectionResponse(const std::string& code, const std::string& outcome) {
+  return {{":status", "200"},
+          {"grpc-status", code},
+          {"grpc-message", "etcdserver: rejected"},
+          {"synod-outcome", outcome}};
+}
+
 // Sets up two backends. The load-balancing policy may pick either backend for the first attempt of
 // a call. In the proxy's counters, a "replay" resends a call that no backend processed, and a
 // "retry" resends a call that may have reached a backend.
@@ -81,6 +90,20 @@ class FailuresTest : public ::testing::Test {
     EXPECT_EQ(other_backend->stream(1).data, "the request");
     EXPECT_EQ(client_->stream(1).data, "response");
     EXPECT_EQ(client_->stream(1).Trailer("grpc-status"), "0");
+  }
+
+  // Loses the first attempt of a call, and responds to the second with `error` and no message.
+  // Returns the response that the client receives.
+  test::RawStream FailRetry(const char* path, const test::Headers& error) {
+    request_id_ = "1/order-17";
+    StartCall(path, kClusterMode);
+    backend_->Close(/*abort=*/true);
+    const std::unique_ptr<RawPeer> other = AcceptRetryConnection();
+    SYNOD_CHECK(other != nullptr) << "the call was not retried";
+    EXPECT_TRUE(RunUntil({other.get()}, [&] { return other->stream(1).ended; }));
+    other->Respond(1, error, /*end=*/true);
+    EXPECT_TRUE(RunUntil({client_.get(), other.get()}, [&] { return client_->stream(1).ended; }));
+    return client_->stream(1);
   }
 
   void ExpectUnavailable(const std::string& expected_message_part) {
@@ -192,6 +215,54 @@ TEST_F(FailuresTest, OutcomeStaysUnknownWhenRetryIsRejected) {
   ASSERT_TRUE(
       RunUntil({client_.get(), other_backend.get()}, [&] { return client_->stream(1).ended; }));
   EXPECT_EQ(client_->stream(1).Header("synod-outcome"), "unknown;reason=no-leader;fault=cluster");
+}
+
+TEST_F(FailuresTest, RejectedRetryOfPossiblyExecutedWriteIsUnavailable) {
+  const std::pair<const char*, const char*> rejections[] = {
+      {"16", kRejectedOutcome},  // An expired token.
+      {"7", kRejectedOutcome},   // A revoked permission.
+      {"2", kRejectedOutcome},   // Either of them in the Lock and Election services.
+      {"8", "not-executed;reason=limit;fault=client"},  // The quota, or too many requests.
+      {"9", "unknown;reason=rejected;fault=client"},    // An evicted request ID.
+      {"16", ""}};
+  for (const auto& [code, outcome] : rejections) {
+    SCOPED_TRACE(absl::StrCat(code, " ", outcome));
+    const test::RawStream response = FailRetry(kWritePath, RejectionResponse(code, outcome));
+    EXPECT_EQ(response.Header("grpc-status"), "14");
+    EXPECT_THAT(response.Header("synod-outcome"), StartsWith("unknown;"));
+    EXPECT_THAT(response.Header("grpc-message"), ::testing::Not(HasSubstr("etcdserver")));
+  }
+}
+
+TEST_F(FailuresTest, RejectedRetryOfPossiblyExecutedJsonWriteIsUnavailable) {
+  for (const char* status : {"401", "429"}) {
+    const test::Headers error = {{":status", status}, {"synod-outcome", kRejectedOutcome}};
+    EXPECT_EQ(FailRetry("/v3/kv/put", error).Header(":status"), "503");
+  }
+}
+
+TEST_F(FailuresTest, ForwardsStoredErrorOfRetriedWrite) {
+  const test::RawStream response =
+      FailRetry(kWritePath, RejectionResponse("5", absl::StrCat(kRejectedOutcome, ";stored")));
+  EXPECT_EQ(response.Header("grpc-status"), "5");
+  EXPECT_EQ(response.Header("synod-outcome"), kRejectedOutcome);
+}
+
+TEST_F(FailuresTest, ForwardsRejectionOfRetriedRead) {
+  EXPECT_EQ(FailRetry(kReadPath, RejectionResponse("16", kRejectedOutcome)).Header("grpc-status"),
+            "16");
+}
+
+TEST_F(FailuresTest, ResetOfWriteIsUnavailable) {
+  StartCall(kWritePath, kClusterMode);
+  backend_->Reset(1, NGHTTP2_ENHANCE_YOUR_CALM);
+  ExpectUnavailable("may or may not have been executed");
+}
+
+TEST_F(FailuresTest, OversizedResponseHeadersOfWriteAreUnavailable) {
+  StartCall(kWritePath, kClusterMode, {.max_header_bytes = 1024});
+  backend_->Respond(1, {{":status", "200"}, {"large", std::string(2048, 'x')}}, /*end=*/true);
+  ExpectUnavailable("may or may not have been executed");
 }
 
 TEST_F(FailuresTest, RetriesPossiblyExecutedRead) {

@@ -128,6 +128,21 @@ TEST_F(LockWithdrawalTest, WithdrawsCallThatIsCanceledBetweenAttempts) {
   EXPECT_THAT(AwaitWithdrawal(), ::testing::HasSubstr("mod_revision: 5"));
 }
 
+TEST_F(LockWithdrawalTest, RejectedRetryIsUnavailableEvenIfItsErrorIsStored) {
+  lock_backend_->Close(/*abort=*/true);
+  lock_backend_ = listener_.Accept();
+  ASSERT_NE(lock_backend_, nullptr);
+  ASSERT_TRUE(Run([&] { return lock_backend_->stream(1).ended; }));
+  lock_backend_->Respond(1,
+                         {{":status", "200"},
+                          {"grpc-status", "8"},
+                          {"synod-outcome", "not-executed;reason=limit;fault=client;stored"}},
+                         /*end=*/true);
+  ASSERT_TRUE(Run([&] { return client_->stream(call_).ended; }));
+  EXPECT_EQ(client_->stream(call_).Header("grpc-status"), "14");
+  EXPECT_THAT(AwaitWithdrawal(), ::testing::HasSubstr("mod_revision: 5"));
+}
+
 TEST_F(LockWithdrawalTest, KeepsKeyOfGrantedCall) {
   lock_backend_->Send(1, std::string(5, '\0'), /*end=*/false);
   lock_backend_->SendTrailers(1, {{"grpc-status", "0"}});
