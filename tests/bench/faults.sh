@@ -2,14 +2,15 @@
 # Runs etcd's Go, Java and Python clients against a cluster while its members fail, checks what the
 # clients observed, and prints a Markdown table. See "Clients under faults" in docs/testing.md.
 #
-#   tests/bench/faults.sh [--seconds 300] [--bin DIR] [--tls] synod|etcd|haproxy...
+#   tests/bench/faults.sh [--seconds 300] [--bin DIR] [--tls] [--token-ttl 10s] synod|etcd|haproxy...
 #
 #   synod     three Synod nodes behind two balancers
 #   etcd      three etcd members, to which the clients connect directly
 #   haproxy   three etcd members behind two HAProxy instances
 #
 # --bin is the directory of the Synod programs (default: build/release/bin). --tls enables TLS for
-# clients and authentication. The script uses ports 4900-4999 and requires Go, Java, Maven and pip.
+# clients and authentication, with tokens that expire after --token-ttl. The script uses ports
+# 4900-4999 and requires Go, Java, Maven and pip.
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)

@@ -39,6 +39,19 @@ def execute(client, call):
     return state(*next(iter(responses[0]), (None, None))), succeeded
 
 
+def execute_with_login(client, call):
+    """Logs in again and repeats the call if the token has expired, as the other clients do."""
+    try:
+        return execute(client, call)
+    except grpc.RpcError as error:
+        if error.code() != grpc.StatusCode.UNAUTHENTICATED:
+            raise
+    request = etcd3.etcdrpc.AuthenticateRequest(name="root", password="root")
+    token = etcd3.etcdrpc.AuthStub(client.channel).Authenticate(request, client.timeout).token
+    client.metadata, client.call_credentials = (("token", token),), None
+    return execute(client, call)
+
+
 class Callers:
     def __init__(self, history):
         self.history = history
@@ -64,7 +77,7 @@ class Callers:
                 call["Value"] = f"python-{next(self.values)}"
         call["Start"] = time.monotonic_ns()
         try:
-            call["Seen"], call["Wrote"] = execute(client, call)
+            call["Seen"], call["Wrote"] = execute_with_login(client, call)
         except (etcd3.Etcd3Exception, grpc.RpcError) as error:
             cause = error if isinstance(error, grpc.RpcError) else error.__context__
             call["Error"] = f"{cause.code().name}: {cause.details()}"

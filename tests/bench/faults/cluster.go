@@ -96,7 +96,7 @@ func (c *cluster) bootstrap(m *member, state string) (err error) {
 		"--initial-cluster=" + strings.Join(peers, ","), "--initial-cluster-state=" + state,
 	}
 	if c.tls {
-		m.args = append(append(m.args, c.certificateFlags()...), c.tokenFlag())
+		m.args = append(append(m.args, c.certificateFlags()...), c.tokenFlag(), "--bcrypt-cost=4")
 	}
 	if m.conn, err = c.dial(address(m.port)); err != nil {
 		return err

@@ -25,6 +25,7 @@ type options struct {
 	bin      string // The directory of the Synod programs.
 	duration time.Duration
 	tls      bool
+	tokenTTL time.Duration
 }
 
 // measure runs the workload and the faults against a new cluster whose files are stored in dir.
@@ -48,6 +49,7 @@ func measure(system, dir string, opts options) (*result, error) {
 	faults := injector{cluster: c, callers: callers, result: r}
 	err = faults.run(schedule(system, opts.duration))
 	r.duration = time.Since(start)
+	r.tokensExpired = opts.tls && opts.tokenTTL < r.duration
 	if err = errors.Join(err, callers.stop()); err != nil {
 		return nil, err
 	}
@@ -81,6 +83,8 @@ func main() {
 	flag.StringVar(&opts.root, "root", ".", "root of the repository")
 	flag.StringVar(&opts.bin, "bin", "", "directory of the Synod programs")
 	flag.BoolVar(&opts.tls, "tls", false, "enable TLS for clients and authentication")
+	flag.DurationVar(&opts.tokenTTL, "token-ttl", 10*time.Second,
+		"with --tls: lifetime of the callers' tokens")
 	seconds := flag.Int("seconds", 300, "minimum duration of each run")
 	flag.Parse()
 	log.SetFlags(log.Ltime | log.Lmicroseconds)
@@ -91,7 +95,8 @@ func main() {
 	unknown := func(s string) bool { return s != synod && s != etcdDirect && s != etcdHAProxy }
 	if *seconds <= 0 || flag.NArg() == 0 || slices.ContainsFunc(flag.Args(), unknown) {
 		fmt.Fprintln(os.Stderr,
-			"usage: faults.sh [--seconds 300] [--bin DIR] [--tls] synod|etcd|haproxy...")
+			"usage: faults.sh [--seconds 300] [--bin DIR] [--tls] [--token-ttl 10s]",
+			"synod|etcd|haproxy...")
 		os.Exit(2)
 	}
 

@@ -30,13 +30,18 @@ type result struct {
 	calls    []call
 	streams  streamsResult
 	keys     keysResult
+
+	tokensExpired bool // Whether the run outlasted the callers' tokens.
 }
 
 // clean reports whether the clients noticed nothing but delays and every check passed.
+// A write whose token expires between two attempts fails with an unknown outcome, so failed calls
+// are allowed if tokens expired. A write that is applied twice is never linearizable.
 func (r *result) clean() bool {
-	return !slices.ContainsFunc(r.calls, func(c call) bool { return c.Error != "" }) &&
-		len(r.streams.watchErrors)+len(r.streams.keepAliveErrors)+r.streams.lostLeases == 0 &&
-		r.keys == keysResult{}
+	allSucceeded := r.keys.mismatched == 0 &&
+		!slices.ContainsFunc(r.calls, func(c call) bool { return c.Error != "" })
+	return (allSucceeded || r.tokensExpired) && r.keys.notLinearizable+r.keys.unknown == 0 &&
+		len(r.streams.watchErrors)+len(r.streams.keepAliveErrors)+r.streams.lostLeases == 0
 }
 
 func (r *result) callsIn(language string) (count int, errors []string) {

@@ -6,11 +6,15 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"math"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
+	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -59,8 +63,8 @@ func (c *cluster) certificateFlags() []string {
 
 // tokenFlag selects JSON Web Tokens, because etcd's simple tokens do not survive a restart.
 func (c *cluster) tokenFlag() string {
-	return fmt.Sprintf("--auth-token=jwt,sign-method=RS256,pub-key=%s,priv-key=%s,ttl=24h",
-		c.path("jwt.pub"), c.path("jwt.key"))
+	return fmt.Sprintf("--auth-token=jwt,sign-method=RS256,pub-key=%s,priv-key=%s,ttl=%s",
+		c.path("jwt.pub"), c.path("jwt.key"), c.tokenTTL)
 }
 
 func (c *cluster) enableAuthentication() error {
@@ -71,8 +75,28 @@ func (c *cluster) enableAuthentication() error {
 	_, enableErr := invoke(auth.AuthEnable, &pb.AuthEnableRequest{})
 	response, err := invoke(auth.Authenticate,
 		&pb.AuthenticateRequest{Name: rootUser, Password: rootUser})
-	c.token = response.GetToken()
-	return errors.Join(userErr, roleErr, enableErr, err)
+	if err = errors.Join(userErr, roleErr, enableErr, err); err == nil {
+		c.token, err = c.extendToken(response.Token)
+	}
+	return err
+}
+
+// extendToken returns a copy of the token that is valid for a day. The fault injector and the
+// streams use this copy, because they never log in again.
+func (c *cluster) extendToken(token string) (string, error) {
+	encoding := base64.RawURLEncoding
+	parts := strings.Split(token, ".")
+	claims, err := encoding.DecodeString(parts[1])
+	if err != nil {
+		return "", err
+	}
+	expiry := fmt.Appendf(nil, `"exp":%d`, time.Now().Add(24*time.Hour).Unix())
+	claims = regexp.MustCompile(`"exp":\d+`).ReplaceAll(claims, expiry)
+	content := parts[0] + "." + encoding.EncodeToString(claims)
+	sign := exec.Command("openssl", "dgst", "-sha256", "-sign", c.path("jwt.key"))
+	sign.Stdin = strings.NewReader(content)
+	signature, err := sign.Output()
+	return content + "." + encoding.EncodeToString(signature), err
 }
 
 // bearerToken attaches the token to each call once authentication is enabled.

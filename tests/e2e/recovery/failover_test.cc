@@ -5,6 +5,8 @@
 
 #include <atomic>
 #include <csignal>
+#include <functional>
+#include <future>
 #include <string>
 #include <thread>
 #include <vector>
@@ -160,6 +162,57 @@ TEST(FailoverTest, WritesRetriedWithRequestIdAreAppliedOnceDespiteLeaderCrashes)
     ASSERT_EQ(response.kvs_size(), 1);
     EXPECT_EQ(response.kvs(0).version(), writes_per_writer[static_cast<size_t>(writer)]);
   }
+}
+
+TEST(FailoverTest, WritesAreAppliedOnceWhileTokensExpireAndLeadersCrash) {
+  Cluster cluster({.security = kExpiringTokens});
+  WriteLoad load(cluster.endpoint(), kWriters);
+  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kRecoveryTimeout));
+  for (const absl::Time end = absl::Now() + 2 * kShortTokenTtl; absl::Now() < end;) {
+    int leader = 0;
+    ASSERT_TRUE(testing::Await(kRecoveryTimeout, [&] { return (leader = cluster.Leader()) != 0; }));
+    cluster.KillNode(leader);
+    cluster.StartNode(leader);
+    ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kRecoveryTimeout));
+  }
+  load.Stop();
+  EXPECT_THAT(load.Verify(cluster.endpoint()), IsEmpty());
+}
+
+// Makes the balancer retry `write` after kShortTokenTtl. The leader sends the first attempt to its
+// paused followers and dies. The followers then choose that attempt.
+grpc::Status WriteAcrossOutage(Cluster& cluster,
+                               const std::function<grpc::Status(Client&)>& write) {
+  EXPECT_TRUE(cluster.AwaitAllReady(kRecoveryTimeout));
+  const int leader = cluster.Leader();
+  const int followers[] = {leader % 3 + 1, (leader + 1) % 3 + 1};
+  Client client(cluster.endpoint());
+  EXPECT_TRUE(client.Put("opens a session", "", kRecoveryTimeout).ok());
+  for (const int follower : followers) cluster.process(follower).Signal(SIGSTOP);
+  std::future<grpc::Status> status = std::async(std::launch::async, write, std::ref(client));
+  status.wait_for(absl::ToChronoSeconds(kShortTokenTtl));
+  cluster.KillNode(leader);
+  for (const int follower : followers) cluster.process(follower).Signal(SIGCONT);
+  return status.get();
+}
+
+TEST(FailoverTest, WriteIsNotRepeatedIfItsTokenExpiresBetweenAttempts) {
+  Cluster cluster({.security = kExpiringTokens});
+  const grpc::Status status = WriteAcrossOutage(
+      cluster, [](Client& client) { return client.Put("k", "v", kRecoveryTimeout); });
+  EXPECT_THAT(status.error_code(), AnyOf(grpc::StatusCode::UNAVAILABLE, grpc::StatusCode::OK))
+      << status.error_message();
+  etcdserverpb::RangeResponse response;
+  ASSERT_TRUE(
+      Client(cluster.endpoint()).Get("k", Read::kLinearizable, kRecoveryTimeout, &response).ok());
+  EXPECT_LE(response.kvs().empty() ? 0 : response.kvs(0).version(), 1);
+}
+
+TEST(FailoverTest, RetriedWriteReturnsItsStoredError) {
+  Cluster cluster({});
+  const grpc::Status status = WriteAcrossOutage(
+      cluster, [](Client& client) { return client.LeaseRevoke(/*id=*/1, kRecoveryTimeout); });
+  EXPECT_EQ(status.error_message(), "etcdserver: requested lease not found");
 }
 
 // Matches the errors that are expected when only one of three voters is running. The balancer holds

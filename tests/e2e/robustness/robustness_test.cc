@@ -61,6 +61,7 @@ Configuration RandomConfiguration(Random& random) {
       .use_request_ids = random.Chance(0.5),
       .member_count = static_cast<int>(random.Between(1, kMaxMembers))};
   configuration.bootstrap_member_count = random.Chance(0.5) ? 1 : configuration.member_count;
+  configuration.security.expiring_tokens = configuration.security.auth;
   return configuration;
 }
 

@@ -211,11 +211,13 @@ void Workload::ReadAndWrite(Random random) {
 
 void Workload::Write(KeyOperation& operation, int64_t expected_version, Random& random) {
   CallOptions call_options = {.timeout = kCallTimeout};
-  if (options_.use_request_ids) {
+  // Writes without an ID rely on the balancer's sessions.
+  const bool has_request_id = options_.use_request_ids && random.Chance(0.5);
+  if (has_request_id) {
     call_options.request_id = absl::StrCat(options_.start_revision, "/", operation.value);
   }
   operation.outcome = Outcome::kNotExecuted;
-  for (int attempt = 0; attempt < (options_.use_request_ids ? kMaxAttempts : 1); ++attempt) {
+  for (int attempt = 0; attempt < (has_request_id ? kMaxAttempts : 1); ++attempt) {
     std::string outcome;  // Receives the synod-outcome trailer.
     call_options.outcome = &outcome;
     if (SendPut(*PickConnection(random)->root_client, expected_version, call_options, operation)
@@ -302,7 +304,8 @@ History Workload::Finish() {
   const int64_t final_revision = std::max(leased_keys.header().revision(), options_.start_revision);
   final_revision_ = final_revision;
   std::vector<WatchEvent> event_log;
-  client.Watch(kKeyPrefix, options_.start_revision + 1, kFinishTimeout, [&](const auto& response) {
+  Client watcher(options_.endpoints.front());  // The token of `client` may be about to expire.
+  watcher.Watch(kKeyPrefix, options_.start_revision + 1, kFinishTimeout, [&](const auto& response) {
     AppendEvents(response, event_log);
     return !response.canceled() &&
            (event_log.empty() || event_log.back().revision < final_revision);

@@ -70,6 +70,17 @@ void Client::ClearToken() {
 grpc::Status Client::RunWithContext(const CallOptions& options,
                                     absl::FunctionRef<grpc::Status(grpc::ClientContext&)> call) {
   const absl::Time deadline = absl::Now() + options.timeout;
+  while (true) {
+    grpc::Status status = RunOnce(options, deadline, call);
+    if (status.error_code() != grpc::StatusCode::UNAUTHENTICATED || credentials_.user.empty())
+      return status;
+    ClearToken();
+  }
+}
+
+grpc::Status Client::RunOnce(const CallOptions& options, absl::Time deadline,
+                             absl::FunctionRef<grpc::Status(grpc::ClientContext&)> call) {
+  if (options.outcome != nullptr) options.outcome->clear();
   grpc::ClientContext context;
   ConfigureContext(context, deadline);
   if (!options.request_id.empty()) context.AddMetadata("synod-request-id", options.request_id);
@@ -85,7 +96,6 @@ grpc::Status Client::RunWithContext(const CallOptions& options,
     if (trailer != trailers.end())
       options.outcome->assign(trailer->second.data(), trailer->second.size());
   }
-  if (status.error_code() == grpc::StatusCode::UNAUTHENTICATED) ClearToken();
   return status;
 }
 

@@ -1,9 +1,9 @@
 // An etcd v3 API client for tests. Each client has its own connection, and every call has a
 // timeout.
 //
-// Thread-safe. The client never retries, so that the test can decide how to handle a failed call. A
-// client with a user name and password authenticates before its first call, and again whenever the
-// server rejects its auth token.
+// Thread-safe. A client with a user name and password authenticates before its first call. If the
+// server rejects the token, the client authenticates again and repeats the call, as etcd's clients
+// do. It retries nothing else, so that the test can decide how to handle a failed call.
 #ifndef SYNOD_TESTS_E2E_SUPPORT_CLIENT_H_
 #define SYNOD_TESTS_E2E_SUPPORT_CLIENT_H_
 
@@ -110,6 +110,8 @@ class Client {
   // Runs `call` with a context that carries the deadline, the request ID and the auth token.
   grpc::Status RunWithContext(const CallOptions& options,
                               absl::FunctionRef<grpc::Status(grpc::ClientContext&)> call);
+  grpc::Status RunOnce(const CallOptions& options, absl::Time deadline,
+                       absl::FunctionRef<grpc::Status(grpc::ClientContext&)> call);
   grpc::Status GetToken(absl::Time deadline, std::string* token);
   void ClearToken();
 

@@ -265,6 +265,9 @@ void Cluster::StartNode(int node_number, const std::vector<std::string>& extra_f
   Append(command.argv, IdentityFlags(node_number));
   Append(command.argv, certificates_.NodeFlags());
   if (options_.security.auth) command.argv.push_back("--bcrypt-cost=4");
+  if (options_.security.expiring_tokens) {
+    command.argv.push_back(absl::StrCat("--auth-token-ttl=", absl::ToInt64Seconds(kShortTokenTtl)));
+  }
   Append(command.argv, options_.node_flags);
   Append(command.argv, extra_flags);
   if (options_.use_peer_hostnames) {  // Lets SetDnsFailing() break DNS; see faulty_resolver.cc.

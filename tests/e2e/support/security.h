@@ -16,10 +16,16 @@ struct Security {
   bool tls = false;
   // Enables authentication. The only user is root.
   bool auth = false;
+  // Makes tokens expire within kShortTokenTtl. Requires `auth`.
+  bool expiring_tokens = false;
 };
+
+// Expiry times are rounded down to a second, so a token may expire up to a second earlier.
+inline constexpr absl::Duration kShortTokenTtl = absl::Seconds(2);
 
 inline constexpr Security kPlain = {};
 inline constexpr Security kTlsAndAuth = {.tls = true, .auth = true};
+inline constexpr Security kExpiringTokens = {.auth = true, .expiring_tokens = true};
 
 // Prints a name for a test parameter: Plain, Tls, Auth or TlsAuth.
 void PrintTo(const Security& security, std::ostream* out);
