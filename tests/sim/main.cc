@@ -13,10 +13,10 @@
 #include "absl/strings/str_split.h"
 #include "absl/synchronization/mutex.h"
 #include "common/config/flags.h"
-#include "tests/sim/bug_table.h"
 #include "tests/sim/exit_codes.h"
 #include "tests/sim/node/bug.h"
 #include "tests/sim/run.h"
+#include "tests/sim/seed_files.h"
 #include "tests/sim/shrink.h"
 #include "tests/sim/sweep.h"
 #include "tests/sim/world/format.h"
@@ -33,7 +33,6 @@ using synod::sim::RunSpec;
 using synod::sim::Schedule;
 
 constexpr int kMaxShrinkRuns = 2000;
-constexpr uint64_t kMaxSeedsPerBug = 5000;
 constexpr uint64_t kMaxRandomFirstSeed = 1'000'000'000'000;
 
 int UsageError(absl::string_view message) {
@@ -48,7 +47,7 @@ void PrintFailure(const RunResult& result, Bug bug) {
             << std::endl;
 }
 
-int RunSeed(const RunSpec& spec, bool trace) {
+int RunSeed(const RunSpec& spec, bool trace, bool print_coverage) {
   synod::sim::SetCurrentRun(spec.seed, spec.bug);
   const RunResult result = synod::sim::Run(spec, trace ? &std::cout : nullptr);
   std::cout << "seed " << spec.seed << ": trace_hash=" << std::hex << result.trace_hash << std::dec
@@ -59,6 +58,7 @@ int RunSeed(const RunSpec& spec, bool trace) {
             << " operations=" << result.operations << " succeeded=" << result.successful_operations
             << " timeouts_until_leader=" << result.timeouts_until_leader
             << " timeouts_until_recovery=" << result.timeouts_until_recovery << "\n";
+  if (print_coverage) std::cout << result.coverage.FormatTable();
   if (result.failure.empty()) return kExitSuccess;
   PrintFailure(result, spec.bug);
   return kExitViolation;
@@ -102,7 +102,8 @@ void PrintTotals(const synod::sim::SweepTotals& totals, double wall_seconds, int
       "%d chosen slots, %d events, "
       "trace_hash %016x\n"
       "%d operations, %d succeeded; "
-      "the linearizability search verified %d histories and gave up on %d\n"
+      "the linearizability search verified %d histories, gave up on %d and skipped %d "
+      "(%d too long, %d with leases, evicted request IDs or an earlier failure)\n"
       "runs exempt from liveness checks because members lost their disks during bootstrap: "
       "%d\n"
       "worst case once a majority is healthy: %.1f election timeouts to elect a leader (seed %d), "
@@ -113,10 +114,11 @@ void PrintTotals(const synod::sim::SweepTotals& totals, double wall_seconds, int
       static_cast<double>(totals.faults) / static_cast<double>(totals.runs),
       totals.disturbed_messages, totals.elections, totals.chosen_slots, totals.events,
       totals.combined_trace_hash, totals.operations, totals.successful_operations,
-      totals.verified_histories, totals.abandoned_searches, totals.bootstrap_failures,
-      totals.max_timeouts_until_leader, totals.slowest_election_seed,
-      totals.max_timeouts_until_recovery, totals.slowest_recovery_seed,
-      totals.runs_with_adjusted_election_time);
+      totals.verified_histories, totals.abandoned_searches,
+      totals.overlong_histories + totals.unsupported_histories, totals.overlong_histories,
+      totals.unsupported_histories, totals.bootstrap_failures, totals.max_timeouts_until_leader,
+      totals.slowest_election_seed, totals.max_timeouts_until_recovery,
+      totals.slowest_recovery_seed, totals.runs_with_adjusted_election_time);
 }
 
 int RunSweep(const synod::sim::SweepOptions& options, bool check_coverage) {
@@ -174,7 +176,6 @@ int main(int argc, char** argv) {
   // each run is single-threaded.
   absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
   int64_t seed = 0;
-  int64_t extra_seed = 0;
   int64_t num_random_seeds = 0;
   std::string seed_range;
   int jobs = static_cast<int>(std::max(1u, std::thread::hardware_concurrency()));
@@ -184,13 +185,14 @@ int main(int argc, char** argv) {
   bool shrink = false;
   bool check_coverage = false;
   bool list_bugs = false;
-  bool print_bug_seeds = false;
+  std::string bug_seeds_file;
+  std::string regression_seeds_file;
+  synod::sim::SeedFileOptions seed_file_options;
   synod::sim::SweepOptions options;
   synod::Flags flags("synod-sim", "SYNOD_SIM",
                      "Runs deterministic cluster simulations, one per seed.");
   flags.Add("seed", &seed, "Run a single seed (must be positive)");
   flags.Add("seeds", &seed_range, "Run all seeds in a range, such as 1-1000");
-  flags.Add("extra-seed", &extra_seed, "With --seeds: also run this seed");
   flags.Add("random", &num_random_seeds,
             "Run this many consecutive seeds, starting at a random seed, and print the range");
   flags.Add("jobs", &jobs, "Number of seeds to run in parallel");
@@ -199,21 +201,28 @@ int main(int argc, char** argv) {
   flags.Add("shrink", &shrink, "With --seed: print a minimal fault schedule that still fails");
   flags.Add("schedule", &schedule_file, "With --seed: read the fault schedule from this file");
   flags.Add("coverage", &check_coverage,
-            "With --seeds: print coverage counts, and fail if a coverage point was not reached");
+            "Print coverage counts. With --seeds: fail if a coverage point was not reached");
   flags.Add("until-failure", &options.stop_at_failure, "With --seeds: stop at the first failure");
   flags.Add("list-bugs", &list_bugs, "List the bugs that can be injected");
-  flags.Add("bugs", &print_bug_seeds,
-            "For each injectable bug, print the first seed that exposes it (takes "
-            "several minutes)");
+  flags.Add("bug-seeds", &bug_seeds_file,
+            "Check that each bug is caught by the rule that this file names");
+  flags.Add("regression-seeds", &regression_seeds_file,
+            "Check that each seed in this file passes and reaches its coverage point");
+  flags.Add("update", &seed_file_options.update,
+            "With --bug-seeds or --regression-seeds: replace the file's outdated seeds");
+  flags.Add("search-limit", &seed_file_options.search_limit,
+            "Highest seed to try in place of an outdated seed");
   const auto outcome = flags.Parse(argc, argv, synod::ProcessEnvironment());
   if (!outcome.ok()) return UsageError(Concat(outcome.status().message()));
   if (*outcome != synod::FlagsOutcome::kRun) return kExitSuccess;
   if (list_bugs) return ListBugs();
-  if (print_bug_seeds)
-    return synod::sim::PrintBugTable(kMaxSeedsPerBug, std::cout) ? kExitSuccess : kExitViolation;
+  synod::sim::InstallCrashHandler();
+  if (!bug_seeds_file.empty())
+    return synod::sim::CheckBugSeeds(bug_seeds_file, seed_file_options, std::cout);
+  if (!regression_seeds_file.empty())
+    return synod::sim::CheckRegressionSeeds(regression_seeds_file, seed_file_options, std::cout);
 
   options.jobs = jobs;
-  options.extra_seed = static_cast<uint64_t>(std::max<int64_t>(extra_seed, 0));
   if (!bug_name.empty()) {
     const auto bug = synod::sim::FindBug(bug_name);
     if (!bug) return UsageError(Concat("unknown bug '", bug_name, "'; see synod-sim --list-bugs"));
@@ -224,13 +233,12 @@ int main(int argc, char** argv) {
         "specify exactly one of --seed N, --seeds A-B or --random N; N and --jobs must be "
         "positive");
   }
-  synod::sim::InstallCrashHandler();
   if (seed > 0) {
     RunSpec spec{static_cast<uint64_t>(seed), options.bug, std::nullopt};
     if (auto status = LoadSchedule(schedule_file, spec); !status.ok()) {
       return UsageError(Concat("--schedule: ", status.message()));
     }
-    return shrink ? ShrinkSeed(spec) : RunSeed(spec, trace);
+    return shrink ? ShrinkSeed(spec) : RunSeed(spec, trace, check_coverage);
   }
   if (num_random_seeds > 0) {
     PickRandomSeedRange(num_random_seeds, options);

@@ -48,7 +48,7 @@ bool Cluster::RunUntil(absl::Duration duration, Done done) {
     if (done()) return true;
     if (!world_.loop.RunOne()) break;
     if (world_.loop.num_executed() > kMaxEvents)
-      world_.verdict.Fail("the run exceeded the event limit, probably because of a livelock");
+      world_.verdict.Fail("L5: the run exceeded the event limit, probably because of a livelock");
   }
   return false;
 }
@@ -87,6 +87,8 @@ void Cluster::RetireRemovedMembers() {
 
 void Cluster::HealMajority(NodeSet healed_nodes) {
   world_.Record(NodeId(), "heal-majority", {{"nodes", healed_nodes}});
+  if (!observer_.IsMembershipSettled())
+    world_.coverage.Hit(CoveragePoint::kHealedDuringMembershipChange);
   nemesis_.Stop();
   nemesis_.Heal(healed_nodes);
   network_.StopFaults(MaxMessageDelay());
@@ -139,6 +141,8 @@ absl::Duration Cluster::QuiescentAt(NodeSet healed_nodes) const {
 
 bool Cluster::ExpectLeader(NodeSet healed_nodes) {
   const absl::Duration quiescent_time = QuiescentAt(healed_nodes);
+  if (quiescent_time > std::max(world_.loop.now(), network_.busy_until()) + ElectionTimeout())
+    world_.coverage.Hit(CoveragePoint::kHealedDuringSlowSync);
   absl::Duration adjusted_start = quiescent_time;  // Moves forward to exclude allowed delays.
   uint64_t previous_num_promise_parts =
       world_.coverage.Count(CoveragePoint::kPromiseRemainderRequested);
@@ -153,11 +157,13 @@ bool Cluster::ExpectLeader(NodeSet healed_nodes) {
         now > promise_part_start) {
       adjusted_start += std::min(now - promise_part_start, TimePerPromisePart());
       promise_part_start = now;
+      world_.coverage.Hit(CoveragePoint::kSplitPromiseAfterHealing);
     }
     return oracle_.HasServingLeader(healed_nodes);
   };
   if (!RunUntil(ProgressTimeout(), has_serving_leader) && oracle_.HasBootstrapFailed()) {
     result_.bootstrap_failed = true;
+    world_.coverage.Hit(CoveragePoint::kBootstrapFailed);
     return false;
   }
   const absl::Duration now = world_.loop.now();
@@ -194,6 +200,10 @@ bool Cluster::ExpectProgress(NodeSet healed_nodes) {
   if (!RunUntil(ProgressTimeout(), [this] { return AllBalancerBarriersPassed(); })) {
     world_.verdict.Fail(Concat("L4: a healed majority completed no write via a balancer within ",
                                absl::FormatDuration(ProgressTimeout())));
+  }
+  for (const uint64_t id : oracle_.HealthyVoters()) {
+    if (ContainsNode(healed_nodes & ~expected_nodes, NodeId(id)))
+      world_.coverage.Hit(CoveragePoint::kPromotedAfterHealing);
   }
   result_.timeouts_until_recovery =
       absl::FDivDuration(world_.loop.now() - start, ElectionTimeout());

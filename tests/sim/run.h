@@ -48,7 +48,7 @@ struct RunResult {
   // downloads or multi-message promises. See check L3 in docs/testing.md.
   bool election_time_adjusted = false;
   // Result of the linearizability search. A violation is also reported in `failure`.
-  SearchOutcome search_outcome = SearchOutcome::kHistoryTooLong;
+  SearchOutcome search_outcome = SearchOutcome::kNotStarted;
   // Time from healing a majority until a leader is ready to serve requests, and until every node in
   // that majority has completed a write, respectively. Both are measured in election timeouts.
   double timeouts_until_leader = 0;

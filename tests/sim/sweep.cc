@@ -53,6 +53,8 @@ void AddToTotals(SweepTotals& totals, const RunResult& result) {
   totals.successful_operations += result.successful_operations;
   totals.verified_histories += result.search_outcome == SearchOutcome::kLinearizable ? 1 : 0;
   totals.abandoned_searches += result.search_outcome == SearchOutcome::kStepLimitReached ? 1 : 0;
+  totals.overlong_histories += result.search_outcome == SearchOutcome::kHistoryTooLong ? 1 : 0;
+  totals.unsupported_histories += result.search_outcome == SearchOutcome::kNotStarted ? 1 : 0;
   totals.bootstrap_failures += result.bootstrap_failed ? 1 : 0;
   totals.runs_with_adjusted_election_time += result.election_time_adjusted ? 1 : 0;
   totals.simulated_time += result.simulated_time;
@@ -78,10 +80,7 @@ void AddToTotals(SweepTotals& totals, const RunResult& result) {
 class SweepRunner {
  public:
   SweepRunner(const SweepOptions& options, const std::function<void(const RunResult&)>& on_failure)
-      : options_(options),
-        on_failure_(on_failure),
-        next_seed_(options.first_seed),
-        extra_seed_(options.extra_seed) {}
+      : options_(options), on_failure_(on_failure), next_seed_(options.first_seed) {}
 
   void RunSeeds() {
     for (uint64_t seed = NextSeed(); seed != 0; seed = NextSeed()) {
@@ -108,7 +107,6 @@ class SweepRunner {
   // Returns the next seed, or zero when the sweep is done.
   uint64_t NextSeed() {
     absl::MutexLock lock(&mutex_);
-    if (extra_seed_ != 0) return std::exchange(extra_seed_, 0);
     const bool should_stop = options_.stop_at_failure && totals_.failures > 0;
     return should_stop || next_seed_ > options_.last_seed ? 0 : next_seed_++;
   }
@@ -125,7 +123,6 @@ class SweepRunner {
   const std::function<void(const RunResult&)>& on_failure_;
   mutable absl::Mutex mutex_;
   uint64_t next_seed_ ABSL_GUARDED_BY(mutex_);
-  uint64_t extra_seed_ ABSL_GUARDED_BY(mutex_);
   SweepTotals totals_ ABSL_GUARDED_BY(mutex_);
 };
 

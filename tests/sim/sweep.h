@@ -16,8 +16,7 @@ namespace synod::sim {
 
 struct SweepOptions {
   uint64_t first_seed = 1;
-  uint64_t last_seed = 1;   // Inclusive.
-  uint64_t extra_seed = 0;  // Run in addition to the range, unless zero.
+  uint64_t last_seed = 1;  // Inclusive.
   int jobs = 1;
   Bug bug = Bug::kNone;  // The bug to inject into every run (bug.h).
   bool stop_at_failure = false;
@@ -38,9 +37,11 @@ struct SweepTotals {
   uint64_t chosen_slots = 0;
   uint64_t operations = 0;
   uint64_t successful_operations = 0;
-  uint64_t verified_histories = 0;  // Histories verified by the linearizability search.
-  uint64_t abandoned_searches = 0;  // Searches that reached their step limit.
-  uint64_t bootstrap_failures = 0;  // Runs in which no quorum could form.
+  uint64_t verified_histories = 0;     // Histories verified by the linearizability search.
+  uint64_t abandoned_searches = 0;     // Searches that reached their step limit.
+  uint64_t overlong_histories = 0;     // Searches skipped because of the length of the history.
+  uint64_t unsupported_histories = 0;  // See SearchOutcome::kNotStarted.
+  uint64_t bootstrap_failures = 0;     // Runs in which no quorum could form.
   uint64_t runs_with_adjusted_election_time = 0;  // See RunResult::election_time_adjusted.
   absl::Duration simulated_time;
   absl::Duration cpu_time;  // Total CPU time of the runs, excluding repetitions.

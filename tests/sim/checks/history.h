@@ -11,6 +11,7 @@
 
 #include "absl/time/time.h"
 #include "common/base/ids.h"
+#include "services/group/requests/outcome.h"
 #include "services/kv/model/types.h"
 #include "services/paxos/value.h"
 
@@ -24,7 +25,8 @@ enum class Outcome {
 
 struct WriteReply {
   Outcome outcome = Outcome::kAmbiguous;
-  kv::Result result;  // Set only for kOk.
+  kv::Result result;                               // Set only for kOk.
+  group::Failure failure = group::Failure::kNone;  // Set if the node's group failed the request.
 };
 
 struct ReadReply {
@@ -32,6 +34,7 @@ struct ReadReply {
   kv::RangeResponse response;          // Set only if `outcome` is kOk and `error` is kNone.
   kv::Revision revision = 0;           // Revision of the store that served the read.
   kv::Error error = kv::Error::kNone;  // Set for a compacted or future revision.
+  group::Failure failure = group::Failure::kNone;  // Set if the node's group failed the request.
 };
 
 struct WriteOperation {

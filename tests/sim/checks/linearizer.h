@@ -23,6 +23,7 @@ enum class SearchOutcome {
   kNotLinearizable,
   kStepLimitReached,  // The search was inconclusive.
   kHistoryTooLong,    // The history exceeds max_operations and was not searched.
+  kNotStarted,        // The run failed earlier, or used features that the search does not model.
 };
 
 struct SearchLimits {

@@ -67,6 +67,7 @@ class WitnessChecker {
  private:
   void ReportViolation(const Operation& operation, const std::string& description) {
     if (!violation_.empty()) return;
+    violating_operation_ = &operation;
     violation_ = Concat(description, " (client ", operation.client, " at node ", operation.node,
                         ", sent at ", absl::FormatDuration(operation.send_time), ", completed at ",
                         absl::FormatDuration(operation.completion_time), ")");
@@ -133,8 +134,11 @@ class WitnessChecker {
     if (model_.compact_revision() != previous_compact_revision)
       compactions_.push_back({position, model_.compact_revision()});
     first_position_by_revision_.emplace(result.revision, position + 1);
-    if (!applied_writes_.insert({write.command, position}).second)
+    if (!applied_writes_.insert({write.command, position}).second) {
+      // Report the cause instead of its symptom, the differing result of the first execution.
+      if (violating_operation_ == &operation) violation_.clear();
       ReportViolation(operation, "W1: a write was applied twice");
+    }
     if (write.reply.outcome == Outcome::kRejected)
       ReportViolation(operation, "W1: a rejected write was applied");
     if (write.reply.outcome == Outcome::kOk && !IsRejectedAsTooOld(write) &&
@@ -262,6 +266,7 @@ class WitnessChecker {
   const History& history_;
   kv::ReferenceModel model_;
   std::string violation_;
+  const Operation* violating_operation_ = nullptr;
   std::map<paxos::CommandId, const Operation*> writes_;
   std::map<paxos::CommandId, Position> applied_writes_;
   std::set<const Operation*> too_old_writes_;  // Writes that got kRequestIdTooOld at least once.

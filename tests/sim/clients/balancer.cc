@@ -58,7 +58,7 @@ balancer::NodeView ViewOf(const Node& node) {
 }  // namespace
 
 Balancer::VolatileState::VolatileState(uint64_t seed, const balancer::DesiredState& desired)
-    : view(view_updater.Update(desired, observed, absl::ZeroDuration())), router(view, seed) {}
+    : context(view_updater.Update(desired, observed, absl::ZeroDuration()), seed, {}) {}
 
 Balancer::Balancer(World& world, const Deps& deps, BalancerOptions options, Random random)
     : world_(world),
@@ -86,11 +86,8 @@ void Balancer::Crash() {
   if (!volatile_state_->calls.empty())
     world_.coverage.Hit(CoveragePoint::kBalancerCrashedWithCalls);
   process_.Kill();
-  const std::unique_ptr<VolatileState> crashed_state = std::move(volatile_state_);
-  for (const auto& [operation_index, call] : crashed_state->calls) {
-    if (operation_index == kOpenSessionCall) continue;
-    call.done(EmptyReply(history_[operation_index], Outcome::kAmbiguous));
-  }
+  AbortCalls();
+  volatile_state_.reset();
 }
 
 void Balancer::Stall(NodeId node, absl::Duration duration) {
@@ -139,28 +136,32 @@ void Balancer::Tick() {
     if (nodes_[i]->running()) state.last_alive_times[i] = now;
   }
   UpdateMonitors();
-  FailDisconnectedAttempts();
+  CloseBrokenStreams();
+  if (IsInjected(Bug::kKeepDeadBackends)) {
+    for (const balancer::Backend& backend : state.context.view->backends)
+      backend.stats->consecutive_failures = 0;
+  }
   const bool has_bug = options_.bug != Bug::kNone;
   const balancer::ObservedBackends buggy_observations =
       has_bug ? ObservationsWithBug() : balancer::ObservedBackends();
   auto view =
       state.view_updater.Update(desired_, has_bug ? buggy_observations : state.observed, now);
-  const bool view_changed = view->version != state.view->version;
-  if (view_changed) state.router.SetView(view);
-  state.view = std::move(view);
+  const bool view_changed = view->version != state.context.view->version;
+  if (view_changed) state.context.router.SetView(view);
+  state.context.view = std::move(view);
   CheckLeader();
   if (!view_changed) return;
   world_.Record(NodeId(), "balancer-view",
-                {{"version", state.view->version},
+                {{"version", state.context.view->version},
                  {"leader", state.view_updater.cluster().leader_id()},
-                 {"round", state.view->leader_ballot_round}});
-  for (const balancer::Backend& backend : state.view->backends) {
+                 {"round", state.context.view->leader_ballot_round}});
+  for (const balancer::Backend& backend : state.context.view->backends) {
     if (backend.state == balancer::BackendState::kEjected) {
       world_.coverage.Hit(CoveragePoint::kBackendEjected);
     }
   }
   TrackLeaderDisagreement();
-  ReconsiderCalls();
+  NotifyCallsOfView();
 }
 
 // Returns a copy of the observed backend state, altered to simulate the injected bug.
@@ -284,6 +285,11 @@ void Balancer::PublishView(const std::string& address, uint64_t stream_id) {
 void Balancer::OnView(const std::string& address, uint64_t stream_id, balancer::NodeView view) {
   const auto found = volatile_state_->monitors.find(address);
   if (found == volatile_state_->monitors.end() || found->second.stream_id != stream_id) return;
+  if (!nodes_[NodeIndexOf(address)]->running() &&
+      world_.loop.now() - volatile_state_->last_alive_times[NodeIndexOf(address)] >
+          absl::Seconds(1)) {
+    world_.coverage.Hit(CoveragePoint::kLateViewOfDeadNode);
+  }
   volatile_state_->last_alive_times[NodeIndexOf(address)] = world_.loop.now();
   BackendMonitor& monitor = found->second;
   monitor.last_activity_time = world_.loop.now();

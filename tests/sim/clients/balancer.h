@@ -1,14 +1,14 @@
-// A simulated balancer. It runs the production code of the control plane, the router, the retry
-// policy, and the session pool. Streams and sockets are replaced by messages in virtual time. Each
-// node periodically sends the balancer its "view" of the cluster, which includes the members and
-// the leader.
+// A simulated balancer. It runs the production code of the control plane, the router, the call
+// state machine, and the session pool. Streams and sockets are replaced by messages in virtual
+// time. Each node periodically sends the balancer its "view" of the cluster, which includes the
+// members and the leader.
 //
 // Messages between the balancer and a node stay in order, as over TCP. If a connection stalls, its
 // messages arrive when the stall ends. The balancer has no persistent state and restarts with only
 // its seed addresses. The simulator checks these rules:
 //   B1. The balancer takes the leader from the view with the highest ballot so far.
 //   B2. The balancer sends no calls to a node that has been down for longer than the idle timeout.
-//   B3. The call that opens a session is retried until it succeeds or is canceled.
+//   B3. The call that opens a session is retried until a node responds or the call is canceled.
 #ifndef SYNOD_TESTS_SIM_CLIENTS_BALANCER_H_
 #define SYNOD_TESTS_SIM_CLIENTS_BALANCER_H_
 
@@ -17,14 +17,14 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <utility>
 #include <vector>
 
 #include "balancer/control/core/view_updater.h"
+#include "balancer/failover/call_state_machine.h"
 #include "balancer/failover/session_pool.h"
-#include "balancer/policies/retry.h"
-#include "balancer/policies/router.h"
 #include "common/base/random.h"
 #include "tests/sim/clients/deliver.h"
 #include "tests/sim/node/bug.h"
@@ -41,6 +41,13 @@ struct BalancerOptions {
   absl::Duration max_wait;    // See RetryRules. If zero, calls neither wait nor move.
   bool use_sessions = false;  // Applies to writes without a request ID. Requires a `max_wait`.
   Bug bug = Bug::kNone;
+};
+
+// What a client sends to a balancer besides the operation.
+struct CallMetadata {
+  absl::Duration timeout = absl::InfiniteDuration();
+  // Nodes reject the attempts that arrive at this time or later.
+  MonotonicTime token_expiry = MonotonicTime::InfiniteFuture();
 };
 
 class Balancer {
@@ -76,7 +83,7 @@ class Balancer {
 
   // Starts a call for the operation at `operation_index` in the history. `done` runs exactly once
   // unless the call is canceled. Requires running().
-  void StartCall(size_t operation_index, ReplyCallback done);
+  void StartCall(size_t operation_index, ReplyCallback done, const CallMetadata& metadata = {});
   // Cancels a call whose client has timed out.
   void Cancel(size_t operation_index);
 
@@ -102,34 +109,7 @@ class Balancer {
     balancer::LeaderBallot ballot;  // Ballot and leader from the last view received.
     uint64_t leader = 0;
   };
-  struct PendingCall {
-    enum class State { kAwaitingSession, kWaiting, kSent };
-
-    ReplyCallback done;  // Null for kOpenSessionCall.
-    absl::string_view path;
-    balancer::RetryState retry;
-    std::optional<balancer::SessionPool::Slot> slot;
-    State state = State::kWaiting;
-    // Changes with every attempt and every wait, which invalidates earlier replies and timers.
-    uint64_t attempt_id = 0;
-    // State of the current attempt.
-    int64_t secret = 0;  // Set only for kOpenSessionCall.
-    absl::Duration start_time;
-    balancer::Route route;
-    balancer::ActiveCall active_call;
-    size_t node_index = 0;                   // Index into nodes_.
-    uint64_t node_boot_id = 0;               // Zero if the node was not accepting connections.
-    bool is_routed_to_stale_leader = false;  // Set only for writes.
-  };
-  // An attempt on its way to a node. It may outlive its call.
-  struct Request {
-    size_t operation_index = 0;
-    uint64_t attempt_id = 0;
-    size_t node_index = 0;
-    uint64_t node_boot_id = 0;
-    int64_t secret = 0;
-    std::optional<kv::SessionWrite> session = std::nullopt;
-  };
+  class Call;
   // State that is lost when the process dies.
   struct VolatileState {
     explicit VolatileState(uint64_t seed, const balancer::DesiredState& desired);
@@ -137,11 +117,10 @@ class Balancer {
     balancer::ViewUpdater view_updater{/*generic=*/false};
     balancer::ObservedBackends observed;
     std::map<std::string, BackendMonitor> monitors;  // Keyed by address.
-    std::shared_ptr<const balancer::View> view;
-    balancer::Router router;
-    balancer::RetryBudget retry_budget;
+    balancer::CallContext context;
     balancer::SessionPool sessions;
-    std::map<size_t, PendingCall> calls;  // Keyed by index into the history.
+    std::set<size_t> calls_awaiting_session;
+    std::map<size_t, std::shared_ptr<Call>> calls;  // Keyed by index into the history.
     // For each node, the last time that it was running or that one of its views arrived.
     std::vector<absl::Duration> last_alive_times;
     balancer::LeaderBallot highest_ballot;  // Highest ballot in any view, for checking B1.
@@ -164,24 +143,12 @@ class Balancer {
   size_t NodeIndexOf(const std::string& address) const;
 
   // Data plane (balancer_calls.cc).
-  void StartAttempt(size_t operation_index);
-  void OnRequestArrived(const Request& request);
-  void OnReply(size_t operation_index, uint64_t attempt_id, Reply&& reply);
-  void OnAttemptFailed(size_t operation_index, uint64_t attempt_id, bool unprocessed);
-  void Proceed(size_t operation_index, balancer::RetryState::Verdict verdict);
-  void Wait(size_t operation_index, PendingCall::State state, absl::Duration delay);
-  void ReconsiderCalls();  // Called when the view changes.
-  void FailCall(size_t operation_index);
-  void FailDisconnectedAttempts();
-  void CheckBackendRecentlyAlive(const PendingCall& call);
-  PendingCall* FindCall(size_t operation_index, uint64_t attempt_id);
-  void CompleteCall(size_t operation_index, Reply&& reply);
-
-  // Sessions (balancer_sessions.cc).
   void AcquireSessionSlot(size_t operation_index);
-  void OnSessionOpened(const WriteReply& reply);
-  void OnSessionExpired(size_t operation_index);
-  std::vector<size_t> CallsAwaitingSession() const;
+  void OnSessionOpened(const WriteReply& reply, int64_t secret);
+  void NotifyCallsOfView();
+  void CloseBrokenStreams();
+  void AbortCalls();
+  void CheckBackendRecentlyAlive(size_t node_index);
 
   World& world_;
   const std::vector<std::unique_ptr<Node>>& nodes_;
@@ -193,7 +160,6 @@ class Balancer {
   Process process_;
   std::vector<Link> links_;  // One link per node.
   uint64_t next_stream_id_ = 1;
-  uint64_t next_attempt_id_ = 1;
   std::unique_ptr<VolatileState> volatile_state_;
 };
 

@@ -1,268 +1,360 @@
-// The data plane of the simulated balancer. Its production counterpart is
-// balancer/proxy/backend_call.cc.
+// Connects the production CallStateMachine to simulated clients and nodes. This file makes no
+// decisions about retries. The injected bugs alter only the state machine's inputs and outputs.
 #include <algorithm>
+#include <functional>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
 #include "balancer/control/backend_monitor.h"
+#include "balancer/failover/call_result.h"
+#include "common/etcd/metadata.h"
 #include "common/etcd/methods.h"
+#include "common/etcd/outcome.h"
+#include "common/grpc/grpc_headers.h"
+#include "services/api/core/error_table.h"
 #include "tests/sim/clients/balancer.h"
 #include "tests/sim/world/format.h"
 
 namespace synod::sim {
 namespace {
 
-using FailureKind = balancer::FailedAttempt::Kind;
-using RetryVerdict = balancer::RetryState::Verdict;
-
-absl::string_view PathOf(const Operation& operation) {
+etcd::Method MethodOf(const Operation& operation) {
   const auto* write = std::get_if<WriteOperation>(&operation.body);
-  if (write == nullptr) return "/etcdserverpb.KV/Range";
-  if (std::holds_alternative<kv::PutRequest>(write->request)) return "/etcdserverpb.KV/Put";
-  if (std::holds_alternative<kv::TxnRequest>(write->request)) return "/etcdserverpb.KV/Txn";
-  if (std::holds_alternative<kv::CompactRequest>(write->request)) return "/etcdserverpb.KV/Compact";
-  return "/etcdserverpb.KV/DeleteRange";
+  if (write == nullptr) return etcd::Method::kRange;
+  if (std::holds_alternative<kv::PutRequest>(write->request)) return etcd::Method::kPut;
+  if (std::holds_alternative<kv::TxnRequest>(write->request)) return etcd::Method::kTxn;
+  if (std::holds_alternative<kv::CompactRequest>(write->request)) return etcd::Method::kCompact;
+  return etcd::Method::kDeleteRange;
 }
 
-bool HasRequestId(const Operation& operation) {
-  const auto* write = std::get_if<WriteOperation>(&operation.body);
-  return write != nullptr && !write->request_id.empty();
+// Returns the status that a node's API layer sends for `reply`.
+absl::Status StatusOfReply(const Reply& reply, bool is_in_session) {
+  const group::Failure failure = std::visit([](const auto& r) { return r.failure; }, reply);
+  if (failure != group::Failure::kNone) return api::ToStatus(failure);
+  if (OutcomeOf(reply) == Outcome::kRejected) {
+    return etcd::WithOutcome(absl::UnavailableError("the node is behind"), etcd::Reason::kLagging,
+                             etcd::Execution::kNotExecuted);
+  }
+  if (const auto* read = std::get_if<ReadReply>(&reply)) return api::ToStatus(read->error);
+  const kv::Error error = std::get<WriteReply>(reply).result.error;
+  return is_in_session ? api::SessionWriteError(error) : api::ToStatus(error);
 }
 
 }  // namespace
 
-void Balancer::StartCall(size_t operation_index, ReplyCallback done) {
-  PendingCall& call = volatile_state_->calls[operation_index];
-  call.done = std::move(done);
+// One call. It takes the place of the proxy's BackendCall and of that call's owner.
+class Balancer::Call final : private balancer::CallStateMachine::Owner,
+                             public balancer::CallStateMachine,
+                             public std::enable_shared_from_this<Call> {
+ public:
+  // `done` is null if `operation_index` is kOpenSessionCall.
+  Call(Balancer& host, size_t operation_index, etcd::Method method, const CallMetadata& metadata,
+       ReplyCallback done)
+      : CallStateMachine(&host.volatile_state_->context, &etcd::GetMethodInfo(method), this,
+                         host.world_.loop.now()),
+        host_(host),
+        operation_index_(operation_index),
+        metadata_(metadata),
+        done_(std::move(done)) {}
+
+  // Ends the attempt if its node has died, unless a stall hides that the connection has closed.
+  void CloseStreamIfBroken() {
+    if (!is_open() || host_.links_[node_index_].stalled_until > Now()) return;
+    if (node().running() && node().boot_id() == node_boot_id_) return;
+    if (!retry_state().rules().idempotent) Hit(CoveragePoint::kLostWriteNotRetried);
+    const uint64_t attempts = attempt_count();
+    OnClose({.connection_lost = true, .closed_by_peer = true});
+    if (!is_write() && attempt_count() > attempts) Hit(CoveragePoint::kLostReadRetried);
+  }
+
+  // Breaks the client's connection.
+  void Abort() {
+    if (done_) done_(ReplyWith(Outcome::kAmbiguous));
+  }
+
+ private:
+  // CallStateMachine implementation.
+  MonotonicTime Now() const override { return host_.world_.loop.now(); }
+
+  void StartTimer(absl::Duration delay) override {
+    host_.process_.After(
+        std::max(delay, absl::ZeroDuration()), [weak_call = weak_from_this(), id = timer_id_] {
+          const std::shared_ptr<Call> call = weak_call.lock();
+          if (call == nullptr || call->timer_id_ != id) return;
+          const CoveragePoint point =
+              call->is_open() ? CoveragePoint::kCallMoved : CoveragePoint::kCallWaited;
+          const uint64_t attempts = call->attempt_count();
+          call->OnTimer();
+          if (call->attempt_count() > attempts) call->Hit(point);
+        });
+  }
+
+  void StopTimer() override { ++timer_id_; }
+
+  void Connect() override {
+    node_index_ = host_.NodeIndexOf(route().backend->address);
+    node_boot_id_ = node().boot_id();
+    host_.CheckBackendRecentlyAlive(node_index_);
+    if (node().HasJoined()) return OnConnected();
+    CurrentStream().SendToBalancer([](Call& call) {
+      const uint64_t attempts = call.attempt_count();
+      call.OnConnectFailed(/*unreachable=*/true, "connection refused");
+      if (call.attempt_count() > attempts) call.Hit(CoveragePoint::kUnprocessedCallRetried);
+    });
+  }
+
+  bool SendRequest() override {
+    const balancer::View& view = *route().view;
+    is_routed_to_stale_leader_ = is_write() && view.leader_index &&
+                                 route().backend == &view.backends[*view.leader_index] &&
+                                 node().Status()->role != paxos::Role::kLeader;
+    if (is_routed_to_stale_leader_) Hit(CoveragePoint::kWriteRoutedToStaleLeader);
+    if (operation_index_ == kOpenSessionCall)
+      secret_ = static_cast<int64_t>(host_.random_.Next() >> 1);
+    const Request request{
+        .stream = CurrentStream(),
+        .operation_index = operation_index_,
+        .token_expiry = metadata_.token_expiry,
+        .secret = secret_,
+        .session = etcd::ParseSessionWrite(request_headers().Get(etcd::kSessionKey))};
+    Link& link = host_.links_[node_index_];
+    host_.world_.loop.After(host_.DrawDeliveryDelay(link.stalled_until, link.last_request_arrival),
+                            [request, &target = node(), boot_id = node_boot_id_] {
+                              if (!target.HasJoined() || target.boot_id() != boot_id) return;
+                              target.After(absl::ZeroDuration(),
+                                           [request, &target] { Serve(request, target); });
+                            });
+    return true;
+  }
+
+  void ReleaseStream(State, uint32_t) override { ++stream_id_; }
+
+  // Every response consists of one block of headers. Its message is passed in `reply_`.
+  void OnData(absl::string_view) override {}
+  void OnHeadersTooLarge() override {}
+  void OnResponseData(absl::string_view) override {}
+  void OnResponseEnd(HeaderList&&) override {}
+
+  // CallStateMachine::Owner implementation.
+  bool CanRetry() const override { return true; }
+  void PrepareRetry() override { has_lost_session_ = false; }
+  void RequestSessionSlot() override { host_.AcquireSessionSlot(operation_index_); }
+
+  void OnSessionExpired() override {
+    Hit(CoveragePoint::kSessionExpired);
+    has_lost_session_ = true;
+  }
+
+  // Like etcd's clients, the client takes every error except UNAVAILABLE for a rejection.
+  void OnResponseHeaders(HeaderList&& headers, bool) override {
+    if (OutcomeOf(reply_) == Outcome::kOk) return Finish(std::move(reply_));
+    FinishWithError(balancer::FindStatusCode(headers) == absl::StatusCode::kUnavailable &&
+                    balancer::FindOutcome(headers)->execution == etcd::Execution::kUnknown);
+  }
+
+  void OnBackendDone(const balancer::CallFailure*) override {
+    if (route().backend == nullptr && route().view != nullptr)
+      Hit(CoveragePoint::kNoBackendAvailable);
+    if (operation_index_ == kOpenSessionCall)
+      return host_.world_.verdict.Fail("B3: a balancer stopped trying to open a session");
+    if (has_lost_session_ && may_have_executed() && host_.IsInjected(Bug::kRenewEvictedSession))
+      return host_.StartCall(operation_index_, done_, metadata_);
+    FinishWithError(may_have_executed());
+  }
+
+  // The node's end of an attempt. It may outlive the attempt, the call and the balancer's process.
+  struct Stream {
+    // Runs `event` when it reaches the balancer, unless the attempt has ended by then.
+    void SendToBalancer(std::function<void(Call&)> event) const {
+      if (!host.running()) return;
+      Link& link = host.links_[node_index];
+      host.process_.After(host.DrawDeliveryDelay(link.stalled_until, link.last_response_arrival),
+                          [*this, event = std::move(event)] {
+                            const std::shared_ptr<Call> live_call = call.lock();
+                            if (live_call != nullptr && live_call->stream_id_ == id)
+                              event(*live_call);
+                          });
+    }
+
+    Balancer& host;
+    std::weak_ptr<Call> call;
+    size_t node_index;
+    uint64_t id;
+  };
+
+  struct Request {
+    Stream stream;
+    size_t operation_index;
+    MonotonicTime token_expiry;
+    int64_t secret;
+    std::optional<kv::SessionWrite> session;
+  };
+
+  // Takes the place of the node's API layer.
+  static void Serve(const Request& request, Node& target) {
+    Balancer& host = request.stream.host;
+    if (host.world_.loop.now() >= request.token_expiry) {
+      return request.stream.SendToBalancer([](Call& call) {
+        if (call.is_write() && call.retry_state().maybe_executed())
+          call.Hit(CoveragePoint::kTokenExpiredBetweenAttempts);
+        call.OnResponse(absl::UnauthenticatedError("invalid auth token"),
+                        call.ReplyWith(Outcome::kRejected));
+      });
+    }
+    const ReplyCallback done = [request](Reply&& reply) {
+      const absl::Status status = StatusOfReply(reply, request.session.has_value());
+      request.stream.SendToBalancer([status, reply = std::move(reply)](Call& call) mutable {
+        call.OnResponse(status, std::move(reply));
+      });
+    };
+    if (request.operation_index == kOpenSessionCall) {
+      target.Write({kv::OpenSessionRequest{request.secret}, {}}, done);
+    } else {
+      Deliver(target, host.history_, request.operation_index, done, request.session);
+    }
+  }
+
+  void OnResponse(const absl::Status& status, Reply reply) {
+    reply_ = std::move(reply);
+    HeaderList headers;
+    headers.Add("grpc-status", absl::StrCat(status.raw_code()));
+    if (!status.ok()) {
+      etcd::Outcome outcome = etcd::OutcomeOf(status);
+      if (outcome.is_stored && retry_state().maybe_executed())
+        Hit(CoveragePoint::kStoredErrorReturned);
+      if (absl::IsUnauthenticated(status) && host_.IsInjected(Bug::kForwardRejectedRetry))
+        outcome.is_stored = true;
+      headers.Add(etcd::kOutcomeKey, etcd::FormatOutcome(outcome));
+    } else if (is_routed_to_stale_leader_) {
+      Hit(CoveragePoint::kWriteForwardedByStaleLeader);
+    }
+    OnHeaders(std::move(headers), /*end_stream=*/true);
+  }
+
+  void FinishWithError(bool is_outcome_unknown) {
+    if (host_.IsInjected(Bug::kReportUnknownAsNotExecuted)) is_outcome_unknown = false;
+    Finish(ReplyWith(is_outcome_unknown ? Outcome::kAmbiguous : Outcome::kRejected));
+  }
+
+  // Removes the call from the balancer. Whoever delivers an event must hold a reference to the
+  // call.
+  void Finish(Reply reply) {
+    host_.volatile_state_->calls.erase(operation_index_);
+    host_.volatile_state_->calls_awaiting_session.erase(operation_index_);
+    if (done_) return done_(std::move(reply));
+    host_.OnSessionOpened(std::get<WriteReply>(reply), secret_);
+  }
+
+  Reply ReplyWith(Outcome outcome) const {
+    if (operation_index_ == kOpenSessionCall) return WriteReply{outcome, {}};
+    return EmptyReply(host_.history_[operation_index_], outcome);
+  }
+  Stream CurrentStream() { return {host_, weak_from_this(), node_index_, stream_id_}; }
+  Node& node() const { return *host_.nodes_[node_index_]; }
+  void Hit(CoveragePoint point) { host_.world_.coverage.Hit(point); }
+
+  Balancer& host_;
+  const size_t operation_index_;
+  const CallMetadata metadata_;
+  const ReplyCallback done_;
+  uint64_t timer_id_ = 0;  // Incremented to cancel the timer.
+
+  // The current attempt.
+  uint64_t stream_id_ = 0;  // Incremented to discard the events of the attempt.
+  size_t node_index_ = 0;
+  uint64_t node_boot_id_ = 0;
+  int64_t secret_ = 0;  // Set only for kOpenSessionCall.
+  bool is_routed_to_stale_leader_ = false;
+  bool has_lost_session_ = false;
+  Reply reply_;
+};
+
+void Balancer::StartCall(size_t operation_index, ReplyCallback done, const CallMetadata& metadata) {
   const Operation& operation = history_[operation_index];
-  call.path = PathOf(operation);
-  const bool is_read = std::holds_alternative<ReadOperation>(operation.body);
-  const bool needs_session = options_.use_sessions && !is_read && !HasRequestId(operation);
-  const bool is_idempotent =
-      needs_session || etcd::IsIdempotent(etcd::FindMethod(call.path), HasRequestId(operation));
-  // If calls cannot wait, writes count as suspects too, which keeps the pinned seeds unchanged.
-  call.retry = balancer::RetryState(
-      {.idempotent = is_idempotent || IsInjected(Bug::kReplayUnknownWrites),
-       .may_crash_backend = is_read || options_.max_wait == absl::ZeroDuration(),
-       .max_wait = options_.max_wait},
-      world_.loop.now());
-  needs_session ? AcquireSessionSlot(operation_index) : StartAttempt(operation_index);
+  const etcd::MethodInfo& info = etcd::GetMethodInfo(MethodOf(operation));
+  HeaderList headers;
+  headers.Add(":path", info.path);
+  if (metadata.timeout != absl::InfiniteDuration())
+    headers.Add("grpc-timeout", FormatGrpcTimeout(metadata.timeout));
+  const auto* const write = std::get_if<WriteOperation>(&operation.body);
+  if (write != nullptr && !write->request_id.empty())
+    headers.Add(etcd::kRequestIdKey, write->request_id);
+  balancer::RetryRules rules = balancer::ChooseRetryRules(&info, headers, options_.max_wait);
+  if (IsInjected(Bug::kReplayUnknownWrites)) rules.idempotent = true;
+  // Every attempt of a Lock call gets a new sequence number.
+  const etcd::Method method =
+      write != nullptr && IsInjected(Bug::kRetryUnderNewId) ? etcd::Method::kLock : info.method;
+  const auto call =
+      std::make_shared<Call>(*this, operation_index, method, metadata, std::move(done));
+  volatile_state_->calls[operation_index] = call;
+  call->Init(std::move(headers), rules);
+  call->StartInSession();
 }
 
 // The real balancer keeps opening a session that no write waits for, and relies on the node's
 // request timeout. That timeout is very long during the liveness checks, so the call ends here.
 void Balancer::Cancel(size_t operation_index) {
   if (!running()) return;
-  volatile_state_->calls.erase(operation_index);
-  if (CallsAwaitingSession().empty()) volatile_state_->calls.erase(kOpenSessionCall);
-}
-
-Balancer::PendingCall* Balancer::FindCall(size_t operation_index, uint64_t attempt_id) {
-  const auto found = volatile_state_->calls.find(operation_index);
-  if (found == volatile_state_->calls.end() || found->second.attempt_id != attempt_id)
-    return nullptr;
-  return &found->second;
-}
-
-void Balancer::CompleteCall(size_t operation_index, Reply&& reply) {
-  if (operation_index == kOpenSessionCall) return OnSessionOpened(std::get<WriteReply>(reply));
-  auto call = volatile_state_->calls.extract(operation_index);
-  call.mapped().done(std::move(reply));
-}
-
-void Balancer::FailCall(size_t operation_index) {
-  if (operation_index == kOpenSessionCall) return OnSessionOpened(WriteReply());
-  const bool is_outcome_unknown =
-      volatile_state_->calls.at(operation_index).retry.maybe_executed() &&
-      !IsInjected(Bug::kReportUnknownAsNotExecuted);
-  CompleteCall(operation_index,
-               EmptyReply(history_[operation_index],
-                          is_outcome_unknown ? Outcome::kAmbiguous : Outcome::kRejected));
-}
-
-void Balancer::StartAttempt(size_t operation_index) {
   VolatileState& state = *volatile_state_;
-  PendingCall& call = state.calls.at(operation_index);
-  const absl::Duration now = world_.loop.now();
-  call.attempt_id = next_attempt_id_++;
-  call.start_time = now;
-  call.route = call.retry.Pick(state.router, call.path, now);
-  if (call.route.backend == nullptr) {
-    world_.coverage.Hit(CoveragePoint::kNoBackendAvailable);
-    return Proceed(operation_index,
-                   call.retry.CanWait(now) ? RetryVerdict::kWait : RetryVerdict::kFail);
-  }
-  call.state = PendingCall::State::kSent;
-  call.active_call = balancer::ActiveCall(call.route.backend->stats, call.route.method_class, now);
-  call.node_index = NodeIndexOf(call.route.backend->address);
-  CheckBackendRecentlyAlive(call);
-  Node& node = *nodes_[call.node_index];
-  const balancer::View& view = *call.route.view;
-  const bool is_routed_to_leader =
-      view.leader_index && call.route.backend == &view.backends[*view.leader_index];
-  call.is_routed_to_stale_leader = call.route.method_class == balancer::MethodClass::kWrite &&
-                                   is_routed_to_leader && node.HasJoined() &&
-                                   node.Status()->role != paxos::Role::kLeader;
-  if (call.is_routed_to_stale_leader) world_.coverage.Hit(CoveragePoint::kWriteRoutedToStaleLeader);
-  call.node_boot_id = node.HasJoined() ? node.boot_id() : 0;
-  if (operation_index == kOpenSessionCall) call.secret = static_cast<int64_t>(random_.Next() >> 1);
-  if (call.slot && IsInjected(Bug::kRetryUnderNewId)) call.slot->Supersede();
-  const Request request{.operation_index = operation_index,
-                        .attempt_id = call.attempt_id,
-                        .node_index = call.node_index,
-                        .node_boot_id = call.node_boot_id,
-                        .secret = call.secret,
-                        .session = call.slot ? std::optional(call.slot->Id()) : std::nullopt};
-  Link& link = links_[call.node_index];
-  world_.loop.After(DrawDeliveryDelay(link.stalled_until, link.last_request_arrival),
-                    [this, request] { OnRequestArrived(request); });
+  state.calls.erase(operation_index);
+  state.calls_awaiting_session.erase(operation_index);
+  if (state.calls_awaiting_session.empty()) state.calls.erase(kOpenSessionCall);
 }
 
-void Balancer::Proceed(size_t operation_index, RetryVerdict verdict) {
-  if (verdict == RetryVerdict::kRetry) return StartAttempt(operation_index);
-  if (verdict != RetryVerdict::kWait) return FailCall(operation_index);
-  world_.coverage.Hit(CoveragePoint::kCallWaited);
-  Wait(operation_index, PendingCall::State::kWaiting,
-       volatile_state_->calls.at(operation_index).retry.NextWait(world_.loop.now()));
+// Takes the place of the proxy's SessionBroker. All simulated clients are the same user.
+void Balancer::AcquireSessionSlot(size_t operation_index) {
+  VolatileState& state = *volatile_state_;
+  if (auto slot = state.sessions.Acquire(); slot || !options_.use_sessions)
+    return state.calls.at(operation_index)->OnSessionSlot(std::move(slot));
+  state.calls_awaiting_session.insert(operation_index);
+  if (state.calls.contains(kOpenSessionCall)) return;
+  const auto call = std::make_shared<Call>(*this, kOpenSessionCall, etcd::Method::kOpenSession,
+                                           CallMetadata(), nullptr);
+  state.calls[kOpenSessionCall] = call;
+  HeaderList headers;
+  headers.Add(":path", etcd::GetMethodInfo(etcd::Method::kOpenSession).path);
+  call->Init(
+      std::move(headers),
+      {.idempotent = true, .may_crash_backend = false, .max_wait = absl::InfiniteDuration()});
+  call->Start();
 }
 
-// After `delay`, starts the next attempt or fails the call, unless the call has moved on by then.
-void Balancer::Wait(size_t operation_index, PendingCall::State state, absl::Duration delay) {
-  PendingCall& call = volatile_state_->calls.at(operation_index);
-  call.state = state;
-  call.attempt_id = next_attempt_id_++;
-  process_.After(delay, [this, operation_index, attempt_id = call.attempt_id] {
-    const PendingCall* const waiting_call = FindCall(operation_index, attempt_id);
-    if (waiting_call == nullptr) return;
-    const bool should_retry = waiting_call->state == PendingCall::State::kWaiting &&
-                              waiting_call->retry.CanWait(world_.loop.now());
-    should_retry ? StartAttempt(operation_index) : FailCall(operation_index);
-  });
-}
-
-void Balancer::ReconsiderCalls() {
-  std::vector<size_t> moved_calls;
-  for (auto& [operation_index, call] : volatile_state_->calls) {
-    const bool is_sent = call.node_boot_id != 0;
-    if (call.state == PendingCall::State::kWaiting) {
-      call.retry.OnViewChanged();
-      Wait(operation_index, call.state, absl::ZeroDuration());
-    } else if (call.state == PendingCall::State::kSent &&
-               call.retry.ShouldMove(call.route, *volatile_state_->view, is_sent)) {
-      world_.coverage.Hit(CoveragePoint::kCallMoved);
-      call.retry.OnMoved(call.route, is_sent);
-      call.active_call.Finish(balancer::CallResult::kCancelled, world_.loop.now());
-      moved_calls.push_back(operation_index);
+void Balancer::OnSessionOpened(const WriteReply& reply, int64_t secret) {
+  VolatileState& state = *volatile_state_;
+  const auto* const response = std::get_if<kv::OpenSessionResponse>(&reply.result.response);
+  if (response != nullptr) state.sessions.AddSession(response->id, secret);
+  for (const size_t operation_index : std::exchange(state.calls_awaiting_session, {})) {
+    const std::shared_ptr<Call> call = state.calls.at(operation_index);
+    if (response != nullptr) {
+      AcquireSessionSlot(operation_index);
+    } else {
+      call->OnSessionSlot(std::nullopt);
     }
   }
-  for (const size_t operation_index : moved_calls) StartAttempt(operation_index);
+}
+
+void Balancer::NotifyCallsOfView() {
+  for (const auto& [operation_index, call] : volatile_state_->calls) call->OnViewChanged();
+}
+
+void Balancer::CloseBrokenStreams() {
+  const auto calls = volatile_state_->calls;  // A call that fails removes itself from the original.
+  for (const auto& [operation_index, call] : calls) call->CloseStreamIfBroken();
+}
+
+void Balancer::AbortCalls() {
+  for (const auto& [operation_index, call] : volatile_state_->calls) call->Abort();
 }
 
 // Checks rule B2: a balancer must not send calls to a node that has been down for a long time
 // (docs/protocol.md, "Failure detection in the balancer"). A dead node can briefly look alive,
 // because a cluster view that it sent earlier may still arrive. Downtime is therefore measured from
 // the node's death or from the arrival of its last view, whichever is later.
-void Balancer::CheckBackendRecentlyAlive(const PendingCall& call) {
-  const absl::Duration downtime =
-      world_.loop.now() - volatile_state_->last_alive_times[call.node_index];
+void Balancer::CheckBackendRecentlyAlive(size_t node_index) {
+  const absl::Duration downtime = world_.loop.now() - volatile_state_->last_alive_times[node_index];
   if (downtime > balancer::BackendMonitorOptions().idle_timeout + kTickInterval) {
-    world_.verdict.Fail(Concat("B2: a balancer sent a call to node ", call.node_index + 1,
+    world_.verdict.Fail(Concat("B2: a balancer sent a call to node ", node_index + 1,
                                ", which has been down for ", absl::FormatDuration(downtime)));
-  }
-}
-
-// Simulates the node's side of a call. The request is dropped if the node has restarted since the
-// request was sent. The balancer detects the loss in FailDisconnectedAttempts().
-void Balancer::OnRequestArrived(const Request& request) {
-  Node& node = *nodes_[request.node_index];
-  const auto respond = [this, node_index = request.node_index](EventLoop::Action action) {
-    if (!running()) return;
-    process_.After(DrawDeliveryDelay(links_[node_index].stalled_until,
-                                     links_[node_index].last_response_arrival),
-                   std::move(action));
-  };
-  if (request.node_boot_id == 0) {  // The node refuses the connection.
-    respond([this, request] {
-      OnAttemptFailed(request.operation_index, request.attempt_id, /*unprocessed=*/true);
-    });
-    return;
-  }
-  if (!node.HasJoined() || node.boot_id() != request.node_boot_id) return;
-  const ReplyCallback done = [this, request, respond](Reply&& reply) {
-    respond([this, request, reply = std::move(reply)]() mutable {
-      OnReply(request.operation_index, request.attempt_id, std::move(reply));
-    });
-  };
-  node.After(absl::ZeroDuration(), [this, &node, request, done] {
-    if (request.operation_index == kOpenSessionCall) {
-      node.Write({kv::OpenSessionRequest{request.secret}, {}}, done);
-    } else {
-      Deliver(node, history_, request.operation_index, done, request.session);
-    }
-  });
-}
-
-void Balancer::OnReply(size_t operation_index, uint64_t attempt_id, Reply&& reply) {
-  PendingCall* const call = FindCall(operation_index, attempt_id);
-  if (call == nullptr) return;
-  const bool succeeded = OutcomeOf(reply) == Outcome::kOk;
-  if (succeeded) volatile_state_->retry_budget.OnSuccess();
-  if (succeeded && call->is_routed_to_stale_leader)
-    world_.coverage.Hit(CoveragePoint::kWriteForwardedByStaleLeader);
-  call->active_call.Finish(
-      succeeded ? balancer::CallResult::kCompleted : balancer::CallResult::kFailed,
-      world_.loop.now());
-  if (succeeded && call->slot &&
-      std::get<WriteReply>(reply).result.error == kv::Error::kSessionNotFound) {
-    return OnSessionExpired(operation_index);
-  }
-  if (succeeded) return CompleteCall(operation_index, std::move(reply));
-  // Treat every failure as the node's fault. The simulated balancer therefore retries more often
-  // than the real one. Most rejections mean that there is no leader, so the call waits if it can.
-  const bool is_rejected = OutcomeOf(reply) == Outcome::kRejected;
-  const absl::Duration now = world_.loop.now();
-  balancer::FailedAttempt failed_attempt{.kind = is_rejected ? FailureKind::kNotExecuted
-                                                             : FailureKind::kUnknown};
-  if (is_rejected && call->retry.CanWait(now))
-    failed_attempt.remedy = balancer::FailedAttempt::Remedy::kWait;
-  Proceed(operation_index,
-          call->retry.OnFailure(failed_attempt, call->route, volatile_state_->retry_budget, now));
-}
-
-void Balancer::OnAttemptFailed(size_t operation_index, uint64_t attempt_id, bool unprocessed) {
-  PendingCall* const call = FindCall(operation_index, attempt_id);
-  if (call == nullptr) return;
-  const bool counts_as_failure = !IsInjected(Bug::kKeepDeadBackends);
-  call->active_call.Finish(
-      counts_as_failure ? balancer::CallResult::kFailed : balancer::CallResult::kCompleted,
-      world_.loop.now());
-  const balancer::FailedAttempt failed_attempt{
-      .kind = unprocessed ? FailureKind::kUnprocessed : FailureKind::kConnectionLost,
-      .time_until_close =
-          unprocessed ? absl::ZeroDuration() : world_.loop.now() - call->start_time};
-  const RetryVerdict verdict = call->retry.OnFailure(
-      failed_attempt, call->route, volatile_state_->retry_budget, world_.loop.now());
-  if (verdict == RetryVerdict::kRetry) {
-    world_.coverage.Hit(unprocessed ? CoveragePoint::kUnprocessedCallRetried
-                                    : CoveragePoint::kLostReadRetried);
-  } else if (!unprocessed && !call->retry.rules().idempotent) {
-    world_.coverage.Hit(CoveragePoint::kLostWriteNotRetried);
-  }
-  Proceed(operation_index, verdict);
-}
-
-// Marks an attempt as failed if its connection broke because the node died.
-void Balancer::FailDisconnectedAttempts() {
-  std::vector<std::pair<size_t, uint64_t>> disconnected_attempts;
-  for (const auto& [operation_index, call] : volatile_state_->calls) {
-    if (call.state != PendingCall::State::kSent) continue;
-    const Node& node = *nodes_[call.node_index];
-    const bool connected = node.running() && node.boot_id() == call.node_boot_id;
-    const bool stalled = links_[call.node_index].stalled_until > world_.loop.now();
-    if (call.node_boot_id != 0 && !connected && !stalled)
-      disconnected_attempts.emplace_back(operation_index, call.attempt_id);
-  }
-  for (const auto& [operation_index, attempt_id] : disconnected_attempts) {
-    OnAttemptFailed(operation_index, attempt_id, /*unprocessed=*/false);
   }
 }
 

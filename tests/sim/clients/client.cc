@@ -87,7 +87,8 @@ void Client::Send(size_t index) {
 void Client::SendToBalancer(size_t index, ReplyCallback done) {
   Balancer& balancer = *balancers_[balancer_index_];
   if (balancer.running()) {
-    balancer.StartCall(index, std::move(done));
+    if (token_expiry_ <= world_.loop.now()) token_expiry_ = world_.loop.now() + options_.token_ttl;
+    balancer.StartCall(index, std::move(done), {options_.request_timeout, token_expiry_});
   } else {
     done(EmptyReply(history_[index], Outcome::kRejected));
   }
@@ -113,7 +114,8 @@ void Client::OnReply(size_t index, Reply reply) {
   const bool succeeded = OutcomeOf(reply) == Outcome::kOk;
   if (auto* const write = std::get_if<WriteReply>(&reply)) {
     // Even if the last attempt was rejected, an earlier attempt may have executed.
-    if (num_retries_ > 0 && write->outcome == Outcome::kRejected)
+    const bool has_request_id = !std::get<WriteOperation>(history_[index].body).request_id.empty();
+    if (has_request_id && num_retries_ > 0 && write->outcome == Outcome::kRejected)
       write->outcome = Outcome::kAmbiguous;
     if (succeeded) max_write_revision_ = std::max(max_write_revision_, write->result.revision);
     if (succeeded) max_seen_revision_ = std::max(max_seen_revision_, write->result.revision);
@@ -127,11 +129,11 @@ void Client::OnReply(size_t index, Reply reply) {
   }
 }
 
-bool Client::TryRetry() {
+bool Client::TryRetry(Outcome outcome) {
   const auto* const write = std::get_if<WriteOperation>(&history_[current_index_].body);
-  if (!active_ || write == nullptr || write->request_id.empty() || num_retries_ == kMaxRetries) {
+  if (!active_ || write == nullptr || num_retries_ == kMaxRetries) return false;
+  if (write->request_id.empty() && (outcome != Outcome::kRejected || balancers_.empty()))
     return false;
-  }
   ++num_retries_;
   node_index_ = random_.Below(nodes_.size());
   history_[current_index_].node = nodes_[node_index_]->id();
@@ -146,7 +148,7 @@ bool Client::TryRetry() {
 
 bool Client::TryComplete(size_t index, Outcome outcome) {
   if (!awaiting_reply_ || index != current_index_) return false;
-  if (outcome != Outcome::kOk && TryRetry()) return false;
+  if (outcome != Outcome::kOk && TryRetry(outcome)) return false;
   awaiting_reply_ = false;
   world_.Record(
       history_[index].node, "response",

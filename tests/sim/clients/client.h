@@ -30,6 +30,8 @@ struct ClientOptions {
   uint64_t max_operations = 0;   // Zero means unlimited.
   bool monotonic_reads = false;  // Reads must not go back to an earlier revision.
   bool retry_writes = false;     // Attaches request IDs to writes and retries them.
+  // Lifetime of the auth token. Only calls through a balancer carry a token.
+  absl::Duration token_ttl = absl::InfiniteDuration();
 };
 
 class Client {
@@ -59,9 +61,9 @@ class Client {
   void OnReply(size_t index, Reply reply);
   // Times out the current operation once its deadline has passed.
   void CheckDeadline();
-  // Resends the current operation. Returns false if it cannot be retried, for example because it
-  // has no request ID.
-  bool TryRetry();
+  // Resends the current operation, which failed with `outcome`, or returns false. A write is resent
+  // if it has a request ID, or if a balancer has reported that it was not executed.
+  bool TryRetry(Outcome outcome);
   // Marks the operation at `index` in the history as complete. Returns false if the operation has
   // already completed or is being retried.
   bool TryComplete(size_t index, Outcome outcome);
@@ -87,6 +89,7 @@ class Client {
   bool is_timer_pending_ = false;  // All operations share one deadline timer.
   size_t node_index_ = 0;          // Node to send to if there are no balancers.
   size_t balancer_index_ = 0;      // Balancer to send to.
+  MonotonicTime token_expiry_;
   uint64_t num_generated_values_ = 0;
   uint64_t num_started_ = 0;
   uint64_t num_succeeded_ = 0;

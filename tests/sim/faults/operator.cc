@@ -74,6 +74,7 @@ void Operator::AddMember(Random random) {
   if (last_spare >= nodes_.size()) return;
 
   std::vector<paxos::ConfigMember> members = leader->Status()->configuration->members();
+  if (first_spare > members.size()) world_.coverage.Hit(CoveragePoint::kFormerMemberNotReused);
   std::vector<NodeId> contacts;
   for (const paxos::ConfigMember& member : members) contacts.push_back(member.id);
   for (size_t i = first_spare; i <= last_spare; ++i) {

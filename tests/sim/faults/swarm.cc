@@ -2,18 +2,12 @@
 
 #include <algorithm>
 #include <array>
-#include <limits>
 
 #include "balancer/policies/policy.h"
 #include "tests/sim/world/format.h"
 
 namespace synod::sim {
 namespace {
-
-// Seeds up to kMaxPinnedSeed must always produce the same runs, because tests rely on them. These
-// seeds therefore never enable applier stalls (pauses of the thread that applies the log), leases,
-// request IDs, or sessions. A few higher seeds are also used in regression tests.
-constexpr uint64_t kMaxPinnedSeed = 10'000;
 
 template <class T, size_t N>
 T OneOf(Random& random, const std::array<T, N>& choices) {
@@ -161,8 +155,6 @@ RunOptions DrawRunOptions(Random random) {
 }
 
 void MaybeAddBalancers(uint64_t seed, RunOptions& options) {
-  // This salt is chosen so that the regression seeds in CMakeLists.txt produce runs without
-  // balancers.
   constexpr uint64_t kSalt = 0x4700000;
   Random random(seed ^ kSalt);
   if (!random.Chance(0.4)) return;
@@ -189,7 +181,7 @@ void MaybeAddBalancers(uint64_t seed, RunOptions& options) {
 void MaybeAddApplierStalls(uint64_t seed, RunOptions& options) {
   constexpr uint64_t kSalt = 0x57a11;
   Random random(seed ^ kSalt);
-  if (seed <= kMaxPinnedSeed || !random.Chance(0.3)) return;
+  if (!random.Chance(0.3)) return;
   ScheduleOptions faults;
   faults.length = options.fault_phase_duration;
   faults.allowed_faults = uint64_t{1} << kFirstThreadFault;
@@ -203,10 +195,6 @@ void MaybeAddApplierStalls(uint64_t seed, RunOptions& options) {
 }
 
 void ConfigureFailover(uint64_t seed, NodeOptions& node) {
-  if (seed <= kMaxPinnedSeed) {
-    node.replica.slow_sync_ticks = std::numeric_limits<int>::max();
-    return;
-  }
   constexpr uint64_t kSalt = 0xfa110;
   Random random(seed ^ kSalt);
   node.peer_down_probability = OneOf<double>(random, std::array{0.0, 0.5, 1.0});
@@ -219,12 +207,12 @@ bool ShouldProposeDirectly(uint64_t seed) {  // Applies to membership changes (s
 
 bool ShouldUseLeases(uint64_t seed) {
   constexpr uint64_t kSalt = 0x1ea5e;
-  return seed > kMaxPinnedSeed && Random(seed ^ kSalt).Chance(0.2);
+  return Random(seed ^ kSalt).Chance(0.2);
 }
 
 bool ShouldUseRequestIds(uint64_t seed) {
   constexpr uint64_t kSalt = 0x1d5;
-  return seed > kMaxPinnedSeed && Random(seed ^ kSalt).Chance(0.3);
+  return Random(seed ^ kSalt).Chance(0.3);
 }
 
 std::optional<kv::DedupLimits> DrawSmallDedupLimits(uint64_t seed) {
@@ -237,9 +225,8 @@ std::optional<kv::DedupLimits> DrawSmallDedupLimits(uint64_t seed) {
 }
 
 bool ShouldHideFailures(uint64_t seed) {
-  // This salt is chosen so that the result is false for the regression seeds in CMakeLists.txt.
   constexpr uint64_t kSalt = 0x5e5504e;
-  return seed > kMaxPinnedSeed && Random(seed ^ kSalt).Chance(0.5);
+  return Random(seed ^ kSalt).Chance(0.5);
 }
 
 void EnableFailureHiding(uint64_t seed, bool use_sessions, RunOptions& options) {
@@ -248,13 +235,14 @@ void EnableFailureHiding(uint64_t seed, bool use_sessions, RunOptions& options) 
   options.balancer.max_wait = absl::Seconds(OneOf<int>(random, std::array{1, 15}));
   options.balancer.use_sessions = use_sessions;
   options.node.dedup.max_sessions_per_principal = OneOf<int>(random, std::array{1, 1, 2, 1024});
+  options.client.token_ttl = OneOf(
+      random, std::array{absl::Milliseconds(300), absl::Seconds(2), absl::InfiniteDuration()});
 }
 
 std::optional<absl::Duration> DrawFinalizeDelay(uint64_t seed) {
-  // This salt is chosen so that the result is nullopt for the regression seeds in CMakeLists.txt.
   constexpr uint64_t kSalt = 0x468cc2;
   Random random(seed ^ kSalt);
-  if (seed <= kMaxPinnedSeed || !random.Chance(0.85)) return std::nullopt;
+  if (!random.Chance(0.85)) return std::nullopt;
   // Most runs use the newest storage layout throughout. The others change it under load.
   if (random.Chance(0.6)) return absl::Milliseconds(1);
   return DrawBetween(random, absl::Milliseconds(500), absl::Seconds(10));

@@ -41,23 +41,20 @@ RunOptions DrawRunOptions(Random random);
 void MaybeAddBalancers(uint64_t seed, RunOptions& options);
 
 // For some seeds, adds faults that stall the thread that applies commands. No stall outlasts the
-// fault phase. Does nothing for seeds up to 10,000, because tests rely on the exact runs that these
-// seeds produce.
+// fault phase.
 void MaybeAddApplierStalls(uint64_t seed, RunOptions& options);
 
-// Chooses how often nodes are notified of dead or unreachable peers. For seeds up to 10,000, they
-// never are, and leaders do not transfer leadership because of a slow log.
+// Chooses how often nodes are notified of dead or unreachable peers.
 void ConfigureFailover(uint64_t seed, NodeOptions& node);
 
 // Returns true if the simulated operator (operator.h) should submit membership changes straight to
 // the leader's Paxos core, bypassing the safety checks that client requests go through.
 bool ShouldProposeDirectly(uint64_t seed);
 
-// Returns true if clients should use leases. Always returns false for seeds up to 10,000.
+// Returns true if clients should use leases.
 bool ShouldUseLeases(uint64_t seed);
 
-// Returns true if clients should attach request IDs to their writes and retry failed writes. Always
-// returns false for seeds up to 10,000.
+// Returns true if clients should attach request IDs to their writes and retry failed writes.
 bool ShouldUseRequestIds(uint64_t seed);
 
 // For two out of three seeds, returns very small limits, which force the deduplication table to
@@ -65,15 +62,16 @@ bool ShouldUseRequestIds(uint64_t seed);
 std::optional<kv::DedupLimits> DrawSmallDedupLimits(uint64_t seed);
 
 // Returns true if balancers should hide node failures, and if the watcher should use a stream that
-// a balancer resumes. Always returns false for seeds up to 10,000.
+// a balancer resumes.
 bool ShouldHideFailures(uint64_t seed);
 
 // Lets the calls of balancers wait and move. If `use_sessions` is true, balancers also use
-// sessions, and in most runs the nodes keep so few sessions that evictions are common.
+// sessions, and in most runs the nodes keep so few sessions that evictions are common. In
+// two out of three runs, the tokens of the clients expire.
 void EnableFailureHiding(uint64_t seed, bool use_sessions, RunOptions& options);
 
 // Returns the delay after which the leader raises the cluster version, or nullopt if the run stays
-// at the initial version. Always returns nullopt for seeds up to 10,000.
+// at the initial version.
 std::optional<absl::Duration> DrawFinalizeDelay(uint64_t seed);
 
 // Returns a one-line, human-readable summary of `options`.

@@ -138,6 +138,8 @@ const std::vector<BugInfo>& Bugs() {
        "a balancer gives each attempt of a write a new sequence number"},
       {Bug::kRenewEvictedSession, "renew-evicted-session",
        "a balancer repeats a write in a new session although the write may have been executed"},
+      {Bug::kForwardRejectedRetry, "forward-rejected-retry",
+       "a balancer reports an expired token although an earlier attempt may have been executed"},
       {Bug::kResumeOneRevisionLate, "resume-one-revision-late",
        "a watcher that a balancer restores on another node starts one revision too late"},
   };

@@ -95,6 +95,7 @@ enum class Bug {
   // Failover in the balancer.
   kRetryUnderNewId,
   kRenewEvictedSession,
+  kForwardRejectedRetry,
   kResumeOneRevisionLate,
 };
 

@@ -30,6 +30,8 @@ Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
                   for (const kv::Result& result : results) {  // For check E2, see docs/testing.md.
                     serialized_results += SerializeForComparison(result);
                     if (lease_checker_ != nullptr) lease_checker_->OnApplied(result);
+                    if (result.error == kv::Error::kLeaderChanged)
+                      world_.coverage.Hit(CoveragePoint::kStaleLeaseCommandIgnored);
                     if (std::holds_alternative<kv::RaiseClusterVersionResponse>(result.response)) {
                       world_.coverage.Hit(CoveragePoint::kClusterVersionRaised);
                     }
@@ -42,8 +44,13 @@ Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
                 [this](Slot durable_slot) {
                   observer_.OnDurableState(id(), durable_slot);
                   return IsInjected(Bug::kReportDurableBeforeFlush) ? applied() : durable_slot;
+                },
+                [this](Slot slot) {
+                  world_.verdict.Fail(Concat("O5: node ", id(), " skipped the slot before ", slot));
                 }},
                [this](Slot slot) {
+                 if (log_damage_.contains(Damage::kMissing))
+                   world_.coverage.Hit(CoveragePoint::kTruncatedAfterFileLoss);
                  return IsInjected(Bug::kTruncateEarly) && HasJoined()
                             ? volatile_state_->core->status().chosen_through
                             : slot;
@@ -108,6 +115,10 @@ void Node::Join() {  // The second phase of startup: starts taking part in the c
   InjectRecoveryBugs(recovered);
   if (!recovered.lost_votes.empty()) world_.coverage.Hit(CoveragePoint::kLostVotesInKnownSlots);
   if (recovered.lost_through) world_.coverage.Hit(CoveragePoint::kLostVotesInUnknownSlots);
+  if (log_damage_.contains(Damage::kUnreadable))
+    world_.coverage.Hit(CoveragePoint::kUnreadableLogOpened);
+  if (log_damage_.contains(Damage::kMisdirected) && log_damage_.contains(Damage::kMisread))
+    world_.coverage.Hit(CoveragePoint::kMisreadAfterMisdirectedWrite);
   CreateMembershipTracker(recovered.configurations.empty() ? member_since->value() + 1 : 0);
   CreateLocalMember(std::move(recovered));
   coverage_tracker_.OnJoined(id());
@@ -232,7 +243,7 @@ void Node::WipeStateEngine() {
 
 std::string Node::CorruptLog(Damage damage, Random random) {
   std::string location = storage_.disk().CorruptLog(damage, kLogDir, random);
-  log_corrupted_ = log_corrupted_ || !location.empty();
+  if (!location.empty()) log_damage_.insert(damage);
   world_.Record(id(), "corrupt-log", {{"damage", static_cast<uint64_t>(damage)}}, location);
   return location;
 }
@@ -250,14 +261,15 @@ void Node::OnFatalError(absl::string_view operation, const absl::Status& error) 
   if (absl::StrContains(operation, "acceptor log") || absl::StrContains(operation, "snapshot")) {
     return OnStorageError(error);
   }
-  world_.verdict.Fail(Concat("node ", id(), " failed while ", operation, ": ", error.ToString()));
+  world_.verdict.Fail(
+      Concat("S2: node ", id(), " failed while ", operation, ": ", error.ToString()));
 }
 
 // Stops the process, because a replica must not retry a failed write (acceptor_log.h). If the
 // simulator did not inject the error, also fails the simulation run.
 void Node::OnStorageError(const absl::Status& status) {
   if (!storage_.disk().injects_errors()) {
-    world_.verdict.Fail(Concat("node ", id(), " stopped: ", status.ToString()));
+    world_.verdict.Fail(Concat("S2: node ", id(), " stopped: ", status.ToString()));
   }
   world_.Record(id(), "stop", {});
   coverage_tracker_.OnDied(id());

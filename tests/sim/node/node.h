@@ -9,6 +9,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <utility>
 #include <vector>
 
@@ -140,7 +141,7 @@ class Node final : private cluster::PeerClient {
   bool retired() const { return retired_; }
   bool wiped() const { return wiped_; }
   // Returns true if the log has ever been corrupted, in which case the node may have lost votes.
-  bool log_corrupted() const { return log_corrupted_; }
+  bool log_corrupted() const { return !log_damage_.empty(); }
   bool running() const { return process_.alive(); }
   // Returns true if the process is running and has finished recovery. Unrelated to membership.
   bool HasJoined() const { return process_.alive() && volatile_state_ && volatile_state_->member; }
@@ -333,7 +334,7 @@ class Node final : private cluster::PeerClient {
   bool may_vote_ = false;
   bool retired_ = false;
   bool wiped_ = false;
-  bool log_corrupted_ = false;
+  std::set<Damage> log_damage_;  // The kinds of damage that the log has ever suffered.
   absl::Duration clock_offset_;  // Offset from the simulator's clock.
   absl::Duration resumed_at_ = -absl::InfiniteDuration();
   NodeClock clock_{world_.loop, clock_offset_};

@@ -51,7 +51,7 @@ paxos::CommandId Node::Write(kv::Command command, WriteCallback done) {
         if (outcome.result.error == kv::Error::kRequestIdTooOld && !in_session) {
           world_.coverage.Hit(CoveragePoint::kEvictedRequestIdRejected);
         }
-        done({OutcomeOf(outcome.failure), std::move(outcome.result)});
+        done({OutcomeOf(outcome.failure), std::move(outcome.result), outcome.failure});
       });
   if (proposed_id) *command_id = *proposed_id;
   return *command_id;
@@ -75,7 +75,7 @@ void Node::Read(const kv::RangeRequest& request, kv::Revision min_revision, Read
   replica_group().AwaitReadable(clock_.Monotonic() + request_timeout_,
                                 [this, read = std::move(read)](group::Failure failure) {
                                   if (failure == group::Failure::kNone) return ServeRead(read);
-                                  read.done({OutcomeOf(failure), {}, 0});
+                                  read.done({OutcomeOf(failure), {}, 0, kv::Error::kNone, failure});
                                 });
 }
 

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <iterator>
 
+#include "services/kv/command/command.h"
+
 namespace synod::sim {
 namespace {
 
@@ -27,6 +29,10 @@ paxos::Admission ObservedCore::Propose(paxos::Command command) {
   if (IsInjected(Bug::kRevokeWithoutBallot)) StripBallotFromRevocation(command);
   if (IsInjected(Bug::kRevokeWithoutGrantId)) StripGrantIdFromRevocation(command);
   deps_.observer.OnProposed(command);
+  if (const auto decoded = kv::DecodeCommand(command.payload);
+      decoded.ok() && std::holds_alternative<kv::LeaseCheckpointRequest>(decoded->request)) {
+    last_checkpoint_ = command.id;
+  }
   if (IsInjected(Bug::kProposeTwice)) core_->Propose(command);
   return core_->Propose(std::move(command));
 }
@@ -34,6 +40,8 @@ paxos::Admission ObservedCore::Propose(paxos::Command command) {
 void ObservedCore::OnSnapshotInstalled(Slot slot, paxos::ConfigurationHistory configurations) {
   deps_.world.coverage.Hit(CoveragePoint::kSnapshotInstalled);
   deps_.observer.OnSkipToSnapshot(identity_.node, slot);
+  if (last_delivered_slot_ && last_delivered_slot_ < slot && slot <= status().chosen_through)
+    deps_.world.coverage.Hit(CoveragePoint::kSnapshotCoversUndeliveredSlots);
   const Slot previous_configuration_slot = status().configuration_slot;
   core_->OnSnapshotInstalled(IsInjected(Bug::kOverstateSnapshotSlot) ? slot.next() : slot,
                              std::move(configurations));
@@ -57,6 +65,7 @@ paxos::Ready ObservedCore::TakeReady() {
   if (identity_.bug != Bug::kNone) InjectReadyBugs(ready);
   for (const paxos::ChosenValue& chosen : ready.chosen) {
     deps_.observer.OnDelivered(identity_.node, chosen);
+    last_delivered_slot_ = chosen.slot;
   }
   if (identity_.bug != Bug::kNone) InjectChosenBugs(ready.chosen);
   Prepend(ready.records, forged_output_.records);
@@ -69,6 +78,8 @@ paxos::Ready ObservedCore::TakeReady() {
 void ObservedCore::ReportStatus(const paxos::ReplicaStatus& status) {
   deps_.coverage_tracker.OnStatus(identity_.node, status, identity_.election_ticks);
   if (status.role != paxos::Role::kLeader || status.leader_ballot == last_leader_ballot_) return;
+  if (last_leader_ballot_ && last_checkpoint_ && !deps_.observer.IsChosen(*last_checkpoint_))
+    deps_.world.coverage.Hit(CoveragePoint::kReelectedAfterLostCheckpoint);
   last_leader_ballot_ = status.leader_ballot;
   deps_.observer.OnLeader(identity_.node, identity_.boot_id, last_leader_ballot_);
 }

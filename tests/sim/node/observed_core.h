@@ -7,6 +7,7 @@
 #define SYNOD_TESTS_SIM_NODE_OBSERVED_CORE_H_
 
 #include <memory>
+#include <optional>
 #include <utility>
 #include <vector>
 
@@ -64,7 +65,9 @@ class ObservedCore final : public testing::ForwardingReplica {
   const Deps deps_;
   Random random_;
   paxos::Ballot last_leader_ballot_;  // The ballot at which this node last led.
-  paxos::Ready forged_output_;        // Forged by an injected bug. Added to the next Ready.
+  Slot last_delivered_slot_;
+  std::optional<paxos::CommandId> last_checkpoint_;  // The latest proposed lease checkpoint.
+  paxos::Ready forged_output_;  // Forged by an injected bug. Added to the next Ready.
 };
 
 }  // namespace synod::sim

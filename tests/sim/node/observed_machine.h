@@ -22,6 +22,8 @@ class ObservedMachine final : public kv::StateMachine {
     std::function<void(Slot, absl::Span<const kv::Result>)> on_applied;
     // Maps the machine's durable slot to the slot that this wrapper reports as durable.
     std::function<Slot(Slot)> map_durable_slot;
+    // Called instead of applying a slot whose predecessor is missing, which would fail a CHECK.
+    std::function<void(Slot)> on_gap;
   };
 
   // `machine` must use `engine`.
@@ -48,6 +50,14 @@ class ObservedMachine final : public kv::StateMachine {
   absl::StatusOr<std::vector<kv::Result>> Apply(absl::Span<const kv::SlotCommands> slots,
                                                 ResponseFilter) override {
     const Slot previously_applied = machine_->applied();
+    Slot last_slot = previously_applied;
+    for (const kv::SlotCommands& slot : slots) {
+      if (slot.slot > last_slot.next()) {
+        hooks_.on_gap(slot.slot);
+        return absl::InternalError("a slot is missing");
+      }
+      if (slot.slot > last_slot) last_slot = slot.slot;
+    }
     absl::StatusOr<std::vector<kv::Result>> results = machine_->Apply(slots);
     if (!results.ok()) return results;
     absl::Span<const kv::Result> remaining_results(*results);

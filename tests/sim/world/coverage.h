@@ -104,12 +104,43 @@ enum class CoveragePoint {
   kCallWaited,                // A call waits before its next attempt.
   kCallMoved,                 // An attempt is abandoned for one on another backend.
   kSessionWriteDeduplicated,
-  kSessionExpired,  // A balancer learns that its session has been evicted.
+  kSessionExpired,       // A balancer learns that its session has been evicted.
+  kStoredErrorReturned,  // The retry of a write returns an error that its session has stored.
   // Watchers.
   kWatcherRestored,   // A balancer recreates a watcher on another node.
   kWatcherResumed,    // A watcher reconnects and resumes.
   kWatcherBlocked,    // A watcher temporarily stops reading.
   kWatcherCompacted,  // A watcher needs a revision that has been compacted.
+
+  // Regression tests. Each comment describes a defect that the situation once exposed.
+  // The balancer forwarded the rejection, and the client wrote twice.
+  kTokenExpiredBetweenAttempts,
+  // The core delivered those slots after the installation.
+  kSnapshotCoversUndeliveredSlots,
+  // The log forgot which slots were lost with a missing segment.
+  kTruncatedAfterFileLoss,
+  // The log scan mistook an unreadable sector for zeros.
+  kUnreadableLogOpened,
+  // The leader waited for a command of its earlier ballot and never expired leases.
+  kReelectedAfterLostCheckpoint,
+  // The simulated disk returned bytes that had been replaced.
+  kMisreadAfterMisdirectedWrite,
+  // The watch checker applied a command that the nodes ignore.
+  kStaleLeaseCommandIgnored,
+  // The operator reused the ID of a former member.
+  kFormerMemberNotReused,
+  // The change turned the healed nodes into a minority.
+  kHealedDuringMembershipChange,
+  // L3 started timing the election too early.
+  kHealedDuringSlowSync,
+  // L3 allowed no time for the additional messages.
+  kSplitPromiseAfterHealing,
+  // L1 expected a write from a node that was not yet a voter.
+  kPromotedAfterHealing,
+  // L3 expected a leader.
+  kBootstrapFailed,
+  // B2 ignored that the view makes the node look alive.
+  kLateViewOfDeadNode,
 
   kClusterVersionRaised,
 };
