@@ -243,9 +243,12 @@ void JsonCall::SendJson(size_t frame_bytes) {
   Respond(200);
 }
 
-void JsonCall::Finish(const absl::Status& status, HeaderList trailers) {
+void JsonCall::Finish(absl::Status status, HeaderList trailers) {
   finished_ = true;
   CloseInnerCall();  // Free the inner call's memory now; the client may be slow to read.
+  // If there is no memory for the response to a write, the client must not see a rejection.
+  if (absl::IsResourceExhausted(status) && trailers.empty() && half_close_delivered_)
+    status = absl::UnavailableError(status.message());
   if (!status.ok()) {
     response_json_ = method_.server_streaming() ? GatewayStreamError(status) : GatewayError(status);
     response_memory_.Resize(response_json_.size());

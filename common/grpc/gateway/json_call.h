@@ -96,7 +96,7 @@ class JsonCall final : public Exchange,
   void ConvertToJson(absl::string_view frames);
   void SendJson(size_t frame_bytes);
   // Ends the response and closes the inner call. Sends an error body if `status` is not OK.
-  void Finish(const absl::Status& status, HeaderList trailers = {});
+  void Finish(absl::Status status, HeaderList trailers = {});
   void Respond(int http_status, const HeaderList& extra_headers = {});
 
   // SlowClientTimer::Delegate implementation. The pending transfer is the response if there is one

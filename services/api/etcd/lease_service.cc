@@ -64,9 +64,18 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
     // this lease from a later one with the same lease ID. The follow-up write is therefore
     // idempotent and needs no request ID. If the client retries the revocation, the stored result
     // of its first attempt contains the same grant ID.
+    is_partly_revoked_ = true;
     ProposeFollowUp(kv::LeaseRevokeRequest{
         .id = revoke_response->id, .grant_id = revoke_response->grant_id, .allow_large = true});
   }
+
+  // A rejection of the follow-up write would tell the client that the lease is intact.
+  void Fail(const absl::Status& status) override {
+    const bool is_misleading = is_partly_revoked_ && !absl::IsUnavailable(status);
+    UnaryCall::Fail(is_misleading ? ToStatus(group::Failure::kTimeout) : status);
+  }
+
+  bool is_partly_revoked_ = false;
 };
 
 class LeaseTimeToLiveCall final

@@ -156,6 +156,20 @@ TEST_F(LeaseServiceTest, RetriedRevokeOfLargeLeaseDoesNotAffectNewLeaseWithSameI
   EXPECT_THAT(TimeToLive(7, /*keys=*/true).keys(), ElementsAre("new"));
 }
 
+TEST_F(LeaseServiceTest, PartlyAppliedRevokeIsNotReportedAsRejected) {
+  Grant(7, 60);
+  for (int i = 0; i <= kv::kNewestRules.max_small_lease_keys; ++i) {
+    harness.node.Apply(kv::PutRequest{.key = absl::StrCat(i), .lease = 7});
+  }
+  harness.node.SetApplyCallback([this] { harness.node.FailWith(group::Failure::kOverloaded); });
+  Context context;
+  pb::LeaseRevokeRequest request;
+  request.set_id(7);
+  pb::LeaseRevokeResponse response;
+  EXPECT_EQ(lease->LeaseRevoke(&context, request, &response).error_code(),
+            grpc::StatusCode::UNAVAILABLE);
+}
+
 TEST_F(LeaseServiceTest, TimeToLiveReturnsRemainingTtlAndKeys) {
   Grant(7, 60);
   Put("b", 7);

@@ -316,7 +316,8 @@ TEST_F(JsonGatewayTest, ReservesAndReleasesMemoryForLargeMessages) {
     EXPECT_GT(response.size(), 1'600'000u);
   }
   EXPECT_THAT(RoundTrip("/v3/kv/range", R"({"limit":4000000,"key":"Zm9v"})").substr(0, 500),
-              HasSubstr("not enough memory to encode the response as JSON"));
+              ::testing::AllOf(StartsWith("HTTP/1.1 503"),
+                               HasSubstr("not enough memory to encode the response as JSON")));
   EXPECT_THAT(RoundTrip("/v3/kv/range", std::string(1, '{') + std::string(1'700'000, ' ')),
               HasSubstr("received message larger than max"));
   server_.reset();
