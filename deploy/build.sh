@@ -11,6 +11,8 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
+source deploy/environment.sh
+
 preset=${1:?usage: deploy/build.sh PRESET [target ...]}
 shift
 log=build/$preset.log

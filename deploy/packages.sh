@@ -1,25 +1,27 @@
 #!/bin/bash
-# Lists the Debian 12 packages that Synod needs, with the reason for each, and installs any that are
-# missing.
+# Lists the packages that Synod needs, with the reason for each, and installs any that are missing.
 #
-#   deploy/packages.sh build      build and runtime dependencies (called by up.sh)
-#   deploy/packages.sh test       build and test dependencies (called by tests/run.sh)
-#   deploy/packages.sh debian     build dependencies and the tools for deploy/debian/build.sh
-#   deploy/packages.sh bench      build and benchmark dependencies (for tests/bench/compare.sh)
-#   deploy/packages.sh analysis   build dependencies and the tools for static analysis and coverage
-#   deploy/packages.sh kubernetes build dependencies and a container runtime (for tests/kubernetes)
-#   deploy/packages.sh list       print all packages and why they are needed
+#   deploy/packages.sh GROUP...    provide the packages of these groups, and those of "build"
+#   deploy/packages.sh list        print all groups with their packages
 #
-# Requires root or sudo only if a package is missing. Prints nothing if all packages are installed.
+# Missing packages are installed with apt, which requires root or sudo. If that is not possible,
+# the "build" group is also satisfied by libraries that CMake finds, or by the conda environment in
+# environment.yml. Prints nothing if nothing is missing.
+#
+# An entry may list alternatives and minimum versions, as in "a>=2|b". Apt picks one that it offers.
+# shellcheck disable=SC2034 # The arrays are accessed by name.
 set -euo pipefail
 
+groups=(build tour test full lint debian archive package analysis kubernetes bench)
+
+# Needed to build the programs and to run the quick tests.
 build_packages=(
   # package                    reason
   "g++                         C++20 compiler"
-  "cmake                       configures the build"
+  "cmake>=3.25                 configures the build"
   "ninja-build                 runs the build"
   "ccache                      speeds up rebuilds, even in another clone of the repository"
-  "pkg-config                  finds jemalloc, nghttp2, xxhash and libyaml, which have no CMake config files"
+  "pkgconf|pkg-config          finds jemalloc, nghttp2, xxhash and libyaml, which have no CMake config files"
   "protobuf-compiler           generates message classes from protos/"
   "protobuf-compiler-grpc      generates gRPC stubs from protos/"
   "libprotobuf-dev             protobuf runtime"
@@ -38,51 +40,85 @@ build_packages=(
   "libcli11-dev                command-line parsing"
   "libspdlog-dev               asynchronous logging"
   "prometheus-cpp-dev          Prometheus metrics"
-  "libboost1.81-dev            parses HTTP/1.1 requests (Beast; headers only)"
+  "libboost-dev>=1.81|libboost1.81-dev parses HTTP/1.1 (Beast; headers only)"
   "libgtest-dev                unit tests"
   "libgmock-dev                test matchers"
   "libjemalloc-dev             memory allocator; glibc malloc accounted for 20% of the time spent on writes"
-  "curl                        health checks in the local cluster scripts and tests"
-  "etcd-client                 etcdctl, used by the tutorial and the tests"
+)
+
+# Used by the README's tour. up.sh installs these if it can.
+tour_packages=(
+  "curl                        calls the HTTP endpoints"
+  "etcd-client                 etcdctl"
+)
+
+# The default tier of tests/run.sh.
+test_packages=(
+  "${tour_packages[@]}"
+  "git                         creates the repositories that test the embedded commit"
+  "python3                     runs the commands in the operator's guide"
+  "python3-grpcio              runs the Python programs in examples/"
+  "python3-protobuf            runtime of their generated stubs"
+  "iproute2                    connects the network namespaces in which the guide's commands run"
+  "mount                       creates the file systems of those commands"
+  "procps                      used by those commands"
+  "jq                          used by those commands"
+)
+
+# The packages in a *_unpacked list are unpacked under build/third_party instead of being installed.
+# Installing etcd-server, for example, would start a daemon on the balancer's port 2379. Each entry
+# consists of the package, the executable that it provides ("-" if none), and the reason.
+test_unpacked=(
+  "etcd-server etcd            reference server for compatibility tests"
+)
+
+# Added by tests/run.sh --full.
+full_packages=(
+  "chromium                    renders the web console in tests/monitoring"
+  "chromium-driver             lets those tests control Chromium"
+  "fish                        tests synodctl shell completion"
+  "zsh                         tests synodctl shell completion"
+)
+full_unpacked=(
+  "kubectl|kubernetes-client kubectl renders the manifests in deploy/kubernetes"
+  "prometheus prometheus       tests the metrics and the dashboard"
+  "promtool|prometheus promtool tests the alert rules"
+)
+
+# Debian 12 and 13 both offer Clang 19, so the same formatting is accepted on both.
+lint_packages=(
+  "clang-19                    thread-safety analysis, which g++ lacks"
+  "clang-format-19             checks the formatting of C++ sources"
 )
 
 debian_packages=(
   "debhelper                   builds the Debian package"
 )
 
-test_packages=(
-  "clang-16                    thread-safety analysis, which g++ lacks"
-  "clang-format-16             checks the formatting of C++ sources"
-  "libclang-rt-16-dev          libFuzzer and its sanitizers, for tests/fuzz.sh"
-  "python3                     runs the commands in the operator's guide"
-  "python3-grpcio              runs the Python programs in examples/"
-  "python3-protobuf            runtime of their generated stubs"
-  "iproute2                    connects the network namespaces in which the guide's commands run"
-  "jq                          used by the commands in the operator's guide"
-  "chromium                    renders the web console in tests/monitoring"
-  "chromium-driver             lets those tests control Chromium"
-  "fish                        tests synodctl shell completion"
-  "zsh                         tests synodctl shell completion"
-  "buildah                     builds the container image"
-  "mmdebstrap                  creates a bare Debian root for tests/package"
-  "systemd-container           boots that root with systemd-nspawn"
+archive_packages=(
+  "patchelf                    makes the programs load the libraries in the archive"
 )
 
-# These test dependencies are unpacked under build/third_party instead of being installed.
-# Installing etcd-server, for example, would start a daemon on the balancer's port 2379. Each entry
-# consists of the package, the executable that it provides ("-" if none), and the reason.
-packages_to_unpack=(
-  "etcd-server etcd            reference server for compatibility tests"
-  "kubernetes-client kubectl   renders the manifests in deploy/kubernetes"
-  "prometheus prometheus       tests the metrics, alert rules and dashboard; includes promtool"
+# The tests in tests/package, and the builds on other systems.
+package_packages=(
+  "${debian_packages[@]}"
+  "${archive_packages[@]}"
+  "buildah                     builds the container image"
+  "mmdebstrap                  creates bare Debian roots"
+  "debian-archive-keyring      verifies their packages"
+  "systemd-container           boots such a root with systemd-nspawn"
 )
 
 analysis_packages=(
-  "clang-tidy-16               static analysis, for tests/lint/tidy.sh"
+  "${lint_packages[@]}"
+  "clang-tidy-19               static analysis, for tests/lint/tidy.sh"
+  "libclang-rt-19-dev          libFuzzer and its sanitizers, for tests/fuzz.sh"
+  "dpkg-dev                    unpacks Abseil's sources, for tests/sanitize.sh"
   "gcovr                       coverage reports, for tests/coverage.sh"
 )
 
 kubernetes_packages=(
+  "${tour_packages[@]}"
   "buildah                     builds images without a daemon"
   "containerd                  container runtime of the lab's machines"
   "runc                        starts containers for containerd"
@@ -96,9 +132,11 @@ kubernetes_packages=(
 )
 
 bench_packages=(
+  "${tour_packages[@]}"
   "jq                          computes medians and ratios for the benchmark report"
 )
-bench_packages_to_unpack=(
+bench_unpacked=(
+  "${test_unpacked[@]}"
   "haproxy haproxy             proxy for etcd in the benchmarks"
   "liblua5.3-0 -               HAProxy dependency"
   "libopentracing-c-wrapper0 - HAProxy dependency"
@@ -113,91 +151,131 @@ fail() {
   exit 1
 }
 
-as_root() {
-  if [ "$(id -u)" = 0 ]; then
-    "$@"
-  elif command -v sudo > /dev/null; then
-    sudo "$@"
-  else
-    fail "root privileges are required; run as root: apt-get install ${missing[*]}"
-  fi
+# entries_of KIND GROUP...
+# Prints the entries of the arrays GROUP_KIND, one per line.
+entries_of() {
+  local group array entry
+  for group in "${@:2}"; do
+    array="${group}_$1[@]"
+    for entry in "${!array}"; do echo "$entry"; done
+  done
 }
+
+as_root() {
+  if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi
+}
+
+can_install() { command -v apt-get > /dev/null && as_root true 2> /dev/null; }
 
 apt() {
   as_root env DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=300 "$@"
 }
 
-install_missing() {
-  local line log installed
-  missing=()
-  installed=$(dpkg-query -W -f='${db:Status-Status} ${Package}\n' 2> /dev/null || true)
-  for line in "${build_packages[@]}"; do
-    grep -qxF "installed ${line%% *}" <<< "$installed" || missing+=("${line%% *}")
+# Prints the missing packages of the given groups as a Debian dependency list, or nothing.
+missing_packages() {
+  local status package version alternatives alternative missing=
+  local -A installed=()
+  while read -r status package version; do
+    [ "$status" != installed ] || installed[$package]=$version
+  done < <(dpkg-query -W -f='${db:Status-Status} ${Package} ${Version}\n' 2> /dev/null)
+  for alternatives in $(entries_of packages "$@" | awk '!seen[$1]++ { print $1 }'); do
+    for alternative in ${alternatives//|/ }; do
+      version=${installed[${alternative%>=*}]:-}
+      [ -n "$version" ] || continue
+      [[ $alternative = *'>='* ]] || continue 2
+      ! dpkg --compare-versions "$version" ge "${alternative#*>=}" || continue 2
+    done
+    missing+=${missing:+, }$alternatives
   done
-  [ ${#missing[@]} -gt 0 ] || return 0
-  command -v apt-get > /dev/null ||
-    fail "apt-get not found; install the equivalents of: ${missing[*]}"
-  echo "installing ${#missing[@]} Debian packages: ${missing[*]}"
-  log=$(mktemp)
-  if ! { apt update && apt install -y --no-install-recommends "${missing[@]}"; } > "$log" 2>&1; then
-    tail -n 5 "$log" >&2
-    rm -f "$log"
-    fail "could not install the packages; check the network and run: apt-get install ${missing[*]}"
+  sed 's/>=\([0-9.]*\)/ (>= \1)/g; s/|/ | /g' <<< "$missing"
+}
+
+install_with_apt() {
+  echo "installing packages: $1"
+  if ! { apt update && apt satisfy -y --no-install-recommends "$1"; } &> "$scratch/log"; then
+    tail -n 5 "$scratch/log" >&2
+    fail "could not install the packages; check the network and run: apt-get satisfy '$1'"
   fi
-  rm -f "$log"
+}
+
+# Provides the "build" group without apt. The argument lists the packages that dpkg lacks.
+provide_build_dependencies() {
+  local client prefix=$root/build/conda environment=$root/deploy/environment.yml
+  if [ -e "$prefix/environment.yml" ]; then
+    ! cmp -s "$environment" "$prefix/environment.yml" || return 0
+  elif [ -e "$root/build/release/build.ninja" ] ||
+    cmake -G Ninja -S "$root" -B "$scratch/probe" &> "$scratch/log"; then
+    return
+  fi
+  client=$(type -P "${MAMBA_EXE:-}" micromamba mamba "${CONDA_EXE:-}" conda | sed -n 1p) || true
+  if [ -z "$client" ]; then
+    grep -s -m 1 -A 3 'CMake Error' "$scratch/log" >&2 || true
+    command -v apt-get > /dev/null ||
+      fail "install micromamba, mamba or conda, or the equivalents of these Debian packages: $1"
+    fail "install micromamba, mamba or conda, or run as root: apt-get satisfy '$1'"
+  fi
+  echo "installing the compiler and the libraries from conda-forge into build/conda"
+  rm -rf "$prefix"
+  if ! "$client" env create --yes --prefix "$prefix" --file "$environment" &> "$scratch/log"; then
+    tail -n 5 "$scratch/log" >&2
+    fail "could not create the environment in deploy/environment.yml; check the network"
+  fi
+  cp "$environment" "$prefix/" # Marks the environment as complete.
+}
+
+# Downloads the first of the given packages that apt offers into $scratch.
+download() {
+  local package
+  for package; do
+    ! (cd "$scratch" && apt-get -qq download "$package") &> "$scratch/log" || return 0
+  done
+  return 1
 }
 
 unpack_packages() {
-  local line package program scratch
-  for line in "${packages_to_unpack[@]}"; do
-    read -r package program _ <<< "$line"
-    if command -v "$program" > /dev/null || [ -e "$root/build/third_party/$package.done" ]; then
+  local alternatives program marker target=$root/build/third_party
+  while read -r -u 3 alternatives program _; do
+    marker=$target/${alternatives%%|*}.done
+    if PATH=$PATH:$target/usr/bin type -P -- "$program" > /dev/null || [ -e "$marker" ]; then
       continue
     fi
-    echo "unpacking Debian's $package into build/third_party"
-    mkdir -p "$root/build/third_party"
-    scratch=$(mktemp -d)
-    if ! (cd "$scratch" && apt-get -qq download "$package" &&
-      dpkg-deb -x "$package"_*.deb "$root/build/third_party") > "$scratch/log" 2>&1; then
+    echo "unpacking ${alternatives%%|*} into build/third_party"
+    # shellcheck disable=SC2086 # One argument per alternative.
+    if ! { download ${alternatives//|/ } ||
+      { can_install && apt update && download ${alternatives//|/ }; }; }; then
       tail -n 3 "$scratch/log" >&2
-      rm -rf "$scratch"
-      fail "could not fetch $package; check the network and run: apt-get update"
+      fail "could not download $alternatives; check the network and run: apt-get update"
     fi
-    rm -rf "$scratch"
-    touch "$root/build/third_party/$package.done"
-  done
+    mkdir -p "$target"
+    dpkg-deb -x "$scratch"/*.deb "$target"
+    rm "$scratch"/*.deb
+    touch "$marker"
+  done 3< <(entries_of unpacked "$@")
 }
 
-case "${1:-}" in
-  build) install_missing ;;
-  debian)
-    build_packages+=("${debian_packages[@]}")
-    install_missing
-    ;;
-  test)
-    build_packages+=("${debian_packages[@]}" "${test_packages[@]}")
-    install_missing
-    unpack_packages
-    ;;
-  bench)
-    build_packages+=("${bench_packages[@]}")
-    packages_to_unpack+=("${bench_packages_to_unpack[@]}")
-    install_missing
-    unpack_packages
-    ;;
-  analysis)
-    build_packages+=("${analysis_packages[@]}")
-    install_missing
-    ;;
-  kubernetes)
-    build_packages+=("${kubernetes_packages[@]}")
-    install_missing
-    ;;
-  list)
-    printf '%s\n' "${build_packages[@]}" "${debian_packages[@]}" "${test_packages[@]}" \
-      "${packages_to_unpack[@]}" "${analysis_packages[@]}" "${bench_packages[@]}" \
-      "${bench_packages_to_unpack[@]}" \
-      "${kubernetes_packages[@]}"
-    ;;
-  *) fail "expected one of: build, debian, test, bench, analysis, kubernetes, list" ;;
-esac
+if [ "$*" = list ]; then
+  for group in "${groups[@]}"; do
+    echo "$group:"
+    { entries_of packages "$group" && entries_of unpacked "$group"; } | sed 's/^/  /'
+  done
+  exit
+fi
+required_groups=()
+for group in "${@:-}"; do
+  [[ " ${groups[*]} " = *" $group "* ]] || fail "expected 'list' or any of: ${groups[*]}"
+  [[ $group = build || $group = tour ]] || required_groups+=("$group")
+done
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+
+missing=$(missing_packages build "$@")
+if [ -n "$missing" ] && can_install; then
+  install_with_apt "$missing"
+elif [ -n "$missing" ]; then
+  missing=$(missing_packages "${required_groups[@]}")
+  [ -z "$missing" ] ||
+    fail "only up.sh and tests/run.sh --quick work without apt; as root, run: apt-get satisfy '$missing'"
+  missing=$(missing_packages build)
+  [ -z "$missing" ] || provide_build_dependencies "$missing"
+fi
+unpack_packages "$@"

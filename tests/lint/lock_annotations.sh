@@ -20,5 +20,5 @@ for source in $sources; do
   echo "#include \"$source\"" >> "$units/$component.cc"
 done
 find "$units" -name '*.cc' |
-  xargs -P "$(nproc)" -n 1 clang++-16 -fsyntax-only -std=c++20 -I. -isystem "$generated" \
+  xargs -P "$(nproc)" -n 1 clang++-19 -fsyntax-only -std=c++20 -I. -isystem "$generated" \
     -Wthread-safety -Werror=thread-safety
