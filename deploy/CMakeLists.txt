@@ -2,7 +2,9 @@
 # /etc, so that a second installation cannot overwrite the configuration of a running cluster.
 include(GNUInstallDirs)
 
-install(TARGETS synod-node synod-balancer synodctl)
+set(programs synod-node synod-balancer synodctl synod-bench)
+add_custom_target(programs DEPENDS ${programs})
+install(TARGETS ${programs})
 install(DIRECTORY config/ DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
 install(DIRECTORY monitoring DESTINATION ${CMAKE_INSTALL_DATADIR}/synod PATTERN README.md EXCLUDE)
 install(DIRECTORY ../docs DESTINATION ${CMAKE_INSTALL_DOCDIR})

@@ -13,6 +13,8 @@ umask 022
 
 source_dir=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 
+source "$source_dir/deploy/libraries.sh"
+
 fail() {
   echo "build.sh: $*" >&2
   exit 1
@@ -31,7 +33,7 @@ done
 
 if [ -z "$build_dir" ]; then
   "$source_dir/deploy/packages.sh" debian
-  "$source_dir/deploy/build.sh" release synod-node synod-balancer synodctl
+  "$source_dir/deploy/build.sh" release programs
   build_dir=$source_dir/build/release
 fi
 [ -x "$build_dir/bin/synod-node" ] || fail "$build_dir/bin/synod-node not found; build it first"
@@ -53,7 +55,7 @@ synod ($release) unstable; urgency=medium
  -- $maintainer  $date
 EOF
 
-mapfile -t embedded < <(grep -v '^#' "$source_dir/deploy/embedded-packages.txt")
+mapfile -t embedded < <(embedded_packages)
 for package in "${embedded[@]}"; do
   cp "/usr/share/doc/$package/copyright" "$scratch/synod/licenses/$package"
 done

@@ -1,4 +1,4 @@
-# Builds an image that contains the node, the balancer, synodctl and the libraries that they load.
+# Builds an image that contains the four programs and the libraries that they load.
 # The image has no shell and no package manager. Use build.sh, which sets the arguments below.
 
 # The stage that provides the file system: "source" or "prebuilt".
@@ -14,7 +14,7 @@ COPY . .
 # The build context does not contain .git.
 ARG SYNOD_COMMIT
 RUN cmake --preset release -DBUILD_TESTING=OFF \
- && deploy/build.sh release synod-node synod-balancer synodctl \
+ && deploy/build.sh release programs \
  && deploy/docker/make-root.sh build/release/bin /out
 
 # With build.sh --programs, the build context is the output of make-root.sh.

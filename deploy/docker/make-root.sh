@@ -10,9 +10,11 @@ set -euo pipefail
 umask 022
 
 source_dir=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-programs=("${1:?usage: make-root.sh PROGRAM_DIRECTORY OUTPUT_DIRECTORY}"/{synod-node,synod-balancer,synodctl})
+programs=("${1:?usage: make-root.sh PROGRAM_DIRECTORY OUTPUT_DIRECTORY}"/{synod-node,synod-balancer,synodctl,synod-bench})
 output=${2:?usage: make-root.sh PROGRAM_DIRECTORY OUTPUT_DIRECTORY}
 root=$output/system
+
+source "$source_dir/deploy/libraries.sh"
 
 fail() {
   echo "make-root.sh: $*" >&2
@@ -21,13 +23,6 @@ fail() {
 
 # Copies files to the same paths in the image. Symbolic links become regular files.
 copy() { cp --dereference --parents --target-directory="$root" "$@"; }
-
-# Prints the packages that own the given files. The dpkg database lists a library under either /lib
-# or /usr/lib, and the pattern matches both.
-owners_of() {
-  local paths=("${@#/usr}")
-  dpkg-query --search "${paths[@]/#/*}" | sed '/^diversion /d; s/:.*//' | sort -u
-}
 
 # Adds the licenses of the given packages, and their entries in the dpkg database. Vulnerability
 # scanners read status.d in images that have no package manager.
@@ -48,16 +43,15 @@ install -d -m 700 "$output/state/synod"
 install --strip --target-directory="$root/usr/local/bin" "${programs[@]}"
 install -D -m 644 "$source_dir/LICENSE" "$root/usr/share/doc/synod/copyright"
 
-linkage=$(ldd "${programs[@]}")
-! grep -F 'not found' <<< "$linkage" >&2 || fail "the programs were built on another system"
-mapfile -t libraries < <(grep -oP '/\S+(?= \(0x)' <<< "$linkage" | sort -u)
+linkage=$(libraries_of "${programs[@]}") || fail "the programs were built on another system"
+mapfile -t libraries <<< "$linkage"
 copy "${libraries[@]}" /etc/os-release /etc/debian_version /usr/share/common-licenses/*
 
 # The bundle in /etc/ssl is not used, because it may contain private CAs of the build machine.
 cat /usr/share/ca-certificates/mozilla/*.crt > "$root/etc/ssl/certs/ca-certificates.crt"
 ln -s /etc/ssl/certs/ca-certificates.crt "$root/usr/lib/ssl/cert.pem"
 
-packages=$(owners_of "${libraries[@]}" && grep -v '^#' "$source_dir/deploy/embedded-packages.txt")
+packages=$(owners_of "${libraries[@]}" && embedded_packages)
 # shellcheck disable=SC2086 # One argument per package.
 describe_packages $packages base-files ca-certificates
 

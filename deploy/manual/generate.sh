@@ -75,8 +75,8 @@ write_man_page() {
   } > "$share/man/man$2/$1.$2"
 }
 
-# The servers have no subcommands, so a list of flags is enough. Values are completed as file names.
-write_server_completions() {
+# Without subcommands, a list of flags is enough. Values are completed as file names.
+write_flag_completions() {
   local flags
   flags=$(help_items "$1" | cut -f 2 | grep -oP '^(-\w,)?--\K[\w-]+')
   echo "complete -o default -W '$(sed 's/^/--/' <<< "$flags" | xargs)' $1" > "$bash_dir/$1"
@@ -87,13 +87,15 @@ write_server_completions() {
 write_man_page synod-node 8 'member of an etcd-compatible key-value store'
 write_man_page synod-balancer 8 'gRPC load balancer for Synod'
 write_man_page synodctl 1 'command-line client for Synod'
+write_man_page synod-bench 1 'load generator for the etcd v3 API'
 
 bash_dir=$share/bash-completion/completions
 zsh_dir=$share/zsh/site-functions
 fish_dir=$share/fish/vendor_completions.d
 mkdir -p "$bash_dir" "$zsh_dir" "$fish_dir"
-write_server_completions synod-node
-write_server_completions synod-balancer
+write_flag_completions synod-node
+write_flag_completions synod-balancer
+write_flag_completions synod-bench
 env -i "$programs/synodctl" completion bash > "$bash_dir/synodctl"
 env -i "$programs/synodctl" completion zsh > "$zsh_dir/_synodctl"
 env -i "$programs/synodctl" completion fish > "$fish_dir/synodctl.fish"

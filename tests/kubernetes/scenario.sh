@@ -29,7 +29,7 @@ step_build() {
   local release
   release=$(sed -n 's/^appVersion: //p' deploy/helm/synod/Chart.yaml)
   [ -x "$SYNOD_BIN_DIR/synod-node" ] ||
-    fail "run: deploy/build.sh release synod-node synod-balancer synodctl"
+    fail "run: deploy/build.sh release programs"
   lab install
   CGO_ENABLED=0 go -C tests/clients/go build -o "$SYNOD_LAB_DIR/availability" ./availability
   lab image availability "$SYNOD_LAB_DIR/availability"

@@ -16,7 +16,7 @@ expect '*libc6 (>= *libssl3 (>= *' dpkg-deb --field "$package" Depends
 expect "$(printf '/etc/synod/%s\n' backup.env balancer.json node.json)" cat DEBIAN/conffiles
 
 release=$(dpkg-deb --field "$package" Version)
-for program in synod-node synod-balancer synodctl; do
+for program in synod-node synod-balancer synod-bench synodctl; do
   expect "$program $release (commit *)" "$program" --version
   expect '' groff -man -ww -z <(zcat usr/share/man/man?/"$program".?.gz)
   manual=$(zcat usr/share/man/man?/"$program".?.gz | tr -d '\\')

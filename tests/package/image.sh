@@ -23,7 +23,7 @@ container=$(buildah from --pull-never "synod:$release")
 expect "65532:65532 *revision:$commit *version:$release]" \
   buildah inspect --format '{{.OCIv1.Config.User}} {{.OCIv1.Config.Labels}}' "$container"
 root=$(buildah mount "$container")
-expect 'synod-balancer?synod-node?synodctl' \
+expect 'synod-balancer?synod-bench?synod-node?synodctl' \
   bash -c "find '$root' -type f -path '*bin/*' -printf '%f\n' | sort"
 expect '*Version: *' cat "$root/var/lib/dpkg/status.d/"{libssl3,librocksdb-dev}
 expect '*' cat "$root/usr/share/doc/"{libssl3,librocksdb-dev,synod}/copyright

@@ -1,0 +1,23 @@
+# shellcheck shell=bash
+# Finds the third-party code in the programs, so that the archive, the Debian package and the image
+# can include it and name it for license notices and vulnerability scanners. The functions work only
+# on the Debian system that built the programs.
+
+# Prints the shared libraries that the given programs load. Fails if one is missing.
+libraries_of() {
+  local linkage
+  linkage=$(ldd "$@") && ! grep -F 'not found' <<< "$linkage" >&2 &&
+    grep -oP '/\S+(?= \(0x)' <<< "$linkage" | sort -u
+}
+
+# Prints the packages that own the given files. The dpkg database lists a library under either /lib
+# or /usr/lib, and the pattern matches both.
+owners_of() {
+  local paths=("${@#/usr}")
+  dpkg-query --search "${paths[@]/#/*}" | sed '/^diversion /d; s/:.*//' | sort -u
+}
+
+# Prints the packages whose code is compiled into the programs, which ldd does not show.
+embedded_packages() {
+  owners_of /usr/include/{boost/beast.hpp,CLI/CLI.hpp,nlohmann/json.hpp,rocksdb/db.h}
+}
