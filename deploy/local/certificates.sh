@@ -19,6 +19,10 @@ set -euo pipefail
   echo "usage: certificates.sh DIR NAME..." >&2
   exit 1
 }
+command -v openssl > /dev/null || {
+  echo "certificates.sh: openssl is not installed" >&2
+  exit 1
+}
 dir=$1
 shift
 mkdir -p "$dir"

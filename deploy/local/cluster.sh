@@ -2,9 +2,13 @@
 # Paths, ports and process helpers shared by up.sh and down.sh. Must be sourced with `set -euo
 # pipefail` in effect.
 
-root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-bin=$(realpath -m "$root/build/release/bin")
-state=$root/build/local
+scripts=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+if [ -d "$scripts/bin" ]; then # A release archive.
+  root=$scripts bin=$scripts/bin state=$scripts/data
+else
+  root=${scripts%/*/*} bin=$root/build/release/bin state=$root/build/local
+fi
+bin=$(realpath -m "$bin")
 
 fail() {
   echo "${0##*/}: $*" >&2

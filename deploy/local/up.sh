@@ -7,9 +7,9 @@
 #                                       by the same amount
 #   deploy/local/up.sh --tls            enable TLS on all ports, with generated certificates
 #
-# Installs missing Debian 12 packages, builds build/release, starts the processes and waits until
-# the cluster is ready. Then writes and reads one key through the balancer. On failure, the script
-# stops the processes that it started.
+# In a source tree, first installs the missing dependencies and builds the programs. Starts the
+# processes and waits until the cluster is ready. Then writes and reads one key through the
+# balancer. On failure, the script stops the processes that it started.
 #
 # Data is stored in build/local/n1/ and so on, logs in build/local/*.log and PIDs in
 # build/local/*.pid. Run deploy/local/down.sh to stop the cluster.
@@ -99,7 +99,7 @@ start_balancer() {
 # CA, so that certificates issued for the client ports are not valid on the peer port. Clients need
 # only the client CA's certificate.
 use_tls() {
-  [ -d "$tls/peer" ] || "$root/deploy/local/certificates.sh" "$tls/peer" node
+  [ -d "$tls/peer" ] || "$scripts/certificates.sh" "$tls/peer" node
   scheme=https
   node_tls=("--cert-file=$tls/node.crt" "--key-file=$tls/node.key"
     "--peer-cert-file=$tls/peer/node.crt" "--peer-key-file=$tls/peer/node.key"
@@ -107,15 +107,20 @@ use_tls() {
   balancer_tls=("--cert-file=$tls/balancer.crt" "--key-file=$tls/balancer.key"
     "--admin-cert-file=$tls/balancer.crt" "--admin-key-file=$tls/balancer.key"
     "--backend-trusted-ca-file=$tls/ca.crt")
-  export CURL_CA_BUNDLE=$tls/ca.crt ETCDCTL_CACERT=$tls/ca.crt
+  client_tls=("--cacert=$tls/ca.crt")
 }
 
-# await NAME URL
-# Waits up to one minute for URL to return 200. Fails as soon as any process exits, because a new
+# client ADDRESS ARGUMENT...
+client() {
+  "$bin/synodctl" "--endpoints=$scheme://$1" "${client_tls[@]}" "${@:2}"
+}
+
+# await NAME ADDRESS
+# Waits up to one minute for ADDRESS to be healthy. Fails as soon as any process exits, because a new
 # cluster does not become ready until all of its nodes are running.
 await() {
-  local name=$1 url=$2 each deadline=$((SECONDS + 60))
-  until curl -sf --noproxy '*' -o /dev/null --max-time 2 "$url"; do
+  local name=$1 address=$2 each deadline=$((SECONDS + 60))
+  until is_port_open "$address" && client "$address" endpoint health &> /dev/null; do
     sleep 0.1
     for each in "${names[@]}" balancer; do
       kill -0 "$(cat "$state/$each.pid")" 2> /dev/null ||
@@ -126,16 +131,12 @@ await() {
   done
 }
 
-client() {
-  ETCDCTL_ENDPOINTS=$scheme://$balancer_address etcdctl "$@"
-}
-
 write_and_read_one_key() {
   local value read
   value="written $(date -u +%Y-%m-%dT%H:%M:%SZ) by up.sh"
-  client put synod/hello "$value" > /dev/null ||
+  client "$balancer_address" put synod/hello "$value" > /dev/null ||
     fail "the cluster is running but a write through $balancer_address failed; see $state/*.log"
-  read=$(client get synod/hello --print-value-only) ||
+  read=$(client "$balancer_address" get synod/hello --print-value-only) ||
     fail "the cluster is running but a read through $balancer_address failed; see $state/*.log"
   [ "$read" = "$value" ] || fail "wrote '$value', read '$read'; see $state/*.log"
   echo "wrote and read the key synod/hello through $balancer_address"
@@ -156,7 +157,8 @@ print_summary() {
 }
 
 print_next_steps() {
-  local bench=synod-bench endpoint=$scheme://$balancer_address
+  local bench=synod-bench ctl=etcdctl endpoint=$scheme://$balancer_address
+  command -v etcdctl > /dev/null || ctl=synodctl
   echo
   echo "Try next:"
   printf '  export PATH=%q:$PATH\n' "$bin"
@@ -169,7 +171,7 @@ print_next_steps() {
     bench+=' --trusted-ca-file="$ETCDCTL_CACERT"'
   fi
   cat << TRY
-  etcdctl put greeting hello && etcdctl get greeting
+  $ctl put greeting hello && $ctl get greeting
   synodctl doctor
   synodctl paxos trace
   $bench --operation=get --keys=100 --rate=600 --duration=10m &> /dev/null &
@@ -202,13 +204,17 @@ names=()
 for ((i = 1; i <= nodes; i++)); do names+=("n$i"); done
 require_free_addresses "${names[@]}" balancer
 
-"$root/deploy/packages.sh" build
-"$root/deploy/build.sh" release synod-node synod-balancer synodctl synod-bench
+if [ -e "$root/deploy/build.sh" ]; then
+  "$root/deploy/packages.sh" build tour
+  "$root/deploy/build.sh" release programs
+  source "$root/deploy/environment.sh"
+fi
 
 scheme=http
 node_tls=()
 balancer_tls=()
-[ -z "$want_tls" ] || [ -d "$tls" ] || "$root/deploy/local/certificates.sh" "$tls" node balancer
+client_tls=()
+[ -z "$want_tls" ] || [ -d "$tls" ] || "$scripts/certificates.sh" "$tls" node balancer
 [ ! -d "$tls" ] || use_tls
 initial_cluster=
 backends=
@@ -223,8 +229,8 @@ started=()
 trap stop_started_on_failure EXIT
 for ((i = 1; i <= nodes; i++)); do start_node "$i"; done
 start_balancer
-for ((i = 1; i <= nodes; i++)); do await "n$i" "$scheme://$(metrics_address "$i")/readyz"; done
-await balancer "$scheme://$admin/readyz"
+for ((i = 1; i <= nodes; i++)); do await "n$i" "$(client_address "$i")"; done
+await balancer "$balancer_address"
 write_and_read_one_key
 print_summary
 print_next_steps
