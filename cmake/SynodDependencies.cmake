@@ -1,5 +1,4 @@
-# All dependencies are Debian 12 packages. deploy/packages.sh installs them and explains what each
-# is used for.
+# deploy/packages.sh installs these dependencies and explains what each is used for.
 find_package(Threads REQUIRED)
 find_package(absl CONFIG REQUIRED)
 find_package(Boost 1.81 CONFIG REQUIRED)

@@ -10,7 +10,7 @@ find_package(GTest REQUIRED)
 # Test code uses -O0, because tests spend most of their time in production code and optimization
 # slows the build. All test code also uses -pthread, because some libraries add that flag and a
 # precompiled header must be built with the same flags as the files that include it.
-set(SYNOD_TEST_OPTIONS ${SYNOD_WARNINGS} -O0 -pthread)
+set(SYNOD_TEST_OPTIONS ${SYNOD_WARNINGS} ${SYNOD_UNOPTIMIZED} -pthread)
 
 add_library(synod_test_main OBJECT ${CMAKE_SOURCE_DIR}/tests/support/test_main.cc)
 target_compile_options(synod_test_main PRIVATE ${SYNOD_TEST_OPTIONS})

@@ -56,5 +56,5 @@ synod_library(ctl
 # always uses a unity build. Compiler optimization is off, because the program mostly waits for the
 # network.
 set_target_properties(synod_ctl PROPERTIES UNITY_BUILD ON)
-target_compile_options(synod_ctl PRIVATE -O0)
+target_compile_options(synod_ctl PRIVATE ${SYNOD_UNOPTIMIZED})
 synod_binary(synodctl SOURCES main.cc DEPS synod::commit synod::ctl)
