@@ -113,7 +113,7 @@ analysis_packages=(
   "${lint_packages[@]}"
   "clang-tidy-19               static analysis, for tests/lint/tidy.sh"
   "libclang-rt-19-dev          libFuzzer and its sanitizers, for tests/fuzz.sh"
-  "dpkg-dev                    unpacks Abseil's sources, for tests/sanitize.sh"
+  "dpkg-dev                    unpacks Abseil's sources, for ThreadSanitizer"
   "gcovr                       coverage reports, for tests/coverage.sh"
 )
 

@@ -31,6 +31,7 @@ if [ ${#targets[@]} = 0 ]; then
   for file in tests/fuzz/targets/*.cc; do targets+=("$(basename "$file" .cc)"); done
 fi
 
+deploy/packages.sh analysis
 deploy/build.sh fuzz synod-fuzz
 
 failed_targets=0

@@ -19,13 +19,10 @@ bare=$work_dir/bare-root
 
 # The machines have no route to the mirror, so the root contains the dependencies in apt's cache.
 create_bare_root() {
-  rm -rf --one-file-system "$bare" "$bare.packages"
-  apt-config dump | grep -iE '^Acquire::(Check-|https?::Proxy)' > "$scratch/apt.conf" || true
+  rm -f "$bare.packages"
   # shellcheck disable=SC2016 # mmdebstrap expands the variables.
-  WANTED="$depends,$tools" mmdebstrap --quiet --variant=apt --include=systemd --skip=cleanup/apt \
-    --aptopt="$scratch/apt.conf" \
-    --customize-hook='chroot "$1" apt-get -qq satisfy --download-only --no-install-recommends "$WANTED"' \
-    bookworm "$bare"
+  WANTED="$depends,$tools" create_root bookworm "$bare" --include=systemd --skip=cleanup/apt \
+    --customize-hook='chroot "$1" apt-get -qq satisfy --download-only --no-install-recommends "$WANTED"'
   echo "$depends,$tools" > "$bare.packages"
 }
 

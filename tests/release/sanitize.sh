@@ -1,51 +1,54 @@
 #!/bin/bash
-# Runs the multithreaded tests under ThreadSanitizer to detect data races and lock order inversions.
-# Arguments are passed to ctest. Reports are written to build/tsan/reports, and any report fails the
-# run.
+# Runs the unit and integration tests, and the fault tests on real processes, under a sanitizer.
 #
-# Debian's Abseil is built without sanitizer annotations, so every access to a mutex-guarded field
-# would be reported as a race. This script builds an instrumented Abseil from source. At run time,
-# both Synod and the Debian libraries that depend on Abseil load the instrumented version.
-# tsan_grpc.cc provides the equivalent annotations for gRPC's atomics.
+#   tests/release/sanitize.sh asan|tsan [CTEST_ARGUMENT ...]
+#
+# Every process writes its reports to build/PRESET/reports. Any report fails the run, even if the
+# test tolerates the death of that process.
 set -euo pipefail
-cd "$(dirname "${BASH_SOURCE[0]}")/.."
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
+preset=${1:-}
+[[ $preset = [at]san ]] || { echo "usage: sanitize.sh asan|tsan [CTEST_ARGUMENT ...]" >&2 && exit 2; }
+reports=$PWD/build/$preset/reports
 abseil=$PWD/build/tsan-abseil
-reports=$PWD/build/tsan/reports
-tests=(
-  abandoned_reads_test auth_service_test balancer_admin_test balancer_control_test
-  balancer_proxy_test balancer_view_test call_test client_server_test cluster_test common_test
-  election_service_test endpoints_test failover_test group_test grpc_service_test json_gateway_test
-  kv_concurrent_test kv_service_test large_responses_test lease_service_test lock_service_test
-  maintenance_service_test member_service_test misbehaving_clients_test node_cluster_test
-  node_leases_test node_reconfiguration_test node_test peer_transport_test range_stream_test
-  raw_requests_test snapshot_service_test storage_engine_test storage_log_test watch_service_test
-)
 
-if [ ! -e "$abseil/src" ]; then
-  mkdir -p "$abseil/lists/partial"
-  sed 's/^Types:.*/Types: deb-src/' /etc/apt/sources.list.d/debian.sources > "$abseil/src.sources"
-  apt=(apt-get -qq -o Dir::Etc::SourceList="$abseil/src.sources" -o Dir::Etc::SourceParts=/dev/null
-       -o Dir::State::Lists="$abseil/lists")
-  "${apt[@]}" update
-  (cd "$abseil" && "${apt[@]}" source --download-only abseil && dpkg-source -x abseil_*.dsc src)
-fi
-cmake -G Ninja -S "$abseil/src" -B "$abseil/build" -DCMAKE_BUILD_TYPE=RelWithDebInfo \
-  -DCMAKE_CXX_STANDARD=17 -DCMAKE_CXX_FLAGS="-fsanitize=thread -g1" -DBUILD_SHARED_LIBS=ON \
-  -DCMAKE_LIBRARY_OUTPUT_DIRECTORY="$abseil/lib" > "$abseil/build.log"
-ninja -C "$abseil/build" >> "$abseil/build.log"
-g++ -O2 -shared -fPIC tests/tsan_grpc.cc -o "$abseil/lib/tsan_grpc.so"
-deploy/build.sh tsan "${tests[@]}"
+# Debian's Abseil is built without sanitizer annotations, so every access to a mutex-guarded field
+# would be reported as a race. Both Synod and the Debian libraries that depend on Abseil load this
+# instrumented build instead. tsan_grpc.cc provides the equivalent annotations for gRPC's atomics.
+build_annotated_libraries() {
+  if [ ! -e "$abseil/src" ]; then
+    mkdir -p "$abseil/lists/partial"
+    sed 's/^Types:.*/Types: deb-src/' /etc/apt/sources.list.d/debian.sources > "$abseil/src.sources"
+    local apt=(apt-get -qq -o Dir::Etc::SourceList="$abseil/src.sources"
+      -o Dir::Etc::SourceParts=/dev/null -o Dir::State::Lists="$abseil/lists")
+    "${apt[@]}" update
+    (cd "$abseil" && "${apt[@]}" source --download-only abseil && dpkg-source -x abseil_*.dsc src)
+  fi
+  cmake -G Ninja -S "$abseil/src" -B "$abseil/build" -DCMAKE_BUILD_TYPE=RelWithDebInfo \
+    -DCMAKE_CXX_STANDARD=17 -DCMAKE_CXX_FLAGS="-fsanitize=thread -g1" -DBUILD_SHARED_LIBS=ON \
+    -DCMAKE_LIBRARY_OUTPUT_DIRECTORY="$abseil/lib" > "$abseil/build.log"
+  ninja -C "$abseil/build" >> "$abseil/build.log"
+  g++ -O2 -shared -fPIC tests/release/tsan_grpc.cc -o "$abseil/lib/tsan_grpc.so"
+}
 
-# Ignore memory accesses made through the sanitizer's libc interceptors. Uninstrumented libraries
-# synchronize such accesses in ways that the sanitizer cannot see.
-options="suppressions=$PWD/tests/tsan.supp ignore_interceptors_accesses=1"
+deploy/packages.sh test analysis
 rm -rf "$reports"
-mkdir "$reports"
+mkdir -p "$reports"
+if [ "$preset" = asan ]; then
+  # The fault tests preload a library that delays syncs.
+  export ASAN_OPTIONS="log_path=$reports/report verify_asan_link_order=0"
+  export UBSAN_OPTIONS="log_path=$reports/report print_stacktrace=1"
+else
+  build_annotated_libraries
+  export LD_LIBRARY_PATH=$abseil/lib LD_PRELOAD=$abseil/lib/tsan_grpc.so
+  # Ignore memory accesses made through the sanitizer's libc interceptors. Uninstrumented libraries
+  # synchronize such accesses in ways that the sanitizer cannot see.
+  export TSAN_OPTIONS="log_path=$reports/report exitcode=0 ignore_interceptors_accesses=1"
+  TSAN_OPTIONS+=" suppressions=$PWD/tests/release/tsan.supp"
+fi
+
 status=0
-LD_LIBRARY_PATH=$abseil/lib LD_PRELOAD=$abseil/lib/tsan_grpc.so \
-  TSAN_OPTIONS="$options log_path=$reports/report exitcode=0" \
-  ctest --test-dir build/tsan -R "^($(IFS='|'; echo "${tests[*]}"))(_slow)?\$" --output-on-failure "$@" ||
-  status=$?
-if grep -rh SUMMARY "$reports" | sort | uniq -c; then status=1; fi
+SYNOD_PRESET=$preset tests/run.sh -L '^(unit|integration|faults)$' "${@:2}" || status=$?
+if grep -rhE 'SUMMARY|runtime error' "$reports" | sort | uniq -c; then status=1; fi
 exit "$status"

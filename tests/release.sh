@@ -1,0 +1,85 @@
+#!/bin/bash
+# Runs the checks that are too slow for every change. All of them must pass before a release. They
+# need Debian 12, root, micromamba and the toolchains of tests/clients, and they take several hours.
+#
+#   tests/release.sh            run all steps
+#   tests/release.sh STEP...    run these steps
+#
+#   asan          AddressSanitizer and UBSan, including real processes under faults
+#   tsan          ThreadSanitizer, including real processes under faults
+#   fuzz          every fuzz target for SYNOD_FUZZ_SECONDS (default: 60)
+#   tidy          clang-tidy
+#   h2spec        HTTP/2 conformance of a node and of the balancer
+#   seeds         SYNOD_SEEDS simulator seeds (default: 5000) from a random start
+#   upgrade       a rolling upgrade from 1.0.0 and a rollback, under load
+#   integrations  the tests labeled "release": packages, the archive, and slow third-party clients
+#   kubernetes    the operator's guide on a real Kubernetes, and a control plane on Synod
+#   debian13      up.sh and the default tests in a bare Debian 13 root
+#   conda         up.sh and the quick tests as an ordinary user, with libraries from conda-forge
+#
+# Each step writes its output to build/release-checks/STEP.log. A failed step does not stop the run.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+steps=(asan tsan fuzz tidy h2spec seeds upgrade integrations kubernetes debian13 conda)
+release_1_0_0=5c0be81e
+logs=build/release-checks
+export CI=true # Makes tests/run.sh fail if a test is skipped.
+
+build() {
+  deploy/packages.sh build
+  deploy/build.sh release "$@"
+}
+
+step_asan() { tests/release/sanitize.sh asan; }
+step_tsan() { tests/release/sanitize.sh tsan; }
+step_fuzz() { tests/fuzz.sh --seconds "${SYNOD_FUZZ_SECONDS:-60}"; }
+step_tidy() { tests/lint/tidy.sh; }
+step_upgrade() { tests/upgrade/run.sh "$release_1_0_0"; }
+step_integrations() { tests/run.sh -L '^release$'; }
+step_debian13() { tests/release/other_system.sh debian13; }
+step_conda() { tests/release/other_system.sh conda; }
+
+step_h2spec() {
+  build programs
+  tests/release/h2spec.sh
+}
+
+step_seeds() {
+  build synod-sim
+  build/release/bin/synod-sim --random "${SYNOD_SEEDS:-5000}"
+}
+
+step_kubernetes() {
+  build programs
+  tests/kubernetes/scenario.sh
+  tests/kubernetes/control-plane.sh
+}
+
+case ${1:-} in
+  -h | --help) exec sed -n '2,/^set/{/^#/s/^# \{0,1\}//p}' tests/release.sh ;;
+  "") set -- "${steps[@]}" ;;
+esac
+for step; do
+  declare -F "step_$step" > /dev/null ||
+    { echo "release.sh: unknown step '$step'; allowed: ${steps[*]}" >&2 && exit 2; }
+done
+
+mkdir -p "$logs"
+failed=0
+set +e # A step must not run as a condition, because Bash would then ignore its `set -e`.
+for step; do
+  printf '%-13s' "$step"
+  SECONDS=0
+  (set -e; "step_$step") &> "$logs/$step.log" < /dev/null
+  status=$?
+  if [ "$status" = 0 ]; then
+    echo "passed in $SECONDS s"
+  else
+    failed=$((failed + 1))
+    echo "FAILED after $SECONDS s; see $logs/$step.log"
+    tail -n 20 "$logs/$step.log" | sed 's/^/    /'
+  fi
+done
+echo "$(($# - failed)) passed, $failed failed"
+[ "$failed" = 0 ]

@@ -1,0 +1,35 @@
+#!/bin/bash
+# Runs the README's two commands on the committed sources, in a bare Debian 13 root. Requires root.
+#
+#   other_system.sh debian13    as root, with Debian's packages; runs the default tests
+#   other_system.sh conda       as an ordinary user who has only micromamba; runs the quick tests
+#
+# After a failure, the root remains in build/systems for inspection.
+source "$(dirname "${BASH_SOURCE[0]}")/../package/common.sh"
+
+case ${1:-} in
+  debian13) user=root tier= ;;
+  conda) user=tester tier=--quick ;;
+  *) fail "usage: other_system.sh debian13|conda" ;;
+esac
+require_root
+"$source_dir/deploy/packages.sh" package
+
+root=$source_dir/build/systems/$1
+create_root trixie "$root"
+git -C "$source_dir" archive --prefix=synod/ HEAD | tar -x -C "$root/srv"
+if [ "$1" = conda ]; then
+  micromamba=$(type -P micromamba) || fail "micromamba is not installed"
+  install "$micromamba" "$root/usr/local/bin/"
+  cp --parents /etc/ssl/certs/ca-certificates.crt "$root"
+  echo "$user:x:1000:100::/srv:/bin/bash" >> "$root/etc/passwd"
+  chown -R 1000:100 "$root/srv"
+fi
+
+run_in_root "$root" "$user" "
+  cd /srv/synod
+  export CI=true SYNOD_WERROR=ON
+  SYNOD_PORT=2179 deploy/local/up.sh
+  deploy/local/down.sh --wipe
+  tests/run.sh $tier"
+rm -rf --one-file-system "$root"
