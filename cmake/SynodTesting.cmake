@@ -1,41 +1,23 @@
 # Functions that define tests. Every test has a build target of the same name, so that tests/run.sh
-# does not have to build tests that it will not run.
-#
-# tests/run.sh has three tiers (left). Each tier selects tests by their labels (right):
-#   quick     unit
-#   default   unit, integration, lint, sim, e2e
-#   full      unit, integration, lint, sim, e2e, bugs, clients, package
+# does not have to build tests that it will not run. docs/testing.md describes the labels.
 find_package(GTest REQUIRED)
 
-# Test code uses -O0, because tests spend most of their time in production code and optimization
-# slows the build. All test code also uses -pthread, because some libraries add that flag and a
-# precompiled header must be built with the same flags as the files that include it.
-set(SYNOD_TEST_OPTIONS ${SYNOD_WARNINGS} ${SYNOD_UNOPTIMIZED} -pthread)
+# Test code is not optimized, because tests spend most of their time in production code. All of it
+# is compiled with the same options, which lets it share one precompiled header.
+add_library(synod_test_options INTERFACE)
+target_compile_options(synod_test_options INTERFACE ${SYNOD_WARNINGS} ${SYNOD_UNOPTIMIZED} -pthread)
+target_compile_definitions(synod_test_options INTERFACE
+  SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}" SYNOD_BIN_DIR="${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
+target_include_directories(synod_test_options INTERFACE ${CMAKE_SOURCE_DIR})
+target_link_libraries(synod_test_options INTERFACE GTest::gmock synod::stubs)
 
 add_library(synod_test_main OBJECT ${CMAKE_SOURCE_DIR}/tests/support/test_main.cc)
-target_compile_options(synod_test_main PRIVATE ${SYNOD_TEST_OPTIONS})
-target_link_libraries(synod_test_main PUBLIC GTest::gmock)
+target_link_libraries(synod_test_main PRIVATE synod_test_options)
 target_precompile_headers(synod_test_main PRIVATE ${CMAKE_SOURCE_DIR}/tests/support/precompiled.h)
 
-# This target exists only to build the precompiled header for tests that use the etcd API.
-file(CONFIGURE OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/empty.cc CONTENT "")
-add_library(synod_etcd_headers OBJECT ${CMAKE_CURRENT_BINARY_DIR}/empty.cc)
-target_compile_options(synod_etcd_headers PRIVATE ${SYNOD_TEST_OPTIONS})
-target_include_directories(synod_etcd_headers PRIVATE ${CMAKE_SOURCE_DIR})
-target_link_libraries(synod_etcd_headers PRIVATE GTest::gmock synod::stubs)
-target_precompile_headers(synod_etcd_headers PRIVATE
-  ${CMAKE_SOURCE_DIR}/tests/support/precompiled_etcd.h)
-
-# Compiles TARGET without optimization and with the precompiled header that suits its dependencies.
 function(synod_compile_as_test target)
-  target_compile_options(${target} PRIVATE ${SYNOD_TEST_OPTIONS})
-  target_link_libraries(${target} PRIVATE GTest::gmock)
-  get_target_property(dependencies ${target} LINK_LIBRARIES)
-  if(dependencies MATCHES "synod::(stubs|api_test_node|e2e_support|clients_support)")
-    target_precompile_headers(${target} REUSE_FROM synod_etcd_headers)
-  else()
-    target_precompile_headers(${target} REUSE_FROM synod_test_main)
-  endif()
+  target_link_libraries(${target} PRIVATE synod_test_options)
+  target_precompile_headers(${target} REUSE_FROM synod_test_main)
 endfunction()
 
 # synod_test_library(NAME SOURCES a.cc ... [DEPS ...] [PRIVATE_DEPS ...])
@@ -46,20 +28,31 @@ function(synod_test_library name)
 endfunction()
 
 # synod_command_test(NAME COMMAND program argument ... [BUILD target ...] [LABELS unit]
-#                    [TIMEOUT seconds] [PROPERTIES name value ...])
+#                    [TIMEOUT seconds] [LOAD light|core|machine] [PROPERTIES name value ...])
 # Defines a test that runs a command. BUILD lists the targets that the command needs. If the command
 # exits with code 77, the test is reported as skipped.
+#
+# LOAD determines how many tests run at once. tests/run.sh gives CTest two slots per core.
+#   light     mostly waits, and takes one slot
+#   core      keeps about one core busy, and takes two slots (the default)
+#   machine   saturates the cores or the disk, or compares latencies, and runs alone
 function(synod_command_test name)
-  cmake_parse_arguments(PARSE_ARGV 1 ARG "" "TIMEOUT" "COMMAND;BUILD;LABELS;PROPERTIES")
+  cmake_parse_arguments(PARSE_ARGV 1 ARG "" "TIMEOUT;LOAD" "COMMAND;BUILD;LABELS;PROPERTIES")
   if(NOT ARG_LABELS)
     set(ARG_LABELS unit)
   endif()
   if(NOT ARG_TIMEOUT)
     set(ARG_TIMEOUT 120)
   endif()
-  if(NOT TARGET ${name})
-    add_custom_target(${name})
+  if(SYNOD_SANITIZER)
+    math(EXPR ARG_TIMEOUT "${ARG_TIMEOUT} * 5")
   endif()
+  if(ARG_LOAD STREQUAL "machine")
+    list(APPEND ARG_PROPERTIES RUN_SERIAL ON)
+  elseif(SYNOD_SANITIZER OR NOT ARG_LOAD STREQUAL "light")
+    list(APPEND ARG_PROPERTIES PROCESSORS 2)
+  endif()
+  add_custom_target(${name})
   if(ARG_BUILD)
     add_dependencies(${name} ${ARG_BUILD})
   endif()
@@ -68,23 +61,36 @@ function(synod_command_test name)
     LABELS "${ARG_LABELS}" TIMEOUT ${ARG_TIMEOUT} SKIP_RETURN_CODE 77 ${ARG_PROPERTIES})
 endfunction()
 
-# synod_test(NAME SOURCES a_test.cc ... [DEPS ...] [ARGS argument ...] [LABELS unit]
-#            [TIMEOUT seconds] [SLOW filter])
-# Defines a GoogleTest program. If no test case fails but at least one is skipped, CTest reports the
-# whole program as skipped. SLOW is a GoogleTest filter. The matching cases run as a separate test,
-# NAME_slow, outside the quick tier.
+# synod_test(NAME SOURCES a_test.cc ... [DEPS ...] [ARGS argument ...] [SLOW filter]
+#            [options of synod_command_test ...])
+# Defines a test that runs the GoogleTest cases in SOURCES. If no case fails but at least one is
+# skipped, CTest reports the test as skipped. SLOW is a GoogleTest filter. The matching cases run as
+# a separate test, NAME_slow, outside the quick tier.
+#
+# All tests below tests/unit/DIRECTORY or tests/DIRECTORY share the program DIRECTORY_tests, because
+# most of the time to build a test is spent on its headers and on linking.
 function(synod_test name)
-  cmake_parse_arguments(ARG "" "TIMEOUT;SLOW" "SOURCES;DEPS;ARGS;LABELS" ${ARGN})
-  add_executable(${name} ${ARG_SOURCES})
-  target_include_directories(${name} PRIVATE ${CMAKE_SOURCE_DIR})
-  target_link_libraries(${name} PRIVATE ${ARG_DEPS} synod_test_main)
-  synod_compile_as_test(${name})
-  set_target_properties(${name} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
+  cmake_parse_arguments(ARG "" "TIMEOUT;LOAD;SLOW" "SOURCES;DEPS;ARGS;BUILD;LABELS;PROPERTIES"
+    ${ARGN})
+  file(RELATIVE_PATH directory ${CMAKE_SOURCE_DIR} ${CMAKE_CURRENT_SOURCE_DIR})
+  string(REGEX MATCH "^tests/(unit/)?([^/]+)" _ ${directory})
+  set(program ${CMAKE_MATCH_2}_tests)
+  if(NOT TARGET ${program})
+    add_executable(${program})
+    target_link_libraries(${program} PRIVATE synod_test_main)
+    synod_compile_as_test(${program})
+    set_target_properties(${program} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
+  endif()
+  target_sources(${program} PRIVATE ${ARG_SOURCES})
+  target_link_libraries(${program} PRIVATE ${ARG_DEPS})
+
+  list(TRANSFORM ARG_SOURCES PREPEND ${directory}/)
+  set(common BUILD ${program} ${ARG_BUILD} COMMAND ${program} ${ARG_SOURCES})
   if(ARG_SLOW)
-    synod_command_test(${name}_slow
-      COMMAND ${name} --gtest_filter=${ARG_SLOW} BUILD ${name} LABELS integration TIMEOUT 300)
+    synod_command_test(${name}_slow ${common} --gtest_filter=${ARG_SLOW}
+      LABELS integration TIMEOUT 300)
     list(APPEND ARG_ARGS --gtest_filter=-${ARG_SLOW})
   endif()
-  synod_command_test(${name}
-    COMMAND ${name} ${ARG_ARGS} LABELS ${ARG_LABELS} TIMEOUT ${ARG_TIMEOUT})
+  synod_command_test(${name} ${common} ${ARG_ARGS}
+    LABELS ${ARG_LABELS} TIMEOUT ${ARG_TIMEOUT} LOAD ${ARG_LOAD} PROPERTIES ${ARG_PROPERTIES})
 endfunction()

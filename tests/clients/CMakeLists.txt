@@ -1,4 +1,4 @@
-# Tests that use third-party clients. There is one test binary per toolchain.
+# Tests that use third-party clients.
 set(interop ${CMAKE_CURRENT_BINARY_DIR}/tests/clients/interop)
 add_custom_command(
   OUTPUT ${interop}.pb.cc ${interop}.pb.h
@@ -13,23 +13,19 @@ target_link_libraries(synod_interop_proto PUBLIC protobuf::libprotobuf)
 synod_test_library(clients_support
   SOURCES support/clients.cc support/etcd_clusters.cc support/interop_servers.cc support/interop_service.cc support/random_commands.cc
   DEPS synod::e2e_support synod::grpc_service synod_interop_proto)
-target_compile_definitions(synod_clients_support PRIVATE SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 
 function(synod_clients_test toolchain)
   set(name ${toolchain}_clients_test)
-  synod_test(${name} SOURCES ${name}.cc DEPS synod::clients_support LABELS clients TIMEOUT 900)
-  set_tests_properties(${name} PROPERTIES RUN_SERIAL TRUE)
-  add_dependencies(${name} synod-node synod-balancer synodctl)
+  synod_test(${name} SOURCES ${name}.cc DEPS synod::clients_support nlohmann_json::nlohmann_json
+    BUILD programs LABELS clients TIMEOUT 900 ${ARGN})
 endfunction()
 
 synod_clients_test(debian)
 synod_clients_test(backup)
 synod_clients_test(compatibility)
-synod_clients_test(etcdctl)
-target_sources(etcdctl_clients_test PRIVATE synodctl_test.cc)
+synod_clients_test(etcdctl
+  SOURCES synodctl_test.cc)
 synod_clients_test(gateway)
-target_link_libraries(etcdctl_clients_test PRIVATE nlohmann_json::nlohmann_json)
-target_link_libraries(gateway_clients_test PRIVATE nlohmann_json::nlohmann_json)
 foreach(toolchain go java node python rust)
   synod_clients_test(${toolchain})
   # Downloads and builds the clients once, before the test runs.

@@ -29,11 +29,11 @@ using e2e::Cluster;
 using e2e::Etcd;
 using ::testing::HasSubstr;
 
-constexpr absl::Duration kTimeout = absl::Seconds(20);
 constexpr int kLeaseCount = 5;
 
 testing::ProcessResult RunClient(const Argv& argv) {
-  return testing::RunToCompletion({.argv = argv, .environment = {{"ETCDCTL_API", "3"}}}, kTimeout);
+  return testing::RunToCompletion({.argv = argv, .environment = {{"ETCDCTL_API", "3"}}},
+                                  e2e::kTimeout);
 }
 
 // Runs the command, expects it to succeed, and returns its standard output.
@@ -52,7 +52,7 @@ Argv Synodctl(const Argv& arguments) {
 std::string KeysOf(const std::string& address) {
   pb::RangeResponse range_response;
   const grpc::Status status =
-      Client(address).List("k/", e2e::Read::kLinearizable, kTimeout, &range_response);
+      Client(address).List("k/", e2e::Read::kLinearizable, e2e::kTimeout, &range_response);
   EXPECT_TRUE(status.ok()) << status.error_message();
   std::vector<std::string> keys;
   for (const auto& pair : range_response.kvs()) keys.push_back(pair.ShortDebugString());
@@ -65,7 +65,7 @@ void WriteRandomData(const std::string& address) {
   Client client(address);
   Random random(11);
   for (int lease = 1; lease <= kLeaseCount; ++lease) {
-    ASSERT_TRUE(client.LeaseGrant(lease, 10'000, kTimeout).ok());
+    ASSERT_TRUE(client.LeaseGrant(lease, 10'000, e2e::kTimeout).ok());
   }
   pb::TxnResponse response;
   for (int i = 0; i < 200; ++i) {
@@ -81,10 +81,10 @@ void WriteRandomData(const std::string& address) {
       put.set_value(std::string(random.Below(random.Below(50) == 0 ? 20'000 : 100), 'v'));
       if (random.Below(4) == 0) put.set_lease(static_cast<int64_t>(1 + random.Below(kLeaseCount)));
     }
-    const grpc::Status status = client.Txn(txn, kTimeout, &response);
+    const grpc::Status status = client.Txn(txn, e2e::kTimeout, &response);
     ASSERT_TRUE(status.ok()) << status.error_message();
     if (i != 100) continue;
-    ASSERT_TRUE(client.Compact(response.header().revision(), kTimeout).ok());
+    ASSERT_TRUE(client.Compact(response.header().revision(), e2e::kTimeout).ok());
   }
 }
 
@@ -149,7 +149,7 @@ TEST_P(BackupClientsTest, MigratesFromEtcdAndBack) {
       EXPECT_EQ(KeysOf(cluster.node_address(node)), keys);
     }
     EXPECT_EQ(LeasesOf(cluster.balancer_address()), leases);
-    EXPECT_TRUE(Client(cluster.balancer_address()).Put("k/new", "1", kTimeout).ok());
+    EXPECT_TRUE(Client(cluster.balancer_address()).Put("k/new", "1", e2e::kTimeout).ok());
     keys = KeysOf(cluster.balancer_address());
     SaveSnapshot(cluster.balancer_address(), synod_snapshot);
   }
@@ -159,7 +159,7 @@ TEST_P(BackupClientsTest, MigratesFromEtcdAndBack) {
   ASSERT_TRUE(etcd.AwaitServing());
   EXPECT_EQ(KeysOf(etcd.address()), keys);
   EXPECT_EQ(LeasesOf(etcd.address()), leases);
-  EXPECT_TRUE(Client(etcd.address()).Put("k/new", "2", kTimeout).ok());
+  EXPECT_TRUE(Client(etcd.address()).Put("k/new", "2", e2e::kTimeout).ok());
 }
 
 INSTANTIATE_TEST_SUITE_P(Releases, BackupClientsTest, ::testing::Values("debian", "newest"),
@@ -188,7 +188,7 @@ class CounterWriter {
         put.set_value(absl::StrCat(next));
       }
       pb::TxnResponse response;
-      if (client.Txn(txn, kTimeout, &response).ok()) last_written_.store(next);
+      if (client.Txn(txn, e2e::kTimeout, &response).ok()) last_written_.store(next);
     }
   }
 
@@ -206,7 +206,8 @@ TEST(SynodctlSnapshotTest, SavesConsistentSnapshotDuringWrites) {
     const Cluster cluster({});
     Client client(cluster.balancer_address());
     for (int i = 0; i < 30; ++i) {
-      ASSERT_TRUE(client.Put(absl::StrCat("large/", i), std::string(300'000, 'x'), kTimeout).ok());
+      ASSERT_TRUE(
+          client.Put(absl::StrCat("large/", i), std::string(300'000, 'x'), e2e::kTimeout).ok());
     }
     const CounterWriter writer(cluster.balancer_address());
     while (writer.last_written() < 20) std::this_thread::yield();
@@ -217,7 +218,7 @@ TEST(SynodctlSnapshotTest, SavesConsistentSnapshotDuringWrites) {
   const Cluster restored_cluster({.nodes = 1, .backup = file});
   pb::RangeResponse range_response;
   ASSERT_TRUE(Client(restored_cluster.balancer_address())
-                  .List("k/", e2e::Read::kLinearizable, kTimeout, &range_response)
+                  .List("k/", e2e::Read::kLinearizable, e2e::kTimeout, &range_response)
                   .ok());
   std::map<std::string, int> numbers;
   for (const auto& pair : range_response.kvs()) numbers[pair.key()] = std::stoi(pair.value());
@@ -235,7 +236,7 @@ TEST(SynodctlSnapshotTest, RejectsCorruptSnapshotAndNonEmptyDataDir) {
   const std::string corrupt_path = dir / "corrupt";
   {
     const Cluster cluster({.nodes = 1});
-    ASSERT_TRUE(Client(cluster.balancer_address()).Put("k/1", "1", kTimeout).ok());
+    ASSERT_TRUE(Client(cluster.balancer_address()).Put("k/1", "1", e2e::kTimeout).ok());
     OutputOf(
         Synodctl({"--endpoints=" + cluster.balancer_address(), "snapshot", "save", intact_path}));
   }

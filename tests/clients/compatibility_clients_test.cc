@@ -25,7 +25,6 @@ namespace {
 
 constexpr int kCallCount = 10'000;
 constexpr int kCommandCount = 1'000;
-constexpr absl::Duration kTimeout = absl::Seconds(20);
 
 // Everything before this heading in docs/compatibility.md is written by hand.
 constexpr char kGeneratedSectionHeading[] = "## What the tests found\n";
@@ -77,8 +76,8 @@ class DifferentialTester {
   // exists, the grant fails on both etcd and Synod.
   void GrantLeases() {
     for (int64_t id = 1; id <= kMaxCommandLeaseId; ++id) {
-      EXPECT_EQ(clients_[0].LeaseGrant(id, 100'000, kTimeout).ok(),
-                clients_[1].LeaseGrant(id, 100'000, kTimeout).ok());
+      EXPECT_EQ(clients_[0].LeaseGrant(id, 100'000, e2e::kTimeout).ok(),
+                clients_[1].LeaseGrant(id, 100'000, e2e::kTimeout).ok());
     }
   }
 
@@ -87,7 +86,7 @@ class DifferentialTester {
   int64_t AwaitAllApplied() {
     etcdserverpb::RangeResponse response;
     for (e2e::Client& client : clients_) {
-      EXPECT_TRUE(client.Get("a", e2e::Read::kLinearizable, kTimeout, &response).ok());
+      EXPECT_TRUE(client.Get("a", e2e::Read::kLinearizable, e2e::kTimeout, &response).ok());
     }
     return response.header().revision();
   }

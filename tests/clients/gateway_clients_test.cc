@@ -19,13 +19,13 @@ namespace {
 
 using nlohmann::json;
 
-enum Release { kAllReleases, kNewestOnly };  // Debian's etcd 3.4 skips kNewestOnly steps.
+enum Releases { kAllReleases, kNewestOnly };  // Debian's etcd 3.4 skips kNewestOnly steps.
 
 struct Step {
   const char* path;
   const char* body;
   int max_lines = 0;  // Number of lines to read from an endless stream, or 0 to read everything.
-  Release release = kAllReleases;
+  Releases release = kAllReleases;
   const char* user = nullptr;  // User to authenticate as. The password equals the user name.
 };
 
@@ -192,7 +192,7 @@ std::string SendRequest(const std::string& address, const Step& step) {
 // etcd binary. If `release` is kAllReleases, the kNewestOnly steps are skipped; if it is
 // kNewestOnly, all steps run. `node` is the number of the Synod node. If `node` is 0, the requests
 // to Synod go through the balancer.
-void ExpectSameResponsesAsEtcd(const std::string& program, Release release, int node) {
+void ExpectSameResponsesAsEtcd(const std::string& program, Releases release, int node) {
   const e2e::Etcd etcd({.program = program});
   const e2e::Cluster cluster({});
   ASSERT_TRUE(etcd.AwaitServing());

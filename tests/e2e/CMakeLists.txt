@@ -1,5 +1,4 @@
-# End-to-end tests that start real server processes. The tests run serially because they check
-# latencies and deadlines.
+# End-to-end tests that start real server processes.
 add_library(faulty_resolver MODULE support/faulty_resolver.cc)
 target_link_libraries(faulty_resolver PRIVATE ${CMAKE_DL_LIBS})
 add_library(slow_disk MODULE support/slow_disk.cc)
@@ -11,17 +10,16 @@ synod_test_library(e2e_support
     support/etcdctl.cc support/local_cluster.cc support/read_load.cc support/security.cc
     support/write_load.cc
   DEPS synod::base synod::stubs synod::test_support absl::synchronization GTest::gtest)
-target_compile_definitions(synod_e2e_support PRIVATE
-  SYNOD_BIN_DIR="${CMAKE_RUNTIME_OUTPUT_DIRECTORY}" SYNOD_LOG_DIR="${CMAKE_BINARY_DIR}/e2e-logs"
-  SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}" SYNOD_FAULTY_RESOLVER="$<TARGET_FILE:faulty_resolver>"
-  SYNOD_SLOW_DISK="$<TARGET_FILE:slow_disk>")
+target_compile_definitions(synod_e2e_support PUBLIC
+  SYNOD_LOG_DIR="${CMAKE_BINARY_DIR}/e2e-logs"
+  SYNOD_FAULTY_RESOLVER="$<TARGET_FILE:faulty_resolver>" SYNOD_SLOW_DISK="$<TARGET_FILE:slow_disk>")
 add_dependencies(synod_e2e_support faulty_resolver slow_disk)
 
+# synod_e2e_test(NAME [options of synod_test ...])
+# Defines the test in NAME.cc. The options add to or override those below.
 function(synod_e2e_test name)
   synod_test(${name} SOURCES ${name}.cc DEPS synod::e2e_support nlohmann_json::nlohmann_json
-             LABELS e2e TIMEOUT 300 ${ARGN})
-  set_tests_properties(${name} PROPERTIES RUN_SERIAL TRUE)
-  add_dependencies(${name} synod-node synod-balancer synodctl)
+    BUILD programs LABELS e2e TIMEOUT 300 LOAD light ${ARGN})
 endfunction()
 
 add_subdirectory(api)

@@ -36,13 +36,11 @@ synod_library(fuzz_targets
 
 synod_test(fuzz_replay_test SOURCES mutation.cc replay_test.cc DEPS synod::fuzz_targets
   LABELS integration)
-# Each file in targets/ defines its own Run() and Seeds(), which would collide in a unity build.
-set_target_properties(synod_fuzz_targets PROPERTIES UNITY_BUILD OFF)
-target_compile_definitions(fuzz_replay_test PRIVATE
-  SYNOD_FUZZ_REGRESSIONS="${CMAKE_CURRENT_SOURCE_DIR}/regressions")
 
 # Built and run by tests/fuzz.sh. Clang's libFuzzer provides main().
 if(SYNOD_SANITIZER STREQUAL "fuzzer")
   synod_binary(synod-fuzz SOURCES libfuzzer.cc DEPS synod::fuzz_targets)
   target_link_options(synod-fuzz PRIVATE -fsanitize=fuzzer)
+else()
+  synod_compile_as_test(synod_fuzz_targets)
 endif()

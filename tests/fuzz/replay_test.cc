@@ -18,10 +18,12 @@ namespace {
 
 namespace fs = std::filesystem;
 
+constexpr char kRegressions[] = SYNOD_SOURCE_DIR "/tests/fuzz/regressions";
+
 // Returns the contents of the files in regressions/ whose names start with `target` and a hyphen.
 std::vector<std::string> ReadRegressionInputs(const std::string& target) {
   std::vector<std::string> inputs;
-  for (const auto& entry : fs::directory_iterator(SYNOD_FUZZ_REGRESSIONS)) {
+  for (const auto& entry : fs::directory_iterator(kRegressions)) {
     if (!entry.path().filename().string().starts_with(target + "-")) continue;
     std::ifstream file(entry.path(), std::ios::binary);
     inputs.emplace_back(std::istreambuf_iterator<char>(file), std::istreambuf_iterator<char>());
@@ -51,7 +53,7 @@ INSTANTIATE_TEST_SUITE_P(Targets, ReplayTest, ::testing::ValuesIn(Targets()),
                          [](const auto& param_info) { return std::string(param_info.param.name); });
 
 TEST(RegressionsTest, EveryFileNameStartsWithTargetName) {
-  for (const auto& entry : fs::directory_iterator(SYNOD_FUZZ_REGRESSIONS)) {
+  for (const auto& entry : fs::directory_iterator(kRegressions)) {
     const std::string name = entry.path().filename().string();
     if (name == "README.md") continue;
     EXPECT_NE(FindTarget(name.substr(0, name.find('-'))), nullptr) << name;

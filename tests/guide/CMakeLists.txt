@@ -23,7 +23,7 @@ synod_example_test(readme README.md e2e)
 synod_example_test(python examples/python/README.md e2e)
 synod_example_test(generic examples/generic/README.md e2e)
 synod_example_test(cpp examples/cpp/README.md clients)
-set_tests_properties(example_cpp PROPERTIES PROCESSORS 2)
+set_tests_properties(example_cpp LOAD machine)
 # The go_clients fixture builds grpcurl if Go is recent enough. It also downloads and compiles the
 # modules of the Go example, so both go.mod files must list the same versions.
 foreach(name go grpcurl)

@@ -10,13 +10,12 @@ synod_test(lint_test
     source_tree.cc
     wall_clock.cc
     wall_clock_test.cc)
-target_compile_definitions(lint_test PRIVATE SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 
 synod_command_test(format COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/format.sh
-  LABELS lint TIMEOUT 300 PROPERTIES PROCESSORS 2)
+  LABELS lint TIMEOUT 300 LOAD machine)
 
 synod_command_test(links COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/links.py LABELS lint)
 
 synod_command_test(lock_annotations
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/lock_annotations.sh ${CMAKE_BINARY_DIR}/protos
-  BUILD synod_stubs LABELS lint TIMEOUT 600 PROPERTIES PROCESSORS 2)
+  BUILD synod_stubs LABELS lint TIMEOUT 600 LOAD machine)

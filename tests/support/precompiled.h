@@ -1,4 +1,4 @@
-// Third-party headers that most tests include. The build precompiles this file and includes it in
+// Library headers that most tests include. The build precompiles this file and includes it in
 // every test source file. Source files must still include the headers that they use.
 #ifndef SYNOD_TESTS_SUPPORT_PRECOMPILED_H_
 #define SYNOD_TESTS_SUPPORT_PRECOMPILED_H_
@@ -26,5 +26,11 @@
 #include "absl/strings/str_split.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
+#include "etcd/auth.grpc.pb.h"
+#include "etcd/cluster.grpc.pb.h"
+#include "etcd/kv.grpc.pb.h"
+#include "etcd/lease.grpc.pb.h"
+#include "etcd/maintenance.grpc.pb.h"
+#include "etcd/watch.grpc.pb.h"
 
 #endif  // SYNOD_TESTS_SUPPORT_PRECOMPILED_H_

@@ -1,23 +1,57 @@
-// The main function for all test binaries. If any test is skipped, the exit code makes CTest report
-// the whole binary as skipped. Otherwise, the binary would be reported as passed even though some
-// of its tests did not run.
+// The main function of all test programs.
+//
+//   api_tests [GOOGLETEST_FLAG ...] [SOURCE_FILE ...]
+//
+// If source files are given, only the tests that they define are run. If any test is skipped, the
+// exit code makes CTest report the whole run as skipped instead of passed.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <iostream>
+#include <string>
+#include <vector>
 
 namespace {
 
 constexpr int kSkippedExitCode = 77;  // SKIP_RETURN_CODE in cmake/SynodTesting.cmake.
 
+// Extends GoogleTest's filter to exclude the tests that are not defined in one of `sources`.
+void SelectSources(const ::testing::UnitTest& tests, const std::vector<std::string>& sources) {
+  std::string filter = GTEST_FLAG_GET(filter);
+  if (filter.find('-') == std::string::npos) filter += '-';
+  for (int i = 0; i < tests.total_test_suite_count(); ++i) {
+    const ::testing::TestSuite& suite = *tests.GetTestSuite(i);
+    for (int j = 0; j < suite.total_test_count(); ++j) {
+      const ::testing::TestInfo& test = *suite.GetTestInfo(j);
+      const auto defines_test = [&](const std::string& source) {
+        return std::string(test.file()).ends_with("/" + source);
+      };
+      if (std::any_of(sources.begin(), sources.end(), defines_test)) continue;
+      filter += std::string(":") + suite.name() + "." + test.name();
+    }
+  }
+  GTEST_FLAG_SET(filter, filter);
+}
+
+// Shortens the filter after GoogleTest has applied it, because GoogleTest prints it.
+class FilterHider final : public ::testing::EmptyTestEventListener {
+  void OnTestProgramStart(const ::testing::UnitTest&) override { GTEST_FLAG_SET(filter, "*"); }
+};
+
 }  // namespace
 
 int main(int argc, char** argv) {
   ::testing::InitGoogleMock(&argc, argv);
-  const int exit_code = RUN_ALL_TESTS();
-  if (exit_code != 0) return exit_code;
-  const int num_skipped_tests = ::testing::UnitTest::GetInstance()->skipped_test_count();
-  if (num_skipped_tests == 0) return 0;
-  std::cout << num_skipped_tests << " tests were skipped\n";
-  return kSkippedExitCode;
+  ::testing::UnitTest& tests = *::testing::UnitTest::GetInstance();
+  if (argc > 1) {
+    SelectSources(tests, {argv + 1, argv + argc});
+    tests.listeners().Append(new FilterHider);
+  }
+  if (const int exit_code = RUN_ALL_TESTS(); exit_code != 0) return exit_code;
+  if (tests.test_to_run_count() == 0) {
+    std::cout << "no test matches the arguments\n";
+    return 1;
+  }
+  return tests.skipped_test_count() == 0 ? 0 : kSkippedExitCode;
 }

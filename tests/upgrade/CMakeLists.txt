@@ -1,8 +1,7 @@
 # Compatibility between releases (docs/testing.md). RollingUpgradeTest needs the programs of an
 # earlier release, so run.sh runs it and CTest does not.
-synod_e2e_test(upgrade_test ARGS --gtest_filter=-RollingUpgradeTest.*)
-target_sources(upgrade_test PRIVATE
-  rolling_upgrade_test.cc ../e2e/recovery/bare_connection.cc ../e2e/recovery/checked_load.cc)
+synod_e2e_test(upgrade_test ARGS --gtest_filter=-RollingUpgradeTest.*
+  SOURCES rolling_upgrade_test.cc ../e2e/recovery/bare_connection.cc ../e2e/recovery/checked_load.cc)
 
 synod_command_test(upgrade_data_directories
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/data_directory.py check --programs=${CMAKE_BINARY_DIR}/bin

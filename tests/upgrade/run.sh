@@ -48,4 +48,4 @@ preset=${SYNOD_PRESET:-release}
 "$root/deploy/packages.sh" test
 "$root/deploy/build.sh" "$preset" upgrade_test
 SYNOD_OLD_BIN_DIR=$old_bin_dir \
-  exec "$root/build/$preset/tests/upgrade_test" --gtest_filter='RollingUpgradeTest.*' "$@"
+  exec "$root/build/$preset/tests/upgrade_tests" --gtest_filter='RollingUpgradeTest.*' "$@"

@@ -19,8 +19,6 @@
 namespace synod::e2e {
 namespace {
 
-constexpr absl::Duration kTimeout = absl::Seconds(30);
-
 class LeaseTest : public ::testing::TestWithParam<std::tuple<bool, Security>> {
  protected:
   void SetUp() override {

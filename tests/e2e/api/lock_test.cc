@@ -22,8 +22,6 @@
 namespace synod::e2e {
 namespace {
 
-constexpr absl::Duration kTimeout = absl::Seconds(20);
-
 testing::Command MakeCommand(const std::string& program, const std::string& endpoint,
                              const std::vector<std::string>& arguments) {
   testing::Command command{.argv = {program, "--endpoints=" + endpoint},

@@ -22,8 +22,6 @@
 namespace synod::e2e {
 namespace {
 
-constexpr absl::Duration kTimeout = absl::Seconds(20);
-
 // A watch process that runs until the object is destroyed.
 class WatchProcess {
  public:

@@ -23,10 +23,6 @@ absl::Duration PutTimeout() {
 
 }  // namespace
 
-std::string StatusText(const grpc::Status& status) {
-  return absl::StrCat(status.error_code(), " ", status.error_message());
-}
-
 uint64_t ProcessMemoryBytes(pid_t pid, absl::string_view name) {
   std::ifstream status(absl::StrCat("/proc/", pid, "/status"));
   std::string line;
@@ -80,7 +76,7 @@ void BackgroundPutLoad::Run(const std::string& address, int client_index) {
     ++put_count_;
     max_latency_ = std::max(max_latency_, latency);
     if (!status.ok() && first_error_.empty()) {
-      first_error_ = absl::StrCat(StatusText(status), " after ", absl::FormatDuration(latency));
+      first_error_ = absl::StrCat(CodeAndMessage(status), " after ", absl::FormatDuration(latency));
     }
   }
 }
@@ -95,7 +91,7 @@ etcdserverpb::RequestOp RangeOp(const std::string& key, const std::string& range
 void PutBigValues(Client& client) {
   for (int i = 0; i < 13; ++i) {
     ASSERT_EQ(
-        StatusText(client.Put(absl::StrCat("big/", i), std::string(1'400'000, 'x'), kTimeout)),
+        CodeAndMessage(client.Put(absl::StrCat("big/", i), std::string(1'400'000, 'x'), kTimeout)),
         "0 ");
   }
 }

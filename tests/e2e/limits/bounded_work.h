@@ -22,14 +22,8 @@
 
 namespace synod::e2e {
 
-inline constexpr absl::Duration kTimeout = absl::Seconds(60);
-inline constexpr uint64_t kMiB = 1 << 20;
 // Limit on the peak resident set size of a node.
 inline constexpr uint64_t kMaxNodeRssBytes = 1024 * kMiB;
-
-// Returns the numeric status code and the error message, separated by a space. For an OK status,
-// the result is "0 ".
-std::string StatusText(const grpc::Status& status);
 
 // Returns a field of /proc/<pid>/status ("VmHWM", "VmRSS" or "RssAnon"), in bytes.
 uint64_t ProcessMemoryBytes(pid_t pid, absl::string_view name);

@@ -49,7 +49,7 @@ void WriteKeys(const std::string& address, uint64_t key_count,
         }
         pb::TxnResponse response;
         const grpc::Status status = client.Txn(txn, kTimeout, &response);
-        ASSERT_TRUE(status.ok()) << StatusText(status);
+        ASSERT_TRUE(status.ok()) << CodeAndMessage(status);
       }
     });
   }
@@ -71,7 +71,7 @@ TEST(BoundedWorkTest, DeletingAllKeysDoesNotBlockWrites) {
   absl::Duration min_latency = absl::InfiniteDuration();
   for (int i = 0; i < 20; ++i) {
     const absl::Time begin = absl::Now();
-    ASSERT_EQ(StatusText(client.Txn(page_request, kTimeout, &page_response)), "0 ");
+    ASSERT_EQ(CodeAndMessage(client.Txn(page_request, kTimeout, &page_response)), "0 ");
     min_latency = std::min(min_latency, absl::Now() - begin);
   }
   std::cout << "reading a page of 500 keys took " << min_latency << ", best of 20" << std::endl;
@@ -82,10 +82,10 @@ TEST(BoundedWorkTest, DeletingAllKeysDoesNotBlockWrites) {
   delete_request.mutable_success(0)->mutable_request_delete_range()->set_range_end("k0");
   pb::TxnResponse delete_response;
   const absl::Time begin = absl::Now();
-  ASSERT_EQ(StatusText(client.Txn(delete_request, kTimeout, &delete_response)), "0 ");
+  ASSERT_EQ(CodeAndMessage(client.Txn(delete_request, kTimeout, &delete_response)), "0 ");
   std::cout << "deleting " << key_count << " keys took " << absl::Now() - begin << std::endl;
   EXPECT_EQ(delete_response.responses(0).response_delete_range().deleted(), key_count);
-  ASSERT_EQ(StatusText(client.Compact(delete_response.header().revision(), kTimeout)), "0 ");
+  ASSERT_EQ(CodeAndMessage(client.Compact(delete_response.header().revision(), kTimeout)), "0 ");
   absl::SleepFor(absl::Seconds(2));  // Compaction removes the keys while the puts continue.
   EXPECT_EQ(puts.Stop(), "");
   ExpectNodesRunningWithPeakRssBelow(cluster, kMaxNodeRssBytes);
@@ -104,7 +104,7 @@ uint64_t CountKeys(Client& client) {
   *request.add_success() = RangeOp("k/", "k0");
   request.mutable_success(0)->mutable_request_range()->set_count_only(true);
   pb::TxnResponse response;
-  EXPECT_EQ(StatusText(client.Txn(request, kTimeout, &response)), "0 ");
+  EXPECT_EQ(CodeAndMessage(client.Txn(request, kTimeout, &response)), "0 ");
   return response.responses().empty() ? 0 : response.responses(0).response_range().count();
 }
 
@@ -120,7 +120,7 @@ TEST(BoundedWorkTest, MassLeaseExpiryDoesNotBlockWrites) {
     for (int64_t id = thread_index + 1; id <= static_cast<int64_t>(lease_count);
          id += kGrantThreads) {
       const int64_t ttl = absl::ToInt64Seconds(expiry - absl::Now()) + 1;
-      EXPECT_EQ(StatusText(client.LeaseGrant(id, ttl, kTimeout)), "0 ");
+      EXPECT_EQ(CodeAndMessage(client.LeaseGrant(id, ttl, kTimeout)), "0 ");
     }
   });
   WriteKeys(cluster.balancer_address(), lease_count,
@@ -143,11 +143,12 @@ TEST(BoundedWorkTest, RevokesLeaseWithManyKeysAtomically) {
   const uint64_t key_count = KeyCount() / 10;
   Cluster cluster({});
   Client client(cluster.balancer_address());
-  ASSERT_EQ(StatusText(client.LeaseGrant(1, 1000, kTimeout)), "0 ");
+  ASSERT_EQ(CodeAndMessage(client.LeaseGrant(1, 1000, kTimeout)), "0 ");
   WriteKeys(cluster.balancer_address(), key_count, [](uint64_t) { return 1; });
   BackgroundPutLoad puts(cluster.balancer_address());
   const absl::Time begin = absl::Now();
-  std::jthread revoke_thread([&] { EXPECT_EQ(StatusText(client.LeaseRevoke(1, kTimeout)), "0 "); });
+  std::jthread revoke_thread(
+      [&] { EXPECT_EQ(CodeAndMessage(client.LeaseRevoke(1, kTimeout)), "0 "); });
   uint64_t remaining_keys = 0;
   ASSERT_TRUE(
       testing::Await(kTimeout, [&] { return (remaining_keys = CountKeys(client)) < key_count; }));

@@ -52,8 +52,9 @@ TEST(BoundedWorkTest, UnreadResponsesBlockOnlyTheirClient) {
   // The balancer uses round robin, so each node receives one of these reads.
   for (int i = 0; i < cluster.size(); ++i) {
     pb::RangeResponse response;
-    ASSERT_EQ(StatusText(client.List("big/", Read::kLinearizable, absl::Seconds(15), &response)),
-              "0 ");
+    ASSERT_EQ(
+        CodeAndMessage(client.List("big/", Read::kLinearizable, absl::Seconds(15), &response)),
+        "0 ");
   }
 }
 
@@ -71,7 +72,7 @@ TEST(BoundedWorkTest, UnreadWriteResponsesDoNotBlockOtherClients) {
                                [&] { return stalled_client->stream(id).has_headers; }));
   }
   pb::TxnResponse response;
-  EXPECT_EQ(StatusText(client.Txn(txn, kTimeout, &response)), "0 ");
+  EXPECT_EQ(CodeAndMessage(client.Txn(txn, kTimeout, &response)), "0 ");
 }
 
 TEST(BoundedWorkTest, IncompleteRequestsDoNotBlockOtherClients) {
@@ -79,7 +80,7 @@ TEST(BoundedWorkTest, IncompleteRequestsDoNotBlockOtherClients) {
   Client client(cluster.balancer_address());
   pb::PutRequest put;
   put.set_value(std::string(1'400'000, 'x'));
-  ASSERT_EQ(StatusText(client.Put("k", put.value(), kTimeout)), "0 ");
+  ASSERT_EQ(CodeAndMessage(client.Put("k", put.value(), kTimeout)), "0 ");
   const auto stalled_client = ConnectStalledClient(cluster.balancer_address());
   const std::string partial_frame = GrpcFrame(put).substr(0, 1'000'000);
   for (int i = 0; i < 150; ++i) {
@@ -88,7 +89,7 @@ TEST(BoundedWorkTest, IncompleteRequestsDoNotBlockOtherClients) {
       return stalled_client->bytes_unsent(id) == 0 || stalled_client->stream(id).closed;
     }));
   }
-  EXPECT_EQ(StatusText(client.Put("k", put.value(), kTimeout)), "0 ");
+  EXPECT_EQ(CodeAndMessage(client.Put("k", put.value(), kTimeout)), "0 ");
 }
 
 }  // namespace

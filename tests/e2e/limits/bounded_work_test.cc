@@ -31,8 +31,8 @@ TEST(BoundedWorkTest, RejectsHugeResponsesAndThrottlesLargeOnes) {
   for (int i = 0; i < 2; ++i) {
     pb::TxnResponse response;
     const grpc::Status status = client.Txn(txn, kTimeout, &response);
-    EXPECT_EQ(status.error_code(), grpc::StatusCode::RESOURCE_EXHAUSTED) << StatusText(status);
-    EXPECT_TRUE(absl::StrContains(status.error_message(), "limit")) << StatusText(status);
+    EXPECT_EQ(status.error_code(), grpc::StatusCode::RESOURCE_EXHAUSTED) << CodeAndMessage(status);
+    EXPECT_TRUE(absl::StrContains(status.error_message(), "limit")) << CodeAndMessage(status);
   }
   std::vector<std::thread> readers;
   for (int i = 0; i < 40; ++i) {
@@ -40,7 +40,7 @@ TEST(BoundedWorkTest, RejectsHugeResponsesAndThrottlesLargeOnes) {
       pb::RangeResponse response;
       const grpc::Status status =
           Client(cluster.balancer_address()).List("big/", Read::kLinearizable, kTimeout, &response);
-      EXPECT_EQ(StatusText(status), "0 ");
+      EXPECT_EQ(CodeAndMessage(status), "0 ");
       EXPECT_EQ(response.kvs_size(), 13);  // All keys written by PutBigValues().
     });
   }
@@ -75,7 +75,7 @@ TEST(BoundedWorkTest, RejectsExpensiveComparesEarly) {
   for (int i = 0; i < 5; ++i) {
     pb::TxnResponse response;
     const grpc::Status status = client.Txn(txn, kTimeout, &response);
-    EXPECT_EQ(status.error_code(), grpc::StatusCode::RESOURCE_EXHAUSTED) << StatusText(status);
+    EXPECT_EQ(status.error_code(), grpc::StatusCode::RESOURCE_EXHAUSTED) << CodeAndMessage(status);
   }
   EXPECT_EQ(puts.Stop(), "");
 }
@@ -97,14 +97,14 @@ void RunConcurrentPutAndReadTxns(Client& client, int client_count, const pb::Req
     } else if (absl::StrContains(status.error_message(), "applied, but its response was dropped")) {
       ++dropped_response_count;
     } else if (!absl::StrContains(status.error_message(), "too many requests")) {
-      EXPECT_EQ(StatusText(status), "14 etcdserver: request timed out");
+      EXPECT_EQ(CodeAndMessage(status), "14 etcdserver: request timed out");
     }
   });
   std::cout << success_count << " of " << client_count << " writes succeeded, "
             << dropped_response_count << " responses were dropped" << std::endl;
   EXPECT_GT(success_count, 0);
   pb::RangeResponse written_keys;
-  ASSERT_EQ(StatusText(client.List("written/", Read::kLinearizable, kTimeout, &written_keys)),
+  ASSERT_EQ(CodeAndMessage(client.List("written/", Read::kLinearizable, kTimeout, &written_keys)),
             "0 ");
   EXPECT_GE(written_keys.count(), success_count + dropped_response_count);
 }
@@ -131,10 +131,10 @@ TEST(BoundedWorkTest, LimitsTotalMemoryUsedByLargeWriteResponses) {
 TEST(BoundedWorkTest, LimitsTotalMemoryUsedByManyMediumSizedResponses) {
   Cluster cluster({});
   Client client(cluster.node_address(1));
-  ASSERT_EQ(StatusText(client.Put("big", std::string(1'400'000, 'x'), kTimeout)), "0 ");
+  ASSERT_EQ(CodeAndMessage(client.Put("big", std::string(1'400'000, 'x'), kTimeout)), "0 ");
   RunConcurrently(400, [&](int) {
     pb::RangeResponse response;
-    EXPECT_EQ(StatusText(client.Get("big", Read::kLinearizable, kTimeout, &response)), "0 ");
+    EXPECT_EQ(CodeAndMessage(client.Get("big", Read::kLinearizable, kTimeout, &response)), "0 ");
   });
   pb::RequestOp read_big_value;
   read_big_value.mutable_request_range()->set_key("big");
@@ -147,16 +147,16 @@ TEST(BoundedWorkTest, LimitsTotalMemoryUsedByManyMediumSizedResponses) {
 TEST(BoundedWorkTest, IgnoreValuePutsOnLargeValueUseLittleMemory) {
   Cluster cluster({});
   Client client(cluster.node_address(1));
-  ASSERT_EQ(StatusText(client.Put("big", std::string(1'400'000, 'x'), kTimeout)), "0 ");
+  ASSERT_EQ(CodeAndMessage(client.Put("big", std::string(1'400'000, 'x'), kTimeout)), "0 ");
   RunConcurrently(1000, [&](int) {
     pb::TxnRequest txn;
     txn.add_success()->mutable_request_put()->set_key("big");
     txn.mutable_success(0)->mutable_request_put()->set_ignore_value(true);
     pb::TxnResponse response;
-    EXPECT_EQ(StatusText(client.Txn(txn, kTimeout, &response)), "0 ");
+    EXPECT_EQ(CodeAndMessage(client.Txn(txn, kTimeout, &response)), "0 ");
   });
   pb::RangeResponse response;
-  ASSERT_EQ(StatusText(client.Get("big", Read::kLinearizable, kTimeout, &response)), "0 ");
+  ASSERT_EQ(CodeAndMessage(client.Get("big", Read::kLinearizable, kTimeout, &response)), "0 ");
   EXPECT_EQ(response.kvs(0).version(), 1001);
   EXPECT_EQ(response.kvs(0).value().size(), 1'400'000u);
   ExpectNodesRunningWithPeakRssBelow(cluster, kMaxNodeRssBytes / 4);

@@ -21,7 +21,6 @@ namespace {
 
 using testing::Loopback;
 
-constexpr absl::Duration kTimeout = absl::Seconds(30);
 constexpr int kDescriptorLimit = 512;
 constexpr int kFloodConnections = kDescriptorLimit + 50;
 

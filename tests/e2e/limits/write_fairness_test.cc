@@ -20,7 +20,6 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-constexpr absl::Duration kTimeout = absl::Seconds(60);
 constexpr int kKeysPerLease = 50'000;
 
 absl::Duration MeasureDuration(const std::function<void()>& work) {

@@ -25,7 +25,6 @@ using ::testing::Not;
 using testing::ProcessResult;
 using ::testing::SizeIs;
 
-constexpr absl::Duration kTimeout = absl::Seconds(60);
 constexpr char kForceFlag[] = "--force-new-cluster";
 
 ProcessResult Synodctl(const Cluster& cluster, int node, std::vector<std::string> arguments) {

@@ -30,7 +30,6 @@ using testing::Loopback;
 using ::testing::Not;
 using Arguments = std::vector<std::string>;
 
-constexpr absl::Duration kTimeout = absl::Seconds(60);
 constexpr int kMembers = 3;
 
 class EtcdConfigTest : public ::testing::Test {

@@ -1,16 +1,14 @@
 # End-to-end tests of failures and recovery.
 synod_e2e_test(cluster_identity_test)
-synod_e2e_test(corruption_test)
-target_link_libraries(corruption_test PRIVATE synod::kv synod::rocksdb_engine)
+synod_e2e_test(corruption_test
+  DEPS synod::kv synod::rocksdb_engine)
 synod_e2e_test(failover_test)
 synod_e2e_test(full_disk_test)
-synod_e2e_test(hidden_failures_test)
-target_sources(hidden_failures_test PRIVATE
-  balancer_endpoint_test.cc bare_connection.cc checked_load.cc)
+synod_e2e_test(hidden_failures_test
+  SOURCES balancer_endpoint_test.cc bare_connection.cc checked_load.cc)
 synod_e2e_test(leader_failover_test)
 synod_e2e_test(log_bound_test)
 synod_e2e_test(peer_links_test)
-target_compile_definitions(peer_links_test PRIVATE SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
-synod_e2e_test(reconfiguration_test)
-target_link_libraries(reconfiguration_test PRIVATE synod::test_stubs)
+synod_e2e_test(reconfiguration_test
+  DEPS synod::test_stubs)
 synod_e2e_test(restore_test)

@@ -23,8 +23,6 @@ namespace {
 
 using ::testing::HasSubstr;
 
-constexpr absl::Duration kTimeout = absl::Seconds(30);
-
 // Returns the number of keys with the prefix, or -1 if the linearizable read fails.
 int64_t CountKeys(Client& client, const std::string& prefix) {
   etcdserverpb::RangeResponse response;

@@ -20,8 +20,6 @@ namespace {
 using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 
-constexpr absl::Duration kTimeout = absl::Seconds(30);
-
 class CorruptionTest : public ::testing::Test {
  protected:
   static constexpr int kCorruptNode = 3;

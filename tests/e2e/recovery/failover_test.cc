@@ -30,8 +30,8 @@ using ::testing::AnyOf;
 using ::testing::HasSubstr;
 using ::testing::IsEmpty;
 
-constexpr int kWriters = 8;
-constexpr absl::Duration kRecoveryTimeout = absl::Seconds(20);
+constexpr int kFailoverWriters = 8;
+constexpr absl::Duration kFailoverTimeout = absl::Seconds(20);
 
 // Returns the number of acknowledged writes to wait for before and after a fault.
 size_t WritesPerPhase() {
@@ -43,37 +43,37 @@ size_t WritesPerPhase() {
 
 TEST(FailoverTest, LeaderCrashUnderLoadLosesNoWrites) {
   Cluster cluster({});
-  WriteLoad load(cluster.balancer_address(), kWriters);
-  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kRecoveryTimeout));
+  WriteLoad load(cluster.balancer_address(), kFailoverWriters);
+  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kFailoverTimeout));
   const int leader = cluster.Leader();
   ASSERT_NE(leader, 0);
 
   const absl::Time kill_time = absl::Now();
   cluster.KillNode(leader);
-  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kRecoveryTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kFailoverTimeout));
   cluster.StartNode(leader);
-  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kRecoveryTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kFailoverTimeout));
   load.Stop();
 
   RecordProperty("longest_pause_ms", absl::ToInt64Milliseconds(load.LongestPause(kill_time)));
   EXPECT_LT(load.LongestPause(kill_time), absl::Seconds(2));
   EXPECT_THAT(load.Verify(cluster.balancer_address()), IsEmpty());
-  EXPECT_TRUE(cluster.AwaitEqualRevisions(kRecoveryTimeout)) << "the killed node did not catch up";
+  EXPECT_TRUE(cluster.AwaitEqualRevisions(kFailoverTimeout)) << "the killed node did not catch up";
 }
 
 // The leader transfers leadership before it exits. Without the transfer, an election would pause
 // writes for at least two thirds of a second.
 TEST(FailoverTest, GracefulLeaderShutdownAvoidsElectionPause) {
   Cluster cluster({});
-  WriteLoad load(cluster.balancer_address(), kWriters);
-  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kRecoveryTimeout));
+  WriteLoad load(cluster.balancer_address(), kFailoverWriters);
+  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kFailoverTimeout));
   const int leader = cluster.Leader();
   ASSERT_NE(leader, 0);
 
   const absl::Time signal_time = absl::Now();
   cluster.process(leader).Signal(SIGTERM);
-  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kRecoveryTimeout));
-  EXPECT_EQ(cluster.process(leader).WaitForExit(kRecoveryTimeout), 0);
+  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kFailoverTimeout));
+  EXPECT_EQ(cluster.process(leader).WaitForExit(kFailoverTimeout), 0);
   load.Stop();
 
   RecordProperty("longest_pause_ms", absl::ToInt64Milliseconds(load.LongestPause(signal_time)));
@@ -92,26 +92,26 @@ TEST(FailoverTest, GracefulLeaderShutdownAvoidsElectionPause) {
 
 TEST(FailoverTest, FullClusterCrashLosesNoWrites) {
   Cluster cluster({});
-  WriteLoad load(cluster.balancer_address(), kWriters);
-  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kRecoveryTimeout));
+  WriteLoad load(cluster.balancer_address(), kFailoverWriters);
+  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kFailoverTimeout));
 
   for (int node = 1; node <= cluster.size(); ++node) cluster.KillNode(node);
   for (int node = 1; node <= cluster.size(); ++node) cluster.StartNode(node);
-  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kRecoveryTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kFailoverTimeout));
   load.Stop();
 
   EXPECT_THAT(load.Verify(cluster.balancer_address()), IsEmpty());
-  EXPECT_TRUE(cluster.AwaitEqualRevisions(kRecoveryTimeout));
+  EXPECT_TRUE(cluster.AwaitEqualRevisions(kFailoverTimeout));
 }
 
 TEST(FailoverTest, ClientsRecoverAfterBalancerRestart) {
   Cluster cluster({});
-  WriteLoad load(cluster.balancer_address(), kWriters);
-  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kRecoveryTimeout));
+  WriteLoad load(cluster.balancer_address(), kFailoverWriters);
+  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kFailoverTimeout));
 
   cluster.KillBalancer();
   cluster.StartBalancer();
-  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kRecoveryTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kFailoverTimeout));
   load.Stop();
 
   EXPECT_THAT(load.Verify(cluster.balancer_address()), IsEmpty());
@@ -123,9 +123,9 @@ TEST(FailoverTest, WritesRetriedWithRequestIdAreAppliedOnceDespiteLeaderCrashes)
   Cluster cluster({});
   std::atomic<int> total_writes{0};
   std::atomic<bool> stop{false};
-  std::vector<int> writes_per_writer(kWriters);
+  std::vector<int> writes_per_writer(kFailoverWriters);
   std::vector<std::thread> writers;
-  for (int writer = 0; writer < kWriters; ++writer) {
+  for (int writer = 0; writer < kFailoverWriters; ++writer) {
     writers.emplace_back([&, writer] {
       Client client(cluster.balancer_address());
       int& count = writes_per_writer[static_cast<size_t>(writer)];
@@ -137,7 +137,7 @@ TEST(FailoverTest, WritesRetriedWithRequestIdAreAppliedOnceDespiteLeaderCrashes)
     });
   }
   const auto await_more_writes = [&](int additional_writes) {
-    const absl::Time deadline = absl::Now() + kRecoveryTimeout;
+    const absl::Time deadline = absl::Now() + kFailoverTimeout;
     const int target = total_writes + additional_writes;
     while (total_writes < target && absl::Now() < deadline) absl::SleepFor(absl::Milliseconds(5));
     return total_writes >= target;
@@ -154,7 +154,7 @@ TEST(FailoverTest, WritesRetriedWithRequestIdAreAppliedOnceDespiteLeaderCrashes)
   for (std::thread& writer : writers) writer.join();
 
   Client client(cluster.balancer_address());
-  for (int writer = 0; writer < kWriters; ++writer) {
+  for (int writer = 0; writer < kFailoverWriters; ++writer) {
     etcdserverpb::RangeResponse response;
     ASSERT_TRUE(
         client.Get(absl::StrCat("k", writer), Read::kLinearizable, absl::Seconds(5), &response)
@@ -229,7 +229,7 @@ TEST_P(NoQuorumTest, OnlySerializableReadsSucceed) {
   Cluster cluster({});
   const bool through_balancer = GetParam();
   ASSERT_TRUE(Client(cluster.balancer_address()).Put("k", "v", absl::Seconds(5)).ok());
-  ASSERT_TRUE(cluster.AwaitEqualRevisions(kRecoveryTimeout));
+  ASSERT_TRUE(cluster.AwaitEqualRevisions(kFailoverTimeout));
   const int survivor = cluster.Leader() % cluster.size() + 1;
   for (int node = 1; node <= cluster.size(); ++node) {
     if (node != survivor) cluster.KillNode(node);
@@ -268,11 +268,11 @@ TEST(DoctorTest, ReportsDeadMemberAfterOthersRestart) {
         {.argv = {Program("synodctl"), "--endpoints", cluster.node_address(1), "doctor"}},
         absl::Seconds(30));
   };
-  ASSERT_TRUE(cluster.AwaitEqualRevisions(kRecoveryTimeout));
-  EXPECT_TRUE(testing::Await(kRecoveryTimeout, [&] { return run_doctor().exit_code == 0; }));
+  ASSERT_TRUE(cluster.AwaitEqualRevisions(kFailoverTimeout));
+  EXPECT_TRUE(testing::Await(kFailoverTimeout, [&] { return run_doctor().exit_code == 0; }));
   for (int node = 1; node <= cluster.size(); ++node) cluster.KillNode(node);
   for (const int node : {1, 2}) cluster.StartNode(node);
-  ASSERT_TRUE(cluster.AwaitServing(kRecoveryTimeout));
+  ASSERT_TRUE(cluster.AwaitServing(kFailoverTimeout));
   const testing::ProcessResult unhealthy_result = run_doctor();
   EXPECT_EQ(unhealthy_result.exit_code, 5) << unhealthy_result.output;
   EXPECT_THAT(unhealthy_result.output, ::testing::HasSubstr("n3 down"));

@@ -30,13 +30,11 @@ namespace {
 namespace fs = std::filesystem;
 namespace pb = etcdserverpb;
 
-constexpr uint64_t kMiB = 1 << 20;
 // The node rejects writes when less than this much disk space is free. The reserve must be large
 // enough for a log segment, a storage engine flush and a compaction.
 constexpr uint64_t kReserveBytes = 256 * kMiB;
 constexpr uint64_t kDiskBytes = 768 * kMiB;
 constexpr uint64_t kWritableBytes = 64 * kMiB;  // Space left free in addition to the reserve.
-constexpr absl::Duration kTimeout = absl::Seconds(20);
 constexpr char kSpaceExceeded[] = "etcdserver: mvcc: database space exceeded";
 
 // Enters a private mount namespace, so that later mounts are visible only to this thread and the
@@ -123,10 +121,6 @@ class RecordingWriter {
   std::vector<std::string> acknowledged_keys_;
 };
 
-std::string StatusText(const grpc::Status& status) {  // "<code> <message>", so OK is "0 ".
-  return absl::StrCat(status.error_code(), " ", status.error_message());
-}
-
 std::vector<std::string> MemberStatusErrors(const std::string& address) {
   pb::StatusResponse status;
   const grpc::Status result = Client(address).MemberStatus(kTimeout, &status);
@@ -147,7 +141,7 @@ TEST(FullDiskTest, RejectsWritesButServesReadsAndLosesNoData) {
   RecordingWriter writer(cluster.balancer_address());
   grpc::Status put_status;
   while (put_status.ok() && writer.count() < 2000) put_status = writer.PutNext();
-  ASSERT_EQ(StatusText(put_status), absl::StrCat("8 ", kSpaceExceeded)) << writer.count();
+  ASSERT_EQ(CodeAndMessage(put_status), absl::StrCat("8 ", kSpaceExceeded)) << writer.count();
   EXPECT_GT(writer.count(), 10u);
 
   // The node stays up and can restart. Reads and deletes still succeed.
@@ -175,24 +169,24 @@ TEST(FullDiskTest, RejectsWritesButServesReadsAndLosesNoData) {
   pb::TxnRequest delete_request;
   delete_request.add_success()->mutable_request_delete_range()->set_key("nothing");
   pb::TxnResponse delete_response;
-  EXPECT_EQ(StatusText(
+  EXPECT_EQ(CodeAndMessage(
                 Client(cluster.balancer_address()).Txn(delete_request, kTimeout, &delete_response)),
             "0 ");
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
   EXPECT_TRUE(testing::Await(
       kTimeout, [&] { return MemberStatusErrors(small_disk_address) == expected_errors; }));
-  EXPECT_EQ(StatusText(writer.PutNext()), absl::StrCat("8 ", kSpaceExceeded));
+  EXPECT_EQ(CodeAndMessage(writer.PutNext()), absl::StrCat("8 ", kSpaceExceeded));
 
   // The operator frees space and disarms the alarm.
   disk.RemoveFillerFile();
   ASSERT_GT(disk.free_bytes(), kReserveBytes);
   pb::AlarmResponse disarm_response;
-  ASSERT_EQ(StatusText(Client(cluster.balancer_address())
-                           .Alarm(pb::AlarmRequest::DEACTIVATE, member_id, pb::NOSPACE, kTimeout,
-                                  &disarm_response)),
+  ASSERT_EQ(CodeAndMessage(Client(cluster.balancer_address())
+                               .Alarm(pb::AlarmRequest::DEACTIVATE, member_id, pb::NOSPACE,
+                                      kTimeout, &disarm_response)),
             "0 ");
   EXPECT_EQ(disarm_response.alarms_size(), 1);
-  for (int i = 0; i < 10; ++i) ASSERT_EQ(StatusText(writer.PutNext()), "0 ");
+  for (int i = 0; i < 10; ++i) ASSERT_EQ(CodeAndMessage(writer.PutNext()), "0 ");
   writer.ExpectAllReadable();
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
   EXPECT_TRUE(
@@ -208,15 +202,15 @@ void ReclaimAllSpace(const Cluster& cluster) {
   delete_range->set_key("key");
   delete_range->set_range_end("kez");
   pb::TxnResponse delete_response;
-  ASSERT_EQ(StatusText(client.Txn(delete_request, kTimeout, &delete_response)), "0 ");
-  ASSERT_EQ(StatusText(client.Compact(delete_response.header().revision(), kTimeout)), "0 ");
+  ASSERT_EQ(CodeAndMessage(client.Txn(delete_request, kTimeout, &delete_response)), "0 ");
+  ASSERT_EQ(CodeAndMessage(client.Compact(delete_response.header().revision(), kTimeout)), "0 ");
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
   for (int node = 1; node <= cluster.size(); ++node) {
     Client member(cluster.node_address(node));
     // The records of deleted keys are removed in the background, so repeat the defragmentation.
     ASSERT_TRUE(testing::Await(kTimeout, [&] {
       pb::StatusResponse status;
-      EXPECT_EQ(StatusText(member.Defragment(kTimeout)), "0 ");
+      EXPECT_EQ(CodeAndMessage(member.Defragment(kTimeout)), "0 ");
       return member.MemberStatus(kTimeout, &status).ok() && status.dbsize() < 16 << 20;
     }));
   }
@@ -224,12 +218,13 @@ void ReclaimAllSpace(const Cluster& cluster) {
 
 void DisarmAlarms(Client& client) {
   pb::AlarmResponse alarms;
-  ASSERT_EQ(StatusText(client.Alarm(pb::AlarmRequest::GET, 0, pb::NONE, kTimeout, &alarms)), "0 ");
+  ASSERT_EQ(CodeAndMessage(client.Alarm(pb::AlarmRequest::GET, 0, pb::NONE, kTimeout, &alarms)),
+            "0 ");
   EXPECT_GE(alarms.alarms_size(), 1);
   for (const pb::AlarmMember& alarm : alarms.alarms()) {
     pb::AlarmResponse disarm_response;
-    ASSERT_EQ(StatusText(client.Alarm(pb::AlarmRequest::DEACTIVATE, alarm.memberid(), alarm.alarm(),
-                                      kTimeout, &disarm_response)),
+    ASSERT_EQ(CodeAndMessage(client.Alarm(pb::AlarmRequest::DEACTIVATE, alarm.memberid(),
+                                          alarm.alarm(), kTimeout, &disarm_response)),
               "0 ");
   }
 }
@@ -242,12 +237,12 @@ TEST(QuotaTest, DeleteCompactAndDefragmentReclaimSpace) {
   RecordingWriter writer(cluster.balancer_address());
   grpc::Status put_status;
   while (put_status.ok() && writer.count() < 1000) put_status = writer.PutNext();
-  ASSERT_EQ(StatusText(put_status), absl::StrCat("8 ", kSpaceExceeded));
+  ASSERT_EQ(CodeAndMessage(put_status), absl::StrCat("8 ", kSpaceExceeded));
   EXPECT_GE(writer.bytes(), 0.8 * kQuotaBytes) << "each value must count once toward the quota";
 
   ASSERT_NO_FATAL_FAILURE(ReclaimAllSpace(cluster));
   ASSERT_NO_FATAL_FAILURE(DisarmAlarms(client));
-  for (int i = 0; i < 10; ++i) ASSERT_EQ(StatusText(writer.PutNext()), "0 ");
+  for (int i = 0; i < 10; ++i) ASSERT_EQ(CodeAndMessage(writer.PutNext()), "0 ");
 }
 
 // Uses default flags. The members are restored onto their volumes from a backup of one key.
@@ -255,7 +250,7 @@ TEST(SmallVolumeTest, DefaultsWorkOn512MiB) {
   if (!EnterMountNamespace()) GTEST_SKIP() << "mounting a tmpfs requires root";
   Cluster cluster({});
   Client client(cluster.balancer_address());
-  ASSERT_EQ(StatusText(client.Put("first", "1", kTimeout)), "0 ");
+  ASSERT_EQ(CodeAndMessage(client.Put("first", "1", kTimeout)), "0 ");
   const std::string backup = cluster.SaveBackup();
   cluster.StopNodes();
   std::list<SmallDisk> disks;
@@ -271,9 +266,9 @@ TEST(SmallVolumeTest, DefaultsWorkOn512MiB) {
   cluster.KillNode(3);
   ASSERT_TRUE(cluster.AwaitServing(kTimeout));
   RecordingWriter writer(cluster.balancer_address());
-  while (writer.bytes() < 100 * kMiB) ASSERT_EQ(StatusText(writer.PutNext()), "0 ");
+  while (writer.bytes() < 100 * kMiB) ASSERT_EQ(CodeAndMessage(writer.PutNext()), "0 ");
   cluster.StartNode(3);
-  ASSERT_TRUE(cluster.AwaitEqualRevisions(3 * kTimeout));
+  ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
   EXPECT_TRUE(testing::Await(
       kTimeout, [&] { return absl::StrContains(cluster.LogOf(3), "snapshot installed"); }));
   EXPECT_GT(fs::file_size(cluster.SaveBackup()), writer.bytes());
@@ -282,12 +277,12 @@ TEST(SmallVolumeTest, DefaultsWorkOn512MiB) {
   disks.front().FillLeavingFree(160 * kMiB);
   grpc::Status put_status;
   while (put_status.ok() && writer.bytes() < 512 * kMiB) put_status = writer.PutNext();
-  ASSERT_EQ(StatusText(put_status), absl::StrCat("8 ", kSpaceExceeded));
+  ASSERT_EQ(CodeAndMessage(put_status), absl::StrCat("8 ", kSpaceExceeded));
   EXPECT_GT(writer.bytes(), 110 * kMiB);
 
   ASSERT_NO_FATAL_FAILURE(ReclaimAllSpace(cluster));
   ASSERT_NO_FATAL_FAILURE(DisarmAlarms(client));
-  for (int i = 0; i < 10; ++i) ASSERT_EQ(StatusText(writer.PutNext()), "0 ");
+  for (int i = 0; i < 10; ++i) ASSERT_EQ(CodeAndMessage(writer.PutNext()), "0 ");
   for (const int node : cluster.members()) EXPECT_TRUE(cluster.process(node).IsRunning());
   cluster.StopNodes();
 }
@@ -299,7 +294,7 @@ TEST(SmallVolumeTest, BacksUpOneKeyOn1GiB) {
   const SmallDisk disk(cluster.data_dir(1), 1024 * kMiB);
   cluster.StartNode(1);
   ASSERT_TRUE(cluster.AwaitServing(kTimeout));
-  ASSERT_EQ(StatusText(Client(cluster.balancer_address()).Put("a", "1", kTimeout)), "0 ");
+  ASSERT_EQ(CodeAndMessage(Client(cluster.balancer_address()).Put("a", "1", kTimeout)), "0 ");
   EXPECT_TRUE(fs::exists(cluster.SaveBackup()));
   cluster.StopNodes();
 }

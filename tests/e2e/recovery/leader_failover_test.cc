@@ -18,8 +18,6 @@
 namespace synod::e2e {
 namespace {
 
-constexpr absl::Duration kTimeout = absl::Seconds(60);
-
 // With this flag, a follower waits at least four seconds for a silent leader.
 constexpr char kLongElectionTimeoutFlag[] = "--election-timeout=6s";
 

@@ -33,14 +33,12 @@ namespace fs = std::filesystem;
 using ::testing::HasSubstr;
 using ::testing::IsEmpty;
 
-constexpr uint64_t kMiB = 1 << 20;
 constexpr uint64_t kMaxLogBytes = 128 * kMiB;  // The minimum that a node accepts.
 // The log may exceed --max-log-bytes by this amount (see docs/operating/hardware.md).
 constexpr uint64_t kSlackBytes = 288 * kMiB;
 constexpr size_t kValueBytes = 256 << 10;
-constexpr int kWriters = 4;
-constexpr size_t kWritesPerPhase = 200;
-constexpr absl::Duration kTimeout = absl::Seconds(60);
+constexpr int kLogWriters = 4;
+constexpr size_t kWritesBetweenFaults = 200;
 // Longest acceptable pause in writes when no election is needed.
 constexpr absl::Duration kMaxPause = absl::Seconds(1);
 // Longest acceptable pause in writes after a crash. A member that is catching up does not vote on
@@ -112,13 +110,13 @@ class LogSizeMonitor {
 // Overwrites a few keys with large values until a total of `bytes` bytes has been written.
 void WriteBytes(const Endpoint& endpoint, uint64_t bytes) {
   std::vector<std::thread> threads;
-  for (int writer = 0; writer < kWriters; ++writer) {
+  for (int writer = 0; writer < kLogWriters; ++writer) {
     threads.emplace_back([&endpoint, bytes, writer] {
       Client client(endpoint);
       Random random(writer);
       std::string value;
       while (value.size() < kValueBytes) value.push_back(static_cast<char>(random.Next()));
-      for (uint64_t written = 0; written < bytes / kWriters; written += kValueBytes) {
+      for (uint64_t written = 0; written < bytes / kLogWriters; written += kValueBytes) {
         value[written / kValueBytes % kValueBytes] ^= 1;
         const grpc::Status status = client.Put(absl::StrCat("bulk/", writer), value, kTimeout);
         ASSERT_TRUE(status.ok()) << status.error_message();
@@ -135,12 +133,12 @@ void PrintMaxPause(const char* phase, absl::Duration pause) {
 
 TEST(LogBoundTest, LogSizeStaysBoundedUnderSustainedWrites) {
   Cluster cluster(SmallLogOptions(kPlain));
-  WriteLoad load(cluster.endpoint(), kWriters);
-  ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
+  WriteLoad load(cluster.endpoint(), kLogWriters);
+  ASSERT_TRUE(load.AwaitMoreWrites(kWritesBetweenFaults, kTimeout));
   const absl::Time begin = absl::Now();
   LogSizeMonitor monitor(cluster);
   WriteBytes(cluster.endpoint(), LogFillRounds() * kMaxLogBytes);
-  ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(kWritesBetweenFaults, kTimeout));
   for (const uint64_t bytes : monitor.StopAndGetPeaks())
     EXPECT_LE(bytes, kMaxLogBytes + kSlackBytes);
   load.Stop();
@@ -198,8 +196,8 @@ INSTANTIATE_TEST_SUITE_P(With, SnapshotTest, ::testing::Values(kPlain, kTlsAndAu
 
 TEST_P(SnapshotTest, LaggingMemberCatchesUpWithoutBlockingWrites) {
   Cluster cluster(SmallLogOptions(GetParam()));
-  WriteLoad load(cluster.endpoint(), kWriters);
-  ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
+  WriteLoad load(cluster.endpoint(), kLogWriters);
+  ASSERT_TRUE(load.AwaitMoreWrites(kWritesBetweenFaults, kTimeout));
   const int lagging_node = cluster.Leader() % cluster.size() + 1;
   cluster.KillNode(lagging_node);
   const absl::Time begin = absl::Now();
@@ -226,11 +224,11 @@ TEST_P(SnapshotTest, LaggingMemberCatchesUpWithoutBlockingWrites) {
   const absl::Time kill_time = absl::Now();
   cluster.KillNode(sender);
   cluster.StartNode(sender);
-  ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(kWritesBetweenFaults, kTimeout));
   ASSERT_TRUE(testing::Await(kTimeout, [&] {
     return absl::StrContains(cluster.LogOf(lagging_node), kSnapshotInstalledMessage);
   }));
-  ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(kWritesBetweenFaults, kTimeout));
   load.Stop();
 
   const absl::Duration pause_before_kill = load.LongestPause(begin, kill_time);

@@ -24,7 +24,6 @@ namespace {
 using ::testing::HasSubstr;
 using ::testing::Not;
 
-constexpr absl::Duration kTimeout = absl::Seconds(30);
 constexpr int kMemberCount = 3;
 
 // Runs three members. A test can change the peer port and the TLS setting of a member before

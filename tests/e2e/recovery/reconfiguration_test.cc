@@ -29,7 +29,6 @@ using ::testing::IsEmpty;
 
 constexpr int kWriters = 4;
 constexpr size_t kWritesPerPhase = 200;
-constexpr absl::Duration kTimeout = absl::Seconds(30);
 
 // The longest time for which an election may pause writes, as documented in README.md.
 constexpr absl::Duration kMaxElectionPause = absl::Seconds(2);

@@ -12,8 +12,6 @@ namespace {
 
 using ::testing::IsEmpty;
 
-constexpr absl::Duration kTimeout = absl::Seconds(30);
-
 class RestoreTest : public ::testing::TestWithParam<Security> {};
 
 TEST_P(RestoreTest, RestoredClusterServesBackupDataAndAcceptsNewMembers) {

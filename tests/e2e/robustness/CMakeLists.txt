@@ -2,6 +2,6 @@ synod_test_library(robustness_checks SOURCES checks.cc DEPS absl::time PRIVATE_D
 synod_test(robustness_checks_test
   SOURCES checks_test.cc DEPS synod::robustness_checks LABELS integration)
 
-synod_e2e_test(robustness_test)
-target_sources(robustness_test PRIVATE workload.cc)
-target_link_libraries(robustness_test PRIVATE synod::robustness_checks)
+synod_e2e_test(robustness_test
+  SOURCES workload.cc
+  DEPS synod::robustness_checks)

@@ -44,7 +44,6 @@ constexpr uint64_t kDefaultSeed = 23;
 constexpr size_t kMaxMembers = 5;
 constexpr int64_t kProbeLeaseId = 1;
 constexpr int64_t kOperationsBetweenActions = 100;
-constexpr absl::Duration kTimeout = absl::Seconds(60);
 constexpr absl::Duration kProbeTimeout = absl::Seconds(1);
 
 struct Configuration {

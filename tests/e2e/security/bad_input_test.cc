@@ -23,8 +23,6 @@ using ::testing::IsEmpty;
 using ::testing::SizeIs;
 using ::testing::StartsWith;
 
-constexpr absl::Duration kTimeout = absl::Seconds(15);
-
 struct BadInput {
   std::string program;
   std::vector<std::string> flags;

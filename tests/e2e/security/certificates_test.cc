@@ -16,8 +16,6 @@ namespace {
 
 using ::testing::HasSubstr;
 
-constexpr absl::Duration kTimeout = absl::Seconds(30);
-
 // Shell functions for managing test certificates. `issue CA NAME EXTENSION [FLAGS]` creates
 // NAME.key and NAME.crt. The certificate is signed by CA and has the given X.509 extension. `at
 // OFFSET` formats a relative time, such as '-1 day', for openssl.

@@ -25,7 +25,6 @@ using ::testing::EndsWith;
 using ::testing::HasSubstr;
 using ::testing::Not;
 
-constexpr absl::Duration kTimeout = absl::Seconds(30);
 constexpr char kRootUserFlag[] = "--user=root:pw";
 constexpr char kRequestBody[] = R"({"key":"aw==","serializable":true})";
 

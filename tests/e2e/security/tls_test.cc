@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
+#include "tests/e2e/support/client.h"
 #include "tests/e2e/support/local_cluster.h"
 #include "tests/support/await.h"
 #include "tests/support/process/process.h"
@@ -16,8 +17,6 @@ namespace {
 
 using ::testing::HasSubstr;
 using ::testing::IsEmpty;
-
-constexpr absl::Duration kTimeout = absl::Seconds(60);
 
 class TlsTest : public ::testing::Test {
  protected:

@@ -28,6 +28,16 @@
 
 namespace synod::e2e {
 
+// Limit on a call or a wait that is expected to succeed.
+inline constexpr absl::Duration kTimeout = absl::Seconds(60);
+
+inline constexpr uint64_t kMiB = 1 << 20;
+
+// Returns the numeric status code and the message, separated by a space. OK is "0 ".
+inline std::string CodeAndMessage(const grpc::Status& status) {
+  return std::to_string(status.error_code()) + " " + status.error_message();
+}
+
 enum class Read { kLinearizable, kSerializable };
 
 struct Credentials {

@@ -7,7 +7,7 @@
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {
-namespace {
+namespace addresses {
 
 void Run(absl::string_view input) {
   if (const auto address = ParseHostPort(input); address.ok()) {
@@ -51,8 +51,8 @@ std::vector<std::string> Seeds() {
   };
 }
 
-}  // namespace
+}  // namespace addresses
 
-const Target kAddresses{"addresses", Run, Seeds};
+const Target kAddresses{"addresses", addresses::Run, addresses::Seeds};
 
 }  // namespace synod::fuzz

@@ -35,7 +35,7 @@
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {
-namespace {
+namespace api_sequences {
 
 constexpr int kMaxCallsPerInput = 40;
 
@@ -311,10 +311,10 @@ std::vector<std::string> ApiSequenceSeeds() {
   return seeds;
 }
 
-}  // namespace
+}  // namespace api_sequences
 
 // This target starts a server for every input, so the replay test runs fewer mutations than usual.
-const Target kApiSequences{"api_sequences", RunApiSequence, ApiSequenceSeeds,
+const Target kApiSequences{"api_sequences", api_sequences::RunApiSequence, api_sequences::ApiSequenceSeeds,
                            /*mutation_count=*/50};
 
 }  // namespace synod::fuzz

@@ -20,7 +20,7 @@
 #include "tests/support/http2/frame_bytes.h"
 
 namespace synod::fuzz {
-namespace {
+namespace backend_responses {
 
 using test::ClientPreface;
 using test::Frame;
@@ -161,8 +161,8 @@ std::vector<std::string> Seeds() {
   };
 }
 
-}  // namespace
+}  // namespace backend_responses
 
-const Target kBackendResponses{"backend_responses", Run, Seeds};
+const Target kBackendResponses{"backend_responses", backend_responses::Run, backend_responses::Seeds};
 
 }  // namespace synod::fuzz

@@ -13,7 +13,7 @@
 #include "tests/unit/backup/in_memory_file.h"
 
 namespace synod::fuzz {
-namespace {
+namespace backups {
 
 using backup::BoltWriter;
 
@@ -61,8 +61,8 @@ std::vector<std::string> Seeds() {
   return {pages.substr(0, pages.size() - 1), BoltWriter::FileHeader(writer.page_count()) + pages};
 }
 
-}  // namespace
+}  // namespace backups
 
-const Target kBackups{"backups", Run, Seeds};
+const Target kBackups{"backups", backups::Run, backups::Seeds};
 
 }  // namespace synod::fuzz

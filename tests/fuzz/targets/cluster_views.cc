@@ -19,7 +19,7 @@
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {
-namespace {
+namespace cluster_views {
 
 using balancer::ObservedBackend;
 using balancer::ObservedBackends;
@@ -127,8 +127,8 @@ std::vector<std::string> Seeds() {
   return {ValidView(2).SerializeAsString(), newer_view.SerializeAsString(), "an error: \xc3\xa4"};
 }
 
-}  // namespace
+}  // namespace cluster_views
 
-const Target kClusterViews{"cluster_views", Run, Seeds};
+const Target kClusterViews{"cluster_views", cluster_views::Run, cluster_views::Seeds};
 
 }  // namespace synod::fuzz

@@ -6,7 +6,7 @@
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {
-namespace {
+namespace commands {
 
 void Run(absl::string_view input) {
   const auto command = kv::DecodeCommand(input);
@@ -41,8 +41,8 @@ std::vector<std::string> Seeds() {
   };
 }
 
-}  // namespace
+}  // namespace commands
 
-const Target kCommands{"commands", Run, Seeds};
+const Target kCommands{"commands", commands::Run, commands::Seeds};
 
 }  // namespace synod::fuzz

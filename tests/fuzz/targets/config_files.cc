@@ -16,7 +16,7 @@
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {
-namespace {
+namespace config_files {
 
 struct Options {
   std::string name;
@@ -104,8 +104,8 @@ std::vector<std::string> Seeds() {
   };
 }
 
-}  // namespace
+}  // namespace config_files
 
-const Target kConfigFiles{"config_files", Run, Seeds};
+const Target kConfigFiles{"config_files", config_files::Run, config_files::Seeds};
 
 }  // namespace synod::fuzz

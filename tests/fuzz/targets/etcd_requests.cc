@@ -12,7 +12,7 @@
 #include "tests/unit/kv/support/store.h"
 
 namespace synod::fuzz {
-namespace {
+namespace etcd_requests {
 
 namespace pb = etcdserverpb;
 
@@ -132,8 +132,8 @@ std::vector<std::string> Seeds() {
   };
 }
 
-}  // namespace
+}  // namespace etcd_requests
 
-const Target kEtcdRequests{"etcd_requests", Run, Seeds};
+const Target kEtcdRequests{"etcd_requests", etcd_requests::Run, etcd_requests::Seeds};
 
 }  // namespace synod::fuzz

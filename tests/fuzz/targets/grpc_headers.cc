@@ -10,7 +10,7 @@
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {
-namespace {
+namespace grpc_headers {
 
 std::string PercentDecode(absl::string_view text) {
   std::string out;
@@ -46,8 +46,8 @@ std::vector<std::string> Seeds() {
   return {"5S", "99999999H", "1n", "0m", "16", "application/grpc+proto", "100 % sure: \xc3\xa4\n"};
 }
 
-}  // namespace
+}  // namespace grpc_headers
 
-const Target kGrpcHeaders{"grpc_headers", Run, Seeds};
+const Target kGrpcHeaders{"grpc_headers", grpc_headers::Run, grpc_headers::Seeds};
 
 }  // namespace synod::fuzz

@@ -10,7 +10,7 @@
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {
-namespace {
+namespace grpc_messages {
 
 constexpr std::array kEncodings = {"identity", "gzip", "deflate"};
 constexpr size_t kMaxMessageBytes = 32 << 10;
@@ -64,8 +64,8 @@ std::vector<std::string> Seeds() {
   };
 }
 
-}  // namespace
+}  // namespace grpc_messages
 
-const Target kGrpcMessages{"grpc_messages", Run, Seeds};
+const Target kGrpcMessages{"grpc_messages", grpc_messages::Run, grpc_messages::Seeds};
 
 }  // namespace synod::fuzz

@@ -11,7 +11,7 @@
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {
-namespace {
+namespace http1_requests {
 
 void Run(absl::string_view input) {
   const std::string received = ServeConnection(input);
@@ -50,8 +50,8 @@ std::vector<std::string> Seeds() {
   };
 }
 
-}  // namespace
+}  // namespace http1_requests
 
-const Target kHttp1Requests{"http1_requests", Run, Seeds};
+const Target kHttp1Requests{"http1_requests", http1_requests::Run, http1_requests::Seeds};
 
 }  // namespace synod::fuzz

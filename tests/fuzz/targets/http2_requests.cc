@@ -9,7 +9,7 @@
 #include "tests/support/http2/frame_bytes.h"
 
 namespace synod::fuzz {
-namespace {
+namespace http2_requests {
 
 using test::ClientPreface;
 using test::Frame;
@@ -48,8 +48,8 @@ std::vector<std::string> Seeds() {
   };
 }
 
-}  // namespace
+}  // namespace http2_requests
 
-const Target kHttp2Requests{"http2_requests", Run, Seeds};
+const Target kHttp2Requests{"http2_requests", http2_requests::Run, http2_requests::Seeds};
 
 }  // namespace synod::fuzz

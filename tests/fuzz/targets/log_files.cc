@@ -16,7 +16,7 @@
 #include "tests/support/disk/fault_env.h"
 
 namespace synod::fuzz {
-namespace {
+namespace log_files {
 
 using storage::FaultEnv;
 using storage::Manifest;
@@ -97,8 +97,8 @@ std::vector<std::string> Seeds() {
   };
 }
 
-}  // namespace
+}  // namespace log_files
 
-const Target kLogFiles{"log_files", Run, Seeds};
+const Target kLogFiles{"log_files", log_files::Run, log_files::Seeds};
 
 }  // namespace synod::fuzz

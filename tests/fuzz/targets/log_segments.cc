@@ -11,7 +11,7 @@
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {
-namespace {
+namespace log_segments {
 
 using storage::SegmentScan;
 
@@ -89,8 +89,8 @@ std::vector<std::string> Seeds() {
   };
 }
 
-}  // namespace
+}  // namespace log_segments
 
-const Target kLogSegments{"log_segments", Run, Seeds};
+const Target kLogSegments{"log_segments", log_segments::Run, log_segments::Seeds};
 
 }  // namespace synod::fuzz

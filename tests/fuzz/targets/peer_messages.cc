@@ -6,7 +6,7 @@
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {
-namespace {
+namespace peer_messages {
 
 const NodeId kSender(1);
 const NodeId kReceiver(2);
@@ -69,8 +69,8 @@ std::vector<std::string> Seeds() {
   return seeds;
 }
 
-}  // namespace
+}  // namespace peer_messages
 
-const Target kPeerMessages{"peer_messages", Run, Seeds};
+const Target kPeerMessages{"peer_messages", peer_messages::Run, peer_messages::Seeds};
 
 }  // namespace synod::fuzz

@@ -19,7 +19,7 @@
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {
-namespace {
+namespace resumable_streams {
 
 using balancer::ResumableStream;
 
@@ -135,8 +135,8 @@ std::vector<std::string> Seeds() {
   };
 }
 
-}  // namespace
+}  // namespace resumable_streams
 
-const Target kResumableStreams{"resumable_streams", Run, Seeds};
+const Target kResumableStreams{"resumable_streams", resumable_streams::Run, resumable_streams::Seeds};
 
 }  // namespace synod::fuzz

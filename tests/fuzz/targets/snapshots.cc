@@ -12,7 +12,7 @@
 #include "tests/support/disk/fault_env.h"
 
 namespace synod::fuzz {
-namespace {
+namespace snapshots {
 
 using storage::SnapshotDescriptor;
 using storage::SnapshotDownload;
@@ -78,8 +78,8 @@ std::vector<std::string> Seeds() {
   return {input, snapshot.Encode()};
 }
 
-}  // namespace
+}  // namespace snapshots
 
-const Target kSnapshots{"snapshots", Run, Seeds};
+const Target kSnapshots{"snapshots", snapshots::Run, snapshots::Seeds};
 
 }  // namespace synod::fuzz

@@ -26,7 +26,7 @@
 #include "tests/support/process/temp_dir.h"
 
 namespace synod::fuzz {
-namespace {
+namespace tokens {
 
 kv::AuthStore AuthStoreWithKey(const std::string& key) {
   kv::AuthStore auth_store;
@@ -131,8 +131,8 @@ std::vector<std::string> TokenSeeds() {
   return seeds;
 }
 
-}  // namespace
+}  // namespace tokens
 
-const Target kTokens{"tokens", RunToken, TokenSeeds};
+const Target kTokens{"tokens", tokens::RunToken, tokens::TokenSeeds};
 
 }  // namespace synod::fuzz

@@ -11,7 +11,7 @@
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {
-namespace {
+namespace txn_scripts {
 
 void Run(absl::string_view input) {
   std::istringstream script{std::string(input)};
@@ -31,8 +31,8 @@ std::vector<std::string> Seeds() {
   };
 }
 
-}  // namespace
+}  // namespace txn_scripts
 
-const Target kTxnScripts{"txn_scripts", Run, Seeds};
+const Target kTxnScripts{"txn_scripts", txn_scripts::Run, txn_scripts::Seeds};
 
 }  // namespace synod::fuzz

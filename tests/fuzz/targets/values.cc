@@ -5,7 +5,7 @@
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {
-namespace {
+namespace values {
 
 using paxos::Configuration;
 using paxos::ConfigurationChange;
@@ -54,8 +54,8 @@ std::vector<std::string> Seeds() {
   };
 }
 
-}  // namespace
+}  // namespace values
 
-const Target kValues{"values", Run, Seeds};
+const Target kValues{"values", values::Run, values::Seeds};
 
 }  // namespace synod::fuzz

@@ -5,7 +5,6 @@ synod_test(error_table_test SOURCES error_table_test.cc DEPS synod::api)
 synod_test(etcd_codec_test SOURCES etcd_codec_test.cc DEPS synod::api)
 synod_test(auth_service_test SOURCES auth_service_test.cc
   DEPS synod::api_test_node synod::grpc_credentials synod::test_support)
-target_compile_definitions(auth_service_test PRIVATE SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 synod_test(admission_test
   SOURCES fair_limits_test.cc hostile_requests_test.cc method_access_test.cc revocation_test.cc
     audit_test.cc operator_service_test.cc

@@ -17,6 +17,7 @@
 #include "services/api/auth/passwords.h"
 #include "tests/support/process/process.h"
 #include "tests/support/process/temp_dir.h"
+#include "tests/unit/api/support/auth_fixture.h"
 #include "tests/unit/api/support/served_kv.h"
 
 namespace synod::api {
@@ -24,10 +25,6 @@ namespace {
 
 namespace pb = etcdserverpb;
 using ::testing::HasSubstr;
-
-constexpr char kEmptyUserNameError[] = "3 etcdserver: user name is empty";  // gRPC code, message.
-constexpr char kPermissionDeniedError[] = "7 etcdserver: permission denied";
-constexpr char kInvalidTokenError[] = "16 etcdserver: invalid auth token";
 
 ClientServerOptions ServerOptions() {
   ClientServerOptions options;

@@ -10,7 +10,4 @@ add_subdirectory(control)
 synod_test(balancer_program_test
   SOURCES program_test.cc
   DEPS synod::test_fake_node synod::test_support nlohmann_json::nlohmann_json
-  LABELS integration)
-target_compile_definitions(balancer_program_test
-  PRIVATE SYNOD_BALANCER_PROGRAM="$<TARGET_FILE:synod-balancer>")
-add_dependencies(balancer_program_test synod-balancer)
+  LABELS integration BUILD synod-balancer)

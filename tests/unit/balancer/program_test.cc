@@ -47,7 +47,7 @@ class ProgramTest : public ::testing::Test {
   }
 
   void StartWithoutBackendsFlag(const std::vector<std::string>& flags) {
-    std::vector<std::string> argv = {SYNOD_BALANCER_PROGRAM,
+    std::vector<std::string> argv = {SYNOD_BIN_DIR "/synod-balancer",
                                      "--listen=" + Loopback(ports_[0]),
                                      "--admin-listen=" + Loopback(ports_[1]),
                                      "--admin-grpc-listen=" + Loopback(ports_[2]),
@@ -267,7 +267,7 @@ TEST_F(ProgramTest, SigtermDrainsAndExitsSuccessfully) {
 TEST_F(ProgramTest, SigtermInterruptsStartup) {
   process_ = std::make_unique<Process>(
       synod::testing::Command{
-          {SYNOD_BALANCER_PROGRAM, "--listen=" + Loopback(ports_[0]),
+          {SYNOD_BIN_DIR "/synod-balancer", "--listen=" + Loopback(ports_[0]),
            "--admin-listen=" + Loopback(ports_[1]), "--admin-grpc-listen=" + Loopback(ports_[2]),
            "--backends=127.0.0.1:1", "--weights=n7=5"},
           {},
@@ -325,7 +325,7 @@ TEST_F(ProgramTest, ExitsWithOneLineErrorOnInvalidFlags) {
        "Address already in use; free the port"},
   };
   for (const Case& c : cases) {
-    std::vector<std::string> argv = {SYNOD_BALANCER_PROGRAM, "--log-level=error"};
+    std::vector<std::string> argv = {SYNOD_BIN_DIR "/synod-balancer", "--log-level=error"};
     argv.insert(argv.end(), c.flags.begin(), c.flags.end());
     const auto result = RunToCompletion({argv, {}, {}}, kTimeout);
     EXPECT_EQ(result.exit_code, 1) << c.expected_error;
@@ -336,7 +336,7 @@ TEST_F(ProgramTest, ExitsWithOneLineErrorOnInvalidFlags) {
 
 TEST_F(ProgramTest, CheckConfigValidatesWithoutStarting) {
   const auto result = RunToCompletion(
-      {{SYNOD_BALANCER_PROGRAM, "--backends=a:1", "--check-config"}, {}, {}}, kTimeout);
+      {{SYNOD_BIN_DIR "/synod-balancer", "--backends=a:1", "--check-config"}, {}, {}}, kTimeout);
   EXPECT_EQ(result.exit_code, 0);
   EXPECT_THAT(result.output, HasSubstr("valid"));
 }

@@ -4,6 +4,4 @@ synod_test(bench_test
     workload_test.cc program_test.cc report_test.cc
   DEPS
     synod::bench synod::grpc_service synod::protos synod::test_support nlohmann_json::nlohmann_json
-  LABELS integration)
-target_compile_definitions(bench_test PRIVATE SYNOD_BENCH_PROGRAM="$<TARGET_FILE:synod-bench>")
-add_dependencies(bench_test synod-bench)
+  LABELS integration BUILD synod-bench)

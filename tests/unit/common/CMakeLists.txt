@@ -1,4 +1,4 @@
-# The subdirectories mirror common/. Small tests share one executable to save link time.
+# The subdirectories mirror common/.
 synod_test(common_test
   SOURCES
     base/byte_buffer_test.cc base/cluster_uuid_test.cc base/descriptor_budget_test.cc

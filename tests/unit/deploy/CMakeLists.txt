@@ -4,6 +4,3 @@ synod_test(kubernetes_test
   LABELS integration)
 synod_test(local_scripts_test SOURCES local_scripts_test.cc DEPS synod::test_support
   LABELS integration)
-foreach(test kubernetes_test local_scripts_test)
-  target_compile_definitions(${test} PRIVATE SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
-endforeach()

@@ -15,6 +15,5 @@ synod_test(kv_test
     synod::test_support Threads::Threads
   SLOW KeyBudgetTest.*:LargeRangesTest.*:Seeds/ReferenceModelTest.*)
 
-# The only multithreaded kv test. tests/tsan.sh runs it under ThreadSanitizer.
 synod_test(kv_concurrent_test
   SOURCES concurrent_reads_test.cc DEPS synod::kv synod::memory_engine synod::reference_model Threads::Threads)

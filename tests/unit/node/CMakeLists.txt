@@ -5,7 +5,6 @@ synod_test(node_test
     condition_tracker_test.cc
   DEPS synod::node synod::scenarios synod::test_support
   SLOW DataDirTest.*)
-target_compile_definitions(node_test PRIVATE SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 # This test is slow because it starts a node several hundred times, and the storage engine syncs
 # every time it is opened.
 synod_test(node_install_crash_test

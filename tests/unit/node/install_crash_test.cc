@@ -44,7 +44,7 @@ constexpr Slot kDurableSlot(3);
 constexpr Slot kAppliedSlot(5);
 constexpr Slot kLastVoteSlot(8);
 constexpr Slot kStaleVoteSlot(7);
-constexpr Slot kSnapshotSlot(10);
+constexpr Slot kInstalledSlot(10);
 const std::vector<uint64_t> kVoteSlotsAfterSnapshot = {11, 12};
 
 // A POSIX Env that skips syncs, since this test does not simulate power loss. Calls `before_change`
@@ -200,12 +200,12 @@ class InstallCrashTest : public ::testing::Test {
     const cluster::StateStorage state_storage = node.state_storage();
     {
       const auto sender = *state_storage.store->Open(dir_ / "sender");
-      Apply(*sender, kSnapshotSlot);
+      Apply(*sender, kInstalledSlot);
       ASSERT_TRUE(sender->engine->Flush().ok());
       ASSERT_TRUE(sender->engine->Checkpoint(dir_ / "snapshot").ok());
     }
     const storage::SnapshotDescriptor descriptor =
-        *storage::DescribeSnapshot(&env_, dir_ / "snapshot", kCluster, kSnapshotSlot);
+        *storage::DescribeSnapshot(&env_, dir_ / "snapshot", kCluster, kInstalledSlot);
     ASSERT_TRUE(state_storage.directories->BeginDownload(descriptor).ok());
     fs::remove_all(state_storage.directories->incoming_dir());
     fs::rename(dir_ / "snapshot", state_storage.directories->incoming_dir());
@@ -246,10 +246,10 @@ class InstallCrashTest : public ::testing::Test {
     EXPECT_EQ(recovered.promised, kNewBallot);
     EXPECT_TRUE(recovered.may_vote);
     EXPECT_EQ(recovered.configurations.size(), 1);
-    if (applied == kSnapshotSlot) {
+    if (applied == kInstalledSlot) {
       EXPECT_FALSE(node.state_storage().directories->incoming());
       EXPECT_FALSE(fs::exists(node.state_storage().directories->incoming_dir()));
-      EXPECT_EQ(recovered.votes_discarded_through, kSnapshotSlot);
+      EXPECT_EQ(recovered.votes_discarded_through, kInstalledSlot);
       EXPECT_THAT(recovered.chosen, IsEmpty());
       EXPECT_EQ(SlotsOf(recovered.accepted), kVoteSlotsAfterSnapshot);
       EXPECT_TRUE(
@@ -276,7 +276,7 @@ TEST_F(InstallCrashTest, RecoversOldOrNewStateWithAllVotes) {
   {
     const auto node = PrepareInstallation(dir_ / "node");
     CaptureBeforeEveryChange(dir_ / "node");
-    const auto installed_slot = ReceiverHarness(*node).Fetch(kSnapshotSlot);
+    const auto installed_slot = ReceiverHarness(*node).Fetch(kInstalledSlot);
     ASSERT_TRUE(installed_slot.ok()) << installed_slot.status();
     crash_images = FinishCapturing(dir_ / "node");
   }
@@ -298,7 +298,7 @@ TEST_F(InstallCrashTest, RecoversOldOrNewStateWithAllVotes) {
     if (completed_install) mid_install_images.push_back(copy);
     if (HasFailure()) return;
   }
-  EXPECT_EQ(latest_slot, kSnapshotSlot);
+  EXPECT_EQ(latest_slot, kInstalledSlot);
   EXPECT_GE(old_state_count, 3) << "too few crashes before the snapshot was complete";
   ASSERT_GE(mid_install_images.size(), 5)
       << "too few crashes between the end of the download and the directory swap";
@@ -312,7 +312,7 @@ TEST_F(InstallCrashTest, RecoversOldOrNewStateWithAllVotes) {
     for (const std::string& image : FinishCapturing(interrupted_image)) {
       SCOPED_TRACE(image);
       bool completed_install = false;
-      EXPECT_EQ(RecoverAndVerify(image, &completed_install), kSnapshotSlot);
+      EXPECT_EQ(RecoverAndVerify(image, &completed_install), kInstalledSlot);
       if (HasFailure()) return;
     }
   }
@@ -326,11 +326,11 @@ TEST_F(InstallCrashTest, RestartCompletesInstallationInterruptedAtAnyStep) {
     {
       const auto node = PrepareInstallation(path);
       ReceiverHarness receiver(*node);
-      receiver.StartFetch(kSnapshotSlot);
+      receiver.StartFetch(kInstalledSlot);
       ASSERT_TRUE(receiver.RunUntilStep(step));
     }
     bool completed_install = false;
-    EXPECT_EQ(RecoverTwice(path, &completed_install), kSnapshotSlot);
+    EXPECT_EQ(RecoverTwice(path, &completed_install), kInstalledSlot);
     EXPECT_TRUE(completed_install);
   }
 }
@@ -339,7 +339,7 @@ TEST_F(InstallCrashTest, DoesNotDownloadIntoDirectoryOfOpenState) {
   const auto node = PrepareInstallation(dir_ / "node");
   auto old_state = node->state()->Get();
   ReceiverHarness receiver(*node);
-  receiver.StartFetch(kSnapshotSlot);
+  receiver.StartFetch(kInstalledSlot);
   ASSERT_TRUE(receiver.RunUntilStep(Step::kSwapDirectories));
   receiver.AdvanceTime(absl::Hours(1));
   ASSERT_TRUE(receiver.FinishFetch().ok());
@@ -356,7 +356,7 @@ TEST_F(InstallCrashTest, RestartKeepsSlotsAppliedBeforeDirectorySwap) {
   {
     const auto node = PrepareInstallation(dir_ / "node");
     ReceiverHarness receiver(*node);
-    receiver.StartFetch(kSnapshotSlot);
+    receiver.StartFetch(kInstalledSlot);
     ASSERT_TRUE(receiver.RunUntilStep(Step::kSwapDirectories));
     group::State& state = *node->state()->Get();
     ASSERT_EQ(state.dir, node->state_storage().directories->incoming_dir());

@@ -33,7 +33,7 @@ std::string HistoryKeyOf(uint64_t applied_index) {
 std::string CurrentKeyOf(uint64_t applied_index) {
   return absl::StrCat("key", applied_index % kNumKeys);
 }
-std::string ValueOf(uint64_t applied_index) {
+std::string ValueAt(uint64_t applied_index) {
   return absl::StrCat(applied_index, std::string(3000, 'v'));
 }
 
@@ -89,7 +89,7 @@ void RequireConsistent(const Engine& engine) {
                               reader.ReadFixed<uint32_t>()};
     const auto record = engine.ReadValues(address);
     Require(record.ok(), record.status().message());
-    Require(ParseValueRecord(address, *record).value_or("") == ValueOf(i), "value is corrupt");
+    Require(ParseValueRecord(address, *record).value_or("") == ValueAt(i), "value is corrupt");
   }
 }
 
@@ -102,7 +102,7 @@ void WriteForever(const std::string& dir, int report_fd) {
     batch->Put(Column::kMeta, "applied", absl::StrCat(applied_index));
     std::string record;
     const ValueExtent address =
-        AppendValueRecord(engine->value_log_tail(), ValueOf(applied_index), record);
+        AppendValueRecord(engine->value_log_tail(), ValueAt(applied_index), record);
     batch->AppendValues(record);
     std::string reference = absl::StrCat(applied_index, " ");
     AppendFixed(reference, address.file);
