@@ -3,14 +3,15 @@
 #
 #   tests/run.sh --quick     unit tests and scripted Paxos scenarios
 #   tests/run.sh             also end-to-end and simulation tests
-#   tests/run.sh --full      also tests of third-party clients and packages, and all injected bugs
+#   tests/run.sh --full      also third-party clients and tools, the linters, and all injected bugs
 #
 # Other arguments are passed to ctest. -R and -L select from all tests unless --quick is given:
 #
 #   tests/run.sh -R paxos    tests whose names contain "paxos"
 #   tests/run.sh -L e2e -V   tests labeled e2e, with verbose output
 #
-# SYNOD_PRESET selects another CMake preset, for example asan. The default is release.
+# SYNOD_PRESET selects another CMake preset, for example asan. The default is release. If CI is set,
+# a skipped test fails the run. tests/release.sh runs the slowest checks.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -21,29 +22,77 @@ arguments=()
 for argument in "$@"; do
   case $argument in
     --quick | --full) tier=${argument#--} && continue ;;
-    -R* | -L | --tests-regex* | --label-regex* | --rerun-failed) implied_tier=full ;;
+    -R* | -L | --tests-regex* | --label-regex* | --rerun-failed) implied_tier=any ;;
     -h | --help) exec sed -n '2,/^set/{/^#/s/^# \{0,1\}//p}' tests/run.sh ;;
   esac
   arguments+=("$argument")
 done
 case ${tier:-$implied_tier} in
-  quick) arguments+=(-L '^unit$') ;;
-  default) arguments+=(-LE '^(bugs|clients|package)$') ;;
+  quick) arguments+=(-L '^unit$') groups=(build) ;;
+  default) arguments+=(-LE '^(bugs|clients|lint|tools|release)$') groups=(test) ;;
+  full) arguments+=(-LE '^release$') groups=(test full lint) ;;
+  any) groups=(build) ;;
 esac
 
-deploy/packages.sh test # Also unpacks etcd and other third-party programs into build/third_party.
-deploy/build.sh "$preset" build.ninja
+# phase NAME COMMAND...
+# Runs the command and appends its duration to $phases.
+phases=
+phase() {
+  local start=$SECONDS
+  "${@:2}"
+  phases+=$(printf '%7d s  %s' $((SECONDS - start)) "$1")$'\n'
+}
 
-# Every test has a build target of the same name (cmake/SynodTesting.cmake).
-listing=$(ctest --test-dir "build/$preset" --show-only "${arguments[@]}" 2> /dev/null)
-mapfile -t tests < <(sed -n 's/^ *Test *#[0-9]*: //p' <<< "$listing")
+# Prints the names of the selected tests. The arguments narrow the selection.
+list_tests() {
+  ctest --test-dir "build/$preset" --show-only "${arguments[@]}" "$@" 2> /dev/null |
+    sed -n 's/^ *Test *#[0-9]*: //p'
+}
+
+# Copies CTest's output, and inserts the durations before its summary. Fails if CI is set and a test
+# was skipped.
+report() {
+  local line start=$SECONDS durations='' skipped=''
+  local result='^ *[0-9]+/[0-9]+ Test +#[0-9]+: ([^ ]+) .* ([0-9]+)\.[0-9]+ sec$'
+  while IFS= read -r line; do
+    if [[ $line =~ $result ]]; then
+      durations+=$(printf '%7d s  %s' "${BASH_REMATCH[2]}" "${BASH_REMATCH[1]}")$'\n'
+      [[ $line != *'***Skipped'* ]] || skipped+=" ${BASH_REMATCH[1]}"
+    elif [[ $line = [0-9]*'% tests passed'* ]]; then
+      printf 'Slowest tests:\n%s\n' "$(sort -rn <<< "$durations" | sed -n 1,15p)"
+      printf 'Phases:\n%s%7d s  tests\n%7d s  total\n\n' "$phases" $((SECONDS - start)) "$SECONDS"
+    fi
+    printf '%s\n' "$line"
+  done
+  if [ -n "$skipped" ] && [ -n "${CI:-}" ]; then
+    echo "run.sh: tests must not be skipped in CI; run these with -V to see why:$skipped" >&2
+    return 1
+  fi
+}
+
+phase packages deploy/packages.sh "${groups[@]}"
+source deploy/environment.sh
+phase configuration deploy/build.sh "$preset" build.ninja
+
+mapfile -t tests < <(list_tests)
 if [ ${#tests[@]} = 0 ]; then
   echo "run.sh: no test matches '$*'; list them with: ctest --test-dir build/$preset -N" >&2
   exit 1
 fi
-# A full run builds all targets, to check that programs without tests still compile.
-[ "$tier:$implied_tier" != full:default ] || tests=(all)
-deploy/build.sh "$preset" "${tests[@]}"
+if [ "$tier:$implied_tier" = :any ]; then # The labels of the selected tests determine the packages.
+  [ -z "$(list_tests -L '^(integration|e2e|clients|tools|lint|release)$')" ] || groups+=(test)
+  [ -z "$(list_tests -L '^(tools|package)$')" ] || groups+=(full)
+  [ -z "$(list_tests -L '^lint$')" ] || groups+=(lint)
+  [ -z "$(list_tests -L '^package$')" ] || groups+=(package)
+  phase "test packages" deploy/packages.sh "${groups[@]}"
+fi
 
+# Every test has a build target of the same name (cmake/SynodTesting.cmake). A full run builds all
+# targets, to check that programs without tests still compile.
+[ "$tier:$implied_tier" != full:default ] || tests=(all)
+phase build deploy/build.sh "$preset" "${tests[@]}"
+
+# See LOAD in cmake/SynodTesting.cmake.
+slots=$((2 * $(nproc)))
 PATH=$PATH:$PWD/build/third_party/usr/bin \
-  exec ctest --test-dir "build/$preset" --output-on-failure -j "$(nproc)" "${arguments[@]}"
+  ctest --test-dir "build/$preset" --output-on-failure -j "$slots" "${arguments[@]}" | report
