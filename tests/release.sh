@@ -27,7 +27,7 @@ logs=build/release-checks
 export CI=true # Makes tests/run.sh fail if a test is skipped.
 
 build() {
-  deploy/packages.sh build
+  deploy/packages.sh test
   deploy/build.sh release "$@"
 }
 
