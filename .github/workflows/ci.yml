@@ -8,6 +8,7 @@ on:
   schedule:
     - cron: "17 3 * * *"
   workflow_dispatch:
+  workflow_call:
 
 permissions:
   contents: read
@@ -33,12 +34,8 @@ jobs:
           path: /tmp/ccache
           key: ccache-${{ github.sha }}
           restore-keys: ccache-
-      # Client tests whose toolchain is not installed are reported as skipped.
+      - uses: ./.github/actions/toolchains
       - run: .ci/run
-      - uses: actions/upload-artifact@v4
-        with:
-          name: debian-package
-          path: build/release/package/*.deb
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
@@ -46,17 +43,6 @@ jobs:
           path: |
             build/release.log
             build/release/e2e-logs
-
-  # The test job skips the chart's test, because its container has neither Helm nor micromamba.
-  chart:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 10
-    steps:
-      - uses: actions/checkout@v4
-      - uses: azure/setup-helm@v4
-        with:
-          version: v4.2.0
-      - run: tests/kubernetes/chart_test.sh
 
   tidy:
     runs-on: ubuntu-24.04
@@ -75,33 +61,36 @@ jobs:
       - run: deploy/docker/build.sh --tag synod:nightly
       - run: docker run --rm synod:nightly synod-node --version | grep -F "${GITHUB_SHA:0:12}"
 
-  nightly:
-    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-    name: nightly (${{ matrix.name }})
+  # The step "kubernetes" needs cgroup v1, which hosted runners lack. It is run by hand.
+  release-checks:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
     runs-on: ubuntu-24.04
-    container: debian:12
+    container:
+      image: debian:12
+      options: --privileged --volume /tmp
     timeout-minutes: 300
     strategy:
       fail-fast: false
       matrix:
-        include:
-          - name: asan
-            command: SYNOD_PRESET=asan tests/run.sh --quick
-          - name: tsan
-            command: apt-get install -y --no-install-recommends dpkg-dev && tests/tsan.sh
-          - name: fuzz
-            command: tests/fuzz.sh --seconds 300
-          - name: seeds
-            command: deploy/build.sh release synod-sim && build/release/bin/synod-sim --random 50000
+        step: [asan, tsan, fuzz, h2spec, seeds, upgrade, integrations, debian13, conda]
+    env:
+      SYNOD_FUZZ_SECONDS: 300
+      SYNOD_SEEDS: 50000
     steps:
+      - run: |
+          apt-get update && apt-get install -y --no-install-recommends ca-certificates git
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
-      - run: deploy/packages.sh test
-      - run: ${{ matrix.command }}
+        with:
+          fetch-depth: 0 # The upgrade builds an earlier release.
+      - uses: ./.github/actions/toolchains
+      - run: tests/release.sh ${{ matrix.step }}
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
-          name: ${{ matrix.name }}-reports
+          name: ${{ matrix.step }}-reports
           path: |
             build/*.log
+            build/*san/reports
             build/fuzz/found
-            build/tsan/reports
+            build/release-checks

@@ -1,0 +1,65 @@
+# Publishes the archive, the Debian package, the image and the chart for a tag such as v1.2.3.
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  checks:
+    uses: ./.github/workflows/ci.yml
+
+  # Programs that are built on the oldest supported system also run on the newer ones.
+  build:
+    runs-on: ubuntu-24.04
+    container: debian:12
+    timeout-minutes: 60
+    env:
+      SYNOD_COMMIT: ${{ github.sha }}
+    steps:
+      - uses: actions/checkout@v4
+      - name: Check that the tag matches the version
+        run: grep -F "project(synod VERSION ${GITHUB_REF_NAME#v} " CMakeLists.txt
+      - run: deploy/archive/build.sh --output build/dist
+      - run: deploy/debian/build.sh --output build/dist
+      - uses: actions/upload-artifact@v4
+        with:
+          name: dist
+          path: build/dist
+
+  publish:
+    needs: [checks, build]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    permissions:
+      contents: write
+      packages: write
+    env:
+      GH_TOKEN: ${{ github.token }}
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with:
+          name: dist
+          path: build/dist
+      - uses: azure/setup-helm@v4
+        with:
+          version: v4.2.0
+      - name: Publish the image and the chart
+        run: |
+          registry=ghcr.io/${GITHUB_REPOSITORY_OWNER,,} version=${GITHUB_REF_NAME#v}
+          deploy/docker/build.sh --tag "$registry/synod:$version"
+          sed -i "s,^  repository: synod$,  repository: $registry/synod," deploy/helm/synod/values.yaml
+          helm package deploy/helm/synod --version "$version" --destination build/dist
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$GH_TOKEN"
+          helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$GH_TOKEN"
+          docker push "$registry/synod:$version"
+          helm push "build/dist/synod-$version.tgz" "oci://$registry/charts"
+      - name: Publish the release
+        working-directory: build/dist
+        run: |
+          sha256sum synod* > SHA256SUMS
+          gh release create "$GITHUB_REF_NAME" --verify-tag --notes "See CHANGELOG.md." ./*
