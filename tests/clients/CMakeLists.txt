@@ -14,27 +14,36 @@ synod_test_library(clients_support
   SOURCES support/clients.cc support/etcd_clusters.cc support/interop_servers.cc support/interop_service.cc support/random_commands.cc
   DEPS synod::e2e_support synod::grpc_service synod_interop_proto)
 
-function(synod_clients_test toolchain)
-  set(name ${toolchain}_clients_test)
-  synod_test(${name} SOURCES ${name}.cc DEPS synod::clients_support nlohmann_json::nlohmann_json
-    BUILD programs LABELS clients TIMEOUT 900 ${ARGN})
+# synod_clients_test(NAME LABEL [options of synod_test ...])
+# Defines the test in NAME_clients_test.cc.
+function(synod_clients_test name label)
+  synod_test(${name}_clients_test SOURCES ${name}_clients_test.cc
+    DEPS synod::clients_support nlohmann_json::nlohmann_json
+    BUILD programs LABELS ${label} TIMEOUT 900 ${ARGN})
 endfunction()
 
-synod_clients_test(debian)
-synod_clients_test(backup)
-synod_clients_test(compatibility)
-synod_clients_test(etcdctl
-  SOURCES synodctl_test.cc)
-synod_clients_test(gateway)
-foreach(toolchain go java node python rust)
-  synod_clients_test(${toolchain})
-  # Downloads and builds the clients once, before the test runs.
-  synod_command_test(${toolchain}_clients
-    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/install.sh ${toolchain}
-    LABELS clients TIMEOUT 1500 PROPERTIES PROCESSORS 2 FIXTURES_SETUP ${toolchain}_clients)
-  set_property(TEST ${toolchain}_clients_test compatibility_clients_test APPEND PROPERTY
-    FIXTURES_REQUIRED ${toolchain}_clients)
-endforeach()
+synod_clients_test(debian clients)
 # These tests need the newest etcd release, which the go_clients fixture builds.
-set_tests_properties(backup_clients_test etcdctl_clients_test gateway_clients_test PROPERTIES
-  FIXTURES_REQUIRED go_clients)
+set(needs_go PROPERTIES FIXTURES_REQUIRED go_clients)
+synod_clients_test(backup clients ${needs_go})
+synod_clients_test(compatibility clients ARGS --gtest_filter=-CompatibilityTableTest.* ${needs_go})
+synod_clients_test(etcdctl clients SOURCES synodctl_test.cc ${needs_go})
+synod_clients_test(gateway clients ${needs_go})
+synod_test(compatibility_table_test SOURCES compatibility_clients_test.cc
+  ARGS --gtest_filter=CompatibilityTableTest.* BUILD programs LABELS release TIMEOUT 900)
+
+# Defines the test of a toolchain's clients, and the fixture that downloads and builds them.
+function(synod_toolchain_test toolchain label)
+  set(fixture ${toolchain}_clients)
+  synod_command_test(${fixture} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/install.sh ${toolchain}
+    LABELS ${label} TIMEOUT 1500 PROPERTIES FIXTURES_SETUP ${fixture})
+  synod_clients_test(${toolchain} ${label} PROPERTIES FIXTURES_REQUIRED ${fixture})
+  set_property(TEST compatibility_table_test APPEND PROPERTY FIXTURES_REQUIRED ${fixture})
+endfunction()
+
+foreach(toolchain go java node python)
+  synod_toolchain_test(${toolchain} clients)
+endforeach()
+# These clients take minutes to compile.
+synod_toolchain_test(kubernetes release)
+synod_toolchain_test(rust release)

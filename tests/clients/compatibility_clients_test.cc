@@ -1,6 +1,6 @@
 // Sends the same random gRPC requests and etcdctl commands to etcd and to Synod, and expects
 // identical responses. Some requests reach Synod through the balancer, and the others go directly
-// to a node. The results are written to build/clients/compatibility.md.
+// to a node. CompatibilityTableTest writes its results to build/clients/compatibility.md.
 //
 // SYNOD_SEED overrides the default random seed.
 #include <cstdlib>
@@ -136,12 +136,20 @@ std::string MethodTable() {
   save_tally("Node", record_arguments + NodeProgram("etcd_client.js"));
   save_tally("Python", record_arguments + PythonProgram("etcd_client.py"));
   save_tally("Rust", record_arguments + Argv{InstallDir("rust") + "/etcd_client"});
-  save_tally("Kubernetes", record_arguments + Argv{go_dir + "/kubernetes"});
+  save_tally("Kubernetes", record_arguments + Argv{InstallDir("kubernetes") + "/kubernetes"});
   return ExpectSuccess(table_command);
 }
 
 TEST(CompatibilityTest, RandomRequestsAndCommandsMatchEtcd) {
-  for (const char* toolchain : {"go", "java", "node", "python", "rust"}) {
+  if (InstallDir("go").empty()) GTEST_SKIP() << "Go is missing, or too old for go/go.mod";
+  DifferentialTester(e2e::NewestEtcd()).CompareCommands(e2e::Program("synodctl"));
+  ExpectSuccess(Argv{InstallDir("go") + "/compatibility", "compare", absl::StrCat(Seed()),
+                     absl::StrCat(kCallCount)} +
+                DifferentialTester(e2e::NewestEtcd()).addresses());
+}
+
+TEST(CompatibilityTableTest, AllClientsMatchEtcd) {
+  for (const char* toolchain : {"go", "java", "kubernetes", "node", "python", "rust"}) {
     if (InstallDir(toolchain).empty()) GTEST_SKIP() << toolchain << " is missing";
   }
   std::string document = testing::ReadFile(Script("../../docs/compatibility.md"));

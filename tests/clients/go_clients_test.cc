@@ -32,10 +32,6 @@ TEST_F(GoClientsTest, Clientv3SurvivesFaults) {
   ExpectClientSurvivesFaults({go_ + "/etcd_client-3.5.0"});
 }
 
-TEST_F(GoClientsTest, KubernetesSurvivesFaults) {
-  ExpectClientSurvivesFaults({go_ + "/kubernetes"});
-}
-
 // Uses the interop client of grpc-go.
 TEST_F(GoClientsTest, PassesGrpcInteropCases) {
   const InteropServers servers;

@@ -7,7 +7,7 @@ foreach(page IN LISTS pages)
   string(TOLOWER ${name} name)
   synod_command_test(${name}
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/run.py --programs=${CMAKE_BINARY_DIR}/bin ${page}
-    BUILD synod-node synod-balancer synodctl synod-bench LABELS e2e guide TIMEOUT 300)
+    BUILD programs LABELS e2e guide TIMEOUT 300 LOAD light)
 endforeach()
 
 # synod_example_test(NAME PAGE LABEL [run.py argument ...])
@@ -16,14 +16,13 @@ function(synod_example_test name page label)
   synod_command_test(example_${name}
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/run.py --programs=${CMAKE_BINARY_DIR}/bin --checkout ${ARGN}
             ${CMAKE_SOURCE_DIR}/${page}
-    BUILD synod-node synod-balancer synodctl synod-bench LABELS ${label} examples TIMEOUT 900)
+    BUILD programs LABELS ${label} examples TIMEOUT 900)
 endfunction()
 
 synod_example_test(readme README.md e2e)
 synod_example_test(python examples/python/README.md e2e)
 synod_example_test(generic examples/generic/README.md e2e)
-synod_example_test(cpp examples/cpp/README.md clients)
-set_tests_properties(example_cpp LOAD machine)
+synod_example_test(cpp examples/cpp/README.md release)
 # The go_clients fixture builds grpcurl if Go is recent enough. It also downloads and compiles the
 # modules of the Go example, so both go.mod files must list the same versions.
 foreach(name go grpcurl)
@@ -32,4 +31,5 @@ foreach(name go grpcurl)
   set_tests_properties(example_${name} PROPERTIES FIXTURES_REQUIRED go_clients)
 endforeach()
 
-synod_command_test(guide_page_test COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/page_test.py)
+synod_command_test(guide_page_test COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/page_test.py
+  LABELS integration)

@@ -44,7 +44,7 @@ def find_tool(name):
     """Returns the path of a program that deploy/packages.sh unpacks or installs."""
     path = shutil.which(name, path=f"{ROOT}/build/third_party/usr/bin:{os.environ['PATH']}")
     if path is None:
-        raise FileNotFoundError(f"{name} is missing; run: deploy/packages.sh test")
+        raise FileNotFoundError(f"{name} is missing; run: deploy/packages.sh full")
     return path
 
 

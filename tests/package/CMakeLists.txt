@@ -1,18 +1,24 @@
-# Tests of the Debian package and the container image (docs/testing.md).
+# Tests of the archive, the Debian package and the container image (docs/testing.md).
 synod_command_test(build_commit COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/commit.sh LABELS integration)
 
-if(SYNOD_SANITIZER)
+if(SYNOD_SANITIZER OR CMAKE_BUILD_TYPE STREQUAL "Debug")
   return()
 endif()
 
-set(programs synod-node synod-balancer synodctl)
+synod_command_test(hardening
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/hardening.sh ${CMAKE_RUNTIME_OUTPUT_DIRECTORY}
+  BUILD programs LABELS integration)
+synod_command_test(archive
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/archive.sh ${CMAKE_RUNTIME_OUTPUT_DIRECTORY}
+  BUILD programs LABELS release package TIMEOUT 900)
+
 set(work_dir ${CMAKE_BINARY_DIR}/package)
 synod_command_test(debian_package
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/debian.sh ${CMAKE_BINARY_DIR} ${work_dir}
-  BUILD ${programs} LABELS package TIMEOUT 300 PROPERTIES FIXTURES_SETUP deb)
+  BUILD programs LABELS release package TIMEOUT 300 PROPERTIES FIXTURES_SETUP deb)
 synod_command_test(debian_systemd
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/systemd.sh ${work_dir}
-  LABELS package TIMEOUT 900 PROPERTIES FIXTURES_REQUIRED deb)
+  LABELS release package TIMEOUT 900 PROPERTIES FIXTURES_REQUIRED deb)
 synod_command_test(container_image
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/image.sh ${CMAKE_RUNTIME_OUTPUT_DIRECTORY}
-  BUILD ${programs} LABELS package TIMEOUT 300)
+  BUILD programs LABELS release package TIMEOUT 300)

@@ -6,4 +6,4 @@ synod_test(ctl_test
 
 synod_command_test(ctl_completion
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/completion.sh $<TARGET_FILE:synodctl>
-  BUILD synodctl LABELS integration)
+  BUILD synodctl LABELS tools)

@@ -45,7 +45,7 @@ class KubernetesTest : public ::testing::Test {
  protected:
   static void SetUpTestSuite() {
     const std::string kubectl = testing::FindProgram("kubectl");
-    ASSERT_NE(kubectl, "") << "kubectl is missing: run deploy/packages.sh test";
+    ASSERT_NE(kubectl, "") << "kubectl is missing: run deploy/packages.sh full";
     const auto kustomize_result =
         RunKubectl({kubectl, "kustomize", SYNOD_SOURCE_DIR "/deploy/kubernetes"});
     ASSERT_EQ(kustomize_result.exit_code, 0) << kustomize_result.error;
