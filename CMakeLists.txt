@@ -1,4 +1,4 @@
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 3.25...3.31)
 project(synod VERSION 1.0.0 LANGUAGES CXX)
 
 option(BUILD_TESTING "Build the tests, the simulator and the benchmarks" ON)

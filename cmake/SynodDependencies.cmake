@@ -1,6 +1,10 @@
 # deploy/packages.sh installs these dependencies and explains what each is used for.
 find_package(Threads REQUIRED)
 find_package(absl CONFIG REQUIRED)
+if(absl_VERSION VERSION_GREATER_EQUAL 20250814)
+  # These releases deprecate MutexLock(Mutex*), but Debian's releases lack its replacement.
+  add_compile_options(-Wno-deprecated-declarations)
+endif()
 find_package(Boost 1.81 CONFIG REQUIRED)
 find_package(gRPC CONFIG REQUIRED)
 find_package(RocksDB CONFIG REQUIRED)

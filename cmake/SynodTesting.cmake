@@ -37,7 +37,7 @@ endfunction()
 #   core      keeps about one core busy, and takes two slots (the default)
 #   machine   saturates the cores or the disk, or compares latencies, and runs alone
 function(synod_command_test name)
-  cmake_parse_arguments(PARSE_ARGV 1 ARG "" "TIMEOUT;LOAD" "COMMAND;BUILD;LABELS;PROPERTIES")
+  cmake_parse_arguments(ARG "" "TIMEOUT;LOAD" "COMMAND;BUILD;LABELS;PROPERTIES" ${ARGN})
   if(NOT ARG_LABELS)
     set(ARG_LABELS unit)
   endif()

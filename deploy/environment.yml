@@ -13,7 +13,7 @@ dependencies:
   - gxx=15.3.0
   - jemalloc=5.3.0
   - libabseil=20260526.0
-  - libboost-headers=1.91.0
+  - libboost-devel=1.91.0
   - libgrpc=1.83.1
   - libnghttp2=1.68.1
   - libprotobuf=7.35.1

@@ -51,14 +51,16 @@ endfunction()
 # The message classes of all .proto files.
 synod_generated_library(protos cpp .pb ${client_services} ${test_services} ${messages_only})
 target_link_libraries(synod_protos PUBLIC protobuf::libprotobuf)
-# Every generated file defines static tables named `schemas` and `file_default_instances`. Give the
-# names a per-file suffix so that they do not collide in the unity build.
+# Every generated file defines the same static variables, which vary with protobuf's release. Give
+# their names a per-file suffix so that they do not collide in the unity build.
 set_target_properties(synod_protos PROPERTIES
   UNITY_BUILD_UNIQUE_ID SYNOD_FILE_ID
   UNITY_BUILD_CODE_BEFORE_INCLUDE [[
 #include <google/protobuf/generated_message_reflection.h>
 #define SYNOD_PASTE(a, b) a##b
 #define SYNOD_JOIN(a, b) SYNOD_PASTE(a, b)
+#define _static_init2_ SYNOD_JOIN(static_init2_, SYNOD_FILE_ID)
+#define file_message_globals SYNOD_JOIN(file_message_globals_, SYNOD_FILE_ID)
 #define schemas SYNOD_JOIN(schemas_, SYNOD_FILE_ID)
 #define file_default_instances SYNOD_JOIN(file_default_instances_, SYNOD_FILE_ID)]])
 # The balancer links gRPC's reflection library, whose messages have the same names as our reflection

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <array>
 #include <cstdint>
+#include <tuple>
 
 #include "absl/cleanup/cleanup.h"
 #include "absl/strings/str_cat.h"
@@ -80,7 +81,8 @@ std::string GrpcFrame(const google::protobuf::MessageLite& message) {
 std::string GrpcFrame(const google::protobuf::MessageLite& message, std::string encoded_fields) {
   const size_t size = encoded_fields.size();
   encoded_fields.resize(size + message.ByteSizeLong());
-  message.SerializeWithCachedSizesToArray(reinterpret_cast<uint8_t*>(encoded_fields.data() + size));
+  std::ignore = message.SerializeWithCachedSizesToArray(
+      reinterpret_cast<uint8_t*>(encoded_fields.data() + size));
   std::string prefix;
   AddGrpcPrefix(encoded_fields.size() - kGrpcPrefixBytes, prefix);
   std::copy(prefix.begin(), prefix.end(), encoded_fields.begin());

@@ -10,6 +10,7 @@
 #include "absl/strings/cord.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/check.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/outcome.h"
 #include "common/grpc/decoded_size.h"
@@ -53,13 +54,15 @@ std::string EncodeDetails(const absl::Status& status, absl::string_view text) {
     google::protobuf::UnknownFieldSet any;
     any.AddLengthDelimited(1, std::string(type_url));
     any.AddLengthDelimited(2, std::string(payload));
-    any.SerializeToString(fields.AddLengthDelimited(3));  // Field 3 is Status.details.
+    std::string detail;
+    SYNOD_CHECK(any.SerializeToString(&detail));
+    fields.AddLengthDelimited(3, detail);  // Field 3 is Status.details.
   });
   std::string bytes;
   if (fields.empty()) return bytes;
   fields.AddVarint(1, static_cast<uint64_t>(status.raw_code()));
   fields.AddLengthDelimited(2, std::string(text));
-  fields.SerializeToString(&bytes);
+  SYNOD_CHECK(fields.SerializeToString(&bytes));
   return bytes;
 }
 

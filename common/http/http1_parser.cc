@@ -5,6 +5,7 @@
 #include <boost/beast/http/parser.hpp>
 #include <boost/beast/http/status.hpp>
 #include <boost/beast/http/string_body.hpp>
+#include <boost/version.hpp>
 #include <cstdint>
 #include <utility>
 
@@ -95,6 +96,9 @@ class Http1Parser::Impl final : private http::basic_parser</*isRequest=*/true> {
   void on_response_impl(int, BeastStringView, int, error_code&) override {}
   void on_body_init_impl(const boost::optional<uint64_t>&, error_code&) override {}
   void on_chunk_header_impl(uint64_t, BeastStringView, error_code&) override {}
+#if BOOST_VERSION >= 109000
+  void on_trailer_field_impl(http::field, BeastStringView, BeastStringView, error_code&) override {}
+#endif
   void on_finish_impl(error_code&) override {}
 
   const size_t max_header_bytes_;

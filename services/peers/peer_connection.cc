@@ -32,7 +32,7 @@ absl::Status StatusOf(const paxos::v1::Response& response) {
 
 paxos::v1::Envelope& PeerConnection::ScratchEnvelope::Reset() {
   arena_.Reset();
-  return *google::protobuf::Arena::CreateMessage<paxos::v1::Envelope>(&arena_);
+  return *paxos::v1::Envelope::default_instance().New(&arena_);
 }
 
 PeerConnection::PeerConnection(const LinkDeps& deps, NodeId peer, Observer* observer)

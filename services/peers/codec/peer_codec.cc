@@ -10,6 +10,7 @@
 
 #include "absl/status/status.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/check.h"
 
 namespace synod::peers {
 namespace {
@@ -208,7 +209,7 @@ void BeginMessage(int body_field, size_t body_bytes, std::string& out) {
   metadata.set_group(kWireGroupNumber);
   BeginField(wire::Envelope::kMessagesFieldNumber, SizeWithField(metadata, body_field, body_bytes),
              out);
-  metadata.AppendToString(&out);
+  SYNOD_CHECK(metadata.AppendToString(&out));
   BeginField(body_field, body_bytes, out);
 }
 
@@ -219,7 +220,7 @@ void AppendAccept(const paxos::Accept& body, wire::Accept& metadata, std::string
   EncodeMetadata(body, &metadata);
   BeginMessage(wire::Message::kAcceptFieldNumber,
                SizeWithField(metadata, kValueField, value.size()), out);
-  metadata.AppendToString(&out);
+  SYNOD_CHECK(metadata.AppendToString(&out));
   BeginField(kValueField, value.size(), out);
   out.append(value.data(), value.size());
 }
@@ -236,11 +237,11 @@ void AppendForward(const paxos::Forward& body, wire::Forward& metadata, std::str
         FieldSize(kCommandsField, SizeWithField(element, kPayloadField, command.payload.size()));
   }
   BeginMessage(wire::Message::kForwardFieldNumber, body_bytes, out);
-  metadata.AppendToString(&out);
+  SYNOD_CHECK(metadata.AppendToString(&out));
   for (const paxos::Command& command : body.commands) {
     EncodeMetadata(command, &element);
     BeginField(kCommandsField, SizeWithField(element, kPayloadField, command.payload.size()), out);
-    element.AppendToString(&out);
+    SYNOD_CHECK(element.AppendToString(&out));
     BeginField(kPayloadField, command.payload.size(), out);
     out.append(command.payload);
   }
@@ -480,7 +481,7 @@ void AppendEnvelope(absl::Span<const paxos::Message> messages, paxos::v1::Envelo
     } else {
       EncodeMessage(message, encoded);
       BeginField(wire::Envelope::kMessagesFieldNumber, encoded.ByteSizeLong(), out);
-      encoded.AppendToString(&out);
+      SYNOD_CHECK(encoded.AppendToString(&out));
     }
   }
 }

@@ -16,6 +16,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/mutex.h"
 #include "common/base/status_macros.h"
+#include "services/storage/engine/rocksdb_compat.h"
 #include "services/storage/engine/rocksdb_options.h"
 #include "services/storage/engine/rocksdb_pacing.h"
 #include "services/storage/engine/rocksdb_status.h"
@@ -344,9 +345,7 @@ absl::Status VerifyChecksums(rocksdb::DB* db, const ColumnHandles& handles,
     status = rocksdb::VerifySstFileChecksum(db->GetOptions(*column), rocksdb::EnvOptions(),
                                             absl::StrCat(table.db_path, table.name));
   }
-  const bool force = false;
-  if (const auto enable_status = db->EnableFileDeletions(force); status.ok())
-    status = enable_status;
+  if (const auto enable_status = EnableFileDeletions(*db); status.ok()) status = enable_status;
   for (const auto& [number, file] : value_files) {
     canceled = canceled || options.is_cancelled();
     if (canceled || !status.ok()) break;
@@ -372,14 +371,14 @@ absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOpt
   deps->pacing.Install(database_options);
   const auto columns = ColumnDescriptors(options, deps->pacing.NewMemtableFactory());
   std::vector<rocksdb::ColumnFamilyHandle*> column_handles;
-  rocksdb::DB* db = nullptr;
+  std::unique_ptr<rocksdb::DB> owned_db;
   const rocksdb::Status status =
-      rocksdb::DB::Open(database_options, options.dir, columns, &column_handles, &db);
+      OpenDatabase(owned_db, database_options, options.dir, columns, &column_handles);
   if (!status.ok()) return FromRocksdbOpen(status, options.dir);
   ColumnHandles handles;
   std::copy(column_handles.begin(), column_handles.end(), handles.begin());
-  auto engine =
-      std::make_unique<RocksdbEngine>(std::move(deps), std::unique_ptr<rocksdb::DB>(db), handles);
+  rocksdb::DB* const db = owned_db.get();
+  auto engine = std::make_unique<RocksdbEngine>(std::move(deps), std::move(owned_db), handles);
   RETURN_IF_ERROR(RecoverValueLog(*db, value_log));
   if (options.verify_checksums) {
     RETURN_IF_ERROR(VerifyChecksums(db, handles, *value_log.files(), options));

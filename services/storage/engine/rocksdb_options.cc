@@ -9,6 +9,7 @@
 #include <string>
 
 #include "common/limits/descriptor_budget.h"
+#include "services/storage/engine/rocksdb_compat.h"
 
 namespace synod::storage {
 namespace {
@@ -86,7 +87,7 @@ rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options, rocksdb:
   // a whole SST file to be written.
   database.bytes_per_sync = kBytesPerSync;
   database.max_open_files = static_cast<int>(MaxOpenFiles());
-  database.max_manifest_file_size = kMaxManifestBytes;
+  LimitManifestSize(database, kMaxManifestBytes);
   database.allow_concurrent_memtable_write = false;  // The engine has only one writer.
   database.info_log_level = rocksdb::WARN_LEVEL;
   database.max_log_file_size = kMaxInfoLogBytes;

@@ -29,8 +29,7 @@ class WireMessage {
  private:
   alignas(std::max_align_t) std::array<char, 1024> first_block_;
   google::protobuf::Arena arena_{first_block_.data(), first_block_.size()};
-  paxos::v1::Message* const message_ =
-      google::protobuf::Arena::CreateMessage<paxos::v1::Message>(&arena_);
+  paxos::v1::Message* const message_ = paxos::v1::Message::default_instance().New(&arena_);
 };
 
 }  // namespace

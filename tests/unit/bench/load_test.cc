@@ -11,6 +11,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/check.h"
 #include "common/base/clock.h"
 #include "common/grpc/service.h"
 #include "common/http/server/server.h"
@@ -46,7 +47,7 @@ class FakeRangeCall final : public GrpcCall {
 
  private:
   void OnMessage(absl::string_view bytes) override {
-    request_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
+    SYNOD_CHECK(request_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size())));
   }
   void OnCancel() override { Finish(absl::CancelledError()); }
   void OnHalfClose() override {
@@ -88,7 +89,7 @@ class FakeTxnCall final : public GrpcCall {
  private:
   void OnMessage(absl::string_view bytes) override {
     etcdserverpb::TxnRequest request;
-    request.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
+    SYNOD_CHECK(request.ParseFromArray(bytes.data(), static_cast<int>(bytes.size())));
     put_count_ += request.success_size();
   }
   void OnCancel() override { Finish(absl::CancelledError()); }

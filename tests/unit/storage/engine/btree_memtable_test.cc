@@ -11,6 +11,7 @@
 
 #include "common/base/check.h"
 #include "common/base/random.h"
+#include "services/storage/engine/rocksdb_compat.h"
 #include "tests/support/process/temp_dir.h"
 
 namespace synod::storage {
@@ -23,9 +24,8 @@ std::vector<std::string> RunRandomOperations(std::shared_ptr<rocksdb::MemTableRe
   options.create_if_missing = true;
   options.allow_concurrent_memtable_write = false;
   options.memtable_factory = std::move(factory);
-  rocksdb::DB* raw_db = nullptr;
-  SYNOD_CHECK(rocksdb::DB::Open(options, dir.path(), &raw_db).ok());
-  const std::unique_ptr<rocksdb::DB> db(raw_db);
+  std::unique_ptr<rocksdb::DB> db;
+  SYNOD_CHECK(OpenDatabase(db, options, dir.path()).ok());
   rocksdb::ReadOptions at_snapshot;
   std::unique_ptr<rocksdb::Iterator> it;
   Random random(1);

@@ -7,6 +7,7 @@
 #include <memory>
 #include <string>
 
+#include "services/storage/engine/rocksdb_compat.h"
 #include "services/storage/engine/rocksdb_options.h"
 #include "tests/support/process/temp_dir.h"
 
@@ -25,9 +26,7 @@ class RocksdbPacingTest : public ::testing::Test {
     options_.allow_concurrent_memtable_write = false;
     options_.memtable_factory = pacing_.NewMemtableFactory();
     pacing_.Install(options_);
-    rocksdb::DB* db = nullptr;
-    ASSERT_TRUE(rocksdb::DB::Open(options_, dir_ / "db", &db).ok());
-    db_.reset(db);
+    ASSERT_TRUE(OpenDatabase(db_, options_, dir_ / "db").ok());
   }
 
   // Bypasses the WAL, as the engine does. Obsolete WAL files would count as trash.
