@@ -83,20 +83,21 @@ class LoopService final : public HttpService {
               JsonGateway* gateway, HealthService* health, ViewService* view, WatchService* watch)
       : read_gate_(call_environment.backend, loop),
         revocation_monitor_(call_environment.backend, loop),
-        environment_{call_environment, read_gate_, revocation_monitor_},
+        environment_{call_environment, *loop, read_gate_, revocation_monitor_},
         grpc_service_(&methods_, limits),
         gateway_(*gateway) {
-    RegisterKvService(environment_, methods_);
-    RegisterLeaseService(environment_, methods_);
-    RegisterClusterService(environment_, methods_);
-    RegisterMaintenanceService(environment_, methods_);
-    RegisterAuthService(environment_, methods_);
-    RegisterLockService(environment_, watch, methods_);
-    RegisterElectionService(environment_, watch, methods_);
-    RegisterSessionMethods(environment_, methods_);
-    RegisterOperatorMethods(environment_, methods_);
-    RegisterSnapshotMethod(environment_, methods_);
-    watch->Register(environment_, methods_);
+    const CallRegistry calls{environment_, methods_};
+    RegisterKvService(calls);
+    RegisterLeaseService(calls);
+    RegisterClusterService(calls);
+    RegisterMaintenanceService(calls);
+    RegisterAuthService(calls);
+    RegisterLockService(calls, watch);
+    RegisterElectionService(calls, watch);
+    RegisterSessionMethods(calls);
+    RegisterOperatorMethods(calls);
+    RegisterSnapshotMethod(calls);
+    watch->Register(calls);
     view->Register(methods_);
     health->Register(methods_);
     RegisterReflectionService(methods_);

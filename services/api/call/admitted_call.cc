@@ -58,6 +58,13 @@ AdmittedCall::~AdmittedCall() {
   if (stream_reservation_.has_value()) loop_environment_.revocation_monitor.Remove(this);
 }
 
+void AdmittedCall::FillHeader(kv::Revision revision, etcdserverpb::ResponseHeader* header) const {
+  header->set_cluster_id(environment().cluster.value());
+  header->set_member_id(environment().self.value());
+  header->set_revision(revision);
+  header->set_raft_term(backend().ballot_round());
+}
+
 void AdmittedCall::OnStart() {  // See admitted_call.h for how admission works.
   TryAdmit(std::nullopt);
 }
@@ -124,8 +131,8 @@ void AdmittedCall::AdmitWhileStarting(std::optional<group::Failure> read_result)
 
 void AdmittedCall::RetryAfterLinearizableRead(absl::Duration max_wait) {
   PauseRequest();
-  const absl::Duration deadline = loop_environment_.server.backend->Now() +
-                                  std::min(max_wait, timeout() * kAdmissionTimeoutFraction);
+  const absl::Duration deadline =
+      backend().Now() + std::min(max_wait, timeout() * kAdmissionTimeoutFraction);
   loop_environment_.read_gate.Await(client(), deadline, [this](group::Failure failure) {
     ResumeRequest([this, failure] { TryAdmit(failure); });
   });

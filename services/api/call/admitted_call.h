@@ -11,6 +11,7 @@
 #ifndef SYNOD_SERVICES_API_CALL_ADMITTED_CALL_H_
 #define SYNOD_SERVICES_API_CALL_ADMITTED_CALL_H_
 
+#include <memory>
 #include <optional>
 #include <string>
 
@@ -18,7 +19,9 @@
 #include "absl/time/time.h"
 #include "common/etcd/methods.h"
 #include "common/grpc/server_call.h"
+#include "common/grpc/service.h"
 #include "common/limits/memory_budget.h"
+#include "etcd/header.pb.h"
 #include "services/api/auth/revocation_monitor.h"
 #include "services/api/call/authorizer.h"
 #include "services/api/core/environment.h"
@@ -39,6 +42,9 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
 
   etcd::Method method() const { return method_; }
   CallEnvironment& environment() const { return loop_environment_.server; }
+  cluster::Backend& backend() const { return *environment().backend; }
+  const ClientServerOptions& options() const { return environment().options; }
+  EventLoop& loop() const { return loop_environment_.loop; }
   // Returns the ReadGate (see read_gate.h) of the call's event loop.
   ReadGate& read_gate() const { return loop_environment_.read_gate; }
   const Authorizer& authorizer() const { return authorizer_; }
@@ -50,6 +56,8 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
  protected:
   // Returns whether the call was admitted without authentication.
   bool is_anonymous() const { return anonymous_; }
+
+  void FillHeader(kv::Revision revision, etcdserverpb::ResponseHeader* header) const;
 
   // Runs before the first message, unless the call is rejected or canceled first.
   virtual void OnAdmitted() {}
@@ -81,6 +89,21 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   Authorizer authorizer_;
   std::optional<MemoryShare> stream_reservation_;  // Held by long-lived calls only.
   bool anonymous_ = false;
+};
+
+// Installs subclasses of AdmittedCall as the handlers of one event loop's gRPC methods.
+struct CallRegistry {
+  // `dependencies` are additional arguments for CallType's constructor. They and `environment` must
+  // outlive the calls.
+  template <class CallType, class... Dependencies>
+  void Add(Method method, Dependencies*... dependencies) const {
+    methods[etcd::GetMethodInfo(method).path] = [=, &env = environment](const GrpcCallArgs& args) {
+      return std::make_unique<CallType>(env, method, args, dependencies...);
+    };
+  }
+
+  const LoopEnvironment& environment;
+  GrpcMethods& methods;
 };
 
 }  // namespace synod::api

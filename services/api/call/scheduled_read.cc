@@ -1,8 +1,12 @@
 #include "services/api/call/scheduled_read.h"
 
 #include <algorithm>
-#include <utility>
+#include <memory>
 
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+#include "common/etcd/metadata.h"
+#include "common/etcd/outcome.h"
 #include "services/api/core/error_table.h"
 
 namespace synod::api {
@@ -17,15 +21,102 @@ constexpr size_t kMaxLargeResponseBytes = 128 << 20;
 
 }  // namespace
 
-bool ScheduledRead::Post(std::function<void()> read) {
-  CallEnvironment& env = call_.environment();
-  if (kind_ == ReadKind::kLarge) return env.large_reads.Post(call_.client(), std::move(read));
-  FairPool& pool = kind_ == ReadKind::kFullScan ? env.full_scan_pool : env.range_read_pool;
-  return pool.Post(call_.client(), std::move(read));
+absl::Status ScheduledRead::ParseMetadata() {
+  const absl::string_view text = call_.Metadata(etcd::kMinRevisionKey);
+  if (text.empty() || absl::SimpleAtoi(text, &min_revision_)) return absl::OkStatus();
+  return absl::InvalidArgumentError(
+      absl::StrCat("synod: invalid synod-min-revision '", text, "'; must be a decimal integer"));
 }
 
-size_t ScheduledRead::max_response_bytes() const {
-  return is_small() ? kMaxSmallResponseBytes : kMaxLargeResponseBytes;
+void ScheduledRead::AwaitView(bool linearizable, ReadKind kind, NextStep next_step) {
+  kind_ = kind;
+  next_step_ = next_step;
+  if (!linearizable &&
+      (min_revision_ == 0 || call_.backend().View()->revision() >= min_revision_)) {
+    return Dispatch();
+  }
+  awaited_linearizable_read_ = true;
+  call_.read_gate().Await(call_.client(), deadline_.value(), [this](group::Failure failure) {
+    round_ = call_.read_gate().completing_round();
+    if (failure != group::Failure::kNone) return FailWith(failure);
+    Dispatch();
+  });
+}
+
+void ScheduledRead::Dispatch() {
+  if (kind_ == ReadKind::kPoint) return RunWithLatestView();
+  CallEnvironment& env = call_.environment();
+  FairPool& pool = kind_ == ReadKind::kFullScan ? env.full_scan_pool : env.range_read_pool;
+  const auto run = [this] { RunWithLatestView(); };
+  const bool posted = kind_ == ReadKind::kLarge ? env.large_reads.Post(call_.client(), run)
+                                                : pool.Post(call_.client(), run);
+  if (!posted) FailWith(group::Failure::kOverloaded);
+}
+
+void ScheduledRead::RunWithLatestView() {
+  if (IsAbandoned()) {
+    // If a large read times out in the queue, the node is busy rather than unhealthy, so report
+    // overload instead of a timeout.
+    if (kind_ == ReadKind::kLarge) return FailWith(group::Failure::kOverloaded);
+    return FailOrRestart(kv::Error::kCancelled);
+  }
+  start_time_ = call_.backend().Now();
+  if (!first_start_time_) first_start_time_ = start_time_;
+  const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
+  if (view->revision() < min_revision_) {
+    const absl::Status revision_error = absl::UnavailableError(
+        absl::StrCat("synod: synod-min-revision ", min_revision_,
+                     " is ahead of this member's revision ", view->revision()));
+    return owner_.Fail(
+        etcd::WithOutcome(revision_error, etcd::Reason::kRejected, etcd::Execution::kNotExecuted));
+  }
+  if (!CheckAccess(*view)) return;
+  if (next_step_ == NextStep::kRead) return owner_.Read(*view);
+  has_authorized_ = true;
+  owner_.OnAuthorized();
+}
+
+bool ScheduledRead::CheckAccess(const kv::ReadView& view) {
+  if (!view.auth().enabled()) return true;
+  const absl::Status rejection =
+      call_.authorizer().Authorize(owner_.RequiredAccess(), view, is_cancelled_);
+  if (rejection.ok()) return true;
+  if (absl::IsCancelled(rejection)) {
+    FailOrRestart(kv::Error::kCancelled);
+  } else if (awaited_linearizable_read_) {
+    owner_.Fail(rejection);
+  } else {
+    call_.loop().Post([this, denial = rejection] { ReauthorizeAfterLinearizableRead(denial); });
+  }
+  return false;
+}
+
+void ScheduledRead::ReauthorizeAfterLinearizableRead(const absl::Status& denial) {
+  awaited_linearizable_read_ = true;
+  call_.read_gate().Await(call_.client(), deadline_.value(),
+                          [this, denial](group::Failure failure) {
+                            if (IsQuorumUnavailable(failure)) return owner_.Fail(denial);
+                            if (failure != group::Failure::kNone) return FailWith(failure);
+                            Dispatch();
+                          });
+}
+
+void ScheduledRead::FailOrRestart(kv::Error error) {
+  if (Logger* const logger = call_.options().logger; logger && error == kv::Error::kCorrupt) {
+    logger->Error("a read found corrupt or unreadable data; rebuild this member's state");
+  }
+  const bool is_too_large = error == kv::Error::kResponseTooLarge;
+  const bool was_stopped = error == kv::Error::kCancelled;
+  if (is_small() && (is_too_large || was_stopped) && !IsAbandoned()) {
+    kind_ = ReadKind::kLarge;
+    return Dispatch();
+  }
+  if (was_stopped && !call_.cancelled()) return FailWith(group::Failure::kTimeout);
+  owner_.Fail(is_too_large ? ResponseTooLargeError(kMaxLargeResponseBytes) : ToStatus(error));
+}
+
+kv::ReadLimits ScheduledRead::limits() const {
+  return {is_cancelled_, is_small() ? kMaxSmallResponseBytes : kMaxLargeResponseBytes};
 }
 
 bool ScheduledRead::IsAbandoned() const {
@@ -33,24 +124,13 @@ bool ScheduledRead::IsAbandoned() const {
   if (kind_ != ReadKind::kFullScan) {
     read_deadline = std::min(read_deadline, deadline_.start_time() + kMaxReadDuration);
   }
-  return call_.cancelled() || Now() >= read_deadline;
+  return call_.cancelled() || call_.backend().Now() >= read_deadline;
 }
 
-bool ScheduledRead::IsCancelled() const {
-  if (IsAbandoned()) return true;
-  return is_small() && Now() - start_time_ > call_.environment().options.max_small_read_duration;
-}
-
-bool ScheduledRead::ShouldRestartAsLarge(kv::Error error) const {
-  const bool exceeded_limit =
-      error == kv::Error::kResponseTooLarge || error == kv::Error::kCancelled;
-  return is_small() && exceeded_limit && !IsAbandoned();
-}
-
-absl::Status ScheduledRead::ErrorToStatus(kv::Error error) const {
-  if (error == kv::Error::kResponseTooLarge) return ResponseTooLargeError(kMaxLargeResponseBytes);
-  const bool timed_out = error == kv::Error::kCancelled && !call_.cancelled();
-  return timed_out ? deadline_.FailureToStatus(group::Failure::kTimeout) : ToStatus(error);
+bool ScheduledRead::CancellationCheck::operator()() const {
+  if (read.IsAbandoned()) return true;
+  const absl::Duration max_duration = read.call_.options().max_small_read_duration;
+  return read.is_small() && read.call_.backend().Now() - read.start_time_ > max_duration;
 }
 
 }  // namespace synod::api

@@ -1,7 +1,7 @@
-// Schedules a read on behalf of an RPC. Chooses a thread for the read, and limits its duration and
-// response size. A read starts as a "small" read with tight limits, so that it cannot delay other
-// clients. A read that exceeds those limits is restarted as a "large" read (see
-// core/large_reads.h).
+// Runs the reads of one RPC. Waits until the view of the store is recent enough, switches to the
+// thread for the kind of read, and authorizes the client. A read starts as a "small" read with
+// tight limits on its duration and response size, so that it cannot delay other clients. A read
+// that exceeds those limits is restarted as a "large" read (see core/large_reads.h).
 //
 // Thread safety: used by one thread at a time.
 #ifndef SYNOD_SERVICES_API_CALL_SCHEDULED_READ_H_
@@ -9,7 +9,6 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <functional>
 #include <optional>
 
 #include "absl/status/status.h"
@@ -30,46 +29,84 @@ enum class ReadKind : uint8_t {
 
 class ScheduledRead {
  public:
-  // `call` and `deadline` must outlive this object.
-  ScheduledRead(const AdmittedCall* call, const CallDeadline* deadline)
-      : call_(*call), deadline_(*deadline) {}
+  // Each Start() or Authorize() continues in Read(), OnAuthorized() or Fail(). These three methods
+  // may destroy the ScheduledRead.
+  class Owner {
+   public:
+    virtual ~Owner() = default;
+    virtual kv::RequiredAccess RequiredAccess() const = 0;
+    // Must stay within limits(). Runs again if the read is restarted as a large read.
+    virtual void Read(const kv::ReadView& view) = 0;
+    virtual void OnAuthorized() = 0;
+    virtual void Fail(const absl::Status& status) = 0;
+  };
 
-  ReadKind kind() const { return kind_; }
-  void set_kind(ReadKind kind) { kind_ = kind; }
-  bool is_small() const { return kind_ == ReadKind::kPoint || kind_ == ReadKind::kRange; }
+  // The arguments must outlive this object.
+  ScheduledRead(const AdmittedCall* call, const CallDeadline* deadline, Owner* owner)
+      : call_(*call), deadline_(*deadline), owner_(*owner) {}
 
-  // Queues `read` on the thread pool that serves this kind of read. Returns false and drops `read`
-  // if the client has used up its share of the queue.
-  bool Post(std::function<void()> read);
+  // Reads the synod-min-revision metadata. Returns InvalidArgument if it is malformed.
+  absl::Status ParseMetadata();
 
-  // Starts the timer that limits the duration of a small read. Must be called each time the read
-  // starts running.
-  void OnStarted() {
-    start_time_ = Now();
-    if (!first_start_time_) first_start_time_ = start_time_;
+  // Runs Read() on the latest view of the store, provided that the client has RequiredAccess(). If
+  // `linearizable` is true, or if the view is older than the client's synod-min-revision, first
+  // waits until the view reflects all acknowledged writes. Must be called on the event loop.
+  void Start(bool linearizable, ReadKind kind = ReadKind::kPoint) {
+    AwaitView(linearizable, kind, NextStep::kRead);
   }
-  std::optional<absl::Duration> first_start_time() const { return first_start_time_; }
+  // Like Start(), but runs OnAuthorized(). Pass true if the call makes a change and the state
+  // machine does not check the permissions again.
+  void Authorize(bool linearizable) {
+    AwaitView(linearizable, ReadKind::kPoint, NextStep::kOnAuthorized);
+  }
+  // Fails the call with `error`, or restarts a read that merely exceeded the limits for small
+  // reads.
+  void FailOrRestart(kv::Error error);
+  void Finish() { kind_ = ReadKind::kNone; }
 
-  size_t max_response_bytes() const;
+  // Returns whether `view` grants RequiredAccess() to the client. If not, either fails the call or
+  // restarts the read with a newer view. Intended for calls that send data outside of Read().
+  bool CheckAccess(const kv::ReadView& view);
 
+  // Returns the limits of the current read. The result must not outlive this object.
+  kv::ReadLimits limits() const;
   // Returns whether the client has disconnected or the read's deadline has expired. As in etcd, the
   // server's request timeout does not apply to a read that has already started.
   bool IsAbandoned() const;
-  // Returns whether the read must stop, either because it has been abandoned or because it is a
-  // small read that has exceeded its time limit.
-  bool IsCancelled() const;
 
-  // Returns whether a read that failed with `error` must be restarted as kLarge.
-  bool ShouldRestartAsLarge(kv::Error error) const;
-  // Converts `error` to a status for the client. Used when the read is not restarted.
-  absl::Status ErrorToStatus(kv::Error error) const;
+  ReadKind kind() const { return kind_; }
+  bool is_small() const { return kind_ == ReadKind::kPoint || kind_ == ReadKind::kRange; }
+  bool has_authorized() const { return has_authorized_; }  // OnAuthorized() has been called.
+  // See RequestProgress.
+  uint64_t round() const { return round_; }
+  std::optional<absl::Duration> first_start_time() const { return first_start_time_; }
 
  private:
-  absl::Duration Now() const { return call_.environment().backend->Now(); }
+  enum class NextStep : uint8_t { kRead, kOnAuthorized };
+
+  // Returns true if the read is abandoned, or is a small read that has exceeded its time limit.
+  struct CancellationCheck {
+    bool operator()() const;
+    const ScheduledRead& read;
+  };
+
+  void AwaitView(bool linearizable, ReadKind kind, NextStep next_step);
+  void Dispatch();
+  void RunWithLatestView();
+  // If no quorum is available, the call fails with `denial`.
+  void ReauthorizeAfterLinearizableRead(const absl::Status& denial);
+  void FailWith(group::Failure failure) { owner_.Fail(deadline_.FailureToStatus(failure)); }
 
   const AdmittedCall& call_;
   const CallDeadline& deadline_;
+  Owner& owner_;
+  const CancellationCheck is_cancelled_{*this};
   ReadKind kind_ = ReadKind::kNone;
+  NextStep next_step_ = NextStep::kRead;
+  bool has_authorized_ = false;
+  bool awaited_linearizable_read_ = false;
+  kv::Revision min_revision_ = 0;
+  uint64_t round_ = 0;
   absl::Duration start_time_;
   std::optional<absl::Duration> first_start_time_;
 };

@@ -1,18 +1,15 @@
-// UnaryCall adds typed request and response messages to Call (see call.h). RegisterCall() makes a
-// subclass of Call the handler of a gRPC method.
+// UnaryCall adds typed request and response messages to Call (see call.h).
 //
 // Thread safety: same as Call.
 #ifndef SYNOD_SERVICES_API_CALL_UNARY_CALL_H_
 #define SYNOD_SERVICES_API_CALL_UNARY_CALL_H_
 
-#include <memory>
 #include <string>
 #include <utility>
 
 #include "common/etcd/methods.h"
 #include "common/grpc/message_reader.h"
 #include "common/grpc/server_call.h"
-#include "common/grpc/service.h"
 #include "services/api/call/call.h"
 #include "services/api/core/environment.h"
 #include "services/kv/model/types.h"
@@ -54,18 +51,6 @@ class UnaryCall : public Base {
     return GrpcFrame(response, std::move(encoded_fields_));
   }
 };
-
-// Registers `CallType` as the handler for `method`. `dependencies` are passed to CallType's
-// constructor as additional arguments. `environment` and `dependencies` must outlive every CallType
-// object.
-template <class CallType, class... Dependencies>
-void RegisterCall(const LoopEnvironment& environment, Method method, GrpcMethods& methods,
-                  Dependencies*... dependencies) {
-  methods[etcd::GetMethodInfo(method).path] = [&environment, method,
-                                               dependencies...](const GrpcCallArgs& args) {
-    return std::make_unique<CallType>(environment, method, args, dependencies...);
-  };
-}
 
 }  // namespace synod::api
 

@@ -9,6 +9,7 @@
 #include "absl/hash/hash.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/str_cat.h"
+#include "common/etcd/metadata.h"
 #include "services/api/core/error_table.h"
 #include "services/kv/auth/access.h"
 #include "services/kv/command/apply_cost.h"
@@ -24,7 +25,13 @@ constexpr size_t kMaxRequestIdBytes = 80;
 
 }  // namespace
 
-absl::Status WriteSubmitter::SetRequestId(absl::string_view request_id) {
+absl::Status WriteSubmitter::ParseMetadata() {
+  if (const absl::string_view text = call_.Metadata(etcd::kSessionKey); text.data() != nullptr) {
+    header_.session = etcd::ParseSessionWrite(text);
+    if (!header_.session)
+      return absl::InvalidArgumentError("synod: malformed synod-session metadata");
+  }
+  const absl::string_view request_id = call_.Metadata(etcd::kRequestIdKey);
   if (request_id.size() > kMaxRequestIdBytes) {
     return absl::InvalidArgumentError(absl::StrCat("synod: synod-request-id is too long (",
                                                    request_id.size(), " bytes, limit ",
@@ -56,14 +63,14 @@ void WriteSubmitter::Recheck(kv::Request request) {
   const absl::Status rejection = Precheck(request);
   if (rejection.ok()) return Schedule(std::move(request));
   if (header_.is_deduplicated() &&
-      backend().CheckAdmission(request, header_) == kv::Error::kNoSpace) {
+      call_.backend().CheckAdmission(request, header_) == kv::Error::kNoSpace) {
     return HandleRetryDuringNoSpaceAlarm(std::move(request));
   }
   owner_.Fail(rejection);
 }
 
 void WriteSubmitter::HandleRetryDuringNoSpaceAlarm(kv::Request request) {
-  const std::shared_ptr<const kv::ReadView> view = backend().View();
+  const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
   absl::StatusOr<kv::Principal> principal = call_.authorizer().Identify(view->auth());
   if (!principal.ok()) return owner_.Fail(principal.status());
   header_.principal = *std::move(principal);
@@ -75,13 +82,13 @@ void WriteSubmitter::HandleRetryDuringNoSpaceAlarm(kv::Request request) {
 }
 
 absl::Status WriteSubmitter::Precheck(const kv::Request& request) {
-  kv::Error error = backend().CheckAdmission(request, header_);
+  kv::Error error = call_.backend().CheckAdmission(request, header_);
   if (error != kv::Error::kUserEmpty) return ToStatus(error);  // kUserEmpty: a user is required.
-  const std::shared_ptr<const kv::ReadView> view = backend().View();
+  const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
   absl::StatusOr<kv::Principal> principal = call_.authorizer().Identify(view->auth());
   if (!principal.ok()) return principal.status();
   header_.principal = *std::move(principal);
-  error = backend().CheckAdmission(request, header_);
+  error = call_.backend().CheckAdmission(request, header_);
   if (error != kv::Error::kNone || !view->auth().enabled()) return ToStatus(error);
   // Check permissions now, so that a write that would be denied does not take up space in the log.
   // This check skips the keys attached to leases, because they would have to be read from the
@@ -141,7 +148,7 @@ void WriteSubmitter::Propose(kv::Request request, group::ProposeCallback done) {
   if (command.header.is_deduplicated() && header_.principal.user.empty()) {
     command.header.client_hash = static_cast<uint8_t>(absl::HashOf(call_.client().groups().back()));
   }
-  backend().Propose(std::move(command), deadline_.value(), std::move(done));
+  call_.backend().Propose(std::move(command), deadline_.value(), std::move(done));
 }
 
 void WriteSubmitter::OnOutcome(group::ProposeOutcome outcome) {

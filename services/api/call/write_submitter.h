@@ -13,7 +13,6 @@
 #include <utility>
 
 #include "absl/status/status.h"
-#include "absl/strings/string_view.h"
 #include "services/api/call/admitted_call.h"
 #include "services/api/call/call_deadline.h"
 #include "services/api/core/phases.h"
@@ -40,9 +39,10 @@ class WriteSubmitter {
   WriteSubmitter(const AdmittedCall* call, const CallDeadline* deadline, Owner* owner)
       : call_(*call), deadline_(*deadline), owner_(*owner) {}
 
-  // Sets the client-chosen ID that is used to deduplicate the next write. `request_id.data()` is
-  // null if the client sent no ID. Returns InvalidArgument if the ID is malformed or too long.
-  absl::Status SetRequestId(absl::string_view request_id);
+  // Reads the metadata that deduplicates the next write: synod-request-id, which the client
+  // chooses, and synod-session, which a balancer assigns. Returns InvalidArgument if it is
+  // malformed.
+  absl::Status ParseMetadata();
 
   // Sets the session that the next write belongs to, and returns the previous setting.
   std::optional<kv::SessionWrite> ExchangeSession(std::optional<kv::SessionWrite> session) {
@@ -70,8 +70,6 @@ class WriteSubmitter {
   const std::optional<WriteProgress>& progress() const { return progress_; }
 
  private:
-  cluster::Backend& backend() const { return *call_.environment().backend; }
-
   // Returns an error if the local state shows that the write would be rejected. Also identifies the
   // caller if the write requires a principal.
   absl::Status Precheck(const kv::Request& request);

@@ -69,12 +69,4 @@ std::string CallEnvironment::CertificateName(const GrpcCallArgs& args) const {
   return is_trusted_balancer ? PercentDecode(args.headers.Get(etcd::kForwardedNameKey)) : "";
 }
 
-void FillHeader(const CallEnvironment& environment, kv::Revision revision,
-                etcdserverpb::ResponseHeader* header) {
-  header->set_cluster_id(environment.cluster.value());
-  header->set_member_id(environment.self.value());
-  header->set_revision(revision);
-  header->set_raft_term(environment.backend->ballot_round());
-}
-
 }  // namespace synod::api

@@ -14,7 +14,6 @@
 #include "common/grpc/server_call.h"
 #include "common/limits/fair_pool.h"
 #include "common/limits/memory_budget.h"
-#include "etcd/header.pb.h"
 #include "services/api/auth/revocation_monitor.h"
 #include "services/api/auth/tokens.h"
 #include "services/api/core/large_reads.h"
@@ -69,13 +68,10 @@ struct CallEnvironment {
   const std::shared_ptr<const TokenProvider> tokens;  // Issues and verifies auth tokens.
 };
 
-// Populates the header of an etcd response.
-void FillHeader(const CallEnvironment& environment, kv::Revision revision,
-                etcdserverpb::ResponseHeader* header);
-
 // State shared by the calls of one event loop.
 struct LoopEnvironment {
   CallEnvironment& server;
+  EventLoop& loop;
   ReadGate& read_gate;
   RevocationMonitor& revocation_monitor;
 };

@@ -28,10 +28,10 @@ class PasswordHashingCall : public Call {
     // Skip abandoned calls so that they do not delay other calls.
     const bool posted = environment().password_pool.Post(client_id, [this, work = std::move(work)] {
       if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
-      if (backend().Now() >= Deadline()) return Fail(FailureToStatus(group::Failure::kTimeout));
+      if (backend().Now() >= deadline().value()) return FailWith(group::Failure::kTimeout);
       work();
     });
-    if (!posted) Fail(FailureToStatus(group::Failure::kOverloaded));
+    if (!posted) FailWith(group::Failure::kOverloaded);
   }
 };
 
@@ -42,10 +42,7 @@ class AuthenticateCall final
  public:
   using UnaryCall::UnaryCall;
 
-  void Begin() override {
-    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
-    BeginRead(/*linearizable=*/true);
-  }
+  void Begin() override { reader().Start(/*linearizable=*/true); }
 
  private:
   const TokenProvider& tokens() const { return *environment().tokens; }
@@ -71,7 +68,8 @@ class AuthenticateCall final
       const bool password_matches =
           VerifyPassword(request_.password(), hash, options().password_cost);
       WipePassword(request_.mutable_password());
-      password_matches ? IssueToken(hash) : Fail(ToStatus(errors::kAuthFailed));
+      if (!password_matches) return Fail(ToStatus(errors::kAuthFailed));
+      IssueToken(hash);
     });
   }
 
@@ -98,11 +96,14 @@ class AuthenticateCall final
   void ProposeTokenKey() {
     kv::Command command{kv::AuthRequest{kv::InitTokenKey{NewTokenKey()}},
                         {.member = backend().Status().self}};
-    backend().Propose(std::move(command), Deadline(), [this](const group::ProposeOutcome& outcome) {
-      if (outcome.failure != group::Failure::kNone) return Fail(FailureToStatus(outcome.failure));
-      if (outcome.result.error != kv::Error::kNone) return Fail(ToStatus(outcome.result.error));
-      PostToLoop([this] { BeginRead(/*linearizable=*/true); });
-    });
+    backend().Propose(std::move(command), deadline().value(),
+                      [this](const group::ProposeOutcome& outcome) {
+                        if (outcome.failure != group::Failure::kNone)
+                          return FailWith(outcome.failure);
+                        if (outcome.result.error != kv::Error::kNone)
+                          return Fail(ToStatus(outcome.result.error));
+                        PostToLoop([this] { reader().Start(/*linearizable=*/true); });
+                      });
   }
 };
 
@@ -156,10 +157,9 @@ class AuthChangeCall final : public UnaryCall<Request, Response> {
   using UnaryCall<Request, Response>::UnaryCall;
 
   void Begin() override {
-    if (const absl::Status status = this->ParseMetadata(); !status.ok()) return this->Fail(status);
     if (const absl::Status status = ValidateAuthRequest(this->request_); !status.ok())
       return this->Fail(status);
-    this->Propose(kv::AuthRequest{ToAuthChange(this->request_)});
+    this->writer().Submit(kv::AuthRequest{ToAuthChange(this->request_)});
   }
 
  private:
@@ -201,10 +201,7 @@ class SetPasswordCall final : public UnaryCall<Request, Response, PasswordHashin
   using UnaryCall<Request, Response, PasswordHashingCall>::UnaryCall;
   ~SetPasswordCall() override { WipePassword(this->request_.mutable_password()); }
 
-  void Begin() override {
-    if (const absl::Status status = this->ParseMetadata(); !status.ok()) return this->Fail(status);
-    this->BeginAuthorization(/*linearizable=*/false);
-  }
+  void Begin() override { this->reader().Authorize(/*linearizable=*/false); }
 
  private:
   void OnAuthorized() override {
@@ -218,7 +215,7 @@ class SetPasswordCall final : public UnaryCall<Request, Response, PasswordHashin
 
   void ProposeWithHash(const absl::StatusOr<std::string>& hash) {
     if (!hash.ok()) return this->Fail(hash.status());
-    this->Propose(kv::AuthRequest{ToAuthChange(this->request_, *hash)});
+    this->writer().Submit(kv::AuthRequest{ToAuthChange(this->request_, *hash)});
   }
 
   // If an earlier attempt used the same request ID, verify here that it also used the same
@@ -229,7 +226,8 @@ class SetPasswordCall final : public UnaryCall<Request, Response, PasswordHashin
     auto* const stored_response = std::get_if<kv::AuthResponse>(&result.response);
     if (!result.is_duplicate || stored_response == nullptr) return this->Reply(result.revision);
     const auto finish = [this, revision = result.revision](bool same_password) {
-      same_password ? this->Reply(revision) : this->Fail(ToStatus(kv::Error::kRequestIdInUse));
+      if (same_password) return this->Reply(revision);
+      this->Fail(ToStatus(kv::Error::kRequestIdInUse));
     };
     if (!NeedsHashing(this->request_)) {
       return finish(ClientSuppliedHash(this->request_).value_or("") ==
@@ -312,10 +310,7 @@ class AuthQueryCall final : public UnaryCall<Request, Response> {
  public:
   using UnaryCall<Request, Response>::UnaryCall;
 
-  void Begin() override {
-    if (const absl::Status status = this->ParseMetadata(); !status.ok()) return this->Fail(status);
-    this->BeginRead(/*linearizable=*/true);
-  }
+  void Begin() override { this->reader().Start(/*linearizable=*/true); }
 
  private:
   void Read(const kv::ReadView& view) override {
@@ -330,43 +325,32 @@ class AuthQueryCall final : public UnaryCall<Request, Response> {
 
 }  // namespace
 
-void RegisterAuthService(const LoopEnvironment& environment, GrpcMethods& methods) {
-  RegisterCall<AuthenticateCall>(environment, Method::kAuthenticate, methods);
-  RegisterCall<AuthChangeCall<pb::AuthEnableRequest, pb::AuthEnableResponse>>(
-      environment, Method::kAuthEnable, methods);
-  RegisterCall<AuthChangeCall<pb::AuthDisableRequest, pb::AuthDisableResponse>>(
-      environment, Method::kAuthDisable, methods);
-  RegisterCall<AuthQueryCall<pb::AuthStatusRequest, pb::AuthStatusResponse>>(
-      environment, Method::kAuthStatus, methods);
-  RegisterCall<SetPasswordCall<pb::AuthUserAddRequest, pb::AuthUserAddResponse>>(
-      environment, Method::kUserAdd, methods);
-  RegisterCall<AuthQueryCall<pb::AuthUserGetRequest, pb::AuthUserGetResponse>>(
-      environment, Method::kUserGet, methods);
-  RegisterCall<AuthQueryCall<pb::AuthUserListRequest, pb::AuthUserListResponse>>(
-      environment, Method::kUserList, methods);
-  RegisterCall<AuthChangeCall<pb::AuthUserDeleteRequest, pb::AuthUserDeleteResponse>>(
-      environment, Method::kUserDelete, methods);
-  RegisterCall<
-      SetPasswordCall<pb::AuthUserChangePasswordRequest, pb::AuthUserChangePasswordResponse>>(
-      environment, Method::kUserChangePassword, methods);
-  RegisterCall<AuthChangeCall<pb::AuthUserGrantRoleRequest, pb::AuthUserGrantRoleResponse>>(
-      environment, Method::kUserGrantRole, methods);
-  RegisterCall<AuthChangeCall<pb::AuthUserRevokeRoleRequest, pb::AuthUserRevokeRoleResponse>>(
-      environment, Method::kUserRevokeRole, methods);
-  RegisterCall<AuthChangeCall<pb::AuthRoleAddRequest, pb::AuthRoleAddResponse>>(
-      environment, Method::kRoleAdd, methods);
-  RegisterCall<AuthQueryCall<pb::AuthRoleGetRequest, pb::AuthRoleGetResponse>>(
-      environment, Method::kRoleGet, methods);
-  RegisterCall<AuthQueryCall<pb::AuthRoleListRequest, pb::AuthRoleListResponse>>(
-      environment, Method::kRoleList, methods);
-  RegisterCall<AuthChangeCall<pb::AuthRoleDeleteRequest, pb::AuthRoleDeleteResponse>>(
-      environment, Method::kRoleDelete, methods);
-  RegisterCall<
-      AuthChangeCall<pb::AuthRoleGrantPermissionRequest, pb::AuthRoleGrantPermissionResponse>>(
-      environment, Method::kRoleGrantPermission, methods);
-  RegisterCall<
+void RegisterAuthService(const CallRegistry& calls) {
+  using enum Method;
+  calls.Add<AuthenticateCall>(kAuthenticate);
+  calls.Add<AuthChangeCall<pb::AuthEnableRequest, pb::AuthEnableResponse>>(kAuthEnable);
+  calls.Add<AuthChangeCall<pb::AuthDisableRequest, pb::AuthDisableResponse>>(kAuthDisable);
+  calls.Add<AuthQueryCall<pb::AuthStatusRequest, pb::AuthStatusResponse>>(kAuthStatus);
+  calls.Add<SetPasswordCall<pb::AuthUserAddRequest, pb::AuthUserAddResponse>>(kUserAdd);
+  calls.Add<AuthQueryCall<pb::AuthUserGetRequest, pb::AuthUserGetResponse>>(kUserGet);
+  calls.Add<AuthQueryCall<pb::AuthUserListRequest, pb::AuthUserListResponse>>(kUserList);
+  calls.Add<AuthChangeCall<pb::AuthUserDeleteRequest, pb::AuthUserDeleteResponse>>(kUserDelete);
+  calls.Add<SetPasswordCall<pb::AuthUserChangePasswordRequest, pb::AuthUserChangePasswordResponse>>(
+      kUserChangePassword);
+  calls.Add<AuthChangeCall<pb::AuthUserGrantRoleRequest, pb::AuthUserGrantRoleResponse>>(
+      kUserGrantRole);
+  calls.Add<AuthChangeCall<pb::AuthUserRevokeRoleRequest, pb::AuthUserRevokeRoleResponse>>(
+      kUserRevokeRole);
+  calls.Add<AuthChangeCall<pb::AuthRoleAddRequest, pb::AuthRoleAddResponse>>(kRoleAdd);
+  calls.Add<AuthQueryCall<pb::AuthRoleGetRequest, pb::AuthRoleGetResponse>>(kRoleGet);
+  calls.Add<AuthQueryCall<pb::AuthRoleListRequest, pb::AuthRoleListResponse>>(kRoleList);
+  calls.Add<AuthChangeCall<pb::AuthRoleDeleteRequest, pb::AuthRoleDeleteResponse>>(kRoleDelete);
+  calls
+      .Add<AuthChangeCall<pb::AuthRoleGrantPermissionRequest, pb::AuthRoleGrantPermissionResponse>>(
+          kRoleGrantPermission);
+  calls.Add<
       AuthChangeCall<pb::AuthRoleRevokePermissionRequest, pb::AuthRoleRevokePermissionResponse>>(
-      environment, Method::kRoleRevokePermission, methods);
+      kRoleRevokePermission);
 }
 
 }  // namespace synod::api

@@ -43,10 +43,7 @@ class MemberListCall final : public UnaryCall<pb::MemberListRequest, pb::MemberL
  public:
   using UnaryCall::UnaryCall;
 
-  void Begin() override {
-    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
-    BeginRead(request_.linearizable());
-  }
+  void Begin() override { reader().Start(request_.linearizable()); }
 
  private:
   void Read(const kv::ReadView& view) override {
@@ -85,21 +82,19 @@ class MemberChangeCall final : public UnaryCall<Request, Response> {
   using UnaryCall<Request, Response>::UnaryCall;
 
   void Begin() override {
-    if (const absl::Status status = this->ParseMetadata(); !status.ok()) return this->Fail(status);
     change_ = ToMemberChange(this->request_);
     if (!change_) return this->Fail(ToStatus(errors::kMemberBadUrls));
-    this->BeginAuthorization(/*linearizable=*/true);
+    this->reader().Authorize(/*linearizable=*/true);
   }
 
  private:
   void OnAuthorized() override {
-    this->backend().ChangeMembers(*std::move(change_), this->Deadline(),
+    this->backend().ChangeMembers(*std::move(change_), this->deadline().value(),
                                   [this](cluster::MemberOutcome outcome) { OnChanged(outcome); });
   }
 
   void OnChanged(const cluster::MemberOutcome& outcome) {
-    if (outcome.failure != group::Failure::kNone)
-      return this->Fail(this->FailureToStatus(outcome.failure));
+    if (outcome.failure != group::Failure::kNone) return this->FailWith(outcome.failure);
     if (outcome.rejection != cluster::MemberRejection::kNone) {
       return this->Fail(ToStatus(outcome.rejection));
     }
@@ -122,16 +117,13 @@ class MemberChangeCall final : public UnaryCall<Request, Response> {
 
 // Even if MemberAdd requests a voting member, the new member starts as a learner. Once it has
 // caught up, it is promoted automatically (see member_change.h).
-void RegisterClusterService(const LoopEnvironment& environment, GrpcMethods& methods) {
-  RegisterCall<MemberListCall>(environment, Method::kMemberList, methods);
-  RegisterCall<MemberChangeCall<pb::MemberAddRequest, pb::MemberAddResponse>>(
-      environment, Method::kMemberAdd, methods);
-  RegisterCall<MemberChangeCall<pb::MemberRemoveRequest, pb::MemberRemoveResponse>>(
-      environment, Method::kMemberRemove, methods);
-  RegisterCall<MemberChangeCall<pb::MemberUpdateRequest, pb::MemberUpdateResponse>>(
-      environment, Method::kMemberUpdate, methods);
-  RegisterCall<MemberChangeCall<pb::MemberPromoteRequest, pb::MemberPromoteResponse>>(
-      environment, Method::kMemberPromote, methods);
+void RegisterClusterService(const CallRegistry& calls) {
+  using enum Method;
+  calls.Add<MemberListCall>(kMemberList);
+  calls.Add<MemberChangeCall<pb::MemberAddRequest, pb::MemberAddResponse>>(kMemberAdd);
+  calls.Add<MemberChangeCall<pb::MemberRemoveRequest, pb::MemberRemoveResponse>>(kMemberRemove);
+  calls.Add<MemberChangeCall<pb::MemberUpdateRequest, pb::MemberUpdateResponse>>(kMemberUpdate);
+  calls.Add<MemberChangeCall<pb::MemberPromoteRequest, pb::MemberPromoteResponse>>(kMemberPromote);
 }
 
 }  // namespace synod::api

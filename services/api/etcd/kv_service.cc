@@ -47,13 +47,13 @@ class KvCall : public UnaryCall<Request, Response> {
   using UnaryCall<Request, Response>::UnaryCall;
 
  protected:
-  // Like Propose(), but rejects requests that are too large. As in etcd, the limit applies to the
-  // size of the log entry and is checked after all other validation.
+  // Like writer().Submit(), but rejects requests that are too large. As in etcd, the limit applies
+  // to the size of the log entry and is checked after all other validation.
   void ProposeWithSizeCheck(kv::Request request) {
     if (this->request_.ByteSizeLong() + kEnvelopeBytes > this->options().max_request_bytes) {
       return this->Fail(ToStatus(errors::kRequestTooLarge));
     }
-    this->Propose(std::move(request));
+    this->writer().Submit(std::move(request));
   }
 
   absl::string_view LoggedKey() const final { return FirstKey(this->request_); }
@@ -64,12 +64,12 @@ class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse> {
   using KvCall::KvCall;
 
   void Begin() override {
-    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
     range_ = FromProto(request_);
     if (const kv::Error error = kv::Validate(range_); error != kv::Error::kNone) {
       return Fail(ToStatus(error));
     }
-    BeginRead(!range_.serializable, kv::IsPointRead(range_) ? ReadKind::kPoint : ReadKind::kRange);
+    reader().Start(!range_.serializable,
+                   kv::IsPointRead(range_) ? ReadKind::kPoint : ReadKind::kRange);
   }
 
  private:
@@ -97,14 +97,13 @@ class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse> {
   void Read(const kv::ReadView& view) override {
     size_t pair_count = 0;
     const kv::ReadResult<kv::RangeResponse> result =
-        view.Range(range_, {[this] { return IsReadCancelled(); }, max_response_bytes()},
-                   [&](const kv::KeyValueView& pair) {
-                     ReserveSpace(pair, ++pair_count);
-                     AppendKeyValue(pair, encoded_fields_);
-                   });
+        view.Range(range_, reader().limits(), [&](const kv::KeyValueView& pair) {
+          ReserveSpace(pair, ++pair_count);
+          AppendKeyValue(pair, encoded_fields_);
+        });
     if (result.error != kv::Error::kNone) {
       DropResponse();
-      return FailRead(result.error);
+      return reader().FailOrRestart(result.error);
     }
     // Only the size of a response is charged to the client, so do not keep a large overestimate.
     if (encoded_fields_.capacity() > 2 * (encoded_fields_.size() + kSpareBytes)) {
@@ -130,7 +129,6 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
   using UnaryCall::UnaryCall;
 
   void Begin() override {
-    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
     range_ = FromProto(request_);
     if (const kv::Error error = kv::Validate(range_); error != kv::Error::kNone) {
       return Fail(ToStatus(error));
@@ -148,7 +146,7 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
     range_.sort_target = kv::SortTarget::kKey;
     if (range_.limit > 0) remaining_keys_ = range_.limit;
     range_.limit = std::min(kInitialChunkKeys, remaining_keys_);
-    BeginRead(!range_.serializable, ReadKind::kRange);
+    reader().Start(!range_.serializable, ReadKind::kRange);
   }
 
  private:
@@ -157,13 +155,12 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
   kv::RequiredAccess RequiredAccess() const override { return kv::RequiredAccessFor(range_); }
 
   void Read(const kv::ReadView& view) override {
-    const auto is_cancelled = [this] { return IsReadCancelled(); };
-    auto chunk = view.Range(range_, {is_cancelled, max_response_bytes()});
+    auto chunk = view.Range(range_, reader().limits());
     while (chunk.error == kv::Error::kResponseTooLarge && range_.limit > 1) {
       range_.limit /= 2;
-      chunk = view.Range(range_, {is_cancelled, max_response_bytes()});
+      chunk = view.Range(range_, reader().limits());
     }
-    if (chunk.error != kv::Error::kNone) return FailRead(chunk.error);
+    if (chunk.error != kv::Error::kNone) return reader().FailOrRestart(chunk.error);
     if (!range_.skip_count) {  // This is the first chunk.
       revision_ = view.revision();
       total_key_count_ = chunk.response.count;
@@ -200,7 +197,7 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
     range_.limit = std::min(range_.limit, remaining_keys_);
   }
 
-  void OnChunkSent() override { BeginRead(/*linearizable=*/false, ReadKind::kRange); }
+  void OnChunkSent() override { reader().Start(/*linearizable=*/false, ReadKind::kRange); }
 
   kv::RangeRequest range_;  // Request for the next chunk.
   int64_t remaining_keys_ = std::numeric_limits<int64_t>::max();
@@ -215,7 +212,6 @@ class WriteCall final : public KvCall<Request, Response> {
   using KvCall<Request, Response>::KvCall;
 
   void Begin() override {
-    if (const absl::Status status = this->ParseMetadata(); !status.ok()) return this->Fail(status);
     auto write = FromProto(this->request_);
     if (const kv::Error error = kv::Validate(write); error != kv::Error::kNone) {
       return this->Fail(ToStatus(error));
@@ -238,7 +234,6 @@ class TxnCall final : public KvCall<pb::TxnRequest, pb::TxnResponse> {
   using KvCall::KvCall;
 
   void Begin() override {
-    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
     const int max_ops = options().max_txn_ops;
     if (const absl::Status status = FromProto(request_, max_ops, txn_); !status.ok()) {
       return Fail(status);
@@ -247,15 +242,14 @@ class TxnCall final : public KvCall<pb::TxnRequest, pb::TxnResponse> {
       return Fail(ToStatus(error));
     }
     if (!kv::IsReadOnly(txn_)) return ProposeWithSizeCheck(std::move(txn_));
-    BeginRead(!kv::IsSerializable(txn_),
-              kv::IsPointRead(txn_) ? ReadKind::kPoint : ReadKind::kRange);
+    reader().Start(!kv::IsSerializable(txn_),
+                   kv::IsPointRead(txn_) ? ReadKind::kPoint : ReadKind::kRange);
   }
 
  private:
   void Read(const kv::ReadView& view) override {
-    kv::ReadResult<kv::TxnResponse> result =
-        view.Txn(txn_, {[this] { return IsReadCancelled(); }, max_response_bytes()});
-    if (result.error != kv::Error::kNone) return FailRead(result.error);
+    kv::ReadResult<kv::TxnResponse> result = view.Txn(txn_, reader().limits());
+    if (result.error != kv::Error::kNone) return reader().FailOrRestart(result.error);
     ToProto(std::move(result.response), view.revision(), response_);
     Reply(view.revision());
   }
@@ -275,7 +269,6 @@ class CompactCall final : public KvCall<pb::CompactionRequest, pb::CompactionRes
   using KvCall::KvCall;
 
   void Begin() override {
-    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
     ProposeWithSizeCheck(kv::CompactRequest{request_.revision(), request_.physical()});
   }
 
@@ -285,13 +278,14 @@ class CompactCall final : public KvCall<pb::CompactionRequest, pb::CompactionRes
 
 }  // namespace
 
-void RegisterKvService(const LoopEnvironment& environment, GrpcMethods& methods) {
-  RegisterCall<RangeCall>(environment, Method::kRange, methods);
-  RegisterCall<RangeStreamCall>(environment, Method::kRangeStream, methods);
-  RegisterCall<PutCall>(environment, Method::kPut, methods);
-  RegisterCall<DeleteRangeCall>(environment, Method::kDeleteRange, methods);
-  RegisterCall<TxnCall>(environment, Method::kTxn, methods);
-  RegisterCall<CompactCall>(environment, Method::kCompact, methods);
+void RegisterKvService(const CallRegistry& calls) {
+  using enum Method;
+  calls.Add<RangeCall>(kRange);
+  calls.Add<RangeStreamCall>(kRangeStream);
+  calls.Add<PutCall>(kPut);
+  calls.Add<DeleteRangeCall>(kDeleteRange);
+  calls.Add<TxnCall>(kTxn);
+  calls.Add<CompactCall>(kCompact);
 }
 
 }  // namespace synod::api

@@ -13,7 +13,6 @@
 #include "common/grpc/message_reader.h"
 #include "common/grpc/slow_clients.h"
 #include "etcd/lease.pb.h"
-#include "services/api/call/admitted_call.h"
 #include "services/api/call/unary_call.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_services.h"
@@ -28,14 +27,13 @@ class LeaseGrantCall final : public UnaryCall<pb::LeaseGrantRequest, pb::LeaseGr
   using UnaryCall::UnaryCall;
 
   void Begin() override {
-    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
     if (request_.ttl() > kv::kMaxLeaseTtl) return Fail(ToStatus(kv::Error::kLeaseTtlTooLarge));
     kv::LeaseGrantRequest grant{.id = request_.id(),
                                 .ttl = std::max(request_.ttl(), options().min_lease_ttl_seconds),
                                 .generated_id = request_.id() == 0};
     constexpr uint64_t kPositiveIdMask = std::numeric_limits<int64_t>::max();
     while (grant.id == 0) grant.id = static_cast<int64_t>(RandomNumber() & kPositiveIdMask);
-    Propose(grant);
+    writer().Submit(grant);
   }
 
  private:
@@ -51,10 +49,7 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
  public:
   using UnaryCall::UnaryCall;
 
-  void Begin() override {
-    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
-    Propose(kv::LeaseRevokeRequest{request_.id()});
-  }
+  void Begin() override { writer().Submit(kv::LeaseRevokeRequest{request_.id()}); }
 
  private:
   void OnApplied(kv::Result result) override {
@@ -65,7 +60,7 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
     // idempotent and needs no request ID. If the client retries the revocation, the stored result
     // of its first attempt contains the same grant ID.
     is_partly_revoked_ = true;
-    ProposeFollowUp(kv::LeaseRevokeRequest{
+    writer().SubmitFollowUp(kv::LeaseRevokeRequest{
         .id = revoke_response->id, .grant_id = revoke_response->grant_id, .allow_large = true});
   }
 
@@ -84,8 +79,7 @@ class LeaseTimeToLiveCall final
   using UnaryCall::UnaryCall;
 
   void Begin() override {
-    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
-    BeginRead(/*linearizable=*/true, request_.keys() ? ReadKind::kRange : ReadKind::kPoint);
+    reader().Start(/*linearizable=*/true, request_.keys() ? ReadKind::kRange : ReadKind::kPoint);
   }
 
  private:
@@ -95,20 +89,19 @@ class LeaseTimeToLiveCall final
     response_.Clear();
     response_.set_id(request_.id());
     const auto lease = view.FindLease(request_.id());
-    if (lease.error != kv::Error::kNone) return FailRead(lease.error);
+    if (lease.error != kv::Error::kNone) return reader().FailOrRestart(lease.error);
     if (!lease.response.has_value()) return ReplyLeaseNotFound(view.revision());
     response_.set_grantedttl(lease.response->ttl);
     if (request_.keys()) {
-      auto keys = view.KeysOfLease(request_.id(),
-                                   {[this] { return IsReadCancelled(); }, max_response_bytes()});
-      if (keys.error != kv::Error::kNone) return FailRead(keys.error);
+      auto keys = view.KeysOfLease(request_.id(), reader().limits());
+      if (keys.error != kv::Error::kNone) return reader().FailOrRestart(keys.error);
       for (std::string& key : keys.response) response_.add_keys(std::move(key));
     }
     const cluster::LeaseQuery query{.id = request_.id(), .grant_id = lease.response->grant_id};
-    backend().QueryLease(query, Deadline(),
+    backend().QueryLease(query, deadline().value(),
                          [this, revision = view.revision()](const cluster::LeaseOutcome& outcome) {
                            if (outcome.failure != group::Failure::kNone)
-                             return Fail(FailureToStatus(outcome.failure));
+                             return FailWith(outcome.failure);
                            if (outcome.result.kind == cluster::LeaseResult::Kind::kNotFound) {
                              return ReplyLeaseNotFound(revision);
                            }
@@ -134,10 +127,7 @@ class LeaseLeasesCall final : public UnaryCall<pb::LeaseLeasesRequest, pb::Lease
  public:
   using UnaryCall::UnaryCall;
 
-  void Begin() override {
-    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
-    BeginRead(/*linearizable=*/true, ReadKind::kRange);
-  }
+  void Begin() override { reader().Start(/*linearizable=*/true, ReadKind::kRange); }
 
  private:
   static constexpr size_t kLeasesPerPage = 1024;
@@ -146,12 +136,13 @@ class LeaseLeasesCall final : public UnaryCall<pb::LeaseLeasesRequest, pb::Lease
   void Read(const kv::ReadView& view) override {
     pb::LeaseLeasesResponse response;
     for (int64_t last_lease_id = 0;;) {
-      if (IsReadCancelled()) return FailRead(kv::Error::kCancelled);
+      if (reader().limits().is_cancelled()) return reader().FailOrRestart(kv::Error::kCancelled);
       const auto page = view.Leases(last_lease_id, kLeasesPerPage);
-      if (page.error != kv::Error::kNone) return FailRead(page.error);
+      if (page.error != kv::Error::kNone) return reader().FailOrRestart(page.error);
       for (const kv::Lease& lease : page.response) response.add_leases()->set_id(lease.id);
-      if (static_cast<size_t>(response.leases_size()) * kBytesPerLease > max_response_bytes()) {
-        return FailRead(kv::Error::kResponseTooLarge);
+      if (static_cast<size_t>(response.leases_size()) * kBytesPerLease >
+          reader().limits().max_response_bytes) {
+        return reader().FailOrRestart(kv::Error::kResponseTooLarge);
       }
       if (page.response.size() < kLeasesPerPage) break;
       last_lease_id = page.response.back().id;
@@ -171,12 +162,10 @@ class LeaseLeasesCall final : public UnaryCall<pb::LeaseLeasesRequest, pb::Lease
 // only when no renewals are outstanding.
 class LeaseKeepAliveCall final : public AdmittedCall {
  public:
-  LeaseKeepAliveCall(const LoopEnvironment& environment, const GrpcCallArgs& args)
-      : AdmittedCall(environment, Method::kLeaseKeepAlive, args),
-        server_(environment.server),
-        read_gate_(environment.read_gate),
-        loop_(args.connection->loop()),
-        memory_reservation_(&server_.request_budget, client(), kMinChargedResponseBytes) {}
+  LeaseKeepAliveCall(const LoopEnvironment& environment, Method method, const GrpcCallArgs& args)
+      : AdmittedCall(environment, method, args),
+        memory_reservation_(&environment.server.request_budget, client(),
+                            kMinChargedResponseBytes) {}
 
  private:
   // These limits protect against a client that sends requests faster than it reads responses. The
@@ -204,7 +193,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   void OnAdmitted() override {
     memory_reservation_.Reassign(client());
     FinishIfDone();  // The server may have started draining while the call awaited admission.
-    if (Metadata(etcd::kHasLeaderKey) == "true" && !server_.backend->has_leader()) {
+    if (Metadata(etcd::kHasLeaderKey) == "true" && !backend().has_leader()) {
       End(ToStatus(group::Failure::kNoLeader));
     }
   }
@@ -221,8 +210,8 @@ class LeaseKeepAliveCall final : public AdmittedCall {
     renewal.response.set_id(request.id());
     // As in etcd, fill in the header before renewing. A successful renewal then implies that the
     // lease had not been revoked at the header's revision.
-    const std::shared_ptr<const kv::ReadView> view = server_.backend->View();
-    FillHeader(server_, view->revision(), renewal.response.mutable_header());
+    const std::shared_ptr<const kv::ReadView> view = backend().View();
+    FillHeader(view->revision(), renewal.response.mutable_header());
     ++outstanding_renewal_count_;
     StartLinearizableRead();
   }
@@ -233,9 +222,10 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   void StartLinearizableRead() {
     const uint64_t end_sequence = front_sequence_ + renewals_.size();
     if (next_unchecked_sequence_ == end_sequence || std::exchange(read_in_progress_, true)) return;
-    read_gate_.Await(client(), Deadline(), [this, end_sequence](group::Failure read_result) {
-      ProcessRenewalsBefore(end_sequence, read_result);
-    });
+    read_gate().Await(client(), RenewalDeadline(),
+                      [this, end_sequence](group::Failure read_result) {
+                        ProcessRenewalsBefore(end_sequence, read_result);
+                      });
   }
 
   // Processes the renewals with sequence numbers below `end_sequence`. `read_result` is the result
@@ -245,12 +235,14 @@ class LeaseKeepAliveCall final : public AdmittedCall {
     const uint64_t batch_end = std::min(end_sequence, next_unchecked_sequence_ + kRenewalsPerBatch);
     while (next_unchecked_sequence_ < batch_end) {
       const uint64_t sequence = next_unchecked_sequence_++;
-      read_result == group::Failure::kNone
-          ? AuthorizeAndRenew({sequence, renewals_[sequence - front_sequence_].response.id()})
-          : OnRenewalDone(sequence, {read_result, {}});
+      if (read_result == group::Failure::kNone) {
+        AuthorizeAndRenew({sequence, renewals_[sequence - front_sequence_].response.id()});
+      } else {
+        OnRenewalDone(sequence, {read_result, {}});
+      }
     }
     if (batch_end < end_sequence)
-      return loop_.Post(
+      return PostToLoop(
           [this, end_sequence, read_result] { ProcessRenewalsBefore(end_sequence, read_result); });
     read_in_progress_ = false;
     StartLinearizableRead();
@@ -263,15 +255,13 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   }
   void OnAllSent() override { UpdateMemoryCharge(); }
 
-  absl::Duration Deadline() const {
-    return server_.backend->Now() + server_.options.request_timeout;
-  }
+  absl::Duration RenewalDeadline() const { return backend().Now() + options().request_timeout; }
 
   // Checks that the client may write all keys of the lease. Returns the lease's grant ID, or zero
   // if the lease does not exist locally. The grant ID distinguishes leases that have the same lease
   // ID. May be called from any thread.
   absl::StatusOr<int64_t> AuthorizeRenewal(int64_t id, kv::IsCancelled is_cancelled) const {
-    const std::shared_ptr<const kv::ReadView> view = server_.backend->View();
+    const std::shared_ptr<const kv::ReadView> view = backend().View();
     const absl::Status status = authorizer().Authorize(
         kv::RequiredAccessFor(kv::RenewLeaseAction{id}), *view, is_cancelled);
     if (!status.ok()) return status;
@@ -281,15 +271,15 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   }
 
   void AuthorizeAndRenew(RenewalRef renewal_ref) {
-    if (!server_.backend->View()->auth().enabled()) return Renew(renewal_ref, /*grant_id=*/0);
+    if (!backend().View()->auth().enabled()) return Renew(renewal_ref, /*grant_id=*/0);
     int seek_count = 0;
     const auto grant_id =
         AuthorizeRenewal(renewal_ref.id, [&seek_count] { return ++seek_count > kMaxSeeksOnLoop; });
     if (seek_count <= kMaxSeeksOnLoop) return OnAuthorizationDone(renewal_ref, grant_id);
-    const bool posted = server_.range_read_pool.Post(client(), [this, renewal_ref] {
+    const bool posted = environment().range_read_pool.Post(client(), [this, renewal_ref] {
       const auto grant_id_or_error =
           AuthorizeRenewal(renewal_ref.id, [this] { return cancelled(); });
-      loop_.Post([this, renewal_ref, grant_id_or_error] {
+      PostToLoop([this, renewal_ref, grant_id_or_error] {
         OnAuthorizationDone(renewal_ref, grant_id_or_error);
       });
     });
@@ -310,9 +300,9 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   // renewal of a later lease with the same lease ID.
   void Renew(RenewalRef renewal_ref, int64_t grant_id) {
     const cluster::LeaseQuery query{.id = renewal_ref.id, .renew = true, .grant_id = grant_id};
-    server_.backend->QueryLease(
-        query, Deadline(), [this, renewal_ref](const cluster::LeaseOutcome& outcome) {
-          loop_.Post(
+    backend().QueryLease(
+        query, RenewalDeadline(), [this, renewal_ref](const cluster::LeaseOutcome& outcome) {
+          PostToLoop(
               [this, renewal_ref, outcome] { OnRenewalDone(renewal_ref.sequence, outcome); });
         });
   }
@@ -360,9 +350,6 @@ class LeaseKeepAliveCall final : public AdmittedCall {
       Finish(*final_status_);
   }
 
-  CallEnvironment& server_;
-  ReadGate& read_gate_;
-  EventLoop& loop_;
   MemoryShare memory_reservation_;
   std::deque<Renewal> renewals_;          // Renewals whose responses have not been sent.
   uint64_t front_sequence_ = 0;           // Sequence number of renewals_.front().
@@ -375,15 +362,13 @@ class LeaseKeepAliveCall final : public AdmittedCall {
 
 }  // namespace
 
-void RegisterLeaseService(const LoopEnvironment& environment, GrpcMethods& methods) {
-  RegisterCall<LeaseGrantCall>(environment, Method::kLeaseGrant, methods);
-  RegisterCall<LeaseRevokeCall>(environment, Method::kLeaseRevoke, methods);
-  RegisterCall<LeaseTimeToLiveCall>(environment, Method::kLeaseTimeToLive, methods);
-  RegisterCall<LeaseLeasesCall>(environment, Method::kLeaseLeases, methods);
-  methods[etcd::GetMethodInfo(etcd::Method::kLeaseKeepAlive).path] =
-      [&environment](const GrpcCallArgs& args) {
-        return std::make_unique<LeaseKeepAliveCall>(environment, args);
-      };
+void RegisterLeaseService(const CallRegistry& calls) {
+  using enum Method;
+  calls.Add<LeaseGrantCall>(kLeaseGrant);
+  calls.Add<LeaseRevokeCall>(kLeaseRevoke);
+  calls.Add<LeaseTimeToLiveCall>(kLeaseTimeToLive);
+  calls.Add<LeaseLeasesCall>(kLeaseLeases);
+  calls.Add<LeaseKeepAliveCall>(kLeaseKeepAlive);
 }
 
 }  // namespace synod::api

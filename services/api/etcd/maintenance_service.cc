@@ -1,6 +1,7 @@
 #include <atomic>
 #include <memory>
 #include <string>
+#include <type_traits>
 #include <variant>
 #include <vector>
 
@@ -33,33 +34,35 @@ class StatusCall final : public UnaryCall<pb::StatusRequest, pb::StatusResponse>
  public:
   using UnaryCall::UnaryCall;
 
-  // The Status RPC must work even without a leader, so it skips ParseMetadata() and uses the local
-  // state. It runs on the same thread pool as range reads, because computing the database size
-  // requires inspecting all files.
+  // The Status RPC must work even without a leader, so it uses the local state. It runs on the same
+  // thread pool as range reads, because computing the database size requires inspecting all files.
   void Begin() override {
     if (!environment().startup_gate.is_open()) return ReplyWhileStarting();
-    BeginRead(/*linearizable=*/false, ReadKind::kRange);
+    reader().Start(/*linearizable=*/false, ReadKind::kRange);
   }
 
  private:
-  // The node cannot check the caller's permissions yet, so the response reveals nothing about the
-  // data or other members.
-  void ReplyWhileStarting() {
-    const cluster::NodeStatus status = backend().Status();
+  void FillBasicStatus(const cluster::NodeStatus& status) {
     response_.set_version(kEtcdVersion);
     if (!status.leader) {
       response_.add_errors(std::string(ToStatus(group::Failure::kNoLeader).message()));
     }
-    response_.add_errors(std::string(StillStartingError().message()));
     for (const cluster::Member& member : status.members) {
       if (member.id == status.self) response_.set_islearner(member.non_voting);
     }
+  }
+
+  // The node cannot check the caller's permissions yet, so the response reveals nothing about the
+  // data or other members.
+  void ReplyWhileStarting() {
+    FillBasicStatus(backend().Status());
+    response_.add_errors(std::string(StillStartingError().message()));
     Reply(/*revision=*/0);
   }
 
   void Read(const kv::ReadView& view) override {
     const cluster::NodeStatus status = backend().Status();
-    response_.set_version(kEtcdVersion);
+    FillBasicStatus(status);
     response_.set_storageversion(kEtcdVersion);
     const cluster::DatabaseSize size = backend().Size();
     response_.set_dbsize(static_cast<int64_t>(size.bytes));
@@ -69,12 +72,6 @@ class StatusCall final : public UnaryCall<pb::StatusRequest, pb::StatusResponse>
     response_.set_raftindex(status.chosen.value());
     response_.set_raftterm(status.ballot_round);
     response_.set_raftappliedindex(status.applied.value());
-    if (!status.leader) {
-      response_.add_errors(std::string(ToStatus(group::Failure::kNoLeader).message()));
-    }
-    for (const cluster::Member& member : status.members) {
-      if (member.id == status.self) response_.set_islearner(member.non_voting);
-    }
     for (const kv::Alarm& alarm : view.Alarms(kv::AlarmType::kNone).response.alarms) {
       response_.add_errors(FormatAlarm(alarm));
     }
@@ -95,18 +92,17 @@ class AlarmCall final : public UnaryCall<pb::AlarmRequest, pb::AlarmResponse> {
   using UnaryCall::UnaryCall;
 
   void Begin() override {
-    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
     if (!pb::AlarmRequest::AlarmAction_IsValid(request_.action()) ||
         !pb::AlarmType_IsValid(request_.alarm())) {
       return Fail({absl::StatusCode::kInvalidArgument, "etcdserver: unknown alarm action or type"});
     }
     // GET is linearizable to match etcd, which sends it through the Raft log.
-    if (request_.action() == pb::AlarmRequest::GET) return BeginRead(/*linearizable=*/true);
+    if (request_.action() == pb::AlarmRequest::GET) return reader().Start(/*linearizable=*/true);
     kv::AlarmRequest change;
     change.action = request_.action() == pb::AlarmRequest::ACTIVATE ? kv::AlarmAction::kActivate
                                                                     : kv::AlarmAction::kDeactivate;
     change.alarm = {NodeId(request_.memberid()), type()};
-    Propose(change);
+    writer().Submit(change);
   }
 
  private:
@@ -138,7 +134,7 @@ class DefragmentCall final : public UnaryCall<pb::DefragmentRequest, pb::Defragm
  public:
   using UnaryCall::UnaryCall;
 
-  void Begin() override { BeginAuthorization(/*linearizable=*/true); }
+  void Begin() override { reader().Authorize(/*linearizable=*/true); }
 
   // Also called when the server shuts down. Shutdown would otherwise have to wait for the
   // defragmentation to finish.
@@ -157,52 +153,29 @@ class DefragmentCall final : public UnaryCall<pb::DefragmentRequest, pb::Defragm
       std::make_shared<std::atomic<bool>>(false);
 };
 
-// Base class for Hash and HashKV. Members with consistent data return the same hash for the same
+// Handles Hash and HashKV. Members with consistent data return the same hash for the same
 // revision and compact_revision. The hash cannot be compared with one computed by etcd. The scan is
 // canceled when the client disconnects.
 template <class Request, class Response>
-class HashCall : public UnaryCall<Request, Response> {
+class HashCall final : public UnaryCall<Request, Response> {
  public:
   using UnaryCall<Request, Response>::UnaryCall;
 
-  void Begin() final {
-    if (const absl::Status status = this->ParseMetadata(); !status.ok()) return this->Fail(status);
-    this->BeginRead(/*linearizable=*/false, ReadKind::kFullScan);
-  }
+  void Begin() override { this->reader().Start(/*linearizable=*/false, ReadKind::kFullScan); }
 
  private:
-  virtual kv::Revision revision() const = 0;  // Last revision to hash. 0 means the latest.
-  virtual void FillResponse(const kv::HashResponse& hash) = 0;
-
-  void Read(const kv::ReadView& view) final {
-    const kv::ReadResult<kv::HashResponse> result =
-        view.Hash(revision(), [this] { return this->IsReadCancelled(); });
-    if (result.error != kv::Error::kNone) return this->FailRead(result.error);
+  void Read(const kv::ReadView& view) override {
+    constexpr bool kIsHashKv = std::is_same_v<Request, pb::HashKVRequest>;
+    kv::Revision revision = 0;  // Last revision to hash. 0 means the latest.
+    if constexpr (kIsHashKv) revision = this->request_.revision();
+    const auto result = view.Hash(revision, this->reader().limits().is_cancelled);
+    if (result.error != kv::Error::kNone) return this->reader().FailOrRestart(result.error);
     this->response_.set_hash(result.response.hash);
-    FillResponse(result.response);
+    if constexpr (kIsHashKv) {
+      this->response_.set_compact_revision(result.response.compact_revision);
+      this->response_.set_hash_revision(result.response.revision);
+    }
     this->Reply(view.revision());
-  }
-};
-
-// Hashes the entire store.
-class StoreHashCall final : public HashCall<pb::HashRequest, pb::HashResponse> {
- public:
-  using HashCall::HashCall;
-
- private:
-  kv::Revision revision() const override { return 0; }
-  void FillResponse(const kv::HashResponse&) override {}
-};
-
-class HashKvCall final : public HashCall<pb::HashKVRequest, pb::HashKVResponse> {
- public:
-  using HashCall::HashCall;
-
- private:
-  kv::Revision revision() const override { return request_.revision(); }
-  void FillResponse(const kv::HashResponse& hash) override {
-    response_.set_compact_revision(hash.compact_revision);
-    response_.set_hash_revision(hash.revision);
   }
 };
 
@@ -211,16 +184,13 @@ class MoveLeaderCall final : public UnaryCall<pb::MoveLeaderRequest, pb::MoveLea
  public:
   using UnaryCall::UnaryCall;
 
-  void Begin() override {
-    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
-    BeginAuthorization(/*linearizable=*/true);
-  }
+  void Begin() override { reader().Authorize(/*linearizable=*/true); }
 
  private:
   // As in etcd, the response is empty.
   void OnAuthorized() override {
     const NodeId transferee(request_.targetid());
-    backend().MoveLeader(transferee, Deadline(), [this](cluster::TransferOutcome outcome) {
+    backend().MoveLeader(transferee, deadline().value(), [this](cluster::TransferOutcome outcome) {
       switch (outcome) {
         case cluster::TransferOutcome::kDone:
           return Complete(backend().View()->revision());
@@ -242,8 +212,7 @@ class DowngradeCall final : public UnaryCall<pb::DowngradeRequest, pb::Downgrade
   using UnaryCall::UnaryCall;
 
   void Begin() override {
-    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
-    BeginAuthorization(/*linearizable=*/request_.action() != pb::DowngradeRequest::VALIDATE);
+    reader().Authorize(/*linearizable=*/request_.action() != pb::DowngradeRequest::VALIDATE);
   }
 
  private:
@@ -280,14 +249,15 @@ class DowngradeCall final : public UnaryCall<pb::DowngradeRequest, pb::Downgrade
 
 }  // namespace
 
-void RegisterMaintenanceService(const LoopEnvironment& environment, GrpcMethods& methods) {
-  RegisterCall<StatusCall>(environment, Method::kStatus, methods);
-  RegisterCall<AlarmCall>(environment, Method::kAlarm, methods);
-  RegisterCall<DefragmentCall>(environment, Method::kDefragment, methods);
-  RegisterCall<StoreHashCall>(environment, Method::kHash, methods);
-  RegisterCall<HashKvCall>(environment, Method::kHashKv, methods);
-  RegisterCall<MoveLeaderCall>(environment, Method::kMoveLeader, methods);
-  RegisterCall<DowngradeCall>(environment, Method::kDowngrade, methods);
+void RegisterMaintenanceService(const CallRegistry& calls) {
+  using enum Method;
+  calls.Add<StatusCall>(kStatus);
+  calls.Add<AlarmCall>(kAlarm);
+  calls.Add<DefragmentCall>(kDefragment);
+  calls.Add<HashCall<pb::HashRequest, pb::HashResponse>>(kHash);
+  calls.Add<HashCall<pb::HashKVRequest, pb::HashKVResponse>>(kHashKv);
+  calls.Add<MoveLeaderCall>(kMoveLeader);
+  calls.Add<DowngradeCall>(kDowngrade);
 }
 
 }  // namespace synod::api

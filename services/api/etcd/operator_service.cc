@@ -35,7 +35,7 @@ class FinalizeUpgradeCall final
 
  private:
   // The linearizable read also brings the member list up to date.
-  void Begin() override { BeginAuthorization(/*linearizable=*/true); }
+  void Begin() override { reader().Authorize(/*linearizable=*/true); }
 
   void OnAuthorized() override {
     const cluster::NodeStatus status = backend().Status();
@@ -44,7 +44,7 @@ class FinalizeUpgradeCall final
       return Succeed(view->cluster_version(), view->revision());
     }
     if (!readiness.is_ready()) return Fail(UpgradeNotReadyError(readiness));
-    Propose(kv::RaiseClusterVersionRequest{readiness.target});
+    writer().Submit(kv::RaiseClusterVersionRequest{readiness.target});
   }
 
   void OnApplied(kv::Result result) override {
@@ -63,15 +63,16 @@ class RecordBackupCall final
   using UnaryCall::UnaryCall;
 
  private:
-  void Begin() override { BeginAuthorization(/*linearizable=*/true); }
+  void Begin() override { reader().Authorize(/*linearizable=*/true); }
 
   void OnAuthorized() override {
     if (request_.revision() <= 0) {
       return Fail(absl::InvalidArgumentError(absl::StrCat(
           "synod: invalid backup revision ", request_.revision(), "; must be positive")));
     }
-    Propose(kv::RecordBackupRequest{{.unix_time_ms = absl::ToUnixMillis(environment().clock.Wall()),
-                                     .revision = request_.revision()}});
+    writer().Submit(
+        kv::RecordBackupRequest{{.unix_time_ms = absl::ToUnixMillis(environment().clock.Wall()),
+                                 .revision = request_.revision()}});
   }
 
   void OnApplied(kv::Result result) override { Complete(result.revision); }
@@ -87,8 +88,8 @@ class TraceWriteCall final
   static constexpr absl::Duration kVotePollInterval = absl::Milliseconds(10);
 
   // A linearizable read would add a round trip that an ordinary write does not have.
-  void Begin() override { BeginAuthorization(/*linearizable=*/false); }
-  void OnAuthorized() override { Propose(kv::TxnRequest()); }
+  void Begin() override { reader().Authorize(/*linearizable=*/false); }
+  void OnAuthorized() override { writer().Submit(kv::TxnRequest()); }
   void OnApplied(kv::Result) override { PostCollection(absl::OkStatus()); }
 
   // The trace of a write that timed out shows where the write stalled.
@@ -96,19 +97,20 @@ class TraceWriteCall final
     const std::optional<WriteProgress> write = Progress().write;
     const bool timed_out = write && (write->failure == group::Failure::kTimeout ||
                                      write->failure == group::Failure::kTimeoutLeaderFailed);
-    timed_out ? PostCollection(status) : Call::Fail(status);
+    if (timed_out) return PostCollection(status);
+    Call::Fail(status);
   }
 
   void PostCollection(const absl::Status& status) {
     const bool posted = environment().trace_pool.Post(
         client(), [this, status, progress = Progress()] { Collect(progress, status); });
-    if (!posted) Call::Fail(FailureToStatus(group::Failure::kOverloaded));
+    if (!posted) Call::Fail(deadline().FailureToStatus(group::Failure::kOverloaded));
   }
 
   void Collect(const RequestProgress& progress, const absl::Status& status) {
     const absl::Duration wait_end =
         progress.finished + std::min({absl::Milliseconds(request_.wait_ms()), kMaxVoteWait,
-                                      (ClientDeadline() - progress.finished) / 2});
+                                      (deadline().client_deadline() - progress.finished) / 2});
     const auto wait_for_votes = [&] {
       if (!status.ok() || cancelled() || environment().stopping || backend().Now() >= wait_end) {
         return false;
@@ -121,7 +123,7 @@ class TraceWriteCall final
                                              .fetch = options().fetch_slot_times,
                                              .now = [this] { return backend().Now(); },
                                              .wait_for_votes = wait_for_votes,
-                                             .deadline = ClientDeadline()});
+                                             .deadline = deadline().client_deadline()});
     response_.set_error(std::string(status.message()));
     Complete(backend().View()->revision());
   }
@@ -129,10 +131,11 @@ class TraceWriteCall final
 
 }  // namespace
 
-void RegisterOperatorMethods(const LoopEnvironment& environment, GrpcMethods& methods) {
-  RegisterCall<FinalizeUpgradeCall>(environment, Method::kFinalizeUpgrade, methods);
-  RegisterCall<RecordBackupCall>(environment, Method::kRecordBackup, methods);
-  RegisterCall<TraceWriteCall>(environment, Method::kTraceWrite, methods);
+void RegisterOperatorMethods(const CallRegistry& calls) {
+  using enum Method;
+  calls.Add<FinalizeUpgradeCall>(kFinalizeUpgrade);
+  calls.Add<RecordBackupCall>(kRecordBackup);
+  calls.Add<TraceWriteCall>(kTraceWrite);
 }
 
 }  // namespace synod::api

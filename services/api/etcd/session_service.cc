@@ -30,10 +30,9 @@ class OpenSessionCall final
   using UnaryCall::UnaryCall;
 
  private:
-  // The metadata is not parsed, because opening a session is never deduplicated.
   void Begin() override {
     response_.set_secret(static_cast<int64_t>(RandomNumber()));
-    Propose(kv::OpenSessionRequest{response_.secret()});
+    writer().Submit(kv::OpenSessionRequest{response_.secret()});
   }
 
   void OnApplied(kv::Result result) override {
@@ -44,9 +43,10 @@ class OpenSessionCall final
 
 }  // namespace
 
-void RegisterSessionMethods(const LoopEnvironment& environment, GrpcMethods& methods) {
-  RegisterCall<IdentifyCall>(environment, Method::kIdentify, methods);
-  RegisterCall<OpenSessionCall>(environment, Method::kOpenSession, methods);
+void RegisterSessionMethods(const CallRegistry& calls) {
+  using enum Method;
+  calls.Add<IdentifyCall>(kIdentify);
+  calls.Add<OpenSessionCall>(kOpenSession);
 }
 
 }  // namespace synod::api

@@ -41,11 +41,7 @@ absl::Status BackupReadError(group::Failure failure) {
 
 class SnapshotCall final : public AdmittedCall {
  public:
-  SnapshotCall(const LoopEnvironment& environment, const GrpcCallArgs& args)
-      : AdmittedCall(environment, Method::kSnapshot, args),
-        environment_(environment.server),
-        read_gate_(environment.read_gate),
-        backup_permit_(&environment_.backup_budget, client()) {}
+  using AdmittedCall::AdmittedCall;
 
  private:
   enum class Phase : uint8_t { kWaiting, kWorking, kEnded };  // kWorking: a worker is active.
@@ -55,19 +51,17 @@ class SnapshotCall final : public AdmittedCall {
   bool AllowsSlowReader() const override { return true; }
 
   void OnHalfClose() override {
-    const ClientServerOptions& options = environment_.options;
     if (!IsUtf8(Metadata(etcd::kClientApiVersionKey))) {
       return End(ToStatus(errors::kInvalidClientApiVersion));
     }
-    if (options.backups.dir.empty()) {
+    if (options().backups.dir.empty()) {
       return End(absl::UnimplementedError("synod: this member has no backup directory configured"));
     }
     if (!TryStartWork()) return;
     const bool allow_stale = Metadata(etcd::kAllowStaleKey) == "true";
     const absl::Duration deadline =
-        environment_.backend->Now() +
-        (allow_stale ? kStaleBackupReadTimeout : options.request_timeout);
-    read_gate_.Await(client(), deadline, [this, allow_stale](group::Failure failure) {
+        backend().Now() + (allow_stale ? kStaleBackupReadTimeout : options().request_timeout);
+    read_gate().Await(client(), deadline, [this, allow_stale](group::Failure failure) {
       if (failure != group::Failure::kNone && !allow_stale) return End(BackupReadError(failure));
       AcquireBackupPermit();
     });
@@ -76,7 +70,7 @@ class SnapshotCall final : public AdmittedCall {
   // Counts this call against the limit on concurrent backups and schedules the copy. Authorization
   // is checked first, so that unauthorized callers cannot use up the limit.
   void AcquireBackupPermit() {
-    const absl::Status auth_status = AuthorizeBackup(*environment_.backend->View());
+    const absl::Status auth_status = AuthorizeBackup(*backend().View());
     if (!auth_status.ok()) return End(auth_status);
     backup_permit_.Reassign(client());
     if (!backup_permit_.Resize(1)) {
@@ -84,7 +78,7 @@ class SnapshotCall final : public AdmittedCall {
           absl::ResourceExhaustedError("synod: too many backups are in progress; wait for one to "
                                        "finish or use another endpoint"));
     }
-    Post(environment_.full_scan_pool, [this] { CopyStore(); });
+    Post(environment().full_scan_pool, [this] { CopyStore(); });
   }
 
   absl::Status AuthorizeBackup(const kv::ReadView& view) const {
@@ -93,13 +87,14 @@ class SnapshotCall final : public AdmittedCall {
   }
 
   void OnAllSent() override {
-    if (TryStartWork()) Post(environment_.range_read_pool, [this] { SendNextChunk(); });
+    if (TryStartWork()) Post(environment().range_read_pool, [this] { SendNextChunk(); });
   }
 
   // An active worker notices the cancellation by itself. If there is none, schedule a worker to end
   // the call, because deleting the copy of the store may be slow.
   void OnCancel() override {
-    if (TryStartWork()) Post(environment_.range_read_pool, [this] { End(ClientCancelledError()); });
+    if (TryStartWork())
+      Post(environment().range_read_pool, [this] { End(ClientCancelledError()); });
   }
 
   // Enters the kWorking phase. Returns false if a worker is already active or the call has ended.
@@ -115,10 +110,10 @@ class SnapshotCall final : public AdmittedCall {
   }
 
   void CopyStore() {
-    const std::shared_ptr<const kv::ReadView> view = environment_.backend->View();
+    const std::shared_ptr<const kv::ReadView> view = backend().View();
     if (const absl::Status status = AuthorizeBackup(*view); !status.ok()) return End(status);
     revision_ = view->revision();
-    const auto& [dir, reserve_bytes] = environment_.options.backups;
+    const auto& [dir, reserve_bytes] = options().backups;
     auto stream = backup::BackupStream::Create(*view, {.dir = dir, .reserve_bytes = reserve_bytes},
                                                [this] { return cancelled(); });
     if (!stream.ok()) return Fail(stream.status());
@@ -134,7 +129,7 @@ class SnapshotCall final : public AdmittedCall {
     if (!chunk.ok()) return Fail(chunk.status());
     if (chunk->empty()) return End(absl::OkStatus());
     etcdserverpb::SnapshotResponse response;
-    FillHeader(environment_, revision_, response.mutable_header());
+    FillHeader(revision_, response.mutable_header());
     response.set_remaining_bytes(stream_->bytes_left());
     response.set_version(backup::kBackupVersion);
     *response.mutable_blob() = *std::move(chunk);
@@ -170,14 +165,12 @@ class SnapshotCall final : public AdmittedCall {
       phase_ = Phase::kEnded;
     }
     HeaderList trailers;
-    trailers.Add(etcd::kMemberKey, environment_.name);
+    trailers.Add(etcd::kMemberKey, environment().name);
     Finish(status, std::move(trailers));
   }
 
-  CallEnvironment& environment_;
-  ReadGate& read_gate_;  // Waits until a linearizable read can be served.
   // Accessed only by the active worker.
-  MemoryShare backup_permit_;  // Holds one unit of `backup_budget` while the backup runs.
+  MemoryShare backup_permit_{&environment().backup_budget, client()};  // One unit per backup.
   kv::Revision revision_ = 0;
   std::unique_ptr<backup::BackupStream> stream_;
 
@@ -187,11 +180,8 @@ class SnapshotCall final : public AdmittedCall {
 
 }  // namespace
 
-void RegisterSnapshotMethod(const LoopEnvironment& environment, GrpcMethods& methods) {
-  methods[etcd::GetMethodInfo(etcd::Method::kSnapshot).path] =
-      [&environment](const GrpcCallArgs& args) {
-        return std::make_unique<SnapshotCall>(environment, args);
-      };
+void RegisterSnapshotMethod(const CallRegistry& calls) {
+  calls.Add<SnapshotCall>(Method::kSnapshot);
 }
 
 }  // namespace synod::api

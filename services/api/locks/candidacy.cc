@@ -57,26 +57,27 @@ void CandidateCall::Enqueue(const std::string& name, int64_t lease,
       options().max_request_bytes) {
     return Fail(ToStatus(errors::kRequestTooLarge));
   }
-  session_ = ExchangeSession(std::nullopt);  // The session applies to the key, not to the lease.
+  session_ =
+      writer().ExchangeSession(std::nullopt);  // The session applies to the key, not to the lease.
   if (lease_ != 0) {
-    if (Metadata(etcd::kAlreadyQueuedKey).empty()) return Propose(BuildEnqueueTxn());
-    return BeginAuthorization(/*linearizable=*/true);  // Confirms that there is a quorum.
+    if (Metadata(etcd::kAlreadyQueuedKey).empty()) return writer().Submit(BuildEnqueueTxn());
+    return reader().Authorize(/*linearizable=*/true);  // Confirms that there is a quorum.
   }
   if (!absl::SimpleAtoi(Metadata(etcd::kLockLeaseKey), &lease_) || lease_ <= 0) {
     lease_ = static_cast<int64_t>(RandomNumber() >> 1 | 1);  // A random positive lease ID.
   }
-  Propose(kv::LeaseGrantRequest{
+  writer().Submit(kv::LeaseGrantRequest{
       lease_, std::max(kDefaultSessionTtlSeconds, options().min_lease_ttl_seconds)});
 }
 
 void CandidateCall::OnAuthorized() {
   ResetDeadline();
-  Propose(BuildEnqueueTxn());
+  writer().Submit(BuildEnqueueTxn());
 }
 
 kv::TxnRequest CandidateCall::BuildEnqueueTxn() {
   key_ = candidates_->KeyForLease(lease_);
-  ExchangeSession(session_);
+  writer().ExchangeSession(session_);
   const kv::PutRequest put{.key = key_, .value = value_.value_or(""), .lease = lease_};
   kv::TxnRequest txn = TxnIfCreatedAt(0, key_, put);
   txn.failure.emplace_back(kv::RangeRequest{.key = key_, .keys_only = true});
@@ -91,7 +92,7 @@ kv::TxnRequest CandidateCall::BuildEnqueueTxn() {
 void CandidateCall::OnApplied(kv::Result result) {
   if (failure_.has_value()) return WaitingCall::Fail(*failure_);
   if (std::holds_alternative<kv::LeaseGrantResponse>(result.response)) {
-    return ProposeFollowUp(BuildEnqueueTxn());
+    return writer().SubmitFollowUp(BuildEnqueueTxn());
   }
   // Every attempt has its own sequence number, so a stored result belongs to some other write.
   if (result.is_duplicate) return Fail(ToStatus(kv::Error::kRequestIdInUse));
@@ -107,7 +108,7 @@ void CandidateCall::OnApplied(kv::Result result) {
   PostToLoop([this, version] {
     ReportQueueEntry(version);
     // This node has already applied the transaction, so a serializable read is sufficient.
-    BeginRead(/*linearizable=*/false, ReadKind::kRange);
+    reader().Start(/*linearizable=*/false, ReadKind::kRange);
   });
 }
 
@@ -125,15 +126,13 @@ void CandidateCall::ReportQueueEntry(int64_t version) {
 }
 
 void CandidateCall::OnChanged(const std::string&) {
-  BeginRead(/*linearizable=*/true, ReadKind::kRange);
+  reader().Start(/*linearizable=*/true, ReadKind::kRange);
 }
 
 void CandidateCall::Read(const kv::ReadView& view) {
-  const auto is_cancelled = [this] { return IsReadCancelled(); };
-  auto position =
-      FindQueuePosition(view, *candidates_, {.key = key_, .create_revision = create_revision_},
-                        {is_cancelled, max_response_bytes()});
-  if (position.error != kv::Error::kNone) return FailRead(position.error);
+  auto position = FindQueuePosition(
+      view, *candidates_, {.key = key_, .create_revision = create_revision_}, reader().limits());
+  if (position.error != kv::Error::kNone) return reader().FailOrRestart(position.error);
   if (!position.response.own_key_exists) {
     create_revision_ = 0;
     return Fail(SessionExpiredError());
@@ -148,7 +147,8 @@ void CandidateCall::Read(const kv::ReadView& view) {
 
 void CandidateCall::Fail(const absl::Status& status) {
   if (session_ && key_.empty() && absl::IsFailedPrecondition(status)) {
-    return ProposeFollowUp(BuildEnqueueTxn());  // An earlier attempt has already granted the lease.
+    return writer().SubmitFollowUp(
+        BuildEnqueueTxn());  // An earlier attempt has already granted the lease.
   }
   if (create_revision_ == 0) return WaitingCall::Fail(status);
   if (!failure_.has_value()) {
@@ -199,7 +199,7 @@ void CandidateCall::Withdraw() {
   } else {
     txn.success.emplace_back(std::move(delete_key));
   }
-  ProposeFollowUp(std::move(txn));
+  writer().SubmitFollowUp(std::move(txn));
 }
 
 }  // namespace synod::api

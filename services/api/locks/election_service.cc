@@ -1,5 +1,6 @@
 #include <optional>
 #include <string>
+#include <type_traits>
 #include <utility>
 #include <variant>
 
@@ -26,7 +27,7 @@ class CampaignCall final : public UnaryCall<v3electionpb::CampaignRequest,
   using UnaryCall::UnaryCall;
 
  private:
-  void Start() override { Enqueue(request_.name(), request_.lease(), request_.value()); }
+  void Begin() override { Enqueue(request_.name(), request_.lease(), request_.value()); }
   void OnGranted(kv::Revision) override {
     v3electionpb::LeaderKey& leader = *response_.mutable_leader();
     leader.set_name(request_.name());
@@ -39,64 +40,47 @@ class CampaignCall final : public UnaryCall<v3electionpb::CampaignRequest,
   absl::Status SessionExpiredError() const override { return NotLeaderError(); }
 };
 
-// Base class for Proclaim and Resign calls. They modify the key of the election's leader only if
-// its creation revision matches the revision in the request.
+kv::Operation ToOperation(const v3electionpb::ProclaimRequest& request) {
+  const v3electionpb::LeaderKey& leader = request.leader();
+  return kv::PutRequest{.key = leader.key(),
+                        .value = request.value(),
+                        .lease = leader.lease(),
+                        .ignore_lease = leader.lease() == 0};
+}
+kv::Operation ToOperation(const v3electionpb::ResignRequest& request) {
+  return kv::DeleteRangeRequest{.key = request.leader().key()};
+}
+
+// Handles Proclaim and Resign. They modify the key of the election's leader only if its creation
+// revision matches the revision in the request.
 template <class Request, class Response>
-class LeaderKeyCall : public UnaryCall<Request, Response, WaitingCall> {
+class LeaderKeyCall final : public UnaryCall<Request, Response, WaitingCall> {
  public:
   using UnaryCall<Request, Response, WaitingCall>::UnaryCall;
 
  private:
-  virtual kv::Operation BuildOperation() const = 0;
-  virtual bool fails_if_not_leader() const = 0;
-
-  void Start() final {
+  void Begin() override {
     const v3electionpb::LeaderKey& leader = this->request_.leader();
     if (!this->request_.has_leader()) {
       return this->Fail(absl::UnknownError("\"leader\" field must be provided"));
     }
     if (leader.key().empty()) return this->Fail(ToStatus(kv::Error::kEmptyKey));
-    kv::TxnRequest txn = TxnIfCreatedAt(leader.rev(), leader.key(), BuildOperation());
+    kv::TxnRequest txn = TxnIfCreatedAt(leader.rev(), leader.key(), ToOperation(this->request_));
     if (this->request_.ByteSizeLong() + leader.key().size() > this->options().max_request_bytes) {
       return this->Fail(ToStatus(errors::kRequestTooLarge));
     }
-    this->Propose(std::move(txn));
+    this->writer().Submit(std::move(txn));
   }
-  void OnApplied(kv::Result result) final {
-    if (fails_if_not_leader() && !std::get<kv::TxnResponse>(result.response).succeeded) {
+  void OnApplied(kv::Result result) override {
+    constexpr bool kRequiresLeadership = std::is_same_v<Request, v3electionpb::ProclaimRequest>;
+    if (kRequiresLeadership && !std::get<kv::TxnResponse>(result.response).succeeded) {
       return this->Fail(NotLeaderError());
     }
     this->Reply(result.revision);
   }
 };
-
-class ProclaimCall final
-    : public LeaderKeyCall<v3electionpb::ProclaimRequest, v3electionpb::ProclaimResponse> {
- public:
-  using LeaderKeyCall::LeaderKeyCall;
-
- private:
-  kv::Operation BuildOperation() const override {
-    const v3electionpb::LeaderKey& leader = request_.leader();
-    return kv::PutRequest{.key = leader.key(),
-                          .value = request_.value(),
-                          .lease = leader.lease(),
-                          .ignore_lease = leader.lease() == 0};
-  }
-  bool fails_if_not_leader() const override { return true; }
-};
-
-class ResignCall final
-    : public LeaderKeyCall<v3electionpb::ResignRequest, v3electionpb::ResignResponse> {
- public:
-  using LeaderKeyCall::LeaderKeyCall;
-
- private:
-  kv::Operation BuildOperation() const override {
-    return kv::DeleteRangeRequest{.key = request_.leader().key()};
-  }
-  bool fails_if_not_leader() const override { return false; }
-};
+using ProclaimCall = LeaderKeyCall<v3electionpb::ProclaimRequest, v3electionpb::ProclaimResponse>;
+using ResignCall = LeaderKeyCall<v3electionpb::ResignRequest, v3electionpb::ResignResponse>;
 
 class LeaderCall final
     : public UnaryCall<v3electionpb::LeaderRequest, v3electionpb::LeaderResponse, WaitingCall> {
@@ -104,15 +88,13 @@ class LeaderCall final
   using UnaryCall::UnaryCall;
 
  private:
-  void Start() override { BeginRead(/*linearizable=*/true, ReadKind::kRange); }
+  void Begin() override { reader().Start(/*linearizable=*/true, ReadKind::kRange); }
   kv::RequiredAccess RequiredAccess() const override {
     return CandidateRange(request_.name()).RequiredAccess();
   }
   void Read(const kv::ReadView& view) override {
-    const auto is_cancelled = [this] { return IsReadCancelled(); };
-    CandidateResult leader =
-        FindHolder(view, CandidateRange(request_.name()), {is_cancelled, max_response_bytes()});
-    if (leader.error != kv::Error::kNone) return FailRead(leader.error);
+    CandidateResult leader = FindHolder(view, CandidateRange(request_.name()), reader().limits());
+    if (leader.error != kv::Error::kNone) return reader().FailOrRestart(leader.error);
     if (!leader.response.has_value()) return Fail(absl::UnknownError("election: no leader"));
     ToProto(*std::move(leader.response), *response_.mutable_kv());
     Reply(view.revision());
@@ -127,17 +109,16 @@ class ObserveCall final
   using UnaryCall::UnaryCall;
 
  private:
-  void Start() override { BeginRead(/*linearizable=*/true, ReadKind::kRange); }
+  void Begin() override { reader().Start(/*linearizable=*/true, ReadKind::kRange); }
   kv::RequiredAccess RequiredAccess() const override {
     return CandidateRange(request_.name()).RequiredAccess();
   }
 
   void Read(const kv::ReadView& view) override {
-    const auto is_cancelled = [this] { return IsReadCancelled(); };
     const kv::Revision revision = RevisionToRead(view);
-    CandidateResult leader = FindHolder(view, CandidateRange(request_.name()),
-                                        {is_cancelled, max_response_bytes()}, revision);
-    if (leader.error != kv::Error::kNone) return FailRead(leader.error);
+    CandidateResult leader =
+        FindHolder(view, CandidateRange(request_.name()), reader().limits(), revision);
+    if (leader.error != kv::Error::kNone) return reader().FailOrRestart(leader.error);
     next_revision_ = revision + 1;
     leader_key_.clear();
     if (!leader.response.has_value()) return WatchLeader();
@@ -171,7 +152,7 @@ class ObserveCall final
   }
 
   void OnChanged(const std::string& events) override {
-    if (!CheckAccess(*backend().View())) return;
+    if (!reader().CheckAccess(*backend().View())) return;
     etcdserverpb::WatchResponse changes;
     const bool has_events = changes.ParseFromString(events) && !changes.events().empty();
     must_reread_leader_ = !has_events;
@@ -200,7 +181,7 @@ class ObserveCall final
 
   void OnChunkSent() override {
     if (!std::exchange(must_reread_leader_, false)) return WatchLeader();
-    BeginRead(/*linearizable=*/false, ReadKind::kRange);
+    reader().Start(/*linearizable=*/false, ReadKind::kRange);
   }
 
   std::string leader_key_;           // The leader's key. Empty if there is no leader.
@@ -210,13 +191,13 @@ class ObserveCall final
 
 }  // namespace
 
-void RegisterElectionService(const LoopEnvironment& environment, WatchService* watch_service,
-                             GrpcMethods& methods) {
-  RegisterCall<CampaignCall>(environment, Method::kCampaign, methods, watch_service);
-  RegisterCall<ProclaimCall>(environment, Method::kProclaim, methods, watch_service);
-  RegisterCall<LeaderCall>(environment, Method::kLeader, methods, watch_service);
-  RegisterCall<ObserveCall>(environment, Method::kObserve, methods, watch_service);
-  RegisterCall<ResignCall>(environment, Method::kResign, methods, watch_service);
+void RegisterElectionService(const CallRegistry& calls, WatchService* watch_service) {
+  using enum Method;
+  calls.Add<CampaignCall>(kCampaign, watch_service);
+  calls.Add<ProclaimCall>(kProclaim, watch_service);
+  calls.Add<LeaderCall>(kLeader, watch_service);
+  calls.Add<ObserveCall>(kObserve, watch_service);
+  calls.Add<ResignCall>(kResign, watch_service);
 }
 
 }  // namespace synod::api

@@ -16,7 +16,7 @@ class LockCall final
   using UnaryCall::UnaryCall;
 
  private:
-  void Start() override { Enqueue(request_.name(), request_.lease(), std::nullopt); }
+  void Begin() override { Enqueue(request_.name(), request_.lease(), std::nullopt); }
   void OnGranted(kv::Revision revision) override {
     response_.set_key(key());
     Reply(revision);
@@ -32,22 +32,22 @@ class UnlockCall final
   using UnaryCall::UnaryCall;
 
  private:
-  void Start() override {
+  void Begin() override {
     kv::DeleteRangeRequest unlock{.key = request_.key()};
     if (const kv::Error error = kv::Validate(unlock); error != kv::Error::kNone) {
       return Fail(ToStatus(error));
     }
-    Propose(std::move(unlock));
+    writer().Submit(std::move(unlock));
   }
   void OnApplied(kv::Result result) override { Reply(result.revision); }
 };
 
 }  // namespace
 
-void RegisterLockService(const LoopEnvironment& environment, WatchService* watch_service,
-                         GrpcMethods& methods) {
-  RegisterCall<LockCall>(environment, Method::kLock, methods, watch_service);
-  RegisterCall<UnlockCall>(environment, Method::kUnlock, methods, watch_service);
+void RegisterLockService(const CallRegistry& calls, WatchService* watch_service) {
+  using enum Method;
+  calls.Add<LockCall>(kLock, watch_service);
+  calls.Add<UnlockCall>(kUnlock, watch_service);
 }
 
 }  // namespace synod::api

@@ -8,22 +8,18 @@
 
 namespace synod::api {
 
-void WaitingCall::Begin() {
-  const absl::Status status = ParseMetadata();
-  status.ok() ? Start() : Call::Fail(status);
-}
-
 void WaitingCall::AwaitChange(std::vector<watch::WatchRequest> watch_requests) {
   PostToLoop([this, any_of = std::move(watch_requests)]() mutable {
     if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
-    wait_id_ = watch_service_.AwaitChange({client(), std::move(any_of)},
-                                          [this](const absl::Status& status, std::string events) {
-                                            PostToLoop([this, status, events = std::move(events)] {
-                                              wait_id_.reset();
-                                              ResetDeadline();
-                                              status.ok() ? OnChanged(events) : Fail(status);
-                                            });
-                                          });
+    auto on_change = [this](const absl::Status& status, std::string events) {
+      PostToLoop([this, status, events = std::move(events)] {
+        wait_id_.reset();
+        ResetDeadline();
+        if (!status.ok()) return Fail(status);
+        OnChanged(events);
+      });
+    };
+    wait_id_ = watch_service_.AwaitChange({client(), std::move(any_of)}, std::move(on_change));
   });
 }
 

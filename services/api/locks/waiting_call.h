@@ -13,7 +13,6 @@
 #include <vector>
 
 #include "absl/status/status.h"
-#include "common/net/event_loop.h"
 #include "services/api/call/call.h"
 #include "services/api/watch/watch_service.h"
 #include "services/watch/watcher.h"
@@ -25,14 +24,9 @@ class WaitingCall : public Call {
   // `watch_service` must outlive the call.
   WaitingCall(const LoopEnvironment& environment, Method method, const GrpcCallArgs& args,
               WatchService* watch_service)
-      : Call(environment, method, args),
-        loop_(args.connection->loop()),
-        watch_service_(*watch_service) {}
+      : Call(environment, method, args), watch_service_(*watch_service) {}
 
  protected:
-  // Called by Begin() once the metadata has been parsed.
-  virtual void Start() = 0;
-
   // Waits for an event that matches any of the requests, then calls OnChanged() with the events
   // (see ChangeWaitRegistry::Callback). Calls Fail() instead if the client disconnects, the server
   // stops, or the node loses contact with the cluster. May be called from any thread.
@@ -46,12 +40,7 @@ class WaitingCall : public Call {
 
   void OnAbandon() override;
 
-  EventLoop& loop() { return loop_; }
-
  private:
-  void Begin() final;
-
-  EventLoop& loop_;
   WatchService& watch_service_;
   std::optional<uint64_t> wait_id_;  // ID of the pending wait. Accessed only on the event loop.
 };

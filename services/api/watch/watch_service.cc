@@ -72,12 +72,9 @@ WatchService::~WatchService() {
   lifetime_.End();
 }
 
-void WatchService::Register(const LoopEnvironment& environment, GrpcMethods& methods) {
+void WatchService::Register(const CallRegistry& calls) {
   WatchStream::Owner* const owner = this;
-  methods[etcd::GetMethodInfo(etcd::Method::kWatch).path] = [this, &environment,
-                                                             owner](const GrpcCallArgs& args) {
-    return std::make_unique<WatchStream>(args, environment, &memory_.large_events, owner);
-  };
+  calls.Add<WatchStream>(Method::kWatch, &memory_.large_events, owner);
 }
 
 uint64_t WatchService::AwaitChange(ChangeWaitRegistry::Request request,

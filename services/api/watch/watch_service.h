@@ -70,7 +70,7 @@ class WatchService final : private WatchStream::Owner {
   ~WatchService() override;
 
   // Registers the Watch method. The service must outlive all Watch RPCs.
-  void Register(const LoopEnvironment& environment, GrpcMethods& methods);
+  void Register(const CallRegistry& calls);
 
   // Starts waiting for a key to change on behalf of an RPC such as Lock or Campaign (see
   // change_waits.h). Returns the ID of the wait. `callback` runs on the watch thread.

@@ -40,10 +40,9 @@ uint64_t NextStreamId() {
 
 }  // namespace
 
-WatchStream::WatchStream(const GrpcCallArgs& args, const LoopEnvironment& environment,
-                         MemoryBudget* large_event_budget, Owner* owner)
-    : AdmittedCall(environment, Method::kWatch, args),
-      environment_(environment.server),
+WatchStream::WatchStream(const LoopEnvironment& environment, Method method,
+                         const GrpcCallArgs& args, MemoryBudget* large_event_budget, Owner* owner)
+    : AdmittedCall(environment, method, args),
       owner_(owner),
       id_(NextStreamId()),
       large_event_memory_(large_event_budget, client()),
@@ -72,7 +71,7 @@ void WatchStream::OnAdmitted() {
   if (!IsUtf8(Metadata(etcd::kClientApiVersionKey))) {
     return owner_->OnCloseRequested(id_, ToStatus(errors::kInvalidClientApiVersion));
   }
-  if (needs_leader() && !environment_.backend->has_leader()) {
+  if (needs_leader() && !backend().has_leader()) {
     owner_->OnCloseRequested(id_, ToStatus(group::Failure::kNoLeader));
   }
 }
@@ -152,14 +151,6 @@ size_t WatchStream::queued_request_count() const {
   return pending_requests_.size();
 }
 
-void WatchStream::FillHeader(kv::Revision revision, pb::WatchResponse& response) const {
-  pb::ResponseHeader& header = *response.mutable_header();
-  header.set_cluster_id(environment_.cluster.value());
-  header.set_member_id(environment_.self.value());
-  header.set_revision(revision);
-  header.set_raft_term(environment_.backend->ballot_round());
-}
-
 void WatchStream::SendNext() {
   if (sending_ || buffered_frames_.bytes.empty()) return;
   sending_ = true;
@@ -169,7 +160,7 @@ void WatchStream::SendNext() {
 }
 
 void WatchStream::SendResponse(kv::Revision revision, pb::WatchResponse response) {
-  FillHeader(revision, response);
+  FillHeader(revision, response.mutable_header());
   const std::string frame = GrpcFrame(response);
   {
     absl::MutexLock lock(&mutex_);
@@ -192,7 +183,7 @@ void WatchStream::AppendEventResponse(const watch::Watcher& watcher,
                                       absl::Span<const watch::Event* const> events,
                                       bool has_more_fragments, std::string& frames) const {
   pb::WatchResponse response;
-  FillHeader(events.back()->revision, response);
+  FillHeader(events.back()->revision, response.mutable_header());
   response.set_watch_id(watcher.request.id);
   response.set_fragment(has_more_fragments);
   const std::string encoded_prefix = response.SerializeAsString();
@@ -216,7 +207,7 @@ bool WatchStream::Deliver(const watch::Watcher& watcher,
     backpressured_ = buffered_frames_.bytes.size() >= kMaxBufferedEventBytes;
     if (backpressured_) return false;
   }
-  const size_t max_fragment_bytes = environment_.options.max_request_bytes + kFragmentOverheadBytes;
+  const size_t max_fragment_bytes = options().max_request_bytes + kFragmentOverheadBytes;
   std::string frames;
   while (!events.empty()) {
     size_t count = events.size();

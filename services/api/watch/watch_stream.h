@@ -55,7 +55,7 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   };
 
   // `large_event_budget` is shared by all streams. The pointer arguments must outlive the stream.
-  WatchStream(const GrpcCallArgs& args, const LoopEnvironment& environment,
+  WatchStream(const LoopEnvironment& environment, Method method, const GrpcCallArgs& args,
               MemoryBudget* large_event_budget, Owner* owner);
 
   uint64_t id() const { return id_; }
@@ -106,13 +106,11 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   void OnCancel() override;
 
   bool QueueRequest(Request request);  // Returns false if a memory limit is reached.
-  void FillHeader(kv::Revision revision, etcdserverpb::WatchResponse& response) const;
   void AppendEventResponse(const watch::Watcher& watcher,
                            absl::Span<const watch::Event* const> events, bool has_more_fragments,
                            std::string& frames) const;
   void SendNext() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
-  const CallEnvironment& environment_;
   Owner* const owner_;
   const uint64_t id_;
   bool opened_ = false;  // OnOpen() has been called. Accessed only on the event loop.
