@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "common/base/clock.h"
+#include "common/base/status_macros.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/methods.h"
 #include "common/grpc/gateway/json_gateway.h"
@@ -162,14 +163,13 @@ class GrpcClientServer final : public ClientServer {
   }
 
   absl::Status Start() {
-    auto server = HttpServer::Start(
-        ToHttpServerOptions(environment_.options), &clock_, [this](EventLoop* loop) {
-          return std::make_unique<LoopService>(loop, environment_, &grpc_limits_, &gateway_,
-                                               &health_service_, &view_service_,
-                                               watch_services_.Assign());
-        });
-    if (!server.ok()) return server.status();
-    server_ = *std::move(server);
+    ASSIGN_OR_RETURN(server_, HttpServer::Start(ToHttpServerOptions(environment_.options), &clock_,
+                                                [this](EventLoop* loop) {
+                                                  return std::make_unique<LoopService>(
+                                                      loop, environment_, &grpc_limits_, &gateway_,
+                                                      &health_service_, &view_service_,
+                                                      watch_services_.Assign());
+                                                }));
     status_feed_.emplace(environment_.backend, [this](bool changed) {
       const cluster::NodeStatus status = environment_.backend->Status();
       const ClientServerOptions& server_options = environment_.options;
@@ -233,7 +233,7 @@ class GrpcClientServer final : public ClientServer {
 absl::StatusOr<std::unique_ptr<ClientServer>> ClientServer::Start(ClientServerOptions options,
                                                                   cluster::Backend* backend) {
   auto server = std::make_unique<GrpcClientServer>(std::move(options), backend);
-  if (absl::Status status = server->Start(); !status.ok()) return status;
+  RETURN_IF_ERROR(server->Start());
   return server;
 }
 

@@ -13,6 +13,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
+#include "common/base/status_macros.h"
 
 namespace synod::api {
 namespace {
@@ -145,10 +146,9 @@ absl::StatusOr<std::string> ReadFile(const std::string& path) {
 
 // Reads a PEM key and checks that it matches `algorithm`.
 absl::StatusOr<Key> ReadKey(const std::string& path, bool is_private, const Algorithm& algorithm) {
-  const auto bytes = ReadFile(path);
-  if (!bytes.ok()) return bytes.status();
+  ASSIGN_OR_RETURN(const std::string bytes, ReadFile(path));
   const std::unique_ptr<BIO, OpenSslDeleter> pem(
-      BIO_new_mem_buf(bytes->data(), static_cast<int>(bytes->size())));
+      BIO_new_mem_buf(bytes.data(), static_cast<int>(bytes.size())));
   Key key(is_private ? PEM_read_bio_PrivateKey(pem.get(), nullptr, nullptr, nullptr)
                      : PEM_read_bio_PUBKEY(pem.get(), nullptr, nullptr, nullptr));
   if (key == nullptr || EVP_PKEY_base_id(key.get()) != algorithm.key_type ||
@@ -189,15 +189,12 @@ absl::StatusOr<std::shared_ptr<const SigningKey>> SigningKey::Load(const std::st
       return absl::InvalidArgumentError(
           absl::StrCat(algorithm, " requires a secret; set priv-key"));
     }
-    const auto secret = ReadFile(files.private_file);
-    if (!secret.ok()) return secret.status();
-    return MakeHmacKey(*algorithm_info, *secret);
+    ASSIGN_OR_RETURN(const std::string secret, ReadFile(files.private_file));
+    return MakeHmacKey(*algorithm_info, secret);
   }
   Key public_key;
   if (!files.public_file.empty()) {
-    auto key = ReadKey(files.public_file, /*is_private=*/false, *algorithm_info);
-    if (!key.ok()) return key.status();
-    public_key = *std::move(key);
+    ASSIGN_OR_RETURN(public_key, ReadKey(files.public_file, /*is_private=*/false, *algorithm_info));
   }
   if (files.private_file.empty()) {
     if (public_key == nullptr) {
@@ -206,13 +203,12 @@ absl::StatusOr<std::shared_ptr<const SigningKey>> SigningKey::Load(const std::st
     }
     return std::make_shared<OpenSslKey>(*algorithm_info, std::move(public_key), /*can_sign=*/false);
   }
-  auto key = ReadKey(files.private_file, /*is_private=*/true, *algorithm_info);
-  if (!key.ok()) return key.status();
-  if (public_key != nullptr && EVP_PKEY_eq(key->get(), public_key.get()) != 1) {
+  ASSIGN_OR_RETURN(auto key, ReadKey(files.private_file, /*is_private=*/true, *algorithm_info));
+  if (public_key != nullptr && EVP_PKEY_eq(key.get(), public_key.get()) != 1) {
     return FileError(files.public_file,
                      absl::StrCat("public key does not match ", files.private_file));
   }
-  return std::make_shared<OpenSslKey>(*algorithm_info, *std::move(key), /*can_sign=*/true);
+  return std::make_shared<OpenSslKey>(*algorithm_info, std::move(key), /*can_sign=*/true);
 }
 
 }  // namespace synod::api

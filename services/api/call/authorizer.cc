@@ -3,6 +3,7 @@
 #include <optional>
 #include <utility>
 
+#include "common/base/status_macros.h"
 #include "common/etcd/metadata.h"
 #include "services/api/core/error_table.h"
 
@@ -30,9 +31,8 @@ absl::Status Authorizer::Authorize(const kv::RequiredAccess& access, const kv::R
                                    kv::IsCancelled is_cancelled) const {
   if (!view.auth().enabled() || access.level == kv::RequiredAccess::Level::kPublic)
     return absl::OkStatus();
-  const absl::StatusOr<kv::Principal> principal = Identify(view.auth());
-  return principal.ok() ? ToStatus(view.Authorize(*principal, access, is_cancelled))
-                        : principal.status();
+  ASSIGN_OR_RETURN(const kv::Principal principal, Identify(view.auth()));
+  return ToStatus(view.Authorize(principal, access, is_cancelled));
 }
 
 }  // namespace synod::api

@@ -9,6 +9,7 @@
 #include "absl/hash/hash.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
 #include "common/etcd/metadata.h"
 #include "services/api/core/error_table.h"
 #include "services/kv/auth/access.h"
@@ -85,9 +86,7 @@ absl::Status WriteSubmitter::Precheck(const kv::Request& request) {
   kv::Error error = call_.backend().CheckAdmission(request, header_);
   if (error != kv::Error::kUserEmpty) return ToStatus(error);  // kUserEmpty: a user is required.
   const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
-  absl::StatusOr<kv::Principal> principal = call_.authorizer().Identify(view->auth());
-  if (!principal.ok()) return principal.status();
-  header_.principal = *std::move(principal);
+  ASSIGN_OR_RETURN(header_.principal, call_.authorizer().Identify(view->auth()));
   error = call_.backend().CheckAdmission(request, header_);
   if (error != kv::Error::kNone || !view->auth().enabled()) return ToStatus(error);
   // Check permissions now, so that a write that would be denied does not take up space in the log.

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "common/base/random.h"
+#include "common/base/status_macros.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/message_reader.h"
 #include "common/grpc/slow_clients.h"
@@ -262,9 +263,8 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   // ID. May be called from any thread.
   absl::StatusOr<int64_t> AuthorizeRenewal(int64_t id, kv::IsCancelled is_cancelled) const {
     const std::shared_ptr<const kv::ReadView> view = backend().View();
-    const absl::Status status = authorizer().Authorize(
-        kv::RequiredAccessFor(kv::RenewLeaseAction{id}), *view, is_cancelled);
-    if (!status.ok()) return status;
+    RETURN_IF_ERROR(authorizer().Authorize(kv::RequiredAccessFor(kv::RenewLeaseAction{id}), *view,
+                                           is_cancelled));
     const auto lease = view->FindLease(id);
     if (lease.error != kv::Error::kNone) return ToStatus(lease.error);
     return lease.response.has_value() ? lease.response->grant_id : 0;
