@@ -1,12 +1,18 @@
 #include "services/api/client_server.h"
 
 #include <algorithm>
+#include <functional>
 #include <memory>
 #include <optional>
+#include <thread>
 #include <utility>
 
+#include "absl/base/thread_annotations.h"
+#include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
 #include "common/base/clock.h"
 #include "common/base/status_macros.h"
+#include "common/base/steady_wait.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/methods.h"
 #include "common/grpc/gateway/json_gateway.h"
@@ -18,12 +24,71 @@
 #include "services/api/locks/lock_services.h"
 #include "services/api/reflection_service.h"
 #include "services/api/status/health_service.h"
-#include "services/api/status/status_feed.h"
 #include "services/api/status/view_service.h"
-#include "services/api/watch/watch_service_pool.h"
+#include "services/api/watch/watch_service.h"
+#include "services/cluster/interface/backend.h"
 
 namespace synod::api {
 namespace {
+
+// Runs a callback on a dedicated thread, both periodically and whenever the node's status changes.
+// The server uses it to update the health service and the WatchView streams, which send this node's
+// view of the cluster to balancers.
+class StatusFeed {
+ public:
+  // `changed` is true if the membership, leader or role may have changed since the last poll.
+  // Returns the maximum delay until the next poll.
+  using PollCallback = std::function<absl::Duration(bool changed)>;
+
+  // The first poll starts immediately. `backend` must outlive the feed.
+  StatusFeed(cluster::Backend* backend, PollCallback poll);
+  StatusFeed(const StatusFeed&) = delete;
+  StatusFeed& operator=(const StatusFeed&) = delete;
+
+  // Waits for any poll in progress to finish.
+  ~StatusFeed();
+
+ private:
+  void Run();
+
+  cluster::Backend* const backend_;
+  const PollCallback poll_;
+  absl::Mutex mutex_;
+  SteadyCondVar wake_;
+  bool changed_ ABSL_GUARDED_BY(mutex_) = false;
+  bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
+  std::thread thread_;
+};
+
+StatusFeed::StatusFeed(cluster::Backend* backend, PollCallback poll)
+    : backend_(backend), poll_(std::move(poll)) {
+  backend_->SetStatusChangeCallback([this] {
+    absl::MutexLock lock(&mutex_);
+    changed_ = true;
+    wake_.Signal();
+  });
+  thread_ = std::thread([this] { Run(); });
+}
+
+StatusFeed::~StatusFeed() {
+  backend_->SetStatusChangeCallback(nullptr);
+  {
+    absl::MutexLock lock(&mutex_);
+    stopping_ = true;
+    wake_.Signal();
+  }
+  thread_.join();
+}
+
+void StatusFeed::Run() {
+  for (bool changed = false;;) {
+    const absl::Duration poll_delay = poll_(changed);
+    absl::MutexLock lock(&mutex_);
+    if (!changed_ && !stopping_) wake_.WaitWithTimeout(&mutex_, poll_delay);
+    if (stopping_) return;
+    changed = std::exchange(changed_, false);
+  }
+}
 
 // A request that exceeds the size limit by at most this many bytes fails with etcd's "request is
 // too large" error. As in etcd, larger requests fail with RESOURCE_EXHAUSTED without being read.
@@ -93,11 +158,8 @@ class LoopService final : public HttpService {
     RegisterClusterService(calls);
     RegisterMaintenanceService(calls);
     RegisterAuthService(calls);
-    RegisterLockService(calls, watch);
-    RegisterElectionService(calls, watch);
-    RegisterSessionMethods(calls);
-    RegisterOperatorMethods(calls);
-    RegisterSnapshotMethod(calls);
+    RegisterLockServices(calls, watch);
+    RegisterExtensionMethods(calls);
     watch->Register(calls);
     view->Register(methods_);
     health->Register(methods_);

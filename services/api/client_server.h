@@ -24,7 +24,7 @@ class ClientServer {
 
   virtual std::vector<uint16_t> ports() const = 0;
 
-  // Returns whether a linearizable read has succeeded since startup (see core/startup_gate.h).
+  // Returns whether a linearizable read has succeeded since startup (see StartupGate).
   virtual bool ready() const = 0;
 
   // Sets the health status to NOT_SERVING and closes all streams. In-flight calls may run for up to

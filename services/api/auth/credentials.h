@@ -1,6 +1,5 @@
-// Client credentials, and functions that map them to a principal (user).
-//
-// Thread safety: all functions are stateless.
+// Client credentials: the stateless functions that map them to a principal (user), and the monitor
+// that detects their revocation.
 #ifndef SYNOD_SERVICES_API_AUTH_CREDENTIALS_H_
 #define SYNOD_SERVICES_API_AUTH_CREDENTIALS_H_
 
@@ -8,8 +7,11 @@
 #include <optional>
 #include <string>
 
+#include "absl/container/flat_hash_set.h"
 #include "absl/strings/string_view.h"
+#include "common/net/event_loop.h"
 #include "services/api/auth/tokens.h"
+#include "services/cluster/interface/backend.h"
 #include "services/kv/auth/auth_store.h"
 #include "services/kv/command/command.h"
 
@@ -47,6 +49,43 @@ struct AuthVersion {
 inline AuthVersion VersionOf(const kv::AuthStore& auth_store) {
   return {auth_store.enabled(), auth_store.revision()};
 }
+
+// Whenever users or roles change, rechecks the credentials of all long-lived calls on one event
+// loop. This ensures that even an idle stream is closed when its user is deleted or the user's
+// password changes.
+//
+// The monitor polls, so it detects a change only after a delay. Calls must therefore also check
+// their credentials before they send new data.
+//
+// Thread safety: not thread-safe. Owned by the event loop.
+class RevocationMonitor {
+ public:
+  class Call {
+   public:
+    virtual ~Call() = default;
+    // Ends the call if its credentials are no longer valid. Precondition: authentication is enabled
+    // in `auth_store`.
+    virtual void CheckCredentials(const kv::AuthStore& auth_store) = 0;
+  };
+
+  // `backend` and `loop` must outlive the monitor, and the monitor must outlive its calls.
+  RevocationMonitor(const cluster::Backend* backend, EventLoop* loop)
+      : backend_(*backend), loop_(*loop) {}
+
+  void Add(Call* call);
+  // Has no effect if the call was not added.
+  void Remove(Call* call);
+
+ private:
+  void SchedulePoll();
+  void Poll();
+
+  const cluster::Backend& backend_;
+  EventLoop& loop_;
+  absl::flat_hash_set<Call*> calls_;
+  std::optional<EventLoop::TimerId> timer_;  // Set while there are calls.
+  AuthVersion checked_auth_version_;
+};
 
 }  // namespace synod::api
 

@@ -1,9 +1,17 @@
 #include "services/api/auth/tokens.h"
 
+#include <openssl/ecdsa.h>
+#include <openssl/evp.h>
+#include <openssl/pem.h>
 #include <openssl/rand.h>
+#include <openssl/rsa.h>
 
+#include <algorithm>
+#include <fstream>
+#include <iterator>
 #include <map>
 #include <nlohmann/json.hpp>
+#include <sstream>
 #include <utility>
 #include <vector>
 
@@ -11,9 +19,158 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "common/base/check.h"
+#include "common/base/status_macros.h"
 
 namespace synod::api {
 namespace {
+
+struct Algorithm {
+  absl::string_view name;
+  int key_type;
+  const EVP_MD* (*digest)();  // Null if the algorithm has a built-in digest.
+  int curve_bytes = 0;        // Size of each of the ECDSA values r and s.
+  bool uses_pss = false;
+};
+
+constexpr Algorithm kAlgorithms[] = {
+    {"HS256", EVP_PKEY_HMAC, EVP_sha256},         {"HS384", EVP_PKEY_HMAC, EVP_sha384},
+    {"HS512", EVP_PKEY_HMAC, EVP_sha512},         {"RS256", EVP_PKEY_RSA, EVP_sha256},
+    {"RS384", EVP_PKEY_RSA, EVP_sha384},          {"RS512", EVP_PKEY_RSA, EVP_sha512},
+    {"PS256", EVP_PKEY_RSA, EVP_sha256, 0, true}, {"PS384", EVP_PKEY_RSA, EVP_sha384, 0, true},
+    {"PS512", EVP_PKEY_RSA, EVP_sha512, 0, true}, {"ES256", EVP_PKEY_EC, EVP_sha256, 32},
+    {"ES384", EVP_PKEY_EC, EVP_sha384, 48},       {"ES512", EVP_PKEY_EC, EVP_sha512, 66},
+    {"EdDSA", EVP_PKEY_ED25519, nullptr},
+};
+
+struct OpenSslDeleter {
+  void operator()(EVP_PKEY* key) const { EVP_PKEY_free(key); }
+  void operator()(EVP_MD_CTX* context) const { EVP_MD_CTX_free(context); }
+  void operator()(BIO* bytes) const { BIO_free(bytes); }
+  void operator()(ECDSA_SIG* signature) const { ECDSA_SIG_free(signature); }
+};
+using Key = std::unique_ptr<EVP_PKEY, OpenSslDeleter>;
+using Signature = std::unique_ptr<ECDSA_SIG, OpenSslDeleter>;
+
+const unsigned char* AsBytes(absl::string_view message) {
+  return reinterpret_cast<const unsigned char*>(message.data());
+}
+unsigned char* AsBytes(std::string& message) {
+  return reinterpret_cast<unsigned char*>(message.data());
+}
+
+// Converts an ECDSA signature from OpenSSL's DER encoding to the JWT encoding, which is the
+// concatenation of r and s.
+std::string DerToRawSignature(absl::string_view der, int curve_bytes) {
+  const unsigned char* der_cursor = AsBytes(der);
+  const Signature signature(d2i_ECDSA_SIG(nullptr, &der_cursor, static_cast<int64_t>(der.size())));
+  SYNOD_CHECK(signature != nullptr);
+  std::string out(2 * static_cast<size_t>(curve_bytes), '\0');
+  BN_bn2binpad(ECDSA_SIG_get0_r(signature.get()), AsBytes(out), curve_bytes);
+  BN_bn2binpad(ECDSA_SIG_get0_s(signature.get()), AsBytes(out) + curve_bytes, curve_bytes);
+  return out;
+}
+
+// Inverse of DerToRawSignature(). Returns an empty string if `raw` has the wrong size.
+std::string RawToDerSignature(absl::string_view raw, int curve_bytes) {
+  if (raw.size() != 2 * static_cast<size_t>(curve_bytes)) return "";
+  const Signature signature(ECDSA_SIG_new());
+  ECDSA_SIG_set0(signature.get(), BN_bin2bn(AsBytes(raw), curve_bytes, nullptr),
+                 BN_bin2bn(AsBytes(raw) + curve_bytes, curve_bytes, nullptr));
+  std::string out(static_cast<size_t>(i2d_ECDSA_SIG(signature.get(), nullptr)), '\0');
+  unsigned char* der_cursor = AsBytes(out);
+  i2d_ECDSA_SIG(signature.get(), &der_cursor);
+  return out;
+}
+
+class OpenSslKey final : public SigningKey {
+ public:
+  OpenSslKey(const Algorithm& algorithm, Key key, bool can_sign)
+      : algorithm_(algorithm), name_(algorithm.name), key_(std::move(key)), can_sign_(can_sign) {}
+
+  const std::string& algorithm() const override { return name_; }
+  bool can_sign() const override { return can_sign_; }
+
+  std::string Sign(absl::string_view message) const override {
+    const auto context = NewContext(EVP_DigestSignInit);
+    size_t size = 0;
+    SYNOD_CHECK(EVP_DigestSign(context.get(), nullptr, &size, AsBytes(message), message.size()) ==
+                1);
+    std::string signature(size, '\0');
+    SYNOD_CHECK(EVP_DigestSign(context.get(), AsBytes(signature), &size, AsBytes(message),
+                               message.size()) == 1);
+    signature.resize(size);
+    return algorithm_.curve_bytes == 0 ? signature
+                                       : DerToRawSignature(signature, algorithm_.curve_bytes);
+  }
+
+  bool Verify(absl::string_view message, absl::string_view signature) const override {
+    if (algorithm_.key_type == EVP_PKEY_HMAC) {
+      const std::string expected = Sign(message);
+      return signature.size() == expected.size() &&
+             CRYPTO_memcmp(signature.data(), expected.data(), expected.size()) == 0;
+    }
+    std::string der;
+    if (algorithm_.curve_bytes != 0) {
+      der = RawToDerSignature(signature, algorithm_.curve_bytes);
+      signature = der;
+    }
+    const auto context = NewContext(EVP_DigestVerifyInit);
+    return EVP_DigestVerify(context.get(), AsBytes(signature), signature.size(), AsBytes(message),
+                            message.size()) == 1;
+  }
+
+ private:
+  template <class Init>
+  std::unique_ptr<EVP_MD_CTX, OpenSslDeleter> NewContext(Init init) const {
+    std::unique_ptr<EVP_MD_CTX, OpenSslDeleter> context(EVP_MD_CTX_new());
+    EVP_PKEY_CTX* key_context = nullptr;
+    const EVP_MD* const digest = algorithm_.digest == nullptr ? nullptr : algorithm_.digest();
+    SYNOD_CHECK(init(context.get(), &key_context, digest, nullptr, key_.get()) == 1) << name_;
+    if (algorithm_.uses_pss) {
+      EVP_PKEY_CTX_set_rsa_padding(key_context, RSA_PKCS1_PSS_PADDING);
+      EVP_PKEY_CTX_set_rsa_pss_saltlen(key_context, RSA_PSS_SALTLEN_DIGEST);
+    }
+    return context;
+  }
+
+  const Algorithm& algorithm_;
+  const std::string name_;
+  const Key key_;
+  const bool can_sign_;
+};
+
+absl::Status FileError(const std::string& path, absl::string_view reason) {
+  return absl::InvalidArgumentError(absl::StrCat(path, ": ", reason));
+}
+
+absl::StatusOr<std::string> ReadFile(const std::string& path) {
+  std::ifstream file(path, std::ios::binary);
+  std::string bytes((std::istreambuf_iterator<char>(file)), std::istreambuf_iterator<char>());
+  if (!file.is_open() || bytes.empty()) return FileError(path, "file is unreadable or empty");
+  return bytes;
+}
+
+// Reads a PEM key and checks that it matches `algorithm`.
+absl::StatusOr<Key> ReadKey(const std::string& path, bool is_private, const Algorithm& algorithm) {
+  ASSIGN_OR_RETURN(const std::string bytes, ReadFile(path));
+  const std::unique_ptr<BIO, OpenSslDeleter> pem(
+      BIO_new_mem_buf(bytes.data(), static_cast<int>(bytes.size())));
+  Key key(is_private ? PEM_read_bio_PrivateKey(pem.get(), nullptr, nullptr, nullptr)
+                     : PEM_read_bio_PUBKEY(pem.get(), nullptr, nullptr, nullptr));
+  if (key == nullptr || EVP_PKEY_base_id(key.get()) != algorithm.key_type ||
+      (algorithm.curve_bytes != 0 && (EVP_PKEY_bits(key.get()) + 7) / 8 != algorithm.curve_bytes)) {
+    return FileError(path, absl::StrCat("no PEM-encoded ", is_private ? "private" : "public",
+                                        " key for ", algorithm.name));
+  }
+  return key;
+}
+
+std::shared_ptr<const SigningKey> MakeHmacKey(const Algorithm& algorithm,
+                                              absl::string_view secret) {
+  Key key(EVP_PKEY_new_raw_private_key(EVP_PKEY_HMAC, nullptr, AsBytes(secret), secret.size()));
+  SYNOD_CHECK(key != nullptr);
+  return std::make_shared<OpenSslKey>(algorithm, std::move(key), /*can_sign=*/true);
+}
 
 using nlohmann::json;
 
@@ -46,6 +203,49 @@ absl::Status OptionError(absl::string_view reason) {
 }
 
 }  // namespace
+
+std::shared_ptr<const SigningKey> SigningKey::FromSecret(absl::string_view secret) {
+  return MakeHmacKey(kAlgorithms[0], secret);
+}
+
+absl::StatusOr<std::shared_ptr<const SigningKey>> SigningKey::Load(const std::string& algorithm,
+                                                                   const Files& files) {
+  const auto* const algorithm_info =
+      std::find_if(std::begin(kAlgorithms), std::end(kAlgorithms),
+                   [&](const Algorithm& candidate) { return candidate.name == algorithm; });
+  if (algorithm_info == std::end(kAlgorithms)) {
+    std::string supported_names;
+    for (const Algorithm& candidate : kAlgorithms)
+      absl::StrAppend(&supported_names, " ", candidate.name);
+    return absl::InvalidArgumentError(
+        absl::StrCat("invalid sign-method '", algorithm, "'; must be one of", supported_names));
+  }
+  if (algorithm_info->key_type == EVP_PKEY_HMAC) {
+    if (files.private_file.empty()) {
+      return absl::InvalidArgumentError(
+          absl::StrCat(algorithm, " requires a secret; set priv-key"));
+    }
+    ASSIGN_OR_RETURN(const std::string secret, ReadFile(files.private_file));
+    return MakeHmacKey(*algorithm_info, secret);
+  }
+  Key public_key;
+  if (!files.public_file.empty()) {
+    ASSIGN_OR_RETURN(public_key, ReadKey(files.public_file, /*is_private=*/false, *algorithm_info));
+  }
+  if (files.private_file.empty()) {
+    if (public_key == nullptr) {
+      return absl::InvalidArgumentError(absl::StrCat(
+          algorithm, " requires a key; set priv-key (or pub-key for verification only)"));
+    }
+    return std::make_shared<OpenSslKey>(*algorithm_info, std::move(public_key), /*can_sign=*/false);
+  }
+  ASSIGN_OR_RETURN(auto key, ReadKey(files.private_file, /*is_private=*/true, *algorithm_info));
+  if (public_key != nullptr && EVP_PKEY_eq(key.get(), public_key.get()) != 1) {
+    return FileError(files.public_file,
+                     absl::StrCat("public key does not match ", files.private_file));
+  }
+  return std::make_shared<OpenSslKey>(*algorithm_info, std::move(key), /*can_sign=*/true);
+}
 
 std::string NewTokenKey() {
   unsigned char key[32];

@@ -22,7 +22,7 @@
 #include "common/grpc/service.h"
 #include "common/limits/memory_budget.h"
 #include "etcd/header.pb.h"
-#include "services/api/auth/revocation_monitor.h"
+#include "services/api/auth/credentials.h"
 #include "services/api/call/authorizer.h"
 #include "services/api/core/environment.h"
 #include "services/group/requests/outcome.h"

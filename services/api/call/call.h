@@ -30,6 +30,8 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "common/base/check.h"
+#include "common/etcd/methods.h"
+#include "common/grpc/message_reader.h"
 #include "common/grpc/server_call.h"
 #include "common/limits/memory_budget.h"
 #include "services/api/call/admitted_call.h"
@@ -39,6 +41,7 @@
 #include "services/api/core/environment.h"
 #include "services/cluster/interface/backend.h"
 #include "services/kv/auth/access.h"
+#include "services/kv/model/types.h"
 
 namespace synod::api {
 
@@ -126,6 +129,42 @@ class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSub
   WriteSubmitter writer_;
   MemoryShare response_memory_;
   State state_ = State::kAwaitingRequest;
+};
+
+// A call with typed request and response messages. `Base` must be Call or a subclass of it.
+template <class RequestMessage, class ResponseMessage, class Base = Call>
+class UnaryCall : public Base {
+ public:
+  using Base::Base;
+
+ protected:
+  // Fills in the response header and sends the response.
+  void Reply(kv::Revision revision) {
+    this->FillHeader(revision, response_.mutable_header());
+    if (this->ReserveResponseMemory(encoded_fields_.size() + response_.ByteSizeLong())) {
+      return this->Complete(revision);
+    }
+    DropResponse();
+    this->OnResponseDropped();
+  }
+  // Frees the response. Uses Swap() because Clear() would retain the memory.
+  void DropResponse() {
+    ResponseMessage().Swap(&response_);
+    std::string(kGrpcPrefixBytes, '\0').swap(encoded_fields_);
+  }
+
+  RequestMessage request_;
+  ResponseMessage response_;
+  // Response fields that are already encoded. They are sent before `response_` (see GrpcFrame).
+  std::string encoded_fields_ = std::string(kGrpcPrefixBytes, '\0');
+
+ private:
+  google::protobuf::Message& request_message() final { return request_; }
+  std::string TakeResponse() final {
+    ResponseMessage response;
+    response.Swap(&response_);
+    return GrpcFrame(response, std::move(encoded_fields_));
+  }
 };
 
 }  // namespace synod::api

@@ -14,13 +14,12 @@
 #include "common/grpc/server_call.h"
 #include "common/limits/fair_pool.h"
 #include "common/limits/memory_budget.h"
-#include "services/api/auth/revocation_monitor.h"
+#include "services/api/auth/credentials.h"
 #include "services/api/auth/tokens.h"
 #include "services/api/core/large_reads.h"
 #include "services/api/core/read_gate.h"
 #include "services/api/core/server_options.h"
 #include "services/api/core/slow_request_log.h"
-#include "services/api/core/startup_gate.h"
 #include "services/api/core/write_scheduler.h"
 #include "services/cluster/interface/backend.h"
 #include "services/kv/model/types.h"
@@ -44,7 +43,7 @@ struct CallEnvironment {
   NodeId self;
   std::string name;
 
-  StartupGate startup_gate;           // See startup_gate.h.
+  StartupGate startup_gate;
   std::atomic<bool> stopping{false};  // Set when the server begins to shut down.
 
   SlowRequestLog slow_requests{options.slow_request_threshold, options.logger,

@@ -1,17 +1,14 @@
-// Batches the linearizable reads of one event loop. Reads that arrive in the same loop iteration
-// share one call to Backend::AwaitReadable() and resume together on the loop. Batching amortizes
-// the cost of switching threads and allows the responses to be sent in a single socket write.
-//
-// Thread safety: not thread-safe. Owned by the event loop. Must not be destroyed while reads are
-// pending.
+// Gates that hold calls back until a linearizable read shows that the local state is up to date.
 #ifndef SYNOD_SERVICES_API_CORE_READ_GATE_H_
 #define SYNOD_SERVICES_API_CORE_READ_GATE_H_
 
+#include <atomic>
 #include <cstdint>
 #include <memory>
 #include <vector>
 
 #include "absl/functional/any_invocable.h"
+#include "absl/status/status.h"
 #include "absl/time/time.h"
 #include "common/limits/client_id.h"
 #include "common/limits/fair_share.h"
@@ -21,6 +18,12 @@
 
 namespace synod::api {
 
+// Batches the linearizable reads of one event loop. Reads that arrive in the same loop iteration
+// share one call to Backend::AwaitReadable() and resume together on the loop. Batching amortizes
+// the cost of switching threads and allows the responses to be sent in a single socket write.
+//
+// Thread safety: not thread-safe. Owned by the event loop. Must not be destroyed while reads are
+// pending.
 class ReadGate final : public EventLoop::Handler {
  public:
   // Runs on the event loop.
@@ -68,6 +71,35 @@ class ReadGate final : public EventLoop::Handler {
   size_t uncharged_read_count_ = 0;
   FairShare charged_reads_{kMaxChargedReads};
 };
+
+// A gate that opens when the first linearizable read after startup succeeds. It never closes again.
+//
+// While the gate is closed, the local state may be empty or arbitrarily stale. In particular, the
+// state may show authentication as disabled even though the cluster has enabled it.
+//
+// Thread safety: all methods may be called from any thread.
+class StartupGate {
+ public:
+  bool is_open() const { return state_->open.load(std::memory_order_acquire); }
+
+  // Records that a linearizable read has succeeded.
+  void Open() { state_->open.store(true, std::memory_order_release); }
+
+  // Starts a linearizable read that opens the gate if it succeeds. Does nothing if the gate is
+  // already open or the previous read is still pending. The read may outlive the gate.
+  void Probe(cluster::Backend& backend, absl::Duration timeout);
+
+ private:
+  struct State {
+    std::atomic<bool> open{false};
+    std::atomic<bool> probing{false};
+  };
+
+  const std::shared_ptr<State> state_ = std::make_shared<State>();
+};
+
+// Returns the error for calls that are rejected while the gate is closed.
+absl::Status StillStartingError();
 
 }  // namespace synod::api
 

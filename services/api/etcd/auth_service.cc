@@ -8,7 +8,7 @@
 #include "absl/strings/escaping.h"
 #include "etcd/auth.pb.h"
 #include "services/api/auth/passwords.h"
-#include "services/api/call/unary_call.h"
+#include "services/api/call/call.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_services.h"
 

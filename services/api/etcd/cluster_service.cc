@@ -11,7 +11,7 @@
 #include "common/etcd/metadata.h"
 #include "common/net/url.h"
 #include "etcd/cluster.pb.h"
-#include "services/api/call/unary_call.h"
+#include "services/api/call/call.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_services.h"
 

@@ -18,18 +18,12 @@ void RegisterClusterService(const CallRegistry& calls);
 // All Auth methods.
 void RegisterAuthService(const CallRegistry& calls);
 
-// All Maintenance methods except Snapshot. Alarm and Downgrade apply to the whole cluster. The
-// other methods apply to this member.
+// All Maintenance methods. Alarm and Downgrade apply to the whole cluster. The other methods apply
+// to this member.
 void RegisterMaintenanceService(const CallRegistry& calls);
 
-// The Identify and OpenSession methods, which extend etcd's API for balancers.
-void RegisterSessionMethods(const CallRegistry& calls);
-
-// The FinalizeUpgrade, RecordBackup and TraceWrite methods, which extend etcd's API for synodctl.
-void RegisterOperatorMethods(const CallRegistry& calls);
-
-// The Snapshot method of the Maintenance service (see services/backup).
-void RegisterSnapshotMethod(const CallRegistry& calls);
+// Identify, OpenSession, FinalizeUpgrade, RecordBackup and TraceWrite, which extend etcd's API.
+void RegisterExtensionMethods(const CallRegistry& calls);
 
 }  // namespace synod::api
 

@@ -6,7 +6,7 @@
 #include <variant>
 
 #include "etcd/kv.pb.h"
-#include "services/api/call/unary_call.h"
+#include "services/api/call/call.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_codec.h"
 #include "services/api/etcd/etcd_services.h"

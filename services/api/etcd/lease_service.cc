@@ -14,7 +14,7 @@
 #include "common/grpc/message_reader.h"
 #include "common/grpc/slow_clients.h"
 #include "etcd/lease.pb.h"
-#include "services/api/call/unary_call.h"
+#include "services/api/call/call.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_services.h"
 

@@ -1,5 +1,4 @@
-// Each function registers the methods of one etcd concurrency service. `watch_service` must outlive
-// the calls.
+// etcd's Lock and Election services. See candidates.h for the keys that they use.
 #ifndef SYNOD_SERVICES_API_LOCKS_LOCK_SERVICES_H_
 #define SYNOD_SERVICES_API_LOCKS_LOCK_SERVICES_H_
 
@@ -8,11 +7,8 @@
 
 namespace synod::api {
 
-// Lock and Unlock.
-void RegisterLockService(const CallRegistry& calls, WatchService* watch_service);
-
-// Campaign, Proclaim, Leader, Observe and Resign.
-void RegisterElectionService(const CallRegistry& calls, WatchService* watch_service);
+// Registers the methods of both services. `watch_service` must outlive the calls.
+void RegisterLockServices(const CallRegistry& calls, WatchService* watch_service);
 
 }  // namespace synod::api
 

@@ -1,5 +1,5 @@
 // Implements etcd's Watch service. Each instance manages one watch thread and the streams that the
-// thread serves. A node runs several instances (see watch_service_pool.h).
+// thread serves. A node runs several instances (see WatchServicePool).
 //
 // The watch thread owns the watch::Hub, which holds the watchers. If it has watchers, the thread
 // wakes up after the state machine has applied entries. It reads the changes from the latest
@@ -156,6 +156,31 @@ class WatchService final : private WatchStream::Owner {
   std::atomic<size_t> stream_and_wait_count_{0};
   LifetimeGuard lifetime_;  // A linearizable read may complete after the service is destroyed.
   WorkPool thread_;
+};
+
+// The watch threads of a node. Each event loop is assigned to one WatchService, which serves all
+// watch streams and lock waits of that loop's connections. A stream never changes threads, so its
+// responses stay in order. The threads share only their memory limits.
+//
+// Thread safety: all methods may be called from any thread.
+class WatchServicePool {
+ public:
+  // `environment` must outlive the pool.
+  explicit WatchServicePool(const CallEnvironment* environment);
+  ~WatchServicePool();
+
+  // Returns the service for a new event loop. The pool owns the service.
+  WatchService* Assign() { return services_[assigned_count_++ % services_.size()].get(); }
+
+  // These methods call the method of the same name on every service.
+  void Poll(bool connected);
+  void Shutdown();
+
+ private:
+  cluster::Backend& backend_;
+  WatchMemory memory_;
+  std::vector<std::unique_ptr<WatchService>> services_;
+  std::atomic<size_t> assigned_count_{0};
 };
 
 }  // namespace synod::api

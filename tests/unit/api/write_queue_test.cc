@@ -1,10 +1,9 @@
-#include "services/api/core/write_queue.h"
-
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include <vector>
 
+#include "services/api/core/write_scheduler.h"
 #include "services/kv/command/apply_cost.h"
 
 namespace synod::api {

@@ -1,12 +1,16 @@
-// Implements the methods with which synodctl finalizes an upgrade, reports a backup and traces a
-// write. All are idempotent, so they ignore the metadata that deduplicates writes.
+// Implements Synod's extensions of etcd's API. A balancer uses them to obtain sessions for
+// exactly-once writes. synodctl uses them to finalize an upgrade, report a backup and trace a
+// write.
 #include <algorithm>
 #include <string>
+#include <utility>
 #include <variant>
 
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
-#include "services/api/call/unary_call.h"
+#include "common/base/random.h"
+#include "services/api/call/call.h"
+#include "services/api/core/error_table.h"
 #include "services/api/core/write_trace.h"
 #include "services/api/etcd/etcd_services.h"
 #include "services/cluster/interface/upgrade_readiness.h"
@@ -14,6 +18,36 @@
 
 namespace synod::api {
 namespace {
+
+class IdentifyCall final
+    : public UnaryCall<cluster::v1::IdentifyRequest, cluster::v1::IdentifyResponse> {
+ public:
+  using UnaryCall::UnaryCall;
+
+ private:
+  // Admission has already authenticated the caller.
+  void Begin() override {
+    response_.set_user(authorizer().admitted_principal().user);
+    Complete(backend().View()->revision());
+  }
+};
+
+class OpenSessionCall final
+    : public UnaryCall<cluster::v1::OpenSessionRequest, cluster::v1::OpenSessionResponse> {
+ public:
+  using UnaryCall::UnaryCall;
+
+ private:
+  void Begin() override {
+    response_.set_secret(static_cast<int64_t>(RandomNumber()));
+    writer().Submit(kv::OpenSessionRequest{response_.secret()});
+  }
+
+  void OnApplied(kv::Result result) override {
+    response_.set_id(std::get<kv::OpenSessionResponse>(result.response).id);
+    Complete(result.revision);
+  }
+};
 
 // Precondition: !readiness.is_ready().
 absl::Status UpgradeNotReadyError(const cluster::UpgradeReadiness& readiness) {
@@ -131,8 +165,10 @@ class TraceWriteCall final
 
 }  // namespace
 
-void RegisterOperatorMethods(const CallRegistry& calls) {
+void RegisterExtensionMethods(const CallRegistry& calls) {
   using enum Method;
+  calls.Add<IdentifyCall>(kIdentify);
+  calls.Add<OpenSessionCall>(kOpenSession);
   calls.Add<FinalizeUpgradeCall>(kFinalizeUpgrade);
   calls.Add<RecordBackupCall>(kRecordBackup);
   calls.Add<TraceWriteCall>(kTraceWrite);
