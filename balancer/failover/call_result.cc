@@ -1,25 +1,25 @@
 #include "balancer/failover/call_result.h"
 
-#include "common/etcd/metadata.h"
 #include "common/grpc/grpc_headers.h"
+#include "common/grpc/outcome.h"
 
 namespace synod::balancer {
 
-std::optional<etcd::Outcome> FindOutcome(const HeaderList& headers) {
-  const absl::string_view text = headers.Get(etcd::kOutcomeKey);
-  return text.empty() ? std::nullopt : etcd::ParseOutcome(text);
+std::optional<rpc::Outcome> FindOutcome(const HeaderList& headers) {
+  const absl::string_view text = headers.Get(rpc::kOutcomeKey);
+  return text.empty() ? std::nullopt : rpc::ParseOutcome(text);
 }
 
 CallResult ClassifyResult(const HeaderList& headers) {
   const absl::string_view grpc_status = headers.Get("grpc-status");
   if (grpc_status == "0") return CallResult::kCompleted;
-  if (const std::optional<etcd::Outcome> outcome = FindOutcome(headers)) {
+  if (const std::optional<rpc::Outcome> outcome = FindOutcome(headers)) {
     switch (outcome->fault) {
-      case etcd::Fault::kClient:
+      case rpc::Fault::kClient:
         return CallResult::kClientError;
-      case etcd::Fault::kNode:
+      case rpc::Fault::kNode:
         return CallResult::kFailed;
-      case etcd::Fault::kCluster:  // Not this backend's fault. See CallResult in backend_stats.h.
+      case rpc::Fault::kCluster:  // Not this backend's fault. See CallResult in backend_stats.h.
         return CallResult::kCancelled;
     }
   }
@@ -37,13 +37,13 @@ CallResult ClassifyResult(const HeaderList& headers) {
 std::optional<FailedAttempt> FindRetryableFailure(const HeaderList& headers, CallResult result) {
   if (result != CallResult::kFailed && result != CallResult::kCancelled) return std::nullopt;
   FailedAttempt failure{.kind = FailedAttempt::Kind::kUnknown};
-  const std::optional<etcd::Outcome> outcome = FindOutcome(headers);
+  const std::optional<rpc::Outcome> outcome = FindOutcome(headers);
   if (!outcome) return failure;
-  if (outcome->reason == etcd::Reason::kUnhealthy) return std::nullopt;
-  if (outcome->execution == etcd::Execution::kNotExecuted)
+  if (outcome->reason == rpc::Reason::kUnhealthy) return std::nullopt;
+  if (outcome->execution == rpc::Execution::kNotExecuted)
     failure.kind = FailedAttempt::Kind::kNotExecuted;
-  if (outcome->fault == etcd::Fault::kCluster) failure.remedy = FailedAttempt::Remedy::kWait;
-  if (outcome->reason == etcd::Reason::kInternal)
+  if (outcome->fault == rpc::Fault::kCluster) failure.remedy = FailedAttempt::Remedy::kWait;
+  if (outcome->reason == rpc::Reason::kInternal)
     failure.remedy = FailedAttempt::Remedy::kOtherBackend;
   return failure;
 }

@@ -12,15 +12,15 @@
 #include "absl/status/status.h"
 #include "balancer/policies/retry.h"
 #include "balancer/view/backend_stats.h"
-#include "common/etcd/outcome.h"
+#include "common/grpc/outcome.h"
 #include "common/http/header_list.h"
 #include "common/http/http2_stream.h"
 
 namespace synod::balancer {
 
-// Parses the synod-outcome entry (common/etcd/outcome.h) in a response's headers or trailers.
+// Parses the synod-outcome entry (common/grpc/outcome.h) in a response's headers or trailers.
 // Returns nullopt if the entry is missing or malformed.
-std::optional<etcd::Outcome> FindOutcome(const HeaderList& headers);
+std::optional<rpc::Outcome> FindOutcome(const HeaderList& headers);
 
 // Classifies a response by its synod-outcome entry, which says who is at fault. Servers other than
 // Synod do not send that entry. For them, only UNAVAILABLE and HTTP 502 to 504 count as failures.

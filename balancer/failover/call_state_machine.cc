@@ -7,8 +7,8 @@
 #include "balancer/failover/call_result.h"
 #include "balancer/failover/resumable_stream.h"
 #include "common/etcd/metadata.h"
-#include "common/etcd/outcome.h"
 #include "common/grpc/grpc_headers.h"
+#include "common/grpc/outcome.h"
 
 namespace synod::balancer {
 namespace {
@@ -254,8 +254,8 @@ bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result)
   if (result == CallResult::kCompleted && !may_have_written) return false;
   const absl::StatusCode code = FindStatusCode(response).value_or(absl::StatusCode::kOk);
   if (result == CallResult::kCompleted && code == absl::StatusCode::kOk) return false;
-  std::optional<etcd::Outcome> outcome = FindOutcome(response);
-  if (slot_ && outcome && outcome->reason == etcd::Reason::kNoSession) {
+  std::optional<rpc::Outcome> outcome = FindOutcome(response);
+  if (slot_ && outcome && outcome->reason == rpc::Reason::kNoSession) {
     RenewSession();
     return true;
   }
@@ -274,7 +274,7 @@ bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result)
       return true;
     }
   }
-  if (may_have_written && !CoversEarlierAttempts(response, outcome.value_or(etcd::Outcome()))) {
+  if (may_have_written && !CoversEarlierAttempts(response, outcome.value_or(rpc::Outcome()))) {
     Cancel(result);
     // The backend's message is omitted, because some clients search for it to recognize an error.
     Fail({.reason = absl::StrCat("backend ", route_.backend->NameAndAddress(),
@@ -283,19 +283,19 @@ bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result)
     return true;
   }
   if (outcome && (outcome->is_stored || retry_state_.maybe_executed())) {
-    if (!std::exchange(outcome->is_stored, false)) outcome->execution = etcd::Execution::kUnknown;
-    response.Set(etcd::kOutcomeKey, etcd::FormatOutcome(*outcome));
+    if (!std::exchange(outcome->is_stored, false)) outcome->execution = rpc::Execution::kUnknown;
+    response.Set(rpc::kOutcomeKey, rpc::FormatOutcome(*outcome));
   }
   return false;
 }
 
 bool CallStateMachine::CoversEarlierAttempts(const HeaderList& response,
-                                             const etcd::Outcome& outcome) const {
+                                             const rpc::Outcome& outcome) const {
   // Each attempt of a Lock or Campaign call has a stored result of its own.
   if (outcome.is_stored) return method_->retry_policy == etcd::RetryPolicy::kWithRequestId;
   const auto code = ParseGrpcStatus(response.Get("grpc-status"));
   // A node uses UNKNOWN for a failure that follows the write, such as the expiry of a lock's lease.
-  if (code == absl::StatusCode::kUnknown) return outcome.execution == etcd::Execution::kUnknown;
+  if (code == absl::StatusCode::kUnknown) return outcome.execution == rpc::Execution::kUnknown;
   return code == absl::StatusCode::kUnavailable;
 }
 

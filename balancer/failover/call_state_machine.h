@@ -2,7 +2,7 @@
 //
 // RetryState (policies/retry.h) decides whether a failed attempt is retried at once, retried after
 // a wait, or reported. The decision depends on how the stream ended and on whether the backend
-// executed the call, which the backend reports in the outcome header (common/etcd/outcome.h). An
+// executed the call, which the backend reports in the outcome header (common/grpc/outcome.h). An
 // attempt is also abandoned if a new view shows that its backend is no longer usable.
 //
 // A write first obtains a slot in a session, which makes it safe to retry even if an earlier
@@ -29,7 +29,7 @@
 #include "balancer/policies/router.h"
 #include "balancer/view/backend_stats.h"
 #include "common/etcd/methods.h"
-#include "common/etcd/outcome.h"
+#include "common/grpc/outcome.h"
 #include "common/http/http2_stream.h"
 
 namespace synod::balancer {
@@ -193,7 +193,7 @@ class CallStateMachine : protected Http2Stream {
   // the owner must not see the response.
   bool InterceptFailure(HeaderList& response, CallResult result);
   // Returns true if the error in `response` remains true if an earlier attempt was executed.
-  bool CoversEarlierAttempts(const HeaderList& response, const etcd::Outcome& outcome) const;
+  bool CoversEarlierAttempts(const HeaderList& response, const rpc::Outcome& outcome) const;
   RetryState::Verdict Decide(FailedAttempt attempt);
   void Proceed(RetryState::Verdict verdict, const FailedAttempt& attempt, std::string reason);
   void ResetLimitsIfStreamWasHealthy();

@@ -5,10 +5,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "balancer/failover/call_result.h"
-#include "common/etcd/metadata.h"
-#include "common/etcd/outcome.h"
 #include "common/grpc/gateway/gateway_errors.h"
 #include "common/grpc/grpc_headers.h"
+#include "common/grpc/outcome.h"
 
 namespace synod::balancer {
 namespace {
@@ -241,17 +240,17 @@ std::string Call::AddErrorHeaders(const CallFailure& failure, HeaderList& header
   }
   std::string message = absl::StrCat("synod-balancer: ", failure.reason, "; ", effect, ": ",
                                      failure.advice.empty() ? default_advice : failure.advice);
-  etcd::Outcome outcome = etcd::OutcomeOf(absl::Status(failure.code, ""));
+  rpc::Outcome outcome = rpc::OutcomeOf(absl::Status(failure.code, ""));
   if (failure.is_missing_quorum) {
-    outcome = {.reason = etcd::Reason::kNoLeader, .fault = etcd::Fault::kCluster};
+    outcome = {.reason = rpc::Reason::kNoLeader, .fault = rpc::Fault::kCluster};
     if (RequiresLeader(backend_.request_headers())) message = "etcdserver: no leader";
   }
-  outcome.execution = maybe_executed ? etcd::Execution::kUnknown : etcd::Execution::kNotExecuted;
+  outcome.execution = maybe_executed ? rpc::Execution::kUnknown : rpc::Execution::kNotExecuted;
   if (is_grpc_) {
     headers.Add("grpc-status", absl::StrCat(static_cast<int>(failure.code)));
     headers.Add("grpc-message", PercentEncode(message.substr(0, kMaxErrorMessageBytes)));
   }
-  headers.Add(etcd::kOutcomeKey, etcd::FormatOutcome(outcome));
+  headers.Add(rpc::kOutcomeKey, rpc::FormatOutcome(outcome));
   return message;
 }
 

@@ -75,7 +75,7 @@ void ClientState::PrepareRequest(const ProxyOptions& options, const etcd::Method
   const absl::string_view path = headers.Get(":path");
   if (absl::StartsWith(path, "/etcdserverpb.") || absl::StartsWith(path, "/v3") ||
       absl::StartsWith(path, "/synod.cluster.")) {
-    headers.SetOrAdd(etcd::kClientKey, id_header_,
+    headers.SetOrAdd(kClientKey, id_header_,
                      /*never_index=*/counter_.use_count() > kMaxIndexedClients);
   }
   if (!options.advertised_urls.empty() && method != nullptr &&

@@ -43,7 +43,7 @@ class ClientState {
  private:
   std::shared_ptr<const void> counter_;  // See Worker::client_counter.
   ClientId id_;
-  std::string id_header_;         // The value of etcd::kClientKey.
+  std::string id_header_;         // The value of kClientKey.
   std::string certificate_name_;  // Percent-encoded. Empty unless the certificate was verified.
   std::string cluster_uuid_;      // The cluster that `revision_` belongs to.
   int64_t revision_ = 0;

@@ -7,6 +7,7 @@
 #include "balancer/proxy/backend_call.h"
 #include "balancer/proxy/worker.h"
 #include "common/etcd/metadata.h"
+#include "common/grpc/grpc_headers.h"
 #include "common/grpc/message_reader.h"
 #include "synod/cluster/v1/cluster.pb.h"
 
@@ -50,8 +51,8 @@ HeaderList MakeBrokerRequestHeaders(const etcd::MethodInfo& method, const Header
   };
   headers.Add(":method", "POST");
   headers.Add(":path", method.path);
-  for (const char* name : {":scheme", ":authority", "host", etcd::kForwardedKey,
-                           etcd::kForwardedNameKey, etcd::kClientKey})
+  for (const char* name :
+       {":scheme", ":authority", "host", etcd::kForwardedKey, etcd::kForwardedNameKey, kClientKey})
     copy(name);
   headers.Add("content-type", "application/grpc");
   headers.Add("te", "trailers");

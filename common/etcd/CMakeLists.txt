@@ -1,7 +1,7 @@
-# Definitions shared by nodes and balancers: methods, metadata names, and outcomes of failed calls.
+# Definitions shared by nodes and balancers: methods, metadata names, and session writes.
 synod_library(etcd
-  SOURCES methods.cc outcome.cc session_write.cc
+  SOURCES methods.cc session_write.cc
   DEPS absl::span absl::status absl::strings
-  PRIVATE_DEPS absl::cord absl::flat_hash_map)
+  PRIVATE_DEPS absl::flat_hash_map)
 
 synod_library(etcd_http SOURCES http_responses.cc DEPS synod::http)

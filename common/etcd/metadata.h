@@ -1,4 +1,6 @@
-// The gRPC metadata keys used by clients, balancers and nodes. See docs/balancer-protocol.md.
+// The gRPC metadata keys used by clients, balancers and nodes. The keys that every gRPC server of
+// Synod uses are in common/grpc/grpc_headers.h and common/grpc/outcome.h. See
+// docs/balancer-protocol.md.
 #ifndef SYNOD_COMMON_ETCD_METADATA_H_
 #define SYNOD_COMMON_ETCD_METADATA_H_
 
@@ -14,8 +16,6 @@ inline constexpr char kClientApiVersionKey[] = "client-api-version";
 inline constexpr char kRequestIdKey[] = "synod-request-id";
 // The minimum revision that a member must have applied before it serves a read.
 inline constexpr char kMinRevisionKey[] = "synod-min-revision";
-// Set by a balancer so that the node can distinguish clients that share the balancer's connection.
-inline constexpr char kClientKey[] = "synod-client";
 // Set by a balancer so that the node does not treat the balancer's client certificate as the
 // caller's identity.
 inline constexpr char kForwardedKey[] = "synod-forwarded";
@@ -45,11 +45,9 @@ inline constexpr char kClusterKey[] = "synod-cluster";
 // Set on a Snapshot call to accept the member's local data if a linearizable read fails.
 inline constexpr char kAllowStaleKey[] = "synod-allow-stale";
 
-// Response metadata: the member that responded, that member's revision, and whether a failed call
-// may have taken effect (see outcome.h).
+// Response metadata: the member that responded, and that member's revision.
 inline constexpr char kMemberKey[] = "synod-member";
 inline constexpr char kRevisionKey[] = "synod-revision";
-inline constexpr char kOutcomeKey[] = "synod-outcome";
 
 }  // namespace synod::etcd
 

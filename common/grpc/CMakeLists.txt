@@ -5,8 +5,9 @@ synod_library(grpc_credentials
 
 # Parsing and formatting of gRPC header values.
 synod_library(grpc_text
-  SOURCES grpc_headers.cc
-  DEPS absl::status absl::strings absl::time)
+  SOURCES grpc_headers.cc outcome.cc
+  DEPS absl::status absl::strings absl::time
+  PRIVATE_DEPS absl::cord)
 
 # Error responses of the JSON gateway.
 synod_library(gateway_text
@@ -19,6 +20,8 @@ synod_library(grpc_service
   SOURCES
     client_call.cc decoded_size.cc gateway/json_call.cc gateway/json_gateway.cc gateway/json_codec.cc message_reader.cc
     server_call.cc service.cc slow_clients.cc
-  DEPS synod::etcd synod::http absl::flat_hash_map absl::function_ref absl::statusor protobuf::libprotobuf
-  PRIVATE_DEPS synod::gateway_text synod::grpc_text absl::cleanup ZLIB::ZLIB)
+  DEPS
+    synod::grpc_text synod::http absl::flat_hash_map absl::function_ref absl::statusor
+    protobuf::libprotobuf
+  PRIVATE_DEPS synod::gateway_text absl::cleanup ZLIB::ZLIB)
 synod_raise_inlining_limit(synod_grpc_service)

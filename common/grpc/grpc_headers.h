@@ -12,6 +12,9 @@
 
 namespace synod {
 
+// Set by a proxy so that the server can distinguish clients that share the proxy's connection.
+inline constexpr char kClientKey[] = "synod-client";
+
 // Parses a `grpc-timeout` value, which is one to eight digits followed by a unit (H, M, S, m, u, or
 // n). Returns nullopt if the value is malformed.
 std::optional<absl::Duration> ParseGrpcTimeout(absl::string_view text);

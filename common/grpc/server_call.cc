@@ -11,10 +11,9 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
-#include "common/etcd/metadata.h"
-#include "common/etcd/outcome.h"
 #include "common/grpc/decoded_size.h"
 #include "common/grpc/grpc_headers.h"
+#include "common/grpc/outcome.h"
 #include "common/grpc/slow_clients.h"
 
 namespace synod {
@@ -50,7 +49,7 @@ absl::Status DeadlineExceededStatus() {
 std::string EncodeDetails(const absl::Status& status, absl::string_view text) {
   google::protobuf::UnknownFieldSet fields;
   status.ForEachPayload([&](absl::string_view type_url, const absl::Cord& payload) {
-    if (type_url == etcd::kOutcomePayload) return;
+    if (type_url == rpc::kOutcomePayload) return;
     google::protobuf::UnknownFieldSet any;
     any.AddLengthDelimited(1, std::string(type_url));
     any.AddLengthDelimited(2, std::string(payload));
@@ -69,7 +68,7 @@ std::string EncodeDetails(const absl::Status& status, absl::string_view text) {
 void AddStatus(const absl::Status& status, HeaderList& trailers) {
   trailers.Add("grpc-status", absl::StrCat(status.raw_code()));
   if (status.ok()) return;
-  trailers.Add(etcd::kOutcomeKey, etcd::FormatOutcome(etcd::OutcomeOf(status)));
+  trailers.Add(rpc::kOutcomeKey, rpc::FormatOutcome(rpc::OutcomeOf(status)));
   const absl::string_view text = status.message().substr(0, kMaxStatusMessageBytes);
   if (!text.empty()) trailers.Add("grpc-message", PercentEncode(text));
   const std::string details = EncodeDetails(status, text);
@@ -81,7 +80,7 @@ void AddStatus(const absl::Status& status, HeaderList& trailers) {
 ClientId IdentifyClient(const HeaderList& headers, const ServerConnection* connection) {
   ClientId client{.principal = absl::HashOf(connection->host()),
                   .connection = absl::HashOf(connection)};
-  const absl::string_view proxied_client = headers.Get(etcd::kClientKey);
+  const absl::string_view proxied_client = headers.Get(kClientKey);
   if (!proxied_client.empty()) {
     client.proxied_host = absl::HashOf(proxied_client.substr(0, proxied_client.find('/')));
     client.proxied_connection = absl::HashOf(proxied_client);
@@ -126,8 +125,8 @@ void GrpcCall::Finish(const absl::Status& status, HeaderList trailers, std::stri
 }
 
 absl::Status GrpcCall::WithInferredOutcome(const absl::Status& status) const {
-  return etcd::WithExecution(
-      status, dispatched() ? etcd::Execution::kUnknown : etcd::Execution::kNotExecuted);
+  return rpc::WithExecution(status,
+                            dispatched() ? rpc::Execution::kUnknown : rpc::Execution::kNotExecuted);
 }
 
 void GrpcCall::SendHeaders(const HeaderList& metadata) {

@@ -86,7 +86,7 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   // Ends the call after all previously sent messages and the optional final `message`. `trailers`
   // holds method-specific metadata. The payloads of `status` are sent as error details. Each
   // payload must be a serialized message keyed by its type URL. For an error, the trailers also
-  // report whether the call was executed (see common/etcd/outcome.h).
+  // report whether the call was executed (see common/grpc/outcome.h).
   void Finish(const absl::Status& status, HeaderList trailers = {}, std::string message = {});
 
   // Returns the client that the call's resource usage is charged to.

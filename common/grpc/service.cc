@@ -3,9 +3,8 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "common/etcd/metadata.h"
-#include "common/etcd/outcome.h"
 #include "common/grpc/grpc_headers.h"
+#include "common/grpc/outcome.h"
 #include "common/http/server/endpoint_exchange.h"
 
 namespace synod {
@@ -28,9 +27,9 @@ class UnimplementedCall final : public GrpcCall {
 }  // namespace
 
 std::unique_ptr<Exchange> RejectRequest(ServerConnection* connection, HttpResponse response) {
-  response.headers.emplace(etcd::kOutcomeKey,
-                           etcd::FormatOutcome({etcd::Execution::kNotExecuted,
-                                                etcd::Reason::kRejected, etcd::Fault::kClient}));
+  response.headers.emplace(rpc::kOutcomeKey,
+                           rpc::FormatOutcome({rpc::Execution::kNotExecuted, rpc::Reason::kRejected,
+                                               rpc::Fault::kClient}));
   return std::make_unique<EndpointExchange>(connection, std::move(response));
 }
 

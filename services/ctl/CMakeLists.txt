@@ -51,7 +51,7 @@ synod_library(ctl
     synod::base synod::tls absl::status absl::statusor absl::strings absl::time synod::stubs
   PRIVATE_DEPS
     synod::backup synod::etcd synod::grpc_credentials synod::http synod::migration synod::recovery
-    synod::storage synod::url absl::str_format CLI11::CLI11 nlohmann_json::nlohmann_json)
+    synod::grpc_text synod::storage synod::url absl::str_format CLI11::CLI11 nlohmann_json::nlohmann_json)
 # Most files in commands/ include CLI11, which is header-only and slow to compile, so this library
 # always uses a unity build. Compiler optimization is off, because the program mostly waits for the
 # network.

@@ -6,7 +6,7 @@
 #include <utility>
 
 #include "absl/strings/str_split.h"
-#include "common/etcd/outcome.h"
+#include "common/grpc/outcome.h"
 
 namespace synod::node {
 namespace {
@@ -116,7 +116,7 @@ void CallMetrics::OnCallFinished(api::Method method, const absl::Status& status,
   if (status.ok()) return;
   // Balancers send less traffic to a node that reports errors, so do not count errors that are the
   // client's fault.
-  if (etcd::OutcomeOf(status).fault != etcd::Fault::kClient) {
+  if (rpc::OutcomeOf(status).fault != rpc::Fault::kClient) {
     errors_total_.fetch_add(1, std::memory_order_relaxed);
     if (etcd::GetMethodInfo(method).kind == etcd::MethodKind::kWrite) {
       write_errors_total_.fetch_add(1, std::memory_order_relaxed);

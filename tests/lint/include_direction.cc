@@ -18,7 +18,7 @@ const std::vector<Rule>& Rules() {
   static const auto& rules = *new std::vector<Rule>{
       {"common", {}},
       {"common/diagnosis", {"common/base", "common/tls", "protos"}},
-      {"common/etcd", {"common/base"}},
+      {"common/etcd", {"common/base", "common/http/server/endpoints.h"}},
       {"common/net", {"common/base", "common/tls"}},
       {"services/paxos", {"common"}},
       {"services/kv", {"common", "services/storage/engine/engine.h"}},
@@ -85,6 +85,7 @@ struct RestrictedLibrary {
 
 const std::vector<RestrictedLibrary>& RestrictedLibraries() {
   static const auto& libraries = *new std::vector<RestrictedLibrary>{
+      {"common/etcd/", {"common/etcd", "services", "balancer"}},
       {"grpc/", {"common/grpc", "services/api", "services/ctl", "balancer/control"}},
       {"grpcpp/", {"common/grpc", "services/ctl", "balancer/control", "balancer/admin"}},
       {"google/protobuf/",

@@ -43,6 +43,7 @@ TEST(IncludeDirectionTest, CatchesEachForbiddenInclude) {
       {"common/a.cc", "\"services/paxos/ballot.h\"", "may include only common"},
       {"services/paxos/a.cc", "\"services/kv/model/types.h\"", "may include only services/paxos"},
       {"services/paxos/a.cc", "\"synod/paxos/v1/peer.pb.h\"", "may include only"},
+      {"common/http/a.cc", "\"common/etcd/metadata.h\"", "common/etcd/ is restricted"},
       {"services/paxos/a.cc", "<thread>", "deterministic"},
       {"services/kv/a.cc", "\"services/storage/env.h\"", "services/storage/engine/engine.h"},
       {"services/kv/a.cc", "<chrono>", "deterministic"},

@@ -7,12 +7,11 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
-#include "common/etcd/metadata.h"
-#include "common/etcd/outcome.h"
 #include "common/grpc/decoded_size.h"
 #include "common/grpc/gateway/gateway_errors.h"
 #include "common/grpc/grpc_headers.h"
 #include "common/grpc/message_reader.h"
+#include "common/grpc/outcome.h"
 #include "common/grpc/slow_clients.h"
 
 namespace synod {
@@ -36,7 +35,7 @@ HeaderList MakeInnerCallHeaders(absl::string_view method, const HeaderList& head
     if (name == "grpc-encoding") continue;  // The inner call never gets compressed messages.
     // Only a proxy may set the client identity header (kClientKey), so drop any such header that
     // the client passes as metadata.
-    if (absl::ConsumePrefix(&name, kMetadataPrefix) && name == etcd::kClientKey) continue;
+    if (absl::ConsumePrefix(&name, kMetadataPrefix) && name == kClientKey) continue;
     result.Add(name, name == ":path" ? method : headers.value(i));
   }
   return result;
@@ -254,13 +253,12 @@ void JsonCall::Finish(absl::Status status, HeaderList trailers) {
     response_memory_.Resize(response_json_.size());
   }
   if (!status.ok() && trailers.empty()) {  // The error came from the gateway itself.
-    etcd::Outcome outcome = etcd::OutcomeOf(status);
-    outcome.fault = etcd::Fault::kClient;  // The conversion would fail on any node.
+    rpc::Outcome outcome = rpc::OutcomeOf(status);
+    outcome.fault = rpc::Fault::kClient;  // The conversion would fail on any node.
     const bool may_have_executed =
         half_close_delivered_ || (message_delivered_ && method_.client_streaming());
-    outcome.execution =
-        may_have_executed ? etcd::Execution::kUnknown : etcd::Execution::kNotExecuted;
-    trailers.Add(etcd::kOutcomeKey, etcd::FormatOutcome(outcome));
+    outcome.execution = may_have_executed ? rpc::Execution::kUnknown : rpc::Execution::kNotExecuted;
+    trailers.Add(rpc::kOutcomeKey, rpc::FormatOutcome(outcome));
   }
   // On failure, copy the trailers into the response headers. A proxy then sees the failure before
   // it has forwarded anything to the client, and can retry on another server.

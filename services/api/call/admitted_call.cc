@@ -7,7 +7,7 @@
 #include "absl/hash/hash.h"
 #include "absl/strings/numbers.h"
 #include "common/etcd/metadata.h"
-#include "common/etcd/outcome.h"
+#include "common/grpc/outcome.h"
 #include "services/api/call/call_audit.h"
 #include "services/api/core/error_table.h"
 
@@ -101,8 +101,8 @@ void AdmittedCall::TryAdmit(std::optional<group::Failure> read_result) {
   if (*read_result != group::Failure::kTimeoutNotApplied) return Reject(ToStatus(*read_result));
   // Report the timeout as an expired client deadline, not as a fault of this node. Otherwise, a
   // caller without valid credentials could make this member appear unhealthy.
-  Reject(etcd::WithOutcome(ToStatus(*read_result), etcd::Reason::kDeadline,
-                           etcd::Execution::kNotExecuted));
+  Reject(rpc::WithOutcome(ToStatus(*read_result), rpc::Reason::kDeadline,
+                          rpc::Execution::kNotExecuted));
 }
 
 bool AdmittedCall::IsBehindClient(const kv::ReadView& view) const {

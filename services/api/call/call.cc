@@ -6,7 +6,7 @@
 #include "common/base/status_macros.h"
 #include "common/base/utf8.h"
 #include "common/etcd/metadata.h"
-#include "common/etcd/outcome.h"
+#include "common/grpc/outcome.h"
 #include "common/grpc/slow_clients.h"
 #include "services/api/call/call_audit.h"
 #include "services/api/core/error_table.h"
@@ -140,7 +140,7 @@ void Call::SendResponse(const absl::Status& status, std::string message, HeaderL
   // A call may fail after one of its writes has been applied. In that case, the error must not
   // claim that the call had no effect.
   const bool partly_executed = writer_.has_written() && !status.ok();
-  Finish(partly_executed ? etcd::WithExecution(status, etcd::Execution::kUnknown) : status,
+  Finish(partly_executed ? rpc::WithExecution(status, rpc::Execution::kUnknown) : status,
          std::move(trailers), std::move(message));
 }
 

@@ -7,8 +7,8 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/strip.h"
-#include "common/etcd/metadata.h"
-#include "common/etcd/outcome.h"
+#include "common/grpc/grpc_headers.h"
+#include "common/grpc/outcome.h"
 #include "common/net/url.h"
 #include "etcd/auth.pb.h"
 #include "etcd/cluster.pb.h"
@@ -120,7 +120,7 @@ std::string AuthenticatedUser(const AdmittedCall& call, AuditOutcome outcome,
 // Returns the client's IP address according to a balancer, or an empty string. Balancers of earlier
 // releases send a hash instead of the address.
 std::string ForwardedAddress(const AdmittedCall& call) {
-  const absl::string_view client = call.Metadata(etcd::kClientKey);
+  const absl::string_view client = call.Metadata(kClientKey);
   const std::string host(client.substr(0, client.find('/')));
   const std::string ipv6(absl::StripSuffix(absl::StripPrefix(host, "["), "]"));
   in6_addr address;
@@ -136,7 +136,7 @@ AuditOutcome CallAuditOutcome(const absl::Status& status, bool started) {
   if (status == ToStatus(errors::kAuthFailed) || status == ToStatus(kv::Error::kUserEmpty)) {
     return AuditOutcome::kDenied;
   }
-  if (started && !status.ok() && etcd::OutcomeOf(status).execution == etcd::Execution::kUnknown) {
+  if (started && !status.ok() && rpc::OutcomeOf(status).execution == rpc::Execution::kUnknown) {
     return AuditOutcome::kUnknown;
   }
   return AuditOutcomeOf(status);

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "common/etcd/outcome.h"
+#include "common/grpc/outcome.h"
 #include "services/api/core/error_table.h"
 
 namespace synod::api {
@@ -40,13 +40,13 @@ absl::Status CallDeadline::FailureToStatus(group::Failure failure) const {
       failure == group::Failure::kTimeout && environment_.backend->Status().quorum_contact_age >
                                                  environment_.options.quorum_contact_timeout;
   if (is_isolated) {
-    return etcd::WithOutcome(ToStatus(errors::kTimeoutDueToConnectionLost), etcd::Reason::kIsolated,
-                             etcd::Execution::kUnknown);
+    return rpc::WithOutcome(ToStatus(errors::kTimeoutDueToConnectionLost), rpc::Reason::kIsolated,
+                            rpc::Execution::kUnknown);
   }
   const bool timed_out =
       failure == group::Failure::kTimeout || failure == group::Failure::kTimeoutNotApplied;
   if (timed_out && client_deadline_ - start_time_ < kMinReasonableClientTimeout) {
-    return etcd::WithOutcome(ToStatus(failure), etcd::Reason::kDeadline, etcd::Execution::kUnknown);
+    return rpc::WithOutcome(ToStatus(failure), rpc::Reason::kDeadline, rpc::Execution::kUnknown);
   }
   return ToStatus(failure);
 }

@@ -6,7 +6,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "common/etcd/metadata.h"
-#include "common/etcd/outcome.h"
+#include "common/grpc/outcome.h"
 #include "services/api/core/error_table.h"
 
 namespace synod::api {
@@ -68,7 +68,7 @@ void ScheduledRead::RunWithLatestView() {
         absl::StrCat("synod: synod-min-revision ", min_revision_,
                      " is ahead of this member's revision ", view->revision()));
     return owner_.Fail(
-        etcd::WithOutcome(revision_error, etcd::Reason::kRejected, etcd::Execution::kNotExecuted));
+        rpc::WithOutcome(revision_error, rpc::Reason::kRejected, rpc::Execution::kNotExecuted));
   }
   if (!CheckAccess(*view)) return;
   if (next_step_ == NextStep::kRead) return owner_.Read(*view);

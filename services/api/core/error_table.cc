@@ -4,22 +4,22 @@
 
 #include "absl/strings/cord.h"
 #include "absl/strings/str_cat.h"
-#include "common/etcd/outcome.h"
+#include "common/grpc/outcome.h"
 
 namespace synod::api {
 namespace {
 
 using enum absl::StatusCode;
-using etcd::Reason;
+using rpc::Reason;
 
-// These two functions attach an outcome (see etcd::WithOutcome()) to an error. The outcome says why
+// These two functions attach an outcome (see rpc::WithOutcome()) to an error. The outcome says why
 // the request failed and whether it may have been executed. An explicit outcome is needed where the
 // status code alone would be misleading.
 absl::Status NotExecuted(Reason reason, absl::Status status) {
-  return etcd::WithOutcome(std::move(status), reason, etcd::Execution::kNotExecuted);
+  return rpc::WithOutcome(std::move(status), reason, rpc::Execution::kNotExecuted);
 }
 absl::Status MaybeExecuted(Reason reason, absl::Status status) {
-  return etcd::WithOutcome(std::move(status), reason, etcd::Execution::kUnknown);
+  return rpc::WithOutcome(std::move(status), reason, rpc::Execution::kUnknown);
 }
 
 // Converts auth errors. Any other error is reported as corruption.
@@ -140,10 +140,10 @@ absl::Status ToStatus(kv::Error error) {
 
 absl::Status SessionWriteError(kv::Error error) {
   absl::Status status = ToStatus(error);
-  etcd::Outcome outcome = etcd::OutcomeOf(status);
+  rpc::Outcome outcome = rpc::OutcomeOf(status);
   outcome.is_stored = error != kv::Error::kSessionNotFound &&
                       error != kv::Error::kRequestIdTooOld && error != kv::Error::kRequestIdInUse;
-  status.SetPayload(etcd::kOutcomePayload, absl::Cord(etcd::FormatOutcome(outcome)));
+  status.SetPayload(rpc::kOutcomePayload, absl::Cord(rpc::FormatOutcome(outcome)));
   return status;
 }
 

@@ -15,8 +15,8 @@
 #include "common/base/utf8.h"
 #include "common/etcd/etcd_version.h"
 #include "common/etcd/metadata.h"
-#include "common/etcd/outcome.h"
 #include "common/grpc/message_reader.h"
+#include "common/grpc/outcome.h"
 #include "etcd/maintenance.pb.h"
 #include "services/api/call/call.h"
 #include "services/api/call/call_audit.h"
@@ -265,10 +265,10 @@ absl::Status BackupReadError(group::Failure failure) {
   if (!IsQuorumUnavailable(failure)) return ToStatus(failure);
   // etcdctl would retry UNAVAILABLE indefinitely. The outcome lets a balancer try another member,
   // which may still be in contact with a quorum.
-  return etcd::WithOutcome(absl::FailedPreconditionError(
-                               "synod: no quorum, so a backup might lack acknowledged writes (use "
-                               "`synodctl snapshot save --force` to accept that)"),
-                           etcd::Reason::kIsolated, etcd::Execution::kNotExecuted);
+  return rpc::WithOutcome(absl::FailedPreconditionError(
+                              "synod: no quorum, so a backup might lack acknowledged writes (use "
+                              "`synodctl snapshot save --force` to accept that)"),
+                          rpc::Reason::kIsolated, rpc::Execution::kNotExecuted);
 }
 
 // Implements the Maintenance/Snapshot RPC, which streams an online backup.
@@ -387,7 +387,7 @@ class SnapshotCall final : public AdmittedCall {
   void Fail(const absl::Status& status) {
     absl::Status error(status.code(), absl::StrCat("synod: backup failed: ", status.message()));
     if (absl::IsResourceExhausted(error)) {  // Another member may have enough disk space.
-      error = etcd::WithOutcome(error, etcd::Reason::kUnavailable, etcd::Execution::kNotExecuted);
+      error = rpc::WithOutcome(error, rpc::Reason::kUnavailable, rpc::Execution::kNotExecuted);
     }
     End(error);
   }

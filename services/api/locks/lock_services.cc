@@ -15,8 +15,8 @@
 #include "common/base/check.h"
 #include "common/base/random.h"
 #include "common/etcd/metadata.h"
-#include "common/etcd/outcome.h"
 #include "common/etcd/queue_entry.h"
+#include "common/grpc/outcome.h"
 #include "etcd/election.pb.h"
 #include "etcd/lock.pb.h"
 #include "etcd/mvcc.pb.h"
@@ -95,9 +95,9 @@ void WaitingCall::Fail(const absl::Status& status) {  // Like etcd, maps most er
     default:
       break;
   }
-  const etcd::Outcome outcome = etcd::OutcomeOf(status);
+  const rpc::Outcome outcome = rpc::OutcomeOf(status);
   Call::Fail(
-      etcd::WithOutcome(absl::UnknownError(status.message()), outcome.reason, outcome.execution));
+      rpc::WithOutcome(absl::UnknownError(status.message()), outcome.reason, outcome.execution));
 }
 
 void WaitingCall::OnAbandon() {
@@ -312,7 +312,7 @@ void CandidateCall::Fail(const absl::Status& status) {
     failure_ = status;
     const bool may_be_retried =
         session_ && (cancelled() ? !cancelled_explicitly()
-                                 : etcd::OutcomeOf(status).fault != etcd::Fault::kClient);
+                                 : rpc::OutcomeOf(status).fault != rpc::Fault::kClient);
     if (!may_be_retried) return Withdraw();
     return PostToLoop([this] {
       AbortWithStatus(*failure_);
@@ -320,7 +320,7 @@ void CandidateCall::Fail(const absl::Status& status) {
     });
   }
   // The withdrawal failed. Retry only if the client is no longer waiting for a response.
-  const bool is_server_stopping = etcd::OutcomeOf(status).reason == etcd::Reason::kStopping;
+  const bool is_server_stopping = rpc::OutcomeOf(status).reason == rpc::Reason::kStopping;
   if (is_server_stopping || !cancelled() || ++withdraw_attempts_ >= kMaxWithdrawAttempts) {
     return WaitingCall::Fail(*failure_);
   }

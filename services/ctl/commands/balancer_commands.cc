@@ -11,7 +11,7 @@
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
-#include "common/etcd/metadata.h"
+#include "common/grpc/outcome.h"
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/output/diagnosis.h"
@@ -88,7 +88,7 @@ absl::StatusOr<State> CallBalancer(const Session& session, const AdminEndpoint& 
   if (status.ok()) return state;
   // During an outage, a client port rejects the call as unavailable, with an outcome trailer.
   if (absl::IsUnimplemented(status) ||
-      context->GetServerTrailingMetadata().contains(etcd::kOutcomeKey)) {
+      context->GetServerTrailingMetadata().contains(rpc::kOutcomeKey)) {
     return absl::UnimplementedError(
         absl::StrCat(admin.endpoint, " is not a balancer's gRPC admin port", kRemedy));
   }

@@ -19,7 +19,7 @@
 #include "common/base/sha256.h"
 #include "common/base/status_macros.h"
 #include "common/etcd/metadata.h"
-#include "common/etcd/outcome.h"
+#include "common/grpc/outcome.h"
 #include "common/net/initial_cluster.h"
 #include "common/process/private_files.h"
 #include "etcd/maintenance.grpc.pb.h"
@@ -82,9 +82,9 @@ absl::StatusOr<Channel> ConnectToFollower(const Session& session) {
 // Converts the error of a Snapshot call. The code is Unavailable if the member has no quorum.
 absl::Status ToSnapshotError(const grpc::Status& status, const grpc::ClientContext& context) {
   const auto& trailers = context.GetServerTrailingMetadata();
-  if (const auto trailer = trailers.find(etcd::kOutcomeKey); trailer != trailers.end()) {
-    const auto outcome = etcd::ParseOutcome({trailer->second.data(), trailer->second.size()});
-    if (outcome && outcome->reason == etcd::Reason::kIsolated) {
+  if (const auto trailer = trailers.find(rpc::kOutcomeKey); trailer != trailers.end()) {
+    const auto outcome = rpc::ParseOutcome({trailer->second.data(), trailer->second.size()});
+    if (outcome && outcome->reason == rpc::Reason::kIsolated) {
       return absl::UnavailableError(status.error_message());
     }
   }

@@ -9,8 +9,8 @@
 #include "balancer/failover/call_result.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/methods.h"
-#include "common/etcd/outcome.h"
 #include "common/grpc/grpc_headers.h"
+#include "common/grpc/outcome.h"
 #include "services/api/core/error_table.h"
 #include "tests/sim/clients/balancer.h"
 #include "tests/sim/world/format.h"
@@ -32,8 +32,8 @@ absl::Status StatusOfReply(const Reply& reply, bool is_in_session) {
   const group::Failure failure = std::visit([](const auto& r) { return r.failure; }, reply);
   if (failure != group::Failure::kNone) return api::ToStatus(failure);
   if (OutcomeOf(reply) == Outcome::kRejected) {
-    return etcd::WithOutcome(absl::UnavailableError("the node is behind"), etcd::Reason::kLagging,
-                             etcd::Execution::kNotExecuted);
+    return rpc::WithOutcome(absl::UnavailableError("the node is behind"), rpc::Reason::kLagging,
+                            rpc::Execution::kNotExecuted);
   }
   if (const auto* read = std::get_if<ReadReply>(&reply)) return api::ToStatus(read->error);
   const kv::Error error = std::get<WriteReply>(reply).result.error;
@@ -149,7 +149,7 @@ class Balancer::Call final : private balancer::CallStateMachine::Owner,
   void OnResponseHeaders(HeaderList&& headers, bool) override {
     if (OutcomeOf(reply_) == Outcome::kOk) return Finish(std::move(reply_));
     FinishWithError(balancer::FindStatusCode(headers) == absl::StatusCode::kUnavailable &&
-                    balancer::FindOutcome(headers)->execution == etcd::Execution::kUnknown);
+                    balancer::FindOutcome(headers)->execution == rpc::Execution::kUnknown);
   }
 
   void OnBackendDone(const balancer::CallFailure*) override {
@@ -219,12 +219,12 @@ class Balancer::Call final : private balancer::CallStateMachine::Owner,
     HeaderList headers;
     headers.Add("grpc-status", absl::StrCat(status.raw_code()));
     if (!status.ok()) {
-      etcd::Outcome outcome = etcd::OutcomeOf(status);
+      rpc::Outcome outcome = rpc::OutcomeOf(status);
       if (outcome.is_stored && retry_state().maybe_executed())
         Hit(CoveragePoint::kStoredErrorReturned);
       if (absl::IsUnauthenticated(status) && host_.IsInjected(Bug::kForwardRejectedRetry))
         outcome.is_stored = true;
-      headers.Add(etcd::kOutcomeKey, etcd::FormatOutcome(outcome));
+      headers.Add(rpc::kOutcomeKey, rpc::FormatOutcome(outcome));
     } else if (is_routed_to_stale_leader_) {
       Hit(CoveragePoint::kWriteForwardedByStaleLeader);
     }

@@ -12,7 +12,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_replace.h"
-#include "common/etcd/metadata.h"
+#include "common/grpc/outcome.h"
 #include "etcd/maintenance.pb.h"
 #include "etcd/watch.pb.h"
 #include "grpc/health/v1/health.pb.h"
@@ -264,7 +264,7 @@ TEST_F(MethodAccessTest, StartingMemberServesOnlyHealthAndStatus) {
   });
   const int32_t put_stream = client.Start(kPut, EncodeRequest({kPut, Effect::kChange, kKeyJson}));
   client.AwaitStatus(put_stream);
-  EXPECT_THAT(client.Metadata(put_stream, etcd::kOutcomeKey), StartsWith("not-executed"));
+  EXPECT_THAT(client.Metadata(put_stream, rpc::kOutcomeKey), StartsWith("not-executed"));
 }
 
 TEST_F(MethodAccessTest, StartingMemberReportsNotServingAndMinimalStatus) {

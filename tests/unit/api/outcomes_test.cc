@@ -1,6 +1,6 @@
 // Checks the synod-outcome metadata, which tells the client whether a failed call may have been
 // executed. Every failed call must carry this metadata, both over gRPC and through the JSON
-// gateway. See common/etcd/outcome.h for the format.
+// gateway. See common/grpc/outcome.h for the format.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

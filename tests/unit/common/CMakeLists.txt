@@ -13,12 +13,12 @@ synod_test(common_test
 synod_test(diagnosis_test SOURCES diagnosis/diagnose_test.cc DEPS synod::diagnosis)
 synod_test(etcd_test SOURCES etcd/etcd_test.cc DEPS synod::etcd)
 synod_test(grpc_service_test
-  SOURCES grpc/grpc_service_test.cc grpc/slow_clients_test.cc
+  SOURCES grpc/grpc_service_test.cc grpc/outcome_test.cc grpc/slow_clients_test.cc
   DEPS synod::grpc_service synod::test_http2 ZLIB::ZLIB)
 synod_test(json_gateway_test
   SOURCES
     grpc/decoded_size_test.cc grpc/gateway/json_gateway_test.cc grpc/gateway/json_messages_test.cc
-  DEPS synod::gateway_text synod::grpc_service synod::protos synod::test_http2)
+  DEPS synod::etcd synod::gateway_text synod::grpc_service synod::protos synod::test_http2)
 synod_test(endpoints_test
   SOURCES http/server/endpoints_test.cc
   DEPS synod::metrics synod::test_http2 synod::test_support)

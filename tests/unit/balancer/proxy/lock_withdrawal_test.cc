@@ -11,6 +11,7 @@
 
 #include "absl/strings/escaping.h"
 #include "balancer/proxy/queued_key.h"
+#include "common/etcd/metadata.h"
 #include "common/etcd/queue_entry.h"
 #include "common/grpc/message_reader.h"
 #include "synod/cluster/v1/cluster.pb.h"

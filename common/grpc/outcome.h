@@ -1,13 +1,13 @@
 // Structured outcome of a failed call: whether it was executed, why it failed, and which party is
 // at fault. Synod uses the outcome to decide how to handle a failure. Synod never parses error
-// messages, which are meant for users and etcd clients.
+// messages, which are meant for users.
 //
 // Within a process, an outcome is an absl::Status payload. On the wire, it is gRPC metadata:
 //   synod-outcome: not-executed;reason=no-leader;fault=cluster
 //
 // Thread safety: pure functions.
-#ifndef SYNOD_COMMON_ETCD_OUTCOME_H_
-#define SYNOD_COMMON_ETCD_OUTCOME_H_
+#ifndef SYNOD_COMMON_GRPC_OUTCOME_H_
+#define SYNOD_COMMON_GRPC_OUTCOME_H_
 
 #include <cstdint>
 #include <optional>
@@ -16,7 +16,7 @@
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 
-namespace synod::etcd {
+namespace synod::rpc {
 
 enum class Execution : uint8_t {
   kNotExecuted,  // The call had no effect and never will.
@@ -61,6 +61,8 @@ struct Outcome {
   bool operator==(const Outcome&) const = default;
 };
 
+inline constexpr char kOutcomeKey[] = "synod-outcome";  // The metadata key.
+
 // The type URL under which an outcome is attached to a status. The payload is plain text rather
 // than a protobuf message, so it is never sent as a gRPC error detail.
 inline constexpr char kOutcomePayload[] = "synod/outcome";
@@ -84,6 +86,6 @@ Outcome OutcomeOf(const absl::Status& status);
 std::string FormatOutcome(const Outcome& outcome);
 std::optional<Outcome> ParseOutcome(absl::string_view text);
 
-}  // namespace synod::etcd
+}  // namespace synod::rpc
 
-#endif  // SYNOD_COMMON_ETCD_OUTCOME_H_
+#endif  // SYNOD_COMMON_GRPC_OUTCOME_H_

@@ -1,4 +1,4 @@
-#include "common/etcd/outcome.h"
+#include "common/grpc/outcome.h"
 
 #include <cstddef>
 #include <iterator>
@@ -9,7 +9,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 
-namespace synod::etcd {
+namespace synod::rpc {
 namespace {
 
 // Wire names, in enum order. Reasons are grouped by fault (client, node, cluster), and
@@ -109,4 +109,4 @@ std::optional<Outcome> ParseOutcome(absl::string_view text) {
   return Outcome{*execution, reason.value_or(Reason::kOther), *fault, is_stored};
 }
 
-}  // namespace synod::etcd
+}  // namespace synod::rpc
