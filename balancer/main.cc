@@ -102,12 +102,12 @@ class Balancer {
   // arrives.
   void Run() {
     NotifyServiceManager(ServiceState::kReady, "serving", log_);
-    absl::Duration certificate_poll_time = clock_.Monotonic();
+    MonotonicTime certificate_poll_time = clock_.Monotonic();
     while (true) {
       const StopSignals::Request request = signals_->Wait(TrafficHistory::kUpdateInterval);
       if (request == StopSignals::Request::kStop) return;
       if (request == StopSignals::Request::kReload) Reload();
-      const absl::Duration now = clock_.Monotonic();
+      const MonotonicTime now = clock_.Monotonic();
       if (request == StopSignals::Request::kReload ||
           now - certificate_poll_time >= CertificateMonitor::kPollInterval) {
         certificate_poll_time = now;

@@ -19,7 +19,7 @@ using prometheus::ClientMetric;
 using prometheus::MetricFamily;
 using prometheus::MetricType;
 
-double LatencySeconds(const Backend& backend, MethodClass method_class, absl::Duration now) {
+double LatencySeconds(const Backend& backend, MethodClass method_class, MonotonicTime now) {
   return absl::ToDoubleSeconds(
       backend.stats->ForClass(method_class).latency.Estimate(now).value_or(absl::ZeroDuration()));
 }
@@ -78,7 +78,7 @@ void AddCompletedCalls(const View& view, const ProxyCounters& counters,
 }  // namespace
 
 std::vector<MetricFamily> CollectMetrics(const View& view, const cluster::v1::Diagnosis& diagnosis,
-                                         const ProxyCounters& counters, absl::Duration now) {
+                                         const ProxyCounters& counters, MonotonicTime now) {
   std::vector<MetricFamily> families = {BuildInfoMetric("synod_balancer_build_info")};
   const auto add_per_backend_metric = [&](std::string name, std::string help, MetricType type,
                                           auto value) {

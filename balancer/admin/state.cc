@@ -199,12 +199,12 @@ std::string StateJson(const StateSource& source) {
 
 std::string HistoryJson(const StateSource& source, const Clock& clock) {
   const absl::Time now = clock.Wall();
-  const absl::Time monotonic_origin = now - clock.Monotonic();
+  const MonotonicTime monotonic_now = clock.Monotonic();
   const bool generic = source.view()->generic;
   nlohmann::json samples = nlohmann::json::array();
   for (const TrafficSample& sample : source.traffic->samples()) {
     nlohmann::json& json = samples.emplace_back(TrafficJson(sample.total, generic));
-    json["time_ms"] = absl::ToUnixMillis(monotonic_origin + sample.end_time);
+    json["time_ms"] = absl::ToUnixMillis(now - (monotonic_now - sample.end_time));
     json["calls_by_backend"] = json["errors_by_code"] = nlohmann::json::object();
     for (const auto& [name, traffic] : sample.by_backend)
       json["calls_by_backend"][name] = RoundRate(traffic.calls_per_second);

@@ -9,11 +9,11 @@
 #include <string>
 #include <vector>
 
-#include "absl/time/time.h"
 #include "balancer/admin/traffic_history.h"
 #include "balancer/control/timeline.h"
 #include "balancer/proxy/proxy.h"
 #include "balancer/view/view.h"
+#include "common/base/monotonic_time.h"
 #include "synod/balancer/v1/admin.pb.h"
 
 namespace synod::balancer {
@@ -47,7 +47,7 @@ std::string HistoryJson(const StateSource& source, const Clock& clock);
 std::vector<prometheus::MetricFamily> CollectMetrics(const View& view,
                                                      const cluster::v1::Diagnosis& diagnosis,
                                                      const ProxyCounters& counters,
-                                                     absl::Duration now);
+                                                     MonotonicTime now);
 
 }  // namespace synod::balancer
 

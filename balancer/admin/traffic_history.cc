@@ -81,7 +81,7 @@ Traffic TrafficSample::Of(const std::string& backend) const {
 }
 
 void TrafficHistory::Update(const View& view, CallCountsByMethod unrouted_calls,
-                            absl::Duration now) {
+                            MonotonicTime now) {
   const absl::MutexLock lock(&mutex_);
   if (now - update_time_ < kUpdateInterval / 2) return;  // Bounds the number of increments.
   Increment& increment = increments_.emplace_back(Increment{std::exchange(update_time_, now), now});
@@ -141,7 +141,7 @@ std::vector<cluster::v1::Condition> TrafficHistory::Conditions() const {
   return conditions;
 }
 
-TrafficSample TrafficHistory::SummarizeSince(absl::Duration time) const {
+TrafficSample TrafficHistory::SummarizeSince(MonotonicTime time) const {
   absl::Duration period;
   bool has_backend_failures = false;
   CallCountsByMethod total;

@@ -19,6 +19,7 @@
 #include "absl/time/time.h"
 #include "balancer/view/completed_calls.h"
 #include "balancer/view/view.h"
+#include "common/base/monotonic_time.h"
 #include "synod/cluster/v1/cluster.pb.h"
 
 namespace synod::balancer {
@@ -42,7 +43,7 @@ struct TrafficSample {
   // Returns the traffic of the backend with this name.
   Traffic Of(const std::string& backend) const;
 
-  absl::Duration end_time;  // Monotonic.
+  MonotonicTime end_time;
   Traffic total;
   std::map<std::string, Traffic> by_backend;  // Omits idle backends. May include kNoBackendLabel.
   // The highest fractions of any one method's calls that had a server error, or were slow. The
@@ -58,12 +59,12 @@ class TrafficHistory {
   static constexpr absl::Duration kRecentPeriod = absl::Seconds(10);
   static constexpr absl::Duration kRetention = absl::Minutes(15);
 
-  // `now` is monotonic time. If `slow_threshold` is zero, no call counts as slow.
-  explicit TrafficHistory(absl::Duration now, absl::Duration slow_threshold = {})
+  // If `slow_threshold` is zero, no call counts as slow.
+  explicit TrafficHistory(MonotonicTime now, absl::Duration slow_threshold = {})
       : slow_threshold_(slow_threshold), update_time_(now), sample_time_(now) {}
 
   // Reads the counters. Must be called about every kUpdateInterval.
-  void Update(const View& view, CallCountsByMethod unrouted_calls, absl::Duration now);
+  void Update(const View& view, CallCountsByMethod unrouted_calls, MonotonicTime now);
 
   // Returns the traffic of the last kRecentPeriod.
   TrafficSample Recent() const;
@@ -79,20 +80,20 @@ class TrafficHistory {
  private:
   // The calls that completed between two updates.
   struct Increment {
-    absl::Duration start_time;
-    absl::Duration end_time;
+    MonotonicTime start_time;
+    MonotonicTime end_time;
     std::map<std::string, CallCountsByMethod> by_backend = {};
     bool has_backend_failures = false;  // See BackendStats::failures_total.
   };
 
   // Combines the increments that ended after `time`.
-  TrafficSample SummarizeSince(absl::Duration time) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  TrafficSample SummarizeSince(MonotonicTime time) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const absl::Duration slow_threshold_;
   mutable absl::Mutex mutex_;
   uint64_t backend_failures_ ABSL_GUARDED_BY(mutex_) = 0;  // As of the last update.
-  absl::Duration update_time_ ABSL_GUARDED_BY(mutex_);
-  absl::Duration sample_time_ ABSL_GUARDED_BY(mutex_);
+  MonotonicTime update_time_ ABSL_GUARDED_BY(mutex_);
+  MonotonicTime sample_time_ ABSL_GUARDED_BY(mutex_);
   // The counters as of the last update. The key is not the name, because a backend that is removed
   // and added again has new counters. The unrouted calls have a null key.
   std::map<std::shared_ptr<BackendStats>, CallCountsByMethod> totals_ ABSL_GUARDED_BY(mutex_);

@@ -16,6 +16,7 @@
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "balancer/control/from_proto.h"
+#include "common/base/monotonic_time.h"
 #include "common/etcd/metadata.h"
 #include "common/net/socket.h"
 #include "etcd/auth.grpc.pb.h"
@@ -133,7 +134,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
   }
 
   void Tick() override {
-    const absl::Duration now = clock_->Monotonic();
+    const MonotonicTime now = clock_->Monotonic();
     if (received_since_tick_.exchange(false)) last_receive_time_ = now;
     if (now - last_receive_time_ > options_.idle_timeout) {
       Reconnect();
@@ -158,8 +159,8 @@ class GrpcBackendMonitor final : public BackendMonitor {
   // Returns true if it is time to start a new RPC: `call` is null or has ended, and
   // `next_start_time` has passed. If so, also sets `next_start_time` to `now` + `interval`.
   template <class Call>
-  static bool ScheduleIfDue(const std::unique_ptr<Call>& call, absl::Duration now,
-                            absl::Duration interval, absl::Duration& next_start_time) {
+  static bool ScheduleIfDue(const std::unique_ptr<Call>& call, MonotonicTime now,
+                            absl::Duration interval, MonotonicTime& next_start_time) {
     if (now < next_start_time || (call != nullptr && !call->ended())) return false;
     next_start_time = now + interval;
     return true;
@@ -183,7 +184,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
 
   // Logs in if the node omits the member list from its view because the balancer has no valid
   // credentials. Once the login succeeds, restarts the view stream with the new token.
-  void MaybeRenewToken(absl::Duration now) {
+  void MaybeRenewToken(MonotonicTime now) {
     if (login_call_ != nullptr && login_call_->ended() && !new_token_.empty()) {
       token_ = std::exchange(new_token_, {});
       restarting_view_stream_ = true;
@@ -216,7 +217,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
         [this](const cluster::v1::View& message) {
           received_since_tick_ = true;
           needs_login_ = message.has_restriction() && !message.restriction().starting();
-          const absl::Duration now = clock_->Monotonic();
+          const MonotonicTime now = clock_->Monotonic();
           on_update_([&](ObservedBackend& observed) {
             observed.connected = true;
             observed.error.clear();
@@ -327,17 +328,17 @@ class GrpcBackendMonitor final : public BackendMonitor {
   std::string new_token_;  // Set by login_call_. Must not be read until that call ends.
   std::atomic<bool> needs_login_{false};
   std::atomic<bool> restarting_view_stream_{false};
-  absl::Duration next_login_time_ = -absl::InfiniteDuration();
+  MonotonicTime next_login_time_ = MonotonicTime::InfinitePast();
 
   cluster::v1::WatchViewRequest view_request_;
   const health::HealthCheckRequest health_request_;  // No service name: checks the whole server.
   std::atomic<bool> supports_health_watch_{true};
   std::atomic<bool> received_since_tick_{true};  // Cleared by each Tick().
   std::atomic<bool> reconnecting_{false};        // Set while Reconnect() cancels calls.
-  absl::Duration last_receive_time_;
-  absl::Duration next_view_watch_time_ = -absl::InfiniteDuration();
-  absl::Duration next_health_watch_time_ = -absl::InfiniteDuration();
-  absl::Duration next_health_check_time_ = -absl::InfiniteDuration();
+  MonotonicTime last_receive_time_;
+  MonotonicTime next_view_watch_time_ = MonotonicTime::InfinitePast();
+  MonotonicTime next_health_watch_time_ = MonotonicTime::InfinitePast();
+  MonotonicTime next_health_check_time_ = MonotonicTime::InfinitePast();
 
   // Declared last so that they are destroyed before the members that their callbacks use.
   std::unique_ptr<Subscription<cluster::v1::View>> view_stream_;

@@ -187,7 +187,7 @@ class LoopControl final : public Control {
 
   // If --backends is a DNS name, periodically resolves it to get the seed addresses. A lookup can
   // block, so it runs on a separate thread.
-  void ResolveSeeds(absl::Duration now) {
+  void ResolveSeeds(MonotonicTime now) {
     const absl::MutexLock lock(&mutex_);
     if (!options_.seeds.dns_target || now < next_resolve_time_) return;
     // Post() fails while the previous lookup is still pending.
@@ -231,7 +231,7 @@ class LoopControl final : public Control {
   }
 
   void CheckVerdict() {
-    const absl::Duration now = clock_->Monotonic();
+    const MonotonicTime now = clock_->Monotonic();
     if (now - verdict_check_time_ < kVerdictCheckInterval) return;
     verdict_check_time_ = now;
     const cluster::v1::Diagnosis current = Diagnose();
@@ -253,7 +253,7 @@ class LoopControl final : public Control {
       generation = desired_generation_;
       if (uuid_to_adopt_) updater_.Adopt(std::exchange(uuid_to_adopt_, {}));
     }
-    const absl::Duration now = clock_->Monotonic();
+    const MonotonicTime now = clock_->Monotonic();
     ResolveSeeds(now);
     error_log_.LogNewErrors(observed, *log_);
     std::shared_ptr<const View> view = updater_.Update(desired, observed, now);
@@ -322,7 +322,7 @@ class LoopControl final : public Control {
   std::map<std::string, std::unique_ptr<BackendMonitor>> monitors_;
   std::shared_ptr<const View> previous_view_;
   std::string verdict_;
-  absl::Duration verdict_check_time_ = clock_->Monotonic();
+  MonotonicTime verdict_check_time_ = clock_->Monotonic();
   bool initial_view_published_ = false;
 
   mutable absl::Mutex mutex_;
@@ -331,7 +331,7 @@ class LoopControl final : public Control {
   ObservedBackends observed_ ABSL_GUARDED_BY(mutex_);  // One entry per monitored address.
   DesiredState desired_ ABSL_GUARDED_BY(mutex_);
   ClusterUuid uuid_to_adopt_ ABSL_GUARDED_BY(mutex_);  // Cluster to adopt in the next iteration.
-  absl::Duration next_resolve_time_ ABSL_GUARDED_BY(mutex_) = -absl::InfiniteDuration();
+  MonotonicTime next_resolve_time_ ABSL_GUARDED_BY(mutex_) = MonotonicTime::InfinitePast();
   PublishCallback publish_callback_ ABSL_GUARDED_BY(mutex_);
   uint64_t desired_generation_ ABSL_GUARDED_BY(mutex_) = 0;
   uint64_t processed_generation_ ABSL_GUARDED_BY(mutex_) = 0;

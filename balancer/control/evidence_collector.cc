@@ -25,7 +25,7 @@ Observation Observe(const Backend& backend, const ObservedBackend& observed) {
 }  // namespace
 
 diagnosis::Evidence EvidenceCollector::Update(const View& view, const ObservedBackends& observed,
-                                              absl::Duration now) {
+                                              MonotonicTime now) {
   diagnosis::Evidence evidence{.observations = {}, .generic = view.generic};
   const std::map<std::string, Record> previous = std::exchange(records_, {});
   for (const Backend& backend : view.backends) {
@@ -34,7 +34,7 @@ diagnosis::Evidence EvidenceCollector::Update(const View& view, const ObservedBa
         found == observed.end() ? Observe(backend, {}) : Observe(backend, found->second));
     const auto record = previous.find(backend.address);
     const bool is_unchanged = record != previous.end() && record->second.state == observation.state;
-    const absl::Duration start_time = is_unchanged ? record->second.start_time : now;
+    const MonotonicTime start_time = is_unchanged ? record->second.start_time : now;
     records_[backend.address] = {observation.state, start_time};
     observation.duration = now - start_time;
   }

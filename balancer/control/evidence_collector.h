@@ -8,23 +8,22 @@
 #include <map>
 #include <string>
 
-#include "absl/time/time.h"
 #include "balancer/control/core/observed.h"
 #include "balancer/view/view.h"
+#include "common/base/monotonic_time.h"
 #include "common/diagnosis/evidence.h"
 
 namespace synod::balancer {
 
 class EvidenceCollector {
  public:
-  // Call this for every View. `now` is monotonic time.
-  diagnosis::Evidence Update(const View& view, const ObservedBackends& observed,
-                             absl::Duration now);
+  // Call this for every View.
+  diagnosis::Evidence Update(const View& view, const ObservedBackends& observed, MonotonicTime now);
 
  private:
   struct Record {
     diagnosis::Observation::State state;
-    absl::Duration start_time;
+    MonotonicTime start_time;
   };
 
   std::map<std::string, Record> records_;  // Keyed by address.

@@ -261,7 +261,7 @@ bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result)
   }
   if (std::optional<FailedAttempt> attempt = FindRetryableFailure(response, result)) {
     // Late in a call that cannot wait, the error is more useful to the client than another attempt.
-    const absl::Duration now = Now();
+    const MonotonicTime now = Now();
     attempt->request_buffered =
         retry_state_.CanWait(now) || now - start_time_ < retry_state_.rules().timeout / 2;
     const Verdict verdict = Decide(*attempt);
@@ -328,7 +328,7 @@ void CallStateMachine::Proceed(Verdict verdict, const FailedAttempt& attempt, st
 void CallStateMachine::ResetLimitsIfStreamWasHealthy() {
   if (route_.method_class != MethodClass::kStream || !has_connected_) return;
   if (method_->retry_policy == etcd::RetryPolicy::kAlways) return;  // The call is finite.
-  const absl::Duration now = Now();
+  const MonotonicTime now = Now();
   const absl::Duration min_duration =
       HasQuorum(*context_.view) ? kMinHealthyDuration : kMinHealthyDurationWithoutQuorum;
   if (now - attempt_start_time_ >= min_duration) retry_state_.ResetLimits(now);

@@ -28,6 +28,7 @@
 #include "balancer/policies/retry.h"
 #include "balancer/policies/router.h"
 #include "balancer/view/backend_stats.h"
+#include "common/base/monotonic_time.h"
 #include "common/etcd/methods.h"
 #include "common/grpc/outcome.h"
 #include "common/http/http2_stream.h"
@@ -110,7 +111,7 @@ class CallStateMachine : protected Http2Stream {
 
   // `method` is null if the method is unknown. All arguments must outlive the call.
   CallStateMachine(CallContext* context, const etcd::MethodInfo* method, Owner* owner,
-                   absl::Duration now)
+                   MonotonicTime now)
       : owner_(*owner), context_(*context), method_(method), start_time_(now) {}
 
   // Must be called once, before Start(). The timeouts in `rules` begin now.
@@ -142,7 +143,7 @@ class CallStateMachine : protected Http2Stream {
   RetryState& retry_state() { return retry_state_; }
   const RetryState& retry_state() const { return retry_state_; }
   const Route& route() const { return route_; }  // Route of the latest attempt.
-  absl::Duration start_time() const { return start_time_; }
+  MonotonicTime start_time() const { return start_time_; }
   uint64_t attempt_count() const { return attempt_count_; }
   bool is_open() const { return state_ == State::kOpen; }
   bool may_have_executed() const { return retry_state_.maybe_executed() || is_open(); }
@@ -154,7 +155,7 @@ class CallStateMachine : protected Http2Stream {
  protected:
   enum class State : uint8_t { kIdle, kAwaitingSession, kWaiting, kConnecting, kOpen };
 
-  virtual absl::Duration Now() const = 0;
+  virtual MonotonicTime Now() const = 0;
   // Calls OnTimer() after `delay`, unless StopTimer() is called first. At most one timer runs.
   virtual void StartTimer(absl::Duration delay) = 0;
   virtual void StopTimer() = 0;
@@ -207,7 +208,7 @@ class CallStateMachine : protected Http2Stream {
 
   CallContext& context_;
   const etcd::MethodInfo* const method_;
-  const absl::Duration start_time_;
+  const MonotonicTime start_time_;
   HeaderList headers_;
   RetryState retry_state_;
   std::optional<SessionPool::Slot> slot_;
@@ -222,7 +223,7 @@ class CallStateMachine : protected Http2Stream {
   Route route_;
   ActiveCall stats_;
   bool has_connected_ = false;
-  absl::Duration attempt_start_time_;
+  MonotonicTime attempt_start_time_;
   Response response_ = Response::kNone;
 };
 

@@ -46,7 +46,7 @@ class PerformancePolicy final : public Policy {
 
   // Divides `candidates` into slow_ and fast_. Afterward, fast_ is never empty.
   void Partition(absl::Span<const Backend* const> candidates, MethodClass method_class,
-                 absl::Duration now) {
+                 MonotonicTime now) {
     latencies_.clear();
     for (const Backend* backend : candidates) {
       const MethodClassStats& stats = backend->stats->ForClass(method_class);

@@ -19,16 +19,16 @@
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "absl/time/time.h"
 #include "absl/types/span.h"
 #include "balancer/view/view.h"
+#include "common/base/monotonic_time.h"
 #include "common/base/random.h"
 
 namespace synod::balancer {
 
 struct PickContext {
   MethodClass method_class = MethodClass::kRead;
-  absl::Duration now;  // Monotonic time.
+  MonotonicTime now;
   Random* random = nullptr;
   absl::string_view hash_key = {};  // Empty if the call has no key. See Policy::UsesHashKey().
 };

@@ -60,15 +60,15 @@ bool IsReady(const View& view, absl::string_view address) {
   return backend != nullptr && backend->state == BackendState::kReady;
 }
 
-RetryState::RetryState(const RetryRules& rules, absl::Duration now)
-    : rules_(rules), last_useful_time_(rules.timeout) {
+RetryState::RetryState(const RetryRules& rules, MonotonicTime now)
+    : rules_(rules), last_useful_time_(now + rules.timeout) {
   if (rules.timeout != absl::InfiniteDuration()) {
-    last_useful_time_ += now - std::min(rules.timeout / 10, kMaxErrorDeliveryTime);
+    last_useful_time_ -= std::min(rules.timeout / 10, kMaxErrorDeliveryTime);
   }
   ResetLimits(now);
 }
 
-void RetryState::ResetLimits(absl::Duration now) {
+void RetryState::ResetLimits(MonotonicTime now) {
   wait_deadline_ = std::min(last_useful_time_, now + rules_.max_wait);
   backoff_ = absl::ZeroDuration();
   attempt_count_ = 0;
@@ -76,7 +76,7 @@ void RetryState::ResetLimits(absl::Duration now) {
   tried_addresses_.clear();
 }
 
-Route RetryState::Pick(Router& router, absl::string_view path, absl::Duration now,
+Route RetryState::Pick(Router& router, absl::string_view path, MonotonicTime now,
                        absl::string_view hash_key) {
   ++attempt_count_;
   Route route =
@@ -90,7 +90,7 @@ Route RetryState::Pick(Router& router, absl::string_view path, absl::Duration no
 }
 
 RetryState::Verdict RetryState::OnFailure(const FailedAttempt& attempt, const Route& route,
-                                          RetryBudget& budget, absl::Duration now) {
+                                          RetryBudget& budget, MonotonicTime now) {
   using enum FailedAttempt::Kind;
   const bool is_free =
       attempt.kind == kUnprocessed || (attempt.kind == kConnectionLost && !maybe_executed_);
@@ -111,7 +111,7 @@ RetryState::Verdict RetryState::OnFailure(const FailedAttempt& attempt, const Ro
                                                                                 : Verdict::kFail;
 }
 
-absl::Duration RetryState::NextWait(absl::Duration now) {
+absl::Duration RetryState::NextWait(MonotonicTime now) {
   backoff_ = std::clamp(2 * backoff_, kMinRetryBackoff, kMaxRetryBackoff);
   return std::min(backoff_, wait_deadline_ - now);
 }

@@ -15,6 +15,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "balancer/policies/router.h"
+#include "common/base/monotonic_time.h"
 
 namespace synod::balancer {
 
@@ -88,7 +89,7 @@ struct RetryRules {
   absl::Duration timeout = absl::InfiniteDuration();  // The client's timeout.
 };
 
-// Retry state of one call. All times are monotonic.
+// Retry state of one call.
 class RetryState {
  public:
   enum class Verdict : uint8_t {
@@ -99,11 +100,11 @@ class RetryState {
   };
 
   RetryState() = default;
-  RetryState(const RetryRules& rules, absl::Duration now);
+  RetryState(const RetryRules& rules, MonotonicTime now);
 
   // Routes the next attempt, preferring backends that the call has not tried. For `hash_key`, see
   // Attempt in router.h.
-  Route Pick(Router& router, absl::string_view path, absl::Duration now,
+  Route Pick(Router& router, absl::string_view path, MonotonicTime now,
              absl::string_view hash_key = {});
 
   // Records that the attempt on `route` failed. Precondition: `route` has a backend.
@@ -117,16 +118,16 @@ class RetryState {
   // loses its connection. When a backend dies, all of its calls fail at once, and their retries
   // would otherwise exhaust the budget. One free retry per call cannot cause a retry storm.
   Verdict OnFailure(const FailedAttempt& attempt, const Route& route, RetryBudget& budget,
-                    absl::Duration now);
+                    MonotonicTime now);
 
   // Returns true until `max_wait` has elapsed or the client's deadline is close. A call that stops
   // waiting shortly before its deadline can still tell the client why it failed.
-  bool CanWait(absl::Duration now) const { return now < wait_deadline_; }
+  bool CanWait(MonotonicTime now) const { return now < wait_deadline_; }
 
   // Returns the time to wait before the next attempt. The delay grows exponentially and ends no
   // later than the moment when CanWait() becomes false.
-  absl::Duration NextWait(absl::Duration now);
-  absl::Duration wait_deadline() const { return wait_deadline_; }
+  absl::Duration NextWait(MonotonicTime now);
+  MonotonicTime wait_deadline() const { return wait_deadline_; }
 
   // Must be called if the view changes during a wait. Makes all backends eligible again.
   void OnViewChanged() { tried_addresses_.clear(); }
@@ -140,7 +141,7 @@ class RetryState {
 
   // Resets the limits on attempts and on waiting. A stream may outlive any number of backends, so
   // each failure after a healthy period counts as the first one.
-  void ResetLimits(absl::Duration now);
+  void ResetLimits(MonotonicTime now);
 
   // Records that the backend did not know the write's session. Returns true if the write may be
   // sent again in a new session. That is safe only if no earlier attempt may have been executed.
@@ -158,8 +159,8 @@ class RetryState {
 
  private:
   RetryRules rules_;
-  absl::Duration last_useful_time_;  // The client's deadline minus a margin.
-  absl::Duration wait_deadline_;
+  MonotonicTime last_useful_time_;  // The client's deadline minus a margin.
+  MonotonicTime wait_deadline_;
   absl::Duration backoff_;
   bool maybe_executed_ = false;
   bool tried_all_backends_ = false;

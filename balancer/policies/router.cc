@@ -102,7 +102,7 @@ void Router::SetView(std::shared_ptr<const View> view) {
   policy_name_ = view_->policy;
 }
 
-Route Router::Pick(const Attempt& attempt, absl::Duration now) {
+Route Router::Pick(const Attempt& attempt, MonotonicTime now) {
   Route route;
   route.view = view_;
   route.method_class = view_->generic ? MethodClass::kRead : ClassifyMethod(attempt.path);

@@ -10,9 +10,9 @@
 #include <vector>
 
 #include "absl/strings/string_view.h"
-#include "absl/time/time.h"
 #include "balancer/policies/policy.h"
 #include "balancer/view/view.h"
+#include "common/base/monotonic_time.h"
 #include "common/base/random.h"
 
 namespace synod::balancer {
@@ -60,7 +60,7 @@ class Router {
   // If some candidates are ready and in the balancer's zone, the policy chooses only among those. A
   // read replica receives a reduced share of the reads during View::slow_start. Streams are exempt
   // from slow start.
-  Route Pick(const Attempt& attempt, absl::Duration now);
+  Route Pick(const Attempt& attempt, MonotonicTime now);
 
   const View& view() const { return *view_; }
 

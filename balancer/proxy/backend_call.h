@@ -10,6 +10,7 @@
 #include "balancer/failover/call_state_machine.h"
 #include "balancer/proxy/backend_pool.h"
 #include "balancer/proxy/worker.h"
+#include "common/base/monotonic_time.h"
 
 namespace synod::balancer {
 
@@ -29,7 +30,7 @@ class BackendCall final : public CallStateMachine, private BackendPool::Waiter {
 
  private:
   // CallStateMachine implementation.
-  absl::Duration Now() const override { return worker_.loop.now(); }
+  MonotonicTime Now() const override { return worker_.loop.now(); }
   void StartTimer(absl::Duration delay) override;
   void StopTimer() override { worker_.loop.CancelTimer(timer_); }
   void Connect() override { worker_.pool.RequestStream(*route().backend, traffic_class(), this); }

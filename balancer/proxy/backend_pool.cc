@@ -97,7 +97,7 @@ class BackendPool::ConnectionGroup final : public ClientConnection::Observer {
   std::deque<Waiter*> waiters_;
   StreamShares stream_shares_;  // Picks the stream to preempt when all streams are in use.
   Backoff backoff_{kInitialBackoff, kMaxBackoff};
-  absl::Duration next_connect_time_ = -absl::InfiniteDuration();
+  MonotonicTime next_connect_time_ = MonotonicTime::InfinitePast();
   std::string last_error_;
 };
 
@@ -155,7 +155,7 @@ void BackendPool::ConnectionGroup::CheckLiveness() {
 void BackendPool::ConnectionGroup::OnReady() {
   dialer_.RecordSuccess();
   backoff_.Reset();
-  next_connect_time_ = -absl::InfiniteDuration();
+  next_connect_time_ = MonotonicTime::InfinitePast();
   ServeWaiters();
 }
 

@@ -21,6 +21,7 @@
 #include "balancer/proxy/backend_call.h"
 #include "balancer/proxy/call_metadata.h"
 #include "balancer/proxy/worker.h"
+#include "common/base/monotonic_time.h"
 #include "common/etcd/methods.h"
 #include "common/http/http2_stream.h"
 #include "common/http/server/server_connection.h"
@@ -120,7 +121,7 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   const bool is_grpc_;
   MemoryShare retry_memory_;
   Phase phase_ = Phase::kAwaitingResponse;
-  std::optional<absl::Duration> request_end_time_;
+  std::optional<MonotonicTime> request_end_time_;
   bool is_completion_recorded_ = false;
   bool discarding_request_ = false;
   bool client_stream_closed_ = false;
@@ -129,7 +130,7 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   uint64_t sent_bytes_ = 0;
   size_t unreleased_request_bytes_ = 0;  // Request bytes that occupy the flow-control window.
   size_t unread_bytes_ = 0;              // This call's part of Worker::unread_bytes.
-  absl::Duration last_read_time_;        // When the client last read, or buffering started.
+  MonotonicTime last_read_time_;         // When the client last read, or buffering started.
 };
 
 }  // namespace synod::balancer

@@ -13,9 +13,9 @@ constexpr int kStartTimeSumBits = 48;
 // waiting calls in its high 16 bits and the sum of their start times (in ms) in its low 48 bits.
 // The sum of the start times may overflow into the count. Such an error is only temporary, because
 // each call subtracts exactly the value that it added.
-uint64_t PackWaitingCall(absl::Duration start_time) {
+uint64_t PackWaitingCall(MonotonicTime start_time) {
   return (uint64_t{1} << kStartTimeSumBits) +
-         static_cast<uint64_t>(absl::ToInt64Milliseconds(start_time));
+         static_cast<uint64_t>(absl::ToInt64Milliseconds(start_time.SinceOrigin()));
 }
 
 // Sets `value` to 0. All workers share the variable, and it is usually 0 already. Skipping the
@@ -27,14 +27,14 @@ void ClearIfNonzero(std::atomic<Number>& value) {
 
 }  // namespace
 
-absl::Duration MethodClassStats::MeanWait(absl::Duration now) const {
+absl::Duration MethodClassStats::MeanWait(MonotonicTime now) const {
   const uint64_t value = awaiting_response.Sum();
   const uint64_t count = value >> kStartTimeSumBits;
   if (count == 0) return absl::ZeroDuration();
   const uint64_t mean_start_ms = (value & ((uint64_t{1} << kStartTimeSumBits) - 1)) / count;
   // Start times are rounded down by up to 1 ms. Add 1 ms so that the rounding does not make healthy
   // calls appear slow.
-  const absl::Duration age = now - absl::Milliseconds(mean_start_ms + 1);
+  const absl::Duration age = now.SinceOrigin() - absl::Milliseconds(mean_start_ms + 1);
   return std::clamp(age, absl::ZeroDuration(), kMaxMeanWait);
 }
 
@@ -51,7 +51,7 @@ ActiveCall::ActiveCall(std::shared_ptr<BackendStats> stats, MethodClass method_c
 }
 
 ActiveCall::ActiveCall(std::shared_ptr<BackendStats> stats, MethodClass method_class,
-                       absl::Duration now)
+                       MonotonicTime now)
     : ActiveCall(std::move(stats), method_class) {
   StartLatencyTimer(now);
 }
@@ -75,14 +75,14 @@ ActiveCall::~ActiveCall() {
   Finish(CallResult::kCancelled, last_event_time_);
 }
 
-void ActiveCall::StartLatencyTimer(absl::Duration now) {
+void ActiveCall::StartLatencyTimer(MonotonicTime now) {
   if (!stats_) return;
   timer_running_ = true;
   start_time_ = last_event_time_ = now;
   stats_->ForClass(method_class_).awaiting_response.Add(PackWaitingCall(start_time_));
 }
 
-void ActiveCall::OnResponseStarted(absl::Duration now) {
+void ActiveCall::OnResponseStarted(MonotonicTime now) {
   last_event_time_ = now;
   if (!stats_) return;
   ClearIfNonzero(stats_->unresponsive_since_ms);
@@ -91,7 +91,7 @@ void ActiveCall::OnResponseStarted(absl::Duration now) {
   stats_->ForClass(method_class_).latency.Observe(now - start_time_, now);
 }
 
-void ActiveCall::Finish(CallResult result, absl::Duration now) {
+void ActiveCall::Finish(CallResult result, MonotonicTime now) {
   if (!stats_) return;
   MethodClassStats& class_stats = stats_->ForClass(method_class_);
   const absl::Duration elapsed = timer_running_ ? now - start_time_ : absl::ZeroDuration();
@@ -125,13 +125,15 @@ void ActiveCall::Finish(CallResult result, absl::Duration now) {
 
 // Only timeouts of reads and writes are recorded. Streams may be idle for a long time, and
 // member-specific calls such as Defragment may be slow even on a healthy backend.
-void ActiveCall::RecordTimeout(absl::Duration now) {
+void ActiveCall::RecordTimeout(MonotonicTime now) {
   if (method_class_ != MethodClass::kRead && method_class_ != MethodClass::kWrite) return;
-  const int64_t start_ms = std::max<int64_t>(1, absl::ToInt64Milliseconds(start_time_));
+  const int64_t start_ms =
+      std::max<int64_t>(1, absl::ToInt64Milliseconds(start_time_.SinceOrigin()));
   int64_t since_ms = 0;
   if (stats_->unresponsive_since_ms.compare_exchange_strong(since_ms, start_ms))
     since_ms = start_ms;
-  if (now - absl::Milliseconds(since_ms) < BackendStats::kUnresponsiveThreshold) return;
+  if (now.SinceOrigin() - absl::Milliseconds(since_ms) < BackendStats::kUnresponsiveThreshold)
+    return;
   stats_->consecutive_failures.fetch_add(1, std::memory_order_relaxed);
 }
 

@@ -18,6 +18,7 @@
 #include "balancer/view/completed_calls.h"
 #include "balancer/view/latency_average.h"
 #include "balancer/view/sharded_counter.h"
+#include "common/base/monotonic_time.h"
 #include "common/etcd/methods.h"
 
 namespace synod::balancer {
@@ -42,7 +43,7 @@ struct MethodClassStats {
   static constexpr absl::Duration kMaxMeanWait = absl::Seconds(5);
   // Returns the mean age of the calls that are awaiting a response, rounded down, or zero if there
   // are no such calls.
-  absl::Duration MeanWait(absl::Duration now) const;
+  absl::Duration MeanWait(MonotonicTime now) const;
 };
 
 struct BackendStats {
@@ -90,32 +91,32 @@ class ActiveCall {
   ActiveCall() = default;
   // Registers the call as in flight. Latency measurement begins with StartLatencyTimer().
   ActiveCall(std::shared_ptr<BackendStats> stats, MethodClass method_class);
-  // Registers a call whose request is already complete. `now` is monotonic time.
-  ActiveCall(std::shared_ptr<BackendStats> stats, MethodClass method_class, absl::Duration now);
+  // Registers a call whose request is already complete.
+  ActiveCall(std::shared_ptr<BackendStats> stats, MethodClass method_class, MonotonicTime now);
   ActiveCall(ActiveCall&& other) noexcept;
   ActiveCall& operator=(ActiveCall&& other) noexcept;
   ~ActiveCall();
 
   // Starts measuring latency. Use this method when the request is complete. Invoke it at most once,
   // and never after OnResponseStarted(). Does nothing after Finish().
-  void StartLatencyTimer(absl::Duration now);
+  void StartLatencyTimer(MonotonicTime now);
 
   // Records the arrival of the response headers. For a trailers-only response, calling Finish() is
   // sufficient.
-  void OnResponseStarted(absl::Duration now);
+  void OnResponseStarted(MonotonicTime now);
 
   // Records the result and unregisters the call. Only the first Finish() has any effect.
-  void Finish(CallResult result, absl::Duration now);
+  void Finish(CallResult result, MonotonicTime now);
 
  private:
   void StopLatencyTimer();
-  void RecordTimeout(absl::Duration now);
+  void RecordTimeout(MonotonicTime now);
 
   std::shared_ptr<BackendStats> stats_;  // Null if finished or moved from.
   MethodClass method_class_ = MethodClass::kRead;
   bool timer_running_ = false;
-  absl::Duration start_time_;
-  absl::Duration last_event_time_;
+  MonotonicTime start_time_;
+  MonotonicTime last_event_time_;
 };
 
 }  // namespace synod::balancer

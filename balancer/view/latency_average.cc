@@ -11,9 +11,9 @@ constexpr double kMaxSampleWeightMs = 50;
 
 }  // namespace
 
-void LatencyAverage::Observe(absl::Duration latency, absl::Duration now) {
+void LatencyAverage::Observe(absl::Duration latency, MonotonicTime now) {
   constexpr auto kRelaxed = std::memory_order_relaxed;
-  const int64_t now_ms = absl::ToInt64Milliseconds(now);
+  const int64_t now_ms = absl::ToInt64Milliseconds(now.SinceOrigin());
   int64_t last_ms = last_sample_ms_.load(kRelaxed);
   if (now_ms <= last_ms || !last_sample_ms_.compare_exchange_strong(last_ms, now_ms, kRelaxed)) {
     return;
@@ -33,17 +33,18 @@ void LatencyAverage::Observe(absl::Duration latency, absl::Duration now) {
   total_weight_ms_.store(total_weight, kRelaxed);
 }
 
-void LatencyAverage::ObserveFailure(absl::Duration latency, absl::Duration now) {
+void LatencyAverage::ObserveFailure(absl::Duration latency, MonotonicTime now) {
   Observe(latency + kFailurePenalty, now);
 }
 
-void LatencyAverage::ObserveAtLeast(absl::Duration elapsed, absl::Duration now) {
+void LatencyAverage::ObserveAtLeast(absl::Duration elapsed, MonotonicTime now) {
   const auto estimate = Estimate(now);
   if (!estimate || elapsed > *estimate) Observe(elapsed, now);
 }
 
-std::optional<absl::Duration> LatencyAverage::Estimate(absl::Duration now) const {
-  if (now - absl::Milliseconds(last_sample_ms_.load(std::memory_order_relaxed)) > kExpiration) {
+std::optional<absl::Duration> LatencyAverage::Estimate(MonotonicTime now) const {
+  if (now.SinceOrigin() - absl::Milliseconds(last_sample_ms_.load(std::memory_order_relaxed)) >
+      kExpiration) {
     return std::nullopt;
   }
   return absl::Nanoseconds(static_cast<int64_t>(mean_ns_.load(std::memory_order_relaxed)));

@@ -16,6 +16,7 @@
 #include <optional>
 
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 
 namespace synod::balancer {
 
@@ -27,18 +28,18 @@ class LatencyAverage {
   // does not appear fast.
   static constexpr absl::Duration kFailurePenalty = absl::Seconds(1);
 
-  // Records the latency of a completed call. `now` is monotonic time.
-  void Observe(absl::Duration latency, absl::Duration now);
+  // Records the latency of a completed call.
+  void Observe(absl::Duration latency, MonotonicTime now);
 
   // Records a call that failed due to a backend fault.
-  void ObserveFailure(absl::Duration latency, absl::Duration now);
+  void ObserveFailure(absl::Duration latency, MonotonicTime now);
 
   // Records a call that was canceled before its response arrived. `elapsed` is only a lower bound
   // on the latency, so it is ignored unless it raises the average.
-  void ObserveAtLeast(absl::Duration elapsed, absl::Duration now);
+  void ObserveAtLeast(absl::Duration elapsed, MonotonicTime now);
 
   // Returns the average, or nullopt if there has been no sample within kExpiration.
-  std::optional<absl::Duration> Estimate(absl::Duration now) const;
+  std::optional<absl::Duration> Estimate(MonotonicTime now) const;
 
  private:
   std::atomic<int64_t> last_sample_ms_{std::numeric_limits<int64_t>::min() / 2};

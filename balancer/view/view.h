@@ -15,6 +15,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "balancer/view/backend_stats.h"
+#include "common/base/monotonic_time.h"
 
 namespace synod::balancer {
 
@@ -48,8 +49,8 @@ struct Backend {
   bool is_drained = false;         // By an operator. Not used for routing.
   std::optional<uint32_t> weight;  // Static or load-based weight, or nullopt if unknown.
   std::string zone = {};           // From --backend-zones. Empty if unknown.
-  // Monotonic time at which a read replica caught up. See View::slow_start.
-  std::optional<absl::Duration> caught_up_time = {};
+  // Time at which a read replica caught up. See View::slow_start.
+  std::optional<MonotonicTime> caught_up_time = {};
   uint64_t applied_slot = 0;
   // Slots that another member had already applied when this backend last reported. Keeps growing
   // while the backend does not report.

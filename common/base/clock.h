@@ -7,6 +7,7 @@
 
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 
 namespace synod {
 
@@ -15,9 +16,8 @@ class Clock {
  public:
   virtual ~Clock() = default;
 
-  // Returns the time since an arbitrary origin. The value never decreases. Use it for timeouts,
-  // latencies, and intervals.
-  virtual absl::Duration Monotonic() const = 0;
+  // Returns the current time, which never decreases. Use it for deadlines and to measure durations.
+  virtual MonotonicTime Monotonic() const = 0;
 
   // Returns the wall-clock time, which may jump. It is suitable for display, but correctness must
   // never depend on it.
@@ -26,8 +26,9 @@ class Clock {
 
 class SystemClock final : public Clock {
  public:
-  absl::Duration Monotonic() const override {
-    return absl::FromChrono(std::chrono::steady_clock::now().time_since_epoch());
+  MonotonicTime Monotonic() const override {
+    return MonotonicTime::FromOrigin(
+        absl::FromChrono(std::chrono::steady_clock::now().time_since_epoch()));
   }
   absl::Time Wall() const override { return absl::Now(); }
 };

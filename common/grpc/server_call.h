@@ -26,6 +26,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 #include "common/grpc/message_reader.h"
 #include "common/grpc/method_stats.h"
 #include "common/grpc/slow_clients.h"
@@ -209,7 +210,7 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   HttpSession* session_;
   const GrpcServerLimits& limits_;
   const absl::Duration timeout_;
-  const absl::Duration deadline_;
+  const MonotonicTime deadline_;
   HeaderList headers_;
   GrpcMessageReader reader_;
   std::string paused_input_;    // Bytes that arrived while paused.

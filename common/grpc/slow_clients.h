@@ -11,6 +11,7 @@
 #include "absl/status/status.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 #include "common/limits/memory_budget.h"
 #include "common/net/event_loop.h"
 
@@ -98,7 +99,7 @@ class SlowClientTimer {
 
   EventLoop* const loop_;
   Delegate* const delegate_;
-  absl::Duration wait_start_time_;
+  MonotonicTime wait_start_time_;
   std::optional<EventLoop::TimerId> next_check_;
   uint64_t last_shortage_count_ = 0;  // MemoryBudget::shortage_count() at the previous check.
 };

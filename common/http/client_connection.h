@@ -17,6 +17,7 @@
 
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 #include "common/http/header_list.h"
 #include "common/http/http2_session.h"
 #include "common/http/http2_stream.h"
@@ -109,9 +110,9 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   bool established_ = false;
   uint32_t stream_count_ = 0;
   TokenBucket early_reset_limiter_;  // Limits resets of new streams (HTTP/2 Rapid Reset).
-  std::optional<absl::Duration> ping_send_time_;  // Send time of the outstanding PING, if any.
-  absl::Duration pending_ping_timeout_;           // Timeout of the outstanding PING.
-  EventLoop::TimerId timer_;                      // Connect timer, later reused as the ping timer.
+  std::optional<MonotonicTime> ping_send_time_;  // Send time of the outstanding PING, if any.
+  absl::Duration pending_ping_timeout_;          // Timeout of the outstanding PING.
+  EventLoop::TimerId timer_;                     // Connect timer, later reused as the ping timer.
 };
 
 }  // namespace synod

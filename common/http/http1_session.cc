@@ -276,7 +276,7 @@ void Http1Session::Drain() {
 
 void Http1Session::CheckTimeouts(absl::Duration header_timeout, absl::Duration stall_timeout) {
   if (closed()) return;
-  const absl::Duration now = loop_->now();
+  const MonotonicTime now = loop_->now();
   const bool reading_headers =
       !request_.headers_complete && !request_.response_complete && request_.parser != nullptr;
   if ((write_blocked_ || lingering_) && now - last_write_time_ >= stall_timeout) {

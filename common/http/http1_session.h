@@ -20,6 +20,7 @@
 
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 #include "common/http/header_list.h"
 #include "common/http/http1_parser.h"
 #include "common/http/http2_session.h"
@@ -100,9 +101,9 @@ class Http1Session final : public HttpSession, public EventLoop::Handler {
 
   std::string input_;  // Bytes that have been read but not parsed.
   Request request_;
-  absl::Duration request_start_time_;  // When parsing of the request began.
+  MonotonicTime request_start_time_;  // When parsing of the request began.
   ByteQueue output_;
-  absl::Duration last_write_time_;
+  MonotonicTime last_write_time_;
   uint32_t epoll_interest_ = 0;  // The registered epoll events.
   bool write_blocked_ = false;   // The socket's send buffer is full.
   bool close_after_response_ = false;

@@ -388,11 +388,11 @@ uint32_t Http2Session::peer_max_concurrent_streams() const {
   return nghttp2_session_get_remote_settings(session_, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS);
 }
 
-absl::Duration Http2Session::PendingHeadersDuration(absl::Duration now) const {
+absl::Duration Http2Session::PendingHeadersDuration(MonotonicTime now) const {
   return headers_stream_id_ != 0 ? now - headers_start_time_ : absl::ZeroDuration();
 }
 
-absl::Duration Http2Session::WriteBlockedDuration(absl::Duration now) const {
+absl::Duration Http2Session::WriteBlockedDuration(MonotonicTime now) const {
   return write_blocked_ ? now - last_write_time_ : absl::ZeroDuration();
 }
 

@@ -26,6 +26,7 @@
 
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 #include "common/http/http2_stream.h"
 #include "common/http/http_session.h"
 #include "common/net/byte_queue.h"
@@ -128,13 +129,13 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   bool is_connecting() const { return connecting_; }
   // Server only. Returns true until the peer's first bytes have identified the protocol.
   bool awaiting_preface() const { return awaiting_preface_; }
-  absl::Duration last_read_time() const { return last_read_time_; }
+  MonotonicTime last_read_time() const { return last_read_time_; }
   uint32_t peer_max_concurrent_streams() const;
   // Returns how long the peer has been sending the current header section, or zero if none is in
   // progress.
-  absl::Duration PendingHeadersDuration(absl::Duration now) const;
+  absl::Duration PendingHeadersDuration(MonotonicTime now) const;
   // Returns how long writes to the socket have been blocked, or zero if the socket is writable.
-  absl::Duration WriteBlockedDuration(absl::Duration now) const;
+  absl::Duration WriteBlockedDuration(MonotonicTime now) const;
 
   void OnEvents(uint32_t epoll_events) override;
   void OnFlush() override;
@@ -184,16 +185,16 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   bool awaiting_preface_;      // The server has not detected the protocol yet.
   std::string initial_bytes_;  // Bytes received during protocol detection.
   bool write_blocked_ = false;
-  absl::Duration last_write_time_;
+  MonotonicTime last_write_time_;
   bool close_when_written_ = false;
   bool terminated_ = false;         // Further input is ignored.
   std::string peer_goaway_reason_;  // Appended to the close reason after an error GOAWAY.
   int32_t headers_stream_id_ = 0;   // Stream whose headers are being received, or 0.
-  absl::Duration headers_start_time_;
+  MonotonicTime headers_start_time_;
   HeaderList headers_;  // The header section being received. Sections cannot interleave.
   bool headers_too_large_ = false;
   uint32_t header_sections_sent_ = 0;
-  absl::Duration last_read_time_;
+  MonotonicTime last_read_time_;
   std::vector<Http2Stream*> streams_;
   std::vector<Http2Stream*> turn_queue_;  // Streams that wait for a turn, in FIFO order.
   int32_t turn_stream_id_ = 0;            // The stream that left turn_queue_ last.

@@ -12,7 +12,7 @@
 #include <utility>
 
 #include "absl/strings/string_view.h"
-#include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 #include "common/http/header_list.h"
 #include "common/net/byte_queue.h"
 
@@ -130,7 +130,7 @@ class Http2Stream {
   bool headers_delivered_ = false;
   bool reset_by_peer_ = false;
   bool end_stream_sent_ = false;  // END_STREAM was moved to the connection's output buffer.
-  absl::Duration open_time_;      // Event loop time at which the stream was opened.
+  MonotonicTime open_time_;       // Event loop time at which the stream was opened.
   std::optional<uint64_t>
       bytes_remaining_;    // Content-length minus bytes received. May wrap around.
   bool deferred_ = false;  // nghttp2 is waiting for Resume().

@@ -7,17 +7,18 @@
 #include <algorithm>
 
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 
 namespace synod {
 
 // Starts with `burst` tokens and refills at `per_second` tokens per second, up to `burst`.
 class TokenBucket {
  public:
-  TokenBucket(double burst, double per_second, absl::Duration now)
+  TokenBucket(double burst, double per_second, MonotonicTime now)
       : burst_(burst), tokens_per_second_(per_second), tokens_(burst), last_refill_time_(now) {}
 
   // Takes one token. Returns false if the bucket is empty.
-  bool Take(absl::Duration now) {
+  bool Take(MonotonicTime now) {
     tokens_ = std::min(
         burst_, tokens_ + tokens_per_second_ * absl::ToDoubleSeconds(now - last_refill_time_));
     last_refill_time_ = now;
@@ -33,7 +34,7 @@ class TokenBucket {
   double burst_;
   double tokens_per_second_;
   double tokens_;
-  absl::Duration last_refill_time_;
+  MonotonicTime last_refill_time_;
 };
 
 }  // namespace synod

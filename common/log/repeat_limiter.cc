@@ -6,7 +6,7 @@
 
 namespace synod {
 
-std::optional<uint64_t> RepeatLimiter::Admit(absl::string_view event, absl::Duration now,
+std::optional<uint64_t> RepeatLimiter::Admit(absl::string_view event, MonotonicTime now,
                                              absl::string_view reason) {
   absl::MutexLock lock(&mutex_);
   if (windows_.size() >= kMaxEvents && !windows_.contains(event)) windows_.clear();

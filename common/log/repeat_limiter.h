@@ -17,6 +17,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 
 namespace synod {
 
@@ -31,13 +32,13 @@ class RepeatLimiter {
       : max_lines_(max_lines), interval_(interval) {}
 
   // Returns nullopt if this line must be suppressed. Otherwise returns how many lines have been
-  // suppressed since this event was last logged. `now` is a monotonic time.
-  std::optional<uint64_t> Admit(absl::string_view event, absl::Duration now,
+  // suppressed since this event was last logged.
+  std::optional<uint64_t> Admit(absl::string_view event, MonotonicTime now,
                                 absl::string_view reason = {});
 
  private:
   struct Window {
-    absl::Duration start_time;
+    MonotonicTime start_time;
     int line_count = 0;
     uint64_t suppressed_count = 0;
     absl::flat_hash_set<size_t> reason_hashes = {};  // One entry for each reason that was logged.

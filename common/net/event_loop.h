@@ -44,15 +44,15 @@ class EventLoop {
     bool flush_scheduled_ = false;
   };
 
-  using TimerId = std::pair<absl::Duration, uint64_t>;  // Expiry time and sequence number.
+  using TimerId = std::pair<MonotonicTime, uint64_t>;  // Expiry time and sequence number.
 
   explicit EventLoop(const Clock* clock);  // `clock` must outlive the loop.
   ~EventLoop();
   EventLoop(const EventLoop&) = delete;
   EventLoop& operator=(const EventLoop&) = delete;
 
-  // Returns the monotonic time at the start of the current iteration.
-  absl::Duration now() const { return now_; }
+  // Returns the time at the start of the current iteration.
+  MonotonicTime now() const { return now_; }
 
   // Registers `fd` in level-triggered mode until Remove() is called. The caller retains ownership
   // of `fd`.
@@ -90,7 +90,7 @@ class EventLoop {
   const Clock* clock_;
   int epoll_fd_;
   int wake_fd_;
-  absl::Duration now_;
+  MonotonicTime now_;
   uint64_t next_timer_sequence_ = 0;
   std::map<TimerId, std::function<void()>> timers_;
   std::vector<Handler*> handlers_to_flush_;

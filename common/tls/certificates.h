@@ -90,7 +90,7 @@ class CertificateMonitor {
   std::vector<TrackedGroup> tracked_groups_ ABSL_GUARDED_BY(mutex_);
   // The messages logged since log_interval_start_.
   std::vector<std::string> logged_messages_ ABSL_GUARDED_BY(mutex_);
-  absl::Duration log_interval_start_ ABSL_GUARDED_BY(mutex_);
+  MonotonicTime log_interval_start_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace synod

@@ -210,7 +210,7 @@ class ReloadingTlsContext final : public TlsContext {
 
   SslContext CurrentContext() {
     absl::MutexLock lock(&mutex_);
-    const absl::Duration now = clock_->Monotonic();
+    const MonotonicTime now = clock_->Monotonic();
     if (now - last_check_time_ < kReloadCheckInterval) return context_;
     last_check_time_ = now;
     const FileStamps stamps = StatFiles(files_);
@@ -233,7 +233,7 @@ class ReloadingTlsContext final : public TlsContext {
   Logger* const logger_;
   absl::Mutex mutex_;
   FileStamps stamps_ ABSL_GUARDED_BY(mutex_);  // As of the last load attempt.
-  absl::Duration last_check_time_ ABSL_GUARDED_BY(mutex_);
+  MonotonicTime last_check_time_ ABSL_GUARDED_BY(mutex_);
   SslContext context_ ABSL_GUARDED_BY(mutex_);
 };
 

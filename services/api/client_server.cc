@@ -202,7 +202,7 @@ class LoopService final : public HttpService {
 class NodeClock final : public Clock {
  public:
   explicit NodeClock(const cluster::Backend* backend) : backend_(backend) {}
-  absl::Duration Monotonic() const override { return backend_->Now(); }
+  MonotonicTime Monotonic() const override { return backend_->Now(); }
   absl::Time Wall() const override { return absl::Now(); }
 
  private:
@@ -235,7 +235,7 @@ class GrpcClientServer final : public ClientServer {
     status_feed_.emplace(environment_.backend, [this](bool changed) {
       const cluster::NodeStatus status = environment_.backend->Status();
       const ClientServerOptions& server_options = environment_.options;
-      const absl::Duration now = environment_.backend->Now();
+      const MonotonicTime now = environment_.backend->Now();
       if (status.leader) last_leader_seen_time_ = now;
       const bool is_responsive =
           status.quorum_contact_age <= server_options.quorum_contact_timeout &&
@@ -285,8 +285,8 @@ class GrpcClientServer final : public ClientServer {
   const GrpcServerLimits json_limits_ = MakeGrpcLimits(&json_response_budget_);
   JsonGateway gateway_{&json_limits_, environment_.options.allowed_origins};
   std::unique_ptr<HttpServer> server_;
-  absl::Duration last_leader_seen_time_ =
-      -absl::InfiniteDuration();  // Accessed only by the callback of `status_feed_`.
+  MonotonicTime last_leader_seen_time_ =
+      MonotonicTime::InfinitePast();  // Accessed only by the callback of `status_feed_`.
   std::optional<StatusFeed> status_feed_;
 };
 

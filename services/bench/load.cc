@@ -55,8 +55,8 @@ absl::Status PutAllKeys(const LoadOptions& options, const Endpoint& endpoint, Tl
       .tls = tls,
       .in_flight_per_connection = dataset.value_bytes > kMaxTxnBytes ? 4 : 32,
       .call_timeout = options.call_timeout,
-      .measurement_start = absl::ZeroDuration()};
-  const Schedule schedule(absl::ZeroDuration(), absl::InfiniteDuration(), absl::ZeroDuration());
+      .measurement_start = MonotonicTime()};
+  const Schedule schedule(MonotonicTime(), MonotonicTime::InfiniteFuture(), absl::ZeroDuration());
   Worker worker(std::move(worker_options), schedule, source);
   worker.Run();
   if (worker.failures().empty()) return absl::OkStatus();
@@ -65,11 +65,11 @@ absl::Status PutAllKeys(const LoadOptions& options, const Endpoint& endpoint, Tl
       worker.completed_calls() == 0 ? "; is a cluster running there?" : ""));
 }
 
-absl::Duration Now() {
+MonotonicTime Now() {
   return SystemClock().Monotonic();
 }
 
-void SleepUntil(absl::Duration wake_time) {
+void SleepUntil(MonotonicTime wake_time) {
   std::this_thread::sleep_for(absl::ToChronoNanoseconds(wake_time - Now()));
 }
 
@@ -83,9 +83,9 @@ absl::Duration TotalCpuTime(const std::vector<int>& pids) {
 absl::StatusOr<absl::Duration> Settle(const LoadOptions& options) {
   constexpr absl::Duration kWindow = absl::Milliseconds(200);
   constexpr absl::Duration kTimeout = absl::Minutes(5);
-  for (const absl::Duration begin = Now(); Now() - begin < kTimeout;) {
+  for (const MonotonicTime begin = Now(); Now() - begin < kTimeout;) {
     RETURN_IF_ERROR(SyncAndCountDiskBytes(options.disk_directory).status());
-    const absl::Duration window_start = Now();
+    const MonotonicTime window_start = Now();
     const absl::Duration cpu_time = TotalCpuTime(options.pids);
     SleepUntil(window_start + kWindow);
     if (TotalCpuTime(options.pids) - cpu_time <= kWindow / 10) return window_start - begin;
@@ -128,8 +128,8 @@ class LoadRun {
     return endpoints_[static_cast<size_t>(connection) % endpoints_.size()];
   }
   void MakeWorkers();
-  // Blocks from `start` until `end`. Both are relative to begin_.
-  void ReportProgress(absl::Duration start, absl::Duration end, const ProgressCallback& progress);
+  // Blocks from `start` until `end`.
+  void ReportProgress(MonotonicTime start, MonotonicTime end, const ProgressCallback& progress);
   Sample TakeSample() const;
   LoadResult MergeWorkerResults() const;
   void FinishWatchers(LoadResult& result);
@@ -144,7 +144,7 @@ class LoadRun {
   std::unique_ptr<Watchers> watchers_;        // Only for the Kubernetes load.
   std::vector<std::unique_ptr<Worker>> workers_;
   uint64_t initial_disk_bytes_ = 0;
-  absl::Duration begin_;  // Monotonic time at which the warm-up starts.
+  MonotonicTime begin_;  // Time at which the warm-up starts.
 };
 
 absl::Status LoadRun::Prepare() {
@@ -174,9 +174,10 @@ absl::StatusOr<LoadResult> LoadRun::Measure(const ProgressCallback& progress) {
   MakeWorkers();
   std::vector<std::thread> threads;
   for (const auto& worker : workers_) threads.emplace_back([&worker] { worker->Run(); });
-  ReportProgress(absl::ZeroDuration(), options_.warmup, progress);
+  const MonotonicTime measurement_start = begin_ + options_.warmup;
+  ReportProgress(begin_, measurement_start, progress);
   const Sample before = TakeSample();
-  ReportProgress(options_.warmup, options_.warmup + options_.duration, progress);
+  ReportProgress(measurement_start, measurement_start + options_.duration, progress);
   for (std::thread& thread : threads) thread.join();
 
   LoadResult result = MergeWorkerResults();
@@ -198,7 +199,7 @@ absl::StatusOr<LoadResult> LoadRun::Measure(const ProgressCallback& progress) {
 }
 
 void LoadRun::MakeWorkers() {
-  const absl::Duration measurement_start_time = begin_ + options_.warmup;
+  const MonotonicTime measurement_start_time = begin_ + options_.warmup;
   const absl::Duration interval =
       options_.rate > 0 ? absl::Seconds(options_.threads / options_.rate) : absl::ZeroDuration();
   for (int i = 0; i < options_.threads; ++i) {
@@ -222,14 +223,15 @@ void LoadRun::MakeWorkers() {
   }
 }
 
-void LoadRun::ReportProgress(absl::Duration start, absl::Duration end,
+void LoadRun::ReportProgress(MonotonicTime start, MonotonicTime end,
                              const ProgressCallback& progress) {
-  for (absl::Duration due = start, previous = start; previous < end;) {
+  for (MonotonicTime due = start, previous = start; previous < end;) {
     due = std::min(due + options_.progress_interval, end);
-    SleepUntil(begin_ + due);
+    SleepUntil(due);
+    const MonotonicTime now = Now();
     Progress report;
-    report.elapsed = Now() - begin_;
-    report.interval = report.elapsed - std::exchange(previous, report.elapsed);
+    report.elapsed = now - begin_;
+    report.interval = now - std::exchange(previous, now);
     for (const auto& worker : workers_) {
       report.latency.Merge(worker->TakeRecentLatency());
       report.failures += worker->failed_calls();
@@ -265,7 +267,7 @@ LoadResult LoadRun::MergeWorkerResults() const {
 }
 
 void LoadRun::FinishWatchers(LoadResult& result) {
-  const absl::Duration start = Now();
+  const MonotonicTime start = Now();
   const Watchers::Result watched = watchers_->Finish(options_.call_timeout);
   result.kubernetes = {.events = watched.events, .watch_lag = Now() - start};
   for (const auto& worker : workers_) result.kubernetes->conflicts += worker->conflicts();

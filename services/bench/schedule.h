@@ -5,7 +5,7 @@
 // the due time. An open loop avoids the measurement error known as coordinated omission: a
 // closed-loop client sends no calls while the server stalls, so most of the delay goes unrecorded.
 //
-// All times are monotonic. Not thread-safe.
+// Not thread-safe.
 #ifndef SYNOD_SERVICES_BENCH_SCHEDULE_H_
 #define SYNOD_SERVICES_BENCH_SCHEDULE_H_
 
@@ -14,35 +14,36 @@
 #include <optional>
 
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 
 namespace synod::bench {
 
 class Schedule {
  public:
   // Schedules one call every `interval` in [begin, end). A zero `interval` selects a closed loop.
-  Schedule(absl::Duration begin, absl::Duration end, absl::Duration interval)
+  Schedule(MonotonicTime begin, MonotonicTime end, absl::Duration interval)
       : end_(end), interval_(interval), next_due_time_(begin) {}
 
   bool is_open_loop() const { return interval_ > absl::ZeroDuration(); }
 
   // If a call is due at `now`, removes it from the schedule and returns the time from which its
   // latency is measured. Otherwise, returns nullopt.
-  std::optional<absl::Duration> Take(absl::Duration now) {
+  std::optional<MonotonicTime> Take(MonotonicTime now) {
     if (!is_open_loop()) return now < end_ ? std::optional(now) : std::nullopt;
     if (next_due_time_ > now || next_due_time_ >= end_ || now >= end_) return std::nullopt;
-    const absl::Duration due = next_due_time_;
+    const MonotonicTime due = next_due_time_;
     next_due_time_ += interval_;
     return due;
   }
 
   // Returns the due time of the next call. Returns nullopt if no calls remain or if the schedule is
   // a closed loop.
-  std::optional<absl::Duration> next_due_time() const {
+  std::optional<MonotonicTime> next_due_time() const {
     return is_open_loop() && next_due_time_ < end_ ? std::optional(next_due_time_) : std::nullopt;
   }
 
   // Returns true if no more calls will become due.
-  bool is_finished(absl::Duration now) const {
+  bool is_finished(MonotonicTime now) const {
     return now >= end_ || (is_open_loop() && next_due_time_ >= end_);
   }
 
@@ -54,9 +55,9 @@ class Schedule {
   }
 
  private:
-  const absl::Duration end_;
+  const MonotonicTime end_;
   const absl::Duration interval_;
-  absl::Duration next_due_time_;
+  MonotonicTime next_due_time_;
 };
 
 }  // namespace synod::bench

@@ -46,7 +46,7 @@ class Watchers {
   const SystemClock clock_;
   EventLoop loop_{&clock_};
   std::vector<std::unique_ptr<Stream>> streams_;
-  absl::Duration last_activity_time_;
+  MonotonicTime last_activity_time_;
   Result result_;
   std::thread thread_;
 };

@@ -23,10 +23,10 @@ class Worker::DueTimer final : public EventLoop::Handler {
   }
   ~DueTimer() override { close(fd_); }
 
-  void Set(absl::Duration due) {
+  void Set(MonotonicTime due) {
     if (due == due_time_) return;
     due_time_ = due;
-    const itimerspec when{.it_interval = {}, .it_value = absl::ToTimespec(due)};
+    const itimerspec when{.it_interval = {}, .it_value = absl::ToTimespec(due.SinceOrigin())};
     SYNOD_CHECK(timerfd_settime(fd_, TFD_TIMER_ABSTIME, &when, nullptr) == 0) << "errno=" << errno;
   }
 
@@ -34,13 +34,13 @@ class Worker::DueTimer final : public EventLoop::Handler {
   void OnEvents(uint32_t) override {
     uint64_t count;
     [[maybe_unused]] const ssize_t n = read(fd_, &count, sizeof count);
-    due_time_ = absl::ZeroDuration();
+    due_time_.reset();
     worker_->StartDueCalls();
   }
 
   Worker* const worker_;
   const int fd_;
-  absl::Duration due_time_;  // Zero if the timer is not armed.
+  std::optional<MonotonicTime> due_time_;  // Unset if the timer is not armed.
 };
 
 // A reusable object that runs one call at a time (unrelated to Paxos slots). The number of call
@@ -67,7 +67,7 @@ class Worker::CallSlot final : public ClientCall {
   bool is_update() const { return call.spec.request->operation() == Operation::kKubernetes; }
 
   DueCall call;
-  absl::Duration start_time;  // Later than `call.due_time` if the call waited for a slot.
+  MonotonicTime start_time;  // Later than `call.due_time` if the call waited for a slot.
   bool is_active = false;
   std::string response;  // Kept only if is_update().
 
@@ -141,13 +141,13 @@ Worker::CallSlot* Worker::TakeIdleSlot() {
   return nullptr;
 }
 
-std::optional<Worker::DueCall> Worker::TakeDueCall(absl::Duration now) {
+std::optional<Worker::DueCall> Worker::TakeDueCall(MonotonicTime now) {
   if (!retry_queue_.empty()) {
     const DueCall call = retry_queue_.back();
     retry_queue_.pop_back();
     return call;
   }
-  const std::optional<absl::Duration> due = schedule_.Take(now);
+  const std::optional<MonotonicTime> due = schedule_.Take(now);
   if (!due) return std::nullopt;
   const std::optional<CallSpec> spec = source_();
   source_exhausted_ = !spec;
@@ -155,7 +155,7 @@ std::optional<Worker::DueCall> Worker::TakeDueCall(absl::Duration now) {
 }
 
 void Worker::StartDueCalls() {
-  const absl::Duration now = clock_.Monotonic();
+  const MonotonicTime now = clock_.Monotonic();
   while (CallSlot* slot = TakeIdleSlot()) {
     const std::optional<DueCall> call = TakeDueCall(now);
     if (!call) {
@@ -219,7 +219,7 @@ Histogram Worker::TakeRecentLatency() {
 }
 
 void Worker::CheckTimeouts() {
-  const absl::Duration now = clock_.Monotonic();
+  const MonotonicTime now = clock_.Monotonic();
   if (completed_calls() == 0 && now - start_time_ > options_.call_timeout) {
     ++failures_[absl::StrCat("no response from ", connections_[0]->authority(), ": ",
                              connections_[0]->last_error())];

@@ -35,7 +35,7 @@ struct WorkerOptions {
   TlsContext* tls = nullptr;          // Null disables TLS.
   int in_flight_per_connection = 1;
   absl::Duration call_timeout;
-  absl::Duration measurement_start;    // Monotonic time at which the warm-up ends.
+  MonotonicTime measurement_start;     // Time at which the warm-up ends.
   RevisionTable* revisions = nullptr;  // Required for Operation::kKubernetes.
 };
 
@@ -73,13 +73,13 @@ class Worker final : public ClientConnection::Observer {
   class DueTimer;  // Wakes the event loop when the next call is due.
   struct DueCall {
     CallSpec spec = {};
-    absl::Duration due_time;
+    MonotonicTime due_time;
   };
 
   void OnReady(ClientConnection* connection) override;
   void StartDueCalls();
   // Returns the next call if it is due at `now`.
-  std::optional<DueCall> TakeDueCall(absl::Duration now);
+  std::optional<DueCall> TakeDueCall(MonotonicTime now);
   CallSlot* TakeIdleSlot();
   void Finish(CallSlot& slot, size_t response_bytes, const std::string& error);
   void RecordOutcome(const CallSlot& slot, size_t response_bytes, std::string error);
@@ -104,7 +104,7 @@ class Worker final : public ClientConnection::Observer {
   std::vector<CallSlot*> disconnected_slots_;  // Free slots waiting for their connection.
   std::vector<DueCall> retry_queue_;           // Calls that the server did not process.
   size_t active_call_count_ = 0;
-  absl::Duration start_time_;
+  MonotonicTime start_time_;
   std::array<Histogram, kOperationCount> latency_;
   std::map<std::string, uint64_t> failures_;
   std::atomic<uint64_t> completed_calls_{0};

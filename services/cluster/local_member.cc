@@ -45,7 +45,7 @@ LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks cal
 MemberChanges::Callbacks LocalMember::MakeMemberChangeCallbacks() {
   return {
       .await_readable =
-          [this](absl::Duration deadline, group::ReadCallback done) {
+          [this](MonotonicTime deadline, group::ReadCallback done) {
             return group_.AwaitReadable(deadline, std::move(done));
           },
       .propose =
@@ -80,27 +80,27 @@ void LocalMember::Stop() {
 
 // --- client requests ---------------------------------------------------------------------------
 
-void LocalMember::Propose(kv::Command command, absl::Duration deadline,
+void LocalMember::Propose(kv::Command command, MonotonicTime deadline,
                           group::ProposeCallback done) {
   group_.Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(command.request, command.header),
                  deadline, std::move(done));
 }
 
-uint64_t LocalMember::AwaitReadable(absl::Duration deadline, group::ReadCallback done) {
+uint64_t LocalMember::AwaitReadable(MonotonicTime deadline, group::ReadCallback done) {
   return group_.AwaitReadable(deadline, std::move(done), group::ReadBatcher::Dispatch::kInline);
 }
 
-void LocalMember::QueryLease(const LeaseQuery& query, absl::Duration deadline,
+void LocalMember::QueryLease(const LeaseQuery& query, MonotonicTime deadline,
                              LeaseOutcomeCallback done) {
   lease_router_.Query(query, deadline, std::move(done));
 }
 
-void LocalMember::ChangeMembers(MemberChange change, absl::Duration deadline,
+void LocalMember::ChangeMembers(MemberChange change, MonotonicTime deadline,
                                 MemberChangeCallback done) {
   member_changes_.Change(std::move(change), deadline, /*forwarded=*/false, std::move(done));
 }
 
-void LocalMember::MoveLeader(NodeId transferee, absl::Duration deadline, TransferCallback done) {
+void LocalMember::MoveLeader(NodeId transferee, MonotonicTime deadline, TransferCallback done) {
   member_changes_.MoveLeader(transferee, deadline, std::move(done));
 }
 
@@ -158,7 +158,7 @@ void LocalMember::Send(std::vector<paxos::Message> messages) {
   deps_.peers->Send(std::move(messages));
 }
 
-void LocalMember::OnStatus(const paxos::ReplicaStatus& status, absl::Duration last_contact) {
+void LocalMember::OnStatus(const paxos::ReplicaStatus& status, MonotonicTime last_contact) {
   deps_.status_cache->Publish(status, last_contact);
 }
 

@@ -19,6 +19,7 @@
 
 #include "absl/status/statusor.h"
 #include "common/base/hook.h"
+#include "common/base/monotonic_time.h"
 #include "services/cluster/interface/backend.h"
 #include "services/cluster/interface/peer_client.h"
 #include "services/cluster/lease/lease_router.h"
@@ -88,18 +89,18 @@ class LocalMember final : public Backend, private group::Host {
   // Transfers leadership if this member is the leader and a successor is available. Runs `done`
   // when the transfer ends, but no later than `deadline`. If there is no transfer, runs `done`
   // immediately.
-  void Resign(absl::Duration deadline, std::function<void()> done) {
+  void Resign(MonotonicTime deadline, std::function<void()> done) {
     member_changes_.Resign(deadline, std::move(done));
   }
 
   // Backend implementation.
-  void Propose(kv::Command command, absl::Duration deadline, group::ProposeCallback done) override;
-  uint64_t AwaitReadable(absl::Duration deadline, group::ReadCallback done) override;
-  void QueryLease(const LeaseQuery& query, absl::Duration deadline,
+  void Propose(kv::Command command, MonotonicTime deadline, group::ProposeCallback done) override;
+  uint64_t AwaitReadable(MonotonicTime deadline, group::ReadCallback done) override;
+  void QueryLease(const LeaseQuery& query, MonotonicTime deadline,
                   LeaseOutcomeCallback done) override;
-  void ChangeMembers(MemberChange change, absl::Duration deadline,
+  void ChangeMembers(MemberChange change, MonotonicTime deadline,
                      MemberChangeCallback done) override;
-  void MoveLeader(NodeId transferee, absl::Duration deadline, TransferCallback done) override;
+  void MoveLeader(NodeId transferee, MonotonicTime deadline, TransferCallback done) override;
   std::shared_ptr<const kv::ReadView> View() const override { return deps_.state->View(); }
   kv::Error CheckAdmission(const kv::Request& request,
                            const kv::CommandHeader& header) const override;
@@ -112,7 +113,7 @@ class LocalMember final : public Backend, private group::Host {
   uint64_t ballot_round() const override { return deps_.status_cache->ballot_round(); }
   void SetStatusChangeCallback(std::function<void()> callback) override;
   void SetApplyCallback(std::function<void()> callback) override;
-  absl::Duration Now() const override { return deps_.clock->Monotonic(); }
+  MonotonicTime Now() const override { return deps_.clock->Monotonic(); }
 
   // Starts a membership change that a peer has forwarded. If this member is not the leader, returns
   // false without calling `done`.
@@ -132,7 +133,7 @@ class LocalMember final : public Backend, private group::Host {
   // that interface.
   void Send(std::vector<paxos::Message> messages) override;
   void FetchSnapshot(const paxos::SnapshotFetch& request) override;
-  void OnStatus(const paxos::ReplicaStatus& status, absl::Duration last_contact) override;
+  void OnStatus(const paxos::ReplicaStatus& status, MonotonicTime last_contact) override;
   void OnProgress(std::vector<paxos::MemberProgress> progress) override;
   void OnResults(absl::Span<const kv::Result> results) override { lessor_.OnApplied(results); }
   void OnApplied() override { apply_hook_.Call(); }

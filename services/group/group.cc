@@ -75,7 +75,7 @@ void Group::RejectRequests() {
 }
 
 std::optional<paxos::CommandId> Group::Propose(paxos::CommandKind kind, std::string payload,
-                                               absl::Duration deadline, ProposeCallback done) {
+                                               MonotonicTime deadline, ProposeCallback done) {
   deps_.metrics->proposals.Increment();
   if (rejecting_requests_.load(std::memory_order_relaxed)) {
     done({Failure::kStopped, {}});
@@ -109,7 +109,7 @@ void Group::Receive(std::vector<paxos::Message> messages) {
   inbox_.PostMessages(std::move(messages));
 }
 
-uint64_t Group::AwaitReadable(absl::Duration deadline, ReadCallback done,
+uint64_t Group::AwaitReadable(MonotonicTime deadline, ReadCallback done,
                               ReadBatcher::Dispatch dispatch) {
   deps_.metrics->reads.Increment();
   if (rejecting_requests_.load(std::memory_order_relaxed)) {

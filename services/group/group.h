@@ -22,6 +22,7 @@
 #include <string>
 #include <vector>
 
+#include "common/base/monotonic_time.h"
 #include "services/group/pipeline/applier.h"
 #include "services/group/pipeline/catch_up_sender.h"
 #include "services/group/pipeline/driver.h"
@@ -86,17 +87,16 @@ class Group final {
   void RejectRequests();
 
   // Proposes a command, forwarding it to the leader if necessary. `done` receives the result once
-  // this replica has applied the command. If the command has not been applied by `deadline` (on the
-  // monotonic clock), `done` receives a failure. Returns the command ID, or nullopt if the command
-  // was rejected immediately. A request that cannot be decoded is rejected with
-  // kv::Error::kUndecodable.
+  // this replica has applied the command. If the command has not been applied by `deadline`, `done`
+  // receives a failure. Returns the command ID, or nullopt if the command was rejected immediately.
+  // A request that cannot be decoded is rejected with kv::Error::kUndecodable.
   std::optional<paxos::CommandId> Propose(paxos::CommandKind kind, std::string payload,
-                                          absl::Duration deadline, ProposeCallback done);
+                                          MonotonicTime deadline, ProposeCallback done);
 
   // Runs `done` once the local state reflects all writes that had been acknowledged, by any member,
   // when this method was called. Returns the read round (see Timeline), or 0 if the read is
   // rejected.
-  uint64_t AwaitReadable(absl::Duration deadline, ReadCallback done,
+  uint64_t AwaitReadable(MonotonicTime deadline, ReadCallback done,
                          ReadBatcher::Dispatch dispatch = ReadBatcher::Dispatch::kCompletionPool);
 
   // Queues messages from peers. Forwarded requests that cannot be decoded are dropped, so the

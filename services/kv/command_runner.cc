@@ -53,7 +53,7 @@ absl::StatusOr<Result> CommandRunner::Execute(const Command& command) {
   header_ = &command.header;
   const bool should_measure =
       clock_ != nullptr && !std::holds_alternative<PutRequest>(command.request);
-  const absl::Duration start = should_measure ? clock_->Monotonic() : absl::ZeroDuration();
+  const MonotonicTime start = should_measure ? clock_->Monotonic() : MonotonicTime();
   absl::StatusOr<Result> result =
       std::visit([this](const auto& request) { return Handle(request); }, command.request);
   if (should_measure && result.ok()) result->apply_time = clock_->Monotonic() - start;

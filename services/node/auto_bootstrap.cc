@@ -79,7 +79,7 @@ class EmptyPeerPort {
  private:
   struct Dial {
     std::string name;
-    absl::Duration time = -absl::InfiniteDuration();
+    MonotonicTime time = MonotonicTime::InfinitePast();
   };
 
   static absl::Status NoDataError() {
@@ -153,7 +153,7 @@ absl::StatusOr<NodeIdentity> BootstrapOrJoin(const NodeOptions& options,
                              .initial_identity = InitialIdentity(options)};
   EmptyPeerPort peer_port(deps);
   RETURN_IF_ERROR(peer_port.Listen(options, inputs.initial_identity));
-  const absl::Duration may_bootstrap_at = deps.clock->Monotonic() + kMinListenTime;
+  const MonotonicTime may_bootstrap_at = deps.clock->Monotonic() + kMinListenTime;
   NodeIdentity identity;
   RETURN_IF_ERROR(WaitForCluster(deps, [&] {
     const bool may_bootstrap = deps.clock->Monotonic() >= may_bootstrap_at;
@@ -232,14 +232,14 @@ absl::Status IdleIfRemoved(storage::Env* env, const NodeOptions& options,
 absl::Status WaitForCluster(const AutoBootstrapDeps& deps,
                             absl::FunctionRef<absl::Status()> attempt) {
   absl::Status logged_reason;
-  absl::Duration logged_at;
+  MonotonicTime logged_at;
   for (absl::Duration delay = kMinWaitDelay;; delay = std::min(2 * delay, kMaxWaitDelay)) {
     const absl::Status reason = attempt();
     if (!absl::IsUnavailable(reason)) return reason;
     if (deps.stop_requested()) {
       return absl::CancelledError("stop requested while waiting for the cluster");
     }
-    const absl::Duration now = deps.clock->Monotonic();
+    const MonotonicTime now = deps.clock->Monotonic();
     if (reason != logged_reason || now - logged_at >= kWaitReminderInterval) {
       deps.logger->Info("waiting for the cluster").With("reason", reason.message());
       // The wait depends on other machines, so it must not block `systemctl start`.
@@ -272,7 +272,7 @@ absl::StatusOr<bool> EraseIfRemoved(const NodeOptions& options, const AutoBootst
   for (const cluster::Member& known : known_members) {
     seeds.push_back({known.name, cluster::ParsePeerUrls(known.peer_urls)});
   }
-  const absl::Duration deadline = deps.clock->Monotonic() + kRemovalConfirmationTimeout;
+  const MonotonicTime deadline = deps.clock->Monotonic() + kRemovalConfirmationTimeout;
   while (!cluster::IsRemovalConfirmed(member, QuerySeeds(options, seeds, deps.client_tls.get()))) {
     if (deps.clock->Monotonic() >= deadline) {
       deps.logger->Warn("keeping the data, because too few voters have confirmed a removal");

@@ -145,7 +145,7 @@ void ConditionTracker::ReadStorage(const StorageSample& storage, Readings& readi
                 kMinQuotaHeadroomFraction * static_cast<double>(limits_.quota_bytes));
 }
 
-void ConditionTracker::Debounce(const Readings& readings, absl::Duration now) {
+void ConditionTracker::Debounce(const Readings& readings, MonotonicTime now) {
   for (const auto& [key, value] : readings) {
     if (!value) continue;
     Entry& entry = entries_.try_emplace(key, Entry{now, now}).first->second;

@@ -16,6 +16,7 @@
 
 #include "absl/time/time.h"
 #include "common/base/ids.h"
+#include "common/base/monotonic_time.h"
 #include "common/tls/certificates.h"
 #include "synod/cluster/v1/cluster.pb.h"
 
@@ -57,7 +58,7 @@ struct ActivityTotals {
 };
 
 struct HealthSample {
-  absl::Duration time;  // Monotonic.
+  MonotonicTime time;
   absl::Time wall_time;
   bool has_leader = false;
   Slot chosen = {};
@@ -94,9 +95,9 @@ class ConditionTracker {
   using Readings = std::map<Key, std::optional<double>>;
 
   struct Entry {
-    absl::Duration start_time;
-    absl::Duration last_abnormal_time;
-    absl::Duration visible_until = {};  // Applies if no further measurement is taken.
+    MonotonicTime start_time;
+    MonotonicTime last_abnormal_time;
+    MonotonicTime visible_until = {};  // Applies if no further measurement is taken.
     double value = 0;
     int score = 0;
     bool is_active = false;
@@ -105,7 +106,7 @@ class ConditionTracker {
   void ReadActivity(const HealthSample& sample, Readings& readings);
   void ReadReplication(const HealthSample& sample, Readings& readings);
   void ReadStorage(const StorageSample& storage, Readings& readings) const;
-  void Debounce(const Readings& readings, absl::Duration now);
+  void Debounce(const Readings& readings, MonotonicTime now);
 
   const Limits limits_;
   ActivityTotals previous_totals_;

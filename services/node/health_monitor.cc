@@ -72,7 +72,7 @@ absl::Duration HealthMonitor::Poll() {
 
 void HealthMonitor::SampleStorage(
     absl::FunctionRef<absl::StatusOr<storage::VolumeSpace>()> measure_volume) {
-  const absl::Duration now = deps_.clock->Monotonic();
+  const MonotonicTime now = deps_.clock->Monotonic();
   if (now < next_storage_sample_time_) return;
   next_storage_sample_time_ = now + ConditionTracker::kSampleInterval;
   const storage::VolumeSpace volume = measure_volume().value_or(storage::VolumeSpace());

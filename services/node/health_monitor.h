@@ -59,7 +59,7 @@ class HealthMonitor {
   PeerProber prober_;
   std::map<Condition::Kind, prometheus::Gauge*> duration_gauges_;
   prometheus::Gauge& free_bytes_gauge_;
-  absl::Duration next_storage_sample_time_ = -absl::InfiniteDuration();
+  MonotonicTime next_storage_sample_time_ = MonotonicTime::InfinitePast();
 
   mutable absl::Mutex mutex_;
   StorageSample storage_ ABSL_GUARDED_BY(mutex_);

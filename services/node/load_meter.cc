@@ -4,7 +4,7 @@
 
 namespace synod::node {
 
-cluster::LoadReport LoadMeter::Report(absl::Duration now, const Totals& totals) {
+cluster::LoadReport LoadMeter::Report(MonotonicTime now, const Totals& totals) {
   absl::MutexLock lock(&mutex_);
   const absl::Duration elapsed = now - last_sample_time_;
   if (has_sample_ && elapsed < absl::Seconds(1)) return report_;

@@ -8,6 +8,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 #include "services/cluster/interface/node_status.h"
 
 namespace synod::node {
@@ -26,14 +27,14 @@ class LoadMeter {
 
   // Returns the rates for the latest sampling interval. A new sample is taken at most once per
   // second. The caller must set the report's `requests_in_flight` field.
-  cluster::LoadReport Report(absl::Duration now, const Totals& totals);
+  cluster::LoadReport Report(MonotonicTime now, const Totals& totals);
 
  private:
   const int core_count_;
 
   absl::Mutex mutex_;
   bool has_sample_ ABSL_GUARDED_BY(mutex_) = false;
-  absl::Duration last_sample_time_ ABSL_GUARDED_BY(mutex_);
+  MonotonicTime last_sample_time_ ABSL_GUARDED_BY(mutex_);
   Totals last_sample_ ABSL_GUARDED_BY(mutex_);
   cluster::LoadReport report_ ABSL_GUARDED_BY(mutex_);
 };

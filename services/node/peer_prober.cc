@@ -25,7 +25,7 @@ PeerProber::PeerProber(peers::PeerTransport* transport, prometheus::Registry& re
 
 std::map<NodeId, PeerSample> PeerProber::Poll(const cluster::NodeStatus& status) {
   const absl::MutexLock lock(&mutex_);
-  const absl::Duration now = clock_->Monotonic();
+  const MonotonicTime now = clock_->Monotonic();
   std::map<NodeId, PeerSample> samples;
   for (const cluster::Member& member : status.members) {
     if (member.id == status.self) continue;

@@ -37,7 +37,7 @@ class PeerProber {
   struct Peer {
     prometheus::Histogram* round_trip_seconds = nullptr;
     prometheus::Gauge* clock_offset_seconds = nullptr;
-    std::optional<absl::Duration> send_time;  // Set while a request is outstanding.
+    std::optional<MonotonicTime> send_time;  // Set while a request is outstanding.
     PeerSample sample;
   };
 

@@ -97,7 +97,7 @@ class DialedConnection final : public PeerConnection, private ClientConnection::
   Stream exchange_stream_{this, kExchange};
   Stream snapshot_stream_{this, kSnapshots};
   std::unique_ptr<ClientConnection> http_connection_;
-  EventLoop::TimerId handshake_timer_{absl::InfiniteDuration(), 0};
+  EventLoop::TimerId handshake_timer_{MonotonicTime::InfiniteFuture(), 0};
 };
 
 }  // namespace

@@ -45,7 +45,7 @@ class PendingCall {
   absl::StatusOr<paxos::v1::Response> Wait(paxos::v1::Response::BodyCase expected,
                                            absl::Duration timeout, kv::IsCancelled is_cancelled) {
     const SystemClock clock;
-    const absl::Duration deadline = clock.Monotonic() + timeout;
+    const MonotonicTime deadline = clock.Monotonic() + timeout;
     do {
       if (is_cancelled()) return absl::CancelledError("the call was canceled");
       if (clock.Monotonic() >= deadline) {
@@ -199,11 +199,12 @@ absl::StatusOr<group::SlotTimes> FetchSlotTimes(Callee callee, Slot slot, absl::
   const paxos::v1::SlotTimesResponse& in = response.slot_times();
   group::SlotTimes times{.slot = slot,
                          .ballot = {in.ballot().round(), NodeId(in.ballot().node())},
-                         .proposed = absl::ZeroDuration()};
-  if (in.has_synced_us()) times.synced = absl::Microseconds(in.synced_us());
-  if (in.has_chosen_us()) times.chosen = absl::Microseconds(in.chosen_us());
+                         .proposed = MonotonicTime()};
+  if (in.has_synced_us()) times.synced = times.proposed + absl::Microseconds(in.synced_us());
+  if (in.has_chosen_us()) times.chosen = times.proposed + absl::Microseconds(in.chosen_us());
   for (const auto& vote : in.votes()) {
-    times.votes.push_back({NodeId(vote.acceptor()), absl::Microseconds(vote.time_us())});
+    times.votes.push_back(
+        {NodeId(vote.acceptor()), times.proposed + absl::Microseconds(vote.time_us())});
   }
   return times;
 }

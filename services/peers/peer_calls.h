@@ -49,8 +49,9 @@ absl::StatusOr<std::vector<cluster::LeaseResult>> QueryLeases(
 absl::StatusOr<kv::HashResponse> FetchHash(Callee callee, kv::Revision revision,
                                            absl::Duration timeout, kv::IsCancelled is_cancelled);
 
-// Returns the callee's timing of a recent slot, without the apply times. Returns Unimplemented if
-// the callee runs a release that records no timing.
+// Returns the callee's timing of a recent slot, without the apply times. Only the differences
+// between the times are meaningful. Returns Unimplemented if the callee runs a release that records
+// no timing.
 absl::StatusOr<group::SlotTimes> FetchSlotTimes(Callee callee, Slot slot, absl::Duration timeout,
                                                 kv::IsCancelled is_cancelled);
 

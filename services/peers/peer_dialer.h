@@ -14,6 +14,7 @@
 
 #include "absl/status/status.h"
 #include "common/base/ids.h"
+#include "common/base/monotonic_time.h"
 #include "common/base/random.h"
 #include "common/net/backoff.h"
 #include "common/net/dialer.h"
@@ -65,7 +66,7 @@ class PeerDialer {
   size_t url_index_ = 0;
   Backoff backoff_;  // The delay is zero before the first attempt.
   Random random_;
-  absl::Duration last_attempt_time_ = -absl::InfiniteDuration();
+  MonotonicTime last_attempt_time_ = MonotonicTime::InfinitePast();
   // Set while an attempt is pending. The timer is used first for the backoff delay and then to
   // detect a slow DNS lookup.
   std::optional<EventLoop::TimerId> timer_;

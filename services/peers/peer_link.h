@@ -31,6 +31,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "common/base/ids.h"
+#include "common/base/monotonic_time.h"
 #include "common/net/event_loop.h"
 #include "common/net/task_scope.h"
 #include "common/net/url.h"
@@ -54,8 +55,8 @@ class LinkReporter {
   explicit LinkReporter(std::function<void(const absl::Status&)> report)
       : report_(std::move(report)) {}
 
-  // `status` is OK when the link is up. `now` must come from a monotonic clock.
-  void Update(const absl::Status& status, absl::Duration now) {
+  // `status` is OK when the link is up.
+  void Update(const absl::Status& status, MonotonicTime now) {
     if (!report_ || last_reported_status_ == status) return;
     std::erase_if(failure_report_times_, [&](const auto& entry) {
       return status.ok() || now - entry.second >= kRepeatInterval;
@@ -73,7 +74,7 @@ class LinkReporter {
   std::optional<absl::Status> last_reported_status_;
   // When each recent failure was reported, keyed by its status text. Cleared when the link comes
   // up.
-  std::map<std::string, absl::Duration> failure_report_times_;
+  std::map<std::string, MonotonicTime> failure_report_times_;
 };
 
 class PeerLink final : public EventLoop::Handler, public PeerConnection::Observer {

@@ -106,7 +106,7 @@ void PeerService::QueryLeases(const IncomingCall& call) const {
 PeerService::Result PeerService::FindSlotTimes(const IncomingCall& call) const {
   const auto times = options_.slot_times(Slot(call.request.slot_times().slot()));
   if (!times) return absl::NotFoundError("the member has no timing for the slot");
-  const auto offset_us = [&](absl::Duration time) {
+  const auto offset_us = [&](MonotonicTime time) {
     return absl::ToInt64Microseconds(time - times->proposed);
   };
   paxos::v1::Response response;

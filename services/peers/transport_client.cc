@@ -40,7 +40,7 @@ void TransportClient::Send(std::vector<paxos::Message> messages) {
 }
 
 void TransportClient::ForwardMemberChange(NodeId leader, cluster::MemberChange change,
-                                          absl::Duration deadline,
+                                          MonotonicTime deadline,
                                           cluster::ForwardedChangeCallback done) {
   const bool posted = call_pool_.Post([=, this] {
     const absl::Duration remaining = deadline - clock_->Monotonic();

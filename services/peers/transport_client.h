@@ -45,7 +45,7 @@ class TransportClient final : public cluster::PeerClient {
 
   void SetPeers(cluster::PeerUrls peers, uint64_t configuration_version) override;
   void Send(std::vector<paxos::Message> messages) override;
-  void ForwardMemberChange(NodeId leader, cluster::MemberChange change, absl::Duration deadline,
+  void ForwardMemberChange(NodeId leader, cluster::MemberChange change, MonotonicTime deadline,
                            cluster::ForwardedChangeCallback done) override;
   void ForwardLeaseQuery(NodeId leader, const cluster::LeaseQuery& query,
                          cluster::LeaseResultCallback done) override;

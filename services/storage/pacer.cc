@@ -19,7 +19,7 @@ void Pacer::Throttle(uint64_t bytes) {
   absl::SleepFor(Charge(bytes, SystemClock().Monotonic()));
 }
 
-absl::Duration Pacer::Charge(uint64_t bytes, absl::Duration now) {
+absl::Duration Pacer::Charge(uint64_t bytes, MonotonicTime now) {
   absl::MutexLock lock(&mutex_);
   if (now - sample_time_ >= kSampleInterval) {
     foreground_bytes_per_second_ = static_cast<double>(foreground_bytes_.exchange(0)) /
@@ -32,7 +32,7 @@ absl::Duration Pacer::Charge(uint64_t bytes, absl::Duration now) {
   }
   const double limit = std::max(options_.rate_multiplier * foreground_bytes_per_second_,
                                 options_.min_bytes_per_second);
-  const absl::Duration start = std::max(finish_time_, now - kMaxCatchUp);
+  const MonotonicTime start = std::max(finish_time_, now - kMaxCatchUp);
   finish_time_ =
       std::min(start + absl::Seconds(static_cast<double>(bytes) / limit), now + kSampleInterval);
   return finish_time_ - now >= kMinDelay ? finish_time_ - now : absl::ZeroDuration();

@@ -16,6 +16,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 
 namespace synod::storage {
 
@@ -53,18 +54,18 @@ class Pacer {
   // Accounts for `bytes` of background I/O and sleeps if the background is ahead of the limit.
   void Throttle(uint64_t bytes);
 
-  // Like Throttle(), but returns the delay instead of sleeping. `now` is a monotonic time.
-  absl::Duration Charge(uint64_t bytes, absl::Duration now);
+  // Like Throttle(), but returns the delay instead of sleeping.
+  absl::Duration Charge(uint64_t bytes, MonotonicTime now);
 
  private:
   const Options options_;
   std::atomic<uint64_t> foreground_bytes_ = 0;  // Written since `sample_time_`.
   std::atomic<int> bypass_count_ = 0;
   absl::Mutex mutex_;
-  absl::Duration sample_time_ ABSL_GUARDED_BY(mutex_);
+  MonotonicTime sample_time_ ABSL_GUARDED_BY(mutex_);
   double foreground_bytes_per_second_ ABSL_GUARDED_BY(mutex_) = 0;
   // The time at which the I/O charged so far would finish if it ran exactly at the limit.
-  absl::Duration finish_time_ ABSL_GUARDED_BY(mutex_);
+  MonotonicTime finish_time_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace synod::storage

@@ -9,6 +9,7 @@
 #include <ostream>
 #include <vector>
 
+#include "common/base/monotonic_time.h"
 #include "tests/sim/checks/coverage_tracker.h"
 #include "tests/sim/checks/lease_checker.h"
 #include "tests/sim/checks/observer.h"
@@ -64,7 +65,7 @@ class Cluster {
   bool AllBalancerBarriersPassed() const;
   // Returns the time by which all delayed messages from the fault phase will have arrived and all
   // slow syncs will have finished.
-  absl::Duration QuiescentAt(NodeSet healed_nodes) const;
+  MonotonicTime QuiescentAt(NodeSet healed_nodes) const;
   // Waits for a leader and checks that it was elected in time (rule L3 in docs/testing.md). Returns
   // false if the cluster failed to bootstrap and therefore cannot elect a leader.
   bool ExpectLeader(NodeSet healed_nodes);

@@ -43,7 +43,7 @@ void Cluster::Simulate() {
 
 template <class Done>
 bool Cluster::RunUntil(absl::Duration duration, Done done) {
-  const absl::Duration end = world_.loop.now() + duration;
+  const MonotonicTime end = world_.loop.now() + duration;
   while (!world_.verdict.failed() && world_.loop.now() < end) {
     if (done()) return true;
     if (!world_.loop.RunOne()) break;
@@ -130,8 +130,8 @@ bool Cluster::AllBalancerBarriersPassed() const {
                      [this](const auto& balancer) { return barriers_.HasPassed(*balancer); });
 }
 
-absl::Duration Cluster::QuiescentAt(NodeSet healed_nodes) const {
-  absl::Duration quiescent_time = std::max(world_.loop.now(), network_.busy_until());
+MonotonicTime Cluster::QuiescentAt(NodeSet healed_nodes) const {
+  MonotonicTime quiescent_time = std::max(world_.loop.now(), network_.busy_until());
   for (const auto& node : nodes_) {
     if (ContainsNode(healed_nodes, node->id()))
       quiescent_time = std::max(quiescent_time, node->disk_busy_until());
@@ -140,15 +140,15 @@ absl::Duration Cluster::QuiescentAt(NodeSet healed_nodes) const {
 }
 
 bool Cluster::ExpectLeader(NodeSet healed_nodes) {
-  const absl::Duration quiescent_time = QuiescentAt(healed_nodes);
+  const MonotonicTime quiescent_time = QuiescentAt(healed_nodes);
   if (quiescent_time > std::max(world_.loop.now(), network_.busy_until()) + ElectionTimeout())
     world_.coverage.Hit(CoveragePoint::kHealedDuringSlowSync);
-  absl::Duration adjusted_start = quiescent_time;  // Moves forward to exclude allowed delays.
+  MonotonicTime adjusted_start = quiescent_time;  // Moves forward to exclude allowed delays.
   uint64_t previous_num_promise_parts =
       world_.coverage.Count(CoveragePoint::kPromiseRemainderRequested);
-  absl::Duration promise_part_start = quiescent_time;
+  MonotonicTime promise_part_start = quiescent_time;
   const auto has_serving_leader = [&] {
-    const absl::Duration now = world_.loop.now();
+    const MonotonicTime now = world_.loop.now();
     if (oracle_.IsWaitingForSnapshots(healed_nodes))
       adjusted_start = promise_part_start = std::max(adjusted_start, now);
     const uint64_t num_promise_parts =
@@ -166,7 +166,7 @@ bool Cluster::ExpectLeader(NodeSet healed_nodes) {
     world_.coverage.Hit(CoveragePoint::kBootstrapFailed);
     return false;
   }
-  const absl::Duration now = world_.loop.now();
+  const MonotonicTime now = world_.loop.now();
   result_.timeouts_until_leader =
       std::max(0.0, absl::FDivDuration(now - adjusted_start, ElectionTimeout()));
   result_.election_time_adjusted =
@@ -179,7 +179,7 @@ bool Cluster::ExpectLeader(NodeSet healed_nodes) {
 }
 
 bool Cluster::ExpectProgress(NodeSet healed_nodes) {
-  const absl::Duration start = world_.loop.now();
+  const MonotonicTime start = world_.loop.now();
   // On slow links, a write may take longer than the clients' request timeout.
   for (const auto& node : nodes_) node->SetRequestTimeout(ProgressTimeout());
   NodeSet expected_nodes = 0;  // Excludes nodes that become voters later.

@@ -92,7 +92,7 @@ RunResult Cluster::Result(uint64_t seed) const {
   result.failure = world_.verdict.failure();
   result.trace_hash = world_.trace.hash();
   result.events = world_.loop.num_executed();
-  result.simulated_time = world_.loop.now();
+  result.simulated_time = world_.loop.now().SinceOrigin();
   result.schedule = options_.schedule;
   result.coverage = world_.coverage;
   result.faults = nemesis_.num_injected();

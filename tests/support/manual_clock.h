@@ -14,8 +14,10 @@ namespace synod::testing {
 
 class ManualClock final : public Clock {
  public:
-  absl::Duration Monotonic() const override { return absl::Nanoseconds(now_ns_.load()); }
-  absl::Time Wall() const override { return absl::UnixEpoch() + Monotonic(); }
+  MonotonicTime Monotonic() const override {
+    return MonotonicTime::FromOrigin(absl::Nanoseconds(now_ns_.load()));
+  }
+  absl::Time Wall() const override { return absl::UnixEpoch() + Monotonic().SinceOrigin(); }
   void Advance(absl::Duration step) { now_ns_ += absl::ToInt64Nanoseconds(step); }
 
  private:

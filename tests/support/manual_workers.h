@@ -48,15 +48,15 @@ class ManualWorkers final : public group::WorkerFactory {
       run_once_ = std::move(run_once);
       Wake();
     }
-    void Wake() override { due_time_ = absl::ZeroDuration(); }
+    void Wake() override { due_time_ = MonotonicTime(); }
     void Stop() override { run_once_ = nullptr; }
 
     // Runs one iteration if the worker is due and has not been paused by Hold(). Returns true if it
     // ran.
     bool RunIfDue(const std::set<group::WorkerKind>& paused_kinds) {
-      const absl::Duration now = owner_.Now();
+      const MonotonicTime now = owner_.Now();
       if (run_once_ == nullptr || due_time_ > now || paused_kinds.contains(kind_)) return false;
-      due_time_ = absl::InfiniteDuration();
+      due_time_ = MonotonicTime::InfiniteFuture();
       const absl::Duration wait = run_once_();
       due_time_ = std::min(due_time_, now + wait);
       return true;
@@ -66,12 +66,10 @@ class ManualWorkers final : public group::WorkerFactory {
     const group::WorkerKind kind_;
     ManualWorkers& owner_;
     group::RunOnceFn run_once_;
-    absl::Duration due_time_ = absl::InfiniteDuration();
+    MonotonicTime due_time_ = MonotonicTime::InfiniteFuture();
   };
 
-  absl::Duration Now() const {
-    return clock_ == nullptr ? absl::ZeroDuration() : clock_->Monotonic();
-  }
+  MonotonicTime Now() const { return clock_ == nullptr ? MonotonicTime() : clock_->Monotonic(); }
 
   const Clock* const clock_;
   std::vector<Worker*> workers_;

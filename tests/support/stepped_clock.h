@@ -15,7 +15,7 @@ namespace synod::testing {
 
 class SteppedClock final : public Clock {
  public:
-  absl::Duration Monotonic() const override {
+  MonotonicTime Monotonic() const override {
     return system_clock_.Monotonic() + absl::Nanoseconds(offset_ns_.load());
   }
   absl::Time Wall() const override { return system_clock_.Wall(); }

@@ -5,7 +5,7 @@
 namespace synod::balancer {
 
 void OutlierDetector::UpdateEjections(const std::vector<Candidate>& candidates,
-                                      size_t min_active_backends, absl::Duration now) {
+                                      size_t min_active_backends, MonotonicTime now) {
   std::erase_if(records_, [&](const auto& record) {
     return std::none_of(candidates.begin(), candidates.end(),
                         [&](const Candidate& c) { return c.address == record.first; });
@@ -42,7 +42,7 @@ bool OutlierDetector::IsEjected(const std::string& address) const {
 }
 
 void OutlierDetector::ExpireEjectionOrDecayMultiplier(Record& record, BackendStats& stats,
-                                                      absl::Duration now) {
+                                                      MonotonicTime now) {
   if (record.ejected) {
     if (now < record.ejection_end_time) return;
     record.ejected = false;

@@ -23,6 +23,7 @@
 
 #include "absl/time/time.h"
 #include "balancer/view/backend_stats.h"
+#include "common/base/monotonic_time.h"
 
 namespace synod::balancer {
 
@@ -52,19 +53,19 @@ class OutlierDetector {
   // `min_active_backends` voters remain in service. Forgets any backend that is not in
   // `candidates`.
   void UpdateEjections(const std::vector<Candidate>& candidates, size_t min_active_backends,
-                       absl::Duration now);
+                       MonotonicTime now);
 
   bool IsEjected(const std::string& address) const;
 
  private:
   struct Record {
     bool ejected = false;
-    absl::Duration ejection_end_time;  // End of the ejection, if ejected.
-    absl::Duration next_decay_time;    // Time of the next multiplier decrement, if not ejected.
+    MonotonicTime ejection_end_time;  // End of the ejection, if ejected.
+    MonotonicTime next_decay_time;    // Time of the next multiplier decrement, if not ejected.
     int multiplier = 0;
   };
 
-  void ExpireEjectionOrDecayMultiplier(Record& record, BackendStats& stats, absl::Duration now);
+  void ExpireEjectionOrDecayMultiplier(Record& record, BackendStats& stats, MonotonicTime now);
 
   EjectionOptions options_;
   std::map<std::string, Record> records_;

@@ -23,7 +23,7 @@ double WeightFromLoad(const NodeView& view) {
   return std::isfinite(weight) ? weight : 0;
 }
 
-std::set<std::string> FindSlowAddresses(const StatsByAddress& stats, absl::Duration now) {
+std::set<std::string> FindSlowAddresses(const StatsByAddress& stats, MonotonicTime now) {
   std::map<std::string, absl::Duration> latency_by_address;
   std::vector<absl::Duration> latencies;
   for (const auto& [address, backend_stats] : stats) {
@@ -44,7 +44,7 @@ std::set<std::string> FindSlowAddresses(const StatsByAddress& stats, absl::Durat
 }  // namespace
 
 void LoadWeights::Update(const ObservedBackends& observed, const StatsByAddress& stats,
-                         absl::Duration now) {
+                         MonotonicTime now) {
   if (now - last_update_time_ < kUpdatePeriod) return;
   last_update_time_ = now;
   std::erase_if(reports_, [&](const auto& report) { return observed.count(report.first) == 0; });
@@ -63,7 +63,7 @@ void LoadWeights::Update(const ObservedBackends& observed, const StatsByAddress&
   MaybePublishWeights(now);
 }
 
-void LoadWeights::MaybePublishWeights(absl::Duration now) {
+void LoadWeights::MaybePublishWeights(MonotonicTime now) {
   auto new_weights = ComputeScaledWeights(now);
   const bool within_threshold =
       std::equal(new_weights.begin(), new_weights.end(), weights_.begin(), weights_.end(),
@@ -75,7 +75,7 @@ void LoadWeights::MaybePublishWeights(absl::Duration now) {
   if (!within_threshold) weights_ = std::move(new_weights);
 }
 
-std::map<std::string, uint32_t> LoadWeights::ComputeScaledWeights(absl::Duration now) const {
+std::map<std::string, uint32_t> LoadWeights::ComputeScaledWeights(MonotonicTime now) const {
   const auto is_usable = [now](const Report& report) {
     return now - report.first_report_time >= kBlackoutPeriod &&
            now - report.last_report_time <= kExpirationPeriod;

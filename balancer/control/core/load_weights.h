@@ -28,6 +28,7 @@
 #include "absl/time/time.h"
 #include "balancer/control/core/observed.h"
 #include "balancer/view/backend_stats.h"
+#include "common/base/monotonic_time.h"
 
 namespace synod::balancer {
 
@@ -43,25 +44,25 @@ class LoadWeights {
 
   // Recomputes the weights, at most once per kUpdatePeriod. Drops addresses that are no longer in
   // `observed`. `stats` provides the read latencies.
-  void Update(const ObservedBackends& observed, const StatsByAddress& stats, absl::Duration now);
+  void Update(const ObservedBackends& observed, const StatsByAddress& stats, MonotonicTime now);
 
   // Returns the known weights, keyed by address.
   const std::map<std::string, uint32_t>& weights() const { return weights_; }
 
  private:
   struct Report {
-    absl::Duration first_report_time;  // Start of the current uninterrupted series of reports.
-    absl::Duration last_report_time;
+    MonotonicTime first_report_time;  // Start of the current uninterrupted series of reports.
+    MonotonicTime last_report_time;
     double weight = 0;
   };
 
-  void MaybePublishWeights(absl::Duration now);
-  std::map<std::string, uint32_t> ComputeScaledWeights(absl::Duration now) const;
+  void MaybePublishWeights(MonotonicTime now);
+  std::map<std::string, uint32_t> ComputeScaledWeights(MonotonicTime now) const;
 
   std::map<std::string, Report> reports_;
   std::set<std::string> slow_addresses_;
   std::map<std::string, uint32_t> weights_;
-  absl::Duration last_update_time_ = -absl::InfiniteDuration();
+  MonotonicTime last_update_time_ = MonotonicTime::InfinitePast();
 };
 
 }  // namespace synod::balancer

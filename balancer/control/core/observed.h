@@ -15,6 +15,7 @@
 
 #include "absl/time/time.h"
 #include "common/base/cluster_uuid.h"
+#include "common/base/monotonic_time.h"
 
 namespace synod::cluster::v1 {
 class View;
@@ -74,9 +75,9 @@ struct ObservedBackend {
   // closed the connection normally. Ignored while `connected` is true.
   bool unreachable = false;
   Health health = Health::kUnknown;
-  bool has_cluster_service = true;   // False if WatchView returned UNIMPLEMENTED.
-  std::optional<NodeView> view;      // Latest view. Kept after the connection is lost.
-  absl::Duration view_receive_time;  // Monotonic time at which `view` arrived.
+  bool has_cluster_service = true;  // False if WatchView returned UNIMPLEMENTED.
+  std::optional<NodeView> view;     // Latest view. Kept after the connection is lost.
+  MonotonicTime view_receive_time;  // Time at which `view` arrived.
   // The message that `view` was read from. Only the diagnosis uses it.
   std::shared_ptr<const cluster::v1::View> view_message = {};
 };

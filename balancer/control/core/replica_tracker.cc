@@ -18,7 +18,7 @@ std::optional<uint64_t> HighestVoterSlot(const View& view) {
 
 }  // namespace
 
-void ReplicaTracker::Update(const ObservedBackends& observed, absl::Duration now, View& view) {
+void ReplicaTracker::Update(const ObservedBackends& observed, MonotonicTime now, View& view) {
   const std::optional<uint64_t> voter_slot = HighestVoterSlot(view);
   std::map<std::string, Progress> previous_progress = std::exchange(progress_, {});
   for (Backend& backend : view.backends) {
@@ -37,8 +37,8 @@ void ReplicaTracker::Update(const ObservedBackends& observed, absl::Duration now
   }
 }
 
-void ReplicaTracker::Advance(const ObservedBackend& replica, uint64_t voter_slot,
-                             absl::Duration now, Progress& progress) {
+void ReplicaTracker::Advance(const ObservedBackend& replica, uint64_t voter_slot, MonotonicTime now,
+                             Progress& progress) {
   const absl::Duration lag = replica.view_receive_time - progress.round_start_time;
   // The voters' slot can be lower than the target after the balancer has switched clusters.
   if (replica.view->applied_slot < std::min(progress.target_slot, voter_slot)) {

@@ -19,6 +19,7 @@
 #include "absl/time/time.h"
 #include "balancer/control/core/observed.h"
 #include "balancer/view/view.h"
+#include "common/base/monotonic_time.h"
 
 namespace synod::balancer {
 
@@ -30,16 +31,16 @@ class ReplicaTracker {
   // Updates each read replica in `view` that is ready or ejected. Sets Backend::caught_up_time if
   // the replica has caught up, and otherwise marks the replica as unhealthy. A replica in any other
   // state must catch up again later. `view` must have been built from `observed`.
-  void Update(const ObservedBackends& observed, absl::Duration now, View& view);
+  void Update(const ObservedBackends& observed, MonotonicTime now, View& view);
 
  private:
   struct Progress {
     uint64_t target_slot = 0;  // The slot that ends the current round.
-    absl::Duration round_start_time;
-    std::optional<absl::Duration> caught_up_time = {};
+    MonotonicTime round_start_time;
+    std::optional<MonotonicTime> caught_up_time = {};
   };
 
-  static void Advance(const ObservedBackend& replica, uint64_t voter_slot, absl::Duration now,
+  static void Advance(const ObservedBackend& replica, uint64_t voter_slot, MonotonicTime now,
                       Progress& progress);
 
   std::map<std::string, Progress> progress_;  // Keyed by address.

@@ -6,7 +6,7 @@ namespace synod::balancer {
 
 std::set<std::string> SilenceDetector::Update(const ObservedBackends& observed) {
   std::erase_if(records_, [&](const auto& record) { return !observed.contains(record.first); });
-  const absl::Duration previous_receive_time = latest_receive_time_;
+  const MonotonicTime previous_receive_time = latest_receive_time_;
   for (const auto& [address, backend] : observed) {
     if (!backend.view) continue;
     latest_receive_time_ = std::max(latest_receive_time_, backend.view_receive_time);

@@ -14,6 +14,7 @@
 
 #include "absl/time/time.h"
 #include "balancer/control/core/observed.h"
+#include "common/base/monotonic_time.h"
 
 namespace synod::balancer {
 
@@ -30,12 +31,12 @@ class SilenceDetector {
 
  private:
   struct Record {
-    absl::Duration view_receive_time;
+    MonotonicTime view_receive_time;
     absl::Duration silence;  // Counted since `view_receive_time`.
   };
 
   std::map<std::string, Record> records_;  // Keyed by address.
-  absl::Duration latest_receive_time_;     // Arrival time of the latest view from any node.
+  MonotonicTime latest_receive_time_;      // Arrival time of the latest view from any node.
 };
 
 }  // namespace synod::balancer

@@ -14,6 +14,7 @@
 #include "balancer/control/core/observed.h"
 #include "balancer/control/core/settings.h"
 #include "balancer/view/view.h"
+#include "common/base/monotonic_time.h"
 
 namespace synod::balancer {
 
@@ -38,7 +39,7 @@ struct ViewInputs {
   std::set<std::string> ejected;                               // Addresses.
   std::set<std::string> silent = {};                           // Addresses. See silence_detector.h.
   std::map<std::string, std::shared_ptr<BackendStats>> stats;  // Keyed by address.
-  absl::Duration now;
+  MonotonicTime now;
 };
 
 // Determines the backends and their states:

@@ -7,7 +7,7 @@ namespace synod::balancer {
 
 std::shared_ptr<const View> ViewUpdater::Update(const DesiredState& desired,
                                                 const ObservedBackends& observed,
-                                                absl::Duration now) {
+                                                MonotonicTime now) {
   if (!inputs_.generic) inputs_.cluster.Update(observed, desired.seeds);  // Synod backends only.
   SyncStats(desired.seeds);
   load_weights_.Update(observed, inputs_.stats, now);
@@ -102,7 +102,7 @@ void ViewUpdater::UpdateLag(const ObservedBackends& previously_observed, View& v
 
 // Runs outlier detection. The result does not affect `view`. It takes effect at the
 // next Update().
-void ViewUpdater::UpdateEjections(const View& view, absl::Duration now) {
+void ViewUpdater::UpdateEjections(const View& view, MonotonicTime now) {
   std::vector<OutlierDetector::Candidate> candidates;
   for (const Backend& backend : view.backends) {
     const bool is_ready_or_ejected =

@@ -10,7 +10,6 @@
 #include <string>
 #include <vector>
 
-#include "absl/time/time.h"
 #include "balancer/control/core/cluster_map.h"
 #include "balancer/control/core/ejection.h"
 #include "balancer/control/core/load_weights.h"
@@ -19,6 +18,7 @@
 #include "balancer/control/core/silence_detector.h"
 #include "balancer/control/core/view_builder.h"
 #include "balancer/view/view.h"
+#include "common/base/monotonic_time.h"
 
 namespace synod::balancer {
 
@@ -33,7 +33,7 @@ class ViewUpdater {
   // whenever routing changes. If this iteration ejects a failing backend, the ejection does not
   // appear in the View until the next iteration.
   std::shared_ptr<const View> Update(const DesiredState& desired, const ObservedBackends& observed,
-                                     absl::Duration now);
+                                     MonotonicTime now);
 
   // Switches to the cluster with this UUID, effective from the next Update(). `uuid` must not be
   // nil.
@@ -47,7 +47,7 @@ class ViewUpdater {
   void UpdateSilentNodes(const ObservedBackends& observed);
   void ResetFailuresOnReconnect(const View& view);
   void UpdateLag(const ObservedBackends& previously_observed, View& view) const;
-  void UpdateEjections(const View& view, absl::Duration now);
+  void UpdateEjections(const View& view, MonotonicTime now);
 
   LoadWeights load_weights_;
   OutlierDetector outlier_detector_;

@@ -9,6 +9,7 @@
 
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 #include "common/http/header_list.h"
 #include "common/http/http2_stream.h"
 #include "common/http/server/endpoints.h"
@@ -50,7 +51,7 @@ class EndpointExchange final : public Exchange, private Http2Stream {
   HttpEndpoints* const endpoints_ = nullptr;
   const HttpHandler handler_ = nullptr;
   HttpResponse response_;
-  absl::Duration response_start_time_;  // Event loop time at which Respond() was called.
+  MonotonicTime response_start_time_;  // Event loop time at which Respond() was called.
   bool is_head_request_ = false;
   bool handler_running_ = false;  // A handler finishes even if the client disconnects.
   bool closed_ = false;

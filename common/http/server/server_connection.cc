@@ -260,7 +260,7 @@ void ServerConnection::CheckHttp2Timeouts(absl::Duration headers_duration) {
 }
 
 void ServerConnection::CheckKeepalive() {
-  const absl::Duration now = loop_->now();
+  const MonotonicTime now = loop_->now();
   if (now - session_->last_read_time() < options_.ping_interval) return;
   if (last_ping_time_ < session_->last_read_time()) {
     last_ping_time_ = now;

@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "absl/strings/string_view.h"
+#include "common/base/monotonic_time.h"
 #include "common/http/http1_session.h"
 #include "common/http/http2_session.h"
 #include "common/http/http_session.h"
@@ -101,14 +102,14 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
 
   // Records that the client has identified itself (for example, a peer has completed its
   // handshake), which exempts the connection from HttpServerOptions::identify_timeout.
-  void MarkIdentified() { identify_deadline_ = absl::InfiniteDuration(); }
+  void MarkIdentified() { identify_deadline_ = MonotonicTime::InfiniteFuture(); }
 
   EventLoop& loop() const { return *loop_; }
   // Returns the client's IP address.
   const std::string& host() const { return host_; }
   bool uses_http1() const { return http1_ != nullptr; }
   // Returns the time when the connection was opened or last received a request.
-  absl::Duration last_used_time() const { return last_used_time_; }
+  MonotonicTime last_used_time() const { return last_used_time_; }
   // Returns whether the connection may be closed to admit another one. See ListenerRole in
   // server_options.h.
   bool IsEvictable() const;
@@ -184,13 +185,14 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   std::unique_ptr<Http1Session> http1_;  // Set if the client uses HTTP/1.1.
   std::vector<std::unique_ptr<Exchange>> exchanges_;
   size_t charged_bytes_ = 0;
-  absl::Duration last_used_time_;
+  MonotonicTime last_used_time_;
   DrainState drain_state_ = DrainState::kNotStarted;
   bool settings_received_ = false;  // The client's SETTINGS frame has arrived.
   bool abuse_recorded_ = false;
   bool session_ended_ = false;
-  absl::Duration last_ping_time_ = -absl::InfiniteDuration();  // Time of the last keepalive PING.
-  absl::Duration identify_deadline_;                           // Deadline for MarkIdentified().
+  MonotonicTime last_ping_time_ =
+      MonotonicTime::InfinitePast();  // Time of the last keepalive PING.
+  MonotonicTime identify_deadline_;   // Deadline for MarkIdentified().
   TokenBucket misuse_limiter_;
   TokenBucket control_frame_limiter_;
   EventLoop::TimerId check_timer_;

@@ -131,7 +131,7 @@ void AdmittedCall::AdmitWhileStarting(std::optional<group::Failure> read_result)
 
 void AdmittedCall::RetryAfterLinearizableRead(absl::Duration max_wait) {
   PauseRequest();
-  const absl::Duration deadline =
+  const MonotonicTime deadline =
       backend().Now() + std::min(max_wait, timeout() * kAdmissionTimeoutFraction);
   loop_environment_.read_gate.Await(client(), deadline, [this](group::Failure failure) {
     ResumeRequest([this, failure] { TryAdmit(failure); });

@@ -7,6 +7,7 @@
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 #include "services/api/core/environment.h"
 #include "services/group/requests/outcome.h"
 
@@ -20,17 +21,17 @@ class CallDeadline {
   // Starts or restarts the server's request timeout.
   void Reset();
   // Removes the client's deadline. value() reflects the change after the next Reset().
-  void IgnoreClientDeadline() { client_deadline_ = absl::InfiniteDuration(); }
+  void IgnoreClientDeadline() { client_deadline_ = MonotonicTime::InfiniteFuture(); }
 
   // Returns the earlier of client_deadline() and the time when the server's request timeout
   // expires.
   // Precondition: Reset() has been called.
-  absl::Duration value() const { return deadline_; }
+  MonotonicTime value() const { return deadline_; }
   // Returns the client's deadline minus a margin for delivering the response.
-  absl::Duration client_deadline() const { return client_deadline_; }
+  MonotonicTime client_deadline() const { return client_deadline_; }
   // Returns the time of the last Reset(), or the time of construction if Reset() has not been
   // called.
-  absl::Duration start_time() const { return start_time_; }
+  MonotonicTime start_time() const { return start_time_; }
 
   // Converts `failure` to the status that is returned to the client. If a timeout occurred because
   // the member was cut off from the quorum or because the client's deadline was too short, the
@@ -39,9 +40,9 @@ class CallDeadline {
 
  private:
   const CallEnvironment& environment_;
-  absl::Duration start_time_;
-  absl::Duration client_deadline_;
-  absl::Duration deadline_;
+  MonotonicTime start_time_;
+  MonotonicTime client_deadline_;
+  MonotonicTime deadline_;
 };
 
 }  // namespace synod::api

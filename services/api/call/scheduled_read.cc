@@ -120,7 +120,7 @@ kv::ReadLimits ScheduledRead::limits() const {
 }
 
 bool ScheduledRead::IsAbandoned() const {
-  absl::Duration read_deadline = deadline_.client_deadline();
+  MonotonicTime read_deadline = deadline_.client_deadline();
   if (kind_ != ReadKind::kFullScan) {
     read_deadline = std::min(read_deadline, deadline_.start_time() + kMaxReadDuration);
   }

@@ -12,7 +12,7 @@
 #include <optional>
 
 #include "absl/status/status.h"
-#include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 #include "services/api/call/admitted_call.h"
 #include "services/api/call/call_deadline.h"
 #include "services/kv/model/types.h"
@@ -79,7 +79,7 @@ class ScheduledRead {
   bool has_authorized() const { return has_authorized_; }  // OnAuthorized() has been called.
   // See RequestProgress.
   uint64_t round() const { return round_; }
-  std::optional<absl::Duration> first_start_time() const { return first_start_time_; }
+  std::optional<MonotonicTime> first_start_time() const { return first_start_time_; }
 
  private:
   enum class NextStep : uint8_t { kRead, kOnAuthorized };
@@ -107,8 +107,8 @@ class ScheduledRead {
   bool awaited_linearizable_read_ = false;
   kv::Revision min_revision_ = 0;
   uint64_t round_ = 0;
-  absl::Duration start_time_;
-  std::optional<absl::Duration> first_start_time_;
+  MonotonicTime start_time_;
+  std::optional<MonotonicTime> first_start_time_;
 };
 
 }  // namespace synod::api

@@ -7,7 +7,7 @@ namespace {
 
 struct PhaseEnd {
   absl::string_view name;
-  std::optional<absl::Duration> time = {};  // Unset if the phase lasted until the request finished.
+  std::optional<MonotonicTime> time = {};  // Unset if the phase lasted until the request finished.
 };
 
 // The phase for the time that the timeline can no longer account for.
@@ -33,7 +33,7 @@ std::vector<PhaseEnd> WritePhaseEnds(const group::WriteTimes& times, group::Fail
 
 std::vector<PhaseEnd> ReadPhaseEnds(const RequestProgress& request,
                                     const group::Timeline& timeline) {
-  const std::optional<absl::Duration> started = request.read_started;
+  const std::optional<MonotonicTime> started = request.read_started;
   if (request.read_round == 0) return {{"queue", started}, {"execute"}};
   const std::optional<group::ReadTimes> times = timeline.FindRead(request.read_round);
   if (!times) return {{kUnknownPhase, started}, {"execute"}};
@@ -56,10 +56,10 @@ Breakdown SplitIntoPhases(const RequestProgress& request, const group::Timeline&
   } else {
     ends = ReadPhaseEnds(request, timeline);
   }
-  absl::Duration start = request.received;
+  MonotonicTime start = request.received;
   for (const auto& [name, time] : ends) {
     // Stages overlap. For example, the other members can form a quorum before the local sync ends.
-    const absl::Duration end = std::clamp(time.value_or(request.finished), start, request.finished);
+    const MonotonicTime end = std::clamp(time.value_or(request.finished), start, request.finished);
     breakdown.phases.push_back({name, end - start});
     if (!time || *time > request.finished) break;
     start = end;

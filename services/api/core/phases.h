@@ -11,6 +11,7 @@
 
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 #include "services/group/requests/outcome.h"
 #include "services/group/requests/timeline.h"
 
@@ -24,11 +25,11 @@ struct WriteProgress {
 
 // What a call records about itself. All times are on the backend's clock.
 struct RequestProgress {
-  absl::Duration received;  // The last byte of the request had arrived.
-  absl::Duration finished;  // The response was ready to be sent.
+  MonotonicTime received;  // The last byte of the request had arrived.
+  MonotonicTime finished;  // The response was ready to be sent.
   std::optional<WriteProgress> write = {};
   uint64_t read_round = 0;  // 0 unless the call waited for a linearizable read.
-  std::optional<absl::Duration> read_started = {};
+  std::optional<MonotonicTime> read_started = {};
 };
 
 struct Phase {

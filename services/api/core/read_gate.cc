@@ -6,7 +6,7 @@
 
 namespace synod::api {
 
-void ReadGate::Await(const ClientId& client, absl::Duration deadline, Callback done) {
+void ReadGate::Await(const ClientId& client, MonotonicTime deadline, Callback done) {
   if (uncharged_read_count_ < kMaxUnchargedReads) {  // Exempt from the per-client limit.
     ++uncharged_read_count_;
     next_batch_.push_back({deadline, std::move(done), nullptr});
@@ -38,7 +38,7 @@ void ReadGate::OnBatchDone(std::shared_ptr<Batch> batch, group::Failure failure)
   };
   if (timed_out()) {
     // The earliest deadline has expired. Retry the reads that still have time left.
-    const absl::Duration now = backend_->Now();
+    const MonotonicTime now = backend_->Now();
     const auto first_unexpired =
         std::partition(batch->reads.begin(), batch->reads.end(),
                        [now](const Read& read) { return read.deadline <= now; });

@@ -10,6 +10,7 @@
 #include "absl/functional/any_invocable.h"
 #include "absl/status/status.h"
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 #include "common/limits/client_id.h"
 #include "common/limits/fair_share.h"
 #include "common/net/event_loop.h"
@@ -42,7 +43,7 @@ class ReadGate final : public EventLoop::Handler {
   // far. If the view is not ready by `deadline` (on the backend's clock), `done` receives a failure
   // shortly afterward. If `client` has too many pending reads, `done` immediately receives
   // kOverloaded.
-  void Await(const ClientId& client, absl::Duration deadline, Callback done);
+  void Await(const ClientId& client, MonotonicTime deadline, Callback done);
 
   void OnFlush() override;
 
@@ -52,7 +53,7 @@ class ReadGate final : public EventLoop::Handler {
 
  private:
   struct Read {
-    absl::Duration deadline;
+    MonotonicTime deadline;
     Callback done;
     std::unique_ptr<ClientId> charged_client;  // Null if the read is not charged to a client.
   };

@@ -32,7 +32,7 @@ constexpr absl::Duration kMaxInFlightTimeAfterDeadline = absl::Seconds(3);
 
 }  // namespace
 
-bool WriteQueue::Add(Write write, absl::Duration now) {
+bool WriteQueue::Add(Write write, MonotonicTime now) {
   if (!queue_slots_.Acquire(write.charge.client)) return false;
   Account& account = accounts_[write.charge.client];
   account.waiting_writes.push_back(std::move(write));
@@ -40,18 +40,18 @@ bool WriteQueue::Add(Write write, absl::Duration now) {
   return true;
 }
 
-void WriteQueue::Schedule(Account& account, absl::Duration now) {
+void WriteQueue::Schedule(Account& account, MonotonicTime now) {
   if (account.scheduled || !account.CanStart(now)) return;
   account.scheduled = true;
   run_queue_.Push(account.waiting_writes.front().charge.client, &account);
 }
 
-bool WriteQueue::Account::CanStart(absl::Duration now) const {
+bool WriteQueue::Account::CanStart(MonotonicTime now) const {
   return !waiting_writes.empty() && paused_until <= now &&
          cost_in_flight + waiting_writes.front().charge.cost <= kMaxClientCostInFlight;
 }
 
-std::vector<WriteQueue::Write> WriteQueue::TakeReady(absl::Duration now) {
+std::vector<WriteQueue::Write> WriteQueue::TakeReady(MonotonicTime now) {
   std::vector<Write> ready;
   while (next_account_ != nullptr || !run_queue_.empty()) {
     if (next_account_ == nullptr) next_account_ = run_queue_.Pop();
@@ -76,7 +76,7 @@ std::vector<WriteQueue::Write> WriteQueue::TakeReady(absl::Duration now) {
   return ready;
 }
 
-std::vector<WriteQueue::Write> WriteQueue::Poll(absl::Duration now) {
+std::vector<WriteQueue::Write> WriteQueue::Poll(MonotonicTime now) {
   std::vector<Write> expired;
   for (auto& [client, account] : accounts_) {
     for (auto write = account.waiting_writes.begin(); write != account.waiting_writes.end();) {
@@ -94,7 +94,7 @@ std::vector<WriteQueue::Write> WriteQueue::Poll(absl::Duration now) {
   return expired;
 }
 
-void WriteQueue::Finish(const Charge& charge, absl::Duration apply_time, absl::Duration now) {
+void WriteQueue::Finish(const Charge& charge, absl::Duration apply_time, MonotonicTime now) {
   const auto entry = accounts_.find(charge.client);
   SYNOD_CHECK(entry != accounts_.end()) << "Finish() called for a write that was not started";
   Account& account = entry->second;
@@ -133,7 +133,7 @@ bool WriteScheduler::Submit(WriteQueue::Write write) {
   std::vector<WriteQueue::Write> ready;
   {
     absl::MutexLock lock(&mutex_);
-    const absl::Duration now = backend_->Now();
+    const MonotonicTime now = backend_->Now();
     if (!queue_.Add(std::move(write), now)) return false;
     ready = queue_.TakeReady(now);
     queue_changed_.Signal();
@@ -168,7 +168,7 @@ void WriteScheduler::Release(const WriteQueue::Charge& charge, absl::Duration ap
 }
 
 void WriteScheduler::RunAfterApplierCatchesUp(std::function<void(absl::Duration)> release) {
-  const absl::Duration start = backend_->Now();
+  const MonotonicTime start = backend_->Now();
   auto done = [this, alive = lifetime_.token(), release = std::move(release),
                start](group::Failure failure) {
     // Any result other than these two means that the wait was for a quorum, not for the applier
@@ -182,14 +182,14 @@ void WriteScheduler::RunAfterApplierCatchesUp(std::function<void(absl::Duration)
 }
 
 void WriteScheduler::Run() {
-  absl::Duration next_expiry_scan = -absl::InfiniteDuration();
+  MonotonicTime next_expiry_scan = MonotonicTime::InfinitePast();
   for (;;) {
     std::vector<WriteQueue::Write> expired;
     std::vector<WriteQueue::Write> ready;
     {
       absl::MutexLock lock(&mutex_);
       if (stopping_) return;
-      const absl::Duration now = backend_->Now();
+      const MonotonicTime now = backend_->Now();
       if (now >= next_expiry_scan) {
         expired = queue_.Poll(now);
         next_expiry_scan = now + kWritePollInterval;

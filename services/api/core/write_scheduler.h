@@ -15,6 +15,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "common/base/lifetime_guard.h"
+#include "common/base/monotonic_time.h"
 #include "common/base/steady_wait.h"
 #include "common/limits/client_id.h"
 #include "common/limits/fair_queue.h"
@@ -49,7 +50,7 @@ class WriteQueue {
 
   struct Write {
     Charge charge{};
-    absl::Duration deadline{};  // Monotonic time.
+    MonotonicTime deadline{};
     // The owner of the queue calls exactly one of these callbacks.
     std::function<void()> start{};
     std::function<void()> expire{};
@@ -61,18 +62,18 @@ class WriteQueue {
 
   // Queues `write`. Returns false and drops the write if the client has used up its share of the
   // queue.
-  bool Add(Write write, absl::Duration now);
+  bool Add(Write write, MonotonicTime now);
 
   // Removes and returns the writes that are ready to start. Finish() must be called for each of
   // them.
-  std::vector<Write> TakeReady(absl::Duration now);
+  std::vector<Write> TakeReady(MonotonicTime now);
 
   // Removes and returns the waiting writes whose deadline has passed. Also resumes clients whose
   // pause has ended and removes idle clients. The running time is linear in the size of the queue.
-  std::vector<Write> Poll(absl::Duration now);
+  std::vector<Write> Poll(MonotonicTime now);
 
   // Reports that a write is no longer in flight.
-  void Finish(const Charge& charge, absl::Duration apply_time, absl::Duration now);
+  void Finish(const Charge& charge, absl::Duration apply_time, MonotonicTime now);
 
   // Returns true if no client is paused or has a waiting or in-flight write.
   bool empty() const { return accounts_.empty(); }
@@ -80,19 +81,19 @@ class WriteQueue {
  private:
   struct Account {
     // Returns whether the per-client limits allow the first waiting write to start.
-    bool CanStart(absl::Duration now) const;
-    bool IsIdle(absl::Duration now) const {
+    bool CanStart(MonotonicTime now) const;
+    bool IsIdle(MonotonicTime now) const {
       return waiting_writes.empty() && !scheduled && cost_in_flight == 0 && paused_until <= now;
     }
 
     std::list<Write> waiting_writes;
     int64_t cost_in_flight = 0;
-    absl::Duration paused_until = -absl::InfiniteDuration();
+    MonotonicTime paused_until = MonotonicTime::InfinitePast();
     bool scheduled = false;  // The client is in `run_queue_` or is `next_account_`.
   };
 
   // Adds the client to the run queue if it can start a write and is not already scheduled.
-  void Schedule(Account& account, absl::Duration now);
+  void Schedule(Account& account, MonotonicTime now);
 
   FairShare queue_slots_;
   std::map<ClientId, Account> accounts_;

@@ -64,7 +64,7 @@ class WriteTraceCollector {
 
   // Polls the leader until every connected voter has voted or the wait ends.
   absl::StatusOr<group::SlotTimes> AwaitVotes(NodeId leader) {
-    const absl::Duration start = options_.now();
+    const MonotonicTime start = options_.now();
     absl::StatusOr<group::SlotTimes> times = Fetch(leader);
     leader_round_trip_ = options_.now() - start;
     if (!times.ok()) return times;
@@ -99,7 +99,7 @@ class WriteTraceCollector {
     const absl::Duration waited =
         absl::Trunc(options_.now() - local_.slot->proposed, absl::Milliseconds(1));
     const absl::Duration offset = ClockOffset(times);
-    const auto add_step = [&](const char* name, NodeId member, absl::Duration time) -> Step& {
+    const auto add_step = [&](const char* name, NodeId member, MonotonicTime time) -> Step& {
       Step& step = AddStep(name, member, time + offset);
       step.set_estimated(leader != self_);
       return step;
@@ -107,7 +107,7 @@ class WriteTraceCollector {
     add_step("proposed", leader, times.proposed);
     for (const cluster::Member& member : options_.status.members) {
       if (member.non_voting) continue;
-      const std::optional<absl::Duration> vote = times.VoteTime(member.id);
+      const std::optional<MonotonicTime> vote = times.VoteTime(member.id);
       if (!vote) {
         AddStep("synced", member.id, std::nullopt)
             .set_error(IsConnected(member)
@@ -135,7 +135,7 @@ class WriteTraceCollector {
         std::clamp(options_.deadline - options_.now(), absl::ZeroDuration(), kSlotTimesTimeout));
   }
 
-  Step& AddStep(const char* name, NodeId member, std::optional<absl::Duration> time) {
+  Step& AddStep(const char* name, NodeId member, std::optional<MonotonicTime> time) {
     Step& step = *trace_.add_steps();
     step.set_name(name);
     step.set_member(NameOf(member));

@@ -11,6 +11,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 #include "services/api/core/phases.h"
 #include "services/cluster/interface/node_status.h"
 #include "services/group/requests/timeline.h"
@@ -27,10 +28,10 @@ struct WriteTraceOptions {
   cluster::NodeStatus status;
   const group::Timeline* timeline;
   SlotTimesFetcher fetch;
-  std::function<absl::Duration()> now;
+  std::function<MonotonicTime()> now;
   // Called while votes are missing. Pauses briefly, or returns false to stop waiting.
   std::function<bool()> wait_for_votes;
-  absl::Duration deadline;  // For the calls to other members.
+  MonotonicTime deadline;  // For the calls to other members.
 };
 
 // Describes a write that has completed or failed. Blocks while it queries the other members.

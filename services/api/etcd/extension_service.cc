@@ -142,7 +142,7 @@ class TraceWriteCall final
   }
 
   void Collect(const RequestProgress& progress, const absl::Status& status) {
-    const absl::Duration wait_end =
+    const MonotonicTime wait_end =
         progress.finished + std::min({absl::Milliseconds(request_.wait_ms()), kMaxVoteWait,
                                       (deadline().client_deadline() - progress.finished) / 2});
     const auto wait_for_votes = [&] {

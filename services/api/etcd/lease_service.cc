@@ -256,7 +256,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   }
   void OnAllSent() override { UpdateMemoryCharge(); }
 
-  absl::Duration RenewalDeadline() const { return backend().Now() + options().request_timeout; }
+  MonotonicTime RenewalDeadline() const { return backend().Now() + options().request_timeout; }
 
   // Checks that the client may write all keys of the lease. Returns the lease's grant ID, or zero
   // if the lease does not exist locally. The grant ID distinguishes leases that have the same lease

@@ -296,7 +296,7 @@ class SnapshotCall final : public AdmittedCall {
     }
     if (!TryStartWork()) return;
     const bool allow_stale = Metadata(etcd::kAllowStaleKey) == "true";
-    const absl::Duration deadline =
+    const MonotonicTime deadline =
         backend().Now() + (allow_stale ? kStaleBackupReadTimeout : options().request_timeout);
     read_gate().Await(client(), deadline, [this, allow_stale](group::Failure failure) {
       if (failure != group::Failure::kNone && !allow_stale) return End(BackupReadError(failure));

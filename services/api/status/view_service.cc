@@ -173,7 +173,7 @@ absl::Duration ViewService::EffectiveInterval(const StreamState& stream_state) c
 
 absl::Duration ViewService::Publish(bool send_to_all) {
   absl::MutexLock lock(&mutex_);
-  const absl::Duration now = backend_->Now();
+  const MonotonicTime now = backend_->Now();
   absl::Duration next_delay = absl::InfiniteDuration();
   const bool startup_complete = environment_.startup_gate.is_open();
   std::optional<Views> views;

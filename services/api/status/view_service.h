@@ -20,6 +20,7 @@
 #include "absl/container/flat_hash_map.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 #include "common/grpc/service.h"
 #include "services/api/status/latest_stream.h"
 #include "services/cluster/interface/backend.h"
@@ -64,8 +65,8 @@ class ViewService final
 
   struct StreamState {
     std::string host;
-    absl::Duration interval;        // Interval requested by the client.
-    absl::Duration next_send_time;  // Time of the next send, on the backend's clock.
+    absl::Duration interval;       // Interval requested by the client.
+    MonotonicTime next_send_time;  // Time of the next send, on the backend's clock.
     // The version of the auth store when the caller's token was last checked, and the result of
     // that check.
     std::optional<AuthVersion> checked_auth_version;

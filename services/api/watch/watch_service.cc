@@ -285,7 +285,7 @@ void WatchService::EndAllAfterLosingContact() {
 }
 
 void WatchService::SendDueProgressNotifications() {
-  const absl::Duration now = environment_.backend->Now();
+  const MonotonicTime now = environment_.backend->Now();
   for (auto& [id, state] : streams_) {
     if (state.stream->CheckAndClearOutOfMemory()) {
       hub_.Resume(state.stream);
@@ -300,7 +300,7 @@ void WatchService::SendDueProgressNotifications() {
 }
 
 void WatchService::SendDueCheckpoints() {
-  const absl::Duration now = environment_.backend->Now();
+  const MonotonicTime now = environment_.backend->Now();
   const std::shared_ptr<const kv::ReadView> view = environment_.backend->View();
   const bool is_due = view->revision() != last_checkpoint_.revision &&
                       now - last_checkpoint_.time >= kCheckpointInterval;
@@ -324,7 +324,7 @@ void WatchService::EndAll(const absl::Status& status) {
   change_waits_.EndAll(status);
 }
 
-absl::Duration WatchService::NextProgressTime() {
+MonotonicTime WatchService::NextProgressTime() {
   const absl::Duration interval = environment_.options.watch_progress_interval;
   return environment_.backend->Now() + interval * (1 + random_.NextDouble() / kJitterDivisor);
 }

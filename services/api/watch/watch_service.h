@@ -35,8 +35,8 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
 #include "absl/synchronization/mutex.h"
-#include "absl/time/time.h"
 #include "common/base/lifetime_guard.h"
+#include "common/base/monotonic_time.h"
 #include "common/base/random.h"
 #include "common/base/work_pool.h"
 #include "common/grpc/service.h"
@@ -94,7 +94,7 @@ class WatchService final : private WatchStream::Owner {
  private:
   struct StreamState {
     WatchStream* stream = nullptr;
-    absl::Duration next_progress_time;  // On the clock of CallEnvironment::backend.
+    MonotonicTime next_progress_time;  // On the clock of CallEnvironment::backend.
     // The principal that created the watchers. Empty if authentication is disabled.
     kv::Principal creator{};
     // The version of the auth store at which the stream's token was rejected. Remembering the
@@ -132,7 +132,7 @@ class WatchService final : private WatchStream::Owner {
   void EndAllAfterLosingContact();
   void End(WatchStream& stream, const absl::Status& status);
   void EndAll(const absl::Status& status);
-  absl::Duration NextProgressTime();
+  MonotonicTime NextProgressTime();
   void RunOnce();  // Rechecks permissions and delivers new events to the watchers.
 
   const CallEnvironment& environment_;
@@ -143,7 +143,7 @@ class WatchService final : private WatchStream::Owner {
   Random random_;
   AuthVersion checked_auth_version_;  // Auth store version at the last permission check.
   struct {
-    absl::Duration time = -absl::InfiniteDuration();
+    MonotonicTime time = MonotonicTime::InfinitePast();
     kv::Revision revision = 0;
     kv::Revision compact_revision = 0;
   } last_checkpoint_;

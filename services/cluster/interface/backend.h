@@ -13,8 +13,8 @@
 #include <memory>
 
 #include "absl/status/status.h"
-#include "absl/time/time.h"
 #include "common/base/ids.h"
+#include "common/base/monotonic_time.h"
 #include "services/cluster/interface/lease_query.h"
 #include "services/cluster/interface/member_change.h"
 #include "services/cluster/interface/node_status.h"
@@ -48,27 +48,27 @@ class Backend {
   // Proposes `command`, forwarding it to the leader if necessary. `done` runs once this replica has
   // applied the command. If that has not happened by `deadline`, `done` receives a failure.
   // Precondition: the request is valid and within the size limit.
-  virtual void Propose(kv::Command command, absl::Duration deadline,
+  virtual void Propose(kv::Command command, MonotonicTime deadline,
                        group::ProposeCallback done) = 0;
 
   // Runs `done` once View() reflects every write that any member acknowledged before
   // AwaitReadable() was called. Returns the read round, for a lookup in timeline(). Unlike other
   // callbacks, `done` runs on a replication thread, or on the calling thread if the read is
   // rejected. It must do no more than brief bookkeeping and notifying another thread.
-  virtual uint64_t AwaitReadable(absl::Duration deadline, group::ReadCallback done) = 0;
+  virtual uint64_t AwaitReadable(MonotonicTime deadline, group::ReadCallback done) = 0;
 
   // Queries or renews a lease on the leader. `done` runs no later than `deadline`.
-  virtual void QueryLease(const LeaseQuery& query, absl::Duration deadline,
+  virtual void QueryLease(const LeaseQuery& query, MonotonicTime deadline,
                           LeaseOutcomeCallback done) = 0;
 
   // Submits a membership change to the leader. `done` runs once the leader has applied or rejected
   // the change. If that has not happened by `deadline`, `done` receives a failure. Precondition: if
   // the change has a list of peer URLs, the list is nonempty and well-formed.
-  virtual void ChangeMembers(MemberChange change, absl::Duration deadline,
+  virtual void ChangeMembers(MemberChange change, MonotonicTime deadline,
                              MemberChangeCallback done) = 0;
 
   // Transfers leadership to `transferee`. This member must be the leader.
-  virtual void MoveLeader(NodeId transferee, absl::Duration deadline, TransferCallback done) = 0;
+  virtual void MoveLeader(NodeId transferee, MonotonicTime deadline, TransferCallback done) = 0;
 
   // Returns the latest applied state, which is sufficient for serializable reads.
   virtual std::shared_ptr<const kv::ReadView> View() const = 0;
@@ -109,8 +109,8 @@ class Backend {
   // Like SetStatusChangeCallback(), but the callback runs whenever View() may have advanced.
   virtual void SetApplyCallback(std::function<void()> callback) = 0;
 
-  // Returns the node's monotonic time. All deadlines in this interface use this clock.
-  virtual absl::Duration Now() const = 0;
+  // Returns the node's current time. All deadlines in this interface use this clock.
+  virtual MonotonicTime Now() const = 0;
 };
 
 }  // namespace synod::cluster

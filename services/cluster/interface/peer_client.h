@@ -15,8 +15,8 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "absl/time/time.h"
 #include "common/base/ids.h"
+#include "common/base/monotonic_time.h"
 #include "services/cluster/interface/lease_query.h"
 #include "services/cluster/interface/member_change.h"
 #include "services/cluster/interface/peer_info.h"
@@ -77,11 +77,11 @@ class PeerClient {
   // Sends Paxos messages. Delivery is best effort.
   virtual void Send(std::vector<paxos::Message> messages) = 0;
 
-  // Forwards a membership change to the leader. `deadline` is a monotonic time. A
-  // FailedPrecondition error guarantees that the membership has not changed. For example, this
-  // error is returned if `leader` is no longer the leader. After any other error, the outcome is
-  // unknown. Cancelled means that this member is stopping.
-  virtual void ForwardMemberChange(NodeId leader, MemberChange change, absl::Duration deadline,
+  // Forwards a membership change to the leader. A FailedPrecondition error guarantees that the
+  // membership has not changed. For example, this error is returned if `leader` is no longer the
+  // leader. After any other error, the outcome is unknown. Cancelled means that this member is
+  // stopping.
+  virtual void ForwardMemberChange(NodeId leader, MemberChange change, MonotonicTime deadline,
                                    ForwardedChangeCallback done) = 0;
 
   // Forwards a lease query to the leader. If the call fails or times out, the result is kRetry.

@@ -21,13 +21,13 @@ const LeaseExpiryQueue::Entry* LeaseExpiryQueue::Find(int64_t id) const {
   return found == leases_.end() ? nullptr : &found->second;
 }
 
-void LeaseExpiryQueue::Grant(GrantRef ref, int64_t ttl, absl::Duration now) {
+void LeaseExpiryQueue::Grant(GrantRef ref, int64_t ttl, MonotonicTime now) {
   if (const Entry* old_entry = Find(ref.id)) Remove({ref.id, old_entry->grant_id});
   const auto lease_it = leases_.emplace(ref.id, Entry{.grant_id = ref.grant_id, .ttl = ttl}).first;
   Schedule(lease_it, now + absl::Seconds(ttl), now + kMinCheckpointDelay);
 }
 
-void LeaseExpiryQueue::TakeOver(const kv::Lease& lease, absl::Duration now,
+void LeaseExpiryQueue::TakeOver(const kv::Lease& lease, MonotonicTime now,
                                 absl::Duration extension) {
   const auto [lease_it, is_new] =
       leases_.emplace(lease.id, Entry{.grant_id = lease.grant_id, .ttl = lease.ttl});
@@ -38,7 +38,7 @@ void LeaseExpiryQueue::TakeOver(const kv::Lease& lease, absl::Duration now,
            now + absl::Seconds(has_checkpoint ? lease.remaining_ttl : lease.ttl) + extension, now);
 }
 
-void LeaseExpiryQueue::Renew(int64_t id, absl::Duration now) {
+void LeaseExpiryQueue::Renew(int64_t id, MonotonicTime now) {
   const auto lease = leases_.find(id);
   SYNOD_CHECK(lease != leases_.end() && !lease->second.revoking &&
               lease->second.checkpoint_state != CheckpointState::kPending)
@@ -60,14 +60,14 @@ LeaseExpiryQueue::Leases::iterator LeaseExpiryQueue::FindGrant(GrantRef ref) {
   return lease != leases_.end() && lease->second.grant_id == ref.grant_id ? lease : leases_.end();
 }
 
-void LeaseExpiryQueue::Schedule(Leases::iterator lease, absl::Duration expiry,
-                                absl::Duration checkpoint_due_time) {
+void LeaseExpiryQueue::Schedule(Leases::iterator lease, MonotonicTime expiry,
+                                MonotonicTime checkpoint_due_time) {
   lease->second.expiry = expiry;
   lease->second.checkpoint_due_time = checkpoint_due_time;
   expiries_.insert({expiry, lease->first});
 }
 
-std::vector<GrantRef> LeaseExpiryQueue::TakeExpired(absl::Duration now, size_t limit) {
+std::vector<GrantRef> LeaseExpiryQueue::TakeExpired(MonotonicTime now, size_t limit) {
   std::vector<GrantRef> expired;
   while (!expiries_.empty() && expiries_.begin()->first <= now && expired.size() < limit) {
     auto& [id, lease] = *leases_.find(expiries_.begin()->second);
@@ -78,7 +78,7 @@ std::vector<GrantRef> LeaseExpiryQueue::TakeExpired(absl::Duration now, size_t l
   return expired;
 }
 
-void LeaseExpiryQueue::RetryExpiry(GrantRef ref, absl::Duration retry_time) {
+void LeaseExpiryQueue::RetryExpiry(GrantRef ref, MonotonicTime retry_time) {
   const auto lease = FindGrant(ref);
   if (lease == leases_.end() || !lease->second.revoking) return;
   lease->second.expiry = retry_time;
@@ -86,7 +86,7 @@ void LeaseExpiryQueue::RetryExpiry(GrantRef ref, absl::Duration retry_time) {
 }
 
 LeaseExpiryQueue::CheckpointPage LeaseExpiryQueue::TakeDueCheckpoints(int64_t first_id,
-                                                                      absl::Duration now) {
+                                                                      MonotonicTime now) {
   CheckpointPage page;
   size_t scanned_count = 0;
   for (auto lease = leases_.lower_bound(first_id); lease != leases_.end(); ++lease) {

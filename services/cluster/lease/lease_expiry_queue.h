@@ -22,6 +22,7 @@
 #include "absl/container/btree_map.h"
 #include "absl/container/btree_set.h"
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 #include "services/kv/model/types.h"
 
 namespace synod::cluster {
@@ -43,9 +44,9 @@ class LeaseExpiryQueue {
 
   struct Entry {
     int64_t grant_id = 0;
-    int64_t ttl = 0;          // In seconds.
-    absl::Duration expiry{};  // On the monotonic clock.
-    absl::Duration checkpoint_due_time{};
+    int64_t ttl = 0;  // In seconds.
+    MonotonicTime expiry{};
+    MonotonicTime checkpoint_due_time{};
     bool revoking = false;  // Set once TakeExpired() has returned the lease.
     CheckpointState checkpoint_state = CheckpointState::kNone;
   };
@@ -55,19 +56,19 @@ class LeaseExpiryQueue {
   size_t size() const { return leases_.size(); }
 
   // Starts tracking a new lease, replacing any existing entry with the same ID.
-  void Grant(GrantRef ref, int64_t ttl, absl::Duration now);
+  void Grant(GrantRef ref, int64_t ttl, MonotonicTime now);
   // Starts tracking a lease that was granted under a previous leader, and adds `extension` to its
   // remaining TTL. Does nothing if the lease is already tracked.
-  void TakeOver(const kv::Lease& lease, absl::Duration now, absl::Duration extension);
+  void TakeOver(const kv::Lease& lease, MonotonicTime now, absl::Duration extension);
   // Restores the full TTL. Precondition: the lease is known, is not being revoked, and its
   // checkpoint state is not kPending.
-  void Renew(int64_t id, absl::Duration now);
+  void Renew(int64_t id, MonotonicTime now);
   void Remove(GrantRef ref);
 
   // Returns up to `limit` expired leases, earliest expiry first, and marks them as being revoked.
-  std::vector<GrantRef> TakeExpired(absl::Duration now, size_t limit);
+  std::vector<GrantRef> TakeExpired(MonotonicTime now, size_t limit);
   // Reschedules a lease whose revocation failed. TakeExpired() returns it again at `retry_time`.
-  void RetryExpiry(GrantRef ref, absl::Duration retry_time);
+  void RetryExpiry(GrantRef ref, MonotonicTime retry_time);
 
   // TakeDueCheckpoints() scans one page of leases, starting at `first_id`, and returns the leases
   // whose checkpoint is due. Their state is kPending until SetCheckpointState() is called. A
@@ -78,14 +79,14 @@ class LeaseExpiryQueue {
   struct CheckpointPage {
     struct DueLease {
       GrantRef ref;
-      absl::Duration expiry;
+      MonotonicTime expiry;
     };
     std::vector<DueLease> due_leases;  // Leases whose checkpoint is due.
     // Earliest expiry among this page's leases that already have a checkpoint.
-    std::optional<absl::Duration> earliest_expiry;
+    std::optional<MonotonicTime> earliest_expiry;
     std::optional<int64_t> next_page_first_id;  // Unset on the last page.
   };
-  CheckpointPage TakeDueCheckpoints(int64_t first_id, absl::Duration now);
+  CheckpointPage TakeDueCheckpoints(int64_t first_id, MonotonicTime now);
   // Records whether the log now holds a checkpoint for the lease.
   void SetCheckpointState(GrantRef ref, CheckpointState checkpoint_state);
 
@@ -93,10 +94,10 @@ class LeaseExpiryQueue {
   using Leases = absl::btree_map<int64_t, Entry>;
 
   Leases::iterator FindGrant(GrantRef ref);
-  void Schedule(Leases::iterator lease, absl::Duration expiry, absl::Duration checkpoint_due_time);
+  void Schedule(Leases::iterator lease, MonotonicTime expiry, MonotonicTime checkpoint_due_time);
 
   Leases leases_;
-  absl::btree_set<std::pair<absl::Duration, int64_t>> expiries_;  // Excludes revocations in flight.
+  absl::btree_set<std::pair<MonotonicTime, int64_t>> expiries_;  // Excludes revocations in flight.
 };
 
 }  // namespace synod::cluster

@@ -12,7 +12,7 @@ class LeaseRouter::Call final : public LeaderCall {
   // retrying at once after a leader change.
   static constexpr absl::Duration kMaxRetryDelay = absl::Milliseconds(160);
 
-  Call(const LeaseRouter& router, const LeaseQuery& query, absl::Duration deadline,
+  Call(const LeaseRouter& router, const LeaseQuery& query, MonotonicTime deadline,
        LeaseOutcomeCallback done)
       : LeaderCall(router.call_deps_, deadline, kMaxRetryDelay),
         router_(router),
@@ -49,7 +49,7 @@ class LeaseRouter::Call final : public LeaderCall {
   const LeaseOutcomeCallback done_;
 };
 
-void LeaseRouter::Query(const LeaseQuery& query, absl::Duration deadline,
+void LeaseRouter::Query(const LeaseQuery& query, MonotonicTime deadline,
                         LeaseOutcomeCallback done) {
   std::make_shared<Call>(*this, query, deadline, std::move(done))->Attempt();
 }

@@ -4,7 +4,7 @@
 #ifndef SYNOD_SERVICES_CLUSTER_LEASE_LEASE_ROUTER_H_
 #define SYNOD_SERVICES_CLUSTER_LEASE_LEASE_ROUTER_H_
 
-#include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 #include "services/cluster/interface/lease_query.h"
 #include "services/cluster/interface/peer_client.h"
 #include "services/cluster/lease/lessor.h"
@@ -20,7 +20,7 @@ class LeaseRouter {
 
   // Retries the query until the leader has evaluated it. If `deadline` passes first, the query
   // fails with kTimeout, or with kNoLeader if no leader is known.
-  void Query(const LeaseQuery& query, absl::Duration deadline, LeaseOutcomeCallback done);
+  void Query(const LeaseQuery& query, MonotonicTime deadline, LeaseOutcomeCallback done);
 
  private:
   class Call;

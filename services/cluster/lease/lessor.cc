@@ -56,7 +56,7 @@ void Lessor::Propose(const paxos::Ballot& ballot, const kv::Request& request,
                      group::ProposeCallback done) {
   const kv::CommandHeader header{.ballot_round = ballot.round, .ballot_node = ballot.node};
   group_->Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(request, header),
-                  absl::InfiniteDuration(), std::move(done));
+                  MonotonicTime::InfiniteFuture(), std::move(done));
 }
 
 // --- takeover ----------------------------------------------------------------------------------
@@ -77,8 +77,8 @@ void Lessor::TakeOver(const paxos::Ballot& ballot, DoneCallback done) {
               // Resume the lease clock (see kv/lease/leases.h) one election timeout from now. This
               // extends every lease by that amount.
               const auto& stored = std::get<kv::LeaseCheckpointResponse>(outcome.result.response);
-              const absl::Duration now = Now();
-              const absl::Duration resume_time = now + options_.election_timeout;
+              const MonotonicTime now = Now();
+              const MonotonicTime resume_time = now + options_.election_timeout;
               takeover_ = {.start_time = now,
                            .lease_clock_origin = resume_time - absl::Milliseconds(stored.time_ms)};
             }
@@ -201,7 +201,7 @@ void Lessor::WriteCheckpoints(const paxos::Ballot& ballot, int64_t first_id, Don
   {
     absl::MutexLock lock(&mutex_);
     if (!IsActiveAt(ballot)) return done();
-    const absl::Duration now = Now();
+    const MonotonicTime now = Now();
     page = expiry_queue_->TakeDueCheckpoints(first_id, now);
     // The current time is rounded down and deadlines are rounded up, so that no lease expires
     // early.
@@ -254,7 +254,7 @@ void Lessor::ProposeCheckpoint(const paxos::Ballot& ballot,
 
 // --- queries -----------------------------------------------------------------------------------
 
-void Lessor::Query(std::vector<LeaseQuery> queries, absl::Duration deadline,
+void Lessor::Query(std::vector<LeaseQuery> queries, MonotonicTime deadline,
                    LeaseResultsCallback done) {
   group_->AwaitReadable(deadline, [this, requested_at = Now(), queries = std::move(queries),
                                    done = std::move(done)](group::Failure failure) {
@@ -294,7 +294,7 @@ LeaseResult Lessor::Evaluate(const LeaseQuery& query, const kv::ReadView& view,
     return {not_found ? Kind::kNotFound : Kind::kRetry, 0};
   }
   if (query.grant_id != 0 && query.grant_id != lease->grant_id) return {Kind::kNotFound, 0};
-  const absl::Duration now = Now();
+  const MonotonicTime now = Now();
   if (!query.renew) {
     // A takeover may extend a lease beyond its granted TTL. Hide the extension from clients.
     const int64_t remaining_seconds = absl::ToInt64Seconds(lease->expiry - now);

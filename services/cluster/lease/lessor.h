@@ -36,6 +36,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "absl/types/span.h"
+#include "common/base/monotonic_time.h"
 #include "services/cluster/interface/lease_query.h"
 #include "services/cluster/lease/lease_expiry_queue.h"
 #include "services/group/group.h"
@@ -53,7 +54,7 @@ class Lessor {
 
   // Evaluates the queries (renewals and TTL lookups) and runs `done` exactly once, no later than
   // `deadline`.
-  void Query(std::vector<LeaseQuery> queries, absl::Duration deadline, LeaseResultsCallback done);
+  void Query(std::vector<LeaseQuery> queries, MonotonicTime deadline, LeaseResultsCallback done);
 
   // Must be called with the result of every applied command, in order (see group::Host::OnResults).
   void OnApplied(absl::Span<const kv::Result> results);
@@ -64,9 +65,9 @@ class Lessor {
 
   // State that is reset on each takeover.
   struct TakeoverState {
-    absl::Duration start_time{};             // Monotonic time of the takeover.
-    absl::Duration lease_clock_origin{};     // Monotonic time when the replicated clock was 0.
-    absl::Duration last_checkpoint_time{};   // Monotonic time of the last checkpoint.
+    MonotonicTime start_time{};              // Time of the takeover.
+    MonotonicTime lease_clock_origin{};      // Time when the replicated clock was 0.
+    MonotonicTime last_checkpoint_time{};    // Time of the last checkpoint.
     size_t small_revocations_in_flight = 0;  // "Small" and "large" refer to a lease's key count.
     bool large_revocation_active = false;    // Stays true for a short pause afterward.
     std::deque<GrantRef> large_revocation_queue{};  // Expired leases with many keys.
@@ -99,7 +100,7 @@ class Lessor {
   bool IsActiveAt(const paxos::Ballot& ballot) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
     return expiry_queue_.has_value() && ballot_ == ballot;
   }
-  absl::Duration Now() const { return deps_.clock->Monotonic(); }
+  MonotonicTime Now() const { return deps_.clock->Monotonic(); }
 
   const Options options_;
   group::Group* const group_;

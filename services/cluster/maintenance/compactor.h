@@ -12,6 +12,7 @@
 #include <functional>
 
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 #include "services/group/group.h"
 
 namespace synod::cluster {
@@ -40,7 +41,7 @@ class Compactor {
   const absl::Duration check_interval_;
   std::deque<kv::Revision> revision_samples_;  // Samples within the retention period.
   kv::Revision compacted_revision_ = 0;        // Last revision that this member compacted to.
-  absl::Duration last_compaction_time_;        // Initially the time of construction.
+  MonotonicTime last_compaction_time_;         // Initially the time of construction.
   absl::Duration compaction_delay_;            // Time from the last compaction to the next.
 };
 

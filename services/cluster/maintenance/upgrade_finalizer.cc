@@ -13,7 +13,7 @@ constexpr int kPollsPerRaiseRetry = 20;
 }  // namespace
 
 bool FinalizationTimer::Update(const UpgradeReadiness& readiness, bool is_new_cluster,
-                               absl::Duration now) {
+                               MonotonicTime now) {
   if (readiness.outdated != nullptr) {
     has_seen_outdated_member_ = true;
     ready_since_.reset();
@@ -40,7 +40,7 @@ void UpgradeFinalizer::Poll() {
         .With("cluster_version", kv::kNewestClusterVersion);
     return;
   }
-  const absl::Duration now = group_deps_.clock->Monotonic();
+  const MonotonicTime now = group_deps_.clock->Monotonic();
   const NodeStatus status = deps_.status_cache->Read(now);
   const bool is_due =
       !status.members.empty() &&

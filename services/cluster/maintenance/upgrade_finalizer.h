@@ -15,6 +15,7 @@
 #include <optional>
 
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 #include "services/cluster/interface/upgrade_readiness.h"
 #include "services/cluster/membership/cluster_identity.h"
 #include "services/cluster/status/status_cache.h"
@@ -28,14 +29,14 @@ class FinalizationTimer {
   // An infinite `delay` leaves the finalization to the operator.
   explicit FinalizationTimer(absl::Duration delay) : delay_(delay) {}
 
-  // Records the readiness at the monotonic time `now`, and returns whether the upgrade should be
-  // finalized. An outdated member restarts the delay. An unreachable member only postpones the
-  // finalization. `is_new_cluster` skips the delay unless a member has ever been outdated.
-  bool Update(const UpgradeReadiness& readiness, bool is_new_cluster, absl::Duration now);
+  // Records the readiness at `now`, and returns whether the upgrade should be finalized. An
+  // outdated member restarts the delay. An unreachable member only postpones the finalization.
+  // `is_new_cluster` skips the delay unless a member has ever been outdated.
+  bool Update(const UpgradeReadiness& readiness, bool is_new_cluster, MonotonicTime now);
 
  private:
   const absl::Duration delay_;
-  std::optional<absl::Duration> ready_since_;
+  std::optional<MonotonicTime> ready_since_;
   bool has_seen_outdated_member_ = false;
 };
 

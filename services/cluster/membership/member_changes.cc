@@ -60,7 +60,7 @@ bool HasQuorumRespondedWithin(absl::Duration period, const paxos::Configuration&
 }  // namespace
 
 struct MemberChanges::Call final : LeaderCall {
-  Call(MemberChanges* member_changes, absl::Duration deadline)
+  Call(MemberChanges* member_changes, MonotonicTime deadline)
       : LeaderCall({member_changes->deps_.leader_tasks, member_changes->deps_.status_cache,
                     member_changes->deps_.clock},
                    deadline, kMinRetryDelay),
@@ -82,7 +82,7 @@ struct MemberChanges::Call final : LeaderCall {
   bool forwarded = false;  // If true, the change must not be forwarded (again).
   MemberChangeCallback done;
   bool transfer_attempted = false;  // Set when the leader tries to step down before its removal.
-  std::optional<absl::Duration> removal_valid_since;  // When a voter's removal was first allowed.
+  std::optional<MonotonicTime> removal_valid_since;  // When a voter's removal was first allowed.
 };
 
 MemberChanges::MemberChanges(Options options, Deps deps, Callbacks callbacks)
@@ -94,7 +94,7 @@ MemberChanges::MemberChanges(Options options, Deps deps, Callbacks callbacks)
                                });
 }
 
-void MemberChanges::Change(MemberChange change, absl::Duration deadline, bool forwarded,
+void MemberChanges::Change(MemberChange change, MonotonicTime deadline, bool forwarded,
                            MemberChangeCallback done) {
   const int limit =
       std::holds_alternative<JoinMember>(change) ? kMaxChangesInFlightForJoin : kMaxChangesInFlight;
@@ -202,7 +202,7 @@ void MemberChanges::PromoteReadyMember(std::function<void()> done) {
          });
 }
 
-void MemberChanges::MoveLeader(NodeId to, absl::Duration deadline, Backend::TransferCallback done) {
+void MemberChanges::MoveLeader(NodeId to, MonotonicTime deadline, Backend::TransferCallback done) {
   if (!deps_.status_cache->Read(Now()).is_leader) return done(TransferOutcome::kNotLeader);
   const paxos::ConfigurationHistory history = deps_.members->Get();
   if (history.empty() || !history.latest().configuration->IsVoter(to)) {
@@ -215,7 +215,7 @@ void MemberChanges::MoveLeader(NodeId to, absl::Duration deadline, Backend::Tran
   });
 }
 
-void MemberChanges::Resign(absl::Duration deadline, std::function<void()> done) {
+void MemberChanges::Resign(MonotonicTime deadline, std::function<void()> done) {
   const paxos::ConfigurationHistory history = deps_.members->Get();
   const bool is_leader = deps_.status_cache->Read(Now()).is_leader && !history.empty();
   const NodeId successor = is_leader ? ChooseSuccessor(*history.latest().configuration) : NodeId();
@@ -233,14 +233,14 @@ NodeId MemberChanges::ChooseSuccessor(const paxos::Configuration& configuration)
   return best.id;
 }
 
-void MemberChanges::TransferLeadership(NodeId to, absl::Duration deadline,
+void MemberChanges::TransferLeadership(NodeId to, MonotonicTime deadline,
                                        std::function<void()> done) {
   deps_.logger->Info("transferring leadership").With("to", to);
   callbacks_.transfer_leadership(to);
   AwaitSuccessor(std::min(deadline, Now() + options_.election_timeout), std::move(done));
 }
 
-void MemberChanges::AwaitSuccessor(absl::Duration deadline, std::function<void()> done) {
+void MemberChanges::AwaitSuccessor(MonotonicTime deadline, std::function<void()> done) {
   const NodeId leader = deps_.status_cache->Read(Now()).leader;
   const bool has_new_leader = leader && leader != options_.self;
   if (has_new_leader || Now() >= deadline ||
@@ -257,8 +257,8 @@ ObservedMembers MemberChanges::ObserveMembers() const {
   observed.strict_reconfig_check = options_.strict_reconfig_check;
   observed.names = deps_.status_cache->names();
   observed.chosen_through = deps_.status_cache->Read(Now()).chosen;
-  const std::map<NodeId, absl::Duration> connected_since = deps_.status_cache->link_up_times();
-  const absl::Duration stable_cutoff =
+  const std::map<NodeId, MonotonicTime> connected_since = deps_.status_cache->link_up_times();
+  const MonotonicTime stable_cutoff =
       Now() - kStableConnectionElectionTimeouts * options_.election_timeout;
   for (const paxos::MemberProgress& member : deps_.status_cache->progress()) {
     // `ticks_since_contact` alone is not enough, because a new leader resets it even for members

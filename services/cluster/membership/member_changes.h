@@ -58,13 +58,13 @@ class MemberChanges {
   // The callbacks must not block. A callback that takes a `done` argument must run it exactly once,
   // before this object is destroyed.
   struct Callbacks {
-    std::function<void(absl::Duration deadline, group::ReadCallback done)> await_readable;
+    std::function<void(MonotonicTime deadline, group::ReadCallback done)> await_readable;
     // `payload` is an encoded paxos::ConfigurationChange.
-    std::function<void(std::string payload, absl::Duration deadline, group::ProposeCallback done)>
+    std::function<void(std::string payload, MonotonicTime deadline, group::ProposeCallback done)>
         propose;
     std::function<void(NodeId to)> transfer_leadership;
     // See PeerClient::ForwardMemberChange().
-    std::function<void(NodeId leader, MemberChange change, absl::Duration deadline,
+    std::function<void(NodeId leader, MemberChange change, MonotonicTime deadline,
                        ForwardedChangeCallback done)>
         forward_change;
     // Returns the random number from which the ID of a new member is derived.
@@ -75,13 +75,13 @@ class MemberChanges {
 
   // These two methods implement Backend::ChangeMembers() and Backend::MoveLeader(). `forwarded` is
   // true if the change came from another node, which believes that this node is the leader.
-  void Change(MemberChange change, absl::Duration deadline, bool forwarded,
+  void Change(MemberChange change, MonotonicTime deadline, bool forwarded,
               MemberChangeCallback done);
-  void MoveLeader(NodeId to, absl::Duration deadline, Backend::TransferCallback done);
+  void MoveLeader(NodeId to, MonotonicTime deadline, Backend::TransferCallback done);
 
   // Transfers leadership if this node is the leader and a successor is available. Always runs
   // `done`, no later than `deadline`.
-  void Resign(absl::Duration deadline, std::function<void()> done);
+  void Resign(MonotonicTime deadline, std::function<void()> done);
 
  private:
   struct Call;
@@ -97,10 +97,10 @@ class MemberChanges {
   // Asks the member `to` to become the leader. Runs `done` as soon as leadership has moved to any
   // other member. If it does not move, runs `done` at `deadline` or after one election timeout,
   // whichever is sooner.
-  void TransferLeadership(NodeId to, absl::Duration deadline, std::function<void()> done);
-  void AwaitSuccessor(absl::Duration deadline, std::function<void()> done);
+  void TransferLeadership(NodeId to, MonotonicTime deadline, std::function<void()> done);
+  void AwaitSuccessor(MonotonicTime deadline, std::function<void()> done);
   ObservedMembers ObserveMembers() const;
-  absl::Duration Now() const { return deps_.clock->Monotonic(); }
+  MonotonicTime Now() const { return deps_.clock->Monotonic(); }
 
   const Options options_;
   const Deps deps_;

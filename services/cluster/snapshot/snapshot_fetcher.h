@@ -70,7 +70,7 @@ class SnapshotFetcher {
   std::unique_ptr<storage::SnapshotDownload> download_;
   std::unique_ptr<SnapshotStream> stream_;  // Null between attempts.
   uint64_t snapshot_id_ = 0;                // Zero until the ID of the snapshot is known.
-  absl::Duration stall_deadline_;
+  MonotonicTime stall_deadline_;
   std::optional<absl::Status> result_;
 };
 

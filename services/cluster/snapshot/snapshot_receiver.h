@@ -113,7 +113,7 @@ class SnapshotReceiver {
   std::optional<SnapshotFetcher> fetcher_;
   std::shared_ptr<group::State> new_state_;
   std::weak_ptr<group::State> old_state_;
-  absl::Duration drain_deadline_;  // When to stop waiting for the readers of `old_state_`.
+  MonotonicTime drain_deadline_;  // When to stop waiting for the readers of `old_state_`.
   absl::StatusOr<Slot> result_;
 
   const std::unique_ptr<group::Worker> worker_;

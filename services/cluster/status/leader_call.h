@@ -29,9 +29,9 @@ class LeaderCall : public std::enable_shared_from_this<LeaderCall> {
     const Clock* clock;
   };
 
-  // `deadline` is a monotonic time. The delay between attempts starts at kMinRetryDelay and doubles
-  // until it reaches `max_retry_delay`.
-  LeaderCall(const Deps& deps, absl::Duration deadline, absl::Duration max_retry_delay)
+  // The delay between attempts starts at kMinRetryDelay and doubles until it reaches
+  // `max_retry_delay`.
+  LeaderCall(const Deps& deps, MonotonicTime deadline, absl::Duration max_retry_delay)
       : deps_(deps), deadline_(deadline), max_retry_delay_(max_retry_delay) {}
   virtual ~LeaderCall() = default;
 
@@ -42,7 +42,7 @@ class LeaderCall : public std::enable_shared_from_this<LeaderCall> {
   // member is stopping, invokes Fail(kStopped).
   void RetryLater(group::Failure failure);
 
-  absl::Duration deadline() const { return deadline_; }
+  MonotonicTime deadline() const { return deadline_; }
 
  protected:
   // Each of these two methods must eventually either complete the call or retry it.
@@ -62,7 +62,7 @@ class LeaderCall : public std::enable_shared_from_this<LeaderCall> {
 
  private:
   const Deps deps_;
-  const absl::Duration deadline_;
+  const MonotonicTime deadline_;
   const absl::Duration max_retry_delay_;
   absl::Duration retry_delay_ = kMinRetryDelay;
 };

@@ -4,7 +4,7 @@
 
 namespace synod::cluster {
 
-void StatusCache::Publish(const paxos::ReplicaStatus& status, absl::Duration last_contact) {
+void StatusCache::Publish(const paxos::ReplicaStatus& status, MonotonicTime last_contact) {
   bool changed = false;
   {
     absl::MutexLock lock(&mutex_);
@@ -42,7 +42,7 @@ void StatusCache::PublishProgress(std::vector<paxos::MemberProgress> progress) {
   progress_ = std::move(progress);
 }
 
-void StatusCache::SetLinkState(NodeId peer, bool up, absl::Duration now) {
+void StatusCache::SetLinkState(NodeId peer, bool up, MonotonicTime now) {
   absl::MutexLock lock(&mutex_);
   if (up) {
     link_up_times_.emplace(peer, now);
@@ -51,7 +51,7 @@ void StatusCache::SetLinkState(NodeId peer, bool up, absl::Duration now) {
   }
 }
 
-std::map<NodeId, absl::Duration> StatusCache::link_up_times() const {
+std::map<NodeId, MonotonicTime> StatusCache::link_up_times() const {
   absl::MutexLock lock(&mutex_);
   return link_up_times_;
 }
@@ -73,7 +73,7 @@ StatusCache::Leadership StatusCache::leadership() const {
   return {base_status_.self, replica_status_.leader, replica_status_.leader_serving};
 }
 
-NodeStatus StatusCache::Read(absl::Duration now) const {
+NodeStatus StatusCache::Read(MonotonicTime now) const {
   absl::MutexLock lock(&mutex_);
   NodeStatus status = base_status_;
   for (Member& member : status.members) {

@@ -16,8 +16,8 @@
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
-#include "absl/time/time.h"
 #include "common/base/hook.h"
+#include "common/base/monotonic_time.h"
 #include "services/cluster/interface/node_status.h"
 #include "services/cluster/interface/peer_info.h"
 #include "services/paxos/replica.h"
@@ -34,10 +34,10 @@ class StatusCache {
   void SetMembers(uint64_t configuration_version, std::vector<Member> members);
 
   // Sets the status of the Paxos replica. Runs the change callback if the leader has changed, or if
-  // this node has started or stopped serving as the leader. `last_contact` is a monotonic time. On
-  // the leader, it is the time of the last contact with a quorum. On a follower, it is the time of
-  // the last contact with the leader.
-  void Publish(const paxos::ReplicaStatus& status, absl::Duration last_contact);
+  // this node has started or stopped serving as the leader. On the leader, `last_contact` is the
+  // time of the last contact with a quorum. On a follower, it is the time of the last contact with
+  // the leader.
+  void Publish(const paxos::ReplicaStatus& status, MonotonicTime last_contact);
 
   // Sets the replication progress of the other members. `progress` is empty unless this replica is
   // the leader.
@@ -48,10 +48,10 @@ class StatusCache {
   void SetPeerMetadata(NodeId node, PeerMetadata metadata);
 
   // Records that the connection to `peer` went up or down at time `now`.
-  void SetLinkState(NodeId peer, bool up, absl::Duration now);
+  void SetLinkState(NodeId peer, bool up, MonotonicTime now);
 
   // Returns, for each connected peer, the time at which the current connection was established.
-  std::map<NodeId, absl::Duration> link_up_times() const;
+  std::map<NodeId, MonotonicTime> link_up_times() const;
 
   // Returns the value from the last PublishProgress() call.
   std::vector<paxos::MemberProgress> progress() const;
@@ -61,7 +61,7 @@ class StatusCache {
 
   // Returns the latest status. The caller must fill in the fields that are not cached: the applied
   // slot, the stall duration, the storage sizes and the load.
-  NodeStatus Read(absl::Duration now) const;
+  NodeStatus Read(MonotonicTime now) const;
 
   // The fields of NodeStatus that route a request to the leader. Reading them allocates no memory.
   struct Leadership {
@@ -87,8 +87,8 @@ class StatusCache {
   std::map<NodeId, PeerMetadata> peer_metadata_ ABSL_GUARDED_BY(mutex_);
   paxos::ReplicaStatus replica_status_ ABSL_GUARDED_BY(mutex_);
   std::vector<paxos::MemberProgress> progress_ ABSL_GUARDED_BY(mutex_);
-  std::map<NodeId, absl::Duration> link_up_times_ ABSL_GUARDED_BY(mutex_);
-  absl::Duration last_contact_ ABSL_GUARDED_BY(mutex_);
+  std::map<NodeId, MonotonicTime> link_up_times_ ABSL_GUARDED_BY(mutex_);
+  MonotonicTime last_contact_ ABSL_GUARDED_BY(mutex_);
 
   Hook change_hook_;
 };

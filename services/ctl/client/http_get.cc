@@ -74,7 +74,7 @@ class HttpExchange {
 
   const SystemClock clock_;
   Transport transport_;
-  const absl::Duration deadline_;
+  const MonotonicTime deadline_;
 };
 
 // Connects without TLS and returns the system's reason for a failure, such as "connection refused".

@@ -40,7 +40,7 @@ absl::StatusOr<pb::LeaseKeepAliveResponse> LeaseRenewer::Renew() {
   // Reconnect for every renewal, so that an unreachable member is detected within the dial timeout.
   // A request on an existing connection would fail only after the longer command timeout.
   const auto channel = session_.ConnectStartingAt(&endpoint_index_);
-  const absl::Duration send_time = clock_.Monotonic();
+  const MonotonicTime send_time = clock_.Monotonic();
   auto response = SendKeepAlive(session_, channel, lease_);
   last_renewal_failed_ = !response.ok();
   if (response.ok()) {

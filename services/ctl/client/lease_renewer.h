@@ -38,7 +38,7 @@ class LeaseRenewer {
   const int64_t lease_;
   const SystemClock clock_;
   absl::Duration ttl_;
-  absl::Duration expiry_;      // Monotonic time.
+  MonotonicTime expiry_;
   size_t endpoint_index_ = 0;  // The endpoint to try first.
   bool last_renewal_failed_ = false;
 };

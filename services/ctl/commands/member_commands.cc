@@ -220,7 +220,7 @@ bool ShouldRetryPrune(const absl::Status& error) {
 
 ExitCode MemberPrune(const Session& session, const MemberArguments& arguments) {
   const SystemClock clock;
-  const absl::Duration deadline = clock.Monotonic() + arguments.timeout;
+  const MonotonicTime deadline = clock.Monotonic() + arguments.timeout;
   const auto prune_with_retries = [&] {
     for (;; absl::SleepFor(kRetryInterval)) {
       auto step = PruneOneMember(session, arguments);

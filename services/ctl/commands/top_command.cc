@@ -74,7 +74,7 @@ class ClusterSampler {
   const absl::Duration interval_;
   const SystemClock clock_;
   Survey survey_;
-  absl::Duration due_ = clock_.Monotonic();
+  MonotonicTime due_ = clock_.Monotonic();
   ClusterSample last_;
 };
 

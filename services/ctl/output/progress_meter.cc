@@ -30,7 +30,7 @@ void ProgressMeter::Run() const {
   constexpr absl::Duration kInitialDelay = absl::Milliseconds(500);  // Quick operations are silent.
   constexpr absl::Duration kRedrawInterval = absl::Milliseconds(200);
   const SystemClock clock;
-  const absl::Duration start = clock.Monotonic();
+  const MonotonicTime start = clock.Monotonic();
   if (stopped_.WaitForNotificationWithTimeout(kInitialDelay)) return;
   do {
     const std::string line =

@@ -67,7 +67,7 @@ absl::Duration Applier::RunOnce() {
   absl::MutexLock lock(&mutex_);
   if (paused_ || failed_) return absl::InfiniteDuration();
   if (!queued_slots_.empty()) Apply(TakeBatch());
-  const absl::Duration now = deps_.clock->Monotonic();
+  const MonotonicTime now = deps_.clock->Monotonic();
   if (!failed_ && now >= next_durable_check_time_) CheckDurableSlot(now);
   SweepUntil(now);
   if (failed_) return absl::InfiniteDuration();
@@ -89,7 +89,7 @@ std::vector<paxos::ChosenValue> Applier::TakeBatch() {
 }
 
 void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
-  const absl::Duration start = deps_.clock->Monotonic();
+  const MonotonicTime start = deps_.clock->Monotonic();
   kv::StateMachine& machine = *deps_.state->Get()->machine;
   const Slot last_applied = machine.applied();
   std::vector<kv::SlotCommands> batch;
@@ -271,10 +271,10 @@ absl::Status Applier::DefragmentOnce(std::atomic<bool>* cancel) {
 
 // Pausing between steps keeps the latency of writes low. The steps that became due during a long
 // batch are made up for afterward, so that garbage collection also keeps up with a full load.
-void Applier::SweepUntil(absl::Duration now) {
+void Applier::SweepUntil(MonotonicTime now) {
   next_sweep_time_ = std::max(next_sweep_time_, now - kMaxSweepBacklog);
   while (!failed_ && next_sweep_time_ <= now) {
-    const absl::Duration start = deps_.clock->Monotonic();
+    const MonotonicTime start = deps_.clock->Monotonic();
     const bool has_more = Sweep();
     const absl::Duration elapsed = std::max(deps_.clock->Monotonic() - start, kMinSweepStepTime);
     next_sweep_time_ += has_more ? kSweepTimeDivisor * elapsed : absl::InfiniteDuration();
@@ -290,7 +290,7 @@ bool Applier::Sweep() {
   return false;
 }
 
-void Applier::CheckDurableSlot(absl::Duration now) {
+void Applier::CheckDurableSlot(MonotonicTime now) {
   next_durable_check_time_ = now + options_.durable_check_interval;
   const std::shared_ptr<State> state = deps_.state->Get();
   const auto durable_slot = state->machine->DurableAppliedSlot();
@@ -303,7 +303,7 @@ void Applier::CheckDurableSlot(absl::Duration now) {
     durable_slot_ = *durable_slot;
     deps_.inbox->PostDurableSlot(durable_slot_);
   }
-  if (next_sweep_time_ == absl::InfiniteDuration()) next_sweep_time_ = now;
+  if (next_sweep_time_ == MonotonicTime::InfiniteFuture()) next_sweep_time_ = now;
   const Slot applied = state->machine->applied();
   if (applied - std::max(durable_slot_, flush_requested_slot_) >= options_.flush_threshold_slots ||
       bytes_since_flush_ >= options_.flush_threshold_bytes) {
@@ -316,7 +316,7 @@ void Applier::CheckDurableSlot(absl::Duration now) {
 
 absl::Duration Applier::Flush() {
   if (!flush_due_.exchange(false)) return absl::InfiniteDuration();
-  const absl::Duration start = deps_.clock->Monotonic();
+  const MonotonicTime start = deps_.clock->Monotonic();
   // A snapshot may replace the state during the flush. Hold a reference, so that a failure is
   // attributed to the state that was being flushed.
   const std::shared_ptr<State> state = deps_.state->Get();

@@ -112,11 +112,11 @@ class Applier {
   bool UpdateConfigurations(const paxos::ChosenValue& chosen, Results& results)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Publish(Slot applied, Results results);  // Completes the waiting writes and reads.
-  void CheckDurableSlot(absl::Duration now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void CheckDurableSlot(MonotonicTime now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Runs one step of garbage collection. Returns true if more steps are needed.
   bool Sweep() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  // Runs the steps that are due at the monotonic time `now`.
-  void SweepUntil(absl::Duration now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // Runs the steps that are due at `now`.
+  void SweepUntil(MonotonicTime now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   absl::Status DefragmentOnce(std::atomic<bool>* cancel);
   absl::Duration Flush();
 
@@ -134,8 +134,8 @@ class Applier {
   bool paused_ ABSL_GUARDED_BY(mutex_) = false;
   bool failed_ ABSL_GUARDED_BY(mutex_) = false;
   paxos::ConfigurationHistory configurations_ ABSL_GUARDED_BY(mutex_);
-  absl::Duration next_durable_check_time_ ABSL_GUARDED_BY(mutex_);
-  absl::Duration next_sweep_time_ ABSL_GUARDED_BY(mutex_) = absl::InfiniteDuration();
+  MonotonicTime next_durable_check_time_ ABSL_GUARDED_BY(mutex_);
+  MonotonicTime next_sweep_time_ ABSL_GUARDED_BY(mutex_) = MonotonicTime::InfiniteFuture();
   Slot durable_slot_ ABSL_GUARDED_BY(mutex_);
   Slot flush_requested_slot_ ABSL_GUARDED_BY(mutex_);     // Applied slot at the last flush request.
   size_t bytes_since_flush_ ABSL_GUARDED_BY(mutex_) = 0;  // Total size of the applied values.

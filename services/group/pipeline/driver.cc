@@ -31,7 +31,7 @@ Driver::Driver(Options options, const Deps& deps, std::unique_ptr<paxos::Replica
 
 absl::Duration Driver::RunOnce() {
   deps_.inbox->Take(inputs_);
-  const absl::Duration now = deps_.clock->Monotonic();
+  const MonotonicTime now = deps_.clock->Monotonic();
   ProcessInputs(inputs_, now);
   Tick(now);
   ProposeWaitingCommands();
@@ -41,7 +41,7 @@ absl::Duration Driver::RunOnce() {
   return last_tick_time_ + options_.ticks.tick() - deps_.clock->Monotonic();
 }
 
-void Driver::ProcessInputs(Inputs& inputs, absl::Duration now) {
+void Driver::ProcessInputs(Inputs& inputs, MonotonicTime now) {
   const size_t backlog = BacklogBytes();
   core_->SetRejectCommands(backlog > options_.reject_commands_backlog_bytes);
   if (inputs.empty()) return;
@@ -107,7 +107,7 @@ void Driver::UpdateLeader(const paxos::ReplicaStatus& status) {
   last_sequence_to_old_leader_ = last_proposed_sequence_;
 }
 
-void Driver::Tick(absl::Duration now) {
+void Driver::Tick(MonotonicTime now) {
   const int due_ticks = options_.ticks.TakeDueTicks(now, last_tick_time_);
   for (int i = 0; i < due_ticks; ++i) core_->Tick();
   ticked_ = due_ticks > 0;
@@ -118,7 +118,7 @@ void Driver::Tick(absl::Duration now) {
   deps_.reads->Expire(now);
 }
 
-void Driver::ProcessReady(absl::Duration now) {
+void Driver::ProcessReady(MonotonicTime now) {
   while (core_->HasReady()) {
     paxos::Ready ready = core_->TakeReady();
     deps_.timeline->OnReady(ready, now);
@@ -141,7 +141,7 @@ void Driver::ProcessReady(absl::Duration now) {
   }
 }
 
-void Driver::ProcessStatus(absl::Duration now) {
+void Driver::ProcessStatus(MonotonicTime now) {
   const paxos::ReplicaStatus status = core_->status();
   const absl::Duration time_since_contact =
       status.ticks_since_quorum_contact * options_.ticks.tick();
@@ -247,7 +247,7 @@ void Driver::StartReads() {
   if (core_->Read(*round) != paxos::Admission::kAdmitted) deps_.reads->RequeueRound(*round);
 }
 
-void Driver::CheckNoLeaderTimeout(absl::Duration now) {
+void Driver::CheckNoLeaderTimeout(MonotonicTime now) {
   if (now - leaderless_since_ < options_.no_leader_timeout) return;
   if (!no_leader_timeout_expired_) {
     no_leader_timeout_expired_ = true;
@@ -266,7 +266,7 @@ void Driver::CheckNoLeaderTimeout(absl::Duration now) {
   deps_.reads->FailUnconfirmed(Failure::kNoLeader);
 }
 
-void Driver::OnNewLeader(const paxos::ReplicaStatus& status, absl::Duration now) {
+void Driver::OnNewLeader(const paxos::ReplicaStatus& status, MonotonicTime now) {
   deps_.logger->Info("leader elected")
       .With("leader", status.leader)
       .With("ballot", status.leader_ballot)
@@ -288,7 +288,7 @@ void Driver::OnNewLeader(const paxos::ReplicaStatus& status, absl::Duration now)
                           last_sequence = last_sequence_to_old_leader_](Failure) {
     pending->FailThrough(last_sequence, Failure::kTimeoutLeaderFailed);
   };
-  const absl::Duration deadline = now + kReadBarrierTimeoutFactor * options_.no_leader_timeout;
+  const MonotonicTime deadline = now + kReadBarrierTimeoutFactor * options_.no_leader_timeout;
   if (deps_.reads->Add(deadline, barrier) == ReadBatcher::AddResult::kFull) {
     return barrier(Failure::kOverloaded);
   }

@@ -100,19 +100,19 @@ class Driver {
   absl::Duration RunOnce();  // Runs one iteration. Returns how long the worker may sleep.
 
  private:
-  void ProcessInputs(Inputs& inputs, absl::Duration now);
+  void ProcessInputs(Inputs& inputs, MonotonicTime now);
   size_t BacklogBytes() const;
   size_t BacklogLimit(const paxos::Message& message) const;
   void UpdateLeader(const paxos::ReplicaStatus& status);
-  void Tick(absl::Duration now);
-  void ProcessReady(absl::Duration now);
-  void ProcessStatus(absl::Duration now);
+  void Tick(MonotonicTime now);
+  void ProcessReady(MonotonicTime now);
+  void ProcessStatus(MonotonicTime now);
 
   void Propose(paxos::Command command);
   void ProposeWaitingCommands();
   void StartReads();
-  void CheckNoLeaderTimeout(absl::Duration now);
-  void OnNewLeader(const paxos::ReplicaStatus& status, absl::Duration now);
+  void CheckNoLeaderTimeout(MonotonicTime now);
+  void OnNewLeader(const paxos::ReplicaStatus& status, MonotonicTime now);
   void TruncateLog(const paxos::ReplicaStatus& status);
   void CheckWipedOrRemoved(const paxos::ReplicaStatus& status);  // Wiped: the node lost its log.
   void UpdateGauges(const paxos::ReplicaStatus& status, absl::Duration time_since_contact);
@@ -123,7 +123,7 @@ class Driver {
   Slot truncated_through_;  // Last slot truncated from the log.
   Inputs inputs_;           // Reused to avoid allocations.
 
-  absl::Duration last_tick_time_;
+  MonotonicTime last_tick_time_;
   bool ticked_ = false;            // The core was ticked in the current iteration.
   bool accepts_commands_ = false;  // Cached copy of ReplicaStatus::accepts_commands.
   Slot durable_applied_slot_;      // Last slot whose applied state is on disk.
@@ -131,7 +131,7 @@ class Driver {
 
   paxos::ReplicaStatus last_status_;  // Status in the previous iteration.
   paxos::Ballot last_leader_ballot_;  // Ballot of the last known leader.
-  absl::Duration leaderless_since_;   // Valid only while no leader is known.
+  MonotonicTime leaderless_since_;    // Valid only while no leader is known.
   bool no_leader_timeout_expired_ = false;
   uint64_t last_proposed_sequence_ = 0;  // Highest sequence number that the core admitted.
   paxos::Ballot proposal_ballot_;        // Ballot of the leader that receives proposals.

@@ -9,8 +9,8 @@
 
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
-#include "absl/time/time.h"
 #include "absl/types/span.h"
+#include "common/base/monotonic_time.h"
 #include "services/group/pipeline/applied_state.h"
 #include "services/kv/model/types.h"
 #include "services/paxos/configuration.h"
@@ -31,9 +31,9 @@ class Host {
   // result with Group::OnFetchDone().
   virtual void FetchSnapshot(const paxos::SnapshotFetch& request) = 0;
 
-  // Reports the current replica status. `last_contact` is the monotonic time of the last contact
-  // with a quorum (on the leader) or with the leader (on a follower).
-  virtual void OnStatus(const paxos::ReplicaStatus& status, absl::Duration last_contact) = 0;
+  // Reports the current replica status. `last_contact` is the time of the last contact with a
+  // quorum (on the leader) or with the leader (on a follower).
+  virtual void OnStatus(const paxos::ReplicaStatus& status, MonotonicTime last_contact) = 0;
   // Reports the replication progress of the other members. On the leader, this is called on every
   // tick.
   virtual void OnProgress(std::vector<paxos::MemberProgress> progress) = 0;

@@ -5,7 +5,7 @@
 namespace synod::group {
 
 void LeaderTasks::Shutdown() {
-  std::multimap<absl::Duration, std::function<void()>> remaining_work;
+  std::multimap<MonotonicTime, std::function<void()>> remaining_work;
   {
     absl::MutexLock lock(&mutex_);
     shut_down_ = true;

@@ -69,7 +69,7 @@ class LeaderTasks {
   mutable absl::Mutex mutex_;
   bool shut_down_ ABSL_GUARDED_BY(mutex_) = false;
   paxos::ReplicaStatus status_ ABSL_GUARDED_BY(mutex_);
-  std::multimap<absl::Duration, std::function<void()>> scheduled_work_
+  std::multimap<MonotonicTime, std::function<void()>> scheduled_work_
       ABSL_GUARDED_BY(mutex_);  // Keyed by due time.
   const std::unique_ptr<Worker> worker_;
 };

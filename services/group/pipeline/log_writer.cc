@@ -100,7 +100,7 @@ absl::Status LogWriter::RunPendingTruncations(size_t first_index) {
 }
 
 absl::Duration LogWriter::Persist() {
-  const absl::Duration start = deps_.clock->Monotonic();
+  const MonotonicTime start = deps_.clock->Monotonic();
   const bool was_full = disk_full_;
   if (was_full) {
     if (auto status = deps_.log->Sync(); !status.ok()) return HandleSyncError(status);

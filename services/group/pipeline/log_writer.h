@@ -123,7 +123,7 @@ class LogWriter {
   std::vector<std::function<void()>> truncation_callbacks_;  // Run in the next iteration.
   bool disk_full_ = false;
   bool failed_ = false;
-  absl::Duration next_retry_time_;
+  MonotonicTime next_retry_time_;
 
   StallMeter stall_meter_;
   std::atomic<uint64_t> size_bytes_;

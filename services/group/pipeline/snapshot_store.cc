@@ -11,7 +11,7 @@ namespace synod::group {
 class SnapshotStore::Snapshot final : public SnapshotSource {
  public:
   Snapshot(storage::Env* env, std::string dir, size_t chunk_bytes,
-           storage::SnapshotDescriptor descriptor, absl::Duration reuse_deadline)
+           storage::SnapshotDescriptor descriptor, MonotonicTime reuse_deadline)
       : env_(env),
         dir_(std::move(dir)),
         chunk_bytes_(chunk_bytes),
@@ -26,7 +26,7 @@ class SnapshotStore::Snapshot final : public SnapshotSource {
   uint64_t id() const { return descriptor_.id(); }
   bool was_read() const { return bytes_read_ > 0; }
   // A receiver that rejects a corrupt snapshot asks again at once, so that snapshot is never idle.
-  bool CanStartTransfer(Slot min_slot, absl::Duration now) const {
+  bool CanStartTransfer(Slot min_slot, MonotonicTime now) const {
     return slot() >= min_slot && (now <= reuse_deadline_ || bytes_read_ < descriptor_.TotalBytes());
   }
 
@@ -45,7 +45,7 @@ class SnapshotStore::Snapshot final : public SnapshotSource {
   const std::string dir_;
   const size_t chunk_bytes_;
   const storage::SnapshotDescriptor descriptor_;
-  const absl::Duration reuse_deadline_;  // Applies once the snapshot has been read in full.
+  const MonotonicTime reuse_deadline_;  // Applies once the snapshot has been read in full.
   mutable std::atomic<uint64_t> bytes_read_ = 0;
 };
 
@@ -102,7 +102,7 @@ void SnapshotStore::RemoveIdle() {
   std::shared_ptr<const Snapshot> idle_snapshot;  // Destroyed after the mutex is released.
   if (!mutex_.TryLock()) return;                  // Do not block while a snapshot is being created.
   if (latest_snapshot_ != nullptr) {
-    const absl::Duration now = clock_->Monotonic();
+    const MonotonicTime now = clock_->Monotonic();
     if (latest_snapshot_.use_count() > 1) {
       last_use_time_ = now;
     } else if (now - last_use_time_ >

@@ -76,7 +76,7 @@ class SnapshotStore {
   absl::Mutex mutex_;
   uint64_t snapshots_created_ ABSL_GUARDED_BY(mutex_) = 0;
   std::shared_ptr<const Snapshot> latest_snapshot_ ABSL_GUARDED_BY(mutex_);
-  absl::Duration last_use_time_ ABSL_GUARDED_BY(mutex_);
+  MonotonicTime last_use_time_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace synod::group

@@ -14,7 +14,7 @@ CompletionPool::Completion MakeFailedCompletion(ProposeCallback done, Failure fa
 
 }  // namespace
 
-std::optional<paxos::CommandId> PendingTable::Add(absl::Duration deadline, ProposeCallback& done,
+std::optional<paxos::CommandId> PendingTable::Add(MonotonicTime deadline, ProposeCallback& done,
                                                   absl::FunctionRef<bool(paxos::CommandId)> post) {
   absl::MutexLock lock(&mutex_);
   const paxos::CommandId id{self_, next_sequence_};
@@ -72,7 +72,7 @@ void PendingTable::Resolve(std::vector<AppliedCommand> applied) {
 template <class Predicate>
 std::vector<CompletionPool::Completion> PendingTable::FailIf(Predicate predicate, Failure failure) {
   std::vector<CompletionPool::Completion> completions;
-  earliest_deadline_ = absl::InfiniteDuration();
+  earliest_deadline_ = MonotonicTime::InfiniteFuture();
   for (auto it = pending_.begin(); it != pending_.end();) {
     const auto current = it++;
     if (predicate(current->first, current->second)) {
@@ -118,7 +118,7 @@ void PendingTable::FailAll(Failure failure) {
   FailThrough(std::numeric_limits<uint64_t>::max(), failure);
 }
 
-void PendingTable::Expire(absl::Duration now) {
+void PendingTable::Expire(MonotonicTime now) {
   std::vector<CompletionPool::Completion> completions;
   {
     absl::MutexLock lock(&mutex_);

@@ -18,9 +18,9 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/functional/function_ref.h"
 #include "absl/synchronization/mutex.h"
-#include "absl/time/time.h"
 #include "absl/types/span.h"
 #include "common/base/ids.h"
+#include "common/base/monotonic_time.h"
 #include "services/group/requests/completion_pool.h"
 #include "services/group/requests/outcome.h"
 #include "services/kv/model/types.h"
@@ -45,7 +45,7 @@ class PendingTable {
   // Assigns a command ID, submits the proposal by calling `post`, and returns the ID. `post` is
   // called in ID order and must not reenter the table. Returns nullopt, without consuming `done`,
   // if the table is full or `post` returns false.
-  std::optional<paxos::CommandId> Add(absl::Duration deadline, ProposeCallback& done,
+  std::optional<paxos::CommandId> Add(MonotonicTime deadline, ProposeCallback& done,
                                       absl::FunctionRef<bool(paxos::CommandId)> post);
 
   // Returns, for each command, whether a local client is waiting for its result.
@@ -73,14 +73,14 @@ class PendingTable {
   void FailAll(Failure failure);
 
   // Fails expired proposals with kTimeout. Cheap if no proposal has expired.
-  void Expire(absl::Duration now);
+  void Expire(MonotonicTime now);
 
   size_t size() const;
   uint64_t failed_total() const;
 
  private:
   struct PendingProposal {
-    absl::Duration deadline;
+    MonotonicTime deadline;
     ProposeCallback done;
   };
   CompletionPool::Completion MakeCompletion(ProposeCallback done, AppliedCommand applied);
@@ -99,7 +99,7 @@ class PendingTable {
   uint64_t failed_total_ ABSL_GUARDED_BY(mutex_) = 0;
   // Lower bound on the pending deadlines. It may be the deadline of a proposal that has already
   // completed.
-  absl::Duration earliest_deadline_ ABSL_GUARDED_BY(mutex_) = absl::InfiniteDuration();
+  MonotonicTime earliest_deadline_ ABSL_GUARDED_BY(mutex_) = MonotonicTime::InfiniteFuture();
 };
 
 }  // namespace synod::group

@@ -5,8 +5,8 @@
 
 namespace synod::group {
 
-ReadBatcher::AddResult ReadBatcher::Add(absl::Duration deadline, ReadCallback& done,
-                                        uint64_t* round, Dispatch dispatch) {
+ReadBatcher::AddResult ReadBatcher::Add(MonotonicTime deadline, ReadCallback& done, uint64_t* round,
+                                        Dispatch dispatch) {
   absl::MutexLock lock(&mutex_);
   if (size_ >= max_reads_) return AddResult::kFull;
   ++size_;
@@ -85,12 +85,12 @@ void ReadBatcher::FailAll(Failure failure) {
   Run(std::move(completions));
 }
 
-void ReadBatcher::Expire(absl::Duration now) {
+void ReadBatcher::Expire(MonotonicTime now) {
   Completions completions;
   {
     absl::MutexLock lock(&mutex_);
     if (now < earliest_deadline_) return;
-    earliest_deadline_ = absl::InfiniteDuration();
+    earliest_deadline_ = MonotonicTime::InfiniteFuture();
     ExpireBatch(waiting_reads_, now, Failure::kTimeout, completions);
     ExpireBatch(round_reads_, now, Failure::kTimeout, completions);
     for (auto& [slot, batch] : awaiting_apply_) {
@@ -125,7 +125,7 @@ void ReadBatcher::Complete(Batch& batch, Failure failure, Completions& completio
   batch.clear();
 }
 
-void ReadBatcher::ExpireBatch(Batch& batch, absl::Duration now, Failure failure,
+void ReadBatcher::ExpireBatch(Batch& batch, MonotonicTime now, Failure failure,
                               Completions& completions) {
   const auto first_unexpired = std::partition(
       batch.begin(), batch.end(), [now](const Read& read) { return read.deadline <= now; });

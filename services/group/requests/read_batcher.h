@@ -22,8 +22,8 @@
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
-#include "absl/time/time.h"
 #include "common/base/ids.h"
+#include "common/base/monotonic_time.h"
 #include "services/group/requests/completion_pool.h"
 #include "services/group/requests/outcome.h"
 
@@ -45,7 +45,7 @@ class ReadBatcher {
     kInline,  // `done` runs on the thread that completes the read, and must not block.
   };
   // If the read is accepted and `round` is not null, sets `*round` to the round that it will join.
-  AddResult Add(absl::Duration deadline, ReadCallback& done, uint64_t* round = nullptr,
+  AddResult Add(MonotonicTime deadline, ReadCallback& done, uint64_t* round = nullptr,
                 Dispatch dispatch = Dispatch::kCompletionPool);
 
   // Starts a round for all waiting reads and returns its ID. Returns nullopt if no read is waiting
@@ -68,13 +68,13 @@ class ReadBatcher {
   // Fails the reads whose deadlines have passed. Reads that are waiting for their slot to be
   // applied fail with kTimeoutNotApplied, which means that this replica is lagging. All other reads
   // fail with kTimeout.
-  void Expire(absl::Duration now);
+  void Expire(MonotonicTime now);
 
   size_t size() const;  // Number of pending reads.
 
  private:
   struct Read {
-    absl::Duration deadline;
+    MonotonicTime deadline;
     ReadCallback done;
     Dispatch dispatch;
   };
@@ -88,7 +88,7 @@ class ReadBatcher {
   void Run(Completions completions) ABSL_LOCKS_EXCLUDED(mutex_);
   void Complete(Batch& batch, Failure failure, Completions& completions)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  void ExpireBatch(Batch& batch, absl::Duration now, Failure failure, Completions& completions)
+  void ExpireBatch(Batch& batch, MonotonicTime now, Failure failure, Completions& completions)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void CompleteUnconfirmed(Failure failure, Completions& completions)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -106,7 +106,7 @@ class ReadBatcher {
   std::map<Slot, Batch> awaiting_apply_ ABSL_GUARDED_BY(mutex_);
   // Lower bound on the pending deadlines. It may be the deadline of a read that has already
   // completed.
-  absl::Duration earliest_deadline_ ABSL_GUARDED_BY(mutex_) = absl::InfiniteDuration();
+  MonotonicTime earliest_deadline_ ABSL_GUARDED_BY(mutex_) = MonotonicTime::InfiniteFuture();
 };
 
 }  // namespace synod::group

@@ -21,7 +21,7 @@ auto* EntryOf(Ring& ring, Slot slot) {
 
 }  // namespace
 
-std::optional<absl::Duration> SlotTimes::VoteTime(NodeId acceptor) const {
+std::optional<MonotonicTime> SlotTimes::VoteTime(NodeId acceptor) const {
   const auto vote = std::ranges::find(votes, acceptor, &Vote::acceptor);
   return vote == votes.end() ? std::nullopt : std::optional(vote->time);
 }
@@ -36,7 +36,7 @@ Timeline::SequenceRange Timeline::OwnSequences(const Commands& commands) const {
   return range;
 }
 
-void Timeline::OnReady(const paxos::Ready& ready, absl::Duration now) {
+void Timeline::OnReady(const paxos::Ready& ready, MonotonicTime now) {
   for (const paxos::Record& record : ready.records) {
     if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record)) {
       AddSlot({accepted->slot, accepted->ballot, now}, accepted->value, ready.token);
@@ -67,7 +67,7 @@ void Timeline::AddSlot(SlotTimes times, const paxos::Value& value, paxos::Persis
   slots_[index] = {std::move(times), own_commands, token};
 }
 
-void Timeline::OnPersisted(paxos::PersistToken token, absl::Duration now) {
+void Timeline::OnPersisted(paxos::PersistToken token, MonotonicTime now) {
   absl::MutexLock lock(&mutex_);
   for (; !unsynced_.empty() && unsynced_.front().first <= token; unsynced_.pop_front()) {
     SlotEntry* const entry = EntryOf(slots_, unsynced_.front().second);
@@ -77,14 +77,14 @@ void Timeline::OnPersisted(paxos::PersistToken token, absl::Duration now) {
   }
 }
 
-void Timeline::OnVote(NodeId acceptor, const paxos::Accepted& vote, absl::Duration now) {
+void Timeline::OnVote(NodeId acceptor, const paxos::Accepted& vote, MonotonicTime now) {
   absl::MutexLock lock(&mutex_);
   SlotEntry* const entry = EntryOf(slots_, vote.slot);
   if (entry == nullptr || entry->times.ballot != vote.ballot) return;
   if (!entry->times.VoteTime(acceptor)) entry->times.votes.push_back({acceptor, now});
 }
 
-void Timeline::OnChosenThrough(Slot slot, absl::Duration now) {
+void Timeline::OnChosenThrough(Slot slot, MonotonicTime now) {
   if (slot <= chosen_through_) return;
   // After a restart or a snapshot, the watermark jumps by any number of slots.
   const uint64_t count = std::min<uint64_t>(slot - chosen_through_, kCapacity);
@@ -95,7 +95,7 @@ void Timeline::OnChosenThrough(Slot slot, absl::Duration now) {
   }
 }
 
-void Timeline::OnApplied(Slot first, Slot last, absl::Duration start, absl::Duration end) {
+void Timeline::OnApplied(Slot first, Slot last, MonotonicTime start, MonotonicTime end) {
   absl::MutexLock lock(&mutex_);
   for (Slot slot = first; slot <= last; ++slot) {
     SlotEntry* const entry = EntryOf(slots_, slot);

@@ -20,8 +20,8 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/container/inlined_vector.h"
 #include "absl/synchronization/mutex.h"
-#include "absl/time/time.h"
 #include "common/base/ids.h"
+#include "common/base/monotonic_time.h"
 #include "services/paxos/ready.h"
 
 namespace synod::group {
@@ -30,32 +30,32 @@ namespace synod::group {
 struct SlotTimes {
   struct Vote {
     NodeId acceptor;
-    absl::Duration time;
+    MonotonicTime time;
   };
 
   // Returns when the vote of `acceptor` arrived.
-  std::optional<absl::Duration> VoteTime(NodeId acceptor) const;
+  std::optional<MonotonicTime> VoteTime(NodeId acceptor) const;
 
   Slot slot;
-  paxos::Ballot ballot;     // Unset if the member learned the value while catching up.
-  absl::Duration proposed;  // On a follower, the time at which the value arrived.
-  std::optional<absl::Duration> synced = {};
-  std::optional<absl::Duration> chosen = {};  // All earlier slots were known to be chosen, too.
-  std::optional<absl::Duration> apply_started = {};
-  std::optional<absl::Duration> applied = {};
+  paxos::Ballot ballot;    // Unset if the member learned the value while catching up.
+  MonotonicTime proposed;  // On a follower, the time at which the value arrived.
+  std::optional<MonotonicTime> synced = {};
+  std::optional<MonotonicTime> chosen = {};  // All earlier slots were known to be chosen, too.
+  std::optional<MonotonicTime> apply_started = {};
+  std::optional<MonotonicTime> applied = {};
   // Only on the proposer. Includes its own vote and the votes that arrived after the quorum.
   absl::InlinedVector<Vote, 3> votes = {};
 };
 
 struct WriteTimes {
-  std::optional<absl::Duration> forwarded;
+  std::optional<MonotonicTime> forwarded;
   NodeId forwarded_to;
   std::optional<SlotTimes> slot;
 };
 
 struct ReadTimes {
-  std::optional<absl::Duration> confirmed;  // A quorum confirmed the read index.
-  std::optional<absl::Duration> applied;    // The read index was applied. May precede `confirmed`.
+  std::optional<MonotonicTime> confirmed;  // A quorum confirmed the read index.
+  std::optional<MonotonicTime> applied;    // The read index was applied. May precede `confirmed`.
 };
 
 class Timeline {
@@ -66,11 +66,11 @@ class Timeline {
   explicit Timeline(NodeId self) : self_(self) {}
 
   // Must be called before the work in `ready` is handed to the other stages.
-  void OnReady(const paxos::Ready& ready, absl::Duration now);
-  void OnPersisted(paxos::PersistToken token, absl::Duration now);
-  void OnVote(NodeId acceptor, const paxos::Accepted& vote, absl::Duration now);
-  void OnChosenThrough(Slot slot, absl::Duration now);
-  void OnApplied(Slot first, Slot last, absl::Duration start, absl::Duration end);
+  void OnReady(const paxos::Ready& ready, MonotonicTime now);
+  void OnPersisted(paxos::PersistToken token, MonotonicTime now);
+  void OnVote(NodeId acceptor, const paxos::Accepted& vote, MonotonicTime now);
+  void OnChosenThrough(Slot slot, MonotonicTime now);
+  void OnApplied(Slot first, Slot last, MonotonicTime start, MonotonicTime end);
 
   // Looks up a command of this member. Takes linear time, so callers must limit their rate.
   WriteTimes FindWrite(uint64_t sequence) const;
@@ -95,11 +95,11 @@ class Timeline {
   struct ForwardEntry {
     SequenceRange commands;
     NodeId leader;
-    absl::Duration time;
+    MonotonicTime time;
   };
   struct RoundEntry {
     paxos::ConfirmedRead read;
-    absl::Duration time;
+    MonotonicTime time;
   };
 
   void AddSlot(SlotTimes times, const paxos::Value& value, paxos::PersistToken token);

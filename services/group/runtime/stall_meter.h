@@ -33,7 +33,7 @@ class StallMeter {
  private:
   static constexpr int64_t kIdle = -1;
 
-  int64_t NowNanos() const { return absl::ToInt64Nanoseconds(clock_->Monotonic()); }
+  int64_t NowNanos() const { return absl::ToInt64Nanoseconds(clock_->Monotonic().SinceOrigin()); }
 
   const Clock* const clock_;
   std::atomic<int64_t> start_ns_{kIdle};

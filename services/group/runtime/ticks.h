@@ -15,6 +15,7 @@
 #include <cstdint>
 
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 #include "services/paxos/replica.h"
 
 namespace synod::group {
@@ -47,7 +48,7 @@ class Ticks {
   // `last_tick_time` accordingly. The result is capped at half an election timeout. After a long
   // pause (for example, if the process was suspended), the core can therefore handle queued peer
   // messages before its election timer expires.
-  int TakeDueTicks(absl::Duration now, absl::Duration& last_tick_time) const {
+  int TakeDueTicks(MonotonicTime now, MonotonicTime& last_tick_time) const {
     if (now - last_tick_time < tick_) return 0;  // Fast path that avoids an expensive division.
     const auto due_ticks = (now - last_tick_time) / tick_;
     last_tick_time += due_ticks * tick_;

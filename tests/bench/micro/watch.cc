@@ -138,7 +138,7 @@ void MeasureReplay(const std::string& address, int event_count) {
   const auto stub = pb::Watch::NewStub(Connect(address));
   EventCounter counter;
   const SystemClock clock;
-  const absl::Duration start = clock.Monotonic();
+  const MonotonicTime start = clock.Monotonic();
   const Stream stream(stub.get(), {request}, &counter);
   counter.AwaitMore(1 + event_count);
   PrintMetric("replay, s", absl::ToDoubleSeconds(clock.Monotonic() - start));
@@ -171,7 +171,7 @@ class Bench {
     Histogram latencies;
     const absl::Duration cpu_time_before = *ProcessCpuTime(pid_);
     for (int i = 0; i < iterations; ++i) {
-      const absl::Duration start = clock_.Monotonic();
+      const MonotonicTime start = clock_.Monotonic();
       Put(random_.Below(kWatcherCount - key_count), key_count);
       counter_.AwaitMore(key_count);
       latencies.Add(clock_.Monotonic() - start);

@@ -236,19 +236,19 @@ TEST_P(NoQuorumTest, OnlySerializableReadsSucceed) {
   }
   Client client(through_balancer ? cluster.balancer_address() : cluster.node_address(survivor));
 
-  constexpr absl::Duration kDeadline = absl::Seconds(4);
+  constexpr absl::Duration kClientTimeout = absl::Seconds(4);
   etcdserverpb::RangeResponse response;
-  const grpc::Status write_status = client.Put("k", "w", kDeadline);
+  const grpc::Status write_status = client.Put("k", "w", kClientTimeout);
   EXPECT_EQ(write_status.error_code(), grpc::StatusCode::UNAVAILABLE)
       << write_status.error_message();
   EXPECT_THAT(write_status.error_message(), IsNoQuorumError(through_balancer));
-  const grpc::Status read_status = client.Get("k", Read::kLinearizable, kDeadline, &response);
+  const grpc::Status read_status = client.Get("k", Read::kLinearizable, kClientTimeout, &response);
   EXPECT_EQ(read_status.error_code(), grpc::StatusCode::UNAVAILABLE) << read_status.error_message();
   EXPECT_THAT(read_status.error_message(), IsNoQuorumError(through_balancer));
 
   response.Clear();
   const grpc::Status serializable_status =
-      client.Get("k", Read::kSerializable, kDeadline, &response);
+      client.Get("k", Read::kSerializable, kClientTimeout, &response);
   EXPECT_TRUE(serializable_status.ok()) << serializable_status.error_message();
   ASSERT_EQ(response.kvs_size(), 1);
   EXPECT_EQ(response.kvs(0).value(), "v");

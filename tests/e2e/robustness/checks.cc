@@ -156,17 +156,17 @@ void CheckWatches(const History& history, Violations& violations) {
 }
 
 void CheckLeases(const History& history, Violations& violations) {
-  std::map<std::string, absl::Duration> deletion_times;
+  std::map<std::string, MonotonicTime> deletion_times;
   for (const std::vector<WatchEvent>& events : history.watcher_events) {
     for (const WatchEvent& event : events) {
       if (event.state_after.version != 0) continue;  // Not a deletion.
-      absl::Duration& earliest_time =
+      MonotonicTime& earliest_time =
           deletion_times.try_emplace(event.key, event.receive_time).first->second;
       earliest_time = std::min(earliest_time, event.receive_time);
     }
   }
   for (const LeaseRecord& lease : history.leases) {
-    absl::Duration end_time = lease.expiry_report_time;
+    MonotonicTime end_time = lease.expiry_report_time;
     if (deletion_times.contains(lease.key))
       end_time = std::min(end_time, deletion_times[lease.key]);
     if (end_time < lease.valid_until) {

@@ -2,11 +2,11 @@
 
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
+#include "tests/support/time_points.h"
 
 namespace synod::e2e {
 namespace {
 
-using ::absl::Seconds;
 using ::testing::Contains;
 using ::testing::HasSubstr;
 using ::testing::IsEmpty;
@@ -19,20 +19,20 @@ class RobustnessChecksTest : public ::testing::Test {
     EXPECT_THAT(FindViolations(history_), Contains(HasSubstr(text)));
   }
 
-  const std::vector<WatchEvent> event_log_ = {{11, "k", {"a", 1}, Seconds(2)},
-                                              {12, "k", {"b", 2}, Seconds(4)},
-                                              {13, "leased", {"c", 1}, Seconds(7)},
-                                              {14, "leased", {}, Seconds(10)}};
+  const std::vector<WatchEvent> event_log_ = {{11, "k", {"a", 1}, AtSecond(2)},
+                                              {12, "k", {"b", 2}, AtSecond(4)},
+                                              {13, "leased", {"c", 1}, AtSecond(7)},
+                                              {14, "leased", {}, AtSecond(10)}};
   History history_ = {
       .start_revision = 10,
-      .operations = {{Outcome::kWritten, "k", "a", Seconds(1), Seconds(2), {}, 11},
-                     {Outcome::kUnknown, "k", "b", Seconds(3)},
-                     {Outcome::kRead, "k", "", Seconds(4), Seconds(5), {"b", 2}, 12},
-                     {Outcome::kRead, "k", "", Seconds(6), Seconds(7), {"b", 2}, 12},
-                     {Outcome::kUnknown, "k", "lost", Seconds(6)}},
+      .operations = {{Outcome::kWritten, "k", "a", AtSecond(1), AtSecond(2), {}, 11},
+                     {Outcome::kUnknown, "k", "b", AtSecond(3)},
+                     {Outcome::kRead, "k", "", AtSecond(4), AtSecond(5), {"b", 2}, 12},
+                     {Outcome::kRead, "k", "", AtSecond(6), AtSecond(7), {"b", 2}, 12},
+                     {Outcome::kUnknown, "k", "lost", AtSecond(6)}},
       .event_log = event_log_,
       .watcher_events = {event_log_},
-      .leases = {{.key = "leased", .valid_until = Seconds(9)}}};
+      .leases = {{.key = "leased", .valid_until = AtSecond(9)}}};
 };
 
 TEST_F(RobustnessChecksTest, AcceptsCorrectHistory) {
@@ -79,8 +79,8 @@ TEST_F(RobustnessChecksTest, DetectsReorderedAndMissingEvents) {
 }
 
 TEST_F(RobustnessChecksTest, DetectsEarlyLeaseExpiry) {
-  history_.leases[0].valid_until = Seconds(11);
-  history_.leases.push_back({"other", Seconds(9), Seconds(7)});
+  history_.leases[0].valid_until = AtSecond(11);
+  history_.leases.push_back({"other", AtSecond(9), AtSecond(7)});
   ExpectViolation("leased ended 1s early");
   ExpectViolation("other ended 2s early");
 }

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 
 namespace synod::e2e {
 
@@ -32,9 +32,9 @@ struct KeyOperation {
   Outcome outcome = Outcome::kUnknown;
   std::string key = {};
   std::string value = {};  // Empty for a get.
-  absl::Duration send_time = {};
+  MonotonicTime send_time = {};
   // The remaining fields are set only for kRead and kWritten.
-  absl::Duration return_time = {};
+  MonotonicTime return_time = {};
   KeyState state_before = {};  // The state of the key just before the operation.
   int64_t revision = 0;        // From the response header.
 };
@@ -43,7 +43,7 @@ struct WatchEvent {
   int64_t revision = 0;
   std::string key = {};
   KeyState state_after = {};
-  absl::Duration receive_time = {};
+  MonotonicTime receive_time = {};
 };
 
 // The client's record of a lease that has a single key attached.
@@ -51,9 +51,9 @@ struct LeaseRecord {
   std::string key = {};
   // The earliest time at which the lease may expire: one TTL after the client sent the last
   // acknowledged grant or renewal.
-  absl::Duration valid_until = {};
+  MonotonicTime valid_until = {};
   // Time at which a renewal first reported that the lease does not exist.
-  absl::Duration expiry_report_time = absl::InfiniteDuration();
+  MonotonicTime expiry_report_time = MonotonicTime::InfiniteFuture();
 };
 
 struct History {

@@ -1,13 +1,13 @@
 #include "tests/e2e/robustness/workload.h"
 
 #include <algorithm>
-#include <chrono>
 #include <utility>
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "common/base/check.h"
+#include "common/base/clock.h"
 #include "tests/support/await.h"
 
 namespace synod::e2e {
@@ -27,8 +27,8 @@ constexpr int64_t kLeaseTtlSeconds = 2;
 constexpr absl::Duration kCallTimeout = absl::Milliseconds(800);
 constexpr absl::Duration kFinishTimeout = absl::Seconds(60);
 
-absl::Duration Now() {
-  return absl::FromChrono(std::chrono::steady_clock::now().time_since_epoch());
+MonotonicTime Now() {
+  return SystemClock().Monotonic();
 }
 
 void SleepUpTo(int milliseconds, Random& random) {
@@ -267,7 +267,7 @@ void Workload::HoldLeases(Random random) {
          --remaining_renewals) {
       // Occasionally wait until the lease is about to expire or has just expired.
       SleepUpTo(random.Chance(0.1) ? 2200 : 400, random);
-      const absl::Duration send_time = Now();
+      const MonotonicTime send_time = Now();
       int64_t ttl = 0;
       if (!PickConnection(random)->root_client->LeaseKeepAlive(id, kCallTimeout, &ttl).ok())
         continue;

@@ -50,7 +50,7 @@ cluster::v1::View ValidView(uint64_t node) {
   return view;
 }
 
-void CheckRoutable(const std::shared_ptr<const View>& view, absl::Duration now) {
+void CheckRoutable(const std::shared_ptr<const View>& view, MonotonicTime now) {
   SYNOD_CHECK(!view->backends.empty());
   SYNOD_CHECK(!view->leader_index || *view->leader_index < view->backends.size());
   for (const balancer::Backend& backend : view->backends) {
@@ -66,7 +66,7 @@ void CheckRoutable(const std::shared_ptr<const View>& view, absl::Duration now) 
 }
 
 // Renders the view for the admin API, /state and /metrics.
-void Render(const View& view, const ObservedBackends& observed, absl::Duration now) {
+void Render(const View& view, const ObservedBackends& observed, MonotonicTime now) {
   const diagnosis::Evidence evidence = balancer::EvidenceCollector().Update(view, observed, now);
   const balancer::TrafficHistory traffic(now);
   const balancer::StateSource source{.view = [&] { return std::make_shared<View>(view); },
@@ -105,7 +105,7 @@ void Run(absl::string_view input) {
   }
   balancer::ViewUpdater updater(/*generic=*/false);
   std::shared_ptr<const View> view;
-  absl::Duration now = absl::Hours(1);
+  MonotonicTime now = MonotonicTime::FromOrigin(absl::Hours(1));
   for (int round = 0; round < 3; ++round) {
     now += absl::Seconds(6);  // computing weights requires ten seconds of load reports
     for (auto& [address, backend] : observed) backend.view_receive_time = now;

@@ -109,7 +109,7 @@ void Node::Propose(const std::string& payload, paxos::CommandKind kind) {
   const std::string description =
       kind == paxos::CommandKind::kRequest ? payload : "configuration change";
   const auto id =
-      group_->Propose(kind, payload, absl::InfiniteDuration(),
+      group_->Propose(kind, payload, MonotonicTime::InfiniteFuture(),
                       [this, description](const group::ProposeOutcome& outcome) {
                         if (outcome.failure == group::Failure::kNone) return;
                         Report(Level::kChange, absl::StrCat("reports failure of ", description,
@@ -120,7 +120,7 @@ void Node::Propose(const std::string& payload, paxos::CommandKind kind) {
 }
 
 void Node::Read(uint64_t read_id) {
-  group_->AwaitReadable(absl::InfiniteDuration(), [this, read_id](group::Failure failure) {
+  group_->AwaitReadable(MonotonicTime::InfiniteFuture(), [this, read_id](group::Failure failure) {
     Report(Level::kChange,
            failure == group::Failure::kNone
                ? absl::StrCat("serves read ", read_id, ": ", FormatState())

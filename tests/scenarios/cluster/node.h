@@ -19,6 +19,7 @@
 
 #include "absl/types/span.h"
 #include "common/base/ids.h"
+#include "common/base/monotonic_time.h"
 #include "services/group/group.h"
 #include "services/paxos/replica.h"
 #include "services/storage/log/acceptor_log.h"
@@ -137,7 +138,7 @@ class Node final : private group::Host {
   void Apply(Slot slot);
   void Send(std::vector<paxos::Message> messages) override;
   void FetchSnapshot(const paxos::SnapshotFetch& fetch) override;
-  void OnStatus(const paxos::ReplicaStatus&, absl::Duration) override {}
+  void OnStatus(const paxos::ReplicaStatus&, MonotonicTime) override {}
   void OnProgress(std::vector<paxos::MemberProgress>) override {}
   void OnResults(absl::Span<const kv::Result> results) override {
     if (results_callback_) results_callback_(results);

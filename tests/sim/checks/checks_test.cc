@@ -13,6 +13,7 @@
 #include "tests/sim/checks/witness.h"
 #include "tests/support/configuration_of.h"
 #include "tests/support/model/reference_model.h"
+#include "tests/support/time_points.h"
 
 namespace synod::sim {
 namespace {
@@ -37,8 +38,8 @@ class WitnessTest : public ::testing::Test {
       log_.push_back(paxos::Value::FromCommands({{id, "payload"}}));
       Operation& operation = history_.emplace_back();
       operation.node = NodeId(1);
-      operation.send_time = absl::Seconds(10 * i);
-      operation.completion_time = absl::Seconds(10 * i + 1);
+      operation.send_time = AtSecond(10 * i);
+      operation.completion_time = AtSecond(10 * i + 1);
       WriteOperation write;
       write.request = MakePut(std::to_string(i));
       write.command = id;
@@ -47,8 +48,8 @@ class WitnessTest : public ::testing::Test {
     }
     Operation& operation = history_.emplace_back();
     operation.node = NodeId(2);
-    operation.send_time = absl::Seconds(30);
-    operation.completion_time = absl::Seconds(31);
+    operation.send_time = AtSecond(30);
+    operation.completion_time = AtSecond(31);
     operation.body = MakeReadAtRevision(model_.revision());
   }
 
@@ -142,7 +143,7 @@ TEST_F(WitnessTest, DetectsStaleRead) {
 }
 
 TEST_F(WitnessTest, AllowsConcurrentReadToSeeEitherState) {
-  history_[2].send_time = absl::Seconds(20) + absl::Milliseconds(500);
+  history_[2].send_time = AtSecond(20) + absl::Milliseconds(500);
   EXPECT_THAT(Check(), IsEmpty());
   history_[2].body = MakeReadAtRevision(model_.revision() - 1);
   EXPECT_THAT(Check(), IsEmpty());
@@ -172,8 +173,8 @@ class CompactionTest : public WitnessTest {
     log_.push_back(paxos::Value::FromCommands({{id, "payload"}}));
     Operation& operation = history_.emplace_back();
     operation.node = NodeId(1);
-    operation.send_time = absl::Seconds(25);
-    operation.completion_time = absl::Seconds(26);
+    operation.send_time = AtSecond(25);
+    operation.completion_time = AtSecond(26);
     WriteOperation write;
     write.request = kv::CompactRequest{model_.revision()};
     write.command = id;
@@ -188,8 +189,8 @@ class CompactionTest : public WitnessTest {
     read.request.revision = old_revision;
     read.reply.revision = model_.revision();
     read.reply.error = error;
-    history_[2].send_time = absl::Seconds(send_time_seconds);
-    history_[2].completion_time = absl::Seconds(send_time_seconds + 1);
+    history_[2].send_time = AtSecond(send_time_seconds);
+    history_[2].completion_time = AtSecond(send_time_seconds + 1);
     history_[2].body = read;
     return Check();
   }

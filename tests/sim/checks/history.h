@@ -9,8 +9,8 @@
 #include <variant>
 #include <vector>
 
-#include "absl/time/time.h"
 #include "common/base/ids.h"
+#include "common/base/monotonic_time.h"
 #include "services/group/requests/outcome.h"
 #include "services/kv/model/types.h"
 #include "services/paxos/value.h"
@@ -54,8 +54,8 @@ struct ReadOperation {
 struct Operation {
   int client = 0;
   NodeId node;
-  absl::Duration send_time;
-  absl::Duration completion_time = absl::InfiniteDuration();
+  MonotonicTime send_time;
+  MonotonicTime completion_time = MonotonicTime::InfiniteFuture();
   std::variant<WriteOperation, ReadOperation> body;
 };
 

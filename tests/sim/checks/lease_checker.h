@@ -20,6 +20,7 @@
 #include <map>
 
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 #include "services/kv/model/types.h"
 #include "tests/sim/world/format.h"
 #include "tests/sim/world/world.h"
@@ -61,7 +62,7 @@ class LeaseChecker {
 
   // Called when a leader reports that the lease has a remaining TTL of `ttl_seconds`.
   void OnRenewed(int64_t grant_id, int64_t ttl_seconds) {
-    absl::Duration& expiry = leases_[grant_id].expiry;
+    MonotonicTime& expiry = leases_[grant_id].expiry;
     expiry = std::max(expiry, world_.loop.now() + absl::Seconds(ttl_seconds));
   }
 
@@ -100,7 +101,7 @@ class LeaseChecker {
  private:
   struct Lease {
     int64_t id = 0;
-    absl::Duration expiry{};  // Earliest time at which the lease may expire.
+    MonotonicTime expiry{};  // Earliest time at which the lease may expire.
     bool has_ended = false;
     absl::Duration time_left_at_end{};  // Time that remained until `expiry` when the lease ended.
     kv::Revision queued_revision = 0;   // Zero if the session is not known to be queued.

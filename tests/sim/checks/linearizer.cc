@@ -124,7 +124,7 @@ class Search {
 
  private:
   struct Event {
-    absl::Duration time;
+    MonotonicTime time;
     size_t operation;
     bool is_call;
   };

@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "tests/support/model/reference_model.h"
+#include "tests/support/time_points.h"
 
 namespace synod::sim {
 namespace {
@@ -46,7 +47,7 @@ class HistoryBuilder {
     return *this;
   }
   HistoryBuilder& DropResponse() {
-    history_.back().completion_time = absl::InfiniteDuration();
+    history_.back().completion_time = MonotonicTime::InfiniteFuture();
     std::get<WriteOperation>(history_.back().body).reply = {};
     return *this;
   }
@@ -65,8 +66,8 @@ class HistoryBuilder {
   template <class Body>
   void Add(double send_seconds, double completion_seconds, Body body) {
     Operation& operation = history_.emplace_back();
-    operation.send_time = absl::Seconds(send_seconds);
-    operation.completion_time = absl::Seconds(completion_seconds);
+    operation.send_time = AtSecond(send_seconds);
+    operation.completion_time = AtSecond(completion_seconds);
     operation.body = std::move(body);
   }
 

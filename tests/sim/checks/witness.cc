@@ -69,8 +69,9 @@ class WitnessChecker {
     if (!violation_.empty()) return;
     violating_operation_ = &operation;
     violation_ = Concat(description, " (client ", operation.client, " at node ", operation.node,
-                        ", sent at ", absl::FormatDuration(operation.send_time), ", completed at ",
-                        absl::FormatDuration(operation.completion_time), ")");
+                        ", sent at ", absl::FormatDuration(operation.send_time.SinceOrigin()),
+                        ", completed at ",
+                        absl::FormatDuration(operation.completion_time.SinceOrigin()), ")");
   }
 
   void IndexWrites() {
@@ -241,7 +242,7 @@ class WitnessChecker {
                      [](const PlacedOperation& a, const PlacedOperation& b) {
                        return a.operation->send_time < b.operation->send_time;
                      });
-    std::multimap<absl::Duration, Position>
+    std::multimap<MonotonicTime, Position>
         positions_by_completion_time;  // Not yet reflected in `min_position`.
     Position min_position = 0;
     for (const PlacedOperation& placement : placements_) {

@@ -58,7 +58,7 @@ balancer::NodeView ViewOf(const Node& node) {
 }  // namespace
 
 Balancer::VolatileState::VolatileState(uint64_t seed, const balancer::DesiredState& desired)
-    : context(view_updater.Update(desired, observed, absl::ZeroDuration()), seed, {}) {}
+    : context(view_updater.Update(desired, observed, MonotonicTime()), seed, {}) {}
 
 Balancer::Balancer(World& world, const Deps& deps, BalancerOptions options, Random random)
     : world_(world),
@@ -91,12 +91,12 @@ void Balancer::Crash() {
 }
 
 void Balancer::Stall(NodeId node, absl::Duration duration) {
-  absl::Duration& until = links_[node.value() - 1].stalled_until;
+  MonotonicTime& until = links_[node.value() - 1].stalled_until;
   until = std::max(until, world_.loop.now() + duration);
 }
 
 void Balancer::DelayViews(NodeId node, absl::Duration duration) {
-  absl::Duration& until = links_[node.value() - 1].views_delayed_until;
+  MonotonicTime& until = links_[node.value() - 1].views_delayed_until;
   until = std::max(until, world_.loop.now() + duration);
 }
 
@@ -120,9 +120,9 @@ size_t Balancer::NodeIndexOf(const std::string& address) const {
   return static_cast<size_t>(id - 1);
 }
 
-absl::Duration Balancer::DrawDeliveryDelay(absl::Duration stalled_until,
-                                           absl::Duration& last_arrival) {
-  const absl::Duration now = world_.loop.now();
+absl::Duration Balancer::DrawDeliveryDelay(MonotonicTime stalled_until,
+                                           MonotonicTime& last_arrival) {
+  const MonotonicTime now = world_.loop.now();
   last_arrival = std::max(last_arrival,
                           std::max(now, stalled_until) + DrawDuration(random_, options_.latency));
   return last_arrival - now;
@@ -131,7 +131,7 @@ absl::Duration Balancer::DrawDeliveryDelay(absl::Duration stalled_until,
 void Balancer::Tick() {
   process_.After(kTickInterval, [this] { Tick(); });
   VolatileState& state = *volatile_state_;
-  const absl::Duration now = world_.loop.now();
+  const MonotonicTime now = world_.loop.now();
   for (size_t i = 0; i < nodes_.size(); ++i) {
     if (nodes_[i]->running()) state.last_alive_times[i] = now;
   }
@@ -175,7 +175,7 @@ balancer::ObservedBackends Balancer::ObservationsWithBug() const {
     }
     if (IsInjected(Bug::kLatestViewWins)) {  // Ranks views by arrival time instead of by ballot.
       backend.view->leader_ballot = {
-          static_cast<uint64_t>(absl::ToInt64Nanoseconds(backend.view_receive_time)),
+          static_cast<uint64_t>(absl::ToInt64Nanoseconds(backend.view_receive_time.SinceOrigin())),
           backend.view->leader_id};
     }
   }
@@ -214,7 +214,7 @@ void Balancer::TrackLeaderDisagreement() {
 
 void Balancer::UpdateMonitors() {
   VolatileState& state = *volatile_state_;
-  const absl::Duration now = world_.loop.now();
+  const MonotonicTime now = world_.loop.now();
   const std::set<std::string> addresses =
       balancer::AddressesToMonitor(state.view_updater.cluster(), state.observed, desired_.seeds);
   const auto should_monitor = [&addresses](const auto& entry) {

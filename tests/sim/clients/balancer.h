@@ -25,6 +25,7 @@
 #include "balancer/control/core/view_updater.h"
 #include "balancer/failover/call_state_machine.h"
 #include "balancer/failover/session_pool.h"
+#include "common/base/monotonic_time.h"
 #include "common/base/random.h"
 #include "tests/sim/clients/deliver.h"
 #include "tests/sim/node/bug.h"
@@ -94,18 +95,18 @@ class Balancer {
 
   // One connection to a node.
   struct Link {
-    absl::Duration stalled_until;
-    absl::Duration views_delayed_until;
-    absl::Duration last_request_arrival;  // Arrival times of the latest message of each kind.
-    absl::Duration last_response_arrival;
-    absl::Duration last_view_arrival;
+    MonotonicTime stalled_until;
+    MonotonicTime views_delayed_until;
+    MonotonicTime last_request_arrival;  // Arrival times of the latest message of each kind.
+    MonotonicTime last_response_arrival;
+    MonotonicTime last_view_arrival;
   };
   // Simulates control/backend_monitor.h for one address.
   struct BackendMonitor {
     uint64_t stream_id = 0;  // Zero if no stream is open.
     uint64_t node_boot_id = 0;
-    absl::Duration last_activity_time;
-    absl::Duration retry_at;
+    MonotonicTime last_activity_time;
+    MonotonicTime retry_at;
     balancer::LeaderBallot ballot;  // Ballot and leader from the last view received.
     uint64_t leader = 0;
   };
@@ -122,7 +123,7 @@ class Balancer {
     std::set<size_t> calls_awaiting_session;
     std::map<size_t, std::shared_ptr<Call>> calls;  // Keyed by index into the history.
     // For each node, the last time that it was running or that one of its views arrived.
-    std::vector<absl::Duration> last_alive_times;
+    std::vector<MonotonicTime> last_alive_times;
     balancer::LeaderBallot highest_ballot;  // Highest ballot in any view, for checking B1.
     uint64_t leader = 0;
   };
@@ -139,7 +140,7 @@ class Balancer {
   balancer::ObservedBackends ObservationsWithBug() const;  // Applies any injected bug.
   void CheckLeader();
   void TrackLeaderDisagreement();
-  absl::Duration DrawDeliveryDelay(absl::Duration stalled_until, absl::Duration& last_arrival);
+  absl::Duration DrawDeliveryDelay(MonotonicTime stalled_until, MonotonicTime& last_arrival);
   size_t NodeIndexOf(const std::string& address) const;
 
   // Data plane (balancer_calls.cc).

@@ -8,6 +8,7 @@
 #include <string>
 #include <vector>
 
+#include "common/base/monotonic_time.h"
 #include "common/base/random.h"
 #include "tests/sim/checks/history.h"
 #include "tests/sim/clients/balancer.h"
@@ -85,7 +86,7 @@ class Client {
   bool awaiting_reply_ = false;
   size_t current_index_ = 0;       // History index of the current operation.
   int num_retries_ = 0;            // Number of retries of the current operation.
-  absl::Duration deadline_;        // Deadline of the current operation.
+  MonotonicTime deadline_;         // Deadline of the current operation.
   bool is_timer_pending_ = false;  // All operations share one deadline timer.
   size_t node_index_ = 0;          // Node to send to if there are no balancers.
   size_t balancer_index_ = 0;      // Balancer to send to.

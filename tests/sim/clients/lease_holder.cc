@@ -109,7 +109,7 @@ void LeaseHolder::ScheduleRenewal() {
   if (renewals_left_-- == 0) {
     if (random_.Chance(0.4)) return ScheduleStep(kLeaseRetryDelay, [this] { RequestNewLease(); });
     const absl::Duration ttl = absl::Seconds(ttl_seconds_);
-    const absl::Duration revoke_time =
+    const MonotonicTime revoke_time =
         last_renewal_time_ +
         DrawBetween(random_, ttl - kLeaseRetryDelay, ttl + 3 * kLeaseRetryDelay);
     return ScheduleStep(std::max(revoke_time - world_.loop.now(), kLeaseRetryDelay),
@@ -117,7 +117,7 @@ void LeaseHolder::ScheduleRenewal() {
   }
   // Real clients renew after a third of the TTL. This client often renews much later, sometimes
   // after the TTL has elapsed.
-  const absl::Duration renewal_time =
+  const MonotonicTime renewal_time =
       last_renewal_time_ +
       DrawBetween(random_, 0.2 * absl::Seconds(ttl_seconds_), 1.1 * absl::Seconds(ttl_seconds_));
   ScheduleStep(std::max(renewal_time - world_.loop.now(), kLeaseRetryDelay), [this] { Renew(); });

@@ -11,6 +11,7 @@
 #include <memory>
 #include <vector>
 
+#include "common/base/monotonic_time.h"
 #include "common/base/random.h"
 #include "tests/sim/checks/history.h"
 #include "tests/sim/checks/lease_checker.h"
@@ -64,7 +65,7 @@ class LeaseHolder {
   int64_t ttl_seconds_ = 0;
   const api::CandidateRange lock_{"lock"};  // The keys of the lock's holder and waiters.
   kv::Revision lock_revision_ = 0;  // Revision of the client's lock key, or 0 if it has no key.
-  absl::Duration last_renewal_time_;
+  MonotonicTime last_renewal_time_;
   int renewals_left_ = 0;
 };
 

@@ -9,7 +9,8 @@ namespace synod::sim {
 void Nemesis::Start(const Schedule& schedule) {
   active_ = true;
   for (const PlannedFault& fault : schedule) {
-    After(std::max(fault.start_time - world_.loop.now(), absl::ZeroDuration()),
+    After(std::max(MonotonicTime::FromOrigin(fault.start_time) - world_.loop.now(),
+                   absl::ZeroDuration()),
           [this, &fault] { Inject(fault); });
   }
 }

@@ -13,6 +13,7 @@
 #include <utility>
 #include <vector>
 
+#include "common/base/monotonic_time.h"
 #include "common/base/random.h"
 #include "services/api/locks/candidates.h"
 #include "services/cluster/local_member.h"
@@ -40,8 +41,8 @@ class NodeClock final : public Clock {
  public:
   // Both arguments must outlive the clock.
   NodeClock(const EventLoop& loop, const absl::Duration& offset) : loop_(loop), offset_(offset) {}
-  absl::Duration Monotonic() const override { return loop_.now() + offset_; }
-  absl::Time Wall() const override { return absl::UnixEpoch() + Monotonic(); }
+  MonotonicTime Monotonic() const override { return loop_.now() + offset_; }
+  absl::Time Wall() const override { return absl::UnixEpoch() + Monotonic().SinceOrigin(); }
 
  private:
   const EventLoop& loop_;
@@ -117,7 +118,7 @@ class Node final : private cluster::PeerClient {
   // Multiplies the latency of subsequent syncs by `factor`.
   void SetDiskSlowdown(double factor) { disk_slowdown_ = factor; }
   // Returns the time at which all outstanding syncs complete.
-  absl::Duration disk_busy_until() const { return disk_busy_until_; }
+  MonotonicTime disk_busy_until() const { return disk_busy_until_; }
 
   // Makes disk operations fail until the error mode is cleared. The process exits on the first
   // error.
@@ -284,7 +285,7 @@ class Node final : private cluster::PeerClient {
   absl::StatusOr<kv::HashResponse> HashStore(kv::Revision revision) const;
   void SetPeers(cluster::PeerUrls, uint64_t) override {}
   void Send(std::vector<paxos::Message> messages) override;
-  void ForwardMemberChange(NodeId leader, cluster::MemberChange change, absl::Duration deadline,
+  void ForwardMemberChange(NodeId leader, cluster::MemberChange change, MonotonicTime deadline,
                            cluster::ForwardedChangeCallback done) override;
   void ForwardLeaseQuery(NodeId leader, const cluster::LeaseQuery& query,
                          cluster::LeaseResultCallback done) override;
@@ -329,14 +330,14 @@ class Node final : private cluster::PeerClient {
   Random watch_random_{id().value()};
   absl::Duration request_timeout_;
   double disk_slowdown_ = 1;
-  absl::Duration disk_busy_until_;
-  absl::Duration apply_stalled_until_;
+  MonotonicTime disk_busy_until_;
+  MonotonicTime apply_stalled_until_;
   bool may_vote_ = false;
   bool retired_ = false;
   bool wiped_ = false;
   std::set<Damage> log_damage_;  // The kinds of damage that the log has ever suffered.
   absl::Duration clock_offset_;  // Offset from the simulator's clock.
-  absl::Duration resumed_at_ = -absl::InfiniteDuration();
+  MonotonicTime resumed_at_ = MonotonicTime::InfinitePast();
   NodeClock clock_{world_.loop, clock_offset_};
   std::array<std::function<bool()>, kNumSnapshotStages> snapshot_hooks_;
   bool state_corrupted_since_open_ = false;

@@ -80,7 +80,7 @@ void Node::CallPeer(PeerCall<Result> call) {
   });
 }
 
-void Node::ForwardMemberChange(NodeId leader, cluster::MemberChange change, absl::Duration deadline,
+void Node::ForwardMemberChange(NodeId leader, cluster::MemberChange change, MonotonicTime deadline,
                                cluster::ForwardedChangeCallback done) {
   world_.coverage.Hit(CoveragePoint::kChangeForwarded);
   const absl::Duration timeout = deadline - clock_.Monotonic();

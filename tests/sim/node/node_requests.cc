@@ -28,9 +28,9 @@ paxos::CommandId Node::Write(kv::Command command, WriteCallback done) {
   if (IsInjected(Bug::kForgetRequestIds)) command.header.request_id.clear();
   const std::string bytes = kv::EncodeCommand(command.request, command.header);
   if (IsInjected(Bug::kAcknowledgeEarly)) {
-    const auto early_command_id =
-        replica_group().Propose(paxos::CommandKind::kRequest, bytes, absl::InfiniteDuration(),
-                                [](const group::ProposeOutcome&) {});
+    const auto early_command_id = replica_group().Propose(paxos::CommandKind::kRequest, bytes,
+                                                          MonotonicTime::InfiniteFuture(),
+                                                          [](const group::ProposeOutcome&) {});
     if (early_command_id) observer_.OnAcknowledged(id(), *early_command_id);
     done({Outcome::kOk, {}});
     return early_command_id.value_or(paxos::CommandId());

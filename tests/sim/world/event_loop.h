@@ -11,6 +11,7 @@
 
 #include "absl/functional/any_invocable.h"
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 
 namespace synod::sim {
 
@@ -29,7 +30,7 @@ class EventLoop {
   };
 
   // Returns the time since the start of the simulation.
-  absl::Duration now() const { return absl::Nanoseconds(now_nanos_); }
+  MonotonicTime now() const { return MonotonicTime::FromOrigin(absl::Nanoseconds(now_nanos_)); }
 
   // Runs `action` once after `delay`, which must not be negative. Actions scheduled earlier for the
   // same time run first.

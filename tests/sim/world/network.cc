@@ -69,20 +69,20 @@ void Network::Restore(NodeId from, NodeId to) {
 }
 
 void Network::Clog(NodeId from, NodeId to, absl::Duration duration) {
-  absl::Duration& end_time = LinkOf(from, to).clogged_until;
+  MonotonicTime& end_time = LinkOf(from, to).clogged_until;
   end_time = std::max(end_time, world_.loop.now() + duration);
 }
 
 void Network::StartStorm(NodeId from, NodeId to, absl::Duration duration) {
-  absl::Duration& end_time = LinkOf(from, to).storm_until;
+  MonotonicTime& end_time = LinkOf(from, to).storm_until;
   end_time = std::max(end_time, world_.loop.now() + duration);
 }
 
 void Network::HealLinks() {
   for (Link& link : links_) {
     link.num_cuts = 0;
-    link.clogged_until = absl::ZeroDuration();
-    link.storm_until = absl::ZeroDuration();
+    link.clogged_until = MonotonicTime();
+    link.storm_until = MonotonicTime();
   }
 }
 
@@ -109,7 +109,7 @@ void Network::Send(const paxos::Message& message) {
 }
 
 absl::Duration Network::DrawDelay(Link& link) {
-  const absl::Duration now = world_.loop.now();
+  const MonotonicTime now = world_.loop.now();
   absl::Duration delay = std::min(DrawDuration(random_, link.latency), max_delay_);
   if (link.storm_until > now) delay *= kStormDelayFactor;
   if (random_.Chance(options_.clog_probability)) {
@@ -130,7 +130,7 @@ absl::Duration Network::DrawDelay(Link& link) {
 
 bool Network::SendBulk(NodeId from, NodeId to, EventLoop::Action on_arrival) {
   Link& link = LinkOf(from, to);
-  const absl::Duration now = world_.loop.now();
+  const MonotonicTime now = world_.loop.now();
   const bool in_storm = link.storm_until > now;
   if (link.num_cuts > 0 ||
       bulk_random_.Chance(in_storm ? kStormLossProbability : options_.loss_probability)) {

@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "common/base/ids.h"
+#include "common/base/monotonic_time.h"
 #include "common/base/random.h"
 #include "services/paxos/message.h"
 #include "tests/sim/world/world.h"
@@ -59,7 +60,7 @@ class Network {
   // cut stay cut.
   void StopFaults(absl::Duration max_delay);
   // Returns the arrival time of the last message in flight.
-  absl::Duration busy_until() const { return busy_until_; }
+  MonotonicTime busy_until() const { return busy_until_; }
 
   uint64_t num_sent() const { return num_sent_; }
   uint64_t num_disturbed() const { return num_disturbed_; }  // Lost, duplicated, or delayed.
@@ -68,10 +69,10 @@ class Network {
   struct Link {
     absl::Duration latency;
     int num_cuts = 0;
-    absl::Duration clogged_until;
-    absl::Duration storm_until;
-    absl::Duration last_arrival;
-    absl::Duration last_bulk_arrival;  // Arrival time of the last SendBulk() data.
+    MonotonicTime clogged_until;
+    MonotonicTime storm_until;
+    MonotonicTime last_arrival;
+    MonotonicTime last_bulk_arrival;  // Arrival time of the last SendBulk() data.
   };
 
   Link& LinkOf(NodeId from, NodeId to);
@@ -80,7 +81,7 @@ class Network {
   void OnArrival(const std::string& bytes, NodeId from, NodeId to);
 
   World& world_;
-  absl::Duration busy_until_;
+  MonotonicTime busy_until_;
   absl::Duration max_delay_ = absl::InfiniteDuration();
   NetworkOptions options_;
   Random random_;

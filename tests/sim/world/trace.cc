@@ -16,15 +16,15 @@ void Trace::Mix(uint64_t word) {  // Adds `word` to the running hash of the trac
   hash_ = std::rotl(hash_ ^ (word * 0xff51afd7ed558ccd), 29) * 0xc4ceb9fe1a85ec53;
 }
 
-void Trace::Record(absl::Duration now, NodeId node, absl::string_view event,
+void Trace::Record(MonotonicTime now, NodeId node, absl::string_view event,
                    std::initializer_list<Field> fields, absl::string_view text) {
   ++num_events_;
-  Mix(static_cast<uint64_t>(absl::ToInt64Nanoseconds(now)));
+  Mix(static_cast<uint64_t>(absl::ToInt64Nanoseconds(now.SinceOrigin())));
   Mix(node.value());
   Mix(HashBytes(event));
   for (const Field& field : fields) Mix(field.value);
   if (out_ == nullptr) return;
-  *out_ << "t=" << std::fixed << std::setprecision(6) << absl::ToDoubleSeconds(now);
+  *out_ << "t=" << std::fixed << std::setprecision(6) << absl::ToDoubleSeconds(now.SinceOrigin());
   if (node) *out_ << " node=" << node;
   *out_ << " " << event;
   if (!text.empty()) {

@@ -11,8 +11,8 @@
 #include <ostream>
 
 #include "absl/strings/string_view.h"
-#include "absl/time/time.h"
 #include "common/base/ids.h"
+#include "common/base/monotonic_time.h"
 
 namespace synod::sim {
 
@@ -31,7 +31,7 @@ class Trace {
   explicit Trace(std::ostream* out) : out_(out) {}
 
   // Records an event. If `text` is not empty, it is printed instead of the fields.
-  void Record(absl::Duration now, NodeId node, absl::string_view event,
+  void Record(MonotonicTime now, NodeId node, absl::string_view event,
               std::initializer_list<Field> fields, absl::string_view text = "");
 
   // Returns true if events are printed. If they are not, callers can skip formatting `text`.

@@ -27,8 +27,8 @@ class Workers::Worker final : public group::Worker {
   // it fires. However, the old event is reused if another iteration is scheduled for exactly its
   // due time. This is common, because a woken worker often resumes waiting for the same tick.
   void Schedule(absl::Duration delay) {
-    const absl::Duration now = workers_.loop_.now();
-    const absl::Duration run_time = std::max(now + delay, busy_until_);
+    const MonotonicTime now = workers_.loop_.now();
+    const MonotonicTime run_time = std::max(now + delay, busy_until_);
     if (run_time >= next_run_time_) return;
     next_run_time_ = run_time;
     if (run_time == furthest_event_time_) {
@@ -43,14 +43,14 @@ class Workers::Worker final : public group::Worker {
     }
     // The closure is small enough to avoid a heap allocation.
     workers_.process_.After(run_time - now, [this, event_id] {
-      if (event_id == furthest_event_id_) furthest_event_time_ = -absl::InfiniteDuration();
+      if (event_id == furthest_event_id_) furthest_event_time_ = MonotonicTime::InfinitePast();
       if (event_id == next_event_id_) RunCallback();
     });
   }
 
   void RunCallback() {
     if (callback_ == nullptr) return;
-    next_run_time_ = absl::InfiniteDuration();
+    next_run_time_ = MonotonicTime::InfiniteFuture();
     next_event_id_ = 0;
     workers_.hooks_.before_run(worker_kind_);
 
@@ -60,7 +60,7 @@ class Workers::Worker final : public group::Worker {
     // worker is still busy. In that case, cancel the iteration and schedule it again.
     const bool woken_too_early = next_run_time_ < busy_until_;
     if (woken_too_early) {
-      next_run_time_ = absl::InfiniteDuration();
+      next_run_time_ = MonotonicTime::InfiniteFuture();
       next_event_id_ = 0;
     }
     if (wait_time <= absl::ZeroDuration() || woken_too_early)
@@ -71,13 +71,14 @@ class Workers::Worker final : public group::Worker {
   Workers& workers_;
   const group::WorkerKind worker_kind_;
   group::RunOnceFn callback_;
-  absl::Duration next_run_time_ = absl::InfiniteDuration();  // Start time of the next iteration.
+  MonotonicTime next_run_time_ =
+      MonotonicTime::InfiniteFuture();  // Start time of the next iteration.
   // Due time of the scheduled event that fires last, even if its iteration has been replaced.
-  absl::Duration furthest_event_time_ = -absl::InfiniteDuration();
+  MonotonicTime furthest_event_time_ = MonotonicTime::InfinitePast();
   uint32_t num_events_ = 0;         // Number of events scheduled so far.
   uint32_t next_event_id_ = 0;      // ID of the event that starts the next iteration.
   uint32_t furthest_event_id_ = 0;  // ID of the scheduled event that fires last.
-  absl::Duration busy_until_ = -absl::InfiniteDuration();
+  MonotonicTime busy_until_ = MonotonicTime::InfinitePast();
 };
 
 std::unique_ptr<group::Worker> Workers::New(group::WorkerKind worker_kind) {

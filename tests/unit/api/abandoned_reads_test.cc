@@ -165,7 +165,7 @@ TEST_F(AbandonedReadsTest, SkipsReadsThatExpiredInQueue) {
   harness.node.HoldRanges(true);
   Call& first_call = StartRange(/*serializable=*/false);
   ASSERT_TRUE(harness.node.AwaitHeldRanges(1));
-  const absl::Duration first_call_deadline = harness.node.max_deadline();
+  const MonotonicTime first_call_deadline = harness.node.max_deadline();
   for (int i = 0; i < kExpiringReads; ++i) StartRange(/*serializable=*/i % 2 == 0, kShortTimeout);
   for (int i = 1; i <= kExpiringReads; ++i) {
     EXPECT_FALSE(calls[static_cast<size_t>(i)].done.get_future().get().ok());
@@ -173,7 +173,7 @@ TEST_F(AbandonedReadsTest, SkipsReadsThatExpiredInQueue) {
   ASSERT_TRUE(testing::Await(absl::Seconds(20),
                              [&] { return observer.num_started_calls == 1 + kExpiringReads; }));
   ASSERT_EQ(harness.node.max_deadline(), first_call_deadline);
-  const absl::Duration expiry_time = harness.node.Now() + kShortTimeout;
+  const MonotonicTime expiry_time = harness.node.Now() + kShortTimeout;
   ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return harness.node.Now() > expiry_time; }));
   harness.node.HoldRanges(false);
   EXPECT_EQ(Text(first_call.done.get_future().get()), "OK");

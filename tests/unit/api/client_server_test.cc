@@ -238,7 +238,7 @@ TEST_F(ViewTest, SlowReaderGetsOnlyLatestView) {
 TEST_F(ViewTest, StreamsFromOneHostShareRateLimit) {
   ASSERT_NO_FATAL_FAILURE(OpenIdleStreams(199));
   cluster::v1::View view;
-  const absl::Duration start = harness.node.Now();
+  const MonotonicTime start = harness.node.Now();
   Context context;
   auto fast_stream = Watch(context, 1);
   for (int i = 0; i < 3; ++i) ASSERT_TRUE(fast_stream->Read(&view));

@@ -150,7 +150,7 @@ TEST_F(LockServiceTest, KeyOfCanceledWaiterIsDeletedOnceClusterRecovers) {
   harness.node.FailWith(group::Failure::kTimeoutLeaderFailed);
   canceled_waiter->Cancel();
   for (int attempt = 0; attempt < 2; ++attempt) {  // Waits for two attempts to delete the key.
-    const absl::Duration previous_deadline = harness.node.max_deadline();
+    const MonotonicTime previous_deadline = harness.node.max_deadline();
     ASSERT_TRUE(testing::Await(absl::Seconds(20),
                                [&] { return harness.node.max_deadline() > previous_deadline; }));
   }

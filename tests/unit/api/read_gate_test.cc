@@ -18,7 +18,7 @@ TEST(ReadGateTest, OneClientCannotExhaustPendingReadLimit) {
   // Returns false if the read is rejected.
   const auto try_add_read = [&](uint64_t principal) {
     const size_t num_pending_before = num_pending_reads++;
-    gate.Await(ClientId{principal}, absl::InfiniteDuration(), [&](group::Failure failure) {
+    gate.Await(ClientId{principal}, MonotonicTime::InfiniteFuture(), [&](group::Failure failure) {
       if (--num_pending_reads == 0 && failure == group::Failure::kNone) loop.Stop();
     });
     return num_pending_reads > num_pending_before;

@@ -7,6 +7,7 @@
 #include "absl/strings/str_join.h"
 #include "services/api/core/phases.h"
 #include "services/api/core/write_trace.h"
+#include "tests/support/time_points.h"
 
 namespace synod::api {
 namespace {
@@ -19,37 +20,35 @@ class RequestTimingTest : public ::testing::Test {
   static constexpr Slot kSlot{5};
   static constexpr uint64_t kSequence = 70;
 
-  static absl::Duration Ms(int ms) { return absl::Milliseconds(ms); }
-
   void Forward(int ms) {
     paxos::Ready ready;
     ready.messages.push_back(
         {kSelf, kPeer, paxos::Forward{{1, kPeer}, 0, 1, {{{kSelf, kSequence}, ""}}}});
-    timeline_.OnReady(ready, Ms(ms));
+    timeline_.OnReady(ready, AtMillisecond(ms));
   }
   void Accept(NodeId leader, int ms, Slot slot = kSlot, NodeId origin = kSelf) {
     paxos::Ready ready;
     ready.token = slot.value();
     ready.records.emplace_back(paxos::AcceptedRecord{
         slot, {1, leader}, paxos::Value::FromCommands({{{origin, kSequence}, ""}}), Slot()});
-    timeline_.OnReady(ready, Ms(ms));
+    timeline_.OnReady(ready, AtMillisecond(ms));
   }
-  void Sync(int ms) { timeline_.OnPersisted(kSlot.value(), Ms(ms)); }
+  void Sync(int ms) { timeline_.OnPersisted(kSlot.value(), AtMillisecond(ms)); }
   void ChooseAndApply(int ms) {
-    timeline_.OnChosenThrough(kSlot, Ms(ms));
-    timeline_.OnApplied(kSlot, kSlot, Ms(90), Ms(98));
+    timeline_.OnChosenThrough(kSlot, AtMillisecond(ms));
+    timeline_.OnApplied(kSlot, kSlot, AtMillisecond(90), AtMillisecond(98));
   }
   void ConfirmRead(uint64_t round, int ms) {
     paxos::Ready ready;
     ready.reads.push_back({round, kSlot});
-    timeline_.OnReady(ready, Ms(ms));
+    timeline_.OnReady(ready, AtMillisecond(ms));
   }
 
   std::string Phases() const {
-    return absl::StrJoin(SplitIntoPhases(request_, timeline_).phases, " ",
-                         [](std::string* out, const Phase& phase) {
-                           absl::StrAppend(out, phase.name, "=", phase.duration / Ms(1));
-                         });
+    return absl::StrJoin(
+        SplitIntoPhases(request_, timeline_).phases, " ", [](std::string* out, const Phase& phase) {
+          absl::StrAppend(out, phase.name, "=", phase.duration / absl::Milliseconds(1));
+        });
   }
 
   std::string Trace() {
@@ -69,14 +68,14 @@ class RequestTimingTest : public ::testing::Test {
   }
 
   group::Timeline timeline_{kSelf};
-  RequestProgress request_{Ms(0), Ms(100), WriteProgress{kSequence}};
-  absl::Duration now_ = Ms(100);
+  RequestProgress request_{AtMillisecond(0), AtMillisecond(100), WriteProgress{kSequence}};
+  MonotonicTime now_ = AtMillisecond(100);
   WriteTraceOptions options_{.status = {},
                              .timeline = &timeline_,
                              .fetch = [](auto...) { return absl::UnimplementedError(""); },
                              .now = [this] { return now_; },
                              .wait_for_votes = [] { return false; },
-                             .deadline = absl::InfiniteDuration()};
+                             .deadline = MonotonicTime::InfiniteFuture()};
 };
 
 TEST_F(RequestTimingTest, FailedWriteEndsWithThePhaseInWhichItStalled) {
@@ -104,7 +103,7 @@ TEST_F(RequestTimingTest, EvictedWriteIsNotConfusedWithAnotherMembersCommand) {
 }
 
 TEST_F(RequestTimingTest, ReadUsesTheFirstConfirmedRoundAfterItsArrival) {
-  request_ = {.received = Ms(0), .finished = Ms(100), .read_round = 2};
+  request_ = {.received = AtMillisecond(0), .finished = AtMillisecond(100), .read_round = 2};
   Accept(kPeer, 0);
   ConfirmRead(1, 5);
   EXPECT_EQ(Phases(), "read_index=100");
@@ -112,7 +111,7 @@ TEST_F(RequestTimingTest, ReadUsesTheFirstConfirmedRoundAfterItsArrival) {
   ConfirmRead(4, 30);
   EXPECT_EQ(Phases(), "read_index=20 apply_wait=80");
   ChooseAndApply(50);
-  request_.read_started = Ms(99);
+  request_.read_started = AtMillisecond(99);
   EXPECT_EQ(Phases(), "read_index=20 apply_wait=78 queue=1 execute=1");
   for (size_t i = 0; i < group::Timeline::kCapacity; ++i) ConfirmRead(5 + i, 99);
   EXPECT_EQ(Phases(), "unknown=99 execute=1");
@@ -121,11 +120,11 @@ TEST_F(RequestTimingTest, ReadUsesTheFirstConfirmedRoundAfterItsArrival) {
 TEST_F(RequestTimingTest, TraceWaitsForLateVoteAndIgnoresOtherBallots) {
   Accept(kSelf, 1);
   Sync(2);
-  timeline_.OnVote(kOtherPeer, {{9, kSelf}, kSlot}, Ms(2));
-  timeline_.OnVote(kPeer, {{1, kSelf}, kSlot}, Ms(3));
+  timeline_.OnVote(kOtherPeer, {{9, kSelf}, kSlot}, AtMillisecond(2));
+  timeline_.OnVote(kPeer, {{1, kSelf}, kSlot}, AtMillisecond(3));
   ChooseAndApply(3);
   options_.wait_for_votes = [&] {
-    timeline_.OnVote(kOtherPeer, {{1, kSelf}, kSlot}, Ms(300));
+    timeline_.OnVote(kOtherPeer, {{1, kSelf}, kSlot}, AtMillisecond(300));
     return true;
   };
   EXPECT_EQ(Trace(),
@@ -139,13 +138,14 @@ TEST_F(RequestTimingTest, TraceAtFollowerDoesNotDependOnTheLeadersClock) {
   Sync(45);
   ChooseAndApply(65);
   options_.fetch = [&](auto...) {
-    now_ += Ms(20);
-    const absl::Duration start = absl::Hours(7);
-    return group::SlotTimes{.slot = kSlot,
-                            .ballot = {1, kPeer},
-                            .proposed = start,
-                            .chosen = start + Ms(25),
-                            .votes = {{kPeer, start + Ms(2)}, {kSelf, start + Ms(25)}}};
+    now_ += absl::Milliseconds(20);
+    const MonotonicTime start = MonotonicTime::FromOrigin(absl::Hours(7));
+    return group::SlotTimes{
+        .slot = kSlot,
+        .ballot = {1, kPeer},
+        .proposed = start,
+        .chosen = start + absl::Milliseconds(25),
+        .votes = {{kPeer, start + absl::Milliseconds(2)}, {kSelf, start + absl::Milliseconds(25)}}};
   };
   EXPECT_EQ(Trace(),
             "received n1 0, forwarded n1 1, proposed n2 ~30, synced n2 ~32, synced n1 ~55, chosen "

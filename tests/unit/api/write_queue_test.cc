@@ -41,7 +41,7 @@ class WriteQueueTest : public ::testing::Test {
   static constexpr absl::Duration kTimeout = absl::Seconds(7);
 
   WriteQueue queue_{100};  // Holds at most 100 waiting writes.
-  absl::Duration now_ = absl::Hours(1);
+  MonotonicTime now_ = MonotonicTime::FromOrigin(absl::Hours(1));
 };
 
 TEST_F(WriteQueueTest, LimitsInFlightCostPerClient) {

@@ -17,7 +17,7 @@ TEST(WriteSchedulerTest, TimedOutWriteStaysInFlightUntilApplierCatchesUp) {
   const WriteQueue::Charge charge{ClientId{1}, kv::kMaxApplyCost};
   for (absl::Notification* started : {&first_started, &second_started}) {
     ASSERT_TRUE(scheduler.Submit({.charge = charge,
-                                  .deadline = absl::InfiniteDuration(),
+                                  .deadline = MonotonicTime::InfiniteFuture(),
                                   .start = [started] { started->Notify(); }}));
   }
   first_started.WaitForNotification();

@@ -6,20 +6,22 @@
 #include <vector>
 
 #include "gtest/gtest.h"
+#include "tests/support/time_points.h"
 
 namespace synod::balancer {
 namespace {
 
 using enum MethodClass;
 
-constexpr absl::Duration kStartTime = absl::Hours(24 * 100);  // Simulates a long uptime.
+constexpr MonotonicTime kStartTime =
+    MonotonicTime::FromOrigin(absl::Hours(24 * 100));  // Simulates a long uptime.
 
 class ActiveCallTest : public ::testing::Test {
  protected:
-  ActiveCall StartCall(MethodClass method_class = kRead, absl::Duration now = kStartTime) {
+  ActiveCall StartCall(MethodClass method_class = kRead, MonotonicTime now = kStartTime) {
     return ActiveCall(stats_, method_class, now);
   }
-  double LatencyEstimateMs(MethodClass method_class, absl::Duration now) {
+  double LatencyEstimateMs(MethodClass method_class, MonotonicTime now) {
     const auto estimate = stats_->ForClass(method_class).latency.Estimate(now);
     return estimate ? absl::ToDoubleMilliseconds(*estimate) : -1;
   }
@@ -70,7 +72,7 @@ TEST_F(ActiveCallTest, CancelingSlowCallRaisesLatencyEstimate) {
 TEST_F(ActiveCallTest, CountsCallsStartedOnDifferentThreads) {
   std::vector<ActiveCall> calls(40);  // Use more threads than there are counter shards.
   for (ActiveCall& call : calls) {
-    std::thread([&] { call = ActiveCall(stats_, kRead, absl::Seconds(1)); }).join();
+    std::thread([&] { call = ActiveCall(stats_, kRead, AtSecond(1)); }).join();
   }
   EXPECT_EQ(stats_->in_flight(), 40);
   calls.clear();
@@ -80,7 +82,7 @@ TEST_F(ActiveCallTest, CountsCallsStartedOnDifferentThreads) {
 
 TEST_F(ActiveCallTest, DoesNotCountTimeoutAsFailureIfDeadlineIsVeryShort) {
   for (int ms = 0; ms < 3000; ms += 100) {
-    const absl::Duration start_time = kStartTime + absl::Milliseconds(ms);
+    const MonotonicTime start_time = kStartTime + absl::Milliseconds(ms);
     StartCall(kRead, start_time)
         .Finish(CallResult::kDeadlineExceeded, start_time + absl::Microseconds(100));
   }
@@ -90,7 +92,7 @@ TEST_F(ActiveCallTest, DoesNotCountTimeoutAsFailureIfDeadlineIsVeryShort) {
 TEST_F(ActiveCallTest, CountsTimeoutsOnlyWhileBackendIsUnresponsive) {
   const auto simulate_timeout = [this](MethodClass method_class, int start_ms,
                                        CallResult result = CallResult::kDeadlineExceeded) {
-    const absl::Duration start_time = kStartTime + absl::Milliseconds(start_ms);
+    const MonotonicTime start_time = kStartTime + absl::Milliseconds(start_ms);
     StartCall(method_class, start_time).Finish(result, start_time + absl::Milliseconds(50));
   };
   for (int ms = 0; ms < 900; ms += 100) simulate_timeout(kRead, ms);
@@ -129,7 +131,7 @@ TEST_F(ActiveCallTest, MeanWaitGrowsWhileCallsAreUnanswered) {
   EXPECT_EQ(reads.MeanWait(kStartTime), absl::ZeroDuration());
   ActiveCall first = StartCall(kRead, kStartTime);
   ActiveCall second = StartCall(kRead, kStartTime + absl::Milliseconds(100));
-  const absl::Duration now = kStartTime + absl::Milliseconds(300);
+  const MonotonicTime now = kStartTime + absl::Milliseconds(300);
   EXPECT_EQ(reads.MeanWait(now), absl::Milliseconds(249));  // MeanWait() subtracts 1 ms.
   first.OnResponseStarted(now);
   EXPECT_EQ(reads.MeanWait(now), absl::Milliseconds(199));

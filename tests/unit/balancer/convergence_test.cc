@@ -19,7 +19,7 @@ struct Response {
 };
 
 // Models one backend. Returns the response to a call that starts at `now`.
-using Server = std::function<Response(absl::Duration now, Random& random)>;
+using Server = std::function<Response(MonotonicTime now, Random& random)>;
 
 class Simulation {
  public:
@@ -43,7 +43,7 @@ class Simulation {
 
   // Runs the simulation until `stop_time`. Returns each backend's share of the calls made during
   // this period.
-  std::vector<double> RunUntil(absl::Duration stop_time) {
+  std::vector<double> RunUntil(MonotonicTime stop_time) {
     std::vector<double> counts(options_.servers.size());
     double total = 0;
     while (now_ < stop_time) {
@@ -66,7 +66,7 @@ class Simulation {
     std::unique_ptr<Policy> policy;
   };
   struct InFlightCall {
-    absl::Duration end_time;
+    MonotonicTime end_time;
     CallResult result;
     std::shared_ptr<ActiveCall> call;
     bool operator<(const InFlightCall& other) const { return end_time > other.end_time; }
@@ -83,7 +83,7 @@ class Simulation {
     return index;
   }
 
-  void FinishCallsDueBy(absl::Duration now) {
+  void FinishCallsDueBy(MonotonicTime now) {
     while (!in_flight_calls_.empty() && in_flight_calls_.top().end_time <= now) {
       in_flight_calls_.top().call->Finish(in_flight_calls_.top().result,
                                           in_flight_calls_.top().end_time);
@@ -93,20 +93,20 @@ class Simulation {
 
   Options options_;
   Random random_;
-  absl::Duration now_ = absl::Hours(1);
+  MonotonicTime now_ = MonotonicTime::FromOrigin(absl::Hours(1));
   std::vector<std::vector<Backend>> backends_;
   std::vector<Worker> workers_;
   std::priority_queue<InFlightCall> in_flight_calls_;
 };
 
-constexpr absl::Duration kStartTime = absl::Hours(1);
+constexpr MonotonicTime kStartTime = MonotonicTime::FromOrigin(absl::Hours(1));
 
-Response HealthyServer(absl::Duration, Random& random) {
+Response HealthyServer(MonotonicTime, Random& random) {
   return {absl::Microseconds(400 + 200 * random.NextDouble())};
 }
 
 TEST(ConvergenceTest, AvoidsSlowBackendUntilItRecovers) {
-  const auto slow_for_ten_seconds = [](absl::Duration now, Random& random) {
+  const auto slow_for_ten_seconds = [](MonotonicTime now, Random& random) {
     const bool slow = now >= kStartTime + absl::Seconds(5) && now < kStartTime + absl::Seconds(15);
     return Response{HealthyServer(now, random).latency +
                     (slow ? absl::Milliseconds(20) : absl::ZeroDuration())};
@@ -125,8 +125,8 @@ TEST(ConvergenceTest, AvoidsSlowBackendUntilItRecovers) {
 
 // Models a busy server that does not run during the first `pause` of every `period`.
 Server PausingServer(absl::Duration pause, absl::Duration period) {
-  return [pause, period](absl::Duration now, Random& random) {
-    const absl::Duration wait = std::max(pause - now % period, absl::ZeroDuration());
+  return [pause, period](MonotonicTime now, Random& random) {
+    const absl::Duration wait = std::max(pause - now.SinceOrigin() % period, absl::ZeroDuration());
     return Response{wait + absl::Microseconds(2000 + 2000 * random.NextDouble())};
   };
 }
@@ -155,7 +155,7 @@ TEST(ConvergenceTest, AvoidsBackendThatIsStoppedMostOfTheTime) {
 }
 
 TEST(ConvergenceTest, AvoidsBackendThatFailsQuickly) {
-  const auto fail_fast = [](absl::Duration, Random&) {
+  const auto fail_fast = [](MonotonicTime, Random&) {
     return Response{absl::Microseconds(50), CallResult::kFailed};
   };
   Simulation simulation({.servers = {HealthyServer, HealthyServer, fail_fast}});
@@ -163,7 +163,7 @@ TEST(ConvergenceTest, AvoidsBackendThatFailsQuickly) {
 }
 
 TEST(ConvergenceTest, AvoidsHungBackendWhoseCallsAreCanceled) {
-  const auto hang = [](absl::Duration, Random&) {
+  const auto hang = [](MonotonicTime, Random&) {
     return Response{absl::Seconds(2), CallResult::kCancelled};
   };
   Simulation simulation({.servers = {HealthyServer, HealthyServer, hang}});
@@ -174,13 +174,13 @@ TEST(ConvergenceTest, AvoidsHungBackendWhoseCallsAreCanceled) {
 // processes one call at a time.
 TEST(ConvergenceTest, IndependentBalancersDoNotStampedeOneBackend) {
   struct Queue {
-    absl::Duration busy_until = absl::ZeroDuration();
+    MonotonicTime busy_until;
     absl::Duration max_latency = absl::ZeroDuration();
   };
   std::vector<Queue> queues(3);
   std::vector<Server> servers;
   for (Queue& queue : queues) {
-    servers.push_back([&queue](absl::Duration now, Random& random) {
+    servers.push_back([&queue](MonotonicTime now, Random& random) {
       const absl::Duration service_time = absl::Microseconds(500 + 1000 * random.NextDouble());
       queue.busy_until = std::max(queue.busy_until, now) + service_time;
       queue.max_latency = std::max(queue.max_latency, queue.busy_until - now);

@@ -23,7 +23,7 @@ class LatencyAverageTest : public ::testing::Test {
   }
 
   LatencyAverage average_;
-  absl::Duration now_ = absl::Seconds(100);
+  MonotonicTime now_ = MonotonicTime::FromOrigin(absl::Seconds(100));
 };
 
 TEST_F(LatencyAverageTest, HasNoEstimateWithoutRecentSamples) {

@@ -18,7 +18,7 @@ using ::testing::DoubleNear;
 using ::testing::ElementsAre;
 using ::testing::HasSubstr;
 
-constexpr absl::Duration kNow = absl::Seconds(1000);
+constexpr MonotonicTime kNow = MonotonicTime::FromOrigin(absl::Seconds(1000));
 constexpr int kPickCount = 100'000;
 
 // Simulates one proxy worker with its own policy. Tests may modify the backends between picks.

@@ -33,7 +33,7 @@ class RetryStateTest : public ::testing::Test {
   // Starts another attempt for `call` and reports that it failed with `failure`. Returns the
   // decision on whether to retry.
   Verdict FailAttempt(RetryState& call, const FailedAttempt& failure) {
-    const Route route = call.Pick(router_, "/etcdserverpb.KV/Put", absl::ZeroDuration());
+    const Route route = call.Pick(router_, "/etcdserverpb.KV/Put", MonotonicTime());
     return call.OnFailure(failure, route, budget_, now_);
   }
   Verdict FailFirstAttempt(bool idempotent, const FailedAttempt& failure) {
@@ -43,7 +43,7 @@ class RetryStateTest : public ::testing::Test {
 
   Router router_{MakeViewWithThreeBackends(), /*seed=*/1};
   RetryBudget budget_;
-  absl::Duration now_;
+  MonotonicTime now_;
 };
 
 TEST_F(RetryStateTest, RetriesPossiblyExecutedCallOnlyIfIdempotent) {

@@ -42,7 +42,7 @@ class RetryWaitingTest : public ::testing::Test {
   const std::shared_ptr<const View> view_ = std::make_shared<View>(HealthyView());
   Router router_{view_, /*seed=*/1};
   RetryBudget budget_;
-  absl::Duration now_ = absl::Hours(1);
+  MonotonicTime now_ = MonotonicTime::FromOrigin(absl::Hours(1));
   RetryState call_{{.idempotent = true, .max_wait = kMaxWait}, now_};
 };
 

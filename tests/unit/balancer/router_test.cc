@@ -7,6 +7,7 @@
 #include "common/etcd/methods.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
+#include "tests/support/time_points.h"
 #include "tests/unit/balancer/backends.h"
 
 namespace synod::balancer {
@@ -34,7 +35,7 @@ class RouterTest : public ::testing::Test {
 
   Route Pick(const Attempt& attempt) {
     if (router_ == nullptr) router_ = std::make_unique<Router>(std::make_shared<View>(view_), 1);
-    return router_->Pick(attempt, absl::Seconds(1));
+    return router_->Pick(attempt, AtSecond(1));
   }
   // Routes 30 calls and returns the names of the picked backends. The set is empty if all calls are
   // rejected.
@@ -168,12 +169,12 @@ TEST_F(RouterTest, ReadReplicaServesOnlyReadsAndStreamsThatDoNotWrite) {
 TEST_F(RouterTest, SlowStartRampsUpReadsButNotStreams) {
   view_.slow_start = absl::Seconds(10);
   view_.backends[0].role = BackendRole::kNonVoting;
-  view_.backends[0].caught_up_time = absl::Seconds(100);
+  view_.backends[0].caught_up_time = AtSecond(100);
   Router router(std::make_shared<View>(view_), /*seed=*/1);
   const auto replica_share = [&router](absl::string_view path, int second) {
     int count = 0;
     for (int i = 0; i < 3000; ++i) {
-      count += router.Pick({path}, absl::Seconds(second)).backend->name == "a";
+      count += router.Pick({path}, AtSecond(second)).backend->name == "a";
     }
     return count / 3000.;
   };

@@ -139,9 +139,9 @@ class LoadTest : public ::testing::Test {
         .connections = {{"test", Resolve(options_.endpoints[0], /*numeric_only=*/true)->front()}},
         .in_flight_per_connection = 4,
         .call_timeout = absl::Seconds(60),
-        .measurement_start = absl::ZeroDuration()};
+        .measurement_start = MonotonicTime()};
     const RequestTemplate get(Operation::kGet, options_.dataset);
-    const Schedule unlimited_schedule(absl::ZeroDuration(), absl::InfiniteDuration(),
+    const Schedule unlimited_schedule(MonotonicTime(), MonotonicTime::InfiniteFuture(),
                                       absl::ZeroDuration());
     auto worker = std::make_unique<Worker>(std::move(options), unlimited_schedule, [&] {
       return call_count-- > 0 ? std::optional(CallSpec{&get, 7}) : std::nullopt;

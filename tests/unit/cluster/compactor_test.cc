@@ -22,7 +22,7 @@ class CompactorTest : public ::testing::Test {
 
   void Write(const kv::Request& request) {
     group_->Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(request),
-                    absl::InfiniteDuration(), [](const group::ProposeOutcome&) {});
+                    MonotonicTime::InfiniteFuture(), [](const group::ProposeOutcome&) {});
     group_.Run();
   }
   void Put() { Write(kv::PutRequest{.key = "k"}); }

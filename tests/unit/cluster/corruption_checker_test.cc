@@ -81,7 +81,7 @@ class CorruptionCheckerTest : public ::testing::Test {
   void Put(const std::string& value) {
     group_->Propose(paxos::CommandKind::kRequest,
                     kv::EncodeCommand(kv::PutRequest{.key = "k", .value = value}),
-                    absl::InfiniteDuration(), [](const group::ProposeOutcome&) {});
+                    MonotonicTime::InfiniteFuture(), [](const group::ProposeOutcome&) {});
     group_.Run();
   }
 

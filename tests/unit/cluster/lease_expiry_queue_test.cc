@@ -12,7 +12,7 @@ using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 using ::testing::SizeIs;
 
-constexpr absl::Duration kNow = absl::Hours(1);
+constexpr MonotonicTime kNow = MonotonicTime::FromOrigin(absl::Hours(1));
 constexpr int64_t kLowestLeaseId = std::numeric_limits<int64_t>::min();
 
 GrantRef MakeGrantRef(int64_t id) {  // A GrantRef identifies one grant of a lease ID.
@@ -46,7 +46,7 @@ TEST(LeaseExpiryQueueTest, RenewRestoresFullTtl) {
 TEST(LeaseExpiryQueueTest, RetryExpiryRequeuesLease) {
   LeaseExpiryQueue queue;
   queue.Grant(MakeGrantRef(1), 10, kNow);
-  const absl::Duration expiry = kNow + absl::Seconds(10);
+  const MonotonicTime expiry = kNow + absl::Seconds(10);
   EXPECT_THAT(queue.TakeExpired(expiry, 9), ElementsAre(MakeGrantRef(1)));
   queue.RetryExpiry(MakeGrantRef(1), expiry + absl::Seconds(1));
   EXPECT_THAT(queue.TakeExpired(expiry, 9), IsEmpty());

@@ -53,7 +53,7 @@ class LessorTest : public ::testing::Test {
 
   void ProposeWithoutWaiting(const kv::Request& request) {
     group_->Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(request),
-                    absl::InfiniteDuration(), [](group::ProposeOutcome) {});
+                    MonotonicTime::InfiniteFuture(), [](group::ProposeOutcome) {});
     group_.Run();
   }
   // Advances the clock in small steps, so that periodic work runs on time.
@@ -63,12 +63,12 @@ class LessorTest : public ::testing::Test {
       group_.AdvanceTime(kStep);
     }
   }
-  absl::Duration Now() { return group_->deps().clock->Monotonic(); }
+  MonotonicTime Now() { return group_->deps().clock->Monotonic(); }
 
   kv::Result Apply(const kv::Request& request) {
     std::optional<group::ProposeOutcome> outcome;
     group_->Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(request),
-                    absl::InfiniteDuration(),
+                    MonotonicTime::InfiniteFuture(),
                     [&](group::ProposeOutcome received) { outcome = received; });
     group_.Run();
     EXPECT_EQ(outcome->failure, group::Failure::kNone);
@@ -86,7 +86,7 @@ class LessorTest : public ::testing::Test {
 
   LeaseResult Query(int64_t id, bool renew = false, int64_t grant_id = 0) {
     std::vector<LeaseResult> results;
-    lessor_.Query({{id, renew, grant_id}}, absl::InfiniteDuration(),
+    lessor_.Query({{id, renew, grant_id}}, MonotonicTime::InfiniteFuture(),
                   [&](std::vector<LeaseResult> received) { results = std::move(received); });
     while (results.empty()) group_.AdvanceTime(absl::Milliseconds(10));
     return results.front();
@@ -179,14 +179,14 @@ TEST_F(LessorTest, NewLeaderRestoresRemainingTtl) {
 
 TEST_F(LessorTest, FrequentLeaderChangesDoNotKeepLeaseAlive) {
   Grant(1, 20);
-  const absl::Duration grant_time = Now();
+  const MonotonicTime grant_time = Now();
   absl::Duration leaderless_time;
   int leader_change_count = 0;
-  for (absl::Duration next_change_time = grant_time + absl::Seconds(8); LeasedKeyExists(1);) {
+  for (MonotonicTime next_change_time = grant_time + absl::Seconds(8); LeasedKeyExists(1);) {
     ASSERT_LT(Now() - grant_time, absl::Seconds(60));
     AdvanceInSteps(absl::Milliseconds(100));
     if (Now() < next_change_time) continue;
-    const absl::Duration depose_time = Now();
+    const MonotonicTime depose_time = Now();
     DeposeLeader();
     AwaitLeadership();
     leaderless_time += Now() - depose_time;

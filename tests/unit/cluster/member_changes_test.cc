@@ -39,8 +39,7 @@ class MemberChangesTest : public ::testing::Test {
     tasks_.Start();
     SetLeader(kSelf);
     status_cache_.PublishProgress({{NodeId(2), 72, Slot(90), 0}, {NodeId(3), 73, Slot(95), 0}});
-    for (const uint64_t id : {2, 3})
-      status_cache_.SetLinkState(NodeId(id), true, absl::ZeroDuration());
+    for (const uint64_t id : {2, 3}) status_cache_.SetLinkState(NodeId(id), true, MonotonicTime());
   }
 
   // Publishes a status that names `leader` as the leader. NodeId() means that there is no leader.
@@ -97,7 +96,7 @@ class MemberChangesTest : public ::testing::Test {
     Await<bool>([&](auto done) { changes_.Resign(Deadline(), [done] { done(true); }); });
   }
 
-  absl::Duration Deadline() const { return clock_.Monotonic() + kTestRequestTimeout; }
+  MonotonicTime Deadline() const { return clock_.Monotonic() + kTestRequestTimeout; }
 
   testing::ManualClock clock_;
   Logger log_{{}, &clock_, [](absl::string_view) {}};
@@ -124,8 +123,8 @@ class MemberChangesTest : public ::testing::Test {
   MemberChanges changes_{
       {kSelf, kTestElectionTimeout, 10},  // A member is unresponsive after 10 silent ticks.
       {&tasks_, &members_, &status_cache_, &log_, &clock_},
-      {[this](absl::Duration, const group::ReadCallback& done) { on_read_(done); },
-       [this](const std::string& payload, absl::Duration, const group::ProposeCallback& done) {
+      {[this](MonotonicTime, const group::ReadCallback& done) { on_read_(done); },
+       [this](const std::string& payload, MonotonicTime, const group::ProposeCallback& done) {
          proposals_.push_back(*ConfigurationChange::Parse(payload));
          done({on_propose_(), {}});
        },
@@ -133,7 +132,7 @@ class MemberChangesTest : public ::testing::Test {
          transfer_targets_.push_back(transferee);
          on_transfer_(transferee);
        },
-       [this](NodeId leader, const MemberChange&, absl::Duration, const auto& done) {
+       [this](NodeId leader, const MemberChange&, MonotonicTime, const auto& done) {
          forward_targets_.push_back(leader);
          done(on_forward_());
        },
@@ -201,7 +200,7 @@ TEST_F(MemberChangesTest, AllowsRemovingDeadVoterRightAfterElection) {
 // Member 3 has failed just before the request, so it still counts as connected.
 TEST_F(MemberChangesTest, RemovalRequiresResponsesFromRemainingMajority) {
   clock_.Advance(5 * kTestElectionTimeout);
-  const absl::Duration failed_at = clock_.Monotonic();
+  const MonotonicTime failed_at = clock_.Monotonic();
   on_read_ = [&](const group::ReadCallback& done) {
     const int ticks = static_cast<int>((clock_.Monotonic() - failed_at) / absl::Milliseconds(70));
     status_cache_.PublishProgress({{NodeId(2), 72, Slot(90), 0}, {NodeId(3), 73, Slot(95), ticks}});
@@ -257,7 +256,7 @@ TEST_F(MemberChangesTest, ReportsStoppedWhenShutdownCancelsForwarding) {
 
 TEST_F(MemberChangesTest, WaitsForLeaderUntilDeadline) {
   SetLeader(NodeId());
-  const absl::Duration deadline = Deadline();
+  const MonotonicTime deadline = Deadline();
   EXPECT_EQ(Change(RemoveMember{NodeId(2)}).failure, Failure::kNoLeader);
   EXPECT_EQ(clock_.Monotonic(), deadline);
 }

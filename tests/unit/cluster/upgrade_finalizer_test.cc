@@ -17,7 +17,8 @@ class FinalizationTimerTest : public ::testing::Test {
   bool IsDueAt(int hour, kv::ClusterVersionRange learner) {
     const std::vector<Member> members = {{NodeId(1), "n1", {}, {}, false, kUpgraded},
                                          {NodeId(2), "n2", {}, {}, true, learner}};
-    return timer_.Update(CheckUpgradeReadiness(members), is_new_cluster_, absl::Hours(hour));
+    return timer_.Update(CheckUpgradeReadiness(members), is_new_cluster_,
+                         MonotonicTime::FromOrigin(absl::Hours(hour)));
   }
 
   FinalizationTimer timer_{absl::Hours(10)};
@@ -66,8 +67,8 @@ TEST(SupportedVersionsTest, AreKnownOnlyWhileMemberIsConnected) {
   cache.SetMembers(1, {{NodeId(2), "n2", {}, {}}});
   cache.SetPeerMetadata(NodeId(2), {"n2", {}, kUpgraded});
   for (const bool is_up : {true, false}) {
-    cache.SetLinkState(NodeId(2), is_up, absl::ZeroDuration());
-    EXPECT_EQ(cache.Read(absl::ZeroDuration()).members[0].supported_versions,
+    cache.SetLinkState(NodeId(2), is_up, MonotonicTime());
+    EXPECT_EQ(cache.Read(MonotonicTime()).members[0].supported_versions,
               is_up ? kUpgraded : kUnreachable);
   }
 }

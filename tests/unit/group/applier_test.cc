@@ -23,8 +23,8 @@ TEST(ApplierTest, ReportsFailedTransactionsAsLogGrowth) {
   const std::string value(4096, 'v');
   const kv::TxnRequest txn{.compare = {{.target = kv::CompareTarget::kValue, .key = "missing"}},
                            .success = {kv::PutRequest{.key = "k", .value = value}}};
-  group->Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(txn), absl::InfiniteDuration(),
-                 [](const ProposeOutcome&) {});
+  group->Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(txn),
+                 MonotonicTime::InfiniteFuture(), [](const ProposeOutcome&) {});
   group.Run();
 
   EXPECT_EQ(state.View()->revision(), initial_revision);

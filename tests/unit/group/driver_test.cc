@@ -61,7 +61,7 @@ class DriverTest : public ::testing::Test {
   // optional.
   std::shared_ptr<std::optional<Failure>> Propose() {
     auto failure = std::make_shared<std::optional<Failure>>();
-    group_->Propose(paxos::CommandKind::kRequest, "command", absl::InfiniteDuration(),
+    group_->Propose(paxos::CommandKind::kRequest, "command", MonotonicTime::InfiniteFuture(),
                     [failure](const ProposeOutcome& outcome) { *failure = outcome.failure; });
     return failure;
   }
@@ -186,7 +186,7 @@ TEST_F(DriverTest, LastMessagesOfDeadLeaderDoNotDelayPreVote) {
 TEST_F(DriverTest, RejectsCallsIfNoLeaderIsFoundInTime) {
   const auto write_result = Propose();
   std::optional<Failure> read_result;
-  group_->AwaitReadable(absl::InfiniteDuration(),
+  group_->AwaitReadable(MonotonicTime::InfiniteFuture(),
                         [&read_result](Failure failure) { read_result = failure; });
   group_.Run();
   EXPECT_EQ(*write_result, std::nullopt);
@@ -204,7 +204,7 @@ TEST_F(DriverTest, CompletesFailedReadsOnCompletionWorker) {
   int completed_read_count = 0;
   group_.Hold(WorkerKind::kCompletion);
   for (int i = 0; i < kReadCount; ++i) {
-    group_->AwaitReadable(absl::InfiniteDuration(),
+    group_->AwaitReadable(MonotonicTime::InfiniteFuture(),
                           [&completed_read_count](Failure) { ++completed_read_count; });
   }
   group_.AdvanceTime(absl::Seconds(4));

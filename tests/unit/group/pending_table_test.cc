@@ -5,6 +5,7 @@
 #include <map>
 
 #include "tests/support/manual_workers.h"
+#include "tests/support/time_points.h"
 
 namespace synod::group {
 namespace {
@@ -13,7 +14,7 @@ class PendingTableTest : public ::testing::Test {
  protected:
   // Adds a proposal that records its outcome in `outcomes_`. Returns its sequence number, or 0 if
   // the table is full.
-  uint64_t Add(absl::Duration deadline) {
+  uint64_t Add(MonotonicTime deadline) {
     const uint64_t expected_sequence = next_sequence_++;
     ProposeCallback done = [this, expected_sequence](ProposeOutcome outcome) {
       EXPECT_TRUE(outcomes_.emplace(expected_sequence, std::move(outcome)).second)
@@ -39,8 +40,8 @@ class PendingTableTest : public ::testing::Test {
 };
 
 TEST_F(PendingTableTest, ResolveDeliversResult) {
-  const uint64_t first = Add(absl::Seconds(1));
-  const uint64_t second = Add(absl::Seconds(1));
+  const uint64_t first = Add(AtSecond(1));
+  const uint64_t second = Add(AtSecond(1));
   kv::Result result;
   result.revision = 9;
   table_.Resolve({{second, result}, {555, result}});
@@ -60,7 +61,7 @@ TEST_F(PendingTableTest, ResolveDeliversResult) {
 
 TEST_F(PendingTableTest, LimitsMemoryOfUndeliveredResults) {
   constexpr size_t kLimitBytes = PendingTable::kMaxUndeliveredResultBytes;
-  const uint64_t sequence = Add(absl::Seconds(1));
+  const uint64_t sequence = Add(AtSecond(1));
   EXPECT_TRUE(table_.ReserveMemory(kLimitBytes));
   EXPECT_FALSE(table_.ReserveMemory(1));
   table_.Resolve({{sequence, {}, kLimitBytes}});
@@ -75,42 +76,41 @@ TEST_F(PendingTableTest, LimitsMemoryOfUndeliveredResults) {
 TEST_F(PendingTableTest, RejectsProposalsOverLimit) {
   ProposeCallback done = [](const ProposeOutcome&) {};
   const auto reject = [](paxos::CommandId) { return false; };
-  EXPECT_EQ(table_.Add(absl::Seconds(1), done, reject), std::nullopt);
-  for (int i = 0; i < 3; ++i) EXPECT_NE(Add(absl::Seconds(1)), 0u);
-  EXPECT_EQ(table_.Add(absl::Seconds(1), done, [](paxos::CommandId) { return true; }),
-            std::nullopt);
+  EXPECT_EQ(table_.Add(AtSecond(1), done, reject), std::nullopt);
+  for (int i = 0; i < 3; ++i) EXPECT_NE(Add(AtSecond(1)), 0u);
+  EXPECT_EQ(table_.Add(AtSecond(1), done, [](paxos::CommandId) { return true; }), std::nullopt);
   EXPECT_TRUE(done) << "the callback must not be consumed";
 }
 
 TEST_F(PendingTableTest, ExpiresExactlyAtDeadline) {
-  const uint64_t late_proposal = Add(absl::Seconds(3));
-  const uint64_t early_proposal = Add(absl::Seconds(1));
-  table_.Expire(absl::Seconds(1) - absl::Nanoseconds(1));
+  const uint64_t late_proposal = Add(AtSecond(3));
+  const uint64_t early_proposal = Add(AtSecond(1));
+  table_.Expire(AtSecond(1) - absl::Nanoseconds(1));
   Run();
   EXPECT_TRUE(outcomes_.empty());
-  table_.Expire(absl::Seconds(1));
+  table_.Expire(AtSecond(1));
   Run();
   EXPECT_EQ(FailureOf(early_proposal), Failure::kTimeout);
   EXPECT_EQ(outcomes_.count(late_proposal), 0u);
-  table_.Expire(absl::Seconds(3));
+  table_.Expire(AtSecond(3));
   Run();
   EXPECT_EQ(FailureOf(late_proposal), Failure::kTimeout);
   EXPECT_EQ(table_.failed_total(), 2u);
 }
 
 TEST_F(PendingTableTest, ExpiresProposalAddedAfterEarlierOneExpired) {
-  Add(absl::Seconds(1));
-  table_.Expire(absl::Seconds(1));
-  const uint64_t later_proposal = Add(absl::Seconds(2));
-  table_.Expire(absl::Seconds(2));
+  Add(AtSecond(1));
+  table_.Expire(AtSecond(1));
+  const uint64_t later_proposal = Add(AtSecond(2));
+  table_.Expire(AtSecond(2));
   Run();
   EXPECT_EQ(FailureOf(later_proposal), Failure::kTimeout);
 }
 
 TEST_F(PendingTableTest, FailsOnlyProposalsUpToGivenSequenceNumber) {
-  const uint64_t first = Add(absl::Seconds(1));
-  const uint64_t second = Add(absl::Seconds(1));
-  const uint64_t third = Add(absl::Seconds(1));
+  const uint64_t first = Add(AtSecond(1));
+  const uint64_t second = Add(AtSecond(1));
+  const uint64_t third = Add(AtSecond(1));
   table_.FailThrough(second, Failure::kTimeoutLeaderFailed);
   Run();
   EXPECT_EQ(FailureOf(first), Failure::kTimeoutLeaderFailed);

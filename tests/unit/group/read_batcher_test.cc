@@ -7,6 +7,7 @@
 #include <optional>
 
 #include "tests/support/manual_workers.h"
+#include "tests/support/time_points.h"
 
 namespace synod::group {
 namespace {
@@ -15,7 +16,7 @@ using AddResult = ReadBatcher::AddResult;
 
 class ReadBatcherTest : public ::testing::Test {
  protected:
-  AddResult Add(int id, absl::Duration deadline = absl::Seconds(10)) {
+  AddResult Add(int id, MonotonicTime deadline = AtSecond(10)) {
     ReadCallback done = [this, id](Failure failure) {
       EXPECT_TRUE(completed_reads_.emplace(id, failure).second) << id << " completed twice";
     };
@@ -55,7 +56,7 @@ TEST_F(ReadBatcherTest, InlineCallbackNeedsNoWorkerAndRunsWithoutLock) {
     outcome = failure;
     EXPECT_EQ(batcher_.size(), 0u);
   };
-  batcher_.Add(absl::Seconds(10), done, nullptr, ReadBatcher::Dispatch::kInline);
+  batcher_.Add(AtSecond(10), done, nullptr, ReadBatcher::Dispatch::kInline);
   Add(1);
   batcher_.OnConfirmed(*batcher_.StartRound(), Slot(11));
   EXPECT_EQ(outcome, std::nullopt);
@@ -115,15 +116,15 @@ TEST_F(ReadBatcherTest, RequeuedReadsShareNextRoundWithNewReads) {
 }
 
 TEST_F(ReadBatcherTest, ExpiresQueuedInFlightAndConfirmedReads) {
-  Add(1, absl::Seconds(1));
+  Add(1, AtSecond(1));
   batcher_.OnConfirmed(*batcher_.StartRound(), Slot(99));
-  Add(2, absl::Seconds(1));
+  Add(2, AtSecond(1));
   const auto round = batcher_.StartRound();
-  Add(3, absl::Seconds(1));
-  Add(4, absl::Seconds(2));
-  batcher_.Expire(absl::Milliseconds(999));
+  Add(3, AtSecond(1));
+  Add(4, AtSecond(2));
+  batcher_.Expire(AtMillisecond(999));
   EXPECT_EQ(TakeCompleted(), CompletedReads{});
-  batcher_.Expire(absl::Seconds(1));
+  batcher_.Expire(AtSecond(1));
   EXPECT_EQ(TakeCompleted(),
             (CompletedReads{
                 {1, Failure::kTimeoutNotApplied}, {2, Failure::kTimeout}, {3, Failure::kTimeout}}));
@@ -131,7 +132,7 @@ TEST_F(ReadBatcherTest, ExpiresQueuedInFlightAndConfirmedReads) {
   batcher_.OnConfirmed(*round, Slot(1));
   batcher_.OnApplied(Slot(99));
   EXPECT_EQ(TakeCompleted(), CompletedReads{});
-  batcher_.Expire(absl::Seconds(2));
+  batcher_.Expire(AtSecond(2));
   EXPECT_EQ(TakeCompleted(), (CompletedReads{{4, Failure::kTimeout}}));
 }
 

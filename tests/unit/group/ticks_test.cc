@@ -2,6 +2,8 @@
 
 #include <gtest/gtest.h>
 
+#include "tests/support/time_points.h"
+
 namespace synod::group {
 namespace {
 
@@ -22,18 +24,18 @@ TEST(TicksTest, MinimumTimeoutsTolerateLostHeartbeats) {
 
 TEST(TicksTest, CarriesOverPartialTicks) {
   const Ticks ticks(absl::Milliseconds(100), absl::Seconds(1));
-  absl::Duration last_tick_time = absl::Seconds(10);
-  EXPECT_EQ(ticks.TakeDueTicks(absl::Milliseconds(10'024), last_tick_time), 0);
-  EXPECT_EQ(ticks.TakeDueTicks(absl::Milliseconds(10'060), last_tick_time), 2);
-  EXPECT_EQ(last_tick_time, absl::Milliseconds(10'050));
-  EXPECT_EQ(ticks.TakeDueTicks(absl::Milliseconds(10'076), last_tick_time), 1);
+  MonotonicTime last_tick_time = AtSecond(10);
+  EXPECT_EQ(ticks.TakeDueTicks(AtMillisecond(10'024), last_tick_time), 0);
+  EXPECT_EQ(ticks.TakeDueTicks(AtMillisecond(10'060), last_tick_time), 2);
+  EXPECT_EQ(last_tick_time, AtMillisecond(10'050));
+  EXPECT_EQ(ticks.TakeDueTicks(AtMillisecond(10'076), last_tick_time), 1);
 }
 
 TEST(TicksTest, LongPauseDoesNotCountAsElectionTimeout) {
   const Ticks ticks(absl::Milliseconds(100), absl::Seconds(1));
-  absl::Duration last_tick_time;
-  EXPECT_EQ(ticks.TakeDueTicks(absl::Hours(1), last_tick_time), ticks.election_ticks() / 2);
-  EXPECT_EQ(last_tick_time, absl::Hours(1));
+  MonotonicTime last_tick_time;
+  EXPECT_EQ(ticks.TakeDueTicks(AtSecond(3600), last_tick_time), ticks.election_ticks() / 2);
+  EXPECT_EQ(last_tick_time, AtSecond(3600));
 }
 
 }  // namespace

@@ -23,7 +23,7 @@ class UndecodableCommandsTest : public ::testing::Test {
   std::optional<kv::Error> Propose(const kv::Request& request) {
     const auto error = std::make_shared<std::optional<kv::Error>>();
     group_->Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(request),
-                    absl::InfiniteDuration(), [error](const ProposeOutcome& outcome) {
+                    MonotonicTime::InfiniteFuture(), [error](const ProposeOutcome& outcome) {
                       if (outcome.failure == Failure::kNone) *error = outcome.result.error;
                     });
     group_.Run();

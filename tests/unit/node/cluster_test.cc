@@ -149,7 +149,7 @@ TEST_F(ClusterTest, LeaderTransfersLeadershipWhenItResigns) {
   const size_t leader = AwaitLeader();
   // Retry, because leadership is transferred only to a responsive member, and an attempt may time
   // out on a busy machine.
-  const absl::Duration deadline = clock_.Monotonic() + kLongTimeout;
+  const MonotonicTime deadline = clock_.Monotonic() + kLongTimeout;
   while (backend(leader).Status().is_leader && clock_.Monotonic() < deadline)
     nodes_[leader]->Resign();
   EXPECT_TRUE(AwaitStatus(leader, [](const cluster::NodeStatus& status) {

@@ -19,6 +19,7 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 #include "common/base/steady_wait.h"
 #include "services/cluster/snapshot/snapshot_receiver.h"
 #include "services/datadir/data_dir.h"
@@ -178,7 +179,7 @@ class ReceiverHarness {
     const Clock* const clock_;
     group::RunOnceFn run_once_;
     std::atomic<bool> woken_{false};
-    absl::Duration due_time_ = absl::InfiniteDuration();
+    MonotonicTime due_time_ = MonotonicTime::InfiniteFuture();
   };
 
   static testing::NullTelemetry& telemetry() { return testing::NullTelemetry::ForThisThread(); }

@@ -164,7 +164,7 @@ TEST_F(ReconfigurationTest, LaggingMemberReceivesSnapshotAfterLogTruncation) {
   do {
     nodes_[offline_node].reset();
     ++round;
-    const absl::Duration deadline = clock_.Monotonic() + absl::Seconds(4);
+    const MonotonicTime deadline = clock_.Monotonic() + absl::Seconds(4);
     while (clock_.Monotonic() < deadline) MustPut(FirstRunningNode(), "k0", absl::StrCat(round));
     ASSERT_NO_FATAL_FAILURE(Start(offline_node));
     EXPECT_EQ(Get(offline_node, "k0"), absl::StrCat(round));

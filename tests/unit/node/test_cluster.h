@@ -17,6 +17,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/mutex.h"
 #include "common/base/await_result.h"
+#include "common/base/monotonic_time.h"
 #include "services/node/node.h"
 #include "tests/support/await.h"
 #include "tests/support/process/tcp_ports.h"
@@ -137,7 +138,7 @@ class ClusterTest : public ::testing::Test {
       absl::MutexLock lock(&changes->mutex);
       ++changes->count;
     });
-    const absl::Duration deadline = clock_.Monotonic() + kLongTimeout;
+    const MonotonicTime deadline = clock_.Monotonic() + kLongTimeout;
     uint64_t seen_count = 0;
     while (!condition(backend(i).Status())) {
       const auto changed = [&] { return changes->count != seen_count; };
@@ -193,7 +194,7 @@ class ClusterTest : public ::testing::Test {
   // Retries until a linearizable read succeeds. On a busy machine, the first read may time out
   // before the last node has started.
   void AwaitServing(size_t i) {
-    const absl::Duration deadline = clock_.Monotonic() + kLongTimeout;
+    const MonotonicTime deadline = clock_.Monotonic() + kLongTimeout;
     group::Failure failure = group::Failure::kNoLeader;
     while (failure != group::Failure::kNone && clock_.Monotonic() < deadline) {
       failure = AwaitReadable(i);
@@ -214,7 +215,7 @@ class ClusterTest : public ::testing::Test {
   // Retries the put until it succeeds. On a busy machine, any attempt may fail because of an
   // election.
   kv::Revision MustPut(size_t i, const std::string& key, const std::string& value) {
-    const absl::Duration deadline = clock_.Monotonic() + kLongTimeout;
+    const MonotonicTime deadline = clock_.Monotonic() + kLongTimeout;
     group::ProposeOutcome outcome;
     do {
       outcome = Put(i, key, value);
@@ -245,7 +246,7 @@ class ClusterTest : public ::testing::Test {
   // Waits until a node reports that it is the leader, and returns that node's index. On timeout,
   // fails the test and returns the first running node.
   size_t AwaitLeader() {
-    const absl::Duration deadline = clock_.Monotonic() + kLongTimeout;
+    const MonotonicTime deadline = clock_.Monotonic() + kLongTimeout;
     do {
       MustPut(FirstRunningNode(), "leader-probe", "x");
       for (size_t i = 0; i < nodes_.size(); ++i) {

@@ -240,11 +240,11 @@ TEST(LinkReporterTest, ReportsEveryTransitionButRateLimitsAlternatingErrors) {
   LinkReporter reporter([&](const absl::Status& status) { reports.push_back(status); });
   for (const absl::Status& status :
        {unreachable, unreachable, up, unreachable, expired, unreachable, expired}) {
-    reporter.Update(status, absl::ZeroDuration());
+    reporter.Update(status, MonotonicTime());
   }
   EXPECT_EQ(reports, (std::vector{unreachable, up, unreachable, expired}));
-  reporter.Update(expired, LinkReporter::kRepeatInterval);
-  reporter.Update(unreachable, LinkReporter::kRepeatInterval);
+  reporter.Update(expired, MonotonicTime() + LinkReporter::kRepeatInterval);
+  reporter.Update(unreachable, MonotonicTime() + LinkReporter::kRepeatInterval);
   EXPECT_EQ(reports, (std::vector{unreachable, up, unreachable, expired, unreachable}));
 }
 

@@ -17,7 +17,7 @@ class PacerTest : public ::testing::Test {
     constexpr uint64_t kBlockBytes = 10'000;
     const absl::Duration block_time = absl::Microseconds(kBlockBytes / kUnlimitedRate);
     double total_bytes = 0;
-    for (const absl::Duration end = now_ + duration; now_ < end; total_bytes += kBlockBytes) {
+    for (const MonotonicTime end = now_ + duration; now_ < end; total_bytes += kBlockBytes) {
       const absl::Duration step = block_time + pacer_.Charge(kBlockBytes, now_);
       now_ += step;
       pacer_.OnForegroundWrite(
@@ -32,7 +32,7 @@ class PacerTest : public ::testing::Test {
   Pacer pacer_{{.rate_multiplier = 2,
                 .min_bytes_per_second = 1e6,
                 .max_foreground_bytes_per_second = 300e6}};
-  absl::Duration now_ = absl::Hours(1);
+  MonotonicTime now_ = MonotonicTime::FromOrigin(absl::Hours(1));
 };
 
 TEST_F(PacerTest, FollowsForegroundRate) {

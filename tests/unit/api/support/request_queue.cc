@@ -5,7 +5,7 @@
 
 namespace synod::api {
 
-RequestQueue::RequestQueue(std::function<absl::Duration()> now)
+RequestQueue::RequestQueue(std::function<MonotonicTime()> now)
     : now_(std::move(now)), thread_([this] { Run(); }) {}
 
 RequestQueue::~RequestQueue() {
@@ -34,7 +34,7 @@ bool RequestQueue::AwaitStalledRequests(size_t count) {
   return mutex_.AwaitWithTimeout(absl::Condition(&enough_requests_stalled), absl::Seconds(20));
 }
 
-absl::Duration RequestQueue::max_deadline() const {
+MonotonicTime RequestQueue::max_deadline() const {
   absl::MutexLock lock(&mutex_);
   return max_deadline_;
 }
@@ -44,7 +44,7 @@ absl::Duration RequestQueue::last_timeout() const {
   return last_timeout_;
 }
 
-void RequestQueue::Enqueue(absl::Duration deadline, Work work) {
+void RequestQueue::Enqueue(MonotonicTime deadline, Work work) {
   absl::MutexLock lock(&mutex_);
   last_timeout_ = deadline - now_();
   max_deadline_ = std::max(max_deadline_, deadline);

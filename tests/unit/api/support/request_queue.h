@@ -13,6 +13,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 #include "services/group/requests/outcome.h"
 
 namespace synod::api {
@@ -23,12 +24,12 @@ class RequestQueue {
   using Work = std::function<void(group::Failure)>;
 
   // `now` returns the current time. Deadlines are measured on the same clock.
-  explicit RequestQueue(std::function<absl::Duration()> now);
+  explicit RequestQueue(std::function<MonotonicTime()> now);
   // Completes the remaining requests with kStopped.
   ~RequestQueue();
 
   // Runs `work` exactly once on the queue's thread.
-  void Enqueue(absl::Duration deadline, Work work);
+  void Enqueue(MonotonicTime deadline, Work work);
 
   // Makes all subsequent requests fail with `failure`. Pass kNone to restore normal operation.
   void FailWith(group::Failure failure);
@@ -40,22 +41,22 @@ class RequestQueue {
   bool AwaitStalledRequests(size_t count);
 
   // Returns the maximum deadline of all requests so far.
-  absl::Duration max_deadline() const;
+  MonotonicTime max_deadline() const;
   // Returns the timeout of the most recently enqueued request.
   absl::Duration last_timeout() const;
 
  private:
   void Run();
 
-  const std::function<absl::Duration()> now_;
+  const std::function<MonotonicTime()> now_;
   mutable absl::Mutex mutex_;
   absl::CondVar wake_;
-  std::multimap<absl::Duration, Work> work_queue_ ABSL_GUARDED_BY(mutex_);  // Keyed by deadline.
+  std::multimap<MonotonicTime, Work> work_queue_ ABSL_GUARDED_BY(mutex_);  // Keyed by deadline.
   group::Failure failure_ ABSL_GUARDED_BY(mutex_) = group::Failure::kNone;
   bool stalled_ ABSL_GUARDED_BY(mutex_) = false;
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
   absl::Duration last_timeout_ ABSL_GUARDED_BY(mutex_);
-  absl::Duration max_deadline_ ABSL_GUARDED_BY(mutex_);
+  MonotonicTime max_deadline_ ABSL_GUARDED_BY(mutex_);
   std::thread thread_;
 };
 

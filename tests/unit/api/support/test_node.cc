@@ -115,7 +115,7 @@ kv::Result TestNode::ApplyAtNextSlot(const kv::Command& command) {
   return results->front();
 }
 
-void TestNode::Propose(kv::Command command, absl::Duration deadline, group::ProposeCallback done) {
+void TestNode::Propose(kv::Command command, MonotonicTime deadline, group::ProposeCallback done) {
   {
     absl::MutexLock lock(&mutex_);
     last_proposal_timeout_ = deadline - Now();
@@ -142,7 +142,7 @@ void TestNode::ApplyDeferred() {
   if (deferred) ApplyAtNextSlot({*deferred, kInternalHeader});
 }
 
-uint64_t TestNode::AwaitReadable(absl::Duration deadline, group::ReadCallback done) {
+uint64_t TestNode::AwaitReadable(MonotonicTime deadline, group::ReadCallback done) {
   Enqueue(deadline, [this, done = std::move(done)](group::Failure failure) {
     ApplyDeferred();
     done(failure);
@@ -151,7 +151,7 @@ uint64_t TestNode::AwaitReadable(absl::Duration deadline, group::ReadCallback do
 }
 
 // A renewal returns the granted TTL. Any other query returns that TTL minus one second.
-void TestNode::QueryLease(const cluster::LeaseQuery& query, absl::Duration deadline,
+void TestNode::QueryLease(const cluster::LeaseQuery& query, MonotonicTime deadline,
                           cluster::LeaseOutcomeCallback done) {
   Enqueue(deadline, [this, query, done = std::move(done)](group::Failure failure) {
     using Kind = cluster::LeaseResult::Kind;
@@ -163,7 +163,7 @@ void TestNode::QueryLease(const cluster::LeaseQuery& query, absl::Duration deadl
   });
 }
 
-void TestNode::ChangeMembers(cluster::MemberChange change, absl::Duration deadline,
+void TestNode::ChangeMembers(cluster::MemberChange change, MonotonicTime deadline,
                              cluster::MemberChangeCallback done) {
   cluster::MemberOutcome outcome;
   {
@@ -178,7 +178,7 @@ void TestNode::ChangeMembers(cluster::MemberChange change, absl::Duration deadli
   });
 }
 
-void TestNode::MoveLeader(NodeId transferee, absl::Duration deadline, TransferCallback done) {
+void TestNode::MoveLeader(NodeId transferee, MonotonicTime deadline, TransferCallback done) {
   cluster::TransferOutcome outcome;
   {
     absl::MutexLock lock(&mutex_);

@@ -46,7 +46,7 @@ class TestNode final : public cluster::Backend {
   size_t ranges_held() const { return range_hold_.blocked_count(); }
 
   // Returns the latest deadline of any request so far.
-  absl::Duration max_deadline() const { return requests_.max_deadline(); }
+  MonotonicTime max_deadline() const { return requests_.max_deadline(); }
 
   // Advances the node's clock by `duration`.
   void Advance(absl::Duration duration) { clock_offset_ms_ += absl::ToInt64Milliseconds(duration); }
@@ -76,13 +76,13 @@ class TestNode final : public cluster::Backend {
   // Applies `request` immediately, bypassing fault injection. Returns the resulting revision.
   kv::Revision Apply(const kv::Request& request);
 
-  void Propose(kv::Command command, absl::Duration deadline, group::ProposeCallback done) override;
-  uint64_t AwaitReadable(absl::Duration deadline, group::ReadCallback done) override;
-  void QueryLease(const cluster::LeaseQuery& query, absl::Duration deadline,
+  void Propose(kv::Command command, MonotonicTime deadline, group::ProposeCallback done) override;
+  uint64_t AwaitReadable(MonotonicTime deadline, group::ReadCallback done) override;
+  void QueryLease(const cluster::LeaseQuery& query, MonotonicTime deadline,
                   cluster::LeaseOutcomeCallback done) override;
-  void ChangeMembers(cluster::MemberChange change, absl::Duration deadline,
+  void ChangeMembers(cluster::MemberChange change, MonotonicTime deadline,
                      cluster::MemberChangeCallback done) override;
-  void MoveLeader(NodeId transferee, absl::Duration deadline, TransferCallback done) override;
+  void MoveLeader(NodeId transferee, MonotonicTime deadline, TransferCallback done) override;
   std::shared_ptr<const kv::ReadView> View() const override;
   kv::Error CheckAdmission(const kv::Request& request,
                            const kv::CommandHeader& header) const override;
@@ -97,12 +97,12 @@ class TestNode final : public cluster::Backend {
   void SetApplyCallback(std::function<void()> callback) override {
     on_apply_.Set(std::move(callback));
   }
-  absl::Duration Now() const override {
+  MonotonicTime Now() const override {
     return clock_.Monotonic() + absl::Milliseconds(clock_offset_ms_.load());
   }
 
  private:
-  void Enqueue(absl::Duration deadline, RequestQueue::Work work) {
+  void Enqueue(MonotonicTime deadline, RequestQueue::Work work) {
     requests_.Enqueue(deadline, std::move(work));
   }
   void UpdateStatus(const std::function<void()>& change);

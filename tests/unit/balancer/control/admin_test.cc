@@ -16,6 +16,7 @@
 #include "synod/balancer/v1/admin.grpc.pb.h"
 #include "tests/support/await.h"
 #include "tests/support/process/http_get.h"
+#include "tests/support/time_points.h"
 #include "tests/unit/balancer/control/fake_node.h"
 
 namespace synod::balancer {
@@ -78,7 +79,7 @@ class AdminTest : public ::testing::Test {
                 audit_record_ = std::string(line);
                 audited_.Notify();
               }};
-  TrafficHistory traffic_{absl::ZeroDuration()};
+  TrafficHistory traffic_{MonotonicTime()};
   std::vector<std::unique_ptr<FakeNode>> nodes_;
   std::atomic<bool> draining_{false};
   std::unique_ptr<Control> control_;
@@ -265,7 +266,7 @@ TEST_F(AdminTest, ReportsMeasuredLatencyInsteadOfEstimate) {
     stats.completed.Record(static_cast<MethodId>(etcd::Method::kRange), absl::StatusCode::kOk,
                            absl::Milliseconds(i == 0 ? 300 : 20));
   }
-  traffic_.Update(*view, {}, absl::Seconds(1));
+  traffic_.Update(*view, {}, AtSecond(1));
   v1::State state;
   FillState(Deps().state, &state);
   EXPECT_NEAR(state.backends(0).read_latency_us(), 20'000, 2'000);

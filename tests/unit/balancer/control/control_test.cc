@@ -254,7 +254,7 @@ TEST_F(ControlTest, WaitsFullResolveIntervalAfterSlowDnsLookup) {
   constexpr absl::Duration kInterval = absl::Milliseconds(100);
   absl::Mutex mutex;
   std::vector<absl::Duration> gaps_between_lookups;
-  absl::Duration last_lookup_end = -absl::InfiniteDuration();
+  MonotonicTime last_lookup_end = MonotonicTime::InfinitePast();
   ControlOptions options;
   options.generic = true;
   options.seeds.dns_target = HostPort{"nodes.example", 2379};

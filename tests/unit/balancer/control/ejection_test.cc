@@ -2,6 +2,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "gtest/gtest.h"
+#include "tests/support/time_points.h"
 
 namespace synod::balancer {
 namespace {
@@ -17,7 +18,7 @@ class EjectionTest : public ::testing::Test {
   void AddFailures(int i, uint32_t count) { candidates_[i].stats->consecutive_failures += count; }
   // Updates the detector and returns the indexes of the ejected backends as a string of digits. For
   // example, "12" means that backends 1 and 2 are ejected.
-  std::string UpdateEjections(absl::Duration now, size_t min_active_backends = 2) {
+  std::string UpdateEjections(MonotonicTime now, size_t min_active_backends = 2) {
     detector_.UpdateEjections(candidates_, min_active_backends, now);
     std::string ejected;
     for (int i = 0; i < 3; ++i) {
@@ -32,46 +33,46 @@ class EjectionTest : public ::testing::Test {
 
 TEST_F(EjectionTest, EjectsAfterFiveConsecutiveFailures) {
   AddFailures(1, 4);
-  EXPECT_EQ(UpdateEjections(absl::Seconds(1)), "");
+  EXPECT_EQ(UpdateEjections(AtSecond(1)), "");
   AddFailures(1, 1);
-  EXPECT_EQ(UpdateEjections(absl::Seconds(2)), "1");
+  EXPECT_EQ(UpdateEjections(AtSecond(2)), "1");
 }
 
 TEST_F(EjectionTest, EjectsBackendWithMostFailuresFirstAndKeepsMinimumInService) {
   AddFailures(0, 5);
   AddFailures(1, 9);
   AddFailures(2, 7);
-  EXPECT_EQ(UpdateEjections(absl::Seconds(1)), "1");
-  EXPECT_EQ(UpdateEjections(absl::Seconds(2), 3),
+  EXPECT_EQ(UpdateEjections(AtSecond(1)), "1");
+  EXPECT_EQ(UpdateEjections(AtSecond(2), 3),
             "1");  // Raising min_active_backends does not end an ejection early.
-  EXPECT_EQ(UpdateEjections(absl::Seconds(3), 1), "12");
+  EXPECT_EQ(UpdateEjections(AtSecond(3), 1), "12");
 }
 
 TEST_F(EjectionTest, RestoresBackendAfterEjectionTimeAndResetsFailures) {
   AddFailures(0, 5);
-  EXPECT_EQ(UpdateEjections(absl::Seconds(10)), "0");
-  EXPECT_EQ(UpdateEjections(absl::Seconds(14.9)), "0");
-  EXPECT_EQ(UpdateEjections(absl::Seconds(15)), "");
-  EXPECT_EQ(UpdateEjections(absl::Seconds(15.1)), "");
+  EXPECT_EQ(UpdateEjections(AtSecond(10)), "0");
+  EXPECT_EQ(UpdateEjections(AtSecond(14.9)), "0");
+  EXPECT_EQ(UpdateEjections(AtSecond(15)), "");
+  EXPECT_EQ(UpdateEjections(AtSecond(15.1)), "");
 }
 
 TEST_F(EjectionTest, EjectionTimeGrowsWithEachEjectionAndShrinksWhileHealthy) {
   AddFailures(0, 5);
-  EXPECT_EQ(UpdateEjections(absl::Seconds(0)), "0");
-  EXPECT_EQ(UpdateEjections(absl::Seconds(5)), "");
+  EXPECT_EQ(UpdateEjections(AtSecond(0)), "0");
+  EXPECT_EQ(UpdateEjections(AtSecond(5)), "");
   AddFailures(0, 5);
-  EXPECT_EQ(UpdateEjections(absl::Seconds(6)), "0");
-  EXPECT_EQ(UpdateEjections(absl::Seconds(15.9)), "0");  // The second ejection lasts 10 s.
-  EXPECT_EQ(UpdateEjections(absl::Seconds(16)), "");
-  EXPECT_EQ(UpdateEjections(absl::Seconds(26)), "");  // The ejection time shrinks every 10 s.
-  EXPECT_EQ(UpdateEjections(absl::Seconds(36)), "");  // The next ejection lasts 5 s again.
+  EXPECT_EQ(UpdateEjections(AtSecond(6)), "0");
+  EXPECT_EQ(UpdateEjections(AtSecond(15.9)), "0");  // The second ejection lasts 10 s.
+  EXPECT_EQ(UpdateEjections(AtSecond(16)), "");
+  EXPECT_EQ(UpdateEjections(AtSecond(26)), "");  // The ejection time shrinks every 10 s.
+  EXPECT_EQ(UpdateEjections(AtSecond(36)), "");  // The next ejection lasts 5 s again.
   AddFailures(0, 5);
-  EXPECT_EQ(UpdateEjections(absl::Seconds(40)), "0");
-  EXPECT_EQ(UpdateEjections(absl::Seconds(45)), "");
+  EXPECT_EQ(UpdateEjections(AtSecond(40)), "0");
+  EXPECT_EQ(UpdateEjections(AtSecond(45)), "");
 }
 
 TEST_F(EjectionTest, EjectionTimeIsCapped) {
-  absl::Duration now;
+  MonotonicTime now;
   for (int i = 0; i < 100; ++i) {
     AddFailures(0, 5);
     ASSERT_EQ(UpdateEjections(now), "0");
@@ -82,28 +83,28 @@ TEST_F(EjectionTest, EjectionTimeIsCapped) {
 
 TEST_F(EjectionTest, DropsStateOfRemovedBackend) {
   AddFailures(0, 5);
-  EXPECT_EQ(UpdateEjections(absl::Seconds(1)), "0");
+  EXPECT_EQ(UpdateEjections(AtSecond(1)), "0");
   const auto removed_candidate = candidates_.front();
   candidates_.erase(candidates_.begin());
-  EXPECT_EQ(UpdateEjections(absl::Seconds(2)), "");
+  EXPECT_EQ(UpdateEjections(AtSecond(2)), "");
 }
 
 TEST_F(EjectionTest, UsesConfiguredThresholdAndTime) {
   detector_ =
       OutlierDetector(EjectionOptions{.consecutive_failures = 2, .base_time = absl::Seconds(1)});
   AddFailures(0, 2);
-  EXPECT_EQ(UpdateEjections(absl::Seconds(1)), "0");
-  EXPECT_EQ(UpdateEjections(absl::Seconds(2)), "");
+  EXPECT_EQ(UpdateEjections(AtSecond(1)), "0");
+  EXPECT_EQ(UpdateEjections(AtSecond(2)), "");
   detector_ = OutlierDetector(EjectionOptions{.consecutive_failures = 0});
   AddFailures(0, 100);
-  EXPECT_EQ(UpdateEjections(absl::Seconds(3)), "");
+  EXPECT_EQ(UpdateEjections(AtSecond(3)), "");
 }
 
 TEST_F(EjectionTest, ReadReplicaDoesNotCountTowardMinimum) {
   candidates_[2].is_voter = false;
   AddFailures(0, 9);
   AddFailures(2, 5);
-  EXPECT_EQ(UpdateEjections(absl::Seconds(1)), "2");
+  EXPECT_EQ(UpdateEjections(AtSecond(1)), "2");
 }
 
 }  // namespace

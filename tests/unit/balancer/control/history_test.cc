@@ -93,8 +93,8 @@ TEST_F(HistoryTest, ReportsOnlySustainedErrorsOfBackends) {
 }
 
 TEST_F(HistoryTest, ReportsSlowKvCalls) {
-  TrafficHistory traffic(absl::ZeroDuration(), /*slow_threshold=*/absl::Milliseconds(10));
-  absl::Duration now;
+  TrafficHistory traffic(MonotonicTime(), /*slow_threshold=*/absl::Milliseconds(10));
+  MonotonicTime now;
   for (const auto method : {etcd::Method::kAuthenticate, etcd::Method::kPut, etcd::Method::kPut}) {
     EXPECT_TRUE(traffic.Conditions().empty());
     for (int i = 0; i < 5; ++i) Record(method);

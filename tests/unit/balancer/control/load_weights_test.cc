@@ -36,7 +36,7 @@ class LoadWeightsTest : public ::testing::Test {
   ObservedBackends observed_;
   StatsByAddress stats_;
   LoadWeights weights_;
-  absl::Duration now_ = absl::Hours(1);
+  MonotonicTime now_ = MonotonicTime::FromOrigin(absl::Hours(1));
 };
 
 TEST_F(LoadWeightsTest, HasNoWeightsForTenSecondsAfterFirstReport) {

@@ -7,10 +7,11 @@
 
 #include "absl/strings/str_cat.h"
 #include "balancer/control/core/observed.h"
+#include "common/base/monotonic_time.h"
 
 namespace synod::balancer {
 
-inline constexpr absl::Duration kNow = absl::Hours(5);
+inline constexpr MonotonicTime kNow = MonotonicTime::FromOrigin(absl::Hours(5));
 inline constexpr uint64_t kClusterId = 0xc1;
 inline constexpr ClusterUuid kUuid(0xc1, 1);
 inline constexpr ClusterUuid kOtherUuid(0xbad, 1);

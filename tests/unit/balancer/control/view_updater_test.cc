@@ -20,7 +20,7 @@ class ViewUpdaterTest : public ::testing::Test {
     return updater_.Update(desired_, observed_, now_);
   }
   std::shared_ptr<const View> UpdateFor(absl::Duration duration) {
-    const absl::Duration end_time = now_ + duration;
+    const MonotonicTime end_time = now_ + duration;
     std::shared_ptr<const View> view;
     while (now_ < end_time) view = Update();
     return view;
@@ -40,7 +40,7 @@ class ViewUpdaterTest : public ::testing::Test {
   DesiredState desired_{.settings = {}, .seeds = ThreeSeeds(), .drained = {}};
   ObservedBackends observed_ = ThreeNodes();
   std::set<std::string> paused_;  // Addresses from which no views arrive.
-  absl::Duration now_ = kNow;
+  MonotonicTime now_ = kNow;
   ViewUpdater updater_{/*generic=*/false};  // The backends are Synod nodes.
 };
 

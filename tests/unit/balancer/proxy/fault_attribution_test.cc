@@ -36,7 +36,7 @@ class FaultAttributionTest : public ::testing::Test {
 
   BackendStats& stats() { return proxy_.stats(listener_.address()); }
   bool HasReadLatency() {
-    return stats().ForClass(MethodClass::kRead).latency.Estimate(absl::ZeroDuration()).has_value();
+    return stats().ForClass(MethodClass::kRead).latency.Estimate(MonotonicTime()).has_value();
   }
 
   test::RawListener listener_;

@@ -14,6 +14,7 @@
 #include "common/net/byte_queue.h"
 #include "common/net/event_loop.h"
 #include "common/net/socket.h"
+#include "tests/support/time_points.h"
 
 namespace synod::balancer {
 namespace {
@@ -143,14 +144,14 @@ TEST(HeaderListTest, KeepsOrderAndReplacesFirstMatch) {
 }
 
 TEST(TokenBucketTest, AllowsBurstThenSteadyRate) {
-  TokenBucket bucket(10, 2, absl::Seconds(100));
-  for (int i = 0; i < 10; ++i) EXPECT_TRUE(bucket.Take(absl::Seconds(100)));
-  EXPECT_FALSE(bucket.Take(absl::Seconds(100)));
-  EXPECT_TRUE(bucket.Take(absl::Seconds(101)));
-  EXPECT_TRUE(bucket.Take(absl::Seconds(101)));
-  EXPECT_FALSE(bucket.Take(absl::Seconds(101)));
+  TokenBucket bucket(10, 2, AtSecond(100));
+  for (int i = 0; i < 10; ++i) EXPECT_TRUE(bucket.Take(AtSecond(100)));
+  EXPECT_FALSE(bucket.Take(AtSecond(100)));
+  EXPECT_TRUE(bucket.Take(AtSecond(101)));
+  EXPECT_TRUE(bucket.Take(AtSecond(101)));
+  EXPECT_FALSE(bucket.Take(AtSecond(101)));
   bucket.Refund(1);
-  EXPECT_TRUE(bucket.Take(absl::Seconds(101)));
+  EXPECT_TRUE(bucket.Take(AtSecond(101)));
 }
 
 TEST(EventLoopTest, RunsPostedTasksAndFiresTimersInOrder) {

@@ -16,7 +16,7 @@ TEST(SteadyCondVarTest, DoesNotTimeOutEarly) {
   const SystemClock clock;
   absl::Mutex mutex;
   SteadyCondVar never_signaled;
-  const absl::Duration start = clock.Monotonic();
+  const MonotonicTime start = clock.Monotonic();
   absl::MutexLock lock(&mutex);
   while (!never_signaled.WaitWithTimeout(&mutex, kShortTimeout)) {
   }

@@ -8,6 +8,7 @@
 #include "common/log/audit_record.h"
 #include "common/log/logger.h"
 #include "common/log/repeat_limiter.h"
+#include "tests/support/time_points.h"
 
 namespace synod {
 namespace {
@@ -20,9 +21,9 @@ using ::testing::MatchesRegex;
 
 class FakeClock final : public Clock {
  public:
-  absl::Duration Monotonic() const override { return now; }
-  absl::Time Wall() const override { return absl::UnixEpoch() + now; }
-  absl::Duration now;
+  MonotonicTime Monotonic() const override { return now; }
+  absl::Time Wall() const override { return absl::UnixEpoch() + now.SinceOrigin(); }
+  MonotonicTime now;
 };
 
 // Collects the lines written to the sink. `lines` is complete once the logger is destroyed.
@@ -221,15 +222,14 @@ TEST(AuditLogTest, FailedLoginsDoNotEvictChangesWhileSinkIsBlocked) {
 
 TEST(RepeatLimiterTest, SuppressesAndCountsRepeats) {
   RepeatLimiter limiter(2, absl::Seconds(10));
-  EXPECT_EQ(limiter.Admit("a", absl::Seconds(1)), 0);
-  EXPECT_EQ(limiter.Admit("a", absl::Seconds(2)), 0);
-  EXPECT_EQ(limiter.Admit("a", absl::Seconds(3)), std::nullopt);
-  EXPECT_EQ(limiter.Admit("a", absl::Seconds(10)), std::nullopt);
-  EXPECT_EQ(limiter.Admit("b", absl::Seconds(10)), 0)
-      << "different events should be counted separately";
-  EXPECT_EQ(limiter.Admit("a", absl::Seconds(11)), 2)
+  EXPECT_EQ(limiter.Admit("a", AtSecond(1)), 0);
+  EXPECT_EQ(limiter.Admit("a", AtSecond(2)), 0);
+  EXPECT_EQ(limiter.Admit("a", AtSecond(3)), std::nullopt);
+  EXPECT_EQ(limiter.Admit("a", AtSecond(10)), std::nullopt);
+  EXPECT_EQ(limiter.Admit("b", AtSecond(10)), 0) << "different events should be counted separately";
+  EXPECT_EQ(limiter.Admit("a", AtSecond(11)), 2)
       << "the first event of a new interval should report the number of suppressed events";
-  EXPECT_EQ(limiter.Admit("a", absl::Seconds(11)), 0);
+  EXPECT_EQ(limiter.Admit("a", AtSecond(11)), 0);
 }
 
 TEST(LogLevelTest, NamesRoundTrip) {
