@@ -166,14 +166,14 @@ TEST(FailoverTest, WritesRetriedWithRequestIdAreAppliedOnceDespiteLeaderCrashes)
 
 TEST(FailoverTest, WritesAreAppliedOnceWhileTokensExpireAndLeadersCrash) {
   Cluster cluster({.security = kExpiringTokens});
-  WriteLoad load(cluster.endpoint(), kWriters);
-  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kRecoveryTimeout));
+  WriteLoad load(cluster.endpoint(), kFailoverWriters);
+  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kFailoverTimeout));
   for (const absl::Time end = absl::Now() + 2 * kShortTokenTtl; absl::Now() < end;) {
     int leader = 0;
-    ASSERT_TRUE(testing::Await(kRecoveryTimeout, [&] { return (leader = cluster.Leader()) != 0; }));
+    ASSERT_TRUE(testing::Await(kFailoverTimeout, [&] { return (leader = cluster.Leader()) != 0; }));
     cluster.KillNode(leader);
     cluster.StartNode(leader);
-    ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kRecoveryTimeout));
+    ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kFailoverTimeout));
   }
   load.Stop();
   EXPECT_THAT(load.Verify(cluster.endpoint()), IsEmpty());
@@ -183,11 +183,11 @@ TEST(FailoverTest, WritesAreAppliedOnceWhileTokensExpireAndLeadersCrash) {
 // paused followers and dies. The followers then choose that attempt.
 grpc::Status WriteAcrossOutage(Cluster& cluster,
                                const std::function<grpc::Status(Client&)>& write) {
-  EXPECT_TRUE(cluster.AwaitAllReady(kRecoveryTimeout));
+  EXPECT_TRUE(cluster.AwaitAllReady(kFailoverTimeout));
   const int leader = cluster.Leader();
   const int followers[] = {leader % 3 + 1, (leader + 1) % 3 + 1};
   Client client(cluster.endpoint());
-  EXPECT_TRUE(client.Put("opens a session", "", kRecoveryTimeout).ok());
+  EXPECT_TRUE(client.Put("opens a session", "", kFailoverTimeout).ok());
   for (const int follower : followers) cluster.process(follower).Signal(SIGSTOP);
   std::future<grpc::Status> status = std::async(std::launch::async, write, std::ref(client));
   status.wait_for(absl::ToChronoSeconds(kShortTokenTtl));
@@ -199,19 +199,19 @@ grpc::Status WriteAcrossOutage(Cluster& cluster,
 TEST(FailoverTest, WriteIsNotRepeatedIfItsTokenExpiresBetweenAttempts) {
   Cluster cluster({.security = kExpiringTokens});
   const grpc::Status status = WriteAcrossOutage(
-      cluster, [](Client& client) { return client.Put("k", "v", kRecoveryTimeout); });
+      cluster, [](Client& client) { return client.Put("k", "v", kFailoverTimeout); });
   EXPECT_THAT(status.error_code(), AnyOf(grpc::StatusCode::UNAVAILABLE, grpc::StatusCode::OK))
       << status.error_message();
   etcdserverpb::RangeResponse response;
   ASSERT_TRUE(
-      Client(cluster.endpoint()).Get("k", Read::kLinearizable, kRecoveryTimeout, &response).ok());
+      Client(cluster.endpoint()).Get("k", Read::kLinearizable, kFailoverTimeout, &response).ok());
   EXPECT_LE(response.kvs().empty() ? 0 : response.kvs(0).version(), 1);
 }
 
 TEST(FailoverTest, RetriedWriteReturnsItsStoredError) {
   Cluster cluster({});
   const grpc::Status status = WriteAcrossOutage(
-      cluster, [](Client& client) { return client.LeaseRevoke(/*id=*/1, kRecoveryTimeout); });
+      cluster, [](Client& client) { return client.LeaseRevoke(/*id=*/1, kFailoverTimeout); });
   EXPECT_EQ(status.error_message(), "etcdserver: requested lease not found");
 }
 
