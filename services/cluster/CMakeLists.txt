@@ -26,6 +26,6 @@ synod_library(cluster
     maintenance/upgrade_finalizer.cc
     membership/cluster_identity.cc membership/join_decision.cc membership/member_changes.cc
     membership/membership_rules.cc membership/membership_tracker.cc
-    snapshot/snapshot_fetcher.cc snapshot/snapshot_receiver.cc snapshot/state_recovery.cc
+    snapshot/snapshot_receiver.cc snapshot/state_recovery.cc
     status/leader_call.cc status/status_cache.cc
   DEPS synod::group synod::membership)

@@ -7,7 +7,7 @@ synod_library(node
     force_new_cluster.cc threads.cc
     config/etcd_flags.cc config/listeners.cc
     config/options.cc
-    condition_tracker.cc health_monitor.cc peer_prober.cc
+    condition_tracker.cc health_monitor.cc
   DEPS
     synod::api synod::cluster synod::config synod::log synod::metrics synod::peers synod::storage
     synod::diagnosis synod::datadir synod::url absl::synchronization prometheus-cpp::core

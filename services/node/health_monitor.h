@@ -7,8 +7,14 @@
 #ifndef SYNOD_SERVICES_NODE_HEALTH_MONITOR_H_
 #define SYNOD_SERVICES_NODE_HEALTH_MONITOR_H_
 
+#include <prometheus/family.h>
+#include <prometheus/gauge.h>
+#include <prometheus/histogram.h>
+#include <prometheus/registry.h>
+
 #include <functional>
 #include <map>
+#include <optional>
 #include <vector>
 
 #include "absl/base/thread_annotations.h"
@@ -16,12 +22,46 @@
 #include "absl/synchronization/mutex.h"
 #include "common/base/clock.h"
 #include "common/log/logger.h"
+#include "services/cluster/interface/node_status.h"
 #include "services/cluster/local_member.h"
 #include "services/node/condition_tracker.h"
-#include "services/node/peer_prober.h"
+#include "services/peers/peer_transport.h"
 #include "services/storage/disk_budget.h"
 
 namespace synod::node {
+
+// Measures the link to each peer with a request on the connection that carries the Paxos messages.
+// At most one request per peer is outstanding.
+//
+// Thread safety: all methods are thread-safe.
+class PeerProber {
+ public:
+  // `registry` and `clock` must outlive the prober. The prober must outlive `transport`, which
+  // completes the outstanding requests when it is destroyed.
+  PeerProber(peers::PeerTransport* transport, prometheus::Registry& registry, const Clock* clock);
+
+  // Returns the latest measurements for the other members in `status`, and sends new requests.
+  // Never blocks.
+  std::map<NodeId, PeerSample> Poll(const cluster::NodeStatus& status);
+
+ private:
+  struct Peer {
+    prometheus::Histogram* round_trip_seconds = nullptr;
+    prometheus::Gauge* clock_offset_seconds = nullptr;
+    std::optional<MonotonicTime> send_time;  // Set while a request is outstanding.
+    PeerSample sample;
+  };
+
+  Peer& FindOrAdd(NodeId id) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void OnResponse(NodeId id, const absl::StatusOr<paxos::v1::Response>& response);
+
+  peers::PeerTransport* const transport_;
+  const Clock* const clock_;
+  prometheus::Family<prometheus::Histogram>& round_trips_;
+  prometheus::Family<prometheus::Gauge>& clock_offsets_;
+  absl::Mutex mutex_;
+  std::map<NodeId, Peer> peers_ ABSL_GUARDED_BY(mutex_);
+};
 
 class HealthMonitor {
  public:

@@ -12,7 +12,7 @@ synod_library(member_codec
 # Connections and RPCs between members.
 synod_library(peers
   SOURCES
-    dialed_connection.cc hello.cc peer_connection.cc peer_dialer.cc peer_link.cc
+    dialed_connection.cc hello.cc peer_connection.cc peer_link.cc
     peer_server.cc peer_service.cc peer_transport.cc
     join_call.cc lease_link.cc peer_calls.cc transport_client.cc
   DEPS

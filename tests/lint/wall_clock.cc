@@ -53,7 +53,6 @@ constexpr std::array kAllowedPaths = {
     "common/metrics/process_metrics.cc",  // Exports the start time of the process.
     // Measure clock skew and the age of backups.
     "services/node/health_monitor.cc",
-    "services/node/peer_prober.cc",
     "services/peers/peer_service.cc",
 };
 

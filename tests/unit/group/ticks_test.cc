@@ -1,7 +1,7 @@
-#include "services/group/runtime/ticks.h"
 
 #include <gtest/gtest.h>
 
+#include "services/group/pipeline/driver.h"
 #include "tests/support/time_points.h"
 
 namespace synod::group {
