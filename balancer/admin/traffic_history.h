@@ -5,7 +5,6 @@
 #ifndef SYNOD_BALANCER_ADMIN_TRAFFIC_HISTORY_H_
 #define SYNOD_BALANCER_ADMIN_TRAFFIC_HISTORY_H_
 
-#include <cstddef>
 #include <deque>
 #include <map>
 #include <memory>

@@ -1,6 +1,5 @@
 #include "balancer/failover/message_splitter.h"
 
-#include <algorithm>
 #include <utility>
 
 #include "common/grpc/message_reader.h"

@@ -3,7 +3,6 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "absl/strings/strip.h"
 #include "balancer/proxy/backend_call.h"
 #include "balancer/proxy/worker.h"
 #include "common/etcd/metadata.h"

@@ -1,6 +1,5 @@
 #include "services/backup/bolt_file.h"
 
-#include <algorithm>
 #include <optional>
 #include <utility>
 

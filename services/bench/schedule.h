@@ -9,7 +9,6 @@
 #ifndef SYNOD_SERVICES_BENCH_SCHEDULE_H_
 #define SYNOD_SERVICES_BENCH_SCHEDULE_H_
 
-#include <algorithm>
 #include <cstdint>
 #include <optional>
 

@@ -3,14 +3,12 @@
 #include <unistd.h>
 
 #include <cerrno>
-#include <cstdint>
 #include <cstring>
 
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
 #include "services/cluster/snapshot/state_recovery.h"
 #include "services/datadir/cluster_files.h"
-#include "services/kv/state_machine.h"
 #include "services/storage/env.h"
 #include "services/storage/log/identity.h"
 

@@ -6,7 +6,6 @@
 #define SYNOD_SERVICES_DATADIR_ROCKSDB_STATE_STORE_H_
 
 #include <algorithm>
-#include <cstddef>
 #include <cstdint>
 #include <functional>
 #include <memory>

@@ -1,6 +1,5 @@
 #include "services/kv/command_runner.h"
 
-#include <optional>
 #include <string>
 #include <utility>
 #include <variant>
@@ -8,7 +7,6 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
 #include "services/kv/auth/access.h"
-#include "services/kv/dedup/lookup.h"
 #include "services/kv/lease/leases.h"
 #include "services/kv/txn.h"
 

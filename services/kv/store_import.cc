@@ -1,7 +1,6 @@
 #include "services/kv/store_import.h"
 
 #include <algorithm>
-#include <memory>
 #include <utility>
 
 #include "common/base/status_macros.h"

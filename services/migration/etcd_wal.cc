@@ -2,7 +2,6 @@
 
 #include <cerrno>
 #include <fstream>
-#include <vector>
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <string>
-#include <thread>
 #include <utility>
 
 #include "absl/status/status.h"
@@ -14,7 +13,6 @@
 #include "common/base/steady_wait.h"
 #include "common/limits/resource_limits.h"
 #include "common/metrics/process_metrics.h"
-#include "common/tls/tls_context.h"
 #include "services/cluster/maintenance/corruption_checker.h"
 #include "services/datadir/cluster_files.h"
 #include "services/datadir/wal_dir.h"

@@ -27,7 +27,6 @@
 #include "common/log/logger.h"
 #include "common/net/dialer.h"
 #include "common/net/event_loop.h"
-#include "common/net/url.h"
 #include "common/tls/tls_context.h"
 #include "services/cluster/interface/lease_query.h"
 #include "services/cluster/interface/member_change.h"

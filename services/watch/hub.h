@@ -30,7 +30,6 @@
 
 #include "common/limits/memory_budget.h"
 #include "services/kv/model/types.h"
-#include "services/kv/state_machine.h"
 #include "services/watch/watcher.h"
 #include "services/watch/watcher_group.h"
 

@@ -1,6 +1,5 @@
 #include "services/watch/watcher_group.h"
 
-#include <algorithm>
 #include <map>
 #include <utility>
 

@@ -31,7 +31,6 @@
 #include "common/http/server/server_connection.h"
 #include "common/limits/fair_pool.h"
 #include "common/limits/memory_budget.h"
-#include "common/net/event_loop.h"
 
 namespace synod {
 

@@ -9,7 +9,6 @@
 
 #include <any>
 #include <cstddef>
-#include <cstdint>
 #include <memory>
 #include <string>
 #include <vector>

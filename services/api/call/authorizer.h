@@ -22,7 +22,6 @@
 #include "services/kv/auth/access.h"
 #include "services/kv/auth/auth_store.h"
 #include "services/kv/command/command.h"
-#include "services/kv/state_machine.h"
 
 namespace synod::api {
 

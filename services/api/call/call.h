@@ -28,7 +28,6 @@
 
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
-#include "absl/time/time.h"
 #include "common/base/check.h"
 #include "common/etcd/methods.h"
 #include "common/grpc/message_reader.h"
@@ -39,7 +38,6 @@
 #include "services/api/call/scheduled_read.h"
 #include "services/api/call/write_submitter.h"
 #include "services/api/core/environment.h"
-#include "services/cluster/interface/backend.h"
 #include "services/kv/auth/access.h"
 #include "services/kv/model/types.h"
 

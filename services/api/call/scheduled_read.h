@@ -7,7 +7,6 @@
 #ifndef SYNOD_SERVICES_API_CALL_SCHEDULED_READ_H_
 #define SYNOD_SERVICES_API_CALL_SCHEDULED_READ_H_
 
-#include <cstddef>
 #include <cstdint>
 #include <optional>
 

@@ -16,7 +16,6 @@
 #include "services/api/call/admitted_call.h"
 #include "services/api/call/call_deadline.h"
 #include "services/api/core/phases.h"
-#include "services/cluster/interface/backend.h"
 #include "services/group/requests/outcome.h"
 #include "services/kv/command/command.h"
 #include "services/kv/model/types.h"

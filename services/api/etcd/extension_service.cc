@@ -3,7 +3,6 @@
 // write.
 #include <algorithm>
 #include <string>
-#include <utility>
 #include <variant>
 
 #include "absl/strings/str_cat.h"

@@ -6,7 +6,6 @@
 #include <string>
 #include <utility>
 #include <variant>
-#include <vector>
 
 #include "common/base/random.h"
 #include "common/base/status_macros.h"

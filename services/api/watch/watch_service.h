@@ -29,17 +29,13 @@
 #include <map>
 #include <memory>
 #include <optional>
-#include <string>
 #include <vector>
 
-#include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
-#include "absl/synchronization/mutex.h"
 #include "common/base/lifetime_guard.h"
 #include "common/base/monotonic_time.h"
 #include "common/base/random.h"
 #include "common/base/work_pool.h"
-#include "common/grpc/service.h"
 #include "common/limits/memory_budget.h"
 #include "etcd/watch.pb.h"
 #include "services/api/core/environment.h"

@@ -7,7 +7,6 @@
 #ifndef SYNOD_SERVICES_CLUSTER_MAINTENANCE_COMPACTOR_H_
 #define SYNOD_SERVICES_CLUSTER_MAINTENANCE_COMPACTOR_H_
 
-#include <cstddef>
 #include <deque>
 #include <functional>
 

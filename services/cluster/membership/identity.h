@@ -8,7 +8,6 @@
 #ifndef SYNOD_SERVICES_CLUSTER_MEMBERSHIP_IDENTITY_H_
 #define SYNOD_SERVICES_CLUSTER_MEMBERSHIP_IDENTITY_H_
 
-#include <cstdint>
 #include <string>
 #include <vector>
 

@@ -1,7 +1,6 @@
 #include "services/kv/auth/auth_store.h"
 
 #include <algorithm>
-#include <utility>
 #include <variant>
 
 #include "common/base/bytes.h"

@@ -8,7 +8,6 @@
 #define SYNOD_SERVICES_KV_AUTH_AUTH_STORE_H_
 
 #include <algorithm>
-#include <cstddef>
 #include <cstdint>
 #include <functional>
 #include <map>

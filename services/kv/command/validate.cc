@@ -1,7 +1,6 @@
 #include "services/kv/command/validate.h"
 
 #include <algorithm>
-#include <string>
 #include <variant>
 
 #include "absl/container/flat_hash_set.h"

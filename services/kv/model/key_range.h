@@ -5,7 +5,6 @@
 #ifndef SYNOD_SERVICES_KV_MODEL_KEY_RANGE_H_
 #define SYNOD_SERVICES_KV_MODEL_KEY_RANGE_H_
 
-#include <cstddef>
 #include <functional>
 #include <map>
 #include <optional>

@@ -5,7 +5,6 @@
 #ifndef SYNOD_SERVICES_KV_MVCC_MUTATION_H_
 #define SYNOD_SERVICES_KV_MVCC_MUTATION_H_
 
-#include <cstddef>
 #include <cstdint>
 #include <string>
 

@@ -1,8 +1,6 @@
 #include "services/kv/mvcc/sweeper.h"
 
 #include <algorithm>
-#include <memory>
-#include <utility>
 #include <vector>
 
 #include "common/base/status_macros.h"

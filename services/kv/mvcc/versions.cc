@@ -1,7 +1,6 @@
 #include "services/kv/mvcc/versions.h"
 
 #include <algorithm>
-#include <memory>
 #include <optional>
 #include <utility>
 

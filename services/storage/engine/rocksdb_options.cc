@@ -6,7 +6,6 @@
 
 #include <cstdint>
 #include <memory>
-#include <string>
 
 #include "common/limits/descriptor_budget.h"
 #include "services/storage/engine/rocksdb_compat.h"

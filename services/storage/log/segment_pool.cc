@@ -2,7 +2,6 @@
 
 #include <utility>
 
-#include "absl/time/time.h"
 #include "common/base/status_macros.h"
 #include "services/storage/log/log_files.h"
 
