@@ -13,7 +13,7 @@
 namespace synod::sim {
 namespace {
 
-using testing::HasSubstr;
+using ::testing::HasSubstr;
 
 bool HasFaultAt(const Schedule& schedule, absl::Duration time) {
   return std::any_of(schedule.begin(), schedule.end(),

@@ -35,7 +35,7 @@ TEST(SimTest, SameSeedProducesSameRunWithAndWithoutTracing) {
   const RunResult second = sim::Run({7}, &trace);
   EXPECT_EQ(first.trace_hash, second.trace_hash);
   EXPECT_EQ(first.events, second.events);
-  EXPECT_THAT(trace.str(), testing::HasSubstr(": Heartbeat ballot "));
+  EXPECT_THAT(trace.str(), ::testing::HasSubstr(": Heartbeat ballot "));
   EXPECT_NE(first.trace_hash, sim::Run({8}, nullptr).trace_hash);
 }
 

@@ -53,7 +53,7 @@ TEST(ClusterServiceTest, MemberListIsLinearizableOnlyIfRequested) {
   EXPECT_TRUE(list_members(false, &response).ok());
 }
 
-class HealthTest : public testing::Test {
+class HealthTest : public ::testing::Test {
  protected:
   // Reads responses until one has the `expected` status. Returns false if the stream ends first.
   static bool ReadUntil(grpc::ClientReader<HealthCheckResponse>& stream,
@@ -150,7 +150,7 @@ TEST_F(HealthTest, ShutdownDrainsInFlightCalls) {
   EXPECT_TRUE(put_status.ok()) << put_status.error_message();
 }
 
-class ViewTest : public testing::Test {
+class ViewTest : public ::testing::Test {
  protected:
   std::unique_ptr<grpc::ClientReader<cluster::v1::View>> Watch(Context& context,
                                                                uint32_t interval_ms) {
@@ -270,7 +270,7 @@ TEST_F(ViewTest, LimitsStreamsAndEndsThemOnShutdown) {
 }
 
 template <class Api>
-class ReflectionTest : public testing::Test {};
+class ReflectionTest : public ::testing::Test {};
 
 struct V1 {
   using Service = grpc::reflection::v1::ServerReflection;
@@ -282,7 +282,7 @@ struct V1Alpha {
   using Request = grpc::reflection::v1alpha::ServerReflectionRequest;
   using Response = grpc::reflection::v1alpha::ServerReflectionResponse;
 };
-using Versions = testing::Types<V1, V1Alpha>;
+using Versions = ::testing::Types<V1, V1Alpha>;
 TYPED_TEST_SUITE(ReflectionTest, Versions);
 
 TYPED_TEST(ReflectionTest, ListsAndDescribesServices) {

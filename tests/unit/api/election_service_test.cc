@@ -12,15 +12,13 @@
 namespace synod::api {
 namespace {
 
-namespace pb = v3electionpb;
-
 class ElectionServiceTest : public CandidatesTest {
  protected:
-  using PendingCampaign = AsyncCall<pb::CampaignResponse>;
+  using PendingCampaign = AsyncCall<v3electionpb::CampaignResponse>;
 
   std::unique_ptr<PendingCampaign> Campaign(int64_t lease, const std::string& value) {
     return std::make_unique<PendingCampaign>([=, this](auto* context, auto* response) {
-      pb::CampaignRequest request;
+      v3electionpb::CampaignRequest request;
       request.set_name("e");
       request.set_lease(lease);
       request.set_value(value);
@@ -28,61 +26,62 @@ class ElectionServiceTest : public CandidatesTest {
     });
   }
   // Runs a campaign that is expected to win immediately.
-  pb::LeaderKey WinElection(int64_t lease, const std::string& value) {
+  v3electionpb::LeaderKey WinElection(int64_t lease, const std::string& value) {
     const auto campaign = Campaign(lease, value);
     EXPECT_EQ(campaign->Wait(), "OK");
     return campaign->response().leader();
   }
-  std::string Proclaim(const pb::LeaderKey& leader, const std::string& value) {
+  std::string Proclaim(const v3electionpb::LeaderKey& leader, const std::string& value) {
     Context context;
-    pb::ProclaimRequest request;
+    v3electionpb::ProclaimRequest request;
     *request.mutable_leader() = leader;
     request.set_value(value);
-    pb::ProclaimResponse response;
+    v3electionpb::ProclaimResponse response;
     return Text(election->Proclaim(&context, request, &response));
   }
-  std::string Resign(const pb::LeaderKey& leader) {
+  std::string Resign(const v3electionpb::LeaderKey& leader) {
     Context context;
-    pb::ResignRequest request;
+    v3electionpb::ResignRequest request;
     *request.mutable_leader() = leader;
-    pb::ResignResponse response;
+    v3electionpb::ResignResponse response;
     return Text(election->Resign(&context, request, &response));
   }
   // Returns the value that the current leader has proclaimed, or the error if the call fails.
   std::string Leader() {
     Context context;
-    pb::LeaderResponse response;
+    v3electionpb::LeaderResponse response;
     const grpc::Status status = election->Leader(&context, MakeLeaderRequest(), &response);
     return status.ok() ? response.kv().value() : Text(status);
   }
-  static pb::LeaderRequest MakeLeaderRequest() {
-    pb::LeaderRequest request;
+  static v3electionpb::LeaderRequest MakeLeaderRequest() {
+    v3electionpb::LeaderRequest request;
     request.set_name("e");
     return request;
   }
 
   struct Observer {
-    explicit Observer(pb::Election::Stub& stub)
+    explicit Observer(v3electionpb::Election::Stub& stub)
         : stream(stub.Observe(&context, MakeLeaderRequest())) {}
 
     // Returns the next response as "KEY VALUE @REVISION", or the final status of the stream.
     std::string Read() {
-      pb::LeaderResponse response;
+      v3electionpb::LeaderResponse response;
       if (!stream->Read(&response)) return Text(stream->Finish());
       return absl::StrCat(response.kv().key(), " ", response.kv().value(), " @",
                           response.header().revision());
     }
 
     Context context;
-    std::unique_ptr<grpc::ClientReader<pb::LeaderResponse>> stream;
+    std::unique_ptr<grpc::ClientReader<v3electionpb::LeaderResponse>> stream;
   };
 
-  std::unique_ptr<pb::Election::Stub> election = pb::Election::NewStub(harness.channel);
+  std::unique_ptr<v3electionpb::Election::Stub> election =
+      v3electionpb::Election::NewStub(harness.channel);
 };
 
 TEST_F(ElectionServiceTest, CampaignProclaimAndResign) {
   EXPECT_EQ(Leader(), "2 election: no leader");
-  const pb::LeaderKey leader = WinElection(1, "one");
+  const v3electionpb::LeaderKey leader = WinElection(1, "one");
   EXPECT_EQ(leader.name(), "e");
   EXPECT_EQ(leader.key(), "e/1");
   EXPECT_EQ(leader.rev(), 2);
@@ -97,7 +96,7 @@ TEST_F(ElectionServiceTest, CampaignProclaimAndResign) {
 }
 
 TEST_F(ElectionServiceTest, IgnoresStaleLeaderKeyAfterReelection) {
-  const pb::LeaderKey stale_key = WinElection(1, "one");
+  const v3electionpb::LeaderKey stale_key = WinElection(1, "one");
   Resign(stale_key);
   WinElection(1, "two");
   EXPECT_EQ(Proclaim(stale_key, "three"), "2 election: not leader");
@@ -106,23 +105,23 @@ TEST_F(ElectionServiceTest, IgnoresStaleLeaderKeyAfterReelection) {
 }
 
 TEST_F(ElectionServiceTest, RepeatedCampaignUpdatesValue) {
-  const pb::LeaderKey first = WinElection(1, "one");
+  const v3electionpb::LeaderKey first = WinElection(1, "one");
   EXPECT_EQ(WinElection(1, "two").rev(), first.rev());
   EXPECT_EQ(Leader(), "two");
 }
 
 TEST_F(ElectionServiceTest, RejectsInvalidRequests) {
   Context context;
-  pb::ProclaimResponse response;
-  EXPECT_EQ(Text(election->Proclaim(&context, pb::ProclaimRequest(), &response)),
+  v3electionpb::ProclaimResponse response;
+  EXPECT_EQ(Text(election->Proclaim(&context, v3electionpb::ProclaimRequest(), &response)),
             "2 \"leader\" field must be provided");
-  EXPECT_EQ(Proclaim(pb::LeaderKey(), ""), "2 etcdserver: key is not provided");
-  EXPECT_EQ(Resign(pb::LeaderKey()), "2 etcdserver: key is not provided");
+  EXPECT_EQ(Proclaim(v3electionpb::LeaderKey(), ""), "2 etcdserver: key is not provided");
+  EXPECT_EQ(Resign(v3electionpb::LeaderKey()), "2 etcdserver: key is not provided");
   EXPECT_EQ(Campaign(9, "")->Wait(), "2 etcdserver: requested lease not found");
 }
 
 TEST_F(ElectionServiceTest, CandidateWithRevokedLeaseCannotWin) {
-  const pb::LeaderKey leader = WinElection(1, "one");
+  const v3electionpb::LeaderKey leader = WinElection(1, "one");
   const auto waiting_campaign = Campaign(2, "two");
   ASSERT_TRUE(AwaitKey("e/2"));
   Revoke(2);
@@ -140,7 +139,7 @@ TEST_F(ElectionServiceTest, CancelingCampaignDeletesItsKey) {
 
 TEST_F(ElectionServiceTest, ObserversSeeEveryLeaderChangeAndProclaimedValue) {
   Observer early_observer(*election);
-  pb::LeaderKey leader = WinElection(1, "one");
+  v3electionpb::LeaderKey leader = WinElection(1, "one");
   EXPECT_EQ(early_observer.Read(), "e/1 one @2");
   Proclaim(leader, "two");
   Proclaim(leader, "three");
@@ -162,7 +161,7 @@ TEST_F(ElectionServiceTest, ObserversSeeEveryLeaderChangeAndProclaimedValue) {
 TEST_F(ElectionServiceTest, SlowObserverMissesNoUpdates) {
   constexpr int kUpdateCount = 200;
   Observer observer(*election);
-  const pb::LeaderKey leader = WinElection(1, "one");
+  const v3electionpb::LeaderKey leader = WinElection(1, "one");
   const std::string filler(90'000, 'x');
   for (int i = 0; i < kUpdateCount; ++i) {
     harness.node.Apply(kv::PutRequest{.key = "e/1", .value = absl::StrCat(i, filler), .lease = 1});

@@ -13,16 +13,15 @@
 namespace synod::api {
 namespace {
 
-namespace pb = v3lockpb;
 using ::testing::StartsWith;
 
 class LockServiceTest : public CandidatesTest {
  protected:
-  using PendingLock = AsyncCall<pb::LockResponse>;
+  using PendingLock = AsyncCall<v3lockpb::LockResponse>;
 
   std::unique_ptr<PendingLock> Lock(int64_t lease) {
     return std::make_unique<PendingLock>([this, lease](auto* context, auto* response) {
-      pb::LockRequest request;
+      v3lockpb::LockRequest request;
       request.set_name("l");
       request.set_lease(lease);
       return lock->Lock(context, request, response);
@@ -30,13 +29,13 @@ class LockServiceTest : public CandidatesTest {
   }
   std::string Unlock(const std::string& key) {
     Context context;
-    pb::UnlockRequest request;
+    v3lockpb::UnlockRequest request;
     request.set_key(key);
-    pb::UnlockResponse response;
+    v3lockpb::UnlockResponse response;
     return Text(lock->Unlock(&context, request, &response));
   }
 
-  std::unique_ptr<pb::Lock::Stub> lock = pb::Lock::NewStub(harness.channel);
+  std::unique_ptr<v3lockpb::Lock::Stub> lock = v3lockpb::Lock::NewStub(harness.channel);
 };
 
 TEST_F(LockServiceTest, CreatesKeyAttachedToLease) {

@@ -99,7 +99,7 @@ class Simulation {
   std::priority_queue<InFlightCall> in_flight_calls_;
 };
 
-constexpr MonotonicTime kStartTime = MonotonicTime::FromOrigin(absl::Hours(1));
+constexpr MonotonicTime kLoadStart = MonotonicTime::FromOrigin(absl::Hours(1));
 
 Response HealthyServer(MonotonicTime, Random& random) {
   return {absl::Microseconds(400 + 200 * random.NextDouble())};
@@ -107,7 +107,7 @@ Response HealthyServer(MonotonicTime, Random& random) {
 
 TEST(ConvergenceTest, AvoidsSlowBackendUntilItRecovers) {
   const auto slow_for_ten_seconds = [](MonotonicTime now, Random& random) {
-    const bool slow = now >= kStartTime + absl::Seconds(5) && now < kStartTime + absl::Seconds(15);
+    const bool slow = now >= kLoadStart + absl::Seconds(5) && now < kLoadStart + absl::Seconds(15);
     return Response{HealthyServer(now, random).latency +
                     (slow ? absl::Milliseconds(20) : absl::ZeroDuration())};
   };
@@ -115,11 +115,11 @@ TEST(ConvergenceTest, AvoidsSlowBackendUntilItRecovers) {
     SCOPED_TRACE(rate);
     Simulation simulation({.servers = {HealthyServer, slow_for_ten_seconds, HealthyServer},
                            .calls_per_second = rate});
-    EXPECT_GT(simulation.RunUntil(kStartTime + absl::Seconds(5))[1], 0.2);
-    simulation.RunUntil(kStartTime + absl::Seconds(7));
-    EXPECT_LT(simulation.RunUntil(kStartTime + absl::Seconds(15))[1], 0.02);
-    simulation.RunUntil(kStartTime + absl::Seconds(20));
-    EXPECT_GT(simulation.RunUntil(kStartTime + absl::Seconds(30))[1], 0.2);
+    EXPECT_GT(simulation.RunUntil(kLoadStart + absl::Seconds(5))[1], 0.2);
+    simulation.RunUntil(kLoadStart + absl::Seconds(7));
+    EXPECT_LT(simulation.RunUntil(kLoadStart + absl::Seconds(15))[1], 0.02);
+    simulation.RunUntil(kLoadStart + absl::Seconds(20));
+    EXPECT_GT(simulation.RunUntil(kLoadStart + absl::Seconds(30))[1], 0.2);
   }
 }
 
@@ -138,7 +138,7 @@ TEST(ConvergenceTest, SpreadsLoadEvenlyOverEqualBackendsDespiteNoise) {
                    PausingServer(absl::Milliseconds(30), absl::Milliseconds(701))},
        .caller_count = 64});
   for (int second = 2; second <= 6; second += 2) {
-    for (const double share : simulation.RunUntil(kStartTime + absl::Seconds(second))) {
+    for (const double share : simulation.RunUntil(kLoadStart + absl::Seconds(second))) {
       EXPECT_NEAR(share, 1 / 3., 0.07) << "until second " << second;
     }
   }
@@ -148,8 +148,8 @@ TEST(ConvergenceTest, AvoidsBackendThatIsStoppedMostOfTheTime) {
   const Server running = PausingServer(absl::ZeroDuration(), absl::Seconds(1));
   const Server stopped = PausingServer(absl::Milliseconds(40), absl::Milliseconds(50));
   Simulation simulation({.servers = {running, running, stopped}, .caller_count = 64});
-  simulation.RunUntil(kStartTime + absl::Seconds(1));
-  const double share = simulation.RunUntil(kStartTime + absl::Seconds(3))[2];
+  simulation.RunUntil(kLoadStart + absl::Seconds(1));
+  const double share = simulation.RunUntil(kLoadStart + absl::Seconds(3))[2];
   EXPECT_LT(share, 0.03);
   EXPECT_GT(share, 0) << "the backend must receive probes";
 }
@@ -159,7 +159,7 @@ TEST(ConvergenceTest, AvoidsBackendThatFailsQuickly) {
     return Response{absl::Microseconds(50), CallResult::kFailed};
   };
   Simulation simulation({.servers = {HealthyServer, HealthyServer, fail_fast}});
-  EXPECT_LT(simulation.RunUntil(kStartTime + absl::Seconds(20))[2], 0.01);
+  EXPECT_LT(simulation.RunUntil(kLoadStart + absl::Seconds(20))[2], 0.01);
 }
 
 TEST(ConvergenceTest, AvoidsHungBackendWhoseCallsAreCanceled) {
@@ -167,7 +167,7 @@ TEST(ConvergenceTest, AvoidsHungBackendWhoseCallsAreCanceled) {
     return Response{absl::Seconds(2), CallResult::kCancelled};
   };
   Simulation simulation({.servers = {HealthyServer, HealthyServer, hang}});
-  EXPECT_LT(simulation.RunUntil(kStartTime + absl::Seconds(20))[2], 0.01);
+  EXPECT_LT(simulation.RunUntil(kLoadStart + absl::Seconds(20))[2], 0.01);
 }
 
 // Eight independent balancers send enough calls to keep three servers 70% busy. Each server
@@ -192,7 +192,7 @@ TEST(ConvergenceTest, IndependentBalancersDoNotStampedeOneBackend) {
                          .workers_per_balancer = 1,
                          .calls_per_second = 2100});
   for (int second = 1; second <= 20; ++second) {
-    for (const double share : simulation.RunUntil(kStartTime + absl::Seconds(second))) {
+    for (const double share : simulation.RunUntil(kLoadStart + absl::Seconds(second))) {
       EXPECT_NEAR(share, 1 / 3., 0.1) << "in second " << second;
     }
   }

@@ -18,7 +18,7 @@ using ::testing::DoubleNear;
 using ::testing::ElementsAre;
 using ::testing::HasSubstr;
 
-constexpr MonotonicTime kNow = MonotonicTime::FromOrigin(absl::Seconds(1000));
+constexpr MonotonicTime kPickTime = MonotonicTime::FromOrigin(absl::Seconds(1000));
 constexpr int kPickCount = 100'000;
 
 // Simulates one proxy worker with its own policy. Tests may modify the backends between picks.
@@ -32,7 +32,8 @@ class Worker {
   }
   std::string PickAmong(const std::vector<const Backend*>& candidates,
                         MethodClass method_class = MethodClass::kRead) {
-    return candidates[policy_->Pick(candidates, {method_class, kNow, &random_, hash_key})]->name;
+    return candidates[policy_->Pick(candidates, {method_class, kPickTime, &random_, hash_key})]
+        ->name;
   }
   std::string PickSequence(int count) {
     std::vector<std::string> names;
@@ -53,7 +54,7 @@ class Worker {
 
   void SetLatency(size_t backend, absl::Duration latency,
                   MethodClass method_class = MethodClass::kRead) {
-    backends[backend].stats->ForClass(method_class).latency.Observe(latency, kNow);
+    backends[backend].stats->ForClass(method_class).latency.Observe(latency, kPickTime);
   }
 
   std::vector<Backend> backends;
@@ -291,16 +292,16 @@ TEST(PerformanceTest, IncludesBackendWithoutSamplesInRotation) {
 TEST(PerformanceTest, DetectsHangBeforeAnyCallCompletes) {
   Worker worker("performance", 2);
   for (const Backend& backend : worker.backends) {
-    backend.stats->ForClass(MethodClass::kRead).latency.Observe(absl::Milliseconds(1), kNow);
+    backend.stats->ForClass(MethodClass::kRead).latency.Observe(absl::Milliseconds(1), kPickTime);
   }
   // The two calls on "a" have been waiting for 400 ms. The calls on "b" have just started.
   std::vector<ActiveCall> calls;
   for (int i = 0; i < 2; ++i) {
     calls.emplace_back(worker.backends[0].stats, MethodClass::kRead,
-                       kNow - absl::Milliseconds(400));
-    calls.emplace_back(worker.backends[1].stats, MethodClass::kRead, kNow);
+                       kPickTime - absl::Milliseconds(400));
+    calls.emplace_back(worker.backends[1].stats, MethodClass::kRead, kPickTime);
   }
-  calls.emplace_back(worker.backends[1].stats, MethodClass::kRead, kNow);
+  calls.emplace_back(worker.backends[1].stats, MethodClass::kRead, kPickTime);
   EXPECT_EQ(worker.PickSequence(4), "b b b b");
 }
 
