@@ -16,7 +16,7 @@ function(synod_example_test name page label)
   synod_command_test(example_${name}
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/run.py --programs=${CMAKE_BINARY_DIR}/bin --checkout ${ARGN}
             ${CMAKE_SOURCE_DIR}/${page}
-    BUILD programs LABELS ${label} examples TIMEOUT 900)
+    BUILD programs LABELS ${label} examples TIMEOUT 900 LOAD light)
 endfunction()
 
 synod_example_test(readme README.md e2e)

@@ -12,10 +12,10 @@ synod_test(lint_test
     wall_clock_test.cc)
 
 synod_command_test(format COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/format.sh
-  LABELS lint TIMEOUT 300 LOAD machine)
+  LABELS lint TIMEOUT 300)
 
 synod_command_test(links COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/links.py LABELS lint)
 
 synod_command_test(lock_annotations
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/lock_annotations.sh ${CMAKE_BINARY_DIR}/protos
-  BUILD synod_stubs LABELS lint TIMEOUT 600 LOAD machine)
+  BUILD synod_stubs LABELS lint TIMEOUT 600)

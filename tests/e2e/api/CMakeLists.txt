@@ -6,5 +6,5 @@ synod_test(auth_clients_test SOURCES auth_test.cc ARGS --gtest_filter=*/Newest B
   LABELS clients TIMEOUT 300 PROPERTIES FIXTURES_REQUIRED go_clients)
 synod_e2e_test(lease_test)
 synod_e2e_test(lock_test)
-synod_e2e_test(policies_test)
+synod_e2e_test(policies_test LOAD machine)
 synod_e2e_test(watch_e2e_test)

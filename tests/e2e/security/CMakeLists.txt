@@ -2,5 +2,5 @@
 synod_e2e_test(bad_input_test)
 synod_e2e_test(certificates_test)
 synod_e2e_test(exposure_test)
-synod_e2e_test(malformed_requests_test)
+synod_e2e_test(malformed_requests_test LABELS faults)
 synod_e2e_test(tls_test)

@@ -4,7 +4,7 @@ synod_test(node_test
     etcd_flag_table_test.cc etcd_flags_test.cc metrics_test.cc threads_test.cc wal_dir_test.cc
     condition_tracker_test.cc
   DEPS synod::node synod::scenarios synod::test_support
-  SLOW DataDirTest.*)
+  SLOW DataDirTest.* LOAD light)
 # This test is slow because it starts a node several hundred times, and the storage engine syncs
 # every time it is opened.
 synod_test(node_install_crash_test
@@ -13,16 +13,16 @@ synod_test(node_install_crash_test
   LABELS integration)
 synod_test(node_cluster_test SOURCES cluster_test.cc
   DEPS synod::node synod::stubs synod::test_support
-  LABELS integration)
+  LABELS integration LOAD light)
 synod_test(node_reconfiguration_test SOURCES reconfiguration_test.cc
   DEPS synod::node synod::stubs synod::test_support
-  LABELS integration)
+  LABELS integration LOAD light)
 synod_test(node_corruption_test SOURCES corruption_test.cc
   DEPS synod::node synod::rocksdb_engine synod::stubs synod::test_support
   LABELS integration)
 synod_test(node_leases_test SOURCES leases_test.cc
   DEPS synod::node synod::stubs synod::test_support
-  LABELS integration)
+  LABELS integration LOAD light)
 synod_test(node_restore_test SOURCES restore_test.cc
   DEPS synod::backup synod::recovery synod::memory_engine synod::node synod::stubs synod::test_support
-  LABELS integration)
+  LABELS integration LOAD light)
