@@ -285,7 +285,8 @@ TEST_F(AcceptorLogLossTest, RepairIsDurableOnlyAfterPrecedingRecords) {
     was_repaired = true;
     const auto values = (*reopened)->ReadAbove(Slot(16));
     ASSERT_TRUE(values.ok());
-    EXPECT_THAT(*values, ::testing::Contains(testing::Field(&paxos::AcceptedValue::slot, Slot(17))))
+    EXPECT_THAT(*values,
+                ::testing::Contains(::testing::Field(&paxos::AcceptedValue::slot, Slot(17))))
         << "crash at operation " << operation;
   }
   EXPECT_TRUE(was_repaired);

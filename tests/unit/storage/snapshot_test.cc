@@ -349,7 +349,7 @@ TEST_F(SnapshotTest, InstallationIsAtomicAcrossCrashes) {
   bool finished = false;
   for (uint64_t crash_point = 1; !finished; ++crash_point) {
     for (uint64_t seed = 0; seed < 6; ++seed) {
-      SCOPED_TRACE(testing::Message() << "operation " << crash_point << ", seed " << seed);
+      SCOPED_TRACE(::testing::Message() << "operation " << crash_point << ", seed " << seed);
       const auto env = env_.Clone();
       Random random(seed);
       for (const uint64_t failing_operation :

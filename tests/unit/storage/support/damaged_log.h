@@ -45,7 +45,7 @@ struct RecoveryOutcome {
   size_t num_unknown_votes = 0;  // Number of slots that are reported to have lost a record.
 };
 
-class DamagedLogTest : public testing::Test {
+class DamagedLogTest : public ::testing::Test {
  protected:
   // Writes three segments. They contain votes and learned values. Some slots have a second vote
   // with a higher ballot. Some batches have one record and others have several. The last batch is
@@ -165,7 +165,7 @@ class DamagedLogTest : public testing::Test {
     ASSERT_TRUE(log->Append(repairs).ok());
     ASSERT_TRUE(log->Sync().ok());
     for (int restart = 0; restart < 2; ++restart) {
-      EXPECT_THAT(log->State().unknown_votes, testing::IsEmpty());
+      EXPECT_THAT(log->State().unknown_votes, ::testing::IsEmpty());
       EXPECT_EQ(log->State().lost_through, paxos::Ballot());
       EXPECT_EQ(log->State().promised, (paxos::Ballot{9, NodeId(1)}));
       for (uint64_t slot = 50; slot < 70; ++slot) {
@@ -181,7 +181,7 @@ class DamagedLogTest : public testing::Test {
     ASSERT_TRUE(log->TruncateThrough(Slot(69)).ok());
     log.reset();
     log = AcceptorLog::Open(&env, DamagedLogOptions()).value();
-    EXPECT_THAT(log->damage(), testing::IsEmpty());
+    EXPECT_THAT(log->damage(), ::testing::IsEmpty());
     EXPECT_EQ(log->State().lost_through, paxos::Ballot());
   }
 
