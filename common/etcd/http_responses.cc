@@ -9,11 +9,6 @@
 namespace synod {
 namespace {
 
-bool HasParameter(const HttpQuery& query, const std::string& name, absl::string_view value) {
-  const auto [begin, end] = query.equal_range(name);
-  return std::any_of(begin, end, [&](const auto& parameter) { return parameter.second == value; });
-}
-
 HttpResponse MakeResponse(absl::string_view reason) {
   return {.status = reason.empty() ? 200 : 503,
           .content_type = "application/json",
@@ -22,6 +17,11 @@ HttpResponse MakeResponse(absl::string_view reason) {
 }
 
 }  // namespace
+
+bool HasParameter(const HttpQuery& query, const std::string& name, absl::string_view value) {
+  const auto [begin, end] = query.equal_range(name);
+  return std::any_of(begin, end, [&](const auto& parameter) { return parameter.second == value; });
+}
 
 HttpResponse MakeHealthResponse(
     const HttpQuery& query, absl::Span<const std::string> alarms,

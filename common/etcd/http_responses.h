@@ -5,10 +5,14 @@
 #include <string>
 
 #include "absl/functional/function_ref.h"
+#include "absl/strings/string_view.h"
 #include "absl/types/span.h"
 #include "common/http/server/endpoints.h"
 
 namespace synod {
+
+// Returns whether `query` contains name=value.
+bool HasParameter(const HttpQuery& query, const std::string& name, absl::string_view value);
 
 // Returns status 503 if `alarms` contains an alarm. A query such as ?exclude=NOSPACE makes the
 // check ignore the named alarm. If no alarm remains, calls `unhealthy_reason` to check whether

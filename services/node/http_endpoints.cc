@@ -54,23 +54,24 @@ HttpResponse HandleLivez(cluster::Backend& backend) {
   return {.body = "ok\n"};
 }
 
-HttpResponse CheckMembership(const Node& node) {
-  if (const std::string reason = CheckLinearizableRead(node.backend()); !reason.empty()) {
-    return {.status = 503, .body = absl::StrCat("[-]linearizable_read: ", reason, "\n")};
-  }
+HttpResponse HandleReadyz(const Node& node, const HttpQuery& query) {
+  std::string failures;
+  const auto check = [&](absl::string_view name, const auto& failure_reason) {
+    if (HasParameter(query, "exclude", name)) return;
+    const std::string reason = failure_reason();
+    if (!reason.empty()) absl::StrAppend(&failures, "[-]", name, ": ", reason, "\n");
+  };
+  // The read comes first, so that the other checks see the current state.
+  check("linearizable_read", [&] { return CheckLinearizableRead(node.backend()); });
   // A rolling restart must not move on to the next voter while this one is still missing.
-  if (node.membership().AwaitsPromotion()) {
-    return {.status = 503, .body = "[-]non_learner: AWAITING PROMOTION\n"};
-  }
-  return {.body = "ok\n"};
-}
-
-HttpResponse HandleReadyz(const Node& node) {
-  // The linearizable read comes first, so that the alarms are current.
-  HttpResponse response = CheckMembership(node);
-  if (node.backend().View()->Alarms(kv::AlarmType::kCorrupt).response.alarms.empty())
-    return response;
-  return {.status = 503, .body = "[-]data_corruption: ALARM CORRUPT\n"};
+  check("non_learner",
+        [&] { return node.membership().AwaitsPromotion() ? "AWAITING PROMOTION" : ""; });
+  check("data_corruption", [&] {
+    const auto result = node.backend().View()->Alarms(kv::AlarmType::kCorrupt);
+    return result.response.alarms.empty() ? "" : "ALARM CORRUPT";
+  });
+  if (failures.empty()) return {.body = "ok\n"};
+  return {.status = 503, .body = failures};
 }
 
 }  // namespace
@@ -80,13 +81,13 @@ std::map<std::string, HttpHandler> NodeEndpoints(Node* node) {
       {"/metrics", [node](const HttpQuery&) { return HandleMetrics(*node); }},
       {"/health", [node](const HttpQuery& query) { return HandleHealth(node->backend(), query); }},
       {"/livez", [node](const HttpQuery&) { return HandleLivez(node->backend()); }},
-      {"/readyz", [node](const HttpQuery&) { return HandleReadyz(*node); }},
+      {"/readyz", [node](const HttpQuery& query) { return HandleReadyz(*node, query); }},
       {"/version", [](const HttpQuery&) { return MakeVersionResponse(); }},
   };
 }
 
 bool IsActiveMember(const Node& node) {
-  return CheckMembership(node).status == 200;
+  return HandleReadyz(node, {{"exclude", "data_corruption"}}).status == 200;
 }
 
 std::map<std::string, HttpHandler> StartupEndpoints() {

@@ -123,6 +123,10 @@ TEST_F(CorruptionTest, HealthChecksFailWhileAlarmIsActive) {
       ASSERT_TRUE(reflects_alarm(cluster.metrics_address(node), "/readyz"));
       EXPECT_TRUE(reflects_alarm(cluster.metrics_address(node), "/health"));
       EXPECT_EQ(testing::HttpGet(cluster.metrics_address(node), "/livez").status, 200);
+      EXPECT_TRUE(testing::Await(kTimeout, [&] {
+        return testing::HttpGet(cluster.metrics_address(node), "/readyz?exclude=data_corruption")
+                   .status == 200;
+      }));
     }
     EXPECT_TRUE(reflects_alarm(cluster.admin_address(), "/health"));
     EXPECT_EQ(testing::HttpGet(cluster.admin_address(), "/readyz").status, 200);

@@ -156,7 +156,8 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: { path: /readyz, port: http-metrics }
+            # A CORRUPT alarm would make all pods unready, which voids the disruption budget.
+            httpGet: { path: "/readyz?exclude=data_corruption", port: http-metrics }
             periodSeconds: 1
             timeoutSeconds: 3
             failureThreshold: 5
