@@ -42,8 +42,7 @@ HttpResponse HandleHealth(cluster::Backend& backend, const HttpQuery& query) {
   });
 }
 
-HttpResponse HandleMetrics(Node& node) {
-  std::vector<prometheus::MetricFamily> metrics = node.metrics();
+HttpResponse HandleMetrics(std::vector<prometheus::MetricFamily> metrics) {
   metrics.push_back(BuildInfoMetric("synod_build_info"));
   AppendProcessMetrics(metrics);
   return MakeMetricsResponse(metrics);
@@ -78,7 +77,7 @@ HttpResponse HandleReadyz(const Node& node, const HttpQuery& query) {
 
 std::map<std::string, HttpHandler> NodeEndpoints(Node* node) {
   return {
-      {"/metrics", [node](const HttpQuery&) { return HandleMetrics(*node); }},
+      {"/metrics", [node](const HttpQuery&) { return HandleMetrics(node->metrics()); }},
       {"/health", [node](const HttpQuery& query) { return HandleHealth(node->backend(), query); }},
       {"/livez", [node](const HttpQuery&) { return HandleLivez(node->backend()); }},
       {"/readyz", [node](const HttpQuery& query) { return HandleReadyz(*node, query); }},
@@ -97,7 +96,8 @@ std::map<std::string, HttpHandler> StartupEndpoints() {
   const auto ready = [](const HttpQuery&) {
     return HttpResponse{.status = 503, .body = "[-]member: NOT STARTED\n"};
   };
-  return {{"/health", health},
+  return {{"/metrics", [](const HttpQuery&) { return HandleMetrics({}); }},
+          {"/health", health},
           {"/livez", [](const HttpQuery&) { return HttpResponse{.body = "ok\n"}; }},
           {"/readyz", ready}};
 }

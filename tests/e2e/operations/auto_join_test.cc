@@ -161,6 +161,7 @@ TEST_F(AutoJoinTest, BootstrapsOnlyWhenAllInitialMembersArePresentAndEmpty) {
   Start(1);
   Start(2);
   ASSERT_TRUE(AwaitLog(1, "n3 at " + peer_url(3)));
+  EXPECT_EQ(Probe(1, "/metrics"), 200);
   EXPECT_EQ(Probe(1, "/livez"), 200);
   EXPECT_EQ(Probe(1, "/readyz"), 503);
   Start(3, {{"--initial-cluster-token", "other"}});
