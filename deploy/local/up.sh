@@ -116,18 +116,18 @@ client() {
 }
 
 # await NAME ADDRESS
-# Waits up to one minute for ADDRESS to be healthy. Fails as soon as any process exits, because a new
-# cluster does not become ready until all of its nodes are running.
+# Waits up to one minute for ADDRESS to serve a read. Fails as soon as any process exits, because a
+# new cluster does not become ready until all of its nodes are running.
 await() {
-  local name=$1 address=$2 each deadline=$((SECONDS + 60))
-  until is_port_open "$address" && client "$address" endpoint health &> /dev/null; do
+  local name=$1 address=$2 each error="its port is closed" deadline=$((SECONDS + 60))
+  until is_port_open "$address" && error=$(client "$address" get synod/hello 2>&1 > /dev/null); do
     sleep 0.1
     for each in "${names[@]}" balancer; do
       kill -0 "$(cat "$state/$each.pid")" 2> /dev/null ||
         fail "$each has stopped: $(tail -n 1 "$state/$each.log") (full log: $state/$each.log)"
     done
     [ $SECONDS -lt $deadline ] ||
-      fail "$name did not become ready; see $state/$name.log, or start over with down.sh --wipe and up.sh"
+      fail "$name did not become ready: $error (full log: $state/$name.log)"
   done
 }
 
