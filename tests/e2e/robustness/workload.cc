@@ -23,7 +23,7 @@ constexpr int kLeaseHolderCount = 3;
 // per key.
 constexpr int64_t kOperationsPerKeyPair = 200;
 constexpr int kMaxAttempts = 8;
-constexpr int64_t kLeaseTtlSeconds = 2;
+constexpr int64_t kShortLeaseTtlSeconds = 2;
 constexpr absl::Duration kCallTimeout = absl::Milliseconds(800);
 constexpr absl::Duration kFinishTimeout = absl::Seconds(60);
 
@@ -255,8 +255,10 @@ void Workload::HoldLeases(Random random) {
   for (; !is_stopping_; SleepUpTo(50, random)) {
     const auto id = static_cast<int64_t>(random.Between(1, INT64_MAX));
     LeaseRecord lease = {.key = absl::StrCat(lease_key_prefix_, id),
-                         .valid_until = Now() + absl::Seconds(kLeaseTtlSeconds)};
-    if (!PickConnection(random)->root_client->LeaseGrant(id, kLeaseTtlSeconds, kCallTimeout).ok())
+                         .valid_until = Now() + absl::Seconds(kShortLeaseTtlSeconds)};
+    if (!PickConnection(random)
+             ->root_client->LeaseGrant(id, kShortLeaseTtlSeconds, kCallTimeout)
+             .ok())
       continue;
     etcdserverpb::PutRequest put;
     put.set_key(lease.key);

@@ -17,7 +17,7 @@ namespace {
 namespace pb = etcdserverpb;
 
 // Formats an event as "PUT a=1" or "DELETE a", followed by " (was ...)" if prev_kv is set.
-std::string Text(const mvccpb::Event& event) {
+std::string FormatWatched(const mvccpb::Event& event) {
   const bool is_put = event.type() == mvccpb::Event::PUT;
   std::string text = is_put ? absl::StrCat("PUT ", event.kv().key(), "=", event.kv().value())
                             : absl::StrCat("DELETE ", event.kv().key());
@@ -26,7 +26,7 @@ std::string Text(const mvccpb::Event& event) {
 }
 
 // Formats a response as "ID@REVISION", followed by its flags and events.
-std::string Text(const pb::WatchResponse& response) {
+std::string FormatWatched(const pb::WatchResponse& response) {
   std::string text = absl::StrCat(response.watch_id(), "@", response.header().revision());
   if (response.created()) absl::StrAppend(&text, " created");
   if (response.canceled()) absl::StrAppend(&text, " canceled");
@@ -35,7 +35,8 @@ std::string Text(const pb::WatchResponse& response) {
   }
   if (!response.cancel_reason().empty()) absl::StrAppend(&text, ": ", response.cancel_reason());
   if (response.fragment()) absl::StrAppend(&text, " fragment");
-  for (const mvccpb::Event& event : response.events()) absl::StrAppend(&text, " ", Text(event));
+  for (const mvccpb::Event& event : response.events())
+    absl::StrAppend(&text, " ", FormatWatched(event));
   return text;
 }
 
@@ -69,7 +70,7 @@ class WatchClient {
   // Returns the next response, or "end" if the stream has ended.
   std::string Read() {
     pb::WatchResponse response;
-    return stream_->Read(&response) ? Text(response) : "end";
+    return stream_->Read(&response) ? FormatWatched(response) : "end";
   }
   bool Read(pb::WatchResponse* response) { return stream_->Read(response); }
   // Returns the final status of the stream, or "still open: ..." if another response arrives.
@@ -77,7 +78,7 @@ class WatchClient {
     if (const std::string next_response = Read(); next_response != "end")
       return "still open: " + next_response;
     finished_ = true;
-    return api::Text(stream_->Finish());
+    return Text(stream_->Finish());
   }
   void CloseSend() { stream_->WritesDone(); }
 

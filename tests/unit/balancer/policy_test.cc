@@ -22,9 +22,9 @@ constexpr MonotonicTime kPickTime = MonotonicTime::FromOrigin(absl::Seconds(1000
 constexpr int kPickCount = 100'000;
 
 // Simulates one proxy worker with its own policy. Tests may modify the backends between picks.
-class Worker {
+class PolicyWorker {
  public:
-  Worker(absl::string_view policy, size_t backend_count, uint64_t seed = 1)
+  PolicyWorker(absl::string_view policy, size_t backend_count, uint64_t seed = 1)
       : backends(ReadyBackends(backend_count)), random_(seed), policy_(*MakePolicy(policy)) {}
 
   std::string Pick(MethodClass method_class = MethodClass::kRead) {
@@ -83,7 +83,7 @@ TEST(PolicyTest, UnknownPolicyErrorIncludesValidNames) {
 }
 
 TEST(RoundRobinTest, CyclesEvenly) {
-  Worker worker("round_robin", 3);
+  PolicyWorker worker("round_robin", 3);
   const std::string first_cycle = worker.PickSequence(3);
   EXPECT_EQ(worker.PickSequence(3), first_cycle);
   EXPECT_THAT(
@@ -93,13 +93,14 @@ TEST(RoundRobinTest, CyclesEvenly) {
 
 TEST(RoundRobinTest, WorkersStartAtDifferentBackends) {
   std::map<std::string, int> first_picks;
-  for (uint64_t seed = 0; seed < 300; ++seed) ++first_picks[Worker("round_robin", 3, seed).Pick()];
+  for (uint64_t seed = 0; seed < 300; ++seed)
+    ++first_picks[PolicyWorker("round_robin", 3, seed).Pick()];
   for (const auto& [name, count] : first_picks) EXPECT_NEAR(count, 100, 30) << name;
   EXPECT_EQ(first_picks.size(), 3);
 }
 
 TEST(RoundRobinTest, RotationContinuesWhenBackendIsRemoved) {
-  Worker worker("round_robin", 4);
+  PolicyWorker worker("round_robin", 4);
   const std::string first = worker.Pick();
   const std::string second = worker.Pick();
   auto candidates = Pointers(worker.backends);
@@ -111,7 +112,7 @@ TEST(RoundRobinTest, RotationContinuesWhenBackendIsRemoved) {
 }
 
 TEST(RoundRobinTest, RetriesDoNotSkewDistribution) {
-  Worker worker("round_robin", 3);
+  PolicyWorker worker("round_robin", 3);
   std::map<std::string, int> counts;
   for (int i = 0; i < 3000; ++i) {
     const std::string name = worker.Pick();
@@ -125,7 +126,7 @@ TEST(RoundRobinTest, RetriesDoNotSkewDistribution) {
 }
 
 TEST(RoundRobinTest, EachMethodClassHasItsOwnRotation) {
-  Worker worker("round_robin", 2);
+  PolicyWorker worker("round_robin", 2);
   std::map<std::string, int> read_counts;
   for (int i = 0; i < 100; ++i) {
     ++read_counts[worker.Pick(MethodClass::kRead)];
@@ -135,7 +136,7 @@ TEST(RoundRobinTest, EachMethodClassHasItsOwnRotation) {
 }
 
 TEST(RandomPolicyTest, IsUniformAndMemoryless) {
-  Worker worker("random", 3);
+  PolicyWorker worker("random", 3);
   EXPECT_THAT(worker.MeasureShares(),
               ElementsAre(IsShareNear(1 / 3.), IsShareNear(1 / 3.), IsShareNear(1 / 3.)));
   int repeat_count = 0;
@@ -150,7 +151,7 @@ TEST(RandomPolicyTest, IsUniformAndMemoryless) {
 
 // nginx produces exactly this order for weights 5, 1, 1.
 TEST(WeightedTest, MatchesNginxSmoothWeightedRoundRobin) {
-  Worker worker("weighted", 3);
+  PolicyWorker worker("weighted", 3);
   worker.backends[0].weight = 5;
   worker.backends[1].weight = 1;
   worker.backends[2].weight = 1;
@@ -159,7 +160,7 @@ TEST(WeightedTest, MatchesNginxSmoothWeightedRoundRobin) {
 }
 
 TEST(WeightedTest, EveryFullCycleOfPicksMatchesWeights) {
-  Worker worker("weighted", 3);
+  PolicyWorker worker("weighted", 3);
   worker.backends[0].weight = 5;
   worker.backends[1].weight = 3;
   worker.backends[2].weight = 1;
@@ -186,7 +187,7 @@ TEST(WeightedTest, SharesMatchWeights) {
       {{0, 0, 0}, {.3333, .3333, .3333}},
   };
   for (const Case& c : cases) {
-    Worker worker("weighted", 3);
+    PolicyWorker worker("weighted", 3);
     for (size_t i = 0; i < 3; ++i) worker.backends[i].weight = c.weights[i];
     const auto shares = worker.MeasureShares();
     for (size_t i = 0; i < 3; ++i) EXPECT_NEAR(shares[i], c.shares[i], 1e-3) << i;
@@ -194,7 +195,7 @@ TEST(WeightedTest, SharesMatchWeights) {
 }
 
 TEST(WeightedTest, AdaptsQuicklyAfterLargeWeightChange) {
-  Worker worker("weighted", 2);
+  PolicyWorker worker("weighted", 2);
   worker.backends[0].weight = 100'000;
   worker.backends[1].weight = 1;
   worker.PickSequence(50'000);
@@ -205,7 +206,7 @@ TEST(WeightedTest, AdaptsQuicklyAfterLargeWeightChange) {
 // Load-based weights change constantly, so a lightly loaded worker may see new weights on every
 // pick.
 TEST(WeightedTest, FrequentWeightChangesDoNotStarveBackends) {
-  Worker worker("weighted", 3);
+  PolicyWorker worker("weighted", 3);
   std::map<std::string, int> counts;
   for (uint32_t i = 0; i < 3000; ++i) {
     worker.backends[0].weight = 1001 + i % 2;
@@ -217,7 +218,7 @@ TEST(WeightedTest, FrequentWeightChangesDoNotStarveBackends) {
 }
 
 TEST(LeastRequestTest, PicksLeastLoadedBackendAndBreaksTiesRandomly) {
-  Worker worker("least_request", 3);
+  PolicyWorker worker("least_request", 3);
   EXPECT_THAT(worker.MeasureShares(),
               ElementsAre(IsShareNear(1 / 3.), IsShareNear(1 / 3.), IsShareNear(1 / 3.)));
   worker.SetInFlight(2, 1);
@@ -227,7 +228,7 @@ TEST(LeastRequestTest, PicksLeastLoadedBackendAndBreaksTiesRandomly) {
 // As in Envoy's weighted least request policy, a backend's effective weight is weight / (calls in
 // flight + 1).
 TEST(LeastRequestTest, PicksInProportionToEffectiveWeightWhenWeightsDiffer) {
-  Worker worker("least_request", 2);
+  PolicyWorker worker("least_request", 2);
   worker.backends[0].weight = 2;
   worker.backends[1].weight = 1;
   EXPECT_THAT(worker.MeasureShares(), ElementsAre(IsShareNear(2 / 3.), IsShareNear(1 / 3.)));
@@ -238,7 +239,7 @@ TEST(LeastRequestTest, PicksInProportionToEffectiveWeightWhenWeightsDiffer) {
 // The policy draws two backends at random and picks the less loaded one. If it could draw the same
 // backend twice, the busiest of six backends would still receive 1/36 of the calls.
 TEST(LeastRequestTest, NeverPicksBusiestBackend) {
-  Worker worker("least_request", 6);
+  PolicyWorker worker("least_request", 6);
   worker.SetInFlight(3, 100);
   const auto shares = worker.MeasureShares();
   EXPECT_EQ(shares[3], 0);
@@ -246,7 +247,7 @@ TEST(LeastRequestTest, NeverPicksBusiestBackend) {
 }
 
 TEST(PerformanceTest, RotatesOverBackendsWithSimilarLatency) {
-  Worker worker("performance", 3);
+  PolicyWorker worker("performance", 3);
   worker.SetLatency(0, absl::Microseconds(300));  // Such as the leader.
   worker.SetLatency(1, absl::Milliseconds(4));
   worker.SetLatency(2, absl::Milliseconds(10));
@@ -255,7 +256,7 @@ TEST(PerformanceTest, RotatesOverBackendsWithSimilarLatency) {
 }
 
 TEST(PerformanceTest, SendsOnlyProbesToSlowBackend) {
-  Worker worker("performance", 3);
+  PolicyWorker worker("performance", 3);
   for (const size_t i : {0, 1}) worker.SetLatency(i, absl::Milliseconds(1));
   worker.SetLatency(2, absl::Milliseconds(20));
   EXPECT_THAT(worker.MeasureShares(),
@@ -263,7 +264,7 @@ TEST(PerformanceTest, SendsOnlyProbesToSlowBackend) {
 }
 
 TEST(PerformanceTest, TracksLatencyPerMethodClass) {
-  Worker worker("performance", 2);
+  PolicyWorker worker("performance", 2);
   worker.SetLatency(0, absl::Milliseconds(9), MethodClass::kRead);
   worker.SetLatency(1, absl::Milliseconds(1), MethodClass::kRead);
   worker.SetLatency(0, absl::Milliseconds(1), MethodClass::kWrite);
@@ -275,7 +276,7 @@ TEST(PerformanceTest, TracksLatencyPerMethodClass) {
 }
 
 TEST(PerformanceTest, SendsStreamToBackendWithFewestStreamsUnlessItIsSlow) {
-  Worker worker("performance", 3);
+  PolicyWorker worker("performance", 3);
   worker.backends[0].stats->ForClass(MethodClass::kStream).in_flight.Add(1000);
   worker.backends[1].stats->ForClass(MethodClass::kStream).in_flight.Add(10);
   EXPECT_EQ(worker.Pick(MethodClass::kStream), "c");
@@ -284,13 +285,13 @@ TEST(PerformanceTest, SendsStreamToBackendWithFewestStreamsUnlessItIsSlow) {
 }
 
 TEST(PerformanceTest, IncludesBackendWithoutSamplesInRotation) {
-  Worker worker("performance", 3);
+  PolicyWorker worker("performance", 3);
   for (const size_t i : {0, 1}) worker.SetLatency(i, absl::Milliseconds(5));
   EXPECT_EQ((std::set<std::string>{worker.Pick(), worker.Pick(), worker.Pick()}).size(), 3);
 }
 
 TEST(PerformanceTest, DetectsHangBeforeAnyCallCompletes) {
-  Worker worker("performance", 2);
+  PolicyWorker worker("performance", 2);
   for (const Backend& backend : worker.backends) {
     backend.stats->ForClass(MethodClass::kRead).latency.Observe(absl::Milliseconds(1), kPickTime);
   }
@@ -306,8 +307,8 @@ TEST(PerformanceTest, DetectsHangBeforeAnyCallCompletes) {
 }
 
 TEST(RingHashTest, SpreadsKeysEvenlyAndMovesOnlyKeysOfRemovedBackend) {
-  Worker worker("ring_hash", 4, /*seed=*/1);
-  Worker other_worker("ring_hash", 3, /*seed=*/2);  // Does not have backend "d".
+  PolicyWorker worker("ring_hash", 4, /*seed=*/1);
+  PolicyWorker other_worker("ring_hash", 3, /*seed=*/2);  // Does not have backend "d".
   std::map<std::string, int> counts;
   for (int i = 0; i < 4000; ++i) {
     worker.hash_key = other_worker.hash_key = absl::StrCat("tenant-", i);
@@ -320,7 +321,7 @@ TEST(RingHashTest, SpreadsKeysEvenlyAndMovesOnlyKeysOfRemovedBackend) {
 }
 
 TEST(RingHashTest, RotatesCallsWithoutKey) {
-  Worker worker("ring_hash", 3);
+  PolicyWorker worker("ring_hash", 3);
   EXPECT_EQ((std::set<std::string>{worker.Pick(), worker.Pick(), worker.Pick()}).size(), 3);
 }
 
