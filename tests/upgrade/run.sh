@@ -47,5 +47,6 @@ done
 preset=${SYNOD_PRESET:-release}
 "$root/deploy/packages.sh" test
 "$root/deploy/build.sh" "$preset" upgrade_test
+# The tests of the finalization are skipped (77) if both releases have the same cluster version.
 SYNOD_OLD_BIN_DIR=$old_bin_dir \
-  exec "$root/build/$preset/tests/upgrade_tests" --gtest_filter='RollingUpgradeTest.*' "$@"
+  "$root/build/$preset/tests/upgrade_tests" rolling_upgrade_test.cc "$@" || [ $? = 77 ]

@@ -3,12 +3,12 @@ synod_e2e_test(cluster_identity_test)
 synod_e2e_test(corruption_test
   DEPS synod::kv synod::rocksdb_engine LABELS faults)
 synod_e2e_test(failover_test LOAD core LABELS faults)
-synod_e2e_test(full_disk_test LOAD core)
+synod_e2e_test(full_disk_test LOAD core LABELS faults)
 synod_e2e_test(hidden_failures_test
   SOURCES balancer_endpoint_test.cc bare_connection.cc checked_load.cc LOAD core LABELS faults)
-synod_e2e_test(leader_failover_test LOAD core)
-synod_e2e_test(log_bound_test LOAD core)
-synod_e2e_test(peer_links_test)
+synod_e2e_test(leader_failover_test LOAD core LABELS faults)
+synod_e2e_test(log_bound_test LOAD core LABELS faults)
+synod_e2e_test(peer_links_test LABELS faults)
 synod_e2e_test(reconfiguration_test
   DEPS synod::test_stubs LABELS faults)
 synod_e2e_test(restore_test LABELS faults)
