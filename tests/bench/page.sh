@@ -389,6 +389,32 @@ limits: with no replicas, with four, and with one of the four paused.
 `build/release/bin/log-sync-bench DIRECTORY` compares durable 4 KiB writes to the acceptor log with
 appends to a growing file. `build/release/bin/kv-apply-bench DIRECTORY` measures puts and reads on a
 standalone state machine. Both print a table of results.
+
+### gRPC servers
+
+`grpc-server-bench` serves a `Range` method that returns a constant value of 128 B. It uses either
+Synod's gRPC server or one of the two asynchronous APIs of the gRPC C++ library, version 1.51.1. All
+three use the same handler and jemalloc, without TLS. The library runs with its minimal filter stack
+and without channelz or Abseil's deadlock detection. Synod's server and the completion queue use one
+thread each, and the callback API manages its own threads.
+
+The table shows the server's CPU time per call in microseconds, as the median, minimum and maximum
+of 15 alternating rounds. The 256 calls share 8 connections.
+
+| calls in flight | Synod | library, completion queue | library, callbacks |
+|---|---|---|---|
+| 256 | 4.76 (2.66–8.46) | 23.9 (10.2–55.2) | 16.2 (5.99–38.2) |
+| 1 | 25.4 (19.2–40.8) | 53.4 (30.7–107) | 78.4 (30.4–183) |
+
+The library's faster API needs 3.4 times as much CPU time as Synod's server under load, and 2.1
+times as much for sequential calls. Other processes kept both cores busy, and the ranges are wide.
+Between the best rounds, the factors are 2.3 and 1.6. Newer releases of the library were not
+measured.
+
+```sh
+deploy/build.sh release grpc-server-bench synod-bench
+tests/bench/micro/grpc_server.sh 15
+```
 END
 }
 
