@@ -246,8 +246,12 @@ uint64_t HashOfEvictionWorkload(int slots_per_restart) {
   return hash;
 }
 
-TEST(EvictionOrderTest, DoesNotDependOnRestarts) {
-  EXPECT_EQ(HashOfEvictionWorkload(1), HashOfEvictionWorkload(2000));
+// Members that run different releases must evict the same entries.
+TEST(EvictionOrderTest, MatchesFirstReleaseRegardlessOfRestarts) {
+  constexpr uint64_t kHashInFirstRelease = 14761552139091260208u;  // Computed by 1.0.0.
+  for (const int slots_per_restart : {1, 37, 2000}) {
+    EXPECT_EQ(HashOfEvictionWorkload(slots_per_restart), kHashInFirstRelease) << slots_per_restart;
+  }
 }
 
 }  // namespace
