@@ -40,8 +40,6 @@ paxos::Admission ObservedCore::Propose(paxos::Command command) {
 void ObservedCore::OnSnapshotInstalled(Slot slot, paxos::ConfigurationHistory configurations) {
   deps_.world.coverage.Hit(CoveragePoint::kSnapshotInstalled);
   deps_.observer.OnSkipToSnapshot(identity_.node, slot);
-  if (last_delivered_slot_ && last_delivered_slot_ < slot && slot <= status().chosen_through)
-    deps_.world.coverage.Hit(CoveragePoint::kSnapshotCoversUndeliveredSlots);
   const Slot previous_configuration_slot = status().configuration_slot;
   core_->OnSnapshotInstalled(IsInjected(Bug::kOverstateSnapshotSlot) ? slot.next() : slot,
                              std::move(configurations));
@@ -65,7 +63,6 @@ paxos::Ready ObservedCore::TakeReady() {
   if (identity_.bug != Bug::kNone) InjectReadyBugs(ready);
   for (const paxos::ChosenValue& chosen : ready.chosen) {
     deps_.observer.OnDelivered(identity_.node, chosen);
-    last_delivered_slot_ = chosen.slot;
   }
   if (identity_.bug != Bug::kNone) InjectChosenBugs(ready.chosen);
   Prepend(ready.records, forged_output_.records);

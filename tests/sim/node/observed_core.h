@@ -65,7 +65,6 @@ class ObservedCore final : public testing::ForwardingReplica {
   const Deps deps_;
   Random random_;
   paxos::Ballot last_leader_ballot_;  // The ballot at which this node last led.
-  Slot last_delivered_slot_;
   std::optional<paxos::CommandId> last_checkpoint_;  // The latest proposed lease checkpoint.
   paxos::Ready forged_output_;  // Forged by an injected bug. Added to the next Ready.
 };

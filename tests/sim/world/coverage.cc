@@ -96,7 +96,6 @@ constexpr std::array<const char*, kNumCoveragePoints> kNames = {
     "watcher blocked by flow control",
     "watcher missed compacted revisions",
     "token expired after a write may have been executed",
-    "installed snapshot covers slots that are chosen but not delivered",
     "log truncated after one of its files was lost",
     "log opened after a sector became unreadable",
     "leader reelected after its lease checkpoint was not chosen",

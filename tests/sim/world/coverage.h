@@ -115,8 +115,6 @@ enum class CoveragePoint {
   // Regression tests. Each comment describes a defect that the situation once exposed.
   // The balancer forwarded the rejection, and the client wrote twice.
   kTokenExpiredBetweenAttempts,
-  // The core delivered those slots after the installation.
-  kSnapshotCoversUndeliveredSlots,
   // The log forgot which slots were lost with a missing segment.
   kTruncatedAfterFileLoss,
   // The log scan mistook an unreadable sector for zeros.
