@@ -77,7 +77,8 @@ void WriteSubmitter::HandleRetryDuringNoSpaceAlarm(kv::Request request) {
   header_.principal = *std::move(principal);
   auto [error, result] = view->FindRetryResult({std::move(request), header_});
   if (error == kv::Error::kNone) error = result ? result->error : kv::Error::kNoSpace;
-  if (error != kv::Error::kNone) return owner_.Fail(ToStatus(error));
+  if (error != kv::Error::kNone)
+    return owner_.Fail(result && header_.session ? SessionWriteError(error) : ToStatus(error));
   has_written_ = true;
   owner_.OnApplied(*std::move(result));
 }

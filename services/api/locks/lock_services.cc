@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "absl/status/status.h"
+#include "absl/strings/cord.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/numbers.h"
 #include "common/base/check.h"
@@ -95,9 +96,9 @@ void WaitingCall::Fail(const absl::Status& status) {  // Like etcd, maps most er
     default:
       break;
   }
-  const rpc::Outcome outcome = rpc::OutcomeOf(status);
-  Call::Fail(
-      rpc::WithOutcome(absl::UnknownError(status.message()), outcome.reason, outcome.execution));
+  absl::Status unknown = absl::UnknownError(status.message());
+  unknown.SetPayload(rpc::kOutcomePayload, absl::Cord(rpc::FormatOutcome(rpc::OutcomeOf(status))));
+  Call::Fail(unknown);
 }
 
 void WaitingCall::OnAbandon() {
