@@ -59,7 +59,7 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
     // this lease from a later one with the same lease ID. The follow-up write is therefore
     // idempotent and needs no request ID. If the client retries the revocation, the stored result
     // of its first attempt contains the same grant ID.
-    is_partly_revoked_ = true;
+    if (revoke_response->keys > 0) is_partly_revoked_ = true;
     writer().SubmitFollowUp(kv::LeaseRevokeRequest{
         .id = revoke_response->id, .grant_id = revoke_response->grant_id, .allow_large = true});
   }

@@ -158,10 +158,14 @@ TEST_F(LeaseServiceTest, RetriedRevokeOfLargeLeaseDoesNotAffectNewLeaseWithSameI
 
 TEST_F(LeaseServiceTest, PartlyAppliedRevokeIsNotReportedAsRejected) {
   Grant(7, 60);
-  for (int i = 0; i <= kv::kNewestRules.max_small_lease_keys; ++i) {
-    harness.node.Apply(kv::PutRequest{.key = absl::StrCat(i), .lease = 7});
+  const std::string padding(1 << 20, 'k');
+  for (size_t i = 0; i <= kv::kNewestRules.max_revoked_key_bytes / padding.size(); ++i) {
+    harness.node.Apply(kv::PutRequest{.key = absl::StrCat(i, padding), .lease = 7});
   }
-  harness.node.SetApplyCallback([this] { harness.node.FailWith(group::Failure::kOverloaded); });
+  harness.node.SetApplyCallback([this, revision = harness.node.View()->revision()] {
+    if (harness.node.View()->revision() > revision)
+      harness.node.FailWith(group::Failure::kOverloaded);
+  });
   Context context;
   pb::LeaseRevokeRequest request;
   request.set_id(7);
