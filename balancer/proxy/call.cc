@@ -93,7 +93,8 @@ void Call::OnHeaders(HeaderList&& headers, bool end_stream) {
 void Call::OnData(absl::string_view bytes) {
   received_bytes_ += bytes.size();
   unreleased_request_bytes_ += bytes.size();
-  discarding_request_ ? ReleaseRequestWindow(0) : OnRequestData(bytes);
+  if (discarding_request_) return ReleaseRequestWindow(0);
+  OnRequestData(bytes);
 }
 
 void Call::OnEnd(HeaderList&& trailers) {
@@ -267,7 +268,8 @@ void Call::OnDrain() {
 }
 
 void Call::Abort(absl::string_view reason) {
-  client_stream_closed_ ? End() : Fail({.reason = std::string(reason)});
+  if (client_stream_closed_) return End();
+  Fail({.reason = std::string(reason)});
 }
 
 // Ends the call if it has stalled. A call can stall in two ways: the backend has responded but does

@@ -196,7 +196,11 @@ void SessionBroker::OnRequestDone(Request& request, const std::optional<std::str
     // One expired token must not deprive the user's other writes of their session.
     const bool is_refused =
         !succeeded && CredentialsOf(waiter->request_headers()) == request.credentials;
-    is_refused ? waiter->OnSessionSlot(std::nullopt) : Acquire(waiter);
+    if (is_refused) {
+      waiter->OnSessionSlot(std::nullopt);
+    } else {
+      Acquire(waiter);
+    }
   }
 }
 
