@@ -23,20 +23,11 @@ WorkPool::~WorkPool() {
 bool WorkPool::Post(std::function<void()> work) {
   {
     absl::MutexLock lock(&mutex_);
-    if (!HasCapacity()) return false;
+    if (queue_.size() + running_tasks_ >= max_tasks_) return false;
     queue_.push_back(std::move(work));
   }
   work_available_.Signal();
   return true;
-}
-
-void WorkPool::PostBlocking(std::function<void()> work) {
-  {
-    absl::MutexLock lock(&mutex_);
-    mutex_.Await(absl::Condition(this, &WorkPool::HasCapacity));
-    queue_.push_back(std::move(work));
-  }
-  work_available_.Signal();
 }
 
 void WorkPool::Run() {

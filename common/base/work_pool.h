@@ -28,14 +28,9 @@ class WorkPool {
 
   // Enqueues `work`. If the pool is full, drops `work` and returns false.
   bool Post(std::function<void()> work);
-  // Like Post(), but blocks while the pool is full. Must not be called from a pool thread.
-  void PostBlocking(std::function<void()> work);
 
  private:
   void Run();
-  bool HasCapacity() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
-    return queue_.size() + running_tasks_ < max_tasks_;
-  }
 
   const size_t max_tasks_;
   absl::Mutex mutex_;

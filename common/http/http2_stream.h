@@ -57,7 +57,6 @@ class OutgoingBody {
     retaining_ = false;
     DropSent();
   }
-  bool is_retaining() const { return retaining_; }
   // Returns true if no bytes have been dropped since the start of the body.
   bool can_rewind() const { return can_rewind_; }
   // Precondition: can_rewind().

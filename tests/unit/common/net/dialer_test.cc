@@ -9,6 +9,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <thread>
 #include <utility>
 #include <vector>
 
@@ -52,7 +53,8 @@ class DialerTest : public ::testing::Test {
   // Runs the event loop until `pool` has finished its current tasks and the loop has handled their
   // results. `pool` must have exactly one thread.
   void RunUntilIdle(WorkPool& pool) {
-    pool.PostBlocking([this] { loop_.Post([this] { loop_.Stop(); }); });
+    const auto stop_loop = [this] { loop_.Post([this] { loop_.Stop(); }); };
+    while (!pool.Post(stop_loop)) std::this_thread::yield();
     loop_.Run();
   }
 
