@@ -66,6 +66,23 @@ class ByteReader {
   bool ok_ = true;
 };
 
+// Big-endian numbers are for keys that must sort numerically, and for the formats of etcd and gRPC.
+template <std::unsigned_integral T>
+void AppendBigEndian(auto& out, T value) {
+  // Reverses the bytes of `value`, because AppendFixed() writes little-endian numbers.
+  AppendFixed(out, static_cast<T>(__builtin_bswap64(value) >> (64 - 8 * sizeof value)));
+}
+
+// Precondition: `bytes` has at least sizeof(T) bytes.
+template <std::unsigned_integral T>
+T ReadBigEndian(absl::string_view bytes) {
+  T value = 0;
+  for (size_t i = 0; i < sizeof value; ++i) {
+    value = static_cast<T>(value << 8) | static_cast<uint8_t>(bytes[i]);
+  }
+  return value;
+}
+
 }  // namespace synod
 
 #endif  // SYNOD_COMMON_BASE_BYTES_H_

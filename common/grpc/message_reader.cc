@@ -10,6 +10,7 @@
 
 #include "absl/cleanup/cleanup.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/bytes.h"
 #include "common/base/check.h"
 #include "common/base/status_macros.h"
 
@@ -22,9 +23,7 @@ namespace {
 constexpr size_t kMaxSustainedCompressionRatio = 64;
 
 size_t ParseMessageLength(absl::string_view prefix) {
-  size_t size = 0;
-  for (char byte : prefix.substr(1, 4)) size = size << 8 | static_cast<uint8_t>(byte);
-  return size;
+  return ReadBigEndian<uint32_t>(prefix.substr(1));
 }
 
 absl::Status MessageTooLargeError(size_t bytes, size_t max_bytes) {

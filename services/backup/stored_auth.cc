@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/bytes.h"
 #include "common/base/status_macros.h"
 #include "etcd/auth_types.pb.h"
 #include "services/backup/etcd_store.h"
@@ -13,12 +14,6 @@ namespace {
 
 constexpr absl::string_view kEnabledValue = "\1";
 constexpr char kAuthRevisionKey[] = "authRevision";
-
-std::string EncodeRevision(uint64_t revision) {
-  std::string out;
-  for (int shift = 56; shift >= 0; shift -= 8) out += static_cast<char>(revision >> shift);
-  return out;
-}
 
 uint64_t DecodeRevision(absl::string_view bytes) {
   uint64_t revision = 0;
@@ -75,7 +70,7 @@ class AuthStoreBuilder {
 StoredAuth ToStoredAuth(const kv::AuthStore& auth_store) {
   StoredAuth stored;
   if (auth_store.enabled()) stored.auth.emplace(kAuthEnabledKey, kEnabledValue);
-  stored.auth.emplace(kAuthRevisionKey, EncodeRevision(auth_store.revision()));
+  AppendBigEndian(stored.auth[kAuthRevisionKey], auth_store.revision());
   for (const auto& [name, permissions] : auth_store.roles()) {
     authpb::Role role;
     role.set_name(name);

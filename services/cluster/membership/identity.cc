@@ -8,6 +8,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "common/base/bytes.h"
 #include "common/base/check.h"
 #include "services/cluster/membership/member_attributes.h"
 
@@ -21,18 +22,12 @@ constexpr uint64_t kBackupHashMask = 0xffff'ffff;
 uint64_t Sha1Prefix(const std::string& bytes) {
   std::array<unsigned char, SHA_DIGEST_LENGTH> digest;
   SHA1(reinterpret_cast<const unsigned char*>(bytes.data()), bytes.size(), digest.data());
-  uint64_t prefix = 0;
-  for (int i = 0; i < 8; ++i) prefix = prefix << 8 | digest[i];
-  return prefix;
+  return ReadBigEndian<uint64_t>({reinterpret_cast<const char*>(digest.data()), digest.size()});
 }
 
 ClusterId ClusterIdOf(const std::vector<IdentifiedMember>& members) {
   std::string bytes;
-  for (const IdentifiedMember& member : members) {
-    for (int shift = 56; shift >= 0; shift -= 8) {
-      bytes += static_cast<char>(member.id.value() >> shift & 0xff);
-    }
-  }
+  for (const IdentifiedMember& member : members) AppendBigEndian(bytes, member.id.value());
   return ClusterId(Sha1Prefix(bytes));
 }
 

@@ -1,6 +1,7 @@
 #include "services/kv/dedup/records.h"
 
 #include "absl/strings/str_cat.h"
+#include "common/base/bytes.h"
 
 namespace synod::kv {
 namespace {
@@ -20,7 +21,7 @@ std::string PrefixEnd(absl::string_view prefix) {
 
 std::string NumberedKey(absl::string_view prefix, int64_t number) {
   std::string key(prefix);
-  for (int shift = 56; shift >= 0; shift -= 8) key += static_cast<char>(number >> shift);
+  AppendBigEndian(key, static_cast<uint64_t>(number));
   return key;
 }
 

@@ -37,21 +37,6 @@ constexpr absl::string_view kLeasePrefix = "kv.lease.";
 constexpr absl::string_view kLeaseIndexPrefix = "kv.attached.";
 constexpr size_t kPositionBytes = 12;
 
-template <std::unsigned_integral T>
-void AppendBigEndian(auto& out, T value) {
-  // Reverses the bytes of `value`, because AppendFixed() writes little-endian numbers.
-  AppendFixed(out, static_cast<T>(__builtin_bswap64(value) >> (64 - 8 * sizeof value)));
-}
-
-template <std::unsigned_integral T>
-T ReadBigEndian(absl::string_view bytes) {
-  T value = 0;
-  for (size_t i = 0; i < sizeof value; ++i) {
-    value = static_cast<T>(value << 8) | static_cast<uint8_t>(bytes[i]);
-  }
-  return value;
-}
-
 // NewestRecord and HistoryRecord have two encodings. All cluster versions can read the fixed-width
 // encoding. The compact encoding uses varints and is chosen only for contents that require cluster
 // version 3.
