@@ -20,7 +20,7 @@ synod_library(membership
 synod_library(cluster
   SOURCES
     local_member.cc
-    lease/lease_expiry_queue.cc lease/lease_router.cc lease/lessor.cc
+    lease/lease_expiry_queue.cc lease/lessor.cc
     maintenance/compactor.cc maintenance/corruption_checker.cc maintenance/defragmenter.cc
     maintenance/disk_space_monitor.cc
     maintenance/upgrade_finalizer.cc

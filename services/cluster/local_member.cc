@@ -3,9 +3,60 @@
 #include <algorithm>
 #include <string>
 
+#include "services/cluster/status/leader_call.h"
 #include "services/kv/command/command.h"
 
 namespace synod::cluster {
+namespace {
+
+// Retries a lease renewal or TTL query until the Lessor on the leader has evaluated it. If the
+// deadline passes first, the query fails with kTimeout, or with kNoLeader if no leader is known.
+class LeaseCall final : public LeaderCall {
+ public:
+  // Maximum delay between retries. The delay grows with each retry, because many queries may be
+  // retrying at once after a leader change.
+  static constexpr absl::Duration kMaxRetryDelay = absl::Milliseconds(160);
+
+  LeaseCall(const Deps& deps, Lessor* lessor, PeerClient* peers, const LeaseQuery& query,
+            MonotonicTime deadline, LeaseOutcomeCallback done)
+      : LeaderCall(deps, deadline, kMaxRetryDelay),
+        lessor_(lessor),
+        peers_(peers),
+        query_(query),
+        done_(std::move(done)) {}
+
+ private:
+  void RunAsLeader() override {
+    lessor_->Query({query_}, deadline(),
+                   [call = SharedFromThis<LeaseCall>()](const std::vector<LeaseResult>& results) {
+                     call->OnResult(results.front());
+                   });
+  }
+
+  void ForwardTo(NodeId leader) override {
+    peers_->ForwardLeaseQuery(leader, query_,
+                              [call = SharedFromThis<LeaseCall>()](const LeaseResult& result) {
+                                call->OnResult(result);
+                              });
+  }
+
+  void OnResult(const LeaseResult& result) {
+    if (result.kind == LeaseResult::Kind::kRetry) return RetryLater(group::Failure::kNoLeader);
+    done_({group::Failure::kNone, result});
+  }
+
+  void Fail(group::Failure failure) override {
+    const bool timed_out = failure == group::Failure::kNoLeader && has_leader();
+    done_({timed_out ? group::Failure::kTimeout : failure, {}});
+  }
+
+  Lessor* const lessor_;
+  PeerClient* const peers_;
+  const LeaseQuery query_;
+  const LeaseOutcomeCallback done_;
+};
+
+}  // namespace
 
 LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks callbacks,
                          std::unique_ptr<paxos::Replica> core, group::Group::Recovered recovered)
@@ -25,7 +76,6 @@ LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks cal
                        deps.logger, deps.clock},
                       MakeMemberChangeCallbacks()),
       lessor_({.election_timeout = options.election_timeout}, &group_),
-      lease_router_({&group_.leader_tasks(), deps.status_cache, deps.clock}, &lessor_, deps.peers),
       defragmenter_(&group_) {
   if (options.corruption_check_interval > absl::ZeroDuration()) {
     corruption_checker_.emplace(options.corruption_check_interval, &group_,
@@ -92,7 +142,9 @@ uint64_t LocalMember::AwaitReadable(MonotonicTime deadline, group::ReadCallback 
 
 void LocalMember::QueryLease(const LeaseQuery& query, MonotonicTime deadline,
                              LeaseOutcomeCallback done) {
-  lease_router_.Query(query, deadline, std::move(done));
+  const LeaderCall::Deps call_deps{&group_.leader_tasks(), deps_.status_cache, deps_.clock};
+  std::make_shared<LeaseCall>(call_deps, &lessor_, deps_.peers, query, deadline, std::move(done))
+      ->Attempt();
 }
 
 void LocalMember::ChangeMembers(MemberChange change, MonotonicTime deadline,

@@ -22,7 +22,6 @@
 #include "common/base/monotonic_time.h"
 #include "services/cluster/interface/backend.h"
 #include "services/cluster/interface/peer_client.h"
-#include "services/cluster/lease/lease_router.h"
 #include "services/cluster/lease/lessor.h"
 #include "services/cluster/maintenance/compactor.h"
 #include "services/cluster/maintenance/corruption_checker.h"
@@ -156,7 +155,6 @@ class LocalMember final : public Backend, private group::Host {
   SnapshotReceiver snapshot_receiver_;
   MemberChanges member_changes_;
   Lessor lessor_;
-  LeaseRouter lease_router_;
   Defragmenter defragmenter_;
   std::optional<CorruptionChecker> corruption_checker_;
   std::optional<Compactor> compactor_;
