@@ -1,13 +1,17 @@
 #include "services/node/config/options.h"
 
+#include <unistd.h>
+
 #include <algorithm>
 #include <limits>
+#include <set>
 #include <string>
 #include <utility>
 
 #include "absl/status/status.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "absl/time/time.h"
 #include "common/base/byte_size.h"
 #include "common/base/status_macros.h"
@@ -15,94 +19,97 @@
 #include "common/limits/resource_limits.h"
 #include "common/log/log_outputs.h"
 #include "common/log/logger.h"
+#include "common/net/socket.h"
 #include "common/tls/tls_context.h"
 #include "common/tls/tls_files.h"
 #include "services/datadir/rocksdb_state_store.h"
 #include "services/node/config/etcd_flags.h"
-#include "services/node/config/listeners.h"
 #include "services/storage/disk_budget.h"
 #include "services/storage/log/identity.h"
 
 namespace synod::node {
 namespace {
 
-// The TLS flags of a node, for its client, metrics and peer connections.
-//
-// Not thread-safe.
-class TlsFlags {
- public:
+absl::Status FlagError(absl::string_view flag, absl::string_view problem) {
+  return absl::InvalidArgumentError(absl::StrCat("--", flag, ": ", problem));
+}
+
+struct ListenerFlags {
+  std::string client = "http://localhost:2379";
+  std::string client_http;
+  std::string peer = kDefaultPeerUrl;
+  std::string metrics;
+  std::string advertised_client;
+
   void AddTo(Flags& flags);
 
-  // Returns InvalidArgument if the flags contradict each other or the schemes of `urls`, or if a
-  // file cannot be loaded.
-  absl::Status Check(const ListenUrls& urls) const;
-
-  bool client_cert_auth() const { return client_.client_cert_auth; }
-  TlsFiles ClientFiles() const;      // For the client and metrics listeners.
-  TlsFiles PeerFiles() const;        // For the peer listeners.
-  TlsFiles PeerClientFiles() const;  // For outgoing peer connections.
-
- private:
-  ServerTlsFlags client_{.prefix = ""};
-  ServerTlsFlags peer_{.prefix = "peer-"};
-  std::string peer_client_certificate_;
-  std::string peer_client_key_;
-  TlsPolicy policy_;
+  // Returns InvalidArgument, naming the flag, for a malformed URL or for two listeners on the same
+  // address. `has_gateway` is --enable-grpc-gateway. May append to `warnings`.
+  absl::StatusOr<ListenUrls> Parse(bool has_gateway, std::vector<std::string>& warnings) const;
 };
 
-void TlsFlags::AddTo(Flags& flags) {
-  flags.BeginGroup("TLS for clients");
-  client_.AddTo(flags, "clients");
-  flags.BeginGroup("TLS for peers");
-  peer_.AddTo(flags, "peers");
-  flags.Add(
-      "peer-client-cert-file=FILE", &peer_client_certificate_,
-      "Path to the TLS certificate (PEM) for connecting to peers (default: --peer-cert-file)");
-  flags.Add("peer-client-key-file=FILE", &peer_client_key_,
-            "Path to the TLS private key (PEM) of --peer-client-cert-file");
-  flags.BeginGroup("TLS versions and ciphers");
-  policy_.AddTo(flags);
+void ListenerFlags::AddTo(Flags& flags) {
+  flags.Add("listen-client-urls=URLS", &client,
+            "List of http, https, unix or unixs URLs to listen on for client traffic");
+  flags.Add("listen-client-http-urls=URLS", &client_http,
+            "List of additional URLs to listen on for HTTP clients (default: none)");
+  flags.Add("listen-peer-urls=URLS", &peer, "List of URLs to listen on for peer traffic");
+  flags.Add("listen-metrics-urls=URLS", &metrics,
+            "List of additional URLs to listen on for the /metrics and health endpoints "
+            "(default: none)");
+  flags.Add("advertise-client-urls=URLS", &advertised_client,
+            "List of this member's client URLs to advertise (default: the listen URLs)");
 }
 
-absl::Status TlsFlags::Check(const ListenUrls& urls) const {
-  const bool serves_tls = AnyUsesTls(urls.client) || AnyUsesTls(urls.metrics);
-  RETURN_IF_ERROR(client_.Check(serves_tls ? "--listen-client-urls has an https URL" : ""));
-  if (!serves_tls && !client_.files.empty()) {
-    return absl::InvalidArgumentError(
-        "--listen-client-urls: must include an https URL when --cert-file is set");
+absl::StatusOr<ListenUrls> ListenerFlags::Parse(bool has_gateway,
+                                                std::vector<std::string>& warnings) const {
+  ListenUrls urls;
+  // The gateway offers the whole API, so serving gRPC next to it exposes nothing more. Without the
+  // gateway, an HTTP listener must not offer the API.
+  const struct {
+    absl::string_view flag;
+    const std::string& text;
+    bool is_required;
+    std::vector<ServerUrl>& urls;
+  } lists[] = {
+      {"listen-client-urls", client, true, urls.client},
+      {"listen-client-http-urls", client_http, false, has_gateway ? urls.client : urls.metrics},
+      {"listen-peer-urls", peer, true, urls.peer},
+      {"listen-metrics-urls", metrics, false, urls.metrics}};
+  std::vector<Listener> tcp_listeners;
+  std::set<std::string> socket_paths;
+  for (const auto& list : lists) {
+    if (list.text.empty() && !list.is_required) continue;
+    const auto parsed = ParseServerUrlList(list.text);
+    if (!parsed.ok()) return FlagError(list.flag, parsed.status().message());
+    for (const ServerUrl& url : *parsed) {
+      list.urls.push_back(url);
+      if (!url.is_unix()) {
+        tcp_listeners.push_back({list.flag, url.address});
+      } else if (!socket_paths.insert(url.socket_path).second) {
+        return FlagError(list.flag, absl::StrCat("another listener also uses ", url.socket_path));
+      }
+    }
   }
-  absl::Status status =
-      peer_.Check(AnyUsesTls(urls.peer) ? "--listen-peer-urls has an https URL" : "");
-  if (!status.ok()) return status;
-  if (peer_client_certificate_.empty() != peer_client_key_.empty()) {
-    return absl::InvalidArgumentError(
-        "--peer-client-cert-file must be set together with --peer-client-key-file");
+  RETURN_IF_ERROR(CheckNoAddressConflicts(tcp_listeners));
+  auto advertised = ParseServerUrlList(advertised_client.empty() ? client : advertised_client);
+  if (!advertised.ok()) {
+    return FlagError("advertise-client-urls", advertised.status().message());
   }
-  for (const TlsFiles& files : {ClientFiles(), PeerFiles(), PeerClientFiles()}) {
-    status.Update(TlsContext::Check(files));
+  urls.advertised_client = *std::move(advertised);
+  if (!client_http.empty()) {
+    warnings.push_back(
+        "--listen-client-http-urls does not remove the HTTP endpoints from --listen-client-urls");
   }
-  return status;
+  return urls;
 }
 
-TlsFiles TlsFlags::ClientFiles() const {
-  TlsFiles files = client_.files;
-  files.policy = policy_;
-  return files;
-}
-
-TlsFiles TlsFlags::PeerFiles() const {
-  TlsFiles files = peer_.files;
-  files.policy = policy_;
-  return files;
-}
-
-TlsFiles TlsFlags::PeerClientFiles() const {
-  TlsFiles files = PeerFiles();
-  if (!peer_client_certificate_.empty()) {
-    files.certificate = peer_client_certificate_;
-    files.key = peer_client_key_;
-  }
-  return files;
+// Returns the default of --initial-advertise-peer-urls, which is the TCP URLs among `urls.peer`.
+// Peers never connect to a Unix domain socket.
+std::string DefaultAdvertisedPeerUrls(const ListenUrls& urls) {
+  std::vector<ServerUrl> tcp_urls = urls.peer;
+  std::erase_if(tcp_urls, [](const ServerUrl& url) { return url.is_unix(); });
+  return tcp_urls.empty() ? kDefaultPeerUrl : absl::StrJoin(UrlStrings(tcp_urls), ",");
 }
 
 // The logging flags. They accept etcd's values in addition to Synod's.
@@ -163,7 +170,11 @@ struct RawOptions {
   std::string feature_gates;  // Parsed by CheckEtcdFlags().
   std::string metrics = "extensive";
   LogFlags log;
-  TlsFlags tls;
+  ServerTlsFlags client_tls{.prefix = ""};
+  ServerTlsFlags peer_tls{.prefix = "peer-"};
+  std::string peer_client_certificate;
+  std::string peer_client_key;
+  TlsPolicy tls_policy;
 };
 
 void AddExamples(Flags& flags) {
@@ -261,7 +272,7 @@ void DefineStorageFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
             "Comma-separated list of etcd's feature gates, such as InitialCorruptCheck=true");
 }
 
-void DefineServingFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
+void DefineServingFlags(Flags& flags, NodeOptions& options) {
   flags.BeginGroup("Client requests");
   flags.Add("max-request-bytes", AsSize{&options.max_request_bytes}, "Maximum client request size");
   flags.Add("max-txn-ops", &options.max_txn_ops,
@@ -295,7 +306,20 @@ void DefineServingFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
   flags.Add("trusted-balancer-cn=LIST", &options.trusted_balancer_names,
             "Comma-separated common names of the balancers that may forward the user name from a "
             "client's certificate; requires --client-cert-auth");
-  raw.tls.AddTo(flags);
+}
+
+void DefineTlsFlags(Flags& flags, RawOptions& raw) {
+  flags.BeginGroup("TLS for clients");
+  raw.client_tls.AddTo(flags, "clients");
+  flags.BeginGroup("TLS for peers");
+  raw.peer_tls.AddTo(flags, "peers");
+  flags.Add(
+      "peer-client-cert-file=FILE", &raw.peer_client_certificate,
+      "Path to the TLS certificate (PEM) for connecting to peers (default: --peer-cert-file)");
+  flags.Add("peer-client-key-file=FILE", &raw.peer_client_key,
+            "Path to the TLS private key (PEM) of --peer-client-cert-file");
+  flags.BeginGroup("TLS versions and ciphers");
+  raw.tls_policy.AddTo(flags);
 }
 
 void DefineMonitoringFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
@@ -317,12 +341,9 @@ void DefineFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
   AddExamples(flags);
   DefineMemberFlags(flags, options, raw);
   DefineStorageFlags(flags, options, raw);
-  DefineServingFlags(flags, options, raw);
+  DefineServingFlags(flags, options);
+  DefineTlsFlags(flags, raw);
   DefineMonitoringFlags(flags, options, raw);
-}
-
-absl::Status FlagError(absl::string_view flag, absl::string_view problem) {
-  return absl::InvalidArgumentError(absl::StrCat("--", flag, ": ", problem));
 }
 
 bool HasHttpsUrl(const std::vector<Url>& urls) {
@@ -417,11 +438,31 @@ absl::Status ValidateAutoJoinFlags(const NodeOptions& options) {
 }
 
 absl::Status ParseTlsFlags(const RawOptions& raw, NodeOptions& options) {
-  RETURN_IF_ERROR(raw.tls.Check(options.listen));
-  options.client_tls = raw.tls.ClientFiles();
-  options.client_cert_auth = raw.tls.client_cert_auth();
-  options.peer_tls = raw.tls.PeerFiles();
-  options.peer_client_tls = raw.tls.PeerClientFiles();
+  const ListenUrls& urls = options.listen;
+  const bool serves_tls = AnyUsesTls(urls.client) || AnyUsesTls(urls.metrics);
+  RETURN_IF_ERROR(raw.client_tls.Check(serves_tls ? "--listen-client-urls has an https URL" : ""));
+  if (!serves_tls && !raw.client_tls.files.empty()) {
+    return FlagError("listen-client-urls", "must include an https URL when --cert-file is set");
+  }
+  RETURN_IF_ERROR(
+      raw.peer_tls.Check(AnyUsesTls(urls.peer) ? "--listen-peer-urls has an https URL" : ""));
+  if (raw.peer_client_certificate.empty() != raw.peer_client_key.empty()) {
+    return absl::InvalidArgumentError(
+        "--peer-client-cert-file must be set together with --peer-client-key-file");
+  }
+
+  options.client_cert_auth = raw.client_tls.client_cert_auth;
+  options.client_tls = raw.client_tls.files;
+  options.peer_tls = options.peer_client_tls = raw.peer_tls.files;
+  if (!raw.peer_client_certificate.empty()) {
+    options.peer_client_tls.certificate = raw.peer_client_certificate;
+    options.peer_client_tls.key = raw.peer_client_key;
+  }
+  for (TlsFiles* files : {&options.client_tls, &options.peer_tls, &options.peer_client_tls}) {
+    files->policy = raw.tls_policy;
+    RETURN_IF_ERROR(TlsContext::Check(*files));
+  }
+
   // Each peer connection uses the scheme of that peer's URL, so http and https peers can coexist
   // during a migration to TLS.
   options.may_dial_tls = !options.peer_client_tls.empty();
@@ -521,6 +562,14 @@ absl::Status ValidateAndClampNumericOptions(NodeOptions& options) {
   return absl::OkStatus();
 }
 
+absl::Status CheckCanListenOn(const ServerUrl& url) {
+  if (!url.is_unix()) return CheckCanListen(url.address.ToString());
+  ASSIGN_OR_RETURN(const int fd, ListenUnix(url.socket_path));
+  unlink(url.socket_path.c_str());
+  close(fd);
+  return absl::OkStatus();
+}
+
 }  // namespace
 
 absl::StatusOr<ParsedOptions> ParseNodeOptions(
@@ -552,6 +601,27 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
   RETURN_IF_ERROR(ValidateStorageSizes(options));
   RETURN_IF_ERROR(ValidateAndClampNumericOptions(options));
   return parsed;
+}
+
+bool AnyUsesTls(const std::vector<ServerUrl>& urls) {
+  return std::any_of(urls.begin(), urls.end(), [](const ServerUrl& url) { return url.tls; });
+}
+
+bool AllUseTls(const std::vector<ServerUrl>& urls) {
+  return std::all_of(urls.begin(), urls.end(), [](const ServerUrl& url) { return url.tls; });
+}
+
+std::vector<std::string> UrlStrings(const std::vector<ServerUrl>& urls) {
+  std::vector<std::string> strings;
+  for (const ServerUrl& url : urls) strings.push_back(url.ToString());
+  return strings;
+}
+
+absl::Status CheckCanListenOnAll(const ListenUrls& urls) {
+  for (const std::vector<ServerUrl>* list : {&urls.client, &urls.peer, &urls.metrics}) {
+    for (const ServerUrl& url : *list) RETURN_IF_ERROR(CheckCanListenOn(url));
+  }
+  return absl::OkStatus();
 }
 
 }  // namespace synod::node

@@ -19,9 +19,22 @@
 #include "common/tls/tls_files.h"
 #include "services/api/auth/passwords.h"
 #include "services/api/auth/tokens.h"
-#include "services/node/config/listeners.h"
 
 namespace synod::node {
+
+struct ListenUrls {
+  std::vector<ServerUrl> client;
+  std::vector<ServerUrl> peer;
+  std::vector<ServerUrl> metrics;  // If empty, there is no metrics listener.
+  std::vector<ServerUrl> advertised_client;
+};
+
+bool AnyUsesTls(const std::vector<ServerUrl>& urls);
+bool AllUseTls(const std::vector<ServerUrl>& urls);
+std::vector<std::string> UrlStrings(const std::vector<ServerUrl>& urls);
+
+// Returns FailedPrecondition if the node could not listen on one of the URLs now.
+absl::Status CheckCanListenOnAll(const ListenUrls& urls);
 
 // See auto_bootstrap.h.
 struct AutoJoinOptions {
