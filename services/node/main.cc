@@ -30,9 +30,9 @@
 #include "common/tls/certificates.h"
 #include "services/api/client_server.h"
 #include "services/datadir/cluster_files.h"
-#include "services/datadir/etcd_data_dir.h"
 #include "services/node/auto_bootstrap.h"
 #include "services/node/config/options.h"
+#include "services/node/etcd_data_dir.h"
 #include "services/node/http_endpoints.h"
 #include "services/node/node.h"
 #include "services/node/peer_endpoint.h"
@@ -273,20 +273,9 @@ absl::Status StopNode(const Process& process, std::unique_ptr<Node> node) {
   return EraseIfRemoved(process.options, deps, member, status.members).status();
 }
 
-datadir::MigrationFlags MigrationFlagsOf(const NodeOptions& options) {
-  return {.name = options.name,
-          .data_dir = options.data_dir,
-          .wal_dir = options.wal_dir,
-          .initial_cluster = options.initial_cluster,
-          .initial_cluster_token = options.initial_cluster_token,
-          .max_request_bytes = options.max_request_bytes,
-          .quota_backend_bytes = options.quota_backend_bytes};
-}
-
 int Run(const NodeOptions& options, StopSignals& signals) {
   signals.SetGracePeriod(absl::ZeroDuration());
-  if (auto status = datadir::CheckNotEtcdDataDir(MigrationFlagsOf(options)); !status.ok())
-    return Fail(status.message());
+  if (auto status = CheckNotEtcdDataDir(options); !status.ok()) return Fail(status.message());
   // Check before the data directory is created, so that a port conflict leaves no files behind.
   if (auto status = CheckCanListenOnAll(options.listen); !status.ok())
     return Fail(status.message());

@@ -1,4 +1,4 @@
-#include "services/datadir/etcd_data_dir.h"
+#include "services/node/etcd_data_dir.h"
 
 #include <unistd.h>
 
@@ -16,7 +16,7 @@
 #include "common/limits/request_size.h"
 #include "common/net/initial_cluster.h"
 
-namespace synod::datadir {
+namespace synod::node {
 namespace {
 
 // The recommended destination of a migration. A subdirectory of etcd's directory is on the same
@@ -33,9 +33,9 @@ bool IsEtcdDataDir(const std::string& dir) {
 }
 
 // Returns the etcd directory for which --data-dir is the recommended destination, if there is one.
-std::optional<std::string> MigrationSourceOf(const MigrationFlags& flags) {
-  if (flags.data_dir == DefaultDataDir(flags.name)) return flags.name + ".etcd";
-  std::filesystem::path dir = std::filesystem::path(flags.data_dir).lexically_normal();
+std::optional<std::string> MigrationSourceOf(const NodeOptions& options) {
+  if (options.data_dir == DefaultDataDir(options.name)) return options.name + ".etcd";
+  std::filesystem::path dir = std::filesystem::path(options.data_dir).lexically_normal();
   if (!dir.has_filename()) dir = dir.parent_path();  // Removes a trailing slash.
   if (dir.filename() != kMigrationSubdirectory) return std::nullopt;
   return dir.has_parent_path() ? dir.parent_path().string() : ".";
@@ -48,10 +48,10 @@ std::string ShellWord(const std::string& text) {
   return is_plain ? text : absl::StrCat("'", absl::StrReplaceAll(text, {{"'", "'\\''"}}), "'");
 }
 
-std::string MigrationCommand(const MigrationFlags& flags, const std::string& etcd_dir,
+std::string MigrationCommand(const NodeOptions& options, const std::string& etcd_dir,
                              const std::string& new_dir) {
   std::vector<std::string> members;
-  for (const ClusterMember& member : flags.initial_cluster) {
+  for (const ClusterMember& member : options.initial_cluster) {
     for (const Url& url : member.peer_urls) {
       members.push_back(absl::StrCat(member.name, "=", url.ToString()));
     }
@@ -60,39 +60,39 @@ std::string MigrationCommand(const MigrationFlags& flags, const std::string& etc
                                     "migrate",
                                     etcd_dir,
                                     "--data-dir=" + new_dir,
-                                    "--name=" + flags.name,
+                                    "--name=" + options.name,
                                     "--initial-cluster=" + absl::StrJoin(members, ",")};
-  if (!flags.wal_dir.empty()) words.push_back("--wal-dir=" + flags.wal_dir);
-  if (flags.initial_cluster_token != kDefaultClusterToken) {
-    words.push_back("--initial-cluster-token=" + flags.initial_cluster_token);
+  if (!options.wal_dir.empty()) words.push_back("--wal-dir=" + options.wal_dir);
+  if (options.initial_cluster_token != kDefaultClusterToken) {
+    words.push_back("--initial-cluster-token=" + options.initial_cluster_token);
   }
-  if (flags.max_request_bytes != kDefaultMaxRequestBytes) {
-    words.push_back(absl::StrCat("--max-request-bytes=", flags.max_request_bytes));
+  if (options.max_request_bytes != kDefaultMaxRequestBytes) {
+    words.push_back(absl::StrCat("--max-request-bytes=", options.max_request_bytes));
   }
-  if (flags.quota_backend_bytes > 0) {
-    words.push_back(absl::StrCat("--quota-backend-bytes=", flags.quota_backend_bytes));
+  if (options.quota_backend_bytes > 0) {
+    words.push_back(absl::StrCat("--quota-backend-bytes=", options.quota_backend_bytes));
   }
   std::transform(words.begin(), words.end(), words.begin(), ShellWord);
   return absl::StrJoin(words, " ");
 }
 
-absl::Status CheckMigrationWasNotSkipped(const MigrationFlags& flags) {
-  if (HasEntry(flags.data_dir, "log")) return absl::OkStatus();
-  const std::optional<std::string> source = MigrationSourceOf(flags);
+absl::Status CheckMigrationWasNotSkipped(const NodeOptions& options) {
+  if (HasEntry(options.data_dir, "log")) return absl::OkStatus();
+  const std::optional<std::string> source = MigrationSourceOf(options);
   if (!source.has_value() || !IsEtcdDataDir(*source)) return absl::OkStatus();
   return absl::FailedPreconditionError(absl::StrCat(
-      flags.data_dir, " has no data, but ", *source,
+      options.data_dir, " has no data, but ", *source,
       " is an etcd data directory; if the cluster already runs Synod or should start empty, move ",
       *source, "/member elsewhere; otherwise stop etcd, run this command, and start the node again",
-      flags.wal_dir.empty() ? "" : " without --wal-dir", ":\n  ",
-      MigrationCommand(flags, *source, flags.data_dir)));
+      options.wal_dir.empty() ? "" : " without --wal-dir", ":\n  ",
+      MigrationCommand(options, *source, options.data_dir)));
 }
 
 }  // namespace
 
-absl::Status CheckNotEtcdDataDir(const MigrationFlags& flags) {
-  if (!IsEtcdDataDir(flags.data_dir)) return CheckMigrationWasNotSkipped(flags);
-  const std::string& etcd_dir = flags.data_dir;
+absl::Status CheckNotEtcdDataDir(const NodeOptions& options) {
+  if (!IsEtcdDataDir(options.data_dir)) return CheckMigrationWasNotSkipped(options);
+  const std::string& etcd_dir = options.data_dir;
   const std::string new_dir = std::filesystem::path(etcd_dir) / kMigrationSubdirectory;
   const std::string problem =
       absl::StrCat(etcd_dir, " is an etcd data directory, which Synod cannot open");
@@ -106,8 +106,8 @@ absl::Status CheckNotEtcdDataDir(const MigrationFlags& flags) {
                                   "store instead, move member/ elsewhere)"
                                 : "",
       "; stop etcd, run this command, and start the node with --data-dir=", new_dir,
-      flags.wal_dir.empty() ? "" : " and without --wal-dir", ":\n  ",
-      MigrationCommand(flags, etcd_dir, new_dir)));
+      options.wal_dir.empty() ? "" : " and without --wal-dir", ":\n  ",
+      MigrationCommand(options, etcd_dir, new_dir)));
 }
 
-}  // namespace synod::datadir
+}  // namespace synod::node

@@ -1,0 +1,21 @@
+// Keeps a node from serving an empty store in place of an etcd member's data. Synod cannot open
+// etcd's files, and it derives the same cluster ID from the same flags, so clients would not
+// notice.
+//
+// Thread safety: keeps no shared state.
+#ifndef SYNOD_SERVICES_NODE_ETCD_DATA_DIR_H_
+#define SYNOD_SERVICES_NODE_ETCD_DATA_DIR_H_
+
+#include "absl/status/status.h"
+#include "services/node/config/options.h"
+
+namespace synod::node {
+
+// Returns FailedPrecondition if --data-dir belongs to etcd, or if it is the unused destination of a
+// migration: the subdirectory `synod` of etcd's directory, or the default data directory next to
+// etcd's default. The message ends with the shell command that migrates the data. Modifies no file.
+absl::Status CheckNotEtcdDataDir(const NodeOptions& options);
+
+}  // namespace synod::node
+
+#endif  // SYNOD_SERVICES_NODE_ETCD_DATA_DIR_H_
