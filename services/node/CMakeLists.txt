@@ -2,7 +2,6 @@
 # process.
 synod_library(node
   SOURCES
-    auto_bootstrap.cc
     bootstrap.cc http_endpoints.cc load_meter.cc metrics.cc node.cc peer_endpoint.cc
     etcd_data_dir.cc force_new_cluster.cc threads.cc
     config/etcd_flags.cc

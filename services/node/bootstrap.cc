@@ -1,25 +1,40 @@
 #include "services/node/bootstrap.h"
 
+#include <unistd.h>
+
 #include <algorithm>
+#include <cerrno>
 #include <future>
+#include <optional>
 #include <set>
+#include <string>
 #include <utility>
+#include <variant>
 #include <vector>
 
+#include "absl/base/thread_annotations.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "absl/synchronization/mutex.h"
 #include "absl/time/clock.h"
+#include "common/base/random.h"
 #include "common/base/status_macros.h"
+#include "common/process/service_manager.h"
 #include "services/cluster/membership/identity.h"
+#include "services/cluster/membership/join_decision.h"
 #include "services/cluster/membership/member_attributes.h"
 #include "services/datadir/cluster_files.h"
 #include "services/datadir/data_dir.h"
+#include "services/datadir/wal_dir.h"
+#include "services/node/peer_endpoint.h"
 #include "services/peers/join_call.h"
 #include "services/storage/env.h"
 #include "services/storage/log/identity.h"
 
 namespace synod::node {
 namespace {
+
+using cluster::JoinDecision;
 
 // Timeout of a single join request.
 constexpr absl::Duration kJoinCallTimeout = absl::Seconds(3);
@@ -84,15 +99,8 @@ DiscoveryRound QueryAllMembers(const NodeOptions& options, const JoinCallbacks& 
   return round;
 }
 
-}  // namespace
-
-std::vector<std::string> LocalPeerUrls(const NodeOptions& options) {
-  const auto self = std::ranges::find(options.initial_cluster, options.name, &ClusterMember::name);
-  const bool is_listed =
-      options.unlisted_peer_urls.empty() && self != options.initial_cluster.end();
-  return cluster::SortedUrlStrings(is_listed ? self->peer_urls : options.unlisted_peer_urls);
-}
-
+// Returns the new cluster that the flags describe, or nullopt if this node is not one of its
+// members.
 std::optional<cluster::Identity> InitialIdentity(const NodeOptions& options) {
   if (std::ranges::count(options.initial_cluster, options.name, &ClusterMember::name) == 0) {
     return std::nullopt;
@@ -101,6 +109,8 @@ std::optional<cluster::Identity> InitialIdentity(const NodeOptions& options) {
                                  options.initial_cluster_token);
 }
 
+// Return the identity of an initial member of a new cluster, and of a member that a running cluster
+// has added.
 NodeIdentity InitialMemberIdentity(const cluster::Identity& identity) {
   return {identity.cluster, identity.self, cluster::InitialConfiguration(identity), {}};
 }
@@ -109,6 +119,8 @@ NodeIdentity JoinedIdentity(const cluster::JoinResult& result) {
   return {result.cluster, result.member, {}, ToRunningCluster(result)};
 }
 
+// Returns the identity of a node that has data. The flags supply the cluster's first configuration
+// if they are the flags that the cluster was bootstrapped or restored with.
 NodeIdentity StoredIdentity(const NodeOptions& options, const storage::LogIdentity& stored) {
   NodeIdentity identity{stored.cluster, stored.node, {}, {}};
   const std::optional<cluster::Identity> initial = InitialIdentity(options);
@@ -125,6 +137,210 @@ NodeIdentity StoredIdentity(const NodeOptions& options, const storage::LogIdenti
     identity.restored = true;
   }
   return identity;
+}
+
+constexpr absl::Duration kDiscoveryTimeout = absl::Seconds(2);
+constexpr absl::Duration kMinWaitDelay = absl::Milliseconds(50);
+constexpr absl::Duration kMaxWaitDelay = absl::Milliseconds(500);
+constexpr absl::Duration kWaitReminderInterval = absl::Seconds(30);
+// The other voters may apply a removal slightly later than the removed member.
+constexpr absl::Duration kRemovalConfirmationTimeout = absl::Seconds(2);
+
+// A member redials a disconnected peer about three times per second. A node listens for this long
+// before it bootstraps a cluster, so that it notices an existing cluster that still lists it.
+constexpr absl::Duration kMinListenTime = absl::Seconds(1);
+// How long one such dial keeps the node from bootstrapping a cluster.
+constexpr absl::Duration kDialMemory = absl::Seconds(10);
+
+// The peer port of a node that has no data. It reports that the node is empty, and it records
+// whether a member of an existing cluster dials the node. Thread-safe.
+class EmptyPeerPort {
+ public:
+  explicit EmptyPeerPort(const AutoBootstrapDeps& deps) : deps_(deps) {}
+
+  absl::Status Listen(const NodeOptions& options,
+                      const std::optional<cluster::Identity>& initial_identity) {
+    ASSIGN_OR_RETURN(auto transport_options,
+                     PeerListenerOptions(options, deps_.logger, deps_.clock));
+    cluster::DiscoveryResult self;
+    if (initial_identity) self = {initial_identity->cluster, initial_identity->self};
+    transport_options.discover = [self](const auto&) { return self; };
+    transport_options.join = [](const auto&) { return NoDataError(); };
+    transport_options.screen_hello = [this](const std::string& name, ClusterUuid uuid) {
+      absl::MutexLock lock(&mutex_);
+      if (uuid) last_dial_ = {name, deps_.clock->Monotonic()};
+      return NoDataError();
+    };
+    ASSIGN_OR_RETURN(transport_,
+                     peers::PeerTransport::Start(std::move(transport_options), nullptr));
+    return absl::OkStatus();
+  }
+
+  // See cluster::JoinInputs::dialed_by.
+  std::optional<std::string> dialed_by() const {
+    absl::MutexLock lock(&mutex_);
+    if (deps_.clock->Monotonic() - last_dial_.time > kDialMemory) return std::nullopt;
+    return last_dial_.name;
+  }
+
+ private:
+  struct Dial {
+    std::string name;
+    MonotonicTime time = MonotonicTime::InfinitePast();
+  };
+
+  static absl::Status NoDataError() {
+    return absl::UnavailableError(
+        "the node has no data and is waiting to bootstrap or join a cluster");
+  }
+
+  const AutoBootstrapDeps& deps_;
+  mutable absl::Mutex mutex_;
+  Dial last_dial_ ABSL_GUARDED_BY(mutex_);
+  std::unique_ptr<peers::PeerTransport> transport_;  // Last, because its callbacks use the above.
+};
+
+// Dials all URLs in parallel. Returns one report for each of `seeds` other than this node, with the
+// response from the first URL that works.
+std::vector<cluster::SeedReport> QuerySeeds(const NodeOptions& options,
+                                            const std::vector<ClusterMember>& seeds,
+                                            TlsContext* tls) {
+  struct Call {
+    const ClusterMember* seed;
+    Url url;
+    std::future<absl::StatusOr<cluster::DiscoveryResult>> result;
+  };
+  std::vector<Call> calls;
+  for (const ClusterMember& seed : seeds) {
+    if (seed.name == options.name) continue;
+    for (const Url& url : seed.peer_urls) {
+      calls.push_back({&seed, url,
+                       std::async(std::launch::async, peers::RequestDiscovery, url, tls,
+                                  LocalPeerUrls(options), kDiscoveryTimeout)});
+    }
+  }
+  std::vector<cluster::SeedReport> reports;
+  const ClusterMember* previous_seed = nullptr;
+  for (Call& call : calls) {
+    cluster::SeedReport report{call.seed->name, call.url, call.result.get()};
+    if (std::exchange(previous_seed, call.seed) != call.seed) {
+      reports.push_back(std::move(report));
+    } else if (report.result.ok() && !reports.back().result.ok()) {
+      reports.back() = std::move(report);
+    }
+  }
+  return reports;
+}
+
+// Returns the reason to keep waiting. Even an accepted request leaves the node waiting, until a
+// seed reports a configuration that includes the node. Returns InvalidArgument if the request can
+// never succeed.
+absl::Status SendJoinRequest(const JoinDecision::Request& request, const AutoBootstrapDeps& deps) {
+  std::string errors;
+  for (const Url& seed : request.seeds) {
+    if (deps.stop_requested()) break;
+    const absl::Status status =
+        peers::RequestAutoJoin(seed, deps.client_tls.get(), request.member, request.cluster_uuid);
+    if (status.ok()) return absl::UnavailableError("the cluster has accepted this node");
+    if (absl::IsInvalidArgument(status)) {
+      return absl::InvalidArgumentError(
+          absl::StrCat("cannot join the cluster: ", status.message(),
+                       "; correct --name or --initial-advertise-peer-urls"));
+    }
+    absl::StrAppend(&errors, errors.empty() ? "" : "; ", seed.ToString(), ": ", status.message());
+  }
+  return absl::UnavailableError(errors);
+}
+
+absl::StatusOr<NodeIdentity> BootstrapOrJoin(const NodeOptions& options,
+                                             const AutoBootstrapDeps& deps) {
+  // Each process picks a new ID and creates at most one log under it.
+  cluster::JoinInputs inputs{.self = {NodeId(std::max<uint64_t>(1, RandomNumber())), options.name,
+                                      LocalPeerUrls(options), options.auto_join.read_replica},
+                             .initial_identity = InitialIdentity(options)};
+  EmptyPeerPort peer_port(deps);
+  RETURN_IF_ERROR(peer_port.Listen(options, inputs.initial_identity));
+  const MonotonicTime may_bootstrap_at = deps.clock->Monotonic() + kMinListenTime;
+  NodeIdentity identity;
+  RETURN_IF_ERROR(WaitForCluster(deps, [&] {
+    const bool may_bootstrap = deps.clock->Monotonic() >= may_bootstrap_at;
+    inputs.seeds = QuerySeeds(options, options.initial_cluster, deps.client_tls.get());
+    inputs.dialed_by = peer_port.dialed_by();
+    const auto step = cluster::DecideJoin(inputs).step;
+    if (const auto* wait = std::get_if<JoinDecision::Wait>(&step)) {
+      return absl::UnavailableError(wait->reason);
+    }
+    if (const auto* request = std::get_if<JoinDecision::Request>(&step)) {
+      return SendJoinRequest(*request, deps);
+    }
+    if (const auto* joined = std::get_if<cluster::JoinResult>(&step)) {
+      deps.logger->Info("joined the cluster")
+          .With("member", options.name)
+          .With("member_id", HexId(joined->member));
+      identity = JoinedIdentity(*joined);
+      return absl::OkStatus();
+    }
+    if (!may_bootstrap)
+      return absl::UnavailableError("listening for members of an existing cluster");
+    deps.logger->Info("bootstrapping a cluster").With("voters", options.initial_cluster.size());
+    identity = InitialMemberIdentity(*inputs.initial_identity);
+    return absl::OkStatus();
+  }));
+  return identity;
+}
+
+// Creates the directory early, so that a local problem stops the node before it changes the
+// cluster's membership.
+absl::Status PrepareEmptyDataDir(storage::Env* env, const NodeOptions& options) {
+  const std::string& path = options.data_dir;
+  if (!datadir::CheckLogNotLost(env, path).ok()) {
+    return absl::DataLossError(absl::StrCat(
+        "--data-dir ", path,
+        " has a state but no log. If the log was moved, move it back; never restore it from a "
+        "backup. Otherwise empty the data directory to join as a new member"));
+  }
+  if (!options.wal_dir.empty()) RETURN_IF_ERROR(datadir::LinkWalDir(path, options.wal_dir));
+  absl::Status status = env->CreateDirs(path);
+  if (status.ok() && access(path.c_str(), R_OK | W_OK | X_OK) != 0) {
+    status = absl::ErrnoToStatus(errno, "cannot use the directory");
+  }
+  if (status.ok() && !options.auto_join.instance_id.empty()) {
+    status = datadir::WriteInstanceId(env, path, options.auto_join.instance_id);
+  }
+  if (status.ok()) return status;
+  return absl::PermissionDeniedError(absl::StrCat("--data-dir ", path, ": ", status.message()));
+}
+
+// Returns OK if the member was not removed or may join again. Otherwise blocks until shutdown.
+absl::Status IdleIfRemoved(storage::Env* env, const NodeOptions& options,
+                           const AutoBootstrapDeps& deps) {
+  const std::string& path = options.data_dir;
+  const absl::Status removal = datadir::CheckNotRemoved(env, path);
+  if (removal.ok()) return removal;
+  // The previous process may have been stopped before it had erased everything.
+  RETURN_IF_ERROR(datadir::EraseRemovedMember(env, path));
+  std::string reason(removal.message());
+  if (const std::string& instance_id = options.auto_join.instance_id; !instance_id.empty()) {
+    ASSIGN_OR_RETURN(const std::string removed_instance_id, datadir::ReadInstanceId(env, path));
+    if (removed_instance_id != instance_id) {
+      deps.logger->Info("joining again after a removal").With("instance_id", instance_id);
+      return datadir::ClearRemoved(env, path);
+    }
+    reason += ", or change --instance-id (on Kubernetes, delete the pod)";
+  }
+  deps.logger->Warn("idle until stopped").With("reason", reason);
+  NotifyServiceManager(ServiceState::kReady, "removed from the cluster", *deps.logger);
+  while (!deps.stop_requested()) absl::SleepFor(kMinWaitDelay);
+  return absl::CancelledError("stop requested");
+}
+
+}  // namespace
+
+std::vector<std::string> LocalPeerUrls(const NodeOptions& options) {
+  const auto self = std::ranges::find(options.initial_cluster, options.name, &ClusterMember::name);
+  const bool is_listed =
+      options.unlisted_peer_urls.empty() && self != options.initial_cluster.end();
+  return cluster::SortedUrlStrings(is_listed ? self->peer_urls : options.unlisted_peer_urls);
 }
 
 JoinCallbacks NetworkJoinCallbacks(const Clock* clock, std::function<bool()> stop_requested,
@@ -224,6 +440,62 @@ absl::Status CheckDataDirOwner(const NodeOptions& options, const NodeIdentity& i
         "--initial-cluster-state=existing to run the stored member"));
   }
   return absl::OkStatus();
+}
+
+absl::Status WaitForCluster(const AutoBootstrapDeps& deps,
+                            absl::FunctionRef<absl::Status()> attempt) {
+  absl::Status logged_reason;
+  MonotonicTime logged_at;
+  for (absl::Duration delay = kMinWaitDelay;; delay = std::min(2 * delay, kMaxWaitDelay)) {
+    const absl::Status reason = attempt();
+    if (!absl::IsUnavailable(reason)) return reason;
+    if (deps.stop_requested()) {
+      return absl::CancelledError("stop requested while waiting for the cluster");
+    }
+    const MonotonicTime now = deps.clock->Monotonic();
+    if (reason != logged_reason || now - logged_at >= kWaitReminderInterval) {
+      deps.logger->Info("waiting for the cluster").With("reason", reason.message());
+      // The wait depends on other machines, so it must not block `systemctl start`.
+      NotifyServiceManager(ServiceState::kReady, "waiting for the cluster; see the log",
+                           *deps.logger);
+      logged_reason = reason;
+      logged_at = now;
+    }
+    absl::SleepFor(delay);
+  }
+}
+
+absl::StatusOr<NodeIdentity> AutoBootstrap(const NodeOptions& options,
+                                           const AutoBootstrapDeps& deps) {
+  storage::Env* const env = storage::Env::Posix();
+  const std::string& path = options.data_dir;
+  RETURN_IF_ERROR(IdleIfRemoved(env, options, deps));
+  if (!absl::IsNotFound(storage::ReadIdentity(env, path + "/log").status())) {
+    return Bootstrap(options,
+                     NetworkJoinCallbacks(deps.clock, deps.stop_requested, deps.client_tls));
+  }
+  RETURN_IF_ERROR(PrepareEmptyDataDir(env, options));
+  return BootstrapOrJoin(options, deps);
+}
+
+absl::StatusOr<bool> EraseIfRemoved(const NodeOptions& options, const AutoBootstrapDeps& deps,
+                                    const cluster::FormerMember& member,
+                                    const std::vector<cluster::Member>& known_members) {
+  std::vector<ClusterMember> seeds = options.initial_cluster;
+  for (const cluster::Member& known : known_members) {
+    seeds.push_back({known.name, cluster::ParsePeerUrls(known.peer_urls)});
+  }
+  const MonotonicTime deadline = deps.clock->Monotonic() + kRemovalConfirmationTimeout;
+  while (!cluster::IsRemovalConfirmed(member, QuerySeeds(options, seeds, deps.client_tls.get()))) {
+    if (deps.clock->Monotonic() >= deadline) {
+      deps.logger->Warn("keeping the data, because too few voters have confirmed a removal");
+      return false;
+    }
+    absl::SleepFor(kMinWaitDelay);
+  }
+  RETURN_IF_ERROR(datadir::EraseRemovedMember(storage::Env::Posix(), options.data_dir));
+  deps.logger->Info("erased the data of the removed member").With("data_dir", options.data_dir);
+  return true;
 }
 
 }  // namespace synod::node

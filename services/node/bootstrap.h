@@ -3,15 +3,19 @@
 //   data directory  state     identity
 //   empty           new       a member of a new cluster, derived from the flags
 //   empty           existing  the member of the running cluster that has this node's peer URLs
+//   empty           auto      waits until the node can bootstrap or join a cluster
+//                             (cluster/membership/join_decision.h)
 //   initialized     any       the stored member
+//   removed         auto      as for "empty" if --instance-id has changed; otherwise waits for
+//                             shutdown, so that a restart does not undo the member's removal
 //
-// The "state" column is the value of --initial-cluster-state. See auto_bootstrap.h for "auto".
+// The "state" column is the value of --initial-cluster-state.
 //
 // As in etcd, a node with data ignores the initial flags. The exception is a node with state "new"
 // whose cluster has never had a leader. Its first configuration is defined only by those flags, so
 // the flags must still match the data directory.
 //
-// Thread safety: all functions are stateless. They may block on network I/O.
+// Thread safety: all functions are stateless. They may block on network and disk I/O.
 #ifndef SYNOD_SERVICES_NODE_BOOTSTRAP_H_
 #define SYNOD_SERVICES_NODE_BOOTSTRAP_H_
 
@@ -21,10 +25,14 @@
 #include <string>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/statusor.h"
 #include "common/base/clock.h"
 #include "common/base/ids.h"
+#include "common/log/logger.h"
+#include "common/tls/tls_context.h"
 #include "services/cluster/membership/identity.h"
+#include "services/cluster/membership/join_decision.h"
 #include "services/node/config/options.h"
 #include "services/paxos/configuration.h"
 #include "services/peers/peer_transport.h"
@@ -90,19 +98,6 @@ struct NodeIdentity {
   bool restored = false;
 };
 
-// Returns the new cluster that the flags describe, or nullopt if this node is not one of its
-// members.
-std::optional<cluster::Identity> InitialIdentity(const NodeOptions& options);
-
-// Return the identity of an initial member of a new cluster, and of a member that a running cluster
-// has added.
-NodeIdentity InitialMemberIdentity(const cluster::Identity& identity);
-NodeIdentity JoinedIdentity(const cluster::JoinResult& result);
-
-// Returns the identity of a node that has data. The flags supply the cluster's first configuration
-// if they are the flags that the cluster was bootstrapped or restored with.
-NodeIdentity StoredIdentity(const NodeOptions& options, const storage::LogIdentity& stored);
-
 // Determines the identity according to the table above. Fails if DiscoverCluster() fails or the
 // data directory cannot be read.
 absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCallbacks& callbacks);
@@ -111,6 +106,31 @@ absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCal
 // another cluster. `configuration` is the latest configuration that the directory holds.
 absl::Status CheckDataDirOwner(const NodeOptions& options, const NodeIdentity& identity,
                                const paxos::Configuration& configuration);
+
+struct AutoBootstrapDeps {
+  std::shared_ptr<TlsContext> client_tls;  // Used to dial https URLs. May be null.
+  std::function<bool()> stop_requested;
+  Logger* logger;
+  const Clock* clock;
+};
+
+// Determines the identity according to the table above. While the data directory is empty, listens
+// on the peer port so that other empty nodes can discover this one. Returns Cancelled on shutdown.
+// All other errors are local, such as a port in use. An unavailable peer is never an error.
+absl::StatusOr<NodeIdentity> AutoBootstrap(const NodeOptions& options,
+                                           const AutoBootstrapDeps& deps);
+
+// Runs `attempt` with backoff for as long as it returns Unavailable, and logs those errors as the
+// reason for waiting. Returns the first other result, or Cancelled on shutdown.
+absl::Status WaitForCluster(const AutoBootstrapDeps& deps,
+                            absl::FunctionRef<absl::Status()> attempt);
+
+// Asks the seeds and `known_members` for a few seconds whether `member` was removed
+// (cluster::IsRemovalConfirmed()). If so, erases its data and returns true. Returns only disk
+// errors. Precondition: the data directory is closed.
+absl::StatusOr<bool> EraseIfRemoved(const NodeOptions& options, const AutoBootstrapDeps& deps,
+                                    const cluster::FormerMember& member,
+                                    const std::vector<cluster::Member>& known_members);
 
 }  // namespace synod::node
 

@@ -30,7 +30,7 @@
 #include "common/tls/certificates.h"
 #include "services/api/client_server.h"
 #include "services/datadir/cluster_files.h"
-#include "services/node/auto_bootstrap.h"
+#include "services/node/bootstrap.h"
 #include "services/node/config/options.h"
 #include "services/node/etcd_data_dir.h"
 #include "services/node/http_endpoints.h"
