@@ -3,8 +3,8 @@ synod_library(http
   SOURCES
     server/origin_policy.cc
     client_connection.cc header_list.cc http1_parser.cc http1_session.cc http2_session.cc
-    server/endpoint_exchange.cc server/endpoints.cc server/connection_rejector.cc request_validation.cc server/server.cc
-    server/server_connection.cc server/server_thread.cc trace_context.cc
+    server/endpoint_exchange.cc server/endpoints.cc server/connection_limit.cc request_validation.cc server/server.cc
+    server/server_connection.cc trace_context.cc
   DEPS
     synod::net synod::log absl::flat_hash_map absl::inlined_vector absl::span
     absl::synchronization PkgConfig::nghttp2

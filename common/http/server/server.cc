@@ -1,25 +1,68 @@
 #include "common/http/server/server.h"
 
+#include <sys/epoll.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <atomic>
+#include <cerrno>
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <string>
+#include <thread>
 #include <utility>
+#include <vector>
 
 #include "absl/cleanup/cleanup.h"
 #include "absl/memory/memory.h"
 #include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
+#include "absl/types/span.h"
 #include "common/base/check.h"
+#include "common/base/clock.h"
 #include "common/base/status_macros.h"
 #include "common/http/server/connection_limit.h"
 #include "common/http/server/endpoint_exchange.h"
-#include "common/http/server/server_thread.h"
+#include "common/http/server/server_connection.h"
+#include "common/http/server/server_options.h"
 #include "common/limits/descriptor_budget.h"
+#include "common/net/event_loop.h"
 #include "common/net/socket.h"
+#include "common/net/transport.h"
 #include "common/net/url.h"
 
 namespace synod {
 namespace {
+
+constexpr int kMaxAcceptsPerIteration = 64;
+// Maximum number of connections examined when choosing one to evict. During a connection flood,
+// this search runs for every new connection.
+constexpr size_t kMaxEvictionCandidates = 256;
+// Memory that every connection may use for its exchanges (requests in progress), regardless of how
+// much other connections are using.
+constexpr size_t kGuaranteedExchangeBytes = 32 << 10;
+constexpr absl::Duration kAcceptPauseDuration = absl::Milliseconds(100);
+
+// When the grace period of a drain ends, the remaining exchanges are aborted. This is the time
+// allowed for writing their final responses.
+constexpr absl::Duration kFinalWriteTimeout = absl::Milliseconds(500);
+
+std::string RejectionMessage(const HttpServerOptions& options) {
+  return absl::StrCat(options.program, ": too many connections (limit ", options.max_connections,
+                      ", at most 90% per host); reuse connections or use another endpoint");
+}
+
+size_t MaxPendingRejections(const HttpServerOptions& options) {
+  const size_t total = options.max_connections / kConnectionsPerPendingRejection;
+  return std::clamp<size_t>(total / static_cast<size_t>(options.threads), 1, 64);
+}
+
+std::string HostOf(const std::string& host_port) {
+  return host_port.substr(0, host_port.rfind(':'));
+}
 
 class GetOnlyService final : public HttpService {
  public:
@@ -34,6 +77,282 @@ std::unique_ptr<HttpService> MakeGetOnlyService(EventLoop*) {
 }
 
 }  // namespace
+
+struct ListeningSocket {
+  int fd = -1;
+  bool tls = false;  // Connections on this socket use TLS.
+};
+
+// One thread of an HttpServer. It owns an event loop, a listening socket for each address, and a
+// subset of the connections.
+//
+// The kernel picks the socket for a new connection by hashing the connection's addresses, which
+// spreads the load unevenly when there are few clients. Each accepted connection is therefore
+// handed to the thread with the fewest connections.
+//
+// Thread safety: the public functions may be called from any thread.
+class HttpServerThread final : public ServerConnection::Owner {
+ public:
+  // Takes ownership of the sockets. `options`, `limit`, and `clock` must outlive the thread.
+  HttpServerThread(const std::vector<ListeningSocket>& listeners, const HttpServerOptions& options,
+                   ConnectionLimit* limit, const Clock* clock,
+                   const HttpServer::ServiceFactory& make_service);
+  ~HttpServerThread() override;
+
+  // Starts the thread. `all_threads` lists the threads of the server, including this one. They must
+  // stay alive while this thread runs.
+  void Start(absl::Span<const std::unique_ptr<HttpServerThread>> all_threads);
+
+  // Starts draining. The thread exits when the last connection has closed. After `grace_period`, it
+  // aborts any unfinished exchanges (requests in progress) and closes their connections.
+  void Drain(absl::Duration grace_period);
+  void Join();
+
+  const ConnectionCounters<std::atomic<uint64_t>>& counters() const { return counters_; }
+
+ private:
+  class Listener;
+
+  void OnClosedForAbuse() override { ++counters_.closed_for_abuse_total; }
+  void OnConnectionClosed(ServerConnection* connection) override;
+  bool ChargeMemory(const ServerConnection& connection, size_t old_bytes,
+                    size_t new_bytes) override;
+
+  void Accept(const Listener& listener, int max_connections);
+  // Makes room for a new connection from `host` by closing the least recently used candidate. A
+  // connection is a candidate if its IsEvictable() is true and it comes from `host` or from a host
+  // with more connections. Returns false if no candidate is found on this thread.
+  bool EvictConnectionFor(const std::string& host);
+  void PauseAccepting();
+  void Adopt(std::unique_ptr<Transport> transport, std::string host);
+  HttpServerThread* LeastLoadedThread() const;
+  void BeginDrain(absl::Duration grace_period);
+  void AbortRemainingExchanges();
+  void CloseRemainingConnections();
+
+  const HttpServerOptions& options_;
+  ConnectionLimit* const connection_limit_;
+  EventLoop loop_;
+  ConnectionCounters<std::atomic<uint64_t>> counters_;
+  ConnectionRejector rejector_;  // Rejects connections that exceed the connection limit.
+  std::unique_ptr<HttpService> service_;
+  absl::Span<const std::unique_ptr<HttpServerThread>> all_threads_;
+  std::vector<std::unique_ptr<Listener>> listeners_;  // Empty once draining has started.
+  std::vector<std::unique_ptr<ServerConnection>> connections_;
+  std::map<std::string, ServerConnection::HostUsage> usage_by_host_;
+  size_t eviction_cursor_ = 0;  // Where EvictConnectionFor() resumes its scan of `connections_`.
+  size_t exchange_bytes_ = 0;   // Counted against HttpServerOptions::exchange_memory_bytes.
+  bool draining_ = false;
+  std::thread thread_;
+};
+
+class HttpServerThread::Listener final : public EventLoop::Handler {
+ public:
+  Listener(HttpServerThread* thread, ListeningSocket socket) : thread_(thread), socket_(socket) {}
+  ~Listener() override { close(socket_.fd); }
+
+  int fd() const { return socket_.fd; }
+  bool tls() const { return socket_.tls; }
+  void OnEvents(uint32_t) override {
+    if (!thread_->draining_) thread_->Accept(*this, kMaxAcceptsPerIteration);
+  }
+
+ private:
+  HttpServerThread* const thread_;
+  const ListeningSocket socket_;
+};
+
+HttpServerThread::HttpServerThread(const std::vector<ListeningSocket>& listeners,
+                                   const HttpServerOptions& options, ConnectionLimit* limit,
+                                   const Clock* clock,
+                                   const HttpServer::ServiceFactory& make_service)
+    : options_(options),
+      connection_limit_(limit),
+      loop_(clock),
+      rejector_(&loop_, RejectionMessage(options), MaxPendingRejections(options)),
+      service_(make_service(&loop_)) {
+  for (const ListeningSocket& socket : listeners) {
+    listeners_.push_back(std::make_unique<Listener>(this, socket));
+  }
+}
+
+HttpServerThread::~HttpServerThread() {
+  Join();
+}
+
+void HttpServerThread::Start(absl::Span<const std::unique_ptr<HttpServerThread>> all_threads) {
+  all_threads_ = all_threads;
+  for (const auto& listener : listeners_) loop_.Add(listener->fd(), EPOLLIN, listener.get());
+  thread_ = std::thread([this] { loop_.Run(); });
+}
+
+void HttpServerThread::Drain(absl::Duration grace_period) {
+  loop_.Post([this, grace_period] { BeginDrain(grace_period); });
+}
+
+void HttpServerThread::Join() {
+  if (thread_.joinable()) thread_.join();
+}
+
+void HttpServerThread::Accept(const Listener& listener, int max_connections) {
+  for (int i = 0; i < max_connections; ++i) {
+    const int fd = accept4(listener.fd(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    if (fd < 0) {
+      if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
+        PauseAccepting();
+      }
+      return;
+    }
+    const std::string host = HostOf(PeerAddress(fd));
+    if (!connection_limit_->Admit(host) &&
+        !(EvictConnectionFor(host) && connection_limit_->Admit(host))) {
+      ++counters_.rejected_total;
+      if (options_.logger != nullptr) {
+        options_.logger->Warn("too many connections; rejecting new connection")
+            .With("client", host)
+            .With("limit", options_.max_connections);
+      }
+      if (listener.tls()) {
+        close(fd);  // Sending an error would require a TLS handshake.
+      } else {
+        rejector_.Add(fd);
+      }
+      continue;
+    }
+    HttpServerThread* thread = draining_ ? this : LeastLoadedThread();  // Others may have stopped.
+    // Count the connection before the handoff, so that the next LeastLoadedThread() call sees it.
+    ++thread->counters_.open;
+    SetConnectionOptions(fd);
+    auto transport =
+        std::make_unique<Transport>(fd, listener.tls() ? options_.tls->Accept(fd) : nullptr);
+    if (thread == this) {
+      Adopt(std::move(transport), host);
+    } else {
+      // Post() requires a copyable task, hence the shared_ptr. If the target loop has stopped, the
+      // task is destroyed without running, and the socket is closed with it.
+      auto shared_transport = std::make_shared<std::unique_ptr<Transport>>(std::move(transport));
+      thread->loop_.Post(
+          [thread, shared_transport, host] { thread->Adopt(std::move(*shared_transport), host); });
+    }
+  }
+}
+
+bool HttpServerThread::EvictConnectionFor(const std::string& host) {
+  const size_t host_connections = connection_limit_->ConnectionCount(host);
+  ServerConnection* victim = nullptr;
+  for (size_t i = 0; i < std::min(connections_.size(), kMaxEvictionCandidates); ++i) {
+    ServerConnection* const candidate =
+        connections_[eviction_cursor_++ % connections_.size()].get();
+    if (!candidate->IsEvictable()) continue;
+    if (victim != nullptr && victim->last_used_time() <= candidate->last_used_time()) continue;
+    if (candidate->host() == host ||
+        connection_limit_->ConnectionCount(candidate->host()) > host_connections)
+      victim = candidate;
+  }
+  if (victim == nullptr) return false;
+  if (options_.logger != nullptr) {
+    options_.logger->Warn("too many connections; closing idle connection")
+        .With("client", victim->host())
+        .With("limit", options_.max_connections);
+  }
+  victim->Close("idle connection evicted at the connection limit");
+  return true;
+}
+
+bool HttpServerThread::ChargeMemory(const ServerConnection& connection, size_t old_bytes,
+                                    size_t new_bytes) {
+  // Only memory beyond kGuaranteedExchangeBytes counts against the budget. The connection limit
+  // already bounds the total guaranteed memory.
+  old_bytes -= std::min(old_bytes, kGuaranteedExchangeBytes);
+  new_bytes -= std::min(new_bytes, kGuaranteedExchangeBytes);
+  ServerConnection::HostUsage& host = *connection.host_usage;
+  const size_t total = exchange_bytes_ - old_bytes + new_bytes;
+  const size_t budget = options_.exchange_memory_bytes;
+  if (total > budget && new_bytes > old_bytes) {
+    const size_t host_share = budget / usage_by_host_.size();
+    if (new_bytes > host_share / host.connections) return false;
+    // Each connection's share shrinks as connections are added, but existing connections keep the
+    // memory that they already have. The total can therefore exceed the budget. Cap the total at
+    // twice the budget, or at 1.5 times the budget if the requesting host already exceeds its
+    // share.
+    if (total > (host.exchange_bytes > host_share ? budget + budget / 2 : 2 * budget)) return false;
+  }
+  host.exchange_bytes = host.exchange_bytes - old_bytes + new_bytes;
+  exchange_bytes_ = total;
+  return true;
+}
+
+// When file descriptors are exhausted, accept4() fails but the listeners stay readable. Without a
+// pause, the event loop would spin.
+void HttpServerThread::PauseAccepting() {
+  for (const auto& listener : listeners_) loop_.Modify(listener->fd(), 0, listener.get());
+  loop_.AddTimer(kAcceptPauseDuration, [this] {
+    for (const auto& listener : listeners_) loop_.Modify(listener->fd(), EPOLLIN, listener.get());
+  });
+}
+
+void HttpServerThread::Adopt(std::unique_ptr<Transport> transport, std::string host) {
+  ServerConnection::HostUsage& usage = usage_by_host_[host];
+  ++usage.connections;
+  connections_.push_back(std::make_unique<ServerConnection>(
+      &loop_, std::move(transport), std::move(host), options_, service_.get(), this));
+  connections_.back()->index = connections_.size() - 1;
+  connections_.back()->host_usage = &usage;
+  connections_.back()->Start();
+  if (draining_) connections_.back()->Drain();
+}
+
+HttpServerThread* HttpServerThread::LeastLoadedThread() const {
+  const auto load = [](const HttpServerThread* thread) -> uint64_t {
+    return thread->counters_.open;
+  };
+  auto* least_loaded = const_cast<HttpServerThread*>(this);
+  for (const auto& other_thread : all_threads_) {
+    if (load(other_thread.get()) < load(least_loaded)) least_loaded = other_thread.get();
+  }
+  return least_loaded;
+}
+
+void HttpServerThread::OnConnectionClosed(ServerConnection* connection) {
+  connection_limit_->Release(connection->host());
+  if (--connection->host_usage->connections == 0) usage_by_host_.erase(connection->host());
+  const size_t position = connection->index;
+  loop_.DeleteLater(std::move(connections_[position]));
+  if (position + 1 != connections_.size()) {
+    connections_[position] = std::move(connections_.back());
+    connections_[position]->index = position;
+  }
+  connections_.pop_back();
+  --counters_.open;
+  if (draining_ && connections_.empty()) loop_.Stop();
+}
+
+void HttpServerThread::BeginDrain(absl::Duration grace_period) {
+  if (std::exchange(draining_, true)) return;
+  for (auto& listener : listeners_) {
+    // Closing a listener resets the connections in its backlog, so accept them first.
+    Accept(*listener, SOMAXCONN);
+    loop_.Remove(listener->fd());
+    loop_.DeleteLater(std::move(listener));
+  }
+  listeners_.clear();
+  if (connections_.empty()) return loop_.Stop();
+  for (const auto& connection : connections_) connection->Drain();
+  loop_.AddTimer(grace_period, [this] { AbortRemainingExchanges(); });
+}
+
+void HttpServerThread::AbortRemainingExchanges() {
+  for (size_t i = connections_.size(); i > 0; --i) {
+    connections_[i - 1]->Abort("server is shutting down and the drain timeout expired");
+  }
+  loop_.AddTimer(kFinalWriteTimeout, [this] { CloseRemainingConnections(); });
+}
+
+void HttpServerThread::CloseRemainingConnections() {
+  for (size_t i = connections_.size(); i > 0; --i) {
+    connections_[i - 1]->Close("the server has shut down");
+  }
+}
 
 HttpServer::HttpServer(HttpServerOptions options)
     : options_(std::move(options)),

@@ -1,4 +1,4 @@
-#include "common/http/server/connection_rejector.h"
+#include "common/http/server/connection_limit.h"
 
 #include <sys/epoll.h>
 
