@@ -18,7 +18,7 @@ synod_library(gateway_text
 # gRPC server and client built on Synod's HTTP/2 stack, and the JSON gateway.
 synod_library(grpc_service
   SOURCES
-    client_call.cc decoded_size.cc gateway/json_call.cc gateway/json_gateway.cc gateway/json_codec.cc message_reader.cc
+    client_call.cc decoded_size.cc gateway/json_gateway.cc gateway/json_codec.cc message_reader.cc
     server_call.cc service.cc slow_clients.cc
   DEPS
     synod::grpc_text synod::http absl::flat_hash_map absl::function_ref absl::statusor

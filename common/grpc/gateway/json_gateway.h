@@ -11,14 +11,23 @@
 
 #include <memory>
 
-#include "common/grpc/gateway/json_call.h"
+#include "common/grpc/gateway/json_codec.h"
 #include "common/grpc/server_call.h"
 #include "common/grpc/service.h"
 #include "common/http/header_list.h"
 #include "common/http/server/origin_policy.h"
 #include "common/http/server/server_connection.h"
+#include "common/limits/fair_pool.h"
 
 namespace synod {
+
+// State shared by all JSON calls of a server.
+struct JsonCallEnvironment {
+  // The JSON text of responses is charged to limits.response_budget.
+  const GrpcServerLimits& limits;
+  const JsonCodec codec;
+  FairPool conversion_pool;  // Converts messages that are too large to convert inline.
+};
 
 class JsonGateway {
  public:
