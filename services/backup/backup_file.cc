@@ -19,7 +19,6 @@
 #include "etcd/mvcc.pb.h"
 #include "etcd/stored_lease.pb.h"
 #include "services/backup/etcd_store.h"
-#include "services/backup/stored_auth.h"
 #include "services/kv/store_import.h"
 
 namespace synod::backup {

@@ -9,7 +9,6 @@
 #include "etcd/stored_lease.pb.h"
 #include "services/backup/bolt_writer.h"
 #include "services/backup/etcd_store.h"
-#include "services/backup/stored_auth.h"
 
 namespace synod::backup {
 namespace {
