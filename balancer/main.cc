@@ -31,7 +31,7 @@
 #include "common/base/status_macros.h"
 #include "common/base/version.h"
 #include "common/config/flags.h"
-#include "common/diagnosis/certificate_conditions.h"
+#include "common/diagnosis/diagnose.h"
 #include "common/grpc/credentials.h"
 #include "common/grpc/library_logging.h"
 #include "common/http/server/endpoints.h"

@@ -11,7 +11,6 @@
 #include "common/etcd/http_responses.h"
 #include "common/metrics/instruments.h"
 #include "common/metrics/metrics_endpoint.h"
-#include "common/metrics/process_metrics.h"
 
 namespace synod::balancer {
 namespace {

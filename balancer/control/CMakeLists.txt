@@ -21,7 +21,6 @@ synod_library(control
     evidence_collector.cc
     from_proto.cc
     timeline.cc
-    transitions.cc
     ../admin/admin_actions.cc
     ../admin/admin_server.cc
     ../admin/console_controls.cc

@@ -1,8 +1,111 @@
 #include "balancer/control/timeline.h"
 
 #include <algorithm>
+#include <string>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "balancer/control/core/settings.h"
 
 namespace synod::balancer {
+namespace {
+
+// Two members can advertise the same address, so a backend that also has the same name and role is
+// preferred.
+const Backend* FindSameBackend(const View* view, const Backend& backend) {
+  if (view == nullptr) return nullptr;
+  const Backend* match = nullptr;
+  for (const Backend& candidate : view->backends) {
+    if (candidate.address != backend.address) continue;
+    if (match == nullptr || (candidate.name == backend.name && candidate.role == backend.role))
+      match = &candidate;
+  }
+  return match;
+}
+
+const char* SeverityOf(const Backend& backend) {
+  if (backend.is_unreachable) return "critical";
+  if (backend.state == BackendState::kReady) return "healthy";
+  return backend.state == BackendState::kUnhealthy || backend.state == BackendState::kEjected
+             ? "degraded"
+             : "info";
+}
+
+void RecordBackendChange(const Backend* before, const Backend& backend, bool generic,
+                         Timeline& timeline) {
+  // A new reason alone is not a transition, because the reason can change three times within a
+  // second when a node crashes.
+  if (before != nullptr && before->StateName() == backend.StateName() &&
+      before->role == backend.role && before->is_drained == backend.is_drained) {
+    return;
+  }
+  Transition change{.kind = "membership",
+                    .log_event = "backend state",
+                    .log_fields = {{"backend", backend.name}, {"address", backend.address}}};
+  if (!generic) change.log_fields.emplace_back("role", BackendRoleName(backend.role));
+  change.log_fields.emplace_back("state", backend.StateName());
+  change.log_fields.emplace_back("reason", backend.reason);
+  if (before == nullptr) {
+    change.title = absl::StrCat("Backend ", backend.NameAndAddress(), " added");
+  } else if (before->role != backend.role) {
+    change.title = absl::StrCat(backend.name, " changed from ", BackendRoleName(before->role),
+                                " to ", BackendRoleName(backend.role));
+  } else if (before->is_drained != backend.is_drained) {
+    change.kind = "operator";
+    change.title = absl::StrCat(backend.name, backend.is_drained ? " drained" : " undrained");
+  } else {
+    change.kind = "backend";
+    change.severity = SeverityOf(backend);
+    change.title = absl::StrCat(backend.name, " is ", backend.StateName());
+    change.detail = backend.reason;
+  }
+  timeline.Record(std::move(change));
+}
+
+void RecordLeaderChange(const View& before, const View& after, Timeline& timeline) {
+  const Backend* const old_leader = before.ConfirmedLeader();
+  const Backend* const leader = after.ConfirmedLeader();
+  if (leader == nullptr) {
+    if (old_leader == nullptr) return;
+    return timeline.Record({.kind = "election",
+                            .severity = "degraded",
+                            .title = absl::StrCat(old_leader->name, " is no longer the leader"),
+                            .log_event = "leader lost",
+                            .log_fields = {{"previous", old_leader->name}}});
+  }
+  if (old_leader != nullptr && old_leader->name == leader->name &&
+      before.leader_ballot_round == after.leader_ballot_round) {
+    return;
+  }
+  timeline.Record(
+      {.kind = "election",
+       .title = absl::StrCat(leader->name, " is the leader at ballot ", after.leader_ballot_round),
+       .log_event = "leader changed",
+       .log_fields = {{"leader", leader->name},
+                      {"ballot", absl::StrCat(after.leader_ballot_round, ".", leader->name)}}});
+}
+
+void RecordSettingChanges(const View& before, const View& after, Timeline& timeline) {
+  const auto record = [&](std::string title) {
+    timeline.Record(
+        {.kind = "operator",
+         .title = std::move(title),
+         .log_event = "routing changed",
+         .log_fields = {{"policy", after.policy},
+                        {"write_routing", std::string(WriteRoutingName(after.write_routing))},
+                        {"weights", FormatWeights(after.static_weights)}}});
+  };
+  if (before.policy != after.policy) record("Policy set to " + after.policy);
+  if (before.write_routing != after.write_routing) {
+    record(absl::StrCat("Write routing set to ", WriteRoutingName(after.write_routing)));
+  }
+  if (before.static_weights != after.static_weights) {
+    record(after.static_weights.empty() ? "Weights removed"
+                                        : "Weights set to " + FormatWeights(after.static_weights));
+  }
+}
+
+}  // namespace
 
 void Timeline::Record(Transition transition) {
   const bool is_problem = transition.severity != "info" && transition.severity != "healthy";
@@ -24,6 +127,62 @@ void Timeline::Record(Transition transition) {
 std::vector<Transition> Timeline::events() const {
   const absl::MutexLock lock(&mutex_);
   return {events_.begin(), events_.end()};
+}
+
+void RecordTransitions(const View* old_view, const View& new_view, Timeline& timeline) {
+  const std::string previous_uuid = old_view == nullptr ? "" : old_view->cluster_uuid;
+  if (previous_uuid != new_view.cluster_uuid) {
+    const bool is_first = previous_uuid.empty();
+    timeline.Record(
+        {.kind = "membership",
+         .severity = is_first ? "info" : "warning",
+         .title = is_first ? "Cluster selected" : "Switched to another cluster",
+         .detail = new_view.cluster_uuid,
+         .log_event = is_first ? "cluster selected" : "cluster changed",
+         .log_fields = {{"cluster_uuid", new_view.cluster_uuid}, {"previous", previous_uuid}}});
+  }
+  for (const Backend& backend : new_view.backends) {
+    RecordBackendChange(FindSameBackend(old_view, backend), backend, new_view.generic, timeline);
+  }
+  if (old_view == nullptr) return;
+  for (const Backend& backend : old_view->backends) {
+    if (FindSameBackend(&new_view, backend) != nullptr) continue;
+    timeline.Record({.kind = "membership",
+                     .title = absl::StrCat("Backend ", backend.NameAndAddress(), " removed"),
+                     .log_event = "backend removed",
+                     .log_fields = {{"backend", backend.name}, {"address", backend.address}}});
+  }
+  RecordLeaderChange(*old_view, new_view, timeline);
+  RecordSettingChanges(*old_view, new_view, timeline);
+}
+
+void RecordVerdict(const cluster::v1::Diagnosis& diagnosis, Timeline& timeline) {
+  timeline.Record(
+      {.kind = "verdict",
+       .severity = diagnosis.verdict(),
+       .title = diagnosis.summary(),
+       .log_event = "verdict changed",
+       .log_fields = {{"verdict", diagnosis.verdict()}, {"summary", diagnosis.summary()}}});
+}
+
+void BackendErrorLog::LogNewErrors(const ObservedBackends& observed, Logger& log) {
+  constexpr size_t kMaxErrorsPerBackend = 4;
+  std::erase_if(logged_errors_, [&observed](const auto& entry) {
+    const auto found = observed.find(entry.first);
+    return found == observed.end() || found->second.error.empty();
+  });
+  for (const auto& [address, backend] : observed) {
+    if (backend.error.empty()) continue;
+    std::vector<std::string>& logged_errors = logged_errors_[address];
+    if (std::find(logged_errors.begin(), logged_errors.end(), backend.error) != logged_errors.end())
+      continue;
+    if (logged_errors.size() == kMaxErrorsPerBackend) logged_errors.erase(logged_errors.begin());
+    logged_errors.push_back(backend.error);
+    log.Warn("backend unreachable")
+        .With("backend", backend.view ? backend.view->name : address)
+        .With("address", address)
+        .With("error", backend.error);
+  }
 }
 
 }  // namespace synod::balancer

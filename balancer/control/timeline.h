@@ -1,12 +1,14 @@
-// The recent state transitions of the balancer. Each transition becomes one log line and one event
-// in the console.
+// Detects and records the state transitions of the balancer: changes of the backends, the leader,
+// the routing settings and the verdict. Each transition becomes one log line and one event in the
+// console.
 //
-// Thread-safe.
+// Thread safety: Timeline is thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_TIMELINE_H_
 #define SYNOD_BALANCER_CONTROL_TIMELINE_H_
 
 #include <cstddef>
 #include <deque>
+#include <map>
 #include <string>
 #include <utility>
 #include <vector>
@@ -15,8 +17,11 @@
 #include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
+#include "balancer/control/core/observed.h"
+#include "balancer/view/view.h"
 #include "common/base/clock.h"
 #include "common/log/logger.h"
+#include "synod/cluster/v1/diagnosis.pb.h"
 
 namespace synod::balancer {
 
@@ -50,6 +55,25 @@ class Timeline {
   const Clock* const clock_;
   mutable absl::Mutex mutex_;
   std::deque<Transition> events_ ABSL_GUARDED_BY(mutex_);
+};
+
+// `old_view` is null if `new_view` is the first view.
+void RecordTransitions(const View* old_view, const View& new_view, Timeline& timeline);
+
+// Records that the verdict has changed to that of `diagnosis`.
+void RecordVerdict(const cluster::v1::Diagnosis& diagnosis, Timeline& timeline);
+
+// Logs why backends are unreachable. RecordTransitions() does not cover this, because the error can
+// change while the backend's state stays the same. Not thread-safe.
+class BackendErrorLog {
+ public:
+  // Logs the current error of each backend, unless the same error has already been logged recently
+  // during that backend's current outage.
+  void LogNewErrors(const ObservedBackends& observed, Logger& log);
+
+ private:
+  std::map<std::string, std::vector<std::string>>
+      logged_errors_;  // Keyed by address. Each list starts with the oldest error.
 };
 
 }  // namespace synod::balancer

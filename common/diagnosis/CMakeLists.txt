@@ -1,5 +1,5 @@
 # The health verdict that the balancer and synodctl share.
 synod_library(diagnosis
-  SOURCES certificate_conditions.cc diagnose.cc findings.cc roster.cc
+  SOURCES diagnose.cc findings.cc roster.cc
   DEPS synod::base synod::protos synod::tls
   PRIVATE_DEPS absl::str_format)

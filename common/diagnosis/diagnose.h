@@ -9,8 +9,13 @@
 #ifndef SYNOD_COMMON_DIAGNOSIS_DIAGNOSE_H_
 #define SYNOD_COMMON_DIAGNOSIS_DIAGNOSE_H_
 
+#include <vector>
+
+#include "absl/time/time.h"
 #include "common/diagnosis/evidence.h"
 #include "common/diagnosis/findings.h"
+#include "common/tls/certificates.h"
+#include "synod/cluster/v1/cluster.pb.h"
 #include "synod/cluster/v1/diagnosis.pb.h"
 
 namespace synod::diagnosis {
@@ -18,6 +23,10 @@ namespace synod::diagnosis {
 // Accepts any evidence, including restricted, outdated and contradictory views. The verdict is
 // "healthy" only if every member has sent a current view.
 cluster::v1::Diagnosis Diagnose(const Evidence& evidence);
+
+// Returns a CERTIFICATE_EXPIRING condition for each certificate that expires soon or has expired.
+std::vector<cluster::v1::Condition> CertificateConditions(
+    const std::vector<CertificateExpiry>& expiries, absl::Time now);
 
 }  // namespace synod::diagnosis
 

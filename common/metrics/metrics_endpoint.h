@@ -1,4 +1,7 @@
-// The /metrics endpoint, in the Prometheus text format, and the expiration times of certificates.
+// The /metrics endpoint, in the Prometheus text format, and the metrics that every program exports:
+// its build, the expiration times of its certificates, and the standard process_* metrics.
+//
+// Thread safety: thread-safe.
 #ifndef SYNOD_COMMON_METRICS_METRICS_ENDPOINT_H_
 #define SYNOD_COMMON_METRICS_METRICS_ENDPOINT_H_
 
@@ -8,6 +11,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/time/time.h"
 #include "common/http/server/endpoints.h"
 #include "common/tls/certificates.h"
 
@@ -22,6 +26,13 @@ prometheus::MetricFamily BuildInfoMetric(const char* name);
 // and the synod_certificate_* gauges in /metrics. `monitor` must outlive the handlers.
 std::map<std::string, HttpHandler> WithCertificateEndpoints(
     std::map<std::string, HttpHandler> handlers, const CertificateMonitor* monitor);
+
+// Returns the user and system CPU time that this process has used.
+absl::Duration ProcessCpuTime();
+
+// Appends the CPU time, memory, file descriptors and start time of this process. A metric is
+// omitted if its source in /proc cannot be read.
+void AppendProcessMetrics(std::vector<prometheus::MetricFamily>& families);
 
 }  // namespace synod
 

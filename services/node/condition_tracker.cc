@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "common/diagnosis/certificate_conditions.h"
+#include "common/diagnosis/diagnose.h"
 
 namespace synod::node {
 namespace {

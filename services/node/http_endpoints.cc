@@ -8,7 +8,6 @@
 #include "common/base/steady_wait.h"
 #include "common/etcd/http_responses.h"
 #include "common/metrics/metrics_endpoint.h"
-#include "common/metrics/process_metrics.h"
 #include "services/api/status/view_service.h"
 
 namespace synod::node {

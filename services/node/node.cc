@@ -12,7 +12,7 @@
 #include "common/base/status_macros.h"
 #include "common/base/steady_wait.h"
 #include "common/limits/resource_limits.h"
-#include "common/metrics/process_metrics.h"
+#include "common/metrics/metrics_endpoint.h"
 #include "services/cluster/maintenance/corruption_checker.h"
 #include "services/datadir/cluster_files.h"
 #include "services/datadir/wal_dir.h"

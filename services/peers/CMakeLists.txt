@@ -14,7 +14,7 @@ synod_library(peers
   SOURCES
     dialed_connection.cc hello.cc peer_connection.cc peer_link.cc
     peer_server.cc peer_service.cc peer_transport.cc
-    join_call.cc lease_link.cc peer_calls.cc transport_client.cc
+    join_call.cc peer_calls.cc transport_client.cc
   DEPS
     synod::group synod::grpc_service synod::kv synod::paxos synod::protos synod::tls synod::url
     absl::status absl::statusor absl::synchronization absl::time

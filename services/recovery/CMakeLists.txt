@@ -7,6 +7,5 @@
 synod_library(recovery
   SOURCES
     new_cluster.cc replacement.cc restore.cc selection.cc survivor.cc
-    work_directory.cc
   DEPS synod::backup synod::base synod::storage
   PRIVATE_DEPS synod::cluster synod::net synod::datadir synod::rocksdb_engine)

@@ -1,12 +1,13 @@
 #include "services/recovery/replacement.h"
 
 #include <algorithm>
+#include <cerrno>
+#include <cstdlib>
 #include <vector>
 
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
 #include "services/datadir/cluster_files.h"
-#include "services/recovery/work_directory.h"
 
 namespace synod::recovery {
 namespace {
@@ -61,6 +62,30 @@ absl::Status MoveCommittedFiles(storage::Env* env, const std::string& data_dir) 
 }
 
 }  // namespace
+
+absl::StatusOr<std::unique_ptr<WorkDirectory>> WorkDirectory::Create(const std::string& parent) {
+  std::string path = absl::StrCat(parent, "/", kNamePrefix, "XXXXXX");
+  if (mkdtemp(path.data()) == nullptr) {
+    return absl::ErrnoToStatus(errno, absl::StrCat("cannot create a directory in ", parent));
+  }
+  return std::unique_ptr<WorkDirectory>(new WorkDirectory(std::move(path)));
+}
+
+WorkDirectory::~WorkDirectory() {
+  RemoveTree(storage::Env::Posix(), path_).IgnoreError();
+}
+
+absl::Status RemoveTree(storage::Env* env, const std::string& path) {
+  const absl::Status status = env->Remove(path);
+  if (absl::IsNotFound(status)) return absl::OkStatus();
+  if (!absl::IsFailedPrecondition(status)) return status;  // The code for a nonempty directory.
+  const auto names = env->List(path);
+  if (!names.ok()) return status;
+  for (const std::string& name : *names) {
+    RETURN_IF_ERROR(RemoveTree(env, absl::StrCat(path, "/", name)));
+  }
+  return env->Remove(path);
+}
 
 absl::Status ReplaceDataDir(storage::Env* env, const std::string& new_dir,
                             const std::string& data_dir) {

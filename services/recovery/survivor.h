@@ -21,8 +21,8 @@
 #include "common/base/ids.h"
 #include "services/cluster/interface/member_change.h"
 #include "services/kv/model/types.h"
+#include "services/recovery/replacement.h"
 #include "services/recovery/selection.h"
-#include "services/recovery/work_directory.h"
 
 namespace synod::group {
 struct State;

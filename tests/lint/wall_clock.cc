@@ -47,10 +47,9 @@ constexpr std::array kAllowedPaths = {
     "balancer/control/timeline.cc",
     // Certificate expiration dates are wall-clock times.
     "balancer/main.cc",
-    "common/metrics/metrics_endpoint.cc",
+    "common/metrics/metrics_endpoint.cc",  // Also exports the start time of the process.
     "common/tls/certificates.cc",
     "services/node/main.cc",
-    "common/metrics/process_metrics.cc",  // Exports the start time of the process.
     // Measure clock skew and the age of backups.
     "services/node/health_monitor.cc",
     "services/peers/peer_service.cc",

@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-#include "common/metrics/process_metrics.h"
+#include "common/metrics/metrics_endpoint.h"
 #include "tests/support/time_points.h"
 
 namespace synod::node {

@@ -1,4 +1,3 @@
-#include "services/peers/lease_link.h"
 
 #include <gtest/gtest.h>
 
@@ -7,6 +6,7 @@
 #include <utility>
 #include <vector>
 
+#include "services/peers/transport_client.h"
 #include "tests/unit/peers/peer_node.h"
 
 namespace synod::peers {

@@ -5,7 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "balancer/admin/traffic_history.h"
-#include "balancer/control/transitions.h"
+#include "balancer/control/timeline.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "tests/support/manual_clock.h"
