@@ -170,11 +170,6 @@ absl::Status ReadBucket(const BoltFile& backup, const char* bucket, StoredAuth::
   });
 }
 
-absl::Status ImportAuthStore(const BoltFile& backup, kv::StoreImporter& store) {
-  const absl::StatusOr<kv::AuthStore> auth = ReadAuthStore(backup);
-  return auth.ok() ? store.SetAuthStore(*auth) : auth.status();
-}
-
 }  // namespace
 
 absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check,
@@ -247,8 +242,8 @@ absl::StatusOr<kv::AuthStore> ReadAuthStore(const BoltFile& backup) {
 }
 
 absl::StatusOr<BackupStatus> GetBackupStatus(const BoltFile& backup) {
-  ASSIGN_OR_RETURN(const uint32_t hash, HashRecords(backup));
   BackupStatus result;
+  ASSIGN_OR_RETURN(result.hash, HashRecords(backup));
   absl::flat_hash_set<uint64_t> live_key_hashes;
   RETURN_IF_ERROR(
       WalkVersions(backup, [&](const RevisionKey& revision_key, const mvccpb::KeyValue& kv) {
@@ -260,12 +255,10 @@ absl::StatusOr<BackupStatus> GetBackupStatus(const BoltFile& backup) {
         return absl::OkStatus();
       }));
   ASSIGN_OR_RETURN(const kv::Revision compact_revision, ReadCompactRevision(backup));
-  ASSIGN_OR_RETURN(std::string version, FindValue(backup, kMetaBucket, kStorageVersionKey));
+  ASSIGN_OR_RETURN(result.version, FindValue(backup, kMetaBucket, kStorageVersionKey));
   result.revision = std::max(result.revision, compact_revision);
-  result.hash = hash;
   result.key_count = static_cast<int64_t>(live_key_hashes.size());
   result.size_bytes = backup.bytes();
-  result.version = std::move(version);
   return result;
 }
 
@@ -279,7 +272,8 @@ absl::Status Import(const BoltFile& backup, const ImportOptions& options, storag
         return ImportVersion(revision_key, kv, store);
       }));
   RETURN_IF_ERROR(ImportLeases(backup, store));
-  RETURN_IF_ERROR(ImportAuthStore(backup, store));
+  ASSIGN_OR_RETURN(const kv::AuthStore auth, ReadAuthStore(backup));
+  RETURN_IF_ERROR(store.SetAuthStore(auth));
   if (options.revision_bump < 1 || options.revision_bump > kMaxRevision) {
     return absl::InvalidArgumentError("revision bump must be between 1 and 2^60");
   }

@@ -24,10 +24,11 @@ constexpr size_t kMaxJoinResponseBytes = 1 << 20;
 constexpr absl::Duration kAutoJoinCallTimeout = absl::Seconds(3);
 
 // Sends one request on a dedicated event loop, trying the host's addresses in order.
-template <class Request, class Response>
+template <class Response>
 class JoinCall final : private GrpcClientCall, private ClientConnection::Observer {
  public:
-  JoinCall(const Url& url, TlsContext* tls, const char* path, const Request& request)
+  JoinCall(const Url& url, TlsContext* tls, const char* path,
+           const google::protobuf::MessageLite& request)
       : GrpcClientCall(kMaxJoinResponseBytes),
         url_(url),
         path_(path),
@@ -85,7 +86,7 @@ class JoinCall final : private GrpcClientCall, private ClientConnection::Observe
 
   const Url& url_;
   const char* const path_;
-  const Request& request_;
+  const google::protobuf::MessageLite& request_;
   const SystemClock clock_;
   EventLoop loop_{&clock_};
   Dialer dialer_;
@@ -103,20 +104,14 @@ paxos::v1::JoinRequest MakeJoinRequest(const std::vector<std::string>& peer_urls
   return request;
 }
 
-template <class Response, class Request>
-absl::StatusOr<Response> CallPeerPort(const Url& url, TlsContext* tls, const char* path,
-                                      const Request& request, absl::Duration timeout) {
-  return JoinCall<Request, Response>(url, tls, path, request).Run(timeout);
-}
-
 }  // namespace
 
 absl::StatusOr<cluster::JoinResult> RequestJoin(const Url& url, TlsContext* tls,
                                                 const std::vector<std::string>& peer_urls,
                                                 absl::Duration timeout) {
-  ASSIGN_OR_RETURN(const auto response,
-                   CallPeerPort<paxos::v1::JoinResponse>(url, tls, kJoinPath,
-                                                         MakeJoinRequest(peer_urls), timeout));
+  ASSIGN_OR_RETURN(const auto response, JoinCall<paxos::v1::JoinResponse>(
+                                            url, tls, kJoinPath, MakeJoinRequest(peer_urls))
+                                            .Run(timeout));
   cluster::JoinResult join_result{ClusterId(response.cluster_id()),
                                   NodeId(response.member_id()),
                                   response.configuration_version(),
@@ -131,9 +126,9 @@ absl::StatusOr<cluster::JoinResult> RequestJoin(const Url& url, TlsContext* tls,
 absl::StatusOr<cluster::DiscoveryResult> RequestDiscovery(const Url& url, TlsContext* tls,
                                                           const std::vector<std::string>& peer_urls,
                                                           absl::Duration timeout) {
-  ASSIGN_OR_RETURN(const auto response,
-                   CallPeerPort<paxos::v1::DiscoverResponse>(url, tls, kDiscoverPath,
-                                                             MakeJoinRequest(peer_urls), timeout));
+  ASSIGN_OR_RETURN(const auto response, JoinCall<paxos::v1::DiscoverResponse>(
+                                            url, tls, kDiscoverPath, MakeJoinRequest(peer_urls))
+                                            .Run(timeout));
   const std::optional<ClusterUuid> uuid = ClusterUuid::Parse(response.cluster_uuid());
   if (!uuid) return absl::InternalError("the response has a malformed cluster UUID");
   cluster::DiscoveryResult result{.cluster = ClusterId(response.cluster_id()),
@@ -154,8 +149,8 @@ absl::Status RequestAutoJoin(const Url& url, TlsContext* tls, const cluster::Joi
   request.set_max_cluster_version(kv::kNewestClusterVersion);
   request.set_cluster_uuid(uuid.ToString());
   EncodeJoinMember(member, *request.mutable_member());
-  return CallPeerPort<paxos::v1::AutoJoinResponse>(url, tls, kAutoJoinPath, request,
-                                                   kAutoJoinCallTimeout)
+  return JoinCall<paxos::v1::AutoJoinResponse>(url, tls, kAutoJoinPath, request)
+      .Run(kAutoJoinCallTimeout)
       .status();
 }
 

@@ -262,12 +262,10 @@ absl::Status Survivor::Replay(const Selection& selection) {
   const auto values = absl::MakeConstSpan(selection.values);
   const auto accepted_values = values.subspan(selection.chosen_count);
   kv::StateMachine& machine = *state_->machine;
-  ASSIGN_OR_RETURN(const auto chosen, ApplyValues(values.first(selection.chosen_count), machine,
-                                                  options_.stop_requested));
-  ASSIGN_OR_RETURN(const auto last, ApplyValues(accepted_values, machine, options_.stop_requested));
+  ASSIGN_OR_RETURN(report_.chosen, ApplyValues(values.first(selection.chosen_count), machine,
+                                               options_.stop_requested));
+  ASSIGN_OR_RETURN(report_.last, ApplyValues(accepted_values, machine, options_.stop_requested));
 
-  report_.chosen = chosen;
-  report_.last = last;
   for (const paxos::ChosenValue& accepted : accepted_values) {
     report_.accepted_commands += accepted.value.Commands().size();
     if (accepted.value.kind() == paxos::Value::Kind::kConfiguration) {
