@@ -36,7 +36,7 @@ std::vector<std::string> UrlStrings(const std::vector<ServerUrl>& urls);
 // Returns FailedPrecondition if the node could not listen on one of the URLs now.
 absl::Status CheckCanListenOnAll(const ListenUrls& urls);
 
-// See auto_bootstrap.h.
+// See bootstrap.h.
 struct AutoJoinOptions {
   bool enabled = false;       // --initial-cluster-state=auto
   bool read_replica = false;  // Join as a member that stays non-voting.
