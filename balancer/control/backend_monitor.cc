@@ -7,14 +7,11 @@
 #include <grpcpp/support/client_callback.h>
 
 #include <atomic>
-#include <functional>
 #include <optional>
-#include <string>
 #include <utility>
 
 #include "absl/synchronization/notification.h"
 #include "absl/time/clock.h"
-#include "absl/time/time.h"
 #include "balancer/control/from_proto.h"
 #include "common/base/monotonic_time.h"
 #include "common/etcd/metadata.h"

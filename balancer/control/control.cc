@@ -13,7 +13,6 @@
 #include "balancer/control/core/view_builder.h"
 #include "balancer/control/core/view_updater.h"
 #include "balancer/control/evidence_collector.h"
-#include "balancer/control/timeline.h"
 #include "common/base/status_macros.h"
 #include "common/base/steady_wait.h"
 #include "common/base/work_pool.h"

@@ -1,8 +1,6 @@
 #include "balancer/control/timeline.h"
 
 #include <algorithm>
-#include <string>
-#include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "balancer/control/core/settings.h"

@@ -6,13 +6,11 @@
 #include <set>
 #include <string>
 #include <utility>
-#include <vector>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
 #include "common/base/byte_size.h"
-#include "common/diagnosis/findings.h"
 #include "common/diagnosis/roster.h"
 
 namespace synod::diagnosis {

@@ -3,8 +3,6 @@
 #include <google/protobuf/message.h>
 #include <google/protobuf/unknown_field_set.h>
 
-#include <utility>
-
 #include "absl/hash/hash.h"
 #include "absl/strings/cord.h"
 #include "absl/strings/escaping.h"
@@ -13,7 +11,6 @@
 #include "common/grpc/decoded_size.h"
 #include "common/grpc/grpc_headers.h"
 #include "common/grpc/outcome.h"
-#include "common/grpc/slow_clients.h"
 
 namespace synod {
 namespace {

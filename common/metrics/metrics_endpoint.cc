@@ -8,10 +8,8 @@
 #include <filesystem>
 #include <fstream>
 #include <optional>
-#include <string>
 #include <system_error>
 #include <utility>
-#include <vector>
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_split.h"

@@ -1,7 +1,6 @@
 #include "common/net/byte_queue.h"
 
 #include <algorithm>
-#include <utility>
 
 #include "common/base/check.h"
 

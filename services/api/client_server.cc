@@ -2,14 +2,12 @@
 
 #include <algorithm>
 #include <functional>
-#include <memory>
 #include <optional>
 #include <thread>
 #include <utility>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
-#include "absl/time/time.h"
 #include "common/base/clock.h"
 #include "common/base/status_macros.h"
 #include "common/base/steady_wait.h"
@@ -26,7 +24,6 @@
 #include "services/api/status/health_service.h"
 #include "services/api/status/view_service.h"
 #include "services/api/watch/watch_service.h"
-#include "services/cluster/interface/backend.h"
 
 namespace synod::api {
 namespace {

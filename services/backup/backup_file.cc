@@ -10,7 +10,6 @@
 #include <cerrno>
 #include <limits>
 #include <memory>
-#include <utility>
 
 #include "absl/container/flat_hash_set.h"
 #include "absl/strings/str_cat.h"

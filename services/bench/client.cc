@@ -1,10 +1,6 @@
 #include "services/bench/client.h"
 
-#include <google/protobuf/message_lite.h>
-
 #include <optional>
-#include <string>
-#include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "common/base/clock.h"

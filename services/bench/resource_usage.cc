@@ -8,7 +8,6 @@
 #include <cerrno>
 #include <fstream>
 #include <sstream>
-#include <string>
 #include <vector>
 
 #include "absl/cleanup/cleanup.h"

@@ -9,7 +9,6 @@
 #include "common/base/status_macros.h"
 #include "services/cluster/snapshot/state_recovery.h"
 #include "services/datadir/cluster_files.h"
-#include "services/storage/env.h"
 #include "services/storage/log/identity.h"
 
 namespace synod::datadir {

@@ -1,7 +1,5 @@
 #include "services/datadir/rocksdb_state_store.h"
 
-#include <algorithm>
-#include <cstdint>
 #include <map>
 
 #include "absl/strings/numbers.h"

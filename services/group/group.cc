@@ -3,7 +3,6 @@
 #include <functional>
 #include <utility>
 #include <variant>
-#include <vector>
 
 namespace synod::group {
 namespace {

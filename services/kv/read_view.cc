@@ -1,7 +1,6 @@
 #include "services/kv/read_view.h"
 
 #include <utility>
-#include <vector>
 
 #include "services/kv/mvcc/format.h"
 

@@ -2,8 +2,6 @@
 
 #include <algorithm>
 #include <atomic>
-#include <memory>
-#include <string>
 #include <utility>
 
 #include "absl/base/thread_annotations.h"

@@ -5,12 +5,9 @@
 #include <algorithm>
 #include <cerrno>
 #include <future>
-#include <optional>
 #include <set>
-#include <string>
 #include <utility>
 #include <variant>
-#include <vector>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/strings/str_cat.h"
@@ -21,7 +18,6 @@
 #include "common/base/status_macros.h"
 #include "common/process/service_manager.h"
 #include "services/cluster/membership/identity.h"
-#include "services/cluster/membership/join_decision.h"
 #include "services/cluster/membership/member_attributes.h"
 #include "services/datadir/cluster_files.h"
 #include "services/datadir/data_dir.h"
@@ -29,7 +25,6 @@
 #include "services/node/peer_endpoint.h"
 #include "services/peers/join_call.h"
 #include "services/storage/env.h"
-#include "services/storage/log/identity.h"
 
 namespace synod::node {
 namespace {

@@ -31,7 +31,6 @@
 #include "common/base/ids.h"
 #include "common/log/logger.h"
 #include "common/tls/tls_context.h"
-#include "services/cluster/membership/identity.h"
 #include "services/cluster/membership/join_decision.h"
 #include "services/node/config/options.h"
 #include "services/paxos/configuration.h"

@@ -1,7 +1,6 @@
 #include "services/node/health_monitor.h"
 
 #include <algorithm>
-#include <functional>
 #include <string>
 #include <utility>
 

@@ -1,7 +1,6 @@
 #include "services/node/http_endpoints.h"
 
 #include <memory>
-#include <string>
 #include <vector>
 
 #include "absl/strings/str_cat.h"

@@ -16,7 +16,6 @@
 #include "services/cluster/maintenance/corruption_checker.h"
 #include "services/datadir/cluster_files.h"
 #include "services/datadir/wal_dir.h"
-#include "services/node/bootstrap.h"
 #include "services/node/force_new_cluster.h"
 
 namespace synod::node {

@@ -1,7 +1,6 @@
 #include "services/peers/hello.h"
 
 #include <algorithm>
-#include <string>
 
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"

@@ -1,10 +1,6 @@
 #include "services/peers/peer_link.h"
 
-#include <utility>
-
 #include "absl/strings/str_cat.h"
-#include "absl/time/time.h"
-#include "services/peers/dialed_connection.h"
 
 namespace synod::peers {
 namespace {

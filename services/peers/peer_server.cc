@@ -2,7 +2,6 @@
 
 #include <array>
 #include <map>
-#include <memory>
 #include <optional>
 #include <string>
 #include <utility>
@@ -16,8 +15,6 @@
 #include "common/net/task_scope.h"
 #include "services/peers/codec/member_codec.h"
 #include "services/peers/hello.h"
-#include "services/peers/peer_connection.h"
-#include "services/peers/peer_transport.h"
 
 namespace synod::peers {
 namespace {

@@ -1,7 +1,6 @@
 #include "services/peers/peer_transport.h"
 
 #include <atomic>
-#include <optional>
 #include <utility>
 
 #include "absl/base/thread_annotations.h"

@@ -1,7 +1,6 @@
 #include "services/peers/transport_client.h"
 
 #include <utility>
-#include <vector>
 
 #include "services/peers/peer_calls.h"
 

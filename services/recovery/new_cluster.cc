@@ -1,6 +1,5 @@
 #include "services/recovery/new_cluster.h"
 
-#include <cstdint>
 #include <utility>
 
 #include "absl/strings/str_cat.h"

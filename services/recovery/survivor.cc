@@ -13,7 +13,6 @@
 #include "services/cluster/membership/member_attributes.h"
 #include "services/cluster/snapshot/state_recovery.h"
 #include "services/datadir/rocksdb_state_store.h"
-#include "services/recovery/replacement.h"
 #include "services/storage/engine/value_record.h"
 #include "services/storage/env.h"
 #include "services/storage/log/identity.h"

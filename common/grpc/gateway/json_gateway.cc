@@ -6,7 +6,6 @@
 #include <cstdint>
 #include <functional>
 #include <limits>
-#include <memory>
 #include <optional>
 #include <string>
 #include <utility>
@@ -20,19 +19,13 @@
 #include "absl/time/time.h"
 #include "common/grpc/decoded_size.h"
 #include "common/grpc/gateway/gateway_errors.h"
-#include "common/grpc/gateway/json_codec.h"
 #include "common/grpc/grpc_headers.h"
 #include "common/grpc/message_reader.h"
 #include "common/grpc/outcome.h"
-#include "common/grpc/server_call.h"
-#include "common/grpc/service.h"
 #include "common/grpc/slow_clients.h"
-#include "common/http/header_list.h"
 #include "common/http/http2_stream.h"
 #include "common/http/http_session.h"
 #include "common/http/server/endpoint_exchange.h"
-#include "common/http/server/server_connection.h"
-#include "common/limits/fair_pool.h"
 #include "common/limits/memory_budget.h"
 
 namespace synod {

@@ -7,13 +7,9 @@
 #include <algorithm>
 #include <atomic>
 #include <cerrno>
-#include <cstdint>
 #include <map>
-#include <memory>
-#include <string>
 #include <thread>
 #include <utility>
-#include <vector>
 
 #include "absl/cleanup/cleanup.h"
 #include "absl/memory/memory.h"
@@ -22,14 +18,10 @@
 #include "absl/strings/strip.h"
 #include "absl/types/span.h"
 #include "common/base/check.h"
-#include "common/base/clock.h"
 #include "common/base/status_macros.h"
 #include "common/http/server/connection_limit.h"
 #include "common/http/server/endpoint_exchange.h"
-#include "common/http/server/server_connection.h"
-#include "common/http/server/server_options.h"
 #include "common/limits/descriptor_budget.h"
-#include "common/net/event_loop.h"
 #include "common/net/socket.h"
 #include "common/net/transport.h"
 #include "common/net/url.h"

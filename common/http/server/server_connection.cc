@@ -1,7 +1,6 @@
 #include "common/http/server/server_connection.h"
 
 #include <algorithm>
-#include <string>
 #include <utility>
 
 #include "absl/strings/match.h"

@@ -1,7 +1,6 @@
 #include "services/api/auth/credentials.h"
 
 #include <memory>
-#include <optional>
 #include <utility>
 #include <vector>
 

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <utility>
-#include <vector>
 
 #include "common/base/check.h"
 #include "services/kv/command/apply_cost.h"

@@ -26,7 +26,6 @@
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_codec.h"
 #include "services/api/locks/candidates.h"
-#include "services/api/watch/watch_service.h"
 #include "services/kv/command/validate.h"
 #include "services/kv/model/types.h"
 #include "services/watch/watcher.h"

@@ -7,7 +7,6 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "common/base/utf8.h"
-#include "common/etcd/metadata.h"
 #include "common/grpc/message_reader.h"
 #include "common/grpc/slow_clients.h"
 #include "services/api/core/error_table.h"

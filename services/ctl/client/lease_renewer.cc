@@ -5,7 +5,6 @@
 
 #include "common/base/status_macros.h"
 #include "etcd/lease.grpc.pb.h"
-#include "services/ctl/client/session.h"
 
 namespace synod::ctl {
 namespace {

@@ -4,7 +4,6 @@
 
 #include "common/base/status_macros.h"
 #include "etcd/lease.grpc.pb.h"
-#include "services/ctl/client/session.h"
 #include "services/ctl/client/unary_call.h"
 
 namespace synod::ctl {

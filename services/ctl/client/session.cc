@@ -1,7 +1,6 @@
 #include "services/ctl/client/session.h"
 
 #include <algorithm>
-#include <chrono>
 #include <iostream>
 
 #include "absl/strings/match.h"

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <future>
-#include <memory>
 #include <set>
 #include <utility>
 #include <vector>

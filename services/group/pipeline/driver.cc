@@ -1,6 +1,5 @@
 #include "services/group/pipeline/driver.h"
 
-#include <algorithm>
 #include <iterator>
 #include <limits>
 #include <utility>

@@ -1,7 +1,5 @@
 #include "services/group/pipeline/leader_tasks.h"
 
-#include <utility>
-
 namespace synod::group {
 
 void LeaderTasks::Shutdown() {

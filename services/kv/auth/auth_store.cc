@@ -1,6 +1,5 @@
 #include "services/kv/auth/auth_store.h"
 
-#include <algorithm>
 #include <variant>
 
 #include "common/base/bytes.h"

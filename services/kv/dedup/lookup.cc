@@ -7,10 +7,8 @@
 
 #include "common/base/status_macros.h"
 #include "services/kv/auth/access.h"
-#include "services/kv/dedup/records.h"
 #include "services/kv/dedup/request_id.h"
 #include "services/kv/dedup/response_codec.h"
-#include "services/kv/dedup/session.h"
 
 namespace synod::kv {
 namespace {

@@ -1,14 +1,11 @@
 #include "services/kv/dedup/table.h"
 
 #include <algorithm>
-#include <optional>
-#include <utility>
 #include <vector>
 
 #include "common/base/status_macros.h"
 #include "services/kv/dedup/request_id.h"
 #include "services/kv/dedup/response_codec.h"
-#include "services/kv/dedup/session.h"
 
 namespace synod::kv {
 

@@ -1,7 +1,5 @@
 #include "services/kv/mvcc/format.h"
 
-#include <cstdint>
-
 #include "absl/strings/str_cat.h"
 #include "common/base/byte_buffer.h"
 #include "common/base/bytes.h"

@@ -2,13 +2,11 @@
 
 #include <algorithm>
 #include <optional>
-#include <string>
 #include <vector>
 
 #include "common/base/status_macros.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/mvcc/skip_path.h"
-#include "services/kv/mvcc/versions.h"
 
 namespace synod::kv {
 namespace {

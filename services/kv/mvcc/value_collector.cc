@@ -1,7 +1,5 @@
 #include "services/kv/mvcc/value_collector.h"
 
-#include <algorithm>
-#include <utility>
 #include <vector>
 
 #include "common/base/status_macros.h"

@@ -1,7 +1,6 @@
 #include "services/kv/mvcc/versions.h"
 
 #include <algorithm>
-#include <optional>
 #include <utility>
 
 #include "absl/strings/escaping.h"

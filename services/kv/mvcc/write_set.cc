@@ -1,8 +1,6 @@
 #include "services/kv/mvcc/write_set.h"
 
 #include <algorithm>
-#include <memory>
-#include <utility>
 
 #include "common/base/bytes.h"
 #include "common/base/status_macros.h"

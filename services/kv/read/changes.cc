@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "services/kv/mvcc/format.h"
 #include "services/kv/mvcc/versions.h"
 
 namespace synod::kv {

@@ -5,23 +5,18 @@
 #include <algorithm>
 #include <limits>
 #include <set>
-#include <string>
 #include <utility>
 
 #include "absl/status/status.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "absl/time/time.h"
 #include "common/base/byte_size.h"
 #include "common/base/status_macros.h"
-#include "common/config/flags.h"
 #include "common/limits/resource_limits.h"
 #include "common/log/log_outputs.h"
-#include "common/log/logger.h"
 #include "common/net/socket.h"
 #include "common/tls/tls_context.h"
-#include "common/tls/tls_files.h"
 #include "services/datadir/rocksdb_state_store.h"
 #include "services/node/config/etcd_flags.h"
 #include "services/storage/disk_budget.h"

@@ -4,7 +4,6 @@
 #include <google/protobuf/io/coded_stream.h>
 
 #include <array>
-#include <cstdint>
 #include <utility>
 #include <variant>
 

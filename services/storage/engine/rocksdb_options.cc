@@ -5,7 +5,6 @@
 #include <rocksdb/table.h>
 
 #include <cstdint>
-#include <memory>
 
 #include "common/limits/descriptor_budget.h"
 #include "services/storage/engine/rocksdb_compat.h"

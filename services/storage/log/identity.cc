@@ -3,7 +3,6 @@
 #include <xxhash.h>
 
 #include <algorithm>
-#include <cstdint>
 #include <utility>
 #include <vector>
 

@@ -1,19 +1,12 @@
 #include "services/storage/log/log_recovery.h"
 
 #include <algorithm>
-#include <cstdint>
-#include <memory>
 #include <optional>
-#include <string>
 #include <utility>
-#include <vector>
 
-#include "absl/status/statusor.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
-#include "services/storage/env.h"
 #include "services/storage/log/log_files.h"
-#include "services/storage/log/segment.h"
 #include "services/storage/log/segment_scan.h"
 #include "services/storage/log/tolerant_read.h"
 

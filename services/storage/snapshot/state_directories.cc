@@ -1,7 +1,6 @@
 #include "services/storage/snapshot/state_directories.h"
 
 #include <array>
-#include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
