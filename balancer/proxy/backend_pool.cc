@@ -7,6 +7,7 @@
 
 #include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
+#include "common/etcd/metadata.h"
 #include "common/limits/descriptor_budget.h"
 #include "common/net/backoff.h"
 #include "common/net/dialer.h"
@@ -28,6 +29,7 @@ size_t MaxConnectionsPerWorker(int threads) {
 ClientConnectionOptions ConnectionOptions(const ProxyOptions& options, bool pings_enabled) {
   ClientConnectionOptions connection;
   connection.session.max_header_bytes = options.max_header_bytes;
+  connection.session.header_hints = &etcd::kHeaderHints;
   connection.session.stream_window = static_cast<uint32_t>(options.stream_buffer_bytes);
   connection.session.connection_window = static_cast<uint32_t>(options.connection_buffer_bytes);
   // Apply backpressure only through per-stream flow control, so that one slow client cannot stall

@@ -6,6 +6,7 @@
 #include "absl/time/time.h"
 #include "balancer/proxy/worker.h"
 #include "common/base/random.h"
+#include "common/etcd/metadata.h"
 
 namespace synod::balancer {
 namespace {
@@ -26,6 +27,7 @@ HttpServerOptions ServerOptions(const ProxyOptions& options) {
   server.max_connections = options.max_client_connections;
   server.max_streams_per_connection = options.max_streams_per_client_connection;
   server.max_header_bytes = options.max_header_bytes;
+  server.header_hints = &etcd::kHeaderHints;
   server.stream_buffer_bytes = options.stream_buffer_bytes;
   server.connection_buffer_bytes = options.connection_buffer_bytes;
   server.header_timeout = options.header_timeout;

@@ -4,6 +4,9 @@
 #ifndef SYNOD_COMMON_ETCD_METADATA_H_
 #define SYNOD_COMMON_ETCD_METADATA_H_
 
+#include "common/grpc/grpc_headers.h"
+#include "common/http/header_hints.h"
+
 namespace synod::etcd {
 
 // Request metadata defined by etcd.
@@ -48,6 +51,18 @@ inline constexpr char kAllowStaleKey[] = "synod-allow-stale";
 // Response metadata: the member that responded, and that member's revision.
 inline constexpr char kMemberKey[] = "synod-member";
 inline constexpr char kRevisionKey[] = "synod-revision";
+
+// Indexing is safe because revisions are not secret, and because a balancer discards the session
+// and client keys if a client sends them.
+inline constexpr HeaderHints kHeaderHints = kGrpcHeaderHints.With({
+    {kClusterKey},
+    {kMemberKey},
+    {.name = kClientKey, .may_index = true},
+    {.name = kRequestIdKey, .is_per_call = true},
+    {.name = kMinRevisionKey, .is_per_call = true, .may_index = true},
+    {.name = kRevisionKey, .is_per_call = true, .may_index = true},
+    {.name = kSessionKey, .is_per_call = true, .may_index = true},
+});
 
 }  // namespace synod::etcd
 

@@ -1,9 +1,5 @@
 #include "common/http/header_list.h"
 
-#include <array>
-#include <initializer_list>
-#include <string_view>
-
 #include "common/base/check.h"
 
 namespace synod {
@@ -12,47 +8,6 @@ namespace {
 // Sized for the headers of a typical gRPC call, to avoid reallocation.
 constexpr size_t kTypicalTextBytes = 384;
 constexpr size_t kTypicalFieldCount = 12;
-
-// The names that most gRPC calls use, in static storage. The choice affects only speed.
-class CommonNames {
- public:
-  constexpr CommonNames(std::initializer_list<std::string_view> names) {
-    for (const std::string_view name : names) table_[IndexOf(name)] = name;
-  }
-
-  // Returns the static copy of `name`, or null. If two names have the same index, only the later
-  // one is found.
-  const char* Find(std::string_view name) const {
-    if (name.empty()) return nullptr;
-    const std::string_view candidate = table_[IndexOf(name)];
-    return candidate == name ? candidate.data() : nullptr;
-  }
-
- private:
-  static constexpr uint8_t IndexOf(std::string_view name) {
-    return static_cast<uint8_t>(23 * name.size() + static_cast<size_t>(name.front() + name.back()));
-  }
-
-  std::array<std::string_view, 256> table_{};
-};
-
-constexpr CommonNames kCommonNames = {":authority",
-                                      ":method",
-                                      ":path",
-                                      ":scheme",
-                                      ":status",
-                                      "content-type",
-                                      "grpc-accept-encoding",
-                                      "grpc-status",
-                                      "grpc-timeout",
-                                      "te",
-                                      "user-agent",
-                                      "synod-client",
-                                      "synod-cluster",
-                                      "synod-member",
-                                      "synod-min-revision",
-                                      "synod-revision",
-                                      "synod-session"};
 
 }  // namespace
 
@@ -113,7 +68,7 @@ void HeaderList::Clear() {
   name_filter_ = 0;
 }
 
-HeaderList::NvArray HeaderList::ToNv() const {
+HeaderList::NvArray HeaderList::ToNv(const HeaderHints& hints) const {
   NvArray nv(fields_.size());
   nghttp2_nv* next = nv.data();
   auto* base = reinterpret_cast<uint8_t*>(const_cast<char*>(text_.data()));
@@ -122,7 +77,7 @@ HeaderList::NvArray HeaderList::ToNv() const {
         base + field.name_offset, base + field.value_offset, field.name_size, field.value_size,
         static_cast<uint8_t>(field.never_index ? NGHTTP2_NV_FLAG_NO_INDEX : NGHTTP2_NV_FLAG_NONE)};
     // nghttp2 copies a name and converts it to lowercase, unless NO_COPY_NAME is set.
-    if (const char* name = kCommonNames.Find({text_.data() + field.name_offset, field.name_size})) {
+    if (const char* name = hints.FindName({text_.data() + field.name_offset, field.name_size})) {
       next->name = reinterpret_cast<uint8_t*>(const_cast<char*>(name));
       next->flags |= NGHTTP2_NV_FLAG_NO_COPY_NAME;
     }

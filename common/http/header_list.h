@@ -16,6 +16,7 @@
 #include "absl/container/inlined_vector.h"
 #include "absl/strings/string_view.h"
 #include "common/base/byte_buffer.h"
+#include "common/http/header_hints.h"
 
 namespace synod {
 
@@ -61,7 +62,7 @@ class HeaderList {
   // The fields in the format required by nghttp2's submit functions. The entries point into this
   // list and are valid until the list is modified.
   using NvArray = absl::InlinedVector<nghttp2_nv, 24>;
-  NvArray ToNv() const;
+  NvArray ToNv(const HeaderHints& hints) const;
 
  private:
   struct Field {

@@ -28,16 +28,6 @@ constexpr absl::string_view kPrefaceStart = "PRI";
 
 constexpr size_t kMaxReasonBytes = 256;
 
-// Returns whether a header typically has a different value in every gRPC call. Indexing such a
-// header in the HPACK table would evict reusable entries, and the encoder would compare each new
-// value with all the earlier values in the table. In a proxy, this overhead would account for a
-// fifth of the CPU time.
-bool IsPerCallHeader(absl::string_view name) {
-  return name == "grpc-timeout" || name == "synod-revision" || name == "synod-request-id" ||
-         name == "synod-session" || name == "synod-min-revision" || name == "traceparent" ||
-         name == "grpc-trace-bin";
-}
-
 }  // namespace
 
 std::string GoawayReason(const nghttp2_goaway& goaway) {
@@ -69,7 +59,9 @@ struct Http2Session::Callbacks {
       self->DropOversizedHeader(header, text);
     } else {
       self->headers_.Add(header, text,
-                         (flags & NGHTTP2_NV_FLAG_NO_INDEX) != 0 || IsPerCallHeader(header));
+                         (flags & NGHTTP2_NV_FLAG_NO_INDEX) != 0 ||
+                             self->options_.header_hints->Has({header.data(), name_size},
+                                                              &HeaderHint::is_per_call));
     }
     return 0;
   }
@@ -243,22 +235,17 @@ void Http2Session::Start() {
   ScheduleFlush();
 }
 
-// Per-call headers are not indexed (see IsPerCallHeader), so their names would be encoded again in
+// Per-call headers are not indexed (see header_hints.h), so their names would be encoded again in
 // every call. A few sections therefore do index some of them, and later sections refer to the names
 // in the HPACK table.
-//
-// For these headers only, this overrides a sender's "never indexed" flag (RFC 7541, section 6.2.3).
-// The flag prevents a client from guessing table entries. That is not a risk here: timeouts and
-// revisions are not secret, and a balancer discards the other two headers if a client sends them.
 HeaderList::NvArray Http2Session::PrepareHeaders(const HeaderList& headers) {
   constexpr uint32_t kSectionsPerCycle = 1024;
   constexpr uint32_t kIndexedSectionsPerCycle = 4;
-  HeaderList::NvArray nv = headers.ToNv();
+  HeaderList::NvArray nv = headers.ToNv(*options_.header_hints);
   if (header_sections_sent_++ % kSectionsPerCycle >= kIndexedSectionsPerCycle) return nv;
   for (size_t i = 0; i < nv.size(); ++i) {
     const absl::string_view name = headers.name(i);
-    if (name == "grpc-timeout" || name == "synod-revision" || name == "synod-min-revision" ||
-        name == "synod-session" || name == "synod-client") {
+    if (options_.header_hints->Has({name.data(), name.size()}, &HeaderHint::may_index)) {
       nv[i].flags &= static_cast<uint8_t>(~NGHTTP2_NV_FLAG_NO_INDEX);
     }
   }

@@ -51,6 +51,7 @@ struct SessionOptions {
   size_t early_release_bytes = 0;
   // If false, a stream sends data only while no older stream can.
   bool interleave_streams = true;
+  const HeaderHints* header_hints = &kGrpcHeaderHints;
 };
 
 class Http2Session final : public HttpSession, public EventLoop::Handler {

@@ -121,6 +121,7 @@ HttpServerOptions ToHttpServerOptions(const ClientServerOptions& options) {
   server.max_streams_per_connection = options.max_concurrent_streams;
   server.ping_interval = options.ping_interval;
   server.ping_timeout = options.ping_timeout;
+  server.header_hints = &etcd::kHeaderHints;
   server.stream_buffer_bytes = kStreamWindowBytes;
   server.connection_buffer_bytes = kConnectionWindowBytes;
   return server;

@@ -18,7 +18,7 @@ const std::vector<Rule>& Rules() {
   static const auto& rules = *new std::vector<Rule>{
       {"common", {}},
       {"common/diagnosis", {"common/base", "common/tls", "protos"}},
-      {"common/etcd", {"common/base", "common/http/server/endpoints.h"}},
+      {"common/etcd", {"common/base", "common/grpc", "common/http"}},
       {"common/net", {"common/base", "common/tls"}},
       {"services/paxos", {"common"}},
       {"services/kv", {"common", "services/storage/engine/engine.h"}},

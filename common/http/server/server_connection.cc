@@ -50,6 +50,7 @@ SessionOptions MakeServerSessionOptions(const HttpServerOptions& options) {
   session.early_release_bytes = options.early_release_bytes;
   session.max_concurrent_streams = options.max_streams_per_connection;
   session.interleave_streams = options.interleave_streams;
+  session.header_hints = options.header_hints;
   return session;
 }
 

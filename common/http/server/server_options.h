@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "absl/time/time.h"
+#include "common/http/header_hints.h"
 #include "common/http/server/endpoints.h"
 #include "common/http/server/origin_policy.h"
 #include "common/log/logger.h"
@@ -38,6 +39,7 @@ struct HttpServerOptions {
   // Allows listening on a port that another process of the same user is listening on.
   bool share_port = false;
   bool interleave_streams = true;  // See SessionOptions.
+  const HeaderHints* header_hints = &kGrpcHeaderHints;
 
   // Limits. Exceeding a limit increments a counter and returns an explicit error.
   size_t max_connections = 10'000;  // Capped by the file descriptors available to `role`.

@@ -135,7 +135,7 @@ TEST(HeaderListTest, KeepsOrderAndReplacesFirstMatch) {
   EXPECT_EQ(headers.Get("a"), "a longer value");
   EXPECT_EQ(headers.Get("b"), "");
   EXPECT_EQ(headers.Get("c").data(), nullptr);
-  const auto name_value_pairs = headers.ToNv();
+  const auto name_value_pairs = headers.ToNv(kGrpcHeaderHints);
   ASSERT_EQ(name_value_pairs.size(), 3u);
   EXPECT_EQ(absl::string_view(reinterpret_cast<const char*>(name_value_pairs[2].value),
                               name_value_pairs[2].valuelen),
