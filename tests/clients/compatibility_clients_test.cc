@@ -48,11 +48,11 @@ class DifferentialTester {
 
   // Runs each random command twice: `program` sends it to Synod, and the etcdctl from `release_`
   // sends it to etcd. Returns the counts of successful and failed commands as Markdown table cells.
-  std::string CompareCommands(const std::string& program) {
+  std::string CompareCommands(const std::string& program, int count) {
     Random random(Seed());
     int failure_count = 0;
     int difference_count = 0;
-    for (int i = 0; i < kCommandCount && difference_count < 5; ++i) {
+    for (int i = 0; i < count && difference_count < 5; ++i) {
       if (i % 50 == 0) GrantLeases();
       const e2e::Step step = RandomCommand(random, AwaitAllApplied(), !release_.is_older_than_v3_6);
       auto etcd_output = std::async(std::launch::async, e2e::RunStepAsText, release_.etcdctl,
@@ -68,7 +68,7 @@ class DifferentialTester {
                                   << step.input;
       if (!absl::StartsWith(output, "exit 0")) ++failure_count;
     }
-    return absl::StrCat(kCommandCount - failure_count, " | ", failure_count);
+    return absl::StrCat(count - failure_count, " | ", failure_count);
   }
 
  private:
@@ -106,7 +106,7 @@ std::string CommandTable() {
   const auto add_row = [&](const char* label, const e2e::EtcdRelease& release,
                            const std::string& program) {
     absl::StrAppend(&table, "| ", label, " | ",
-                    DifferentialTester(release).CompareCommands(program), " |\n");
+                    DifferentialTester(release).CompareCommands(program, kCommandCount), " |\n");
   };
   add_row("etcdctl 3.4 | etcdctl and etcd 3.4", debian, debian.etcdctl);
   add_row("etcdctl 3.7 | etcdctl and etcd 3.7", newest, newest.etcdctl);
@@ -140,11 +140,12 @@ std::string MethodTable() {
   return ExpectSuccess(table_command);
 }
 
+// A sample of the comparisons in the next test, which runs only before a release.
 TEST(CompatibilityTest, RandomRequestsAndCommandsMatchEtcd) {
   if (InstallDir("go").empty()) GTEST_SKIP() << "Go is missing, or too old for go/go.mod";
-  DifferentialTester(e2e::NewestEtcd()).CompareCommands(e2e::Program("synodctl"));
+  DifferentialTester(e2e::NewestEtcd()).CompareCommands(e2e::Program("synodctl"), kCommandCount / 5);
   ExpectSuccess(Argv{InstallDir("go") + "/compatibility", "compare", absl::StrCat(Seed()),
-                     absl::StrCat(kCallCount)} +
+                     absl::StrCat(kCallCount / 5)} +
                 DifferentialTester(e2e::NewestEtcd()).addresses());
 }
 
