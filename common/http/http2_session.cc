@@ -444,6 +444,8 @@ void Http2Session::OnFlush() {
     has_more = output_.size() >= kOutputLimit;
     if (!WriteSome()) return;
   }
+  // After the client's GOAWAY and its last stream, nghttp2 no longer responds to any frame.
+  if (client_sent_goaway_ && nghttp2_session_want_read(session_) == 0) close_when_written_ = true;
   if (close_when_written_ && output_.empty() && nghttp2_session_want_write(session_) == 0) {
     Close("session closed");
   }
@@ -571,9 +573,10 @@ int Http2Session::ReceiveFrame(const nghttp2_frame& frame) {
     }
   } else if (frame.hd.type == NGHTTP2_RST_STREAM) {
     if (Http2Stream* stream = Find(frame.hd.stream_id)) stream->reset_by_peer_ = true;
-  } else if (frame.hd.type == NGHTTP2_GOAWAY && frame.goaway.error_code != NGHTTP2_NO_ERROR &&
-             peer_goaway_reason_.empty()) {
-    peer_goaway_reason_ = absl::StrCat(" after ", GoawayReason(frame.goaway));
+  } else if (frame.hd.type == NGHTTP2_GOAWAY) {
+    client_sent_goaway_ = options_.is_server;
+    if (frame.goaway.error_code != NGHTTP2_NO_ERROR && peer_goaway_reason_.empty())
+      peer_goaway_reason_ = absl::StrCat(" after ", GoawayReason(frame.goaway));
   }
   return 0;
 }

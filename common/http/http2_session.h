@@ -187,6 +187,7 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   std::string initial_bytes_;  // Bytes received during protocol detection.
   bool write_blocked_ = false;
   MonotonicTime last_write_time_;
+  bool client_sent_goaway_ = false;
   bool close_when_written_ = false;
   bool terminated_ = false;         // Further input is ignored.
   std::string peer_goaway_reason_;  // Appended to the close reason after an error GOAWAY.

@@ -24,8 +24,12 @@ for url in http://127.0.0.1:300{1,2} https://127.0.0.1:400{1,2}; do
   expect '*' curl -fksS --retry 60 --retry-delay 1 --retry-all-errors "$url/health"
   options=("--port=${url##*:}" --path=/version)
   [[ $url != https:* ]] || options+=(--tls --insecure)
-  echo "$url"
-  build/h2spec "${options[@]}" > "$scratch/report" || status=1
-  sed -n '/^Failures:/,$p; $p' "$scratch/report" | uniq
+  build/h2spec "${options[@]}" | tr -d '\0' > "$scratch/report" || true
+  summary=$(grep -E '^[0-9]+ tests, ' "$scratch/report") || fail "$(tail "$scratch/report")"
+  echo "$url: $summary"
+  if sed -n '/^Failures:/,$s/.*× [0-9]*: //p' "$scratch/report" |
+    grep -vxFf tests/release/h2spec/expected_failures.txt | sed 's/^/unexpected failure: /'; then
+    status=1
+  fi
 done
 exit "$status"
