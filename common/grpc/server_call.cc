@@ -215,8 +215,14 @@ SlowClientTimer::Transfer GrpcCall::PendingTransfer() const {
 }
 
 void GrpcCall::EvictSlowClient() {
-  if (trailers_sent_) return session_->Reset(this, NGHTTP2_ENHANCE_YOUR_CALM);
+  if (trailers_sent_) return DropResponse(NGHTTP2_ENHANCE_YOUR_CALM);
   AbortWithStatus(limits_.out_of_memory_error);
+}
+
+// Clients may repeat a write after RESOURCE_EXHAUSTED or CANCELLED. They report PROTOCOL_ERROR as
+// INTERNAL, and unlike INTERNAL_ERROR, it does not make a balancer blame this server.
+void GrpcCall::DropResponse(uint32_t reset_code) {
+  session_->Reset(this, IsWrite() ? uint32_t{NGHTTP2_PROTOCOL_ERROR} : reset_code);
 }
 
 void GrpcCall::Cancel() {
@@ -272,7 +278,7 @@ void GrpcCall::CheckStall(absl::Duration stall_timeout) {
   const absl::Duration transfer_timeout = TransferTimeout(bytes, stall_timeout);
   if (stream_closed_ || slow_client_timer_.elapsed() < transfer_timeout) return;
   if (trailers_sent_ || (unsent_size() > 0 && !AllowsSlowReader())) {
-    session_->Reset(this, NGHTTP2_CANCEL);
+    DropResponse(NGHTTP2_CANCEL);
   } else if (is_receiving_request) {
     AbortWithStatus(RequestTooSlowError(transfer_timeout));
   }

@@ -96,6 +96,9 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   bool paused() const { return paused_; }
   // Returns false once the call has ended or been canceled. Later messages are dropped.
   bool wants_messages() const { return !trailers_sent_ && !cancelled(); }
+  // Returns true if the method has side effects. If the response to such a call cannot be
+  // delivered, the error must not suggest that the call was rejected.
+  virtual bool IsWrite() const { return false; }
 
  protected:
   // Returns the value of the request metadata entry `name`. The metadata never changes.
@@ -168,6 +171,9 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   virtual void OnCancel() = 0;
 
  private:
+  // Resets the stream of a client that does not read its response.
+  void DropResponse(uint32_t reset_code);
+
   // Output from other threads that the loop has not processed yet.
   struct Outbox {
     std::string messages;  // Concatenated, length-prefixed messages.

@@ -120,6 +120,7 @@ class JsonCall final : public Exchange,
   GrpcCall* inner_call_ = nullptr;              // Valid while inner_stream_ is not null.
   Http2Stream* inner_stream_ = nullptr;         // Null once the inner call is closed.
   uint32_t inner_reset_code_ = NGHTTP2_CANCEL;  // See GrpcCall::cancelled_explicitly().
+  bool is_write_ = false;                       // See GrpcCall::IsWrite().
   bool conversion_offloaded_ = false;           // Work is running on the conversion pool.
   bool processing_scheduled_ = false;
   bool client_stream_closed_ = false;
@@ -196,6 +197,7 @@ void JsonCall::OnHeaders(HeaderList&& headers, bool end_stream) {
   origin_ = std::string(headers.Get("origin"));
   std::unique_ptr<GrpcCall> call = factory_({request, connection_, environment_.limits, this});
   inner_call_ = call.get();
+  is_write_ = call->IsWrite();
   inner_stream_ = static_cast<Exchange*>(inner_call_)->stream();
   connection_->Adopt(std::move(call));
   inner_stream_->OnHeaders(std::move(request), /*end_stream=*/false);
@@ -372,7 +374,7 @@ void JsonCall::Finish(absl::Status status, HeaderList trailers) {
   finished_ = true;
   CloseInnerCall();  // Free the inner call's memory now; the client may be slow to read.
   // If there is no memory for the response to a write, the client must not see a rejection.
-  if (absl::IsResourceExhausted(status) && trailers.empty() && half_close_delivered_)
+  if (is_write_ && absl::IsResourceExhausted(status) && trailers.empty() && half_close_delivered_)
     status = absl::UnavailableError(status.message());
   if (!status.ok()) {
     response_json_ = method_.server_streaming() ? GatewayStreamError(status) : GatewayError(status);

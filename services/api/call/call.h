@@ -111,6 +111,9 @@ class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSub
   void Reject(const absl::Status& status) final { Fail(status); }
   void OnMessage(absl::string_view bytes) final;
   bool AwaitsWholeRequest() const final { return true; }
+  bool IsWrite() const final {
+    return etcd::GetMethodInfo(method()).kind == etcd::MethodKind::kWrite;
+  }
   void OnHalfClose() final;
   void OnCancel() final;
   void OnAllSent() final;

@@ -110,6 +110,7 @@ class LargeResponseCall final : public GrpcCall {
 
  private:
   void OnMessage(absl::string_view) override {}
+  bool IsWrite() const override { return !Metadata("write").empty(); }
   void OnHalfClose() override { Finish(absl::OkStatus(), {}, Frame(std::string(64 << 20, 'x'))); }
   void OnCancel() override { Finish(absl::CancelledError()); }
 };

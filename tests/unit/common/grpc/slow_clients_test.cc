@@ -126,6 +126,16 @@ TEST_F(SlowClientsTest, UnreadResponseTimesOutRegardlessOfSize) {
   EXPECT_EQ(reader->stream(id).reset_code, NGHTTP2_ENHANCE_YOUR_CALM);
 }
 
+TEST_F(SlowClientsTest, UnreadResponseOfWriteIsNotReportedAsRejection) {
+  const auto reader = RawPeer::Connect(port(), {.auto_window_update = false});
+  const int32_t id = reader->Request(RequestHeaders("/test/Large", {{"write", "1"}}), Frame(""));
+  ASSERT_TRUE(RunUntil({reader.get()}, [&] { return reader->stream(id).data.size() > 60'000; }));
+  EXPECT_FALSE(MemoryShare(&memory_budget_, ClientId{}).Resize(2 << 20));
+  clock_.Advance(absl::Seconds(6));
+  ASSERT_TRUE(test::SyncWithServer(*reader));
+  EXPECT_EQ(reader->stream(id).reset_code, NGHTTP2_PROTOCOL_ERROR);
+}
+
 TEST_F(SlowClientsTest, EarlierMemoryPressureDoesNotEvictNewCall) {
   EXPECT_FALSE(MemoryShare(&memory_budget_, ClientId{}).Resize(2 << 20));
   const auto client = RawPeer::Connect(port());

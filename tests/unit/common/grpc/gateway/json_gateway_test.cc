@@ -39,9 +39,10 @@ class RangeCall final : public GrpcCall {
  public:
   // Appends the size of the requested key to `key_sizes`.
   RangeCall(const GrpcCallArgs& args, std::vector<size_t>* key_sizes)
-      : GrpcCall(args), key_sizes_(key_sizes) {}
+      : GrpcCall(args), is_write_(!args.headers.Get("write").empty()), key_sizes_(key_sizes) {}
 
  private:
+  bool IsWrite() const override { return is_write_; }
   void OnMessage(absl::string_view bytes) override {
     EXPECT_TRUE(request_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size())));
     key_sizes_->push_back(request_.key().size());
@@ -60,6 +61,7 @@ class RangeCall final : public GrpcCall {
   }
   void OnCancel() override { Finish(absl::CancelledError()); }
 
+  const bool is_write_;
   std::vector<size_t>* const key_sizes_;
   etcdserverpb::RangeRequest request_;
 };
@@ -306,6 +308,11 @@ TEST_F(JsonGatewayTest, ReportsTruncatedResponse) {
   EXPECT_THAT(response, HasSubstr("truncated message"));
 }
 
+TEST_F(JsonGatewayTest, WriteWhoseResponseDoesNotFitIsNotReportedAsRejected) {
+  EXPECT_THAT(RoundTrip("/v3/kv/range", R"({"limit":4000000,"key":"Zm9v"})", "write: 1\r\n"),
+              StartsWith("HTTP/1.1 503"));
+}
+
 TEST_F(JsonGatewayTest, ReservesAndReleasesMemoryForLargeMessages) {
   const std::string key(300'000, 'k');
   const std::string request =
@@ -316,7 +323,7 @@ TEST_F(JsonGatewayTest, ReservesAndReleasesMemoryForLargeMessages) {
     EXPECT_GT(response.size(), 1'600'000u);
   }
   EXPECT_THAT(RoundTrip("/v3/kv/range", R"({"limit":4000000,"key":"Zm9v"})").substr(0, 500),
-              ::testing::AllOf(StartsWith("HTTP/1.1 503"),
+              ::testing::AllOf(StartsWith("HTTP/1.1 429"),
                                HasSubstr("not enough memory to encode the response as JSON")));
   EXPECT_THAT(RoundTrip("/v3/kv/range", std::string(1, '{') + std::string(1'700'000, ' ')),
               HasSubstr("received message larger than max"));
