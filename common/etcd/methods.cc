@@ -95,7 +95,7 @@ static_assert(IsInEnumOrder());
 
 using MethodIndex = absl::flat_hash_map<absl::string_view, const MethodInfo*>;
 
-MethodIndex IndexBy(absl::string_view MethodInfo::*key) {
+MethodIndex IndexBy(absl::string_view MethodInfo::* key) {
   MethodIndex index;
   for (const MethodInfo& info : kMethods) {
     if (!(info.*key).empty()) index[info.*key] = &info;

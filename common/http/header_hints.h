@@ -44,7 +44,7 @@ class HeaderHints {
   }
 
   // Returns whether `name` has a hint in which `property` is set.
-  bool Has(std::string_view name, bool HeaderHint::*property) const {
+  bool Has(std::string_view name, bool HeaderHint::* property) const {
     const HeaderHint& hint = table_[IndexOf(name)];
     return hint.*property && hint.name == name;
   }

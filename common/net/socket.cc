@@ -101,7 +101,7 @@ absl::StatusOr<SocketAddress> ResolveListenAddress(const std::string& host_port)
 
 // Returns whether `path` is a socket file that was left behind by a process that has exited.
 bool IsStaleUnixSocket(const std::string& path) {
-  struct stat info {};
+  struct stat info{};
   if (lstat(path.c_str(), &info) != 0 || !S_ISSOCK(info.st_mode)) return false;
   const SocketAddress address = UnixSocketAddress(path);
   const int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);

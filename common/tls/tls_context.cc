@@ -164,7 +164,7 @@ FileStamps StatFiles(const TlsFiles& files) {
   const std::string* const paths[] = {&files.certificate, &files.key, &files.trusted_ca,
                                       &files.crl};
   for (size_t i = 0; i < stamps.size(); ++i) {
-    struct stat info {};
+    struct stat info{};
     if (paths[i]->empty() || stat(paths[i]->c_str(), &info) != 0) continue;
     stamps[i] = {info.st_mtim, info.st_ino, info.st_size};
   }

@@ -34,8 +34,8 @@ bool HasRecoveredMarker(const std::string& data_dir) {
 // silently undo a symbolic link to another disk.
 absl::Status CheckLogIsReplaceable(const std::string& data_dir) {
   const std::string log_dir = data_dir + "/log";
-  struct stat root {};
-  struct stat log {};
+  struct stat root{};
+  struct stat log{};
   if (stat(data_dir.c_str(), &root) != 0 || lstat(log_dir.c_str(), &log) != 0 ||
       (!S_ISLNK(log.st_mode) && log.st_dev == root.st_dev)) {
     return absl::OkStatus();  // Survivor::Open() reports a missing log.

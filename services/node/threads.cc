@@ -30,7 +30,9 @@ class ThreadWorker final : public group::Worker {
     // the worker is either waiting on the condition variable or certain to see `woken_`. Notify
     // without holding the mutex, because the worker often preempts this thread and would then
     // immediately block on the mutex.
-    { const std::lock_guard lock(mutex_); }
+    {
+      const std::lock_guard lock(mutex_);
+    }
     wake_condition_.notify_one();
   }
 

@@ -13,7 +13,7 @@ namespace synod::storage {
 
 absl::StatusOr<VolumeSpace> MeasureVolume(const std::string& path) {
   std::filesystem::path ancestor = path;
-  struct statvfs info {};
+  struct statvfs info{};
   while (statvfs(ancestor.empty() ? "." : ancestor.c_str(), &info) != 0) {
     const bool is_unreachable = errno == ENOENT || errno == ENOTDIR || errno == EACCES;
     if (!is_unreachable || !ancestor.has_relative_path()) {

@@ -143,7 +143,8 @@ std::string MethodTable() {
 // A sample of the comparisons in the next test, which runs only before a release.
 TEST(CompatibilityTest, RandomRequestsAndCommandsMatchEtcd) {
   if (InstallDir("go").empty()) GTEST_SKIP() << "Go is missing, or too old for go/go.mod";
-  DifferentialTester(e2e::NewestEtcd()).CompareCommands(e2e::Program("synodctl"), kCommandCount / 5);
+  DifferentialTester(e2e::NewestEtcd())
+      .CompareCommands(e2e::Program("synodctl"), kCommandCount / 5);
   ExpectSuccess(Argv{InstallDir("go") + "/compatibility", "compare", absl::StrCat(Seed()),
                      absl::StrCat(kCallCount / 5)} +
                 DifferentialTester(e2e::NewestEtcd()).addresses());

@@ -2,7 +2,8 @@
 // its callback. ThreadSanitizer cannot see this ordering because Debian's build of gRPC is not
 // instrumented.
 //
-// sanitize.sh preloads this library into every process, including those built without the sanitizer.
+// sanitize.sh preloads this library into every process, including those built without the
+// sanitizer.
 #include <dlfcn.h>
 #include <grpc/grpc.h>
 

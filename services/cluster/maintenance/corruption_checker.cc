@@ -192,9 +192,8 @@ absl::Status RunInitialCheck(Backend& backend, PeerClient& peers, Logger& logger
   size_t agreeing = is_voter ? 1 : 0;
   std::vector<NodeId> disagreeing;
   for (const NodeId peer : other_voters) {
-    const auto hash = AwaitResult<absl::StatusOr<kv::HashResponse>>([&](auto done) {
-      peers.FetchHash({peer, local.revision, is_cancelled}, done);
-    });
+    const auto hash = AwaitResult<absl::StatusOr<kv::HashResponse>>(
+        [&](auto done) { peers.FetchHash({peer, local.revision, is_cancelled}, done); });
     if (is_cancelled()) return absl::CancelledError("shutdown requested");
     if (!hash.ok() || hash->compact_revision != local.compact_revision) {
       logger.Warn("initial corruption check: skipping member")

@@ -284,7 +284,7 @@ struct MigrateArguments {
 struct NodeFlag {
   const char* name;
   const char* type;
-  std::string RestoreOptions::*value;
+  std::string RestoreOptions::* value;
 };
 constexpr NodeFlag kNodeFlags[] = {
     {"--name", "NAME", &RestoreOptions::name},

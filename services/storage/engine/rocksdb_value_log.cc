@@ -60,7 +60,7 @@ bool DecodeManifestRecord(absl::string_view key, absl::string_view bytes,
 // Returns whether truncating `path` affects no other path. Checkpoints share files through hard
 // links, and disaster recovery shares them through symbolic links.
 bool IsUnsharedFile(const std::string& path) {
-  struct stat info {};
+  struct stat info{};
   return ::lstat(path.c_str(), &info) == 0 && S_ISREG(info.st_mode) && info.st_nlink == 1;
 }
 
@@ -140,7 +140,7 @@ absl::Status CheckpointValueLog(ValueLog& log, const std::string& dir) {
 }
 
 bool ShrinkUnsharedFile(const std::string& path) {
-  struct stat info {};
+  struct stat info{};
   if (!IsUnsharedFile(path) || ::stat(path.c_str(), &info) != 0) return false;
   // An aligned size avoids rewriting the last block.
   const off_t new_size = (info.st_size - 1) / kShrinkBytes * kShrinkBytes;

@@ -90,9 +90,8 @@ class Bench {
   void MeasureDeleteAll() {
     const std::string command = EncodeCommand(DeleteRangeRequest{.key = "/", .range_end = "0"});
     const SlotCommands slot{machine_->applied().next(), {command}};
-    const double total_us = MeasureCpuMicros([&] {
-      SYNOD_CHECK(machine_->Apply({&slot, 1}).ok());
-    });
+    const double total_us =
+        MeasureCpuMicros([&] { SYNOD_CHECK(machine_->Apply({&slot, 1}).ok()); });
     std::printf("%-44s %7.2f us\n", "deletion of all keys", total_us);
   }
 

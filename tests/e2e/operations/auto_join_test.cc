@@ -333,9 +333,8 @@ TEST_F(AutoJoinTest, BoundsAbandonedAndMalformedJoins) {
       return status.ok() || absl::IsAlreadyExists(status);
     }));
   }
-  EXPECT_TRUE(testing::Await(kTimeout, [&] {
-    return absl::IsResourceExhausted(join({NodeId(6), "n6", {peer_url(6)}}));
-  }));
+  EXPECT_TRUE(testing::Await(
+      kTimeout, [&] { return absl::IsResourceExhausted(join({NodeId(6), "n6", {peer_url(6)}})); }));
   Start(2);
   ASSERT_TRUE(AwaitReady({2}));
   EXPECT_THAT(MemberNames(1), ElementsAre("n1", "n2", "n3*", "n4*", "n5*"));

@@ -63,7 +63,7 @@ uint64_t DirectorySizeBytes(const std::string& dir) {
   std::map<ino_t, uint64_t> bytes;
   std::error_code error;
   for (const auto& entry : fs::directory_iterator(dir, error)) {
-    struct stat info {};
+    struct stat info{};
     if (stat(entry.path().c_str(), &info) == 0) bytes[info.st_ino] = info.st_size;
   }
   uint64_t sum = 0;

@@ -314,7 +314,8 @@ std::vector<std::string> ApiSequenceSeeds() {
 }  // namespace api_sequences
 
 // This target starts a server for every input, so the replay test runs fewer mutations than usual.
-const Target kApiSequences{"api_sequences", api_sequences::RunApiSequence, api_sequences::ApiSequenceSeeds,
+const Target kApiSequences{"api_sequences", api_sequences::RunApiSequence,
+                           api_sequences::ApiSequenceSeeds,
                            /*mutation_count=*/50};
 
 }  // namespace synod::fuzz

@@ -163,6 +163,7 @@ std::vector<std::string> Seeds() {
 
 }  // namespace backend_responses
 
-const Target kBackendResponses{"backend_responses", backend_responses::Run, backend_responses::Seeds};
+const Target kBackendResponses{"backend_responses", backend_responses::Run,
+                               backend_responses::Seeds};
 
 }  // namespace synod::fuzz

@@ -137,6 +137,7 @@ std::vector<std::string> Seeds() {
 
 }  // namespace resumable_streams
 
-const Target kResumableStreams{"resumable_streams", resumable_streams::Run, resumable_streams::Seeds};
+const Target kResumableStreams{"resumable_streams", resumable_streams::Run,
+                               resumable_streams::Seeds};
 
 }  // namespace synod::fuzz

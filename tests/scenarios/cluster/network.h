@@ -35,9 +35,8 @@ class Network {
   // Drops all messages from `from` to `to`, including those in flight, until Heal() is called.
   void Cut(NodeId from, NodeId to) { cut_links_.insert({from, to}); }
   void Heal(const MessageFilter& links) {
-    std::erase_if(cut_links_, [&](const auto& link) {
-      return links.Matches({link.first, link.second, {}});
-    });
+    std::erase_if(cut_links_,
+                  [&](const auto& link) { return links.Matches({link.first, link.second, {}}); });
   }
   bool IsCut(NodeId from, NodeId to) const { return cut_links_.contains({from, to}); }
 

@@ -61,9 +61,8 @@ void AddNonVoting(Cluster& cluster, Arguments& arguments) {
   const NodeId node = arguments.TakeRunningNode();
   const NodeId new_member = arguments.TakeAnyNode();
   if (!CheckMembership(cluster, arguments, node, new_member, /*expect_member=*/false)) return;
-  ProposeChange(cluster.at(node), [&](Members& members) {
-    members.push_back({new_member, false, 0, ""});
-  });
+  ProposeChange(cluster.at(node),
+                [&](Members& members) { members.push_back({new_member, false, 0, ""}); });
 }
 
 void Promote(Cluster& cluster, Arguments& arguments) {

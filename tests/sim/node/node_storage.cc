@@ -57,8 +57,8 @@ absl::Status NodeStorage::LoadState(OpenedStorage& opened) {
   }
   const int num_corrupt_before = num_corrupt_snapshots_;
   std::vector<std::string> warnings;
-  auto state = cluster::RecoverState(
-      StateStorageOf(opened), *opened.log, [] { return false; }, warnings);
+  auto state =
+      cluster::RecoverState(StateStorageOf(opened), *opened.log, [] { return false; }, warnings);
   if (!state.ok()) return state.status();
   // If recovery rejected a snapshot as corrupt, report the state as lost. The node may already have
   // switched to that snapshot before the crash.

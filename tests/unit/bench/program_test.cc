@@ -16,7 +16,8 @@ using ::testing::HasSubstr;
 // exist.
 testing::ProcessResult RunFailingBenchmark(const std::string& output_flag) {
   return testing::RunToCompletion(
-      {.argv = {SYNOD_BIN_DIR "/synod-bench", "--processes=2147483647", output_flag}}, absl::Seconds(30));
+      {.argv = {SYNOD_BIN_DIR "/synod-bench", "--processes=2147483647", output_flag}},
+      absl::Seconds(30));
 }
 
 TEST(BenchProgramTest, FailedRunKeepsEarlierResults) {

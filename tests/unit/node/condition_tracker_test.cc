@@ -13,8 +13,7 @@ class ConditionTrackerTest : public ::testing::Test {
  protected:
   // Takes `count` samples, calling `step` before each. Returns the conditions after the last
   // sample, with their durations in seconds.
-  std::string Sample(
-      int count, const std::function<void()>& step = [] {}) {
+  std::string Sample(int count, const std::function<void()>& step = [] {}) {
     std::string text;
     for (int i = 0; i < count; ++i) {
       sample_.time += ConditionTracker::kSampleInterval;

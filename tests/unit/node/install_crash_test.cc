@@ -308,7 +308,9 @@ TEST_F(InstallCrashTest, RecoversOldOrNewStateWithAllVotes) {
   for (const std::string& interrupted_image :
        {mid_install_images.front(), mid_install_images.back()}) {
     CaptureBeforeEveryChange(interrupted_image);
-    { const auto node = *datadir::DataDir::Open(ReceiverDataDirOptions(interrupted_image, &env_)); }
+    {
+      const auto node = *datadir::DataDir::Open(ReceiverDataDirOptions(interrupted_image, &env_));
+    }
     for (const std::string& image : FinishCapturing(interrupted_image)) {
       SCOPED_TRACE(image);
       bool completed_install = false;

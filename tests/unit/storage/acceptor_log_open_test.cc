@@ -134,15 +134,11 @@ TEST_F(AcceptorLogOpenTest, ErrorForUnsupportedFormatIncludesFileName) {
             "log/identity: unsupported format version 2 (expected 6); use the older release "
             "that wrote it");
   EXPECT_EQ(open_error(ManifestPath("log", 'b'),
-                       [](std::string& file) {
-                         BumpFormatVersion(file, {0xc1, 7, 1});
-                       }),
+                       [](std::string& file) { BumpFormatVersion(file, {0xc1, 7, 1}); }),
             "log/manifest-b: unsupported format version 4 (expected 3); use the newer release "
             "that wrote it");
   EXPECT_EQ(open_error(RecordsPath("log", 1),
-                       [](std::string& file) {
-                         BumpFormatVersion(file, {1, 0xc1, 7, 1, 0});
-                       }),
+                       [](std::string& file) { BumpFormatVersion(file, {1, 0xc1, 7, 1, 0}); }),
             "log/segment-0000000000000001.log: unsupported format version 3 (expected 2); use "
             "the newer release that wrote it");
 }

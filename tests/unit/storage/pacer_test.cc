@@ -61,7 +61,9 @@ TEST_F(PacerTest, LiftsLimitAboveMaximumForegroundRate) {
 TEST_F(PacerTest, LiftsLimitUntilLastBypassEnds) {
   {
     const Pacer::Bypass outer(&pacer_);
-    { const Pacer::Bypass inner(&pacer_); }
+    {
+      const Pacer::Bypass inner(&pacer_);
+    }
     EXPECT_NEAR(Simulate(1), kUnlimitedRate, 1);
   }
   EXPECT_NEAR(Simulate(1), 2, 0.05);

@@ -38,20 +38,14 @@ TEST(FairShareTest, OnePrincipalCannotStarveOthers) {
 
 TEST(FairShareTest, ForgedProxyMetadataCannotBypassPerConnectionLimit) {
   FairShare fair_share(1600);
-  EXPECT_EQ(AcquireUntilRejected(fair_share,
-                                 [](uint64_t i) {
-                                   return ClientId{1, 1, i + 1, i};
-                                 }),
+  EXPECT_EQ(AcquireUntilRejected(fair_share, [](uint64_t i) { return ClientId{1, 1, i + 1, i}; }),
             1450u);
   EXPECT_TRUE(fair_share.Acquire({1, 2}));
 }
 
 TEST(FairShareTest, OneProxiedHostCannotStarveOthers) {
   FairShare fair_share(1600);
-  EXPECT_EQ(AcquireUntilRejected(fair_share,
-                                 [](uint64_t i) {
-                                   return ClientId{1, i % 4, 7, i};
-                                 }),
+  EXPECT_EQ(AcquireUntilRejected(fair_share, [](uint64_t i) { return ClientId{1, i % 4, 7, i}; }),
             1400u);
   EXPECT_TRUE(fair_share.Acquire({1, 0, 8, 1}));
 }
