@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "absl/strings/ascii.h"
-#include "absl/strings/escaping.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
@@ -67,9 +66,9 @@ std::string PercentDecode(absl::string_view text) {
   out.reserve(text.size());
   while (!text.empty()) {
     const absl::string_view digits = text.substr(std::min<size_t>(text.size(), 1), 2);
-    if (text.front() == '%' && digits.size() == 2 && absl::ascii_isxdigit(digits[0]) &&
-        absl::ascii_isxdigit(digits[1])) {
-      out += absl::HexStringToBytes(digits);
+    if (int byte; text.front() == '%' && digits.size() == 2 && absl::ascii_isxdigit(digits[0]) &&
+                  absl::ascii_isxdigit(digits[1]) && absl::SimpleHexAtoi(digits, &byte)) {
+      out += static_cast<char>(byte);
       text.remove_prefix(3);
     } else {
       out.push_back(text.front());

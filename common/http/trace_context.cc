@@ -2,7 +2,7 @@
 
 #include <cstddef>
 
-#include "absl/strings/escaping.h"
+#include "absl/strings/numbers.h"
 
 namespace synod {
 namespace {
@@ -35,7 +35,8 @@ std::optional<TraceContext> ParseTraceparent(absl::string_view value) {
   if (value.size() > kTraceparentBytes && (version == "00" || value[kTraceparentBytes] != '-')) {
     return std::nullopt;
   }
-  return TraceContext{trace_id, span_id, (absl::HexStringToBytes(flags)[0] & 1) != 0};
+  int bits;
+  return TraceContext{trace_id, span_id, absl::SimpleHexAtoi(flags, &bits) && (bits & 1) != 0};
 }
 
 std::optional<TraceContext> FindTraceContext(const HeaderList& headers) {

@@ -3,7 +3,7 @@
 #include <utility>
 
 #include "absl/strings/ascii.h"
-#include "absl/strings/escaping.h"
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 
@@ -19,10 +19,11 @@ constexpr size_t kMaxPendingRequests = 256;
 std::string UrlDecode(absl::string_view text) {
   std::string out;
   for (size_t i = 0; i < text.size(); ++i) {
-    if (text[i] == '%' && i + 2 < text.size() &&
-        absl::ascii_isxdigit(static_cast<unsigned char>(text[i + 1])) &&
-        absl::ascii_isxdigit(static_cast<unsigned char>(text[i + 2]))) {
-      out += absl::HexStringToBytes(text.substr(i + 1, 2));
+    if (int byte; text[i] == '%' && i + 2 < text.size() &&
+                  absl::ascii_isxdigit(static_cast<unsigned char>(text[i + 1])) &&
+                  absl::ascii_isxdigit(static_cast<unsigned char>(text[i + 2])) &&
+                  absl::SimpleHexAtoi(text.substr(i + 1, 2), &byte)) {
+      out += static_cast<char>(byte);
       i += 2;
     } else {
       out += text[i] == '+' ? ' ' : text[i];

@@ -64,7 +64,7 @@ class ObservedCore final : public testing::ForwardingReplica {
   const Identity identity_;
   const Deps deps_;
   Random random_;
-  paxos::Ballot last_leader_ballot_;  // The ballot at which this node last led.
+  paxos::Ballot last_leader_ballot_;                 // The ballot at which this node last led.
   std::optional<paxos::CommandId> last_checkpoint_;  // The latest proposed lease checkpoint.
   paxos::Ready forged_output_;  // Forged by an injected bug. Added to the next Ready.
 };

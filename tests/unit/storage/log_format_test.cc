@@ -67,8 +67,15 @@ EncodedBatch EncodeSampleBatch() {
   return EncodeBatch(kSampleSegment, kSegmentHeaderBytes, kSampleSequence, {record});
 }
 
+std::string FromHex(absl::string_view hex) {
+  std::string bytes;
+  for (size_t i = 0; i < hex.size(); i += 2)
+    bytes += static_cast<char>(std::stoi(std::string(hex.substr(i, 2)), nullptr, 16));
+  return bytes;
+}
+
 std::optional<BatchHeader> DecodeFirstBatch(absl::string_view hex) {
-  const std::string segment = std::string(kSegmentHeaderBytes, '\0') + absl::HexStringToBytes(hex);
+  const std::string segment = std::string(kSegmentHeaderBytes, '\0') + FromHex(hex);
   return DecodeBatchHeader(kSampleSegment, kSegmentHeaderBytes, segment);
 }
 
@@ -88,15 +95,14 @@ TEST(RecordFormatTest, IdentifierEncodingIsStable) {
                                     EncodeSampleBatch().header.records.front()};
   EXPECT_EQ(absl::BytesToHexString(EncodeIdentifier(kSampleSegment, kSampleOrdinal, identifier)),
             hex);
-  EXPECT_EQ(DecodeIdentifier(kSampleSegment, kSampleOrdinal, absl::HexStringToBytes(hex)),
-            identifier);
+  EXPECT_EQ(DecodeIdentifier(kSampleSegment, kSampleOrdinal, FromHex(hex)), identifier);
 }
 
 // The checksums in this test are valid, so decoding fails only because of the group number.
 TEST(RecordFormatTest, TreatsOtherGroupNumberAsCorrupt) {
   EXPECT_FALSE(DecodeFirstBatch(BatchHex("bff97ea588372704", kOtherGroupDescriptorHex)));
   const std::string identifier =
-      absl::HexStringToBytes(IdentifierHex(kOtherGroupDescriptorHex, "b6c965640e163055"));
+      FromHex(IdentifierHex(kOtherGroupDescriptorHex, "b6c965640e163055"));
   EXPECT_FALSE(DecodeIdentifier(kSampleSegment, kSampleOrdinal, identifier));
 }
 
@@ -136,7 +142,7 @@ class ManifestFormatTest : public ::testing::Test {
   void WriteFirstCopy(absl::string_view entries_hex) {
     const std::array<uint64_t, 3> location = {kSampleLog.cluster.value(), kSampleLog.node.value(),
                                               0};
-    const std::string body = absl::HexStringToBytes(absl::StrCat(kManifestPrefixHex, entries_hex));
+    const std::string body = FromHex(absl::StrCat(kManifestPrefixHex, entries_hex));
     testing::WriteFile(path_,
                        Seal("SYNODMN3", body, XXH3_64bits(location.data(), sizeof location)));
   }
