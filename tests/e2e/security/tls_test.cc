@@ -124,8 +124,7 @@ TEST_F(TlsTest, EveryPortSupportsClientCertAuth) {
   const auto restart_result = Run(absl::StrCat("export SYNOD_PORT=", cluster_.port(), R"(
       tls=$PWD/build/local/tls
       deploy/local/certificates.sh $tls client && deploy/local/certificates.sh foreign client
-      printf 'cert = %s\nkey = %s\n' $tls/client.crt $tls/client.key > $tls/.curlrc
-      export CURL_HOME=$tls ETCDCTL_CERT=$tls/client.crt ETCDCTL_KEY=$tls/client.key
+      export SYNODCTL_CERT=$tls/client.crt SYNODCTL_KEY=$tls/client.key
       export SYNOD_{NODE,BALANCER,BALANCER_ADMIN}_{CLIENT_CERT_AUTH=true,TRUSTED_CA_FILE=$tls/ca.crt}
       export SYNOD_BALANCER_BACKEND_{CERT_FILE=$tls/balancer.crt,KEY_FILE=$tls/balancer.key}
       deploy/local/down.sh && deploy/local/up.sh --tls)"));
