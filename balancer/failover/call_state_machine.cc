@@ -35,6 +35,14 @@ bool WaitsForRecovery(const etcd::MethodInfo& info) {
          info.method == etcd::Method::kRangeStream || ResumableStream::Supports(info.method);
 }
 
+// Only a read whose work grows with the stored data is suspected of crashing a node. Other calls
+// are slow because they wait, as Authenticate does for bcrypt.
+bool MayCrashBackend(etcd::Method method) {
+  using enum etcd::Method;
+  return method == kRange || method == kRangeStream || method == kHash || method == kHashKv ||
+         method == kLeaseTimeToLive || method == kLeaseLeases || method == kLeader;
+}
+
 }  // namespace
 
 bool HasRequestId(const HeaderList& headers) {
@@ -52,9 +60,7 @@ RetryRules ChooseRetryRules(const etcd::MethodInfo* method, const HeaderList& he
   if (RequiresLeader(headers)) max_wait = std::min(max_wait, kMaxWaitIfLeaderRequired);
   return {
       .idempotent = etcd::IsIdempotent(method, HasRequestId(headers)),
-      .may_crash_backend = method != nullptr &&
-                           method->retry_policy == etcd::RetryPolicy::kAlways &&
-                           method->method != etcd::Method::kSnapshot,
+      .may_crash_backend = method != nullptr && MayCrashBackend(method->method),
       .max_wait = method != nullptr && WaitsForRecovery(*method) ? max_wait : absl::ZeroDuration(),
       .timeout = ParseGrpcTimeout(headers.Get("grpc-timeout")).value_or(absl::InfiniteDuration())};
 }

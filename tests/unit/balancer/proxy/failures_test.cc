@@ -310,6 +310,13 @@ TEST_F(FailuresTest, DoesNotRetryReadThatMayHaveCrashedBackend) {
   EXPECT_EQ(other_listener_->Accept({}, absl::Milliseconds(50)), nullptr);
 }
 
+TEST_F(FailuresTest, RetriesSlowLoginAfterBackendCrash) {
+  StartCall("/etcdserverpb.Auth/Authenticate", kClusterMode);
+  proxy_->Advance(absl::Seconds(1));
+  backend_->Close(/*abort=*/true);
+  ExpectSuccessfulRetry();
+}
+
 TEST_F(FailuresTest, GenericModeDoesNotRetryAfterConnectionLoss) {
   StartCall(kReadPath, kGenericMode);
   backend_->Close(/*abort=*/true);
