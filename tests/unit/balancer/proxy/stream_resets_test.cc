@@ -29,6 +29,14 @@ TEST(StreamResetsTest, GoawayWithClientStreamIdIsNotAbuse) {
   EXPECT_EQ(proxy->counters().connections.closed_for_abuse_total, 0u);
 }
 
+TEST(StreamResetsTest, ClosesIdleConnectionAfterClientGoaway) {
+  TestProxy proxy(kUnusedBackends);
+  auto client = RawPeer::Connect(proxy.port());
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->has_received_settings(); }));
+  client->WriteRaw(test::Frame(NGHTTP2_GOAWAY, 0, 0, std::string(8, '\0')));
+  EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
+}
+
 TEST(StreamResetsTest, RapidResetClosesConnection) {
   const SystemClock clock;
   std::string log_output;  // Owned by the logger's thread until the logger is destroyed.
