@@ -9,7 +9,7 @@
 #
 # In a source tree, first installs the missing dependencies and builds the programs. Starts the
 # processes and waits until the cluster is ready. Then writes and reads one key through the
-# balancer. On failure, the script stops the processes that it started.
+# balancer. If the cluster does not become ready, the script stops the processes that it started.
 #
 # Data is stored in build/local/n1/ and so on, logs in build/local/*.log and PIDs in
 # build/local/*.pid. Run deploy/local/down.sh to stop the cluster.
@@ -115,17 +115,32 @@ client() {
   "$bin/synodctl" "--endpoints=$scheme://$1" "${client_tls[@]}" "${@:2}"
 }
 
+# Fails if a process has exited, because a new cluster does not become ready until all of its nodes
+# are running. A node that has been removed from the cluster exits with status 0, and is left out.
+check_processes() {
+  local name pid
+  for name in "${started[@]}"; do
+    pid=$(cat "$state/$name.pid" 2> /dev/null) || continue
+    ! kill -0 "$pid" 2> /dev/null || continue
+    [ "$name" != balancer ] && wait "$pid" ||
+      fail "$name has stopped: $(tail -n 1 "$state/$name.log") (full log: $state/$name.log)"
+    echo "$name has left the cluster (see $state/$name.log)"
+    rm "$state/$name.pid"
+  done
+}
+
 # await NAME ADDRESS
-# Waits up to one minute for ADDRESS to serve a read. Fails as soon as any process exits, because a
-# new cluster does not become ready until all of its nodes are running.
+# Waits up to one minute until ADDRESS serves a read, or rejects it for a reason that will not pass.
 await() {
-  local name=$1 address=$2 each error="its port is closed" deadline=$((SECONDS + 60))
+  local name=$1 address=$2 error="its port is closed" deadline=$((SECONDS + 60))
   until is_port_open "$address" && error=$(client "$address" get synod/hello 2>&1 > /dev/null); do
+    case $error in
+      *"user name is empty"*) needs_login=yes && return ;;
+      *"permission denied"* | *"authentication failed"* | *"corrupt cluster"*) return 0 ;;
+    esac
     sleep 0.1
-    for each in "${names[@]}" balancer; do
-      kill -0 "$(cat "$state/$each.pid")" 2> /dev/null ||
-        fail "$each has stopped: $(tail -n 1 "$state/$each.log") (full log: $state/$each.log)"
-    done
+    check_processes
+    [ -e "$state/$name.pid" ] || return 0
     [ $SECONDS -lt $deadline ] ||
       fail "$name did not become ready: $error (full log: $state/$name.log)"
   done
@@ -150,6 +165,7 @@ print_summary() {
   printf '  %-10s %-16s console: %s://%s/\n' "" "$admin" "$scheme" "$admin"
   printf '  %-10s %-16s gRPC admin service\n' "" "$admin_grpc"
   for ((i = 1; i <= nodes; i++)); do
+    [ -e "$state/n$i.pid" ] || continue
     printf '  %-10s %-16s metrics: %s://%s/metrics\n' "n$i" "$(client_address "$i")" \
       "$scheme" "$(metrics_address "$i")"
   done
@@ -226,11 +242,17 @@ done
 echo "$nodes" > "$state/nodes"
 echo "$port" > "$state/port"
 started=()
+needs_login=
 trap stop_started_on_failure EXIT
 for ((i = 1; i <= nodes; i++)); do start_node "$i"; done
 start_balancer
 for ((i = 1; i <= nodes; i++)); do await "n$i" "$(client_address "$i")"; done
 await balancer "$balancer_address"
-write_and_read_one_key
+trap - EXIT # If the cluster rejects the write, it must keep running so that it can be repaired.
+if [ -n "$needs_login" ]; then
+  echo "authentication is enabled, so no key was written; to log in, export SYNODCTL_USER=NAME:PASSWORD"
+else
+  write_and_read_one_key
+fi
 print_summary
 print_next_steps

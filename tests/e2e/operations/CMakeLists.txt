@@ -1,4 +1,5 @@
 # End-to-end tests of operator tasks.
+synod_e2e_test(local_cluster_test)
 synod_e2e_test(migration_test)
 synod_e2e_test(stop_signal_test)
 synod_e2e_test(auto_join_test
