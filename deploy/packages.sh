@@ -190,11 +190,22 @@ missing_packages() {
   sed 's/>=\([0-9.]*\)/ (>= \1)/g; s/|/ | /g' <<< "$missing"
 }
 
+# Returns false if apt is unavailable or fails.
 install_with_apt() {
+  can_install || return
   echo "installing packages: $1"
   if ! { apt update && apt satisfy -y --no-install-recommends "$1"; } &> "$scratch/log"; then
     tail -n 5 "$scratch/log" >&2
-    fail "could not install the packages; check the network and run: apt-get satisfy '$1'"
+    return 1
+  fi
+}
+
+# Prints how to install the packages in a dependency list.
+advice() {
+  if command -v apt-get > /dev/null; then
+    echo "run as root: apt-get update && apt-get satisfy '$1'"
+  else
+    echo "install the equivalents of these Debian packages: $1"
   fi
 }
 
@@ -210,9 +221,7 @@ provide_build_dependencies() {
   client=$(type -P "${MAMBA_EXE:-}" micromamba mamba "${CONDA_EXE:-}" conda | sed -n 1p) || true
   if [ -z "$client" ]; then
     grep -s -m 1 -A 3 'CMake Error' "$scratch/log" >&2 || true
-    command -v apt-get > /dev/null ||
-      fail "install micromamba, mamba or conda, or the equivalents of these Debian packages: $1"
-    fail "install micromamba, mamba or conda, or run as root: apt-get satisfy '$1'"
+    fail "install micromamba, mamba or conda, or $(advice "$1")"
   fi
   echo "installing the compiler and the libraries from conda-forge into build/conda"
   rm -rf "$prefix"
@@ -253,7 +262,9 @@ unpack_packages() {
   done 3< <(entries_of unpacked "$@")
 }
 
-if [ "$*" = list ]; then
+if [[ $* = -h || $* = --help ]]; then
+  exec sed -n '2,/^# shellcheck/{/shellcheck/!s/^# \{0,1\}//p}' "${BASH_SOURCE[0]}"
+elif [ "$*" = list ]; then
   for group in "${groups[@]}"; do
     echo "$group:"
     { entries_of packages "$group" && entries_of unpacked "$group"; } | sed 's/^/  /'
@@ -269,12 +280,11 @@ scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 
 missing=$(missing_packages build "$@")
-if [ -n "$missing" ] && can_install; then
-  install_with_apt "$missing"
-elif [ -n "$missing" ]; then
-  missing=$(missing_packages "${required_groups[@]}")
-  [ -z "$missing" ] ||
-    fail "only up.sh and tests/run.sh --quick work without apt; as root, run: apt-get satisfy '$missing'"
+if [ -n "$missing" ] && ! install_with_apt "$missing"; then
+  if [ -n "$(missing_packages "${required_groups[@]}")" ]; then
+    command -v apt-get > /dev/null || fail "only up.sh and tests/run.sh --quick work without apt"
+    fail "packages are missing; $(advice "$missing")"
+  fi
   missing=$(missing_packages build)
   [ -z "$missing" ] || provide_build_dependencies "$missing"
 fi
