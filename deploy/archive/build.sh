@@ -1,7 +1,7 @@
 #!/bin/bash
 # Builds synod-RELEASE-linux-ARCHITECTURE.tar.gz, which runs wherever it is unpacked. It contains
 # the four programs, their libraries, the documents, and scripts that run a local cluster. The
-# target machine needs bash, and a glibc that is at least as recent as this machine's.
+# target machine needs a glibc that is at least as recent as this machine's.
 #
 #   deploy/archive/build.sh [OPTION ...]
 #
@@ -62,13 +62,15 @@ done
 cp -rL /usr/share/common-licenses "$root/licenses/"
 
 tar -C "$source_dir" -c --exclude-from="$source_dir/examples/.gitignore" \
-  CHANGELOG.md LICENSE README.md SECURITY.md docs examples protos | tar -C "$root" -x
-# Adapts the paths in the help texts and messages to the archive's layout.
-for script in certificates cluster down up; do
-  sed 's,deploy/local/,./,g; /^#/s,build/local,data,g' "$source_dir/deploy/local/$script.sh" \
-    > "$root/$script.sh"
-  chmod --reference="$source_dir/deploy/local/$script.sh" "$root/$script.sh"
-done
+  CHANGELOG.md CONTRIBUTING.md LICENSE README.md SECURITY.md deploy/{helm,monitoring} docs examples \
+  protos | tar -C "$root" -x
+cp "$source_dir"/deploy/local/*.sh "$root"
+# Adapts the help texts and the tutorials to the archive's layout.
+sed -i 's,deploy/local/,./,g; /^#/s,build/local,data,g' "$root"/*.sh
+sed -i 's,deploy/local/,./,g; s,build/local,data,g; s,build/release/bin,bin,g' \
+  "$root"/{.,examples,examples/*}/README.md
+sed -i -e "/^## Quick start/r $source_dir/deploy/archive/quick-start.txt" \
+  -e '/^## Quick start/,/^## Tour/{/^## /!d}' "$root/README.md"
 
 tar -C "$scratch" --sort=name --owner=0 --group=0 -czf "$output/$name.tar.gz" "$name"
 echo "built $output/$name.tar.gz"

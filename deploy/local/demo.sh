@@ -27,7 +27,7 @@ slow_node_pid=
 killed_node=
 
 start_cluster() {
-  SYNOD_PORT=$port "$root/deploy/local/up.sh"
+  SYNOD_PORT=$port "$scripts/up.sh"
 }
 
 is_cluster_running() {
