@@ -20,6 +20,10 @@ constexpr size_t kReadBytes = 64 << 10;
 constexpr int kMaxReadsPerIteration = 4;  // Keeps one connection from starving the others.
 
 constexpr size_t kTurnBytes = 16 << 10;  // One DATA frame.
+// See ChooseNextTurn().
+constexpr size_t kMaxInterleavedBytes = 8 << 20;
+constexpr size_t kBytesPerRank = 8 << 20;
+constexpr uint32_t kTurnsPerCycle = 16;
 // No stream can overtake the data in the socket's send buffer, which could grow to megabytes.
 constexpr int kMaxUnsentSocketBytes = 128 << 10;
 
@@ -468,20 +472,40 @@ bool Http2Session::SerializeFrames() {
   return true;
 }
 
-// Resumes the first stream in turn_queue_. Returns false if there is none or if the connection
+// With equal shares, concurrent large messages would all hold memory at both ends until the last
+// moment, and under overload they would all fail. The oldest stream therefore gets every other
+// turn. The turns in between go to streams that have sent little or have little to send. One turn
+// per cycle goes to the stream that has waited longest, so that none starves. A stream counts as
+// new again after kBytesPerRank, so that long streams get equal shares over time.
+std::vector<Http2Stream*>::iterator Http2Session::ChooseNextTurn() {
+  const uint32_t turn = ++turn_count_ % kTurnsPerCycle;
+  if (turn == 0) return turn_queue_.begin();
+  if (turn % 2 == 0) {
+    const size_t share = kMaxInterleavedBytes / turn_queue_.size();
+    const auto small = std::ranges::find_if(turn_queue_, [share](const Http2Stream* stream) {
+      return std::min(stream->bytes_at_rank_, stream->body.unsent_size()) < share;
+    });
+    if (small != turn_queue_.end()) return small;
+  }
+  return std::ranges::min_element(turn_queue_, {}, &Http2Stream::rank_);
+}
+
+void Http2Session::RankAsNewest(Http2Stream* stream) {
+  stream->rank_ = ++last_rank_;
+  stream->bytes_at_rank_ = 0;
+}
+
+// Resumes a stream in turn_queue_. Returns false if there is none or if the connection
 // cannot send data, in which case the current turn may not be over.
 bool Http2Session::StartNextTurn() {
   if (turn_queue_.empty() || output_.size() >= kOutputLimit ||
       nghttp2_session_get_remote_window_size(session_) <= 0) {
     return false;
   }
-  Http2Stream* const stream = turn_queue_.front();
-  // The oldest stream gets half of the bandwidth. With equal shares, concurrent large messages
-  // would all hold their memory until the end, and under overload they would all time out.
-  const bool is_oldest = std::ranges::none_of(
-      turn_queue_, [&](const Http2Stream* other) { return other->id_ < stream->id_; });
-  stream->turn_bytes_ = is_oldest ? kTurnBytes * turn_queue_.size() : kTurnBytes;
-  turn_queue_.erase(turn_queue_.begin());
+  const auto next = ChooseNextTurn();
+  Http2Stream* const stream = *next;
+  turn_queue_.erase(next);
+  stream->turn_bytes_ = kTurnBytes;
   turn_stream_id_ = stream->id_;
   nghttp2_session_resume_data(session_, stream->id_);
   return true;
@@ -526,6 +550,7 @@ void Http2Session::Register(Http2Stream* stream, int32_t id) {
   stream->headers_offset_ = Http2Stream::kNotSerialized;
   stream->bytes_remaining_.reset();
   stream->turn_bytes_ = kTurnBytes;
+  RankAsNewest(stream);
   streams_.push_back(stream);
 }
 
@@ -642,6 +667,8 @@ ssize_t Http2Session::ReadBody(int32_t id, size_t length, uint32_t* flags) {
       return NGHTTP2_ERR_DEFERRED;
     }
     stream->turn_bytes_ -= std::min(stream->turn_bytes_, n);
+    stream->bytes_at_rank_ += n;
+    if (stream->bytes_at_rank_ >= kBytesPerRank) RankAsNewest(stream);
   }
   *flags |= NGHTTP2_DATA_FLAG_NO_COPY;
   if (n == unsent_size && stream->body.ended()) {

@@ -157,6 +157,8 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   void ReadSome();
   bool SerializeFrames();
   bool StartNextTurn();
+  std::vector<Http2Stream*>::iterator ChooseNextTurn();
+  void RankAsNewest(Http2Stream* stream);
   bool WriteSome();
   void SetWriteBlocked(bool blocked);
   // Returns the amount by which unreleased_bytes_ exceeds early_release_bytes, or 0.
@@ -200,7 +202,9 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   std::vector<Http2Stream*> streams_;
   std::vector<Http2Stream*> turn_queue_;  // Streams that wait for a turn, in FIFO order.
   int32_t turn_stream_id_ = 0;            // The stream that left turn_queue_ last.
-  size_t unreleased_bytes_ = 0;           // Delivered to streams but not yet passed to Release().
+  uint32_t turn_count_ = 0;
+  uint64_t last_rank_ = 0;
+  size_t unreleased_bytes_ = 0;  // Delivered to streams but not yet passed to Release().
   ByteQueue output_{kOutputSpareBytes};
   uint64_t bytes_serialized_ = 0;  // Total bytes appended to output_.
   uint64_t bytes_written_ = 0;     // Total bytes written to the socket.

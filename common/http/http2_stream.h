@@ -131,11 +131,13 @@ class Http2Stream {
   bool end_stream_sent_ = false;  // END_STREAM was moved to the connection's output buffer.
   MonotonicTime open_time_;       // Event loop time at which the stream was opened.
   std::optional<uint64_t>
-      bytes_remaining_;    // Content-length minus bytes received. May wrap around.
-  bool deferred_ = false;  // nghttp2 is waiting for Resume().
-  int32_t id_ = 0;         // 0 if not attached to a session.
-  size_t index_ = 0;       // Index in Http2Session::streams_.
-  size_t turn_bytes_ = 0;  // Bytes that the stream may send before it needs another turn.
+      bytes_remaining_;       // Content-length minus bytes received. May wrap around.
+  bool deferred_ = false;     // nghttp2 is waiting for Resume().
+  int32_t id_ = 0;            // 0 if not attached to a session.
+  size_t index_ = 0;          // Index in Http2Session::streams_.
+  size_t turn_bytes_ = 0;     // Bytes that the stream may send before it needs another turn.
+  uint64_t rank_ = 0;         // The stream with the lowest rank is the oldest.
+  size_t bytes_at_rank_ = 0;  // Bytes sent since rank_ was assigned.
   uint64_t headers_offset_ = kNotSerialized;  // Output offset of the HEADERS frame.
 };
 

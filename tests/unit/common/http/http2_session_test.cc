@@ -143,6 +143,24 @@ TEST_P(StreamOrderTest, OldestLargeMessageFinishesEarly) {
   EXPECT_LT(Receive(0), 2 * kLargeBytes);
 }
 
+TEST_P(StreamOrderTest, ReceiverHoldsLittleOfUnfinishedMessages) {
+  constexpr size_t kBytes = 1 << 20;
+  Connect();
+  for (size_t i = 0; i < 120; ++i) Send(i, kBytes);
+  for (size_t i = 0; i < 60; ++i) ASSERT_LT(Receive(i), (i + 15) * kBytes) << i;
+  const size_t start_offset = receiver_.received_bytes;
+  Send(120, 100 << 10);
+  EXPECT_LT(Receive(120) - start_offset, 4 * kBytes);
+}
+
+TEST_P(StreamOrderTest, LongStreamsShareTheConnection) {
+  constexpr size_t kBytes = 40 << 20;
+  Connect();
+  Send(0, kBytes);
+  Send(1, kBytes);
+  EXPECT_GT(Receive(0), kBytes * 7 / 4);
+}
+
 TEST_P(StreamOrderTest, SmallMessagesDoNotStarveLargeMessage) {
   Connect();
   Send(0, kLargeBytes);
