@@ -316,7 +316,7 @@ void Http2Session::ReleaseConnectionWindow(size_t n) {
 }
 
 void Http2Session::Ping() {
-  if (closed()) return;
+  if (closed() || lingering_) return;
   nghttp2_submit_ping(session_, NGHTTP2_FLAG_NONE, nullptr);
   ScheduleFlush();
 }
@@ -384,7 +384,7 @@ absl::Duration Http2Session::PendingHeadersDuration(MonotonicTime now) const {
 }
 
 absl::Duration Http2Session::WriteBlockedDuration(MonotonicTime now) const {
-  return write_blocked_ ? now - last_write_time_ : absl::ZeroDuration();
+  return write_blocked_ || lingering_ ? now - last_write_time_ : absl::ZeroDuration();
 }
 
 void Http2Session::OnEvents(uint32_t epoll_events) {
@@ -413,7 +413,7 @@ void Http2Session::ReadSome() {
     if (result.kind == IoResult::kWouldBlock) break;
     if (result.kind == IoResult::kClosed) return End(result.error, /*by_peer=*/true);
     last_read_time_ = loop_->now();
-    if (terminated_) continue;
+    if (terminated_ || lingering_) continue;
     absl::string_view bytes(buffer.data(), result.bytes);
     if (awaiting_preface_) {
       bytes = initial_bytes_.append(buffer.data(), result.bytes);
@@ -450,9 +450,11 @@ void Http2Session::OnFlush() {
   }
   // After the client's GOAWAY and its last stream, nghttp2 no longer responds to any frame.
   if (client_sent_goaway_ && nghttp2_session_want_read(session_) == 0) close_when_written_ = true;
-  if (close_when_written_ && output_.empty() && nghttp2_session_want_write(session_) == 0) {
-    Close("session closed");
-  }
+  if (!close_when_written_ || !output_.empty() || nghttp2_session_want_write(session_) != 0) return;
+  if (!options_.is_server || terminated_ || !transport_->HasUnsentBytes())
+    return Close("session closed");
+  // After close(), the client's next frame would cause a TCP reset, which discards the unsent data.
+  if (!std::exchange(lingering_, true)) transport_->ShutdownWrite();
 }
 
 // Returns false if the session was closed.

@@ -191,7 +191,8 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   MonotonicTime last_write_time_;
   bool client_sent_goaway_ = false;
   bool close_when_written_ = false;
-  bool terminated_ = false;         // Further input is ignored.
+  bool lingering_ = false;   // Input is ignored until the socket has sent its remaining data.
+  bool terminated_ = false;  // Further input is ignored.
   std::string peer_goaway_reason_;  // Appended to the close reason after an error GOAWAY.
   int32_t headers_stream_id_ = 0;   // Stream whose headers are being received, or 0.
   MonotonicTime headers_start_time_;

@@ -1,9 +1,11 @@
 #include "common/net/transport.h"
 
+#include <linux/sockios.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <openssl/x509.h>
 #include <sys/epoll.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -68,6 +70,11 @@ std::string Transport::PeerName() const {
   const X509* const certificate = tls_ == nullptr ? nullptr : SSL_get0_peer_certificate(tls_.get());
   if (certificate == nullptr || SSL_get_verify_result(tls_.get()) != X509_V_OK) return "";
   return CommonNameOf(certificate);
+}
+
+bool Transport::HasUnsentBytes() const {
+  int bytes = 0;
+  return ioctl(fd_, SIOCOUTQNSD, &bytes) == 0 && bytes > 0;
 }
 
 void Transport::ShutdownWrite() {

@@ -47,6 +47,8 @@ class Transport {
   // Half-closes the connection. The peer sees EOF after the data written so far. Reading remains
   // possible.
   void ShutdownWrite();
+  // Returns true if the kernel has not yet sent all data that was written.
+  bool HasUnsentBytes() const;
 
   // Open() performs the next step of connection setup. Setup consists of the TCP connect (for
   // clients) and the TLS handshake.

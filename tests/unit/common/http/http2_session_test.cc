@@ -2,8 +2,10 @@
 // driven alternately on the test's thread, and progress is measured in bytes rather than time.
 #include "common/http/http2_session.h"
 
+#include <linux/sockios.h>
 #include <poll.h>
 #include <sys/epoll.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -44,11 +46,12 @@ struct CountingEndpoint final : Http2Session::Owner {
 
   Http2Stream* OnNewStream(const HeaderList&) override { return &streams.emplace_back(this); }
   void OnFrame(const nghttp2_frame&, bool) override {}
-  void OnSessionClosed(absl::string_view reason) override { SYNOD_CHECK(false) << reason; }
+  void OnSessionClosed(absl::string_view reason) override { SYNOD_CHECK(may_close) << reason; }
 
   std::deque<Stream> streams;
   std::unique_ptr<Http2Session> session;
   int fd = -1;
+  bool may_close = false;
   size_t received_bytes = 0;
 };
 
@@ -191,6 +194,30 @@ TEST_P(StreamOrderTest, OlderStreamHasPriorityWithoutInterleaving) {
 INSTANTIATE_TEST_SUITE_P(SendersAndWindows, StreamOrderTest,
                          ::testing::Combine(::testing::Bool(),
                                             ::testing::Values(65'535u, 64u << 20)));
+
+using GracefulCloseTest = StreamOrderTest;
+
+TEST_P(GracefulCloseTest, SlowReaderReceivesLastResponse) {
+  Connect();
+  client_.may_close = server_.may_close = true;
+  // Fill the client's receive buffer, so that the last response stays in the server's socket.
+  constexpr size_t kBytes = 8 << 10;
+  size_t count = 0;
+  for (int unsent_bytes = 0; unsent_bytes < 32 << 10; ++count) {
+    ASSERT_LT(count, kStreamCount);
+    Send(count, kBytes);
+    server_.session->OnFlush();
+    ioctl(server_.fd, SIOCOUTQNSD, &unsent_bytes);
+  }
+  server_.session->CloseWhenWritten();
+  server_.session->OnFlush();
+  client_.session->Ping();
+  client_.session->OnFlush();
+  DriveUntil([&] { return client_.session->closed() && server_.session->closed(); });
+  EXPECT_EQ(client_.received_bytes, count * kBytes);
+}
+
+INSTANTIATE_TEST_SUITE_P(Server, GracefulCloseTest, ::testing::Values(std::tuple(true, 64u << 20)));
 
 }  // namespace
 }  // namespace synod
