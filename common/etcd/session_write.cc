@@ -23,7 +23,10 @@ std::optional<SessionWrite> ParseSessionWrite(absl::string_view text) {
   const char* const end = position + text.size();
   for (int64_t* field :
        {&write.session, &write.secret, &write.sequence, &write.first_incomplete_sequence}) {
-    if (field != &write.session && (position == end || *position++ != '/')) return std::nullopt;
+    if (field != &write.session) {
+      if (position == end || *position != '/') return std::nullopt;
+      ++position;
+    }
     uint64_t number = 0;
     const auto [number_end, error] = std::from_chars(position, end, number, /*base=*/16);
     if (error != std::errc()) return std::nullopt;

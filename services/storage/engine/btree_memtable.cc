@@ -26,7 +26,7 @@ using Entry = const char*;
 template <class T>
 T LoadUnaligned(const char* bytes) {
   T value;
-  std::memcpy(&value, bytes, sizeof value);
+  std::memcpy(static_cast<void*>(&value), bytes, sizeof value);
   return value;
 }
 
@@ -229,7 +229,7 @@ class BtreeMemtable final : public rocksdb::MemTableRep {
     absl::MutexLock lock(&index_.mutex);
     // The hint saves the search for history records, which are written in key order.
     Entry& newest = index_.tree.try_emplace(index_.tree.end(), key, nullptr)->second;
-    std::memcpy(entry - sizeof(Entry), &newest, sizeof(Entry));
+    std::memcpy(entry - sizeof(Entry), static_cast<const void*>(&newest), sizeof(Entry));
     newest = entry;
     key_count_.store(index_.tree.size(), std::memory_order_relaxed);
   }
