@@ -97,7 +97,7 @@ const std::vector<ApiMethod>& ApiMethods() {
 }
 
 bool ApiMethod::may_block() const {
-  const std::string& name = descriptor->name();
+  const absl::string_view name = descriptor->name();
   return name == "Lock" || name == "Campaign" || name == "Observe";
 }
 

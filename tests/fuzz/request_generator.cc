@@ -19,7 +19,7 @@ T PickValue(const std::vector<T>& values, uint8_t choice) {
 }
 
 std::string PickText(const FieldDescriptor& field, uint8_t choice) {
-  const std::string& name = field.name();
+  const absl::string_view name = field.name();
   const std::string zero_byte(1, '\0');
   if (name == "range_end")
     return PickValue<std::string>({"", "", "", "b", "a/2", zero_byte}, choice);

@@ -65,7 +65,7 @@ Json RepeatedToJson(const Message& message, const FieldDescriptor& field) {
 }
 
 // Converts a proto name to a Go name, for example target_union to TargetUnion.
-std::string GoName(const std::string& name) {
+std::string GoName(absl::string_view name) {
   std::string out;
   bool capitalize = true;
   for (const char c : name) {

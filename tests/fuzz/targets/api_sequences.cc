@@ -80,7 +80,7 @@ struct StateSummary {
 };
 
 bool IsMethodOneOf(const ApiCall& call, const std::set<std::string>& names) {
-  return names.contains(call.method->descriptor->name());
+  return names.contains(std::string(call.method->descriptor->name()));
 }
 
 // Returns true if the node executed the request. Watch is a special case, because it reports a

@@ -121,7 +121,7 @@ TEST_F(ElectionServiceTest, RejectsInvalidRequests) {
 }
 
 TEST_F(ElectionServiceTest, CandidateWithRevokedLeaseCannotWin) {
-  const v3electionpb::LeaderKey leader = WinElection(1, "one");
+  WinElection(1, "one");
   const auto waiting_campaign = Campaign(2, "two");
   ASSERT_TRUE(AwaitKey("e/2"));
   Revoke(2);
@@ -161,7 +161,7 @@ TEST_F(ElectionServiceTest, ObserversSeeEveryLeaderChangeAndProclaimedValue) {
 TEST_F(ElectionServiceTest, SlowObserverMissesNoUpdates) {
   constexpr int kUpdateCount = 200;
   Observer observer(*election);
-  const v3electionpb::LeaderKey leader = WinElection(1, "one");
+  WinElection(1, "one");
   const std::string filler(90'000, 'x');
   for (int i = 0; i < kUpdateCount; ++i) {
     harness.node.Apply(kv::PutRequest{.key = "e/1", .value = absl::StrCat(i, filler), .lease = 1});

@@ -3,6 +3,7 @@
 // manifests are generated from the Helm chart, so these tests also cover its default values.
 #include <map>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "absl/strings/match.h"
@@ -62,14 +63,14 @@ class KubernetesTest : public ::testing::Test {
 
   void SetUp() override { ASSERT_FALSE(objects_.empty()); }
 
-  static const json& GetObject(const std::string& name) {
+  static const json& GetObject(std::string_view name) {
     static const json null_object;
-    const auto found = objects_.find(name);
+    const auto found = objects_.find(std::string(name));
     EXPECT_NE(found, objects_.end()) << name;
     return found == objects_.end() ? null_object : found->second;
   }
 
-  static const json& PodSpecOf(const std::string& workload) {
+  static const json& PodSpecOf(std::string_view workload) {
     return GetObject(workload)["spec"]["template"]["spec"];
   }
 

@@ -37,7 +37,7 @@ TEST(DecodingOverheadTest, IsUpperBoundOnParsedMessageMemory) {
     nested_txn.add_success()->mutable_request_txn()->add_failure()->mutable_request_range();
     auto* fields =
         txn_with_unknown_fields.GetReflection()->MutableUnknownFields(&txn_with_unknown_fields);
-    fields->AddLengthDelimited(9);
+    fields->AddLengthDelimited(9, "");
     fields->AddGroup(1)->AddLengthDelimited(2, "not a message");
     watch_with_packed_field.mutable_create_request()->add_filters(
         etcdserverpb::WatchCreateRequest::NODELETE);
