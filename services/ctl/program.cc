@@ -119,6 +119,8 @@ ExitCode Run(int argc, const char* const* argv) {
   CLI::App app("A command-line client for Synod", "synodctl");
   GlobalFlags flags;
   Action action;
+  // There is no configuration file, in which the argument "key" would conflict with --key.
+  app.option_defaults()->configurable(false);
   AddGlobalFlags(app, flags);
   app.fallthrough();  // Allow global flags after the subcommand, as etcdctl does.
   app.require_subcommand(1);

@@ -245,6 +245,9 @@ std::vector<const CLI::Option*> FlagsOf(const CLI::App& command) {
   const CLI::App* owner = &command;
   do {
     for (const CLI::Option* flag : owner->get_options()) {
+      // Recent versions of CLI11 also list the flags of the parent.
+      const CLI::App* const parent = owner->get_parent();
+      if (parent != nullptr && parent->get_option_no_throw(flag->get_name()) == flag) continue;
       if (flag->nonpositional() && flag != owner->get_help_ptr()) flags.push_back(flag);
     }
     owner = owner->get_parent();
