@@ -15,6 +15,7 @@
 #include "common/etcd/queue_entry.h"
 #include "common/grpc/message_reader.h"
 #include "synod/cluster/v1/cluster.pb.h"
+#include "tests/support/proto_text.h"
 #include "tests/unit/balancer/proxy/proxy_fixture.h"
 
 namespace synod::balancer {
@@ -49,7 +50,7 @@ TEST(QueuedKeyTest, DeletesFirstKeyOnlyIfNoOtherCallHasWrittenIt) {
 TEST(QueuedKeyTest, DeletesSharedKeyOnlyIfItIsUnchangedAndNotFirst) {
   QueuedKey key;
   key.OnWritten(QueueEntry(5, 6, 2));
-  EXPECT_EQ(key.BuildWithdrawal().ShortDebugString(),
+  EXPECT_EQ(ProtoText(key.BuildWithdrawal()),
             R"(compare { target: MOD key: "a/b/7" mod_revision: 6 } success { request_txn { )"
             R"(compare { result: GREATER target: CREATE key: "a/b/" create_revision: 4 )"
             R"(range_end: "a/b0" } failure { request_delete_range { key: "a/b/7" } } } })");
@@ -99,7 +100,7 @@ class LockWithdrawalTest : public ::testing::Test {
     EXPECT_EQ(stream.Header(":path"), kTxnPath);
     etcdserverpb::TxnRequest txn;
     EXPECT_TRUE(txn.ParseFromString(stream.data.substr(kGrpcPrefixBytes)));
-    return txn.ShortDebugString();
+    return ProtoText(txn);
   }
 
   test::RawListener listener_;

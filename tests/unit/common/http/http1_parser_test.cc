@@ -3,6 +3,7 @@
 #include <string>
 
 #include "absl/strings/str_cat.h"
+#include "gmock/gmock.h"
 #include "gtest/gtest.h"
 
 namespace synod {
@@ -102,9 +103,12 @@ TEST(Http1ParserTest, RejectsOversizedHeadOrChunkExtensionOrTrailers) {
        {"GET /" + filler, "GET / HTTP/1.1\r\na: " + filler,
         "GET / HTTP/1.1\r\n" + many_fields + "\r\n",
         "GET / HTTP/1.1\r\na: b\r\n " + filler.substr(0, 5000) + "\r\n\r\n",  // A folded line.
-        kChunkedHead + ("1;" + filler), kChunkedHead + ("0\r\n" + many_fields + "\r\n")}) {
+        kChunkedHead + ("0\r\n" + many_fields + "\r\n")}) {
     ExpectParse(input, "RESOURCE_EXHAUSTED");
   }
+  // Recent versions of Beast have a lower limit of their own.
+  EXPECT_THAT(ParseInPieces(kChunkedHead + ("1;" + filler), 16),
+              ::testing::AnyOf("RESOURCE_EXHAUSTED", "INVALID_ARGUMENT"));
 }
 
 TEST(Http1ResponseTest, DecodesEveryBodyFraming) {

@@ -248,7 +248,7 @@ TEST_F(JsonGatewayTest, FormatsErrorsLikeEtcd) {
   } kCases[] = {
       {"/v3/kv/range", "", "400", R"({"error":"no \"key\"","code":3,"message":"no \"key\""})"},
       {"/v3/kv/range", R"({"key":)", "400", "unexpected end of input\"}"},
-      {"/v3/kv/range", R"({"key":"!"})", "400", "for type TYPE_BYTES\"}"},
+      {"/v3/kv/range", R"({"key":"!"})", "400", "invalid JSON: "},
       {"/v3/kv/range", "null", "400", "expected an object\"}"},
       {"/v3/kv/nothing", "{}", "404", R"("code":5,"message":"Not Found"})"},
       {"/v3/kv/put", "{}", "501", "/etcdserverpb.KV/Put is not implemented\"}"},

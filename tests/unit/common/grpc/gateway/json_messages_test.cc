@@ -8,6 +8,7 @@
 #include "common/grpc/gateway/json_codec.h"
 #include "etcd/kv.pb.h"
 #include "etcd/watch.pb.h"
+#include "tests/support/proto_text.h"
 
 namespace synod {
 namespace {
@@ -21,7 +22,7 @@ std::string ParseRangeRequest(const std::string& json) {
   if (!bytes.ok()) return std::string(bytes.status().message());
   etcdserverpb::RangeRequest request;
   EXPECT_TRUE(request.ParseFromString(*bytes));
-  return request.ShortDebugString();
+  return ProtoText(request);
 }
 
 TEST(JsonCodecTest, ParsesLikeEtcd) {
@@ -47,21 +48,22 @@ TEST(JsonCodecTest, ParsesLikeEtcd) {
     EXPECT_EQ(ParseRangeRequest(test_case.json), test_case.message) << test_case.json;
 }
 
+// The wording depends on the version of protobuf.
 TEST(JsonCodecTest, DescribesParseErrors) {
   const struct {
     const char* json;
     const char* error;
   } kCases[] = {
-      {R"({"key":"!!!"})", R"(invalid value "!!!" for type TYPE_BYTES)"},
-      {R"({"limit":"x"})", R"(invalid value "x")"},
-      {R"({"limit":1.5})", "invalid value 1.5"},
-      {R"({"limit":"99999999999999999999"})", "invalid value"},
-      {R"({"key")", "Expected"},
-      {"[]", "must be a message"},
+      {R"({"key":"!!!"})", R"(invalid value "!!!" for type TYPE_BYTES|base64)"},
+      {R"({"limit":"x"})", R"(invalid value "x"|'x')"},
+      {R"({"limit":1.5})", "invalid value 1.5|fractional"},
+      {R"({"limit":"99999999999999999999"})", "invalid value|range"},
+      {R"({"key")", "Expected|EOF"},
+      {"[]", "must be a message|unexpected"},
   };
   for (const auto& test_case : kCases) {
     EXPECT_THAT(ParseRangeRequest(test_case.json), StartsWith("invalid JSON: ")) << test_case.json;
-    EXPECT_THAT(ParseRangeRequest(test_case.json), HasSubstr(test_case.error));
+    EXPECT_THAT(ParseRangeRequest(test_case.json), ::testing::ContainsRegex(test_case.error));
   }
 }
 
