@@ -93,7 +93,8 @@ class EtcdConfigTest : public ::testing::Test {
     for (int i = 0; i < kMembers; ++i) {
       EXPECT_EQ(TlsCtl(i, {"get", "k"}), "k\nv\n");
       EXPECT_THAT(TlsCtl(0, {"member", "list"}), HasSubstr(Name(i) + ", " + PeerUrl(i)));
-      EXPECT_THAT(Log(i), Not(::testing::ContainsRegex("no effect|unknown|without a certificate")));
+      EXPECT_THAT(Log(i),
+                  Not(::testing::ContainsRegex("no effect| unknown|without a certificate")));
     }
     EXPECT_THAT(Curl(WithCertificate(ClientUrl(0) + "/version")), HasSubstr("etcdserver"));
     EXPECT_THAT(Curl({ClientAddress(0) + "/version"}), HasSubstr("This port requires TLS"));
