@@ -63,6 +63,7 @@ test_packages=(
   "mount                       creates the file systems of those commands"
   "procps                      used by those commands"
   "jq                          used by those commands"
+  "xz-utils                    unpacks the data directories of earlier releases"
 )
 
 # The packages in a *_unpacked list are unpacked under build/third_party instead of being installed.
