@@ -41,6 +41,12 @@ if(NOT SYNOD_SANITIZER)
     "$<$<CONFIG:Release,RelWithDebInfo,MinSizeRel>:SHELL:-U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3>")
 endif()
 
+# Clang 18 changed the mangling of some templates, such as the constructors of absl::Cord. The
+# libraries of the distributions are built with GCC, which uses the earlier names.
+if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang" AND CMAKE_CXX_COMPILER_VERSION VERSION_GREATER_EQUAL 18)
+  add_compile_options(-fclang-abi-compat=17)
+endif()
+
 # Options for code whose compile time matters more than its speed.
 set(SYNOD_UNOPTIMIZED -O0 -U_FORTIFY_SOURCE)
 
