@@ -5,6 +5,7 @@ channels:
   - conda-forge
   - nodefaults
 dependencies:
+  - binutils=2.46.1
   - cli11=2.7.2
   - cmake=4.4.4
   - cxx-compiler=2.0.0
