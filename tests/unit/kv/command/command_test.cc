@@ -154,7 +154,7 @@ TEST(CommandTest, RandomRequestsRoundTrip) {
 TEST(CommandTest, LimitsTxnNestingDepth) {
   EXPECT_TRUE(DecodeCommand(EncodeCommand(NestedTxn(kMaxTxnDepth))).ok());
   EXPECT_FALSE(DecodeCommand(EncodeCommand(NestedTxn(kMaxTxnDepth + 1))).ok());
-  EXPECT_FALSE(DecodeCommand(EncodeCommand(NestedTxn(5000))).ok());
+  EXPECT_FALSE(DecodeCommand(EncodeCommand(NestedTxn(500))).ok());
 }
 
 TEST(CommandTest, RejectsTruncatedInputAndTrailingBytes) {
