@@ -31,15 +31,20 @@ max_jobs() {
   echo $((jobs > 0 ? jobs : 1))
 }
 
+# Does not use awk, because mawk, the default on Debian, buffers its input.
 show_progress() {
-  awk '
-    match($0, /^\[[0-9]+\/[0-9]+\]/) {
-      split(substr($0, 2, RLENGTH - 2), step, "/")
-      if (step[2] <= 2) next # These steps check whether CMake must run again.
-      if ($0 ~ /Checking the commit$/) next # This step runs in every build.
-      percent = int(step[1] * 20 / step[2]) * 5
-      if (percent > shown) { printf "building: %3d %% (%d of %d)\n", percent, step[1], step[2]; shown = percent; fflush() }
-    }'
+  local line step total percent shown=0
+  while IFS= read -r line; do
+    [[ $line =~ ^\[([0-9]+)/([0-9]+)\] ]] || continue
+    step=${BASH_REMATCH[1]} total=${BASH_REMATCH[2]}
+    ((total > 2)) || continue                         # Checks whether CMake must run again.
+    [[ $line != *'Checking the commit' ]] || continue # Runs in every build.
+    percent=$((5 * (20 * step / total)))
+    if ((percent > shown)); then
+      printf 'building: %3d %% (%d of %d)\n' "$percent" "$step" "$total"
+      shown=$percent
+    fi
+  done
 }
 
 # After the first run, ninja reconfigures automatically when a CMake file changes.
