@@ -56,7 +56,7 @@ TEST(FailoverTest, LeaderCrashUnderLoadLosesNoWrites) {
   load.Stop();
 
   RecordProperty("longest_pause_ms", absl::ToInt64Milliseconds(load.LongestPause(kill_time)));
-  EXPECT_LT(load.LongestPause(kill_time), absl::Seconds(2));
+  EXPECT_LT(load.LongestPause(kill_time), kSanitizerSlowdown * absl::Seconds(2));
   EXPECT_THAT(load.Verify(cluster.balancer_address()), IsEmpty());
   EXPECT_TRUE(cluster.AwaitEqualRevisions(kFailoverTimeout)) << "the killed node did not catch up";
 }
@@ -77,7 +77,7 @@ TEST(FailoverTest, GracefulLeaderShutdownAvoidsElectionPause) {
   load.Stop();
 
   RecordProperty("longest_pause_ms", absl::ToInt64Milliseconds(load.LongestPause(signal_time)));
-  EXPECT_LT(load.LongestPause(signal_time), absl::Milliseconds(500));
+  EXPECT_LT(load.LongestPause(signal_time), kSanitizerSlowdown * absl::Milliseconds(500));
   EXPECT_THAT(load.Verify(cluster.balancer_address()), IsEmpty());
   EXPECT_THAT(load.Errors(), IsEmpty()) << "no write may fail during the leadership transfer";
   EXPECT_THAT(cluster.LogOf(leader), HasSubstr("transferring leadership to=n"));

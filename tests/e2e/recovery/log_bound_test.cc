@@ -235,10 +235,10 @@ TEST_P(SnapshotTest, LaggingMemberCatchesUpWithoutBlockingWrites) {
 
   const absl::Duration pause_before_kill = load.LongestPause(begin, kill_time);
   PrintMaxPause("while a member was down or fetching a snapshot", pause_before_kill);
-  EXPECT_LT(pause_before_kill, kMaxPause);
+  EXPECT_LT(pause_before_kill, kSanitizerSlowdown * kMaxPause);
   const absl::Duration pause_after_kill = load.LongestPause(kill_time);
   PrintMaxPause("after the snapshot sender was killed and restarted", pause_after_kill);
-  EXPECT_LT(pause_after_kill, kMaxFailoverPause);
+  EXPECT_LT(pause_after_kill, kSanitizerSlowdown * kMaxFailoverPause);
   EXPECT_THAT(load.Verify(cluster.endpoint()), IsEmpty());
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
   const std::string contents = StoreContentsOf(cluster, 1);

@@ -61,7 +61,7 @@ TEST_P(MembershipTest, GrowsFromOneToFiveAndBackToThreeUnderLoad) {
   const absl::Duration longest_pause = load.LongestPause(start_time);
   std::cout << "longest write pause: "
             << absl::FormatDuration(absl::Trunc(longest_pause, absl::Milliseconds(1))) << std::endl;
-  EXPECT_LT(longest_pause, kMaxElectionPause);
+  EXPECT_LT(longest_pause, kSanitizerSlowdown * kMaxElectionPause);
   EXPECT_THAT(load.Verify(cluster.endpoint()), IsEmpty());
   EXPECT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
 }

@@ -20,6 +20,13 @@
 
 namespace synod::e2e {
 
+// Factor for limits on write pauses. Sanitizers slow down the servers about this much.
+#if defined(__SANITIZE_THREAD__) || defined(__SANITIZE_ADDRESS__)
+inline constexpr int kSanitizerSlowdown = 10;
+#else
+inline constexpr int kSanitizerSlowdown = 1;
+#endif
+
 class WriteLoad {
  public:
   // Starts `writers` threads that write through `endpoint` until Stop() is called. A write fails
