@@ -8,6 +8,7 @@ dependencies:
   - binutils=2.46.1
   - cli11=2.7.2
   - cmake=4.4.4
+  - curl=8
   - cxx-compiler=2.0.0
   - gmock=1.17.0
   - gtest=1.17.0

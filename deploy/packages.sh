@@ -43,12 +43,12 @@ build_packages=(
   "libboost-dev>=1.81|libboost1.81-dev parses HTTP/1.1 (Beast; headers only)"
   "libgtest-dev                unit tests"
   "libgmock-dev                test matchers"
+  "curl                        calls the HTTP endpoints in tests and in the README's tour"
   "libjemalloc-dev             memory allocator; glibc malloc accounted for 20% of the time spent on writes"
 )
 
 # Used by the README's tour. up.sh installs these if it can.
 tour_packages=(
-  "curl                        calls the HTTP endpoints"
   "etcd-client                 etcdctl"
 )
 
