@@ -19,6 +19,7 @@
 #include <vector>
 
 #include "absl/status/status.h"
+#include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "balancer/admin/admin_server.h"
 #include "balancer/admin/console_controls.h"
@@ -324,5 +325,7 @@ int Main(int argc, const char* const* argv) {
 }  // namespace synod::balancer
 
 int main(int argc, char** argv) {
+  // Debian's Abseil enables deadlock detection, which is slow and aborts on a suspected cycle.
+  absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
   return synod::balancer::Main(argc, argv);
 }
