@@ -19,7 +19,6 @@
 #include <vector>
 
 #include "absl/status/status.h"
-#include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "balancer/admin/admin_server.h"
 #include "balancer/admin/console_controls.h"
@@ -40,6 +39,7 @@
 #include "common/log/log_outputs.h"
 #include "common/log/logger.h"
 #include "common/metrics/metrics_endpoint.h"
+#include "common/process/deadlock_detection.h"
 #include "common/process/private_files.h"
 #include "common/process/service_manager.h"
 #include "common/process/stop_signals.h"
@@ -325,7 +325,6 @@ int Main(int argc, const char* const* argv) {
 }  // namespace synod::balancer
 
 int main(int argc, char** argv) {
-  // Debian's Abseil enables deadlock detection, which is slow and aborts on a suspected cycle.
-  absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
+  synod::DisableDeadlockDetection();
   return synod::balancer::Main(argc, argv);
 }

@@ -9,7 +9,7 @@ target_compile_options(synod_test_options INTERFACE ${SYNOD_WARNINGS} ${SYNOD_UN
 target_compile_definitions(synod_test_options INTERFACE
   SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}" SYNOD_BIN_DIR="${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
 target_include_directories(synod_test_options INTERFACE ${CMAKE_SOURCE_DIR})
-target_link_libraries(synod_test_options INTERFACE GTest::gmock synod::stubs)
+target_link_libraries(synod_test_options INTERFACE GTest::gmock absl::synchronization synod::stubs)
 
 add_library(synod_test_main OBJECT ${CMAKE_SOURCE_DIR}/tests/support/test_main.cc)
 target_link_libraries(synod_test_main PRIVATE synod_test_options)

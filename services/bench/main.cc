@@ -12,8 +12,8 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
-#include "absl/synchronization/mutex.h"
 #include "common/config/flags.h"
+#include "common/process/deadlock_detection.h"
 #include "services/bench/load.h"
 #include "services/bench/plot.h"
 #include "services/bench/report.h"
@@ -228,8 +228,7 @@ void DefineFlags(Flags& flags, Settings& settings) {
 }
 
 int Main(int argc, char** argv) {
-  // Debian's Abseil enables deadlock detection, which is slow.
-  absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
+  DisableDeadlockDetection();
   Settings settings;
   Flags flags("synod-bench", "SYNOD_BENCH",
               "Load generator and benchmark for an etcd v3 KV service.");

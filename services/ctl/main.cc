@@ -1,10 +1,9 @@
-#include "absl/synchronization/mutex.h"
 #include "common/grpc/library_logging.h"
+#include "common/process/deadlock_detection.h"
 #include "services/ctl/program.h"
 
 int main(int argc, char** argv) {
-  // Debian's Abseil enables deadlock detection, which is slow and aborts on a suspected cycle.
-  absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
+  synod::DisableDeadlockDetection();
   synod::DisableGrpcLogging();
   return synod::ctl::Run(argc, argv);
 }

@@ -12,7 +12,6 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
-#include "absl/synchronization/mutex.h"
 #include "common/base/clock.h"
 #include "common/base/status_macros.h"
 #include "common/base/steady_wait.h"
@@ -24,6 +23,7 @@
 #include "common/log/log_outputs.h"
 #include "common/log/logger.h"
 #include "common/metrics/metrics_endpoint.h"
+#include "common/process/deadlock_detection.h"
 #include "common/process/private_files.h"
 #include "common/process/service_manager.h"
 #include "common/process/stop_signals.h"
@@ -335,8 +335,7 @@ int Main(int argc, char** argv) {
 }  // namespace synod::node
 
 int main(int argc, char** argv) {
-  // Debian's Abseil build runs deadlock detection on every lock, which costs about 4% of CPU time.
-  absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
+  synod::DisableDeadlockDetection();
   synod::DisableProtobufLogging();
   return synod::node::Main(argc, argv);
 }

@@ -11,8 +11,8 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_split.h"
-#include "absl/synchronization/mutex.h"
 #include "common/config/flags.h"
+#include "common/process/deadlock_detection.h"
 #include "tests/sim/exit_codes.h"
 #include "tests/sim/node/bug.h"
 #include "tests/sim/run.h"
@@ -172,9 +172,7 @@ absl::Status LoadSchedule(const std::string& path, RunSpec& spec) {
 }  // namespace
 
 int main(int argc, char** argv) {
-  // Debian's Abseil build runs deadlock detection on every lock. Disable the detection, because
-  // each run is single-threaded.
-  absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
+  synod::DisableDeadlockDetection();
   int64_t seed = 0;
   int64_t num_random_seeds = 0;
   std::string seed_range;

@@ -12,6 +12,8 @@
 #include <string>
 #include <vector>
 
+#include "common/process/deadlock_detection.h"
+
 namespace {
 
 constexpr int kSkippedExitCode = 77;  // SKIP_RETURN_CODE in cmake/SynodTesting.cmake.
@@ -42,6 +44,7 @@ class FilterHider final : public ::testing::EmptyTestEventListener {
 }  // namespace
 
 int main(int argc, char** argv) {
+  synod::DisableDeadlockDetection();
   ::testing::InitGoogleMock(&argc, argv);
   ::testing::UnitTest& tests = *::testing::UnitTest::GetInstance();
   if (argc > 1) {

@@ -14,7 +14,6 @@
 
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
-#include "absl/synchronization/mutex.h"
 #include "common/base/check.h"
 #include "common/base/clock.h"
 #include "common/grpc/message_reader.h"
@@ -22,6 +21,7 @@
 #include "common/grpc/service.h"
 #include "common/http/server/server.h"
 #include "common/limits/memory_budget.h"
+#include "common/process/deadlock_detection.h"
 #include "etcd/kv.grpc.pb.h"
 #include "grpcpp/grpcpp.h"
 
@@ -162,8 +162,7 @@ void ServeWithCallbacks() {
 }  // namespace synod::bench
 
 int main(int argc, char** argv) {
-  // Debian's Abseil enables deadlock detection, which would slow down the library's mutexes.
-  absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
+  synod::DisableDeadlockDetection();
   const absl::string_view server = argc == 2 ? argv[1] : "";
   if (server == "synod") {
     synod::bench::ServeWithSynod();

@@ -27,6 +27,7 @@
 #include "common/base/check.h"
 #include "common/base/clock.h"
 #include "common/base/random.h"
+#include "common/process/deadlock_detection.h"
 #include "etcd/kv.grpc.pb.h"
 #include "etcd/watch.grpc.pb.h"
 #include "services/bench/histogram.h"
@@ -216,8 +217,7 @@ int main(int argc, char** argv) {
     std::fprintf(stderr, "usage: watch-bench deliver ADDRESS PID | replay ADDRESS EVENTS\n");
     return 1;
   }
-  // Debian's Abseil enables deadlock detection, which is slow.
-  absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
+  synod::DisableDeadlockDetection();
   if (mode == "replay") {
     synod::bench::MeasureReplay(argv[2], std::atoi(argv[3]));
     return 0;
