@@ -7,24 +7,27 @@
 
 namespace synod::e2e {
 
-BareConnection::BareConnection(const Endpoint& endpoint) {
+BareConnection::BareConnection(const Endpoint& endpoint) : credentials_(endpoint.credentials) {
   grpc::ChannelArguments arguments;
   arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
   arguments.SetInt(GRPC_ARG_ENABLE_RETRIES, 0);
   arguments.SetMaxReceiveMessageSize(-1);
-  const Credentials& credentials = endpoint.credentials;
   channel_ = grpc::CreateCustomChannel(
       endpoint.address,
-      credentials.ca_file.empty()
+      credentials_.ca_file.empty()
           ? grpc::InsecureChannelCredentials()
-          : grpc::SslCredentials({testing::ReadFile(credentials.ca_file),
-                                  testing::ReadFile(credentials.key_file),
-                                  testing::ReadFile(credentials.cert_file)}),
+          : grpc::SslCredentials({testing::ReadFile(credentials_.ca_file),
+                                  testing::ReadFile(credentials_.key_file),
+                                  testing::ReadFile(credentials_.cert_file)}),
       arguments);
-  if (credentials.user.empty()) return;
+  if (!credentials_.user.empty()) LogIn();
+}
+
+void BareConnection::LogIn() {
+  token_.clear();
   etcdserverpb::AuthenticateRequest request;
-  request.set_name(credentials.user);
-  request.set_password(credentials.password);
+  request.set_name(credentials_.user);
+  request.set_password(credentials_.password);
   etcdserverpb::AuthenticateResponse response;
   etcdserverpb::Auth::Stub auth(channel_);
   EXPECT_EQ(StatusText(auth.Authenticate(NewContext().get(), request, &response)), "OK");

@@ -1,7 +1,7 @@
-// A connection for tests that use gRPC stubs directly. It never retries a call, reopens a stream or
-// renews its auth token, so the test sees every failure that the balancer passes on.
+// A connection for tests that use gRPC stubs directly. It does not retry calls, reopen streams or
+// renew its auth token by itself, so the test sees every failure that the balancer passes on.
 //
-// Thread-safe.
+// The const methods are thread-safe.
 #ifndef SYNOD_TESTS_E2E_RECOVERY_BARE_CONNECTION_H_
 #define SYNOD_TESTS_E2E_RECOVERY_BARE_CONNECTION_H_
 
@@ -20,6 +20,9 @@ class BareConnection {
   // Authenticates if the endpoint has a user name.
   explicit BareConnection(const Endpoint& endpoint);
 
+  // Replaces the auth token.
+  void LogIn();
+
   const std::shared_ptr<grpc::Channel>& channel() const { return channel_; }
 
   // Returns a context that carries the auth token. The timeout only keeps a failing test from
@@ -27,6 +30,7 @@ class BareConnection {
   std::unique_ptr<grpc::ClientContext> NewContext(absl::Duration timeout = absl::Minutes(1)) const;
 
  private:
+  const Credentials credentials_;
   std::shared_ptr<grpc::Channel> channel_;
   std::string token_;
 };

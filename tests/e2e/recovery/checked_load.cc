@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "absl/strings/escaping.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "gmock/gmock.h"
@@ -25,12 +26,10 @@ constexpr int64_t kLeaseTtlSeconds = 10;  // Shorter than a test, so the renewal
 }  // namespace
 
 CheckedLoad::Worker::Worker(const Endpoint& endpoint, Role worker_role, std::string worker_name)
-    : role(worker_role),
-      name(std::move(worker_name)),
-      connection(endpoint),
-      stream_context(connection.NewContext(kStreamLifetime)) {}
+    : role(worker_role), name(std::move(worker_name)), connection(endpoint) {}
 
-CheckedLoad::CheckedLoad(const Endpoint& endpoint) : endpoint_(endpoint) {
+CheckedLoad::CheckedLoad(const Endpoint& endpoint, bool do_tokens_expire)
+    : endpoint_(endpoint), do_tokens_expire_(do_tokens_expire) {
   etcdserverpb::RangeResponse initial;
   EXPECT_TRUE(Client(endpoint).Get("a key", Read::kLinearizable, kLoadTimeout, &initial).ok());
   for (int i = 0; i < 3; ++i) {
@@ -49,10 +48,15 @@ CheckedLoad::CheckedLoad(const Endpoint& endpoint) : endpoint_(endpoint) {
 
 CheckedLoad::~CheckedLoad() {
   Stop();
+  {
+    absl::MutexLock lock(&mutex_);
+    are_streams_canceled_ = true;
+    for (Worker& worker : workers_) {
+      if (worker.stream_context != nullptr) worker.stream_context->TryCancel();
+    }
+  }
   for (Worker& worker : workers_) {
-    if (worker.role != Role::kWatcher) continue;
-    worker.stream_context->TryCancel();
-    worker.thread.join();
+    if (worker.role == Role::kWatcher) worker.thread.join();
   }
 }
 
@@ -107,7 +111,8 @@ void CheckedLoad::StopAndVerify() {
               "OK");
     if (worker.role == Role::kWriter) {
       ASSERT_EQ(response.kvs_size(), 1);
-      EXPECT_EQ(response.kvs(0).version(), worker.progress.load());
+      EXPECT_GE(response.kvs(0).version(), worker.progress.load());
+      EXPECT_LE(response.kvs(0).version(), worker.progress + worker.unknown_outcomes);
     } else if (worker.role == Role::kWatcher) {
       const int64_t revision = response.header().revision();
       testing::Await(kLoadTimeout,
@@ -116,6 +121,32 @@ void CheckedLoad::StopAndVerify() {
       EXPECT_FALSE(worker.has_exited.load());
     }
   }
+}
+
+bool CheckedLoad::RenewExpiredToken(Worker& worker, const std::string& error) const {
+  if (!do_tokens_expire_) return false;
+  if (absl::StrContains(error, "rejected a retry with status code 16")) {
+    ++worker.unknown_outcomes;
+  } else if (!absl::StrContains(error, "invalid auth token")) {
+    return false;
+  }
+  worker.connection.LogIn();
+  return true;
+}
+
+std::string CheckedLoad::Call(Worker& worker,
+                              const std::function<grpc::Status(grpc::ClientContext*)>& call) const {
+  while (true) {
+    std::string result = StatusText(call(worker.connection.NewContext().get()));
+    if (!RenewExpiredToken(worker, result)) return result;
+  }
+}
+
+grpc::ClientContext* CheckedLoad::NewStreamContext(Worker& worker) {
+  absl::MutexLock lock(&mutex_);
+  worker.stream_context = worker.connection.NewContext(kStreamLifetime);
+  if (are_streams_canceled_) worker.stream_context->TryCancel();
+  return worker.stream_context.get();
 }
 
 void CheckedLoad::RunWriter(Worker& worker, size_t value_bytes) {
@@ -127,7 +158,8 @@ void CheckedLoad::RunWriter(Worker& worker, size_t value_bytes) {
   for (; Pace(is_large ? 2 * kSlowPace : kFastPace); ++worker.progress) {
     const absl::Time start = absl::Now();
     etcdserverpb::PutResponse response;
-    ASSERT_EQ(StatusText(kv.Put(worker.connection.NewContext().get(), request, &response)), "OK");
+    ASSERT_EQ(Call(worker, [&](auto* context) { return kv.Put(context, request, &response); }),
+              "OK");
     absl::MutexLock lock(&mutex_);
     acknowledged_revision_ = std::max(acknowledged_revision_, response.header().revision());
     if (!is_large) longest_write_ = std::max(longest_write_, absl::Now() - start);
@@ -156,23 +188,38 @@ void CheckedLoad::RunReader(Worker& worker, Read mode) {
       min_revision = std::max(min_revision, acknowledged_revision_);
     }
     etcdserverpb::RangeResponse response;
-    ASSERT_EQ(StatusText(kv.Range(worker.connection.NewContext().get(), request, &response)), "OK");
+    ASSERT_EQ(Call(worker, [&](auto* context) { return kv.Range(context, request, &response); }),
+              "OK");
     ASSERT_GE(response.header().revision(), min_revision);
     min_revision = response.header().revision();
   }
 }
 
 void CheckedLoad::RunWatcher(Worker& worker, int64_t start_revision) {
+  const bool fragment = start_revision == 0;
+  std::string end;
+  do {
+    end.clear();
+    Watch(worker, start_revision, fragment, &end);
+    if (worker.progress > 0) start_revision = worker.progress + 1;
+  } while (RenewExpiredToken(worker, end));
+  EXPECT_TRUE(stopping_.HasBeenNotified()) << "the stream ended: " << end;
+}
+
+void CheckedLoad::Watch(Worker& worker, int64_t start_revision, bool fragment, std::string* end) {
   etcdserverpb::Watch::Stub watch(worker.connection.channel());
-  const auto stream = watch.Watch(worker.stream_context.get());
+  const auto stream = watch.Watch(NewStreamContext(worker));
   etcdserverpb::WatchRequest request;
   request.mutable_create_request()->set_key("load/");
   request.mutable_create_request()->set_range_end("load0");
   request.mutable_create_request()->set_start_revision(start_revision);
-  request.mutable_create_request()->set_fragment(start_revision == 0);
+  request.mutable_create_request()->set_fragment(fragment);
   etcdserverpb::WatchResponse response;
-  ASSERT_TRUE(stream->Write(request) && stream->Read(&response)) << StatusText(stream->Finish());
-  ASSERT_TRUE(response.created() && !response.canceled()) << response.cancel_reason();
+  if (!stream->Write(request) || !stream->Read(&response) || response.canceled()) {
+    *end = response.canceled() ? response.cancel_reason() : StatusText(stream->Finish());
+    return;
+  }
+  ASSERT_TRUE(response.created());
   worker.progress = start_revision == 0 ? response.header().revision() : start_revision - 1;
   while (stream->Read(&response)) {
     // The client must not see the responses that the balancer needs for resuming the stream.
@@ -182,8 +229,7 @@ void CheckedLoad::RunWatcher(Worker& worker, int64_t start_revision) {
       ++worker.progress;
     }
   }
-  const grpc::Status status = stream->Finish();
-  EXPECT_TRUE(stopping_.HasBeenNotified()) << "the stream ended: " << StatusText(status);
+  *end = StatusText(stream->Finish());
 }
 
 void CheckedLoad::RunKeepAlive(Worker& worker) {
@@ -191,20 +237,30 @@ void CheckedLoad::RunKeepAlive(Worker& worker) {
   etcdserverpb::LeaseGrantRequest grant;
   grant.set_ttl(kLeaseTtlSeconds);
   etcdserverpb::LeaseGrantResponse granted;
-  ASSERT_EQ(StatusText(lease.LeaseGrant(worker.connection.NewContext().get(), grant, &granted)),
+  ASSERT_EQ(Call(worker, [&](auto* context) { return lease.LeaseGrant(context, grant, &granted); }),
             "OK");
-  const auto stream = lease.LeaseKeepAlive(worker.stream_context.get());
+  std::string end;
+  do {
+    end.clear();
+    KeepAlive(worker, granted.id(), &end);
+  } while (RenewExpiredToken(worker, end));
+  EXPECT_EQ(end, "OK");
+}
+
+void CheckedLoad::KeepAlive(Worker& worker, int64_t lease_id, std::string* end) {
+  etcdserverpb::Lease::Stub lease(worker.connection.channel());
+  const auto stream = lease.LeaseKeepAlive(NewStreamContext(worker));
   etcdserverpb::LeaseKeepAliveRequest request;
-  request.set_id(granted.id());
+  request.set_id(lease_id);
   etcdserverpb::LeaseKeepAliveResponse response;
   for (; Pace(kSlowPace); ++worker.progress) {
-    ASSERT_TRUE(stream->Write(request) && stream->Read(&response)) << StatusText(stream->Finish());
-    ASSERT_EQ(response.id(), granted.id());
+    if (!stream->Write(request) || !stream->Read(&response)) break;
+    ASSERT_EQ(response.id(), lease_id);
     ASSERT_GT(response.ttl(), 0) << "the lease has expired";
   }
   stream->WritesDone();
   ASSERT_FALSE(stream->Read(&response)) << "a renewal received two responses";
-  EXPECT_EQ(StatusText(stream->Finish()), "OK");
+  *end = StatusText(stream->Finish());
 }
 
 }  // namespace synod::e2e

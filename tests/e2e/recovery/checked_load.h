@@ -2,6 +2,9 @@
 // failures. Each worker has its own connection and thread. A worker that sees an error or an
 // inconsistency fails the current test and stops.
 //
+// If tokens expire, a worker logs in again and repeats its call, as etcd's clients do. Only errors
+// that an expired token has caused are tolerated.
+//
 // The load must be the only writer of keys, because its watchers expect to see every revision.
 // Not thread-safe.
 #ifndef SYNOD_TESTS_E2E_RECOVERY_CHECKED_LOAD_H_
@@ -28,7 +31,7 @@ namespace synod::e2e {
 class CheckedLoad {
  public:
   // Starts the workers. If `endpoint` does not use TLS, one writer uses the JSON gateway.
-  explicit CheckedLoad(const Endpoint& endpoint);
+  explicit CheckedLoad(const Endpoint& endpoint, bool do_tokens_expire = false);
   ~CheckedLoad();
 
   // Waits until every worker has completed an operation that began after this call. Returns false
@@ -49,8 +52,9 @@ class CheckedLoad {
 
     const Role role;
     const std::string name;  // For a writer, this is also its key.
-    const BareConnection connection;
-    const std::unique_ptr<grpc::ClientContext> stream_context;
+    BareConnection connection;
+    std::unique_ptr<grpc::ClientContext> stream_context;  // Replaced under `mutex_`.
+    int64_t unknown_outcomes = 0;  // Writes whose token expired between two attempts.
     // For a watcher, the last revision seen. Otherwise, the number of completed operations.
     std::atomic<int64_t> progress{0};
     std::atomic<bool> has_exited{false};
@@ -62,17 +66,29 @@ class CheckedLoad {
   // Limits the rate of a worker. Returns false if the load is stopping.
   bool Pace(absl::Duration interval) const;
 
+  // Returns true if an expired token explains `error`. The worker then has a new token.
+  bool RenewExpiredToken(Worker& worker, const std::string& error) const;
+  // Returns the StatusText() of the first call that does not fail because its token has expired.
+  std::string Call(Worker& worker,
+                   const std::function<grpc::Status(grpc::ClientContext*)>& call) const;
+  grpc::ClientContext* NewStreamContext(Worker& worker);
+
   void RunWriter(Worker& worker, size_t value_bytes);
   void RunGatewayWriter(Worker& worker);
   void RunReader(Worker& worker, Read mode);
   void RunWatcher(Worker& worker, int64_t start_revision);
   void RunKeepAlive(Worker& worker);
+  // These methods run one stream and set `end` to the reason why it ended.
+  void Watch(Worker& worker, int64_t start_revision, bool fragment, std::string* end);
+  void KeepAlive(Worker& worker, int64_t lease_id, std::string* end);
 
   const Endpoint endpoint_;
+  const bool do_tokens_expire_;
   absl::Notification stopping_;
   absl::Mutex mutex_;
   int64_t acknowledged_revision_ ABSL_GUARDED_BY(mutex_) = 0;
   absl::Duration longest_write_ ABSL_GUARDED_BY(mutex_);
+  bool are_streams_canceled_ ABSL_GUARDED_BY(mutex_) = false;
   std::list<Worker> workers_;
 };
 

@@ -31,14 +31,14 @@ class CorruptionTest : public ::testing::Test {
 
   uint64_t MemberIdOf(int node) {
     etcdserverpb::StatusResponse status;
-    EXPECT_TRUE(Client(cluster.node_address(node)).MemberStatus(kTimeout, &status).ok());
+    EXPECT_TRUE(Client(cluster.endpoint(node)).MemberStatus(kTimeout, &status).ok());
     return status.header().member_id();
   }
 
   std::string ReadValueFromNode(int node) {
     etcdserverpb::RangeResponse response;
     const grpc::Status status =
-        Client(cluster.node_address(node)).Get("k", Read::kSerializable, kTimeout, &response);
+        Client(cluster.endpoint(node)).Get("k", Read::kSerializable, kTimeout, &response);
     return status.ok() && response.kvs_size() == 1 ? response.kvs(0).value() : "";
   }
 
@@ -66,8 +66,8 @@ class CorruptionTest : public ::testing::Test {
     return count;
   }
 
-  Cluster cluster{{.node_flags = {"--corrupt-check-time=200ms"}}};
-  Client client{cluster.balancer_address()};
+  Cluster cluster{{.node_flags = {"--corrupt-check-time=200ms"}, .security = kExpiringTokens}};
+  Client client{cluster.endpoint()};
 };
 
 TEST_F(CorruptionTest, DetectsAndRepairsCorruptMember) {

@@ -79,7 +79,7 @@ class SmallDisk {
 // Writes 256 KiB values and records the keys of the acknowledged writes.
 class RecordingWriter {
  public:
-  explicit RecordingWriter(const std::string& address) : client_(address) {}
+  explicit RecordingWriter(const Endpoint& endpoint) : client_(endpoint) {}
 
   grpc::Status PutNext() {
     const std::string key = absl::StrCat("key", next_key_index_++);
@@ -121,24 +121,25 @@ class RecordingWriter {
   std::vector<std::string> acknowledged_keys_;
 };
 
-std::vector<std::string> MemberStatusErrors(const std::string& address) {
+std::vector<std::string> MemberStatusErrors(const Endpoint& endpoint) {
   pb::StatusResponse status;
-  const grpc::Status result = Client(address).MemberStatus(kTimeout, &status);
+  const grpc::Status result = Client(endpoint).MemberStatus(kTimeout, &status);
   EXPECT_TRUE(result.ok()) << result.error_message();
   return {status.errors().begin(), status.errors().end()};
 }
 
 TEST(FullDiskTest, RejectsWritesButServesReadsAndLosesNoData) {
   if (!EnterMountNamespace()) GTEST_SKIP() << "mounting a tmpfs requires root";
-  Cluster cluster({.node_flags = {absl::StrCat("--disk-reserve-bytes=", kReserveBytes)}});
-  const std::string small_disk_address = cluster.node_address(1);
+  Cluster cluster({.node_flags = {absl::StrCat("--disk-reserve-bytes=", kReserveBytes)},
+                   .security = kExpiringTokens});
+  const Endpoint small_disk_node = cluster.endpoint(1);
   cluster.KillNode(1);
   SmallDisk disk(cluster.data_dir(1), kDiskBytes);
   cluster.StartNode(1);
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
   disk.FillLeavingFree(kReserveBytes + kWritableBytes);
 
-  RecordingWriter writer(cluster.balancer_address());
+  RecordingWriter writer(cluster.endpoint());
   grpc::Status put_status;
   while (put_status.ok() && writer.count() < 2000) put_status = writer.PutNext();
   ASSERT_EQ(CodeAndMessage(put_status), absl::StrCat("8 ", kSpaceExceeded)) << writer.count();
@@ -146,13 +147,12 @@ TEST(FullDiskTest, RejectsWritesButServesReadsAndLosesNoData) {
 
   // The node stays up and can restart. Reads and deletes still succeed.
   pb::StatusResponse status;
-  ASSERT_TRUE(Client(small_disk_address).MemberStatus(kTimeout, &status).ok())
-      << "the node is down";
+  ASSERT_TRUE(Client(small_disk_node).MemberStatus(kTimeout, &status).ok()) << "the node is down";
   const uint64_t member_id = status.header().member_id();
   const std::vector<std::string> expected_errors = {
       absl::StrCat("memberID:", member_id, " alarm:NOSPACE ")};
   EXPECT_TRUE(testing::Await(
-      kTimeout, [&] { return MemberStatusErrors(small_disk_address) == expected_errors; }));
+      kTimeout, [&] { return MemberStatusErrors(small_disk_node) == expected_errors; }));
   const testing::HttpGetResult health = testing::HttpGet(cluster.metrics_address(1), "/health");
   EXPECT_EQ(health.status, 503);
   EXPECT_EQ(health.body, R"({"health":"false","reason":"ALARM NOSPACE"})");
@@ -169,19 +169,19 @@ TEST(FullDiskTest, RejectsWritesButServesReadsAndLosesNoData) {
   pb::TxnRequest delete_request;
   delete_request.add_success()->mutable_request_delete_range()->set_key("nothing");
   pb::TxnResponse delete_response;
-  EXPECT_EQ(CodeAndMessage(
-                Client(cluster.balancer_address()).Txn(delete_request, kTimeout, &delete_response)),
-            "0 ");
+  EXPECT_EQ(
+      CodeAndMessage(Client(cluster.endpoint()).Txn(delete_request, kTimeout, &delete_response)),
+      "0 ");
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
   EXPECT_TRUE(testing::Await(
-      kTimeout, [&] { return MemberStatusErrors(small_disk_address) == expected_errors; }));
+      kTimeout, [&] { return MemberStatusErrors(small_disk_node) == expected_errors; }));
   EXPECT_EQ(CodeAndMessage(writer.PutNext()), absl::StrCat("8 ", kSpaceExceeded));
 
   // The operator frees space and disarms the alarm.
   disk.RemoveFillerFile();
   ASSERT_GT(disk.free_bytes(), kReserveBytes);
   pb::AlarmResponse disarm_response;
-  ASSERT_EQ(CodeAndMessage(Client(cluster.balancer_address())
+  ASSERT_EQ(CodeAndMessage(Client(cluster.endpoint())
                                .Alarm(pb::AlarmRequest::DEACTIVATE, member_id, pb::NOSPACE,
                                       kTimeout, &disarm_response)),
             "0 ");
@@ -190,13 +190,13 @@ TEST(FullDiskTest, RejectsWritesButServesReadsAndLosesNoData) {
   writer.ExpectAllReadable();
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
   EXPECT_TRUE(
-      testing::Await(kTimeout, [&] { return MemberStatusErrors(small_disk_address).empty(); }));
+      testing::Await(kTimeout, [&] { return MemberStatusErrors(small_disk_node).empty(); }));
   cluster.StopNodes();
 }
 
 // Deletes all keys of RecordingWriter, compacts the history and defragments every member.
 void ReclaimAllSpace(const Cluster& cluster) {
-  Client client(cluster.balancer_address());
+  Client client(cluster.endpoint());
   pb::TxnRequest delete_request;
   auto* delete_range = delete_request.add_success()->mutable_request_delete_range();
   delete_range->set_key("key");
@@ -206,7 +206,7 @@ void ReclaimAllSpace(const Cluster& cluster) {
   ASSERT_EQ(CodeAndMessage(client.Compact(delete_response.header().revision(), kTimeout)), "0 ");
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
   for (int node = 1; node <= cluster.size(); ++node) {
-    Client member(cluster.node_address(node));
+    Client member(cluster.endpoint(node));
     // The records of deleted keys are removed in the background, so repeat the defragmentation.
     ASSERT_TRUE(testing::Await(kTimeout, [&] {
       pb::StatusResponse status;
@@ -232,9 +232,10 @@ void DisarmAlarms(Client& client) {
 // Follows etcd's procedure for recovering from an exceeded quota. The disk itself is not full.
 TEST(QuotaTest, DeleteCompactAndDefragmentReclaimSpace) {
   constexpr int64_t kQuotaBytes = 32 * kMiB;
-  Cluster cluster({.node_flags = {absl::StrCat("--quota-backend-bytes=", kQuotaBytes)}});
-  Client client(cluster.balancer_address());
-  RecordingWriter writer(cluster.balancer_address());
+  Cluster cluster({.node_flags = {absl::StrCat("--quota-backend-bytes=", kQuotaBytes)},
+                   .security = kExpiringTokens});
+  Client client(cluster.endpoint());
+  RecordingWriter writer(cluster.endpoint());
   grpc::Status put_status;
   while (put_status.ok() && writer.count() < 1000) put_status = writer.PutNext();
   ASSERT_EQ(CodeAndMessage(put_status), absl::StrCat("8 ", kSpaceExceeded));
@@ -249,7 +250,7 @@ TEST(QuotaTest, DeleteCompactAndDefragmentReclaimSpace) {
 TEST(SmallVolumeTest, DefaultsWorkOn512MiB) {
   if (!EnterMountNamespace()) GTEST_SKIP() << "mounting a tmpfs requires root";
   Cluster cluster({});
-  Client client(cluster.balancer_address());
+  Client client(cluster.endpoint());
   ASSERT_EQ(CodeAndMessage(client.Put("first", "1", kTimeout)), "0 ");
   const std::string backup = cluster.SaveBackup();
   cluster.StopNodes();
@@ -265,7 +266,7 @@ TEST(SmallVolumeTest, DefaultsWorkOn512MiB) {
   // The log cannot hold these writes, so the stopped member needs a snapshot.
   cluster.KillNode(3);
   ASSERT_TRUE(cluster.AwaitServing(kTimeout));
-  RecordingWriter writer(cluster.balancer_address());
+  RecordingWriter writer(cluster.endpoint());
   while (writer.bytes() < 100 * kMiB) ASSERT_EQ(CodeAndMessage(writer.PutNext()), "0 ");
   cluster.StartNode(3);
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
@@ -294,7 +295,7 @@ TEST(SmallVolumeTest, BacksUpOneKeyOn1GiB) {
   const SmallDisk disk(cluster.data_dir(1), 1024 * kMiB);
   cluster.StartNode(1);
   ASSERT_TRUE(cluster.AwaitServing(kTimeout));
-  ASSERT_EQ(CodeAndMessage(Client(cluster.balancer_address()).Put("a", "1", kTimeout)), "0 ");
+  ASSERT_EQ(CodeAndMessage(Client(cluster.endpoint()).Put("a", "1", kTimeout)), "0 ");
   EXPECT_TRUE(fs::exists(cluster.SaveBackup()));
   cluster.StopNodes();
 }

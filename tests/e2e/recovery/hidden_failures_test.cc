@@ -63,7 +63,7 @@ class HiddenFailuresTest : public ::testing::TestWithParam<Security> {};
 
 TEST_P(HiddenFailuresTest, ClientsSeeNoErrorsAndStreamsSurvive) {
   Cluster cluster(OptionsForFailures(GetParam()));
-  CheckedLoad load(cluster.endpoint());
+  CheckedLoad load(cluster.endpoint(), GetParam().expiring_tokens);
   ASSERT_TRUE(load.AwaitProgress());
 
   std::vector<int64_t> pauses_ms;
@@ -99,7 +99,8 @@ TEST_P(HiddenFailuresTest, ClientsSeeNoErrorsAndStreamsSurvive) {
   load.StopAndVerify();
 }
 
-INSTANTIATE_TEST_SUITE_P(Security, HiddenFailuresTest, ::testing::Values(kPlain, kTlsAndAuth),
+INSTANTIATE_TEST_SUITE_P(Security, HiddenFailuresTest,
+                         ::testing::Values(kPlain, kTlsAndAuth, kTlsAndExpiringTokens),
                          ::testing::PrintToStringParamName());
 
 // Tests the queues of Lock and Campaign calls, and Observe streams.

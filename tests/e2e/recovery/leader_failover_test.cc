@@ -6,6 +6,7 @@
 #include <string>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "absl/time/time.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
@@ -13,6 +14,7 @@
 #include "tests/e2e/support/cluster.h"
 #include "tests/support/await.h"
 #include "tests/support/process/delay_proxy.h"
+#include "tests/support/process/http_get.h"
 #include "tests/support/process/tcp_ports.h"
 
 namespace synod::e2e {
@@ -42,7 +44,7 @@ void SetPeerPort(const Cluster& cluster, int node, int port) {
 }
 
 TEST(LeaderFailoverTest, DeadLeaderIsReplacedBeforeElectionTimeout) {
-  Cluster cluster({.node_flags = {kLongElectionTimeoutFlag}});
+  Cluster cluster({.node_flags = {kLongElectionTimeoutFlag}, .security = kExpiringTokens});
   const int leader = cluster.Leader();
   ASSERT_NE(leader, 0);
   cluster.KillNode(leader);
@@ -52,7 +54,7 @@ TEST(LeaderFailoverTest, DeadLeaderIsReplacedBeforeElectionTimeout) {
 }
 
 TEST(LeaderFailoverTest, RepeatedResetsOfOneLinkCauseNoElection) {
-  Cluster cluster({.node_flags = {kLongElectionTimeoutFlag}});
+  Cluster cluster({.node_flags = {kLongElectionTimeoutFlag}, .security = kExpiringTokens});
   ASSERT_TRUE(cluster.MoveLeader(1, kTimeout));
   // Route the link between nodes 1 and 2 through a proxy. Node 1 gets a peer URL on which nothing
   // listens, so node 2 cannot bypass the proxy. A new URL does not affect open connections, so
@@ -73,7 +75,11 @@ TEST(LeaderFailoverTest, RepeatedResetsOfOneLinkCauseNoElection) {
   const uint64_t term = StatusOf(cluster, 1).raftterm();
   for (int i = 0; i < 10; ++i) {
     proxy.reset();
-    ASSERT_TRUE(testing::Await(kTimeout, [&] { return StatusOf(cluster, 2).leader() == 0; }));
+    // A node without a leader cannot issue the token that Status requires.
+    ASSERT_TRUE(testing::Await(kTimeout, [&] {
+      return absl::StrContains(testing::HttpGet(cluster.metrics_address(2), "/metrics").body,
+                               "\netcd_server_has_leader 0");
+    }));
     proxy.emplace(proxy_port, peer_port);
     ASSERT_TRUE(AwaitPut(client));
   }
@@ -82,7 +88,7 @@ TEST(LeaderFailoverTest, RepeatedResetsOfOneLinkCauseNoElection) {
 }
 
 TEST(LeaderFailoverTest, LeaderWithSlowDiskTransfersLeadership) {
-  Cluster cluster({.allow_sync_delays = true});
+  Cluster cluster({.security = kExpiringTokens, .allow_sync_delays = true});
   const int leader = cluster.Leader();
   ASSERT_NE(leader, 0);
   cluster.SetSyncDelay(leader, absl::Milliseconds(500));
@@ -97,7 +103,7 @@ TEST(LeaderFailoverTest, LeaderWithSlowDiskTransfersLeadership) {
 }
 
 TEST(LeaderFailoverTest, UniformlySlowDisksKeepAndElectLeader) {
-  Cluster cluster({.allow_sync_delays = true});
+  Cluster cluster({.security = kExpiringTokens, .allow_sync_delays = true});
   const int leader = cluster.Leader();
   ASSERT_NE(leader, 0);
   const uint64_t term = StatusOf(cluster, leader).raftterm();

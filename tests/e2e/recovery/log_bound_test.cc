@@ -191,10 +191,8 @@ std::string StoreContentsOf(const Cluster& cluster, int node) {
 
 class SnapshotTest : public ::testing::TestWithParam<Security> {};
 
-INSTANTIATE_TEST_SUITE_P(
-    With, SnapshotTest,
-    ::testing::Values(kPlain, Security{.tls = true, .auth = true, .expiring_tokens = true}),
-    ::testing::PrintToStringParamName());
+INSTANTIATE_TEST_SUITE_P(With, SnapshotTest, ::testing::Values(kPlain, kTlsAndExpiringTokens),
+                         ::testing::PrintToStringParamName());
 
 TEST_P(SnapshotTest, LaggingMemberCatchesUpWithoutBlockingWrites) {
   Cluster cluster(SmallLogOptions(GetParam()));

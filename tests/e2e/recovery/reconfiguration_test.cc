@@ -35,10 +35,8 @@ constexpr absl::Duration kMaxElectionPause = absl::Seconds(2);
 
 class MembershipTest : public ::testing::TestWithParam<Security> {};
 
-INSTANTIATE_TEST_SUITE_P(
-    With, MembershipTest,
-    ::testing::Values(kPlain, Security{.tls = true, .auth = true, .expiring_tokens = true}),
-    ::testing::PrintToStringParamName());
+INSTANTIATE_TEST_SUITE_P(With, MembershipTest, ::testing::Values(kPlain, kTlsAndExpiringTokens),
+                         ::testing::PrintToStringParamName());
 
 TEST_P(MembershipTest, GrowsFromOneToFiveAndBackToThreeUnderLoad) {
   Cluster cluster({.nodes = 1, .security = GetParam()});

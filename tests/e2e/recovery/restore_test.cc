@@ -42,10 +42,8 @@ TEST_P(RestoreTest, RestoredClusterServesBackupDataAndAcceptsNewMembers) {
   }
 }
 
-INSTANTIATE_TEST_SUITE_P(
-    With, RestoreTest,
-    ::testing::Values(kPlain, Security{.tls = true, .auth = true, .expiring_tokens = true}),
-    ::testing::PrintToStringParamName());
+INSTANTIATE_TEST_SUITE_P(With, RestoreTest, ::testing::Values(kPlain, kTlsAndExpiringTokens),
+                         ::testing::PrintToStringParamName());
 
 }  // namespace
 }  // namespace synod::e2e

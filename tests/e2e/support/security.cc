@@ -20,6 +20,7 @@ void IssueCertificate(const std::string& directory, const std::string& name) {
 void PrintTo(const Security& security, std::ostream* out) {
   if (security.tls) *out << "Tls";
   if (security.auth) *out << "Auth";
+  if (security.expiring_tokens) *out << "Expiring";
   if (!security.tls && !security.auth) *out << "Plain";
 }
 

@@ -26,8 +26,10 @@ inline constexpr absl::Duration kShortTokenTtl = absl::Seconds(2);
 inline constexpr Security kPlain = {};
 inline constexpr Security kTlsAndAuth = {.tls = true, .auth = true};
 inline constexpr Security kExpiringTokens = {.auth = true, .expiring_tokens = true};
+inline constexpr Security kTlsAndExpiringTokens = {
+    .tls = true, .auth = true, .expiring_tokens = true};
 
-// Prints a name for a test parameter: Plain, Tls, Auth or TlsAuth.
+// Prints a name for a test parameter: Plain, or a combination of Tls, Auth and Expiring.
 void PrintTo(const Security& security, std::ostream* out);
 
 // The certificate files of a test cluster. One CA signs the certificates for peer connections, and
