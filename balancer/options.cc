@@ -66,7 +66,7 @@ void AddRoutingFlags(Flags& flags, FlagValues* values) {
   flags.Add("backend-zones=NAME=ZONE,...", &values->backend_zones,
             "Zones of the backends by node name or address (n1=a,n2=b)");
   flags.Add("slow-start", &values->slow_start,
-            "Time over which a read replica's share of the reads grows; 0 disables slow start");
+            "Time over which a new backend's share of the calls grows; 0 disables slow start");
 
   flags.BeginGroup("Ejection of failing backends");
   flags.Add("ejection-failures", &values->ejection_failures,

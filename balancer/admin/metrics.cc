@@ -19,11 +19,6 @@ using prometheus::ClientMetric;
 using prometheus::MetricFamily;
 using prometheus::MetricType;
 
-double LatencySeconds(const Backend& backend, MethodClass method_class, MonotonicTime now) {
-  return absl::ToDoubleSeconds(
-      backend.stats->ForClass(method_class).latency.Estimate(now).value_or(absl::ZeroDuration()));
-}
-
 // Exports one bucket for each doubling from 62.5 us to 16 s.
 ClientMetric MakeHistogram(const LatencyHistogram& latency) {
   ClientMetric metric;
@@ -78,7 +73,7 @@ void AddCompletedCalls(const View& view, const ProxyCounters& counters,
 }  // namespace
 
 std::vector<MetricFamily> CollectMetrics(const View& view, const cluster::v1::Diagnosis& diagnosis,
-                                         const ProxyCounters& counters, MonotonicTime now) {
+                                         const ProxyCounters& counters) {
   std::vector<MetricFamily> families = {BuildInfoMetric("synod_balancer_build_info")};
   const auto add_per_backend_metric = [&](std::string name, std::string help, MetricType type,
                                           auto value) {
@@ -97,8 +92,8 @@ std::vector<MetricFamily> CollectMetrics(const View& view, const cluster::v1::Di
   add_per_backend_metric("synod_balancer_backend_calls_total", "Call attempts sent to the backend",
                          kCounter, [](const Backend& b) { return b.stats->calls_total.Sum(); });
   add_per_backend_metric("synod_balancer_backend_failures_total",
-                         "Call attempts that failed because of the backend", kCounter,
-                         [](const Backend& b) { return b.stats->failures_total.load(); });
+                         "Call attempts that failed with a server error or a connection error",
+                         kCounter, [](const Backend& b) { return b.stats->failures_total.load(); });
   add_per_backend_metric("synod_balancer_backend_calls_in_flight", "Call attempts in flight",
                          kGauge, [](const Backend& b) { return b.stats->in_flight(); });
   add_per_backend_metric("synod_balancer_backend_ready", "1 if the backend is ready, otherwise 0",
@@ -106,10 +101,11 @@ std::vector<MetricFamily> CollectMetrics(const View& view, const cluster::v1::Di
   add_per_backend_metric("synod_balancer_backend_draining",
                          "1 if an operator has drained the backend, otherwise 0", kGauge,
                          [](const Backend& b) { return b.state == BackendState::kDraining; });
-  add_per_backend_metric(
-      "synod_balancer_backend_read_latency_seconds",
-      "Decaying read latency estimate that the performance policy routes by, or 0 if unknown",
-      kGauge, [now](const Backend& b) { return LatencySeconds(b, MethodClass::kRead, now); });
+  add_per_backend_metric("synod_balancer_backend_read_latency_seconds",
+                         "Moving average of the read latency, or 0 if unknown", kGauge,
+                         [](const Backend& b) {
+                           return b.stats->ForClass(MethodClass::kRead).mean_latency_seconds.load();
+                         });
   add_metric("synod_balancer_verdict",
              "Health of the backends: 0 healthy, 1 warning, 2 degraded, 3 critical", kGauge,
              static_cast<int>(diagnosis::ParseSeverity(diagnosis.verdict())));
@@ -151,8 +147,9 @@ std::vector<MetricFamily> CollectMetrics(const View& view, const cluster::v1::Di
                          [](const Backend& b) { return b.applied_slot; });
   add_per_backend_metric(
       "synod_balancer_backend_write_latency_seconds",
-      "Decaying write latency estimate that the performance policy routes by, or 0 if unknown",
-      kGauge, [now](const Backend& b) { return LatencySeconds(b, MethodClass::kWrite, now); });
+      "Moving average of the write latency, or 0 if unknown", kGauge, [](const Backend& b) {
+        return b.stats->ForClass(MethodClass::kWrite).mean_latency_seconds.load();
+      });
   add_metric("synod_balancer_moves_total", "Calls and streams moved to another backend", kCounter,
              counters.calls.moves_total);
   add_metric("synod_balancer_unprotected_writes_total",

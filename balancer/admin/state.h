@@ -46,8 +46,7 @@ std::string HistoryJson(const StateSource& source, const Clock& clock);
 // counters. Defined in metrics.cc.
 std::vector<prometheus::MetricFamily> CollectMetrics(const View& view,
                                                      const cluster::v1::Diagnosis& diagnosis,
-                                                     const ProxyCounters& counters,
-                                                     MonotonicTime now);
+                                                     const ProxyCounters& counters);
 
 }  // namespace synod::balancer
 

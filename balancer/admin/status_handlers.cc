@@ -98,9 +98,9 @@ std::map<std::string, HttpHandler> MakeStatusHandlers(StateSource source,
   handlers["/history"] = [source, clock](const HttpQuery&) {
     return ConsoleResponse("application/json", HistoryJson(source, *clock));
   };
-  handlers["/metrics"] = [source, clock](const HttpQuery&) {
+  handlers["/metrics"] = [source](const HttpQuery&) {
     std::vector<prometheus::MetricFamily> families =
-        CollectMetrics(*source.view(), source.diagnosis(), source.counters(), clock->Monotonic());
+        CollectMetrics(*source.view(), source.diagnosis(), source.counters());
     families.push_back(ConditionMetrics(*source.traffic));
     AppendProcessMetrics(families);
     return MakeMetricsResponse(families);

@@ -8,6 +8,7 @@ synod_library(control_core
     core/ejection.cc
     core/load_weights.cc
     core/replica_tracker.cc
+    core/scoring.cc
     core/settings.cc
     core/silence_detector.cc
     core/view_builder.cc

@@ -23,19 +23,30 @@ CallResult ClassifyResult(const HeaderList& headers) {
         return CallResult::kCancelled;
     }
   }
-  if (grpc_status.data() != nullptr) {
-    const auto code = ParseGrpcStatus(grpc_status).value_or(absl::StatusCode::kUnavailable);
-    if (code == absl::StatusCode::kInternal) return CallResult::kClientError;
-    return code == absl::StatusCode::kUnavailable ? CallResult::kFailed : CallResult::kCompleted;
+  using enum absl::StatusCode;
+  switch (FindStatusCode(headers).value_or(kOk)) {
+    case kOk:
+      return CallResult::kCompleted;
+    case kUnavailable:
+      return CallResult::kServerError;
+    case kUnknown:
+    case kDeadlineExceeded:
+    case kResourceExhausted:
+    case kUnimplemented:
+    case kInternal:
+    case kDataLoss:
+      if (grpc_status.data() != nullptr) return CallResult::kServerError;
+      [[fallthrough]];
+    default:
+      return CallResult::kClientError;
   }
-  const absl::string_view http_status = headers.Get(":status");
-  if (http_status.empty() || http_status.front() < '4') return CallResult::kCompleted;
-  const bool unavailable = http_status == "502" || http_status == "503" || http_status == "504";
-  return unavailable ? CallResult::kFailed : CallResult::kClientError;
 }
 
 std::optional<FailedAttempt> FindRetryableFailure(const HeaderList& headers, CallResult result) {
-  if (result != CallResult::kFailed && result != CallResult::kCancelled) return std::nullopt;
+  const bool is_unavailable = result == CallResult::kServerError &&
+                              FindStatusCode(headers) == absl::StatusCode::kUnavailable;
+  if (result != CallResult::kFailed && result != CallResult::kCancelled && !is_unavailable)
+    return std::nullopt;
   FailedAttempt failure{.kind = FailedAttempt::Kind::kUnknown};
   const std::optional<rpc::Outcome> outcome = FindOutcome(headers);
   if (!outcome) return failure;

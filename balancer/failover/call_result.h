@@ -23,8 +23,8 @@ namespace synod::balancer {
 std::optional<rpc::Outcome> FindOutcome(const HeaderList& headers);
 
 // Classifies a response by its synod-outcome entry, which says who is at fault. Servers other than
-// Synod do not send that entry. For them, only UNAVAILABLE and HTTP 502 to 504 count as failures.
-// INTERNAL and HTTP 500 and 501 do not count, because a malformed request can also cause them.
+// Synod do not send that entry. For them, a status that either the server or the request can cause,
+// such as UNAVAILABLE or INTERNAL, is a kServerError.
 CallResult ClassifyResult(const HeaderList& headers);
 
 // Returns the failure that a response reports, or nullopt if another attempt cannot help because

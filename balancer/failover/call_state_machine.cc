@@ -89,7 +89,8 @@ void CallStateMachine::Start() {
     // The new cluster knows nothing of the earlier attempts, so it would execute the call again.
     return Fail({.reason = last_failure_});
   }
-  StartAttempt(retry_state_.Pick(context_.router, headers_.Get(":path"), Now(), hash_key()));
+  StartAttempt(
+      retry_state_.Pick(context_.router, headers_.Get(":path"), Now(), hash_key(), method_id_));
 }
 
 void CallStateMachine::StartAttempt(Route route) {
@@ -113,7 +114,7 @@ void CallStateMachine::StartAttempt(Route route) {
   }
   // Use the reference count of this worker's copy of the view (via shared_ptr's aliasing
   // constructor), so that workers do not contend for a shared counter.
-  stats_ = ActiveCall({route_.view, route_.backend->stats.get()}, route_.method_class);
+  stats_ = ActiveCall({route_.view, route_.backend->stats.get()}, route_.load_class, method_id_);
   StartLatencyTimer();
   attempt_start_time_ = Now();
   ++attempt_count_;
@@ -207,11 +208,7 @@ void CallStateMachine::OnHeaders(HeaderList&& headers, bool end_stream) {
   if (InterceptFailure(headers, result)) return;
   const bool succeeded = result == CallResult::kCompleted;
   if (end_stream && succeeded) context_.retry_budget.OnSuccess();
-  if (end_stream || !succeeded) {
-    stats_.Finish(result, Now());
-  } else {
-    stats_.OnResponseStarted(Now());
-  }
+  if (end_stream || !succeeded) stats_.Finish(result, Now());
   response_ = end_stream  ? Response::kComplete
               : succeeded ? Response::kStarted
                           : Response::kStartedWithError;

@@ -117,6 +117,10 @@ class CallStateMachine : protected Http2Stream {
   // Must be called once, before Start(). The timeouts in `rules` begin now.
   void Init(HeaderList headers, const RetryRules& rules);
 
+  // Identifies a method of a generic backend in the statistics. Must precede Start().
+  void set_method_id(MethodId id) { method_id_ = id; }
+  MethodId method_id() const { return method_id_; }
+
   // Starts an attempt. May call OnBackendDone() before returning.
   void Start();
   // Like Start(), but first waits for a session slot if the call needs one in order to be retried.
@@ -180,6 +184,9 @@ class CallStateMachine : protected Http2Stream {
   void OnClose(const StreamEnd& end) final;
   // Must be called when request_body() ends during an attempt.
   void StartLatencyTimer();
+  // Must be called when response data arrives. Headers do not stop the timer, because some servers
+  // send them before they start working.
+  void StopLatencyTimer() { stats_.OnResponseStarted(Now()); }
   // Ends the call without another attempt.
   void Fail(const CallFailure& failure);
 
@@ -209,6 +216,8 @@ class CallStateMachine : protected Http2Stream {
   CallContext& context_;
   const etcd::MethodInfo* const method_;
   const MonotonicTime start_time_;
+  MethodId method_id_ =
+      method_ != nullptr ? static_cast<MethodId>(method_->method) : MethodId::kOther;
   HeaderList headers_;
   RetryState retry_state_;
   std::optional<SessionPool::Slot> slot_;

@@ -22,8 +22,8 @@ class LeastRequestPolicy final : public Policy {
   }
 
  private:
-  static uint32_t InFlightCalls(const Backend& backend, const PickContext& context) {
-    return backend.stats->ForClass(context.method_class).in_flight.Sum();
+  static int InFlightCalls(const Backend& backend, const PickContext& context) {
+    return backend.stats->Load(context.method_class);
   }
 
   static size_t PickWeightedRandom(absl::Span<const Backend* const> candidates,

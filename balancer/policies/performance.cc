@@ -1,80 +1,83 @@
-// The `performance` policy rotates over the candidates that are not slow (see slow_threshold.h).
-// Always picking the lowest latency would amplify noise and load equal backends unevenly.
+// The `performance` policy picks the candidate with the lowest expected completion time, which is
+// its cost per call (control/core/scoring.h) times its calls in flight, including the new one.
 //
-// A backend's latency is its moving average for the method class, or the mean age of its calls that
-// await a response, whichever is larger. The mean age reveals a hung backend even though none of
-// its calls has completed. Slow backends receive a few calls as probes, so they return to the
-// rotation after they recover.
-//
-// Streams have no meaningful latency. A stream goes to the candidate with the fewest open streams
-// among those whose reads are not slow.
+// The cost follows changes within a few seconds. The calls in flight react at once, so a backend
+// sheds load as soon as it hangs or its queue grows. Equal backends have the same cost, and the
+// policy rotates over them. A stream is placed by the number of open streams instead.
 #include <algorithm>
 #include <array>
-#include <vector>
+#include <limits>
+#include <optional>
 
-#include "balancer/policies/candidates.h"
 #include "balancer/policies/policy.h"
-#include "balancer/policies/slow_threshold.h"
 
 namespace synod::balancer {
 namespace {
 
-// While some backends are slow, one of this many calls is a probe. Probes stay below 1% of the
-// calls, so that they do not determine the 99th percentile of the latency.
-constexpr int kCallsPerProbe = 200;
+// One of this many calls probes an avoided backend, so that its recovery is noticed. Probes stay
+// well below 1% of the calls, so that they do not determine the 99th percentile of the latency.
+constexpr size_t kCallsPerProbe = 300;
+// With little traffic, a probe is due after this time and this many calls.
+constexpr absl::Duration kMaxProbeInterval = absl::Minutes(2);
+constexpr size_t kMinCallsPerProbe = 20;
 
 class PerformancePolicy final : public Policy {
  public:
   size_t Pick(absl::Span<const Backend* const> candidates, const PickContext& context) override {
-    const Backend* backend = nullptr;
-    if (context.method_class == MethodClass::kStream) {
-      Partition(candidates, MethodClass::kRead, context.now);
-      backend = fast_[ChooseCheapest(fast_, *context.random, OpenStreams)];
-    } else {
-      Partition(candidates, context.method_class, context.now);
-      backend = !slow_.empty() && IsProbeDue(context.method_class)
-                    ? slow_[context.random->Below(slow_.size())]
-                    : fast_[rotation_->Pick(fast_, context)];
+    const MethodClass method_class = context.method_class;
+    Rotation& rotation = rotations_[static_cast<size_t>(method_class)];
+    if (!rotation.probe_time) {
+      rotation.last_pick = rotation.last_probe = context.random->Below(candidates.size());
+      rotation.probe_time = context.now + kMaxProbeInterval;
     }
-    return static_cast<size_t>(std::ranges::find(candidates, backend) - candidates.begin());
+    if (method_class != MethodClass::kStream &&
+        ++rotation.calls >=
+            (context.now < *rotation.probe_time ? kCallsPerProbe : kMinCallsPerProbe)) {
+      rotation.calls = 0;
+      rotation.probe_time = context.now + kMaxProbeInterval;
+      if (const auto probe = FindProbe(candidates, method_class, rotation.last_probe))
+        return rotation.last_probe = *probe;
+    }
+    const MethodClass cost_class =
+        method_class == MethodClass::kStream ? MethodClass::kRead : method_class;
+    double best_time = std::numeric_limits<double>::infinity();
+    for (size_t i = 0, index = rotation.last_pick; i < candidates.size(); ++i) {
+      if (++index >= candidates.size()) index = 0;
+      BackendStats& stats = *candidates[index]->stats;
+      const double cost = stats.ForClass(cost_class).cost;
+      if (cost >= best_time) continue;  // Avoids reading the counters of other threads.
+      const double time = cost * (stats.Load(method_class) + 1);
+      if (time >= best_time) continue;
+      best_time = time;
+      rotation.last_pick = index;
+    }
+    return rotation.last_pick;
   }
 
  private:
-  static uint64_t OpenStreams(const Backend& backend) {
-    return backend.stats->ForClass(MethodClass::kStream).in_flight.Sum();
-  }
+  struct Rotation {
+    size_t calls = 0;                         // Since the last probe.
+    std::optional<MonotonicTime> probe_time;  // Unset before the first pick.
+    size_t last_pick = 0;
+    size_t last_probe = 0;
+  };
 
-  // Divides `candidates` into slow_ and fast_. Afterward, fast_ is never empty.
-  void Partition(absl::Span<const Backend* const> candidates, MethodClass method_class,
-                 MonotonicTime now) {
-    latencies_.clear();
-    for (const Backend* backend : candidates) {
-      const MethodClassStats& stats = backend->stats->ForClass(method_class);
-      const absl::Duration average = stats.latency.Estimate(now).value_or(absl::ZeroDuration());
-      latencies_.push_back(std::max(average, stats.MeanWait(now)));
+  // Returns the next candidate after `previous` that is idle and costs more than the cheapest.
+  static std::optional<size_t> FindProbe(absl::Span<const Backend* const> candidates,
+                                         MethodClass method_class, size_t previous) {
+    double min_cost = std::numeric_limits<double>::infinity();
+    for (const Backend* backend : candidates)
+      min_cost = std::min<double>(min_cost, backend->stats->ForClass(method_class).cost);
+    for (size_t i = 1; i <= candidates.size(); ++i) {
+      const size_t index = (previous + i) % candidates.size();
+      BackendStats& stats = *candidates[index]->stats;
+      if (stats.ForClass(method_class).cost > min_cost && stats.Load(method_class) == 0)
+        return index;
     }
-    reordered_latencies_ = latencies_;
-    const absl::Duration threshold = SlowThreshold(absl::MakeSpan(reordered_latencies_));
-    fast_.clear();
-    slow_.clear();
-    for (size_t i = 0; i < candidates.size(); ++i) {
-      (latencies_[i] > threshold ? slow_ : fast_).push_back(candidates[i]);
-    }
+    return std::nullopt;
   }
 
-  bool IsProbeDue(MethodClass method_class) {
-    int& calls = calls_since_probe_[static_cast<size_t>(method_class)];
-    calls = (calls + 1) % kCallsPerProbe;
-    return calls == 0;
-  }
-
-  const std::unique_ptr<Policy> rotation_ = *MakePolicy("round_robin");
-  std::array<int, kMethodClassCount> calls_since_probe_ = {};
-  // Reused between picks to avoid allocations.
-  std::vector<absl::Duration> latencies_;
-  std::vector<absl::Duration> reordered_latencies_;
-  std::vector<const Backend*> fast_;
-  std::vector<const Backend*> slow_;
+  std::array<Rotation, kMethodClassCount> rotations_;
 };
 
 }  // namespace

@@ -105,7 +105,7 @@ class RetryState {
   // Routes the next attempt, preferring backends that the call has not tried. For `hash_key`, see
   // Attempt in router.h.
   Route Pick(Router& router, absl::string_view path, MonotonicTime now,
-             absl::string_view hash_key = {});
+             absl::string_view hash_key = {}, MethodId method = MethodId::kOther);
 
   // Records that the attempt on `route` failed. Precondition: `route` has a backend.
   //

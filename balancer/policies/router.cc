@@ -11,7 +11,7 @@
 namespace synod::balancer {
 namespace {
 
-// Fraction of its full share that a read replica receives at the beginning of slow start.
+// Fraction of its full share that a backend receives at the beginning of slow start.
 constexpr double kMinSlowStartFraction = 0.1;
 
 bool WasTried(const Attempt& attempt, const Backend& backend) {
@@ -95,6 +95,9 @@ Router::Router(std::shared_ptr<const View> view, uint64_t seed) : random_(seed) 
 void Router::SetView(std::shared_ptr<const View> view) {
   view_ = std::move(view);
   candidates_.clear();
+  const bool has_slow_start = std::ranges::any_of(
+      view_->backends, [](const Backend& b) { return b.slow_start_time.has_value(); });
+  slow_start_credits_.resize(has_slow_start ? view_->backends.size() : 0);
   if (policy_ != nullptr && policy_name_ == view_->policy) return;
   auto policy = MakePolicy(view_->policy);
   SYNOD_CHECK(policy.ok()) << policy.status().ToString();
@@ -106,6 +109,9 @@ Route Router::Pick(const Attempt& attempt, MonotonicTime now) {
   Route route;
   route.view = view_;
   route.method_class = view_->generic ? MethodClass::kRead : ClassifyMethod(attempt.path);
+  route.load_class = view_->long_lived_methods[static_cast<size_t>(attempt.method)]
+                         ? MethodClass::kStream
+                         : route.method_class;
   FindCandidates(attempt, route.method_class);
   if (route.method_class == MethodClass::kStream && view_->leader_index && candidates_.size() > 1 &&
       ShouldAvoidLeader(attempt.path)) {
@@ -114,7 +120,7 @@ Route Router::Pick(const Attempt& attempt, MonotonicTime now) {
   if (candidates_.empty()) {
     route.error = NoBackendError(*view_, attempt, route.method_class);
   } else {
-    route.backend = Choose({route.method_class, now, &random_, attempt.hash_key});
+    route.backend = Choose({route.load_class, now, &random_, attempt.hash_key});
   }
   return route;
 }
@@ -164,13 +170,10 @@ const Backend* Router::Choose(const PickContext& context) {
   // Send member-local calls, such as Defragment, to the first candidate, so that they consistently
   // reach the same member even if the leader is unavailable.
   if (context.method_class == MethodClass::kMemberLocal) return candidates_.front();
-  while (candidates_.size() > 1) {
-    const absl::Span<const Backend* const> preferred = PreferLocalZone();
-    const Backend* const backend = preferred[policy_->Pick(preferred, context)];
-    if (PassesSlowStart(*backend, context)) return backend;
-    std::erase(candidates_, backend);
-  }
-  return candidates_.front();
+  if (!slow_start_credits_.empty() && context.method_class != MethodClass::kStream)
+    return ChooseWithSlowStart(context);
+  const absl::Span<const Backend* const> preferred = PreferLocalZone();
+  return preferred[policy_->Pick(preferred, context)];
 }
 
 // Returns the usable candidates in the balancer's zone, or all candidates if there are none.
@@ -186,14 +189,28 @@ absl::Span<const Backend* const> Router::PreferLocalZone() {
   return local_candidates_.empty() ? candidates_ : local_candidates_;
 }
 
-// Decides whether to accept the policy's pick. Rejecting some picks at random scales the backend's
-// share under every policy.
-bool Router::PassesSlowStart(const Backend& backend, const PickContext& context) {
-  if (!backend.caught_up_time || context.method_class == MethodClass::kStream) return true;
-  const absl::Duration age = std::max(context.now - *backend.caught_up_time, absl::ZeroDuration());
-  return age >= view_->slow_start ||
-         random_.Chance(
-             std::max(kMinSlowStartFraction, absl::FDivDuration(age, view_->slow_start)));
+// A token bucket limits the backend's share. Rejecting a fraction of the picks would not, because a
+// policy that considers load keeps picking the idle backend.
+const Backend* Router::ChooseWithSlowStart(const PickContext& context) {
+  const auto credit = [this](const Backend* backend) -> double& {
+    return slow_start_credits_[static_cast<size_t>(backend - view_->backends.data())];
+  };
+  const auto fraction = [&](const Backend* backend) {
+    if (!backend->slow_start_time) return 1.;
+    return std::clamp(
+        absl::FDivDuration(context.now - *backend->slow_start_time, view_->slow_start),
+        kMinSlowStartFraction, 1.);
+  };
+  double total = 0;
+  for (const Backend* backend : candidates_) total += fraction(backend);
+  for (const Backend* backend : candidates_)
+    credit(backend) = std::min(2., credit(backend) + fraction(backend) / total);
+  const auto must_wait = [&](const Backend* b) { return b->slow_start_time && credit(b) < 1; };
+  if (!std::ranges::all_of(candidates_, must_wait)) std::erase_if(candidates_, must_wait);
+  const absl::Span<const Backend* const> preferred = PreferLocalZone();
+  const Backend* const backend = preferred[policy_->Pick(preferred, context)];
+  credit(backend) = std::max(0., credit(backend) - 1);
+  return backend;
 }
 
 }  // namespace synod::balancer

@@ -26,12 +26,15 @@ struct Attempt {
   std::vector<std::string> tried_addresses = {};  // Backends used by earlier attempts of the call.
   // Value of the request metadata named by View::hash_metadata_key, or empty.
   absl::string_view hash_key = {};
+  MethodId method = MethodId::kOther;
 };
 
 struct Route {
   std::shared_ptr<const View> view;  // Keeps `backend` alive.
   const Backend* backend = nullptr;  // If null, the call is rejected with `error`.
   MethodClass method_class = MethodClass::kRead;
+  // The class in which the call counts as load. Differs for View::long_lived_methods.
+  MethodClass load_class = MethodClass::kRead;
   // Message of the UNAVAILABLE error. Explains why each backend is unusable and suggests a fix.
   std::string error;
 };
@@ -58,8 +61,7 @@ class Router {
   // (see View::generic), every call is treated as kRead.
   //
   // If some candidates are ready and in the balancer's zone, the policy chooses only among those. A
-  // read replica receives a reduced share of the reads during View::slow_start. Streams are exempt
-  // from slow start.
+  // backend receives a reduced share of the calls during View::slow_start. Streams are exempt.
   Route Pick(const Attempt& attempt, MonotonicTime now);
 
   const View& view() const { return *view_; }
@@ -68,12 +70,15 @@ class Router {
   void FindCandidates(const Attempt& attempt, MethodClass method_class);
   const Backend* Choose(const PickContext& context);
   absl::Span<const Backend* const> PreferLocalZone();
-  bool PassesSlowStart(const Backend& backend, const PickContext& context);
+  const Backend* ChooseWithSlowStart(const PickContext& context);
 
   std::shared_ptr<const View> view_;
   std::string policy_name_;
   std::unique_ptr<Policy> policy_;
   Random random_;
+  // The number of calls that each backend may receive before it exceeds its share, by index in the
+  // view. Empty unless a backend is in slow start.
+  std::vector<double> slow_start_credits_;
   std::vector<const Backend*> candidates_;        // Reused between picks.
   std::vector<const Backend*> local_candidates_;  // Reused between picks.
 };

@@ -60,6 +60,7 @@ void BackendCall::Preempt() {
 }
 
 void BackendCall::OnData(absl::string_view bytes) {
+  StopLatencyTimer();
   unreleased_bytes_ += bytes.size();
   owner_.OnResponseData(bytes);
 }

@@ -85,6 +85,10 @@ void Call::OnHeaders(HeaderList&& headers, bool end_stream) {
   if (worker_.options.identify_callers) IdentifyCaller(*client_connection_, headers);
   const RetryRules rules = ChooseRetryRules(
       method_, headers, worker_.hides_failures() ? worker_.options.max_wait : absl::ZeroDuration());
+  if (worker_.view->generic && is_grpc_) {
+    backend_.set_method_id(worker_.generic_methods.Find(headers.Get(":path"), /*exists=*/false,
+                                                        worker_.generic_method_cache));
+  }
   backend_.Init(std::move(headers), rules);
   if (end_stream) backend_.request_body().End(HeaderList());
   Begin();
@@ -312,10 +316,8 @@ void Call::ResetStream(uint32_t reset_code) {
 
 void Call::RecordCompletion(absl::StatusCode code) {
   if (std::exchange(is_completion_recorded_, true)) return;
-  MethodId method = MethodId::kOther;
-  if (method_ != nullptr) {
-    method = static_cast<MethodId>(method_->method);
-  } else if (worker_.view->generic && is_grpc_) {
+  MethodId method = backend_.method_id();
+  if (method == MethodId::kOther && worker_.view->generic && is_grpc_) {
     // Without a gRPC status, the data may have been an HTTP error page.
     const bool exists = code == absl::StatusCode::kOk ||
                         (response_messages_.count() > 0 && code != absl::StatusCode::kUnknown);

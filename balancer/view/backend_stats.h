@@ -3,20 +3,24 @@
 //
 // The data plane records each attempt through an ActiveCall object. Counters that
 // change on every call are sharded by worker. The other fields are written only on failures, or
-// at most once per millisecond.
+// by the control plane.
 //
-// Thread-safe. All fields are relaxed atomics, so readers may see slightly inconsistent values.
+// Thread-safe. Readers may see slightly inconsistent values.
 #ifndef SYNOD_BALANCER_VIEW_BACKEND_STATS_H_
 #define SYNOD_BALANCER_VIEW_BACKEND_STATS_H_
 
+#include <algorithm>
 #include <array>
 #include <atomic>
 #include <cstdint>
 #include <memory>
+#include <mutex>
+#include <optional>
+#include <utility>
 
 #include "absl/time/time.h"
+#include "balancer/view/call_samples.h"
 #include "balancer/view/completed_calls.h"
-#include "balancer/view/latency_average.h"
 #include "balancer/view/sharded_counter.h"
 #include "common/base/monotonic_time.h"
 #include "common/etcd/methods.h"
@@ -31,19 +35,41 @@ inline constexpr int kMethodClassCount = 4;
 
 struct MethodClassStats {
   ShardedCounter in_flight;
-  LatencyAverage latency;  // Time from the end of the request to the response headers.
 
-  // In-flight calls that have not received response headers. The high 16 bits hold their count, and
-  // the low 48 bits hold the sum of their start times in milliseconds. Sharing one word lets both
-  // be read together. The mean age of these calls reveals a hung backend before any call completes.
-  // nginx's `least_time inflight` uses the same idea.
-  ShardedCounter awaiting_response;
+  // The control plane sets the remaining fields (control/core/scoring.h).
 
-  // Upper bound on MeanWait().
-  static constexpr absl::Duration kMaxMeanWait = absl::Seconds(5);
-  // Returns the mean age of the calls that are awaiting a response, rounded down, or zero if there
-  // are no such calls.
-  absl::Duration MeanWait(MonotonicTime now) const;
+  // The expected time per call in flight, relative to the pool. Includes a penalty for errors.
+  std::atomic<double> cost{1};
+  std::atomic<double> mean_latency_seconds{0};  // 0 if unknown.
+  // Calls in `in_flight` that started before their method was known to be long-lived.
+  std::atomic<int> long_lived_calls{0};
+};
+
+// The load that a backend reports about itself.
+struct LoadReport {
+  double requests_per_second = 0;
+  double errors_per_second = 0;
+  double utilization = 0;
+};
+
+// Passes one report at a time from the workers to the control plane.
+class LoadReportSlot {
+ public:
+  // Lets a worker skip parsing while the previous report has not been taken.
+  bool is_empty() const { return is_empty_; }
+  void Put(const LoadReport& report) { Exchange(report); }
+  std::optional<LoadReport> Take() { return Exchange(std::nullopt); }
+
+ private:
+  std::optional<LoadReport> Exchange(std::optional<LoadReport> report) {
+    const std::lock_guard lock(mutex_);
+    is_empty_ = !report;
+    return std::exchange(report_, report);
+  }
+
+  std::mutex mutex_;
+  std::optional<LoadReport> report_;
+  std::atomic<bool> is_empty_{true};
 };
 
 struct BackendStats {
@@ -51,6 +77,9 @@ struct BackendStats {
   ShardedCounter calls_total;
   std::atomic<uint64_t> failures_total{0};
   CompletedCalls completed;  // Client calls whose last attempt went to this backend.
+  CallSamples samples;
+  LoadReportSlot load_report;           // Used only in generic mode.
+  std::atomic<int> unscored_errors{0};  // Server errors that `cost` does not reflect yet.
 
   // Number of failures since the last success. The control plane uses it to eject failing backends.
   // Timed-out calls count as failures once the backend has not responded to any call for
@@ -69,12 +98,21 @@ struct BackendStats {
     return by_class[static_cast<size_t>(method_class)];
   }
 
+  // Returns the number of calls that a new call competes with. A recent error counts as a call in
+  // flight, because a backend that fails quickly would otherwise appear idle.
+  int Load(MethodClass method_class) {
+    const MethodClassStats& stats = ForClass(method_class);
+    return std::max(0, static_cast<int>(stats.in_flight.Sum()) - stats.long_lived_calls) +
+           unscored_errors;
+  }
+
   uint32_t in_flight() const;  // Returns the total across all method classes.
 };
 
 enum class CallResult : uint8_t {
-  kCompleted,         // Success, or an error of unknown origin.
+  kCompleted,         // Success.
   kClientError,       // The client's fault. Ignored for backend health and latency.
+  kServerError,       // The backend's fault only if other backends return fewer such errors.
   kFailed,            // The backend's fault, including a failed or lost connection.
   kCancelled,         // Canceled by the balancer, or failed due to a cluster-wide problem.
   kClientCancelled,   // The client canceled the call or disconnected.
@@ -82,17 +120,14 @@ enum class CallResult : uint8_t {
 };
 
 // Records one attempt in a backend's statistics. If the object is destroyed before Finish() is
-// called, the attempt is recorded as kCancelled. The most recent `now` argument is used as its end
-// time.
+// called, the attempt is recorded as kCancelled.
 //
 // Not thread-safe, but different instances may be used from different threads.
 class ActiveCall {
  public:
   ActiveCall() = default;
   // Registers the call as in flight. Latency measurement begins with StartLatencyTimer().
-  ActiveCall(std::shared_ptr<BackendStats> stats, MethodClass method_class);
-  // Registers a call whose request is already complete.
-  ActiveCall(std::shared_ptr<BackendStats> stats, MethodClass method_class, MonotonicTime now);
+  ActiveCall(std::shared_ptr<BackendStats> stats, MethodClass method_class, MethodId method);
   ActiveCall(ActiveCall&& other) noexcept;
   ActiveCall& operator=(ActiveCall&& other) noexcept;
   ~ActiveCall();
@@ -101,22 +136,21 @@ class ActiveCall {
   // and never after OnResponseStarted(). Does nothing after Finish().
   void StartLatencyTimer(MonotonicTime now);
 
-  // Records the arrival of the response headers. For a trailers-only response, calling Finish() is
-  // sufficient.
+  // Records the arrival of response data. The first call stops the latency timer.
   void OnResponseStarted(MonotonicTime now);
 
   // Records the result and unregisters the call. Only the first Finish() has any effect.
   void Finish(CallResult result, MonotonicTime now);
 
  private:
-  void StopLatencyTimer();
   void RecordTimeout(MonotonicTime now);
 
   std::shared_ptr<BackendStats> stats_;  // Null if finished or moved from.
   MethodClass method_class_ = MethodClass::kRead;
-  bool timer_running_ = false;
-  MonotonicTime start_time_;
-  MonotonicTime last_event_time_;
+  MethodId method_ = MethodId::kOther;
+  int concurrency_ = 1;
+  std::optional<MonotonicTime> start_time_;
+  std::optional<MonotonicTime> response_time_;
 };
 
 }  // namespace synod::balancer

@@ -25,11 +25,15 @@ class ShardedCounter {
     return index;
   }
 
+  static size_t UsedShardCount() {
+    return std::min(writer_count_.load(std::memory_order_relaxed), kShardCount);
+  }
+
   void Add(uint64_t amount) { LocalShard().fetch_add(amount, std::memory_order_relaxed); }
   void Subtract(uint64_t amount) { LocalShard().fetch_sub(amount, std::memory_order_relaxed); }
 
   uint64_t Sum() const {
-    const size_t used_shards = std::min(writer_count_.load(std::memory_order_relaxed), kShardCount);
+    const size_t used_shards = UsedShardCount();
     uint64_t sum = 0;
     for (size_t i = 0; i < used_shards; ++i)
       sum += shards_[i].value.load(std::memory_order_relaxed);

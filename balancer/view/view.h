@@ -5,6 +5,7 @@
 #ifndef SYNOD_BALANCER_VIEW_VIEW_H_
 #define SYNOD_BALANCER_VIEW_VIEW_H_
 
+#include <bitset>
 #include <cstdint>
 #include <map>
 #include <memory>
@@ -28,6 +29,14 @@ enum class BackendRole : uint8_t {
   kNonMember,  // A configured address that is not known to be a member of this cluster.
 };
 
+// How a backend compares with its pool. Differences within the noise are reported as none.
+struct Score {
+  double relative_latency = 1;   // Of reads.
+  double excess_error_rate = 0;  // The rate of server errors minus that of the other backends.
+  // The same for the most recent calls. Nonzero only in the view that follows a new error.
+  double current_excess_error_rate = 0;
+};
+
 struct Backend {
   std::string name;     // Node name if known, otherwise the address.
   std::string address;  // host:port. Used as the key for stats and connections.
@@ -49,8 +58,9 @@ struct Backend {
   bool is_drained = false;         // By an operator. Not used for routing.
   std::optional<uint32_t> weight;  // Static or load-based weight, or nullopt if unknown.
   std::string zone = {};           // From --backend-zones. Empty if unknown.
-  // Time at which a read replica caught up. See View::slow_start.
-  std::optional<MonotonicTime> caught_up_time = {};
+  // Time at which the backend became ready, if it is in slow start. See View::slow_start.
+  std::optional<MonotonicTime> slow_start_time = {};
+  Score score = {};  // Not used for routing. See MethodClassStats::cost.
   uint64_t applied_slot = 0;
   // Slots that another member had already applied when this backend last reported. Keeps growing
   // while the backend does not report.
@@ -91,9 +101,11 @@ struct View {
   std::string hash_metadata_key = {};
   WriteRouting write_routing = WriteRouting::kLeader;
   std::string zone = {};  // The balancer's own zone. Empty if no zone is preferred.
-  // A read replica's share of the reads grows linearly for this long after it has caught up.
+  // A backend's share of the calls grows linearly for this long after it has become ready.
   absl::Duration slow_start = absl::ZeroDuration();
   bool generic = false;  // Generic mode: the backends are arbitrary gRPC servers with no leader.
+  // In generic mode, the methods whose calls are balanced as streams. Indexed by MethodId.
+  std::bitset<kMethodIdCount> long_lived_methods = {};
 
   // Returns the leader, or null if no node confirms it.
   const Backend* ConfirmedLeader() const {

@@ -3,6 +3,9 @@ synod_binary(watch-bench SOURCES micro/watch.cc DEPS synod::bench synod::stubs a
 synod_command_test(fault_checks_test
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/faults/test.sh LABELS clients TIMEOUT 900)
 
+synod_library(queueing SOURCES queueing/simulation.cc DEPS synod::control_core)
+synod_binary(queueing-bench SOURCES queueing/main.cc DEPS synod::queueing absl::str_format)
+
 # Microbenchmarks that are only run manually (see docs/benchmarks.md).
 synod_binary(log-sync-bench SOURCES micro/log_sync.cc DEPS synod::storage)
 synod_binary(kv-apply-bench

@@ -1,25 +1,29 @@
 #include "balancer/control/core/ejection.h"
 
 #include <algorithm>
+#include <set>
 
 namespace synod::balancer {
 
 void OutlierDetector::UpdateEjections(const std::vector<Candidate>& candidates,
                                       size_t min_active_backends, MonotonicTime now) {
-  std::erase_if(records_, [&](const auto& record) {
-    return std::none_of(candidates.begin(), candidates.end(),
-                        [&](const Candidate& c) { return c.address == record.first; });
-  });
+  std::set<absl::string_view> addresses;
+  for (const Candidate& candidate : candidates) addresses.insert(candidate.address);
+  std::erase_if(records_, [&](const auto& record) { return !addresses.contains(record.first); });
   size_t active_count = 0;
-  std::vector<std::pair<uint32_t, const Candidate*>> failing_backends;
+  std::vector<std::pair<double, const Candidate*>> failing_backends;
   for (const Candidate& candidate : candidates) {
     Record& record = records_[candidate.address];
     ExpireEjectionOrDecayMultiplier(record, *candidate.stats, now);
     if (record.ejected) continue;
     if (candidate.is_voter) ++active_count;
     const uint32_t failures = candidate.stats->consecutive_failures.load(std::memory_order_relaxed);
-    if (options_.consecutive_failures != 0 && failures >= options_.consecutive_failures)
+    if (options_.consecutive_failures == 0) continue;
+    if (failures >= options_.consecutive_failures) {
       failing_backends.emplace_back(failures, &candidate);
+    } else if (candidate.excess_error_rate >= kMinExcessErrorRate) {
+      failing_backends.emplace_back(candidate.excess_error_rate, &candidate);
+    }
   }
   std::stable_sort(failing_backends.begin(), failing_backends.end(),
                    [](const auto& a, const auto& b) { return a.first > b.first; });

@@ -1,14 +1,15 @@
 // Outlier detection. Temporarily ejects a backend that appears healthy but fails several calls in a
-// row.
+// row, or returns many more server errors than the other backends.
 //
 // This class implements the parts of gRPC's outlier detection (gRFC A50) that are suitable for
 // three to five replicas. The ejection time grows with each ejection and shrinks while the backend
 // is healthy.
 //
-// A50's success rate algorithm is omitted. A single outlier among n backends is always sqrt(n-1)
-// standard deviations from the mean, so the algorithm would never eject the outlier among three or
-// four backends, and would always eject it among five. A50's limit of ejecting at most 10% of the
-// backends is also omitted. Instead, at least MinActiveBackends() stay in service.
+// A50's success rate algorithm is replaced by the test in scoring.h. A single outlier among n
+// backends is always sqrt(n-1) standard deviations from the mean, so the algorithm would never
+// eject the outlier among three or four backends, and would always eject it among five. A50's limit
+// of ejecting at most 10% of the backends is omitted. Instead, at least MinActiveBackends() stay in
+// service.
 //
 // Not thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_CORE_EJECTION_H_
@@ -39,11 +40,15 @@ class OutlierDetector {
   // Record::multiplier decreases by one after each kDecayInterval without an ejection.
   static constexpr absl::Duration kDecayInterval = absl::Seconds(10);
 
+  // A lower error rate does not justify losing the backend's capacity.
+  static constexpr double kMinExcessErrorRate = 0.08;
+
   // A backend that is either ready or currently ejected.
   struct Candidate {
     std::string address;
     std::shared_ptr<BackendStats> stats;
     bool is_voter = true;
+    double excess_error_rate = 0;  // See Score::current_excess_error_rate.
   };
 
   explicit OutlierDetector(EjectionOptions options = {}) : options_(options) {}

@@ -3,9 +3,6 @@
 #include <algorithm>
 #include <cmath>
 #include <utility>
-#include <vector>
-
-#include "balancer/policies/slow_threshold.h"
 
 namespace synod::balancer {
 namespace {
@@ -14,53 +11,45 @@ constexpr double kMeanScaledWeight = 1000;
 constexpr double kMaxScaledWeight = 10 * kMeanScaledWeight;
 constexpr double kMinScaledWeight = kMeanScaledWeight / 100;
 
-// Returns 0 if the view has no usable load report.
-double WeightFromLoad(const NodeView& view) {
-  const double qps = view.requests_per_second;
-  if (!(qps > 0) || !(view.cpu_utilization > 0)) return 0;
+// Returns 0 if the report is not usable.
+double WeightFromLoad(const LoadReport& load) {
+  const double qps = load.requests_per_second;
+  if (!(qps > 0) || !(load.utilization > 0)) return 0;
   const double weight =
-      qps / (view.cpu_utilization + view.errors_per_second / qps * LoadWeights::kErrorPenalty);
+      qps / (load.utilization + load.errors_per_second / qps * LoadWeights::kErrorPenalty);
   return std::isfinite(weight) ? weight : 0;
-}
-
-std::set<std::string> FindSlowAddresses(const StatsByAddress& stats, MonotonicTime now) {
-  std::map<std::string, absl::Duration> latency_by_address;
-  std::vector<absl::Duration> latencies;
-  for (const auto& [address, backend_stats] : stats) {
-    const auto latency = backend_stats->ForClass(MethodClass::kRead).latency.Estimate(now);
-    if (!latency) continue;
-    latency_by_address[address] = *latency;
-    latencies.push_back(*latency);
-  }
-  if (latencies.empty()) return {};
-  const absl::Duration threshold = SlowThreshold(absl::MakeSpan(latencies));
-  std::set<std::string> slow_addresses;
-  for (const auto& [address, latency] : latency_by_address) {
-    if (latency > threshold) slow_addresses.insert(address);
-  }
-  return slow_addresses;
 }
 
 }  // namespace
 
-void LoadWeights::Update(const ObservedBackends& observed, const StatsByAddress& stats,
+void LoadWeights::Update(const ObservedBackends& observed, absl::Span<const Backend> backends,
                          MonotonicTime now) {
   if (now - last_update_time_ < kUpdatePeriod) return;
   last_update_time_ = now;
   std::erase_if(reports_, [&](const auto& report) { return observed.count(report.first) == 0; });
   for (const auto& [address, backend] : observed) {
     if (!backend.connected) reports_.erase(address);  // Wait kBlackoutPeriod again on reconnect.
-    if (!backend.connected || !backend.view || WeightFromLoad(*backend.view) <= 0) continue;
-    Report& report =
-        reports_.try_emplace(address, Report{backend.view_receive_time, backend.view_receive_time})
-            .first->second;
-    if (backend.view_receive_time - report.last_report_time > kExpirationPeriod)
-      report.first_report_time = backend.view_receive_time;
-    report.last_report_time = backend.view_receive_time;
-    report.weight = WeightFromLoad(*backend.view);
+    if (!backend.connected || !backend.view) continue;
+    const NodeView& view = *backend.view;
+    AddReport(address, {view.requests_per_second, view.errors_per_second, view.cpu_utilization},
+              backend.view_receive_time);
   }
-  slow_addresses_ = FindSlowAddresses(stats, now);
+  slow_addresses_.clear();
+  for (const Backend& backend : backends) {
+    if (const auto load = backend.stats->load_report.Take()) AddReport(backend.address, *load, now);
+    if (backend.score.relative_latency > kSlowFactor) slow_addresses_.insert(backend.address);
+  }
   MaybePublishWeights(now);
+}
+
+void LoadWeights::AddReport(const std::string& address, const LoadReport& load,
+                            MonotonicTime time) {
+  const double weight = WeightFromLoad(load);
+  if (weight <= 0) return;
+  Report& report = reports_.try_emplace(address, Report{time, time}).first->second;
+  if (time - report.last_report_time > kExpirationPeriod) report.first_report_time = time;
+  report.last_report_time = time;
+  report.weight = weight;
 }
 
 void LoadWeights::MaybePublishWeights(MonotonicTime now) {

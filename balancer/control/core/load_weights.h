@@ -21,18 +21,16 @@
 
 #include <cstdint>
 #include <map>
-#include <memory>
 #include <set>
 #include <string>
 
 #include "absl/time/time.h"
+#include "absl/types/span.h"
 #include "balancer/control/core/observed.h"
-#include "balancer/view/backend_stats.h"
+#include "balancer/view/view.h"
 #include "common/base/monotonic_time.h"
 
 namespace synod::balancer {
-
-using StatsByAddress = std::map<std::string, std::shared_ptr<BackendStats>>;
 
 class LoadWeights {
  public:
@@ -41,10 +39,12 @@ class LoadWeights {
   static constexpr absl::Duration kUpdatePeriod = absl::Seconds(1);
   static constexpr double kErrorPenalty = 1;
   static constexpr double kChangeThreshold = 0.05;
+  static constexpr double kSlowFactor = 3;  // See Score::relative_latency.
 
   // Recomputes the weights, at most once per kUpdatePeriod. Drops addresses that are no longer in
-  // `observed`. `stats` provides the read latencies.
-  void Update(const ObservedBackends& observed, const StatsByAddress& stats, MonotonicTime now);
+  // `observed`. `backends` provides the read latencies and the reports of generic backends.
+  void Update(const ObservedBackends& observed, absl::Span<const Backend> backends,
+              MonotonicTime now);
 
   // Returns the known weights, keyed by address.
   const std::map<std::string, uint32_t>& weights() const { return weights_; }
@@ -56,6 +56,7 @@ class LoadWeights {
     double weight = 0;
   };
 
+  void AddReport(const std::string& address, const LoadReport& load, MonotonicTime time);
   void MaybePublishWeights(MonotonicTime now);
   std::map<std::string, uint32_t> ComputeScaledWeights(MonotonicTime now) const;
 

@@ -28,10 +28,9 @@ void ReplicaTracker::Update(const ObservedBackends& observed, MonotonicTime now,
       Progress progress =
           previous_progress.try_emplace(backend.address, Progress{*voter_slot, now}).first->second;
       Advance(observed.at(backend.address), *voter_slot, now, progress);
-      backend.caught_up_time = progress.caught_up_time;
       progress_.emplace(backend.address, progress);
+      if (progress.is_caught_up) continue;
     }
-    if (backend.caught_up_time) continue;
     backend.state = BackendState::kUnhealthy;
     backend.reason = "catching up with the voters";
   }
@@ -42,10 +41,10 @@ void ReplicaTracker::Advance(const ObservedBackend& replica, uint64_t voter_slot
   const absl::Duration lag = replica.view_receive_time - progress.round_start_time;
   // The voters' slot can be lower than the target after the balancer has switched clusters.
   if (replica.view->applied_slot < std::min(progress.target_slot, voter_slot)) {
-    if (lag > kFallenBehindLag) progress.caught_up_time.reset();
+    if (lag > kFallenBehindLag) progress.is_caught_up = false;
     return;
   }
-  if (!progress.caught_up_time && lag <= kCaughtUpLag) progress.caught_up_time = now;
+  if (lag <= kCaughtUpLag) progress.is_caught_up = true;
   progress.target_slot = voter_slot;
   progress.round_start_time = now;
 }

@@ -28,8 +28,8 @@ class ReplicaTracker {
   static constexpr absl::Duration kCaughtUpLag = absl::Seconds(1);
   static constexpr absl::Duration kFallenBehindLag = absl::Seconds(3);
 
-  // Updates each read replica in `view` that is ready or ejected. Sets Backend::caught_up_time if
-  // the replica has caught up, and otherwise marks the replica as unhealthy. A replica in any other
+  // Updates each read replica in `view` that is ready or ejected. Marks the replica as
+  // unhealthy unless it has caught up. A replica in any other
   // state must catch up again later. `view` must have been built from `observed`.
   void Update(const ObservedBackends& observed, MonotonicTime now, View& view);
 
@@ -37,7 +37,7 @@ class ReplicaTracker {
   struct Progress {
     uint64_t target_slot = 0;  // The slot that ends the current round.
     MonotonicTime round_start_time;
-    std::optional<MonotonicTime> caught_up_time = {};
+    bool is_caught_up = false;
   };
 
   static void Advance(const ObservedBackend& replica, uint64_t voter_slot, MonotonicTime now,

@@ -177,7 +177,7 @@ class ViewBuilder {
                                        absl::FormatDuration(kQuorumContactTimeout))};
     }
     if (inputs_.ejected.count(backend.address) != 0) {
-      return {kEjected, "temporarily ejected after too many consecutive failures"};
+      return {kEjected, "temporarily ejected because its calls keep failing"};
     }
     return {kReady, ""};
   }
@@ -253,7 +253,7 @@ class ViewBuilder {
 
 auto RoutingFields(const Backend& b) {
   return std::tie(b.name, b.address, b.state, b.reason, b.role, b.is_last_resort, b.weight, b.zone,
-                  b.caught_up_time, b.stats);
+                  b.slow_start_time, b.stats);
 }
 
 }  // namespace
@@ -266,7 +266,7 @@ bool HasSameRouting(const View& a, const View& b) {
   const auto fields = [](const View& v) {
     return std::tie(v.leader_index, v.leader_confirmed, v.leader_ballot_round, v.cluster_id,
                     v.cluster_uuid, v.policy, v.hash_metadata_key, v.write_routing, v.zone,
-                    v.slow_start, v.generic);
+                    v.slow_start, v.generic, v.long_lived_methods);
   };
   return fields(a) == fields(b) &&
          std::equal(a.backends.begin(), a.backends.end(), b.backends.begin(), b.backends.end(),

@@ -10,7 +10,7 @@ std::shared_ptr<const View> ViewUpdater::Update(const DesiredState& desired,
                                                 MonotonicTime now) {
   if (!inputs_.generic) inputs_.cluster.Update(observed, desired.seeds);  // Synod backends only.
   SyncStats(desired.seeds);
-  load_weights_.Update(observed, inputs_.stats, now);
+  if (latest_view_ != nullptr) load_weights_.Update(observed, latest_view_->backends, now);
   UpdateSilentNodes(observed);
   inputs_.desired = desired;
   const ObservedBackends previously_observed = std::exchange(inputs_.observed, observed);
@@ -26,6 +26,8 @@ std::shared_ptr<const View> ViewUpdater::Update(const DesiredState& desired,
     ResetFailuresOnReconnect(*view);
     UpdateLag(previously_observed, *view);
   }
+  scorer_.Update(now, *view);
+  UpdateSlowStart(*view, now);
   UpdateEjections(*view, now);
   const bool same_routing = latest_view_ != nullptr && HasSameRouting(*latest_view_, *view);
   view->version = (latest_view_ == nullptr ? 0 : latest_view_->version) + (same_routing ? 0 : 1);
@@ -100,6 +102,28 @@ void ViewUpdater::UpdateLag(const ObservedBackends& previously_observed, View& v
   }
 }
 
+// Slow start needs a warm backend to take the remaining calls. It therefore does not apply to the
+// backends that become ready together, as they do when the balancer starts.
+void ViewUpdater::UpdateSlowStart(View& view, MonotonicTime now) {
+  MonotonicTime earliest = now;
+  for (const Backend& backend : view.backends) {
+    if (backend.state != BackendState::kReady) {
+      ready_times_.erase(backend.address);
+    } else {
+      earliest = std::min(earliest, ready_times_.try_emplace(backend.address, now).first->second);
+    }
+  }
+  std::erase_if(ready_times_,
+                [&](const auto& entry) { return !inputs_.stats.contains(entry.first); });
+  for (Backend& backend : view.backends) {
+    const auto found = ready_times_.find(backend.address);
+    if (found != ready_times_.end() && now - found->second < view.slow_start &&
+        found->second - earliest >= view.slow_start / 2) {
+      backend.slow_start_time = found->second;
+    }
+  }
+}
+
 // Runs outlier detection. The result does not affect `view`. It takes effect at the
 // next Update().
 void ViewUpdater::UpdateEjections(const View& view, MonotonicTime now) {
@@ -108,7 +132,8 @@ void ViewUpdater::UpdateEjections(const View& view, MonotonicTime now) {
     const bool is_ready_or_ejected =
         backend.state == BackendState::kReady || backend.state == BackendState::kEjected;
     if (is_ready_or_ejected) {
-      candidates.push_back({backend.address, backend.stats, backend.role == BackendRole::kVoter});
+      candidates.push_back({backend.address, backend.stats, backend.role == BackendRole::kVoter,
+                            backend.score.current_excess_error_rate});
     }
   }
   outlier_detector_.UpdateEjections(candidates, MinActiveBackends(view), now);

@@ -6,6 +6,7 @@
 #ifndef SYNOD_BALANCER_CONTROL_CORE_VIEW_UPDATER_H_
 #define SYNOD_BALANCER_CONTROL_CORE_VIEW_UPDATER_H_
 
+#include <map>
 #include <memory>
 #include <string>
 #include <vector>
@@ -15,6 +16,7 @@
 #include "balancer/control/core/load_weights.h"
 #include "balancer/control/core/observed.h"
 #include "balancer/control/core/replica_tracker.h"
+#include "balancer/control/core/scoring.h"
 #include "balancer/control/core/silence_detector.h"
 #include "balancer/control/core/view_builder.h"
 #include "balancer/view/view.h"
@@ -47,12 +49,15 @@ class ViewUpdater {
   void UpdateSilentNodes(const ObservedBackends& observed);
   void ResetFailuresOnReconnect(const View& view);
   void UpdateLag(const ObservedBackends& previously_observed, View& view) const;
+  void UpdateSlowStart(View& view, MonotonicTime now);
   void UpdateEjections(const View& view, MonotonicTime now);
 
   LoadWeights load_weights_;
   OutlierDetector outlier_detector_;
   ReplicaTracker replica_tracker_;
+  Scorer scorer_;
   SilenceDetector silence_detector_;
+  std::map<std::string, MonotonicTime> ready_times_;  // Of the ready backends, by address.
   ViewInputs inputs_;  // Inputs of the last Update(). Owns the cluster map and the stats.
   std::shared_ptr<const View> latest_view_;
 };

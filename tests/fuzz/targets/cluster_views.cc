@@ -79,7 +79,7 @@ void Render(const View& view, const ObservedBackends& observed, MonotonicTime no
   SYNOD_CHECK(balancer::v1::State().ParseFromString(state.SerializeAsString()))
       << "the serialized state cannot be parsed";
   balancer::StateJson(source);
-  balancer::CollectMetrics(view, state.diagnosis(), {}, now);
+  balancer::CollectMetrics(view, state.diagnosis(), {});
 }
 
 void Run(absl::string_view input) {

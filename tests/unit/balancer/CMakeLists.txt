@@ -1,9 +1,9 @@
 synod_test(balancer_view_test
-  SOURCES backend_stats_test.cc completed_calls_test.cc latency_average_test.cc
+  SOURCES backend_stats_test.cc completed_calls_test.cc
   DEPS synod::view)
 synod_test(balancer_policies_test
   SOURCES convergence_test.cc policy_test.cc retry_test.cc retry_waiting_test.cc router_test.cc
-  DEPS synod::policies)
+  DEPS synod::policies synod::queueing)
 add_subdirectory(proxy)
 add_subdirectory(control)
 

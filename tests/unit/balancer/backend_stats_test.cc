@@ -19,11 +19,16 @@ constexpr MonotonicTime kStartTime =
 class ActiveCallTest : public ::testing::Test {
  protected:
   ActiveCall StartCall(MethodClass method_class = kRead, MonotonicTime now = kStartTime) {
-    return ActiveCall(stats_, method_class, now);
+    ActiveCall call(stats_, method_class, MethodId::kOther);
+    call.StartLatencyTimer(now);
+    return call;
   }
-  double LatencyEstimateMs(MethodClass method_class, MonotonicTime now) {
-    const auto estimate = stats_->ForClass(method_class).latency.Estimate(now);
-    return estimate ? absl::ToDoubleMilliseconds(*estimate) : -1;
+  // Returns the sum of the latencies that were recorded since the last call.
+  double TakeLatencyMs() {
+    double seconds = 0;
+    stats_->samples.Drain(
+        [&](const MethodSamples& samples) { seconds += samples.latency.seconds; });
+    return 1000 * seconds;
   }
 
   std::shared_ptr<BackendStats> stats_ = std::make_shared<BackendStats>();
@@ -40,22 +45,22 @@ TEST_F(ActiveCallTest, TracksInFlightCallsByClass) {
   EXPECT_EQ(stats_->in_flight(), 1);
   EXPECT_EQ(stats_->calls_total.Sum(), 2);
   EXPECT_EQ(stats_->failures_total, 0);
-  EXPECT_NEAR(LatencyEstimateMs(kRead, kStartTime + absl::Milliseconds(2)), 2, 1e-3);
-  EXPECT_EQ(LatencyEstimateMs(kWrite, kStartTime), -1);
+  EXPECT_NEAR(TakeLatencyMs(), 2, 1e-3);
 }
 
-TEST_F(ActiveCallTest, MeasuresLatencyToFirstResponseHeader) {
+TEST_F(ActiveCallTest, MeasuresLatencyToFirstResponseData) {
   ActiveCall call = StartCall();
   call.OnResponseStarted(kStartTime + absl::Milliseconds(4));
   call.Finish(CallResult::kCompleted, kStartTime + absl::Seconds(60));
-  EXPECT_NEAR(LatencyEstimateMs(kRead, kStartTime + absl::Milliseconds(4)), 4, 1e-3);
+  EXPECT_NEAR(TakeLatencyMs(), 4, 1e-3);
   EXPECT_EQ(stats_->in_flight(), 0);
 }
 
 TEST_F(ActiveCallTest, SuccessResetsConsecutiveFailures) {
   for (int i = 0; i < 3; ++i) StartCall().Finish(CallResult::kFailed, kStartTime);
   EXPECT_EQ(stats_->consecutive_failures, 3);
-  EXPECT_GE(LatencyEstimateMs(kRead, kStartTime), 1000);
+  EXPECT_EQ(TakeLatencyMs(), 0);
+  EXPECT_EQ(stats_->Load(kRead), 3);
   StartCall().Finish(CallResult::kCancelled, kStartTime);
   EXPECT_EQ(stats_->consecutive_failures, 3);
   StartCall().Finish(CallResult::kCompleted, kStartTime);
@@ -66,13 +71,13 @@ TEST_F(ActiveCallTest, SuccessResetsConsecutiveFailures) {
 TEST_F(ActiveCallTest, CancelingSlowCallRaisesLatencyEstimate) {
   StartCall().Finish(CallResult::kCompleted, kStartTime + absl::Milliseconds(1));
   StartCall().Finish(CallResult::kCancelled, kStartTime + absl::Seconds(1));
-  EXPECT_NEAR(LatencyEstimateMs(kRead, kStartTime + absl::Seconds(1)), 1000, 10);
+  EXPECT_NEAR(TakeLatencyMs(), 1000, 10);
 }
 
 TEST_F(ActiveCallTest, CountsCallsStartedOnDifferentThreads) {
   std::vector<ActiveCall> calls(40);  // Use more threads than there are counter shards.
   for (ActiveCall& call : calls) {
-    std::thread([&] { call = ActiveCall(stats_, kRead, AtSecond(1)); }).join();
+    std::thread([&] { call = StartCall(); }).join();
   }
   EXPECT_EQ(stats_->in_flight(), 40);
   calls.clear();
@@ -122,20 +127,6 @@ TEST_F(ActiveCallTest, DestroyedOrReassignedCallIsFinished) {
     EXPECT_EQ(stats_->in_flight(), 1);
   }
   EXPECT_EQ(stats_->in_flight(), 0);
-  EXPECT_EQ(stats_->ForClass(kRead).awaiting_response.Sum(), 0);
-  EXPECT_EQ(stats_->ForClass(kWrite).awaiting_response.Sum(), 0);
-}
-
-TEST_F(ActiveCallTest, MeanWaitGrowsWhileCallsAreUnanswered) {
-  const MethodClassStats& reads = stats_->ForClass(kRead);
-  EXPECT_EQ(reads.MeanWait(kStartTime), absl::ZeroDuration());
-  ActiveCall first = StartCall(kRead, kStartTime);
-  ActiveCall second = StartCall(kRead, kStartTime + absl::Milliseconds(100));
-  const MonotonicTime now = kStartTime + absl::Milliseconds(300);
-  EXPECT_EQ(reads.MeanWait(now), absl::Milliseconds(249));  // MeanWait() subtracts 1 ms.
-  first.OnResponseStarted(now);
-  EXPECT_EQ(reads.MeanWait(now), absl::Milliseconds(199));
-  EXPECT_EQ(reads.MeanWait(now + absl::Hours(1)), MethodClassStats::kMaxMeanWait);
 }
 
 }  // namespace

@@ -1,203 +1,122 @@
-// Simulates traffic in virtual time to check how quickly the "performance" policy reacts to slow or
-// failing backends, and how independent balancers affect each other.
-#include <algorithm>
-#include <cmath>
-#include <functional>
-#include <queue>
-#include <vector>
-
+// Tests routing, scoring and ejection together, on simulated backends.
 #include "balancer/policies/policy.h"
+#include "gmock/gmock.h"
 #include "gtest/gtest.h"
-#include "tests/unit/balancer/backends.h"
+#include "tests/bench/queueing/simulation.h"
 
-namespace synod::balancer {
+namespace synod::queueing {
 namespace {
 
-struct Response {
-  absl::Duration latency;
-  CallResult result = CallResult::kCompleted;
-};
+using ::testing::DoubleNear;
+using ::testing::Each;
 
-// Models one backend. Returns the response to a call that starts at `now`.
-using Server = std::function<Response(MonotonicTime now, Random& random)>;
+Result WithPerformance(const Pool& pool) {
+  return Simulate(pool, "performance");
+}
 
-class Simulation {
- public:
-  struct Options {
-    std::vector<Server> servers;
-    int balancer_count = 1;        // Each balancer has its own statistics.
-    int workers_per_balancer = 2;  // Workers share their balancer's statistics.
-    double calls_per_second = 2000;
-    // If nonzero, replaces `calls_per_second` with this many callers, each of which starts a call
-    // as soon as its previous call has finished.
-    size_t caller_count = 0;
-  };
-
-  explicit Simulation(Options options) : options_(std::move(options)), random_(11) {
-    for (int b = 0; b < options_.balancer_count; ++b) {
-      backends_.push_back(ReadyBackends(options_.servers.size()));
-      for (int w = 0; w < options_.workers_per_balancer; ++w)
-        workers_.push_back({b, *MakePolicy("performance")});
+TEST(ConvergenceTest, PrefersFasterBackendsAtAnyScale) {
+  for (const double unit : {1e-5, 1e-3, 2e-2}) {
+    for (const double calls_per_unit : {0.05, 0.4}) {
+      SCOPED_TRACE(::testing::Message() << unit << " " << calls_per_unit);
+      const double rate = calls_per_unit / unit;
+      const auto first_share = [&](double first, double others) {
+        return WithPerformance({.servers = {{first * unit}, {others * unit}, {others * unit}},
+                                .calls_per_second = rate,
+                                .warm_up = 0.5 + 500 / rate,
+                                .duration = 1 + 3000 / rate})
+            .shares[0];
+      };
+      EXPECT_GT(first_share(20, 200), 0.9);
+      EXPECT_LT(first_share(140, 50), 0.1);
+      EXPECT_LT(first_share(200, 20), 0.01);
     }
   }
+}
 
-  // Runs the simulation until `stop_time`. Returns each backend's share of the calls made during
-  // this period.
-  std::vector<double> RunUntil(MonotonicTime stop_time) {
-    std::vector<double> counts(options_.servers.size());
-    double total = 0;
-    while (now_ < stop_time) {
-      FinishCallsDueBy(now_);
-      counts[StartCall()] += 1;
-      total += 1;
-      if (options_.caller_count == 0) {
-        now_ += absl::Seconds(-std::log(1 - random_.NextDouble()) / options_.calls_per_second);
-      } else if (in_flight_calls_.size() == options_.caller_count) {
-        now_ = in_flight_calls_.top().end_time;
-      }
-    }
-    for (double& count : counts) count /= total;
-    return counts;
-  }
-
- private:
-  struct Worker {
-    int balancer;
-    std::unique_ptr<Policy> policy;
-  };
-  struct InFlightCall {
-    MonotonicTime end_time;
-    CallResult result;
-    std::shared_ptr<ActiveCall> call;
-    bool operator<(const InFlightCall& other) const { return end_time > other.end_time; }
-  };
-
-  size_t StartCall() {
-    Worker& worker = workers_[random_.Below(workers_.size())];
-    const auto candidates = Pointers(backends_[worker.balancer]);
-    const size_t index = worker.policy->Pick(candidates, {MethodClass::kRead, now_, &random_});
-    const Response response = options_.servers[index](now_, random_);
-    in_flight_calls_.push(
-        {now_ + response.latency, response.result,
-         std::make_shared<ActiveCall>(candidates[index]->stats, MethodClass::kRead, now_)});
-    return index;
-  }
-
-  void FinishCallsDueBy(MonotonicTime now) {
-    while (!in_flight_calls_.empty() && in_flight_calls_.top().end_time <= now) {
-      in_flight_calls_.top().call->Finish(in_flight_calls_.top().result,
-                                          in_flight_calls_.top().end_time);
-      in_flight_calls_.pop();
+TEST(ConvergenceTest, EqualBackendsGetEqualSharesDespiteNoiseStreamsAndCostlyMethods) {
+  for (const double rate : {20, 200, 2000}) {
+    for (const int balancers : {1, 8}) {
+      EXPECT_THAT(WithPerformance({.servers = {{.open_streams = 3}, {}, {}},
+                                   .methods = {{0.95, 1}, {0.05, 50}},
+                                   .calls_per_second = rate,
+                                   .sigma = 1,
+                                   .balancers = balancers})
+                      .shares,
+                  Each(DoubleNear(1 / 3., 0.05)))
+          << rate << " " << balancers;
     }
   }
+}
 
-  Options options_;
-  Random random_;
-  MonotonicTime now_ = MonotonicTime::FromOrigin(absl::Hours(1));
-  std::vector<std::vector<Backend>> backends_;
-  std::vector<Worker> workers_;
-  std::priority_queue<InFlightCall> in_flight_calls_;
-};
+TEST(ConvergenceTest, SmallBackendIsNotOverloaded) {
+  const Pool pool{.servers = {{0.1, 2}, {0.1, 8}, {0.1, 8}}, .calls_per_second = 110};
+  EXPECT_LE(WithPerformance(pool).p99, Simulate(pool, "least_connections").p99);
+}
 
-constexpr MonotonicTime kLoadStart = MonotonicTime::FromOrigin(absl::Hours(1));
-
-Response HealthyServer(MonotonicTime, Random& random) {
-  return {absl::Microseconds(400 + 200 * random.NextDouble())};
+TEST(ConvergenceTest, SlowBackendsOfLargePoolDoNotAffectP99) {
+  Pool pool{.servers = std::vector<Server>(50)};
+  for (int i = 0; i < 5; ++i) pool.servers[i].slowdown = 10;
+  EXPECT_LT(WithPerformance(pool).p99, 0.03);
 }
 
 TEST(ConvergenceTest, AvoidsSlowBackendUntilItRecovers) {
-  const auto slow_for_ten_seconds = [](MonotonicTime now, Random& random) {
-    const bool slow = now >= kLoadStart + absl::Seconds(5) && now < kLoadStart + absl::Seconds(15);
-    return Response{HealthyServer(now, random).latency +
-                    (slow ? absl::Milliseconds(20) : absl::ZeroDuration())};
-  };
-  for (const double rate : {100., 2000., 10'000.}) {
-    SCOPED_TRACE(rate);
-    Simulation simulation({.servers = {HealthyServer, slow_for_ten_seconds, HealthyServer},
-                           .calls_per_second = rate});
-    EXPECT_GT(simulation.RunUntil(kLoadStart + absl::Seconds(5))[1], 0.2);
-    simulation.RunUntil(kLoadStart + absl::Seconds(7));
-    EXPECT_LT(simulation.RunUntil(kLoadStart + absl::Seconds(15))[1], 0.02);
-    simulation.RunUntil(kLoadStart + absl::Seconds(20));
-    EXPECT_GT(simulation.RunUntil(kLoadStart + absl::Seconds(30))[1], 0.2);
+  for (const double rate : {100, 2000}) {
+    const Server slow{.service_time = 5e-4, .slowdown = 40, .fault_start = 5, .fault_end = 15};
+    const auto share = [&](double from, double to) {
+      return WithPerformance({.servers = {slow, {5e-4}, {5e-4}},
+                              .calls_per_second = rate,
+                              .warm_up = from,
+                              .duration = to})
+          .shares[0];
+    };
+    EXPECT_LT(share(7, 15), 0.02) << rate;
+    EXPECT_GT(share(20, 30), 0.2) << rate;
   }
 }
 
-// Models a busy server that does not run during the first `pause` of every `period`.
-Server PausingServer(absl::Duration pause, absl::Duration period) {
-  return [pause, period](MonotonicTime now, Random& random) {
-    const absl::Duration wait = std::max(pause - now.SinceOrigin() % period, absl::ZeroDuration());
-    return Response{wait + absl::Microseconds(2000 + 2000 * random.NextDouble())};
-  };
+TEST(ConvergenceTest, AvoidsBackendThatHangsOrIsStoppedMostOfTheTime) {
+  for (const Server& server : {Server{.service_time = 0.003, .slowdown = 1e6, .fault_start = 1},
+                               Server{.service_time = 0.003, .paused_fraction = 0.8}}) {
+    EXPECT_LT(WithPerformance({.servers = {server, {0.003}, {0.003}},
+                               .calls_per_second = 10'000,
+                               .warm_up = 2,
+                               .duration = 5})
+                  .shares[0],
+              0.01);
+  }
 }
 
-TEST(ConvergenceTest, SpreadsLoadEvenlyOverEqualBackendsDespiteNoise) {
-  Simulation simulation(
-      {.servers = {PausingServer(absl::Milliseconds(4), absl::Milliseconds(23)),
-                   PausingServer(absl::Milliseconds(10), absl::Milliseconds(97)),
-                   PausingServer(absl::Milliseconds(30), absl::Milliseconds(701))},
-       .caller_count = 64});
-  for (int second = 2; second <= 6; second += 2) {
-    for (const double share : simulation.RunUntil(kLoadStart + absl::Seconds(second))) {
-      EXPECT_NEAR(share, 1 / 3., 0.07) << "until second " << second;
+TEST(ConvergenceTest, FastestBackendShedsLoadFromManyBalancers) {
+  const Pool pool{.servers = {{0.001, 1}, {0.003, 1}, {0.003, 1}},
+                  .calls_per_second = 1400,
+                  .balancers = 8,
+                  .duration = 20};
+  EXPECT_LT(WithPerformance(pool).mean, Simulate(pool, "least_connections").mean);
+}
+
+TEST(ConvergenceTest, EveryPolicyEjectsFailingBackend) {
+  for (const std::string& policy : balancer::PolicyNames()) {
+    for (const size_t count : {2, 3}) {
+      for (const double error_rate : {0.2, 1.}) {
+        SCOPED_TRACE(::testing::Message() << policy << " " << count << " " << error_rate);
+        Pool pool{.servers = std::vector<Server>(count)};
+        pool.servers[0] = {.error_rate = error_rate, .fault_start = 10};
+        const Result result = Simulate(pool, policy);
+        EXPECT_LT(result.error_rate, 0.01);
+        EXPECT_TRUE(result.was_ejected[0]);
+      }
     }
   }
 }
 
-TEST(ConvergenceTest, AvoidsBackendThatIsStoppedMostOfTheTime) {
-  const Server running = PausingServer(absl::ZeroDuration(), absl::Seconds(1));
-  const Server stopped = PausingServer(absl::Milliseconds(40), absl::Milliseconds(50));
-  Simulation simulation({.servers = {running, running, stopped}, .caller_count = 64});
-  simulation.RunUntil(kLoadStart + absl::Seconds(1));
-  const double share = simulation.RunUntil(kLoadStart + absl::Seconds(3))[2];
-  EXPECT_LT(share, 0.03);
-  EXPECT_GT(share, 0) << "the backend must receive probes";
-}
-
-TEST(ConvergenceTest, AvoidsBackendThatFailsQuickly) {
-  const auto fail_fast = [](MonotonicTime, Random&) {
-    return Response{absl::Microseconds(50), CallResult::kFailed};
-  };
-  Simulation simulation({.servers = {HealthyServer, HealthyServer, fail_fast}});
-  EXPECT_LT(simulation.RunUntil(kLoadStart + absl::Seconds(20))[2], 0.01);
-}
-
-TEST(ConvergenceTest, AvoidsHungBackendWhoseCallsAreCanceled) {
-  const auto hang = [](MonotonicTime, Random&) {
-    return Response{absl::Seconds(2), CallResult::kCancelled};
-  };
-  Simulation simulation({.servers = {HealthyServer, HealthyServer, hang}});
-  EXPECT_LT(simulation.RunUntil(kLoadStart + absl::Seconds(20))[2], 0.01);
-}
-
-// Eight independent balancers send enough calls to keep three servers 70% busy. Each server
-// processes one call at a time.
-TEST(ConvergenceTest, IndependentBalancersDoNotStampedeOneBackend) {
-  struct Queue {
-    MonotonicTime busy_until;
-    absl::Duration max_latency = absl::ZeroDuration();
-  };
-  std::vector<Queue> queues(3);
-  std::vector<Server> servers;
-  for (Queue& queue : queues) {
-    servers.push_back([&queue](MonotonicTime now, Random& random) {
-      const absl::Duration service_time = absl::Microseconds(500 + 1000 * random.NextDouble());
-      queue.busy_until = std::max(queue.busy_until, now) + service_time;
-      queue.max_latency = std::max(queue.max_latency, queue.busy_until - now);
-      return Response{queue.busy_until - now};
-    });
+TEST(ConvergenceTest, RequestsThatFailEverywhereEjectNoBackend) {
+  for (const std::string& policy : balancer::PolicyNames()) {
+    const Pool pool{
+        .servers = {{0.02}, {0.02}, {0.2}},
+        .methods = {{.frequency = 0.5, .error_rate = 0.3}, {.frequency = 0.5, .error_rate = 1}}};
+    EXPECT_THAT(Simulate(pool, policy).was_ejected, Each(false)) << policy;
   }
-  Simulation simulation({.servers = servers,
-                         .balancer_count = 8,
-                         .workers_per_balancer = 1,
-                         .calls_per_second = 2100});
-  for (int second = 1; second <= 20; ++second) {
-    for (const double share : simulation.RunUntil(kLoadStart + absl::Seconds(second))) {
-      EXPECT_NEAR(share, 1 / 3., 0.1) << "in second " << second;
-    }
-  }
-  for (const Queue& queue : queues) EXPECT_LT(queue.max_latency, absl::Milliseconds(100));
 }
 
 }  // namespace
-}  // namespace synod::balancer
+}  // namespace synod::queueing

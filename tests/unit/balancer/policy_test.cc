@@ -52,9 +52,8 @@ class PolicyWorker {
     calls.Add(count - calls.Sum());
   }
 
-  void SetLatency(size_t backend, absl::Duration latency,
-                  MethodClass method_class = MethodClass::kRead) {
-    backends[backend].stats->ForClass(method_class).latency.Observe(latency, kPickTime);
+  void SetCost(size_t backend, double cost, MethodClass method_class = MethodClass::kRead) {
+    backends[backend].stats->ForClass(method_class).cost = cost;
   }
 
   std::vector<Backend> backends;
@@ -246,29 +245,17 @@ TEST(LeastRequestTest, NeverPicksBusiestBackend) {
   for (const size_t i : {0, 1, 2, 4, 5}) EXPECT_THAT(shares[i], IsShareNear(.2)) << i;
 }
 
-TEST(PerformanceTest, RotatesOverBackendsWithSimilarLatency) {
-  PolicyWorker worker("performance", 3);
-  worker.SetLatency(0, absl::Microseconds(300));  // Such as the leader.
-  worker.SetLatency(1, absl::Milliseconds(4));
-  worker.SetLatency(2, absl::Milliseconds(10));
-  EXPECT_THAT(worker.MeasureShares(),
-              ElementsAre(IsShareNear(1 / 3.), IsShareNear(1 / 3.), IsShareNear(1 / 3.)));
-}
-
 TEST(PerformanceTest, SendsOnlyProbesToSlowBackend) {
   PolicyWorker worker("performance", 3);
-  for (const size_t i : {0, 1}) worker.SetLatency(i, absl::Milliseconds(1));
-  worker.SetLatency(2, absl::Milliseconds(20));
+  worker.SetCost(2, 20);
   EXPECT_THAT(worker.MeasureShares(),
-              ElementsAre(IsShareNear(.5), IsShareNear(.5), DoubleNear(.005, 1e-4)));
+              ElementsAre(IsShareNear(.5), IsShareNear(.5), DoubleNear(.003, .001)));
 }
 
-TEST(PerformanceTest, TracksLatencyPerMethodClass) {
+TEST(PerformanceTest, TracksCostPerMethodClass) {
   PolicyWorker worker("performance", 2);
-  worker.SetLatency(0, absl::Milliseconds(9), MethodClass::kRead);
-  worker.SetLatency(1, absl::Milliseconds(1), MethodClass::kRead);
-  worker.SetLatency(0, absl::Milliseconds(1), MethodClass::kWrite);
-  worker.SetLatency(1, absl::Milliseconds(9), MethodClass::kWrite);
+  worker.SetCost(0, 9, MethodClass::kRead);
+  worker.SetCost(1, 9, MethodClass::kWrite);
   for (int i = 0; i < 10; ++i) {
     EXPECT_EQ(worker.Pick(MethodClass::kRead), "b");
     EXPECT_EQ(worker.Pick(MethodClass::kWrite), "a");
@@ -280,30 +267,13 @@ TEST(PerformanceTest, SendsStreamToBackendWithFewestStreamsUnlessItIsSlow) {
   worker.backends[0].stats->ForClass(MethodClass::kStream).in_flight.Add(1000);
   worker.backends[1].stats->ForClass(MethodClass::kStream).in_flight.Add(10);
   EXPECT_EQ(worker.Pick(MethodClass::kStream), "c");
-  worker.SetLatency(2, absl::Milliseconds(20));
+  worker.SetCost(2, 20);
   EXPECT_EQ(worker.Pick(MethodClass::kStream), "b");
 }
 
 TEST(PerformanceTest, IncludesBackendWithoutSamplesInRotation) {
   PolicyWorker worker("performance", 3);
-  for (const size_t i : {0, 1}) worker.SetLatency(i, absl::Milliseconds(5));
   EXPECT_EQ((std::set<std::string>{worker.Pick(), worker.Pick(), worker.Pick()}).size(), 3);
-}
-
-TEST(PerformanceTest, DetectsHangBeforeAnyCallCompletes) {
-  PolicyWorker worker("performance", 2);
-  for (const Backend& backend : worker.backends) {
-    backend.stats->ForClass(MethodClass::kRead).latency.Observe(absl::Milliseconds(1), kPickTime);
-  }
-  // The two calls on "a" have been waiting for 400 ms. The calls on "b" have just started.
-  std::vector<ActiveCall> calls;
-  for (int i = 0; i < 2; ++i) {
-    calls.emplace_back(worker.backends[0].stats, MethodClass::kRead,
-                       kPickTime - absl::Milliseconds(400));
-    calls.emplace_back(worker.backends[1].stats, MethodClass::kRead, kPickTime);
-  }
-  calls.emplace_back(worker.backends[1].stats, MethodClass::kRead, kPickTime);
-  EXPECT_EQ(worker.PickSequence(4), "b b b b");
 }
 
 TEST(RingHashTest, SpreadsKeysEvenlyAndMovesOnlyKeysOfRemovedBackend) {

@@ -169,7 +169,7 @@ TEST_F(RouterTest, ReadReplicaServesOnlyReadsAndStreamsThatDoNotWrite) {
 TEST_F(RouterTest, SlowStartRampsUpReadsButNotStreams) {
   view_.slow_start = absl::Seconds(10);
   view_.backends[0].role = BackendRole::kNonVoting;
-  view_.backends[0].caught_up_time = AtSecond(100);
+  view_.backends[0].slow_start_time = AtSecond(100);
   Router router(std::make_shared<View>(view_), /*seed=*/1);
   const auto replica_share = [&router](absl::string_view path, int second) {
     int count = 0;

@@ -261,7 +261,7 @@ TEST_F(AdminTest, StateJsonMarksUnreachableBackend) {
 TEST_F(AdminTest, ReportsMeasuredLatencyInsteadOfEstimate) {
   const auto view = control_->view();
   BackendStats& stats = *view->backends[0].stats;
-  stats.ForClass(MethodClass::kRead).latency.Observe(absl::Microseconds(14), clock_.Monotonic());
+  stats.ForClass(MethodClass::kRead).mean_latency_seconds = 14e-6;
   for (int i = 0; i < 50; ++i) {
     stats.completed.Record(static_cast<MethodId>(etcd::Method::kRange), absl::StatusCode::kOk,
                            absl::Milliseconds(i == 0 ? 300 : 20));

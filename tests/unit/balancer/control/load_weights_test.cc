@@ -28,13 +28,13 @@ class LoadWeightsTest : public ::testing::Test {
     for (int i = 0; i < seconds; ++i) {
       now_ += absl::Seconds(1);
       for (auto& [address, observed] : observed_) observed.view_receive_time = now_;
-      weights_.Update(observed_, stats_, now_);
+      weights_.Update(observed_, backends_, now_);
     }
     return weights_.weights();
   }
 
   ObservedBackends observed_;
-  StatsByAddress stats_;
+  std::vector<Backend> backends_;
   LoadWeights weights_;
   MonotonicTime now_ = MonotonicTime::FromOrigin(absl::Hours(1));
 };
@@ -117,8 +117,18 @@ TEST_F(LoadWeightsTest, WeightsExpireAfterThreeMinutesWithoutReports) {
   ReportLoad("b", 100, 0.5);
   WeightsAfterSeconds(20);
   now_ += absl::Seconds(181);
-  weights_.Update(observed_, stats_, now_);
+  weights_.Update(observed_, backends_, now_);
   EXPECT_THAT(weights_.weights(), IsEmpty());
+}
+
+TEST_F(LoadWeightsTest, UsesReportsOfGenericBackends) {
+  for (const auto& [address, utilization] : {std::pair{"a", 0.25}, {"b", 0.75}}) {
+    observed_[address].connected = true;
+    backends_.emplace_back().address = address;
+    backends_.back().stats = std::make_shared<BackendStats>();
+    backends_.back().stats->load_report.Put({.requests_per_second = 9, .utilization = utilization});
+  }
+  EXPECT_THAT(WeightsAfterSeconds(11), ElementsAre(Pair("a", 1500), Pair("b", 500)));
 }
 
 TEST_F(LoadWeightsTest, StalledBackendGetsMinimumWeightDespiteLowUtilization) {
@@ -126,13 +136,9 @@ TEST_F(LoadWeightsTest, StalledBackendGetsMinimumWeightDespiteLowUtilization) {
   ReportLoad("b", 100, 0.5);
   ReportLoad("c", 100, 0.25);
   WeightsAfterSeconds(11);
-  for (const auto& [address, latency_ms] :
-       std::map<std::string, int>{{"a", 1}, {"b", 1}, {"c", 30}}) {
-    stats_[address] = std::make_shared<BackendStats>();
-    stats_[address]
-        ->ForClass(MethodClass::kRead)
-        .latency.Observe(absl::Milliseconds(latency_ms), now_);
-  }
+  backends_.emplace_back().address = "c";
+  backends_.back().stats = std::make_shared<BackendStats>();
+  backends_.back().score.relative_latency = 30;
   EXPECT_THAT(WeightsAfterSeconds(1), ElementsAre(Pair("a", 750), Pair("b", 750), Pair("c", 10)));
 }
 

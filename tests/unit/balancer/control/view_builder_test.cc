@@ -122,7 +122,7 @@ TEST_F(ViewBuilderTest, DerivesBackendStateAndReason) {
        [](auto& inputs, auto&) { inputs.desired.drained = {AddressOfNode(1)}; }, kDraining,
        "administrator", false},
       {"ejected", [](auto& inputs, auto&) { inputs.ejected = {AddressOfNode(1)}; }, kEjected,
-       "consecutive failures", false},
+       "keep failing", false},
       {"ejected and disconnected",
        [](auto& inputs, auto& node) {
          inputs.ejected = {AddressOfNode(1)};

@@ -149,7 +149,15 @@ TEST_F(ViewUpdaterTest, ReadReplicaIsReadyOnlyAfterQuickRound) {
   SetAppliedSlot(4, 5000);
   const Backend replica = BackendOf(*Update(), 4);
   EXPECT_EQ(replica.state, BackendState::kReady);
-  EXPECT_EQ(replica.caught_up_time, now_);
+}
+
+TEST_F(ViewUpdaterTest, SlowStartAppliesToBackendThatJoinsWarmPool) {
+  EXPECT_FALSE(BackendOf(*Update(), 1).slow_start_time);
+  desired_.drained = {"n1"};
+  UpdateFor(desired_.settings.slow_start);
+  desired_.drained = {};
+  EXPECT_TRUE(BackendOf(*Update(), 1).slow_start_time);
+  EXPECT_FALSE(BackendOf(*UpdateFor(desired_.settings.slow_start), 1).slow_start_time);
 }
 
 TEST_F(ViewUpdaterTest, ReadReplicaStaysReadyUntilItIsFarBehind) {

@@ -36,7 +36,9 @@ class FaultAttributionTest : public ::testing::Test {
 
   BackendStats& stats() { return proxy_.stats(listener_.address()); }
   bool HasReadLatency() {
-    return stats().ForClass(MethodClass::kRead).latency.Estimate(MonotonicTime()).has_value();
+    double count = 0;
+    stats().samples.Drain([&](const MethodSamples& samples) { count += samples.latency.count; });
+    return count > 0;
   }
 
   test::RawListener listener_;
@@ -80,7 +82,6 @@ TEST_F(FaultAttributionTest, IgnoresResetsCausedBySlowReaders) {
 TEST_F(FaultAttributionTest, IncompleteRequestAffectsNeitherLatencyNorFailureCount) {
   for (int i = 0; i < 6; ++i) {
     const int32_t id = Send(GrpcRequest(kReadPath, {{"grpc-timeout", "2S"}}), /*end=*/false);
-    EXPECT_EQ(stats().ForClass(MethodClass::kRead).awaiting_response.Sum(), 0u);
     Advance(absl::Seconds(2));
     client_->Reset(id, NGHTTP2_CANCEL);
     AwaitIdle();

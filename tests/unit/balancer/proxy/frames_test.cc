@@ -96,7 +96,7 @@ TEST_F(FramesTest, PreservesWhitespaceInMetadata) {
   EXPECT_EQ(client_->stream(1).headers, headers);
   EXPECT_EQ(client_->stream(1).trailers, trailers);
   SyncWithProxy(*proxy_);
-  EXPECT_EQ(proxy_->stats(listener_.address()).failures_total.load(), 0u);
+  EXPECT_EQ(proxy_->stats(listener_.address()).consecutive_failures.load(), 0u);
 }
 
 TEST_F(FramesTest, InterimResponsesAreDropped) {

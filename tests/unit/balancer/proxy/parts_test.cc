@@ -104,11 +104,13 @@ TEST(CallResultTest, DoesNotAttributeClientOrClusterFaultsToNode) {
   using enum CallResult;
   const Case cases[] = {
       {"0", "", kCompleted},
-      {"5", "", kCompleted},
-      {"13", "", kClientError},
-      {"14", "", kFailed},
-      {"x", "", kFailed},
-      {"14", "nonsense", kFailed},
+      {"5", "", kClientError},
+      {"2", "", kServerError},
+      {"8", "", kServerError},
+      {"13", "", kServerError},
+      {"14", "", kServerError},
+      {"x", "", kServerError},
+      {"14", "nonsense", kServerError},
       {"5", "not-executed;reason=rejected;fault=client", kClientError},
       {"14", "unknown;reason=deadline;fault=client", kClientError},
       {"14", "not-executed;reason=no-leader;fault=cluster", kCancelled},
@@ -123,7 +125,7 @@ TEST(CallResultTest, DoesNotAttributeClientOrClusterFaultsToNode) {
   HeaderList http_headers;
   EXPECT_EQ(ClassifyResult(http_headers), kCompleted);
   http_headers.Add(":status", "503");
-  EXPECT_EQ(ClassifyResult(http_headers), kFailed);
+  EXPECT_EQ(ClassifyResult(http_headers), kServerError);
 }
 
 TEST(HeaderListTest, KeepsOrderAndReplacesFirstMatch) {
