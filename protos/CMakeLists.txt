@@ -24,6 +24,7 @@ set(messages_only
   etcd/mvcc
   etcd/stored_lease
   etcd/stored_wal
+  xds/orca_load_report
   synod/cluster/v1/diagnosis
   synod/paxos/v1/peer)
 

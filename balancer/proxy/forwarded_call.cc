@@ -8,8 +8,28 @@
 #include "common/etcd/metadata.h"
 #include "common/etcd/queue_entry.h"
 #include "common/grpc/message_reader.h"
+#include "xds/orca_load_report.pb.h"
 
 namespace synod::balancer {
+namespace {
+
+// Moves an ORCA report (gRFC A51) from `trailers` to `slot`. A client would mistake the report for
+// the load of the balancer.
+void TakeLoadReport(HeaderList& trailers, LoadReportSlot& slot) {
+  static constexpr absl::string_view kKey = "endpoint-load-metrics-bin";
+  const absl::string_view encoded = trailers.Get(kKey);
+  if (encoded.empty()) return;
+  std::string bytes;
+  xds::data::orca::v3::OrcaLoadReport report;
+  if (slot.is_empty() && absl::Base64Unescape(encoded, &bytes) && report.ParseFromString(bytes)) {
+    slot.Put({report.rps_fractional(), report.eps(),
+              report.application_utilization() > 0 ? report.application_utilization()
+                                                   : report.cpu_utilization()});
+  }
+  trailers.RemoveIf([](absl::string_view name) { return name == kKey; });
+}
+
+}  // namespace
 
 // Withdraws the key of a Lock or Campaign call that did not succeed. During a shutdown, the key
 // keeps its place, so that the client can repeat the call on another balancer.
@@ -79,6 +99,8 @@ std::optional<size_t> ForwardedCall::MaxHeldResponseBytes() const {
 }
 
 void ForwardedCall::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
+  if (end_stream && method_ == nullptr)
+    TakeLoadReport(headers, backend_.route().backend->stats->load_report);
   if (end_stream || !MaxHeldResponseBytes()) return Commit(headers, end_stream);
   if (is_long_lived()) TakeQueueEntry(headers);
   held_headers_ = std::move(headers);
@@ -109,8 +131,11 @@ void ForwardedCall::OnResponseData(absl::string_view bytes) {
 }
 
 void ForwardedCall::OnResponseEnd(HeaderList&& trailers) {
-  if (method_ != nullptr)
+  if (method_ != nullptr) {
     client_state_.RecordRevision(backend_.route().view->cluster_uuid, trailers);
+  } else {
+    TakeLoadReport(trailers, backend_.route().backend->stats->load_report);
+  }
   if (!response_started()) {
     Commit(held_headers_, /*end_stream=*/false);
     UpdateBuffers();

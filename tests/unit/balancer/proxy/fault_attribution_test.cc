@@ -90,6 +90,18 @@ TEST_F(FaultAttributionTest, IncompleteRequestAffectsNeitherLatencyNorFailureCou
   EXPECT_FALSE(HasReadLatency());
 }
 
+TEST_F(FaultAttributionTest, RecordsLoadReportAndIgnoresMalformedOne) {
+  for (const auto& [encoded, utilization] :
+       {std::pair{"CQAAAAAAAOA/", 0.5}, {"CQAA", 0}, {"%", 0}}) {
+    test::Headers response = GrpcResponse();
+    response.insert(response.end(), {{"grpc-status", "0"}, {"endpoint-load-metrics-bin", encoded}});
+    const int32_t id = Send(GrpcRequest("/other.Service/Method"));
+    backend_->Respond(id, response, /*end=*/true);
+    AwaitIdle();
+    EXPECT_EQ(stats().load_report.Take().value_or(LoadReport()).utilization, utilization);
+  }
+}
+
 TEST_F(FaultAttributionTest, ExcludesAuthenticateFromReadLatency) {
   Send(GrpcRequest("/etcdserverpb.Auth/Authenticate"));
   ASSERT_TRUE(Run([&] {
