@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "absl/strings/str_format.h"
+#include "absl/strings/str_join.h"
 #include "balancer/control/core/settings.h"
 #include "balancer/policies/policy.h"
 #include "common/base/version.h"
@@ -58,6 +59,34 @@ nlohmann::json ToJsonOrNull(const std::optional<T>& value) {
   return value ? nlohmann::json(*value) : nlohmann::json(nullptr);
 }
 
+// Returns what determines the share of a ready backend.
+std::string ExplainShare(const View& view, const Backend& backend) {
+  if (backend.state != BackendState::kReady) return "";
+  std::vector<std::string> reasons;
+  if (&backend == view.ConfirmedLeader() && view.write_routing == WriteRouting::kLeader)
+    reasons.push_back("receives all writes");
+  if (!view.zone.empty() && backend.zone != view.zone) reasons.push_back("in another zone");
+  if (backend.slow_start_time) reasons.push_back("in slow start");
+  const Score& score = backend.score;
+  if (view.policy == "performance") {
+    reasons.push_back(score.relative_latency == 1
+                          ? "typical latency"
+                          : absl::StrFormat("%.2fx typical latency", score.relative_latency));
+  } else if (backend.weight && (view.policy == "weighted" || view.policy == "least_request")) {
+    reasons.push_back(view.static_weights.empty() ? "weight from reported load" : "static weight");
+  }
+  if (score.excess_error_rate > 0)
+    reasons.push_back(
+        absl::StrFormat("error rate %.1f points above the others", 100 * score.excess_error_rate));
+  return absl::StrJoin(reasons, "; ");
+}
+
+// Returns the backend's fraction of the recent calls.
+double ShareOf(const Backend& backend, const TrafficSample& recent) {
+  const double total = recent.total.calls_per_second;
+  return total > 0 ? recent.Of(backend.name).calls_per_second / total : 0;
+}
+
 nlohmann::json BackendJson(const View& view, const Backend& backend) {
   return {
       {"name", backend.name},
@@ -66,6 +95,7 @@ nlohmann::json BackendJson(const View& view, const Backend& backend) {
       {"zone", backend.zone},
       {"state", std::string(backend.StateName())},
       {"reason", backend.reason},
+      {"share_reason", ExplainShare(view, backend)},
       {"unreachable", backend.is_unreachable},
       {"drained", backend.is_drained},
       {"cluster_uuid", backend.cluster_uuid},
@@ -144,6 +174,8 @@ void FillState(const StateSource& source, v1::State* state) {
     backend_proto->set_calls_total(backend.stats->calls_total.Sum());
     backend_proto->set_failures_total(
         backend.stats->failures_total.load(std::memory_order_relaxed));
+    backend_proto->set_share(ShareOf(backend, recent));
+    backend_proto->set_share_reason(ExplainShare(view, backend));
     FillTraffic(recent.Of(backend.name), backend_proto);
     backend_proto->set_applied_slot(backend.applied_slot);
     backend_proto->set_quorum_contact_age_ms(
@@ -160,6 +192,7 @@ std::string StateJson(const StateSource& source) {
   nlohmann::json backends = nlohmann::json::array();
   for (const Backend& backend : view.backends) {
     backends.push_back(BackendJson(view, backend));
+    backends.back()["share"] = ShareOf(backend, recent);
     backends.back().update(TrafficJson(recent.Of(backend.name), view.generic));
   }
   nlohmann::json state = {

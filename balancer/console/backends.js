@@ -15,6 +15,7 @@ export function renderBackends(state) {
   const columns = [
     ["Backend", identity],
     ["State", b => [badge(b.state), note(b.reason)]],
+    ["Share", b => [`${(100 * b.share).toFixed(1)}%`, note(b.share_reason)]],
     ["Calls/s", b => formatRate(b.calls_per_second)],
     ["Errors/s", b => formatRate(b.errors_per_second)],
     [`${state.generic ? "Latency" : "Read"} p50 / p99`,

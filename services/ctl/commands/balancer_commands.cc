@@ -59,14 +59,15 @@ void PrintState(const State& state) {
                     absl::StrCat(backend.failures_total()),
                     FormatLatency(backend.read_latency_us(), backend.read_latency_p99_us()),
                     FormatLatency(backend.write_latency_us(), backend.write_latency_p99_us()),
-                    backend.reason()});
+                    absl::StrFormat("%.1f%%", 100 * backend.share()),
+                    backend.reason().empty() ? backend.share_reason() : backend.reason()});
   }
   std::cout << ready_count << " of " << state.backends_size() << " backends ready\n";
   if (has_weights && state.policy() != "weighted" && state.policy() != "least_request") {
     std::cout << "weights have no effect: only the weighted and least_request policies use them\n";
   }
   std::cout << FormatTable({"BACKEND", "ADDRESS", "STATE", "WEIGHT", "IN FLIGHT", "CALLS",
-                            "FAILURES", "READ P50/P99", "WRITE P50/P99", "REASON"},
+                            "FAILURES", "READ P50/P99", "WRITE P50/P99", "SHARE", "REASON"},
                            rows);
 }
 
