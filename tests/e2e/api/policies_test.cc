@@ -3,7 +3,9 @@
 #include <signal.h>
 
 #include <cmath>
+#include <optional>
 #include <string>
+#include <thread>
 #include <vector>
 
 #include "absl/time/clock.h"
@@ -97,23 +99,31 @@ TEST(PoliciesTest, WeightedPolicyMatchesWeightsWithinTwoPercent) {
 }
 
 TEST(PoliciesTest, PerformancePolicyAvoidsSlowNodeUntilItRecovers) {
-  constexpr int kSlowNode = 3;
   constexpr int64_t kReadsPerSample = 300;
   constexpr absl::Duration kRecoveryTimeout = absl::Seconds(30);
-  Cluster cluster({.balancer_flags = {"--policy=performance"}, .delayed_node = kSlowNode});
+  Cluster cluster({.balancer_flags = {"--policy=performance"}});
+  const int slow_node = cluster.Leader() % 3 + 1;
   ReadLoad load(cluster.balancer_address(), kReaders);
   const auto slow_node_share = [&] {
-    return MeasureReadFractions(cluster, kReadsPerSample)[kSlowNode - 1];
+    return MeasureReadFractions(cluster, kReadsPerSample)[slow_node - 1];
   };
   ASSERT_TRUE(testing::Await(kRecoveryTimeout, [&] { return slow_node_share() > 0.15; }));
 
-  cluster.delay_proxy().SetDelay(absl::Milliseconds(20));
+  // A relay cannot add the delay, because the node would be slower than the others even without it.
+  std::optional<std::jthread> pauser(std::in_place, [&](const std::stop_token& stop) {
+    while (!stop.stop_requested()) {
+      cluster.process(slow_node).Signal(SIGSTOP);
+      absl::SleepFor(absl::Milliseconds(40));
+      cluster.process(slow_node).Signal(SIGCONT);
+      absl::SleepFor(absl::Milliseconds(10));
+    }
+  });
   const absl::Time slowdown_time = absl::Now();
-  EXPECT_TRUE(testing::Await(absl::Seconds(2), [&] { return slow_node_share() < 0.05; }));
+  EXPECT_TRUE(testing::Await(kRecoveryTimeout, [&] { return slow_node_share() < 0.01; }));
   RecordProperty("ms_until_slow_node_avoided",
                  absl::ToInt64Milliseconds(absl::Now() - slowdown_time));
 
-  cluster.delay_proxy().SetDelay(absl::ZeroDuration());
+  pauser.reset();
   const absl::Time recovery_time = absl::Now();
   EXPECT_TRUE(testing::Await(kRecoveryTimeout, [&] { return slow_node_share() > 0.15; }));
   RecordProperty("ms_until_slow_node_used_again",
