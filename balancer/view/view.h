@@ -31,7 +31,7 @@ enum class BackendRole : uint8_t {
 
 // How a backend compares with its pool. Differences within the noise are reported as none.
 struct Score {
-  double relative_latency = 1;   // Of reads.
+  double relative_latency = 1;   // The read latency divided by that of the pool.
   double excess_error_rate = 0;  // The rate of server errors minus that of the other backends.
   // The same for the most recent calls. Nonzero only in the view that follows a new error.
   double current_excess_error_rate = 0;

@@ -69,7 +69,7 @@ struct Scorer::Estimate {
   double mean_seconds = 0;
   double log_latency = 0;  // Relative to the pool's latency for the same methods.
   double log_concurrency = 0;
-  double squared_deviations = 0;  // Of the samples' roots, relative to their mean.
+  double squared_deviations = 0;  // Sum over the samples' roots, relative to their mean.
 };
 
 void Scorer::Update(MonotonicTime now, View& view) {

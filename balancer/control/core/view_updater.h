@@ -57,7 +57,7 @@ class ViewUpdater {
   ReplicaTracker replica_tracker_;
   Scorer scorer_;
   SilenceDetector silence_detector_;
-  std::map<std::string, MonotonicTime> ready_times_;  // Of the ready backends, by address.
+  std::map<std::string, MonotonicTime> ready_times_;  // Keyed by address.
   ViewInputs inputs_;  // Inputs of the last Update(). Owns the cluster map and the stats.
   std::shared_ptr<const View> latest_view_;
 };

@@ -22,7 +22,7 @@ struct Server {
   // These faults last from `fault_start` to `fault_end`.
   double error_rate = 0;  // Errors are returned at once.
   double slowdown = 1;
-  double paused_fraction = 0;  // Of every 50 ms.
+  double paused_fraction = 0;  // The fraction of every 50 ms in which the server is stopped.
   double fault_start = 0;
   double fault_end = kForever;
 };
@@ -37,7 +37,7 @@ struct Pool {
   std::vector<Server> servers;
   std::vector<Method> methods = {{}};
   double calls_per_second = 200;  // Poisson arrivals.
-  double sigma = 0.05;            // Of the log-normal distribution of the service time.
+  double sigma = 0.05;            // The shape parameter of the log-normal service time.
   int balancers = 1;
   double warm_up = 0;  // The result excludes the calls that start earlier.
   double duration = 60;
@@ -56,7 +56,8 @@ struct Result {
 //   peak_ewma           Finagle's and Linkerd's: the better of two random backends.
 Result Simulate(const Pool& pool, const std::string& policy, uint64_t seed = 1);
 
-// Draws 2 to 500 servers of 100 us to 2 s, a load of 10% to 90%, and 1 to 8 balancers.
+// Draws 2 to 500 servers, a load of 10% to 90%, and 1 to 8 balancers. Service times start from
+// 100 us to 2 s, and are scaled to keep the call rate within what can be simulated.
 Pool RandomPool(uint64_t seed);
 
 }  // namespace synod::queueing
