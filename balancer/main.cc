@@ -5,17 +5,18 @@
 // calls and exits with status 0. A signal that arrives before the balancer serves clients makes it
 // exit immediately. common/process/stop_signals.h describes how a blocked shutdown is ended.
 //
-// On SIGHUP, the process rereads the configuration file and applies the reloadable keys whose
-// values have changed, except for keys that are overridden by a flag or an environment variable. A
-// setting made through the admin API therefore survives a reload. If the file is invalid, the
+// On SIGHUP, the process rereads the configuration file and applies its pools and routes. A setting
+// made through the admin API survives unless the file changes it. If the file is invalid, the
 // current settings remain in effect.
+#include <algorithm>
 #include <atomic>
 #include <cstdio>
 #include <cstdlib>
+#include <functional>
 #include <map>
 #include <memory>
-#include <optional>
 #include <string>
+#include <tuple>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -24,15 +25,14 @@
 #include "balancer/admin/console_controls.h"
 #include "balancer/admin/status_handlers.h"
 #include "balancer/admin/traffic_history.h"
-#include "balancer/control/control.h"
 #include "balancer/options.h"
+#include "balancer/pool_set.h"
 #include "balancer/proxy/proxy.h"
 #include "common/base/clock.h"
+#include "common/base/random.h"
 #include "common/base/status_macros.h"
 #include "common/base/version.h"
 #include "common/config/flags.h"
-#include "common/diagnosis/diagnose.h"
-#include "common/grpc/credentials.h"
 #include "common/grpc/library_logging.h"
 #include "common/http/server/endpoints.h"
 #include "common/http/server/server.h"
@@ -49,12 +49,6 @@
 namespace synod::balancer {
 namespace {
 
-// Startup timeouts. The balancer needs the node names to validate --weights, so it waits for them
-// first. It then waits for a backend to become ready, to avoid rejecting clients that reconnect
-// right after a balancer restart.
-constexpr absl::Duration kNodeDiscoveryTimeout = absl::Seconds(5);
-constexpr absl::Duration kBackendReadyTimeout = absl::Seconds(2);
-
 // Time allowed for a whole shutdown, in addition to --drain-timeout.
 constexpr absl::Duration kExitTimeout = absl::Seconds(3);
 
@@ -63,14 +57,20 @@ int ReportFailure(const absl::Status& status) {
   return EXIT_FAILURE;
 }
 
-std::vector<TlsFlagGroup> TlsFlagGroups(const Options& options) {
-  return {
-      {"", options.client_tls}, {"admin-", options.admin_tls}, {"backend-", options.backend_tls}};
+std::vector<TlsFlagGroup> TlsFlagGroups(const Options& options,
+                                        const std::vector<PoolOptions>& pools) {
+  std::vector<TlsFlagGroup> groups = {{"", options.client_tls}, {"admin-", options.admin_tls}};
+  for (const PoolOptions& pool : pools) {
+    const std::string& name = pool.control.pool;
+    groups.push_back({name == kDefaultPool ? "backend-" : "pools." + name + ".backend-", pool.tls});
+  }
+  return groups;
 }
 
 int CheckConfig(const Options& options) {
-  std::vector<std::string> warnings;
-  const absl::Status status = CheckExpiries(TlsFlagGroups(options), SystemClock().Wall(), warnings);
+  std::vector<std::string> warnings = options.warnings;
+  const absl::Status status =
+      CheckExpiries(TlsFlagGroups(options, options.pools), SystemClock().Wall(), warnings);
   for (const std::string& warning : warnings) {
     std::fprintf(stderr, "synod-balancer: warning: %s\n", warning.c_str());
   }
@@ -82,19 +82,20 @@ int CheckConfig(const Options& options) {
 // The running balancer. Members are destroyed in reverse order of declaration.
 class Balancer {
  public:
-  Balancer(Options options, const Flags* flags, StopSignals* signals, Logger::Sink audit_sink)
+  using OptionsReader = std::function<absl::StatusOr<Options>()>;
+
+  Balancer(Options options, OptionsReader read_options, StopSignals* signals,
+           Logger::Sink audit_sink)
       : options_(std::move(options)),
-        flags_(flags),
+        read_options_(std::move(read_options)),
         signals_(signals),
-        startup_file_values_(flags->ReadFile().value_or(std::map<std::string, std::string>())),
         log_(options_.log, &clock_, StderrSink(), std::move(audit_sink)) {}
 
   absl::Status Start() {
     log_.Info("starting").With("release", BuildRelease()).With("commit", BuildCommit());
     RETURN_IF_ERROR(LoadTls());
-    options_.control.own_conditions = [this] { return OwnConditions(); };
-    control_ = Control::Start(options_.control, &log_, &clock_);
-    RETURN_IF_ERROR(AwaitNodes());
+    options_.proxy.balancer_id = absl::StrCat(absl::Hex(RandomNumber()));
+    RETURN_IF_ERROR(ConfigurePools(options_));
     signals_->SetGracePeriod(options_.proxy.drain_timeout + kExitTimeout);
     return StartServing();
   }
@@ -114,7 +115,7 @@ class Balancer {
         certificate_poll_time = now;
         certificate_monitor_.Poll();
       }
-      traffic_.Update(*control_->view(), proxy_->counters().unrouted_calls, now);
+      pools_.UpdateTraffic();
     }
   }
 
@@ -129,48 +130,23 @@ class Balancer {
 
  private:
   absl::Status LoadTls() {
-    struct {
-      const TlsFiles& files;
-      TlsContext::Side side;
-      std::shared_ptr<TlsContext>& context;
-    } const contexts[] = {
-        {options_.client_tls, TlsContext::Side::kServer, options_.proxy.tls},
-        {options_.admin_tls, TlsContext::Side::kServer, admin_tls_},
-        {options_.backend_tls, TlsContext::Side::kClient, options_.proxy.backend_tls},
-    };
-    for (const auto& [files, side, context] : contexts) {
+    for (const auto& [files, context] : {std::tie(options_.client_tls, options_.proxy.tls),
+                                         std::tie(options_.admin_tls, admin_tls_)}) {
       if (files.empty()) continue;
-      ASSIGN_OR_RETURN(context, TlsContext::Load(side, files, &clock_, &log_));
-    }
-    options_.proxy.has_backend_client_cert = !options_.backend_tls.certificate.empty();
-    if (!options_.backend_tls.empty()) {
-      options_.control.backend_credentials = ChannelCredentials(options_.backend_tls);
+      ASSIGN_OR_RETURN(context, TlsContext::Load(TlsContext::Side::kServer, files, &clock_, &log_));
     }
     return absl::OkStatus();
   }
 
-  std::vector<cluster::v1::Condition> OwnConditions() const {
-    auto conditions =
-        diagnosis::CertificateConditions(certificate_monitor_.expiries(), clock_.Wall());
-    for (const auto& condition : traffic_.Conditions()) conditions.push_back(condition);
-    return conditions;
-  }
-
-  absl::Status AwaitNodes() {
-    if (!options_.control.settings.weights.empty()) {
-      RETURN_IF_ERROR(control_->AwaitValidWeightNames(kNodeDiscoveryTimeout));
-    }
-    control_->AwaitReady(kBackendReadyTimeout);
+  absl::Status ConfigurePools(const Options& options) {
+    RETURN_IF_ERROR(pools_.Configure(options.pools, options.routes));
+    for (const std::string& warning : options.warnings)
+      log_.Warn("questionable setting").With("reason", warning);
     return absl::OkStatus();
   }
 
   absl::Status StartServing() {
-    const StateSource source{.view = [this] { return control_->view(); },
-                             .counters = [this] { return Counters(); },
-                             .diagnosis = [this] { return control_->Diagnose(); },
-                             .traffic = &traffic_,
-                             .timeline = &control_->timeline(),
-                             .console_controls = options_.console_controls};
+    const PoolSources source = [this] { return pools_.Sources(); };
     const auto draining = [this] { return draining_.load(); };
     const auto handlers = WithCertificateEndpoints(MakeStatusHandlers(source, draining, &clock_),
                                                    &certificate_monitor_);
@@ -184,22 +160,17 @@ class Balancer {
     }
     options.endpoints = std::make_shared<HttpEndpoints>(
         FilterClientPortHandlers(handlers),
-        options_.control.generic
+        options_.pools.front().control.generic
             ? "This port serves gRPC. Use a gRPC client."
             : "This port serves the etcd v3 gRPC API. Use a client such as etcdctl.");
-    ASSIGN_OR_RETURN(proxy_, Proxy::Start(std::move(options), control_->view(), &clock_));
-    serving_ = true;
-    control_->SetPublishCallback(
-        [this](std::shared_ptr<const View> view) { proxy_->SetView(std::move(view)); });
+    ASSIGN_OR_RETURN(proxy_, Proxy::Start(std::move(options), pools_.routing(), &clock_));
+    pools_.Attach(proxy_.get());
     return StartAdmin(handlers, source);
   }
 
-  // Returns zeros until proxy_ has been assigned, because an HTTP handler may run before then.
-  ProxyCounters Counters() const { return serving_ ? proxy_->counters() : ProxyCounters(); }
-
   absl::Status StartAdmin(const std::map<std::string, HttpHandler>& handlers,
-                          const StateSource& source) {
-    const AdminActions actions(control_.get(), &log_);
+                          const PoolSources& source) {
+    const AdminActions actions(source, &log_);
     const auto endpoints =
         std::make_shared<HttpEndpoints>(handlers, "This port is for administration.");
     const ConsoleControls::Options controls{options_.console_controls, options_.proxy.allowed_hosts,
@@ -223,8 +194,8 @@ class Balancer {
         .With("admin", ReplacePort(options_.admin_listen.ToString(), http_server_->ports().front()))
         .With("admin_grpc",
               ReplacePort(options_.admin_grpc_listen.ToString(), admin_server_->port()))
-        .With("policy", options_.control.settings.policy)
-        .With("generic", options_.control.generic);
+        .With("policy", options_.pools.front().control.settings.policy)
+        .With("generic", options_.pools.front().control.generic);
     return absl::OkStatus();
   }
 
@@ -234,33 +205,27 @@ class Balancer {
     return listen_address.substr(0, listen_address.rfind(':') + 1) + std::to_string(port);
   }
 
-  absl::Status ApplyFileValues(const Flags::Values& values) {
-    for (const std::string& key : KeysRequiringRestart(startup_file_values_, values)) {
-      if (flags_->OverridesFile(key)) continue;
+  absl::Status ApplyFile() {
+    ASSIGN_OR_RETURN(const Options next, read_options_());
+    Flags::Values changes;
+    std::ranges::set_symmetric_difference(options_.fixed_values, next.fixed_values,
+                                          std::inserter(changes, changes.end()));
+    for (const auto& [key, value] : changes)
       log_.Warn("config file change requires a restart").With("key", key);
-    }
-    Flags::Values changed_values = ChangedValues(applied_file_values_, values);
-    for (const auto& [key, value] : values) {
-      if (!flags_->OverridesFile(key)) continue;
+    for (const std::string& key : next.overridden_file_keys) {
       log_.Warn("config file key ignored; overridden by a flag or environment variable")
           .With("key", key);
-      changed_values.erase(key);
     }
-    ASSIGN_OR_RETURN(const auto settings, WithFileValues(control_->settings(), changed_values));
-    std::optional<Seeds> seeds;
-    if (const auto text = changed_values.find("backends"); text != changed_values.end()) {
-      ASSIGN_OR_RETURN(seeds, ParseSeeds(text->second));
-    }
-    const absl::Status status = control_->ApplySettings(settings, seeds);
-    if (status.ok()) applied_file_values_ = values;
-    return status;
+    RETURN_IF_ERROR(ConfigurePools(next));
+    certificate_monitor_.SetGroups(TlsFlagGroups(options_, next.pools));
+    return absl::OkStatus();
   }
 
   void Reload() {
     NotifyServiceManager(ServiceState::kReloading, "reloading", log_);
-    const auto values = flags_->ReadFile();
-    const absl::Status status = values.ok() ? ApplyFileValues(*values) : values.status();
-    const Settings settings = control_->settings();
+    const absl::Status status = ApplyFile();
+    pools_.set_reload_failed(!status.ok());
+    const Settings settings = pools_.Sources().front().control->settings();
     log_.Audit(
         {.action = "ReloadConfiguration",
          .outcome = AuditOutcomeOf(status),
@@ -279,34 +244,26 @@ class Balancer {
 
   Options options_;
   std::shared_ptr<TlsContext> admin_tls_;
-  const Flags* const flags_;
+  const OptionsReader read_options_;
   StopSignals* const signals_;
-  const std::map<std::string, std::string> startup_file_values_;
-  Flags::Values applied_file_values_ = startup_file_values_;  // As of the last successful reload.
   const SystemClock clock_;
   Logger log_;
-  CertificateMonitor certificate_monitor_{TlsFlagGroups(options_), &clock_, &log_};
-  TrafficHistory traffic_{clock_.Monotonic(), options_.access_log.slow_threshold};
+  CertificateMonitor certificate_monitor_{TlsFlagGroups(options_, options_.pools), &clock_, &log_};
   std::atomic<bool> draining_{false};
-  std::atomic<bool> serving_{false};  // True once proxy_ is set.
   std::unique_ptr<Proxy> proxy_;
-  std::unique_ptr<Control> control_;  // Publishes to proxy_, so it must be destroyed first.
+  // Publishes to proxy_, so it must be destroyed first.
+  PoolSet pools_{&options_, &certificate_monitor_, &log_, &clock_};
   std::unique_ptr<HttpServer> http_server_;
   std::unique_ptr<AdminServer> admin_server_;
 };
 
 int Main(int argc, const char* const* argv) {
   StopSignals& signals = StopSignals::Install("synod-balancer");
-  FlagValues values;
-  Flags flags("synod-balancer", "SYNOD_BALANCER",
-              "Load-balances individual calls to a Synod cluster or any other gRPC service.");
-  AddFlags(flags, &values);
-  const auto outcome = flags.Parse(argc, argv, ProcessEnvironment());
-  if (!outcome.ok()) return ReportFailure(outcome.status());
-  if (*outcome == FlagsOutcome::kExit) return EXIT_SUCCESS;
-  auto options = OptionsFromFlags(values);
+  const auto read_options = [argc, argv] { return ParseOptions(argc, argv); };
+  auto options = read_options();
   if (!options.ok()) return ReportFailure(options.status());
-  if (*outcome == FlagsOutcome::kCheckConfig) return CheckConfig(*options);
+  if (options->action == FlagsOutcome::kExit) return EXIT_SUCCESS;
+  if (options->action == FlagsOutcome::kCheckConfig) return CheckConfig(*options);
 
   signals.SetGracePeriod(absl::ZeroDuration());  // There are no calls to drain yet.
   ExcludeMemoryFromCoreDumps();
@@ -314,7 +271,7 @@ int Main(int argc, const char* const* argv) {
 
   auto audit_sink = OpenAuditLogOutputs(options->audit_log_outputs);
   if (!audit_sink.ok()) return ReportFailure(audit_sink.status());
-  Balancer balancer(*std::move(options), &flags, &signals, *std::move(audit_sink));
+  Balancer balancer(*std::move(options), read_options, &signals, *std::move(audit_sink));
   if (auto status = balancer.Start(); !status.ok()) return ReportFailure(status);
   balancer.Run();
   balancer.Drain();

@@ -3,10 +3,10 @@
 #include <algorithm>
 #include <utility>
 
-#include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "balancer/policies/policy.h"
+#include "balancer/proxy/flow_window.h"
+#include "balancer/route_options.h"
 #include "common/base/status_macros.h"
 #include "common/limits/resource_limits.h"
 #include "common/log/log_outputs.h"
@@ -16,23 +16,46 @@ namespace synod::balancer {
 namespace {
 
 constexpr int kMaxThreads = 256;
-constexpr int kMaxEjectionFailures = 1'000'000;
+constexpr int64_t kMinWorkerBufferBytes = 1 << 20;
+constexpr int64_t kMaxAutomaticWorkerBufferBytes = 512 << 20;
 
-absl::Status WithFlagName(absl::string_view flag, const absl::Status& status) {
-  return {status.code(), absl::StrCat("--", flag, ": ", status.message())};
-}
+// Raw flag values and their defaults.
+struct FlagValues {
+  std::string listen = "127.0.0.1:2379";
+  std::string admin_listen = "127.0.0.1:2381";
+  std::string admin_grpc_listen = "127.0.0.1:2382";
+  bool console_controls = false;
+  PoolFlagValues default_pool;
+  std::string pools;   // JSON.
+  std::string routes;  // JSON.
+  std::string trusted_proxies;
+  std::string host_whitelist = "*";
+  int threads = 0;
+  absl::Duration drain_timeout = absl::Seconds(10);
+  bool socket_reuse_port = false;
+  std::string advertise_client_urls;
+  absl::Duration retry_max_wait = absl::Seconds(15);
+  int64_t retry_max_request_bytes = 16 << 20;
+  int64_t retry_memory_bytes = 256 << 20;
+  int retry_budget = 10;
+  std::optional<int64_t> buffer_memory_bytes;
+  int64_t max_window_bytes = static_cast<int64_t>(ProxyOptions().max_window_bytes);
+  int64_t max_header_bytes = static_cast<int64_t>(ProxyOptions().max_header_bytes);
+  int64_t max_concurrent_streams = ProxyOptions().max_streams_per_client_connection;
+  // Receives the flags that need no conversion.
+  ProxyOptions proxy{.backend_ping_interval = absl::Seconds(1),
+                     .backend_unresponsive_timeout = absl::Seconds(30),
+                     .backend_stall_timeout = absl::Seconds(3)};
+  std::string log_level = "info";
+  std::string log_format = "text";
+  std::string audit_log_outputs;
+  std::string access_log_outputs;
+  AccessLogOptions access_log;
+  ServerTlsFlags client_tls{.prefix = ""};
+  ServerTlsFlags admin_tls{.prefix = "admin-"};
 
-// Assigns the parsed value to `target`. If parsing failed, stores the error in `status`, prefixed
-// with the flag name. An earlier error in `status` is not overwritten.
-template <class T>
-void AssignOrRecordError(absl::string_view flag, absl::StatusOr<T> parsed, T& target,
-                         absl::Status& status) {
-  if (parsed.ok()) {
-    target = *std::move(parsed);
-  } else if (status.ok()) {
-    status = WithFlagName(flag, parsed.status());
-  }
-}
+  TlsPolicy tls_policy;
+};
 
 absl::Status CheckTls(const FlagValues& values) {
   for (const ServerTlsFlags* tls : {&values.client_tls, &values.admin_tls}) {
@@ -40,78 +63,7 @@ absl::Status CheckTls(const FlagValues& values) {
     RETURN_IF_ERROR(
         tls->Check(has_ca ? absl::StrCat("--", tls->prefix, "trusted-ca-file requires TLS") : ""));
   }
-  const TlsFiles& backend_tls = values.backend_tls;
-  if (backend_tls.certificate.empty() != backend_tls.key.empty()) {
-    return absl::InvalidArgumentError(
-        "--backend-cert-file and --backend-key-file must be set together");
-  }
-  if (!backend_tls.empty() && backend_tls.trusted_ca.empty()) {
-    return absl::InvalidArgumentError("--backend-cert-file requires --backend-trusted-ca-file");
-  }
   return absl::OkStatus();
-}
-
-void AddRoutingFlags(Flags& flags, FlagValues* values) {
-  flags.BeginGroup("Routing");
-  flags.AddChoice("policy", &values->policy, PolicyNames(), "Load balancing policy");
-  flags.Add("weights=NAME=INT,...", &values->weights,
-            "Static weights by node name or address (n1=5,n2=3), for the weighted and "
-            "least_request policies");
-  flags.Add("hash-metadata-key=KEY", &values->hash_metadata_key,
-            "Request metadata whose value selects the backend under the ring_hash policy");
-  flags.AddChoice("write-routing", &values->write_routing, {"leader", "policy"},
-                  "Whether writes go to the leader or are balanced by --policy");
-  flags.Add("zone=ZONE", &values->zone,
-            "Zone of this balancer; backends in this zone are preferred");
-  flags.Add("backend-zones=NAME=ZONE,...", &values->backend_zones,
-            "Zones of the backends by node name or address (n1=a,n2=b)");
-  flags.Add("slow-start", &values->slow_start,
-            "Time over which a new backend's share of the calls grows; 0 disables slow start");
-
-  flags.BeginGroup("Ejection of failing backends");
-  flags.Add("ejection-failures", &values->ejection_failures,
-            "Number of consecutive failures after which a backend is ejected; 0 disables ejection");
-  flags.Add("ejection-time", &values->ejection_time,
-            "Duration of a backend's first ejection; repeated ejections last longer");
-  flags.Add("max-ejection-time", &values->max_ejection_time, "Maximum duration of an ejection");
-}
-
-// Sets `control.settings` and `control.ejection`. Requires `control.seeds` to be set.
-absl::Status SetRoutingOptions(const FlagValues& values, ControlOptions& control) {
-  Settings& settings = control.settings;
-  absl::Status status;
-  AssignOrRecordError("weights", ParseWeights(values.weights), settings.weights, status);
-  AssignOrRecordError("write-routing", ParseWriteRouting(values.write_routing),
-                      settings.write_routing, status);
-  AssignOrRecordError("backend-zones", ParseZones(values.backend_zones), settings.backend_zones,
-                      status);
-  if (!status.ok()) return status;
-  if (values.generic && !control.seeds.dns_target) {
-    status = CheckWeightNames(settings.weights, control.seeds.addresses);
-    if (!status.ok()) return WithFlagName("weights", status);
-  }
-  if (values.hash_metadata_key.empty()) {
-    return absl::InvalidArgumentError("--hash-metadata-key must not be empty");
-  }
-  if (values.ejection_failures < 0 || values.ejection_failures > kMaxEjectionFailures) {
-    return absl::InvalidArgumentError(
-        absl::StrCat("--ejection-failures: ", values.ejection_failures,
-                     " is out of range; must be between 0 and ", kMaxEjectionFailures));
-  }
-  if (values.ejection_time <= absl::ZeroDuration() ||
-      values.ejection_time > values.max_ejection_time) {
-    return absl::InvalidArgumentError(
-        absl::StrCat("--ejection-time must be positive and at most --max-ejection-time (",
-                     absl::FormatDuration(values.max_ejection_time), ")"));
-  }
-  settings.policy = values.policy;
-  settings.hash_metadata_key = absl::AsciiStrToLower(values.hash_metadata_key);
-  settings.zone = values.zone;
-  settings.slow_start = values.slow_start;
-  control.ejection = {.consecutive_failures = static_cast<uint32_t>(values.ejection_failures),
-                      .base_time = values.ejection_time,
-                      .max_time = values.max_ejection_time};
-  return CheckSettings(settings);
 }
 
 void AddFailoverFlags(Flags& flags, FlagValues* values) {
@@ -123,6 +75,9 @@ void AddFailoverFlags(Flags& flags, FlagValues* values) {
             "Size of the largest request that is kept for a retry");
   flags.Add("retry-memory-bytes", AsSize{&values->retry_memory_bytes},
             "Total memory for large requests and responses that are kept for retries");
+  flags.Add("retry-max-read-time", &values->proxy.crash_threshold,
+            "A read that has run for this long when its node dies is not retried, because it may "
+            "have caused the crash");
   flags.Add("retry-budget", &values->retry_budget,
             "Size of each worker's retry budget in tokens; a failure costs 1, a success returns "
             "0.1, and immediate retries stop at half");
@@ -151,19 +106,92 @@ absl::Status ApplyFailoverFlags(const FlagValues& values, ProxyOptions& options)
   return absl::OkStatus();
 }
 
+void AddLimitFlags(Flags& flags, FlagValues* values) {
+  ProxyOptions& proxy = values->proxy;
+  flags.BeginGroup("Limits");
+  flags.Add("buffer-memory-bytes", AsSizeOrAuto{&values->buffer_memory_bytes},
+            "Total memory for calls and their data in transit; auto is a quarter of the available "
+            "memory, up to 512MiB per thread");
+  flags.Add("max-window-bytes", AsSize{&values->max_window_bytes},
+            "Size to which a stream's flow-control window may grow");
+  flags.Add("max-concurrent-streams", &values->max_concurrent_streams,
+            "Maximum number of calls on one client connection");
+  flags.Add("max-header-bytes", AsSize{&values->max_header_bytes},
+            "Maximum size of a call's headers or trailers");
+  flags.Add("header-timeout", &proxy.header_timeout,
+            "Time for a client to complete its handshake or the headers of a call");
+  flags.Add("client-ping-interval", &proxy.client_ping_interval,
+            "Silence after which a client must respond to a ping; 0 means never");
+  flags.Add("max-reset-rate", &proxy.max_resets_per_second,
+            "Maximum immediate cancellations and invalid frames per second on a client connection");
+  flags.Add("max-ping-rate", &proxy.max_control_frames_per_second,
+            "Maximum PING, SETTINGS and empty DATA frames per second on an idle client connection");
+
+  flags.BeginGroup("Connections to backends");
+  flags.Add("max-backend-connections", &proxy.max_connections_per_backend,
+            "Maximum number of connections from one thread to one backend");
+  flags.Add("backend-connect-timeout", &proxy.connect_timeout, "Time for connecting to a backend");
+  flags.Add("backend-ping-interval", &proxy.backend_ping_interval,
+            "Silence after which a connection is probed; 0 disables probes");
+  flags.Add("backend-ping-timeout", &proxy.backend_ping_timeout,
+            "Time for the response to a probe, after which the connection is replaced");
+  flags.Add("backend-unresponsive-timeout", &proxy.backend_unresponsive_timeout,
+            "Time that calls keep waiting for a generic backend that responds on no connection");
+  flags.Add("backend-stall-timeout", &proxy.backend_stall_timeout,
+            "Minimum time without any response on a connection after which its unary calls count "
+            "as stalled; 0 means never");
+}
+
+// Requires `options.threads` to be set.
+absl::Status ApplyLimitFlags(const FlagValues& values, ProxyOptions& options) {
+  const int64_t min_buffer_bytes = kMinWorkerBufferBytes * options.threads;
+  const int64_t buffer_bytes = values.buffer_memory_bytes.value_or(
+      std::clamp(static_cast<int64_t>(ResourceLimits::ForProcess().memory_bytes / 4),
+                 min_buffer_bytes, kMaxAutomaticWorkerBufferBytes * options.threads));
+  const struct {
+    const char* flag;
+    int64_t value;
+    int64_t min = 1;
+    int64_t max = INT32_MAX;
+  } ranges[] = {
+      {"buffer-memory-bytes", buffer_bytes, min_buffer_bytes, int64_t{1} << 40},
+      {"max-window-bytes", values.max_window_bytes, kInitialWindowBytes, 512 << 20},
+      {"max-concurrent-streams", values.max_concurrent_streams},
+      {"max-header-bytes", values.max_header_bytes, 1 << 10,
+       128 << 10},  // nghttp2 accepts no more.
+      {"max-reset-rate", options.max_resets_per_second},
+      {"max-ping-rate", options.max_control_frames_per_second},
+      {"max-backend-connections", options.max_connections_per_backend},
+  };
+  for (const auto& [flag, value, min, max] : ranges) {
+    if (value >= min && value <= max) continue;
+    return absl::InvalidArgumentError(absl::StrCat(
+        "--", flag, ": ", value, " is out of range; must be between ", min, " and ", max));
+  }
+  for (const auto& [flag, timeout] :
+       {std::pair("header-timeout", options.header_timeout),
+        std::pair("backend-connect-timeout", options.connect_timeout),
+        std::pair("backend-ping-timeout", options.backend_ping_timeout)}) {
+    if (timeout == absl::ZeroDuration())
+      return WithFlagName(flag, absl::InvalidArgumentError("must be positive"));
+  }
+  for (absl::Duration* time : {&options.client_ping_interval, &options.backend_ping_interval,
+                               &options.backend_stall_timeout}) {
+    if (*time == absl::ZeroDuration()) *time = absl::InfiniteDuration();
+  }
+  options.suspect_ping_timeout = options.backend_ping_timeout / 3;
+  options.buffer_memory_bytes = static_cast<size_t>(buffer_bytes / options.threads);
+  options.max_window_bytes = static_cast<size_t>(values.max_window_bytes);
+  options.max_streams_per_client_connection = static_cast<uint32_t>(values.max_concurrent_streams);
+  options.max_header_bytes = static_cast<size_t>(values.max_header_bytes);
+  return absl::OkStatus();
+}
+
 void AddTlsFlags(Flags& flags, FlagValues* values) {
   flags.BeginGroup("TLS for clients");
   values->client_tls.AddTo(flags, "clients");
   flags.BeginGroup("TLS for administrators");
   values->admin_tls.AddTo(flags, "administrators");
-  flags.BeginGroup("TLS for backends");
-  flags.Add(
-      "backend-trusted-ca-file=FILE", &values->backend_tls.trusted_ca,
-      "PEM file with the CA that signs the backends' certificates; enables TLS to the backends");
-  flags.Add("backend-cert-file=FILE", &values->backend_tls.certificate,
-            "PEM file with the client certificate to present to the backends");
-  flags.Add("backend-key-file=FILE", &values->backend_tls.key,
-            "PEM file with the private key for --backend-cert-file");
   flags.BeginGroup("TLS versions and ciphers");
   values->tls_policy.AddTo(flags);
 }
@@ -203,21 +231,17 @@ absl::Status ApplyAccessLogFlags(const FlagValues& values, Options& options) {
   return absl::OkStatus();
 }
 
-}  // namespace
-
 void AddFlags(Flags& flags, FlagValues* values) {
   AddExamples(flags);
-  flags.BeginGroup("Backends");
-  flags.Add("backends=LIST", &values->backends,
-            "Backends, or seed addresses for member discovery: host:port,host:port or "
-            "dns:///name:port (required)");
-  flags.Add("generic", &values->generic,
-            "Proxy any gRPC service: disable member discovery and route all calls according to "
-            "--policy");
-  flags.Add("backend-user=NAME:PASSWORD", &values->backend_user,
-            "Credentials (NAME:PASSWORD) for member discovery when authentication is enabled. "
-            "The user does not need any permissions. "
-            "Not required if the nodes accept the certificate in --backend-cert-file");
+  AddPoolFlags(flags, &values->default_pool);
+
+  flags.BeginGroup("Several services");
+  flags.AddStructured("pools", &values->pools,
+                      "Map from names to additional pools of backends, whose keys are the flags "
+                      "from --backends to --backend-tls-server-name");
+  flags.AddStructured("routes", &values->routes,
+                      "List that assigns services and methods to pools, with timeouts and retry or "
+                      "hedging policies as in gRPC's service config");
 
   flags.BeginGroup("Clients");
   flags.Add("listen=HOST:PORT", &values->listen, "Address to serve clients on");
@@ -227,6 +251,9 @@ void AddFlags(Flags& flags, FlagValues* values) {
   flags.Add("host-whitelist=LIST", &values->host_whitelist,
             "Comma-separated host names allowed in the Host header of plaintext HTTP requests; * "
             "allows all");
+  flags.Add("trusted-proxies=LIST", &values->trusted_proxies,
+            "Comma-separated IP addresses or CIDR ranges of clients whose x-forwarded-for and "
+            "x-forwarded-client-cert headers are passed on");
   flags.Add("threads", &values->threads, "Number of proxy worker threads; 0 means one per core");
   flags.Add("drain-timeout", &values->drain_timeout,
             "Maximum time to wait for in-flight calls after SIGTERM");
@@ -234,8 +261,8 @@ void AddFlags(Flags& flags, FlagValues* values) {
             "Share the listening ports with another balancer (SO_REUSEPORT), so that a replacement "
             "can start before this one stops");
 
-  AddRoutingFlags(flags, values);
   AddFailoverFlags(flags, values);
+  AddLimitFlags(flags, values);
 
   flags.BeginGroup("Administration");
   flags.Add("admin-listen=HOST:PORT", &values->admin_listen,
@@ -258,23 +285,22 @@ void AddFlags(Flags& flags, FlagValues* values) {
 absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values) {
   Options options;
   absl::Status status;
-  if (values.backends.empty()) {
-    return absl::InvalidArgumentError(
-        "--backends is required: host:port,host:port or dns:///name:port");
-  }
+  options.proxy = values.proxy;
+  ASSIGN_OR_RETURN(options.pools, ParsePools(values.default_pool, values.pools, values.tls_policy));
+  ASSIGN_OR_RETURN(options.routes, ParseRoutes(values.routes, options.pools));
   HostPort listen_address;
   AssignOrRecordError("listen", ParseHostPort(values.listen), listen_address, status);
   AssignOrRecordError("admin-listen", ParseHostPort(values.admin_listen), options.admin_listen,
                       status);
   AssignOrRecordError("admin-grpc-listen", ParseHostPort(values.admin_grpc_listen),
                       options.admin_grpc_listen, status);
-  AssignOrRecordError("backends", ParseSeeds(values.backends), options.control.seeds, status);
+  AssignOrRecordError("trusted-proxies", AddressRanges::Parse(values.trusted_proxies),
+                      options.proxy.trusted_proxies, status);
   if (!status.ok()) return status;
   RETURN_IF_ERROR(CheckNoAddressConflicts({{"listen", listen_address},
                                            {"admin-listen", options.admin_listen},
                                            {"admin-grpc-listen", options.admin_grpc_listen}}));
 
-  RETURN_IF_ERROR(SetRoutingOptions(values, options.control));
   if (values.threads < 0 || values.threads > kMaxThreads) {
     return absl::InvalidArgumentError(absl::StrCat(
         "--threads: ", values.threads, " is out of range; must be between 0 and ", kMaxThreads));
@@ -284,32 +310,67 @@ absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values) {
   RETURN_IF_ERROR(ApplyAccessLogFlags(values, options));
   options.client_tls = values.client_tls.files;
   options.admin_tls = values.admin_tls.files;
-  options.backend_tls = values.backend_tls;
-  for (TlsFiles* files : {&options.client_tls, &options.admin_tls, &options.backend_tls}) {
+  for (TlsFiles* files : {&options.client_tls, &options.admin_tls}) {
     files->policy = values.tls_policy;
     RETURN_IF_ERROR(TlsContext::Check(*files));
   }
-  if (!values.backend_user.empty()) {
-    const size_t colon = values.backend_user.find(':');
-    if (colon == 0 || colon == std::string::npos) {
-      return absl::InvalidArgumentError("--backend-user must be NAME:PASSWORD");
-    }
-    options.control.backend_user = values.backend_user.substr(0, colon);
-    options.control.backend_password = values.backend_user.substr(colon + 1);
-  }
   options.console_controls = values.console_controls;
-  options.control.generic = values.generic;
-  if (options.control.seeds.dns_target)
-    options.proxy.backend_dns_name = options.control.seeds.dns_target->host;
   options.proxy.listen = listen_address.ToString();
   options.proxy.threads = values.threads > 0
                               ? values.threads
                               : std::min<int>(ResourceLimits::ForProcess().cpus, kMaxThreads);
+  RETURN_IF_ERROR(ApplyLimitFlags(values, options.proxy));
   options.proxy.allowed_hosts = AllowedHosts(values.host_whitelist);
   options.proxy.drain_timeout = values.drain_timeout;
   options.audit_log_outputs = values.audit_log_outputs;
   options.log.level = ParseLogLevel(values.log_level).value_or(LogLevel::kInfo);
   options.log.format = values.log_format == "json" ? LogFormat::kJson : LogFormat::kText;
+  return options;
+}
+
+std::vector<std::string> FindWarnings(const Options& options) {
+  std::set<std::string> used_pools = options.routes.pools();
+  for (const PoolOptions& pool : options.pools) {
+    if (pool.control.seeds.registry) used_pools.insert(pool.control.seeds.registry->pool);
+  }
+  std::vector<std::string> warnings;
+  for (const PoolOptions& pool : options.pools) {
+    const ControlOptions& control = pool.control;
+    const auto warn = [&](const std::string& text) {
+      warnings.emplace_back(WithPoolName(control.pool, absl::InvalidArgumentError(text)).message());
+    };
+    const std::string& policy = control.settings.policy;
+    if (!control.settings.weights.empty() && policy != "weighted" && policy != "least_request") {
+      warn(absl::StrCat("--weights has no effect under the ", policy,
+                        " policy; only weighted and least_request use weights"));
+    }
+    if (!used_pools.contains(control.pool)) warn("no route sends calls to this pool");
+  }
+  return warnings;
+}
+
+}  // namespace
+
+absl::StatusOr<Options> ParseOptions(int argc, const char* const* argv) {
+  FlagValues values;
+  Flags flags("synod-balancer", "SYNOD_BALANCER",
+              "Load-balances individual calls to a Synod cluster or any other gRPC service.");
+  AddFlags(flags, &values);
+  ASSIGN_OR_RETURN(const FlagsOutcome action, flags.Parse(argc, argv, ProcessEnvironment()));
+  ASSIGN_OR_RETURN(Options options,
+                   action == FlagsOutcome::kExit ? Options() : OptionsFromFlags(values));
+  options.action = action;
+  for (const auto& [name, setting] : flags.settings()) {
+    if (!IsPoolFlag(name)) {
+      if (name != "pools" && name != "routes") options.fixed_values[name] = setting.value;
+    } else if (values.default_pool.backends.empty() && !setting.value.empty()) {
+      return absl::InvalidArgumentError(
+          setting.source +
+          " applies only to the pool of --backends, which is not set; set it in each pool instead");
+    }
+  }
+  options.overridden_file_keys = flags.overridden_file_keys();
+  options.warnings = FindWarnings(options);
   return options;
 }
 

@@ -25,6 +25,7 @@ set(messages_only
   etcd/stored_lease
   etcd/stored_wal
   xds/orca_load_report
+  synod/balancer/v1/reflection_fields
   synod/cluster/v1/diagnosis
   synod/paxos/v1/peer)
 

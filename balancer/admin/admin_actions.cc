@@ -1,26 +1,68 @@
 #include "balancer/admin/admin_actions.h"
 
+#include <algorithm>
 #include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "balancer/control/core/view_builder.h"
+#include "common/base/status_macros.h"
 
 namespace synod::balancer {
 
-absl::Status AdminActions::SetPolicy(const AdminCaller& caller, const std::string& policy) const {
-  return Audit(caller, "SetPolicy", {{"policy", policy}}, control_->SetPolicy(policy));
+AdminActions::Result AdminActions::SetPolicy(const AdminCaller& caller, const std::string& pool,
+                                             const std::string& policy) const {
+  return Apply(caller, "SetPolicy", {{"policy", policy}}, SelectPools(pool),
+               [&](Control& control) { return control.SetPolicy(policy); });
 }
 
-absl::Status AdminActions::SetWeights(const AdminCaller& caller, const WeightMap& weights) const {
-  return Audit(caller, "SetWeights", {{"weights", FormatWeights(weights)}},
-               control_->SetWeights(weights));
+AdminActions::Result AdminActions::SetWeights(const AdminCaller& caller, const std::string& pool,
+                                              const WeightMap& weights) const {
+  return Apply(caller, "SetWeights", {{"weights", FormatWeights(weights)}}, SelectPools(pool),
+               [&](Control& control) { return control.SetWeights(weights); });
 }
 
-absl::Status AdminActions::SetDrained(const AdminCaller& caller, const std::string& backend,
-                                      bool drained) const {
-  return Audit(caller, drained ? "Drain" : "Undrain", {{"backend", backend}},
-               control_->SetDrained(backend, drained));
+AdminActions::Result AdminActions::SetDrained(const AdminCaller& caller, const std::string& pool,
+                                              const std::string& backend, bool drained) const {
+  return Apply(caller, drained ? "Drain" : "Undrain", {{"backend", backend}},
+               SelectPools(pool, backend),
+               [&](Control& control) { return control.SetDrained(backend, drained); });
 }
 
-absl::Status AdminActions::AdoptCluster(const AdminCaller& caller, const std::string& uuid) const {
-  return Audit(caller, "AdoptCluster", {{"cluster_uuid", uuid}}, control_->AdoptCluster(uuid));
+AdminActions::Result AdminActions::AdoptCluster(const AdminCaller& caller, const std::string& pool,
+                                                const std::string& uuid) const {
+  return Apply(caller, "AdoptCluster", {{"cluster_uuid", uuid}}, SelectPools(pool),
+               [&](Control& control) { return control.AdoptCluster(uuid); });
+}
+
+AdminActions::Result AdminActions::SelectPools(const std::string& pool,
+                                               const std::string& backend) const {
+  std::vector<StateSource> pools = pools_();
+  if (pool.empty() && pools.size() == 1) return pools;
+  if (pool.empty() && !backend.empty()) {
+    std::erase_if(pools, [&](const StateSource& source) {
+      return std::ranges::count(BackendNames(*source.view()), backend) == 0;
+    });
+    if (!pools.empty()) return pools;
+    return absl::NotFoundError(
+        absl::StrCat("no pool has the backend \"", backend, "\"; see synodctl lb status"));
+  }
+  const absl::StatusOr<StateSource> found = FindPool(pools, pool.empty() ? kDefaultPool : pool);
+  if (found.ok()) return std::vector{*found};
+  return pool.empty()
+             ? absl::InvalidArgumentError("the balancer has several pools; select one with --pool")
+             : found.status();
+}
+
+AdminActions::Result AdminActions::Apply(const AdminCaller& caller, absl::string_view action,
+                                         AuditRecord::Details details, Result pools,
+                                         absl::FunctionRef<absl::Status(Control&)> change) const {
+  if (!pools.ok()) return Audit(caller, action, std::move(details), pools.status());
+  for (const StateSource& pool : *pools) {
+    AuditRecord::Details pool_details = details;
+    if (pool.view()->pool != kDefaultPool) pool_details.emplace_back("pool", pool.view()->pool);
+    RETURN_IF_ERROR(Audit(caller, action, std::move(pool_details), change(*pool.control)));
+  }
+  return pools;
 }
 
 absl::Status AdminActions::Audit(const AdminCaller& caller, absl::string_view action,

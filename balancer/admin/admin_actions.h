@@ -6,9 +6,12 @@
 #define SYNOD_BALANCER_ADMIN_ADMIN_ACTIONS_H_
 
 #include <string>
+#include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
+#include "balancer/admin/state.h"
 #include "balancer/control/control.h"
 #include "common/log/audit_record.h"
 #include "common/log/logger.h"
@@ -23,15 +26,21 @@ struct AdminCaller {
 
 class AdminActions {
  public:
-  // `control` and `log` must outlive this object.
-  AdminActions(Control* control, Logger* log) : control_(control), log_(log) {}
+  using Result = absl::StatusOr<std::vector<StateSource>>;  // The pools that were changed.
 
-  // These methods block and fail like the methods of Control with the same names.
-  absl::Status SetPolicy(const AdminCaller& caller, const std::string& policy) const;
-  absl::Status SetWeights(const AdminCaller& caller, const WeightMap& weights) const;
-  absl::Status SetDrained(const AdminCaller& caller, const std::string& backend,
-                          bool drained) const;
-  absl::Status AdoptCluster(const AdminCaller& caller, const std::string& uuid) const;
+  // `log` must outlive this object.
+  AdminActions(PoolSources pools, Logger* log) : pools_(std::move(pools)), log_(log) {}
+
+  // These methods block and fail like the methods of Control with the same names. For the meaning
+  // of an empty `pool`, see admin.proto.
+  Result SetPolicy(const AdminCaller& caller, const std::string& pool,
+                   const std::string& policy) const;
+  Result SetWeights(const AdminCaller& caller, const std::string& pool,
+                    const WeightMap& weights) const;
+  Result SetDrained(const AdminCaller& caller, const std::string& pool, const std::string& backend,
+                    bool drained) const;
+  Result AdoptCluster(const AdminCaller& caller, const std::string& pool,
+                      const std::string& uuid) const;
 
   // Writes an audit record and returns `status`. Call this method directly for a request that is
   // rejected before it reaches one of the methods above.
@@ -39,7 +48,12 @@ class AdminActions {
                      AuditRecord::Details details, absl::Status status) const;
 
  private:
-  Control* const control_;
+  // `backend` is empty unless the change concerns one.
+  Result SelectPools(const std::string& pool, const std::string& backend = "") const;
+  Result Apply(const AdminCaller& caller, absl::string_view action, AuditRecord::Details details,
+               Result pools, absl::FunctionRef<absl::Status(Control&)> change) const;
+
+  const PoolSources pools_;
   Logger* const log_;
 };
 

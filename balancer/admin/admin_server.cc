@@ -42,56 +42,62 @@ AdminCaller CallerOf(const grpc::ServerContext& context) {
 // some of them block until the control loop has applied a change.
 class AdminService final : public proto::Admin::Service {
  public:
-  AdminService(const AdminActions& actions, StateSource source)
-      : actions_(actions), source_(std::move(source)) {}
+  AdminService(const AdminActions& actions, PoolSources pools)
+      : actions_(actions), pools_(std::move(pools)) {}
 
-  grpc::Status GetState(grpc::ServerContext*, const proto::GetStateRequest*,
+  grpc::Status GetState(grpc::ServerContext*, const proto::GetStateRequest* request,
                         proto::State* state) override {
-    return RespondWithState(absl::OkStatus(), state);
+    if (request->pool().empty()) return RespondWithState(pools_(), state);
+    const absl::StatusOr<StateSource> pool = FindPool(pools_(), request->pool());
+    if (!pool.ok()) return RespondWithState(pool.status(), state);
+    return RespondWithState(std::vector{*pool}, state);
   }
 
   grpc::Status SetPolicy(grpc::ServerContext* context, const proto::SetPolicyRequest* request,
                          proto::State* state) override {
-    return RespondWithState(actions_.SetPolicy(CallerOf(*context), request->policy()), state);
+    return RespondWithState(
+        actions_.SetPolicy(CallerOf(*context), request->pool(), request->policy()), state);
   }
 
   grpc::Status SetWeights(grpc::ServerContext* context, const proto::SetWeightsRequest* request,
                           proto::State* state) override {
-    return RespondWithState(actions_.SetWeights(CallerOf(*context), {request->weights().begin(),
-                                                                     request->weights().end()}),
-                            state);
+    return RespondWithState(
+        actions_.SetWeights(CallerOf(*context), request->pool(),
+                            {request->weights().begin(), request->weights().end()}),
+        state);
   }
 
   grpc::Status Drain(grpc::ServerContext* context, const proto::DrainRequest* request,
                      proto::State* state) override {
-    return RespondWithState(actions_.SetDrained(CallerOf(*context), request->backend(), true),
-                            state);
+    return RespondWithState(
+        actions_.SetDrained(CallerOf(*context), request->pool(), request->backend(), true), state);
   }
 
   grpc::Status Undrain(grpc::ServerContext* context, const proto::DrainRequest* request,
                        proto::State* state) override {
-    return RespondWithState(actions_.SetDrained(CallerOf(*context), request->backend(), false),
-                            state);
+    return RespondWithState(
+        actions_.SetDrained(CallerOf(*context), request->pool(), request->backend(), false), state);
   }
 
   grpc::Status AdoptCluster(grpc::ServerContext* context, const proto::AdoptClusterRequest* request,
                             proto::State* state) override {
-    return RespondWithState(actions_.AdoptCluster(CallerOf(*context), request->cluster_uuid()),
-                            state);
+    return RespondWithState(
+        actions_.AdoptCluster(CallerOf(*context), request->pool(), request->cluster_uuid()), state);
   }
 
  private:
-  grpc::Status RespondWithState(const absl::Status& status, proto::State* state) {
-    if (!status.ok()) {
+  grpc::Status RespondWithState(const AdminActions::Result& pools, proto::State* state) {
+    if (const absl::Status& status = pools.status(); !status.ok()) {
       // Abseil and gRPC status codes have the same numeric values.
       return {static_cast<grpc::StatusCode>(status.code()), std::string(status.message())};
     }
-    FillState(source_, state);
+    for (const StateSource& pool : *pools)
+      FillState(pool, &pool == &pools->front() ? state : state->add_other_pools());
     return grpc::Status::OK;
   }
 
   const AdminActions actions_;
-  const StateSource source_;
+  const PoolSources pools_;
 };
 
 // Creates a socket pair, passes one end to `server` and returns the other end.
@@ -126,7 +132,7 @@ absl::StatusOr<std::unique_ptr<AdminServer>> AdminServer::Start(const Listener& 
   grpc::reflection::InitProtoReflectionServerBuilderPlugin();
   grpc::channelz::experimental::InitChannelzService();
   auto admin = absl::WrapUnique(new AdminServer());
-  admin->service_ = std::make_unique<AdminService>(deps.actions, deps.state);
+  admin->service_ = std::make_unique<AdminService>(deps.actions, deps.pools);
   grpc::ServerBuilder builder;
   builder.RegisterService(admin->service_.get());
   builder.SetResourceQuota(grpc::ResourceQuota().SetMaxThreads(kMaxThreads));
@@ -147,8 +153,8 @@ absl::StatusOr<std::unique_ptr<AdminServer>> AdminServer::Start(const Listener& 
   };
   options.max_connections_per_backend = 1;
   options.drain_timeout = absl::ZeroDuration();
-  ASSIGN_OR_RETURN(admin->proxy_,
-                   Proxy::Start(std::move(options), MakeAdminServiceView(), deps.clock));
+  ASSIGN_OR_RETURN(admin->proxy_, Proxy::Start(std::move(options),
+                                               Routing::To({MakeAdminServiceView()}), deps.clock));
   return admin;
 }
 

@@ -36,7 +36,7 @@ class AdminServer {
   // The referenced objects must outlive the server.
   struct Deps {
     AdminActions actions;
-    StateSource state;
+    PoolSources pools;
     Logger* log;
     const Clock* clock;
   };

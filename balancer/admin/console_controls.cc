@@ -15,26 +15,29 @@ struct ControlRoute {
   absl::string_view path;
   absl::string_view action;  // For the audit log.
   const char* parameter;
-  absl::Status (*apply)(const AdminActions&, const AdminCaller&, const std::string& value);
+  AdminActions::Result (*apply)(const AdminActions&, const AdminCaller&, const std::string& pool,
+                                const std::string& value);
 };
 
 constexpr ControlRoute kControlRoutes[] = {
     {"/control/policy", "SetPolicy", "policy",
-     [](auto& actions, auto& caller, auto& policy) { return actions.SetPolicy(caller, policy); }},
+     [](auto& actions, auto& caller, auto& pool, auto& policy) {
+       return actions.SetPolicy(caller, pool, policy);
+     }},
     {"/control/weights", "SetWeights", "weights",
-     [](auto& actions, auto& caller, auto& text) {
+     [](auto& actions, auto& caller, auto& pool, auto& text) {
        const absl::StatusOr<WeightMap> weights = ParseWeights(text);
        return weights.ok()
-                  ? actions.SetWeights(caller, *weights)
+                  ? actions.SetWeights(caller, pool, *weights)
                   : actions.Audit(caller, "SetWeights", {{"weights", text}}, weights.status());
      }},
     {"/control/drain", "Drain", "backend",
-     [](auto& actions, auto& caller, auto& name) {
-       return actions.SetDrained(caller, name, true);
+     [](auto& actions, auto& caller, auto& pool, auto& name) {
+       return actions.SetDrained(caller, pool, name, true);
      }},
     {"/control/undrain", "Undrain", "backend",
-     [](auto& actions, auto& caller, auto& name) {
-       return actions.SetDrained(caller, name, false);
+     [](auto& actions, auto& caller, auto& pool, auto& name) {
+       return actions.SetDrained(caller, pool, name, false);
      }},
 };
 
@@ -69,7 +72,9 @@ std::unique_ptr<Exchange> ConsoleControls::Begin(const HeaderList& headers,
           absl::StrCat("expected one query parameter named ", route->parameter));
       return ToHttpResponse(actions.Audit(caller, route->action, {}, error));
     }
-    return ToHttpResponse(route->apply(actions, caller, query.find(route->parameter)->second));
+    const std::string pool = query.contains("pool") ? query.find("pool")->second : "";
+    return ToHttpResponse(
+        route->apply(actions, caller, pool, query.find(route->parameter)->second).status());
   };
   return std::make_unique<EndpointExchange>(connection, options_.endpoints.get(), handler);
 }

@@ -5,6 +5,8 @@
 //   POST /control/drain?backend=NAME
 //   POST /control/undrain?backend=NAME
 //
+// The optional parameter `pool` selects a pool.
+//
 // Any web page can make a browser send such a request, even with the user's client certificate. A
 // request is therefore accepted only if its Origin header, which a page cannot forge, names this
 // server, and only under a host name that another site cannot rebind (see origin_policy.h).

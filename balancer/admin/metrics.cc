@@ -1,12 +1,14 @@
 #include <prometheus/client_metric.h>
 #include <prometheus/metric_type.h>
 
+#include <algorithm>
 #include <limits>
 #include <map>
 #include <string>
 #include <utility>
 #include <vector>
 
+#include "absl/strings/ascii.h"
 #include "balancer/admin/state.h"
 #include "common/diagnosis/findings.h"
 #include "common/metrics/instruments.h"
@@ -70,11 +72,33 @@ void AddCompletedCalls(const View& view, const ProxyCounters& counters,
   families.push_back(std::move(durations));
 }
 
-}  // namespace
+prometheus::MetricFamily ConditionMetrics(const TrafficHistory& traffic) {
+  using cluster::v1::Condition;
+  std::map<Condition::Kind, uint64_t> durations_ms = {{Condition::HIGH_ERROR_RATE, 0},
+                                                      {Condition::SLOW_REQUESTS, 0}};
+  for (const Condition& condition : traffic.Conditions())
+    durations_ms[condition.kind()] = condition.duration_ms();
+  prometheus::MetricFamily family = GaugeFamily(
+      "synod_balancer_condition_duration_seconds",
+      "How long an abnormal condition has lasted, up to 15 minutes, or 0 if it is absent");
+  for (const auto& [kind, duration_ms] : durations_ms) {
+    AddSample(family, {{"condition", absl::AsciiStrToLower(Condition::Kind_Name(kind))}},
+              static_cast<double>(duration_ms) / 1000);
+  }
+  return family;
+}
 
-std::vector<MetricFamily> CollectMetrics(const View& view, const cluster::v1::Diagnosis& diagnosis,
-                                         const ProxyCounters& counters) {
-  std::vector<MetricFamily> families = {BuildInfoMetric("synod_balancer_build_info")};
+constexpr auto kCounter = MetricType::Counter;
+constexpr auto kGauge = MetricType::Gauge;
+
+void AddMetric(std::vector<MetricFamily>& families, std::string name, std::string help,
+               MetricType type, double value) {
+  families.push_back({std::move(name), std::move(help), type, {}});
+  AddSample(families.back(), {}, value);
+}
+
+std::vector<MetricFamily> PoolMetrics(const StateSource& source, const View& view) {
+  std::vector<MetricFamily> families = {ConditionMetrics(*source.traffic)};
   const auto add_per_backend_metric = [&](std::string name, std::string help, MetricType type,
                                           auto value) {
     MetricFamily family{std::move(name), std::move(help), type, {}};
@@ -83,12 +107,6 @@ std::vector<MetricFamily> CollectMetrics(const View& view, const cluster::v1::Di
     }
     families.push_back(std::move(family));
   };
-  const auto add_metric = [&](std::string name, std::string help, MetricType type, double value) {
-    families.push_back({std::move(name), std::move(help), type, {}});
-    AddSample(families.back(), {}, value);
-  };
-  constexpr auto kCounter = MetricType::Counter;
-  constexpr auto kGauge = MetricType::Gauge;
   add_per_backend_metric("synod_balancer_backend_calls_total", "Call attempts sent to the backend",
                          kCounter, [](const Backend& b) { return b.stats->calls_total.Sum(); });
   add_per_backend_metric("synod_balancer_backend_failures_total",
@@ -106,37 +124,13 @@ std::vector<MetricFamily> CollectMetrics(const View& view, const cluster::v1::Di
                          [](const Backend& b) {
                            return b.stats->ForClass(MethodClass::kRead).mean_latency_seconds.load();
                          });
-  add_metric("synod_balancer_verdict",
-             "Health of the backends: 0 healthy, 1 warning, 2 degraded, 3 critical", kGauge,
-             static_cast<int>(diagnosis::ParseSeverity(diagnosis.verdict())));
-  add_metric("synod_balancer_calls_total", "Calls received from clients", kCounter,
-             counters.calls.total);
-  add_metric("synod_balancer_rejections_total", "Calls rejected by the balancer", kCounter,
-             counters.calls.rejections_total);
-  add_metric("synod_balancer_replays_total",
-             "Transparent retries of attempts that no backend processed", kCounter,
-             counters.calls.replays_total);
-  add_metric("synod_balancer_retries_total", "Retries of attempts that may have reached a backend",
-             kCounter, counters.calls.retries_total);
-  add_metric("synod_balancer_preemptions_total",
-             "Calls preempted to free a stream for another client", kCounter,
-             counters.calls.preemptions_total);
-  add_metric("synod_balancer_connections_rejected_total",
-             "Client connections rejected at the connection limit", kCounter,
-             counters.connections.rejected_total);
-  add_metric("synod_balancer_client_connections", "Open client connections", kGauge,
-             counters.connections.open);
-  add_metric("synod_balancer_connections_closed_for_abuse_total",
-             "Client connections closed for sending HTTP/2 stream resets or frames too quickly",
-             kCounter, counters.connections.closed_for_abuse_total);
-  add_metric("synod_balancer_access_log_dropped_total",
-             "Access log lines dropped because the output was too slow", kCounter,
-             counters.access_log_dropped_total);
-  add_metric("synod_balancer_streams_open", "Calls in flight", kGauge, counters.calls.open);
-  add_metric("synod_balancer_view_version",
-             "Version of the routing view; increases with every routing change", kGauge,
-             view.version);
-  AddCompletedCalls(view, counters, families);
+  AddMetric(families, "synod_balancer_verdict",
+            "Health of the backends: 0 healthy, 1 warning, 2 degraded, 3 critical", kGauge,
+            static_cast<int>(diagnosis::ParseSeverity(source.diagnosis().verdict())));
+  AddMetric(families, "synod_balancer_view_version",
+            "Version of the routing view; increases with every routing change", kGauge,
+            view.version);
+  AddCompletedCalls(view, source.counters(), families);
   if (view.generic) return families;
 
   add_per_backend_metric("synod_balancer_backend_leader",
@@ -150,11 +144,73 @@ std::vector<MetricFamily> CollectMetrics(const View& view, const cluster::v1::Di
       "Moving average of the write latency, or 0 if unknown", kGauge, [](const Backend& b) {
         return b.stats->ForClass(MethodClass::kWrite).mean_latency_seconds.load();
       });
-  add_metric("synod_balancer_moves_total", "Calls and streams moved to another backend", kCounter,
-             counters.calls.moves_total);
-  add_metric("synod_balancer_unprotected_writes_total",
-             "Writes sent without a session, which cannot be retried safely", kCounter,
-             counters.calls.unprotected_writes_total);
+  return families;
+}
+
+std::vector<MetricFamily> ProxyMetrics(const ProxyCounters& counters, bool has_cluster) {
+  std::vector<MetricFamily> families = {
+      BuildInfoMetric("synod_balancer_build_info"),
+      LimitMetric("synod_balancer_limit_hits_total", counters.limits)};
+  AddMetric(families, "synod_balancer_calls_total", "Calls received from clients", kCounter,
+            counters.calls.total);
+  AddMetric(families, "synod_balancer_rejections_total", "Calls rejected by the balancer", kCounter,
+            counters.calls.rejections_total);
+  AddMetric(families, "synod_balancer_replays_total",
+            "Transparent retries of attempts that no backend processed", kCounter,
+            counters.calls.replays_total);
+  AddMetric(families, "synod_balancer_retries_total",
+            "Retries of attempts that may have reached a backend", kCounter,
+            counters.calls.retries_total);
+  AddMetric(families, "synod_balancer_preemptions_total",
+            "Calls preempted to free a stream for another client", kCounter,
+            counters.calls.preemptions_total);
+  AddMetric(families, "synod_balancer_connections_rejected_total",
+            "Client connections rejected at the connection limit", kCounter,
+            counters.connections.rejected_total);
+  AddMetric(families, "synod_balancer_client_connections", "Open client connections", kGauge,
+            counters.connections.open);
+  AddMetric(families, "synod_balancer_connections_closed_for_abuse_total",
+            "Client connections closed for sending HTTP/2 stream resets or frames too quickly",
+            kCounter, counters.connections.closed_for_abuse_total);
+  AddMetric(families, "synod_balancer_access_log_dropped_total",
+            "Access log lines dropped because the output was too slow", kCounter,
+            counters.access_log_dropped_total);
+  AddMetric(families, "synod_balancer_streams_open", "Calls in flight", kGauge,
+            counters.calls.open);
+  AddMetric(families, "synod_balancer_buffer_bytes",
+            "Memory that counts against --buffer-memory-bytes", kGauge,
+            counters.connections.memory_bytes);
+  if (!has_cluster) return families;
+  AddMetric(families, "synod_balancer_moves_total", "Calls and streams moved to another backend",
+            kCounter, counters.calls.moves_total);
+  AddMetric(families, "synod_balancer_unprotected_writes_total",
+            "Writes sent without a session, which cannot be retried safely", kCounter,
+            counters.calls.unprotected_writes_total);
+  return families;
+}
+
+}  // namespace
+
+std::vector<MetricFamily> CollectMetrics(const std::vector<StateSource>& pools) {
+  std::vector<MetricFamily> families = ProxyMetrics(
+      pools.front().counters(),
+      std::ranges::any_of(pools, [](const auto& pool) { return !pool.view()->generic; }));
+  AddMetric(families, "synod_balancer_config_reload_failed",
+            "1 if the last reload of the configuration file was rejected, otherwise 0", kGauge,
+            pools.front().reload_failed);
+  for (const StateSource& pool : pools) {
+    const std::shared_ptr<const View> view = pool.view();
+    for (MetricFamily& family : PoolMetrics(pool, *view)) {
+      auto merged = std::ranges::find(families, family.name, &MetricFamily::name);
+      if (merged == families.end())
+        merged = families.insert(merged, {family.name, family.help, family.type, {}});
+      for (ClientMetric& metric : family.metric) {
+        if (pools.size() > 1 || view->pool != kDefaultPool)
+          metric.label.push_back({"pool", view->pool});
+        merged->metric.push_back(std::move(metric));
+      }
+    }
+  }
   return families;
 }
 

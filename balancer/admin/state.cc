@@ -10,6 +10,7 @@
 #include "balancer/control/core/settings.h"
 #include "balancer/policies/policy.h"
 #include "common/base/version.h"
+#include "common/diagnosis/findings.h"
 
 namespace synod::balancer {
 namespace {
@@ -60,7 +61,7 @@ nlohmann::json ToJsonOrNull(const std::optional<T>& value) {
 }
 
 // Returns what determines the share of a ready backend.
-std::string ExplainShare(const View& view, const Backend& backend) {
+std::string ExplainShare(const View& view, const Backend& backend, const ProxyCounters& counters) {
   if (backend.state != BackendState::kReady) return "";
   std::vector<std::string> reasons;
   if (&backend == view.ConfirmedLeader() && view.write_routing == WriteRouting::kLeader)
@@ -74,6 +75,14 @@ std::string ExplainShare(const View& view, const Backend& backend) {
                           : absl::StrFormat("%.2fx typical latency", score.relative_latency));
   } else if (backend.weight && (view.policy == "weighted" || view.policy == "least_request")) {
     reasons.push_back(view.static_weights.empty() ? "weight from reported load" : "static weight");
+  } else if (view.policy == "weighted") {
+    reasons.push_back("no weight, and no load report with a rate and a utilization");
+  }
+  for (size_t id = 0; id < kMethodIdCount; ++id) {
+    if (!backend.avoided_methods[id]) continue;
+    reasons.push_back(absl::StrCat("avoided for ",
+                                   MethodLabel(static_cast<MethodId>(id), counters.generic_paths),
+                                   " calls, which keep failing here"));
   }
   if (score.excess_error_rate > 0)
     reasons.push_back(
@@ -87,7 +96,8 @@ double ShareOf(const Backend& backend, const TrafficSample& recent) {
   return total > 0 ? recent.Of(backend.name).calls_per_second / total : 0;
 }
 
-nlohmann::json BackendJson(const View& view, const Backend& backend) {
+nlohmann::json BackendJson(const View& view, const Backend& backend,
+                           const ProxyCounters& counters) {
   return {
       {"name", backend.name},
       {"address", backend.address},
@@ -95,7 +105,7 @@ nlohmann::json BackendJson(const View& view, const Backend& backend) {
       {"zone", backend.zone},
       {"state", std::string(backend.StateName())},
       {"reason", backend.reason},
-      {"share_reason", ExplainShare(view, backend)},
+      {"share_reason", ExplainShare(view, backend, counters)},
       {"unreachable", backend.is_unreachable},
       {"drained", backend.is_drained},
       {"cluster_uuid", backend.cluster_uuid},
@@ -141,13 +151,42 @@ void RemoveClusterFields(nlohmann::json& state) {
 
 }  // namespace
 
+absl::StatusOr<StateSource> FindPool(const std::vector<StateSource>& pools,
+                                     absl::string_view name) {
+  std::vector<std::string> names;
+  for (const StateSource& pool : pools) {
+    if (name.empty() || names.emplace_back(pool.view()->pool) == name) return pool;
+  }
+  return absl::NotFoundError(
+      absl::StrCat("unknown pool \"", name, "\"; valid pools: ", absl::StrJoin(names, ", ")));
+}
+
+std::string CombinedDiagnosisJson(const std::vector<StateSource>& pools) {
+  if (pools.size() == 1) return Serialize(DiagnosisJson(pools.front().diagnosis()), /*indent=*/2);
+  cluster::v1::Diagnosis combined = diagnosis::Summarize(
+      {}, absl::StrCat("the backends of all ", pools.size(), " pools are ready"));
+  for (const StateSource& pool : pools) {
+    const cluster::v1::Diagnosis part = pool.diagnosis();
+    const std::string suffix = absl::StrCat(" (pool ", pool.view()->pool, ")");
+    for (const cluster::v1::Problem& problem : part.problems())
+      (*combined.add_problems() = problem).mutable_title()->append(suffix);
+    if (diagnosis::ParseSeverity(part.verdict()) <= diagnosis::ParseSeverity(combined.verdict()))
+      continue;
+    combined.set_verdict(part.verdict());
+    combined.set_summary(part.summary() + suffix);
+  }
+  return Serialize(DiagnosisJson(combined), /*indent=*/2);
+}
+
 void FillState(const StateSource& source, v1::State* state) {
   const std::shared_ptr<const View> latest_view = source.view();
   const View& view = *latest_view;
   const TrafficSample recent = source.traffic->Recent();
+  const ProxyCounters counters = source.counters();
   *state->mutable_diagnosis() = source.diagnosis();
   state->set_release(BuildRelease());
   state->set_commit(BuildCommit());
+  state->set_pool(view.pool);
   state->set_policy(view.policy);
   state->set_generic(view.generic);
   const absl::string_view routing = WriteRoutingName(view.write_routing);
@@ -175,7 +214,7 @@ void FillState(const StateSource& source, v1::State* state) {
     backend_proto->set_failures_total(
         backend.stats->failures_total.load(std::memory_order_relaxed));
     backend_proto->set_share(ShareOf(backend, recent));
-    backend_proto->set_share_reason(ExplainShare(view, backend));
+    backend_proto->set_share_reason(ExplainShare(view, backend, counters));
     FillTraffic(recent.Of(backend.name), backend_proto);
     backend_proto->set_applied_slot(backend.applied_slot);
     backend_proto->set_quorum_contact_age_ms(
@@ -183,7 +222,7 @@ void FillState(const StateSource& source, v1::State* state) {
   }
 }
 
-std::string StateJson(const StateSource& source) {
+std::string StateJson(const StateSource& source, const std::vector<StateSource>& pools) {
   const std::shared_ptr<const View> latest_view = source.view();
   const View& view = *latest_view;
   const TrafficSample recent = source.traffic->Recent();
@@ -191,7 +230,7 @@ std::string StateJson(const StateSource& source) {
   const Backend* const leader = view.ConfirmedLeader();
   nlohmann::json backends = nlohmann::json::array();
   for (const Backend& backend : view.backends) {
-    backends.push_back(BackendJson(view, backend));
+    backends.push_back(BackendJson(view, backend, counters));
     backends.back()["share"] = ShareOf(backend, recent);
     backends.back().update(TrafficJson(recent.Of(backend.name), view.generic));
   }
@@ -199,6 +238,7 @@ std::string StateJson(const StateSource& source) {
       {"release", BuildRelease()},
       {"commit", BuildCommit()},
       {"diagnosis", DiagnosisJson(source.diagnosis())},
+      {"pool", view.pool},
       {"version", view.version},
       {"policy", view.policy},
       {"policies", PolicyNames()},
@@ -225,6 +265,9 @@ std::string StateJson(const StateSource& source) {
         {"connections_closed_for_abuse_total", counters.connections.closed_for_abuse_total}}},
       {"backends", std::move(backends)},
   };
+  for (const StateSource& pool : pools)
+    state["pools"].push_back(
+        {{"name", pool.view()->pool}, {"verdict", pool.diagnosis().verdict()}});
   state["proxy"].update(TrafficJson(recent.total, view.generic));
   if (view.generic) RemoveClusterFields(state);
   return Serialize(state, /*indent=*/2);

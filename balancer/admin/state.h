@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "balancer/admin/traffic_history.h"
+#include "balancer/control/control.h"
 #include "balancer/control/timeline.h"
 #include "balancer/proxy/proxy.h"
 #include "balancer/view/view.h"
@@ -18,7 +19,8 @@
 
 namespace synod::balancer {
 
-// Provides the data that the balancer reports. The referenced objects must outlive all copies.
+// Provides the data that the balancer reports about one pool. The referenced objects must outlive
+// all copies.
 struct StateSource {
   std::function<std::shared_ptr<const View>()> view;
   std::function<ProxyCounters()> counters;
@@ -26,7 +28,20 @@ struct StateSource {
   const TrafficHistory* traffic;
   const Timeline* timeline;
   bool console_controls = false;
+  Control* control = nullptr;
+  bool reload_failed = false;  // The last reload was rejected.
 };
+
+// Returns the sources of all pools, of which there is at least one. The first pool is the one to
+// show by default. Must be thread-safe.
+using PoolSources = std::function<std::vector<StateSource>()>;
+
+// Returns the pool with this name, or the first pool if `name` is empty. Otherwise returns a
+// NotFound error that lists the pools.
+absl::StatusOr<StateSource> FindPool(const std::vector<StateSource>& pools, absl::string_view name);
+
+// Returns the problems of all pools and the worst verdict, in the JSON encoding of Diagnosis.
+std::string CombinedDiagnosisJson(const std::vector<StateSource>& pools);
 
 void FillState(const StateSource& source, v1::State* state);
 
@@ -36,17 +51,16 @@ void FillState(const StateSource& source, v1::State* state);
 // `cluster_id` is hexadecimal, and `leader` is empty if no leader is confirmed. A backend's
 // `weight` is null if unknown. Rates and latencies cover TrafficHistory::kRecentPeriod, and a
 // latency is null if no call was timed. In generic mode (--generic), the fields that describe a
-// cluster or its members are omitted.
-std::string StateJson(const StateSource& source);
+// cluster or its members are omitted. The object also has the name and verdict of each of `pools`.
+std::string StateJson(const StateSource& source, const std::vector<StateSource>& pools);
 
 // Returns the JSON object served at /history. It contains the traffic samples and the timeline.
 std::string HistoryJson(const StateSource& source, const Clock& clock);
 
 // Returns the synod_balancer_* metrics served at /metrics: the per-backend statistics and the proxy
-// counters. Defined in metrics.cc.
-std::vector<prometheus::MetricFamily> CollectMetrics(const View& view,
-                                                     const cluster::v1::Diagnosis& diagnosis,
-                                                     const ProxyCounters& counters);
+// counters. The series of a pool have a `pool` label unless --backends defines the only pool.
+// Defined in metrics.cc.
+std::vector<prometheus::MetricFamily> CollectMetrics(const std::vector<StateSource>& pools);
 
 }  // namespace synod::balancer
 

@@ -3,13 +3,11 @@
 #include <algorithm>
 #include <utility>
 
-#include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "balancer/console/files.h"
 #include "common/base/version.h"
 #include "common/etcd/http_responses.h"
-#include "common/metrics/instruments.h"
 #include "common/metrics/metrics_endpoint.h"
 
 namespace synod::balancer {
@@ -31,21 +29,28 @@ HttpResponse ConsoleResponse(absl::string_view content_type, absl::string_view b
                       {"x-content-type-options", "nosniff"}}};
 }
 
+bool IsGenericPool(const StateSource& pool) {
+  return pool.view()->generic;
+}
+
 bool CanServe(const Backend& backend) {
   return backend.state == BackendState::kReady ||
          (backend.is_last_resort && backend.role == BackendRole::kVoter);
 }
 
-HttpResponse ReadinessResponse(const View& view, bool draining) {
+HttpResponse ReadinessResponse(const std::vector<StateSource>& pools, bool draining) {
   if (draining) return {.status = 503, .body = "draining: the balancer is shutting down\n"};
-  const auto available_count = std::count_if(view.backends.begin(), view.backends.end(), CanServe);
+  std::vector<Backend> backends;
+  for (const StateSource& pool : pools)
+    std::ranges::copy(pool.view()->backends, std::back_inserter(backends));
+  const auto available_count = std::ranges::count_if(backends, CanServe);
   if (available_count > 0) {
     return {.body = absl::StrCat(
                 "ok: ", available_count,
                 available_count == 1 ? " backend available\n" : " backends available\n")};
   }
   HttpResponse response{.status = 503, .body = "no backend available\n"};
-  for (const Backend& backend : view.backends) {
+  for (const Backend& backend : backends) {
     absl::StrAppend(&response.body, backend.name, " ", backend.StateName(), ": ", backend.reason,
                     "\n");
   }
@@ -63,25 +68,9 @@ HttpResponse ClusterHealthResponse(const View& view, const HttpQuery& query) {
   });
 }
 
-prometheus::MetricFamily ConditionMetrics(const TrafficHistory& traffic) {
-  using cluster::v1::Condition;
-  std::map<Condition::Kind, uint64_t> durations_ms = {{Condition::HIGH_ERROR_RATE, 0},
-                                                      {Condition::SLOW_REQUESTS, 0}};
-  for (const Condition& condition : traffic.Conditions())
-    durations_ms[condition.kind()] = condition.duration_ms();
-  prometheus::MetricFamily family = GaugeFamily(
-      "synod_balancer_condition_duration_seconds",
-      "How long an abnormal condition has lasted, up to 15 minutes, or 0 if it is absent");
-  for (const auto& [kind, duration_ms] : durations_ms) {
-    AddSample(family, {{"condition", absl::AsciiStrToLower(Condition::Kind_Name(kind))}},
-              static_cast<double>(duration_ms) / 1000);
-  }
-  return family;
-}
-
 }  // namespace
 
-std::map<std::string, HttpHandler> MakeStatusHandlers(StateSource source,
+std::map<std::string, HttpHandler> MakeStatusHandlers(PoolSources pools,
                                                       std::function<bool()> is_draining,
                                                       const Clock* clock) {
   std::map<std::string, HttpHandler> handlers;
@@ -92,31 +81,43 @@ std::map<std::string, HttpHandler> MakeStatusHandlers(StateSource source,
       return ConsoleResponse(file.content_type, file.contents);
     };
   }
-  handlers["/state"] = [source](const HttpQuery&) {
-    return ConsoleResponse("application/json", StateJson(source));
+  const auto for_pool = [pools](auto respond) {
+    return [pools, respond](const HttpQuery& query) {
+      const auto name = query.find("pool");
+      const absl::StatusOr<StateSource> pool =
+          FindPool(pools(), name == query.end() ? "" : name->second);
+      if (pool.ok()) return respond(*pool, query);
+      return HttpResponse{.status = 404, .body = absl::StrCat(pool.status().message(), "\n")};
+    };
   };
-  handlers["/history"] = [source, clock](const HttpQuery&) {
-    return ConsoleResponse("application/json", HistoryJson(source, *clock));
+  handlers["/state"] = for_pool([pools](const StateSource& pool, const HttpQuery&) {
+    return ConsoleResponse("application/json", StateJson(pool, pools()));
+  });
+  handlers["/history"] = for_pool([clock](const StateSource& pool, const HttpQuery&) {
+    return ConsoleResponse("application/json", HistoryJson(pool, *clock));
+  });
+  handlers["/diagnosis"] = [pools](const HttpQuery&) {
+    if (std::ranges::none_of(pools(), IsGenericPool))
+      return HttpResponse{.status = 404, .body = "run synodctl doctor\n"};
+    return ConsoleResponse("application/json", CombinedDiagnosisJson(pools()));
   };
-  handlers["/metrics"] = [source](const HttpQuery&) {
-    std::vector<prometheus::MetricFamily> families =
-        CollectMetrics(*source.view(), source.diagnosis(), source.counters());
-    families.push_back(ConditionMetrics(*source.traffic));
+  handlers["/metrics"] = [pools](const HttpQuery&) {
+    std::vector<prometheus::MetricFamily> families = CollectMetrics(pools());
     AppendProcessMetrics(families);
     return MakeMetricsResponse(families);
   };
   handlers["/healthz"] =
       handlers["/livez"] = [](const HttpQuery&) { return HttpResponse{.body = "ok\n"}; };
-  handlers["/health"] = [source](const HttpQuery& query) {
-    return ClusterHealthResponse(*source.view(), query);
-  };
-  handlers["/version"] = [source](const HttpQuery&) {
-    if (!source.view()->generic) return MakeVersionResponse();
+  handlers["/health"] = for_pool([](const StateSource& pool, const HttpQuery& query) {
+    return ClusterHealthResponse(*pool.view(), query);
+  });
+  handlers["/version"] = [pools](const HttpQuery&) {
+    if (!std::ranges::all_of(pools(), IsGenericPool)) return MakeVersionResponse();
     return HttpResponse{.content_type = "application/json",
                         .body = absl::StrCat("{\"version\":\"", BuildRelease(), "\"}")};
   };
-  handlers["/readyz"] = [source, draining = std::move(is_draining)](const HttpQuery&) {
-    return ReadinessResponse(*source.view(), draining());
+  handlers["/readyz"] = [pools, draining = std::move(is_draining)](const HttpQuery&) {
+    return ReadinessResponse(pools(), draining());
   };
   return handlers;
 }

@@ -2,7 +2,7 @@
 
 import { drainButton } from "./controls.js";
 import { badge, byId, html, note, render, strong } from "./dom.js";
-import { formatCount, formatLatency, formatRate } from "./format.js";
+import { compareNames, formatCount, formatLatency, formatRate } from "./format.js";
 
 function identity({ name, address, zone, release }) {
   const details = [address !== name && address, zone && `zone ${zone}`, release];
@@ -11,24 +11,57 @@ function identity({ name, address, zone, release }) {
 
 const latencies = (p50, p99) => (p50 === null ? [p50] : [p50, p99]).map(formatLatency).join(" / ");
 
+let order = { label: "Backend", direction: 1 };
+
+function compare(a, b) {
+  return typeof a === "string" ? compareNames(a, b) : (a ?? -1) - (b ?? -1);
+}
+
+function header([label, field]) {
+  if (!field) return html("th", {}, label);
+  const direction = order.direction > 0 ? "ascending" : "descending";
+  return html("th", label === order.label ? { "aria-sort": direction } : {},
+    html("button", { "data-sort": label }, label));
+}
+
+function matchesFilter({ name, address, zone, state, reason, share_reason }) {
+  const text = [name, address, zone, state, reason, share_reason].join(" ").toLowerCase();
+  return byId("filter").value.toLowerCase().split(" ").every(word => text.includes(word));
+}
+
 export function renderBackends(state) {
+  // A column has a label, the field to sort by, and a function that returns its cell.
   const columns = [
-    ["Backend", identity],
-    ["State", b => [badge(b.state), note(b.reason)]],
-    ["Share", b => [`${(100 * b.share).toFixed(1)}%`, note(b.share_reason)]],
-    ["Calls/s", b => formatRate(b.calls_per_second)],
-    ["Errors/s", b => formatRate(b.errors_per_second)],
-    [`${state.generic ? "Latency" : "Read"} p50 / p99`,
+    ["Backend", "name", identity],
+    ["State", "state", b => [badge(b.state), note(b.reason)]],
+    ["Share", "share", b => [`${(100 * b.share).toFixed(1)}%`, note(b.share_reason)]],
+    ["Calls/s", "calls_per_second", b => formatRate(b.calls_per_second)],
+    ["Errors/s", "errors_per_second", b => formatRate(b.errors_per_second)],
+    [`${state.generic ? "Latency" : "Read"} p50 / p99`, "read_latency_us",
       b => latencies(b.read_latency_us, b.read_latency_p99_us)],
-    !state.generic &&
-      ["Write p50 / p99", b => latencies(b.write_latency_us, b.write_latency_p99_us)],
-    ["In flight", b => formatCount(b.calls_in_flight)],
-    ["Failed / all attempts", b => [b.failures_total, b.calls_total].map(formatCount).join(" / ")],
-    ["Weight", b => formatCount(b.weight)],
-    state.console_controls && ["Action", drainButton],
+    !state.generic && ["Write p50 / p99", "write_latency_us",
+      b => latencies(b.write_latency_us, b.write_latency_p99_us)],
+    ["In flight", "calls_in_flight", b => formatCount(b.calls_in_flight)],
+    ["Failed / all attempts", "failures_total",
+      b => [b.failures_total, b.calls_total].map(formatCount).join(" / ")],
+    ["Weight", "weight", b => formatCount(b.weight)],
+    state.console_controls && ["Action", null, drainButton],
   ].filter(Boolean);
+  const [, field] = columns.find(([label]) => label === order.label) ?? columns[0];
+  const backends = state.backends.filter(matchesFilter)
+    .sort((a, b) => order.direction * compare(a[field], b[field]));
   render(byId("backends"),
-    html("thead", {}, html("tr", {}, columns.map(([label]) => html("th", {}, label)))),
-    html("tbody", {}, state.backends.map(backend => html("tr", {},
-      columns.map(([label, cell]) => html("td", { "data-label": label }, cell(backend)))))));
+    html("thead", {}, html("tr", {}, columns.map(header))),
+    html("tbody", {}, backends.map(backend => html("tr", {},
+      columns.map(([label, , cell]) => html("td", { "data-label": label }, cell(backend)))))));
+}
+
+export function installSortAndFilter(getState) {
+  byId("filter").addEventListener("input", () => renderBackends(getState()));
+  byId("backends").addEventListener("click", event => {
+    const label = event.target.dataset.sort;
+    if (!label) return;
+    order = { label, direction: label === order.label ? -order.direction : -1 };
+    renderBackends(getState());
+  });
 }

@@ -82,14 +82,14 @@ async function sendChange(action, parameters) {
   }
 }
 
-function openDialog(action, { title, fields, parameters }) {
+function openDialog(action, pool, { title, fields, parameters }) {
   render(byId("dialog-title"), title);
   render(byId("dialog-error"));
   byId("dialog-fields").replaceChildren(...fields);
   byId("dialog-form").onsubmit = async event => {
     event.preventDefault();
     byId("dialog-apply").disabled = true;
-    const error = await sendChange(action, parameters());
+    const error = await sendChange(action, { pool, ...parameters() });
     byId("dialog-apply").disabled = false;
     if (error) render(byId("dialog-error"), error);
     else byId("dialog").close();
@@ -101,6 +101,6 @@ export function installControls(getState) {
   byId("dialog-cancel").addEventListener("click", () => byId("dialog").close());
   byId("panels").addEventListener("click", event => {
     const { action, backend } = event.target.dataset;
-    if (action) openDialog(action, DIALOGS[action](getState(), backend));
+    if (action) openDialog(action, getState().pool, DIALOGS[action](getState(), backend));
   });
 }

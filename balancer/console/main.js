@@ -1,9 +1,9 @@
 // Entry point of the console. Polls /state and /history and passes the results to the panels.
 
-import { renderBackends } from "./backends.js";
+import { installSortAndFilter, renderBackends } from "./backends.js";
 import { renderCharts } from "./charts.js";
 import { installControls, renderControls } from "./controls.js";
-import { byId, render } from "./dom.js";
+import { badge, byId, html, render } from "./dom.js";
 import { compareNames, formatDateTime } from "./format.js";
 import { renderDiagnosis, renderSummary, renderTimeline } from "./overview.js";
 import { renderTopology } from "./topology.js";
@@ -18,7 +18,7 @@ let historyKey = null;
 
 async function fetchJson(path) {
   const signal = AbortSignal.timeout(REQUEST_TIMEOUT_MS);
-  const response = await fetch(path, { cache: "no-store", signal });
+  const response = await fetch(path + location.search, { cache: "no-store", signal });
   if (!response.ok) throw new Error(`HTTP status ${response.status}`);
   return response.json();
 }
@@ -39,7 +39,15 @@ async function refresh() {
   }
 }
 
+function renderPools() {
+  byId("pools").hidden = state.pools.length < 2;
+  render(byId("pools"), state.pools.map(({ name, verdict }) => html("a", {
+    href: `?${new URLSearchParams({ pool: name })}`, "aria-current": name === state.pool,
+  }, name, " ", badge(verdict))));
+}
+
 function renderPage() {
+  renderPools();
   document.body.className = state.generic ? "generic" : "";
   byId("panels").hidden = false;
   const cluster = `Cluster ${state.cluster_uuid || "not selected"}`;
@@ -93,4 +101,5 @@ window.addEventListener("resize", renderHistory);
 byId("range").addEventListener("change", renderHistory);
 byId("event-kind").addEventListener("change", renderHistory);
 installControls(() => state);
+installSortAndFilter(() => state);
 poll();

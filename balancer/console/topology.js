@@ -71,17 +71,24 @@ function replicationArcs(backends) {
   }));
 }
 
+const MAX_GENERIC_ROWS = 8;
+
 export function renderTopology(state) {
-  const { backends, generic } = state;
-  const total = backends.reduce((sum, backend) => sum + backend.calls_per_second, 0);
+  const { generic } = state;
+  const isPartial = generic && state.backends.length > MAX_GENERIC_ROWS;
+  const backends = isPartial
+    ? [...state.backends].sort((a, b) => b.share - a.share).slice(0, MAX_GENERIC_ROWS)
+    : state.backends;
+  const total = state.backends.reduce((sum, backend) => sum + backend.calls_per_second, 0);
   const shares = backends.map(backend => backend.calls_per_second / total || 0);
-  render(byId("topology-note"), "Bands show traffic", !generic && "; arcs show replication");
+  render(byId("topology-note"), "Bands show traffic", !generic && "; arcs show replication",
+    isPartial && ` to the busiest ${backends.length} of ${state.backends.length} backends`);
   render(byId("topology"),
     html("div", { class: "balancer" },
       strong("Balancer"),
       note(`${state.policy} policy`),
       !generic && note(state.write_routing === "leader" ? "writes to leader" : "writes by policy")),
-    flows(state, shares),
+    flows({ ...state, backends }, shares),
     html("div", { class: "nodes" }, backends.map((backend, i) => node(backend, shares[i], state))),
     !generic && replicationArcs(backends));
 }

@@ -21,6 +21,7 @@ synod_library(control
     control.cc
     evidence_collector.cc
     from_proto.cc
+    registry_watcher.cc
     timeline.cc
     ../admin/admin_actions.cc
     ../admin/admin_server.cc

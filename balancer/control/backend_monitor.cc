@@ -95,60 +95,39 @@ class PendingCall {
 
 namespace health = grpc::health::v1;
 
-std::shared_ptr<grpc::Channel> CreateBackendChannel(
-    const std::string& address, const std::shared_ptr<grpc::ChannelCredentials>& credentials,
-    absl::string_view dns_name) {
-  grpc::ChannelArguments arguments;
-  if (credentials != nullptr && !dns_name.empty()) {
-    arguments.SetSslTargetNameOverride(TlsServerName(address, dns_name));
-  }
-  // Keep the backoff short so that a restarted node is detected within a second. Use a local
-  // subchannel pool so that two monitors of the same node use separate connections and fail
-  // independently.
-  arguments.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, 100);
-  arguments.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, 1000);
-  arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 1000);
-  arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
-  // Ignore the HTTP proxy environment variables, because forwarded calls do not use them either.
-  arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
-  arguments.SetInt(GRPC_ARG_SERVICE_CONFIG_DISABLE_RESOLUTION, 1);
-  return grpc::CreateCustomChannel(
-      address, credentials ? credentials : grpc::InsecureChannelCredentials(), arguments);
-}
-
 class GrpcBackendMonitor final : public BackendMonitor {
  public:
-  GrpcBackendMonitor(std::string address, const BackendMonitorOptions& options,
-                     std::shared_ptr<grpc::ChannelCredentials> credentials,
+  GrpcBackendMonitor(std::string address, const BackendMonitorOptions& options, bool generic,
                      UpdateCallback on_update, const Clock* clock)
       : address_(std::move(address)),
         options_(options),
-        credentials_(std::move(credentials)),
-        on_update_(std::move(on_update)),
+        generic_(generic),
+        on_update_([this, forward = std::move(on_update)](const auto& change) {
+          if (!stopping_) forward(change);
+        }),
         clock_(clock) {
+    health_request_.set_service(options_.health_check.service);
+    if (!options_.health_check.enabled) ReportHealth(Health::kUnknown);
     Reconnect();
     Tick();
   }
 
+  ~GrpcBackendMonitor() override { stopping_ = true; }
+
   void Tick() override {
     const MonotonicTime now = clock_->Monotonic();
+    if (generic_) return PollHealth(now);
     if (received_since_tick_.exchange(false)) last_receive_time_ = now;
     if (now - last_receive_time_ > options_.idle_timeout) {
       Reconnect();
       last_receive_time_ = now;
     }
-    if (!options_.user.empty()) MaybeRenewToken(now);
-    if (!options_.generic &&
-        ScheduleIfDue(view_stream_, now, options_.retry_interval, next_view_watch_time_)) {
+    if (!options_.access.user.empty()) MaybeRenewToken(now);
+    if (ScheduleIfDue(view_stream_, now, options_.retry_interval, next_view_watch_time_)) {
       WatchView();
     }
-    if ((options_.generic || !supports_health_watch_) &&
-        ScheduleIfDue(health_check_call_, now, options_.health_check_interval,
-                      next_health_check_time_)) {
-      CheckHealth();
-    }
-    if (supports_health_watch_ &&
-        ScheduleIfDue(health_stream_, now, options_.retry_interval, next_health_watch_time_))
+    if (!supports_health_watch_) return PollHealth(now);
+    if (ScheduleIfDue(health_stream_, now, options_.retry_interval, next_health_watch_time_))
       WatchHealth();
   }
 
@@ -173,7 +152,10 @@ class GrpcBackendMonitor final : public BackendMonitor {
     health_check_call_.reset();
     login_call_.reset();
     reconnecting_ = false;
-    const auto channel = CreateBackendChannel(address_, credentials_, options_.dns_name);
+    // The check must time out first, or a paused backend would look like one that is gone.
+    const auto channel = generic_
+                             ? options_.access.Connect(address_, 10 * options_.health_check.timeout)
+                             : options_.access.Connect(address_);
     cluster_stub_ = cluster::v1::Cluster::NewStub(channel);
     health_stub_ = health::Health::NewStub(channel);
     auth_stub_ = etcdserverpb::Auth::NewStub(channel);
@@ -193,8 +175,8 @@ class GrpcBackendMonitor final : public BackendMonitor {
     if (!needs_login_ ||
         !ScheduleIfDue(login_call_, now, options_.login_interval, next_login_time_))
       return;
-    login_request_.set_name(std::string(options_.user));
-    login_request_.set_password(std::string(options_.password));
+    login_request_.set_name(options_.access.user);
+    login_request_.set_password(options_.access.password);
     login_call_ = std::make_unique<PendingCall<etcdserverpb::AuthenticateResponse>>(
         [this](grpc::ClientContext* context, auto* response, auto on_end) {
           auth_stub_->async()->Authenticate(context, &login_request_, response, std::move(on_end));
@@ -255,39 +237,68 @@ class GrpcBackendMonitor final : public BackendMonitor {
         });
   }
 
-  void CheckHealth() {
+  void PollHealth(MonotonicTime now) {
+    const HealthCheckOptions& check = options_.health_check;
+    // After a failure, check sooner, in order to confirm it or to notice the recovery.
+    const absl::Duration interval = remaining_failures_ == check.failures
+                                        ? check.interval
+                                        : std::min(check.interval, options_.retry_interval);
+    if (!check.enabled || now < health_check_time_ + interval ||
+        (health_check_call_ != nullptr && !health_check_call_->ended())) {
+      return;
+    }
+    health_check_time_ = now;
+    if (check_timed_out_.exchange(false)) Reconnect();
     health_check_call_ = std::make_unique<PendingCall<health::HealthCheckResponse>>(
-        [this](grpc::ClientContext* context, health::HealthCheckResponse* response, auto on_end) {
+        [&](grpc::ClientContext* context, health::HealthCheckResponse* response, auto on_end) {
+          for (const auto& [key, value] : check.metadata) context->AddMetadata(key, value);
           health_stub_->async()->Check(context, &health_request_, response, std::move(on_end));
         },
-        options_.health_check_timeout,
+        check.timeout,
         [this](const grpc::Status& status, const health::HealthCheckResponse& response) {
-          // A generic (non-Synod) backend has no view stream, so its health checks reset the idle
-          // timeout instead.
-          if (options_.generic && status.error_code() != grpc::StatusCode::DEADLINE_EXCEEDED) {
-            received_since_tick_ = true;
-          }
-          if (status.ok()) {
-            OnHealthResponse(response);
-          } else if (status.error_code() == grpc::StatusCode::UNIMPLEMENTED) {
-            ReportHealth(std::nullopt);
-          } else {
-            ReportUnreachable(status);
-          }
+          if (status.ok()) return OnHealthResponse(response);
+          OnCheckFailed(status);
         });
   }
 
+  void OnCheckFailed(const grpc::Status& status) {
+    switch (status.error_code()) {
+      case grpc::StatusCode::DEADLINE_EXCEEDED:
+        check_timed_out_ = generic_;
+        [[fallthrough]];
+      case grpc::StatusCode::UNAVAILABLE:
+        answers_checks_ = false;  // Another server may take over the address.
+        [[fallthrough]];
+      case grpc::StatusCode::CANCELLED:
+      case grpc::StatusCode::INTERNAL:
+        if (--remaining_failures_ <= 0) ReportUnreachable(status);
+        return;
+      case grpc::StatusCode::NOT_FOUND:
+        return ReportHealth(health_request_.service().empty() ? Health::kUnknown
+                                                              : Health::kServiceUnknown);
+      case grpc::StatusCode::UNKNOWN:
+        // This is a plain error, either from the health service or from a token check before it.
+        return ReportHealth(answers_checks_ ? Health::kNotServing : Health::kUnknown);
+      default:
+        return ReportHealth(Health::kUnknown);
+    }
+  }
+
   void OnHealthResponse(const health::HealthCheckResponse& response) {
+    answers_checks_ = true;
     ReportHealth(response.status() == health::HealthCheckResponse::SERVING ? Health::kServing
                                                                            : Health::kNotServing);
   }
 
-  // `state` is nullopt if the backend responded but does not implement health checks.
-  void ReportHealth(std::optional<Health> state) {
+  // `state` is kUnknown if the backend responded but rejected the check.
+  void ReportHealth(Health state) {
+    remaining_failures_ = options_.health_check.failures;
+    // Every report costs the control loop an iteration over all backends.
+    if (generic_ && std::exchange(reported_health_, state) == state) return;
     on_update_([&](ObservedBackend& observed) {
-      if (state) observed.health = *state;
+      observed.health = state;
       // For a Synod node, only the view stream determines whether the node is connected.
-      if (!options_.generic) return;
+      if (!generic_) return;
       observed.connected = true;
       observed.timed_out = false;
       observed.error.clear();
@@ -295,12 +306,12 @@ class GrpcBackendMonitor final : public BackendMonitor {
   }
 
   void ReportUnreachable(const grpc::Status& status) {
+    if (generic_) reported_health_.reset();
     on_update_([&](ObservedBackend& observed) {
       observed.health = Health::kUnknown;
-      if (!options_.generic) return;
+      if (!generic_) return;
       MarkDisconnected(status, observed);
-      observed.timed_out =
-          reconnecting_ || status.error_code() == grpc::StatusCode::DEADLINE_EXCEEDED;
+      observed.timed_out = status.error_code() == grpc::StatusCode::DEADLINE_EXCEEDED;
     });
   }
 
@@ -313,7 +324,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
 
   const std::string address_;
   const BackendMonitorOptions options_;
-  const std::shared_ptr<grpc::ChannelCredentials> credentials_;
+  const bool generic_;
   const UpdateCallback on_update_;
   const Clock* const clock_;
   std::unique_ptr<cluster::v1::Cluster::Stub> cluster_stub_;
@@ -328,14 +339,19 @@ class GrpcBackendMonitor final : public BackendMonitor {
   MonotonicTime next_login_time_ = MonotonicTime::InfinitePast();
 
   cluster::v1::WatchViewRequest view_request_;
-  const health::HealthCheckRequest health_request_;  // No service name: checks the whole server.
+  health::HealthCheckRequest health_request_;
+  std::optional<Health> reported_health_;  // Used only by one check of a generic backend at a time.
+  std::atomic<int64_t> remaining_failures_{0};
+  std::atomic<bool> answers_checks_{false};
+  std::atomic<bool> check_timed_out_{false};
+  std::atomic<bool> stopping_{false};
   std::atomic<bool> supports_health_watch_{true};
   std::atomic<bool> received_since_tick_{true};  // Cleared by each Tick().
   std::atomic<bool> reconnecting_{false};        // Set while Reconnect() cancels calls.
   MonotonicTime last_receive_time_;
   MonotonicTime next_view_watch_time_ = MonotonicTime::InfinitePast();
   MonotonicTime next_health_watch_time_ = MonotonicTime::InfinitePast();
-  MonotonicTime next_health_check_time_ = MonotonicTime::InfinitePast();
+  MonotonicTime health_check_time_ = MonotonicTime::InfinitePast();
 
   // Declared last so that they are destroyed before the members that their callbacks use.
   std::unique_ptr<Subscription<cluster::v1::View>> view_stream_;
@@ -346,12 +362,34 @@ class GrpcBackendMonitor final : public BackendMonitor {
 
 }  // namespace
 
-std::unique_ptr<BackendMonitor> BackendMonitor::Start(
-    const std::string& address, const BackendMonitorOptions& options,
-    std::shared_ptr<grpc::ChannelCredentials> credentials, UpdateCallback on_update,
-    const Clock* clock) {
-  return std::make_unique<GrpcBackendMonitor>(address, options, std::move(credentials),
-                                              std::move(on_update), clock);
+std::unique_ptr<BackendMonitor> BackendMonitor::Start(const std::string& address,
+                                                      const BackendMonitorOptions& options,
+                                                      bool generic, UpdateCallback on_update,
+                                                      const Clock* clock) {
+  return std::make_unique<GrpcBackendMonitor>(address, options, generic, std::move(on_update),
+                                              clock);
+}
+
+std::shared_ptr<grpc::Channel> BackendAccess::Connect(const std::string& address,
+                                                      absl::Duration timeout) const {
+  grpc::ChannelArguments arguments;
+  arguments.SetMaxReceiveMessageSize(64 << 20);  // For a large registry.
+  if (credentials != nullptr && !tls_server_name.empty()) {
+    arguments.SetSslTargetNameOverride(TlsServerName(address, tls_server_name));
+  }
+  // Keep the backoff short so that a restarted node is detected within a second. Use a local
+  // subchannel pool so that two monitors of the same node use separate connections and fail
+  // independently.
+  arguments.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, 100);
+  arguments.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS,
+                   static_cast<int>(absl::ToInt64Milliseconds(std::min(timeout, absl::Hours(1)))));
+  arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 1000);
+  arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
+  // Ignore the HTTP proxy environment variables, because forwarded calls do not use them either.
+  arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
+  arguments.SetInt(GRPC_ARG_SERVICE_CONFIG_DISABLE_RESOLUTION, 1);
+  return grpc::CreateCustomChannel(
+      address, credentials ? credentials : grpc::InsecureChannelCredentials(), arguments);
 }
 
 }  // namespace synod::balancer

@@ -1,13 +1,10 @@
 // Monitors one backend. The monitor receives the node's view of the cluster from a WatchView
-// stream, and tracks the node's health with grpc.health.v1.Health.Watch. In generic mode
-// (--generic), the backend can be any gRPC server, so WatchView is not used. The monitor polls
-// Health.Check once per second in generic mode, and also if the backend does not implement
-// Health.Watch. A backend that implements neither Watch nor Check is considered healthy as long as
-// it responds.
+// stream, and tracks the node's health with grpc.health.v1.Health.Watch. It reconnects if it
+// receives no view within the idle timeout.
 //
-// The monitor reconnects if it receives no view within the idle timeout. In generic mode, the
-// timeout applies to health check responses instead. The monitor cannot use keepalive pings,
-// because by default gRPC servers treat more than one ping every five minutes as abuse.
+// A generic backend is only polled with Health.Check, because an open stream would block its
+// graceful shutdown. If it rejects the check, for example because it has no health service or
+// requires a token, it counts as healthy. The monitor reconnects if a check times out.
 //
 // Thread safety: Tick() and the destructor must be called from the same thread. That thread must
 // not hold any lock that the UpdateCallback acquires.
@@ -15,6 +12,7 @@
 #define SYNOD_BALANCER_CONTROL_BACKEND_MONITOR_H_
 
 #include <functional>
+#include <map>
 #include <memory>
 #include <string>
 
@@ -24,25 +22,47 @@
 #include "common/base/clock.h"
 
 namespace grpc {
+class Channel;
 class ChannelCredentials;
-}
+}  // namespace grpc
 
 namespace synod::balancer {
 
+// How the control plane connects and logs in to the backends of a pool.
+struct BackendAccess {
+  bool operator==(const BackendAccess&) const = default;
+
+  // Returns a channel with a connection of its own.
+  std::shared_ptr<grpc::Channel> Connect(const std::string& address,
+                                         absl::Duration timeout = absl::Seconds(1)) const;
+
+  std::shared_ptr<grpc::ChannelCredentials> credentials = {};  // Null disables TLS.
+  std::string tls_server_name = {};                            // See BackendTls::server_name.
+  // If `user` is not empty, the balancer authenticates whenever a node requires it.
+  std::string user = {};
+  std::string password = {};
+};
+
+struct HealthCheckOptions {
+  bool operator==(const HealthCheckOptions&) const = default;
+
+  bool enabled = true;       // If false, a generic backend always counts as healthy.
+  std::string service = {};  // Empty for the whole server.
+  std::map<std::string, std::string> metadata = {};
+  absl::Duration interval = absl::Seconds(1);
+  absl::Duration timeout = absl::Seconds(1);
+  int failures = 3;  // Consecutive failed checks after which a healthy backend is down.
+};
+
 struct BackendMonitorOptions {
-  bool generic = false;
-  // See ProxyOptions::backend_dns_name. The string must outlive the monitor.
-  absl::string_view dns_name = {};
+  bool operator==(const BackendMonitorOptions&) const = default;
+
+  BackendAccess access = {};
+  HealthCheckOptions health_check = {};
   absl::Duration view_interval = absl::Milliseconds(200);   // Time between view updates.
   absl::Duration retry_interval = absl::Milliseconds(200);  // Delay before reopening a stream.
-  absl::Duration health_check_interval = absl::Seconds(1);
-  absl::Duration health_check_timeout = absl::Seconds(1);
-  // Must exceed both health_check_timeout and five times view_interval.
+  // Must exceed five times view_interval.
   absl::Duration idle_timeout = absl::Seconds(2);
-  // If `user` is not empty, the monitor authenticates whenever the node sends a restricted view
-  // (one without the member list). Both strings must outlive the monitor.
-  absl::string_view user = {};
-  absl::string_view password = {};
   absl::Duration login_interval = absl::Seconds(5);  // Time between authentication attempts.
 };
 
@@ -52,13 +72,12 @@ class BackendMonitor {
   using UpdateCallback = std::function<void(const std::function<void(ObservedBackend&)>& change)>;
 
   // Starts monitoring `address`. `clock` and the objects referenced by `on_update` must outlive the
-  // monitor. TLS is disabled if `credentials` is null.
-  static std::unique_ptr<BackendMonitor> Start(
-      const std::string& address, const BackendMonitorOptions& options,
-      std::shared_ptr<grpc::ChannelCredentials> credentials, UpdateCallback on_update,
-      const Clock* clock);
+  // monitor.
+  static std::unique_ptr<BackendMonitor> Start(const std::string& address,
+                                               const BackendMonitorOptions& options, bool generic,
+                                               UpdateCallback on_update, const Clock* clock);
 
-  // Cancels outstanding calls and waits for them to finish.
+  // Cancels outstanding calls and waits for them to finish. Their end is not reported.
   virtual ~BackendMonitor() = default;
 
   // Must be called periodically. Reopens streams that have ended, and starts a health check if one

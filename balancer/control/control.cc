@@ -8,11 +8,13 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "absl/strings/str_replace.h"
 #include "absl/synchronization/mutex.h"
 #include "balancer/control/core/cluster_map.h"
 #include "balancer/control/core/view_builder.h"
 #include "balancer/control/core/view_updater.h"
 #include "balancer/control/evidence_collector.h"
+#include "balancer/control/registry_watcher.h"
 #include "common/base/status_macros.h"
 #include "common/base/steady_wait.h"
 #include "common/base/work_pool.h"
@@ -31,6 +33,7 @@ class LoopControl final : public Control {
         log_(log),
         clock_(clock),
         updater_(options_.generic, options_.ejection) {
+    desired_.pool = options_.pool;
     desired_.settings = options_.settings;
     desired_.seeds = options_.seeds.addresses;
     Step();
@@ -40,6 +43,7 @@ class LoopControl final : public Control {
   ~LoopControl() override {
     ApplyChangeAndWake([this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { stopping_ = true; });
     thread_.join();
+    registry_watcher_.reset();
     monitors_.clear();
   }
 
@@ -60,24 +64,41 @@ class LoopControl final : public Control {
     return desired_.settings;
   }
 
+  BackendAccess access() const override {
+    const absl::MutexLock lock(&mutex_);
+    return options_.monitor.access;
+  }
+
   cluster::v1::Diagnosis Diagnose() const override {
     absl::ReleasableMutexLock lock(&mutex_);
     diagnosis::Evidence evidence = evidence_;
+    evidence.discovery_error = discovery_error_;
+    const auto own_conditions = options_.own_conditions;
     lock.Release();
-    if (options_.own_conditions)
-      evidence.other_conditions["the balancer"] = options_.own_conditions();
+    if (own_conditions) evidence.other_conditions["the balancer"] = own_conditions();
     return diagnosis::Diagnose(evidence);
   }
 
-  absl::Status ApplySettings(const Settings& settings, const std::optional<Seeds>& seeds) override {
-    if (seeds && (seeds->dns_target || options_.seeds.dns_target)) {
+  absl::Status CheckOptions(const ControlOptions& options) const override {
+    const absl::MutexLock lock(&mutex_);
+    if (options.generic != options_.generic)
       return absl::InvalidArgumentError(
-          "changing --backends to or from a dns:/// name requires a restart");
-    }
-    return ModifySettings([&settings](Settings& current) { current = settings; }, seeds);
+          "changing \"generic\" requires a restart or a new pool name");
+    if (options.seeds.registry) return absl::OkStatus();
+    WeightMap added_weights = options.settings.weights;
+    for (const auto& [name, weight] : options_.settings.weights) added_weights.erase(name);
+    for (const std::string& address : options.seeds.addresses) added_weights.erase(address);
+    return CheckWeightNames(added_weights, ValidWeightNames(*latest_view_));
   }
+
+  void Reconfigure(ControlOptions options) override {
+    AwaitGeneration(ApplyChangeAndWake(
+        [&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { pending_options_ = std::move(options); }));
+  }
+
   absl::Status SetPolicy(absl::string_view name) override {
-    return ModifySettings([name](Settings& current) { current.policy = std::string(name); });
+    return ModifySettings(
+        [name](Settings& current) { current.policy = absl::StrReplaceAll(name, {{"-", "_"}}); });
   }
   absl::Status SetWeights(const WeightMap& weights) override {
     return ModifySettings([&weights](Settings& current) { current.weights = weights; });
@@ -153,7 +174,7 @@ class LoopControl final : public Control {
   }
 
   template <class F>
-  absl::Status ModifySettings(F change, const std::optional<Seeds>& seeds = std::nullopt) {
+  absl::Status ModifySettings(F change) {
     absl::Status status;
     const uint64_t generation = ApplyChangeAndWake([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
       Settings new_settings = desired_.settings;
@@ -163,13 +184,9 @@ class LoopControl final : public Control {
       // not block other changes.
       WeightMap added_weights = new_settings.weights;
       for (const auto& [name, weight] : desired_.settings.weights) added_weights.erase(name);
-      if (seeds) {
-        for (const std::string& address : seeds->addresses) added_weights.erase(address);
-      }
       if (status.ok()) status = CheckWeightNames(added_weights, ValidWeightNames(*latest_view_));
       if (!status.ok()) return;
       desired_.settings = std::move(new_settings);
-      if (seeds) desired_.seeds = seeds->addresses;
     });
     if (status.ok()) AwaitGeneration(generation);
     return status;
@@ -184,34 +201,60 @@ class LoopControl final : public Control {
                                             absl::StrJoin(BackendNames(*current_view), ", ")));
   }
 
-  // If --backends is a DNS name, periodically resolves it to get the seed addresses. A lookup can
-  // block, so it runs on a separate thread.
-  void ResolveSeeds(MonotonicTime now) {
+  // Returns the generation up to which calls of Reconfigure() have been applied.
+  uint64_t ApplyPendingOptions() {
+    absl::ReleasableMutexLock lock(&mutex_);
+    const uint64_t generation = desired_generation_;
+    if (!pending_options_) return generation;
+    const ControlOptions previous = std::exchange(options_, *std::exchange(pending_options_, {}));
+    const Settings current = std::exchange(desired_.settings, options_.settings);
+    if (options_.settings.policy == previous.settings.policy)
+      desired_.settings.policy = current.policy;
+    if (options_.settings.weights == previous.settings.weights)
+      desired_.settings.weights = current.weights;
+    if (options_.seeds.Source().empty()) desired_.seeds = options_.seeds.addresses;
+    next_resolve_time_ = MonotonicTime::InfinitePast();
+    discovery_error_.clear();
+    lock.Release();
+
+    updater_.SetEjectionOptions(options_.ejection);
+    if (options_.monitor != previous.monitor) monitors_.clear();
+    if (options_.seeds.Source() != previous.seeds.Source()) registry_watcher_.reset();
+    return generation;
+  }
+
+  // Keeps the seeds in line with the DNS name or the registry. Both are read on other threads.
+  void DiscoverSeeds(MonotonicTime now) {
+    const std::string source = options_.seeds.Source();
+    if (options_.seeds.registry && registry_watcher_ == nullptr) {
+      registry_watcher_ = RegistryWatcher::Start(
+          options_.registry, options_.seeds.registry->prefix, log_,
+          [this, source](const auto& addresses) { OnDiscovered(source, addresses); });
+    }
     const absl::MutexLock lock(&mutex_);
     if (!options_.seeds.dns_target || now < next_resolve_time_) return;
     // Post() fails while the previous lookup is still pending.
-    resolver_.Post([this] { OnResolved(options_.resolve(*options_.seeds.dns_target)); });
+    resolver_.Post([this, source, resolve = options_.resolve, name = *options_.seeds.dns_target] {
+      absl::StatusOr<std::vector<std::string>> addresses = resolve(name);
+      if (addresses.ok() && addresses->empty())
+        addresses = absl::UnavailableError(absl::StrCat(name.host, " has no addresses"));
+      OnDiscovered(source, addresses);
+    });
   }
 
-  // Keeps the previous seeds if the lookup failed or returned no addresses, so that a DNS outage
-  // does not remove the backends.
-  void OnResolved(absl::StatusOr<std::vector<std::string>> addresses) {
-    {
-      // Start the interval when the lookup ends, because a slow lookup can take longer than the
-      // interval itself.
-      const absl::MutexLock lock(&mutex_);
-      next_resolve_time_ = clock_->Monotonic() + options_.resolve_interval;
-    }
-    if (addresses.ok() && addresses->empty()) {
-      addresses = absl::UnavailableError(
-          absl::StrCat(options_.seeds.dns_target->host, " has no addresses"));
-    }
-    if (!addresses.ok()) {
-      log_->Warn("failed to resolve backends").With("error", addresses.status().message());
-      return;
-    }
-    const std::set<std::string> sorted_addresses(addresses->begin(), addresses->end());
+  // Keeps the previous seeds after an error, so that an outage of the source does not remove them.
+  void OnDiscovered(const std::string& source,
+                    const absl::StatusOr<std::vector<std::string>>& addresses) {
     ApplyChangeAndWake([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+      if (source != options_.seeds.Source()) return;
+      // The interval starts now, because a lookup can take longer than the interval itself.
+      next_resolve_time_ = clock_->Monotonic() + options_.resolve_interval;
+      const std::string error =
+          addresses.ok() ? "" : absl::StrCat(source, ": ", addresses.status().message());
+      if (std::exchange(discovery_error_, error) != error && !addresses.ok())
+        log_->Warn("failed to resolve backends").With("error", error);
+      if (!addresses.ok()) return;
+      const std::set<std::string> sorted_addresses(addresses->begin(), addresses->end());
       desired_.seeds.assign(sorted_addresses.begin(), sorted_addresses.end());
     });
   }
@@ -243,26 +286,23 @@ class LoopControl final : public Control {
     DesiredState desired;
     ObservedBackends observed;
     PublishCallback publish;
-    uint64_t generation = 0;
+    const uint64_t generation = ApplyPendingOptions();
     {
       const absl::MutexLock lock(&mutex_);
       desired = desired_;
       observed = observed_;
       publish = publish_callback_;
-      generation = desired_generation_;
       if (uuid_to_adopt_) updater_.Adopt(std::exchange(uuid_to_adopt_, {}));
     }
     const MonotonicTime now = clock_->Monotonic();
-    ResolveSeeds(now);
+    DiscoverSeeds(now);
     error_log_.LogNewErrors(observed, *log_);
     std::shared_ptr<const View> view = updater_.Update(desired, observed, now);
     const bool routing_changed =
         previous_view_ == nullptr || previous_view_->version != view->version;
     RecordTransitions(previous_view_.get(), *view, timeline_);
-    if (publish != nullptr && (routing_changed || !initial_view_published_)) {
-      publish(view);
-      initial_view_published_ = true;
-    }
+    if (publish != nullptr && (routing_changed || !was_publishing_)) publish(view);
+    was_publishing_ = publish != nullptr;
     previous_view_ = view;
     // Stopping or reconnecting a monitor blocks, so it must not precede the publication.
     SyncMonitors(AddressesToMonitor(updater_.cluster(), observed, desired.seeds));
@@ -286,13 +326,8 @@ class LoopControl final : public Control {
     for (const std::string& address : addresses) {
       std::unique_ptr<BackendMonitor>& monitor = monitors_[address];
       if (monitor == nullptr) {
-        BackendMonitorOptions options = options_.monitor;
-        options.generic = options_.generic;
-        options.user = options_.backend_user;
-        options.password = options_.backend_password;
-        if (options_.seeds.dns_target) options.dns_name = options_.seeds.dns_target->host;
         monitor = BackendMonitor::Start(
-            address, options, options_.backend_credentials,
+            address, options_.monitor, options_.generic,
             [this, address](const auto& change) { UpdateObservedBackend(address, change); },
             clock_);
       } else {
@@ -309,26 +344,30 @@ class LoopControl final : public Control {
         [&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { change(observed_.at(address)); });
   }
 
-  const ControlOptions options_;
+  // Only the loop thread changes the options, under mutex_. Other threads read them under mutex_.
+  ControlOptions options_;
   Logger* const log_;
   const Clock* const clock_;
-  Timeline timeline_{log_, clock_};
+  Timeline timeline_{log_, clock_, options_.pool};
 
   // Accessed only by the loop thread.
   ViewUpdater updater_;
   EvidenceCollector evidence_collector_;
   BackendErrorLog error_log_;
   std::map<std::string, std::unique_ptr<BackendMonitor>> monitors_;
+  std::unique_ptr<RegistryWatcher> registry_watcher_;
   std::shared_ptr<const View> previous_view_;
   std::string verdict_;
   MonotonicTime verdict_check_time_ = clock_->Monotonic();
-  bool initial_view_published_ = false;
+  bool was_publishing_ = false;
 
   mutable absl::Mutex mutex_;
   SteadyCondVar inputs_changed_;     // Signaled when observed_ or desired_ changes.
   mutable SteadyCondVar step_done_;  // Signaled after each iteration.
   ObservedBackends observed_ ABSL_GUARDED_BY(mutex_);  // One entry per monitored address.
   DesiredState desired_ ABSL_GUARDED_BY(mutex_);
+  std::optional<ControlOptions> pending_options_ ABSL_GUARDED_BY(mutex_);
+  std::string discovery_error_ ABSL_GUARDED_BY(mutex_);
   ClusterUuid uuid_to_adopt_ ABSL_GUARDED_BY(mutex_);  // Cluster to adopt in the next iteration.
   MonotonicTime next_resolve_time_ ABSL_GUARDED_BY(mutex_) = MonotonicTime::InfinitePast();
   PublishCallback publish_callback_ ABSL_GUARDED_BY(mutex_);

@@ -1,4 +1,4 @@
-// The balancer's control loop. It monitors the backends and publishes the result as a View, the
+// The control loop of one pool. It monitors the backends and publishes the result as a View, the
 // immutable snapshot that the proxy uses to route calls.
 //
 // One thread owns the cluster map (core/cluster_map.h), the backend monitors and the outlier
@@ -28,26 +28,22 @@
 #include "synod/cluster/v1/cluster.pb.h"
 #include "synod/cluster/v1/diagnosis.pb.h"
 
-namespace grpc {
-class ChannelCredentials;
-}
-
 namespace synod::balancer {
 
 // Resolves a name to a list of host:port addresses, or returns the resolver's error. May block.
 using ResolveFunction = std::function<absl::StatusOr<std::vector<std::string>>(const HostPort&)>;
 absl::StatusOr<std::vector<std::string>> SystemResolve(const HostPort& name);
 
+class Control;
+
 struct ControlOptions {
+  std::string pool = kDefaultPool;
   Seeds seeds;           // Where discovery starts (core/settings.h).
   bool generic = false;  // --generic: the backends are arbitrary gRPC servers, not Synod nodes.
   Settings settings;     // Must pass CheckSettings().
-  // Credentials from --backend-user. Empty if the balancer does not authenticate.
-  std::string backend_user = {};
-  std::string backend_password = {};
+  std::shared_ptr<const Control> registry = {};  // The pool that `seeds.registry` refers to.
   EjectionOptions ejection = {};
   BackendMonitorOptions monitor;
-  std::shared_ptr<grpc::ChannelCredentials> backend_credentials = {};  // Null disables TLS.
   absl::Duration tick_interval = absl::Milliseconds(50);
   absl::Duration resolve_interval = absl::Seconds(5);
   ResolveFunction resolve = SystemResolve;
@@ -67,7 +63,7 @@ class Control {
   virtual ~Control() = default;
 
   // Calls `publish` with the current View, and again whenever the routing changes. The callback
-  // runs on the loop thread. This method must be called at most once.
+  // runs on the loop thread. A null callback stops the calls, and must precede another callback.
   virtual void SetPublishCallback(PublishCallback publish) = 0;
 
   // Returns the latest View. It may be newer than the last published View, but the two differ only
@@ -75,6 +71,7 @@ class Control {
   // changes only when the routing changes.
   virtual std::shared_ptr<const View> view() const = 0;
   virtual Settings settings() const = 0;
+  virtual BackendAccess access() const = 0;
   virtual const Timeline& timeline() const = 0;
 
   // Returns the health of the backends as of the latest View.
@@ -83,13 +80,17 @@ class Control {
   // These methods return after the change has been published. They return InvalidArgument and
   // change nothing if the policy is unknown or a new weight refers to an unknown member. The error
   // lists the valid values.
-  //
-  // If `seeds` is set, ApplySettings() also replaces the seed addresses. It returns InvalidArgument
-  // if the old or the new seeds are a DNS name, because TLS connections are tied to that name.
-  virtual absl::Status ApplySettings(const Settings& settings,
-                                     const std::optional<Seeds>& seeds) = 0;
   virtual absl::Status SetPolicy(absl::string_view name) = 0;
   virtual absl::Status SetWeights(const WeightMap& weights) = 0;
+
+  // Returns InvalidArgument if `options` changes `generic` or has a new weight for an unknown
+  // member.
+  virtual absl::Status CheckOptions(const ControlOptions& options) const = 0;
+
+  // Applies `options`, which must have passed CheckOptions(), and returns after the change has been
+  // published. A policy or weights that were set at run time stay unless the options change them.
+  // The backends stay until a new DNS name or registry has been read.
+  virtual void Reconfigure(ControlOptions options) = 0;
 
   // Drains or undrains the backend with the given name or address. If there is no such backend,
   // returns a NotFound error that lists the valid names.

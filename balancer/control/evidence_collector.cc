@@ -13,6 +13,7 @@ Observation Observe(const Backend& backend, const ObservedBackend& observed) {
       .address = backend.address, .reason = backend.reason, .view = observed.view_message};
   if (!observed.connected || !observed.has_cluster_service) {
     observation.state = Observation::State::kUnreachable;
+    observation.is_connecting = !observed.connected && observed.error.empty();
     if (!observed.error.empty()) observation.reason = observed.error;
   } else if (backend.state == BackendState::kDraining) {
     observation.state = Observation::State::kDrained;

@@ -109,6 +109,7 @@ void Timeline::Record(Transition transition) {
   const bool is_problem = transition.severity != "info" && transition.severity != "healthy";
   LogEntry entry = is_problem ? log_->Warn(transition.log_event) : log_->Info(transition.log_event);
   entry.AsTransition();
+  if (pool_ != kDefaultPool) entry.With("pool", pool_);
   for (const auto& [key, value] : std::exchange(transition.log_fields, {})) entry.With(key, value);
 
   transition.time = clock_->Wall();

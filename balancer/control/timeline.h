@@ -43,7 +43,8 @@ class Timeline {
   static constexpr size_t kMaxTextBytes = 300;
 
   // `log` and `clock` must outlive the timeline.
-  Timeline(Logger* log, const Clock* clock) : log_(log), clock_(clock) {}
+  Timeline(Logger* log, const Clock* clock, std::string pool = kDefaultPool)
+      : log_(log), clock_(clock), pool_(std::move(pool)) {}
 
   void Record(Transition transition);
 
@@ -53,6 +54,7 @@ class Timeline {
  private:
   Logger* const log_;
   const Clock* const clock_;
+  const std::string pool_;
   mutable absl::Mutex mutex_;
   std::deque<Transition> events_ ABSL_GUARDED_BY(mutex_);
 };

@@ -8,7 +8,9 @@
 #include "balancer/failover/resumable_stream.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/grpc_headers.h"
+#include "common/grpc/message_reader.h"
 #include "common/grpc/outcome.h"
+#include "etcd/kv.pb.h"
 
 namespace synod::balancer {
 namespace {
@@ -27,6 +29,9 @@ constexpr absl::Duration kMoveRecheckInterval = absl::Seconds(1);
 // three election timeouts without a leader.
 constexpr absl::Duration kMaxWaitIfLeaderRequired = absl::Seconds(3);
 
+// A call has stalled only if it has taken this many times as long as usual.
+constexpr double kStallLatencyFactor = 20;
+
 // Calls that diagnose the cluster or save its data must not wait for the cluster to recover.
 bool WaitsForRecovery(const etcd::MethodInfo& info) {
   if (info.method == etcd::Method::kHealthCheck) return false;
@@ -41,6 +46,20 @@ bool MayCrashBackend(etcd::Method method) {
   using enum etcd::Method;
   return method == kRange || method == kRangeStream || method == kHash || method == kHashKv ||
          method == kLeaseTimeToLive || method == kLeaseLeases || method == kLeader;
+}
+
+bool IsSingleKeyRead(const etcd::MethodInfo* method, const OutgoingBody& body) {
+  constexpr size_t kMaxRequestBytes = 4 << 10;
+  if (method == nullptr || method->method != etcd::Method::kRange || !body.can_rewind() ||
+      body.buffered_bytes() > kMaxRequestBytes) {
+    return false;
+  }
+  OutgoingBody copy = body;
+  copy.Rewind();
+  etcdserverpb::RangeRequest request;
+  return request.ParseFromString(
+             std::string(absl::ClippedSubstr(copy.unsent_bytes(), kGrpcPrefixBytes))) &&
+         request.range_end().empty();
 }
 
 }  // namespace
@@ -97,6 +116,7 @@ void CallStateMachine::StartAttempt(Route route) {
   route_ = std::move(route);
   response_ = Response::kNone;
   has_connected_ = false;
+  if (stall_ == Stall::kMovePending) stall_ = Stall::kHandled;
   if (route_.backend == nullptr) {
     if (retry_state_.CanWait(Now())) return Wait();
     return FailAfterRetries(last_failure_);
@@ -173,7 +193,7 @@ void CallStateMachine::StartInSession() {
     return Start();
   }
   state_ = State::kAwaitingSession;
-  owner_.RequestSessionSlot();
+  owner_->RequestSessionSlot();
   if (state_ == State::kAwaitingSession) SetTimer(retry_state_.wait_deadline() - Now());
 }
 
@@ -190,13 +210,13 @@ void CallStateMachine::OnSessionSlot(std::optional<SessionPool::Slot> slot) {
 void CallStateMachine::RenewSession() {
   slot_->MarkExpired();
   slot_.reset();
-  owner_.OnSessionExpired();
+  owner_->OnSessionExpired();
   Cancel(CallResult::kClientError);
-  if (!owner_.CanRetry() || !retry_state_.OnSessionExpired()) {
+  if (!owner_->CanRetry() || !retry_state_.OnSessionExpired()) {
     return Fail({.reason = "the cluster has evicted the session of this write"});
   }
   headers_.RemoveIf([](absl::string_view name) { return name == etcd::kSessionKey; });
-  owner_.PrepareRetry();
+  owner_->PrepareRetry();
   StartInSession();
 }
 
@@ -212,7 +232,7 @@ void CallStateMachine::OnHeaders(HeaderList&& headers, bool end_stream) {
   response_ = end_stream  ? Response::kComplete
               : succeeded ? Response::kStarted
                           : Response::kStartedWithError;
-  owner_.OnResponseHeaders(std::move(headers), end_stream);
+  owner_->OnResponseHeaders(std::move(headers), end_stream);
 }
 
 void CallStateMachine::OnEnd(HeaderList&& trailers) {
@@ -223,16 +243,19 @@ void CallStateMachine::OnEnd(HeaderList&& trailers) {
     stats_.Finish(result, Now());
   }
   response_ = Response::kComplete;
-  owner_.OnResponseEnd(std::move(trailers));
+  owner_->OnResponseEnd(std::move(trailers));
 }
 
 void CallStateMachine::OnClose(const StreamEnd& end) {
   state_ = State::kIdle;
   Cancel(ClassifyResult(end));
-  if (response_ == Response::kComplete) return owner_.OnBackendDone(nullptr);
+  if (response_ == Response::kComplete) return owner_->OnBackendDone(nullptr);
   const bool is_unprocessed = end.unprocessed && response_ == Response::kNone;
   // A client may take a reset for a rejection, so a write fails with UNAVAILABLE instead.
-  if (!end.connection_lost && !is_unprocessed && !is_write()) return Fail({.reset_code = end.code});
+  if (!end.connection_lost && !is_unprocessed && !is_write()) {
+    retry_state_.OnMoved(route_, /*is_sent=*/true);
+    return Fail({.reset_code = end.code});
+  }
 
   // A read that spans an election is slow because of the election, not because it is expensive.
   const bool may_be_cause = end.closed_by_peer && response_ == Response::kNone &&
@@ -268,7 +291,7 @@ bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result)
     attempt->request_buffered =
         retry_state_.CanWait(now) || now - start_time_ < retry_state_.rules().timeout / 2;
     const Verdict verdict = Decide(*attempt);
-    if (verdict != Verdict::kFail || (IsQuorumMissing() && owner_.CanRetry())) {
+    if (verdict != Verdict::kFail || (IsQuorumMissing() && owner_->CanRetry())) {
       std::string reason =
           absl::StrCat("backend ", route_.backend->NameAndAddress(),
                        " responded: ", PercentDecode(response.Get("grpc-message")));
@@ -304,14 +327,18 @@ bool CallStateMachine::CoversEarlierAttempts(const HeaderList& response,
 
 Verdict CallStateMachine::Decide(FailedAttempt attempt) {
   ResetLimitsIfStreamWasHealthy();
-  attempt.request_buffered = attempt.request_buffered && owner_.CanRetry();
-  return retry_state_.OnFailure(attempt, route_, context_.retry_budget, Now());
+  attempt.request_buffered = attempt.request_buffered && owner_->CanRetry();
+  const bool was_throttled = retry_state_.was_throttled();
+  const Verdict verdict = retry_state_.OnFailure(attempt, route_, context_.retry_budget, Now());
+  if (retry_state_.was_throttled() != was_throttled) OnLimit(Limit::kRetryBudget);
+  return verdict;
 }
 
 void CallStateMachine::Proceed(Verdict verdict, const FailedAttempt& attempt, std::string reason) {
   if (verdict == Verdict::kFail)
     return IsQuorumMissing() ? FailAfterRetries(reason) : Fail({.reason = std::move(reason)});
   if (verdict == Verdict::kSuspectedCrash) {
+    OnLimit(Limit::kSuspectedCrash);
     return Fail(
         {.code = absl::StatusCode::kAborted,
          .reason = absl::StrCat(
@@ -323,7 +350,7 @@ void CallStateMachine::Proceed(Verdict verdict, const FailedAttempt& attempt, st
   const bool is_transparent_retry = attempt.kind == FailedAttempt::Kind::kUnprocessed;
   ++(is_transparent_retry ? context_.counters.replays_total : context_.counters.retries_total);
   last_failure_ = std::move(reason);
-  owner_.PrepareRetry();
+  owner_->PrepareRetry();
   if (verdict == Verdict::kRetry) return Start();
   Wait();
 }
@@ -352,7 +379,7 @@ void CallStateMachine::FailAfterRetries(const std::string& reason) {
 void CallStateMachine::Fail(const CallFailure& failure) {
   if (is_open()) retry_state_.OnMoved(route_, /*is_sent=*/true);
   Cancel(CallResult::kCancelled);
-  owner_.OnBackendDone(&failure);
+  owner_->OnBackendDone(&failure);
 }
 
 // --- Waiting and moving --------------------------------------------------------------------------
@@ -382,15 +409,47 @@ void CallStateMachine::ScheduleRebalance(const std::shared_ptr<const View>& befo
 void CallStateMachine::OnTimer() {
   has_timer_ = false;
   if (state_ >= State::kConnecting) return MoveOrRebalance();
-  if (state_ == State::kAwaitingSession) return FailAfterRetries("timed out waiting for a session");
-  if (!retry_state_.CanWait(Now())) return FailAfterRetries(last_failure_);
-  Start();
+  if (state_ != State::kAwaitingSession && retry_state_.CanWait(Now())) return Start();
+  OnLimit(Limit::kRetryWait);
+  FailAfterRetries(state_ == State::kAwaitingSession ? "timed out waiting for a session"
+                                                     : last_failure_);
+}
+
+bool CallStateMachine::DetectStall(absl::Duration silence) {
+  const View& view = *context_.view;
+  const bool is_unary =
+      (route_.load_class == MethodClass::kRead || route_.load_class == MethodClass::kWrite) &&
+      method_id_ != MethodId::kOther;
+  if (!is_unary || stall_ != Stall::kNone || response_ != Response::kNone) return false;
+  // These waits are not the backend's fault.
+  if (method_ != nullptr &&
+      (view.ConfirmedLeader() == nullptr || !HasQuorum(view) ||
+       method_->method == etcd::Method::kAuthenticate || method_->method == etcd::Method::kCompact))
+    return false;
+  BackendStats& stats = *route_.backend->stats;
+  if (silence < kStallLatencyFactor *
+                    absl::Seconds(stats.ForClass(route_.load_class).mean_latency_seconds.load()))
+    return false;
+
+  // A large read may just be slow, so it moves only once other calls have had its node ejected.
+  const RetryRules& rules = retry_state_.rules();
+  if (rules.may_crash_backend && IsReady(view, route_.backend->address) &&
+      !IsSingleKeyRead(method_, body))
+    return false;
+
+  // If the method has become slow on all backends, this one is not to blame.
+  if (!view.long_lived_methods[static_cast<size_t>(method_id_)]) ++stats.consecutive_failures;
+  stall_ = rules.idempotent && rules.max_wait > absl::ZeroDuration() ? Stall::kMovePending
+                                                                     : Stall::kHandled;
+  if (stall_ == Stall::kMovePending) SetTimer(absl::ZeroDuration());
+  return true;
 }
 
 void CallStateMachine::MoveOrRebalance() {
   const std::shared_ptr<const View> before = std::move(view_before_rebalance_);
   std::optional<Route> target;
-  if (!retry_state_.ShouldMove(route_, *context_.view, is_open())) {
+  if (stall_ != Stall::kMovePending &&
+      !retry_state_.ShouldMove(route_, *context_.view, is_open())) {
     if (before == nullptr) return;
     target = context_.router.Pick({.path = headers_.Get(":path"), .hash_key = hash_key()}, Now());
     const Backend* const backend = target->backend;
@@ -401,7 +460,7 @@ void CallStateMachine::MoveOrRebalance() {
     }
   }
   if (response_ == Response::kComplete) return;
-  if (!owner_.CanRetry()) return SetTimer(kMoveRecheckInterval);
+  if (!owner_->CanRetry()) return SetTimer(kMoveRecheckInterval);
 
   ++context_.counters.moves_total;
   last_failure_ =
@@ -409,7 +468,7 @@ void CallStateMachine::MoveOrRebalance() {
   ResetLimitsIfStreamWasHealthy();
   retry_state_.OnMoved(route_, is_open());
   Cancel(CallResult::kCancelled, NGHTTP2_NO_ERROR);
-  owner_.PrepareRetry();
+  owner_->PrepareRetry();
   if (target) return StartAttempt(*std::move(target));
   Start();
 }

@@ -32,6 +32,7 @@
 #include "common/etcd/methods.h"
 #include "common/grpc/outcome.h"
 #include "common/http/http2_stream.h"
+#include "common/log/limits.h"
 
 namespace synod::balancer {
 
@@ -48,16 +49,17 @@ struct CallCounters {
   Number unprotected_writes_total{0};  // Writes sent without a session, which are not retried.
 };
 
-// The state that the calls of one thread share.
+// The state that the calls of one thread to one pool share.
 struct CallContext {
   CallContext(const std::shared_ptr<const View>& initial_view, uint64_t seed,
-              const RetryBudget::Options& budget)
-      : view(initial_view), router(view, seed), retry_budget(budget) {}
+              const RetryBudget::Options& budget,
+              CallCounters<std::atomic<uint64_t>>* call_counters)
+      : view(initial_view), router(view, seed), retry_budget(budget), counters(*call_counters) {}
 
   std::shared_ptr<const View> view;
   Router router;
   RetryBudget retry_budget;
-  CallCounters<std::atomic<uint64_t>> counters;
+  CallCounters<std::atomic<uint64_t>>& counters;
 };
 
 // Returns true if the client has assigned its own ID to a write.
@@ -91,7 +93,7 @@ class CallStateMachine : protected Http2Stream {
     // Called when an attempt has been abandoned and another will follow. The owner must restore
     // request_body() and discard any response that it is holding.
     virtual void PrepareRetry() = 0;
-    // Called when part of request_body() has been sent.
+    // Called when part of request_body() has been sent, or the backend accepts more of it.
     virtual void OnRequestSent() {}
     // These methods are called only after StartInSession(). The owner must respond to
     // RequestSessionSlot() with OnSessionSlot(), and may do so before returning.
@@ -112,7 +114,9 @@ class CallStateMachine : protected Http2Stream {
   // `method` is null if the method is unknown. All arguments must outlive the call.
   CallStateMachine(CallContext* context, const etcd::MethodInfo* method, Owner* owner,
                    MonotonicTime now)
-      : owner_(*owner), context_(*context), method_(method), start_time_(now) {}
+      : owner_(owner), context_(*context), method_(method), start_time_(now) {}
+
+  void set_owner(Owner* owner) { owner_ = owner; }
 
   // Must be called once, before Start(). The timeouts in `rules` begin now.
   void Init(HeaderList headers, const RetryRules& rules);
@@ -148,6 +152,7 @@ class CallStateMachine : protected Http2Stream {
   const RetryState& retry_state() const { return retry_state_; }
   const Route& route() const { return route_; }  // Route of the latest attempt.
   MonotonicTime start_time() const { return start_time_; }
+  MonotonicTime attempt_start_time() const { return attempt_start_time_; }
   uint64_t attempt_count() const { return attempt_count_; }
   bool is_open() const { return state_ == State::kOpen; }
   bool may_have_executed() const { return retry_state_.maybe_executed() || is_open(); }
@@ -173,27 +178,37 @@ class CallStateMachine : protected Http2Stream {
   // of the attempt may be delivered.
   virtual void ReleaseStream(State state, uint32_t reset_code) = 0;
 
+  virtual void OnLimit(Limit) {}
+
   void OnTimer();
   void OnConnected();
   // `unreachable` is false if the backend is only at capacity.
   void OnConnectFailed(bool unreachable, absl::string_view reason);
   void OnHeaders(HeaderList&& headers, bool end_stream) final;
   void OnEnd(HeaderList&& trailers) final;
-  void OnSent(size_t) final { owner_.OnRequestSent(); }
-  void OnSendComplete() final {}
+  void OnSent(size_t) final { owner_->OnRequestSent(); }
+  void OnSendCredit() final { owner_->OnRequestSent(); }
+  void OnSendComplete() override {}
   void OnClose(const StreamEnd& end) final;
   // Must be called when request_body() ends during an attempt.
   void StartLatencyTimer();
   // Must be called when response data arrives. Headers do not stop the timer, because some servers
   // send them before they start working.
   void StopLatencyTimer() { stats_.OnResponseStarted(Now()); }
+  // Reports that the request has been sent and that its connection has since been without any
+  // response for `silence`. If that is too long for this call, counts a failure of the backend,
+  // schedules a move if the call is safe to repeat, and returns true. Does so at most once per
+  // call.
+  bool DetectStall(absl::Duration silence);
   // Ends the call without another attempt.
   void Fail(const CallFailure& failure);
 
-  Owner& owner_;
+  Owner* owner_;
 
  private:
   enum class Response : uint8_t { kNone, kStarted, kStartedWithError, kComplete };
+
+  enum class Stall : uint8_t { kNone, kMovePending, kHandled };
 
   void StartAttempt(Route route);
   void RenewSession();
@@ -224,6 +239,7 @@ class CallStateMachine : protected Http2Stream {
   uint64_t attempt_count_ = 0;
   std::string last_failure_;
   State state_ = State::kIdle;
+  Stall stall_ = Stall::kNone;
   bool has_timer_ = false;
   bool is_rebalanced_ = false;
   std::shared_ptr<const View> view_before_rebalance_;  // Set while a rebalance is scheduled.

@@ -13,12 +13,6 @@ constexpr absl::Duration kMaxRetryBackoff = absl::Milliseconds(500);
 constexpr absl::Duration kMaxErrorDeliveryTime = absl::Milliseconds(250);
 constexpr int kMaxExpiredSessions = 3;
 
-const Backend* FindBackendByAddress(const View& view, absl::string_view address) {
-  const auto found =
-      absl::c_find_if(view.backends, [address](const Backend& b) { return b.address == address; });
-  return found == view.backends.end() ? nullptr : &*found;
-}
-
 // Drained and ejected backends receive no new calls, but they are working members of the cluster.
 bool IsWorking(const Backend& backend) {
   return backend.state != BackendState::kConnecting && backend.state != BackendState::kUnhealthy;
@@ -54,7 +48,7 @@ std::string DescribeMissingQuorum(const View& view) {
 }
 
 bool IsReady(const View& view, absl::string_view address) {
-  const Backend* const backend = FindBackendByAddress(view, address);
+  const Backend* const backend = view.Find(address);
   return backend != nullptr && backend->state == BackendState::kReady;
 }
 
@@ -96,15 +90,16 @@ RetryState::Verdict RetryState::OnFailure(const FailedAttempt& attempt, const Ro
   if (attempt.kind == kUnknown || attempt.kind == kConnectionLost) {
     maybe_executed_ = true;
     if (!rules_.idempotent) return Verdict::kFail;
-    if (rules_.may_crash_backend && attempt.time_until_close >= kSuspectedCrashThreshold) {
+    if (rules_.may_crash_backend && attempt.time_until_close >= rules_.crash_threshold) {
       return Verdict::kSuspectedCrash;
     }
   }
   if (!attempt.request_buffered) return Verdict::kFail;
   tried_addresses_.push_back(route.backend->address);
   if (attempt.remedy != FailedAttempt::Remedy::kWait &&
-      attempt_count_ <= route.view->backends.size() && (is_free || budget.OnFailure())) {
-    return Verdict::kRetry;
+      attempt_count_ <= route.view->backends.size()) {
+    if (is_free || budget.OnFailure()) return Verdict::kRetry;
+    was_throttled_ = true;
   }
   return attempt.remedy != FailedAttempt::Remedy::kOtherBackend && CanWait(now) ? Verdict::kWait
                                                                                 : Verdict::kFail;
@@ -117,7 +112,7 @@ absl::Duration RetryState::NextWait(MonotonicTime now) {
 
 bool RetryState::ShouldMove(const Route& route, const View& view, bool is_sent) const {
   if (rules_.max_wait == absl::ZeroDuration() || (is_sent && !rules_.idempotent)) return false;
-  const Backend* const backend = FindBackendByAddress(view, route.backend->address);
+  const Backend* const backend = view.Find(route.backend->address);
   const bool is_write = route.method_class == MethodClass::kWrite;
   const bool is_usable = backend != nullptr && (route.method_class == MethodClass::kStream
                                                     ? backend->state == BackendState::kReady

@@ -38,8 +38,9 @@ class RetryBudget {
   // Records a failure. Returns true if a retry is allowed.
   bool OnFailure() {
     tokens_ = std::max(0.0, tokens_ - 1);
-    return tokens_ > options_.max_tokens / 2;
+    return allows_retry();
   }
+  bool allows_retry() const { return tokens_ > options_.max_tokens / 2; }
 
  private:
   Options options_;
@@ -83,10 +84,11 @@ bool IsReady(const View& view, absl::string_view address);
 
 struct RetryRules {
   bool idempotent = false;        // Executing the call twice has the same effect as once.
-  bool may_crash_backend = true;  // kSuspectedCrashThreshold applies.
+  bool may_crash_backend = true;  // `crash_threshold` applies.
   // How long the call may wait for the cluster to recover. Zero disables waiting and moving.
   absl::Duration max_wait{};
   absl::Duration timeout = absl::InfiniteDuration();  // The client's timeout.
+  absl::Duration crash_threshold = kSuspectedCrashThreshold;
 };
 
 // Retry state of one call.
@@ -106,6 +108,9 @@ class RetryState {
   // Attempt in router.h.
   Route Pick(Router& router, absl::string_view path, MonotonicTime now,
              absl::string_view hash_key = {}, MethodId method = MethodId::kOther);
+
+  // Makes Pick() treat the backend as already tried.
+  void Avoid(const Backend& backend) { tried_addresses_.push_back(backend.address); }
 
   // Records that the attempt on `route` failed. Precondition: `route` has a backend.
   //
@@ -154,6 +159,9 @@ class RetryState {
   // reported as not executed, regardless of later attempts.
   bool maybe_executed() const { return maybe_executed_; }
 
+  // Returns true if the budget has denied a retry of this call.
+  bool was_throttled() const { return was_throttled_; }
+
   // Returns true if every eligible backend has been tried.
   bool has_tried_all_backends() const { return tried_all_backends_; }
 
@@ -163,6 +171,7 @@ class RetryState {
   MonotonicTime wait_deadline_;
   absl::Duration backoff_;
   bool maybe_executed_ = false;
+  bool was_throttled_ = false;
   bool tried_all_backends_ = false;
   uint8_t expired_sessions_ = 0;
   size_t attempt_count_ = 0;

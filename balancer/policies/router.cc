@@ -30,6 +30,8 @@ std::string DescribeBackend(const Backend& backend, const Attempt& attempt) {
 }
 
 absl::string_view SuggestFix(const View& view, MethodClass method_class) {
+  if (view.backends.empty() && view.pool != kDefaultPool)
+    return "check that the backends are registered or listed in DNS";
   if (view.backends.empty()) return "check --backends and its DNS resolution";
   const auto any_backend = [&view](auto matches) {
     return std::any_of(view.backends.begin(), view.backends.end(), matches);
@@ -64,7 +66,8 @@ std::string NoBackendError(const View& view, const Attempt& attempt, MethodClass
   for (const Backend& backend : view.backends)
     descriptions.push_back(DescribeBackend(backend, attempt));
   return absl::StrCat(
-      "no backend available for ", attempt.path, ": ",
+      "no backend available for ", attempt.path,
+      view.pool == kDefaultPool ? "" : " in pool " + view.pool, ": ",
       descriptions.empty() ? "no known backends" : absl::StrJoin(descriptions, "; "), "; ",
       SuggestFix(view, method_class));
 }
@@ -95,6 +98,8 @@ Router::Router(std::shared_ptr<const View> view, uint64_t seed) : random_(seed) 
 void Router::SetView(std::shared_ptr<const View> view) {
   view_ = std::move(view);
   candidates_.clear();
+  avoided_methods_.reset();
+  for (const Backend& backend : view_->backends) avoided_methods_ |= backend.avoided_methods;
   const bool has_slow_start = std::ranges::any_of(
       view_->backends, [](const Backend& b) { return b.slow_start_time.has_value(); });
   slow_start_credits_.resize(has_slow_start ? view_->backends.size() : 0);
@@ -116,6 +121,10 @@ Route Router::Pick(const Attempt& attempt, MonotonicTime now) {
   if (route.method_class == MethodClass::kStream && view_->leader_index && candidates_.size() > 1 &&
       ShouldAvoidLeader(attempt.path)) {
     std::erase(candidates_, &view_->backends[*view_->leader_index]);
+  }
+  if (const auto method = static_cast<size_t>(attempt.method); avoided_methods_[method]) {
+    const auto is_avoided = [method](const Backend* b) { return b->avoided_methods[method]; };
+    if (!std::ranges::all_of(candidates_, is_avoided)) std::erase_if(candidates_, is_avoided);
   }
   if (candidates_.empty()) {
     route.error = NoBackendError(*view_, attempt, route.method_class);

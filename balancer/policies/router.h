@@ -62,6 +62,7 @@ class Router {
   //
   // If some candidates are ready and in the balancer's zone, the policy chooses only among those. A
   // backend receives a reduced share of the calls during View::slow_start. Streams are exempt.
+  // Backend::avoided_methods applies unless it would leave no candidate.
   Route Pick(const Attempt& attempt, MonotonicTime now);
 
   const View& view() const { return *view_; }
@@ -76,6 +77,7 @@ class Router {
   std::string policy_name_;
   std::unique_ptr<Policy> policy_;
   Random random_;
+  std::bitset<kMethodIdCount> avoided_methods_;  // The union over all backends.
   // The number of calls that each backend may receive before it exceeds its share, by index in the
   // view. Empty unless a backend is in slow start.
   std::vector<double> slow_start_credits_;

@@ -2,12 +2,16 @@
 synod_library(proxy
   SOURCES
     backend_call.cc
-    backend_pool.cc
+    connection_pool.cc
     call.cc
     call_metadata.cc
+    flow_window.cc
     forwarded_call.cc
+    internal_call.cc
+    local_calls.cc
     access_log.cc
     proxy.cc
+    repeatable_call.cc
     resumable_call.cc
     session_broker.cc
     stream_shares.cc

@@ -4,19 +4,20 @@
 
 namespace synod::balancer {
 
-BackendCall::BackendCall(Worker* worker, const ServerConnection* client,
-                         const etcd::MethodInfo* method, Owner* owner)
-    : CallStateMachine(worker, method, owner, worker->loop.now()),
+BackendCall::BackendCall(PoolContext* pool, const ServerConnection* client,
+                         const etcd::MethodInfo* method, Owner* owner, MonotonicTime start_time)
+    : CallStateMachine(pool, method, owner, start_time),
       Waiter(client),
-      worker_(*worker),
+      pool_(*pool),
+      worker_(pool->worker),
       client_(client),
-      index_(worker->backend_calls.size()) {
-  worker_.backend_calls.push_back(this);
+      index_(pool->backend_calls.size()) {
+  pool_.backend_calls.push_back(this);
 }
 
 BackendCall::~BackendCall() {
   Cancel(CallResult::kCancelled);
-  std::vector<BackendCall*>& calls = worker_.backend_calls;
+  std::vector<BackendCall*>& calls = pool_.backend_calls;
   calls[index_] = calls.back();
   calls[index_]->index_ = index_;
   calls.pop_back();
@@ -28,14 +29,37 @@ void BackendCall::StartTimer(absl::Duration delay) {
 
 void BackendCall::OnConnection(ClientConnection* connection) {
   connection_ = connection;
-  unreleased_bytes_ = 0;
-  OnConnected();
+  received_bytes_ = unreleased_bytes_ = 0;
+  request_sent_time_ = MonotonicTime::InfiniteFuture();
+  // Some servers would close the connection, which other clients share.
+  const size_t max_bytes = connection->session().peer_max_header_bytes();
+  if (request_headers().wire_size() <= max_bytes) return OnConnected();
+  OnLimit(Limit::kHeaderSize);
+  Fail({absl::StatusCode::kResourceExhausted,
+        absl::StrCat("the request's headers exceed the backend's limit of ", max_bytes, " bytes"),
+        "send less metadata"});
+}
+
+void BackendCall::CheckStall() {
+  if (!is_open()) return;
+  const absl::Duration silence =
+      Now() - std::max(request_sent_time_, connection_->last_response_time());
+  if (silence < worker_.options.backend_stall_timeout || !DetectStall(silence)) return;
+  OnLimit(Limit::kBackendStallTimeout);
+  connection_->Retire();
+}
+
+void BackendCall::OnLimit(Limit limit) {
+  Logger::LimitReached(worker_.options.log, limit)
+      .With("pool", pool_.view->pool)
+      .With("backend", route().backend == nullptr ? kNoBackendLabel : route().backend->name)
+      .With("client", client_ == nullptr ? std::string("balancer") : client_->host());
 }
 
 void BackendCall::ReleaseStream(State state, uint32_t reset_code) {
   Unregister();  // See stream_shares.h.
   if (state == State::kConnecting) {
-    worker_.pool.CancelRequest(route().backend->address, traffic_class(), this);
+    pool_.connections.CancelRequest(route().backend->address, traffic_class(), this);
   } else if (state == State::kOpen) {
     connection_->session().Reset(this, reset_code);
     connection_->session().Detach(this);
@@ -49,11 +73,7 @@ void BackendCall::OnRequestBodyChanged() {
 
 void BackendCall::Preempt() {
   ++worker_.counters.preemptions_total;
-  if (worker_.options.log != nullptr) {
-    worker_.options.log->Warn("backend stream limit reached; preempting a call")
-        .With("backend", route().backend->name)
-        .With("client", client_ == nullptr ? std::string("balancer") : client_->host());
-  }
+  OnLimit(Limit::kBackendStreams);
   Fail({.reason = absl::StrCat(
             "all streams to backend ", route().backend->NameAndAddress(),
             " are in use and this client holds the most streams, so the call was preempted")});
@@ -61,11 +81,14 @@ void BackendCall::Preempt() {
 
 void BackendCall::OnData(absl::string_view bytes) {
   StopLatencyTimer();
+  if (received_bytes_ == 0) first_data_time_ = Now();
+  received_bytes_ += bytes.size();
   unreleased_bytes_ += bytes.size();
-  owner_.OnResponseData(bytes);
+  owner_->OnResponseData(bytes);
 }
 
 void BackendCall::OnHeadersTooLarge() {
+  OnLimit(Limit::kHeaderSize);
   Fail({.code = absl::StatusCode::kInternal,
         .reason =
             absl::StrCat("headers or trailers from backend ", route().backend->NameAndAddress(),
@@ -74,16 +97,16 @@ void BackendCall::OnHeadersTooLarge() {
 
 // Small amounts are not worth releasing, because HTTP/2 announces only larger increments.
 void BackendCall::ReleaseResponseWindow(size_t unread_bytes) {
-  if (!is_open() || unreleased_bytes_ <= unread_bytes + worker_.options.stream_buffer_bytes / 16)
-    return;
+  if (!is_open() || unreleased_bytes_ <= unread_bytes + kMinWindowBytes / 4) return;
   connection_->session().Release(this, unreleased_bytes_ - unread_bytes);
   unreleased_bytes_ = unread_bytes;
 }
 
-BackendPool::TrafficClass BackendCall::traffic_class() const {
+ConnectionPool::TrafficClass BackendCall::traffic_class() const {
   const bool long_lived = route().method_class == MethodClass::kStream ||
                           route().method_class == MethodClass::kMemberLocal;
-  return long_lived ? BackendPool::TrafficClass::kLongLived : BackendPool::TrafficClass::kUnary;
+  return long_lived ? ConnectionPool::TrafficClass::kLongLived
+                    : ConnectionPool::TrafficClass::kUnary;
 }
 
 }  // namespace synod::balancer

@@ -8,17 +8,17 @@
 #include <cstdint>
 
 #include "balancer/failover/call_state_machine.h"
-#include "balancer/proxy/backend_pool.h"
+#include "balancer/proxy/connection_pool.h"
 #include "balancer/proxy/worker.h"
 #include "common/base/monotonic_time.h"
 
 namespace synod::balancer {
 
-class BackendCall final : public CallStateMachine, private BackendPool::Waiter {
+class BackendCall final : public CallStateMachine, private ConnectionPool::Waiter {
  public:
   // `client` is null for a call that the balancer makes itself, and must outlive the call.
-  BackendCall(Worker* worker, const ServerConnection* client, const etcd::MethodInfo* method,
-              Owner* owner);
+  BackendCall(PoolContext* pool, const ServerConnection* client, const etcd::MethodInfo* method,
+              Owner* owner, MonotonicTime start_time);
   ~BackendCall() override;
 
   // Must be called after request_body() has grown or ended.
@@ -27,35 +27,68 @@ class BackendCall final : public CallStateMachine, private BackendPool::Waiter {
   // Lets the backend send more of the response. `unread_bytes` is the amount that the client has
   // yet to read, which keeps occupying the flow-control window.
   void ReleaseResponseWindow(size_t unread_bytes);
+  // Returns the response bytes of the current attempt: in total, and those that occupy the window.
+  uint64_t received_bytes() const { return received_bytes_; }
+  size_t unreleased_bytes() const { return unreleased_bytes_; }
+
+  // Returns how long the attempt waited for its first data, or infinity if it is still waiting.
+  absl::Duration first_data_delay() const {
+    return received_bytes_ == 0 ? absl::InfiniteDuration()
+                                : first_data_time_ - attempt_start_time();
+  }
+
+  // See HttpSession::SendCredit() and SetWindow(). Both return 0 unless is_open().
+  size_t RequestCredit() const { return is_open() ? connection_->session().SendCredit(this) : 0; }
+  size_t SetResponseWindow(size_t bytes) {
+    return is_open() ? connection_->session().SetWindow(this, bytes) : 0;
+  }
+
+  // Must be called periodically, and only schedules work. If a unary call waits on a connection
+  // that has delivered no response for backend_stall_timeout, replaces that connection. See also
+  // DetectStall().
+  void CheckStall();
+
+  void OnLimit(Limit limit) override;
 
  private:
   // CallStateMachine implementation.
   MonotonicTime Now() const override { return worker_.loop.now(); }
   void StartTimer(absl::Duration delay) override;
   void StopTimer() override { worker_.loop.CancelTimer(timer_); }
-  void Connect() override { worker_.pool.RequestStream(*route().backend, traffic_class(), this); }
+  void Connect() override {
+    pool_.connections.RequestStream(*route().backend, traffic_class(), this);
+  }
   bool SendRequest() override { return connection_->Submit(request_headers(), this); }
   void ReleaseStream(State state, uint32_t reset_code) override;
   void OnData(absl::string_view bytes) override;
   void OnHeadersTooLarge() override;
+  void OnSendComplete() override { request_sent_time_ = Now(); }
 
-  // BackendPool::Waiter implementation.
+  // ConnectionPool::Waiter implementation.
   void OnConnection(ClientConnection* connection) override;
   void OnNoConnection(bool unreachable, absl::string_view reason) override {
     OnConnectFailed(unreachable, reason);
   }
   bool HasTriedAllBackends() const override { return retry_state().has_tried_all_backends(); }
+  bool MayKeepWaiting() const override {
+    return HasTriedAllBackends() &&
+           Now() - start_time() < worker_.options.backend_unresponsive_timeout;
+  }
   ClientConnection* backend_connection() const override { return connection_; }
   void Preempt() override;
 
-  BackendPool::TrafficClass traffic_class() const;
+  ConnectionPool::TrafficClass traffic_class() const;
 
+  PoolContext& pool_;
   Worker& worker_;
   const ServerConnection* const client_;
-  size_t index_;  // Position in Worker::backend_calls.
+  size_t index_;  // Position in PoolContext::backend_calls.
   EventLoop::TimerId timer_{};
   ClientConnection* connection_ = nullptr;  // Valid while the call holds a stream.
-  size_t unreleased_bytes_ = 0;             // Response bytes that occupy the flow-control window.
+  MonotonicTime request_sent_time_;  // Infinite until the attempt has sent the whole request.
+  MonotonicTime first_data_time_;
+  uint64_t received_bytes_ = 0;
+  size_t unreleased_bytes_ = 0;  // Response bytes that occupy the flow-control window.
 };
 
 }  // namespace synod::balancer

@@ -12,11 +12,10 @@
 namespace synod::balancer {
 namespace {
 
-// A call is reset if its client stops reading for too long. If a worker holds more than
-// kUnreadBytesHighWatermark bytes of unread responses, this timeout is shortened to
-// kHighWatermarkStallTimeout.
-constexpr size_t kUnreadBytesHighWatermark = 32 << 20;
-constexpr absl::Duration kHighWatermarkStallTimeout = absl::Seconds(1);
+// A call may keep this much for a retry without using the retry memory.
+constexpr size_t kUnchargedRetryBytes = 128 << 10;
+// The amount is lower for generic calls, which include uploads that stall for a long time.
+constexpr size_t kUnchargedGenericRetryBytes = 16 << 10;
 
 // Error messages are truncated to this size. A message may contain a very long request path, and
 // clients reject oversized headers.
@@ -41,27 +40,36 @@ absl::StatusCode DefaultStatusCode(bool is_grpc) {
 
 }  // namespace
 
-Call::Call(Worker* worker, ServerConnection* client, const etcd::MethodInfo* method, bool is_grpc)
-    : worker_(*worker),
-      client_state_(ClientState::Of(*client, worker->client_counter)),
-      method_(method),
-      backend_(worker, client, method, this),
-      client_connection_(client),
-      client_session_(&client->session()),
-      is_grpc_(is_grpc),
-      retry_memory_(&worker->retry_memory, client_state_.id()) {
+Call::Call(const Args& args)
+    : pool_(args.pool),
+      worker_(pool_.worker),
+      client_state_(ClientState::Of(*args.client)),
+      method_(args.method),
+      first_backend_call_(&pool_, args.client, method_, this, worker_.loop.now()),
+      client_connection_(args.client),
+      client_session_(&args.client->session()),
+      is_grpc_(args.is_grpc),
+      route_timeout_(args.timeout),
+      retry_memory_(&worker_.retry_memory, client_state_.id()) {
   ++worker_.counters.total;
   ++worker_.counters.open;
 }
 
 Call::~Call() {
-  const bool timed_out = backend_.IsPastDeadline();
+  const bool timed_out = backend_->IsPastDeadline();
   if (!is_completion_recorded_)
     RecordCompletion(timed_out ? absl::StatusCode::kDeadlineExceeded
                                : absl::StatusCode::kCancelled);
-  backend_.Cancel(timed_out ? CallResult::kDeadlineExceeded : CallResult::kClientCancelled);
-  worker_.unread_bytes -= unread_bytes_;
+  backend_->Cancel(timed_out ? CallResult::kDeadlineExceeded : CallResult::kClientCancelled);
+  if (timeout_timer_) worker_.loop.CancelTimer(*timeout_timer_);
   --worker_.counters.open;
+}
+
+BackendCall* Call::AddBackendCall() {
+  BackendCall::Owner* const owner = this;
+  more_backend_calls_.push_back(std::make_unique<BackendCall>(&pool_, client_connection_, method_,
+                                                              owner, backend_->start_time()));
+  return more_backend_calls_.back().get();
 }
 
 // --- The request ---------------------------------------------------------------------------------
@@ -81,41 +89,63 @@ void Call::OnHeaders(HeaderList&& headers, bool end_stream) {
     return Fail({absl::StatusCode::kUnimplemented, "OpenSession is not forwarded",
                  "use synod-request-id to deduplicate writes"});
   }
-  client_state_.PrepareRequest(worker_.options, method_, is_grpc_, headers);
-  if (worker_.options.identify_callers) IdentifyCaller(*client_connection_, headers);
-  const RetryRules rules = ChooseRetryRules(
-      method_, headers, worker_.hides_failures() ? worker_.options.max_wait : absl::ZeroDuration());
-  if (worker_.view->generic && is_grpc_) {
-    backend_.set_method_id(worker_.generic_methods.Find(headers.Get(":path"), /*exists=*/false,
-                                                        worker_.generic_method_cache));
+  client_state_.PrepareRequest(pool_, method_, is_grpc_, headers);
+  if (route_timeout_ != absl::InfiniteDuration()) ApplyRouteTimeout(headers);
+  RetryRules rules = ChooseRetryRules(
+      method_, headers, pool_.hides_failures() ? worker_.options.max_wait : absl::ZeroDuration());
+  rules.crash_threshold = worker_.options.crash_threshold;
+  if (pool_.view->generic && is_grpc_) {
+    backend_->set_method_id(pool_.stats->generic_methods.Find(
+        headers.Get(":path"), /*exists=*/false, pool_.generic_method_cache));
   }
-  backend_.Init(std::move(headers), rules);
-  if (end_stream) backend_.request_body().End(HeaderList());
+  if (const size_t bytes = client_state_.PredictResponseBytes(backend_->method_id()))
+    response_window_ = std::make_unique<FlowWindow>(&worker_.windows, &client_state_, bytes);
+  backend_->Init(std::move(headers), rules);
+  if (end_stream) backend_->request_body().End(HeaderList());
   Begin();
+}
+
+// The backend receives the timeout too, but a backend that hangs would not enforce it.
+void Call::ApplyRouteTimeout(HeaderList& headers) {
+  if (route_timeout_ <
+      ParseGrpcTimeout(headers.Get("grpc-timeout")).value_or(absl::InfiniteDuration()))
+    headers.SetOrAdd("grpc-timeout", FormatGrpcTimeout(route_timeout_), /*never_index=*/true);
+  timeout_timer_ = worker_.loop.AddTimer(route_timeout_, [this] { OnRouteTimeout(); });
+}
+
+void Call::OnRouteTimeout() {
+  if (phase_ >= Phase::kComplete) return;
+  backend_->OnLimit(Limit::kRouteTimeout);
+  Fail({.code = absl::StatusCode::kDeadlineExceeded,
+        .reason = absl::StrCat("the route's timeout of ", absl::FormatDuration(route_timeout_),
+                               " expired")});
 }
 
 void Call::OnData(absl::string_view bytes) {
   received_bytes_ += bytes.size();
   unreleased_request_bytes_ += bytes.size();
+  client_state_.queued_request_bytes += bytes.size();
+  if (received_bytes_ > kInitialWindowBytes) worker_.windows.NarrowIfBacklogged(client_state_);
   if (discarding_request_) return ReleaseRequestWindow(0);
   OnRequestData(bytes);
 }
 
 void Call::OnEnd(HeaderList&& trailers) {
   request_end_time_ = worker_.loop.now();
+  if (received_bytes_ > kInitialWindowBytes) worker_.windows.Widen(client_state_);
   if (!discarding_request_) OnRequestEnd(std::move(trailers));
 }
 
 void Call::OnHeadersTooLarge() {
   Fail({absl::StatusCode::kResourceExhausted,
         absl::StrCat("the request's headers exceed ", worker_.options.max_header_bytes, " bytes"),
-        "send less metadata"},
+        "send less metadata, or raise --max-header-bytes"},
        431);
 }
 
 void Call::DiscardRemainingRequest() {
   discarding_request_ = true;
-  backend_.request_body().Discard();
+  backend_->request_body().Discard();
   ReleaseRequestWindow(0);
   if (phase_ == Phase::kSent) OnSendComplete();
 }
@@ -125,6 +155,7 @@ void Call::ReleaseRequestWindow(size_t unsent_bytes) {
   if (unreleased_request_bytes_ <= unsent_bytes) return;
   const size_t released_bytes = unreleased_request_bytes_ - unsent_bytes;
   unreleased_request_bytes_ = unsent_bytes;
+  client_state_.queued_request_bytes -= released_bytes;
   client_session_->Release(this, released_bytes);
 }
 
@@ -149,14 +180,16 @@ void Call::EndResponse(HeaderList trailers) {
   OnFinished();
 }
 
-void Call::OnResponseBodyChanged(Memory memory) {
-  if (memory == Memory::kExhausted) return ResetStream(NGHTTP2_ENHANCE_YOUR_CALM);
+void Call::OnResponseBodyChanged() {
   if (response_started()) client_session_->Resume(this);
 }
 
 void Call::OnSent(size_t bytes) {
   sent_bytes_ += bytes;
-  last_read_time_ = worker_.loop.now();
+  // The stream may now stall. The credit does not reflect these bytes yet.
+  if (body.unsent_size() > 0 && body.unsent_size() < kInitialWindowBytes &&
+      client_session_->SendCredit(this) == bytes)
+    body.Compact();
   UpdateBuffers();
 }
 
@@ -167,39 +200,90 @@ void Call::OnSendComplete() {
   if (discarding_request_ && !request_ended()) client_session_->Reset(this, NGHTTP2_NO_ERROR);
 }
 
-Call::Memory Call::UpdateBuffers() {
-  if (unread_bytes_ == 0) last_read_time_ = worker_.loop.now();
-  // Bytes beyond one window are charged to the retry memory instead, so counting them here would
-  // let a few large responses shorten the stall timeout for all clients.
-  worker_.unread_bytes -= unread_bytes_;
-  unread_bytes_ =
-      response_started() ? std::min(body.unsent_size(), worker_.options.stream_buffer_bytes) : 0;
-  worker_.unread_bytes += unread_bytes_;
-  backend_.ReleaseResponseWindow(unread_bytes_);
-  const OutgoingBody& request = backend_.request_body();
-  ReleaseRequestWindow(request.unsent_size());
+// --- Flow control and memory ---------------------------------------------------------------------
 
-  // Flow control alone allows one window in each direction. Anything more is kept for a retry.
-  const size_t total_bytes = request.buffered_bytes() + body.unsent_size() + extra_buffered_bytes();
-  const size_t window_bytes = std::min(total_bytes, 2 * worker_.options.stream_buffer_bytes);
-  const bool can_keep = retry_memory_.Resize(total_bytes - window_bytes);
-  if (!client_connection_->ChargeBuffer(this, window_bytes)) return Memory::kExhausted;
-  return can_keep ? Memory::kAvailable : Memory::kScarce;
+void Call::UpdateRequestWindow() {
+  const size_t queued = std::min(backend_->request_body().unsent_size(), unreleased_request_bytes_);
+  if (received_bytes_ - queued >= kMinWindowBytes && !request_ended()) {
+    if (request_window_ == nullptr)
+      request_window_ = std::make_unique<FlowWindow>(&worker_.windows, &client_state_);
+    request_window_->Update(
+        {received_bytes_ - queued, queued, backend_->RequestCredit(), /*may_go_idle=*/true},
+        worker_.loop.now(),
+        [this](size_t bytes) { return client_session_->SetWindow(this, bytes); });
+  } else if (queued == 0) {
+    request_window_.reset();
+  }
+  ReleaseRequestWindow(queued);
+}
+
+void Call::UpdateResponseWindow() {
+  if (response_window_ == nullptr && backend_->received_bytes() < kMinWindowBytes) return;
+  // The response to a write is held until it is complete, so it must not occupy the window.
+  const size_t queued = !response_started() && backend_->is_write()
+                            ? 0
+                            : std::min(body.unsent_size(), backend_->unreleased_bytes());
+  if (response_window_ == nullptr)
+    response_window_ = std::make_unique<FlowWindow>(&worker_.windows, &client_state_);
+  const bool is_stream = IsEndless(method_) || response_messages_.count() > 1;
+  response_window_->Update(
+      {backend_->received_bytes() - queued, queued, client_session_->SendCredit(this), is_stream,
+       backend_->first_data_delay()},
+      worker_.loop.now(),
+      [&](size_t bytes) { return std::max(queued, backend_->SetResponseWindow(bytes)); });
+  backend_->ReleaseResponseWindow(queued);
+}
+
+bool Call::UpdateBuffers() {
+  UpdateRequestWindow();
+  UpdateResponseWindow();
+
+  // Data that no longer occupies a window is being kept for a retry.
+  const OutgoingBody& request = backend_->request_body();
+  const size_t extra_bytes = extra_buffered_bytes();
+  const size_t total_bytes = request.buffered_bytes() + body.unsent_size() + extra_bytes;
+  const size_t uncharged_bytes =
+      unreleased_request_bytes_ + backend_->unreleased_bytes() +
+      (method_ != nullptr ? kUnchargedRetryBytes : kUnchargedGenericRetryBytes);
+  const bool can_keep = retry_memory_.Resize(total_bytes - std::min(total_bytes, uncharged_bytes));
+  const size_t allocated_bytes = request.allocated_bytes() + body.allocated_bytes() + extra_bytes -
+                                 retry_memory_.charged_bytes();
+  // The allocator rounds each size up by as much as a quarter.
+  client_connection_->ForceChargeBuffer(this, allocated_bytes + allocated_bytes / 4);
+  return can_keep;
+}
+
+// A slow reader needs no timeout, because flow control bounds its memory.
+void Call::CheckStall(absl::Duration stall_timeout) {
+  const MonotonicTime now = worker_.loop.now();
+  // The client has its response, but the backend does not read the rest of the request.
+  if (client_close_time_ && now - *client_close_time_ >= stall_timeout) return End();
+  body.Compact();
+  backend_->request_body().Compact();
+  UpdateBuffers();
 }
 
 // --- Ending the call -----------------------------------------------------------------------------
 
 void Call::OnBackendDone(const CallFailure* failure) {
-  if (client_stream_closed_) return End();
+  if (client_close_time_) return End();
   if (phase_ >= Phase::kComplete || failure == nullptr) return DiscardRemainingRequest();
   if (!failure->reset_code) return Fail(*failure);
+  // A gRPC server resets the stream when the timeout expires, which the client would report as
+  // CANCELLED.
+  if (failure->reset_code == NGHTTP2_CANCEL &&
+      backend_->retry_state().rules().timeout >= route_timeout_ && backend_->IsPastDeadline())
+    return OnRouteTimeout();
   discarding_request_ = true;
   ResetStream(*failure->reset_code);
 }
 
 void Call::Fail(CallFailure failure, int http_status) {
   if (phase_ >= Phase::kComplete) return;
-  if (backend_.is_write() && may_have_executed() &&
+  const CallResult result = failure.code == absl::StatusCode::kDeadlineExceeded
+                                ? CallResult::kDeadlineExceeded
+                                : CallResult::kCancelled;
+  if (backend_->is_write() && may_have_executed() &&
       failure.code != absl::StatusCode::kUnavailable) {
     failure = {.reason = std::move(failure.reason)};
     http_status = 0;
@@ -214,7 +298,7 @@ void Call::Fail(CallFailure failure, int http_status) {
     headers.Add("content-type", is_grpc_ ? "application/grpc" : "application/json");
   }
   const std::string message = AddErrorHeaders(failure, headers);
-  backend_.Cancel(CallResult::kCancelled, failure.reset_code.value_or(NGHTTP2_CANCEL));
+  backend_->Cancel(result, failure.reset_code.value_or(NGHTTP2_CANCEL));
   DiscardRemainingRequest();
   if (!response_started()) {
     ++worker_.counters.rejections_total;
@@ -234,7 +318,7 @@ std::string Call::AddErrorHeaders(const CallFailure& failure, HeaderList& header
   // write.
   const bool is_retryable = !maybe_executed ||
                             (method_ != nullptr && method_->kind == etcd::MethodKind::kStream) ||
-                            etcd::IsIdempotent(method_, HasRequestId(backend_.request_headers()));
+                            etcd::IsIdempotent(method_, HasRequestId(backend_->request_headers()));
   const absl::string_view default_advice =
       is_retryable ? "safe to retry" : "check whether it took effect before retrying";
   absl::string_view effect =
@@ -248,7 +332,7 @@ std::string Call::AddErrorHeaders(const CallFailure& failure, HeaderList& header
   rpc::Outcome outcome = rpc::OutcomeOf(absl::Status(failure.code, ""));
   if (failure.is_missing_quorum) {
     outcome = {.reason = rpc::Reason::kNoLeader, .fault = rpc::Fault::kCluster};
-    if (RequiresLeader(backend_.request_headers())) message = "etcdserver: no leader";
+    if (RequiresLeader(backend_->request_headers())) message = "etcdserver: no leader";
   }
   outcome.execution = maybe_executed ? rpc::Execution::kUnknown : rpc::Execution::kNotExecuted;
   if (is_grpc_) {
@@ -264,81 +348,65 @@ void Call::OnDrain() {
   if (IsEndless(method_)) {
     // The reset code lets a Lock or Campaign call keep its place until the client has reconnected.
     Fail({.reason = "shutting down", .advice = "reconnect", .reset_code = NGHTTP2_NO_ERROR});
-  } else if (backend_.retry_state().rules().max_wait > absl::ZeroDuration() &&
-             !response_started() && !HasQuorum(*worker_.view)) {
+  } else if (backend_->retry_state().rules().max_wait > absl::ZeroDuration() &&
+             !response_started() && !HasQuorum(*pool_.view)) {
     // Waiting for a quorum would delay the shutdown for the whole drain timeout.
-    Fail({.reason = DescribeMissingQuorum(*worker_.view), .is_missing_quorum = true});
+    Fail({.reason = DescribeMissingQuorum(*pool_.view), .is_missing_quorum = true});
   }
 }
 
 void Call::Abort(absl::string_view reason) {
-  if (client_stream_closed_) return End();
+  if (client_close_time_) return End();
   Fail({.reason = std::string(reason)});
 }
 
-// Ends the call if it has stalled. A call can stall in two ways: the backend has responded but does
-// not finish reading the request, or the client stops reading the response. Each stalled call holds
-// little memory, but a single client may have a thousand stalled calls.
-void Call::CheckStall(absl::Duration stall_timeout) {
-  const absl::Duration stall_duration = worker_.loop.now() - last_read_time_;
-  if (client_stream_closed_) {
-    if (stall_duration >= stall_timeout) End();
-    return;
-  }
-  const bool is_memory_scarce = worker_.unread_bytes > kUnreadBytesHighWatermark;
-  if (is_memory_scarce) stall_timeout = std::min(stall_timeout, kHighWatermarkStallTimeout);
-  // A backup may be written to a slow destination. Nodes allow only a few backups at a time, but
-  // that limit does not cover a backup whose last bytes the node has already sent.
-  if (IsMethod(method_, etcd::Method::kSnapshot) && (backend_.is_open() || !is_memory_scarce))
-    return;
-  if (unread_bytes_ > 0 && stall_duration >= stall_timeout) ResetStream(NGHTTP2_ENHANCE_YOUR_CALM);
-}
-
 void Call::OnClose(const StreamEnd& end) {
-  client_stream_closed_ = true;
+  client_close_time_ = worker_.loop.now();
   // After a clean close, keep forwarding the rest of the request to the backend. NO_ERROR alone
   // does not prove a clean close, because some clients cancel with that code. The whole response
   // must also have been sent.
   const bool clean_close =
       !end.connection_lost && end.code == NGHTTP2_NO_ERROR && phase_ == Phase::kSent;
-  if (!clean_close || !backend_.is_open() || !request_ended()) End();
+  if (!clean_close || !backend_->is_open() || !request_ended()) End();
 }
 
 void Call::ResetStream(uint32_t reset_code) {
   // The response to a write has begun, so it must not end in RESOURCE_EXHAUSTED. The only reset
   // code that maps to UNAVAILABLE is REFUSED_STREAM, which would make the client repeat the write.
-  if (backend_.is_write()) reset_code = NGHTTP2_INTERNAL_ERROR;
+  if (backend_->is_write()) reset_code = NGHTTP2_INTERNAL_ERROR;
   // A gRPC server also uses CANCEL when the deadline expires.
-  const bool timed_out = reset_code == NGHTTP2_CANCEL && backend_.IsPastDeadline();
+  const bool timed_out = reset_code == NGHTTP2_CANCEL && backend_->IsPastDeadline();
   RecordCompletion(timed_out ? absl::StatusCode::kDeadlineExceeded : StatusCodeOfReset(reset_code));
   client_session_->Reset(this, reset_code);
 }
 
 void Call::RecordCompletion(absl::StatusCode code) {
   if (std::exchange(is_completion_recorded_, true)) return;
-  MethodId method = backend_.method_id();
-  if (method == MethodId::kOther && worker_.view->generic && is_grpc_) {
+  MethodId method = backend_->method_id();
+  if (method == MethodId::kOther && pool_.view->generic && is_grpc_) {
     // Without a gRPC status, the data may have been an HTTP error page.
     const bool exists = code == absl::StatusCode::kOk ||
                         (response_messages_.count() > 0 && code != absl::StatusCode::kUnknown);
-    method = worker_.generic_methods.Find(backend_.request_headers().Get(":path"), exists,
-                                          worker_.generic_method_cache);
+    method = pool_.stats->generic_methods.Find(backend_->request_headers().Get(":path"), exists,
+                                               pool_.generic_method_cache);
   }
+  if (code == absl::StatusCode::kOk && backend_->received_bytes() > kInitialWindowBytes)
+    client_state_.RecordLargeResponse(method, backend_->received_bytes());
   // The latency starts at the end of the request, because the upload time depends on the client.
   std::optional<absl::Duration> latency;
   if (IsTimed(code)) latency = worker_.loop.now() - *request_end_time_;
-  const Backend* const backend = backend_.route().backend;
-  (backend != nullptr ? backend->stats->completed : worker_.unrouted_calls)
+  const Backend* const backend = backend_->route().backend;
+  (backend != nullptr ? backend->stats->completed : pool_.stats->unrouted_calls)
       .Record(method, code, latency);
 
   if (worker_.options.access_log == nullptr) return;
   worker_.options.access_log->Record(
-      {.request_headers = backend_.request_headers(),
+      {.request_headers = backend_->request_headers(),
        .code = code,
        .client = client_connection_->host(),
        .backend = backend != nullptr ? backend->name : absl::string_view(),
-       .attempts = backend_.attempt_count(),
-       .duration = worker_.loop.now() - backend_.start_time(),
+       .attempts = backend_->attempt_count(),
+       .duration = worker_.loop.now() - backend_->start_time(),
        .latency = latency.value_or(absl::ZeroDuration()),
        .request_bytes = received_bytes_,
        .response_bytes = sent_bytes_ + body.unsent_size()},
@@ -351,7 +419,7 @@ bool Call::IsTimed(absl::StatusCode code) const {
     return method_->kind != etcd::MethodKind::kStream &&
            method_->method != etcd::Method::kWatchView;
   // The type of the method is unknown. A unary call returns either one message or an error.
-  return worker_.view->generic &&
+  return pool_.view->generic &&
          response_messages_.count() == (code == absl::StatusCode::kOk ? 1 : 0);
 }
 

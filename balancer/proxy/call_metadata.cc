@@ -9,6 +9,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
+#include "balancer/proxy/worker.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/queue_entry.h"
 #include "common/grpc/grpc_headers.h"
@@ -35,38 +36,74 @@ bool IsFromProxy(const HeaderList& headers) {
          headers.Get("grpcgateway-accept").data() != nullptr;
 }
 
-}  // namespace
+constexpr int kPredictionsPerLargeResponse = 32;
 
+constexpr absl::string_view kForwardedForKey = "x-forwarded-for";
+constexpr absl::string_view kForwardedCertificateKey = "x-forwarded-client-cert";
+
+// Returns true for the headers that servers conventionally trust a proxy to set.
+bool DescribesCaller(absl::string_view name) {
+  absl::ConsumePrefix(&name, "grpc-metadata-");
+  return name == kForwardedForKey || name == kForwardedCertificateKey || name == "x-real-ip" ||
+         name == "forwarded";
+}
+
+// Merges the fields named `name` into one, and appends `element` to it.
+void AppendElement(absl::string_view name, absl::string_view element, HeaderList& headers) {
+  if (headers.Get(name).data() == nullptr) return headers.Add(name, element);
+  std::string list;
+  for (size_t i = 0; i < headers.size(); ++i) {
+    if (headers.name(i) == name) absl::StrAppend(&list, headers.value(i), ",");
+  }
+  headers.RemoveIf([name](absl::string_view other) { return other == name; });
+  headers.Add(name, absl::StrCat(list, element));
+}
+
+// Implements ProxyOptions::identify_callers.
 void IdentifyCaller(const ServerConnection& connection, HeaderList& headers) {
   headers.RemoveIf([](absl::string_view name) {
     return name == kCallerAddressKey || name == kCallerCertificateKey;
   });
   headers.Add(kCallerAddressKey, PercentEncode(connection.host()));
-  headers.Add(kCallerCertificateKey, PercentEncode(connection.session().PeerName()));
+  headers.Add(kCallerCertificateKey, PercentEncode(connection.peer_name()));
 }
 
-ClientState& ClientState::Of(ServerConnection& connection,
-                             const std::shared_ptr<const void>& counter) {
-  ClientState* const state = std::any_cast<ClientState>(&connection.service_state);
-  return state != nullptr ? *state
-                          : connection.service_state.emplace<ClientState>(connection, counter);
+}  // namespace
+
+ClientState& ClientState::Of(ServerConnection& connection) {
+  return **std::any_cast<std::shared_ptr<ClientState>>(&connection.service_state);
 }
 
-ClientState::ClientState(const ServerConnection& connection, std::shared_ptr<const void> counter)
-    : counter_(std::move(counter)),
-      id_{.principal = absl::HashOf(connection.host()), .connection = absl::HashOf(&connection)},
-      id_header_(
-          absl::StrCat(connection.host(), "/", absl::Hex(static_cast<uint32_t>(id_.connection)))),
-      certificate_name_(PercentEncode(connection.session().PeerName())) {}
+ClientState::ClientState(ServerConnection* connection, const ProxyOptions& options,
+                         std::shared_ptr<const void> counter)
+    : connection_(*connection),
+      options_(options),
+      is_trusted_proxy_(options.trusted_proxies.Contains(connection->host())),
+      counter_(std::move(counter)),
+      id_{.principal = absl::HashOf(connection->host()), .connection = absl::HashOf(connection)},
+      id_header_(absl::StrCat(connection->host(), "/",
+                              absl::Hex(static_cast<uint32_t>(id_.connection)))) {}
 
-void ClientState::PrepareRequest(const ProxyOptions& options, const etcd::MethodInfo* method,
-                                 bool is_grpc, HeaderList& headers) const {
+void ClientState::SetForwardedHeaders(HeaderList& headers) {
+  if (!is_trusted_proxy_)
+    headers.RemoveIf([](absl::string_view name) { return DescribesCaller(name); });
+  AppendElement(kForwardedForKey,
+                absl::StripSuffix(absl::StripPrefix(connection_.host(), "["), "]"), headers);
+  if (!certificate_identity_) certificate_identity_ = connection_.session().PeerIdentity();
+  if (!certificate_identity_->empty())
+    AppendElement(kForwardedCertificateKey, *certificate_identity_, headers);
+}
+
+void ClientState::PrepareRequest(const PoolContext& pool, const etcd::MethodInfo* method,
+                                 bool is_grpc, HeaderList& headers) {
   headers.RemoveIf(IsReservedForBalancer);
-  if (options.has_backend_client_cert) {
+  if (pool.view->generic) SetForwardedHeaders(headers);
+  if (options_.identify_callers) IdentifyCaller(connection_, headers);
+  if (pool.connections.tls().has_client_certificate) {
     // As in etcd, certificates do not authenticate clients of the JSON gateway.
-    if (options.forward_client_names && method != nullptr && is_grpc &&
-        !certificate_name_.empty() && !IsFromProxy(headers)) {
-      headers.Add(etcd::kForwardedNameKey, certificate_name_);
+    if (options_.forward_client_names && method != nullptr && is_grpc &&
+        !connection_.peer_name().empty() && !IsFromProxy(headers)) {
+      headers.Add(etcd::kForwardedNameKey, PercentEncode(connection_.peer_name()));
     }
     headers.Add(etcd::kForwardedKey, "1");
   }
@@ -78,9 +115,9 @@ void ClientState::PrepareRequest(const ProxyOptions& options, const etcd::Method
     headers.SetOrAdd(kClientKey, id_header_,
                      /*never_index=*/counter_.use_count() > kMaxIndexedClients);
   }
-  if (!options.advertised_urls.empty() && method != nullptr &&
+  if (!options_.advertised_urls.empty() && method != nullptr &&
       absl::StartsWith(method->path, "/etcdserverpb.Cluster/")) {
-    headers.Add(etcd::kClientUrlsKey, options.advertised_urls);
+    headers.Add(etcd::kClientUrlsKey, options_.advertised_urls);
   }
 }
 
@@ -101,6 +138,18 @@ void ClientState::RequireRevision(const std::string& cluster_uuid, HeaderList& h
   int64_t requested = 0;
   if (!text.empty() && (!absl::SimpleAtoi(text, &requested) || requested >= revision_)) return;
   headers.SetOrAdd(etcd::kMinRevisionKey, absl::AlphaNum(revision_).Piece(), /*never_index=*/true);
+}
+
+void ClientState::RecordLargeResponse(MethodId method, size_t bytes) {
+  large_response_method_ = method;
+  large_response_bytes_ = bytes;
+  remaining_predictions_ = kPredictionsPerLargeResponse;
+}
+
+size_t ClientState::PredictResponseBytes(MethodId method) {
+  if (remaining_predictions_ == 0 || method != large_response_method_) return 0;
+  --remaining_predictions_;
+  return large_response_bytes_ + large_response_bytes_ / 4;
 }
 
 }  // namespace synod::balancer

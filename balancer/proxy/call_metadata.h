@@ -16,21 +16,21 @@
 
 namespace synod::balancer {
 
-// Implements ProxyOptions::identify_callers.
-void IdentifyCaller(const ServerConnection& connection, HeaderList& headers);
+struct PoolContext;
 
 // The balancer's state for one client connection.
-class ClientState {
+class ClientState : public std::enable_shared_from_this<ClientState> {
  public:
-  // Returns the state of `connection`. It is valid for as long as the connection.
-  static ClientState& Of(ServerConnection& connection, const std::shared_ptr<const void>& counter);
+  // Returns the state that Worker::OnConnection() has attached to `connection`.
+  static ClientState& Of(ServerConnection& connection);
 
-  ClientState(const ServerConnection& connection, std::shared_ptr<const void> counter);
+  ClientState(ServerConnection* connection, const ProxyOptions& options,
+              std::shared_ptr<const void> counter);
 
   // Removes the metadata that only a balancer may set, and adds this balancer's own. `method` is
   // null if the method is unknown.
-  void PrepareRequest(const ProxyOptions& options, const etcd::MethodInfo* method, bool is_grpc,
-                      HeaderList& headers) const;
+  void PrepareRequest(const PoolContext& pool, const etcd::MethodInfo* method, bool is_grpc,
+                      HeaderList& headers);
 
   // These two methods keep serializable reads on the connection from going back in time.
   // RecordRevision() remembers the revision in a response's trailers, and RequireRevision() makes
@@ -38,15 +38,32 @@ class ClientState {
   void RecordRevision(const std::string& cluster_uuid, const HeaderList& trailers);
   void RequireRevision(const std::string& cluster_uuid, HeaderList& headers) const;
 
+  // After a large response, the next calls of its method start with a window of that size, which
+  // saves them a round trip. PredictResponseBytes() returns 0 for other calls.
+  void RecordLargeResponse(MethodId method, size_t bytes);
+  size_t PredictResponseBytes(MethodId method);
+
   const ClientId& id() const { return id_; }
+  ServerConnection& connection() const { return connection_; }
+
+  size_t queued_request_bytes = 0;  // Total that occupies the windows of the client's streams.
+  bool has_wide_window = false;     // See WindowBudget::Widen().
 
  private:
-  std::shared_ptr<const void> counter_;  // See Worker::client_counter.
+  void SetForwardedHeaders(HeaderList& headers);
+
+  ServerConnection& connection_;
+  const ProxyOptions& options_;
+  const bool is_trusted_proxy_;
+  std::shared_ptr<const void> counter_;  // See Worker::client_counter_.
   ClientId id_;
-  std::string id_header_;         // The value of kClientKey.
-  std::string certificate_name_;  // Percent-encoded. Empty unless the certificate was verified.
-  std::string cluster_uuid_;      // The cluster that `revision_` belongs to.
+  std::string id_header_;                            // The value of kClientKey.
+  std::optional<std::string> certificate_identity_;  // Caches HttpSession::PeerIdentity().
+  std::string cluster_uuid_;                         // The cluster that `revision_` belongs to.
   int64_t revision_ = 0;
+  MethodId large_response_method_ = MethodId::kOther;
+  size_t large_response_bytes_ = 0;
+  int remaining_predictions_ = 0;
 };
 
 }  // namespace synod::balancer

@@ -34,73 +34,80 @@ void TakeLoadReport(HeaderList& trailers, LoadReportSlot& slot) {
 // Withdraws the key of a Lock or Campaign call that did not succeed. During a shutdown, the key
 // keeps its place, so that the client can repeat the call on another balancer.
 ForwardedCall::~ForwardedCall() {
-  worker_.sessions.Cancel(this);
+  pool_.sessions.Cancel(this);
   if (queued_key_ != nullptr && !is_draining() &&
-      backend_.route().view->cluster_uuid == worker_.view->cluster_uuid) {
-    worker_.sessions.SendWithdrawal(request_headers(), GrpcFrame(queued_key_->BuildWithdrawal()));
+      backend_->route().view->cluster_uuid == pool_.view->cluster_uuid) {
+    pool_.sessions.SendWithdrawal(request_headers(), GrpcFrame(queued_key_->BuildWithdrawal()));
   }
 }
 
 void ForwardedCall::Begin() {
-  backend_.request_body().StartRetaining();  // Keep the sent bytes for a retry.
-  if (method_ == nullptr || !worker_.hides_failures()) return backend_.Start();
+  backend_->request_body().StartRetaining();  // Keep the sent bytes for a retry.
+  if (method_ == nullptr || !pool_.hides_failures()) return backend_->Start();
   using enum etcd::Method;
   if (method_->method == kRange || method_->method == kRangeStream || method_->method == kTxn) {
-    client_state_.RequireRevision(worker_.view->cluster_uuid, backend_.request_headers());
+    client_state_.RequireRevision(pool_.view->cluster_uuid, backend_->request_headers());
   }
   if (is_long_lived()) {
-    backend_.request_headers().Add(etcd::kLockLeaseKey, absl::StrCat(RandomNumber() >> 1 | 1),
-                                   /*never_index=*/true);
+    backend_->request_headers().Add(etcd::kLockLeaseKey, absl::StrCat(RandomNumber() >> 1 | 1),
+                                    /*never_index=*/true);
   }
-  backend_.StartInSession();
+  backend_->StartInSession();
 }
 
 void ForwardedCall::OnRequestData(absl::string_view bytes) {
-  OutgoingBody& request = backend_.request_body();
+  OutgoingBody& request = backend_->request_body();
   request.Append(bytes);
-  const bool has_room = UpdateBuffers() == Memory::kAvailable;
-  if (!has_room || request.buffered_bytes() > worker_.options.replay_buffer_bytes)
+  if (!UpdateBuffers() || !request.is_retaining() ||
+      request.buffered_bytes() > worker_.options.replay_buffer_bytes) {
+    // A call that is not idempotent loses nothing, because it has been sent.
+    if (request.is_retaining() && backend_->retry_state().rules().idempotent)
+      backend_->OnLimit(Limit::kRetryBuffer);
     request.StopRetaining();
-  backend_.OnRequestBodyChanged();
+    if (backend_->RequestCredit() == 0 && bytes.size() >= request.unsent_size() / 8) {
+      request.Compact();  // The upload may have stalled.
+      UpdateBuffers();
+    }
+  }
+  backend_->OnRequestBodyChanged();
 }
 
 void ForwardedCall::OnRequestEnd(HeaderList&& trailers) {
-  backend_.request_body().End(std::move(trailers));
-  backend_.OnRequestBodyChanged();
+  backend_->request_body().End(std::move(trailers));
+  backend_->OnRequestBodyChanged();
 }
 
 bool ForwardedCall::CanRetry() const {
-  return !response_started() && backend_.request_body().can_rewind() && is_client_connected();
+  return !response_started() && backend_->request_body().can_rewind() && is_client_connected();
 }
 
 void ForwardedCall::PrepareRetry() {
-  backend_.request_body().Rewind();
+  backend_->request_body().Rewind();
   response_body() = OutgoingBody();
-  if (queued_key_ != nullptr) backend_.request_headers().SetOrAdd(etcd::kAlreadyQueuedKey, "1");
+  if (queued_key_ != nullptr) backend_->request_headers().SetOrAdd(etcd::kAlreadyQueuedKey, "1");
 }
 
 void ForwardedCall::OnSessionSlot(std::optional<SessionPool::Slot> slot) {
-  backend_.OnSessionSlot(std::move(slot));
+  backend_->OnSessionSlot(std::move(slot));
 }
 
 void ForwardedCall::OnFinished() {
-  worker_.sessions.Cancel(this);
-  backend_.ReleaseSessionSlot();
+  pool_.sessions.Cancel(this);
+  backend_->ReleaseSessionSlot();
 }
 
 // --- The response --------------------------------------------------------------------------------
 
 // A client can repeat a read by itself, so a large read is streamed instead of being delayed.
 std::optional<size_t> ForwardedCall::MaxHeldResponseBytes() const {
-  const RetryRules& rules = backend_.retry_state().rules();
+  const RetryRules& rules = backend_->retry_state().rules();
   if (!rules.idempotent || rules.max_wait == absl::ZeroDuration()) return std::nullopt;
-  return method_->retry_policy == etcd::RetryPolicy::kAlways ? worker_.options.stream_buffer_bytes
-                                                             : worker_.options.replay_buffer_bytes;
+  return backend_->is_write() ? worker_.options.replay_buffer_bytes : kInitialWindowBytes - 1;
 }
 
 void ForwardedCall::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
   if (end_stream && method_ == nullptr)
-    TakeLoadReport(headers, backend_.route().backend->stats->load_report);
+    TakeLoadReport(headers, backend_->route().backend->stats->load_report);
   if (end_stream || !MaxHeldResponseBytes()) return Commit(headers, end_stream);
   if (is_long_lived()) TakeQueueEntry(headers);
   held_headers_ = std::move(headers);
@@ -121,20 +128,20 @@ void ForwardedCall::OnResponseData(absl::string_view bytes) {
   if (response_started()) queued_key_.reset();  // See Commit().
   if (method_ == nullptr) response_messages_.Add(bytes);
   response_body().Append(bytes);
-  Memory memory = UpdateBuffers();
+  const bool can_keep = UpdateBuffers();
   if (!response_started() &&
-      (memory != Memory::kAvailable || response_body().unsent_size() > MaxHeldResponseBytes())) {
+      (!can_keep || response_body().unsent_size() > MaxHeldResponseBytes())) {
     Commit(held_headers_, /*end_stream=*/false);
-    memory = UpdateBuffers();
+    UpdateBuffers();
   }
-  OnResponseBodyChanged(memory);
+  OnResponseBodyChanged();
 }
 
 void ForwardedCall::OnResponseEnd(HeaderList&& trailers) {
   if (method_ != nullptr) {
-    client_state_.RecordRevision(backend_.route().view->cluster_uuid, trailers);
+    client_state_.RecordRevision(backend_->route().view->cluster_uuid, trailers);
   } else {
-    TakeLoadReport(trailers, backend_.route().backend->stats->load_report);
+    TakeLoadReport(trailers, backend_->route().backend->stats->load_report);
   }
   if (!response_started()) {
     Commit(held_headers_, /*end_stream=*/false);
@@ -146,7 +153,7 @@ void ForwardedCall::OnResponseEnd(HeaderList&& trailers) {
 void ForwardedCall::Commit(const HeaderList& headers, bool end_stream) {
   // A response message grants a Lock or Campaign call, so the client may now rely on the key.
   if (response_body().unsent_size() > 0) queued_key_.reset();
-  backend_.request_body().StopRetaining();
+  backend_->request_body().StopRetaining();
   StartResponse(headers, end_stream);
 }
 

@@ -22,12 +22,12 @@
 
 namespace synod::balancer {
 
-class ForwardedCall final : public Call, private SessionBroker::Waiter {
+class ForwardedCall : public Call, private SessionBroker::Waiter {
  public:
   using Call::Call;
   ~ForwardedCall() override;
 
- private:
+ protected:
   void Begin() override;
   void OnRequestData(absl::string_view bytes) override;
   void OnRequestEnd(HeaderList&& trailers) override;
@@ -35,13 +35,14 @@ class ForwardedCall final : public Call, private SessionBroker::Waiter {
 
   bool CanRetry() const override;
   void PrepareRetry() override;
-  void RequestSessionSlot() override { worker_.sessions.Acquire(this); }
-  void OnSessionExpired() override { worker_.sessions.ForgetUser(request_headers()); }
+  void RequestSessionSlot() override { pool_.sessions.Acquire(this); }
+  void OnSessionExpired() override { pool_.sessions.ForgetUser(request_headers()); }
   void OnResponseHeaders(HeaderList&& headers, bool end_stream) override;
   void OnResponseData(absl::string_view bytes) override;
   void OnResponseEnd(HeaderList&& trailers) override;
 
-  const HeaderList& request_headers() const override { return backend_.request_headers(); }
+ private:
+  const HeaderList& request_headers() const override { return backend_->request_headers(); }
   bool is_long_lived() const override {
     return method_->retry_policy == etcd::RetryPolicy::kWithSession;
   }

@@ -11,7 +11,7 @@
 namespace synod::balancer {
 namespace {
 
-constexpr size_t kMaxPendingDnsLookups = 256;
+constexpr int kResolverThreads = 16;  // A few lookups that hang must not block the others.
 
 HttpServerOptions ServerOptions(const ProxyOptions& options) {
   HttpServerOptions server;
@@ -28,34 +28,47 @@ HttpServerOptions ServerOptions(const ProxyOptions& options) {
   server.max_streams_per_connection = options.max_streams_per_client_connection;
   server.max_header_bytes = options.max_header_bytes;
   server.header_hints = &etcd::kHeaderHints;
-  server.stream_buffer_bytes = options.stream_buffer_bytes;
-  server.connection_buffer_bytes = options.connection_buffer_bytes;
+  server.exchange_memory_bytes = options.buffer_memory_bytes;
+  server.stream_buffer_bytes = kInitialWindowBytes;
+  server.connection_buffer_bytes = WindowBudget::ClientConnectionWindow(options);
+  server.early_release_bytes = SIZE_MAX;  // A stalled upload must not block the other streams.
+  server.max_misuses_per_second = options.max_resets_per_second;
+  server.max_control_frames_per_second = options.max_control_frames_per_second;
+  server.ping_interval = options.client_ping_interval;
   server.header_timeout = options.header_timeout;
   return server;
 }
 
 }  // namespace
 
+Routing Routing::To(Pool pool) {
+  Routing routing;
+  routing.routes.Add("", "", {.targets = {{pool.view->pool}}});
+  routing.pools.push_back(std::move(pool));
+  return routing;
+}
+
 Proxy::Proxy(ProxyOptions options)
     : options_(std::move(options)),
       retry_memory_(options_.retry_memory_bytes),
-      resolver_(/*threads=*/1, kMaxPendingDnsLookups) {}
+      // Each group of connections has at most one pending lookup.
+      resolver_(options_.role == ListenerRole::kClients ? kResolverThreads : 1,
+                /*max_tasks=*/SIZE_MAX) {}
 
 Proxy::~Proxy() {
   if (server_ != nullptr) Drain();  // server_ is null if Start() failed.
 }
 
-absl::StatusOr<std::unique_ptr<Proxy>> Proxy::Start(ProxyOptions options,
-                                                    std::shared_ptr<const View> view,
+absl::StatusOr<std::unique_ptr<Proxy>> Proxy::Start(ProxyOptions options, const Routing& routing,
                                                     const Clock* clock) {
   auto proxy = absl::WrapUnique(new Proxy(std::move(options)));
+  const PoolStatsMap stats = proxy->UpdatePoolStats(routing);
   Random seed_generator(static_cast<uint64_t>(absl::ToUnixNanos(clock->Wall())));
   auto server = HttpServer::Start(ServerOptions(proxy->options_), clock, [&](EventLoop* loop) {
     auto worker = std::make_unique<Worker>(
-        loop,
-        Worker::Shared{proxy->options_, proxy->resolver_, proxy->retry_memory_,
-                       proxy->generic_methods_, proxy->unrouted_calls_},
-        view, seed_generator.Next());
+        loop, Worker::Shared{proxy->options_, proxy->resolver_, proxy->retry_memory_},
+        seed_generator.Next());
+    worker->SetRouting(routing, stats);
     proxy->workers_.push_back(worker.get());
     return worker;
   });
@@ -64,14 +77,38 @@ absl::StatusOr<std::unique_ptr<Proxy>> Proxy::Start(ProxyOptions options,
   return proxy;
 }
 
-void Proxy::SetView(std::shared_ptr<const View> view) {
-  for (Worker* worker : workers_) worker->SetView(view);
+PoolStatsMap Proxy::UpdatePoolStats(const Routing& routing) {
+  const absl::MutexLock lock(&mutex_);
+  PoolStatsMap previous = std::exchange(pool_stats_, {});
+  for (const Routing::Pool& pool : routing.pools) {
+    const std::shared_ptr<PoolStats>& stats = previous[pool.view->pool];
+    pool_stats_[pool.view->pool] = stats != nullptr ? stats : std::make_shared<PoolStats>();
+  }
+  return pool_stats_;
 }
 
-ProxyCounters Proxy::counters() const {
-  ProxyCounters sum{.connections = server_->counters(),
-                    .unrouted_calls = unrouted_calls_.Sum(),
-                    .generic_paths = generic_methods_.paths()};
+void Proxy::SetRouting(const Routing& routing) {
+  const PoolStatsMap stats = UpdatePoolStats(routing);
+  for (Worker* worker : workers_) worker->loop.Post([=] { worker->SetRouting(routing, stats); });
+}
+
+void Proxy::SetView(std::shared_ptr<const View> view) {
+  for (Worker* worker : workers_) {
+    worker->loop.Post([worker, view] {
+      if (PoolContext* pool = worker->FindPool(view->pool))
+        pool->SetView(*view, pool->connections.tls());
+    });
+  }
+}
+
+ProxyCounters Proxy::counters(const std::string& pool) const {
+  ProxyCounters sum{.connections = server_->counters()};
+  const absl::MutexLock lock(&mutex_);
+  if (const auto stats = pool_stats_.find(pool); stats != pool_stats_.end()) {
+    sum.unrouted_calls = stats->second->unrouted_calls.Sum();
+    sum.generic_paths = stats->second->generic_methods.paths();
+  }
+  if (options_.log != nullptr) sum.limits = options_.log->limit_counts();
   if (options_.access_log) sum.access_log_dropped_total = options_.access_log->dropped_total();
   for (const Worker* worker : workers_) {
     sum.calls.open += worker->counters.open;

@@ -12,41 +12,39 @@
 namespace synod::balancer {
 
 void ResumableCall::Begin() {
-  const HeaderList& headers = backend_.request_headers();
+  const HeaderList& headers = backend_->request_headers();
   // A token may expire while its stream stays valid, and the next node would reject that token.
   // Such a stream therefore moves only if it has to.
   if (headers.Get(etcd::kTokenKey).empty() && headers.Get(etcd::kAuthorizationKey).empty())
-    backend_.EnableRebalancing();
-  backend_.retry_state().set_idempotent(true);
+    backend_->EnableRebalancing();
+  backend_->retry_state().set_idempotent(true);
   PrepareRetry();
-  backend_.Start();
+  backend_->Start();
 }
 
 void ResumableCall::OnRequestData(absl::string_view bytes) {
+  const bool was_resumable = stream_.can_resume();
   std::string to_node;
   stream_.OnRequestBytes(bytes, to_node);
-  backend_.request_body().Append(std::move(to_node));
-  const Memory memory = UpdateBuffers();
-  if (memory == Memory::kExhausted ||
-      (memory == Memory::kScarce && stream_.state_bytes() > worker_.options.stream_buffer_bytes)) {
-    stream_.StopTracking();
-  }
-  backend_.OnRequestBodyChanged();
+  backend_->request_body().Append(std::move(to_node));
+  if (!UpdateBuffers() && stream_.state_bytes() > kInitialWindowBytes) stream_.StopTracking();
+  if (was_resumable && !stream_.can_resume()) backend_->OnLimit(Limit::kRetryBuffer);
+  backend_->OnRequestBodyChanged();
 }
 
 void ResumableCall::OnRequestEnd(HeaderList&&) {
   std::string to_node;
   stream_.OnRequestEnd(to_node);
-  backend_.request_body().Append(std::move(to_node));
-  backend_.request_body().End(HeaderList());
-  backend_.OnRequestBodyChanged();
+  backend_->request_body().Append(std::move(to_node));
+  backend_->request_body().End(HeaderList());
+  backend_->OnRequestBodyChanged();
 }
 
 void ResumableCall::PrepareRetry() {
   is_resuming_ = response_started();
-  OutgoingBody& request = backend_.request_body();
+  OutgoingBody& request = backend_->request_body();
   request = OutgoingBody();
-  request.Append(stream_.Restart(backend_.request_headers()));
+  request.Append(stream_.Restart(backend_->request_headers()));
   if (request_ended()) request.End(HeaderList());
 }
 
@@ -65,15 +63,14 @@ void ResumableCall::OnResponseData(absl::string_view bytes) {
   if (!to_client.empty()) is_resuming_ = false;
   response_body().Append(std::move(to_client));
   if (!status.ok()) return FailToResume(status.message());
-  const Memory memory = UpdateBuffers();
-  if (memory != Memory::kAvailable || !stream_.can_resume() ||
+  if (!UpdateBuffers() || !stream_.can_resume() ||
       stream_.held_response_bytes() > worker_.options.replay_buffer_bytes) {
     std::string released;
     stream_.ReleaseResponse(released);
     response_body().Append(std::move(released));
     UpdateBuffers();
   }
-  OnResponseBodyChanged(memory);
+  OnResponseBodyChanged();
 }
 
 void ResumableCall::OnResponseEnd(HeaderList&& trailers) {
@@ -87,7 +84,7 @@ void ResumableCall::OnResponseEnd(HeaderList&& trailers) {
 
 void ResumableCall::FailToResume(absl::string_view reason) {
   Fail({.reason = absl::StrCat("cannot resume the stream on backend ",
-                               backend_.route().backend->NameAndAddress(), ": ", reason),
+                               backend_->route().backend->NameAndAddress(), ": ", reason),
         .advice = "reopen the stream"});
 }
 

@@ -19,9 +19,8 @@ namespace synod::balancer {
 
 class ResumableCall final : public Call {
  public:
-  // Precondition: ResumableStream::Supports(method.method).
-  ResumableCall(Worker* worker, ServerConnection* client, const etcd::MethodInfo& method)
-      : Call(worker, client, &method, /*is_grpc=*/true), stream_(method.method) {}
+  // Precondition: ResumableStream::Supports(args.method->method).
+  explicit ResumableCall(const Args& args) : Call(args), stream_(args.method->method) {}
 
  private:
   void Begin() override;

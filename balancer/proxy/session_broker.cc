@@ -3,7 +3,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "balancer/proxy/backend_call.h"
+#include "balancer/proxy/internal_call.h"
 #include "balancer/proxy/worker.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/grpc_headers.h"
@@ -18,12 +18,10 @@ constexpr size_t kMaxUserCacheBytes = 4 << 20;
 constexpr size_t kBytesPerCachedUser = 80;
 constexpr size_t kMaxUsersWithSessions = 4096;
 
-constexpr size_t kMaxBrokerResponseBytes = 64 << 10;
-
 // A withdrawal must outlast the outage that made its Lock or Campaign call fail.
 constexpr absl::Duration kMaxWithdrawalWait = absl::Minutes(5);
-// A withdrawal is dropped if this many requests are already pending.
-constexpr size_t kMaxPendingRequests = 1024;
+// A worker may have one pending withdrawal for each such amount of its buffer memory.
+constexpr size_t kBufferBytesPerWithdrawal = 128 << 10;
 
 // Returns the token that a node would use, or a null view if there is none.
 absl::string_view FindToken(const HeaderList& headers) {
@@ -65,21 +63,14 @@ HeaderList MakeBrokerRequestHeaders(const etcd::MethodInfo& method, const Header
 
 // A call to Identify or OpenSession, and the writes that are waiting for it. A withdrawal is a call
 // to Txn that has no waiters.
-class SessionBroker::Request final : private BackendCall::Owner {
- public:
+struct SessionBroker::Request {
   // `original` holds the headers of the client's call. `message` has gRPC framing.
   Request(SessionBroker* broker, etcd::Method rpc, const HeaderList& original, std::string message)
       : method(rpc),
         credentials(CredentialsOf(original)),
-        call(&broker->worker_, /*client=*/nullptr, &etcd::GetMethodInfo(rpc), this),
-        broker_(*broker) {
-    const absl::Duration max_wait = is_withdrawal() ? kMaxWithdrawalWait : absl::InfiniteDuration();
-    call.Init(MakeBrokerRequestHeaders(etcd::GetMethodInfo(rpc), original),
-              {.idempotent = true, .may_crash_backend = false, .max_wait = max_wait});
-    call.request_body().StartRetaining();
-    call.request_body().Append(std::move(message));
-    call.request_body().End(HeaderList());
-  }
+        call(&broker->context_, MakeBrokerRequestHeaders(etcd::GetMethodInfo(rpc), original),
+             std::move(message), is_withdrawal() ? kMaxWithdrawalWait : absl::InfiniteDuration(),
+             [this, broker](const auto& response) { broker->OnRequestDone(*this, response); }) {}
 
   bool is_withdrawal() const { return method == etcd::Method::kTxn; }
 
@@ -89,36 +80,10 @@ class SessionBroker::Request final : private BackendCall::Owner {
   std::string key;      // In SessionBroker::requests_. Empty once the request is done.
   std::string subject;  // The credentials to identify, or the user who needs a session.
   std::list<Waiter*> waiters;
-  BackendCall call;
-
- private:
-  bool CanRetry() const override { return true; }
-  void PrepareRetry() override {
-    call.request_body().Rewind();
-    response_.clear();
-  }
-  void OnResponseHeaders(HeaderList&&, bool end_stream) override {
-    if (end_stream) broker_.OnRequestDone(*this, std::nullopt);
-  }
-  void OnResponseData(absl::string_view bytes) override {
-    response_.append(bytes.data(), bytes.size());
-    call.ReleaseResponseWindow(0);
-    if (response_.size() > kMaxBrokerResponseBytes) broker_.OnRequestDone(*this, std::nullopt);
-  }
-  void OnResponseEnd(HeaderList&& trailers) override {
-    const bool ok = trailers.Get("grpc-status") == "0" && response_.size() >= kGrpcPrefixBytes;
-    broker_.OnRequestDone(*this,
-                          ok ? std::optional(response_.substr(kGrpcPrefixBytes)) : std::nullopt);
-  }
-  void OnBackendDone(const CallFailure* failure) override {
-    if (failure != nullptr) broker_.OnRequestDone(*this, std::nullopt);
-  }
-
-  SessionBroker& broker_;
-  std::string response_;
+  InternalCall call;
 };
 
-SessionBroker::SessionBroker(Worker* worker) : worker_(*worker) {}
+SessionBroker::SessionBroker(PoolContext* context) : context_(*context) {}
 
 SessionBroker::~SessionBroker() = default;
 
@@ -169,7 +134,11 @@ void SessionBroker::ForgetUser(const HeaderList& headers) {
 }
 
 void SessionBroker::SendWithdrawal(const HeaderList& headers, std::string txn) {
-  if (requests_.size() >= kMaxPendingRequests) return;
+  const ProxyOptions& options = context_.worker.options;
+  if (requests_.size() >= options.buffer_memory_bytes / kBufferBytesPerWithdrawal) {
+    Logger::LimitReached(options.log, Limit::kLockWithdrawals);
+    return;
+  }
   auto owned = std::make_unique<Request>(this, etcd::Method::kTxn, headers, std::move(txn));
   Request& request = *owned;
   request.key = absl::StrCat("withdrawal ", ++withdrawals_sent_);
@@ -177,18 +146,18 @@ void SessionBroker::SendWithdrawal(const HeaderList& headers, std::string txn) {
   request.call.Start();
 }
 
-void SessionBroker::CancelWithdrawals() {
-  std::vector<Request*> withdrawals;
+void SessionBroker::CancelUnawaitedRequests() {
+  std::vector<Request*> unawaited;
   for (const auto& [key, request] : requests_) {
-    if (request->is_withdrawal()) withdrawals.push_back(request.get());
+    if (request->waiters.empty()) unawaited.push_back(request.get());
   }
-  for (Request* request : withdrawals) Remove(*request);
+  for (Request* request : unawaited) Remove(*request);
 }
 
-void SessionBroker::OnRequestDone(Request& request, const std::optional<std::string>& response) {
+void SessionBroker::OnRequestDone(Request& request, const absl::StatusOr<std::string>& response) {
   Remove(request);
   if (request.is_withdrawal()) return;
-  const bool succeeded = response && RecordResponse(request, *response);
+  const bool succeeded = response.ok() && RecordResponse(request, *response);
   if (!succeeded) users_.erase(request.credentials);
   while (!request.waiters.empty()) {
     Waiter* const waiter = request.waiters.front();
@@ -224,9 +193,9 @@ bool SessionBroker::RecordResponse(const Request& request, const std::string& re
 
 void SessionBroker::Remove(Request& request) {
   if (request.key.empty()) return;
-  request.call.Cancel(CallResult::kCancelled);
+  request.call.Cancel();
   if (finished_requests_.empty())
-    worker_.loop.AddTimer(absl::ZeroDuration(), [this] { finished_requests_.clear(); });
+    context_.worker.loop.AddTimer(absl::ZeroDuration(), [this] { finished_requests_.clear(); });
   finished_requests_.push_back(
       std::move(requests_.extract(std::exchange(request.key, {})).mapped()));
 }

@@ -21,13 +21,14 @@
 #include <vector>
 
 #include "absl/container/flat_hash_map.h"
+#include "absl/status/statusor.h"
 #include "balancer/failover/session_pool.h"
 #include "common/etcd/methods.h"
 #include "common/http/header_list.h"
 
 namespace synod::balancer {
 
-struct Worker;
+struct PoolContext;
 
 class SessionBroker {
  public:
@@ -44,7 +45,7 @@ class SessionBroker {
     virtual void OnSessionSlot(std::optional<SessionPool::Slot> slot) = 0;
   };
 
-  explicit SessionBroker(Worker* worker);
+  explicit SessionBroker(PoolContext* context);
   ~SessionBroker();
 
   // Calls OnSessionSlot() once, possibly before returning. While the cluster has no quorum, the
@@ -60,11 +61,12 @@ class SessionBroker {
   // Sends `txn`, an idempotent TxnRequest with gRPC framing, with the credentials in `headers`, and
   // ignores the result. Retries for a limited time. Does nothing if too many calls are pending.
   void SendWithdrawal(const HeaderList& headers, std::string txn);
-  // Must be called when the balancer switches to another cluster, whose revisions are unrelated.
-  void CancelWithdrawals();
+  // Cancels the withdrawals and other requests without waiters. Must be called when the balancer
+  // switches to another cluster, whose revisions are unrelated.
+  void CancelUnawaitedRequests();
 
  private:
-  class Request;
+  struct Request;
   struct Wait {
     Request* request;
     std::list<Waiter*>::iterator position;  // In the list of `request`.
@@ -72,12 +74,11 @@ class SessionBroker {
 
   // Adds `waiter` to the request for `method` and `subject`, and starts that request if necessary.
   void Await(Waiter* waiter, etcd::Method method, const std::string& subject);
-  // `response` is nullopt if the request failed.
-  void OnRequestDone(Request& request, const std::optional<std::string>& response);
+  void OnRequestDone(Request& request, const absl::StatusOr<std::string>& response);
   bool RecordResponse(const Request& request, const std::string& response);
   void Remove(Request& request);
 
-  Worker& worker_;
+  PoolContext& context_;
   absl::flat_hash_map<std::string, std::string> users_;  // Keyed by credentials.
   size_t users_bytes_ = 0;                               // Bytes added since users_ was last empty.
   // Indexed by user and then by is_long_lived().

@@ -6,12 +6,17 @@
 #include "balancer/failover/resumable_stream.h"
 #include "balancer/proxy/backend_call.h"
 #include "balancer/proxy/forwarded_call.h"
+#include "balancer/proxy/local_calls.h"
+#include "balancer/proxy/repeatable_call.h"
 #include "balancer/proxy/resumable_call.h"
 #include "common/etcd/methods.h"
 #include "common/grpc/grpc_headers.h"
 
 namespace synod::balancer {
 namespace {
+
+constexpr absl::Duration kSweepInterval = absl::Milliseconds(250);
+constexpr size_t kMaxLocalRequestBytes = 16 << 10;
 
 // Every proxied call holds a shared_ptr to the view, a snapshot of the backends and routing
 // settings (view/view.h). Each worker gets its own copy of the view, so that workers do not contend
@@ -28,48 +33,132 @@ bool HasNewlyReadyBackend(const View& before, const View& after) {
 
 }  // namespace
 
-Worker::Worker(EventLoop* event_loop, const Shared& shared,
-               const std::shared_ptr<const View>& initial_view, uint64_t seed)
-    : CallContext(CopyViewForWorker(*initial_view), seed, shared.options.retry_budget),
-      options(shared.options),
-      retry_memory(shared.retry_memory),
-      generic_methods(shared.generic_methods),
-      unrouted_calls(shared.unrouted_calls),
-      loop(*event_loop),
-      random(~seed),
-      pool(event_loop, &shared.resolver, options) {
-  pool.SetView(*view);
+PoolContext::PoolContext(Worker* owner, const View& initial_view,
+                         std::shared_ptr<PoolStats> pool_stats)
+    : CallContext(CopyViewForWorker(initial_view), owner->random.Next(),
+                  owner->options.retry_budget, &owner->counters),
+      worker(*owner),
+      stats(std::move(pool_stats)),
+      hedging_budget(owner->options.retry_budget),
+      connections(&owner->connection_resources) {
+  connections.SetView(*view);
 }
 
-void Worker::SetView(std::shared_ptr<const View> new_view) {
-  loop.Post([this, published_view = std::move(new_view)] {
-    const std::shared_ptr<const View> previous =
-        std::exchange(view, CopyViewForWorker(*published_view));
-    router.SetView(view);
-    if (view->cluster_uuid != previous->cluster_uuid) sessions.CancelWithdrawals();
-    pool.SetView(*view);
-    const bool should_rebalance = HasNewlyReadyBackend(*previous, *view);
-    for (BackendCall* call : backend_calls) {
-      call->OnViewChanged();
-      if (should_rebalance)
-        call->ScheduleRebalance(previous, options.rebalance_period * random.NextDouble());
-    }
+void PoolContext::SetView(const View& new_view, const BackendTls& tls) {
+  const std::shared_ptr<const View> previous = std::exchange(view, CopyViewForWorker(new_view));
+  router.SetView(view);
+  if (view->cluster_uuid != previous->cluster_uuid) sessions.CancelUnawaitedRequests();
+  connections.SetTls(tls);
+  connections.SetView(*view);
+  const bool should_rebalance = hides_failures() && HasNewlyReadyBackend(*previous, *view);
+  for (BackendCall* call : backend_calls) {
+    call->OnViewChanged();
+    if (should_rebalance)
+      call->ScheduleRebalance(previous,
+                              worker.options.rebalance_period * worker.random.NextDouble());
+  }
+}
+
+bool PoolContext::hides_failures() const {
+  return worker.options.max_wait > absl::ZeroDuration() && !view->cluster_uuid.empty();
+}
+
+Worker::Worker(EventLoop* event_loop, const Shared& shared, uint64_t seed)
+    : options(shared.options),
+      retry_memory(shared.retry_memory),
+      loop(*event_loop),
+      random(seed),
+      windows(options),
+      connection_resources(event_loop, &shared.resolver, options),
+      local_call_limits_{.max_message_bytes = kMaxLocalRequestBytes,
+                         .request_budget = &retry_memory,
+                         .response_budget = &retry_memory} {
+  Sweep();
+}
+
+void Worker::SetRouting(const Routing& routing, const PoolStatsMap& stats) {
+  routes_ = routing.routes;
+  auto previous = std::exchange(pools_, {});
+  for (const auto& [view, tls] : routing.pools) {
+    std::unique_ptr<PoolContext>& pool = pools_[view->pool] = std::move(previous[view->pool]);
+    if (pool == nullptr) pool = std::make_unique<PoolContext>(this, *view, stats.at(view->pool));
+    pool->SetView(*view, tls);
+  }
+  for (auto& [name, pool] : previous) {
+    if (pool != nullptr) removed_pools_.push_back(std::move(pool));
+  }
+}
+
+PoolContext* Worker::FindPool(const std::string& name) const {
+  const auto found = pools_.find(name);
+  return found == pools_.end() ? nullptr : found->second.get();
+}
+
+void Worker::Sweep() {
+  loop.AddTimer(kSweepInterval, [this] { Sweep(); });
+  for (const auto& [name, pool] : pools_) {
+    for (BackendCall* call : pool->backend_calls) call->CheckStall();
+    pool->connections.FreeRetired();
+  }
+  for (const auto& pool : removed_pools_) {
+    pool->sessions.CancelUnawaitedRequests();
+    if (pool->backend_calls.empty()) pool->connections.RetireAll();
+    pool->connections.FreeRetired();
+  }
+  std::erase_if(removed_pools_, [](const auto& pool) {
+    return pool->backend_calls.empty() && pool->connections.empty();
   });
+}
+
+void Worker::OnConnection(ServerConnection* client) {
+  client->service_state = std::make_shared<ClientState>(client, options, client_counter_);
+  windows.Widen(ClientState::Of(*client));
+}
+
+// A pool without a ready backend passes its share on to the other pools of the split.
+PoolContext& Worker::ChoosePool(const RouteRule& rule) {
+  PoolContext* chosen = FindPool(rule.targets.front().pool);
+  if (rule.targets.size() == 1) return *chosen;
+  uint64_t total_weight = 0;
+  for (const RouteRule::Target& target : rule.targets) {
+    PoolContext* const pool = FindPool(target.pool);
+    if (pool->view->ReadyVoterCount() == 0) continue;
+    total_weight += target.weight;
+    if (random.Below(total_weight) < target.weight) chosen = pool;
+  }
+  return *chosen;
 }
 
 std::unique_ptr<Exchange> Worker::Begin(const HeaderList& headers, ServerConnection* client) {
   const absl::string_view path = headers.Get(":path");
-  const etcd::MethodInfo* const method = view->generic ? nullptr : etcd::FindMethod(path);
-  // If the URL path belongs to the JSON gateway, nodes respond with JSON regardless of the
-  // request's content type.
-  const bool is_gateway_path = !view->generic && etcd::IsGatewayPath(path);
-  const bool is_grpc =
-      IsGrpcContentType(headers.Get("content-type")) && !is_gateway_path && !client->uses_http1();
-  if (is_grpc && method != nullptr && ResumableStream::Supports(method->method) &&
-      hides_failures()) {
-    return std::make_unique<ResumableCall>(this, client, *method);
+  const etcd::MethodInfo* const method = etcd::FindMethod(path);
+  bool is_grpc = IsGrpcContentType(headers.Get("content-type")) && !client->uses_http1();
+
+  if (IsOwnHealthCheck(options, headers))
+    return MakeLocalCall(this, /*method=*/nullptr, is_grpc, {headers, client, local_call_limits_});
+
+  // A call to the JSON gateway takes the route of its gRPC method.
+  const RouteRule* rule = routes_.FindNamed(method != nullptr ? method->path : path);
+  if (rule == nullptr) {
+    rule = routes_.default_rule();
+    if (rule == nullptr || (is_grpc && routes_.pools().size() > 1 && SpansPools(method)))
+      return MakeLocalCall(this, method, is_grpc, {headers, client, local_call_limits_});
   }
-  return std::make_unique<ForwardedCall>(this, client, method, is_grpc);
+
+  PoolContext& pool = ChoosePool(*rule);
+  if (pool.view->generic) {
+    const Call::Args args{pool, client, /*method=*/nullptr, is_grpc, rule->timeout};
+    if (is_grpc && rule->repeat) return std::make_unique<RepeatableCall>(args, *rule->repeat);
+    return std::make_unique<ForwardedCall>(args);
+  }
+  // On the JSON gateway's paths, nodes respond with JSON regardless of the request's content type.
+  is_grpc = is_grpc && !etcd::IsGatewayPath(path);
+  const Call::Args args{pool, client, method, is_grpc, rule->timeout};
+  if (is_grpc && method != nullptr && ResumableStream::Supports(method->method) &&
+      pool.hides_failures()) {
+    return std::make_unique<ResumableCall>(args);
+  }
+  return std::make_unique<ForwardedCall>(args);
 }
 
 }  // namespace synod::balancer

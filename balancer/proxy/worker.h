@@ -1,67 +1,91 @@
-// State shared by all RPCs that one proxy thread handles: the router, the backend connections, the
-// sessions and the counters.
+// The state of one proxy thread. The Worker routes each call to a pool. Its PoolContext for that
+// pool has the router, the backend connections and the sessions.
 //
-// Thread safety: `counters` and SetView() may be used from any thread. All other members are
+// Thread safety: Worker::counters and PoolStats may be used from any thread. Everything else is
 // confined to the event loop thread.
 #ifndef SYNOD_BALANCER_PROXY_WORKER_H_
 #define SYNOD_BALANCER_PROXY_WORKER_H_
 
-#include <cstdint>
+#include <atomic>
 #include <memory>
+#include <string>
 #include <vector>
 
+#include "absl/container/flat_hash_map.h"
 #include "balancer/failover/call_state_machine.h"
-#include "balancer/proxy/backend_pool.h"
+#include "balancer/proxy/connection_pool.h"
+#include "balancer/proxy/flow_window.h"
 #include "balancer/proxy/proxy.h"
 #include "balancer/proxy/session_broker.h"
-#include "balancer/view/view.h"
-#include "common/base/random.h"
-#include "common/base/work_pool.h"
+#include "common/grpc/server_call.h"
 #include "common/http/server/server_connection.h"
-#include "common/limits/memory_budget.h"
-#include "common/net/event_loop.h"
 
 namespace synod::balancer {
 
 class BackendCall;
 
-struct Worker final : public HttpService, public CallContext {
+// The statistics of a pool that belong to no backend. All workers share them.
+struct PoolStats {
+  GenericMethods generic_methods;
+  CompletedCalls unrouted_calls;
+};
+
+// Outlives all of its `backend_calls`, even if the pool is removed.
+struct PoolContext : CallContext {
+  PoolContext(Worker* owner, const View& initial_view, std::shared_ptr<PoolStats> pool_stats);
+
+  void SetView(const View& new_view, const BackendTls& tls);
+
+  // Returns true if calls wait for a leader, writes get sessions, and streams are resumed. All of
+  // that requires the backends to be nodes of a known cluster.
+  bool hides_failures() const;
+
+  Worker& worker;
+  const std::shared_ptr<PoolStats> stats;
+  GenericMethods::Cache generic_method_cache;
+  RetryBudget hedging_budget;  // See repeatable_call.h.
+  ConnectionPool connections;
+  std::vector<BackendCall*> backend_calls;  // Maintained by BackendCall.
+  SessionBroker sessions{this};             // Owns calls, so it must be destroyed first.
+};
+
+class Worker final : public HttpService {
+ public:
   // Dependencies shared by the workers of a proxy. `resolver` runs DNS lookups and must be
   // destroyed before the worker. The other objects must outlive the worker.
   struct Shared {
     const ProxyOptions& options;
     WorkPool& resolver;
     MemoryBudget& retry_memory;
-    GenericMethods& generic_methods;
-    CompletedCalls& unrouted_calls;
   };
+  Worker(EventLoop* event_loop, const Shared& shared, uint64_t seed);
 
-  Worker(EventLoop* event_loop, const Shared& shared,
-         const std::shared_ptr<const View>& initial_view, uint64_t seed);
+  // See Proxy::SetRouting(). `stats` has an entry for each pool.
+  void SetRouting(const Routing& routing, const PoolStatsMap& stats);
+  const RouteTable& routes() const { return routes_; }
+  PoolContext* FindPool(const std::string& name) const;  // Returns null if there is none.
 
-  void SetView(std::shared_ptr<const View> new_view);
-
+  void OnConnection(ServerConnection* client) override;
   std::unique_ptr<Exchange> Begin(const HeaderList& headers, ServerConnection* client) override;
-
-  // Returns true if calls wait for a leader, writes get sessions, and streams are resumed. All of
-  // that requires the backends to be nodes of a known cluster.
-  bool hides_failures() const {
-    return options.max_wait > absl::ZeroDuration() && !view->cluster_uuid.empty();
-  }
 
   const ProxyOptions& options;
   MemoryBudget& retry_memory;
-  GenericMethods& generic_methods;
-  GenericMethods::Cache generic_method_cache;
-  CompletedCalls& unrouted_calls;
   EventLoop& loop;
   Random random;
-  BackendPool pool;
-  size_t unread_bytes = 0;  // Buffered response bytes that clients have not read yet.
+  WindowBudget windows;
+  ConnectionPool::Shared connection_resources;
+  CallCounters<std::atomic<uint64_t>> counters;
+
+ private:
+  PoolContext& ChoosePool(const RouteRule& rule);
+  void Sweep();  // Runs periodically to find stalled calls and to free removed pools.
+
+  const GrpcServerLimits local_call_limits_;
   // Every ClientState holds a reference, so the use count follows the number of client connections.
-  const std::shared_ptr<const void> client_counter = std::make_shared<char>();
-  std::vector<BackendCall*> backend_calls;  // Maintained by BackendCall.
-  SessionBroker sessions{this};             // Owns calls, so it must be destroyed first.
+  const std::shared_ptr<const void> client_counter_ = std::make_shared<char>();
+  RouteTable routes_;
+  absl::flat_hash_map<std::string, std::unique_ptr<PoolContext>> pools_;
+  std::vector<std::unique_ptr<PoolContext>> removed_pools_;
 };
 
 }  // namespace synod::balancer

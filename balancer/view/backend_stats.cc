@@ -90,6 +90,7 @@ void ActiveCall::Finish(CallResult result, MonotonicTime now) {
     ++samples.finished;
     samples.unary_in_flight -= method_class_ != MethodClass::kStream;
     samples.responses += is_response;
+    samples.successes += result == kCompleted;
     samples.errors += is_error;
     if (is_timed)
       samples.latency.Add({1, seconds, std::sqrt(seconds), static_cast<double>(concurrency_)});

@@ -36,7 +36,8 @@ struct MethodSamples {
   int finished = 0;
   int unary_in_flight = 0;  // Change in the number of attempts that are counted as unary.
   int responses = 0;        // Attempts that ended in a response or in a server error.
-  int errors = 0;           // Server errors.
+  int successes = 0;
+  int errors = 0;  // Server errors.
   LatencySums latency = {};
 };
 

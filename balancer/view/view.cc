@@ -37,4 +37,10 @@ size_t MinActiveBackends(const View& view) {
   return view.generic ? (voters + 1) / 2 : voters / 2 + 1;  // Half, or a quorum; see view.h.
 }
 
+const Backend* View::Find(absl::string_view address) const {
+  const auto found = std::ranges::partition_point(
+      backends, [address](const Backend& b) { return b.address < address; });
+  return found != backends.end() && found->address == address ? &*found : nullptr;
+}
+
 }  // namespace synod::balancer

@@ -1,5 +1,5 @@
-// The balancer's view of its backends. The control plane builds a View and publishes it to the
-// workers, which read it without locks.
+// The balancer's view of one pool of backends. The control plane builds a View and publishes it to
+// the workers, which read it without locks.
 //
 // Thread safety: immutable after publication.
 #ifndef SYNOD_BALANCER_VIEW_VIEW_H_
@@ -33,7 +33,7 @@ enum class BackendRole : uint8_t {
 struct Score {
   double relative_latency = 1;   // The read latency divided by that of the pool.
   double excess_error_rate = 0;  // The rate of server errors minus that of the other backends.
-  // The same for the most recent calls. Nonzero only in the view that follows a new error.
+  // The same for the most recent calls. Nonzero only shortly after a new error.
   double current_excess_error_rate = 0;
 };
 
@@ -50,7 +50,8 @@ struct Backend {
   // for a reachable node that is unhealthy, for example because it has lost contact with a quorum.
   // Such a node can still serve serializable reads. The balancer cannot tell whether a read is
   // serializable, so it tries the node anyway. In generic mode (see View::generic), the flag is set
-  // for a backend whose health checks time out, because other calls may still succeed.
+  // for a backend whose health checks time out or have only just begun, because calls may still
+  // succeed.
   bool is_last_resort = false;
   // True if the backend cannot be reached. The state is then kConnecting or kDraining. Not used for
   // routing.
@@ -61,6 +62,8 @@ struct Backend {
   // Time at which the backend became ready, if it is in slow start. See View::slow_start.
   std::optional<MonotonicTime> slow_start_time = {};
   Score score = {};  // Not used for routing. See MethodClassStats::cost.
+  // The methods that keep failing on this backend but not on the others. Indexed by MethodId.
+  std::bitset<kMethodIdCount> avoided_methods = {};
   uint64_t applied_slot = 0;
   // Slots that another member had already applied when this backend last reported. Keeps growing
   // while the backend does not report.
@@ -76,7 +79,11 @@ struct Backend {
 
 enum class WriteRouting : uint8_t { kLeader, kPolicy };
 
+// The name of the pool that --backends defines.
+inline constexpr char kDefaultPool[] = "default";
+
 struct View {
+  std::string pool = kDefaultPool;
   uint64_t version = 0;
   std::vector<Backend> backends;  // Sorted by address. Empty only before any address is known.
   std::vector<std::string> members_without_address;  // Member names.
@@ -112,6 +119,7 @@ struct View {
     return leader_index && leader_confirmed ? &backends[*leader_index] : nullptr;
   }
 
+  const Backend* Find(absl::string_view address) const;  // Returns null if there is none.
   size_t ReadyVoterCount() const;
 };
 

@@ -23,8 +23,8 @@ namespace {
 
 using Json = nlohmann::json;
 
-// The deepest value in a valid file is an element of a list in a section.
-constexpr int kMaxDepth = 3;
+// No valid file is this deep.
+constexpr int kMaxDepth = 8;
 
 std::string QuoteKey(absl::string_view key) {
   return absl::StrCat("key \"", absl::CHexEscape(key), "\"");
@@ -204,7 +204,8 @@ absl::Status AddEntry(const std::string& key, const Json& value, ConfigFile& fil
 
 }  // namespace
 
-absl::StatusOr<ConfigFile> ParseConfigFile(absl::string_view text) {
+absl::StatusOr<ConfigFile> ParseConfigFile(absl::string_view text,
+                                           const std::set<std::string>& structured_keys) {
   if (text.size() > kMaxConfigFileBytes) return absl::InvalidArgumentError("is larger than 1 MiB");
   constexpr absl::string_view kByteOrderMark = "\xef\xbb\xbf";
   const absl::string_view start =
@@ -219,6 +220,10 @@ absl::StatusOr<ConfigFile> ParseConfigFile(absl::string_view text) {
   }
   absl::Status status;
   for (const auto& [key, value] : document.items()) {
+    if (structured_keys.contains(key) && value.is_structured()) {
+      file.entries.push_back({key, value.dump(-1, ' ', false, Json::error_handler_t::replace)});
+      continue;
+    }
     if (!value.is_object()) {
       status.Update(AddEntry(key, value, file));
       continue;

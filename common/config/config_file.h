@@ -9,6 +9,7 @@
 #define SYNOD_COMMON_CONFIG_CONFIG_FILE_H_
 
 #include <cstddef>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -34,7 +35,10 @@ struct ConfigFile {
 
 // Returns InvalidArgument for a syntax error, a duplicate key, a different structure, or text that
 // exceeds kMaxConfigFileBytes. The message does not name the file.
-absl::StatusOr<ConfigFile> ParseConfigFile(absl::string_view text);
+//
+// The values of `structured_keys` may have any structure, and their entries hold JSON text.
+absl::StatusOr<ConfigFile> ParseConfigFile(absl::string_view text,
+                                           const std::set<std::string>& structured_keys = {});
 
 }  // namespace synod
 

@@ -163,6 +163,10 @@ absl::Status AddSetting(const std::string& name, const Flags::Setting& setting,
       absl::StrCat(setting.source, ": conflicts with ", existing.source, "; set only one of them"));
 }
 
+absl::Status FileError(absl::string_view source, absl::string_view problem) {
+  return absl::InvalidArgumentError(absl::StrCat(source, ": ", problem));
+}
+
 // Prefixes an error from SetFlagValue() with the source and the value of `setting`.
 absl::Status WithSource(const Flags::Setting& setting, const absl::Status& status) {
   if (status.ok()) return status;
@@ -190,6 +194,8 @@ std::string FlagTypeName(FlagTarget target) {
 
 absl::Status SetFlagValue(absl::string_view text, const std::vector<std::string>& allowed,
                           FlagTarget target) {
+  const std::string with_underscores = absl::StrReplaceAll(text, {{"-", "_"}});
+  if (std::ranges::count(allowed, with_underscores) > 0) text = with_underscores;
   if (!allowed.empty() && std::find(allowed.begin(), allowed.end(), text) == allowed.end()) {
     return absl::InvalidArgumentError(
         absl::StrCat("is not one of: ", absl::StrJoin(allowed, ", ")));
@@ -235,10 +241,7 @@ absl::StatusOr<FlagsOutcome> Flags::Parse(int argc, const char* const* argv,
 
   const Settings* const overrides[] = {&foreign_variables, &variables, &command_line};
   for (const Settings* source : overrides) {
-    for (const auto& [name, setting] : *source) {
-      flags_overriding_file_.insert(name);
-      if (name == "config-file") config_file_ = setting.value;
-    }
+    if (source->contains("config-file")) config_file_ = source->at("config-file").value;
   }
   ASSIGN_OR_RETURN(const Settings file, config_file_.empty() ? Settings() : ParseFile());
 
@@ -246,6 +249,9 @@ absl::StatusOr<FlagsOutcome> Flags::Parse(int argc, const char* const* argv,
   // that a flag cannot hide a typo in the file or the environment.
   RETURN_IF_ERROR(Apply(file));
   for (const Settings* source : overrides) RETURN_IF_ERROR(Apply(*source));
+  for (const auto& [name, setting] : file) {
+    if (Find(name)->source != setting.source) overridden_file_keys_.insert(name);
+  }
   if (!config_file_.empty() && !foreign_.environment_prefix.empty()) {
     RETURN_IF_ERROR(CheckFileOverrides(file, foreign_variables, command_line));
   }
@@ -277,11 +283,9 @@ const Flags::Setting* Flags::Find(const std::string& name) const {
   return setting == settings_.end() ? nullptr : &setting->second;
 }
 
-absl::StatusOr<Flags::Values> Flags::ReadFile() const {
-  ASSIGN_OR_RETURN(const auto settings, ParseFile());
-  Values values;
-  for (const auto& [name, setting] : settings) values[name] = setting.value;
-  return values;
+absl::Status Flags::ParseText(absl::string_view text, absl::string_view source) {
+  ASSIGN_OR_RETURN(const Settings settings, ParseFileText(text, source));
+  return Apply(settings);
 }
 
 std::string Flags::ResolveName(const std::string& name) const {
@@ -409,10 +413,16 @@ absl::StatusOr<Flags::Settings> Flags::ParseEnvironment(const Values& environmen
 }
 
 absl::StatusOr<Flags::Settings> Flags::ParseFile() const {
+  const std::string source = "--config-file " + config_file_;
   const auto text = ReadConfigText(config_file_);
-  if (!text.ok()) return FileError(text.status().message());
-  const auto file = ParseConfigFile(*text);
-  if (!file.ok()) return FileError(file.status().message());
+  if (!text.ok()) return FileError(source, text.status().message());
+  return ParseFileText(*text, source);
+}
+
+absl::StatusOr<Flags::Settings> Flags::ParseFileText(absl::string_view text,
+                                                     absl::string_view source) const {
+  const auto file = ParseConfigFile(text, structured_flags_);
+  if (!file.ok()) return FileError(source, file.status().message());
   Settings settings;
   for (const ConfigFile::Entry& entry : file->entries) {
     const std::string key = absl::StrCat("key \"", absl::CHexEscape(entry.key), "\"");
@@ -421,19 +431,20 @@ absl::StatusOr<Flags::Settings> Flags::ParseFile() const {
         ResolveName(file_key == foreign_.file_keys.end() ? entry.key : file_key->second);
     if (name.empty() || name == "config-file") {
       return FileError(
+          source,
           absl::StrCat("unknown ", key,
                        UnknownNameHint(entry.key, [](const std::string& flag) { return flag; })));
     }
     if (entry.is_list && flags_.contains(name) && !HasType<std::string>(name)) {
-      return FileError(absl::StrCat(key, " must not be a list"));
+      return FileError(source, absl::StrCat(key, " must not be a list"));
     }
-    Setting setting{entry.value, absl::StrCat("--config-file ", config_file_, ": ", key)};
+    Setting setting{entry.value, absl::StrCat(source, ": ", key)};
     if (file->is_yaml && IsSwitch(name)) setting.value = YamlBoolText(setting.value);
     if (int64_t number = 0;
         foreign_.nanosecond_flags.contains(name) && absl::SimpleAtoi(setting.value, &number)) {
       // A JSON file counts in milliseconds, but such a large number suggests a file for etcd.
       if (!file->is_yaml && number >= 1'000'000'000) {
-        return FileError(absl::StrCat(key, " is ambiguous; add a unit, as in \"5s\""));
+        return FileError(source, absl::StrCat(key, " is ambiguous; add a unit, as in \"5s\""));
       }
       if (file->is_yaml) setting.value += "ns";
     }
@@ -459,6 +470,7 @@ std::string Flags::UnknownNameHint(absl::string_view name,
                                    std::vector<std::string> extra_names) const {
   std::vector<std::string> names = std::move(extra_names);
   for (const auto& entry : flags_) names.push_back(entry.first);
+  if (spell("config-file") == "config-file") std::erase(names, "config-file");  // Not a key.
   std::ranges::sort(names);
   const std::optional<std::string> similar = SuggestName(name, names);
   // The name itself is a match if it is valid only in another source, such as "config-file".
@@ -466,10 +478,6 @@ std::string Flags::UnknownNameHint(absl::string_view name,
   for (std::string& allowed : names) allowed = spell(allowed);
   return absl::StrCat(suggest ? absl::StrCat(" (did you mean ", spell(*similar), "?)") : "",
                       "; allowed: ", absl::StrJoin(names, ", "));
-}
-
-absl::Status Flags::FileError(absl::string_view problem) const {
-  return absl::InvalidArgumentError(absl::StrCat("--config-file ", config_file_, ": ", problem));
 }
 
 std::map<std::string, std::string> ProcessEnvironment() {

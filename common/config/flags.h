@@ -114,9 +114,19 @@ class Flags {
   void Add(absl::string_view name, FlagTarget value, absl::string_view help) {
     AddChoice(name, value, {}, help);
   }
-  // Like Add(), but the value must be one of `allowed_values`.
+  // Like Add(), but the value must be one of `allowed_values`. A hyphen may replace an underscore.
   void AddChoice(absl::string_view name, FlagTarget value, std::vector<std::string> allowed_values,
                  absl::string_view help);
+
+  // Like Add(), but for JSON text. In the file, the value is written as a map or a list.
+  void AddStructured(const std::string& name, std::string* json, absl::string_view help) {
+    Add(name + "=JSON", json, help);
+    structured_flags_.insert(name);
+  }
+
+  // Like Parse(), but the only source is `text`, which has the format of a file. Errors begin with
+  // `source`.
+  absl::Status ParseText(absl::string_view text, absl::string_view source);
 
   // Parses all sources. `environment` maps variable names to values. Production code passes
   // ProcessEnvironment().
@@ -128,13 +138,13 @@ class Flags {
   // Returns one line for each questionable setting that Parse() found.
   const std::vector<std::string>& warnings() const { return warnings_; }
 
-  // Rereads the config file and returns its values without applying them.
-  absl::StatusOr<Values> ReadFile() const;
+  bool Defines(const std::string& name) const { return flags_.contains(name); }
 
-  // Returns true if the command line or the environment set this flag, overriding the file.
-  bool OverridesFile(const std::string& name) const {
-    return flags_overriding_file_.count(name) != 0;
-  }
+  // Returns the settings that took effect in Parse(), keyed by flag name.
+  const std::map<std::string, Setting>& settings() const { return settings_; }
+
+  // Returns the keys in the file that the command line or the environment has overridden.
+  const std::set<std::string>& overridden_file_keys() const { return overridden_file_keys_; }
 
  private:
   struct Flag {
@@ -154,6 +164,7 @@ class Flags {
   absl::StatusOr<FlagsOutcome> ParseOtherArguments(const std::vector<std::string>& arguments) const;
   absl::StatusOr<Settings> ParseEnvironment(const Values& environment, const std::string& prefix);
   absl::StatusOr<Settings> ParseFile() const;
+  absl::StatusOr<Settings> ParseFileText(absl::string_view text, absl::string_view source) const;
   absl::Status CheckFileOverrides(const Settings& file, const Settings& foreign_variables,
                                   const Settings& command_line);
   absl::Status Apply(const Settings& settings);
@@ -162,7 +173,6 @@ class Flags {
   std::string UnknownNameHint(absl::string_view name,
                               absl::FunctionRef<std::string(const std::string&)> spell,
                               std::vector<std::string> extra_names = {}) const;
-  absl::Status FileError(absl::string_view problem) const;
 
   ProgramHelp help_;
   std::string current_group_ = "General";
@@ -170,7 +180,8 @@ class Flags {
   std::string config_file_;
   std::map<std::string, Flag> flags_;
   Settings settings_;
-  std::set<std::string> flags_overriding_file_;  // Set by the command line or the environment.
+  std::set<std::string> structured_flags_;
+  std::set<std::string> overridden_file_keys_;
   std::vector<std::string> warnings_;
 };
 

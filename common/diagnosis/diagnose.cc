@@ -22,6 +22,9 @@ using cluster::v1::View;
 // A link is normally reestablished within this time after a member starts.
 constexpr absl::Duration kReconnectGracePeriod = absl::Seconds(3);
 
+// An election after the failure of a leader normally ends within this time.
+constexpr absl::Duration kElectionGracePeriod = absl::Seconds(3);
+
 std::string FormatSeconds(double seconds) {
   return FormatRounded(absl::Seconds(std::abs(seconds)));
 }
@@ -232,7 +235,7 @@ bool IsInRotation(const Observation& observation) {
 
 void CheckRotation(const std::string& name, const Observation& observation,
                    std::vector<Finding>& findings) {
-  if (IsInRotation(observation)) return;
+  if (IsInRotation(observation) || observation.is_connecting) return;
   if (observation.state == Observation::State::kDrained) {
     return findings.push_back(
         {Kind::kBackendDrained, Severity::kWarning, name, name + " drained", observation.duration});
@@ -241,6 +244,24 @@ void CheckRotation(const std::string& name, const Observation& observation,
   findings.push_back({Kind::kBackendUnavailable, Severity::kDegraded, name,
                       name + (is_down ? " down" : " out of rotation"), observation.duration,
                       observation.reason});
+}
+
+// Reports each backend that is out of rotation, or only their number if there are many.
+void CheckGenericBackends(const Evidence& evidence, std::vector<Finding>& findings) {
+  constexpr size_t kMaxListedBackends = 5;
+  std::vector<Finding> backends;
+  for (const Observation& observation : evidence.observations)
+    CheckRotation(observation.address, observation, backends);
+  if (backends.size() > kMaxListedBackends) {
+    const Finding worst = std::ranges::max(backends, {}, &Finding::severity);
+    backends = {{worst.kind, worst.severity, "",
+                 absl::StrCat(backends.size(), " of ", evidence.observations.size(),
+                              " backends out of rotation"),
+                 std::nullopt,
+                 absl::StrCat("for example, ", worst.title, worst.detail.empty() ? "" : ": ",
+                              worst.detail)}};
+  }
+  findings.insert(findings.end(), backends.begin(), backends.end());
 }
 
 std::optional<Finding> FindSplitBrain(const Evidence& evidence) {
@@ -310,6 +331,14 @@ Finding DescribeQuorumLoss(const Roster& roster, const VoterCensus& voters) {
       causes.push_back(member.name + " has no leader");
     }
   }
+  const auto running_voters = std::ranges::count_if(roster.members, [](const RosterEntry& member) {
+    return member.is_voter && member.view() != nullptr && !member.view()->starting() &&
+           !member.view()->cluster_uuid().empty();
+  });
+  if (2 * static_cast<size_t>(running_voters) > voters.total && duration < kElectionGracePeriod) {
+    return {Kind::kLeaderElection,      Severity::kDegraded, "", "electing a leader", duration,
+            absl::StrJoin(causes, "; ")};
+  }
   return {.kind = Kind::kNoQuorum,
           .severity = Severity::kCritical,
           .member = "",
@@ -347,6 +376,8 @@ void CheckMember(const RosterEntry& member, const Roster& roster, const VoterCen
                         std::move(detail),
                         is_failed && has_no_margin ? "one more failure stops writes" : ""});
   };
+  if (member.observation != nullptr && member.observation->is_connecting)
+    return add(Kind::kBackendUnavailable, " connecting", {}, DescribeFailure(member.observation));
   switch (member.state) {
     case MemberState::kServing:
       return CheckRotation(member.name, *member.observation, findings);
@@ -431,6 +462,11 @@ cluster::v1::Diagnosis Diagnose(const Evidence& evidence) {
       }
     }
   }
+  if (!evidence.discovery_error.empty()) {
+    findings.push_back({Kind::kDiscoveryFailing, Severity::kWarning, "",
+                        "cannot update the list of backends", std::nullopt,
+                        evidence.discovery_error});
+  }
   if (!evidence.generic) {
     const Roster roster = BuildRoster(evidence);
     CheckCluster(evidence, roster, findings);
@@ -439,11 +475,10 @@ cluster::v1::Diagnosis Diagnose(const Evidence& evidence) {
   if (std::ranges::none_of(evidence.observations, IsInRotation)) {
     findings.push_back(TotalOutage(evidence, "no backend in rotation"));
   }
-  for (const Observation& observation : evidence.observations) {
-    CheckRotation(observation.address, observation, findings);
-  }
-  const size_t count = evidence.observations.size();
-  return Summarize(std::move(findings), absl::StrCat(count, " of ", count, " backends are ready"));
+  CheckGenericBackends(evidence, findings);
+  const auto ready = std::ranges::count_if(evidence.observations, IsInRotation);
+  return Summarize(std::move(findings), absl::StrCat(ready, " of ", evidence.observations.size(),
+                                                     " backends are ready"));
 }
 
 std::vector<cluster::v1::Condition> CertificateConditions(

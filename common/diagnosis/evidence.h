@@ -37,6 +37,9 @@ struct Observation {
   // The last view from this address, or null. If the address is unreachable, the view is outdated
   // and only identifies the node.
   std::shared_ptr<const cluster::v1::View> view = {};
+  // True if the state is kUnreachable only because the first connection is not established yet.
+  bool is_connecting = false;
+  bool is_silent = false;  // Set by synodctl if it could not even establish a connection.
 };
 
 struct Evidence {
@@ -44,6 +47,8 @@ struct Evidence {
   std::vector<Observation> observations;
   // True if the addresses belong to arbitrary gRPC servers, which send no views.
   bool generic = false;
+  // Why a balancer cannot read the DNS name or the registry that lists the addresses, or empty.
+  std::string discovery_error = {};
   // The conditions of programs that are not members, such as a balancer, keyed by display name.
   std::map<std::string, std::vector<cluster::v1::Condition>> other_conditions = {};
 };

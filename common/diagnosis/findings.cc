@@ -35,6 +35,7 @@ constexpr KindInfo kKinds[] = {
      "--quota-backend-bytes. Then run 'synodctl alarm disarm'."},
     {Kind::kMemberDown, "member_down",
      "Read the member's log and restart it. If its data is lost, replace the member."},
+    {Kind::kLeaderElection, "leader_election", "Wait. Calls resume when the election ends."},
     {Kind::kMemberIsolated, "member_isolated",
      "Check the member's network, peer URL and peer certificate. Its log shows the connection "
      "errors."},
@@ -69,6 +70,9 @@ constexpr KindInfo kKinds[] = {
     {Kind::kStaleBackup, "stale_backup",
      "Run 'synodctl snapshot save' and check the backup schedule. If another tool takes the "
      "backups, set --max-backup-age=0."},
+    {Kind::kDiscoveryFailing, "discovery_failing",
+     "Check the DNS name, or the registry and the permission to read it. The last known backends "
+     "stay in use."},
     {Kind::kBackendDrained, "backend_drained",
      "Run 'synodctl lb undrain' when the maintenance is complete."},
     {Kind::kUnusedAddress, "unused_address",

@@ -36,6 +36,9 @@ constexpr size_t kMaxStatusMessageBytes = 4 << 10;
 constexpr size_t kFastReaderBytesPerSecond = 16 << 20;
 constexpr absl::Duration kMaxFastReaderExemption = absl::Seconds(10);
 
+// A stream that has not been read for this long may be evicted when memory runs short.
+constexpr absl::Duration kMinReaderPause = absl::Seconds(3);
+
 absl::Status DeadlineExceededStatus() {
   return absl::DeadlineExceededError("context deadline exceeded");
 }
@@ -171,7 +174,8 @@ void GrpcCall::Respond(std::string messages, std::optional<HeaderList> trailers)
     unsent_bytes_at_wait_start_ = unsent_size() + messages.size();
     bytes_written_at_wait_start_ = session_->bytes_written();
   }
-  if (trailers_sent_ && unsent_bytes_at_wait_start_ >= kMinChargedResponseBytes)
+  if (trailers_sent_ && stalled_reader_budget_ == nullptr &&
+      unsent_bytes_at_wait_start_ >= kMinChargedResponseBytes)
     slow_client_timer_.Monitor(limits_.response_budget);
   if (headers_sent_) {
     body.Append(std::move(messages));
@@ -200,6 +204,7 @@ void GrpcCall::AbortWithStatus(const absl::Status& status, HeaderList trailers) 
 }
 
 SlowClientTimer::Transfer GrpcCall::PendingTransfer() const {
+  if (stalled_reader_budget_ != nullptr) return {.budget = stalled_reader_budget_};
   if (!trailers_sent_) {
     if (half_closed_ || request_memory_.charged_bytes() == 0) return {};
     return {.budget = limits_.request_budget, .bytes = request_memory_.charged_bytes()};
@@ -215,14 +220,25 @@ SlowClientTimer::Transfer GrpcCall::PendingTransfer() const {
 }
 
 void GrpcCall::EvictSlowClient() {
-  if (trailers_sent_) return DropResponse(NGHTTP2_ENHANCE_YOUR_CALM);
-  AbortWithStatus(limits_.out_of_memory_error);
+  const bool is_reader = trailers_sent_ || stalled_reader_budget_ != nullptr;
+  connection_->RecordLimit(is_reader ? Limit::kSlowReader : Limit::kSlowSender, Metadata(":path"));
+  if (!is_reader) return AbortWithStatus(limits_.out_of_memory_error);
+  // Clients report REFUSED_STREAM as UNAVAILABLE and repeat the call. They report PROTOCOL_ERROR as
+  // INTERNAL, and unlike INTERNAL_ERROR, it does not make a balancer blame this server.
+  session_->Reset(this, IsWrite() ? NGHTTP2_PROTOCOL_ERROR : NGHTTP2_REFUSED_STREAM);
 }
 
-// Clients may repeat a write after RESOURCE_EXHAUSTED or CANCELLED. They report PROTOCOL_ERROR as
-// INTERNAL, and unlike INTERNAL_ERROR, it does not make a balancer blame this server.
-void GrpcCall::DropResponse(uint32_t reset_code) {
-  session_->Reset(this, IsWrite() ? uint32_t{NGHTTP2_PROTOCOL_ERROR} : reset_code);
+void GrpcCall::OnReaderStalled() {
+  if (stalled_reader_budget_ != nullptr) return;
+  stalled_reader_budget_ = UnreadMessagesBudget();
+  if (stalled_reader_budget_ == nullptr && trailers_sent_) {
+    stalled_reader_budget_ = limits_.response_budget;
+    stalled_response_memory_ = std::make_unique<MemoryShare>(limits_.response_budget, client());
+    if (limits_.response_budget == nullptr ||
+        !stalled_response_memory_->Resize(std::min(unsent_size(), kMinChargedResponseBytes)))
+      return EvictSlowClient();
+  }
+  if (stalled_reader_budget_ != nullptr) slow_client_timer_.Monitor(stalled_reader_budget_);
 }
 
 void GrpcCall::Cancel() {
@@ -276,10 +292,15 @@ void GrpcCall::CheckStall(absl::Duration stall_timeout) {
                            ? BytesForTimeout(unsent_bytes_at_wait_start_, unsent_size())
                            : retained_bytes_ + reader_.buffered_bytes();
   const absl::Duration transfer_timeout = TransferTimeout(bytes, stall_timeout);
-  if (stream_closed_ || slow_client_timer_.elapsed() < transfer_timeout) return;
-  if (trailers_sent_ || (unsent_size() > 0 && !AllowsSlowReader())) {
-    DropResponse(NGHTTP2_CANCEL);
-  } else if (is_receiving_request) {
+  if (stream_closed_) return;
+  const bool has_timed_out = slow_client_timer_.elapsed() >= transfer_timeout;
+  const bool is_paused_stream =
+      !trailers_sent_ && std::min(slow_client_timer_.elapsed(),
+                                  connection_->loop().now() - last_send_time_) >= kMinReaderPause;
+  if ((has_timed_out || is_paused_stream) && (trailers_sent_ || unsent_size() > 0))
+    OnReaderStalled();
+  if (has_timed_out && !trailers_sent_ && is_receiving_request) {
+    connection_->RecordLimit(Limit::kSlowSender, Metadata(":path"));
     AbortWithStatus(RequestTooSlowError(transfer_timeout));
   }
 }
@@ -354,7 +375,11 @@ void GrpcCall::OnHeadersTooLarge() {
 }
 
 void GrpcCall::OnSent(size_t) {
-  if (body.unsent_size() == 0 && !trailers_sent_) OnAllSent();
+  last_send_time_ = connection_->loop().now();
+  if (body.unsent_size() > 0 || trailers_sent_) return;
+  if (std::exchange(stalled_reader_budget_, nullptr) != nullptr)
+    slow_client_timer_.Monitor(nullptr);
+  OnAllSent();
 }
 
 void GrpcCall::OnSendComplete() {

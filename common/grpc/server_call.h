@@ -15,6 +15,7 @@
 #include <atomic>
 #include <cstddef>
 #include <functional>
+#include <memory>
 #include <optional>
 #include <string>
 #include <utility>
@@ -117,6 +118,8 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   // Returns the number of bytes passed to Send() but not yet written to the connection. `body` is
   // inherited from Http2Stream.
   size_t unsent_size() const { return body.unsent_size(); }
+  ServerConnection& connection() const { return *connection_; }
+
   // Runs `task` on the loop. May be called from any thread until Finish() is called.
   void PostToLoop(std::function<void()> task) { connection_->loop().Post(std::move(task)); }
 
@@ -162,18 +165,16 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   virtual void OnHalfClose() = 0;
   // Called when all sent messages have been written to the connection.
   virtual void OnAllSent() {}
-  // Returns whether the client may take arbitrarily long to read the messages sent before Finish().
-  // If false, the stream is reset when the client stops reading.
-  virtual bool AllowsSlowReader() const { return false; }
+  // Returns the budget that the unread messages sent before Finish() are charged to, or null. A
+  // client that has stopped reading loses its call only if that budget runs short.
+  virtual const MemoryBudget* UnreadMessagesBudget() const { return nullptr; }
+
   // Called before OnCancel() if the connection closes before Finish() is called.
   virtual void OnConnectionLost(absl::string_view /*reason*/) {}
   // Called when cancelled() becomes true. The handler must still call Finish().
   virtual void OnCancel() = 0;
 
  private:
-  // Resets the stream of a client that does not read its response.
-  void DropResponse(uint32_t reset_code);
-
   // Output from other threads that the loop has not processed yet.
   struct Outbox {
     std::string messages;  // Concatenated, length-prefixed messages.
@@ -197,6 +198,7 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   // describes the request. Afterward, it describes the response.
   SlowClientTimer::Transfer PendingTransfer() const final;
   void EvictSlowClient() final;
+  void OnReaderStalled();
 
   void EnqueueOutput(std::string messages, std::optional<HeaderList> trailers);
   void FlushOutbox();
@@ -222,12 +224,16 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   std::string paused_input_;    // Bytes that arrived while paused.
   size_t retained_bytes_ = 0;   // Total size of the messages that the handler keeps.
   MemoryShare request_memory_;  // Charged to limits_.request_budget.
+  // Charges a small response to limits_.response_budget once its reader has stalled.
+  std::unique_ptr<MemoryShare> stalled_response_memory_;
+  const MemoryBudget* stalled_reader_budget_ = nullptr;  // Null unless the reader has stalled.
   std::atomic<bool> cancelled_{false};
   std::atomic<bool> cancelled_explicitly_{false};
   std::atomic<bool> dispatched_{false};
   std::atomic<bool> status_recorded_{false};
   GrpcMethodStats* stats_ = nullptr;  // May be null.
   SlowClientTimer slow_client_timer_;
+  MonotonicTime last_send_time_;
   // The values of unsent_size() and HttpSession::bytes_written() when the call started waiting for
   // the client to read the response.
   size_t unsent_bytes_at_wait_start_ = 0;

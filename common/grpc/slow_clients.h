@@ -48,8 +48,8 @@ inline absl::Status RequestTooSlowError(absl::Duration timeout) {
 // While a call has memory reserved from a MemoryBudget, the timer checks the call once per second.
 // It evicts the call if two conditions hold: the budget has run short since the previous check, and
 // the call has waited for more than one second plus one second per 2 MiB of data. When memory is
-// plentiful, only the much longer TransferTimeout() applies. The call enforces that timeout itself,
-// in Exchange::CheckStall().
+// plentiful, a reader may take any time, and a sender has the much longer TransferTimeout(). The
+// call enforces that timeout itself, in Exchange::CheckStall().
 //
 // Not thread-safe. Use it only on the call's event loop.
 class SlowClientTimer {

@@ -1,5 +1,6 @@
 #include "common/http/client_connection.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -18,6 +19,9 @@ constexpr double kResetBurst = 5000;
 constexpr double kResetsPerSecond = 500;
 // Limit on queued RST_STREAM frames, which accumulate while the server is not reading.
 constexpr size_t kMaxUnwrittenResets = 5000;
+
+// Smaller amounts may merely have been waiting for a delayed TCP acknowledgment.
+constexpr uint64_t kMinUploadProgressBytes = 8 << 10;
 
 }  // namespace
 
@@ -56,7 +60,7 @@ bool ClientConnection::Submit(const HeaderList& headers, Http2Stream* stream) {
 }
 
 void ClientConnection::Retire() {
-  if (state() == State::kClosed) return;
+  if (state() >= State::kRetired) return;
   state_ = State::kRetired;
   loop_->ScheduleFlush(this);
 }
@@ -72,6 +76,8 @@ void ClientConnection::OnEarlyReset() {
 
 void ClientConnection::OnFrame(const nghttp2_frame& frame, bool sent) {
   if (sent) return;
+  is_unresponsive_ = false;
+  if (frame.hd.type == NGHTTP2_HEADERS) last_response_time_ = loop_->now();
   const bool is_ack = (frame.hd.flags & NGHTTP2_FLAG_ACK) != 0;
   if (frame.hd.type == NGHTTP2_SETTINGS && !is_ack && state_ == State::kConnecting) {
     state_ = State::kReady;
@@ -97,6 +103,8 @@ void ClientConnection::OnFlush() {
 }
 
 void ClientConnection::OnConnectTimeout() {
+  is_unresponsive_ = true;
+  observer_->OnTimeout(*this);
   session_->Close(
       session_->is_connecting()
           ? absl::StrCat("no connection within ", absl::FormatDuration(options_.connect_timeout))
@@ -113,7 +121,13 @@ void ClientConnection::CheckLiveness() {
 void ClientConnection::SendPing(absl::Duration timeout) {
   ping_send_time_ = loop_->now();
   pending_ping_timeout_ = timeout;
-  session_->Ping();
+  ping_offset_ = session_->bytes_serialized();
+  acknowledged_bytes_ = session_->BytesAcknowledged();
+  if (options_.ping_with_settings) {
+    session_->SendEmptySettings();
+  } else {
+    session_->Ping();
+  }
   StartPingTimer(timeout);
 }
 
@@ -123,10 +137,7 @@ void ClientConnection::StartPingTimer(absl::Duration delay) {
 }
 
 void ClientConnection::OnPingTimer() {
-  if (ping_send_time_ && session_->last_read_time() <= *ping_send_time_) {
-    return session_->Close(
-        absl::StrCat("no PING response within ", absl::FormatDuration(pending_ping_timeout_)));
-  }
+  if (ping_send_time_ && session_->last_read_time() <= *ping_send_time_) return OnPingTimeout();
   ping_send_time_.reset();
   const absl::Duration idle_time = loop_->now() - session_->last_read_time();
   if (idle_time < options_.ping_interval) {
@@ -134,6 +145,21 @@ void ClientConnection::OnPingTimer() {
   } else {
     SendPing(options_.ping_timeout);
   }
+}
+
+void ClientConnection::OnPingTimeout() {
+  // On a slow link, the PING may have waited behind data that the server is still receiving.
+  const uint64_t previous_bytes = std::exchange(acknowledged_bytes_, session_->BytesAcknowledged());
+  if (std::min(acknowledged_bytes_, ping_offset_) >= previous_bytes + kMinUploadProgressBytes)
+    return StartPingTimer(pending_ping_timeout_);
+  if (!std::exchange(is_unresponsive_, true)) {
+    Retire();
+    observer_->OnTimeout(*this);
+    if (options_.unresponsive_timeout > absl::ZeroDuration())
+      return SendPing(options_.unresponsive_timeout);
+  }
+  session_->Close(
+      absl::StrCat("no PING response within ", absl::FormatDuration(pending_ping_timeout_)));
 }
 
 }  // namespace synod

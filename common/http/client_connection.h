@@ -30,10 +30,14 @@ struct ClientConnectionOptions {
   SessionOptions session = {};
   absl::Duration connect_timeout = absl::Seconds(2);  // Includes waiting for SETTINGS.
   // A PING is sent after the connection has been idle for ping_interval, and the server must
-  // respond within ping_timeout. If the server does not tolerate pings, disable them with an
-  // infinite interval.
+  // respond within ping_timeout.
   absl::Duration ping_interval = absl::InfiniteDuration();
   absl::Duration ping_timeout = absl::Seconds(5);
+  // Sends empty SETTINGS frames in place of PING frames. By default, a gRPC server closes a
+  // connection that pings more often than every five minutes (gRFC A8).
+  bool ping_with_settings = false;
+  // After ping_timeout, the connection is retired, and its streams may wait this much longer.
+  absl::Duration unresponsive_timeout = absl::ZeroDuration();
   // PING timeout used by CheckLiveness().
   absl::Duration liveness_check_timeout = absl::Milliseconds(500);
 };
@@ -47,6 +51,8 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
     virtual ~Observer() = default;
     // Called when the connection starts accepting streams.
     virtual void OnReady() = 0;
+    // Called when connect_timeout or ping_timeout has expired.
+    virtual void OnTimeout(const ClientConnection& /*connection*/) {}
     // Called after the connection has closed and its streams have been notified. The observer must
     // delete the connection with DeleteLater().
     virtual void OnConnectionClosed(ClientConnection* connection, absl::string_view reason) = 0;
@@ -69,6 +75,10 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   // closed.
   bool established() const { return established_; }
   uint32_t stream_count() const { return stream_count_; }
+  // Returns true from Observer::OnTimeout() until the server sends a frame.
+  bool is_unresponsive() const { return is_unresponsive_; }
+  // Returns when the last HEADERS frame arrived.
+  MonotonicTime last_response_time() const { return last_response_time_; }
   // Returns true if another stream can be opened now. A stream that has been reset and detached
   // stops counting toward the limit immediately, even before its RST_STREAM is written.
   bool HasCapacity() const;
@@ -98,6 +108,7 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   bool pings_enabled() const { return options_.ping_interval < absl::InfiniteDuration(); }
   void OnConnectTimeout();
   void OnPingTimer();
+  void OnPingTimeout();
   void SendPing(absl::Duration timeout);
   void StartPingTimer(absl::Duration delay);
 
@@ -108,10 +119,14 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   const std::unique_ptr<Http2Session> session_;
   State state_ = State::kConnecting;
   bool established_ = false;
+  bool is_unresponsive_ = false;
+  MonotonicTime last_response_time_ = MonotonicTime::InfinitePast();
   uint32_t stream_count_ = 0;
   TokenBucket early_reset_limiter_;  // Limits resets of new streams (HTTP/2 Rapid Reset).
   std::optional<MonotonicTime> ping_send_time_;  // Send time of the outstanding PING, if any.
   absl::Duration pending_ping_timeout_;          // Timeout of the outstanding PING.
+  uint64_t ping_offset_ = 0;                     // Position of that PING in the output.
+  uint64_t acknowledged_bytes_ = 0;              // As of the last check of that PING.
   EventLoop::TimerId timer_;                     // Connect timer, later reused as the ping timer.
 };
 

@@ -69,6 +69,7 @@ void Http1Session::Parse() {
          !reset_pending_) {
     const absl::StatusOr<Http1Parser::Step> step = request_.parser->Parse(input);
     if (absl::IsResourceExhausted(step.status())) {
+      owner_->OnLimit(Limit::kHeaderSize);
       SendError(431, step.status().message());
     } else if (!step.ok()) {
       SendError(400, absl::StrCat("malformed HTTP/1.1 request: ", step.status().message()));
@@ -108,6 +109,7 @@ void Http1Session::BeginRequest() {
   }
   // Validate the headers by HTTP/2's rules, because the balancer forwards the request over HTTP/2.
   if (headers.wire_size() > options_.max_header_bytes) {
+    owner_->OnLimit(Limit::kHeaderSize);
     return SendError(431, "request headers are too large");
   }
   if (!AreValidRequestHeaders(headers)) return SendError(400, "invalid request headers");
@@ -274,14 +276,17 @@ void Http1Session::Drain() {
   if (is_idle || lingering_) CloseConnection("server is shutting down", /*by_peer=*/false);
 }
 
-void Http1Session::CheckTimeouts(absl::Duration header_timeout, absl::Duration stall_timeout) {
+void Http1Session::CheckTimeouts(absl::Duration header_timeout, absl::Duration stall_timeout,
+                                 bool allow_pause) {
   if (closed()) return;
   const MonotonicTime now = loop_->now();
   const bool reading_headers =
       !request_.headers_complete && !request_.response_complete && request_.parser != nullptr;
-  if ((write_blocked_ || lingering_) && now - last_write_time_ >= stall_timeout) {
+  if (((write_blocked_ && !allow_pause) || lingering_) && now - last_write_time_ >= stall_timeout) {
+    if (write_blocked_) owner_->OnLimit(Limit::kUnresponsiveClient);
     CloseConnection("client is not reading", /*by_peer=*/false);
   } else if (reading_headers && now - request_start_time_ >= header_timeout) {
+    owner_->OnLimit(Limit::kHeaderTimeout);
     SendError(408, "timed out reading request headers");
   }
 }

@@ -48,14 +48,15 @@ class Http1Session final : public HttpSession, public EventLoop::Handler {
   void Release(Http2Stream* stream, size_t n) override;  // n body bytes have been consumed.
   bool closed() const override { return transport_ == nullptr; }
   std::string PeerName() const override { return closed() ? "" : transport_->PeerName(); }
+  std::string PeerIdentity() const override { return closed() ? "" : transport_->PeerIdentity(); }
 
   // Stops accepting requests and closes the connection after the current response.
   void Drain();
   // Closes the connection immediately. Must not be called from a callback of this session.
   void Close(absl::string_view reason) { CloseConnection(reason, /*by_peer=*/false); }
   // Rejects a request whose headers are incomplete after `header_timeout`. Closes the connection if
-  // the client has not read anything for `stall_timeout`.
-  void CheckTimeouts(absl::Duration header_timeout, absl::Duration stall_timeout);
+  // the client has not read anything for `stall_timeout`, unless `allow_pause` is true.
+  void CheckTimeouts(absl::Duration header_timeout, absl::Duration stall_timeout, bool allow_pause);
 
   void OnEvents(uint32_t epoll_events) override;
   void OnFlush() override;

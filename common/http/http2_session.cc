@@ -19,6 +19,9 @@ namespace {
 constexpr size_t kReadBytes = 64 << 10;
 constexpr int kMaxReadsPerIteration = 4;  // Keeps one connection from starving the others.
 
+// A stream that has received less than this needs no WINDOW_UPDATE.
+constexpr size_t kMinWindowUpdateBytes = 4 << 10;
+
 constexpr size_t kTurnBytes = 16 << 10;  // One DATA frame.
 // See ChooseNextTurn().
 constexpr size_t kMaxInterleavedBytes = 8 << 20;
@@ -90,6 +93,7 @@ struct Http2Session::Callbacks {
     if (stream->bytes_remaining_) *stream->bytes_remaining_ -= size;
     const size_t excess_before = self->ExcessUnreleasedBytes();  // See http2_session.h.
     self->unreleased_bytes_ += size;
+    stream->delivered_bytes_ += size;
     self->ReleaseConnectionWindow(size - (self->ExcessUnreleasedBytes() - excess_before));
     stream->OnData(absl::string_view(reinterpret_cast<const char*>(data), size));
     return 0;
@@ -202,6 +206,8 @@ void Http2Session::InitNghttp2() {
   SYNOD_CHECK(nghttp2_option_new(&option) == 0);
   nghttp2_option_set_no_auto_window_update(option, 1);
   nghttp2_option_set_no_closed_streams(option, 1);
+  // Leave room for the headers that a proxy adds.
+  nghttp2_option_set_max_send_header_block_length(option, options_.max_header_bytes + (64 << 10));
   // Effectively disable nghttp2's rate limit on stream resets. The owner counts resets itself and
   // responds with ENHANCE_YOUR_CALM.
   nghttp2_option_set_stream_reset_rate_limit(option, 1'000'000, 1'000'000);
@@ -222,8 +228,9 @@ void Http2Session::InitNghttp2() {
 }
 
 void Http2Session::Start() {
+  started_ = true;
   std::vector<nghttp2_settings_entry> settings = {
-      {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, options_.stream_window},
+      {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, initial_window_},
       {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, static_cast<uint32_t>(options_.max_header_bytes)},
       {NGHTTP2_SETTINGS_NO_RFC7540_PRIORITIES, 1}};
   if (options_.is_server) {
@@ -301,12 +308,61 @@ void Http2Session::Detach(Http2Stream* stream) {
 
 void Http2Session::Release(Http2Stream* stream, size_t n) {
   if (closed() || n == 0) return;
-  if (stream->id_ != 0) nghttp2_session_consume_stream(session_, stream->id_, n);
+  stream->released_bytes_ += n;
+  if (stream->released_bytes_ >= kMinWindowUpdateBytes) GrantCredit(stream);
   const size_t excess_before = ExcessUnreleasedBytes();
   SYNOD_CHECK(n <= unreleased_bytes_);
   unreleased_bytes_ -= n;
   ReleaseConnectionWindow(excess_before - ExcessUnreleasedBytes());
   ScheduleFlush();
+}
+
+size_t Http2Session::SendCredit(const Http2Stream* stream) const {
+  if (stream->id_ == 0) return 0;
+  return static_cast<size_t>(
+      std::max(0, nghttp2_session_get_stream_remote_window_size(session_, stream->id_)));
+}
+
+size_t Http2Session::SetWindow(Http2Stream* stream, size_t bytes) {
+  stream->window_ = bytes;
+  return GrantCredit(stream);
+}
+
+size_t Http2Session::GrantCredit(Http2Stream* stream) {
+  const int32_t id = stream->id_;
+  const auto unreleased = static_cast<int64_t>(stream->delivered_bytes_ - stream->released_bytes_);
+  if (id == 0 || nghttp2_session_get_stream_remote_close(session_, id) != 0)
+    return static_cast<size_t>(unreleased);
+  // The peer applies a new initial window before it reads this update, but nghttp2 waits for the
+  // acknowledgment. The credit is negative after the initial window has shrunk.
+  const int64_t credit =
+      int64_t{nghttp2_session_get_stream_effective_local_window_size(session_, id)} -
+      nghttp2_session_get_stream_effective_recv_data_length(session_, id) + initial_window_ -
+      acknowledged_initial_window_;
+  const auto window =
+      static_cast<int64_t>(stream->window_ != 0 ? stream->window_ : initial_window_);
+  const int64_t unused = window - unreleased - credit;
+  if (unused < window / 4) return static_cast<size_t>(unreleased + std::max<int64_t>(credit, 0));
+  nghttp2_submit_window_update(session_, NGHTTP2_FLAG_NONE, id, static_cast<int32_t>(unused));
+  ScheduleFlush();
+  return static_cast<size_t>(window);
+}
+
+void Http2Session::SetInitialWindow(size_t bytes) {
+  if (closed() || bytes == initial_window_) return;
+  initial_window_ = static_cast<uint32_t>(bytes);
+  if (!started_) return;
+  const nghttp2_settings_entry setting{NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, initial_window_};
+  nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, &setting, 1);
+  ScheduleFlush();
+}
+
+// A smaller initial window can leave a stream without credit and with nothing to release.
+void Http2Session::OnSettingsAcknowledged() {
+  const uint32_t window =
+      nghttp2_session_get_local_settings(session_, NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE);
+  if (window >= std::exchange(acknowledged_initial_window_, window)) return;
+  for (Http2Stream* stream : streams_) GrantCredit(stream);
 }
 
 void Http2Session::ReleaseConnectionWindow(size_t n) {
@@ -318,6 +374,12 @@ void Http2Session::ReleaseConnectionWindow(size_t n) {
 void Http2Session::Ping() {
   if (closed() || lingering_) return;
   nghttp2_submit_ping(session_, NGHTTP2_FLAG_NONE, nullptr);
+  ScheduleFlush();
+}
+
+void Http2Session::SendEmptySettings() {
+  if (closed()) return;
+  nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, nullptr, 0);
   ScheduleFlush();
 }
 
@@ -377,6 +439,16 @@ size_t Http2Session::ExcessUnreleasedBytes() const {
 
 uint32_t Http2Session::peer_max_concurrent_streams() const {
   return nghttp2_session_get_remote_settings(session_, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS);
+}
+
+uint32_t Http2Session::peer_max_header_bytes() const {
+  return nghttp2_session_get_remote_settings(session_, NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE);
+}
+
+uint64_t Http2Session::BytesAcknowledged() const {
+  return closed() ? 0
+                  : bytes_written_ -
+                        std::min<uint64_t>(bytes_written_, transport_->UnacknowledgedBytes());
 }
 
 absl::Duration Http2Session::PendingHeadersDuration(MonotonicTime now) const {
@@ -551,6 +623,8 @@ void Http2Session::Register(Http2Stream* stream, int32_t id) {
   stream->deferred_ = false;
   stream->headers_offset_ = Http2Stream::kNotSerialized;
   stream->bytes_remaining_.reset();
+  stream->window_ = 0;
+  stream->delivered_bytes_ = stream->released_bytes_ = 0;
   stream->turn_bytes_ = kTurnBytes;
   RankAsNewest(stream);
   streams_.push_back(stream);
@@ -600,6 +674,10 @@ int Http2Session::ReceiveFrame(const nghttp2_frame& frame) {
     }
   } else if (frame.hd.type == NGHTTP2_RST_STREAM) {
     if (Http2Stream* stream = Find(frame.hd.stream_id)) stream->reset_by_peer_ = true;
+  } else if (frame.hd.type == NGHTTP2_WINDOW_UPDATE) {
+    if (Http2Stream* stream = Find(frame.hd.stream_id)) stream->OnSendCredit();
+  } else if (frame.hd.type == NGHTTP2_SETTINGS) {
+    if ((frame.hd.flags & NGHTTP2_FLAG_ACK) != 0) OnSettingsAcknowledged();
   } else if (frame.hd.type == NGHTTP2_GOAWAY) {
     client_sent_goaway_ = options_.is_server;
     if (frame.goaway.error_code != NGHTTP2_NO_ERROR && peer_goaway_reason_.empty())
@@ -620,6 +698,7 @@ void Http2Session::ReceiveHeaders(const nghttp2_frame& frame) {
   const bool is_interim = !options_.is_server && absl::StartsWith(headers_.Get(":status"), "1");
   const bool is_trailers = std::exchange(stream->headers_delivered_, !is_interim);
   if (headers_too_large_) {
+    owner_->OnLimit(Limit::kHeaderSize);
     stream->OnHeadersTooLarge();
   } else if (is_trailers) {
     stream->OnEnd(std::move(headers_));

@@ -29,6 +29,7 @@
 #include "common/base/monotonic_time.h"
 #include "common/http/http2_stream.h"
 #include "common/http/http_session.h"
+#include "common/log/limits.h"
 #include "common/net/byte_queue.h"
 #include "common/net/event_loop.h"
 #include "common/net/transport.h"
@@ -77,6 +78,8 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
     // Server only. Called if the peer does not speak HTTP/2. The session has released the transport
     // and is closed. `initial_bytes` holds the bytes read so far.
     virtual void OnOtherProtocol(std::unique_ptr<Transport>, absl::string_view /*initial_bytes*/) {}
+    // Called when the session fails a request because of `limit`.
+    virtual void OnLimit(Limit /*limit*/) {}
     // Called when the TLS handshake fails. OnSessionClosed() is called next.
     virtual void OnHandshakeFailed(absl::string_view /*reason*/) {}
     // Called when the connection has closed. No callbacks follow. Delete the session with
@@ -106,11 +109,16 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   // Returns the number of streams that are neither closed nor detached.
   size_t attached_stream_count() const { return streams_.size(); }
   void Release(Http2Stream* stream, size_t n) override;
+  size_t SendCredit(const Http2Stream* stream) const override;
+  size_t SetWindow(Http2Stream* stream, size_t bytes) override;
+  void SetInitialWindow(size_t bytes) override;
   // Adds `n` bytes back to the connection's flow-control window. Unlike Release(), this does not
   // require the stream to still exist.
   void ReleaseConnectionWindow(size_t n);
 
   void Ping();
+  // Sends an empty SETTINGS frame, which the peer must acknowledge like a PING.
+  void SendEmptySettings();
   // Sends a GOAWAY that only announces the shutdown. Streams that the peer opens before it reads
   // this frame are still served.
   void SubmitShutdownNotice();
@@ -127,11 +135,20 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   bool closed() const override { return transport_ == nullptr; }
   uint64_t bytes_written() const override { return bytes_written_; }
   std::string PeerName() const override { return closed() ? "" : transport_->PeerName(); }
+  std::string PeerIdentity() const override { return closed() ? "" : transport_->PeerIdentity(); }
   bool is_connecting() const { return connecting_; }
   // Server only. Returns true until the peer's first bytes have identified the protocol.
   bool awaiting_preface() const { return awaiting_preface_; }
   MonotonicTime last_read_time() const { return last_read_time_; }
   uint32_t peer_max_concurrent_streams() const;
+  uint32_t peer_max_header_bytes() const;
+  // Offsets in the output: the end of the frames so far, and how far the peer's host has received.
+  uint64_t bytes_serialized() const { return bytes_serialized_; }
+  uint64_t BytesAcknowledged() const;
+  // Returns the number of frames other than DATA that are waiting for the socket.
+  size_t queued_frame_count() const { return nghttp2_session_get_outbound_queue_size(session_); }
+  // Returns true if the connection closes once its output has been written.
+  bool is_closing() const { return close_when_written_; }
   // Returns how long the peer has been sending the current header section, or zero if none is in
   // progress.
   absl::Duration PendingHeadersDuration(MonotonicTime now) const;
@@ -163,6 +180,9 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   void SetWriteBlocked(bool blocked);
   // Returns the amount by which unreleased_bytes_ exceeds early_release_bytes, or 0.
   size_t ExcessUnreleasedBytes() const;
+  // Sends a WINDOW_UPDATE if enough of the stream's window is unused. Returns as SetWindow() does.
+  size_t GrantCredit(Http2Stream* stream);
+  void OnSettingsAcknowledged();
   void Register(Http2Stream* stream, int32_t id);
   void Unregister(Http2Stream* stream);
   Http2Stream* Find(int32_t id) const;
@@ -184,6 +204,9 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   const SessionOptions options_;
   Owner* owner_;
   nghttp2_session* session_ = nullptr;
+  uint32_t initial_window_ = options_.stream_window;
+  uint32_t acknowledged_initial_window_ = NGHTTP2_INITIAL_WINDOW_SIZE;
+  bool started_ = false;
   bool connecting_;
   bool awaiting_preface_;      // The server has not detected the protocol yet.
   std::string initial_bytes_;  // Bytes received during protocol detection.

@@ -37,6 +37,8 @@ class OutgoingBody {
   bool is_ended_and_empty() const { return ended_ && unsent_size() == 0 && trailers_.empty(); }
   size_t unsent_size() const { return bytes_.size() - sent_bytes_; }
   size_t buffered_bytes() const { return bytes_.size(); }
+  size_t allocated_bytes() const { return bytes_.allocated_bytes(); }
+  void Compact() { bytes_.Compact(); }
   const HeaderList& trailers() const { return trailers_; }
 
   // Returns the unsent bytes. The view is valid until the body is modified.
@@ -52,6 +54,7 @@ class OutgoingBody {
     MarkSent(n);
   }
 
+  bool is_retaining() const { return retaining_; }
   void StartRetaining() { retaining_ = true; }
   void StopRetaining() {
     retaining_ = false;
@@ -112,6 +115,8 @@ class Http2Stream {
 
   // Called when `n` bytes of `body` have been moved to the connection's output buffer.
   virtual void OnSent(size_t n) = 0;
+  // Called when the peer has raised the stream's HttpSession::SendCredit().
+  virtual void OnSendCredit() {}
   // Called when END_STREAM has been moved to the connection's output buffer.
   virtual void OnSendComplete() = 0;
 
@@ -131,13 +136,16 @@ class Http2Stream {
   bool end_stream_sent_ = false;  // END_STREAM was moved to the connection's output buffer.
   MonotonicTime open_time_;       // Event loop time at which the stream was opened.
   std::optional<uint64_t>
-      bytes_remaining_;       // Content-length minus bytes received. May wrap around.
-  bool deferred_ = false;     // nghttp2 is waiting for Resume().
-  int32_t id_ = 0;            // 0 if not attached to a session.
-  size_t index_ = 0;          // Index in Http2Session::streams_.
-  size_t turn_bytes_ = 0;     // Bytes that the stream may send before it needs another turn.
-  uint64_t rank_ = 0;         // The stream with the lowest rank is the oldest.
-  size_t bytes_at_rank_ = 0;  // Bytes sent since rank_ was assigned.
+      bytes_remaining_;           // Content-length minus bytes received. May wrap around.
+  bool deferred_ = false;         // nghttp2 is waiting for Resume().
+  int32_t id_ = 0;                // 0 if not attached to a session.
+  size_t index_ = 0;              // Index in Http2Session::streams_.
+  size_t turn_bytes_ = 0;         // Bytes that the stream may send before it needs another turn.
+  uint64_t rank_ = 0;             // The stream with the lowest rank is the oldest.
+  size_t bytes_at_rank_ = 0;      // Bytes sent since rank_ was assigned.
+  size_t window_ = 0;             // From SetWindow(). If 0, the initial window applies.
+  uint64_t delivered_bytes_ = 0;  // Total passed to OnData().
+  uint64_t released_bytes_ = 0;   // Total passed to Release().
   uint64_t headers_offset_ = kNotSerialized;  // Output offset of the HEADERS frame.
 };
 

@@ -30,6 +30,15 @@ class HttpSession {
   // Reports that the stream has consumed `n` of the bytes delivered by OnData(), so that flow
   // control lets the peer send more.
   virtual void Release(Http2Stream* stream, size_t n) = 0;
+  // These three methods have an effect only in HTTP/2.
+  // Returns the number of bytes that the stream's flow control allows this side to send.
+  virtual size_t SendCredit(const Http2Stream*) const { return 0; }
+  // Sets how many unreleased bytes the peer may send on the stream, and returns the unreleased
+  // bytes plus the peer's credit. The result can exceed `bytes`, because credit cannot be revoked.
+  virtual size_t SetWindow(Http2Stream*, size_t bytes) { return bytes; }
+  // Changes the initial window of all streams. This does revoke credit (RFC 9113, section 6.9.2).
+  virtual void SetInitialWindow(size_t /*bytes*/) {}
+
   // Called when the stream resumes reading its request after GrpcCall::PauseRequest().
   virtual void OnRequestResumed() {}
 
@@ -43,6 +52,8 @@ class HttpSession {
   // Always empty for the JSON gateway because, as in etcd, certificates do not authenticate gateway
   // clients.
   virtual std::string PeerName() const { return ""; }
+  // See Transport::PeerIdentity().
+  virtual std::string PeerIdentity() const { return ""; }
 };
 
 }  // namespace synod

@@ -37,6 +37,9 @@ class MemoryBudget {
   // client. The counter also keeps increasing while a call is blocked in Await().
   uint64_t shortage_count() const { return shortage_count_.load(std::memory_order_relaxed); }
 
+  // Increases shortage_count(), on behalf of a call that polls for memory instead of blocking.
+  void ReportShortage() { ++shortage_count_; }
+
  private:
   mutable absl::Mutex mutex_;
   SteadyCondVar memory_released_;
@@ -81,6 +84,9 @@ class MemoryShare {
   }
 
   const ClientId& client() const { return client_; }
+  MemoryBudget* budget() const { return budget_; }
+  // Returns the budget, or null if nothing is charged to it.
+  const MemoryBudget* charged_budget() const { return charged_bytes_ > 0 ? budget_ : nullptr; }
   // Returns the number of bytes charged to the budget.
   size_t charged_bytes() const { return charged_bytes_; }
 

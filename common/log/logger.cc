@@ -134,7 +134,7 @@ std::optional<LogLevel> ParseLogLevel(absl::string_view name) {
 }
 
 LogEntry::LogEntry(Logger* logger, LogLevel level, absl::string_view event)
-    : logger_(level < logger->options_.level ? nullptr : logger),
+    : logger_(logger == nullptr || level < logger->options_.level ? nullptr : logger),
       is_transition_(level == LogLevel::kInfo) {
   if (logger_ == nullptr) return;
   event_ = std::string(event);
@@ -242,6 +242,18 @@ void Logger::Write(const std::string& line) {
 uint64_t Logger::dropped_total() const {
   return pool_->overrun_counter() + rate_limited_lines_dropped_ +
          (audit_logger_ == nullptr ? 0 : audit_logger_->dropped_total());
+}
+
+LogEntry Logger::LimitReached(Logger* logger, Limit limit) {
+  const auto index = static_cast<size_t>(limit);
+  if (logger != nullptr) ++logger->limit_counts_[index];
+  return LogEntry(logger, kLimits[index]);
+}
+
+LimitCounts Logger::limit_counts() const {
+  LimitCounts counts;
+  std::ranges::copy(limit_counts_, counts.begin());
+  return counts;
 }
 
 }  // namespace synod

@@ -19,6 +19,7 @@
 #ifndef SYNOD_COMMON_LOG_LOGGER_H_
 #define SYNOD_COMMON_LOG_LOGGER_H_
 
+#include <array>
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
@@ -36,6 +37,7 @@
 #include "absl/time/time.h"
 #include "common/base/clock.h"
 #include "common/base/ids.h"
+#include "common/log/limits.h"
 #include "common/log/repeat_limiter.h"
 
 namespace spdlog {
@@ -145,6 +147,10 @@ class LogEntry {
   friend class Logger;
 
   LogEntry(Logger* logger, LogLevel level, absl::string_view event);
+  LogEntry(Logger* logger, const LimitInfo& limit)
+      : LogEntry(logger, LogLevel::kWarn, limit.message) {
+    With("limit", limit.name);
+  }
   void Add(absl::string_view key, absl::string_view value);
   LogEntry& AddUnquoted(absl::string_view key, absl::string_view value);
   void AddMember(absl::string_view key, NodeId member);
@@ -177,6 +183,11 @@ class Logger {
   LogEntry Warn(absl::string_view event) { return LogEntry(this, LogLevel::kWarn, event); }
   LogEntry Error(absl::string_view event) { return LogEntry(this, LogLevel::kError, event); }
 
+  // Counts that `limit` has acted, and returns a warning to which the caller adds details. Does
+  // nothing if `logger` is null.
+  static LogEntry LimitReached(Logger* logger, Limit limit);
+  LimitCounts limit_counts() const;
+
   // Writes a record to the audit log (see audit_record.h), regardless of the log level. The record
   // of a change that may have taken effect is never rate-limited.
   void Audit(const AuditRecord& record);
@@ -199,6 +210,7 @@ class Logger {
   RepeatLimiter limiter_;
   RepeatLimiter audit_limiter_;
   std::atomic<uint64_t> rate_limited_lines_dropped_{0};
+  std::array<std::atomic<uint64_t>, std::size(kLimits)> limit_counts_ = {};
   std::unique_ptr<Logger> audit_logger_;  // Null unless audit records have their own sink.
   const std::shared_ptr<spdlog::details::thread_pool> pool_;
   const std::shared_ptr<spdlog::async_logger> backend_;

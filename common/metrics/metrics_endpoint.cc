@@ -15,6 +15,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/time/clock.h"
 #include "common/base/version.h"
+#include "common/log/limits.h"
 #include "common/metrics/instruments.h"
 
 namespace synod {
@@ -132,6 +133,14 @@ void AppendProcessMetrics(std::vector<prometheus::MetricFamily>& families) {
     add(GaugeFamily("process_max_fds", "Limit on the number of open file descriptors"),
         static_cast<double>(limit.rlim_cur));
   }
+}
+
+prometheus::MetricFamily LimitMetric(const char* name, absl::Span<const uint64_t> counts) {
+  prometheus::MetricFamily family =
+      CounterFamily(name, "Number of times that a limit or timeout has acted");
+  for (size_t i = 0; i < counts.size(); ++i)
+    AddSample(family, {{"limit", kLimits[i].name}}, static_cast<double>(counts[i]));
+  return family;
 }
 
 }  // namespace synod

@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "absl/time/time.h"
+#include "absl/types/span.h"
 #include "common/http/server/endpoints.h"
 #include "common/tls/certificates.h"
 
@@ -21,6 +22,9 @@ HttpResponse MakeMetricsResponse(const std::vector<prometheus::MetricFamily>& me
 
 // Returns a gauge with the value 1 whose labels are the release and the commit of this program.
 prometheus::MetricFamily BuildInfoMetric(const char* name);
+
+// Returns a counter with one sample for each of the first `counts.size()` limits in kLimits.
+prometheus::MetricFamily LimitMetric(const char* name, absl::Span<const uint64_t> counts);
 
 // Returns `handlers` with two additions: the /certificates endpoint, which `synodctl doctor` reads,
 // and the synod_certificate_* gauges in /metrics. `monitor` must outlive the handlers.

@@ -4,6 +4,6 @@ synod_library(url
 
 # Sockets, the event loop and the dialer.
 synod_library(net
-  SOURCES byte_queue.cc dialer.cc event_loop.cc socket.cc transport.cc
+  SOURCES address_ranges.cc byte_queue.cc dialer.cc event_loop.cc socket.cc transport.cc
   DEPS synod::base synod::tls absl::statusor absl::strings absl::synchronization absl::time
   PRIVATE_DEPS synod::url absl::cleanup OpenSSL::SSL)

@@ -1,6 +1,7 @@
 #include "common/net/byte_queue.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "common/base/check.h"
 
@@ -24,8 +25,14 @@ void ByteQueue::Grow(size_t needed_bytes) {
   new_buffer.reserve(needed_bytes +
                      std::max(std::min(needed_bytes, max_spare_bytes_), needed_bytes / 4));
   new_buffer.append(buffer_, consumed_bytes_);
-  buffer_ = std::move(new_buffer);
+  buffer_.swap(new_buffer);
   consumed_bytes_ = 0;
+}
+
+void ByteQueue::Compact() {
+  constexpr size_t kMinFreedBytes = 1 << 10;
+  if (allocated_bytes() < size() + size() / 2 + kMinFreedBytes) return;
+  buffer_.substr(std::exchange(consumed_bytes_, 0)).swap(buffer_);
 }
 
 }  // namespace synod

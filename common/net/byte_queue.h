@@ -23,6 +23,10 @@ class ByteQueue {
   size_t size() const { return buffer_.size() - consumed_bytes_; }
   bool empty() const { return size() == 0; }
 
+  size_t allocated_bytes() const { return buffer_.capacity(); }
+  // Frees the unused memory if it is more than half of the queue's size.
+  void Compact();
+
   // Returns all queued bytes. The view is valid until the queue is modified.
   absl::string_view bytes() const {
     return absl::string_view(buffer_.data() + consumed_bytes_, size());

@@ -263,6 +263,11 @@ void SetConnectionOptions(int fd) {
   SetOption(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, 120'000);
 }
 
+void AllowPausedReader(int fd) {
+  SetOption(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, 0);  // It would also apply to a closed window.
+  SetOption(fd, IPPROTO_TCP, TCP_KEEPCNT, 22);  // An idle peer may still be silent for two minutes.
+}
+
 void LimitUnsentBytes(int fd, int bytes) {
   SetOption(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, bytes);
 }

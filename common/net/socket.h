@@ -67,6 +67,10 @@ absl::StatusOr<int> StartConnect(const SocketAddress& address);
 // Enables TCP_NODELAY and TCP keepalive. Used for both accepted and outgoing connections.
 void SetConnectionOptions(int fd);
 
+// Keeps the connection open while the peer's host responds, even if the peer does not read. Must
+// follow SetConnectionOptions().
+void AllowPausedReader(int fd);
+
 // Limits the unsent data in the socket's kernel buffer to `bytes` (TCP_NOTSENT_LOWAT). The
 // remaining data waits in the process, where an urgent HTTP/2 stream can overtake it.
 void LimitUnsentBytes(int fd, int bytes);

@@ -50,6 +50,11 @@ std::string TlsError(const SSL* tls) {
   return errno == 0 ? kClosedByPeer : std::strerror(errno);
 }
 
+const X509* VerifiedCertificate(const SSL* tls) {
+  if (tls == nullptr || SSL_get_verify_result(tls) != X509_V_OK) return nullptr;
+  return SSL_get0_peer_certificate(tls);
+}
+
 }  // namespace
 
 Transport::Transport(int fd, TlsSession tls) : fd_(fd), tls_(std::move(tls)) {}
@@ -67,9 +72,18 @@ Transport::~Transport() {
 }
 
 std::string Transport::PeerName() const {
-  const X509* const certificate = tls_ == nullptr ? nullptr : SSL_get0_peer_certificate(tls_.get());
-  if (certificate == nullptr || SSL_get_verify_result(tls_.get()) != X509_V_OK) return "";
-  return CommonNameOf(certificate);
+  const X509* const certificate = VerifiedCertificate(tls_.get());
+  return certificate == nullptr ? "" : CommonNameOf(certificate);
+}
+
+std::string Transport::PeerIdentity() const {
+  const X509* const certificate = VerifiedCertificate(tls_.get());
+  return certificate == nullptr ? "" : DescribeCertificate(certificate);
+}
+
+size_t Transport::UnacknowledgedBytes() const {
+  int bytes = 0;
+  return ioctl(fd_, SIOCOUTQ, &bytes) == 0 ? static_cast<size_t>(bytes) : 0;
 }
 
 bool Transport::HasUnsentBytes() const {

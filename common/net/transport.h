@@ -41,6 +41,8 @@ class Transport {
   // Returns the common name in the peer's verified certificate, or an empty string if there is
   // none.
   std::string PeerName() const;
+  // Likewise, but returns DescribeCertificate() (common/tls/peer_rules.h).
+  std::string PeerIdentity() const;
 
   IoResult Read(absl::Span<char> buffer);
   IoResult Write(absl::string_view bytes);
@@ -49,6 +51,8 @@ class Transport {
   void ShutdownWrite();
   // Returns true if the kernel has not yet sent all data that was written.
   bool HasUnsentBytes() const;
+  // Returns the number of written bytes that the peer's host has not yet acknowledged.
+  size_t UnacknowledgedBytes() const;
 
   // Open() performs the next step of connection setup. Setup consists of the TCP connect (for
   // clients) and the TLS handshake.

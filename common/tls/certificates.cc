@@ -132,7 +132,15 @@ absl::Status CheckExpiries(const std::vector<TlsFlagGroup>& groups, absl::Time n
 CertificateMonitor::CertificateMonitor(std::vector<TlsFlagGroup> groups, const Clock* clock,
                                        Logger* logger)
     : clock_(clock), logger_(logger), log_interval_start_(clock->Monotonic()) {
-  for (TlsFlagGroup& group : groups) tracked_groups_.push_back({std::move(group)});
+  SetGroups(std::move(groups));
+}
+
+void CertificateMonitor::SetGroups(std::vector<TlsFlagGroup> groups) {
+  {
+    const absl::MutexLock lock(&mutex_);
+    tracked_groups_.clear();
+    for (TlsFlagGroup& group : groups) tracked_groups_.push_back({std::move(group)});
+  }
   Poll();
 }
 

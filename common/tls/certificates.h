@@ -70,6 +70,9 @@ class CertificateMonitor {
   // Calls Poll() once. `clock` and `logger` must outlive the monitor.
   CertificateMonitor(std::vector<TlsFlagGroup> groups, const Clock* clock, Logger* logger);
 
+  // Replaces the files that are tracked, and calls Poll().
+  void SetGroups(std::vector<TlsFlagGroup> groups);
+
   // Rereads the files. If the files are inconsistent, for example during a rotation, the previous
   // state is kept, as in TlsContext. If a certificate has expired or is about to expire, logs a
   // message at once and repeats it hourly. Call this every kPollInterval.

@@ -6,10 +6,13 @@
 #include <openssl/x509v3.h>
 
 #include <algorithm>
+#include <cstring>
 #include <memory>
 #include <set>
 #include <vector>
 
+#include "absl/strings/ascii.h"
+#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
@@ -135,6 +138,43 @@ std::string CommonNameOf(const X509* certificate) {
     OPENSSL_free(text);
   }
   return name;
+}
+
+std::string DescribeCertificate(const X509* certificate) {
+  unsigned char hash[EVP_MAX_MD_SIZE];
+  unsigned int hash_size = 0;
+  const std::unique_ptr<BIO, decltype(&BIO_free)> subject(BIO_new(BIO_s_mem()), BIO_free);
+  // RFC 2253 escapes quotation marks and unprintable bytes.
+  if (X509_digest(certificate, EVP_sha256(), hash, &hash_size) != 1 ||
+      X509_NAME_print_ex(subject.get(), X509_get_subject_name(certificate), 0, XN_FLAG_RFC2253) <
+          0) {
+    return "";
+  }
+  char* subject_data = nullptr;
+  const auto subject_size =
+      static_cast<size_t>(BIO_ctrl(subject.get(), BIO_CTRL_INFO, 0, &subject_data));
+  std::string text = absl::StrCat(
+      "Hash=", absl::BytesToHexString({reinterpret_cast<const char*>(hash), hash_size}),
+      ";Subject=\"", absl::string_view(subject_data, subject_size), "\"");
+
+  const std::unique_ptr<GENERAL_NAMES, decltype(&GENERAL_NAMES_free)> names(
+      static_cast<GENERAL_NAMES*>(
+          X509_get_ext_d2i(certificate, NID_subject_alt_name, nullptr, nullptr)),
+      GENERAL_NAMES_free);
+  for (int i = 0; i < sk_GENERAL_NAME_num(names.get()); ++i) {
+    const GENERAL_NAME* const name = sk_GENERAL_NAME_value(names.get(), i);
+    if (name->type != GEN_URI && name->type != GEN_DNS) continue;
+    text += name->type == GEN_URI ? ";URI=" : ";DNS=";
+    for (int j = 0; j < ASN1_STRING_length(name->d.ia5); ++j) {
+      const unsigned char byte = ASN1_STRING_get0_data(name->d.ia5)[j];
+      if (absl::ascii_isgraph(byte) && std::strchr(",;=\"\\", byte) == nullptr) {
+        text += static_cast<char>(byte);
+      } else {
+        absl::StrAppend(&text, "%", absl::Hex(byte, absl::kZeroPad2));
+      }
+    }
+  }
+  return text;
 }
 
 }  // namespace synod

@@ -25,6 +25,11 @@ absl::Status InstallPeerRules(ssl_ctx_st* context, const TlsFiles& files);
 // returns the last one, as etcd does.
 std::string CommonNameOf(const x509_st* certificate);
 
+// Returns the identity in the format of Envoy's x-forwarded-client-cert header, such as
+// `Hash=468e...;Subject="CN=app,O=Shop";URI=spiffe://shop/app;DNS=app.shop`. In URI and DNS values,
+// delimiters and unprintable bytes are percent-encoded.
+std::string DescribeCertificate(const x509_st* certificate);
+
 }  // namespace synod
 
 #endif  // SYNOD_COMMON_TLS_PEER_RULES_H_

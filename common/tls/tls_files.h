@@ -18,6 +18,8 @@ struct TlsPolicy {
   std::string cipher_suites = {};
   std::string max_version = {};  // "TLS1.2" or "TLS1.3". If empty, there is no limit.
 
+  bool operator==(const TlsPolicy&) const = default;
+
   // Registers --tls-min-version, --tls-max-version and --cipher-suites.
   void AddTo(Flags& flags);
 };
@@ -38,6 +40,7 @@ struct TlsFiles {
   std::string allowed_common_names = {};  // Comma-separated. If empty, any name is allowed.
   std::string allowed_hostnames = {};     // Likewise, for subject alternative names.
 
+  bool operator==(const TlsFiles&) const = default;
   bool empty() const { return certificate.empty() && key.empty() && trusted_ca.empty(); }
 };
 

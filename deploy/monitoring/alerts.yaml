@@ -272,7 +272,8 @@ groups:
           unless synod_balancer_backend_draining{job=~"synod-balancer.*"} == 1
           unless on (cluster) ALERTS{alertname=~"SynodNoQuorum|SynodMemberDown|SynodMemberIsolated"}
           or
-          max by (cluster, instance) (synod_balancer_backend_ready{job=~"synod-balancer.*"}) == 0
+          max by (cluster, instance, pool) (
+            synod_balancer_backend_ready{job=~"synod-balancer.*"}) == 0
           unless on (cluster) ALERTS{alertname="SynodNoQuorum"}
         for: 2m
         labels: { severity: warning }

@@ -137,6 +137,7 @@ void StopServing(api::ClientServer& client_server, Node& node) {
 api::ClientServerOptions MakeClientServerOptions(const NodeOptions& options) {
   api::ClientServerOptions client_options;
   client_options.cert_common_name_auth = options.client_cert_auth;
+  client_options.trusted_proxies = *AddressRanges::Parse(options.trusted_proxies);
   client_options.trusted_balancer_names =
       absl::StrSplit(options.trusted_balancer_names, ',', absl::SkipEmpty());
   client_options.password_cost = options.bcrypt_cost;

@@ -381,6 +381,9 @@ std::vector<prometheus::MetricFamily> Node::metrics() {
   std::vector<prometheus::MetricFamily> families = metrics_.registry.Collect();
   AppendMemberMetrics(status_cache_.Read(clock_->Monotonic()), member_->Size(), families);
   AppendPeerMetrics(peer_endpoint_->transport()->Traffic(), families);
+  families.push_back(
+      LimitMetric("synod_limit_hits_total",
+                  {logger_->limit_counts().data(), static_cast<size_t>(kFirstBalancerLimit)}));
   metrics_.calls.AppendCounters(families);
   if (options_.extensive_metrics) metrics_.calls.AppendLatencies(families);
   return families;

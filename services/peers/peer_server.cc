@@ -319,9 +319,6 @@ class AcceptedStream final : public GrpcCall {
   void OnAllSent() override {
     if (connection_ != nullptr) connection_->OnDrained(channel_);
   }
-  // There is no need to disconnect a slow reader. Pings detect a dead peer, and PeerLink limits the
-  // data queued for a slow peer.
-  bool AllowsSlowReader() const override { return true; }
 
   void OnHalfClose() override { Fail("the peer ended the stream"); }
   void OnConnectionLost(absl::string_view reason) override {

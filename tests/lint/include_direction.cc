@@ -86,7 +86,9 @@ struct RestrictedLibrary {
 const std::vector<RestrictedLibrary>& RestrictedLibraries() {
   static const auto& libraries = *new std::vector<RestrictedLibrary>{
       {"common/etcd/", {"common/etcd", "services", "balancer"}},
-      {"grpc/", {"common/grpc", "services/api", "services/ctl", "balancer/control"}},
+      {"grpc/",
+       {"common/grpc", "services/api", "services/ctl", "balancer/control",
+        "balancer/proxy/local_calls.cc"}},
       {"grpcpp/", {"common/grpc", "services/ctl", "balancer/control", "balancer/admin"}},
       {"google/protobuf/",
        {"common/grpc", "services/peers", "services/api", "services/ctl", "services/bench",

@@ -47,6 +47,7 @@ constexpr std::array kAllowedPaths = {
     "balancer/control/timeline.cc",
     // Certificate expiration dates are wall-clock times.
     "balancer/main.cc",
+    "balancer/pool_set.cc",
     "common/metrics/metrics_endpoint.cc",  // Also exports the start time of the process.
     "common/tls/certificates.cc",
     "services/node/main.cc",

@@ -108,6 +108,10 @@ class ConsoleTest(unittest.TestCase):
             self.expect(panel, _HOSTILE_NAME)
         self.assertEqual(self.browser.evaluate("frames.length"), 0)
         self.check_page("desktop")
+        self.browser.evaluate("document.querySelector('[data-sort=Backend]').click()")
+        self.expect("#backends tbody", "n2 .* n1 ")
+        self.browser.evaluate("document.getElementById('filter').value = 'n1'")
+        self.expect("#backends tbody", "^n1 (?!.*n2 )")
 
         leader = self.state()["leader"]
         names.remove(leader)

@@ -53,6 +53,8 @@ class OutlierDetector {
 
   explicit OutlierDetector(EjectionOptions options = {}) : options_(options) {}
 
+  void set_options(const EjectionOptions& options) { options_ = options; }
+
   // Returns ejected backends to service once their ejection time has elapsed. Then ejects failing
   // backends, starting with the one with the most failures, as long as at least
   // `min_active_backends` voters remain in service. Forgets any backend that is not in

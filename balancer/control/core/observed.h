@@ -64,7 +64,7 @@ struct NodeView {
   std::optional<Restriction> restriction = {};
 };
 
-enum class Health : uint8_t { kUnknown, kServing, kNotServing };
+enum class Health : uint8_t { kUnknown, kServing, kNotServing, kServiceUnknown };
 
 // The latest known state of one address.
 struct ObservedBackend {

@@ -41,6 +41,19 @@ constexpr double kMinErrorEvidence = 10;
 // An error costs as much as this many times the latency of a call.
 constexpr double kErrorCost = 100;
 
+// A method avoids a backend after a run of failures that would be very unlikely at the failure rate
+// of the other backends. The length that counts is capped, so that a method that mostly fails
+// avoids no backend.
+constexpr int kMinFailureRun = 5;
+constexpr int kMaxCountedFailureRun = 20;
+constexpr double kMaxRunProbability = 1e-5;
+constexpr double kFailureRateDecay = 0.8;  // Per response.
+constexpr absl::Duration kMethodAvoidanceTime = absl::Seconds(5);
+
+// See OnBackendRecovered().
+constexpr size_t kMinSlowBackendsToReset = 8;
+constexpr absl::Duration kMinResetInterval = absl::Seconds(30);
+
 double Square(double x) {
   return x * x;
 }
@@ -56,7 +69,7 @@ double LogLikelihood(double errors, double responses) {
 // Returns true if a probe of an avoided backend was as fast as the pool. Averaging it with the
 // older samples would delay the backend's return by many probes.
 bool HasRecovered(const LatencySums& before, const LatencySums& probe, const LatencySums& pool) {
-  if (before.count == 0 || before.count > 2 * kRetainedSamples || probe.count == 0) return false;
+  if (before.count == 0 || probe.count == 0) return false;
   const auto latency = [](const LatencySums& sums) { return Square(sums.roots / sums.count); };
   return pool.count > kLatencyWindowCalls && latency(before) > 2 * latency(probe) &&
          latency(before) > 2 * latency(pool) && latency(probe) < 1.5 * latency(pool);
@@ -79,13 +92,19 @@ void Scorer::Update(MonotonicTime now, View& view) {
     const double seconds = absl::ToDoubleSeconds(now - update_time_.value_or(now));
     update_time_ = now;
     Collect();
-    if (view.generic) FindLongLivedMethods(seconds);
+    if (view.generic) {
+      FindLongLivedMethods(seconds);
+      FindAvoidedMethods(view);
+    }
     for (Record& record : records_) ScoreErrors(record);
     DecayErrors(seconds);
     ScoreLatencies(MethodClass::kRead, view.leader_index, seconds);
     if (!view.generic) ScoreLatencies(MethodClass::kWrite, std::nullopt, seconds);
   }
-  for (size_t i = 0; i < records_.size(); ++i) view.backends[i].score = records_[i].score;
+  for (size_t i = 0; i < records_.size(); ++i) {
+    view.backends[i].score = records_[i].score;
+    view.backends[i].avoided_methods = records_[i].avoided_methods;
+  }
   view.long_lived_methods = long_lived_methods_;
 }
 
@@ -104,6 +123,7 @@ void Scorer::SyncRecords(const View& view) {
     for (auto& [id, sums] : records_[i].methods) {
       sums.latency = {};
       sums.errors = {};
+      sums.consecutive_failures = 0;
     }
   }
 }
@@ -112,8 +132,10 @@ void Scorer::Collect() {
   for (Record& record : records_) {
     record.stats->samples.Drain([&](const MethodSamples& samples) {
       Sums& sums = record.methods[samples.method];
-      if (HasRecovered(sums.latency, samples.latency, pool_[samples.method].sums.latency))
-        sums.latency = {};
+      if (HasRecovered(sums.latency, samples.latency, pool_[samples.method].latency)) {
+        if (sums.latency.count <= 2 * kRetainedSamples) sums.latency = {};
+        OnBackendRecovered();
+      }
       sums.latency.Add(samples.latency);
       sums.in_flight += samples.started - samples.finished;
       sums.unary_in_flight += samples.unary_in_flight;
@@ -121,19 +143,72 @@ void Scorer::Collect() {
         window.responses += samples.responses;
         window.errors += samples.errors;
       }
-      pool_[samples.method].finished += samples.finished;
+      sums.finished += samples.finished;
+      if (samples.responses == 0) return;
+      const int failures = samples.responses - samples.successes;
+      sums.failure_rate = std::lerp(1. * failures / samples.responses, sums.failure_rate,
+                                    std::pow(kFailureRateDecay, samples.responses));
+      sums.consecutive_failures =
+          samples.successes > 0
+              ? 0
+              : std::min(sums.consecutive_failures + failures, kMaxCountedFailureRun);
+      if (failures > 0) sums.failure_time = *update_time_;
     });
   }
-  for (auto& [id, method] : pool_) method.sums = {};
+  for (auto& [id, method] : pool_) method = {};
   for (const Record& record : records_) {
     for (const auto& [id, sums] : record.methods) {
-      Sums& total = pool_[id].sums;
+      Sums& total = pool_[id];
       total.latency.Add(sums.latency);
       total.in_flight += sums.in_flight;
+      total.open_seconds += sums.open_seconds;
+      total.finished += sums.finished;
       for (const Window window : {kShort, kLong}) {
         total.errors[window].responses += sums.errors[window].responses;
         total.errors[window].errors += sums.errors[window].errors;
       }
+    }
+  }
+}
+
+// If a large part of the pool is slow, there may be a common cause that has now ended. Probing the
+// backends one by one would take minutes, so all of them get a new chance.
+void Scorer::OnBackendRecovered() {
+  const auto is_slow = [](const Record& record) { return record.score.relative_latency > 2; };
+  const auto slow_count = static_cast<size_t>(std::ranges::count_if(records_, is_slow));
+  if (*update_time_ < next_reset_time_ ||
+      slow_count < std::max(kMinSlowBackendsToReset, records_.size() / 4))
+    return;
+  next_reset_time_ = *update_time_ + kMinResetInterval;
+  for (Record& record : records_) {
+    if (!is_slow(record)) continue;
+    for (auto& [id, sums] : record.methods) sums.latency = {};
+  }
+}
+
+// A policy that prefers a fast backend may send it all calls of a method, which leaves nothing to
+// compare its errors with. A broken backend may also return a status that blames the client. Trying
+// the other backends settles both cases, and does not affect other methods.
+void Scorer::FindAvoidedMethods(const View& view) {
+  for (Record& record : records_) record.avoided_methods.reset();
+  if (records_.size() < 2 || (view.policy != "performance" && view.policy != "least_request"))
+    return;
+  std::array<double, kMethodIdCount> rate_sums;
+  rate_sums.fill(kPriorFailureRate * static_cast<double>(records_.size()));
+  for (const Record& record : records_) {
+    for (const auto& [id, sums] : record.methods)
+      rate_sums[static_cast<size_t>(id)] += sums.failure_rate - kPriorFailureRate;
+  }
+  for (Record& record : records_) {
+    for (const auto& [id, sums] : record.methods) {
+      if (sums.consecutive_failures < kMinFailureRun ||
+          *update_time_ - sums.failure_time >= kMethodAvoidanceTime)
+        continue;
+      const auto method = static_cast<size_t>(id);
+      const double other_rate =
+          (rate_sums[method] - sums.failure_rate) / static_cast<double>(records_.size() - 1);
+      record.avoided_methods[method] =
+          std::pow(other_rate, sums.consecutive_failures) < kMaxRunProbability;
     }
   }
 }
@@ -144,7 +219,7 @@ void Scorer::FindLongLivedMethods(double seconds) {
   double log_sum = 0;
   double count = 0;
   for (const auto& [id, method] : pool_) {
-    const LatencySums& latency = method.sums.latency;
+    const LatencySums& latency = method.latency;
     if (latency.count == 0) continue;
     log_sum += method.finished * std::log(latency.seconds / latency.count);
     count += method.finished;
@@ -152,11 +227,21 @@ void Scorer::FindLongLivedMethods(double seconds) {
   const double typical = count > 0 ? std::exp(log_sum / count) : 0;
   const double limit = std::max(kMinLongLivedSeconds, kMinLongLivedFactor * typical);
   const double decay = std::exp(-seconds / (5 * limit));
-  for (auto& [id, method] : pool_) {
-    method.open_seconds = method.open_seconds * decay + method.sums.in_flight * seconds;
-    method.finished *= decay;
+  // If one backend serves a method promptly, the long calls on another have stalled.
+  std::bitset<kMethodIdCount> prompt_methods;
+  for (Record& record : records_) {
+    for (auto& [id, sums] : record.methods) {
+      sums.open_seconds = sums.open_seconds * decay + sums.in_flight * seconds;
+      sums.finished *= decay;
+      if (sums.latency.count > 0 && sums.finished >= 0.5 &&
+          sums.open_seconds < sums.finished * limit / 4)
+        prompt_methods.set(static_cast<size_t>(id));
+    }
+  }
+  for (const auto& [id, method] : pool_) {
     auto is_long_lived = long_lived_methods_[static_cast<size_t>(id)];
     is_long_lived =
+        !prompt_methods[static_cast<size_t>(id)] &&
         method.open_seconds / (method.finished + 1) > (is_long_lived ? limit / 2 : limit);
   }
   for (const Record& record : records_) {
@@ -177,7 +262,10 @@ MethodClass Scorer::ClassOf(MethodId method) const {
 void Scorer::ScoreErrors(Record& record) const {
   Score& score = record.score;
   score.excess_error_rate = ExcessErrorRate(record, kLong);
-  if (record.stats->unscored_errors.exchange(0) > 0) {
+  if (record.stats->unscored_errors.exchange(0) > 0) record.error_time = *update_time_;
+  // An avoided method causes no new errors, but the other backends' results add to the evidence.
+  const absl::Duration age = *update_time_ - record.error_time;
+  if (age == absl::ZeroDuration() || (record.avoided_methods.any() && age < absl::Seconds(1))) {
     score.current_excess_error_rate =
         std::max(score.excess_error_rate, ExcessErrorRate(record, kShort));
   }
@@ -191,7 +279,7 @@ double Scorer::ExcessErrorRate(const Record& record, Window window) const {
   double responses = 0;
   for (const auto& [id, sums] : record.methods) {
     const ErrorSums& own = sums.errors[window];
-    const ErrorSums& all = pool_.at(id).sums.errors[window];
+    const ErrorSums& all = pool_.at(id).errors[window];
     const ErrorSums others{all.responses - own.responses, all.errors - own.errors};
     responses += own.responses;
     if (all.errors < 1 || others.responses < 1) continue;
@@ -211,7 +299,7 @@ double Scorer::ExcessErrorRate(const Record& record, Window window) const {
 void Scorer::DecayErrors(double seconds) {
   for (const Window window : {kShort, kLong}) {
     double responses = 1;
-    for (const auto& [id, method] : pool_) responses += method.sums.errors[window].responses;
+    for (const auto& [id, method] : pool_) responses += method.errors[window].responses;
     const double decay =
         std::min(std::exp(-seconds / kErrorWindowSeconds),
                  kErrorWindowCalls[window] * static_cast<double>(records_.size()) / responses);
@@ -232,7 +320,7 @@ Scorer::Estimate Scorer::EstimateLatency(const Record& record, MethodClass metho
   for (const auto& [id, sums] : record.methods) {
     const LatencySums& own = sums.latency;
     if (own.count == 0 || ClassOf(id) != method_class) continue;
-    const LatencySums& all = pool_.at(id).sums.latency;
+    const LatencySums& all = pool_.at(id).latency;
     const double scale = all.count / all.roots;
     relative.Add({own.count, own.seconds * Square(scale), own.roots * scale, own.concurrency});
     seconds += own.seconds;

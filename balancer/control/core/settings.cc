@@ -19,8 +19,7 @@ namespace {
 
 constexpr uint32_t kMaxWeight = 1000;
 constexpr absl::string_view kDnsScheme = "dns:///";
-constexpr absl::string_view kReloadableKeys[] = {"backend-zones", "backends", "policy", "weights",
-                                                 "write-routing"};
+constexpr absl::string_view kRegistryScheme = "etcd://";
 
 absl::StatusOr<HostPort> ParseBackendAddress(absl::string_view text) {
   auto address = ParseHostPort(text);
@@ -32,17 +31,30 @@ absl::StatusOr<HostPort> ParseBackendAddress(absl::string_view text) {
 
 }  // namespace
 
+std::string Seeds::Source() const {
+  if (registry) return absl::StrCat(kRegistryScheme, registry->pool, "/", registry->prefix);
+  return dns_target ? absl::StrCat(kDnsScheme, dns_target->ToString()) : "";
+}
+
 absl::StatusOr<Seeds> ParseSeeds(absl::string_view text) {
   Seeds seeds;  // The backends from which the balancer discovers the cluster.
   if (absl::StartsWith(text, kDnsScheme)) {
     ASSIGN_OR_RETURN(seeds.dns_target, ParseBackendAddress(absl::StripPrefix(text, kDnsScheme)));
     return seeds;
   }
+  if (absl::ConsumePrefix(&text, kRegistryScheme)) {
+    const std::pair<std::string, std::string> parts = absl::StrSplit(text, absl::MaxSplits('/', 1));
+    if (parts.second.empty())
+      return absl::InvalidArgumentError("the key prefix is missing; expected etcd://[POOL]/PREFIX");
+    seeds.registry = {parts.first, absl::StrCat(absl::StripSuffix(parts.second, "/"), "/")};
+    return seeds;
+  }
   for (const absl::string_view item : absl::StrSplit(text, ',')) {
     auto address = ParseBackendAddress(absl::StripAsciiWhitespace(item));
     if (!address.ok()) {
-      return absl::InvalidArgumentError(absl::StrCat(
-          address.status().message(), "; expected host:port,host:port or dns:///name:port"));
+      return absl::InvalidArgumentError(
+          absl::StrCat(address.status().message(),
+                       "; expected host:port,host:port or dns:///name:port or etcd:///prefix"));
     }
     seeds.addresses.push_back(address->ToString());
   }
@@ -127,44 +139,6 @@ absl::Status CheckSettings(const Settings& settings) {
     }
   }
   return MakePolicy(settings.policy).status();
-}
-
-std::map<std::string, std::string> ChangedValues(const std::map<std::string, std::string>& before,
-                                                 const std::map<std::string, std::string>& after) {
-  std::map<std::string, std::string> changed_entries;
-  std::set_difference(after.begin(), after.end(), before.begin(), before.end(),
-                      std::inserter(changed_entries, changed_entries.end()));
-  return changed_entries;
-}
-
-std::vector<std::string> KeysRequiringRestart(const std::map<std::string, std::string>& before,
-                                              const std::map<std::string, std::string>& after) {
-  std::map<std::string, std::string> changed_entries;
-  std::set_symmetric_difference(before.begin(), before.end(), after.begin(), after.end(),
-                                std::inserter(changed_entries, changed_entries.end()));
-  std::vector<std::string> keys;
-  for (const auto& [key, value] : changed_entries) {
-    if (std::ranges::count(kReloadableKeys, absl::string_view(key)) == 0) keys.push_back(key);
-  }
-  return keys;
-}
-
-absl::StatusOr<Settings> WithFileValues(Settings current,
-                                        const std::map<std::string, std::string>& values) {
-  if (const auto policy = values.find("policy"); policy != values.end()) {
-    current.policy = policy->second;
-  }
-  if (const auto text = values.find("weights"); text != values.end()) {
-    ASSIGN_OR_RETURN(current.weights, ParseWeights(text->second));
-  }
-  if (const auto text = values.find("write-routing"); text != values.end()) {
-    ASSIGN_OR_RETURN(current.write_routing, ParseWriteRouting(text->second));
-  }
-  if (const auto text = values.find("backend-zones"); text != values.end()) {
-    ASSIGN_OR_RETURN(current.backend_zones, ParseZones(text->second));
-  }
-  RETURN_IF_ERROR(CheckSettings(current));
-  return current;
 }
 
 }  // namespace synod::balancer

@@ -37,13 +37,23 @@ struct Settings {
   absl::Duration slow_start = absl::Seconds(10);  // See View::slow_start.
 };
 
-// Starting points for discovery: either fixed addresses or a periodically resolved DNS name.
-struct Seeds {
-  std::vector<std::string> addresses;  // Sorted host:port addresses.
-  std::optional<HostPort> dns_target;
+// The keys under which backends register. See control/registry_watcher.h.
+struct RegistryTarget {
+  std::string pool;    // The pool that stores the keys. Empty for the only Synod cluster.
+  std::string prefix;  // Ends with a slash.
 };
 
-// Parses "host:port,host:port" or "dns:///name:port".
+// Starting points for discovery: fixed addresses, a periodically resolved DNS name, or a registry.
+struct Seeds {
+  // Returns the DNS name or the registry as a URL, or an empty string for fixed addresses.
+  std::string Source() const;
+
+  std::vector<std::string> addresses;  // Sorted host:port addresses.
+  std::optional<HostPort> dns_target;
+  std::optional<RegistryTarget> registry;
+};
+
+// Parses "host:port,host:port", "dns:///name:port" or "etcd://[POOL]/PREFIX".
 absl::StatusOr<Seeds> ParseSeeds(absl::string_view text);
 
 // Parses "n1=5,n2=3". An empty string yields no weights. Weights are limited to 1000 to keep the
@@ -65,21 +75,6 @@ absl::Status CheckWeightNames(const WeightMap& weights,
 
 // Returns InvalidArgument if the policy is unknown or a weight is out of range.
 absl::Status CheckSettings(const Settings& settings);
-
-// Applies the configuration file's `values` to a copy of `current`. Only "policy", "weights",
-// "write-routing" and "backend-zones" are used. Other keys are ignored.
-absl::StatusOr<Settings> WithFileValues(Settings current,
-                                        const std::map<std::string, std::string>& values);
-
-// Compares two versions of the configuration file. Returns the entries of `after` that are new or
-// have a different value.
-std::map<std::string, std::string> ChangedValues(const std::map<std::string, std::string>& before,
-                                                 const std::map<std::string, std::string>& after);
-
-// Compares two versions of the configuration file. Returns the changed keys that take effect only
-// after a restart, in sorted order.
-std::vector<std::string> KeysRequiringRestart(const std::map<std::string, std::string>& before,
-                                              const std::map<std::string, std::string>& after);
 
 }  // namespace synod::balancer
 

@@ -17,6 +17,7 @@ class ViewBuilder {
   View Build() {
     View view;
     const Settings& settings = inputs_.desired.settings;
+    view.pool = inputs_.desired.pool;
     view.policy = settings.policy;
     if (const auto policy = MakePolicy(settings.policy); policy.ok() && (*policy)->UsesHashKey()) {
       view.hash_metadata_key = settings.hash_metadata_key;
@@ -146,10 +147,11 @@ class ViewBuilder {
     backend.is_unreachable = !observed.connected && observed.unreachable;
     // An unhealthy but reachable node of this cluster is safe to try as a last resort, because it
     // rejects any request that it cannot serve. In generic mode (--generic, for arbitrary gRPC
-    // servers), a backend is a last resort if its health checks time out, because it may still
-    // serve other calls.
+    // servers), a backend is a last resort if its health checks time out or have only just begun,
+    // because it may still serve calls.
     backend.is_last_resort = inputs_.generic
-                                 ? backend.state == BackendState::kConnecting && observed.timed_out
+                                 ? backend.state == BackendState::kConnecting &&
+                                       (observed.timed_out || observed.error.empty())
                                  : backend.state == BackendState::kUnhealthy && observed.view &&
                                        inputs_.cluster.IsFromCluster(*observed.view);
   }
@@ -171,6 +173,8 @@ class ViewBuilder {
     }
     if (inputs_.silent.contains(backend.address)) return {kUnhealthy, "not responding"};
     if (observed.health == Health::kNotServing) return {kUnhealthy, "reports NOT_SERVING"};
+    if (observed.health == Health::kServiceUnknown)
+      return {kUnhealthy, "does not know the service in --health-check-service"};
     if (!inputs_.generic && !observed.view) return {kConnecting, "has not reported its view yet"};
     if (!inputs_.generic && backend.quorum_contact_age > kQuorumContactTimeout) {
       return {kUnhealthy, absl::StrCat("no quorum contact for more than ",
@@ -253,7 +257,7 @@ class ViewBuilder {
 
 auto RoutingFields(const Backend& b) {
   return std::tie(b.name, b.address, b.state, b.reason, b.role, b.is_last_resort, b.weight, b.zone,
-                  b.slow_start_time, b.stats);
+                  b.slow_start_time, b.avoided_methods, b.stats);
 }
 
 }  // namespace

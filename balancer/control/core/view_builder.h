@@ -25,6 +25,7 @@ inline constexpr absl::Duration kQuorumContactTimeout = absl::Seconds(3);
 
 // Inputs provided by the operator and the DNS resolver.
 struct DesiredState {
+  std::string pool = kDefaultPool;
   Settings settings;
   std::vector<std::string> seeds;  // Sorted host:port addresses from --backends.
   std::set<std::string> drained;   // Backend names or addresses.

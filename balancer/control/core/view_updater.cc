@@ -66,12 +66,8 @@ void ViewUpdater::UpdateSilentNodes(const ObservedBackends& observed) {
 void ViewUpdater::ResetFailuresOnReconnect(const View& view) {
   for (const Backend& backend : view.backends) {
     if (backend.state != BackendState::kReady) continue;
-    const bool was_disconnected =
-        std::any_of(latest_view_->backends.begin(), latest_view_->backends.end(),
-                    [&](const Backend& old_backend) {
-                      return old_backend.address == backend.address &&
-                             old_backend.state == BackendState::kConnecting;
-                    });
+    const Backend* const before = latest_view_->Find(backend.address);
+    const bool was_disconnected = before != nullptr && before->state == BackendState::kConnecting;
     if (was_disconnected) backend.stats->consecutive_failures.store(0, std::memory_order_relaxed);
   }
 }
@@ -86,10 +82,9 @@ void ViewUpdater::UpdateLag(const ObservedBackends& previously_observed, View& v
   }
   for (Backend& backend : view.backends) {
     const auto before = previously_observed.find(backend.address);
-    const auto old_backend =
-        std::ranges::find(latest_view_->backends, backend.address, &Backend::address);
+    const Backend* const old_backend = latest_view_->Find(backend.address);
     if (backend.applied_slot == 0 || backend.cluster_uuid != view.cluster_uuid ||
-        before == previously_observed.end() || old_backend == latest_view_->backends.end()) {
+        before == previously_observed.end() || old_backend == nullptr) {
       continue;
     }
     const ObservedBackend& observed = inputs_.observed.at(backend.address);

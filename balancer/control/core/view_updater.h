@@ -37,6 +37,10 @@ class ViewUpdater {
   std::shared_ptr<const View> Update(const DesiredState& desired, const ObservedBackends& observed,
                                      MonotonicTime now);
 
+  void SetEjectionOptions(const EjectionOptions& options) {
+    outlier_detector_.set_options(options);
+  }
+
   // Switches to the cluster with this UUID, effective from the next Update(). `uuid` must not be
   // nil.
   void Adopt(ClusterUuid uuid) { inputs_.cluster.Adopt(uuid); }

@@ -411,10 +411,7 @@ void JsonCall::Respond(int http_status, const HeaderList& extra_headers) {
 // --- Slow clients --------------------------------------------------------------------------------
 
 const MemoryBudget* JsonCall::monitored_budget() const {
-  if (has_pending_response()) {
-    return response_memory_.charged_bytes() > 0 ? environment_.limits.response_budget : nullptr;
-  }
-  return request_memory_.charged_bytes() > 0 ? environment_.limits.request_budget : nullptr;
+  return (has_pending_response() ? response_memory_ : request_memory_).charged_budget();
 }
 
 SlowClientTimer::Transfer JsonCall::PendingTransfer() const {
@@ -425,6 +422,7 @@ SlowClientTimer::Transfer JsonCall::PendingTransfer() const {
 }
 
 void JsonCall::EvictSlowClient() {
+  connection_->RecordLimit(has_pending_response() ? Limit::kSlowReader : Limit::kSlowSender);
   if (has_pending_response()) return connection_->session().Reset(this, NGHTTP2_ENHANCE_YOUR_CALM);
   Finish(environment_.limits.out_of_memory_error);
 }
@@ -437,8 +435,12 @@ void JsonCall::CheckStall(absl::Duration stall_timeout) {
   const absl::Duration timeout = TransferTimeout(bytes, stall_timeout);
   if (slow_client_timer_.elapsed() < timeout) return;
   if (finished_) {  // Until Finish() is called, the inner call detects slow readers.
-    connection_->session().Reset(this, NGHTTP2_CANCEL);
+    if (response_memory_.charged_bytes() > 0)
+      return;  // The timer is already monitoring the budget.
+    if (!response_memory_.Resize(kMinChargedResponseBytes)) return EvictSlowClient();
+    slow_client_timer_.Monitor(monitored_budget());
   } else if (bytes > 0) {
+    connection_->RecordLimit(Limit::kSlowSender);
     Finish(RequestTooSlowError(timeout));
   }
 }

@@ -9,6 +9,7 @@
 #include <cerrno>
 #include <map>
 #include <thread>
+#include <tuple>
 #include <utility>
 
 #include "absl/cleanup/cleanup.h"
@@ -52,6 +53,11 @@ size_t MaxPendingRejections(const HttpServerOptions& options) {
   return std::clamp<size_t>(total / static_cast<size_t>(options.threads), 1, 64);
 }
 
+// The connection limit already bounds the total guaranteed memory.
+size_t BudgetedBytes(size_t connection_bytes) {
+  return connection_bytes - std::min(connection_bytes, kGuaranteedExchangeBytes);
+}
+
 std::string HostOf(const std::string& host_port) {
   return host_port.substr(0, host_port.rfind(':'));
 }
@@ -83,7 +89,7 @@ struct ListeningSocket {
 // handed to the thread with the fewest connections.
 //
 // Thread safety: the public functions may be called from any thread.
-class HttpServerThread final : public ServerConnection::Owner {
+class HttpServerThread final : public ServerConnection::Owner, private EventLoop::Handler {
  public:
   // Takes ownership of the sockets. `options`, `limit`, and `clock` must outlive the thread.
   HttpServerThread(const std::vector<ListeningSocket>& listeners, const HttpServerOptions& options,
@@ -107,8 +113,16 @@ class HttpServerThread final : public ServerConnection::Owner {
 
   void OnClosedForAbuse() override { ++counters_.closed_for_abuse_total; }
   void OnConnectionClosed(ServerConnection* connection) override;
-  bool ChargeMemory(const ServerConnection& connection, size_t old_bytes,
+  bool HasRoom(const ServerConnection& connection, size_t old_bytes,
+               size_t new_bytes) const override;
+  void ChargeMemory(const ServerConnection& connection, size_t old_bytes,
                     size_t new_bytes) override;
+  size_t free_memory_bytes() const override {
+    return options_.exchange_memory_bytes -
+           std::min(exchange_bytes_, options_.exchange_memory_bytes);
+  }
+  void ReclaimMemory() override { loop_.ScheduleFlush(this); }
+  void OnFlush() override;  // Reclaims the memory.
 
   void Accept(const Listener& listener, int max_connections);
   // Makes room for a new connection from `host` by closing the least recently used candidate. A
@@ -199,11 +213,9 @@ void HttpServerThread::Accept(const Listener& listener, int max_connections) {
     if (!connection_limit_->Admit(host) &&
         !(EvictConnectionFor(host) && connection_limit_->Admit(host))) {
       ++counters_.rejected_total;
-      if (options_.logger != nullptr) {
-        options_.logger->Warn("too many connections; rejecting new connection")
-            .With("client", host)
-            .With("limit", options_.max_connections);
-      }
+      Logger::LimitReached(options_.logger, Limit::kConnections)
+          .With("client", host)
+          .With("max", options_.max_connections);
       if (listener.tls()) {
         close(fd);  // Sending an error would require a TLS handshake.
       } else {
@@ -215,6 +227,7 @@ void HttpServerThread::Accept(const Listener& listener, int max_connections) {
     // Count the connection before the handoff, so that the next LeastLoadedThread() call sees it.
     ++thread->counters_.open;
     SetConnectionOptions(fd);
+    if (options_.role == ListenerRole::kClients) AllowPausedReader(fd);
     auto transport =
         std::make_unique<Transport>(fd, listener.tls() ? options_.tls->Accept(fd) : nullptr);
     if (thread == this) {
@@ -242,36 +255,54 @@ bool HttpServerThread::EvictConnectionFor(const std::string& host) {
       victim = candidate;
   }
   if (victim == nullptr) return false;
-  if (options_.logger != nullptr) {
-    options_.logger->Warn("too many connections; closing idle connection")
-        .With("client", victim->host())
-        .With("limit", options_.max_connections);
-  }
+  Logger::LimitReached(options_.logger, Limit::kIdleConnections)
+      .With("client", victim->host())
+      .With("max", options_.max_connections);
   victim->Close("idle connection evicted at the connection limit");
   return true;
 }
 
-bool HttpServerThread::ChargeMemory(const ServerConnection& connection, size_t old_bytes,
-                                    size_t new_bytes) {
-  // Only memory beyond kGuaranteedExchangeBytes counts against the budget. The connection limit
-  // already bounds the total guaranteed memory.
-  old_bytes -= std::min(old_bytes, kGuaranteedExchangeBytes);
-  new_bytes -= std::min(new_bytes, kGuaranteedExchangeBytes);
-  ServerConnection::HostUsage& host = *connection.host_usage;
-  const size_t total = exchange_bytes_ - old_bytes + new_bytes;
+bool HttpServerThread::HasRoom(const ServerConnection& connection, size_t old_bytes,
+                               size_t new_bytes) const {
+  const size_t total = exchange_bytes_ - BudgetedBytes(old_bytes) + BudgetedBytes(new_bytes);
   const size_t budget = options_.exchange_memory_bytes;
-  if (total > budget && new_bytes > old_bytes) {
-    const size_t host_share = budget / usage_by_host_.size();
-    if (new_bytes > host_share / host.connections) return false;
-    // Each connection's share shrinks as connections are added, but existing connections keep the
-    // memory that they already have. The total can therefore exceed the budget. Cap the total at
-    // twice the budget, or at 1.5 times the budget if the requesting host already exceeds its
-    // share.
-    if (total > (host.exchange_bytes > host_share ? budget + budget / 2 : 2 * budget)) return false;
+  if (total <= std::max(budget, exchange_bytes_)) return true;
+  const ServerConnection::HostUsage& host = *connection.host_usage;
+  const size_t host_share = budget / usage_by_host_.size();
+  if (BudgetedBytes(new_bytes) > host_share / host.connections) return false;
+  // Each connection's share shrinks as connections are added, but existing connections keep the
+  // memory that they already have. The total can therefore exceed the budget. Cap the total at
+  // twice the budget, or at 1.5 times the budget if the requesting host already exceeds its share.
+  return total <= (host.exchange_bytes > host_share ? budget + budget / 2 : 2 * budget);
+}
+
+void HttpServerThread::ChargeMemory(const ServerConnection& connection, size_t old_bytes,
+                                    size_t new_bytes) {
+  for (size_t* total : {&exchange_bytes_, &connection.host_usage->exchange_bytes})
+    *total = *total - BudgetedBytes(old_bytes) + BudgetedBytes(new_bytes);
+  counters_.memory_bytes.store(exchange_bytes_, std::memory_order_relaxed);
+}
+
+// Closing the connection is the only way to deliver UNAVAILABLE in the middle of a message.
+void HttpServerThread::OnFlush() {
+  for (;;) {
+    // The exchanges of a closed connection may take a moment to release their memory.
+    size_t total_bytes = 0;
+    ServerConnection* victim = nullptr;
+    std::pair<size_t, size_t> victim_usage;
+    for (const auto& connection : connections_) {
+      const size_t bytes = BudgetedBytes(connection->charged_bytes());
+      if (bytes == 0 || connection->session().closed()) continue;
+      total_bytes += bytes;
+      const std::pair usage(connection->host_usage->exchange_bytes, bytes);
+      if (usage > victim_usage) std::tie(victim, victim_usage) = std::pair(connection.get(), usage);
+    }
+    if (victim == nullptr || total_bytes < options_.exchange_memory_bytes) return;
+    Logger::LimitReached(options_.logger, Limit::kSlowReader)
+        .With("client", victim->host())
+        .WithNumber("bytes", victim->charged_bytes());
+    victim->Close("out of buffer memory");
   }
-  host.exchange_bytes = host.exchange_bytes - old_bytes + new_bytes;
-  exchange_bytes_ = total;
-  return true;
 }
 
 // When file descriptors are exhausted, accept4() fails but the listeners stay readable. Without a
@@ -413,6 +444,7 @@ ConnectionCounters<uint64_t> HttpServer::counters() const {
   ConnectionCounters<uint64_t> sum;
   for (const auto& thread : threads_) {
     sum.open += thread->counters().open;
+    sum.memory_bytes += thread->counters().memory_bytes;
     sum.rejected_total += thread->counters().rejected_total;
     sum.closed_for_abuse_total += thread->counters().closed_for_abuse_total;
   }

@@ -23,6 +23,7 @@ namespace synod {
 template <class Number>
 struct ConnectionCounters {
   Number open{0};
+  Number memory_bytes{0};            // Counted against HttpServerOptions::exchange_memory_bytes.
   Number rejected_total{0};          // Rejected because of max_connections.
   Number closed_for_abuse_total{0};  // Closed for sending stream resets or frames too fast.
 };

@@ -11,13 +11,8 @@
 namespace synod {
 namespace {
 
-// Rate limit for misuse: rapid resets (CVE-2023-44487) and invalid frames. Handling one takes a few
-// microseconds, so the limit keeps an attacker below a few percent of a core. A much lower limit
-// would affect legitimate clients. If this process is paused, thousands of calls from a proxy may
-// time out. When the process resumes, it reads each call together with its cancellation, which
-// looks like a rapid reset.
-constexpr double kMisuseBurst = 10'000;
-constexpr double kMisusesPerSecond = 1000;
+constexpr double kBurstSeconds = 10;
+constexpr size_t kMaxLoggedPathBytes = 200;
 
 // Returns the number of bytes to charge against the memory limit for `headers`. Unusually large
 // headers are charged more than their size, so that the limit bounds CPU time as well as memory.
@@ -29,13 +24,6 @@ size_t BytesToChargeForHeaders(const HeaderList& headers) {
   const size_t bytes = headers.wire_size();
   return bytes <= kTypicalBytes ? bytes : kTypicalBytes + kExcessFactor * (bytes - kTypicalBytes);
 }
-
-// Rate limit for PING, SETTINGS, and empty DATA frames. PRIORITY frames are not counted because
-// nghttp2 ignores them. While receiving data, a gRPC client sends about one PING per round trip to
-// estimate the bandwidth. To allow for this, each DATA or HEADERS frame sent to the client refunds
-// one token.
-constexpr double kControlFrameBurst = 1000;
-constexpr double kControlFramesPerSecond = 100;
 
 // A graceful shutdown sends two GOAWAY frames. If the client does not acknowledge the first, the
 // second is sent after this delay.
@@ -85,8 +73,10 @@ ServerConnection::ServerConnection(EventLoop* loop, std::unique_ptr<Transport> t
                                               MakeServerSessionOptions(options), this)),
       last_used_time_(loop->now()),
       identify_deadline_(loop->now() + options.identify_timeout),
-      misuse_limiter_(kMisuseBurst, kMisusesPerSecond, loop->now()),
-      control_frame_limiter_(kControlFrameBurst, kControlFramesPerSecond, loop->now()) {}
+      misuse_limiter_(kBurstSeconds * options.max_misuses_per_second,
+                      options.max_misuses_per_second, loop->now()),
+      control_frame_limiter_(kBurstSeconds * options.max_control_frames_per_second,
+                             options.max_control_frames_per_second, loop->now()) {}
 
 ServerConnection::~ServerConnection() {
   loop_->CancelTimer(check_timer_);
@@ -109,15 +99,30 @@ bool ServerConnection::IsEvictable() const {
 }
 
 bool ServerConnection::UpdateCharge(size_t& charge, size_t bytes) {
-  const size_t total = charged_bytes_ - charge + bytes;
-  if (!owner_->ChargeMemory(*this, charged_bytes_, total)) return false;
-  charged_bytes_ = total;
-  charge = bytes;
+  if (bytes > charge && !owner_->HasRoom(*this, charged_bytes_, charged_bytes_ - charge + bytes)) {
+    RecordLimit(Limit::kCallMemory);
+    return false;
+  }
+  SetCharge(charge, bytes);
   return true;
+}
+
+void ServerConnection::SetCharge(size_t& charge, size_t bytes) {
+  const size_t total = charged_bytes_ - std::exchange(charge, bytes) + bytes;
+  owner_->ChargeMemory(*this, std::exchange(charged_bytes_, total), total);
+}
+
+void ServerConnection::RecordLimit(Limit limit, absl::string_view path) const {
+  LogEntry entry = Logger::LimitReached(options_.logger, limit);
+  entry.With("client", host_);
+  // The query string may contain credentials.
+  if (!path.empty())
+    entry.With("path", path.substr(0, std::min(path.find('?'), kMaxLoggedPathBytes)));
 }
 
 void ServerConnection::Start() {
   check_timer_ = loop_->AddTimer(options_.header_timeout, [this] { CheckTimeouts(); });
+  service_->OnConnection(this);
   session_->Start();
 }
 
@@ -154,10 +159,14 @@ Http2Stream* ServerConnection::OnNewStream(const HeaderList& headers) {
   // stream.
   const bool too_many_exchanges =
       exchanges_.size() >= 2 * size_t{options_.max_streams_per_connection};
+  if (too_many_exchanges ||
+      session_->attached_stream_count() + 1 == options_.max_streams_per_connection)
+    RecordLimit(Limit::kConcurrentStreams);
   if (drain_state_ == DrainState::kFinal || abuse_recorded_ || too_many_exchanges) return nullptr;
   size_t charge = 0;
   if (!UpdateCharge(charge, kExchangeBytes + BytesToChargeForHeaders(headers))) return nullptr;
   last_used_time_ = loop_->now();
+  if (!peer_name_) peer_name_ = session().PeerName();
   const absl::string_view method = headers.Get(":method");
   std::unique_ptr<Exchange> exchange;
   if (!headers.empty() && !options_.allowed_hosts.Allows(headers)) {
@@ -171,7 +180,7 @@ Http2Stream* ServerConnection::OnNewStream(const HeaderList& headers) {
     exchange = service_->Begin(headers, this);
   }
   if (exchange == nullptr) {
-    UpdateCharge(charge, 0);
+    SetCharge(charge, 0);
     return nullptr;
   }
   Adopt(std::move(exchange));
@@ -193,7 +202,8 @@ void ServerConnection::OnFrame(const nghttp2_frame& frame, bool sent) {
       // When gRPC-Go closes a connection, it sends a GOAWAY that nghttp2 rejects because of its
       // last stream ID. The client is leaving anyway, so that is not worth a warning.
       const std::string reason = GoawayReason(frame.goaway);
-      if (!absl::StrContains(reason, "GOAWAY: invalid last_stream_id")) RecordAbuse(reason);
+      if (!absl::StrContains(reason, "GOAWAY: invalid last_stream_id"))
+        RecordAbuse(std::nullopt, reason);
     }
     // Send the PING after the first GOAWAY, so that the PING acknowledgment proves that the client
     // has read the GOAWAY.
@@ -201,8 +211,9 @@ void ServerConnection::OnFrame(const nghttp2_frame& frame, bool sent) {
   } else if (IsControlFrame(frame)) {
     if (frame.hd.type == NGHTTP2_SETTINGS) settings_received_ = true;
     if (!control_frame_limiter_.Take(loop_->now())) {
-      TerminateForAbuse(
-          RateLimitMessage("PING, SETTINGS or empty DATA frames", kControlFramesPerSecond));
+      TerminateForAbuse(Limit::kFrameRate,
+                        RateLimitMessage("PING, SETTINGS or empty DATA frames",
+                                         options_.max_control_frames_per_second));
     }
   } else if (frame.hd.type == NGHTTP2_PING && is_ack) {
     FinishDrain();
@@ -211,27 +222,28 @@ void ServerConnection::OnFrame(const nghttp2_frame& frame, bool sent) {
 
 void ServerConnection::OnMisuse() {
   if (misuse_limiter_.Take(loop_->now())) return;
-  TerminateForAbuse(
-      RateLimitMessage("rapid stream resets or invalid HTTP/2 frames", kMisusesPerSecond));
+  TerminateForAbuse(Limit::kFrameRate,
+                    RateLimitMessage("rapid stream resets or invalid HTTP/2 frames",
+                                     options_.max_misuses_per_second));
 }
 
-void ServerConnection::RecordAbuse(absl::string_view reason) {
+void ServerConnection::RecordAbuse(std::optional<Limit> limit, absl::string_view reason) {
   if (std::exchange(abuse_recorded_, true)) return;
   owner_->OnClosedForAbuse();
   if (options_.logger == nullptr) return;
-  options_.logger->Warn("closed client connection")
-      .With("client", PeerAddress(fd_))
-      .With("reason", reason);
+  LogEntry entry = limit ? Logger::LimitReached(options_.logger, *limit)
+                         : options_.logger->Warn("closed client connection");
+  entry.With("client", PeerAddress(fd_)).With("reason", reason);
 }
 
-void ServerConnection::TerminateForAbuse(absl::string_view reason) {
+void ServerConnection::TerminateForAbuse(Limit limit, absl::string_view reason) {
   if (abuse_recorded_) return;
-  RecordAbuse(reason);
+  RecordAbuse(limit, reason);
   session_->Terminate(NGHTTP2_ENHANCE_YOUR_CALM, absl::StrCat(options_.program, ": ", reason));
 }
 
-void ServerConnection::CloseForAbuse(absl::string_view reason) {
-  RecordAbuse(reason);
+void ServerConnection::CloseForAbuse(Limit limit, absl::string_view reason) {
+  RecordAbuse(limit, reason);
   session_->Close(reason);
 }
 
@@ -239,7 +251,8 @@ void ServerConnection::CheckTimeouts() {
   if (loop_->now() >= identify_deadline_) Close("the client did not identify itself in time");
   const absl::Duration headers_duration = session_->PendingHeadersDuration(loop_->now());
   if (!session_->closed()) CheckHttp2Timeouts(headers_duration);
-  if (http1_ != nullptr) http1_->CheckTimeouts(options_.header_timeout, options_.stall_timeout);
+  if (http1_ != nullptr)
+    http1_->CheckTimeouts(options_.header_timeout, options_.stall_timeout, AllowsPausedReader());
   const absl::Duration limit = options_.header_timeout;
   check_timer_ = loop_->AddTimer(headers_duration < limit ? limit - headers_duration : limit,
                                  [this] { CheckTimeouts(); });
@@ -251,12 +264,22 @@ void ServerConnection::CheckTimeouts() {
 
 void ServerConnection::CheckHttp2Timeouts(absl::Duration headers_duration) {
   if (!settings_received_)
-    return CloseForAbuse("timed out waiting for HTTP/2 preface and SETTINGS");
-  if (abuse_recorded_ || session_->WriteBlockedDuration(loop_->now()) >= options_.stall_timeout) {
-    return CloseForAbuse("client is not reading");
+    return CloseForAbuse(Limit::kHeaderTimeout,
+                         "timed out waiting for HTTP/2 preface and SETTINGS");
+  if (abuse_recorded_ || (session_->WriteBlockedDuration(loop_->now()) >= options_.stall_timeout &&
+                          !AllowsPausedReader())) {
+    return CloseForAbuse(Limit::kUnresponsiveClient, "client is not reading");
   }
   if (headers_duration < options_.header_timeout) return CheckKeepalive();
-  TerminateForAbuse("timed out reading request headers");
+  TerminateForAbuse(Limit::kHeaderTimeout, "timed out reading request headers");
+}
+
+// A paused client holds a bounded amount of memory. A client that keeps sending without reading
+// does not, because flow control covers only DATA frames.
+bool ServerConnection::AllowsPausedReader() const {
+  constexpr size_t kSpareFrames = 1000;
+  return options_.role == ListenerRole::kClients && !session_->is_closing() &&
+         session_->queued_frame_count() < kSpareFrames + 4 * exchanges_.size();
 }
 
 void ServerConnection::CheckKeepalive() {
@@ -266,7 +289,7 @@ void ServerConnection::CheckKeepalive() {
     last_ping_time_ = now;
     session_->Ping();
   } else if (now - last_ping_time_ >= options_.ping_timeout) {
-    CloseForAbuse("keepalive PING timed out");
+    CloseForAbuse(Limit::kUnresponsiveClient, "keepalive PING timed out");
   }
 }
 
@@ -289,7 +312,7 @@ void ServerConnection::OnSessionClosed(absl::string_view) {
 
 void ServerConnection::End(Exchange* exchange) {
   size_t charge = exchange->fixed_charge_bytes_ + exchange->buffer_charge_bytes_;
-  UpdateCharge(charge, 0);
+  SetCharge(charge, 0);
   const size_t position = exchange->index_;
   std::swap(exchanges_[position], exchanges_.back());
   exchanges_[position]->index_ = position;

@@ -9,7 +9,9 @@
 
 #include <any>
 #include <cstddef>
+#include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -62,6 +64,9 @@ class HttpService {
   // REFUSED_STREAM (HTTP/2) or status 503 (HTTP/1.1).
   virtual std::unique_ptr<Exchange> Begin(const HeaderList& headers,
                                           ServerConnection* connection) = 0;
+
+  // Called for a new connection, before its first request.
+  virtual void OnConnection(ServerConnection* /*connection*/) {}
 };
 
 class ServerConnection final : public EventLoop::Handler, public Http2Session::Owner {
@@ -75,12 +80,16 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
     // Called when the connection is closed and all its exchanges have ended. The owner must delete
     // the connection with DeleteLater().
     virtual void OnConnectionClosed(ServerConnection* connection) = 0;
-    // Updates the memory charged to a connection for its exchanges. Returns false without changing
-    // anything if an increase would exceed the connection's share of
+    // Returns false if changing the memory charged to a connection would exceed its share of
     // HttpServerOptions::exchange_memory_bytes.
-    virtual bool ChargeMemory(const ServerConnection&, size_t /*before*/, size_t /*after*/) {
+    virtual bool HasRoom(const ServerConnection&, size_t /*before*/, size_t /*after*/) const {
       return true;
     }
+    virtual void ChargeMemory(const ServerConnection&, size_t /*before*/, size_t /*after*/) {}
+    // Returns the unused part of HttpServerOptions::exchange_memory_bytes.
+    virtual size_t free_memory_bytes() const { return SIZE_MAX; }
+    // Closes the connections that hold the most memory, at the end of this loop iteration.
+    virtual void ReclaimMemory() {}
   };
 
   // `loop`, `options`, `service`, and `owner` must outlive the connection.
@@ -106,6 +115,8 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   EventLoop& loop() const { return *loop_; }
   // Returns the client's IP address.
   const std::string& host() const { return host_; }
+  // Returns HttpSession::PeerName(). Valid from the first request on, and readable from any thread.
+  const std::string& peer_name() const { return *peer_name_; }
   bool uses_http1() const { return http1_ != nullptr; }
   // Returns the time when the connection was opened or last received a request.
   MonotonicTime last_used_time() const { return last_used_time_; }
@@ -124,6 +135,20 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
     return bytes == exchange->buffer_charge_bytes_ ||
            UpdateCharge(exchange->buffer_charge_bytes_, bytes);
   }
+  // Like ChargeBuffer(), but for data that the exchange cannot reject. If the memory runs out, the
+  // server closes the connections that hold the most. Their clients see UNAVAILABLE.
+  void ForceChargeBuffer(Exchange* exchange, size_t bytes) {
+    if (bytes <= kUnchargedBufferBytes) bytes = 0;
+    if (bytes == exchange->buffer_charge_bytes_) return;
+    SetCharge(exchange->buffer_charge_bytes_, bytes);
+    if (free_memory_bytes() == 0) owner_->ReclaimMemory();
+  }
+  size_t charged_bytes() const { return charged_bytes_; }
+  size_t free_memory_bytes() const { return owner_->free_memory_bytes(); }
+
+  // Logs and counts that `limit` has acted on this client. `path` is that of the call, if any.
+  void RecordLimit(Limit limit, absl::string_view path = {}) const;
+
   // Deletes the exchange. Precondition: its stream is closed.
   void End(Exchange* exchange);
 
@@ -132,6 +157,7 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   void OnMisuse() override;  // A stream violated the protocol or was reset right after opening.
   void OnOtherProtocol(std::unique_ptr<Transport> transport,
                        absl::string_view initial_bytes) override;
+  void OnLimit(Limit limit) override { RecordLimit(limit); }
   void OnHandshakeFailed(absl::string_view reason) override;
   void OnSessionClosed(absl::string_view reason) override;
 
@@ -162,16 +188,18 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   // Sets `charge` to `bytes` and adjusts the total, charged_bytes_, accordingly. Returns false and
   // changes nothing if the owner rejects the new total.
   bool UpdateCharge(size_t& charge, size_t bytes);
+  void SetCharge(size_t& charge, size_t bytes);
   void FinishDrain();
   // Logs that the connection is being closed for client misbehavior, and notifies the owner. Only
-  // the first call has any effect.
-  void RecordAbuse(absl::string_view reason);
+  // the first call has any effect. `limit` is nullopt for a protocol error.
+  void RecordAbuse(std::optional<Limit> limit, absl::string_view reason);
   // TerminateForAbuse() sends a GOAWAY with the reason. CloseForAbuse() closes the connection
   // immediately. Use it for clients that would not read the GOAWAY.
-  void TerminateForAbuse(absl::string_view reason);
-  void CloseForAbuse(absl::string_view reason);
+  void TerminateForAbuse(Limit limit, absl::string_view reason);
+  void CloseForAbuse(Limit limit, absl::string_view reason);
   void CheckTimeouts();
   void CheckHttp2Timeouts(absl::Duration headers_duration);
+  bool AllowsPausedReader() const;
   void CheckKeepalive();
 
   EventLoop* const loop_;
@@ -179,6 +207,7 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   HttpService* const service_;
   Owner* const owner_;
   const std::string host_;
+  std::optional<std::string> peer_name_;
   const int fd_;  // Owned by the transport. Used to get the client's address.
   const std::unique_ptr<Http2Session> session_;
   std::unique_ptr<Http1Session> http1_;  // Set if the client uses HTTP/1.1.

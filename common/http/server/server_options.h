@@ -41,7 +41,7 @@ struct HttpServerOptions {
   bool interleave_streams = true;  // See SessionOptions.
   const HeaderHints* header_hints = &kGrpcHeaderHints;
 
-  // Limits. Exceeding a limit increments a counter and returns an explicit error.
+  // Limits. Each time that a limit acts, it is reported to `logger` (common/log/limits.h).
   size_t max_connections = 10'000;  // Capped by the file descriptors available to `role`.
   // Per-thread memory limit for the headers and buffers of exchanges (requests in progress). Once
   // the limit is exceeded, connections that use more than their fair share cannot open new streams.
@@ -58,9 +58,17 @@ struct HttpServerOptions {
   // Time limit for receiving the HTTP/2 connection preface, the SETTINGS frame, and each header
   // section.
   absl::Duration header_timeout = absl::Seconds(10);
-  // Maximum time that a write to a client may stay blocked. Also limits how long an exchange may
-  // wait for its client.
+  // Maximum time that a write to a client may stay blocked, unless `role` is kClients. Also passed
+  // to Exchange::CheckStall().
   absl::Duration stall_timeout = absl::Seconds(30);
+
+  // Per-connection rate limits, each with a burst of ten seconds. Misuse is a rapid reset
+  // (CVE-2023-44487) or an invalid frame. After a pause, the server reads calls together with their
+  // cancellations, so a much lower limit would affect legitimate clients.
+  int max_misuses_per_second = 1000;
+  // Control frames are PING, SETTINGS and empty DATA frames. A gRPC client pings about once per
+  // round trip while it receives data, so each DATA or HEADERS frame to the client allows one more.
+  int max_control_frames_per_second = 100;
 
   // The timeouts below are checked once every header_timeout.
   // A client that has been silent for ping_interval is sent a PING and must respond within

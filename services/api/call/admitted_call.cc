@@ -50,7 +50,6 @@ AdmittedCall::AdmittedCall(const LoopEnvironment& environment, Method method,
     : GrpcCall(args),
       loop_environment_(environment),
       method_(method),
-      remote_host_(args.connection->host()),
       authorizer_(&request_headers(), environment.server.CertificateName(args),
                   environment.server.tokens.get()) {}
 

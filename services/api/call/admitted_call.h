@@ -48,9 +48,8 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   // Returns the ReadGate (see read_gate.h) of the call's event loop.
   ReadGate& read_gate() const { return loop_environment_.read_gate; }
   const Authorizer& authorizer() const { return authorizer_; }
-  // Returns the IP address of the connection's remote end, which may be a balancer.
-  const std::string& remote_host() const { return remote_host_; }
   using GrpcCall::cancelled;
+  using GrpcCall::connection;
   using GrpcCall::Metadata;
 
  protected:
@@ -85,7 +84,6 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
 
   const LoopEnvironment& loop_environment_;
   const etcd::Method method_;
-  const std::string& remote_host_;  // Owned by the connection, which outlives the call.
   Authorizer authorizer_;
   std::optional<MemoryShare> stream_reservation_;  // Held by long-lived calls only.
   bool anonymous_ = false;

@@ -112,12 +112,16 @@ class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSub
   void OnMessage(absl::string_view bytes) final;
   bool AwaitsWholeRequest() const final { return true; }
   bool IsWrite() const final {
-    return etcd::GetMethodInfo(method()).kind == etcd::MethodKind::kWrite;
+    const etcd::MethodInfo& info = etcd::GetMethodInfo(method());
+    return info.kind == etcd::MethodKind::kWrite ||
+           info.retry_policy == etcd::RetryPolicy::kWithSession;
   }
   void OnHalfClose() final;
   void OnCancel() final;
   void OnAllSent() final;
-  bool AllowsSlowReader() const final { return response_memory_.charged_bytes() == 0; }
+  const MemoryBudget* UnreadMessagesBudget() const final {
+    return response_memory_.charged_budget();
+  }
 
   bool has_begun() const { return state_ >= State::kRunning; }
   absl::Status ParseMetadata();

@@ -117,9 +117,10 @@ std::string AuthenticatedUser(const AdmittedCall& call, AuditOutcome outcome,
   return call.authorizer().Identify(view->auth()).value_or(kv::Principal()).user;
 }
 
-// Returns the client's IP address according to a balancer, or an empty string. Balancers of earlier
-// releases send a hash instead of the address.
+// Returns the client's IP address according to a trusted balancer, or an empty string. Balancers of
+// earlier releases send a hash instead of the address.
 std::string ForwardedAddress(const AdmittedCall& call) {
+  if (!call.environment().IsTrustedProxy(call.connection())) return "";
   const absl::string_view client = call.Metadata(kClientKey);
   const std::string host(client.substr(0, client.find('/')));
   const std::string ipv6(absl::StripSuffix(absl::StripPrefix(host, "["), "]"));
@@ -153,7 +154,7 @@ void AuditCall(const AdmittedCall& call, AuditOutcome outcome, const absl::Statu
                  .is_authentication = method == Method::kAuthenticate || !IsAudited(method),
                  .user = AuthenticatedUser(call, outcome, request),
                  .certificate = std::string(call.authorizer().credentials().certificate_name),
-                 .client = call.remote_host(),
+                 .client = call.connection().host(),
                  .forwarded_for = ForwardedAddress(call),
                  .details = RequestDetails(request, logger->member_names()),
                  .error = std::string(status.message())});

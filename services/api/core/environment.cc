@@ -69,4 +69,9 @@ std::string CallEnvironment::CertificateName(const GrpcCallArgs& args) const {
   return is_trusted_balancer ? PercentDecode(args.headers.Get(etcd::kForwardedNameKey)) : "";
 }
 
+bool CallEnvironment::IsTrustedProxy(const ServerConnection& connection) const {
+  return options.trusted_proxies.Contains(connection.host()) ||
+         absl::c_linear_search(options.trusted_balancer_names, connection.peer_name());
+}
+
 }  // namespace synod::api

@@ -35,6 +35,9 @@ struct CallEnvironment {
   // be used for authentication.
   std::string CertificateName(const GrpcCallArgs& args) const;
 
+  // Returns true if the client may report the address of the original caller.
+  bool IsTrustedProxy(const ServerConnection& connection) const;
+
   cluster::Backend* const backend;
   const ClientServerOptions options;
 

@@ -15,6 +15,7 @@
 #include "common/http/server/endpoints.h"
 #include "common/http/server/origin_policy.h"
 #include "common/log/logger.h"
+#include "common/net/address_ranges.h"
 #include "common/tls/tls_context.h"
 #include "services/api/auth/passwords.h"
 #include "services/api/auth/tokens.h"
@@ -75,6 +76,8 @@ struct ClientServerOptions {
   bool cert_common_name_auth = false;
   // The common names of the balancers that may vouch for the certificates of their clients.
   std::vector<std::string> trusted_balancer_names;
+  // These hosts, and the balancers above, may report the caller's address for the audit log.
+  AddressRanges trusted_proxies;
   int password_cost = kDefaultPasswordCost;  // The bcrypt cost factor.
   // Number of threads for password hashing, which takes about 50 ms per password.
   int password_threads = 1;

@@ -285,7 +285,6 @@ class SnapshotCall final : public AdmittedCall {
 
   void Reject(const absl::Status& status) override { End(status); }
   void OnMessage(absl::string_view) override {}
-  bool AllowsSlowReader() const override { return true; }
 
   void OnHalfClose() override {
     if (!IsUtf8(Metadata(etcd::kClientApiVersionKey))) {

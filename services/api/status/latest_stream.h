@@ -69,7 +69,6 @@ class LatestValueStream final : public GrpcCall {
   // This limit is low because the request stays in memory until the stream ends.
   static constexpr size_t kMaxRequestBytes = 4 << 10;
 
-  bool AllowsSlowReader() const override { return true; }
   void OnMessage(absl::string_view bytes) override { request_ = std::string(bytes); }
   void OnHalfClose() override {
     Request request;

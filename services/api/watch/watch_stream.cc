@@ -123,11 +123,9 @@ void WatchStream::OnAllSent() {
   owner_->OnWritable(id_);
 }
 
-// A slow reader is tolerated only as long as its unread events do not use any of the memory budget
-// that all streams share.
-bool WatchStream::AllowsSlowReader() const {
+const MemoryBudget* WatchStream::UnreadMessagesBudget() const {
   absl::MutexLock lock(&mutex_);
-  return large_event_memory_.charged_bytes() == 0;
+  return large_event_memory_.charged_budget();
 }
 
 // --- Called on the watch thread ----------------------------------------------------------------
@@ -224,6 +222,8 @@ bool WatchStream::Deliver(const watch::Watcher& watcher,
   absl::MutexLock lock(&mutex_);
   backpressured_ =
       !large_event_memory_.Resize(large_event_memory_.charged_bytes() + large_event_bytes);
+  // The memory may be held by the paused streams of the same client.
+  if (backpressured_ && !sending_) large_event_memory_.budget()->ReportShortage();
   if (backpressured_) return false;
   buffered_frames_.large_event_bytes += large_event_bytes;
   if (buffered_frames_.bytes.empty()) {

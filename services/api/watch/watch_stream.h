@@ -97,7 +97,7 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
     size_t control_bytes = 0;  // Bytes of responses without events.
   };
 
-  bool AllowsSlowReader() const override;
+  const MemoryBudget* UnreadMessagesBudget() const override;
   void OnAdmitted() override;
   void OnMessage(absl::string_view bytes) override;
   // As in etcd, the stream stays open after the client half-closes it.

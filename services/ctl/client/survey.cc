@@ -24,9 +24,8 @@ constexpr size_t kMaxSurveyedMembers = 256;
 // A node that has had no contact with a quorum for this long cannot authenticate a user.
 constexpr uint64_t kMaxContactAgeForLoginMs = 2000;
 
-absl::StatusOr<cluster::v1::View> FetchFullestView(const Session& session,
-                                                   const std::string& address) {
-  const auto channel = session.Dial(address);
+absl::StatusOr<cluster::v1::View> FetchFullestView(
+    const Session& session, const absl::StatusOr<std::shared_ptr<grpc::Channel>>& channel) {
   auto view = FetchView(session, channel);
   if (!view.ok() || !view->has_restriction() || view->restriction().starting() ||
       view->quorum_contact_age_ms() > kMaxContactAgeForLoginMs || !session.has_user()) {
@@ -38,14 +37,18 @@ absl::StatusOr<cluster::v1::View> FetchFullestView(const Session& session,
 }
 
 absl::StatusOr<Observation> ObserveAddress(const Session& session, const std::string& address) {
-  auto view = FetchFullestView(session, address);
+  const auto channel = session.Dial(address);
+  auto view = FetchFullestView(session, channel);
   if (view.ok()) {
     return Observation{.address = address,
                        .view = std::make_shared<cluster::v1::View>(*std::move(view))};
   }
-  if (absl::IsUnauthenticated(view.status())) return view.status();
-  return Observation{address, Observation::State::kUnreachable,
-                     std::string(view.status().message())};
+  // Without a user, the error comes from some other gRPC service behind a generic balancer.
+  if (absl::IsUnauthenticated(view.status()) && session.has_user()) return view.status();
+  return Observation{.address = address,
+                     .state = Observation::State::kUnreachable,
+                     .reason = std::string(view.status().message()),
+                     .is_silent = !channel.ok()};
 }
 
 // Observes the addresses that are not in `observations` yet.

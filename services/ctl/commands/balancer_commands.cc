@@ -23,6 +23,7 @@ namespace {
 
 using balancer::v1::Admin;
 using balancer::v1::State;
+using PoolFlag = std::shared_ptr<std::string>;
 
 // `p99_us` is zero if there were no recent calls, or if the balancer is too old to measure latency.
 std::string FormatLatency(double p50_us, double p99_us) {
@@ -37,7 +38,7 @@ std::string BackendLabel(const balancer::v1::Backend& backend) {
   return label;
 }
 
-void PrintState(const State& state) {
+void PrintPool(const State& state) {
   std::cout << "policy " << state.policy() << ", ";
   if (state.generic()) {
     std::cout << "generic mode (all requests are routed by the policy)\n";
@@ -71,6 +72,19 @@ void PrintState(const State& state) {
                            rows);
 }
 
+void PrintState(const State& state, bool with_diagnosis) {
+  // A balancer of an earlier release has no pools.
+  const bool is_named =
+      state.other_pools_size() > 0 || (!state.pool().empty() && state.pool() != "default");
+  for (int i = 0; i <= state.other_pools_size(); ++i) {
+    const State& pool = i == 0 ? state : state.other_pools(i - 1);
+    if (is_named) std::cout << (i == 0 ? "" : "\n") << "pool " << pool.pool() << "\n";
+    if (with_diagnosis && pool.has_diagnosis())
+      std::cout << FormatDiagnosis(pool.diagnosis()) << (is_named ? "" : "\n");
+    PrintPool(pool);
+  }
+}
+
 template <class Request>
 absl::StatusOr<State> CallBalancer(const Session& session, const AdminEndpoint& admin,
                                    UnaryMethod<Admin, Request, State> method,
@@ -102,8 +116,9 @@ absl::StatusOr<State> CallBalancer(const Session& session, const AdminEndpoint& 
 // method makes a change, also lists the balancers that were updated. Continues after a failure, and
 // returns the exit code of the last failure.
 template <class Request>
-ExitCode CallAdmin(const Session& session, UnaryMethod<Admin, Request, State> method,
-                   const Request& request) {
+ExitCode CallAdmin(const Session& session, const std::string& pool,
+                   UnaryMethod<Admin, Request, State> method, Request request) {
+  request.set_pool(pool);
   constexpr bool kIsChange = !std::is_same_v<Request, balancer::v1::GetStateRequest>;
   const auto admins = session.ResolveAdminEndpoints();
   if (!admins.ok()) return Session::Fail(admins.status());
@@ -118,10 +133,7 @@ ExitCode CallAdmin(const Session& session, UnaryMethod<Admin, Request, State> me
     }
     succeeded.push_back(admin.endpoint);
     if (admins->size() > 1) notes << "balancer " << admin.endpoint << "\n";
-    if (!kIsChange && !session.json() && state->has_diagnosis()) {
-      std::cout << FormatDiagnosis(state->diagnosis()) << "\n";
-    }
-    PrintResponse(session, state, PrintState);
+    PrintResponse(session, state, [](const State& result) { PrintState(result, !kIsChange); });
   }
   if (kIsChange && !succeeded.empty()) {
     notes << "updated " << succeeded.size() << " of " << admins->size()
@@ -147,26 +159,27 @@ absl::StatusOr<balancer::v1::SetWeightsRequest> ParseWeights(const std::string& 
   return request;
 }
 
-void AddDrainCommand(CLI::App& lb, Action& action, const std::string& name, const std::string& help,
+void AddDrainCommand(CLI::App& lb, Action& action, const PoolFlag& pool, const std::string& name,
+                     const std::string& help,
                      UnaryMethod<Admin, balancer::v1::DrainRequest, State> method) {
   const auto backend = std::make_shared<std::string>();
   auto* command = lb.add_subcommand(name, help);
   command->add_option("backend", *backend, "Node name or address")->required();
-  SetAction(command, action, [backend, method](const Session& session) {
+  SetAction(command, action, [pool, backend, method](const Session& session) {
     balancer::v1::DrainRequest request;
     request.set_backend(*backend);
-    return CallAdmin(session, method, request);
+    return CallAdmin(session, *pool, method, request);
   });
 }
 
-void AddAdoptCommand(CLI::App& lb, Action& action) {
+void AddAdoptCommand(CLI::App& lb, Action& action, const PoolFlag& pool) {
   const auto uuid = std::make_shared<std::string>();
   auto* command = lb.add_subcommand("adopt", "Switches the balancer to a different cluster");
   command->add_option("uuid", *uuid, "Cluster UUID, as shown by 'lb status'")->required();
-  SetAction(command, action, [uuid](const Session& session) {
+  SetAction(command, action, [pool, uuid](const Session& session) {
     balancer::v1::AdoptClusterRequest request;
     request.set_cluster_uuid(*uuid);
-    return CallAdmin(session, &Admin::Stub::AdoptCluster, request);
+    return CallAdmin(session, *pool, &Admin::Stub::AdoptCluster, request);
   });
 }
 
@@ -175,10 +188,11 @@ void AddAdoptCommand(CLI::App& lb, Action& action) {
 void AddBalancerCommands(CLI::App& app, Action& action) {
   auto* lb = app.add_subcommand("lb", "Inspects and configures the balancers (see --admin)")
                  ->require_subcommand(1);
+  const auto pool = std::make_shared<std::string>();
   lb->add_subcommand("status", "Prints the balancing policy and backend status")
-      ->callback([&action] {
-        action = [](const Session& session) {
-          return CallAdmin(session, &Admin::Stub::GetState, balancer::v1::GetStateRequest());
+      ->callback([&action, pool] {
+        action = [pool](const Session& session) {
+          return CallAdmin(session, *pool, &Admin::Stub::GetState, balancer::v1::GetStateRequest());
         };
       });
 
@@ -190,10 +204,10 @@ void AddBalancerCommands(CLI::App& app, Action& action) {
           "name", *policy,
           "Policy name, such as performance or round_robin; an unknown name lists all policies")
       ->required();
-  SetAction(set_policy, action, [policy](const Session& session) {
+  SetAction(set_policy, action, [pool, policy](const Session& session) {
     balancer::v1::SetPolicyRequest request;
     request.set_policy(*policy);
-    return CallAdmin(session, &Admin::Stub::SetPolicy, request);
+    return CallAdmin(session, *pool, &Admin::Stub::SetPolicy, request);
   });
 
   const auto weights = std::make_shared<std::string>();
@@ -202,17 +216,20 @@ void AddBalancerCommands(CLI::App& app, Action& action) {
   set_weights
       ->add_option("weights", *weights, "Comma-separated NAME=WEIGHT pairs, such as n1=5,n2=3,n3=1")
       ->required();
-  SetAction(set_weights, action, [weights](const Session& session) {
+  SetAction(set_weights, action, [pool, weights](const Session& session) {
     const auto request = ParseWeights(*weights);
     if (!request.ok()) return Session::FailInput(request.status());
-    return CallAdmin(session, &Admin::Stub::SetWeights, *request);
+    return CallAdmin(session, *pool, &Admin::Stub::SetWeights, *request);
   });
 
-  AddDrainCommand(*lb, action, "drain", "Stops sending new requests to a backend",
+  AddDrainCommand(*lb, action, pool, "drain", "Stops sending new requests to a backend",
                   &Admin::Stub::Drain);
-  AddDrainCommand(*lb, action, "undrain", "Resumes sending requests to a drained backend",
+  AddDrainCommand(*lb, action, pool, "undrain", "Resumes sending requests to a drained backend",
                   &Admin::Stub::Undrain);
-  AddAdoptCommand(*lb, action);
+  AddAdoptCommand(*lb, action, pool);
+  for (CLI::App* command : lb->get_subcommands({}))
+    command->add_option("--pool", *pool, "Pool of backends, if the balancer has several")
+        ->type_name("NAME");
 }
 
 }  // namespace synod::ctl

@@ -3,6 +3,7 @@
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <cstdint>
+#include <future>
 #include <iostream>
 #include <memory>
 #include <string>
@@ -11,6 +12,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "common/diagnosis/diagnose.h"
+#include "google/protobuf/util/json_util.h"
 #include "services/ctl/cli/flag_types.h"
 #include "services/ctl/client/survey.h"
 #include "services/ctl/client/unary_call.h"
@@ -72,12 +74,47 @@ ExitCode PaxosStatus(const Session& session) {
   return ExitCodeOf(last_error);
 }
 
+// A balancer with generic pools knows about backends that no cluster view covers. Returns the worst
+// of the cluster's diagnosis and those of such balancers.
+cluster::v1::Diagnosis DiagnoseEndpoints(const Session& session,
+                                         const diagnosis::Evidence& evidence) {
+  google::protobuf::util::JsonParseOptions options;
+  options.ignore_unknown_fields = true;
+  std::vector<std::future<absl::StatusOr<std::string>>> responses;
+  for (const std::string& endpoint : session.endpoints()) {
+    // An endpoint that did not respond would cost another timeout.
+    const auto observation =
+        std::ranges::find(evidence.observations, endpoint, &diagnosis::Observation::address);
+    if (observation != evidence.observations.end() && observation->is_silent) continue;
+    responses.push_back(std::async(std::launch::async, [&session, endpoint] {
+      return session.FetchHttp(endpoint, "/diagnosis");
+    }));
+  }
+  std::vector<cluster::v1::Diagnosis> results;
+  for (auto& response : responses) {
+    const absl::StatusOr<std::string> json = response.get();
+    cluster::v1::Diagnosis result;
+    if (json.ok() && google::protobuf::util::JsonStringToMessage(*json, &result, options).ok() &&
+        !result.verdict().empty()) {
+      results.push_back(std::move(result));
+    }
+  }
+  const auto is_node = [](const diagnosis::Observation& observation) {
+    return observation.view != nullptr && observation.view->member_id() != 0;
+  };
+  if (results.size() < session.endpoints().size() ||
+      std::ranges::any_of(evidence.observations, is_node))
+    results.push_back(diagnosis::Diagnose(evidence));
+  return std::ranges::max(
+      results, {}, [](const auto& result) { return diagnosis::ParseSeverity(result.verdict()); });
+}
+
 // A warning is not a failure by default, so that a script can wait for each step of a rolling
 // upgrade.
 ExitCode Doctor(const Session& session, bool is_strict) {
   const absl::StatusOr<diagnosis::Evidence> evidence = Survey(&session).Run();
   if (!evidence.ok()) return Session::Fail(evidence.status());
-  const cluster::v1::Diagnosis result = diagnosis::Diagnose(*evidence);
+  const cluster::v1::Diagnosis result = DiagnoseEndpoints(session, *evidence);
   std::cout << (session.json() ? ToJson(result) + "\n" : FormatDiagnosis(result));
   const auto tolerated = is_strict ? diagnosis::Severity::kHealthy : diagnosis::Severity::kWarning;
   return diagnosis::ParseSeverity(result.verdict()) <= tolerated ? kOk : kUnhealthy;

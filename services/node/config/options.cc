@@ -15,6 +15,7 @@
 #include "common/base/status_macros.h"
 #include "common/limits/resource_limits.h"
 #include "common/log/log_outputs.h"
+#include "common/net/address_ranges.h"
 #include "common/net/socket.h"
 #include "common/tls/tls_context.h"
 #include "services/datadir/rocksdb_state_store.h"
@@ -298,6 +299,9 @@ void DefineServingFlags(Flags& flags, NodeOptions& options) {
   flags.Add("bcrypt-cost", &options.bcrypt_cost,
             "bcrypt cost factor for hashing passwords, from 4 to 31; each increment doubles "
             "hashing time");
+  flags.Add("trusted-proxies=LIST", &options.trusted_proxies,
+            "Comma-separated IP addresses or CIDR ranges of the balancers that may report a "
+            "caller's address for the audit log, in addition to --trusted-balancer-cn");
   flags.Add("trusted-balancer-cn=LIST", &options.trusted_balancer_names,
             "Comma-separated common names of the balancers that may forward the user name from a "
             "client's certificate; requires --client-cert-auth");
@@ -463,6 +467,9 @@ absl::Status ParseTlsFlags(const RawOptions& raw, NodeOptions& options) {
   options.may_dial_tls = !options.peer_client_tls.empty();
   for (const ClusterMember& member : options.initial_cluster) {
     if (HasHttpsUrl(member.peer_urls)) options.may_dial_tls = true;
+  }
+  if (const auto ranges = AddressRanges::Parse(options.trusted_proxies); !ranges.ok()) {
+    return FlagError("trusted-proxies", ranges.status().message());
   }
   if (!options.trusted_balancer_names.empty() && !options.client_cert_auth) {
     return FlagError("trusted-balancer-cn", "requires --client-cert-auth");

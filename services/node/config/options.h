@@ -62,6 +62,7 @@ struct NodeOptions {
   TlsFiles client_tls;                 // Used for client and metrics URLs with the https scheme.
   bool client_cert_auth = false;       // Authenticate users by their client certificates.
   std::string trusted_balancer_names;  // Comma-separated common names.
+  std::string trusted_proxies;         // Valid for AddressRanges::Parse().
   TlsFiles peer_tls;                   // Used for incoming peer connections.
   TlsFiles peer_client_tls;            // Used for outgoing peer connections.
   bool may_dial_tls = false;           // Whether this node may use TLS to connect to peers.

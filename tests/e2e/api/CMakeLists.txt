@@ -7,4 +7,5 @@ synod_test(auth_clients_test SOURCES auth_test.cc ARGS --gtest_filter=*/Newest B
 synod_e2e_test(lease_test)
 synod_e2e_test(lock_test)
 synod_e2e_test(policies_test LOAD machine)
+synod_e2e_test(pools_test DEPS synod::test_http2)
 synod_e2e_test(watch_e2e_test)

@@ -253,8 +253,8 @@ TEST(SecretsTest, PasswordNeverAppearsInLogsDataOrCoreDumps) {
   };
   EXPECT_NE(files_containing("a-harmless-value"), "");
   for (const char* caller : {"success user=root", "denied"}) {
-    const std::string record = absl::StrCat("audit action=Authenticate outcome=", caller,
-                                            " client=127.0.0.1 forwarded_for=127.0.0.1");
+    const std::string record =
+        absl::StrCat("audit action=Authenticate outcome=", caller, " client=127.0.0.1");
     EXPECT_TRUE(testing::Await(absl::Seconds(10), [&] {
       return !files_containing(record).empty();
     })) << record;

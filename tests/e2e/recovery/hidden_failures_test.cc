@@ -99,6 +99,20 @@ TEST_P(HiddenFailuresTest, ClientsSeeNoErrorsAndStreamsSurvive) {
   load.StopAndVerify();
 }
 
+TEST_P(HiddenFailuresTest, ClientsSeeNoErrorsIfConnectionsToLeaderAreDropped) {
+  ClusterOptions options = OptionsForFailures(GetParam());
+  options.delayed_node = 1;
+  Cluster cluster(options);
+  ASSERT_TRUE(cluster.MoveLeader(1, kRecoveryTimeout));
+  CheckedLoad load(cluster.endpoint(), GetParam().expiring_tokens);
+  ASSERT_TRUE(load.AwaitProgress());
+  cluster.delay_proxy().Freeze();
+  ASSERT_TRUE(load.AwaitProgress());
+  ASSERT_TRUE(cluster.AwaitAllReady(kRecoveryTimeout));
+  ASSERT_TRUE(load.AwaitProgress());
+  load.StopAndVerify();
+}
+
 INSTANTIATE_TEST_SUITE_P(Security, HiddenFailuresTest,
                          ::testing::Values(kPlain, kTlsAndAuth, kTlsAndExpiringTokens),
                          ::testing::PrintToStringParamName());

@@ -34,7 +34,7 @@ void Run(absl::string_view input) {
     SYNOD_CHECK(reparsed.ok() && *reparsed == *members) << text;
   }
   if (const auto seeds = balancer::ParseSeeds(input); seeds.ok()) {
-    SYNOD_CHECK(seeds->dns_target.has_value() == seeds->addresses.empty());
+    SYNOD_CHECK(seeds->Source().empty() != seeds->addresses.empty());
   }
 }
 

@@ -113,11 +113,9 @@ void Run(absl::string_view input) {
   SteppedLoop stepped_loop(RemoteBehavior(client_input).step_duration);
   MaliciousBackend backend(&stepped_loop.loop(), input);
   MemoryBudget retry_memory(options.retry_memory_bytes);
-  balancer::GenericMethods generic_methods;
-  balancer::CompletedCalls unrouted_calls;
-  Worker worker(&stepped_loop.loop(),
-                {options, resolver, retry_memory, generic_methods, unrouted_calls},
-                MakeSingleBackendView(stats), /*seed=*/1);
+  Worker worker(&stepped_loop.loop(), {options, resolver, retry_memory}, /*seed=*/1);
+  worker.SetRouting(balancer::Routing::To({MakeSingleBackendView(stats)}),
+                    {{balancer::kDefaultPool, std::make_shared<balancer::PoolStats>()}});
   CloseObserver owner;
   ServerConnection connection(&stepped_loop.loop(), std::make_unique<Transport>(sockets.local_fd),
                               "host", server_options, &worker, &owner);
@@ -126,8 +124,8 @@ void Run(absl::string_view input) {
                    absl::string_view(client_input).substr(1));
   stepped_loop.RunUntil([&owner] { return owner.is_closed; });
   SYNOD_CHECK(worker.counters.open == 0) << worker.counters.open << " calls never ended";
-  SYNOD_CHECK(worker.unread_bytes == 0)
-      << worker.unread_bytes << " bytes are still counted as unread";
+  SYNOD_CHECK(worker.windows.shares().used() == 0)
+      << worker.windows.shares().used() << " bytes are still reserved for windows";
   SYNOD_CHECK(stats->in_flight() == 0)
       << stats->in_flight() << " calls are still counted as in flight";
 }

@@ -78,8 +78,8 @@ void Render(const View& view, const ObservedBackends& observed, MonotonicTime no
   balancer::FillState(source, &state);
   SYNOD_CHECK(balancer::v1::State().ParseFromString(state.SerializeAsString()))
       << "the serialized state cannot be parsed";
-  balancer::StateJson(source);
-  balancer::CollectMetrics(view, state.diagnosis(), {});
+  balancer::StateJson(source, {source});
+  balancer::CollectMetrics({source});
 }
 
 void Run(absl::string_view input) {

@@ -48,6 +48,8 @@ void ReadConfigFile(absl::string_view text) {
                .file_keys = {{"security.auto-tls", "auto-tls"}},
                .nanosecond_flags = {"timeout"}});
   flags.Add("name", &options.name, "");
+  std::string pools;
+  flags.AddStructured("pools", &pools, "");
   flags.Add("pre-vote", &options.pre_vote, "");
   flags.Add("quota", AsSize{&options.quota}, "");
   flags.Add("timeout", &options.timeout, "");
@@ -55,7 +57,6 @@ void ReadConfigFile(absl::string_view text) {
   const std::array<const char*, 2> arguments = {"fuzz", config_flag.c_str()};
   if (const auto outcome = flags.Parse(arguments.size(), arguments.data(), {}); outcome.ok()) {
     SYNOD_CHECK(*outcome == FlagsOutcome::kRun);
-    SYNOD_CHECK(flags.ReadFile().ok());
   }
   close(fd);
 }

@@ -12,7 +12,7 @@ namespace synod::sim {
 namespace {
 
 constexpr uint64_t kClusterIdInViews = 1;  // The cluster ID that every simulated node reports.
-constexpr balancer::BackendMonitorOptions kMonitorOptions;
+const balancer::BackendMonitorOptions kMonitorOptions;
 
 std::string NameOf(NodeId node) {
   return absl::StrCat("n", node.value());
@@ -58,7 +58,7 @@ balancer::NodeView ViewOf(const Node& node) {
 }  // namespace
 
 Balancer::VolatileState::VolatileState(uint64_t seed, const balancer::DesiredState& desired)
-    : context(view_updater.Update(desired, observed, MonotonicTime()), seed, {}) {}
+    : context(view_updater.Update(desired, observed, MonotonicTime()), seed, {}, &counters) {}
 
 Balancer::Balancer(World& world, const Deps& deps, BalancerOptions options, Random random)
     : world_(world),

@@ -118,6 +118,7 @@ class Balancer {
     balancer::ViewUpdater view_updater{/*generic=*/false};
     balancer::ObservedBackends observed;
     std::map<std::string, BackendMonitor> monitors;  // Keyed by address.
+    balancer::CallCounters<std::atomic<uint64_t>> counters;
     balancer::CallContext context;
     balancer::SessionPool sessions;
     std::set<size_t> calls_awaiting_session;

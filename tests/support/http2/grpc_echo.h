@@ -58,6 +58,8 @@ class EchoServer {
 class EchoClient {
  public:
   explicit EchoClient(uint16_t port);
+  explicit EchoClient(const std::shared_ptr<grpc::Channel>& channel)
+      : channel_(channel), stub_(channel) {}
 
   // Makes a blocking unary call.
   grpc::Status Unary(const std::string& method, absl::string_view request, std::string* response,

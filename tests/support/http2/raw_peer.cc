@@ -203,6 +203,7 @@ void RawPeer::Step(int timeout_ms) {
     const ssize_t n = send(fd_, output_.data(), output_.size(), MSG_NOSIGNAL);
     if (n > 0) output_.erase(0, static_cast<size_t>(n));
   }
+  if (!read_input) return;
   pollfd poll_fd{fd_, static_cast<short>(POLLIN | (output_.empty() ? 0 : POLLOUT)), 0};
   if (poll(&poll_fd, 1, timeout_ms) <= 0 || (poll_fd.revents & ~POLLOUT) == 0) return;
   std::array<char, 64 << 10> buffer;

@@ -98,6 +98,7 @@ class RawPeer {
   int ping_count() const { return ping_count_; }
   int ping_ack_count() const { return ping_ack_count_; }
   bool has_received_settings() const { return settings_received_; }
+  bool read_input = true;               // If false, Step() only writes.
   bool ack_pings = true;                // If false, incoming PINGs go unanswered.
   std::set<int32_t> responded_streams;  // Streams that the test has responded to.
   // Returns the bytes received while `parse_frames` was false.

@@ -20,7 +20,8 @@ using ::testing::StartsWith;
 
 class AuditTest : public AuthFixture {
  protected:
-  AuditTest() {
+  explicit AuditTest(absl::string_view trusted_proxies = "127.0.0.0/8") {
+    options_.trusted_proxies = *AddressRanges::Parse(trusted_proxies);
     options_.logger = &logger_.emplace(LogOptions(), &clock_, [this](absl::string_view line) {
       constexpr absl::string_view kPrefix = "audit action=";
       if (const size_t start = line.find(kPrefix); start != absl::string_view::npos) {
@@ -128,6 +129,17 @@ TEST_F(AuditTest, RecordsStartAndEndOfSnapshot) {
   EXPECT_THAT(StopAndGetRecords(),
               ElementsAre("Snapshot outcome=started user=admin client=127.0.0.1",
                           "Snapshot outcome=success user=admin client=127.0.0.1"));
+}
+
+class DirectClientAuditTest : public AuditTest {
+ protected:
+  DirectClientAuditTest() : AuditTest("10.0.0.0/8") {}
+};
+
+TEST_F(DirectClientAuditTest, IgnoresForgedAddress) {
+  CallJson("admin", Method::kAuthDisable, "{}", {{"synod-client", "10.1.2.3/1"}});
+  EXPECT_THAT(StopAndGetRecords(),
+              ElementsAre("AuthDisable outcome=success user=admin client=127.0.0.1"));
 }
 
 }  // namespace

@@ -9,6 +9,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "etcd/watch.grpc.pb.h"
+#include "tests/unit/api/support/raw_client.h"
 #include "tests/unit/api/support/served_kv.h"
 
 namespace synod::api {
@@ -321,6 +322,24 @@ TEST_F(WatchServiceTest, SlowClientMissesNoEvents) {
       }
     }
   }
+}
+
+TEST_F(WatchServiceTest, PausedWatcherReceivesAllLargeEvents) {
+  RawClient paused(harness.server->ports().at(0), "", {.auto_window_update = false});
+  pb::WatchRequest request;
+  *request.mutable_create_request() = CreateRequestFor("a");
+  const int32_t id = paused.Start(etcd::Method::kWatch, GrpcFrame(request), /*end_stream=*/false);
+  paused.AwaitMessages<pb::WatchResponse>(id, 1);
+  for (int i = 0; i < 5; ++i) Set("a", std::string(100'000, 'x'));
+  ASSERT_TRUE(paused.Await([&] { return paused.stream(id).data.size() == 65'535; }));
+  for (int i = 0; i < 3; ++i) {
+    harness.node.Advance(absl::Minutes(2));
+    ASSERT_TRUE(test::SyncWithServer(paused.peer()));
+  }
+  ASSERT_FALSE(paused.stream(id).closed);
+  paused.peer().IncreaseConnectionWindow(1 << 20);
+  paused.peer().SendSettings({{NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, 1 << 20}});
+  EXPECT_TRUE(paused.Await([&] { return paused.stream(id).data.size() > 500'000; }));
 }
 
 }  // namespace

@@ -10,4 +10,4 @@ add_subdirectory(control)
 synod_test(balancer_program_test
   SOURCES program_test.cc
   DEPS synod::test_fake_node synod::test_support nlohmann_json::nlohmann_json
-  LABELS integration BUILD synod-balancer)
+  LABELS integration BUILD synod-balancer synodctl)

@@ -341,5 +341,104 @@ TEST_F(ProgramTest, CheckConfigValidatesWithoutStarting) {
   EXPECT_THAT(result.output, HasSubstr("valid"));
 }
 
+TEST_F(ProgramTest, NamesKeyAndReasonOfInvalidPoolOrRoute) {
+  const std::string pools = "pools: {a: {backends: 'a:1'}, s: {backends: 's:1', generic: false}}\n";
+  const std::pair<std::string, std::string> cases[] = {
+      {"pools: {a: {backend: 'a:1'}}", "pools.a: unknown key \"backend\" (did you mean backends?)"},
+      {"pools: {a: {backends: a}}", "pools.a.backends: "},
+      {"pools: {a: {backends: 'a:1', policy: best}}", "pools.a: key \"policy\": \"best\" is not"},
+      {"pools: {a: {backends: 'etcd:///a'}}", "requires exactly one pool"},
+      {"pools: {a: {backends: 'etcd://a/a'}}", "\"a\" is not the name of a pool with fixed"},
+      {"pools: {a: {backends: 'a:1'}}\npolicy: random", "set it in each pool"},
+      {"pools: [a]", "pools: must be a map"},
+      {pools, "routes: is required"},
+      {pools + "routes: [7]", "routes[0]: must be a map"},
+      {pools + "routes: [{pool: b}]", "routes[0].pool: unknown pool \"b\"; valid pools: a, s"},
+      {pools + "routes: [{pool: a}, {pool: s}]", "routes[1].name: an earlier route"},
+      {pools + "routes: [{pool: a, name: [{method: M}]}]", "routes[0].name[0].service: is missing"},
+      {pools + "routes: [{pool: a, timeout: 5}]", "routes[0].timeout: must be a positive duration"},
+      {pools + "routes: [{split: {a: 0}}]", "routes[0].split: needs a pool with a positive weight"},
+      {pools + "routes: [{split: {a: 1, s: 1}}]", "routes[0].split.s: a Synod cluster cannot"},
+      {pools + "routes: [{pool: s, hedgingPolicy: {}}]", "does not apply to a Synod cluster"},
+      {pools + "routes: [{pool: a, retryPolicy: {maxAttempts: 2, retryableStatusCodes: [OK]}}]",
+       "routes[0].retryPolicy.retryableStatusCodes[0]: must be a gRPC error code"},
+  };
+  const std::string path = directory_.path() + "/balancer.yaml";
+  for (const auto& [text, error] : cases) {
+    synod::testing::WriteFile(path, text);
+    const auto result = RunToCompletion(
+        {{SYNOD_BIN_DIR "/synod-balancer", "--check-config", "--config-file=" + path}, {}, {}},
+        kTimeout);
+    EXPECT_EQ(result.exit_code, 1) << text;
+    EXPECT_THAT(result.error, HasSubstr(error));
+  }
+}
+
+TEST_F(ProgramTest, AcceptsHyphenInPolicyAndWarnsAboutUnusedWeights) {
+  StartBalancer({"--policy=round-robin", "--weights=" + nodes_[0]->address() + "=2"});
+  EXPECT_EQ(FetchState()["policy"], "round_robin");
+  EXPECT_TRUE(Await(kTimeout, [&] {
+    return synod::testing::ReadFile(log_file_path()).find("--weights has no effect") !=
+           std::string::npos;
+  }));
+}
+
+TEST_F(ProgramTest, DoctorReportsVerdictOfGenericBalancer) {
+  StartBalancer({});
+  const auto doctor = [&] {
+    return RunToCompletion(
+               {{SYNOD_BIN_DIR "/synodctl", "--endpoints=" + Loopback(ports_[0]), "doctor"},
+                {},
+                {}},
+               kTimeout)
+        .output;
+  };
+  EXPECT_THAT(doctor(), HasSubstr("Healthy: 3 of 3 backends are ready"));
+  nodes_[0]->SetServing(false);
+  EXPECT_TRUE(Await(kTimeout, [&] { return doctor().starts_with("Degraded"); }));
+}
+
+TEST_F(ProgramTest, ReloadsPoolsAndRoutesWithoutFailingCalls) {
+  const std::string path = directory_.path() + "/balancer.yaml";
+  synod::testing::WriteFile(path, "{}");
+  StartBalancer({"--config-file=" + path});
+  const std::jthread caller([&](const std::stop_token& stop) {
+    while (!stop.stop_requested()) ASSERT_EQ(CallOnce().error_message(), "");
+  });
+  // Every second reload replaces the pool, and the others replace its only backend.
+  for (size_t i = 0; i < 20; ++i) {
+    const std::string pool = absl::StrCat("p", i / 2);
+    const std::string address = nodes_[i % 3]->address();
+    synod::testing::WriteFile(
+        path, absl::StrCat("pools: {", pool, ": {backends: '", address,
+                           "'}}\nroutes: [{name: [{service: grpc.health.v1.Health}], pool: ", pool,
+                           "}]"));
+    process_->Signal(SIGHUP);
+    ASSERT_TRUE(Await(kTimeout, [&] {
+      const auto state = nlohmann::json::parse(
+          HttpGet(Loopback(ports_[1]), "/state?pool=" + pool).body, nullptr, false);
+      return state.is_object() && state["backends"][0]["address"] == address &&
+             state["backends"][0]["calls_total"] > 0;
+    }));
+  }
+}
+
+TEST_F(ProgramTest, RejectsReloadThatMovesCallsToItself) {
+  const std::string path = directory_.path() + "/balancer.yaml";
+  synod::testing::WriteFile(path, "{}");
+  StartBalancer({"--config-file=" + path});
+  synod::testing::WriteFile(path, absl::StrCat("pools: {a: {<<: {backends: '", Loopback(ports_[0]),
+                                               "'}}}\nroutes: [{pool: a}]"));
+  process_->Signal(SIGHUP);
+  const auto log = [&] { return synod::testing::ReadFile(log_file_path()); };
+  ASSERT_TRUE(Await(kTimeout, [&] {
+    return log().find("would take over a working route") != std::string::npos;
+  }));
+  EXPECT_THAT(log(), HasSubstr("leads back to this balancer"));
+  EXPECT_THAT(HttpGet(Loopback(ports_[1]), "/metrics").body,
+              HasSubstr("\nsynod_balancer_config_reload_failed 1"));
+  EXPECT_TRUE(CallOnce().ok());
+}
+
 }  // namespace
 }  // namespace synod::balancer

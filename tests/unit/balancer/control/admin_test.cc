@@ -39,7 +39,7 @@ class AdminTest : public ::testing::Test {
     admin_ = *std::move(admin);
     const auto endpoints = std::make_shared<HttpEndpoints>(
         MakeStatusHandlers(
-            Deps().state, [this] { return draining_.load(); }, &clock_),
+            Deps().pools, [this] { return draining_.load(); }, &clock_),
         "for tests");
     auto http = HttpServer::Start(
         {.program = "test", .listen = {"127.0.0.1:0"}, .endpoints = endpoints}, &clock_);
@@ -63,8 +63,10 @@ class AdminTest : public ::testing::Test {
                              .counters = [counters] { return counters; },
                              .diagnosis = [this] { return control_->Diagnose(); },
                              .traffic = &traffic_,
-                             .timeline = &control_->timeline()};
-    return {AdminActions(control_.get(), &log_), source, &log_, &clock_};
+                             .timeline = &control_->timeline(),
+                             .control = control_.get()};
+    const PoolSources pools = [source] { return std::vector{source}; };
+    return {AdminActions(pools, &log_), pools, &log_, &clock_};
   }
 
   synod::testing::HttpGetResult Get(const std::string& path) {
@@ -268,7 +270,7 @@ TEST_F(AdminTest, ReportsMeasuredLatencyInsteadOfEstimate) {
   }
   traffic_.Update(*view, {}, AtSecond(1));
   v1::State state;
-  FillState(Deps().state, &state);
+  FillState(Deps().pools().front(), &state);
   EXPECT_NEAR(state.backends(0).read_latency_us(), 20'000, 2'000);
   EXPECT_NEAR(state.backends(0).read_latency_p99_us(), 300'000, 30'000);
   EXPECT_EQ(state.backends(0).write_latency_us(), 0);

@@ -1,5 +1,6 @@
 // Tests how the control plane tracks the connection to each backend and the health of the backend.
 // In generic mode (--generic), the backends are arbitrary gRPC servers rather than Synod nodes.
+#include <atomic>
 #include <cstdint>
 #include <cstdlib>
 #include <memory>
@@ -7,6 +8,7 @@
 #include <utility>
 
 #include "gmock/gmock.h"
+#include "grpc/health/v1/health.grpc.pb.h"
 #include "gtest/gtest.h"
 #include "tests/support/await.h"
 #include "tests/support/process/delay_proxy.h"
@@ -132,8 +134,9 @@ TEST_F(ControlTest, GenericModeReconnectsToUnresponsiveBackend) {
   DelayProxy relay(port, node.port());
   ControlOptions options;
   options.generic = true;
-  options.monitor.health_check_timeout = absl::Milliseconds(200);
-  options.monitor.idle_timeout = absl::Seconds(1);
+  options.monitor.health_check.timeout = absl::Milliseconds(200);
+  options.monitor.health_check.failures = 1;
+
   Start({Loopback(port)}, std::move(options));
   ASSERT_TRUE(AwaitState(Loopback(port), BackendState::kReady));
   relay.Freeze();
@@ -142,6 +145,72 @@ TEST_F(ControlTest, GenericModeReconnectsToUnresponsiveBackend) {
   EXPECT_TRUE(AwaitState(Loopback(port), BackendState::kReady));
   node.SetServing(false);
   EXPECT_TRUE(AwaitState(Loopback(port), BackendState::kUnhealthy));
+}
+
+// A server that requires a token for health checks, and whose only service is not serving.
+class GuardedHealthServer final : public grpc::health::v1::Health::Service {
+ public:
+  GuardedHealthServer() {
+    server_ = grpc::ServerBuilder()
+                  .AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port_)
+                  .RegisterService(this)
+                  .BuildAndStart();
+  }
+  std::string address() const { return Loopback(port_); }
+
+  std::atomic<int> checks = 0;
+  std::atomic<int> watches = 0;
+
+ private:
+  using Request = grpc::health::v1::HealthCheckRequest;
+  using Response = grpc::health::v1::HealthCheckResponse;
+
+  grpc::Status Check(grpc::ServerContext* context, const Request* request,
+                     Response* response) override {
+    ++checks;
+    if (!context->client_metadata().contains("token"))
+      return {grpc::StatusCode::UNAUTHENTICATED, "no token"};
+    if (request->service() != "a.B") return {grpc::StatusCode::NOT_FOUND, "unknown service"};
+    response->set_status(Response::NOT_SERVING);
+    return grpc::Status::OK;
+  }
+  grpc::Status Watch(grpc::ServerContext*, const Request*, grpc::ServerWriter<Response>*) override {
+    ++watches;
+    return grpc::Status::OK;
+  }
+
+  int port_ = 0;
+  std::unique_ptr<grpc::Server> server_;
+};
+
+TEST_F(ControlTest, GenericBackendThatRejectsHealthCheckIsReadyAndHasNoOpenStream) {
+  GuardedHealthServer server;
+  ControlOptions options;
+  options.generic = true;
+  Start({server.address()}, options);
+  EXPECT_TRUE(AwaitState(server.address(), BackendState::kReady));
+  ASSERT_TRUE(Await(kTimeout, [&] { return server.checks > 3; }));
+  EXPECT_EQ(server.watches, 0) << "a stream would block the server's graceful shutdown";
+  control_.reset();
+}
+
+TEST_F(ControlTest, HealthCheckIsReconfigurable) {
+  GuardedHealthServer server;
+  ControlOptions options;
+  options.generic = true;
+  options.seeds.addresses = {server.address()};
+  Start({server.address()}, options);
+  const auto expect_reason = [&](const HealthCheckOptions& check, const std::string& reason) {
+    options.monitor.health_check = check;
+    control_->Reconfigure(options);
+    EXPECT_TRUE(Await(kTimeout, [&] { return GetBackend(server.address()).reason == reason; }))
+        << reason;
+  };
+  expect_reason({.service = "a.B", .metadata = {{"token", "t"}}}, "reports NOT_SERVING");
+  expect_reason({.service = "a.C", .metadata = {{"token", "t"}}},
+                "does not know the service in --health-check-service");
+  expect_reason({.enabled = false}, "");
+  control_.reset();
 }
 
 }  // namespace

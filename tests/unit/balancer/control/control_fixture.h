@@ -31,7 +31,7 @@ class ControlTest : public ::testing::Test {
     options.seeds.addresses = std::move(seeds);
     options.tick_interval = absl::Milliseconds(5);
     options.monitor.retry_interval = absl::Milliseconds(20);
-    options.monitor.health_check_interval = absl::Milliseconds(20);
+    options.monitor.health_check.interval = absl::Milliseconds(20);
     control_ = Control::Start(std::move(options), &log_, &clock_);
   }
   void StartWithNodes(const std::vector<std::unique_ptr<FakeNode>>& nodes,

@@ -60,10 +60,22 @@ TEST_F(ControlTest, ReactsToNewLeaderAndLostStreamWithoutTick) {
   EXPECT_TRUE(AwaitState("n1", kConnecting));
 }
 
-TEST_F(ControlTest, RejectsSwitchToDnsNameAtRunTime) {
+TEST_F(ControlTest, KeepsBackendsUntilNewDnsNameResolves) {
   const auto nodes = StartFakeCluster(1);
   StartWithNodes(nodes);
-  EXPECT_TRUE(absl::IsInvalidArgument(control_->ApplySettings({}, *ParseSeeds("dns:///a:1"))));
+  ASSERT_TRUE(AwaitState("n1", kReady));
+  ControlOptions options;
+  options.seeds = *ParseSeeds("dns:///a:1");
+  options.resolve = [](const HostPort&) { return absl::UnavailableError("no such name"); };
+  ASSERT_TRUE(control_->CheckOptions(options).ok());
+  control_->Reconfigure(options);
+  EXPECT_EQ(GetBackend("n1").state, kReady);
+  EXPECT_TRUE(Await(kTimeout, [&] {
+    return control_->Diagnose().DebugString().find("no such name") != std::string::npos;
+  }));
+
+  options.generic = true;
+  EXPECT_TRUE(absl::IsInvalidArgument(control_->CheckOptions(options)));
 }
 
 TEST_F(ControlTest, DiscoversNewMemberAndItsPromotion) {

@@ -55,33 +55,6 @@ TEST(SettingsTest, ListsValidBackendsIfWeightHasUnknownName) {
               HasSubstr("\"n9\"; valid backends: n1, n2"));
 }
 
-TEST(SettingsTest, KeepsSettingsThatConfigFileOmits) {
-  Settings current{"performance", WriteRouting::kPolicy, {{"n1", 2}}};
-  const auto with_policy =
-      WithFileValues(current, {{"policy", "random"}, {"listen", "elsewhere:1"}});
-  ASSERT_TRUE(with_policy.ok());
-  EXPECT_EQ(with_policy->policy, "random");
-  EXPECT_EQ(with_policy->write_routing, WriteRouting::kPolicy);
-  EXPECT_THAT(with_policy->weights, ElementsAre(Pair("n1", 2)));
-
-  const auto with_other_keys =
-      WithFileValues(current, {{"weights", "n2=7"}, {"write-routing", "leader"}});
-  ASSERT_TRUE(with_other_keys.ok());
-  EXPECT_EQ(with_other_keys->policy, "performance");
-  EXPECT_EQ(with_other_keys->write_routing, WriteRouting::kLeader);
-  EXPECT_THAT(with_other_keys->weights, ElementsAre(Pair("n2", 7)));
-}
-
-TEST(SettingsTest, RejectsInvalidValuesInConfigFile) {
-  const Settings current;
-  EXPECT_THAT(ErrorMessage(WithFileValues(current, {{"policy", "fastest"}}).status()),
-              HasSubstr("round_robin"));
-  EXPECT_THAT(ErrorMessage(WithFileValues(current, {{"weights", "x"}}).status()),
-              HasSubstr("name=N"));
-  EXPECT_THAT(ErrorMessage(WithFileValues(current, {{"write-routing", "x"}}).status()),
-              HasSubstr("leader, policy"));
-}
-
 TEST(SettingsTest, ParsesZones) {
   EXPECT_THAT(*ParseZones("n1=a, 10.0.0.1:2379=b"),
               ElementsAre(Pair("10.0.0.1:2379", "b"), Pair("n1", "a")));
@@ -90,14 +63,13 @@ TEST(SettingsTest, ParsesZones) {
     EXPECT_THAT(ErrorMessage(ParseZones(text).status()), HasSubstr("name=ZONE")) << text;
   }
   EXPECT_THAT(ErrorMessage(ParseZones("n1=a,n1=b").status()), HasSubstr("duplicate zone"));
-  EXPECT_THAT(WithFileValues({}, {{"backend-zones", "n1=a"}})->backend_zones,
-              ElementsAre(Pair("n1", "a")));
 }
 
-TEST(SettingsTest, FindsChangedValues) {
-  EXPECT_THAT(
-      ChangedValues({{"a", "1"}, {"b", "1"}, {"c", "1"}}, {{"a", "1"}, {"b", "2"}, {"d", "1"}}),
-      ElementsAre(Pair("b", "2"), Pair("d", "1")));
+TEST(SettingsTest, ParsesRegistry) {
+  EXPECT_EQ(ParseSeeds("etcd:///services/a")->registry->prefix, "services/a/");
+  EXPECT_EQ(ParseSeeds("etcd:////services/a/")->registry->prefix, "/services/a/");
+  EXPECT_EQ(ParseSeeds("etcd://store/a")->registry->pool, "store");
+  EXPECT_THAT(ErrorMessage(ParseSeeds("etcd://a").status()), HasSubstr("prefix is missing"));
 }
 
 }  // namespace

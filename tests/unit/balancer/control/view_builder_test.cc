@@ -271,6 +271,8 @@ TEST_F(ViewBuilderTest, GenericModeUsesEveryReachableSeed) {
   inputs_.observed.clear();
   observed(1).connected = true;  // The health status of this backend is unknown.
   observed(2).connected = true;
+  EXPECT_TRUE(BuildView(inputs_).backends[2].is_last_resort) << "it has not been checked yet";
+  observed(3).error = "connection refused";
   observed(2).health = Health::kNotServing;
   const View view = BuildView(inputs_);
   EXPECT_EQ(view.backends[0].state, kReady);

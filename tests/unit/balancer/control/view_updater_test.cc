@@ -4,6 +4,7 @@
 #include <set>
 #include <string>
 
+#include "balancer/policies/router.h"
 #include "gtest/gtest.h"
 #include "tests/unit/balancer/control/observed_for_tests.h"
 
@@ -167,6 +168,59 @@ TEST_F(ViewUpdaterTest, ReadReplicaStaysReadyUntilItIsFarBehind) {
   SetAppliedSlot(2, 5000);
   EXPECT_EQ(UpdateFor(ReplicaTracker::kFallenBehindLag)->version, first_view->version);
   EXPECT_EQ(BackendOf(*UpdateFor(absl::Milliseconds(200)), 4).state, BackendState::kUnhealthy);
+}
+
+TEST(ScorerTest, CallsThatHangOnOneBackendDoNotMakeMethodLongLived) {
+  for (const bool hangs_everywhere : {false, true}) {
+    View view;
+    view.generic = true;
+    view.backends.resize(2);
+    for (Backend& backend : view.backends) {
+      backend.state = BackendState::kReady;
+      backend.stats = std::make_shared<BackendStats>();
+    }
+    Scorer scorer;
+    std::vector<ActiveCall> calls;
+    for (size_t i = 0; i < 200; ++i) {
+      const MonotonicTime now = MonotonicTime() + i * absl::Milliseconds(50);
+      calls.emplace_back(view.backends[i % 2].stats, MethodClass::kRead, MethodId::kFirstGeneric)
+          .StartLatencyTimer(now);
+      if (i % 2 == 0 && !hangs_everywhere)
+        calls.back().Finish(CallResult::kCompleted, now + absl::Milliseconds(5));
+      scorer.Update(now, view);
+    }
+    EXPECT_EQ(view.long_lived_methods.any(), hangs_everywhere);
+  }
+}
+
+TEST(ScorerTest, MethodLeavesFastBackendUnlessItFailsEverywhere) {
+  for (const bool fails_everywhere : {false, true}) {
+    View view;
+    view.generic = true;
+    view.policy = "performance";
+    view.backends.resize(3);
+    for (Backend& backend : view.backends) {
+      backend.state = BackendState::kReady;
+      backend.stats = std::make_shared<BackendStats>();
+    }
+    Scorer scorer;
+    Router router(std::make_shared<View>(view), /*seed=*/1);
+    int calls_to_fast_backend = 0;
+    for (int i = -500; i < 2000; ++i) {
+      const MonotonicTime now = MonotonicTime() + (i + 500) * absl::Milliseconds(50);
+      const Route route = router.Pick({.path = "/a.B/C", .method = MethodId::kFirstGeneric}, now);
+      const bool is_fast = route.backend->stats == view.backends[0].stats;
+      ActiveCall call(route.backend->stats, MethodClass::kRead, MethodId::kFirstGeneric);
+      call.StartLatencyTimer(now);
+      call.Finish(i >= 0 && (is_fast || fails_everywhere) ? CallResult::kClientError
+                                                          : CallResult::kCompleted,
+                  now + absl::Milliseconds(is_fast ? 2 : 20));
+      calls_to_fast_backend += i >= 0 && is_fast;
+      scorer.Update(now, view);
+      router.SetView(std::make_shared<View>(view));
+    }
+    EXPECT_NEAR(calls_to_fast_backend, fails_everywhere ? 2000 : 0, 60);
+  }
 }
 
 }  // namespace

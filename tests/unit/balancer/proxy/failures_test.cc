@@ -416,6 +416,7 @@ TEST_F(FailuresTest, FailsWriteWhenNodeBecomesUnreachable) {
 TEST_F(FailuresTest, KeepsCallsWhenOnlyControlPlaneConnectionIsLost) {
   ProxyOptions options;
   options.suspect_ping_timeout = absl::Seconds(30);
+
   StartCall(kWritePath, kClusterMode, options);
   proxy_->MarkUnreachable(picked_listener_->address(),
                           {first_listener_.address(), second_listener_.address()});

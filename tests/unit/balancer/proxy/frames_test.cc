@@ -55,6 +55,7 @@ TEST_F(FramesTest, ForwardsRequestHeadersUnchanged) {
   test::Headers actual_headers = backend_->stream(1).headers;
   std::erase_if(actual_headers, [](const auto& header) { return header.first == "grpc-timeout"; });
   test::Headers expected_headers = headers;
+  expected_headers.emplace_back("x-forwarded-for", "127.0.0.1");
   std::erase_if(expected_headers,
                 [](const auto& header) { return header.first == "grpc-timeout"; });
   EXPECT_EQ(actual_headers, expected_headers);
@@ -73,7 +74,7 @@ TEST_F(FramesTest, ForwardsAnyAuthorityUnchanged) {
     headers[3].second = authority;
     client_->Request(headers, "body");
     AwaitRequest(id);
-    EXPECT_EQ(backend_->stream(id).headers, headers);
+    EXPECT_EQ(backend_->stream(id).headers.at(3), headers[3]);
     backend_->Respond(id, GrpcResponse(), /*end=*/false);
     backend_->SendTrailers(id, {{"grpc-status", "0"}});
     ASSERT_TRUE(Run([&] { return client_->stream(id).ended; }));
@@ -86,7 +87,8 @@ TEST_F(FramesTest, PreservesWhitespaceInMetadata) {
   const test::Headers padded_headers = {{"x-first", " a"}, {"x-last", "b "}, {"x-only", " "}};
   client_->Request(GrpcRequest("/a.B/C", padded_headers));
   AwaitRequest(1);
-  EXPECT_EQ(backend_->stream(1).headers, GrpcRequest("/a.B/C", padded_headers));
+  for (const auto& [name, value] : padded_headers)
+    EXPECT_EQ(backend_->stream(1).Header(name), value);
   test::Headers headers = GrpcResponse();
   headers.insert(headers.end(), padded_headers.begin(), padded_headers.end());
   const test::Headers trailers = {{"grpc-status", "2"}, {"grpc-message", "cannot open: "}};
@@ -237,7 +239,7 @@ TEST_F(FramesTest, ClientDisconnectResetsBackendStreams) {
 }
 
 TEST_F(FramesTest, ForwardsLargeTrailersAndReportsOversizedOnes) {
-  Connect();
+  Connect({.max_header_bytes = 16 << 10});
   const std::string large_value(15'000, 'd');
   client_->Request(GrpcRequest("/a.B/C"));
   AwaitRequest(1);
@@ -257,13 +259,13 @@ TEST_F(FramesTest, ForwardsLargeTrailersAndReportsOversizedOnes) {
 }
 
 TEST_F(FramesTest, RejectsOversizedRequestHeaders) {
-  Connect();
+  Connect({.max_header_bytes = 16 << 10});
   client_->Request(GrpcRequest("/a.B/C", {{"x-large", std::string(20'000, 'h')}}));
   ASSERT_TRUE(RunUntil({client_.get()}, [&] { return client_->stream(1).ended; }));
   EXPECT_EQ(client_->stream(1).Header("grpc-status"), "8");
   EXPECT_EQ(client_->stream(1).Header("grpc-message"),
             "synod-balancer: the request's headers exceed 16384 bytes; the call was not executed: "
-            "send less metadata");
+            "send less metadata, or raise --max-header-bytes");
   EXPECT_EQ((*proxy_)->counters().calls.rejections_total, 1u);
 }
 
@@ -298,9 +300,8 @@ TEST_F(FramesTest, SlowReaderBlocksOnlyItsOwnStream) {
 }
 
 TEST_F(FramesTest, SlowReadersDoNotStallBackendConnection) {
-  Connect({.connection_buffer_bytes = 256 << 10}, {.auto_window_update = false});
-  // Together, the sixteen streams have 1 MiB of unread responses. This is four times the flow
-  // control window of the backend connection.
+  Connect({}, {.auto_window_update = false});
+  // Together, the sixteen streams have 1 MiB of unread responses.
   for (int i = 0; i < 16; ++i) client_->Request(GrpcRequest("/a.B/Slow"));
   AwaitRequest(31);
   for (int32_t id = 1; id <= 31; id += 2) {
@@ -323,7 +324,7 @@ TEST_F(FramesTest, SlowReadersDoNotStallBackendConnection) {
 }
 
 TEST_F(FramesTest, StalledCallDoesNotBlockOtherCalls) {
-  Connect({.connection_buffer_bytes = 64 << 10}, {}, {.auto_window_update = false});
+  Connect({}, {}, {.auto_window_update = false});
   client_->Request(GrpcRequest("/a.B/Stalled"), std::string(1 << 20, 'r'));
   AwaitRequest(1);
   ASSERT_TRUE(Run([&] { return backend_->stream(1).data.size() == 65'535; }));
@@ -332,30 +333,6 @@ TEST_F(FramesTest, StalledCallDoesNotBlockOtherCalls) {
   AwaitRequest(3);
   ASSERT_TRUE(Run([&] { return backend_->stream(3).ended; }));
   EXPECT_EQ(backend_->stream(3).data, "quick");
-}
-
-TEST_F(FramesTest, LimitsBufferedBytesPerClient) {
-  Connect({.connection_buffer_bytes = 64 << 10}, {}, {.auto_window_update = false});
-  constexpr int kCalls = 100;
-  for (int i = 0; i < kCalls; ++i) {
-    client_->Request(GrpcRequest("/a.B/Stalled"), std::string(64 << 10, 'r'));
-  }
-  AwaitRequest(2 * kCalls - 1);
-  const auto unsent_bytes = [&] {
-    size_t sum = 0;
-    for (int32_t id = 1; id < 2 * kCalls; id += 2) sum += client_->bytes_unsent(id);
-    return sum;
-  };
-  // The proxy buffers up to 4 MiB (early_release_bytes) plus one connection-level flow control
-  // window. It also forwards as many bytes as the backend's connection-level window allows.
-  constexpr size_t kMaxAcceptedBytes = (4 << 20) + (64 << 10) + 65'535;
-  constexpr size_t kTotalBytes = kCalls * (64 << 10);
-  ASSERT_TRUE(Run([&] { return unsent_bytes() <= kTotalBytes - (4 << 20); }));
-  for (int i = 0; i < 50; ++i) {
-    client_->Step(1);
-    backend_->Step(1);
-  }
-  EXPECT_GE(unsent_bytes(), kTotalBytes - kMaxAcceptedBytes);
 }
 
 TEST_F(FramesTest, SlowBackendAppliesBackpressure) {
@@ -368,7 +345,7 @@ TEST_F(FramesTest, SlowBackendAppliesBackpressure) {
     client_->Step(1);
     backend_->Step(1);
   }
-  EXPECT_GT(client_->bytes_unsent(1), kBodyBytes - 65'535 - (64 << 10) - 1);
+  EXPECT_GT(client_->bytes_unsent(1), kBodyBytes - 65'535 - (2 << 20) - 1);
   // Once the backend starts reading, it receives the whole body.
   size_t consumed_bytes = 0;
   ASSERT_TRUE(Run([&] {

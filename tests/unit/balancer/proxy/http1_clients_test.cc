@@ -116,7 +116,7 @@ TEST(Http1ClientsTest, BackendFailureDuringResponseClosesClientConnection) {
 }
 
 TEST(Http1ClientsTest, RejectsMalformedRequestsWith4xx) {
-  TestProxy proxy({}, {}, kClusterMode);
+  TestProxy proxy({}, {.max_header_bytes = 16 << 10}, kClusterMode);
   std::string many_header_fields;
   for (int i = 0; i < 1000; ++i) many_header_fields += "a: b\r\n";
   const std::pair<std::string, const char*> cases[] = {
@@ -132,7 +132,7 @@ TEST(Http1ClientsTest, RejectsMalformedRequestsWith4xx) {
 }
 
 TEST(HttpClientsTest, OversizedHeadersErrorMatchesClientProtocol) {
-  TestProxy proxy({}, {}, kClusterMode);
+  TestProxy proxy({}, {.max_header_bytes = 16 << 10}, kClusterMode);
   const auto client = RawPeer::Connect(proxy.port());
   for (const auto& [content_type, status] :
        {std::pair("application/json", "431"), std::pair("application/grpc", "200")}) {

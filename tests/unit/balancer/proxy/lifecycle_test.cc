@@ -28,7 +28,8 @@ TEST(StartTest, ReportsAddressInUse) {
   for (const std::string& address :
        {existing_listener.address(), absl::StrCat("127.0.0.1:", running_proxy.port())}) {
     for (int threads : {1, 2}) {
-      const auto proxy = Proxy::Start({.listen = address, .threads = threads}, view, &clock);
+      const auto proxy =
+          Proxy::Start({.listen = address, .threads = threads}, Routing::To({view}), &clock);
       ASSERT_EQ(proxy.status().code(), absl::StatusCode::kFailedPrecondition);
       EXPECT_THAT(std::string(proxy.status().message()), HasSubstr(address));
     }
@@ -40,7 +41,7 @@ TEST(StartTest, RejectsInvalidAddresses) {
   auto view = std::make_shared<View>();
   view->policy = "round_robin";
   for (const char* address : {"", "nowhere", "127.0.0.1", "127.0.0.1:99999", "no such host:1"}) {
-    EXPECT_EQ(Proxy::Start({.listen = address}, view, &clock).status().code(),
+    EXPECT_EQ(Proxy::Start({.listen = address}, Routing::To({view}), &clock).status().code(),
               absl::StatusCode::kInvalidArgument)
         << address;
   }

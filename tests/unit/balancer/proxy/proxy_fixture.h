@@ -2,10 +2,14 @@
 #ifndef SYNOD_TESTS_UNIT_BALANCER_PROXY_PROXY_FIXTURE_H_
 #define SYNOD_TESTS_UNIT_BALANCER_PROXY_PROXY_FIXTURE_H_
 
+#include <gtest/gtest.h>
+
 #include <algorithm>
 #include <cstdint>
+#include <deque>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -31,7 +35,11 @@ class TestProxy {
   explicit TestProxy(const std::vector<std::string>& addresses, ProxyOptions options = {},
                      Mode mode = kGenericMode) {
     options.listen = "127.0.0.1:0";
-    auto proxy = Proxy::Start(std::move(options), MakeView(addresses, mode), &clock_);
+    // Enables liveness checks, without periodic pings that the test would have to acknowledge.
+    options.backend_ping_interval = std::min(options.backend_ping_interval, absl::Hours(1000));
+    if (options.log == nullptr) options.log = &log_;
+    auto proxy =
+        Proxy::Start(std::move(options), Routing::To({MakeView(addresses, mode)}), &clock_);
     SYNOD_CHECK(proxy.ok()) << proxy.status().ToString();
     proxy_ = *std::move(proxy);
   }
@@ -42,6 +50,22 @@ class TestProxy {
 
   void SetBackends(const std::vector<std::string>& addresses, Mode mode = kGenericMode) {
     proxy_->SetView(MakeView(addresses, mode));
+  }
+
+  // Replaces all pools with generic ones.
+  void SetPools(const std::map<std::string, std::vector<std::string>>& pools,
+                const RouteTable& routes) {
+    Routing routing{.pools = {}, .routes = routes};
+    for (const auto& [name, addresses] : pools) {
+      const auto view = MakeView(addresses, kGenericMode);
+      view->pool = name;
+      routing.pools.push_back({view});
+    }
+    proxy_->SetRouting(routing);
+  }
+
+  uint64_t limit_count(Limit limit) const {
+    return log_.limit_counts()[static_cast<size_t>(limit)];
   }
 
   // Switches the proxy to the cluster with the given UUID.
@@ -73,7 +97,6 @@ class TestProxy {
 
   void Stop() { proxy_.reset(); }
 
- private:
   std::shared_ptr<View> MakeView(std::vector<std::string> addresses, Mode mode) {
     std::sort(addresses.begin(), addresses.end());
     auto view = std::make_shared<View>();
@@ -92,7 +115,9 @@ class TestProxy {
     return view;
   }
 
+ private:
   testing::SteppedClock clock_;
+  Logger log_{LogOptions{.level = LogLevel::kError}, &clock_};
   uint64_t version_ = 0;
   std::map<std::string, std::shared_ptr<BackendStats>> stats_;
   std::unique_ptr<Proxy> proxy_;
@@ -132,6 +157,102 @@ inline void RespondToAll(test::RawPeer& backend, const std::string& body) {
     backend.SendTrailers(id, {{"grpc-status", "0"}});
   }
 }
+
+// A scripted backend that accepts any number of connections.
+struct ScriptedBackend {
+  struct Call {
+    test::RawPeer* peer;
+    int32_t id;
+
+    test::RawStream& stream() const { return peer->stream(id); }
+    void Succeed(const std::string& body) const {
+      peer->Respond(id, GrpcResponse(), /*end=*/false);
+      peer->Send(id, body, /*end=*/false);
+      peer->SendTrailers(id, {{"grpc-status", "0"}});
+    }
+    void Fail(const std::string& status, const test::Headers& trailers = {}) const {
+      test::Headers headers = GrpcResponse();
+      headers.emplace_back("grpc-status", status);
+      headers.insert(headers.end(), trailers.begin(), trailers.end());
+      peer->Respond(id, headers, /*end=*/true);
+    }
+  };
+
+  test::RawListener listener;
+  test::RawOptions options;
+  std::vector<std::unique_ptr<test::RawPeer>> peers;
+  size_t dead_peers = 0;  // This many of the first connections neither read nor write.
+  bool is_paused = false;
+};
+
+// A proxy between a scripted client and two scripted backends.
+class ScriptedProxyTest : public ::testing::Test {
+ protected:
+  void Start(ProxyOptions options = {}, test::RawOptions client_options = {}) {
+    options.drain_timeout = absl::ZeroDuration();
+    proxy_.emplace(std::vector{a_.listener.address()}, std::move(options));
+    client_ = test::RawPeer::Connect(proxy_->port(), std::move(client_options));
+  }
+
+  // Runs the client and the backends until `done` returns true.
+  bool Run(const std::function<bool()>& done) {
+    return test::RunUntil({client_.get()}, [&] {
+      for (ScriptedBackend* backend : {&a_, &b_}) Step(*backend);
+      return done();
+    });
+  }
+
+  // Lets the proxy and all peers process what has been sent.
+  void Settle() {
+    for (int i = 0; i < 3; ++i) {
+      client_->Step(0);
+      for (ScriptedBackend* backend : {&a_, &b_}) Step(*backend);
+      SyncWithProxy(*proxy_);
+    }
+  }
+
+  void Advance(absl::Duration duration) {
+    Settle();
+    proxy_->Advance(duration);
+    Settle();
+  }
+
+  // Waits for the next call that arrives at either backend.
+  ScriptedBackend::Call NextCall() {
+    SYNOD_CHECK(Run([&] { return !new_calls_.empty(); })) << "no call arrived";
+    const ScriptedBackend::Call call = new_calls_.front();
+    new_calls_.pop_front();
+    return call;
+  }
+
+  // Waits for the end of the client's call and returns its numeric status.
+  std::string AwaitStatus(int32_t id) {
+    const test::RawStream& stream = client_->stream(id);
+    EXPECT_TRUE(Run([&] { return stream.ended || stream.closed; }));
+    return stream.Header("grpc-status") + stream.Trailer("grpc-status");
+  }
+
+  ScriptedBackend a_;
+  ScriptedBackend b_;
+  std::optional<TestProxy> proxy_;
+  std::unique_ptr<test::RawPeer> client_;
+  std::deque<ScriptedBackend::Call> new_calls_;
+
+ private:
+  void Step(ScriptedBackend& backend) {
+    if (backend.is_paused) return;
+    if (auto peer = backend.listener.Accept(backend.options, absl::ZeroDuration()))
+      backend.peers.push_back(std::move(peer));
+    for (size_t i = backend.dead_peers; i < backend.peers.size(); ++i) {
+      test::RawPeer* const peer = backend.peers[i].get();
+      peer->Step(0);
+      for (const auto& [id, stream] : peer->streams()) {
+        if (stream.has_headers && peer->responded_streams.insert(id).second)
+          new_calls_.push_back({peer, id});
+      }
+    }
+  }
+};
 
 }  // namespace synod::balancer
 

@@ -59,7 +59,7 @@ TEST(ConfigFileTest, BoundsSizeDepthAndAliasExpansion) {
   EXPECT_EQ(DescribeConfigFile(std::string(kMaxConfigFileBytes + 1, '#')), "is larger than 1 MiB");
   const std::string brackets(kMaxConfigFileBytes - 10, '[');
   EXPECT_THAT(DescribeConfigFile("a: " + brackets), HasSubstr("nested too deeply"));
-  EXPECT_THAT(DescribeConfigFile("{\"a\": [[[[1]]]]}"), HasSubstr("nested too deeply"));
+  EXPECT_THAT(DescribeConfigFile("{\"a\": [[[[[[[[[1]]]]]]]]]}"), HasSubstr("nested too deeply"));
   EXPECT_FALSE(ParseConfigFile("{\"a\": " + brackets).ok());
   std::string bomb = "k0: &a0 x\n";
   for (int i = 1; i < 64; ++i) {

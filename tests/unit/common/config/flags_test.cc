@@ -143,12 +143,11 @@ TEST_F(FlagsTest, ReadsConfigFilePathFromEnvironment) {
   EXPECT_EQ(timeout_, absl::Seconds(2));
 }
 
-TEST_F(FlagsTest, ReadFileReturnsCurrentContents) {
-  ASSERT_TRUE(Parse({"--config-file", WriteConfigFile(R"({"policy": "random"})")}).ok());
-  WriteConfigFile(R"({"policy": "weighted"})");
-  const auto values = flags_.ReadFile();
-  ASSERT_TRUE(values.ok());
-  EXPECT_EQ(*values, (std::map<std::string, std::string>{{"policy", "weighted"}}));
+TEST_F(FlagsTest, PassesStructuredValueAsJson) {
+  std::string routes;
+  flags_.AddStructured("routes", &routes, "");
+  ASSERT_TRUE(Parse({"--config-file", WriteConfigFile("routes:\n- name: [{service: a}]\n")}).ok());
+  EXPECT_EQ(routes, R"([{"name":[{"service":"a"}]}])");
 }
 
 TEST_F(FlagsTest, ReportsWhichFlagsOverrideConfigFile) {
@@ -156,10 +155,7 @@ TEST_F(FlagsTest, ReportsWhichFlagsOverrideConfigFile) {
                      WriteConfigFile(R"({"policy": "random", "threads": 2})")},
                     {{"SYNOD_TEST_THREADS", "3"}})
                   .ok());
-  EXPECT_TRUE(flags_.OverridesFile("name"));
-  EXPECT_TRUE(flags_.OverridesFile("threads"));
-  EXPECT_FALSE(flags_.OverridesFile("policy"));
-  EXPECT_FALSE(flags_.OverridesFile("verbose"));
+  EXPECT_EQ(flags_.overridden_file_keys(), std::set<std::string>{"threads"});
 }
 
 TEST_F(FlagsTest, RecognizesCheckConfigFlag) {

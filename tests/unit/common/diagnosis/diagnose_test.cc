@@ -141,6 +141,23 @@ TEST_P(DiagnoseTest, NonVotingMembersDoNotCountTowardQuorum) {
   EXPECT_EQ(Result().summary(), "Degraded: n2 down for 40 s");
 }
 
+TEST_P(DiagnoseTest, ShortElectionIsNotCritical) {
+  Kill(1);
+  for (const int id : {2, 3}) LoseLeader(id);
+  EXPECT_EQ(Result().verdict(), "critical");
+  for (const int id : {2, 3}) views_[id].set_quorum_contact_age_ms(500);
+  EXPECT_EQ(Result().verdict(), "degraded");
+  EXPECT_THAT(Titles(), ElementsAre("n1 down for 40 s", "electing a leader"));
+}
+
+TEST(DiagnoseGenericTest, ConnectingBackendIsNotDown) {
+  const Evidence evidence{
+      {{.address = "a:1"},
+       {.address = "b:1", .state = Observation::State::kUnreachable, .is_connecting = true}},
+      /*generic=*/true};
+  EXPECT_EQ(Diagnose(evidence).summary(), "Healthy: 1 of 2 backends are ready");
+}
+
 TEST_P(DiagnoseTest, ReportsQuorumLoss) {
   Kill(2);
   Kill(3);

@@ -71,6 +71,10 @@ TEST_F(SlowClientsTest, ReleasesMemoryOfStalledClients) {
   }
   EXPECT_THAT(StatusOf(sender->stream(incomplete_stream_id)),
               HasSubstr("4 synod: request was not fully received"));
+  EXPECT_FALSE(reader->stream(unread_stream_id).closed) << "memory is not scarce";
+  EXPECT_FALSE(MemoryShare(&memory_budget_, ClientId{}).Resize(2 << 20));
+  clock_.Advance(absl::Seconds(2));
+  ASSERT_TRUE(test::SyncWithServer(*reader));
   EXPECT_TRUE(reader->stream(unread_stream_id).reset_code.has_value());
   EXPECT_TRUE(MemoryShare(&memory_budget_, ClientId{}).Resize(1 << 20))
       << "all memory should have been released";
@@ -123,7 +127,7 @@ TEST_F(SlowClientsTest, UnreadResponseTimesOutRegardlessOfSize) {
   EXPECT_FALSE(MemoryShare(&memory_budget_, ClientId{}).Resize(2 << 20));
   clock_.Advance(absl::Seconds(6));
   ASSERT_TRUE(test::SyncWithServer(*reader));
-  EXPECT_EQ(reader->stream(id).reset_code, NGHTTP2_ENHANCE_YOUR_CALM);
+  EXPECT_EQ(reader->stream(id).reset_code, NGHTTP2_REFUSED_STREAM);
 }
 
 TEST_F(SlowClientsTest, UnreadResponseOfWriteIsNotReportedAsRejection) {

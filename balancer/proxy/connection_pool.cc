@@ -1,4 +1,4 @@
-#include "balancer/proxy/backend_pool.h"
+#include "balancer/proxy/connection_pool.h"
 
 #include <algorithm>
 #include <cstddef>
@@ -7,6 +7,7 @@
 
 #include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
+#include "balancer/proxy/flow_window.h"
 #include "common/etcd/metadata.h"
 #include "common/limits/descriptor_budget.h"
 #include "common/net/backoff.h"
@@ -26,27 +27,29 @@ size_t MaxConnectionsPerWorker(int threads) {
   return DescriptorBudget::ForProcess(threads).reserved / 8 * 7 / static_cast<size_t>(threads);
 }
 
-ClientConnectionOptions ConnectionOptions(const ProxyOptions& options, bool pings_enabled) {
+ClientConnectionOptions ConnectionOptions(const ProxyOptions& options, bool generic) {
   ClientConnectionOptions connection;
   connection.session.max_header_bytes = options.max_header_bytes;
   connection.session.header_hints = &etcd::kHeaderHints;
-  connection.session.stream_window = static_cast<uint32_t>(options.stream_buffer_bytes);
-  connection.session.connection_window = static_cast<uint32_t>(options.connection_buffer_bytes);
+  connection.session.stream_window = kInitialWindowBytes;
+  connection.session.connection_window = NGHTTP2_MAX_WINDOW_SIZE / 2;
   // Apply backpressure only through per-stream flow control, so that one slow client cannot stall
   // the other streams on the connection.
   connection.session.early_release_bytes = std::numeric_limits<size_t>::max();
   connection.connect_timeout = options.connect_timeout;
-  if (pings_enabled) connection.ping_interval = options.backend_ping_interval;
+  connection.ping_with_settings = generic;
+  if (generic) connection.unresponsive_timeout = options.backend_unresponsive_timeout;
+  connection.ping_interval = options.backend_ping_interval;
   connection.ping_timeout = options.backend_ping_timeout;
   connection.liveness_check_timeout = options.suspect_ping_timeout;
   return connection;
 }
 
 DialerOptions BackendDialerOptions(const ProxyOptions& options, const std::string& address,
-                                   WorkPool* resolver) {
+                                   const BackendTls& tls, WorkPool* resolver) {
   return {.host_port = address,
-          .tls = options.backend_tls.get(),
-          .tls_server_name = TlsServerName(address, options.backend_dns_name),
+          .tls = tls.context.get(),
+          .tls_server_name = TlsServerName(address, tls.server_name),
           .resolver = options.resolve,
           .resolver_pool = resolver,
           .connect = options.connect};
@@ -55,14 +58,19 @@ DialerOptions BackendDialerOptions(const ProxyOptions& options, const std::strin
 }  // namespace
 
 // The connections to one backend for one traffic class (unary calls or long-lived streams).
-class BackendPool::ConnectionGroup final : public ClientConnection::Observer {
+class ConnectionPool::ConnectionGroup final : public ClientConnection::Observer {
  public:
-  ConnectionGroup(BackendPool* pool, const Backend& backend)
-      : pool_(pool),
+  ConnectionGroup(ConnectionPool* pool, const Backend& backend)
+      : shared_(pool->shared_),
+        tls_(pool->tls_),
+        generic_(pool->generic_),
         address_(backend.address),
         name_(backend.name),
-        dialer_(pool->loop_, BackendDialerOptions(pool->options_, address_, pool->resolver_),
+        dialer_(shared_.loop,
+                BackendDialerOptions(shared_.options, address_, tls_, shared_.resolver),
                 [this](Dialer::Result transport) { OnDialed(std::move(transport)); }) {}
+
+  ~ConnectionGroup() override { shared_.loop->CancelTimer(lookup_timer_); }
 
   void RequestStream(Waiter* waiter);
   void CancelRequest(Waiter* waiter);
@@ -75,6 +83,7 @@ class BackendPool::ConnectionGroup final : public ClientConnection::Observer {
   }
 
   void OnReady() override;
+  void OnTimeout(const ClientConnection& connection) override;
   void OnConnectionClosed(ClientConnection* connection, absl::string_view reason) override;
 
  private:
@@ -86,16 +95,22 @@ class BackendPool::ConnectionGroup final : public ClientConnection::Observer {
   bool CanOpenConnection() const;
   bool OpenConnection();  // Opens another connection. Returns false if that fails immediately.
   void OnDialed(Dialer::Result transport);
+  void OnSlowLookup();
+  // Fails the waiters for which `stays` returns false.
+  void DismissWaiters(bool (Waiter::*stays)() const, absl::string_view reason);
   void OnOpenFailed(absl::string_view reason);
   void ServeWaiters();
   void FailWaiters(bool unreachable, const std::string& reason);
   std::string StreamsExhaustedMessage() const;
 
-  BackendPool* pool_;
+  Shared& shared_;
+  const BackendTls tls_;
+  const bool generic_;
   const std::string address_;
   std::string name_;  // Used in log lines.
   std::vector<std::unique_ptr<ClientConnection>> connections_;
   Dialer dialer_;
+  EventLoop::TimerId lookup_timer_{};
   std::deque<Waiter*> waiters_;
   StreamShares stream_shares_;  // Picks the stream to preempt when all streams are in use.
   Backoff backoff_{kInitialBackoff, kMaxBackoff};
@@ -103,27 +118,42 @@ class BackendPool::ConnectionGroup final : public ClientConnection::Observer {
   std::string last_error_;
 };
 
-void BackendPool::ConnectionGroup::RequestStream(Waiter* waiter) {
+void ConnectionPool::ConnectionGroup::RequestStream(Waiter* waiter) {
   if (ClientConnection* best = FindLeastLoaded()) return AssignStream(waiter, best);
   if (ConnectingCount() == 0) {
     if (!CanOpenConnection()) return PreemptOrReject(waiter);
-    if (pool_->loop_->now() >= next_connect_time_) OpenConnection();
+    if (shared_.loop->now() >= next_connect_time_) OpenConnection();
     if (ConnectingCount() == 0) return waiter->OnNoConnection(/*unreachable=*/true, last_error_);
   }
-  if (waiters_.size() >= kMaxWaitingCalls) {
-    return waiter->OnNoConnection(
-        /*unreachable=*/false,
-        absl::StrCat(kMaxWaitingCalls, " calls are already waiting for a connection"));
-  }
   waiters_.push_back(waiter);
+  if (dialer_.is_resolving() && lookup_timer_ == EventLoop::TimerId())
+    lookup_timer_ =
+        shared_.loop->AddTimer(shared_.options.connect_timeout, [this] { OnSlowLookup(); });
 }
 
-void BackendPool::ConnectionGroup::AssignStream(Waiter* waiter, ClientConnection* connection) {
+// A lookup cannot be interrupted. Only the calls that have no other backend keep waiting for it.
+void ConnectionPool::ConnectionGroup::OnSlowLookup() {
+  lookup_timer_ = {};
+  if (!dialer_.is_resolving()) return;
+  Logger::LimitReached(shared_.options.log, Limit::kBackendConnectTimeout).With("backend", name_);
+  DismissWaiters(&Waiter::HasTriedAllBackends, "the DNS lookup timed out");
+}
+
+void ConnectionPool::ConnectionGroup::DismissWaiters(bool (Waiter::*stays)() const,
+                                                     absl::string_view reason) {
+  const auto can_leave = [stays](const Waiter* waiter) { return !(waiter->*stays)(); };
+  std::vector<Waiter*> leaving;
+  std::ranges::copy_if(waiters_, std::back_inserter(leaving), can_leave);
+  std::erase_if(waiters_, can_leave);
+  for (Waiter* waiter : leaving) waiter->OnNoConnection(/*unreachable=*/true, reason);
+}
+
+void ConnectionPool::ConnectionGroup::AssignStream(Waiter* waiter, ClientConnection* connection) {
   stream_shares_.Register(waiter);
   waiter->OnConnection(connection);
 }
 
-void BackendPool::ConnectionGroup::PreemptOrReject(Waiter* waiter) {
+void ConnectionPool::ConnectionGroup::PreemptOrReject(Waiter* waiter) {
   while (StreamShares::Holder* const victim =
              waiter->HasTriedAllBackends() ? stream_shares_.FindVictim(*waiter) : nullptr) {
     ClientConnection* const connection = victim->backend_connection();
@@ -137,48 +167,66 @@ void BackendPool::ConnectionGroup::PreemptOrReject(Waiter* waiter) {
     const bool ready = connection->state() == ClientConnection::State::kReady;
     return ready ? AssignStream(waiter, connection) : RequestStream(waiter);
   }
+  Logger::LimitReached(shared_.options.log, Limit::kBackendStreams).With("backend", name_);
   waiter->OnNoConnection(/*unreachable=*/false, StreamsExhaustedMessage());
 }
 
-void BackendPool::ConnectionGroup::CancelRequest(Waiter* waiter) {
+void ConnectionPool::ConnectionGroup::CancelRequest(Waiter* waiter) {
   const auto found = absl::c_find(waiters_, waiter);
   if (found != waiters_.end()) waiters_.erase(found);
 }
 
-void BackendPool::ConnectionGroup::Retire() {
+void ConnectionPool::ConnectionGroup::Retire() {
   for (auto& connection : connections_) connection->Retire();
   FailWaiters(/*unreachable=*/false, "backend was removed");
 }
 
-void BackendPool::ConnectionGroup::CheckLiveness() {
+void ConnectionPool::ConnectionGroup::CheckLiveness() {
   for (auto& connection : connections_) connection->CheckLiveness();
 }
 
-void BackendPool::ConnectionGroup::OnReady() {
+void ConnectionPool::ConnectionGroup::OnReady() {
   dialer_.RecordSuccess();
   backoff_.Reset();
   next_connect_time_ = MonotonicTime::InfinitePast();
+  for (auto& connection : connections_) {
+    if (connection->is_unresponsive()) connection->CheckLiveness();
+  }
   ServeWaiters();
 }
 
-void BackendPool::ConnectionGroup::OnConnectionClosed(ClientConnection* connection,
-                                                      absl::string_view reason) {
+void ConnectionPool::ConnectionGroup::OnTimeout(const ClientConnection& connection) {
+  Logger::LimitReached(shared_.options.log, connection.established()
+                                                ? Limit::kBackendPingTimeout
+                                                : Limit::kBackendConnectTimeout)
+      .With("backend", name_);
+  if (generic_ && connection.stream_count() > 0 && ConnectingCount() == 0 && CanOpenConnection())
+    OpenConnection();
+}
+
+void ConnectionPool::ConnectionGroup::OnConnectionClosed(ClientConnection* connection,
+                                                         absl::string_view reason) {
   const auto found = absl::c_find_if(
       connections_, [connection](const auto& owned) { return owned.get() == connection; });
-  if (pool_->options_.log != nullptr && connection->stream_count() > 0) {
-    pool_->options_.log->Warn("connection to backend lost")
+  if (shared_.options.log != nullptr && connection->stream_count() > 0) {
+    shared_.options.log->Warn("connection to backend lost")
         .With("backend", name_)
         .With("address", address_)
         .With("calls", connection->stream_count())
         .With("reason", reason);
   }
-  pool_->loop_->DeleteLater(std::move(*found));
+  shared_.loop->DeleteLater(std::move(*found));
   connections_.erase(found);
-  --pool_->total_connections_;
-  if (!connection->established()) OnOpenFailed(reason);
+  --shared_.total_connections;
+  if (connection->established()) return;
+  const bool may_be_paused = generic_ && connection->is_unresponsive() &&
+                             shared_.options.backend_unresponsive_timeout > absl::ZeroDuration();
+  if (!may_be_paused) return OnOpenFailed(reason);
+  if (!dialer_.RecordFailure()) DismissWaiters(&Waiter::MayKeepWaiting, reason);
+  ServeWaiters();
 }
 
-ClientConnection* BackendPool::ConnectionGroup::FindLeastLoaded() const {
+ClientConnection* ConnectionPool::ConnectionGroup::FindLeastLoaded() const {
   ClientConnection* best = nullptr;
   for (const auto& connection : connections_) {
     if (!connection->HasCapacity()) continue;
@@ -188,14 +236,14 @@ ClientConnection* BackendPool::ConnectionGroup::FindLeastLoaded() const {
   return best;
 }
 
-int BackendPool::ConnectionGroup::ConnectingCount() const {
+int ConnectionPool::ConnectionGroup::ConnectingCount() const {
   return dialer_.pending_attempts() +
          static_cast<int>(absl::c_count_if(connections_, [](const auto& c) {
            return c->state() == ClientConnection::State::kConnecting;
          }));
 }
 
-int BackendPool::ConnectionGroup::LiveConnectionCount() const {
+int ConnectionPool::ConnectionGroup::LiveConnectionCount() const {
   return ConnectingCount() + static_cast<int>(absl::c_count_if(connections_, [](const auto& c) {
            return c->state() == ClientConnection::State::kReady;
          }));
@@ -203,39 +251,38 @@ int BackendPool::ConnectionGroup::LiveConnectionCount() const {
 
 // A group that already has a connection may open another only while the worker is below half of its
 // connection limit. The other half is reserved so that every group can open its first connection.
-bool BackendPool::ConnectionGroup::CanOpenConnection() const {
+bool ConnectionPool::ConnectionGroup::CanOpenConnection() const {
   const int live_count = LiveConnectionCount();
-  return live_count < pool_->options_.max_connections_per_backend &&
-         pool_->total_connections_ < pool_->max_connections_ / (live_count == 0 ? 1 : 2);
+  return live_count < shared_.options.max_connections_per_backend &&
+         shared_.total_connections < shared_.max_connections / (live_count == 0 ? 1 : 2);
 }
 
-bool BackendPool::ConnectionGroup::OpenConnection() {
+bool ConnectionPool::ConnectionGroup::OpenConnection() {
   const int previous_live_count = LiveConnectionCount();
   dialer_.Dial();
   return LiveConnectionCount() > previous_live_count;
 }
 
-void BackendPool::ConnectionGroup::OnDialed(Dialer::Result transport) {
+void ConnectionPool::ConnectionGroup::OnDialed(Dialer::Result transport) {
   if (!transport.ok()) return OnOpenFailed(transport.status().message());
   connections_.push_back(std::make_unique<ClientConnection>(
-      pool_->loop_, *std::move(transport),
-      ConnectionOptions(pool_->options_, pool_->pings_enabled_), this));
-  ++pool_->total_connections_;
+      shared_.loop, *std::move(transport), ConnectionOptions(shared_.options, generic_), this));
+  ++shared_.total_connections;
   connections_.back()->Start();
 }
 
-void BackendPool::ConnectionGroup::OnOpenFailed(absl::string_view reason) {
+void ConnectionPool::ConnectionGroup::OnOpenFailed(absl::string_view reason) {
   last_error_ = std::string(reason);
   // Try the other addresses that the name resolves to before backing off.
   if (dialer_.RecordFailure() && !waiters_.empty()) return dialer_.Dial();
   backoff_.Increase();
-  next_connect_time_ = pool_->loop_->now() + backoff_.delay();
+  next_connect_time_ = shared_.loop->now() + backoff_.delay();
   if (ConnectingCount() == 0)
     FailWaiters(/*unreachable=*/LiveConnectionCount() == 0,
                 LiveConnectionCount() == 0 ? last_error_ : StreamsExhaustedMessage());
 }
 
-void BackendPool::ConnectionGroup::ServeWaiters() {
+void ConnectionPool::ConnectionGroup::ServeWaiters() {
   size_t streams_per_connection = 1;
   while (!waiters_.empty()) {
     ClientConnection* best = FindLeastLoaded();
@@ -257,82 +304,97 @@ void BackendPool::ConnectionGroup::ServeWaiters() {
   for (Waiter* waiter : std::exchange(waiters_, {})) PreemptOrReject(waiter);
 }
 
-void BackendPool::ConnectionGroup::FailWaiters(bool unreachable, const std::string& reason) {
+void ConnectionPool::ConnectionGroup::FailWaiters(bool unreachable, const std::string& reason) {
   for (Waiter* waiter : std::exchange(waiters_, {})) waiter->OnNoConnection(unreachable, reason);
 }
 
-std::string BackendPool::ConnectionGroup::StreamsExhaustedMessage() const {
+std::string ConnectionPool::ConnectionGroup::StreamsExhaustedMessage() const {
   return absl::StrCat("all ", LiveConnectionCount(),
                       " connections are at their stream limit (at most ",
-                      pool_->options_.max_connections_per_backend,
-                      " connections per worker); raise the backend's MAX_CONCURRENT_STREAMS or add "
-                      "backends");
+                      shared_.options.max_connections_per_backend,
+                      " connections per worker); raise the backend's MAX_CONCURRENT_STREAMS or "
+                      "--max-backend-connections, or add backends");
 }
 
-BackendPool::BackendPool(EventLoop* loop, WorkPool* resolver, const ProxyOptions& options)
-    : loop_(loop),
-      resolver_(resolver),
-      options_(options),
-      max_connections_(MaxConnectionsPerWorker(options.threads)) {}
+ConnectionPool::Shared::Shared(EventLoop* event_loop, WorkPool* dns_resolver,
+                               const ProxyOptions& proxy_options)
+    : loop(event_loop),
+      resolver(dns_resolver),
+      options(proxy_options),
+      max_connections(MaxConnectionsPerWorker(options.threads)) {}
 
-BackendPool::~BackendPool() = default;
+ConnectionPool::ConnectionPool(Shared* shared) : shared_(*shared) {}
 
-void BackendPool::RequestStream(const Backend& backend, TrafficClass traffic_class,
-                                Waiter* waiter) {
+ConnectionPool::~ConnectionPool() = default;
+
+void ConnectionPool::RequestStream(const Backend& backend, TrafficClass traffic_class,
+                                   Waiter* waiter) {
   std::unique_ptr<ConnectionGroup>& group =
       groups_[static_cast<size_t>(traffic_class)][backend.address];
   if (group == nullptr) group = std::make_unique<ConnectionGroup>(this, backend);
   group->RequestStream(waiter);
 }
 
-void BackendPool::CancelRequest(const std::string& address, TrafficClass traffic_class,
-                                Waiter* waiter) {
+void ConnectionPool::CancelRequest(const std::string& address, TrafficClass traffic_class,
+                                   Waiter* waiter) {
   ConnectionGroupMap& groups = groups_[static_cast<size_t>(traffic_class)];
   const auto found = groups.find(address);
   if (found != groups.end()) found->second->CancelRequest(waiter);
 }
 
-void BackendPool::CloseAll(absl::string_view reason) {
-  // Collect the connections first. Closing a connection causes its calls to be retried, and the
-  // retries may add groups and connections during the iteration.
-  std::vector<ClientConnection*> open_connections;
-  for (const ConnectionGroupMap& groups : groups_) {
-    for (const auto& [address, group] : groups) {
-      for (const auto& connection : group->connections()) {
-        if (connection->established()) open_connections.push_back(connection.get());
-      }
+void ConnectionPool::RetireIf(absl::FunctionRef<bool(const std::string&)> matches) {
+  for (ConnectionGroupMap& groups : groups_) {
+    for (auto& [address, group] : groups) {
+      if (matches(address)) retired_groups_.push_back(std::move(group));
     }
+    absl::erase_if(groups, [](const auto& entry) { return entry.second == nullptr; });
   }
-  for (ClientConnection* connection : open_connections) connection->Retire();
-  for (ClientConnection* connection : open_connections) connection->session().Close(reason);
+  // This fails the waiting calls, whose retries may add groups to the maps.
+  FreeRetired();
 }
 
-void BackendPool::SetView(const View& view) {
-  // In generic mode, the backends are arbitrary gRPC servers, which may treat pings as abuse (gRFC
-  // A8). Synod nodes allow them.
-  pings_enabled_ = !view.generic;
+void ConnectionPool::RetireAll() {
+  RetireIf([](const std::string&) { return true; });
+}
+
+// A retired group gains a connection if it was still dialing.
+void ConnectionPool::FreeRetired() {
+  for (const auto& group : retired_groups_) group->Retire();
+  std::erase_if(retired_groups_, [](const auto& group) { return group->empty(); });
+}
+
+void ConnectionPool::CloseAll(absl::string_view reason) {
+  RetireAll();
+  for (const auto& group : retired_groups_) {
+    while (!group->connections().empty()) group->connections().back()->session().Close(reason);
+  }
+}
+
+void ConnectionPool::SetTls(const BackendTls& tls) {
+  if (tls_ == tls) return;
+  tls_ = tls;
+  RetireAll();
+}
+
+void ConnectionPool::SetView(const View& view) {
+  generic_ = view.generic;
   // If the cluster has changed, no watch or keep-alive stream may stay connected to the old one.
   if (cluster_uuid_ != view.cluster_uuid &&
       !std::exchange(cluster_uuid_, view.cluster_uuid).empty()) {
     CloseAll("the balancer no longer serves this cluster");
   }
-  for (ConnectionGroupMap& groups : groups_) {
-    std::vector<ConnectionGroup*> removed_groups;
-    absl::erase_if(groups, [](const auto& entry) { return entry.second->empty(); });
-    for (auto& [address, group] : groups) {
-      const std::string& key = address;
-      const auto backend =
-          absl::c_find_if(view.backends, [&key](const auto& b) { return b.address == key; });
-      if (backend == view.backends.end()) {
-        removed_groups.push_back(group.get());
+  RetireIf([&view](const std::string& address) { return view.Find(address) == nullptr; });
+  for (const Backend& backend : view.backends) {
+    for (ConnectionGroupMap& groups : groups_) {
+      const auto group = groups.find(backend.address);
+      if (group == groups.end()) continue;
+      if (group->second->empty()) {
+        groups.erase(group);  // Ends its backoff, because the backend may have recovered.
         continue;
       }
-      group->set_name(backend->name);
-      if (backend->state == BackendState::kConnecting) group->CheckLiveness();
+      group->second->set_name(backend.name);
+      if (!generic_ && backend.state == BackendState::kConnecting) group->second->CheckLiveness();
     }
-    // Do not call Retire() while iterating over the map. It fails the waiting calls, and their
-    // retries may add a group to the map.
-    for (ConnectionGroup* group : removed_groups) group->Retire();
   }
 }
 

@@ -1,0 +1,71 @@
+// Maps the path of a call to a pool of backends, a timeout, and a retry or hedging policy.
+//
+// Source: grpc/grpc-proto, grpc/service_config/service_config.proto, MethodConfig.
+// Thread safety: these are plain value types.
+#ifndef SYNOD_BALANCER_POLICIES_ROUTE_TABLE_H_
+#define SYNOD_BALANCER_POLICIES_ROUTE_TABLE_H_
+
+#include <bitset>
+#include <cstdint>
+#include <optional>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "absl/container/flat_hash_map.h"
+#include "absl/strings/string_view.h"
+#include "absl/time/time.h"
+#include "balancer/view/completed_calls.h"
+
+namespace synod::balancer {
+
+// A retry policy or a hedging policy (gRFC A6). It allows a call to be executed more than once.
+struct RepeatPolicy {
+  size_t max_attempts = 2;                   // Includes the first attempt.
+  std::bitset<kStatusCodeCount> codes = {};  // The statuses after which the call continues.
+  // If set, another attempt starts after this delay, without waiting for a failure.
+  std::optional<absl::Duration> hedging_delay = {};
+  absl::Duration initial_backoff = {};
+  absl::Duration max_backoff = {};
+  double backoff_multiplier = 1;
+};
+
+struct RouteRule {
+  struct Target {
+    std::string pool;
+    uint32_t weight = 1;  // Positive.
+  };
+  std::vector<Target> targets;  // Never empty.
+  absl::Duration timeout = absl::InfiniteDuration();
+  std::optional<RepeatPolicy> repeat = {};
+};
+
+class RouteTable {
+ public:
+  // Adds the rule for a method, for a whole service if `method` is empty, or for all other calls if
+  // `service` is empty too. Returns false if there already is such a rule.
+  bool Add(absl::string_view service, absl::string_view method, const RouteRule& rule);
+
+  // Returns the rule for the method in `path` (/package.Service/Method), or else for its service,
+  // or else null.
+  const RouteRule* FindNamed(absl::string_view path) const;
+  const RouteRule* default_rule() const { return default_rule_ ? &*default_rule_ : nullptr; }
+
+  // Pairs each rule of `next` with the rule of this table that names the same calls, if any.
+  std::vector<std::pair<const RouteRule*, const RouteRule*>> MatchRules(
+      const RouteTable& next) const;
+
+  // Returns the pools that receive any calls to `service`. Takes time linear in the table's size.
+  std::set<std::string> PoolsOf(absl::string_view service) const;
+  // Returns the pools that receive any calls.
+  const std::set<std::string>& pools() const { return pools_; }
+
+ private:
+  absl::flat_hash_map<std::string, RouteRule> named_rules_;  // By /Service/Method or /Service/.
+  std::optional<RouteRule> default_rule_;
+  std::set<std::string> pools_;
+};
+
+}  // namespace synod::balancer
+
+#endif  // SYNOD_BALANCER_POLICIES_ROUTE_TABLE_H_

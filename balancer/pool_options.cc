@@ -1,0 +1,290 @@
+#include "balancer/pool_options.h"
+
+#include <algorithm>
+#include <nlohmann/json.hpp>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/str_split.h"
+#include "balancer/policies/policy.h"
+#include "common/base/status_macros.h"
+#include "common/tls/tls_context.h"
+
+namespace synod::balancer {
+namespace {
+
+constexpr int kMaxEjectionFailures = 1'000'000;
+
+// Returns true if `name` is valid as a pool name and, in lowercase, as a metadata key.
+bool IsPlainName(absl::string_view name) {
+  return !name.empty() && std::ranges::all_of(name, [](unsigned char c) {
+    return absl::ascii_isalnum(c) || c == '-' || c == '_' || c == '.';
+  });
+}
+
+void AddRoutingFlags(Flags& flags, PoolFlagValues* values) {
+  flags.BeginGroup("Routing");
+  flags.AddChoice("policy", &values->policy, PolicyNames(), "Load balancing policy");
+  flags.Add("weights=NAME=INT,...", &values->weights,
+            "Static weights by node name or address (n1=5,n2=3), for the weighted and "
+            "least_request policies");
+  flags.Add("hash-metadata-key=KEY", &values->hash_metadata_key,
+            "Request metadata whose value selects the backend under the ring_hash policy");
+  flags.AddChoice("write-routing", &values->write_routing, {"leader", "policy"},
+                  "Whether writes go to the leader or are balanced by --policy");
+  flags.Add("zone=ZONE", &values->zone,
+            "Zone of this balancer; backends in this zone are preferred");
+  flags.Add("backend-zones=NAME=ZONE,...", &values->backend_zones,
+            "Zones of the backends by node name or address (n1=a,n2=b)");
+  flags.Add("slow-start", &values->slow_start,
+            "Time over which a new backend's share of the calls grows; 0 disables slow start");
+
+  flags.BeginGroup("Ejection of failing backends");
+  flags.Add("ejection-failures", &values->ejection_failures,
+            "Number of consecutive failures after which a backend is ejected; 0 disables ejection");
+  flags.Add("ejection-time", &values->ejection_time,
+            "Duration of a backend's first ejection; repeated ejections last longer");
+  flags.Add("max-ejection-time", &values->max_ejection_time, "Maximum duration of an ejection");
+}
+
+// Sets `control.settings` and `control.ejection`. Requires `control.seeds` to be set.
+absl::Status SetRoutingOptions(const PoolFlagValues& values, ControlOptions& control) {
+  Settings& settings = control.settings;
+  absl::Status status;
+  AssignOrRecordError("weights", ParseWeights(values.weights), settings.weights, status);
+  AssignOrRecordError("write-routing", ParseWriteRouting(values.write_routing),
+                      settings.write_routing, status);
+  AssignOrRecordError("backend-zones", ParseZones(values.backend_zones), settings.backend_zones,
+                      status);
+  if (!status.ok()) return status;
+  if (values.generic && control.seeds.Source().empty()) {
+    status = CheckWeightNames(settings.weights, control.seeds.addresses);
+    if (!status.ok()) return WithFlagName("weights", status);
+  }
+  if (values.hash_metadata_key.empty()) {
+    return absl::InvalidArgumentError("--hash-metadata-key must not be empty");
+  }
+  if (values.ejection_failures < 0 || values.ejection_failures > kMaxEjectionFailures) {
+    return absl::InvalidArgumentError(
+        absl::StrCat("--ejection-failures: ", values.ejection_failures,
+                     " is out of range; must be between 0 and ", kMaxEjectionFailures));
+  }
+  if (values.ejection_time <= absl::ZeroDuration() ||
+      values.ejection_time > values.max_ejection_time) {
+    return absl::InvalidArgumentError(
+        absl::StrCat("--ejection-time must be positive and at most --max-ejection-time (",
+                     absl::FormatDuration(values.max_ejection_time), ")"));
+  }
+  settings.policy = values.policy;
+  settings.hash_metadata_key = absl::AsciiStrToLower(values.hash_metadata_key);
+  settings.zone = values.zone;
+  settings.slow_start = values.slow_start;
+  control.ejection = {.consecutive_failures = static_cast<uint32_t>(values.ejection_failures),
+                      .base_time = values.ejection_time,
+                      .max_time = values.max_ejection_time};
+  return CheckSettings(settings);
+}
+
+void AddHealthCheckFlags(Flags& flags, PoolFlagValues* values) {
+  HealthCheckOptions& check = values->health_check;
+  flags.BeginGroup("Health checks of generic backends");
+  flags.Add("health-check", &check.enabled,
+            "Poll grpc.health.v1.Health/Check; if false, only failed calls eject a backend");
+  flags.Add("health-check-service=NAME", &check.service,
+            "Service to check (default: the whole server)");
+  flags.Add("health-check-metadata=KEY=VALUE,...", &values->health_check_metadata,
+            "Metadata to send with each check, such as a token");
+  flags.Add("health-check-interval", &check.interval, "Time between checks");
+  flags.Add("health-check-timeout", &check.timeout, "Time after which a check has failed");
+  flags.Add("health-check-failures", &check.failures,
+            "Number of consecutive failed checks after which a backend is down");
+}
+
+absl::StatusOr<HealthCheckOptions> ParseHealthCheck(const PoolFlagValues& values) {
+  HealthCheckOptions check = values.health_check;
+  for (const absl::string_view item :
+       absl::StrSplit(values.health_check_metadata, ',', absl::SkipEmpty())) {
+    const std::pair<std::string, std::string> entry = absl::StrSplit(item, absl::MaxSplits('=', 1));
+    if (!IsPlainName(entry.first) || entry.second.empty() ||
+        !std::ranges::all_of(entry.second, absl::ascii_isprint)) {
+      return absl::InvalidArgumentError(
+          "--health-check-metadata must be KEY=VALUE,KEY=VALUE in printable ASCII");
+    }
+    check.metadata[absl::AsciiStrToLower(entry.first)] = entry.second;
+  }
+  for (const auto& [flag, is_positive] :
+       {std::pair("health-check-interval", check.interval > absl::ZeroDuration()),
+        std::pair("health-check-timeout", check.timeout > absl::ZeroDuration()),
+        std::pair("health-check-failures", check.failures > 0)}) {
+    if (!is_positive) return WithFlagName(flag, absl::InvalidArgumentError("must be positive"));
+  }
+  if (!values.generic && check != HealthCheckOptions())
+    return absl::InvalidArgumentError("the --health-check flags require --generic");
+  return check;
+}
+
+absl::StatusOr<PoolOptions> ParsePool(const std::string& name, const PoolFlagValues& values,
+                                      const TlsPolicy& tls_policy) {
+  if (values.backends.empty()) {
+    return absl::InvalidArgumentError(
+        "--backends is required: host:port,host:port or dns:///name:port");
+  }
+  PoolOptions options;
+  ControlOptions& control = options.control;
+  control.pool = name;
+  control.generic = values.generic;
+  absl::Status status;
+  AssignOrRecordError("backends", ParseSeeds(values.backends), control.seeds, status);
+  RETURN_IF_ERROR(status);
+  RETURN_IF_ERROR(SetRoutingOptions(values, control));
+  ASSIGN_OR_RETURN(control.monitor.health_check, ParseHealthCheck(values));
+
+  const TlsFiles& backend_tls = values.backend_tls;
+  if (backend_tls.certificate.empty() != backend_tls.key.empty()) {
+    return absl::InvalidArgumentError(
+        "--backend-cert-file and --backend-key-file must be set together");
+  }
+  if (!backend_tls.empty() && backend_tls.trusted_ca.empty()) {
+    return absl::InvalidArgumentError("--backend-cert-file requires --backend-trusted-ca-file");
+  }
+  options.tls = backend_tls;
+  options.tls.policy = tls_policy;
+  RETURN_IF_ERROR(TlsContext::Check(options.tls));
+
+  BackendAccess& access = control.monitor.access;
+  access.tls_server_name = values.backend_tls_server_name;
+  if (access.tls_server_name.empty() && control.seeds.dns_target)
+    access.tls_server_name = control.seeds.dns_target->host;
+  if (!values.backend_user.empty()) {
+    const size_t colon = values.backend_user.find(':');
+    if (colon == 0 || colon == std::string::npos) {
+      return absl::InvalidArgumentError("--backend-user must be NAME:PASSWORD");
+    }
+    access.user = values.backend_user.substr(0, colon);
+    access.password = values.backend_user.substr(colon + 1);
+  }
+  return options;
+}
+
+// Applies YAML's merge key, and converts maps such as {"n1": 5} to lists such as ["n1=5"].
+nlohmann::json NormalizePool(const nlohmann::json& pool) {
+  const bool has_base = pool.contains("<<") && pool["<<"].is_object();
+  nlohmann::json result = has_base ? NormalizePool(pool["<<"]) : nlohmann::json::object();
+  for (const auto& [key, value] : pool.items()) {
+    if (has_base && key == "<<") continue;
+    result[key] = value.is_object() ? nlohmann::json::array() : value;
+    if (!value.is_object()) continue;
+    for (const auto& [name, element] : value.items())
+      result[key].push_back(name + "=" +
+                            (element.is_string() ? element.get<std::string>() : element.dump()));
+  }
+  return result;
+}
+
+absl::StatusOr<PoolOptions> ParseNamedPool(const std::string& name, const nlohmann::json& json,
+                                           const TlsPolicy& tls_policy) {
+  const std::string key = "pools." + name;
+  if (!IsPlainName(name) || name == kDefaultPool) {
+    return absl::InvalidArgumentError(key +
+                                      ": a name consists of letters, digits and \"-_.\", and "
+                                      "\"default\" is reserved for the pool of --backends");
+  }
+  if (!json.is_object())
+    return absl::InvalidArgumentError(key + ": must be a map with the key \"backends\"");
+  PoolFlagValues values;
+  values.generic = true;
+  Flags flags("", "", "");
+  AddPoolFlags(flags, &values);
+  RETURN_IF_ERROR(flags.ParseText(NormalizePool(json).dump(), key));
+  absl::StatusOr<PoolOptions> pool = ParsePool(name, values, tls_policy);
+  return pool.ok() ? pool : WithPoolName(name, pool.status());
+}
+
+// Checks that `registry` names a pool, or sets the name if there is only one Synod cluster.
+absl::Status ResolveRegistry(const std::vector<PoolOptions>& pools, RegistryTarget& registry) {
+  const auto matches = [&registry](const PoolOptions& pool) {
+    return !pool.control.seeds.registry &&
+           (registry.pool.empty() ? !pool.control.generic : pool.control.pool == registry.pool);
+  };
+  if (std::ranges::count_if(pools, matches) != 1) {
+    return absl::InvalidArgumentError(
+        registry.pool.empty()
+            ? "--backends: etcd:///PREFIX requires exactly one pool with \"generic\": false; "
+              "otherwise, use etcd://POOL/PREFIX"
+            : absl::StrCat("--backends: \"", registry.pool,
+                           "\" is not the name of a pool with fixed addresses or a DNS name"));
+  }
+  registry.pool = std::ranges::find_if(pools, matches)->control.pool;
+  return absl::OkStatus();
+}
+
+}  // namespace
+
+void AddPoolFlags(Flags& flags, PoolFlagValues* values) {
+  flags.BeginGroup("Backends");
+  flags.Add("backends=LIST", &values->backends,
+            "Backends, or seed addresses for member discovery: host:port,host:port or "
+            "dns:///name:port or etcd://[POOL]/PREFIX (required without --pools)");
+  flags.Add("generic", &values->generic,
+            "Proxy any gRPC service: disable member discovery and route all calls according to "
+            "--policy");
+  flags.Add("backend-user=NAME:PASSWORD", &values->backend_user,
+            "Credentials (NAME:PASSWORD) for member discovery when authentication is enabled. "
+            "The user needs no permissions, except to read a registry. "
+            "Not required if the nodes accept the certificate in --backend-cert-file");
+
+  AddRoutingFlags(flags, values);
+  AddHealthCheckFlags(flags, values);
+  flags.BeginGroup("TLS for backends");
+  flags.Add(
+      "backend-trusted-ca-file=FILE", &values->backend_tls.trusted_ca,
+      "PEM file with the CA that signs the backends' certificates; enables TLS to the backends");
+  flags.Add("backend-cert-file=FILE", &values->backend_tls.certificate,
+            "PEM file with the client certificate to present to the backends");
+  flags.Add("backend-key-file=FILE", &values->backend_tls.key,
+            "PEM file with the private key for --backend-cert-file");
+  flags.Add("backend-tls-server-name=NAME", &values->backend_tls_server_name,
+            "Name in the certificates of backends that have an IP address (default: the name in "
+            "dns:///, or the address)");
+}
+
+bool IsPoolFlag(const std::string& name) {
+  PoolFlagValues values;
+  Flags flags("", "", "");
+  const bool is_built_in = flags.Defines(name);
+  AddPoolFlags(flags, &values);
+  return flags.Defines(name) && !is_built_in;
+}
+
+absl::Status WithPoolName(absl::string_view pool, const absl::Status& status) {
+  if (status.ok() || pool == kDefaultPool) return status;
+  if (absl::string_view message = status.message(); absl::ConsumePrefix(&message, "--"))
+    return {status.code(), absl::StrCat("pools.", pool, ".", message)};
+  return {status.code(), absl::StrCat("pools.", pool, ": ", status.message())};
+}
+
+absl::StatusOr<std::vector<PoolOptions>> ParsePools(const PoolFlagValues& default_pool,
+                                                    const std::string& json,
+                                                    const TlsPolicy& tls_policy) {
+  const auto named_pools =
+      nlohmann::json::parse(json.empty() ? "{}" : json, nullptr, /*allow_exceptions=*/false);
+  if (!named_pools.is_object())
+    return absl::InvalidArgumentError("pools: must be a map from names to settings");
+  std::vector<PoolOptions> pools;
+  if (!default_pool.backends.empty() || named_pools.empty()) {
+    ASSIGN_OR_RETURN(pools.emplace_back(), ParsePool(kDefaultPool, default_pool, tls_policy));
+  }
+  for (const auto& [name, settings] : named_pools.items()) {
+    ASSIGN_OR_RETURN(pools.emplace_back(), ParseNamedPool(name, settings, tls_policy));
+  }
+  for (PoolOptions& pool : pools) {
+    if (std::optional<RegistryTarget>& registry = pool.control.seeds.registry)
+      RETURN_IF_ERROR(WithPoolName(pool.control.pool, ResolveRegistry(pools, *registry)));
+  }
+  // A Synod cluster comes first, because /health and /state describe the first pool.
+  std::ranges::stable_sort(pools, {}, [](const PoolOptions& pool) {
+    return std::pair(pool.control.seeds.registry.has_value(), pool.control.generic);
+  });
+  return pools;
+}
+
+}  // namespace synod::balancer

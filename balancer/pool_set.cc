@@ -1,0 +1,171 @@
+#include "balancer/pool_set.h"
+
+#include <utility>
+
+#include "common/base/status_macros.h"
+#include "common/diagnosis/diagnose.h"
+#include "common/grpc/credentials.h"
+
+namespace synod::balancer {
+namespace {
+
+// The node names are needed to validate the weights.
+constexpr absl::Duration kNodeDiscoveryTimeout = absl::Seconds(5);
+// Waiting for a backend avoids rejecting the calls that arrive right after a start or a reload.
+constexpr absl::Duration kBackendReadyTimeout = absl::Seconds(2);
+
+}  // namespace
+
+const PoolSet::Pool* PoolSet::Find(const std::vector<Pool>& pools, const std::string& name) {
+  for (const Pool& pool : pools) {
+    if (pool.options.control.pool == name) return &pool;
+  }
+  return nullptr;
+}
+
+absl::StatusOr<PoolSet::Pool> PoolSet::Prepare(const PoolOptions& options,
+                                               const std::vector<Pool>& prepared) const {
+  Pool pool{options};
+  ControlOptions& control = pool.options.control;
+  BackendAccess& access = control.monitor.access;
+  const Pool* const existing = Find(pools_, control.pool);
+  if (existing != nullptr && existing->options.tls == options.tls) {
+    pool.tls.context = existing->tls.context;
+    access.credentials = existing->options.control.monitor.access.credentials;
+  } else if (!options.tls.empty()) {
+    ASSIGN_OR_RETURN(pool.tls.context,
+                     TlsContext::Load(TlsContext::Side::kClient, options.tls, clock_, log_));
+    access.credentials = ChannelCredentials(options.tls);
+  }
+  control.monitor.health_check.metadata[kBalancerIdKey] = options_.proxy.balancer_id;
+  pool.tls.server_name = access.tls_server_name;
+  pool.tls.has_client_certificate = !options.tls.certificate.empty();
+  if (control.seeds.registry)
+    control.registry = Find(prepared, control.seeds.registry->pool)->control;
+
+  pool.traffic = existing != nullptr ? existing->traffic
+                                     : std::make_shared<TrafficHistory>(
+                                           clock_->Monotonic(), options_.access_log.slow_threshold);
+  // The certificates concern the whole balancer, so only the first pool reports them.
+  control.own_conditions = [this, traffic = pool.traffic, is_first = prepared.empty()] {
+    std::vector<cluster::v1::Condition> conditions;
+    if (is_first)
+      conditions = diagnosis::CertificateConditions(certificates_.expiries(), clock_->Wall());
+    for (const auto& condition : traffic->Conditions()) conditions.push_back(condition);
+    return conditions;
+  };
+  if (existing != nullptr) RETURN_IF_ERROR(existing->control->CheckOptions(control));
+  pool.control = existing != nullptr ? existing->control : Control::Start(control, log_, clock_);
+  return pool;
+}
+
+absl::Status PoolSet::AwaitNewPools(const std::vector<Pool>& pools) const {
+  const MonotonicTime start_time = clock_->Monotonic();
+  const auto remaining = [&](absl::Duration timeout) {
+    return std::max(absl::ZeroDuration(), start_time + timeout - clock_->Monotonic());
+  };
+  for (const Pool& pool : pools) {
+    const ControlOptions& options = pool.options.control;
+    if (Find(pools_, options.pool) != nullptr) continue;
+    // A registry lists only the backends that are running at the moment.
+    if (!options.seeds.registry) {
+      RETURN_IF_ERROR(WithPoolName(
+          options.pool, pool.control->AwaitValidWeightNames(remaining(kNodeDiscoveryTimeout))));
+    }
+    pool.control->AwaitReady(remaining(kBackendReadyTimeout));
+  }
+  return absl::OkStatus();
+}
+
+absl::Status PoolSet::CheckHandover(const std::vector<Pool>& pools,
+                                    const RouteTable& routes) const {
+  const auto is_ready = [](const Pool* pool) {
+    return pool->control->view()->ReadyVoterCount() > 0;
+  };
+  for (const auto& [before, after] : routes_.MatchRules(routes)) {
+    const bool was_served = std::ranges::any_of(
+        before->targets, [&](const auto& target) { return is_ready(Find(pools_, target.pool)); });
+    const bool would_fail = std::ranges::all_of(after->targets, [&](const auto& target) {
+      return Find(pools_, target.pool) == nullptr && !is_ready(Find(pools, target.pool));
+    });
+    if (!was_served || !would_fail) continue;
+    return absl::FailedPreconditionError(
+        absl::StrCat("the new pool \"", after->targets.front().pool,
+                     "\" has no ready backend, but would take over a working route; add the pool "
+                     "first, and then change the route"));
+  }
+  return absl::OkStatus();
+}
+
+absl::Status PoolSet::Configure(const std::vector<PoolOptions>& pools, const RouteTable& routes) {
+  std::vector<Pool> next;
+  for (const PoolOptions& options : pools) {
+    absl::StatusOr<Pool> pool = Prepare(options, next);
+    if (!pool.ok()) return WithPoolName(options.control.pool, pool.status());
+    next.push_back(*std::move(pool));
+  }
+  RETURN_IF_ERROR(AwaitNewPools(next));
+  RETURN_IF_ERROR(CheckHandover(next, routes));
+
+  routes_ = routes;
+  absl::ReleasableMutexLock lock(&mutex_);
+  const std::vector<Pool> previous = std::exchange(pools_, std::move(next));
+  lock.Release();
+  if (proxy_ == nullptr) return absl::OkStatus();
+
+  // The proxy must receive the routes, the TLS settings and the new backends in one step.
+  for (const Pool& pool : previous) pool.control->SetPublishCallback(nullptr);
+  for (const Pool& pool : pools_) pool.control->Reconfigure(pool.options.control);
+  proxy_.load()->SetRouting(routing());
+  PublishViews();
+  return absl::OkStatus();
+}
+
+Routing PoolSet::routing() const {
+  Routing routing{.pools = {}, .routes = routes_};
+  for (const Pool& pool : pools_) routing.pools.push_back({pool.control->view(), pool.tls});
+  return routing;
+}
+
+void PoolSet::Attach(Proxy* proxy) {
+  proxy_ = proxy;
+  PublishViews();
+}
+
+void PoolSet::PublishViews() {
+  for (const Pool& pool : pools_) {
+    pool.control->SetPublishCallback([proxy = proxy_.load()](std::shared_ptr<const View> view) {
+      proxy->SetView(std::move(view));
+    });
+  }
+}
+
+void PoolSet::UpdateTraffic() {
+  for (const Pool& pool : pools_) {
+    const std::shared_ptr<const View> view = pool.control->view();
+    pool.traffic->Update(*view, proxy_.load()->counters(view->pool).unrouted_calls,
+                         clock_->Monotonic());
+  }
+}
+
+std::vector<StateSource> PoolSet::Sources() const {
+  const absl::MutexLock lock(&mutex_);
+  std::vector<StateSource> sources;
+  for (const Pool& pool : pools_) {
+    // An HTTP handler of the proxy may run before Attach().
+    const auto counters = [proxy = proxy_.load(), name = pool.options.control.pool] {
+      return proxy != nullptr ? proxy->counters(name) : ProxyCounters();
+    };
+    sources.push_back({.view = [control = pool.control] { return control->view(); },
+                       .counters = counters,
+                       .diagnosis = [control = pool.control] { return control->Diagnose(); },
+                       .traffic = pool.traffic.get(),  // Kept alive by the control's options.
+                       .timeline = &pool.control->timeline(),
+                       .console_controls = options_.console_controls,
+                       .control = pool.control.get(),
+                       .reload_failed = reload_failed_});
+  }
+  return sources;
+}
+
+}  // namespace synod::balancer

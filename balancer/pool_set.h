@@ -1,0 +1,71 @@
+// The running pools of the balancer. Each has a control loop and a traffic history.
+//
+// Thread safety: Sources() is thread-safe. The other methods must be called from one thread.
+#ifndef SYNOD_BALANCER_POOL_SET_H_
+#define SYNOD_BALANCER_POOL_SET_H_
+
+#include <atomic>
+#include <memory>
+#include <vector>
+
+#include "absl/synchronization/mutex.h"
+#include "balancer/admin/state.h"
+#include "balancer/options.h"
+#include "common/tls/certificates.h"
+
+namespace synod::balancer {
+
+class PoolSet {
+ public:
+  // The arguments must outlive the set. `options` provides the settings that never change.
+  PoolSet(const Options* options, const CertificateMonitor* certificates, Logger* log,
+          const Clock* clock)
+      : options_(*options), certificates_(*certificates), log_(log), clock_(clock) {}
+
+  // Starts, updates and stops pools to match the arguments, or returns an error and changes
+  // nothing. The routes take effect once each new pool has a ready backend, or after a few seconds.
+  absl::Status Configure(const std::vector<PoolOptions>& pools, const RouteTable& routes);
+
+  Routing routing() const;
+
+  // Publishes the views and all later changes to `proxy`, which must outlive the set.
+  void Attach(Proxy* proxy);
+
+  void set_reload_failed(bool failed) { reload_failed_ = failed; }
+
+  // See TrafficHistory::Update().
+  void UpdateTraffic();
+
+  // See PoolSources. A source keeps its pool alive.
+  std::vector<StateSource> Sources() const;
+
+ private:
+  struct Pool {
+    PoolOptions options;
+    BackendTls tls = {};
+    std::shared_ptr<TrafficHistory> traffic = {};
+    std::shared_ptr<Control> control = {};
+  };
+
+  static const Pool* Find(const std::vector<Pool>& pools, const std::string& name);
+  // Starts a new pool, or checks the options of an existing one without applying them.
+  absl::StatusOr<Pool> Prepare(const PoolOptions& options, const std::vector<Pool>& prepared) const;
+  absl::Status AwaitNewPools(const std::vector<Pool>& pools) const;
+  // Fails if a working route would move to new pools that cannot serve it.
+  absl::Status CheckHandover(const std::vector<Pool>& pools, const RouteTable& routes) const;
+  void PublishViews();
+
+  const Options& options_;
+  const CertificateMonitor& certificates_;
+  Logger* const log_;
+  const Clock* const clock_;
+  std::atomic<Proxy*> proxy_ = nullptr;
+  std::atomic<bool> reload_failed_ = false;
+  RouteTable routes_;
+  mutable absl::Mutex mutex_;  // Held to change `pools_`, and to read it in Sources().
+  std::vector<Pool> pools_;
+};
+
+}  // namespace synod::balancer
+
+#endif  // SYNOD_BALANCER_POOL_SET_H_

@@ -1,0 +1,174 @@
+#include "balancer/proxy/repeatable_call.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+#include "balancer/failover/call_result.h"
+
+namespace synod::balancer {
+
+void RepeatableCall::Begin() {
+  attempts_.emplace_back(this, backend_);
+  if (policy_.hedging_delay) ScheduleAttempt(*policy_.hedging_delay);
+  ForwardedCall::Begin();
+}
+
+void RepeatableCall::OnRequestData(absl::string_view bytes) {
+  if (is_committed_) return ForwardedCall::OnRequestData(bytes);
+  for (Attempt& attempt : attempts_) {
+    if (!attempt.is_running && &attempt.call != backend_) continue;
+    attempt.call.request_body().Append(bytes);
+    attempt.call.OnRequestBodyChanged();
+  }
+  const bool can_keep = UpdateBuffers() && backend_->request_body().buffered_bytes() <=
+                                               worker_.options.replay_buffer_bytes;
+  // During a backoff, flow control bounds the request.
+  if (can_keep || FindLeadingAttempt() == nullptr) return;
+  backend_->OnLimit(Limit::kRetryBuffer);
+  CommitTo(/*winner=*/nullptr);
+  backend_->request_body().StopRetaining();
+}
+
+void RepeatableCall::OnRequestEnd(HeaderList&& trailers) {
+  for (Attempt& attempt : attempts_) {
+    attempt.call.request_body().End(trailers);
+    attempt.call.OnRequestBodyChanged();
+  }
+}
+
+size_t RepeatableCall::extra_buffered_bytes() const {
+  size_t bytes = 0;
+  for (const Attempt& attempt : attempts_) {
+    if (&attempt.call != backend_)
+      bytes += attempt.call.request_body().allocated_bytes() +
+               attempt.call.request_headers().wire_size();
+  }
+  return bytes;
+}
+
+void RepeatableCall::ScheduleAttempt(absl::Duration delay) {
+  worker_.loop.CancelTimer(timer_);
+  timer_ = worker_.loop.AddTimer(delay, [this] { StartAttempt(); });
+}
+
+void RepeatableCall::StartAttempt() {
+  if (attempts_.size() >= policy_.max_attempts) return;
+  const bool is_hedge = FindLeadingAttempt() != nullptr;
+  if (is_hedge && !(pool_.retry_budget.allows_retry() && pool_.hedging_budget.allows_retry()))
+    return backend_->OnLimit(Limit::kRetryBudget);
+  if (is_hedge && !UpdateBuffers()) return backend_->OnLimit(Limit::kRetryBuffer);
+
+  BackendCall* const call = AddBackendCall();
+  call->Init(backend_->request_headers(), backend_->retry_state().rules());
+  call->request_headers().SetOrAdd("grpc-previous-rpc-attempts", absl::StrCat(attempts_.size()));
+  call->set_method_id(backend_->method_id());
+  call->request_body() = backend_->request_body();
+  call->request_body().Rewind();
+  for (const Attempt& attempt : attempts_) {
+    if (const Backend* backend = attempt.call.route().backend) call->retry_state().Avoid(*backend);
+  }
+  if (!is_hedge) std::exchange(backend_, call)->request_body().Discard();
+  attempts_.emplace_back(this, call);
+  ++worker_.counters.retries_total;
+  if (policy_.hedging_delay) ScheduleAttempt(*policy_.hedging_delay);
+  UpdateBuffers();
+  call->Start();
+}
+
+void RepeatableCall::Attempt::OnRequestSent() {
+  if (is_running) parent.backend_ = &parent.FindLeadingAttempt()->call;
+  parent.UpdateBuffers();
+}
+
+void RepeatableCall::Attempt::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
+  if (!is_running) return call.Cancel(CallResult::kCancelled);
+  const absl::StatusCode code = FindStatusCode(headers).value_or(absl::StatusCode::kOk);
+  if (parent.ContinueAfterFailure(*this, code, &headers)) return;
+  if (code == absl::StatusCode::kOk && parent.policy_.hedging_delay)
+    parent.pool_.hedging_budget.OnSuccess();
+  parent.CommitTo(this);
+  parent.OnResponseHeaders(std::move(headers), end_stream);
+}
+
+void RepeatableCall::Attempt::OnBackendDone(const CallFailure* failure) {
+  if (!is_running)
+    return;  // Otherwise `failure` is set, because a response ends the attempt first.
+  const absl::StatusCode code =
+      failure->reset_code ? StatusCodeOfReset(*failure->reset_code) : failure->code;
+  const HeaderList reset;
+  if (parent.ContinueAfterFailure(*this, code, failure->reset_code ? &reset : nullptr)) return;
+  parent.CommitTo(this);
+  parent.OnBackendDone(failure);
+}
+
+bool RepeatableCall::ContinueAfterFailure(Attempt& attempt, absl::StatusCode code,
+                                          const HeaderList* response) {
+  // An attempt that never reached a backend must not end the attempts that did.
+  const bool is_nonfatal = policy_.codes[static_cast<size_t>(code)];
+  if (!is_nonfatal && (response != nullptr || attempt.call.may_have_executed())) return false;
+  attempt.is_running = false;
+  Attempt* const other = FindLeadingAttempt();
+  if (const auto delay = is_nonfatal ? NextDelay(response) : std::nullopt) {
+    ScheduleAttempt(*delay);
+  } else {
+    policy_.max_attempts = attempts_.size();
+    if (other == nullptr) return false;
+  }
+  attempt.call.Cancel(CallResult::kCancelled);
+  if (other != nullptr) {
+    backend_ = &other->call;
+    attempt.call.request_body().Discard();
+    UpdateBuffers();
+  }
+  return true;
+}
+
+std::optional<absl::Duration> RepeatableCall::NextDelay(const HeaderList* response) {
+  const bool is_free = response == nullptr && attempts_.size() == 1;
+  const bool is_in_budget = is_free || pool_.retry_budget.OnFailure();
+  if (attempts_.size() >= policy_.max_attempts) return std::nullopt;
+  if (!is_in_budget) {
+    backend_->OnLimit(Limit::kRetryBudget);
+    return std::nullopt;
+  }
+
+  absl::Duration delay =
+      std::min(backoff_, policy_.max_backoff) * (0.8 + 0.4 * worker_.random.NextDouble());
+  backoff_ *= policy_.backoff_multiplier;
+  const absl::string_view pushback =
+      response != nullptr ? response->Get("grpc-retry-pushback-ms") : "";
+  if (!pushback.empty()) {
+    uint32_t milliseconds = 0;
+    if (!absl::SimpleAtoi(pushback, &milliseconds)) return std::nullopt;
+    delay = absl::Milliseconds(milliseconds);
+    backoff_ = policy_.initial_backoff;
+  }
+  const MonotonicTime deadline = backend_->start_time() + backend_->retry_state().rules().timeout;
+  return worker_.loop.now() + delay < deadline ? std::optional(delay) : std::nullopt;
+}
+
+RepeatableCall::Attempt* RepeatableCall::FindLeadingAttempt() {
+  Attempt& leader = *std::ranges::min_element(attempts_, {}, [](const Attempt& attempt) {
+    return std::pair(!attempt.is_running, attempt.call.request_body().unsent_size());
+  });
+  return leader.is_running ? &leader : nullptr;
+}
+
+void RepeatableCall::CommitTo(Attempt* winner) {
+  if (std::exchange(is_committed_, true)) return;
+  worker_.loop.CancelTimer(timer_);
+  if (winner != nullptr) backend_ = &winner->call;
+  backend_->set_owner(this);
+  bool was_overtaken = winner != nullptr;  // True for the attempts that started before the winner.
+  for (Attempt& attempt : attempts_) {
+    if (&attempt == winner) was_overtaken = false;
+    if (!std::exchange(attempt.is_running, false) || &attempt.call == backend_) continue;
+    if (!was_overtaken) pool_.hedging_budget.OnFailure();
+    attempt.call.Cancel(CallResult::kCancelled);
+    attempt.call.request_body().Discard();
+  }
+}
+
+}  // namespace synod::balancer

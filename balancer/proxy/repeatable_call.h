@@ -1,0 +1,80 @@
+// A call to a generic pool whose route has a retry or hedging policy.
+//
+// Each attempt is a BackendCall with its own copy of the request, and prefers a backend that no
+// other attempt has used. The call commits to one attempt when response headers arrive, when no
+// other attempt can follow, or when the request becomes too large to keep. From then on it is an
+// ordinary ForwardedCall.
+//
+// Retries are charged to the pool's retry budget, with the exception described for
+// RetryState::OnFailure(). A hedged attempt that turns out to be unnecessary is charged to a second
+// budget, so that hedging cannot multiply the load on a pool that is slow everywhere.
+//
+// Source: gRFC A6, "gRPC Retry Design".
+// Not thread-safe. Each call belongs to one worker.
+#ifndef SYNOD_BALANCER_PROXY_REPEATABLE_CALL_H_
+#define SYNOD_BALANCER_PROXY_REPEATABLE_CALL_H_
+
+#include <list>
+#include <optional>
+
+#include "balancer/policies/route_table.h"
+#include "balancer/proxy/forwarded_call.h"
+
+namespace synod::balancer {
+
+class RepeatableCall final : public ForwardedCall {
+ public:
+  RepeatableCall(const Args& args, const RepeatPolicy& policy)
+      : ForwardedCall(args), policy_(policy), backoff_(policy.initial_backoff) {}
+  ~RepeatableCall() override { CommitTo(/*winner=*/nullptr); }
+
+ private:
+  // Receives the events of one BackendCall, unless the call has committed to it.
+  struct Attempt final : BackendCall::Owner {
+    Attempt(RepeatableCall* repeatable_call, BackendCall* backend_call)
+        : parent(*repeatable_call), call(*backend_call) {
+      call.set_owner(this);
+    }
+
+    bool CanRetry() const override { return is_running && call.request_body().can_rewind(); }
+    void PrepareRetry() override { call.request_body().Rewind(); }
+    void OnRequestSent() override;
+    void OnResponseHeaders(HeaderList&& headers, bool end_stream) override;
+    void OnResponseData(absl::string_view) override {}
+    void OnResponseEnd(HeaderList&&) override {}
+    void OnBackendDone(const CallFailure* failure) override;
+
+    RepeatableCall& parent;
+    BackendCall& call;
+    bool is_running = true;
+  };
+
+  void Begin() override;
+  void OnRequestData(absl::string_view bytes) override;
+  void OnRequestEnd(HeaderList&& trailers) override;
+  size_t extra_buffered_bytes() const override;
+  void OnFinished() override { CommitTo(/*winner=*/nullptr); }
+
+  void StartAttempt();
+  void ScheduleAttempt(absl::Duration delay);
+  // Returns false if the failure is the result of the call. `response` is null if the backend could
+  // not be reached or its connection was lost.
+  bool ContinueAfterFailure(Attempt& attempt, absl::StatusCode code, const HeaderList* response);
+  // Returns the delay before the next attempt, or nullopt if there must be none.
+  std::optional<absl::Duration> NextDelay(const HeaderList* response);
+  Attempt* FindLeadingAttempt();  // Returns null if no attempt is running.
+  // Cancels all attempts but `winner`. If `winner` is null, keeps the one that is `backend_`.
+  void CommitTo(Attempt* winner);
+
+  RepeatPolicy policy_;
+  absl::Duration backoff_;
+  // Until the call commits, `backend_` has the request. It is the running attempt that has sent the
+  // most, so that a stalled attempt does not hold back the upload.
+  std::list<Attempt> attempts_;
+  EventLoop::TimerId timer_{};  // Starts the next attempt.
+  bool is_committed_ = false;
+};
+
+}  // namespace synod::balancer
+
+#endif  // SYNOD_BALANCER_PROXY_REPEATABLE_CALL_H_

@@ -1,0 +1,24 @@
+// Parses the value of --routes. docs/pools.md describes the format.
+//
+// Thread safety: ParseRoutes() is a pure function.
+#ifndef SYNOD_BALANCER_ROUTE_OPTIONS_H_
+#define SYNOD_BALANCER_ROUTE_OPTIONS_H_
+
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "balancer/policies/route_table.h"
+#include "balancer/pool_options.h"
+
+namespace synod::balancer {
+
+// `json` may be empty. Unless a route covers them, all remaining calls go to the pool of
+// --backends, or to the only pool if there are no routes. Returns an InvalidArgument error that
+// names the key.
+absl::StatusOr<RouteTable> ParseRoutes(const std::string& json,
+                                       const std::vector<PoolOptions>& pools);
+
+}  // namespace synod::balancer
+
+#endif  // SYNOD_BALANCER_ROUTE_OPTIONS_H_

@@ -1,0 +1,57 @@
+#include "common/net/address_ranges.h"
+
+#include <arpa/inet.h>
+
+#include <algorithm>
+#include <optional>
+#include <string>
+
+#include "absl/strings/match.h"
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
+#include "absl/strings/strip.h"
+
+namespace synod {
+namespace {
+
+// Maps IPv4 addresses into the IPv6 address space.
+std::optional<absl::uint128> ParseIpAddress(absl::string_view host) {
+  const std::string text = absl::StrCat(absl::StrContains(host, ':') ? "" : "::ffff:",
+                                        absl::StripSuffix(absl::StripPrefix(host, "["), "]"));
+  in6_addr bytes;
+  if (host.find_first_of(".:") == host.npos || inet_pton(AF_INET6, text.c_str(), &bytes) != 1)
+    return std::nullopt;
+  absl::uint128 address = 0;
+  for (const uint8_t byte : bytes.s6_addr) address = address << 8 | byte;
+  return address;
+}
+
+}  // namespace
+
+absl::StatusOr<AddressRanges> AddressRanges::Parse(absl::string_view list) {
+  AddressRanges result;
+  for (const absl::string_view item : absl::StrSplit(list, ',', absl::SkipEmpty())) {
+    const size_t slash = item.find('/');
+    const auto address = ParseIpAddress(absl::StripAsciiWhitespace(item.substr(0, slash)));
+    const int width = absl::StrContains(item, ':') ? 128 : 32;
+    int bits = width;
+    if (!address || (slash != item.npos && !absl::SimpleAtoi(item.substr(slash + 1), &bits)) ||
+        bits < 0 || bits > width) {
+      return absl::InvalidArgumentError(
+          absl::StrCat("\"", item, "\" is not an IP address or a range such as 10.0.0.0/8"));
+    }
+    result.ranges_.push_back(
+        {*address, width - bits == 128 ? 0 : absl::Uint128Max() << (width - bits)});
+  }
+  return result;
+}
+
+bool AddressRanges::Contains(absl::string_view host) const {
+  const std::optional<absl::uint128> address = ParseIpAddress(host);
+  return address && std::ranges::any_of(ranges_, [&](const Range& range) {
+           return ((*address ^ range.address) & range.mask) == 0;
+         });
+}
+
+}  // namespace synod

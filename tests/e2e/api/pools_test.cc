@@ -1,0 +1,131 @@
+// Tests a balancer with two pools: a Synod cluster, and a service that registers in that cluster.
+#include <csignal>
+#include <nlohmann/json.hpp>
+#include <set>
+#include <string>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "gmock/gmock.h"
+#include "gtest/gtest.h"
+#include "tests/e2e/support/client.h"
+#include "tests/e2e/support/cluster.h"
+#include "tests/support/await.h"
+#include "tests/support/http2/grpc_echo.h"
+#include "tests/support/process/http_get.h"
+
+namespace synod::e2e {
+namespace {
+
+using ::testing::HasSubstr;
+
+class PoolsTest : public ::testing::Test {
+ protected:
+  PoolsTest() {
+    testing::WriteFile(cluster_.balancer_config_path(),
+                       "pools: {echo: {backends: 'etcd:///services/echo', health-check: false}}\n"
+                       "routes: [{name: [{service: test.Echo}], pool: echo}]");
+    cluster_.balancer().Signal(SIGHUP);
+  }
+
+  void Register(const test::EchoServer& server, int64_t lease) {
+    ASSERT_TRUE(client_.LeaseGrant(lease, /*ttl=*/600, kTimeout).ok());
+    etcdserverpb::PutRequest put;
+    put.set_key("services/echo/" + server.address());
+    put.set_value(absl::StrCat(R"({"Op":0,"Addr":")", server.address(), R"(","Metadata":null})"));
+    put.set_lease(lease);
+    ASSERT_TRUE(client_.Call(&etcdserverpb::KV::Stub::Put, put, {kTimeout}).ok());
+  }
+
+  std::string Get(const std::string& path) {
+    return testing::HttpGet(cluster_.admin_address(), path).body;
+  }
+
+  bool AwaitBackends(const std::set<std::string>& expected) {
+    return testing::Await(kTimeout, [&] {
+      const auto state = nlohmann::json::parse(Get("/state?pool=echo"), nullptr, false);
+      if (!state.is_object()) return false;
+      std::set<std::string> addresses;
+      for (const auto& backend : state["backends"])
+        addresses.insert(backend["address"].get<std::string>());
+      return addresses == expected;
+    });
+  }
+
+  // Calls the echo service, and returns the client certificate that the backend was told about.
+  std::string CallEcho() {
+    const Credentials files = cluster_.endpoint().credentials;
+    test::EchoClient client(grpc::CreateChannel(
+        cluster_.balancer_address(),
+        grpc::SslCredentials({testing::ReadFile(files.ca_file), testing::ReadFile(files.key_file),
+                              testing::ReadFile(files.cert_file)})));
+    grpc::ClientContext context;
+    context.AddMetadata("x-forwarded-client-cert", "forged");
+    std::string response;
+    EXPECT_EQ(CodeAndMessage(client.Unary("/test.Echo/Unary", "hello", &response, &context)), "0 ");
+    std::string identity;
+    for (const auto& [key, value] : context.GetServerInitialMetadata()) {
+      if (key == "echo-x-forwarded-client-cert") identity.append(value.data(), value.size());
+    }
+    return identity;
+  }
+
+  std::string RunLb(std::vector<std::string> arguments) {
+    arguments.insert(arguments.begin(),
+                     {Program("synodctl"), "--admin=" + cluster_.admin_grpc_address(), "lb"});
+    const testing::ProcessResult result = testing::RunToCompletion({arguments}, kTimeout);
+    return result.output + result.error;
+  }
+
+  test::EchoServer first_;
+  test::EchoServer second_;
+  Cluster cluster_{{.nodes = 1,
+                    .balancer_flags = {"--backend-user=root:secret"},
+                    .security = kTlsAndExpiringTokens}};
+  Client client_{cluster_.endpoint()};
+};
+
+TEST_F(PoolsTest, FollowsRegistryAndKeepsBackendsDuringOutage) {
+  ASSERT_TRUE(client_.Put("services/echo/invalid", "[1]", kTimeout).ok());
+  ASSERT_TRUE(client_.Put("services/echoes/other", R"({"Addr":"127.0.0.1:1"})", kTimeout).ok());
+  Register(first_, 1);
+  ASSERT_TRUE(AwaitBackends({first_.address()}));
+
+  cluster_.KillNode(1);
+  ASSERT_TRUE(testing::Await(
+      kTimeout, [&] { return absl::StrContains(Get("/state?pool=echo"), "discovery_failing"); }));
+  CallEcho();
+
+  cluster_.StartNode(1);
+  ASSERT_TRUE(cluster_.AwaitServing(kTimeout));
+  Register(second_, 2);
+  ASSERT_TRUE(AwaitBackends({first_.address(), second_.address()}));
+  ASSERT_TRUE(client_.LeaseRevoke(1, kTimeout).ok());
+  ASSERT_TRUE(AwaitBackends({second_.address()}));
+  CallEcho();
+}
+
+TEST_F(PoolsTest, BackendLearnsVerifiedIdentityOfCaller) {
+  Register(first_, 1);
+  ASSERT_TRUE(AwaitBackends({first_.address()}));
+  EXPECT_THAT(CallEcho(),
+              ::testing::AllOf(::testing::ContainsRegex("^Hash=[0-9a-f]{64};Subject=\"CN="),
+                               ::testing::Not(HasSubstr("forged"))));
+}
+
+TEST_F(PoolsTest, AdministersEachPool) {
+  Register(first_, 1);
+  ASSERT_TRUE(AwaitBackends({first_.address()}));
+  EXPECT_THAT(RunLb({"policy", "random", "--pool=echo"}), HasSubstr("pool echo\npolicy random"));
+  EXPECT_THAT(RunLb({"drain", first_.address()}), HasSubstr("draining"));
+  EXPECT_THAT(RunLb({"status"}), ::testing::ContainsRegex("pool default.*performance.*pool echo"));
+  EXPECT_THAT(RunLb({"status", "--pool=x"}), HasSubstr("valid pools: default, echo"));
+  EXPECT_THAT(
+      testing::RunToCompletion(cluster_.CtlCommand(Program("synodctl"), 0, {"doctor"}), kTimeout)
+          .output,
+      HasSubstr("Critical: no backend in rotation"));
+  EXPECT_THAT(Get("/metrics"), HasSubstr("synod_balancer_verdict{pool=\"echo\"} 3"));
+}
+
+}  // namespace
+}  // namespace synod::e2e
