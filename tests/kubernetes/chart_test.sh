@@ -84,6 +84,10 @@ if [ -n "$programs" ]; then
   done
 fi
 
+expect 'balancer.pools.a.backends=etcd:///a,balancer.routes[0].pool=a,balancer.secrets[0]=b' \
+  balancer 1 '--pools={\"a\":{\"backends\":\"etcd:///a\"}}' 1 '--routes=[{' 1 /etc/synod/secrets/b
+
+expect_rejected balancer.pools.a.policy=random backends
 expect_rejected nodes.replicas=0 replicas
 expect_rejected nodes.replicas=4 replicas
 expect_rejected nodes.replicas=null replicas

@@ -48,6 +48,11 @@ balancer:
   replicas: 2
   # performance, round_robin, random, weighted, least_request or ring_hash.
   policy: performance
+  # Other gRPC services behind the same port (docs/pools.md). The cluster is the pool "default".
+  pools: {}
+  routes: []
+  # Secrets to mount under /etc/synod/secrets/NAME, such as the TLS files of a pool.
+  secrets: []
   # Worker threads per pod. 0 starts one for each core of the machine.
   threads: 2
   # Requires the resource metrics API (metrics-server).

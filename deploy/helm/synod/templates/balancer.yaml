@@ -93,6 +93,12 @@ spec:
             - --backends={{ join "," $backends }}
             - --advertise-client-urls={{ include "synod.scheme" . }}://{{ $name }}.$(POD_NAMESPACE).svc:2379
             - --policy={{ $values.policy }}
+            {{- with $values.pools }}
+            - {{ printf "--pools=%s" (toJson .) | quote }}
+            {{- end }}
+            {{- with $values.routes }}
+            - {{ printf "--routes=%s" (toJson .) | quote }}
+            {{- end }}
             - --threads={{ $values.threads }}
             - --admin-listen=0.0.0.0:2381
             # Changing the routing requires kubectl exec or kubectl port-forward.
@@ -141,9 +147,19 @@ spec:
             periodSeconds: 1
             timeoutSeconds: 3
             failureThreshold: 5
-      {{- if .Values.tls.enabled }}
+      {{- if or .Values.tls.enabled $values.secrets }}
           volumeMounts:
+            {{- if .Values.tls.enabled }}
             - { name: balancer-tls, mountPath: /etc/synod/tls, readOnly: true }
+            {{- end }}
+            {{- range $i, $secret := $values.secrets }}
+            - { name: secret-{{ $i }}, mountPath: /etc/synod/secrets/{{ $secret }}, readOnly: true }
+            {{- end }}
       volumes:
+        {{- if .Values.tls.enabled }}
         {{- include "synod.tlsVolume" (list $ "balancer") | nindent 8 }}
+        {{- end }}
+        {{- range $i, $secret := $values.secrets }}
+        - { name: secret-{{ $i }}, secret: { secretName: {{ quote $secret }} } }
+        {{- end }}
       {{- end }}
