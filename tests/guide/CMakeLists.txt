@@ -24,9 +24,10 @@ synod_example_test(python examples/python/README.md e2e)
 synod_example_test(generic examples/generic/README.md e2e)
 synod_example_test(cpp examples/cpp/README.md release)
 # The go_clients fixture builds grpcurl if Go is recent enough. It also downloads and compiles the
-# modules of the Go example, so both go.mod files must list the same versions.
-foreach(name go grpcurl)
-  synod_example_test(${name} examples/${name}/README.md clients
+# modules of the Go examples, so all go.mod files must list the same versions.
+foreach(directory go grpcurl generic/services)
+  get_filename_component(name ${directory} NAME)
+  synod_example_test(${name} examples/${directory}/README.md clients
     --needs=${CMAKE_SOURCE_DIR}/build/clients/go/grpcurl)
   set_tests_properties(example_${name} PROPERTIES FIXTURES_REQUIRED go_clients)
 endforeach()

@@ -24,7 +24,8 @@ await() {
   done
 }
 
-# guide HEADING NUMBER...: runs the commands of these console blocks of a section of the guide.
+# guide HEADING NUMBER...: runs the commands of these console blocks of a section of the guide, or
+# of the file in the variable `page`.
 guide() {
   local number script
   mkdir -p "$guide_home"
@@ -33,10 +34,10 @@ guide() {
       /^## / { in_section = $0 == heading }
       /^```/ { in_block = in_section && $0 == "```console" && ++count == number }
       in_block && (continued || sub(/^\$ /, "")) { print; continued = /\\$/ }
-    ' docs/operating/kubernetes.md)
+    ' "${page:-docs/operating/kubernetes.md}")
     [ -n "$script" ] || fail "the section \"$1\" of the guide has no block $number"
     lab hub env HOME="$guide_home" timeout 900 bash -euvc "$script"
-    guide_blocks_run[$1 $number]=yes
+    [ -n "${page:-}" ] || guide_blocks_run[$1 $number]=yes
   done
 }
 

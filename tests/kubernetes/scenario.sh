@@ -22,7 +22,7 @@ steps=(
   up install delete-leader lose-volume scale read-replicas rotate-certificates upgrade backup
   power-cut lose-quorum recover restore down
   # One machine, IPv6 only, no TLS, and authentication by password.
-  up-ipv6 development manifests down
+  up-ipv6 services development manifests down
 )
 
 step_build() {
@@ -33,6 +33,8 @@ step_build() {
   lab install
   CGO_ENABLED=0 go -C tests/clients/go build -o "$SYNOD_LAB_DIR/availability" ./availability
   lab image availability "$SYNOD_LAB_DIR/availability"
+  CGO_ENABLED=0 go -C examples/generic/services build -o "$SYNOD_LAB_DIR/services" .
+  lab image example-services "$SYNOD_LAB_DIR/services"
   # The upgrade goes to a second image with the same programs.
   for tag in "$release" next; do
     CONTAINERS_STORAGE_CONF=$SYNOD_LAB_DIR/storage.conf unshare --mount deploy/docker/build.sh \
@@ -231,6 +233,20 @@ step_restore() {
   BACKUP=$BACKUP guide "Restore a backup" 1
   expect_members 3 1
   expect_value app/in-backup yes
+}
+
+has_only_new_service_pods() {
+  [ "$(kubectl get pods --no-headers -l 'app in (greeter,clock)' | wc -l)" = 4 ]
+}
+
+step_services() {
+  guide "Install" 1
+  page=examples/generic/services/README.md guide "Run on Kubernetes" 1
+  await 60 has_only_new_service_pods
+  sleep 6 # A stuck call would fail at the route's timeout.
+  kubectl logs load --tail=1 | grep -E '^[0-9]{4,} calls, 0 failed' || fail "$(kubectl logs load)"
+  kubectl delete -f examples/generic/services/kubernetes/services.yaml
+  kubectl delete namespace synod
 }
 
 step_development() {
