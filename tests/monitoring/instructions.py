@@ -42,10 +42,12 @@ def take_count(server, directory):
     return count
 
 
-def measure(programs, seconds):
+def measure(programs, seconds, balancer_mode):
     """Returns the instructions per call and per idle second, by name."""
     with Cluster(programs) as cluster:
-        servers = [cluster.balancer, *cluster.nodes]
+        servers = [cluster.balancer] if balancer_mode else [cluster.balancer, *cluster.nodes]
+        if balancer_mode == "generic":
+            cluster.balancer.flags.append("--generic")
         for server in servers:
             run_under_callgrind(server, cluster.directory)
         for node in cluster.nodes:
@@ -86,9 +88,11 @@ def main():
     parser.add_argument("programs", type=pathlib.Path, nargs=2, help="old and new bin directory")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=int, default=12)
+    parser.add_argument("--only-balancer", choices=["cluster", "generic"],
+                        help="count only the balancer, in this mode")
     options = parser.parse_args()
-    rounds = [[measure(programs, options.seconds) for programs in options.programs]
-              for _ in range(options.rounds)]
+    rounds = [[measure(programs, options.seconds, options.only_balancer)
+               for programs in options.programs] for _ in range(options.rounds)]
     for name in sorted(rounds[0][0]):
         old, new = ([results[name] for results in build] for build in zip(*rounds))
         change = statistics.median(new) / statistics.median(old) - 1
