@@ -80,6 +80,7 @@ struct CallFailure {
   // In OnBackendDone(): the code with which the backend reset the stream, if it did. To
   // Call::Fail(): the code with which to reset the backend stream, if not CANCEL.
   std::optional<uint32_t> reset_code = {};
+  int http_status = 0;  // For clients that do not use gRPC. If 0, it is derived from `code`.
 };
 
 class CallStateMachine : protected Http2Stream {

@@ -35,9 +35,11 @@ void BackendCall::OnConnection(ClientConnection* connection) {
   const size_t max_bytes = connection->session().peer_max_header_bytes();
   if (request_headers().wire_size() <= max_bytes) return OnConnected();
   OnLimit(Limit::kHeaderSize);
-  Fail({absl::StatusCode::kResourceExhausted,
-        absl::StrCat("the request's headers exceed the backend's limit of ", max_bytes, " bytes"),
-        "send less metadata"});
+  Fail({.code = absl::StatusCode::kResourceExhausted,
+        .reason = absl::StrCat("the request's headers exceed the backend's limit of ", max_bytes,
+                               " bytes"),
+        .advice = "send less metadata",
+        .http_status = 431});
 }
 
 void BackendCall::CheckStall() {

@@ -82,7 +82,10 @@ void Call::OnHeaders(HeaderList&& headers, bool end_stream) {
   }
   // The HTTP/1.1 server does not send trailers, so a failed gRPC call would look like a success.
   if (client_connection_->uses_http1() && IsGrpcContentType(headers.Get("content-type"))) {
-    return Fail({absl::StatusCode::kInvalidArgument, "gRPC requires HTTP/2", "use HTTP/2"}, 415);
+    return Fail({.code = absl::StatusCode::kInvalidArgument,
+                 .reason = "gRPC requires HTTP/2",
+                 .advice = "use HTTP/2",
+                 .http_status = 415});
   }
   // A client cannot use a session through the balancer, but could evict the balancer's sessions.
   if (IsMethod(method_, etcd::Method::kOpenSession)) {
@@ -137,10 +140,11 @@ void Call::OnEnd(HeaderList&& trailers) {
 }
 
 void Call::OnHeadersTooLarge() {
-  Fail({absl::StatusCode::kResourceExhausted,
-        absl::StrCat("the request's headers exceed ", worker_.options.max_header_bytes, " bytes"),
-        "send less metadata, or raise --max-header-bytes"},
-       431);
+  Fail({.code = absl::StatusCode::kResourceExhausted,
+        .reason = absl::StrCat("the request's headers exceed ", worker_.options.max_header_bytes,
+                               " bytes"),
+        .advice = "send less metadata, or raise --max-header-bytes",
+        .http_status = 431});
 }
 
 void Call::DiscardRemainingRequest() {
@@ -278,7 +282,7 @@ void Call::OnBackendDone(const CallFailure* failure) {
   ResetStream(*failure->reset_code);
 }
 
-void Call::Fail(CallFailure failure, int http_status) {
+void Call::Fail(CallFailure failure) {
   if (phase_ >= Phase::kComplete) return;
   const CallResult result = failure.code == absl::StatusCode::kDeadlineExceeded
                                 ? CallResult::kDeadlineExceeded
@@ -286,14 +290,13 @@ void Call::Fail(CallFailure failure, int http_status) {
   if (backend_->is_write() && may_have_executed() &&
       failure.code != absl::StatusCode::kUnavailable) {
     failure = {.reason = std::move(failure.reason)};
-    http_status = 0;
   }
   RecordCompletion(failure.code);
   HeaderList headers;
   if (!response_started()) {
-    const int status = is_grpc_           ? 200
-                       : http_status != 0 ? http_status
-                                          : HttpStatusFor(failure.code);
+    const int status = is_grpc_                   ? 200
+                       : failure.http_status != 0 ? failure.http_status
+                                                  : HttpStatusFor(failure.code);
     headers.Add(":status", absl::StrCat(status));
     headers.Add("content-type", is_grpc_ ? "application/grpc" : "application/json");
   }
