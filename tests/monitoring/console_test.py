@@ -148,7 +148,7 @@ class ConsoleTest(unittest.TestCase):
         self.expect("#backends", f"{_LATENCY} / {_LATENCY}")
         self.check_page("generic")
         self.assertNotRegex(self.browser.text("body"), "(?i)leader|ballot|slot|write")
-        self.assertEqual(self.browser.text("main button"), "")
+        self.assertEqual(self.browser.text("main button:not([data-sort])"), "")
         status, body = request(self.url + "/control/policy?policy=random", b"",
                                headers={"Origin": self.url})
         self.assertEqual(status, 403)

@@ -209,28 +209,28 @@ TEST_F(MisbehavingClientsTest, ClosesConnectionOnContinuationFlood) {
 
 // The client advertises very large flow control windows and then stops reading, as if its process
 // were suspended.
-TEST_F(MisbehavingClientsTest, ClosesConnectionThatNeverReads) {
+TEST_F(MisbehavingClientsTest, SuspendedClientReceivesItsResponsesLater) {
   const auto client =
       Connect({.settings = {{NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, (1u << 31) - 1}}});
   client->IncreaseConnectionWindow(1 << 30);
   // Request more data than the socket buffers can hold.
-  for (int i = 0; i < 50; ++i) client->Request(RangeHeaders(), PointReadFrame("large"));
+  int32_t last = 0;
+  for (int i = 0; i < 50; ++i) last = client->Request(RangeHeaders(), PointReadFrame("large"));
   client->Step(0);
   for (int i = 0; i < 5; ++i) AdvanceAndCheckServing(absl::Seconds(11));
-  EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
-  EXPECT_THAT(ShutdownAndGetLog(), HasSubstr("client is not reading"));
+  EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->stream(last).ended; }));
+  EXPECT_EQ(client->stream(last).Trailer("grpc-status"), "0");
 }
 
-TEST_F(MisbehavingClientsTest, TimesOutUnreadResponsesAndIncompleteRequests) {
+TEST_F(MisbehavingClientsTest, TimesOutIncompleteRequestsButNotUnreadResponses) {
   const auto client = Connect({.auto_window_update = false});
   const int32_t unread_stream = client->Request(RangeHeaders(), PointReadFrame("large"));
   const int32_t unfinished_stream =
       client->Request(RangeHeaders(), std::string("\0\0\x10\0\0half", 9), /*end=*/false);
   ASSERT_TRUE(SyncWithServer(*client));
   for (int i = 0; i < 6; ++i) AdvanceAndCheckServing(absl::Seconds(11));
-  ASSERT_TRUE(RunUntil({client.get()}, [&] {
-    return client->stream(unread_stream).reset_code && client->stream(unfinished_stream).ended;
-  }));
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->stream(unfinished_stream).ended; }));
+  EXPECT_FALSE(client->stream(unread_stream).reset_code);
   EXPECT_EQ(client->stream(unfinished_stream).Header("grpc-status"), "4");
   EXPECT_TRUE(SyncWithServer(*client)) << "the connection must stay open";
 }

@@ -168,7 +168,7 @@ TEST(NodeOptionsTest, ErrorMessageNamesInvalidFlag) {
       {{"--auto-compaction-retention=1h", "--auto-compaction-mode=revision"},
        "--auto-compaction-retention: \"1h\" is not a number of revisions"},
       {{"--log-level=loud"}, "--log-level: \"loud\" is not one of"},
-      {{"--proxi=on"}, "unknown flag --proxi;"},
+      {{"--enable-v3=on"}, "unknown flag --enable-v3;"},
   };
   for (const auto& test_case : cases) {
     const auto parsed = Parse(test_case.arguments);
