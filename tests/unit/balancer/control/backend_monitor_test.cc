@@ -139,9 +139,12 @@ TEST_F(ControlTest, GenericModeReconnectsToUnresponsiveBackend) {
 
   Start({Loopback(port)}, std::move(options));
   ASSERT_TRUE(AwaitState(Loopback(port), BackendState::kReady));
+  // The delay also affects new connections, so the state lasts until the test has observed it.
+  relay.SetDelay(absl::Milliseconds(300));
   relay.Freeze();
   EXPECT_TRUE(Await(kTimeout, [&] { return GetBackend(Loopback(port)).is_last_resort; }))
       << "a backend whose health checks time out must still be usable as a last resort";
+  relay.SetDelay(absl::ZeroDuration());
   EXPECT_TRUE(AwaitState(Loopback(port), BackendState::kReady));
   node.SetServing(false);
   EXPECT_TRUE(AwaitState(Loopback(port), BackendState::kUnhealthy));
