@@ -6,7 +6,7 @@
 #
 #   distance   large transfers over a distant link, with and without the balancer
 #   drops      calls and leases while the packets of established connections are dropped
-#   stalls     memory and another client's latency with 10,000 streams that nobody reads
+#   stalls     memory and another client's latency with 10,000 unread streams
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)

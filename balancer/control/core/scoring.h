@@ -55,7 +55,7 @@ class Scorer {
     std::map<MethodId, Sums> methods = {};
     Score score = {};
     std::bitset<kMethodIdCount> avoided_methods = {};
-    MonotonicTime error_time = MonotonicTime::InfinitePast();  // Of the last server error.
+    MonotonicTime error_time = MonotonicTime::InfinitePast();  // Time of the last server error.
   };
   struct Estimate;
 
