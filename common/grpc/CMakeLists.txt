@@ -20,6 +20,7 @@ synod_library(grpc_service
   SOURCES
     client_call.cc decoded_size.cc gateway/json_gateway.cc gateway/json_codec.cc message_reader.cc
     server_call.cc service.cc slow_clients.cc
+    upload_throttle.cc
   DEPS
     synod::grpc_text synod::http absl::flat_hash_map absl::function_ref absl::statusor
     protobuf::libprotobuf

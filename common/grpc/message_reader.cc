@@ -93,6 +93,10 @@ bool GrpcMessageReader::SetEncoding(absl::string_view encoding) {
   return compression_enabled_ || encoding.empty() || encoding == "identity";
 }
 
+size_t GrpcMessageReader::announced_bytes() const {
+  return partial_message_.size() < kGrpcPrefixBytes ? 0 : ParseMessageLength(partial_message_);
+}
+
 absl::Status GrpcMessageReader::Read(absl::string_view bytes,
                                      absl::FunctionRef<void(absl::string_view)> on_message) {
   while (!bytes.empty()) {

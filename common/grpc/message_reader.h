@@ -43,6 +43,9 @@ class GrpcMessageReader {
     return partial_message_.empty() ? 0 : partial_message_.capacity();
   }
 
+  // Returns the length of the partially received message, or 0 if it is not known.
+  size_t announced_bytes() const;
+
  private:
   absl::Status Deliver(absl::string_view frame,
                        absl::FunctionRef<void(absl::string_view)> on_message);
@@ -63,6 +66,7 @@ std::string GrpcFrame(const google::protobuf::MessageLite& message);
 // must consist of kGrpcPrefixBytes placeholder bytes, followed by the serialized fields.
 std::string GrpcFrame(const google::protobuf::MessageLite& message, std::string encoded_fields);
 inline constexpr size_t kGrpcPrefixBytes = 5;
+inline constexpr size_t kMaxGrpcMessageBytes = (size_t{1} << 31) - 1;  // The limit of protobuf.
 
 // Appends the prefix for a message of `message_bytes` bytes to `out`. The caller appends the
 // message.

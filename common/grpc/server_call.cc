@@ -39,6 +39,8 @@ constexpr absl::Duration kMaxFastReaderExemption = absl::Seconds(10);
 // A stream that has not been read for this long may be evicted when memory runs short.
 constexpr absl::Duration kMinReaderPause = absl::Seconds(3);
 
+constexpr absl::Duration kUploadRetryInterval = absl::Milliseconds(10);
+
 absl::Status DeadlineExceededStatus() {
   return absl::DeadlineExceededError("context deadline exceeded");
 }
@@ -101,6 +103,7 @@ GrpcCall::GrpcCall(const GrpcCallArgs& args)
 
 GrpcCall::~GrpcCall() {
   if (deadline_timer_) connection_->loop().CancelTimer(*deadline_timer_);
+  if (upload_timer_) connection_->loop().CancelTimer(*upload_timer_);
 }
 
 void GrpcCall::RecordStatsIn(GrpcMethodStats* stats) {
@@ -168,6 +171,8 @@ void GrpcCall::FlushOutbox() {
 
 void GrpcCall::Respond(std::string messages, std::optional<HeaderList> trailers) {
   trailers_sent_ = trailers.has_value();
+  upload_turn_.reset();
+  if (trailers_sent_ && mid_message_.load()) return AbandonResponse();
   if (stats_ != nullptr) stats_->sent_bytes += messages.size();
   if (unsent_size() == 0 || trailers_sent_) {
     slow_client_timer_.RestartWait();
@@ -221,8 +226,17 @@ SlowClientTimer::Transfer GrpcCall::PendingTransfer() const {
 
 void GrpcCall::EvictSlowClient() {
   const bool is_reader = trailers_sent_ || stalled_reader_budget_ != nullptr;
-  connection_->RecordLimit(is_reader ? Limit::kSlowReader : Limit::kSlowSender, Metadata(":path"));
+  RecordLimit(is_reader ? Limit::kSlowReader : Limit::kSlowSender);
   if (!is_reader) return AbortWithStatus(limits_.out_of_memory_error);
+  AbandonResponse();
+}
+
+const absl::Status& GrpcCall::OutOfMemoryError() const {
+  RecordLimit(Limit::kRequestMemory);
+  return limits_.out_of_memory_error;
+}
+
+void GrpcCall::AbandonResponse() {
   // Clients report REFUSED_STREAM as UNAVAILABLE and repeat the call. They report PROTOCOL_ERROR as
   // INTERNAL, and unlike INTERNAL_ERROR, it does not make a balancer blame this server.
   session_->Reset(this, IsWrite() ? NGHTTP2_PROTOCOL_ERROR : NGHTTP2_REFUSED_STREAM);
@@ -266,7 +280,7 @@ absl::StatusOr<size_t> GrpcCall::Decode(absl::string_view bytes,
     const size_t total_bytes = bytes.size() + *overhead;
     // If the handler retains its messages, retained_bytes_ already includes the size of `bytes`.
     const size_t needed_bytes = AwaitsWholeRequest() ? retained_bytes_ + *overhead : total_bytes;
-    if (!request_memory_.Resize(needed_bytes)) return limits_.out_of_memory_error;
+    if (!request_memory_.Resize(needed_bytes)) return OutOfMemoryError();
     if (AwaitsWholeRequest()) retained_bytes_ = needed_bytes;
     if (message.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return total_bytes;
   }
@@ -300,7 +314,7 @@ void GrpcCall::CheckStall(absl::Duration stall_timeout) {
   if ((has_timed_out || is_paused_stream) && (trailers_sent_ || unsent_size() > 0))
     OnReaderStalled();
   if (has_timed_out && !trailers_sent_ && is_receiving_request) {
-    connection_->RecordLimit(Limit::kSlowSender, Metadata(":path"));
+    RecordLimit(Limit::kSlowSender);
     AbortWithStatus(RequestTooSlowError(transfer_timeout));
   }
 }
@@ -329,11 +343,10 @@ void GrpcCall::OnData(absl::string_view bytes) {
   if (!wants_messages()) return;
   if (!paused_) return ReadMessages(bytes);
   if (paused_input_.size() + bytes.size() > kGrpcPrefixBytes + max_message_bytes()) {
-    return AbortWithStatus(limits_.out_of_memory_error);
+    return AbortWithStatus(OutOfMemoryError());
   }
   paused_input_.append(bytes.data(), bytes.size());
-  if (!request_memory_.Resize(paused_input_.capacity()))
-    AbortWithStatus(limits_.out_of_memory_error);
+  if (!request_memory_.Resize(paused_input_.capacity())) AbortWithStatus(OutOfMemoryError());
 }
 
 void GrpcCall::ReadMessages(absl::string_view bytes) {
@@ -353,9 +366,24 @@ void GrpcCall::ReadMessages(absl::string_view bytes) {
   });
   if (!status.ok()) return AbortWithStatus(status);
   if (!memory_reserved || !request_memory_.Resize(retained_bytes_ + reader_.buffered_bytes()))
-    return AbortWithStatus(limits_.out_of_memory_error);
+    return AbortWithStatus(OutOfMemoryError());
   if (request_memory_.charged_bytes() > 0 && !slow_client_timer_.is_monitoring())
     slow_client_timer_.Monitor(trailers_sent_ ? limits_.response_budget : limits_.request_budget);
+  if (limits_.upload_throttle != nullptr && !upload_timer_) ThrottleUpload();
+}
+
+void GrpcCall::ThrottleUpload() {
+  const size_t bytes = reader_.announced_bytes();
+  if (bytes <= UploadThrottle::kNarrowWindowBytes || !AwaitsWholeRequest() || !wants_messages())
+    return;
+  UploadThrottle& throttle = *limits_.upload_throttle;
+  if (!upload_turn_) upload_turn_ = std::make_unique<MemoryShare>(throttle.turns(), client());
+  if (throttle.Admit(*session_, this, bytes, *upload_turn_)) return;
+  upload_timer_ = connection_->loop().AddTimer(kUploadRetryInterval, [this] {
+    upload_timer_.reset();
+    slow_client_timer_.RestartWait();  // The delay is not caused by the client.
+    ThrottleUpload();
+  });
 }
 
 void GrpcCall::OnEnd(HeaderList&&) {

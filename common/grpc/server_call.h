@@ -31,6 +31,7 @@
 #include "common/grpc/message_reader.h"
 #include "common/grpc/method_stats.h"
 #include "common/grpc/slow_clients.h"
+#include "common/grpc/upload_throttle.h"
 #include "common/http/header_list.h"
 #include "common/http/http2_stream.h"
 #include "common/http/http_session.h"
@@ -59,6 +60,8 @@ struct GrpcServerLimits {
   // `shutdown_error` if the server shuts down before responding.
   absl::Status out_of_memory_error = absl::ResourceExhaustedError("too many requests");
   absl::Status shutdown_error = absl::UnavailableError("the server has shut down");
+  // Applies to the methods that wait for their whole request. May be null.
+  UploadThrottle* upload_throttle = nullptr;
 };
 
 // Identifies an anonymous caller by its IP address and connection. A proxy can identify the
@@ -91,6 +94,9 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   // report whether the call was executed (see common/grpc/outcome.h).
   void Finish(const absl::Status& status, HeaderList trailers = {}, std::string message = {});
 
+  // Logs and counts that `limit` has acted on this call. May be called from any thread.
+  void RecordLimit(Limit limit) const { connection_->RecordLimit(limit, Metadata(":path")); }
+
   // Returns the client that the call's resource usage is charged to.
   const ClientId& client() const { return request_memory_.client(); }
   size_t max_message_bytes() const { return reader_.max_message_bytes(); }
@@ -119,6 +125,10 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   // inherited from Http2Stream.
   size_t unsent_size() const { return body.unsent_size(); }
   ServerConnection& connection() const { return *connection_; }
+
+  // Must be set while Send() has received only a part of a message. If the call ends in that state,
+  // its stream is reset, because clients would ignore the status. May be called from any thread.
+  void set_mid_message(bool mid_message) { mid_message_.store(mid_message); }
 
   // Runs `task` on the loop. May be called from any thread until Finish() is called.
   void PostToLoop(std::function<void()> task) { connection_->loop().Post(std::move(task)); }
@@ -199,11 +209,14 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   SlowClientTimer::Transfer PendingTransfer() const final;
   void EvictSlowClient() final;
   void OnReaderStalled();
+  void AbandonResponse();
+  const absl::Status& OutOfMemoryError() const;  // Also records the limit.
 
   void EnqueueOutput(std::string messages, std::optional<HeaderList> trailers);
   void FlushOutbox();
   void Respond(std::string messages, std::optional<HeaderList> trailers);
   void ReadMessages(absl::string_view bytes);
+  void ThrottleUpload();
   void Cancel();
   // Counts the call as handled. Only the first status counts, because the status that the handler
   // reports after an abort is not sent.
@@ -230,6 +243,7 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   std::atomic<bool> cancelled_{false};
   std::atomic<bool> cancelled_explicitly_{false};
   std::atomic<bool> dispatched_{false};
+  std::atomic<bool> mid_message_{false};
   std::atomic<bool> status_recorded_{false};
   GrpcMethodStats* stats_ = nullptr;  // May be null.
   SlowClientTimer slow_client_timer_;
@@ -239,8 +253,10 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   size_t unsent_bytes_at_wait_start_ = 0;
   uint64_t bytes_written_at_wait_start_ = 0;
   std::optional<EventLoop::TimerId> deadline_timer_;
-  bool headers_sent_ = false;   // The response headers have been submitted.
-  bool trailers_sent_ = false;  // The trailers have been submitted.
+  std::unique_ptr<MemoryShare> upload_turn_;
+  std::optional<EventLoop::TimerId> upload_timer_;  // Set while the request waits for its turn.
+  bool headers_sent_ = false;                       // The response headers have been submitted.
+  bool trailers_sent_ = false;                      // The trailers have been submitted.
   bool half_closed_ = false;
   bool paused_ = false;
   bool finished_ = false;  // The loop has processed Finish().

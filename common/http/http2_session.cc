@@ -342,7 +342,8 @@ size_t Http2Session::GrantCredit(Http2Stream* stream) {
   const auto window =
       static_cast<int64_t>(stream->window_ != 0 ? stream->window_ : initial_window_);
   const int64_t unused = window - unreleased - credit;
-  if (unused < window / 4) return static_cast<size_t>(unreleased + std::max<int64_t>(credit, 0));
+  if (unused < window / 4 || stream->window_ == kPausedWindow)
+    return static_cast<size_t>(unreleased + std::max<int64_t>(credit, 0));
   nghttp2_submit_window_update(session_, NGHTTP2_FLAG_NONE, id, static_cast<int32_t>(unused));
   ScheduleFlush();
   return static_cast<size_t>(window);

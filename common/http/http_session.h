@@ -35,6 +35,8 @@ class HttpSession {
   virtual size_t SendCredit(const Http2Stream*) const { return 0; }
   // Sets how many unreleased bytes the peer may send on the stream, and returns the unreleased
   // bytes plus the peer's credit. The result can exceed `bytes`, because credit cannot be revoked.
+  // Zero selects the initial window, and kPausedWindow grants no further credit.
+  static constexpr size_t kPausedWindow = 1;
   virtual size_t SetWindow(Http2Stream*, size_t bytes) { return bytes; }
   // Changes the initial window of all streams. This does revoke credit (RFC 9113, section 6.9.2).
   virtual void SetInitialWindow(size_t /*bytes*/) {}

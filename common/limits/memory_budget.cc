@@ -31,6 +31,11 @@ bool MemoryBudget::Await(const ClientId& client, size_t bytes,
   return true;
 }
 
+size_t MemoryBudget::used() const {
+  absl::MutexLock lock(&mutex_);
+  return shares_.used();
+}
+
 size_t MemoryBudget::HeldBy(const ClientId& client) const {
   absl::MutexLock lock(&mutex_);
   return shares_.HeldBy(client);

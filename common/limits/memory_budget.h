@@ -31,6 +31,7 @@ class MemoryBudget {
   bool Await(const ClientId& client, size_t bytes, absl::FunctionRef<bool()> is_canceled);
 
   size_t HeldBy(const ClientId& client) const;
+  size_t used() const;
 
   // Returns a counter that increases whenever memory is in short supply. It increases when a
   // reservation is denied and the other clients hold at least as much memory as the requesting

@@ -170,6 +170,18 @@ HeaderList MakeInnerCallHeaders(absl::string_view method, const HeaderList& head
   return result;
 }
 
+// Returns true if `frames` does not end in the middle of a gRPC message.
+bool HasOnlyWholeMessages(absl::string_view frames) {
+  while (frames.size() >= kGrpcPrefixBytes) {
+    size_t length = 0;
+    for (const char byte : frames.substr(1, kGrpcPrefixBytes - 1))
+      length = length << 8 | static_cast<uint8_t>(byte);
+    if (frames.size() - kGrpcPrefixBytes < length) return false;
+    frames.remove_prefix(kGrpcPrefixBytes + length);
+  }
+  return frames.empty();
+}
+
 absl::Status ParseTrailerStatus(const HeaderList& trailers) {
   const auto code = ParseGrpcStatus(trailers.Get("grpc-status"));
   return {code.value_or(absl::StatusCode::kUnknown), PercentDecode(trailers.Get("grpc-message"))};
@@ -334,10 +346,20 @@ void JsonCall::ProcessResponse() {
           response.trailers().empty() ? inner_response_headers_ : response.trailers();
       return Finish(ParseTrailerStatus(trailers), trailers);
     }
-    if (!response.ended()) frames = frames_copy_ = std::string(frames);
-    RunOrOffload(
-        frames.size(), [this, frames] { ConvertToJson(frames); },
-        [this, frames] { SendJson(frames.size()); });
+    const size_t new_bytes = frames.size();
+    if (!response.ended() || !frames_copy_.empty())
+      frames = frames_copy_.append(frames.data(), frames.size());
+    if (response.ended() || HasOnlyWholeMessages(frames)) {
+      RunOrOffload(
+          frames.size(), [this, frames] { ConvertToJson(frames); },
+          [this, new_bytes] { SendJson(new_bytes); });
+    } else if (response_memory_.Resize(frames.size())) {  // Ask for the next part of the message.
+      response.MarkSent(new_bytes);
+      inner_stream_->OnSent(new_bytes);
+    } else {
+      connection_->RecordLimit(Limit::kResponseSize);
+      Finish(environment_.limits.out_of_memory_error);
+    }
   }
 }
 
@@ -353,7 +375,6 @@ void JsonCall::ConvertToJson(absl::string_view frames) {
     if (is_streaming) response_json_ += "}\n";
   });
   conversion_status_ = read_status.ok() ? print_status : read_status;
-  // Handlers send only whole messages, so a partial message is an error.
   if (conversion_status_.ok() && reader.buffered_bytes() > 0) {
     conversion_status_ =
         absl::InternalError("synod: failed to encode the response as JSON: truncated message");
@@ -362,6 +383,7 @@ void JsonCall::ConvertToJson(absl::string_view frames) {
 
 void JsonCall::SendJson(size_t frame_bytes) {
   if (!conversion_status_.ok()) return Finish(conversion_status_);
+  std::string().swap(frames_copy_);
   converted_bytes_ += frame_bytes;
   if (!method_.server_streaming()) return;  // Buffer the JSON until the status is known.
   body.Append(std::exchange(response_json_, {}));
@@ -372,6 +394,7 @@ void JsonCall::SendJson(size_t frame_bytes) {
 
 void JsonCall::Finish(absl::Status status, HeaderList trailers) {
   finished_ = true;
+  std::string().swap(frames_copy_);
   CloseInnerCall();  // Free the inner call's memory now; the client may be slow to read.
   // If there is no memory for the response to a write, the client must not see a rejection.
   if (is_write_ && absl::IsResourceExhausted(status) && trailers.empty() && half_close_delivered_)

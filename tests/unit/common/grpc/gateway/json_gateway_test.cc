@@ -34,7 +34,7 @@ using ::testing::StartsWith;
 // A fake Range handler that responds with the requested key. The key's value is the caller's auth
 // token, or a string of `limit` bytes if the request sets a limit. The call fails if it has
 // synod-client metadata. If it has "truncate" metadata, the handler omits the last byte of the
-// response.
+// response. If it has "split" metadata, the handler sends the response one byte at a time.
 class RangeCall final : public GrpcCall {
  public:
   // Appends the size of the requested key to `key_sizes`.
@@ -57,11 +57,19 @@ class RangeCall final : public GrpcCall {
     if (!Metadata("synod-client").empty()) return Finish(absl::AlreadyExistsError("has client ID"));
     std::string frame = GrpcFrame(response);
     if (!Metadata("truncate").empty()) frame.pop_back();
-    Finish(absl::OkStatus(), {}, std::move(frame));
+    if (Metadata("split").empty()) return Finish(absl::OkStatus(), {}, std::move(frame));
+    unsent_bytes_ = std::move(frame);
+    OnAllSent();
+  }
+  void OnAllSent() override {
+    if (unsent_bytes_.size() == 1) return Finish(absl::OkStatus(), {}, unsent_bytes_);
+    Send(unsent_bytes_.substr(0, 1));
+    unsent_bytes_.erase(0, 1);
   }
   void OnCancel() override { Finish(absl::CancelledError()); }
 
   const bool is_write_;
+  std::string unsent_bytes_;
   std::vector<size_t>* const key_sizes_;
   etcdserverpb::RangeRequest request_;
 };
@@ -300,6 +308,11 @@ TEST_F(JsonGatewayTest, AllowsWhitespaceAfterLastRequestOfStream) {
   client->WriteRaw(MakePostRequest("/v3/watch", "{\"create_request\":{\"watch_id\":1}} \r\n"));
   EXPECT_TRUE(WaitForText(*client, R"({"result":{"watch_id":"1"}})"));
   EXPECT_EQ(canceled_calls_.value(), 0u);
+}
+
+TEST_F(JsonGatewayTest, AssemblesResponseThatIsSentInPieces) {
+  EXPECT_THAT(RoundTrip("/v3/kv/range", R"({"key":"Zm9v"})", "split: 1\r\n"),
+              HasSubstr(R"({"kvs":[{"key":"Zm9v"}]})"));
 }
 
 TEST_F(JsonGatewayTest, ReportsTruncatedResponse) {
