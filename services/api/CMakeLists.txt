@@ -6,16 +6,16 @@ synod_library(candidates SOURCES locks/candidates.cc DEPS synod::kv)
 synod_library(api
   SOURCES
     client_server.cc reflection_service.cc
-    auth/credentials.cc auth/passwords.cc auth/tokens.cc
+    auth/credentials.cc auth/logins.cc auth/passwords.cc auth/tokens.cc
     call/admitted_call.cc call/authorizer.cc call/call.cc call/call_audit.cc call/call_deadline.cc
     call/scheduled_read.cc call/write_submitter.cc
     core/environment.cc core/error_table.cc core/large_reads.cc core/phases.cc core/read_gate.cc
     core/slow_request_log.cc core/write_scheduler.cc core/write_trace.cc
     etcd/auth_service.cc etcd/cluster_service.cc etcd/etcd_codec.cc etcd/extension_service.cc
-    etcd/kv_service.cc etcd/lease_service.cc etcd/maintenance_service.cc
+    etcd/kv_response.cc etcd/kv_service.cc etcd/lease_service.cc etcd/maintenance_service.cc
     locks/lock_services.cc
     status/health_service.cc status/view_service.cc
-    watch/change_waits.cc watch/watch_service.cc watch/watch_stream.cc
+    watch/change_waits.cc watch/large_revision.cc watch/watch_service.cc watch/watch_stream.cc
   DEPS synod::base synod::grpc_service synod::group synod::kv synod::protos synod::watch
     absl::synchronization absl::time
   PRIVATE_DEPS synod::backup synod::candidates synod::grpc_text synod::member_codec synod::url

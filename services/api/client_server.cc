@@ -96,10 +96,6 @@ constexpr size_t kGrpcOverheadBytes = 512 << 10;
 constexpr size_t kStreamWindowBytes = 1 << 20;
 constexpr size_t kConnectionWindowBytes = 4 << 20;
 
-// Memory limit for JSON responses that clients have not read yet. gRPC responses have a separate
-// limit of the same size.
-constexpr size_t kJsonResponseBudgetBytes = 192 << 20;
-
 // Decoding a request may use up to kDecodingBytesPerTxnOp * --max-txn-ops bytes of memory.
 // Including nested operations, a transaction may contain up to 64 * --max-txn-ops operations (see
 // etcd_codec.cc). Decoding one operation takes up to 1 KiB.
@@ -275,11 +271,14 @@ class GrpcClientServer final : public ClientServer {
             .request_budget = &environment_.request_budget,
             .response_budget = responses,
             .out_of_memory_error = ToStatus(group::Failure::kOverloaded),
-            .shutdown_error = ToStatus(group::Failure::kStopped)};
+            .shutdown_error = ToStatus(group::Failure::kStopped),
+            .upload_throttle = &upload_throttle_};
   }
 
+  UploadThrottle upload_throttle_{&environment_.request_budget,
+                                  environment_.options.memory.requests(), kStreamWindowBytes};
   const GrpcServerLimits grpc_limits_ = MakeGrpcLimits(&environment_.response_budget);
-  MemoryBudget json_response_budget_{kJsonResponseBudgetBytes};
+  MemoryBudget json_response_budget_{environment_.options.memory.responses()};
   const GrpcServerLimits json_limits_ = MakeGrpcLimits(&json_response_budget_);
   JsonGateway gateway_{&json_limits_, environment_.options.allowed_origins};
   std::unique_ptr<HttpServer> server_;

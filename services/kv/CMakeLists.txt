@@ -3,14 +3,14 @@
 synod_library(kv
   SOURCES
     model/key_range.cc
-    command/apply_cost.cc command/command.cc command/validate.cc
+    command/command.cc command/validate.cc
     mvcc/buckets.cc mvcc/format.cc mvcc/mutation.cc
     mvcc/skip_path.cc mvcc/version_cache.cc mvcc/versions.cc
     mvcc/write_set.cc
     mvcc/sweeper.cc mvcc/value_collector.cc
     read/changes.cc read/range.cc read/state_hash.cc
     lease/leases.cc
-    auth/access.cc auth/auth_store.cc
+    auth/access.cc auth/auth_store.cc auth/logins.cc
     dedup/large_responses.cc dedup/lookup.cc dedup/records.cc dedup/request_id.cc
     dedup/response_codec.cc dedup/table.cc
     alarms.cc command_runner.cc read_view.cc snapshot_view.cc state_machine.cc store_import.cc

@@ -5,9 +5,12 @@
 #include <variant>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/bytes.h"
 #include "common/base/status_macros.h"
 #include "services/kv/auth/access.h"
+#include "services/kv/auth/logins.h"
 #include "services/kv/lease/leases.h"
+#include "services/kv/read/state_hash.h"
 #include "services/kv/txn.h"
 
 namespace synod::kv {
@@ -22,7 +25,7 @@ std::string PasswordHashOf(const AuthChange& change) {
 }  // namespace
 
 absl::StatusOr<Result> CommandRunner::Run(absl::string_view command) {
-  const absl::StatusOr<Command> decoded = DecodeCommand(command);
+  absl::StatusOr<Command> decoded = DecodeCommand(command);
   if (!decoded.ok()) {
     // If this replica skipped the command, it would silently diverge from the replicas that can
     // decode it.
@@ -31,7 +34,11 @@ absl::StatusOr<Result> CommandRunner::Run(absl::string_view command) {
         state_.applied.next().value(), "; if a newer release wrote it, upgrade this member"));
   }
   response_bytes_ = 0;
-  return decoded->header.is_deduplicated() ? ExecuteDeduplicated(*decoded) : Execute(*decoded);
+  absl::StatusOr<Result> result =
+      decoded->header.is_deduplicated() ? ExecuteDeduplicated(*decoded) : Execute(*decoded);
+  if (result.ok() && result->error == Error::kAllowanceExceeded)
+    result->unexecuted_request = std::make_shared<Request>(std::move(decoded->request));
+  return result;
 }
 
 absl::StatusOr<Error> CommandRunner::Authorize(const Command& command) const {
@@ -49,13 +56,7 @@ absl::StatusOr<Result> CommandRunner::Execute(const Command& command) {
   }
   writes_.Begin();  // Marks the point to which Undo() rolls back.
   header_ = &command.header;
-  const bool should_measure =
-      clock_ != nullptr && !std::holds_alternative<PutRequest>(command.request);
-  const MonotonicTime start = should_measure ? clock_->Monotonic() : MonotonicTime();
-  absl::StatusOr<Result> result =
-      std::visit([this](const auto& request) { return Handle(request); }, command.request);
-  if (should_measure && result.ok()) result->apply_time = clock_->Monotonic() - start;
-  return result;
+  return std::visit([this](const auto& request) { return Handle(request); }, command.request);
 }
 
 absl::StatusOr<Result> CommandRunner::ExecuteDeduplicated(const Command& command) {
@@ -66,9 +67,18 @@ absl::StatusOr<Result> CommandRunner::ExecuteDeduplicated(const Command& command
     return std::move((*retry)->result);
   }
   absl::StatusOr<Result> result = Execute(command);
-  if (!result.ok()) return result;
+  if (!result.ok() || result->error == Error::kAllowanceExceeded) return result;
   RETURN_IF_ERROR(dedup_table_.Record(command, *result));
   return result;
+}
+
+RequestBudget CommandRunner::NewBudget(int64_t max_keys) {
+  RequestBudget budget(rules_, rules_.max_result_bytes, max_keys);
+  if (rules_.max_inline_result_bytes > 0) {
+    budget.DeferReadsBeyond(&inline_budget_.emplace(rules_, rules_.max_inline_result_bytes,
+                                                    rules_.max_inline_result_keys));
+  }
+  return budget;
 }
 
 Result CommandRunner::MakeResult(Response response) const {
@@ -88,7 +98,9 @@ absl::StatusOr<Result> CommandRunner::FinishMutation(const Mutation& mutation,
     writes_.Undo();
     return Reject(budget.error());
   }
-  response_bytes_ = rules_.max_result_bytes - budget.remaining_response_bytes();
+  response_bytes_ =
+      inline_budget_ ? rules_.max_inline_result_bytes - inline_budget_->remaining_response_bytes()
+                     : rules_.max_result_bytes - budget.remaining_response_bytes();
   state_.revision = mutation.revision();
   return MakeResult(*std::move(response));
 }
@@ -97,19 +109,23 @@ absl::StatusOr<Result> CommandRunner::Handle(const PutRequest& request) {
   ASSIGN_OR_RETURN(const Error error, CheckPut(writes_, request));
   if (error != Error::kNone) return Reject(error);
   Mutation mutation(writes_, bounds());
-  RequestBudget budget = RequestBudget::ForWrite(rules_);
+  RequestBudget budget = NewBudget();
   return FinishMutation(mutation, mutation.Put(request, budget), budget);
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const DeleteRangeRequest& request) {
   Mutation mutation(writes_, bounds());
-  RequestBudget budget = RequestBudget::ForWrite(rules_);
+  RequestBudget budget = NewBudget();
   return FinishMutation(mutation, mutation.DeleteRange(request, budget), budget);
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const TxnRequest& request) {
-  RequestBudget budget = RequestBudget::ForTxn(rules_);
-  ASSIGN_OR_RETURN(const TxnPath path, ChooseBranches(writes_, request, budget));
+  RequestBudget budget = NewBudget(rules_.max_keys_per_command);
+  RequestBudget allowance(rules_, /*max_response_bytes=*/0, header_->compare_allowance);
+  const bool has_allowance = rules_.honors_compare_allowance && header_->compare_allowance > 0;
+  ASSIGN_OR_RETURN(const TxnPath path,
+                   ChooseBranches(writes_, request, has_allowance ? allowance : budget));
+  if (allowance.error() != Error::kNone) return Reject(Error::kAllowanceExceeded);
   if (budget.error() != Error::kNone) return Reject(budget.error());
   ASSIGN_OR_RETURN(const Error error, CheckTxn(writes_, request, path, bounds()));
   if (error != Error::kNone) return Reject(error);
@@ -144,6 +160,7 @@ absl::StatusOr<Result> CommandRunner::Handle(const AuthRequest& request) {
   auth_ = updated_auth;
   if (const auto* delete_user = std::get_if<DeleteUser>(&request.change)) {
     RETURN_IF_ERROR(dedup_table_.RemoveUser(delete_user->name));
+    EraseLogins(writes_, delete_user->name);
   }
   return MakeResult(AuthResponse{PasswordHashOf(request.change)});
 }
@@ -178,6 +195,11 @@ absl::StatusOr<Result> CommandRunner::Handle(const LeaseCheckpointRequest& reque
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const RaiseClusterVersionRequest& request) {
+  if (state_.cluster_version < kDigestClusterVersion && request.version >= kDigestClusterVersion) {
+    std::string revision;
+    AppendFixed(revision, static_cast<uint64_t>(state_.revision));
+    writes_.PutMeta(kDigestRevisionKey, std::move(revision));
+  }
   if (request.version > state_.cluster_version) {
     state_.cluster_version = request.version;
     writes_.PutMeta(kFormatKey, EncodeFormat(request.version));
@@ -191,6 +213,12 @@ absl::StatusOr<Result> CommandRunner::Handle(const RecordBackupRequest& request)
   if (request.backup.revision > state_.revision) return Reject(Error::kFutureRevision);
   writes_.PutMeta(kLastBackupKey, EncodeBackupRecord(request.backup));
   return MakeResult(RecordBackupResponse());
+}
+
+absl::StatusOr<Result> CommandRunner::Handle(const ExtendLoginRequest& request) {
+  if (auth_->FindUser(request.user) == nullptr) return Reject(Error::kUserNotFound);
+  RETURN_IF_ERROR(ExtendLogin(writes_, request, rules_.max_extended_logins));
+  return MakeResult(ExtendLoginResponse());
 }
 
 }  // namespace synod::kv

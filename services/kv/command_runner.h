@@ -7,10 +7,10 @@
 
 #include <cstddef>
 #include <memory>
+#include <optional>
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "common/base/clock.h"
 #include "services/kv/alarms.h"
 #include "services/kv/auth/auth_store.h"
 #include "services/kv/command/command.h"
@@ -36,10 +36,8 @@ class CommandRunner {
     DedupCache& dedup_cache;
   };
 
-  // `clock` measures Result::apply_time and may be null.
-  CommandRunner(const Deps& deps, const Clock* clock)
-      : clock_(clock),
-        cluster_version_(deps.state.cluster_version),
+  explicit CommandRunner(const Deps& deps)
+      : cluster_version_(deps.state.cluster_version),
         rules_(RulesOf(cluster_version_)),
         writes_(deps.writes),
         state_(deps.state),
@@ -69,6 +67,7 @@ class CommandRunner {
   RevisionBounds bounds() const {
     return {.revision = state_.revision, .compact_revision = state_.compact_revision};
   }
+  RequestBudget NewBudget(int64_t max_keys = RequestBudget::kUnlimitedKeys);
   Result MakeResult(Response response) const;
   Result Reject(Error error) const;
   template <class T>
@@ -88,8 +87,8 @@ class CommandRunner {
   absl::StatusOr<Result> Handle(const OpenSessionRequest& request);  // see dedup/table.h
   absl::StatusOr<Result> Handle(const RaiseClusterVersionRequest& request);
   absl::StatusOr<Result> Handle(const RecordBackupRequest& request);
+  absl::StatusOr<Result> Handle(const ExtendLoginRequest& request);
 
-  const Clock* const clock_;
   const ClusterVersion cluster_version_;  // at the start of the slot; governs all of its commands
   const ClusterVersionRules& rules_;
   WriteSet& writes_;
@@ -99,6 +98,7 @@ class CommandRunner {
   DedupTable dedup_table_;
   const CommandHeader* header_ = nullptr;  // header of the command that is being executed
   size_t response_bytes_ = 0;
+  std::optional<RequestBudget> inline_budget_;  // part of the last result of NewBudget()
 };
 
 }  // namespace synod::kv

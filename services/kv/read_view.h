@@ -19,6 +19,7 @@
 #include "services/kv/command/command.h"
 #include "services/kv/model/types.h"
 #include "services/kv/read/changes.h"
+#include "services/kv/read/range_cursor.h"
 
 namespace synod::kv {
 
@@ -60,6 +61,16 @@ class ReadView {
     return Range(request, {[] { return false; }});
   }
 
+  // Executes `cursor.request` like Range(), but leaves the pairs that `sinks.pair` does not accept
+  // to ContinueRange(). The limit on bytes applies only to the memory for sorting.
+  virtual ReadResult<RangeResponse> BeginRange(RangeCursor& cursor, ReadLimits limits,
+                                               RangeSinks sinks) const = 0;
+  // Passes the next pairs to `sink` until it returns false. Stops earlier to bound its duration.
+  // Precondition: cursor.remaining_pairs > 0.
+  virtual Error ContinueRange(RangeCursor& cursor,
+                              absl::FunctionRef<bool(const KeyValueView&)> sink) const = 0;
+
+  // The ranges that exceed the limit on bytes are returned as deferred reads.
   // Precondition: Validate() returns kNone and IsReadOnly(request) is true.
   virtual ReadResult<TxnResponse> Txn(const TxnRequest& request, ReadLimits limits) const = 0;
   ReadResult<TxnResponse> Txn(const TxnRequest& request) const {
@@ -93,6 +104,8 @@ class ReadView {
 
   // Returns the users and roles.
   virtual const AuthStore& auth() const = 0;
+  // See FindLoginExpiry() in auth/logins.h.
+  virtual ReadResult<int64_t> LoginExpiry(absl::string_view user, int64_t signed_expiry) const = 0;
   // Returns kNone if `principal` has the required access, or the authorization error otherwise.
   // Assumes that authentication is enabled. Reads from the engine only if it has to check the keys
   // attached to a lease. `is_cancelled` is called before each seek.

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "services/kv/alarms.h"
+#include "services/kv/auth/logins.h"
 #include "services/kv/dedup/lookup.h"
 #include "services/kv/lease/leases.h"
 #include "services/kv/mvcc/format.h"
@@ -108,18 +109,34 @@ class SnapshotView final : public ReadView {
 
   ReadResult<RangeResponse> Range(const RangeRequest& request, ReadLimits limits,
                                   KeyValueSink sink) const override {
-    if (!is_readable_) return {Error::kCorrupt, {}};
-    const Error error = CheckRevision(request, bounds());
-    if (error != Error::kNone) return {error, {}};
+    if (const Error error = CheckReadable(request); error != Error::kNone) return {error, {}};
     const CancellableVersions versions(versions_, limits.is_cancelled);
     RequestBudget budget(limits.max_response_bytes);
     return ToReadResult(ExecuteRange(versions, request, state_.revision, budget, sink), budget);
   }
 
+  ReadResult<RangeResponse> BeginRange(RangeCursor& cursor, ReadLimits limits,
+                                       RangeSinks sinks) const override {
+    if (const Error error = CheckReadable(cursor.request); error != Error::kNone)
+      return {error, {}};
+    const CancellableVersions versions(versions_, limits.is_cancelled);
+    RequestBudget budget(limits.max_response_bytes);
+    return ToReadResult(kv::BeginRange(versions, state_.revision, budget, sinks, cursor), budget);
+  }
+
+  Error ContinueRange(RangeCursor& cursor,
+                      absl::FunctionRef<bool(const KeyValueView&)> sink) const override {
+    if (const Error error = CheckReadable(cursor.request); error != Error::kNone) return error;
+    const absl::Status status = kv::ContinueRange(versions_, state_.revision, sink, cursor);
+    return status.ok() ? Error::kNone : ToReadError(status);
+  }
+
   ReadResult<TxnResponse> Txn(const TxnRequest& request, ReadLimits limits) const override {
     if (!is_readable_) return {Error::kCorrupt, {}};
     const CancellableVersions versions(versions_, limits.is_cancelled);
-    RequestBudget budget(limits.max_response_bytes);
+    RequestBudget inline_budget(limits.max_response_bytes);
+    RequestBudget budget(/*max_response_bytes=*/0);
+    budget.DeferReadsBeyond(&inline_budget);
     const absl::StatusOr<TxnPath> path = ChooseBranches(versions, request, budget);
     if (!path.ok()) return {ToReadError(path.status()), {}};
     const absl::StatusOr<Error> error = CheckTxn(versions, request, *path, bounds());
@@ -175,6 +192,12 @@ class SnapshotView final : public ReadView {
 
   const AuthStore& auth() const override { return *auth_; }
 
+  ReadResult<int64_t> LoginExpiry(absl::string_view user, int64_t signed_expiry) const override {
+    const absl::StatusOr<int64_t> expiry = FindLoginExpiry(versions_, user, signed_expiry);
+    if (!expiry.ok()) return {ToReadError(expiry.status()), signed_expiry};
+    return {Error::kNone, *expiry};
+  }
+
   Error Authorize(const Principal& principal, const RequiredAccess& access,
                   IsCancelled is_cancelled) const override {
     const CancellableVersions versions(versions_, is_cancelled);
@@ -208,13 +231,17 @@ class SnapshotView final : public ReadView {
     std::vector<std::string> keys;
     const absl::Status status = WalkLeaseKeys(versions, id, [&](absl::string_view key) {
       keys.emplace_back(key);
-      return budget.ChargeResponse(key, {});
+      return budget.ChargeResponse(key, /*value_bytes=*/0);
     });
     if (!status.ok()) return {ToReadError(status), {}};
     return ToReadResult<std::vector<std::string>>(std::move(keys), budget);
   }
 
  private:
+  Error CheckReadable(const RangeRequest& request) const {
+    return is_readable_ ? CheckRevision(request, bounds()) : Error::kCorrupt;
+  }
+
   RevisionBounds bounds() const {
     return {.revision = state_.revision, .compact_revision = state_.compact_revision};
   }

@@ -130,6 +130,10 @@ class MvccStateMachine final : public StateMachine {
   }
 
  private:
+  MonotonicTime Now() const {
+    return options_.clock != nullptr ? options_.clock->Monotonic() : MonotonicTime();
+  }
+
   // A new cluster version changes the layout from the next batch on, when its format is durable.
   WriteSet NewWriteSet() {
     return WriteSet(engine_, stored_versions_, buckets_,
@@ -157,10 +161,14 @@ class MvccStateMachine final : public StateMachine {
           << state.applied.value();
       const DedupLimits& dedup =
           options_.dedup ? *options_.dedup : RulesOf(state.cluster_version).dedup;
-      CommandRunner runner({writes, state, alarms, auth, dedup, dedup_cache_}, options_.clock);
+      CommandRunner runner({writes, state, alarms, auth, dedup, dedup_cache_});
+      MonotonicTime start = Now();
       for (const absl::string_view command : slot.commands) {
         absl::StatusOr<Result> result = runner.Run(command);
         if (!result.ok()) return result.status();
+        result->apply_time = Now() - start;
+        result->apply_index = ++applied_command_count_;
+        start += result->apply_time;
         if (result->error == Error::kNone && runner.response_bytes() > 0 &&
             !should_keep(results.size(), runner.response_bytes())) {
           result->response = {};
@@ -241,6 +249,7 @@ class MvccStateMachine final : public StateMachine {
   Sweeper sweeper_{engine_, {options_.value_file_bytes, options_.spare_disk_bytes}};
   std::atomic<uint64_t> garbage_bytes_{0};  // mirrors sweeper_.garbage_bytes()
   DedupCache dedup_cache_;
+  int64_t applied_command_count_ = 0;
   State state_;
   std::atomic<ClusterVersion> cluster_version_;  // mirrors state_.cluster_version
   Alarms alarms_;

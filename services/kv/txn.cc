@@ -110,8 +110,16 @@ class TxnRunner {
   absl::StatusOr<OperationResponse> operator()(const TxnRequest& request) { return Run(request); }
 
   absl::StatusOr<OperationResponse> operator()(const RangeRequest& request) {
-    return ExecuteRange(versions_, request,
-                        mutation_ != nullptr ? mutation_->revision() : revision_, budget_);
+    if (!budget_.is_deferring()) {
+      const Revision revision = mutation_ != nullptr ? mutation_->revision() : revision_;
+      ASSIGN_OR_RETURN(RangeResponse response,
+                       ExecuteRange(versions_, request, revision, budget_.for_reads()));
+      if (!budget_.is_deferring()) return response;
+    }
+    if (mutation_ != nullptr) return RangeResponse{.deferred = mutation_->Defer(request)};
+    auto read = std::make_shared<RangeRequest>(request);
+    if (read->revision <= 0) read->revision = revision_;
+    return RangeResponse{.deferred = std::move(read)};
   }
 
   absl::StatusOr<OperationResponse> operator()(const PutRequest& request) {

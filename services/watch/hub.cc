@@ -117,7 +117,7 @@ void Hub::AssignToGroup(Watcher* watcher) {
 
 void Hub::AddUnsynced(Watcher* watcher) {
   Lane& lane = LaneOf(*watcher);
-  const bool can_join = lane.unsynced.size() > 0 && !lane.isolated && !watcher->isolated &&
+  const bool can_join = lane.unsynced.size() > 0 &&
                         watcher->next_revision >= lane.unsynced.next_revision() +
                                                       (lane.unsynced.is_mid_revision() ? 1 : 0);
   if (can_join) {
@@ -131,7 +131,7 @@ void Hub::AddUnsynced(Watcher* watcher) {
 
 void Hub::AddSynced(Watcher* watcher, kv::Revision next_revision) {
   if (synced_group_.size() == 0) synced_group_.SkipTo(next_revision);
-  watcher->isolated = watcher->throttled = false;
+  watcher->throttled = false;
   synced_group_.Add(watcher);
   SetState(watcher, State::kSynced);
 }
@@ -173,19 +173,8 @@ void Hub::Destroy(Watcher* watcher) {
 void Hub::AdmitWaitingWatchers(Lane& lane) {
   if (lane.unsynced.size() > 0 || lane.waiting.size() == 0) return;
   std::vector<Watcher*> admitted_watchers;
-  Watcher* first_isolated = nullptr;
-  lane.waiting.VisitAll([&](IndexedRange* range) {
-    auto* watcher = static_cast<Watcher*>(range);
-    if (!watcher->isolated) {
-      admitted_watchers.push_back(watcher);
-    } else if (first_isolated == nullptr) {
-      first_isolated = watcher;
-    }
-  });
-  // An isolated watcher must catch up in a group of its own (see watcher.h). Alternate between
-  // admitting one such watcher and admitting all non-isolated watchers.
-  lane.isolated = first_isolated != nullptr && (admitted_watchers.empty() || !lane.isolated);
-  if (lane.isolated) admitted_watchers = {first_isolated};
+  lane.waiting.VisitAll(
+      [&](IndexedRange* range) { admitted_watchers.push_back(static_cast<Watcher*>(range)); });
   kv::Revision first_revision =
       current_revision_ + 1;  // A throttled watcher may start at a future revision.
   for (const Watcher* watcher : admitted_watchers)
@@ -271,6 +260,7 @@ void Hub::Deliver(WatcherGroup& group) {
   for (Watcher* watcher : pending_watchers) {
     const bool was_writable = !watcher->stream->full_;
     DeliverTo(watcher, group);
+    if (watcher->eviction_reason == Watcher::Eviction::kTooLarge) DeliverLargeRevision(watcher);
     if (was_writable && watcher->stream->full_) full_streams.push_back(watcher->stream);
   }
   group.ClearEvents();
@@ -303,19 +293,20 @@ void Hub::DeliverTo(Watcher* watcher, const WatcherGroup& group) {
   watcher->eviction_revision = events_.front()->revision;
 }
 
+void Hub::DeliverLargeRevision(Watcher* watcher) {
+  Stream& stream = *watcher->stream;
+  const bool was_full = std::exchange(stream.full_, true);
+  if (was_full || !stream.DeliverLargeRevision(*watcher, watcher->eviction_revision)) return;
+  watcher->sent_events_since_timer = true;
+  ++watcher->eviction_revision;
+}
+
 void Hub::HandleEviction(Watcher* watcher) {
-  const Watcher::Eviction reason = watcher->eviction_reason;
-  const kv::Revision revision = watcher->eviction_revision;
-  if (reason == Watcher::Eviction::kCompacted) {
-    watcher->stream->OnCompacted(*watcher, revision + 1);
-    return Destroy(watcher);
-  }
-  if (reason == Watcher::Eviction::kTooLarge) {
-    watcher->stream->OnRevisionTooLarge(*watcher, revision);
+  if (watcher->eviction_reason == Watcher::Eviction::kCompacted) {
+    watcher->stream->OnCompacted(*watcher, watcher->eviction_revision + 1);
     return Destroy(watcher);
   }
   RemoveFromGroup(watcher);
-  watcher->isolated = watcher->isolated || reason == Watcher::Eviction::kIsolated;
   AssignToGroup(watcher);
 }
 

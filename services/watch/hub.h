@@ -35,24 +35,15 @@
 
 namespace synod::watch {
 
-// The memory limits that the hubs of a node share. A null budget is unlimited.
-struct HubBudgets {
-  MemoryBudget* watchers = nullptr;
-  // See WatcherGroup. A throttled lane can take minutes to read a revision, so the normal lanes
-  // must not wait for its memory.
-  MemoryBudget* large_revisions = nullptr;
-  MemoryBudget* throttled_large_revisions = nullptr;
-};
-
 class Hub {
  public:
-  // The budgets must outlive the hub.
+  // `watcher_memory`, which the hubs of a node share, must outlive the hub. Null means unlimited.
   explicit Hub(const EventEncoder& encode, const PageLimits& limits = {},
-               const HubBudgets& budgets = {})
-      : synced_group_(WatcherGroup::Kind::kSynced, encode, limits, nullptr),
-        normal_lane_(encode, limits, budgets.large_revisions),
-        throttled_lane_(encode, limits, budgets.throttled_large_revisions),
-        watcher_memory_(budgets.watchers) {}
+               MemoryBudget* watcher_memory = nullptr)
+      : synced_group_(WatcherGroup::Kind::kSynced, encode, limits),
+        normal_lane_(encode, limits),
+        throttled_lane_(encode, limits),
+        watcher_memory_(watcher_memory) {}
 
   // kMemoryLimit means that the client has exhausted its share of the watcher memory.
   enum class Rejection : uint8_t { kNone, kEmptyRange, kDuplicateId, kMemoryLimit };
@@ -96,13 +87,6 @@ class Hub {
   //   - kUnreadable if the store cannot be read. No further events will be delivered.
   RunResult RunOnce(const kv::ReadView& view);
 
-  // Returns true if a lane is waiting for other hubs to release HubBudgets::large_revisions. The
-  // caller must then call RunOnce() again later, even if it returned kIdle.
-  bool is_waiting_for_memory() const {
-    return normal_lane_.unsynced.is_waiting_for_memory() ||
-           throttled_lane_.unsynced.is_waiting_for_memory();
-  }
-
   size_t size() const { return watcher_count_; }
 
  private:
@@ -110,14 +94,11 @@ class Hub {
 
   // Watchers that are catching up with the synced group.
   struct Lane {
-    Lane(const EventEncoder& encode, const PageLimits& limits, MemoryBudget* large_revisions)
-        : unsynced(WatcherGroup::Kind::kUnsynced, encode, limits, large_revisions) {}
-    bool can_advance() const {
-      return unsynced.size() + waiting.size() > 0 && !unsynced.is_waiting_for_memory();
-    }
+    Lane(const EventEncoder& encode, const PageLimits& limits)
+        : unsynced(WatcherGroup::Kind::kUnsynced, encode, limits) {}
+    bool can_advance() const { return unsynced.size() + waiting.size() > 0; }
 
     WatcherGroup unsynced;
-    bool isolated = false;  // True if `unsynced` is reserved for a single watcher.
     RangeIndex waiting;
   };
 
@@ -142,6 +123,7 @@ class Hub {
   // Delivers the watcher's events from the current page. If the stream is full, marks the watcher
   // for eviction from its group instead. The watcher later resumes at the first of these events.
   void DeliverTo(Watcher* watcher, const WatcherGroup& group);
+  static void DeliverLargeRevision(Watcher* watcher);
   void HandleEviction(Watcher* watcher);  // Cancels or reassigns a watcher marked for eviction.
   void CancelCompactedWatchers(WatcherGroup& group, kv::Revision compact_revision);
 

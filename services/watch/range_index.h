@@ -30,6 +30,8 @@ class IndexedRange {
   IndexedRange(const IndexedRange&) = delete;
   IndexedRange& operator=(const IndexedRange&) = delete;
 
+  const std::string& lower() const { return lower_; }
+  const std::string& upper() const { return upper_; }
   bool Contains(absl::string_view key) const {
     return lower_ <= key && (upper_.empty() || key < upper_);
   }

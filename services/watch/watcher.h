@@ -37,6 +37,8 @@ struct WatchRequest {
   // The watcher continues one that existed on another node. It keeps `id` even if that is 0, and it
   // has already received all events below `start_revision`.
   bool is_resumed = false;
+
+  bool Includes(bool is_delete) const { return is_delete ? include_deletes : include_puts; }
 };
 
 // A change to one key. It is encoded in the wire format once and shared by all watchers that match
@@ -59,7 +61,7 @@ class Watcher final : public IndexedRange {
 
   bool Matches(const Event& event) const {
     return event.revision >= next_revision && event.revision < eviction_revision &&
-           (event.deleted ? request.include_deletes : request.include_puts) && Contains(event.key);
+           request.Includes(event.deleted) && Contains(event.key);
   }
 
   // Returns the encoding of `event` that this watcher requested. The event must match the watcher.
@@ -79,13 +81,12 @@ class Watcher final : public IndexedRange {
 
   // The remaining fields are managed by WatcherGroup and Hub (see hub.h). A group reads history in
   // pages and may evict a watcher, which leaves the group at the end of the current page. The
-  // watcher then catches up in an unsynced group (kDeferred), catches up alone (kIsolated), or is
-  // canceled (kCompacted, kTooLarge).
+  // watcher then catches up in an unsynced group (kDeferred), is canceled (kCompacted), or receives
+  // one revision from its stream (kTooLarge).
   enum class State : uint8_t { kSynced, kUnsynced, kWaiting, kBlocked };
-  enum class Eviction : uint8_t { kNone, kDeferred, kIsolated, kCompacted, kTooLarge };
+  enum class Eviction : uint8_t { kNone, kDeferred, kCompacted, kTooLarge };
 
   State state = State::kWaiting;
-  bool isolated = false;                       // Must catch up in a group of its own.
   bool throttled = false;                      // Catches up in the hub's throttled lane.
   Eviction eviction_reason = Eviction::kNone;  // Why the watcher must leave its group.
   kv::Revision eviction_revision = kNever;     // First revision that the group will not deliver.
@@ -125,8 +126,10 @@ class Stream {
   // `compact_revision` is the oldest revision that can still be watched.
   virtual void OnCompacted(const Watcher& watcher, kv::Revision compact_revision) = 0;
 
-  // Reports that the watcher was canceled because its events in `revision` exceed the memory limit.
-  virtual void OnRevisionTooLarge(const Watcher& watcher, kv::Revision revision) = 0;
+  // Asks the stream to read and deliver the watcher's events of `revision`, which is too large for
+  // the hub to buffer. Returns false if the stream cannot start yet. In both cases, all watchers of
+  // the stream are blocked until Hub::Resume().
+  virtual bool DeliverLargeRevision(const Watcher& watcher, kv::Revision revision) = 0;
 
   // Makes automatically assigned watcher IDs start at `id`. Precondition: 0 <= id <= 2^62.
   void set_next_watcher_id(int64_t id) { next_id_ = id; }

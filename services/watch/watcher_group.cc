@@ -20,7 +20,6 @@ void WatcherGroup::SkipTo(kv::Revision revision) {
   cursor_ = {{revision, 0}, {}};
   mid_revision_ = false;
   current_revision_ = 0;
-  page_stats_.waiting_for_memory = false;
 }
 
 void WatcherGroup::Remove(Watcher* watcher) {
@@ -33,7 +32,6 @@ void WatcherGroup::Remove(Watcher* watcher) {
 void WatcherGroup::ClearEvents() {
   events_.clear();
   event_bytes_ = 0;
-  large_revision_memory_.Resize(0);
 }
 
 void WatcherGroup::ResetPending(Watcher* watcher) {
@@ -112,11 +110,7 @@ bool WatcherGroup::IsPageFull(kv::Revision revision) {
       page_stats_.changes > 0 && page_stats_.visits >= limits_.max_page_visits;
   if (page_stats_.hit_visit_limit) return true;
   if (revision == current_revision_) {
-    if (kind_ == Kind::kSynced) return false;
-    page_stats_.waiting_for_memory =
-        revision_bytes_ > limits_.max_synced_revision_bytes &&
-        !large_revision_memory_.Resize(limits_.max_unsynced_revision_bytes);
-    return page_stats_.waiting_for_memory || page_stats_.changes >= limits_.max_page_changes;
+    return kind_ == Kind::kUnsynced && page_stats_.changes >= limits_.max_page_changes;
   }
   // If the previous page ended in the middle of a revision, end this page as soon as that revision
   // is complete. The revision's buffered events can then be delivered.
@@ -124,7 +118,8 @@ bool WatcherGroup::IsPageFull(kv::Revision revision) {
          event_bytes_ >= limits_.target_page_bytes;
 }
 
-WatcherGroup::Interest WatcherGroup::InterestIn(kv::Revision revision, absl::string_view key) {
+WatcherGroup::Interest WatcherGroup::InterestIn(kv::Revision revision, absl::string_view key,
+                                                bool is_delete) {
   if (IsPageFull(revision)) return Interest::kStop;
   if (std::exchange(current_revision_, revision) != revision) revision_bytes_ = 0;
   matching_watchers_.clear();
@@ -132,6 +127,7 @@ WatcherGroup::Interest WatcherGroup::InterestIn(kv::Revision revision, absl::str
   size_t visits = 0;
   VisitWatchersOfKey(key, [&](Watcher* watcher) {
     ++visits;
+    if (!watcher->request.Includes(is_delete)) return;
     if (revision < watcher->next_revision || revision >= watcher->eviction_revision) return;
     wants_prev_kv = wants_prev_kv || watcher->request.prev_kv;
     matching_watchers_.push_back(watcher);
@@ -168,21 +164,16 @@ void WatcherGroup::OnChange(const kv::Change& change) {
               .key = std::string(change.kv.key),
               .deleted = change.deleted};
   for (Watcher* watcher : matching_watchers_) {
-    if (!watcher->Matches(event)) continue;
     const bool wants_prev_kv = watcher->request.prev_kv;
     std::string& bytes = wants_prev_kv ? event.bytes_with_prev_kv : event.bytes;
     if (bytes.empty()) bytes = encode_(change, wants_prev_kv);
     MarkPending(watcher);
   }
-  if (event.bytes.empty() && event.bytes_with_prev_kv.empty()) return;
   const size_t bytes = SizeOf(event);
   events_.push_back(std::move(event));
   event_bytes_ += bytes;
   revision_bytes_ += bytes;
-  if (revision_bytes_ > (kind_ == Kind::kSynced ? limits_.max_synced_revision_bytes
-                                                : limits_.max_unsynced_revision_bytes)) {
-    DropRevision(current_revision_);
-  }
+  if (revision_bytes_ > limits_.max_revision_bytes) DropRevision(current_revision_);
 }
 
 // Marks the watcher as a recipient of the next event appended to events_.
@@ -200,23 +191,19 @@ void WatcherGroup::Evict(Watcher* watcher, Watcher::Eviction reason, kv::Revisio
   watcher->eviction_revision = revision;
 }
 
-// Drops the events of an oversized revision and evicts the matching watchers from this group. A
-// synced watcher retries in an unsynced group. An unsynced watcher retries in a group of its own,
-// or is canceled if it was already alone in its group.
 void WatcherGroup::DropRevision(kv::Revision revision) {
   using enum Watcher::Eviction;
-  const Watcher::Eviction reason = kind_ == Kind::kSynced ? kDeferred
-                                   : size() > 1           ? kIsolated
-                                                          : kTooLarge;
   for (Watcher* watcher : pending_watchers_) {
     if (watcher == nullptr || watcher->eviction_reason != kNone) continue;
-    if (events_[watcher->last_event_index].revision == revision) Evict(watcher, reason, revision);
+    if (events_[watcher->last_event_index].revision == revision)
+      Evict(watcher, kTooLarge, revision);
   }
   while (!events_.empty() && events_.back().revision == revision) {
     event_bytes_ -= SizeOf(events_.back());
     events_.pop_back();
   }
   revision_bytes_ = 0;
+  page_stats_.changes += limits_.max_page_changes;  // The discarded work counts toward the page.
 }
 
 }  // namespace synod::watch

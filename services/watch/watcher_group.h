@@ -17,7 +17,6 @@
 
 #include "absl/functional/function_ref.h"
 #include "absl/strings/string_view.h"
-#include "common/limits/memory_budget.h"
 #include "services/kv/model/types.h"
 #include "services/kv/read/changes.h"
 #include "services/kv/state_machine.h"
@@ -43,9 +42,8 @@ struct PageLimits {
   // produces no event if the watcher filters out the change.
   size_t max_page_visits = 64 << 10;
   // Maximum total size of the events of a single revision. These events are buffered because they
-  // must be delivered together.
-  size_t max_synced_revision_bytes = 8 << 20;
-  size_t max_unsynced_revision_bytes = 64 << 20;
+  // must be delivered together. See Stream::DeliverLargeRevision() for larger revisions.
+  size_t max_revision_bytes = 4 << 20;
 };
 
 class WatcherGroup final : private kv::ChangeReader {
@@ -57,14 +55,8 @@ class WatcherGroup final : private kv::ChangeReader {
     kUnsynced,  // Catching up. May read one revision in several pages.
   };
 
-  // Before an unsynced group buffers more than `max_synced_revision_bytes` of a revision, it
-  // reserves `max_unsynced_revision_bytes` from `large_revision_memory`, which may be null.
-  WatcherGroup(Kind kind, EventEncoder encode, const PageLimits& limits,
-               MemoryBudget* large_revision_memory)
-      : kind_(kind),
-        encode_(std::move(encode)),
-        limits_(limits),
-        large_revision_memory_(large_revision_memory, ClientId()) {}
+  WatcherGroup(Kind kind, EventEncoder encode, const PageLimits& limits)
+      : kind_(kind), encode_(std::move(encode)), limits_(limits) {}
 
   size_t size() const { return index_.size(); }
   void VisitAll(absl::FunctionRef<void(Watcher*)> visit) const;
@@ -73,8 +65,6 @@ class WatcherGroup final : private kv::ChangeReader {
   kv::Revision next_revision() const { return cursor_.position.revision; }
   // Returns true if next_revision() has been read partially.
   bool is_mid_revision() const { return mid_revision_; }
-  // Returns true if the last page ended because the memory for a large revision was unavailable.
-  bool is_waiting_for_memory() const { return size() > 0 && page_stats_.waiting_for_memory; }
   // All events before the returned revision have been delivered. Later events that have already
   // been read are buffered until the current revision is complete.
   kv::Revision first_undelivered_revision() const {
@@ -107,7 +97,7 @@ class WatcherGroup final : private kv::ChangeReader {
   void ClearEvents();
 
  private:
-  Interest InterestIn(kv::Revision revision, absl::string_view key) override;  // See ChangeReader.
+  Interest InterestIn(kv::Revision revision, absl::string_view key, bool is_delete) override;
   bool WantsBulkDelete(kv::Revision revision, absl::string_view lower,
                        absl::string_view upper) override;
   void OnChange(const kv::Change& change) override;
@@ -119,7 +109,6 @@ class WatcherGroup final : private kv::ChangeReader {
     std::string busiest_key;
     size_t busiest_key_visits = 0;
     bool hit_visit_limit = false;
-    bool waiting_for_memory = false;
   };
 
   // Visits the watchers whose range contains `key`.
@@ -134,7 +123,6 @@ class WatcherGroup final : private kv::ChangeReader {
   const Kind kind_;
   const EventEncoder encode_;
   const PageLimits limits_;
-  MemoryShare large_revision_memory_;
   RangeIndex index_;
   std::string key_successor_;  // Scratch buffer for VisitWatchersOfKey().
   kv::ChangeCursor cursor_;

@@ -158,6 +158,13 @@ def _deduplicated_put(node, prefix):
     return node.call("kv/put", request, request_id="1/" + prefix)
 
 
+def _deferred_txn(node):
+    """Like _deduplicated_put(), but the stored response refers to the history."""
+    read = {"request_range": {"key": _encode("log/h"), "range_end": _encode("log/i")}}
+    return node.call("kv/txn", {"success": [{"request_put": {"key": _encode("log/deferred")}},
+                                            *[read] * 9]}, request_id="1/deferred")
+
+
 def _write_data(programs, node, prefix, lease):
     """Writes every kind of record under `prefix`. Uses the lease IDs `lease` and `lease + 1`."""
     for lease_id in (lease, lease + 1):
@@ -197,11 +204,13 @@ def _save_backup(programs, node, path):
 
 def _read_contents(node):
     """Returns everything that clients can observe, except for what depends on time."""
+    has_deferred_txn = "kvs" in node.call("kv/range", {"key": _encode("log/deferred")})
     store_hash = node.call("maintenance/hashkv", {})
     compacted = int(store_hash["compact_revision"])
     leases = node.call("lease/leases", {})["leases"]
     lease_states = [node.call("lease/timetolive", {**lease, "keys": True}) for lease in leases]
     return {
+        **({"deferred": _deferred_txn(node)["responses"][-1]} if has_deferred_txn else {}),
         "retries": [_deduplicated_put(node, prefix) for prefix in ("state/", "log/")],
         "keys": node.call("kv/range", _ALL_KEYS),
         "oldest keys": node.call("kv/range", {**_ALL_KEYS, "revision": compacted,
@@ -245,9 +254,15 @@ def create(programs, work):
         _write_data(programs, node, "state/", lease=10)
         _save_backup(programs, node, work / "backup.db")
         node.stop()
+    with _run_node(programs, directory, "--auth-token-ttl=2") as node:
+        for _ in range(40):  # Extends the login.
+            node.call("auth/user/list", {})
+            time.sleep(0.1)
+        node.stop()
     # The second half exists only in the log.
     with _run_node(programs, directory) as node:
         _write_data(programs, node, "log/", lease=20)
+        _deferred_txn(node)
         _save_backup(programs, node, work / "backup.db")
         node.put("log/last", "accepted, but not yet recorded as chosen")
     for path in directory.glob("state*/LOG*"):  # RocksDB's diagnostic output.

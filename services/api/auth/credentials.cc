@@ -13,8 +13,7 @@ constexpr absl::Duration kRevocationPollInterval = absl::Milliseconds(200);
 
 }  // namespace
 
-std::optional<kv::Principal> ResolvePrincipal(const Credentials& credentials,
-                                              const TokenProvider& tokens,
+std::optional<kv::Principal> ResolvePrincipal(const Credentials& credentials, const Logins& logins,
                                               const kv::AuthStore& auth_store) {
   if (!auth_store.enabled()) return kv::Principal();
   absl::string_view token = credentials.token;
@@ -23,7 +22,7 @@ std::optional<kv::Principal> ResolvePrincipal(const Credentials& credentials,
     return kv::Principal{std::string(credentials.certificate_name), auth_store.revision()};
   }
   absl::ConsumePrefix(&token, "Bearer ");
-  return tokens.Authenticate(token, auth_store);
+  return logins.Authenticate(token, auth_store);
 }
 
 bool HasCurrentCredentials(const kv::Principal& principal, const kv::AuthStore& auth_store) {

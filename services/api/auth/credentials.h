@@ -9,7 +9,7 @@
 #include "absl/container/flat_hash_set.h"
 #include "absl/strings/string_view.h"
 #include "common/net/event_loop.h"
-#include "services/api/auth/tokens.h"
+#include "services/api/auth/logins.h"
 #include "services/cluster/interface/backend.h"
 #include "services/kv/auth/auth_store.h"
 #include "services/kv/command/command.h"
@@ -29,8 +29,7 @@ struct Credentials {
 // Returns the principal that `credentials` identify. The principal is empty if there are no
 // credentials or authentication is disabled. A token takes precedence over a certificate. Returns
 // nullopt if the token is invalid.
-std::optional<kv::Principal> ResolvePrincipal(const Credentials& credentials,
-                                              const TokenProvider& tokens,
+std::optional<kv::Principal> ResolvePrincipal(const Credentials& credentials, const Logins& logins,
                                               const kv::AuthStore& auth_store);
 
 // Returns whether the principal's user still exists and the user's password has not changed since

@@ -298,11 +298,10 @@ std::shared_ptr<const SigningKey> TokenProvider::KeyFor(const kv::AuthStore& aut
 
 std::string TokenProvider::Sign(const std::string& user, const kv::AuthStore& auth_store) const {
   const auto key = KeyFor(auth_store);
-  const std::string signing_input =
-      absl::StrCat(EncodeJwtSegment({{"alg", key->algorithm()}, {"typ", "JWT"}}), ".",
-                   EncodeJwtSegment({{"username", user},
-                                     {"revision", auth_store.revision()},
-                                     {"exp", absl::ToUnixSeconds(clock_->Wall() + ttl_)}}));
+  const std::string signing_input = absl::StrCat(
+      EncodeJwtSegment({{"alg", key->algorithm()}, {"typ", "JWT"}}), ".",
+      EncodeJwtSegment(
+          {{"username", user}, {"revision", auth_store.revision()}, {"exp", NewExpiry()}}));
   return absl::StrCat(signing_input, ".", absl::WebSafeBase64Escape(key->Sign(signing_input)));
 }
 
@@ -341,15 +340,15 @@ std::optional<TokenProvider::Claims> TokenProvider::Verify(const std::string& to
   return verified_claims;
 }
 
-std::optional<kv::Principal> TokenProvider::Authenticate(absl::string_view token,
-                                                         const kv::AuthStore& auth_store) const {
+std::optional<TokenProvider::Claims> TokenProvider::Authenticate(
+    absl::string_view token, const kv::AuthStore& auth_store) const {
   if (!HasKey(auth_store)) return std::nullopt;
-  const std::optional<Claims> claims = Verify(std::string(token), auth_store);
-  if (!claims || clock_->Wall() >= claims->expiry) return std::nullopt;
+  std::optional<Claims> claims = Verify(std::string(token), auth_store);
+  if (!claims) return std::nullopt;
   const kv::User* const user = auth_store.FindUser(claims->principal.user);
   if (user == nullptr || claims->principal.revision < user->credential_revision)
     return std::nullopt;
-  return claims->principal;
+  return claims;
 }
 
 }  // namespace synod::api

@@ -54,10 +54,8 @@ class SigningKey {
   virtual bool Verify(absl::string_view message, absl::string_view signature) const = 0;
 };
 
-// Default TTL of simple tokens. In etcd, a simple token expires after it has been unused for five
-// minutes. A Synod member cannot tell whether a token is being used on other members, so Synod's
-// tokens expire a fixed time after they are issued. The TTL must therefore be long enough for
-// clients that authenticate only once.
+// Default time for which an unused simple token stays valid (see logins.h). etcd uses five minutes.
+// A longer time needs fewer writes to extend the tokens.
 inline constexpr absl::Duration kDefaultTokenTtl = absl::Hours(24);
 
 // Generates a 256-bit key for signing simple tokens, using OpenSSL's secure random number
@@ -90,13 +88,6 @@ class TokenProvider {
   // Preconditions: can_sign() and HasKey(auth_store).
   std::string Sign(const std::string& user, const kv::AuthStore& auth_store) const;
 
-  // Returns the principal that `token` identifies. Returns nullopt if the token is invalid, expired
-  // or revoked. Also returns nullopt if the token's user is not in `auth_store`. This can happen to
-  // a valid token if `auth_store` is stale.
-  std::optional<kv::Principal> Authenticate(absl::string_view token,
-                                            const kv::AuthStore& auth_store) const;
-
- private:
   struct Claims {
     kv::Principal principal;
     absl::Time expiry;
@@ -105,6 +96,22 @@ class TokenProvider {
     std::shared_ptr<const SigningKey> key;
   };
 
+  // Returns the claims of `token`, even if it has expired. Returns nullopt if the token is invalid
+  // or revoked. Also returns nullopt if the token's user is not in `auth_store`. This can happen to
+  // a valid token if `auth_store` is stale.
+  std::optional<Claims> Authenticate(absl::string_view token,
+                                     const kv::AuthStore& auth_store) const;
+
+  absl::Time Now() const { return clock_->Wall(); }
+  absl::Duration ttl() const { return ttl_; }
+  bool has_simple_tokens() const { return configured_key_ == nullptr; }
+  // Returns the expiry, in Unix seconds, of a token that is issued or extended now. A simple token
+  // gets an extra quarter of the TTL, during which its use requires no extension.
+  int64_t NewExpiry() const {
+    return absl::ToUnixSeconds(Now() + (has_simple_tokens() ? ttl_ + ttl_ / 4 : ttl_));
+  }
+
+ private:
   std::shared_ptr<const SigningKey> KeyFor(const kv::AuthStore& auth_store) const;
   // Returns the token's claims if its signature is valid.
   std::optional<Claims> Verify(const std::string& token, const kv::AuthStore& auth_store) const;

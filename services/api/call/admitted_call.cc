@@ -51,7 +51,7 @@ AdmittedCall::AdmittedCall(const LoopEnvironment& environment, Method method,
       loop_environment_(environment),
       method_(method),
       authorizer_(&request_headers(), environment.server.CertificateName(args),
-                  environment.server.tokens.get()) {}
+                  &environment.server.logins) {}
 
 AdmittedCall::~AdmittedCall() {
   if (stream_reservation_.has_value()) loop_environment_.revocation_monitor.Remove(this);
@@ -144,7 +144,10 @@ void AdmittedCall::Accept(bool anonymous) {
     CallEnvironment& server = loop_environment_.server;
     stream_reservation_.emplace(anonymous ? &server.anonymous_stream_budget : &server.stream_budget,
                                 client());
-    if (!stream_reservation_->Resize(1)) return Reject(ToStatus(group::Failure::kOverloaded));
+    if (!stream_reservation_->Resize(1)) {
+      RecordLimit(Limit::kStreams);
+      return Reject(ToStatus(group::Failure::kOverloaded));
+    }
     loop_environment_.revocation_monitor.Add(this);
   }
   OnAdmitted();

@@ -18,7 +18,7 @@
 #include "absl/status/statusor.h"
 #include "common/http/header_list.h"
 #include "services/api/auth/credentials.h"
-#include "services/api/auth/tokens.h"
+#include "services/api/auth/logins.h"
 #include "services/kv/auth/access.h"
 #include "services/kv/auth/auth_store.h"
 #include "services/kv/command/command.h"
@@ -27,9 +27,9 @@ namespace synod::api {
 
 class Authorizer {
  public:
-  // `metadata` is the request metadata. `metadata` and `tokens` must outlive this object.
-  Authorizer(const HeaderList* metadata, std::string certificate_name, const TokenProvider* tokens)
-      : metadata_(*metadata), certificate_name_(std::move(certificate_name)), tokens_(*tokens) {}
+  // `metadata` is the request metadata. `metadata` and `logins` must outlive this object.
+  Authorizer(const HeaderList* metadata, std::string certificate_name, const Logins* logins)
+      : metadata_(*metadata), certificate_name_(std::move(certificate_name)), logins_(*logins) {}
 
   // Returns the credentials that the client presented. The result must not outlive this object.
   Credentials credentials() const;
@@ -58,7 +58,7 @@ class Authorizer {
  private:
   const HeaderList& metadata_;
   const std::string certificate_name_;
-  const TokenProvider& tokens_;
+  const Logins& logins_;
   kv::Principal admitted_principal_;
 };
 

@@ -42,6 +42,7 @@ Call::Call(const LoopEnvironment& environment, Method method, const GrpcCallArgs
 }
 
 Call::~Call() {
+  if (unpin_timer_) loop().CancelTimer(*unpin_timer_);
   ReleaseResponseMemory();
 }
 
@@ -103,8 +104,57 @@ void Call::ReleaseResponseMemory() {
 }
 
 void Call::OnResponseDropped() {
-  if (reader_.kind() == ReadKind::kNone) return Fail(ToStatus(kv::Error::kResponseDropped));
-  reader_.FailOrRestart(kv::Error::kCancelled);
+  if (reader_.kind() != ReadKind::kNone) return reader_.FailOrRestart(kv::Error::kCancelled);
+  RecordLimit(Limit::kResponseDropped);
+  Fail(ToStatus(kv::Error::kResponseDropped));
+}
+
+void Call::FailWith(group::Failure failure) {
+  if (failure == group::Failure::kOverloaded) RecordLimit(Limit::kWorkQueue);
+  Fail(deadline_.FailureToStatus(failure));
+}
+
+void Call::PinView(std::shared_ptr<const kv::ReadView> view) {
+  if (unpin_timer_) return;
+  pinned_view_ = view;
+  unpin_timer_ = loop().AddTimer(kMaxViewPinTime, [view = std::move(view)] {});
+}
+
+void Call::CompleteInPieces(std::unique_ptr<PiecewiseResponse> response,
+                            std::shared_ptr<const kv::ReadView> view, kv::Revision revision) {
+  const size_t total_bytes = response->remaining_bytes();
+  auto [error, piece] = response->NextPiece(*view, /*is_original_view=*/true);
+  if (error != kv::Error::kNone) return reader_.FailOrRestart(error);
+  if (response->remaining_bytes() == 0) return CompleteWith(std::move(piece), revision);
+  // The remaining time depends on the client.
+  if (IsObserved(options(), method())) RecordLatency(absl::OkStatus(), total_bytes);
+  pieces_ = std::move(response);
+  pieces_revision_ = revision;
+  set_mid_message(true);
+  PostToLoop([this, view = std::move(view)] { PinView(view); });
+  SendChunk(std::move(piece));
+}
+
+// A response keeps its memory from piece to piece, so that it never waits for another response.
+void Call::ScheduleNextPiece() {
+  if (const size_t bytes = pieces_->memory_bytes(); bytes < response_memory_.charged_bytes()) {
+    response_memory_.Resize(bytes);
+    environment().large_reads.OnMemoryReleased(client());
+  }
+  const auto send = [this] { SendNextPiece(); };
+  if (!environment().range_read_pool.Post(client(), send)) PostToLoop(send);
+}
+
+void Call::SendNextPiece() {
+  if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
+  const std::shared_ptr<const kv::ReadView> view = pinned_view();
+  auto [error, piece] = pieces_->NextPiece(view ? *view : *backend().View(), view != nullptr);
+  if (error == kv::Error::kCompacted) RecordLimit(Limit::kSlowReader);
+  if (error != kv::Error::kNone) return reader_.FailOrRestart(error);
+  if (piece.empty()) return PostToLoop([this] { ScheduleNextPiece(); });
+  if (pieces_->remaining_bytes() > 0) return SendChunk(std::move(piece));
+  set_mid_message(false);
+  CompleteWith(std::move(piece), pieces_revision_);
 }
 
 void Call::SendChunk(std::string messages) {
@@ -118,20 +168,21 @@ void Call::SendChunk(std::string messages) {
 void Call::OnAllSent() {
   if (state_ != State::kSendingChunk) return;
   state_ = State::kRunning;
+  if (pieces_ != nullptr) return ScheduleNextPiece();
   ReleaseResponseMemory();
   ResetDeadline();
   OnChunkSent();
 }
 
-void Call::Complete(kv::Revision revision) {
+void Call::CompleteWith(std::string message, kv::Revision revision) {
   HeaderList trailers;
   trailers.Add(etcd::kRevisionKey, absl::StrCat(revision), /*never_index=*/true);
-  SendResponse(absl::OkStatus(), TakeResponse(), std::move(trailers));
+  SendResponse(absl::OkStatus(), std::move(message), std::move(trailers));
 }
 
 void Call::SendResponse(const absl::Status& status, std::string message, HeaderList trailers) {
   trailers.Add(etcd::kMemberKey, environment().name);
-  if (IsObserved(options(), method())) RecordLatency(status, message.size());
+  if (IsObserved(options(), method()) && pieces_ == nullptr) RecordLatency(status, message.size());
   if (IsAudited(method())) {
     const bool started = reader_.has_authorized() || writer_.has_proposed();
     AuditCall(*this, CallAuditOutcome(status, started), status,

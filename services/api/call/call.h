@@ -23,6 +23,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <memory>
 #include <string>
 #include <utility>
 
@@ -35,6 +36,7 @@
 #include "common/limits/memory_budget.h"
 #include "services/api/call/admitted_call.h"
 #include "services/api/call/call_deadline.h"
+#include "services/api/call/piecewise_response.h"
 #include "services/api/call/scheduled_read.h"
 #include "services/api/call/write_submitter.h"
 #include "services/api/core/environment.h"
@@ -95,10 +97,20 @@ class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSub
   // runs instead.
   void SendChunk(std::string messages);
 
+  // Keeps `view` for kMaxViewPinTime, after which pinned_view() returns null. Does nothing if a
+  // view was pinned before. PinView() must be called on the event loop.
+  void PinView(std::shared_ptr<const kv::ReadView> view);
+  std::shared_ptr<const kv::ReadView> pinned_view() const { return pinned_view_.lock(); }
+
+  // Sends `response`, which was sized from `view`, and ends the call. Its memory_bytes() must have
+  // been reserved. The call must not be accessed afterward.
+  void CompleteInPieces(std::unique_ptr<PiecewiseResponse> response,
+                        std::shared_ptr<const kv::ReadView> view, kv::Revision revision);
+
   // These methods send the response. The call must not be accessed afterward.
-  void Complete(kv::Revision revision);
+  void Complete(kv::Revision revision) { CompleteWith(TakeResponse(), revision); }
   void Fail(const absl::Status& status) override { SendResponse(status, std::string()); }
-  void FailWith(group::Failure failure) { Fail(deadline_.FailureToStatus(failure)); }
+  void FailWith(group::Failure failure);
 
  private:
   enum class State : uint8_t { kAwaitingRequest, kAwaitingHalfClose, kRunning, kSendingChunk };
@@ -125,6 +137,9 @@ class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSub
 
   bool has_begun() const { return state_ >= State::kRunning; }
   absl::Status ParseMetadata();
+  void CompleteWith(std::string message, kv::Revision revision);
+  void ScheduleNextPiece();
+  void SendNextPiece();
   void SendResponse(const absl::Status& status, std::string message, HeaderList trailers = {});
   void RecordLatency(const absl::Status& status, size_t response_bytes);
   void ReleaseResponseMemory();
@@ -133,6 +148,11 @@ class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSub
   ScheduledRead reader_;
   WriteSubmitter writer_;
   MemoryShare response_memory_;
+  // Set once the first of several pieces is sent.
+  std::unique_ptr<PiecewiseResponse> pieces_;
+  kv::Revision pieces_revision_ = 0;
+  std::weak_ptr<const kv::ReadView> pinned_view_;  // Owned by the callback of `unpin_timer_`.
+  std::optional<EventLoop::TimerId> unpin_timer_;
   State state_ = State::kAwaitingRequest;
 };
 

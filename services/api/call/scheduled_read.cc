@@ -17,7 +17,6 @@ namespace {
 // scans have a dedicated thread and are limited only by the client's deadline.
 constexpr absl::Duration kMaxReadDuration = absl::Seconds(60);
 constexpr size_t kMaxSmallResponseBytes = 4 << 20;  // Larger reads restart as ReadKind::kLarge.
-constexpr size_t kMaxLargeResponseBytes = 128 << 20;
 
 }  // namespace
 
@@ -71,6 +70,7 @@ void ScheduledRead::RunWithLatestView() {
         rpc::WithOutcome(revision_error, rpc::Reason::kRejected, rpc::Execution::kNotExecuted));
   }
   if (!CheckAccess(*view)) return;
+  view_ = &view;
   if (next_step_ == NextStep::kRead) return owner_.Read(*view);
   has_authorized_ = true;
   owner_.OnAuthorized();
@@ -112,11 +112,18 @@ void ScheduledRead::FailOrRestart(kv::Error error) {
     return Dispatch();
   }
   if (was_stopped && !call_.cancelled()) return FailWith(group::Failure::kTimeout);
-  owner_.Fail(is_too_large ? ResponseTooLargeError(kMaxLargeResponseBytes) : ToStatus(error));
+  if (is_too_large) call_.RecordLimit(Limit::kResponseSize);
+  owner_.Fail(is_too_large ? ResponseTooLargeError(call_.options().memory.one_read())
+                           : ToStatus(error));
+}
+
+void ScheduledRead::FailWith(group::Failure failure) {
+  if (failure == group::Failure::kOverloaded) call_.RecordLimit(Limit::kWorkQueue);
+  owner_.Fail(deadline_.FailureToStatus(failure));
 }
 
 kv::ReadLimits ScheduledRead::limits() const {
-  return {is_cancelled_, is_small() ? kMaxSmallResponseBytes : kMaxLargeResponseBytes};
+  return {is_cancelled_, is_small() ? kMaxSmallResponseBytes : call_.options().memory.one_read()};
 }
 
 bool ScheduledRead::IsAbandoned() const {

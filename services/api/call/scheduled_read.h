@@ -8,6 +8,7 @@
 #define SYNOD_SERVICES_API_CALL_SCHEDULED_READ_H_
 
 #include <cstdint>
+#include <memory>
 #include <optional>
 
 #include "absl/status/status.h"
@@ -73,6 +74,9 @@ class ScheduledRead {
   // server's request timeout does not apply to a read that has already started.
   bool IsAbandoned() const;
 
+  // Returns the view that was passed to Read(). May be called only during Read().
+  std::shared_ptr<const kv::ReadView> view() const { return *view_; }
+
   ReadKind kind() const { return kind_; }
   bool is_small() const { return kind_ == ReadKind::kPoint || kind_ == ReadKind::kRange; }
   bool has_authorized() const { return has_authorized_; }  // OnAuthorized() has been called.
@@ -94,12 +98,13 @@ class ScheduledRead {
   void RunWithLatestView();
   // If no quorum is available, the call fails with `denial`.
   void ReauthorizeAfterLinearizableRead(const absl::Status& denial);
-  void FailWith(group::Failure failure) { owner_.Fail(deadline_.FailureToStatus(failure)); }
+  void FailWith(group::Failure failure);
 
   const AdmittedCall& call_;
   const CallDeadline& deadline_;
   Owner& owner_;
   const CancellationCheck is_cancelled_{*this};
+  const std::shared_ptr<const kv::ReadView>* view_ = nullptr;
   ReadKind kind_ = ReadKind::kNone;
   NextStep next_step_ = NextStep::kRead;
   bool has_authorized_ = false;

@@ -1,5 +1,6 @@
 #include "services/api/call/write_submitter.h"
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <memory>
@@ -13,7 +14,6 @@
 #include "common/etcd/metadata.h"
 #include "services/api/core/error_table.h"
 #include "services/kv/auth/access.h"
-#include "services/kv/command/apply_cost.h"
 #include "services/kv/command/validate.h"
 #include "services/kv/dedup/request_id.h"
 
@@ -23,6 +23,10 @@ namespace {
 // The limit leaves room for two UUIDs. It is kept small because replicas store the IDs of recent
 // writes.
 constexpr size_t kMaxRequestIdBytes = 80;
+
+// A transaction may compare a few times as many keys as its reserved time is good for.
+constexpr absl::Duration kTimePerAllowedKey = absl::Nanoseconds(50);
+constexpr int64_t kMaxCompareAllowance = 64 << 10;
 
 }  // namespace
 
@@ -102,60 +106,68 @@ absl::Status WriteSubmitter::Precheck(const kv::Request& request) {
 
 void WriteSubmitter::Schedule(kv::Request request) {
   if (const size_t key_bytes = kv::MaxPutKeyBytes(request); key_bytes > kv::kMaxKeyBytes) {
+    call_.RecordLimit(Limit::kKeySize);
     return owner_.Fail(absl::InvalidArgumentError(
         absl::StrCat("synod: key is too long (", key_bytes, " bytes, limit ", kv::kMaxKeyBytes,
                      "); move the excess data into the value")));
   }
-  WriteScheduler& scheduler = call_.environment().write_scheduler;
-  const int64_t cost = kv::EstimateApplyCost(request);
-  if (scheduler.TryStartUnqueued(cost)) {  // Fast path that bypasses the write queue.
-    return Propose(std::move(request), [this, cost](group::ProposeOutcome outcome) {
-      call_.environment().write_scheduler.FinishUnqueued(cost, outcome);
-      OnOutcome(std::move(outcome));
-    });
-  }
+  write_ = call_.environment().write_scheduler.Describe(request);
   // The write queue treats all connections of an authenticated user as a single client.
-  const ClientId charged_client =
+  write_.client =
       header_.principal.user.empty() ? call_.client() : ClientId{call_.client().principal};
-  const WriteQueue::Charge charge{charged_client, cost};
-  auto start = [this, charge, request = std::move(request)]() mutable {
-    Propose(std::move(request), [this, charge](group::ProposeOutcome outcome) {
-      call_.environment().write_scheduler.Finish(charge, outcome);
-      OnOutcome(std::move(outcome));
-    });
-  };
-  const bool queued = scheduler.Submit({
-      .charge = charge,
-      .deadline = deadline_.value(),
-      .start = std::move(start),
-      // Report overload rather than a timeout. The write was never proposed, and a long wait in the
-      // queue does not mean that the member is unhealthy.
-      .expire = [this] { FailWith(group::Failure::kOverloaded); },
-  });
-  if (!queued) FailWith(group::Failure::kOverloaded);
+  AwaitTurn(std::move(request));
 }
 
-void WriteSubmitter::Propose(kv::Request request, group::ProposeCallback done) {
+void WriteSubmitter::AwaitTurn(kv::Request request) {
+  WriteScheduler& scheduler = call_.environment().write_scheduler;
+  if (scheduler.TryStart(write_)) return Propose(std::move(request));
+  auto done = [this, request = std::move(request)](std::optional<WriteQueue::Write> write) mutable {
+    // Report overload rather than a timeout. The write had no effect, and a long wait in the queue
+    // does not mean that the member is unhealthy.
+    if (!write) return FailWith(group::Failure::kOverloaded);
+    write_ = *write;
+    Propose(std::move(request));
+  };
+  if (!scheduler.Add({write_, deadline_.value(), std::move(done)}))
+    FailWith(group::Failure::kOverloaded);
+}
+
+void WriteSubmitter::Propose(kv::Request request) {
   has_proposed_ = true;
-  is_in_session_ = header_.session.has_value();
-  // The request ID and the session apply only to this write. The principal is copied rather than
-  // moved, because the RPC may propose more writes for the same client.
-  kv::Command command{std::move(request),
-                      {.request_id = std::exchange(header_.request_id, {}),
-                       .principal = header_.principal,
-                       .member = header_.member,
-                       .session = ExchangeSession(std::nullopt)}};
-  if (command.header.is_deduplicated() && header_.principal.user.empty()) {
+  kv::Command command{std::move(request), header_};
+  if (header_.is_deduplicated() && header_.principal.user.empty()) {
     command.header.client_hash = static_cast<uint8_t>(absl::HashOf(call_.client().groups().back()));
   }
-  call_.backend().Propose(std::move(command), deadline_.value(), std::move(done));
+  if (!write_.is_unbounded && std::holds_alternative<kv::TxnRequest>(command.request)) {
+    command.header.compare_allowance = static_cast<uint32_t>(
+        std::min(write_.reserved_time / kTimePerAllowedKey, kMaxCompareAllowance));
+  }
+  call_.backend().Propose(std::move(command), deadline_.value(),
+                          [this](group::ProposeOutcome outcome) { OnOutcome(std::move(outcome)); });
+}
+
+void WriteSubmitter::FailWith(group::Failure failure) {
+  if (failure == group::Failure::kOverloaded) call_.RecordLimit(Limit::kWriteQueue);
+  owner_.Fail(deadline_.FailureToStatus(failure));
 }
 
 void WriteSubmitter::OnOutcome(group::ProposeOutcome outcome) {
+  call_.environment().write_scheduler.Finish(write_, outcome);
   progress_ = {outcome.sequence, outcome.failure};
+  const kv::Error error = outcome.result.error;
+  if (error == kv::Error::kAllowanceExceeded) {
+    write_.is_unbounded = true;
+    return AwaitTurn(std::move(*outcome.result.unexecuted_request));
+  }
+  // The request ID and the session apply only to this write, but the RPC may propose more writes.
+  header_.request_id.clear();
+  const bool is_in_session = ExchangeSession(std::nullopt).has_value();
   if (outcome.failure != group::Failure::kNone) return FailWith(outcome.failure);
-  if (const kv::Error error = outcome.result.error; error != kv::Error::kNone)
-    return owner_.Fail(is_in_session_ ? SessionWriteError(error) : ToStatus(error));
+  if (error == kv::Error::kTooManyKeys) call_.RecordLimit(Limit::kTxnKeys);
+  if (error == kv::Error::kResponseTooLarge) call_.RecordLimit(Limit::kResponseSize);
+  if (error == kv::Error::kResponseDropped) call_.RecordLimit(Limit::kResponseDropped);
+  if (error != kv::Error::kNone)
+    return owner_.Fail(is_in_session ? SessionWriteError(error) : ToStatus(error));
   has_written_ = true;
   owner_.OnApplied(std::move(outcome.result));
 }

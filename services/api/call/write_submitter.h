@@ -79,16 +79,17 @@ class WriteSubmitter {
   // fails with the alarm's error. Must be called after a linearizable read.
   void HandleRetryDuringNoSpaceAlarm(kv::Request request);
   void Schedule(kv::Request request);
-  void Propose(kv::Request request, group::ProposeCallback done);
+  void AwaitTurn(kv::Request request);
+  void Propose(kv::Request request);
   void OnOutcome(group::ProposeOutcome outcome);
-  void FailWith(group::Failure failure) { owner_.Fail(deadline_.FailureToStatus(failure)); }
+  void FailWith(group::Failure failure);
 
   const AdmittedCall& call_;
   const CallDeadline& deadline_;
   Owner& owner_;
   kv::CommandHeader header_;
   bool has_proposed_ = false;
-  bool is_in_session_ = false;  // Describes the latest proposal.
+  WriteQueue::Write write_;  // Describes the latest write.
   std::optional<WriteProgress> progress_;
   bool has_written_ = false;
 };

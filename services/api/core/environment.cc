@@ -11,17 +11,14 @@
 namespace synod::api {
 namespace {
 
-// Queue limits of the thread pools.
+// Queue limits for the default --buffer-memory-bytes.
+constexpr size_t kMaxWaitingWrites = 32'768;
 constexpr size_t kMaxQueuedReads = 16'384;
-constexpr size_t kMaxQueuedLargeReads = 1'024;
 constexpr size_t kMaxQueuedFullScans = 16;
 constexpr size_t kMaxQueuedTraces = 16;
 constexpr size_t kMaxQueuedPasswordHashes = 1'024;
 
-// Memory budgets shared by all calls. A request counts against the request budget until its call
-// completes. A response counts against the response budget until it has been sent.
-constexpr size_t kRequestBudgetBytes = 128 << 20;
-constexpr size_t kResponseBudgetBytes = 192 << 20;
+// A client that has not read this much of its responses waits for its next large response.
 constexpr size_t kResponseBytesPerClient = 32 << 20;
 
 // Limits on concurrent backups. kBackupReserves (see common/limits/fair_share.h) is chosen to allow
@@ -34,19 +31,18 @@ constexpr FairShare::Reserves kBackupReserves = {1, 2, 2, 2};
 CallEnvironment::CallEnvironment(ClientServerOptions server_options, cluster::Backend* node_backend)
     : backend(node_backend),
       options(std::move(server_options)),
-      request_budget(kRequestBudgetBytes),
-      response_budget(kResponseBudgetBytes),
-      stream_budget(options.max_long_lived_calls),
-      anonymous_stream_budget(options.max_long_lived_calls / 8),
+      request_budget(options.memory.requests()),
+      response_budget(options.memory.responses()),
+      stream_budget(options.memory.Scale(options.max_long_lived_calls)),
+      anonymous_stream_budget(options.memory.Scale(options.max_long_lived_calls) / 8),
       backup_budget(kMaxBackups, kBackupReserves),
       large_reads({.max_bytes_per_client = kResponseBytesPerClient,
-                   .max_reads_per_client = kMaxQueuedLargeReads,
-                   .max_reads = kMaxQueuedReads},
+                   .max_reads = options.memory.Scale(kMaxQueuedReads)},
                   &response_budget),
-      range_read_pool(options.read_threads, kMaxQueuedReads),
-      full_scan_pool(1, kMaxQueuedFullScans),
-      write_scheduler(backend),
-      password_pool(options.password_threads, kMaxQueuedPasswordHashes),
+      range_read_pool(options.read_threads, options.memory.Scale(kMaxQueuedReads)),
+      full_scan_pool(1, options.memory.Scale(kMaxQueuedFullScans)),
+      write_scheduler(backend, options.memory.Scale(kMaxWaitingWrites)),
+      password_pool(options.password_threads, options.memory.Scale(kMaxQueuedPasswordHashes)),
       trace_pool(1, kMaxQueuedTraces),
       tokens(options.tokens != nullptr
                  ? options.tokens

@@ -15,6 +15,7 @@
 #include "common/limits/fair_pool.h"
 #include "common/limits/memory_budget.h"
 #include "services/api/auth/credentials.h"
+#include "services/api/auth/logins.h"
 #include "services/api/auth/tokens.h"
 #include "services/api/core/large_reads.h"
 #include "services/api/core/read_gate.h"
@@ -68,6 +69,7 @@ struct CallEnvironment {
 
   const SystemClock clock;
   const std::shared_ptr<const TokenProvider> tokens;  // Issues and verifies auth tokens.
+  const Logins logins{tokens.get(), backend};
 };
 
 // State shared by the calls of one event loop.

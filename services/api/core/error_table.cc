@@ -101,6 +101,7 @@ absl::Status ToStatus(kv::Error error) {
       return {kCancelled, "etcdserver: request canceled"};
     case kv::Error::kResponseTooLarge:
       return ResponseTooLargeError(kv::kNewestRules.max_result_bytes);
+    case kv::Error::kAllowanceExceeded:
     case kv::Error::kTooManyKeys:
       return {kResourceExhausted,
               absl::StrCat(
@@ -202,6 +203,11 @@ absl::Status ToStatus(group::Failure failure) {
 
 absl::Status ToStatus(const EtcdError& error) {
   return {error.code, error.message};
+}
+
+absl::Status ResponseDroppedError(absl::string_view cause) {
+  return {kUnknown, absl::StrCat("synod: write was applied, but its response was dropped (", cause,
+                                 "); read the keys to see its effect")};
 }
 
 absl::Status ResponseTooLargeError(size_t max_bytes) {

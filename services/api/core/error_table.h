@@ -62,6 +62,9 @@ inline constexpr EtcdError kWatchCanceled{kCancelled, "etcdserver: watch cancele
 // because etcd does not limit the size of responses.
 absl::Status ResponseTooLargeError(size_t max_bytes);
 
+// Returns the error for an applied write whose response could not be read because of `cause`.
+absl::Status ResponseDroppedError(absl::string_view cause);
+
 }  // namespace synod::api
 
 #endif  // SYNOD_SERVICES_API_CORE_ERROR_TABLE_H_

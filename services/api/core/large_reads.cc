@@ -8,8 +8,7 @@ namespace synod::api {
 
 bool LargeReadScheduler::Post(ClientId id, std::function<void()> read) {
   absl::MutexLock lock(&mutex_);
-  if (queue_slots_.HeldBy(id) >= limits_.max_reads_per_client || !queue_slots_.Acquire(id))
-    return false;
+  if (!queue_slots_.Acquire(id)) return false;
   clients_[id].queued_reads.push_back(std::move(read));
   ScheduleNextRead(id);
   return true;

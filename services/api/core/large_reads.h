@@ -24,7 +24,6 @@ class LargeReadScheduler {
  public:
   struct Limits {
     size_t max_bytes_per_client;  // May be exceeded by the size of one response.
-    size_t max_reads_per_client;
     size_t max_reads;
   };
 

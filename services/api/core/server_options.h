@@ -25,6 +25,24 @@
 
 namespace synod::api {
 
+// Divides --buffer-memory-bytes among the uses of memory that clients control.
+struct BufferMemory {
+  static constexpr size_t kDefaultBytes = 960 << 20;
+
+  size_t requests() const { return total_bytes / 15 * 2; }
+  // gRPC responses, JSON responses and watch events each have this much.
+  size_t responses() const { return total_bytes / 15 * 3; }
+  size_t watchers() const { return total_bytes / 15 * 4; }
+  // The part of responses() that one read may use for data that it cannot produce in pieces.
+  size_t one_read() const { return total_bytes / 15 * 2; }
+  // Scales a limit on waiting requests, which is `default_count` for the default memory.
+  size_t Scale(size_t default_count) const {
+    return default_count * (total_bytes >> 20) / (kDefaultBytes >> 20);
+  }
+
+  size_t total_bytes = kDefaultBytes;
+};
+
 struct ClientServerOptions {
   std::vector<std::string> listen;                // URLs or host:port. Port 0 picks a free port.
   std::shared_ptr<TlsContext> tls;                // Used for https:// listen URLs.
@@ -37,9 +55,10 @@ struct ClientServerOptions {
   absl::Duration ping_timeout = absl::Seconds(20);
   size_t max_request_bytes = 1'572'864;
   int max_txn_ops = 128;
+  BufferMemory memory;
   int64_t min_lease_ttl_seconds = 2;                  // Shorter TTLs are rounded up.
   uint32_t max_concurrent_streams = 1'000;            // Per connection.
-  size_t max_long_lived_calls = 128 << 10;            // Streams plus lock waiters.
+  size_t max_long_lived_calls = 128 << 10;            // Streams plus lock waiters; see Scale().
   absl::Duration request_timeout = absl::Seconds(7);  // As in etcd: 5 s + 2 election timeouts.
 
   // The node reports NOT_SERVING after this long without contact with a quorum.

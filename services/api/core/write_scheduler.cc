@@ -1,115 +1,149 @@
 #include "services/api/core/write_scheduler.h"
 
 #include <algorithm>
-#include <utility>
-
-#include "common/base/check.h"
-#include "services/kv/command/apply_cost.h"
+#include <variant>
 
 namespace synod::api {
 namespace {
 
-constexpr int64_t kMaxClientCostInFlight = kv::kMaxApplyCost;
-constexpr int64_t kMaxTotalCostInFlight = 4 * kv::kMaxApplyCost;
+// The minimum reservations. They limit a window to 1,600 operations or 4 MB.
+constexpr double kMinNanosecondsPerOperation = 10'000;
+constexpr double kNanosecondsPerByte = 4;
+constexpr double kMeasurementDecay = 15.0 / 16;  // Per applied write.
 
-// Expected apply time of a write that costs kv::kMaxApplyCost. See WriteQueue for costs.
-constexpr absl::Duration kMaxExpectedApplyTime = absl::Milliseconds(10);
-constexpr int kPauseFactor = 3;  // A client is paused for this multiple of the excess apply time.
-// Maximum time for which a client is paused after a slow write. A process or disk stall can make
-// one write look very slow. Without this limit, such a stall could lock the client out for a long
-// time.
+constexpr int kPauseFactor = 3;
+// A process or disk stall can make one write look very slow, which must not lock its client out.
 constexpr absl::Duration kMaxClientPause = absl::Seconds(3);
+constexpr absl::Duration kIdleAccountLifetime = absl::Seconds(1);
 
-constexpr size_t kMaxWaitingWrites = 32'768;
-
-// How often the scheduler checks for expired writes and for paused clients that may resume (see
-// WriteQueue).
 constexpr absl::Duration kWritePollInterval = absl::Milliseconds(10);
 
 // After a write times out, it continues to count as in flight for at most this long.
 constexpr absl::Duration kMaxInFlightTimeAfterDeadline = absl::Seconds(3);
 
+// Counts the operations and bytes of a request. A type without an overload is one operation.
+struct RequestSize {
+  void operator()(const kv::PutRequest& put) { Add(put.key.size() + put.value.size()); }
+  void operator()(const kv::DeleteRangeRequest& range) { AddRange(range, range.prev_kv); }
+  void operator()(const kv::RangeRequest& range) { AddRange(range, /*is_read=*/true); }
+  void operator()(const kv::TxnRequest& txn) {
+    Add(0);
+    for (const kv::Compare& compare : txn.compare) {
+      AddRange(compare, /*is_read=*/true);
+      bytes += compare.value.size();
+    }
+    for (const kv::Operation& operation : txn.success) std::visit(*this, operation);
+    for (const kv::Operation& operation : txn.failure) std::visit(*this, operation);
+  }
+  void operator()(const auto&) { Add(0); }
+
+  void Add(size_t operation_bytes) {
+    ++operations;
+    bytes += operation_bytes;
+  }
+  void AddRange(const auto& range, bool is_read) {
+    Add(range.key.size() + range.range_end.size());
+    reads_range = reads_range || (is_read && !range.range_end.empty());
+  }
+
+  int64_t operations = 0;
+  size_t bytes = 0;
+  bool reads_range = false;
+};
+
 }  // namespace
 
-bool WriteQueue::Add(Write write, MonotonicTime now) {
-  if (!queue_slots_.Acquire(write.charge.client)) return false;
-  Account& account = accounts_[write.charge.client];
-  account.waiting_writes.push_back(std::move(write));
+bool WriteQueue::TryStart(Write& write, MonotonicTime now) {
+  if (reserved_time_ >= kTotalWindow || !run_queue_.empty()) return false;
+  Account& account = AccountOf(write.client, write.is_unbounded);
+  if (!account.waiters.empty() || !account.HasRoom(now)) return false;
+  Start(account, write);
+  return true;
+}
+
+void WriteQueue::Start(Account& account, Write& write) {
+  const double measured = account.recent_nanoseconds / std::max(account.recent_operations, 1.0);
+  const double nanoseconds = std::max(
+      std::max(measured, kMinNanosecondsPerOperation) * static_cast<double>(write.operations),
+      kNanosecondsPerByte * static_cast<double>(write.bytes));
+  write.reserved_time =
+      write.is_unbounded ? kWindow
+                         : std::min(absl::Nanoseconds(static_cast<int64_t>(nanoseconds)), kWindow);
+  account.reserved_time += write.reserved_time;
+  reserved_time_ += write.reserved_time;
+}
+
+bool WriteQueue::Add(Waiter waiter, MonotonicTime now) {
+  if (!queue_slots_.Acquire(waiter.write.client)) return false;
+  Account& account = AccountOf(waiter.write.client, waiter.write.is_unbounded);
+  account.waiters.push_back(std::move(waiter));
   Schedule(account, now);
   return true;
 }
 
 void WriteQueue::Schedule(Account& account, MonotonicTime now) {
-  if (account.scheduled || !account.CanStart(now)) return;
-  account.scheduled = true;
-  run_queue_.Push(account.waiting_writes.front().charge.client, &account);
+  if (account.is_scheduled || account.waiters.empty() || !account.HasRoom(now)) return;
+  account.is_scheduled = true;
+  run_queue_.Push(account.waiters.front().write.client, &account);
 }
 
-bool WriteQueue::Account::CanStart(MonotonicTime now) const {
-  return !waiting_writes.empty() && paused_until <= now &&
-         cost_in_flight + waiting_writes.front().charge.cost <= kMaxClientCostInFlight;
-}
-
-std::vector<WriteQueue::Write> WriteQueue::TakeReady(MonotonicTime now) {
-  std::vector<Write> ready;
-  while (next_account_ != nullptr || !run_queue_.empty()) {
-    if (next_account_ == nullptr) next_account_ = run_queue_.Pop();
-    Account& account = *next_account_;
-    // While the account was in the run queue, it may have been paused or its writes may have
-    // expired.
-    if (account.CanStart(now)) {
-      const Charge charge = account.waiting_writes.front().charge;
-      // Stop if this write would exceed the total cost limit. If cheaper writes were allowed to go
-      // first, this write could starve.
-      if (cost_in_flight_ + charge.cost > kMaxTotalCostInFlight) break;
-      cost_in_flight_ += charge.cost;
-      account.cost_in_flight += charge.cost;
-      queue_slots_.Release(charge.client);
-      ready.push_back(std::move(account.waiting_writes.front()));
-      account.waiting_writes.pop_front();
-    }
-    next_account_ = nullptr;
-    account.scheduled = false;
+std::vector<WriteQueue::Waiter> WriteQueue::TakeReady(MonotonicTime now) {
+  std::vector<Waiter> ready;
+  while (reserved_time_ < kTotalWindow && !run_queue_.empty()) {
+    Account& account = *run_queue_.Pop();
+    account.is_scheduled = false;
+    if (account.waiters.empty()) continue;  // The waiters have expired.
+    Write& write = ready.emplace_back(std::move(account.waiters.front())).write;
+    account.waiters.pop_front();
+    queue_slots_.Release(write.client);
+    Start(account, write);
     Schedule(account, now);
   }
   return ready;
 }
 
-std::vector<WriteQueue::Write> WriteQueue::Poll(MonotonicTime now) {
-  std::vector<Write> expired;
-  for (auto& [client, account] : accounts_) {
-    for (auto write = account.waiting_writes.begin(); write != account.waiting_writes.end();) {
-      if (write->deadline > now) {
-        ++write;
-        continue;
-      }
-      queue_slots_.Release(client);
-      expired.push_back(std::move(*write));
-      write = account.waiting_writes.erase(write);
-    }
-    Schedule(account, now);
+void WriteQueue::Finish(const Write& write, const kv::Result& result, MonotonicTime now) {
+  Account& account = AccountOf(write.client, write.is_unbounded);
+  account.reserved_time -= write.reserved_time;
+  reserved_time_ -= write.reserved_time;
+  account.paused_until = now;
+  // A lone transaction takes two commands, because it first exceeds its compare allowance.
+  const int64_t commands =
+      result.apply_index - std::exchange(account.last_apply_index, result.apply_index);
+  if (write.is_unbounded && result.apply_time > kWindow) {
+    if (commands != 1 && commands != 2)
+      account.paused_until +=
+          std::min(kPauseFactor * (result.apply_time - kWindow), kMaxClientPause);
+  } else if (result.apply_time > absl::ZeroDuration()) {
+    // If an unbounded write was quick, similar writes get a reservation that is large enough.
+    Account& bounded = write.is_unbounded ? AccountOf(write.client, false) : account;
+    bounded.recent_nanoseconds = bounded.recent_nanoseconds * kMeasurementDecay +
+                                 static_cast<double>(absl::ToInt64Nanoseconds(result.apply_time));
+    bounded.recent_operations =
+        bounded.recent_operations * kMeasurementDecay + static_cast<double>(write.operations);
   }
-  std::erase_if(accounts_, [now](const auto& entry) { return entry.second.IsIdle(now); });
+  Schedule(account, now);
+}
+
+std::vector<WriteQueue::Waiter> WriteQueue::Poll(MonotonicTime now) {
+  std::vector<Waiter> expired;
+  for (auto next = accounts_.begin(); next != accounts_.end();) {
+    const auto entry = next++;
+    Account& account = entry->second;
+    account.waiters.remove_if([&](const Waiter& waiter) {
+      if (waiter.deadline > now) return false;
+      queue_slots_.Release(expired.emplace_back(waiter).write.client);
+      return true;
+    });
+    Schedule(account, now);
+    const bool is_idle = !account.is_scheduled && account.reserved_time == absl::ZeroDuration();
+    if (is_idle && account.paused_until + kIdleAccountLifetime <= now) accounts_.erase(entry);
+  }
   return expired;
 }
 
-void WriteQueue::Finish(const Charge& charge, absl::Duration apply_time, MonotonicTime now) {
-  const auto entry = accounts_.find(charge.client);
-  SYNOD_CHECK(entry != accounts_.end()) << "Finish() called for a write that was not started";
-  Account& account = entry->second;
-  cost_in_flight_ -= charge.cost;
-  account.cost_in_flight -= charge.cost;
-  const absl::Duration pause = kPauseFactor * (apply_time - kMaxExpectedApplyTime);
-  if (pause > absl::ZeroDuration()) {
-    account.paused_until =
-        std::min(std::max(account.paused_until, now) + pause, now + kMaxClientPause);
-  }
-  Schedule(account, now);
-  if (account.IsIdle(now)) accounts_.erase(entry);
-}
-
-WriteScheduler::WriteScheduler(cluster::Backend* backend)
-    : backend_(backend), queue_(kMaxWaitingWrites), thread_([this] { Run(); }) {}
+WriteScheduler::WriteScheduler(cluster::Backend* backend, size_t max_waiters)
+    : backend_(backend), queue_(max_waiters), thread_([this] { Run(); }) {}
 
 WriteScheduler::~WriteScheduler() {
   lifetime_.End();
@@ -121,86 +155,78 @@ WriteScheduler::~WriteScheduler() {
   thread_.join();
 }
 
-bool WriteScheduler::TryStartUnqueued(int64_t cost) {  // `cost` is from kv::EstimateApplyCost().
-  if (cost > kMaxCheapCost) return false;
-  if (unqueued_cost_.fetch_add(cost, std::memory_order_relaxed) < kMaxUnqueuedCost) return true;
-  unqueued_cost_.fetch_sub(cost, std::memory_order_relaxed);
-  return false;
+WriteQueue::Write WriteScheduler::Describe(const kv::Request& request) {
+  RequestSize size;
+  std::visit(size, request);
+  if (size.reads_range && !are_reads_bounded_)
+    are_reads_bounded_ = kv::RulesOf(backend_->View()->cluster_version()).honors_compare_allowance;
+  const auto* revocation = std::get_if<kv::LeaseRevokeRequest>(&request);
+  return {.operations = size.operations,
+          .bytes = size.bytes,
+          // Every auth change rewrites all users and roles.
+          .is_unbounded = std::holds_alternative<kv::AuthRequest>(request) ||
+                          (revocation != nullptr && revocation->allow_large) ||
+                          (size.reads_range && !are_reads_bounded_)};
 }
 
-bool WriteScheduler::Submit(WriteQueue::Write write) {
-  std::vector<WriteQueue::Write> ready;
-  {
-    absl::MutexLock lock(&mutex_);
-    const MonotonicTime now = backend_->Now();
-    if (!queue_.Add(std::move(write), now)) return false;
-    ready = queue_.TakeReady(now);
-    queue_changed_.Signal();
-  }
-  for (const WriteQueue::Write& ready_write : ready) ready_write.start();
-  return true;
+bool WriteScheduler::TryStart(WriteQueue::Write& write) {
+  absl::MutexLock lock(&mutex_);
+  return queue_.TryStart(write, backend_->Now());
 }
 
-void WriteScheduler::Finish(const WriteQueue::Charge& charge,
-                            const group::ProposeOutcome& outcome) {
-  if (outcome.failure != group::Failure::kTimeout)
-    return Release(charge, outcome.result.apply_time);
-  RunAfterApplierCatchesUp(
-      [this, charge](absl::Duration wait_time) { Release(charge, wait_time); });
+bool WriteScheduler::Add(WriteQueue::Waiter waiter) {
+  absl::MutexLock lock(&mutex_);
+  queue_changed_.Signal();
+  return queue_.Add(std::move(waiter), backend_->Now());
 }
 
-void WriteScheduler::FinishUnqueued(int64_t cost, const group::ProposeOutcome& outcome) {
-  const auto release = [this, cost](absl::Duration) {
-    unqueued_cost_.fetch_sub(cost, std::memory_order_relaxed);
+void WriteScheduler::Finish(const WriteQueue::Write& write, const group::ProposeOutcome& outcome) {
+  if (outcome.failure != group::Failure::kTimeout) return Release(write, outcome.result);
+  const MonotonicTime start = backend_->Now();
+  auto done = [this, alive = lifetime_.token(), write, start](group::Failure failure) {
+    alive.RunIfAlive([&] {
+      kv::Result result;
+      // Any other failure means that the wait was for a quorum, not for the applier.
+      if (failure == group::Failure::kNone || failure == group::Failure::kTimeoutNotApplied)
+        result.apply_time = backend_->Now() - start;
+      // The wait was shared with the other writes of the window.
+      result.apply_time *= absl::FDivDuration(write.reserved_time, WriteQueue::kWindow);
+      Release(write, result);
+    });
   };
-  if (outcome.failure != group::Failure::kTimeout) return release(absl::ZeroDuration());
-  RunAfterApplierCatchesUp(release);
+  backend_->AwaitReadable(start + kMaxInFlightTimeAfterDeadline, std::move(done));
 }
 
 // The next write is started by the scheduler's thread rather than here. A write can fail
 // synchronously and call Finish(), so starting the next write here could recurse through the entire
 // queue.
-void WriteScheduler::Release(const WriteQueue::Charge& charge, absl::Duration apply_time) {
+void WriteScheduler::Release(const WriteQueue::Write& write, const kv::Result& result) {
   absl::MutexLock lock(&mutex_);
-  queue_.Finish(charge, apply_time, backend_->Now());
-  if (!queue_.empty()) queue_changed_.Signal();
-}
-
-void WriteScheduler::RunAfterApplierCatchesUp(std::function<void(absl::Duration)> release) {
-  const MonotonicTime start = backend_->Now();
-  auto done = [this, alive = lifetime_.token(), release = std::move(release),
-               start](group::Failure failure) {
-    // Any result other than these two means that the wait was for a quorum, not for the applier
-    // (the thread that applies chosen slots).
-    const bool waited_for_applier =
-        failure == group::Failure::kNone || failure == group::Failure::kTimeoutNotApplied;
-    alive.RunIfAlive(
-        [&] { release(waited_for_applier ? backend_->Now() - start : absl::ZeroDuration()); });
-  };
-  backend_->AwaitReadable(start + kMaxInFlightTimeAfterDeadline, std::move(done));
+  queue_.Finish(write, result, backend_->Now());
+  if (queue_.has_waiters()) queue_changed_.Signal();
 }
 
 void WriteScheduler::Run() {
-  MonotonicTime next_expiry_scan = MonotonicTime::InfinitePast();
+  MonotonicTime next_poll_time = MonotonicTime::InfinitePast();
   for (;;) {
-    std::vector<WriteQueue::Write> expired;
-    std::vector<WriteQueue::Write> ready;
+    std::vector<WriteQueue::Waiter> expired;
+    std::vector<WriteQueue::Waiter> ready;
     {
       absl::MutexLock lock(&mutex_);
       if (stopping_) return;
       const MonotonicTime now = backend_->Now();
-      if (now >= next_expiry_scan) {
+      if (now >= next_poll_time) {
         expired = queue_.Poll(now);
-        next_expiry_scan = now + kWritePollInterval;
+        next_poll_time = now + kWritePollInterval;
       }
       ready = queue_.TakeReady(now);
       if (expired.empty() && ready.empty()) {
         queue_changed_.WaitWithTimeout(
-            &mutex_, queue_.empty() ? absl::InfiniteDuration() : kWritePollInterval);
+            &mutex_, queue_.has_waiters() ? kWritePollInterval : kIdleAccountLifetime);
       }
     }
-    for (const WriteQueue::Write& write : expired) write.expire();
-    for (const WriteQueue::Write& write : ready) write.start();
+    for (const WriteQueue::Waiter& waiter : expired) waiter.done(std::nullopt);
+    for (const WriteQueue::Waiter& waiter : ready) waiter.done(waiter.write);
   }
 }
 

@@ -1,4 +1,6 @@
-// Flow control and fairness for the writes that a member proposes.
+// Flow control and fairness for the writes that a member proposes. The log is applied in order, so
+// a write waits for everything that was proposed before it. The applier's time therefore has to be
+// divided before proposing. Scheduling is local to a member and never changes a result.
 #ifndef SYNOD_SERVICES_API_CORE_WRITE_SCHEDULER_H_
 #define SYNOD_SERVICES_API_CORE_WRITE_SCHEDULER_H_
 
@@ -7,11 +9,12 @@
 #include <cstdint>
 #include <functional>
 #include <list>
-#include <map>
+#include <optional>
 #include <thread>
+#include <utility>
 #include <vector>
 
-#include "absl/base/thread_annotations.h"
+#include "absl/container/node_hash_map.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "common/base/lifetime_guard.h"
@@ -24,131 +27,112 @@
 
 namespace synod::api {
 
-// Decides when expensive writes are proposed. The goal is to give each client a fair share of the
-// applier (the thread that applies the log to the store).
-//
-// The log is applied in order, so a write waits for everything that was proposed before it.
-// Fairness therefore has to be enforced before proposing:
-//   1. The total cost of a client's in-flight writes is at most kv::kMaxApplyCost.
-//   2. The total cost of all in-flight writes is at most 4 * kv::kMaxApplyCost. Waiting clients
-//      are served round-robin (see FairQueue). A user cannot get a larger share by using more
-//      connections or by posing as several clients behind a proxy.
-//   3. If applying a write takes longer than expected, its client is paused for three times the
-//      extra time. Each member thus limits a client to about a quarter of the applier's time.
-//
-// A write whose cost cannot be predicted is charged kv::kMaxApplyCost, so a client can run only one
-// such write at a time. The writes of one client start in the order in which they were added.
+// Decides when writes start:
+//   1. A write in flight reserves the time that its client's recent operations took to apply. There
+//      is a minimum per operation and per byte, which bounds the harm of a sudden change.
+//   2. A client starts writes, in order, while it has reserved less than kWindow, and all clients
+//      together less than kTotalWindow. Waiting clients are served round-robin (see FairQueue).
+//   3. A write whose work is unbounded reserves a whole second window of its client. If it takes
+//      longer while other writes compete, the next such write waits for three times the excess.
 //
 // Thread safety: not thread-safe. WriteScheduler does the locking and supplies the current time.
 class WriteQueue {
  public:
-  // The cost of a write and the client that it is charged to.
-  struct Charge {
-    ClientId client{};
-    int64_t cost = 0;  // kv::EstimateApplyCost()
-  };
+  static constexpr absl::Duration kWindow = absl::Milliseconds(16);
+  static constexpr absl::Duration kTotalWindow = absl::Milliseconds(64);
 
   struct Write {
-    Charge charge{};
-    MonotonicTime deadline{};
-    // The owner of the queue calls exactly one of these callbacks.
-    std::function<void()> start{};
-    std::function<void()> expire{};
+    ClientId client{};
+    int64_t operations = 1;
+    size_t bytes = 0;
+    bool is_unbounded = false;       // The work can be any multiple of the request's size.
+    absl::Duration reserved_time{};  // Set when the write starts.
   };
 
-  // `max_waiting_writes` limits the number of writes that have not started. This capacity is shared
-  // fairly among clients (see FairShare).
-  explicit WriteQueue(size_t max_waiting_writes) : queue_slots_(max_waiting_writes) {}
+  struct Waiter {
+    Write write{};
+    MonotonicTime deadline{};
+    // Receives the started write, or nullopt if the deadline passes first.
+    std::function<void(std::optional<Write>)> done{};
+  };
 
-  // Queues `write`. Returns false and drops the write if the client has used up its share of the
-  // queue.
-  bool Add(Write write, MonotonicTime now);
+  // `max_waiters` is shared fairly among clients (see FairShare).
+  explicit WriteQueue(size_t max_waiters) : queue_slots_(max_waiters) {}
 
-  // Removes and returns the writes that are ready to start. Finish() must be called for each of
-  // them.
-  std::vector<Write> TakeReady(MonotonicTime now);
+  // Starts `write` and returns true if it does not have to wait.
+  bool TryStart(Write& write, MonotonicTime now);
+  // Returns false and drops `waiter` if its client has used up its share of the queue.
+  bool Add(Waiter waiter, MonotonicTime now);
+  // Starts, removes and returns the writes whose turn has come.
+  std::vector<Waiter> TakeReady(MonotonicTime now);
+  // Must be called once for each started write. The result's `apply_time` is zero if unknown.
+  void Finish(const Write& write, const kv::Result& result, MonotonicTime now);
 
-  // Removes and returns the waiting writes whose deadline has passed. Also resumes clients whose
-  // pause has ended and removes idle clients. The running time is linear in the size of the queue.
-  std::vector<Write> Poll(MonotonicTime now);
+  // Removes and returns the waiters whose deadline has passed. Also resumes paused clients and
+  // forgets idle ones. The running time is linear in the number of clients and waiters.
+  std::vector<Waiter> Poll(MonotonicTime now);
 
-  // Reports that a write is no longer in flight.
-  void Finish(const Charge& charge, absl::Duration apply_time, MonotonicTime now);
-
-  // Returns true if no client is paused or has a waiting or in-flight write.
-  bool empty() const { return accounts_.empty(); }
+  bool has_waiters() const { return queue_slots_.used() > 0; }
+  size_t account_count() const { return accounts_.size(); }
 
  private:
   struct Account {
-    // Returns whether the per-client limits allow the first waiting write to start.
-    bool CanStart(MonotonicTime now) const;
-    bool IsIdle(MonotonicTime now) const {
-      return waiting_writes.empty() && !scheduled && cost_in_flight == 0 && paused_until <= now;
-    }
+    bool HasRoom(MonotonicTime now) const { return reserved_time < kWindow && paused_until <= now; }
 
-    std::list<Write> waiting_writes;
-    int64_t cost_in_flight = 0;
-    MonotonicTime paused_until = MonotonicTime::InfinitePast();
-    bool scheduled = false;  // The client is in `run_queue_` or is `next_account_`.
+    std::list<Waiter> waiters;
+    absl::Duration reserved_time;
+    // Exponentially decaying sums over the applied writes.
+    double recent_nanoseconds = 0;
+    double recent_operations = 0;
+    int64_t last_apply_index = 0;
+    MonotonicTime paused_until = MonotonicTime::InfinitePast();  // Also the time of the last use.
+    bool is_scheduled = false;                                   // The account is in `run_queue_`.
   };
 
-  // Adds the client to the run queue if it can start a write and is not already scheduled.
+  Account& AccountOf(const ClientId& client, bool is_unbounded) {
+    return accounts_[std::pair(client.groups().back(), is_unbounded)];
+  }
+  void Start(Account& account, Write& write);
   void Schedule(Account& account, MonotonicTime now);
 
   FairShare queue_slots_;
-  std::map<ClientId, Account> accounts_;
+  absl::node_hash_map<std::pair<uint64_t, bool>, Account> accounts_;
   FairQueue<Account*> run_queue_;
-  Account* next_account_ = nullptr;  // Runs next, once the total cost limit allows it.
-  int64_t cost_in_flight_ = 0;
+  absl::Duration reserved_time_;
 };
 
-// Decides when writes are proposed. A cheap write is proposed immediately unless too many cheap
-// writes are already in flight. All other writes wait in a WriteQueue, so that no single client can
-// flood the replication pipeline.
+// Runs a WriteQueue. The methods correspond to those of WriteQueue.
 //
 // Thread safety: all methods may be called from any thread. Callbacks run with no lock held, on the
-// scheduler's thread or on a thread that calls Submit().
+// scheduler's thread.
 class WriteScheduler {
  public:
-  // Maximum cost (kv::EstimateApplyCost) of a cheap write.
-  static constexpr int64_t kMaxCheapCost = 16;
-  // Limit on the total cost of in-flight writes that bypassed the queue.
-  static constexpr int64_t kMaxUnqueuedCost = 2048;
-
   // `backend` must outlive this object.
-  explicit WriteScheduler(cluster::Backend* backend);
+  WriteScheduler(cluster::Backend* backend, size_t max_waiters);
   WriteScheduler(const WriteScheduler&) = delete;
   WriteScheduler& operator=(const WriteScheduler&) = delete;
 
-  // Precondition: every submitted write has expired or finished.
+  // Precondition: every write has expired or finished.
   ~WriteScheduler();
 
-  // Returns true if a write of this cost may be proposed immediately. The caller must then call
-  // FinishUnqueued() for it. Lock-free.
-  bool TryStartUnqueued(int64_t cost);
+  // Returns the size of `request`. The caller sets the client.
+  WriteQueue::Write Describe(const kv::Request& request);
 
-  // Queues `write`. Calls `write.start` when the write's turn comes, or `write.expire` if the
-  // deadline passes first. If the client has used up its share of the queue, returns false without
-  // calling either callback.
-  bool Submit(WriteQueue::Write write);
+  bool TryStart(WriteQueue::Write& write);
+  bool Add(WriteQueue::Waiter waiter);
 
-  // Reports the outcome of a write that was started from the queue. A write that timed out may
-  // still be in the log, waiting to be applied. It therefore counts as in flight until a
-  // linearizable read shows that this node has caught up with the log. Otherwise a client could use
-  // short deadlines to fill the log with slow writes.
-  void Finish(const WriteQueue::Charge& charge, const group::ProposeOutcome& outcome);
-  void FinishUnqueued(int64_t cost, const group::ProposeOutcome& outcome);
+  // A write that timed out may still be in the log, waiting to be applied. It therefore counts as
+  // in flight until a linearizable read shows that this node has caught up with the log. Otherwise
+  // a client could use short deadlines to fill the log with slow writes.
+  void Finish(const WriteQueue::Write& write, const group::ProposeOutcome& outcome);
 
  private:
-  void Release(const WriteQueue::Charge& charge, absl::Duration apply_time);
-  // Performs a linearizable read and then calls `release` with the time spent waiting for the log
-  // to be applied. `release` is not called if the scheduler has been destroyed by then.
-  void RunAfterApplierCatchesUp(std::function<void(absl::Duration)> release);
+  void Release(const WriteQueue::Write& write, const kv::Result& result);
   void Run();
 
   cluster::Backend* const backend_;
   LifetimeGuard lifetime_;
-  std::atomic<int64_t> unqueued_cost_{0};
+  std::atomic<bool> are_reads_bounded_{false};  // The cluster version bounds a command's reads.
   absl::Mutex mutex_;
   SteadyCondVar queue_changed_;
   WriteQueue queue_ ABSL_GUARDED_BY(mutex_);

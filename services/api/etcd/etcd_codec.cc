@@ -61,11 +61,13 @@ uint8_t* Extend(std::string& out, size_t bytes) {
 // Encodes a field of type mvccpb.KeyValue.
 class KeyValueField {
  public:
-  explicit KeyValueField(const kv::KeyValueView& pair)
+  explicit KeyValueField(const kv::KeyValueView& pair) : KeyValueField(pair, pair.value.size()) {}
+  KeyValueField(const kv::KeyValueView& pair, size_t value_bytes)
       : pair_(pair),
         message_bytes_(EncodedFieldSize(pair.key) + EncodedFieldSize(pair.create_revision) +
                        EncodedFieldSize(pair.mod_revision) + EncodedFieldSize(pair.version) +
-                       EncodedFieldSize(pair.value) + EncodedFieldSize(pair.lease)) {}
+                       (value_bytes == 0 ? 0 : MessageFieldSize(value_bytes)) +
+                       EncodedFieldSize(pair.lease)) {}
 
   size_t size() const { return MessageFieldSize(message_bytes_); }
 
@@ -312,8 +314,19 @@ void ToProto(kv::RangeResponse in, pb::RangeResponse& out) {
   out.set_count(in.count);
 }
 
-void AppendKeyValue(const kv::KeyValueView& key_value, std::string& response) {
-  KeyValueField(key_value).AppendTo(pb::RangeResponse::kKvsFieldNumber, response);
+void AppendKeyValue(int field, const kv::KeyValueView& pair, std::string& message) {
+  KeyValueField(pair).AppendTo(field, message);
+}
+
+size_t EncodedKeyValueSize(const kv::KeyValueView& pair, size_t value_bytes) {
+  return KeyValueField(pair, value_bytes).size();
+}
+
+std::string MessageFieldPrefix(int field, size_t message_bytes) {
+  std::string prefix;
+  WriteLengthPrefix(field, message_bytes,
+                    Extend(prefix, MessageFieldSize(message_bytes) - message_bytes));
+  return prefix;
 }
 
 std::string EncodeEvent(const kv::Change& change, bool with_prev_kv) {

@@ -35,8 +35,12 @@ void ToProto(kv::RangeResponse in, etcdserverpb::RangeResponse& out);
 void ToProto(kv::PutResponse in, etcdserverpb::PutResponse& out);
 void ToProto(kv::DeleteRangeResponse in, etcdserverpb::DeleteRangeResponse& out);
 
-// Appends a key-value pair to an encoded RangeResponse.
-void AppendKeyValue(const kv::KeyValueView& key_value, std::string& response);
+// Appends a key-value pair to an encoded message as field number `field`, which must be below 16.
+void AppendKeyValue(int field, const kv::KeyValueView& pair, std::string& message);
+// Returns the number of bytes that AppendKeyValue() appends if the value has `value_bytes` bytes.
+size_t EncodedKeyValueSize(const kv::KeyValueView& pair, size_t value_bytes);
+// Returns the tag and the length that precede a nested message of `message_bytes` bytes.
+std::string MessageFieldPrefix(int field, size_t message_bytes);
 
 // Encodes an event as a partial WatchResponse that can be concatenated with others.
 std::string EncodeEvent(const kv::Change& change, bool with_prev_kv);

@@ -1,14 +1,17 @@
 #include <algorithm>
 #include <limits>
+#include <memory>
 #include <string>
 #include <utility>
 #include <variant>
+#include <vector>
 
 #include "etcd/kv.pb.h"
 #include "services/api/call/call.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_codec.h"
 #include "services/api/etcd/etcd_services.h"
+#include "services/api/etcd/kv_response.h"
 #include "services/kv/command/validate.h"
 
 namespace synod::api {
@@ -40,6 +43,29 @@ absl::string_view FirstKey(const pb::TxnRequest& txn) {
   return {};
 }
 
+// These functions visit the deferred read of each operation in order, even if it is null.
+template <class Response>
+void VisitReads(const Response& response, absl::FunctionRef<void(const kv::DeferredRead&)> visit) {
+  visit(response.deferred);
+}
+
+void VisitReads(const kv::TxnResponse& txn,
+                absl::FunctionRef<void(const kv::DeferredRead&)> visit) {
+  for (const kv::OperationResponse& operation : txn.responses)
+    std::visit([&](const auto& response) { VisitReads(response, visit); }, operation);
+}
+
+// Returns the value of KvResponse::Source::reads, or nothing if `response` is complete.
+template <class Response>
+std::vector<kv::DeferredRead> DeferredReadsOf(const Response& response) {
+  bool is_complete = true;
+  VisitReads(response, [&](const kv::DeferredRead& read) { is_complete = is_complete && !read; });
+  std::vector<kv::DeferredRead> reads;
+  if (!is_complete)
+    VisitReads(response, [&](const kv::DeferredRead& read) { reads.push_back(read); });
+  return reads;
+}
+
 template <class Request, class Response>
 class KvCall : public UnaryCall<Request, Response> {
  public:
@@ -53,6 +79,21 @@ class KvCall : public UnaryCall<Request, Response> {
       return this->Fail(ToStatus(errors::kRequestTooLarge));
     }
     this->writer().Submit(std::move(request));
+  }
+
+  // Sends `message` with the results of `reads`. Must be called from Read(), which may run again.
+  void ReplyWithReads(Response message, absl::Span<const kv::DeferredRead> reads,
+                      std::shared_ptr<const kv::ReadView> view, kv::Revision revision) {
+    this->FillHeader(revision, message.mutable_header());
+    auto response = std::make_unique<KvResponse>();
+    const kv::Error error = response->Plan(message, {*view, this->reader().limits(), reads});
+    if (response->exceeds_grpc_limit()) {
+      this->RecordLimit(Limit::kResponseSize);
+      return this->Fail(ResponseTooLargeError(kMaxGrpcMessageBytes + 1));
+    }
+    if (error != kv::Error::kNone) return this->reader().FailOrRestart(error);
+    if (!this->ReserveResponseMemory(response->memory_bytes())) return this->OnResponseDropped();
+    this->CompleteInPieces(std::move(response), std::move(view), revision);
   }
 
   absl::string_view LoggedKey() const final { return FirstKey(this->request_); }
@@ -72,45 +113,25 @@ class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse> {
   }
 
  private:
-  // Room for the numeric fields of one pair and for the fields that follow the last pair.
-  static constexpr size_t kSpareBytes = 128;
-  // The size of a page is estimated once this many bytes have been encoded.
-  static constexpr size_t kSampleBytes = 32 << 10;
-  static constexpr size_t kMaxEstimatedBytes = 4 << 20;
-
-  // Makes room for `pair`, which brings the number of pairs to `pair_count`. Repeated doubling
-  // would copy a page once or twice more, so its size is extrapolated from the request's limit.
-  void ReserveSpace(const kv::KeyValueView& pair, size_t pair_count) {
-    const size_t needed =
-        encoded_fields_.size() + pair.key.size() + pair.value.size() + kSpareBytes;
-    if (needed <= encoded_fields_.capacity()) return;
-    size_t estimate = 0;
-    if (encoded_fields_.size() >= kSampleBytes && range_.limit > 0) {
-      const size_t bytes_per_pair = needed / pair_count * 9 / 8;  // Later pairs may be larger.
-      const auto limit = static_cast<size_t>(range_.limit);
-      estimate = std::min(limit, kMaxEstimatedBytes / bytes_per_pair) * bytes_per_pair;
-    }
-    encoded_fields_.reserve(std::max({needed, estimate, 2 * encoded_fields_.size()}));
-  }
+  static constexpr size_t kOtherFieldsBytes = 128;  // Room for the numbers and the header.
 
   void Read(const kv::ReadView& view) override {
-    size_t pair_count = 0;
+    if (kv::IsPointRead(range_)) return ReadOneKey(view);
+    auto read = std::make_shared<kv::RangeRequest>(range_);
+    if (read->revision <= 0) read->revision = view.revision();
+    ReplyWithReads({}, {std::move(read)}, reader().view(), view.revision());
+  }
+
+  void ReadOneKey(const kv::ReadView& view) {
     const kv::ReadResult<kv::RangeResponse> result =
         view.Range(range_, reader().limits(), [&](const kv::KeyValueView& pair) {
-          ReserveSpace(pair, ++pair_count);
-          AppendKeyValue(pair, encoded_fields_);
+          encoded_fields_.reserve(pair.key.size() + pair.value.size() + kOtherFieldsBytes);
+          AppendKeyValue(pb::RangeResponse::kKvsFieldNumber, pair, encoded_fields_);
         });
     if (result.error != kv::Error::kNone) {
       DropResponse();
       return reader().FailOrRestart(result.error);
     }
-    // Only the size of a response is charged to the client, so do not keep a large overestimate.
-    if (encoded_fields_.capacity() > 2 * (encoded_fields_.size() + kSpareBytes)) {
-      std::string smaller;
-      smaller.reserve(encoded_fields_.size() + kSpareBytes);
-      smaller.append(encoded_fields_).swap(encoded_fields_);
-    }
-    response_.set_more(result.response.more);
     response_.set_count(result.response.count);
     Reply(view.revision());
   }
@@ -204,11 +225,58 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
   int64_t total_key_count_ = 0;  // Number of keys in the entire range.
 };
 
-// Handles Put and DeleteRange.
-template <class Request, class Response, class KvResponse>
-class WriteCall final : public KvCall<Request, Response> {
+// Base class of the writes that can return key-value pairs. If the command deferred their reads,
+// the call continues as a read.
+template <class Request, class Response>
+class MutationCall : public KvCall<Request, Response> {
  public:
   using KvCall<Request, Response>::KvCall;
+
+ protected:
+  // Sends `response_` with the results of `reads`. Must be called from OnApplied().
+  void ReplyToWrite(std::vector<kv::DeferredRead> reads, kv::Revision revision) {
+    if (reads.empty()) return this->Reply(revision);
+    reads_ = std::move(reads);
+    revision_ = revision;
+    // Pin the view now, so that a compaction does not affect a read that has to wait.
+    this->PostToLoop([this, view = this->backend().View()] {
+      this->PinView(view);
+      this->reader().Start(/*linearizable=*/false, ReadKind::kRange);
+    });
+  }
+
+  bool is_applied() const { return !reads_.empty(); }
+
+  void Read(const kv::ReadView&) override {
+    const std::shared_ptr<const kv::ReadView> view = this->pinned_view();
+    this->ReplyWithReads(this->response_, reads_, view ? view : this->reader().view(), revision_);
+  }
+
+  // The state machine has authorized the reads together with the write.
+  kv::RequiredAccess RequiredAccess() const override {
+    kv::RequiredAccess access;
+    access.level = kv::RequiredAccess::Level::kPublic;
+    return access;
+  }
+
+  // The error of a read would tell the client that the write was rejected.
+  void Fail(const absl::Status& status) override {
+    if (!is_applied() || absl::IsUnavailable(status) || this->cancelled())
+      return Call::Fail(status);
+    this->RecordLimit(Limit::kResponseDropped);
+    Call::Fail(ResponseDroppedError(status.message()));
+  }
+
+ private:
+  std::vector<kv::DeferredRead> reads_;
+  kv::Revision revision_ = 0;
+};
+
+// Handles Put and DeleteRange.
+template <class Request, class Response, class StoreResponse>
+class WriteCall final : public MutationCall<Request, Response> {
+ public:
+  using MutationCall<Request, Response>::MutationCall;
 
   void Begin() override {
     auto write = FromProto(this->request_);
@@ -220,17 +288,19 @@ class WriteCall final : public KvCall<Request, Response> {
 
  private:
   void OnApplied(kv::Result result) override {
-    ToProto(std::get<KvResponse>(std::move(result.response)), this->response_);
-    this->Reply(result.revision);
+    auto& response = std::get<StoreResponse>(result.response);
+    std::vector<kv::DeferredRead> reads = DeferredReadsOf(response);
+    ToProto(std::move(response), this->response_);
+    this->ReplyToWrite(std::move(reads), result.revision);
   }
 };
 using PutCall = WriteCall<pb::PutRequest, pb::PutResponse, kv::PutResponse>;
 using DeleteRangeCall =
     WriteCall<pb::DeleteRangeRequest, pb::DeleteRangeResponse, kv::DeleteRangeResponse>;
 
-class TxnCall final : public KvCall<pb::TxnRequest, pb::TxnResponse> {
+class TxnCall final : public MutationCall<pb::TxnRequest, pb::TxnResponse> {
  public:
-  using KvCall::KvCall;
+  using MutationCall::MutationCall;
 
   void Begin() override {
     const int max_ops = options().max_txn_ops;
@@ -247,17 +317,25 @@ class TxnCall final : public KvCall<pb::TxnRequest, pb::TxnResponse> {
 
  private:
   void Read(const kv::ReadView& view) override {
-    kv::ReadResult<kv::TxnResponse> result = view.Txn(txn_, reader().limits());
-    if (result.error != kv::Error::kNone) return reader().FailOrRestart(result.error);
-    ToProto(std::move(result.response), view.revision(), response_);
-    Reply(view.revision());
+    if (is_applied()) return MutationCall::Read(view);
+    auto [error, result] =
+        view.Txn(txn_, {reader().limits().is_cancelled, kMinChargedResponseBytes});
+    if (error != kv::Error::kNone) return reader().FailOrRestart(error);
+    const std::vector<kv::DeferredRead> reads = DeferredReadsOf(result);
+    ToProto(std::move(result), view.revision(), response_);
+    if (reads.empty()) return Reply(view.revision());
+    ReplyWithReads(std::exchange(response_, {}), reads, reader().view(), view.revision());
   }
-  kv::RequiredAccess RequiredAccess() const override { return kv::RequiredAccessFor(txn_); }
+  kv::RequiredAccess RequiredAccess() const override {
+    return is_applied() ? MutationCall::RequiredAccess() : kv::RequiredAccessFor(txn_);
+  }
   absl::Status TooManyFieldsError() const override { return ToStatus(kv::Error::kTooManyOps); }
 
   void OnApplied(kv::Result result) override {
-    ToProto(std::get<kv::TxnResponse>(std::move(result.response)), result.revision, response_);
-    Reply(result.revision);
+    auto& response = std::get<kv::TxnResponse>(result.response);
+    std::vector<kv::DeferredRead> reads = DeferredReadsOf(response);
+    ToProto(std::move(response), result.revision, response_);
+    ReplyToWrite(std::move(reads), result.revision);
   }
 
   kv::TxnRequest txn_;

@@ -204,6 +204,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
     if (const auto decoded = Decode(bytes, request); !decoded.ok()) return End(decoded.status());
     if (renewals_.size() >= kMaxPendingRenewals || unsent_size() >= kMaxUnsentResponseBytes ||
         !UpdateMemoryCharge()) {
+      RecordLimit(Limit::kWorkQueue);
       return End(ToStatus(group::Failure::kOverloaded));
     }
     Renewal& renewal = renewals_.emplace_back();

@@ -342,7 +342,9 @@ class SnapshotCall final : public AdmittedCall {
   }
 
   void Post(FairPool& pool, std::function<void()> work) {
-    if (!pool.Post(client(), std::move(work))) End(ToStatus(group::Failure::kOverloaded));
+    if (pool.Post(client(), std::move(work))) return;
+    RecordLimit(Limit::kWorkQueue);
+    End(ToStatus(group::Failure::kOverloaded));
   }
 
   void CopyStore() {

@@ -542,7 +542,7 @@ class ObserveCall final
       if (is_new_leader) break;  // The remaining events may belong to other candidates.
     }
     if (messages.empty()) return OnChunkSent();
-    if (!ReserveResponseMemory(messages.size())) return Fail(ToStatus(group::Failure::kOverloaded));
+    if (!ReserveResponseMemory(messages.size())) return FailWith(group::Failure::kOverloaded);
     SendChunk(std::move(messages));
   }
 

@@ -108,7 +108,7 @@ const wire::View& ViewService::SelectView(const Views& views, const Stream& stre
   if (std::exchange(stream_state.checked_auth_version, VersionOf(auth_store)) !=
       VersionOf(auth_store)) {
     const std::optional<kv::Principal> caller =
-        ResolvePrincipal(credentials, *environment_.tokens, auth_store);
+        ResolvePrincipal(credentials, environment_.logins, auth_store);
     stream_state.authenticated = caller.has_value() && !caller->user.empty();
   }
   return stream_state.authenticated ? views.full : views.restricted;

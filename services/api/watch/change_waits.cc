@@ -34,7 +34,10 @@ class ChangeWaitRegistry::Wait final : public watch::Stream {  // One RPC's wait
   }
   void OnProgress(const watch::Watcher*, kv::Revision) override {}
   void OnCompacted(const watch::Watcher&, kv::Revision) override { MarkTriggered(); }
-  void OnRevisionTooLarge(const watch::Watcher&, kv::Revision) override { MarkTriggered(); }
+  bool DeliverLargeRevision(const watch::Watcher&, kv::Revision) override {
+    MarkTriggered();
+    return true;
+  }
 
  private:
   void MarkTriggered() {

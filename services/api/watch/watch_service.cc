@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "services/api/call/piecewise_response.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_codec.h"
 
@@ -63,8 +64,7 @@ constexpr int kMaxWatchThreads = 4;
 WatchService::WatchService(const CallEnvironment* environment, WatchMemory* memory)
     : environment_(*environment),
       memory_(*memory),
-      hub_(EncodeEvent, {},
-           {&memory->watchers, &memory->large_revisions, &memory->throttled_large_revisions}),
+      hub_(EncodeEvent, {}, &memory->watchers),
       random_(environment->self.value()),
       thread_(1, std::numeric_limits<size_t>::max()) {}
 
@@ -105,7 +105,6 @@ void WatchService::Poll(bool connected) {
   thread_.Post([this] {
     poll_scheduled_.store(false);
     connected_.load() ? SendDueProgressNotifications() : EndAllAfterLosingContact();
-    if (hub_.is_waiting_for_memory()) Wake();
   });
 }
 
@@ -136,10 +135,7 @@ void WatchService::OnRequestsQueued(uint64_t stream_id) {
 }
 
 void WatchService::OnWritable(uint64_t stream_id) {
-  Post(stream_id, [this](WatchStream& watch_stream) {
-    hub_.Resume(&watch_stream);
-    Wake();
-  });
+  Post(stream_id, [this](WatchStream& watch_stream) { Resume(watch_stream); });
 }
 
 void WatchService::OnCloseRequested(uint64_t stream_id, const absl::Status& status) {
@@ -213,7 +209,7 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, watch::WatchRequest req
   std::optional<kv::Principal> principal;
   if (state.token_rejected_at_version != version) {
     principal =
-        ResolvePrincipal(stream.authorizer().credentials(), *environment_.tokens, view->auth());
+        ResolvePrincipal(stream.authorizer().credentials(), environment_.logins, view->auth());
     state.token_rejected_at_version = principal.has_value() ? std::nullopt : std::optional(version);
   }
   const absl::Status rejection =
@@ -230,8 +226,9 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, watch::WatchRequest req
     case watch::Hub::Rejection::kDuplicateId:
       return reject("mvcc: duplicate watch ID provided on the WatchStream");
     case watch::Hub::Rejection::kMemoryLimit:
+      stream.RecordLimit(Limit::kWatchMemory);
       return reject(absl::StrCat("synod: this client's share of the watcher memory (",
-                                 WatchMemory::kMaxWatcherBytes >> 20,
+                                 environment_.options.memory.watchers() >> 20,
                                  " MiB) is exhausted; cancel watches or use another endpoint"));
   }
   if (state.creator.user.empty()) state.creator = *principal;
@@ -239,6 +236,72 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, watch::WatchRequest req
   stream.SendResponse(current_revision, std::move(response));
   Wake();
   return true;
+}
+
+void WatchService::OnLargeRevision(uint64_t stream_id, std::unique_ptr<LargeRevision> revision) {
+  StreamState& state = streams_.at(stream_id);
+  state.large_revision = std::move(revision);
+  state.pinned_view = hub_view_;
+  state.unpin_time = environment_.backend->Now() + kMaxViewPinTime;
+  Resume(*state.stream);
+}
+
+void WatchService::Resume(WatchStream& stream) {
+  StreamState& state = streams_.at(stream.id());
+  if (state.large_revision == nullptr) {
+    hub_.Resume(&stream);
+    return Wake();
+  }
+  if (state.is_reading_piece || stream.PauseIfFull()) return;
+  auto read = [this, alive = lifetime_.token(), id = stream.id(), revision = state.large_revision,
+               view = state.pinned_view ? state.pinned_view : environment_.backend->View()] {
+    auto deliver = [this, piece = revision->NextPiece(*view)](WatchStream& target) mutable {
+      OnPieceRead(target, std::move(piece));
+    };
+    alive.RunIfAlive([&] { Post(id, std::move(deliver)); });
+  };
+  // If the queue is full, the next poll tries again.
+  state.is_reading_piece =
+      stream.environment().range_read_pool.Post(stream.client(), std::move(read));
+}
+
+void WatchService::OnPieceRead(WatchStream& stream, kv::ReadResult<std::string> piece) {
+  StreamState& state = streams_.at(stream.id());
+  const LargeRevision& revision = *state.large_revision;
+  state.is_reading_piece = false;
+  if (piece.error == kv::Error::kCorrupt) return End(stream, ToStatus(piece.error));
+  if (piece.error == kv::Error::kNone) {
+    stream.SendPiece(std::move(piece.response), revision.is_mid_message());
+  } else if (revision.has_sent() || stream.has_held_responses()) {
+    // A cancellation cannot be sent in order. The client receives it when it resumes the watch.
+    stream.RecordLimit(Limit::kSlowReader);
+    return End(stream, absl::UnavailableError("synod: cannot complete the events of a revision"));
+  } else {
+    CancelLargeRevision(stream, revision, piece.error);
+  }
+  if (piece.error != kv::Error::kNone || revision.is_done()) {
+    stream.EndLargeRevision();
+    state.large_revision.reset();
+    state.pinned_view.reset();
+  }
+  Resume(stream);
+}
+
+void WatchService::CancelLargeRevision(WatchStream& stream, const LargeRevision& revision,
+                                       kv::Error error) {
+  hub_.Cancel(&stream, revision.watch_id());
+  pb::WatchResponse response;
+  response.set_watch_id(revision.watch_id());
+  response.set_canceled(true);
+  if (error == kv::Error::kCompacted) {
+    response.set_compact_revision(
+        std::max(revision.revision() + 1, environment_.backend->View()->compact_revision()));
+  } else {
+    stream.RecordLimit(Limit::kResponseSize);
+    response.set_cancel_reason(absl::StrCat("synod: events of revision ", revision.revision(),
+                                            " exceed 2 GiB; watch with the fragment option"));
+  }
+  stream.SendResponse(0, std::move(response));
 }
 
 // A stream stays open when its token expires but is closed when the user's password changes.
@@ -284,10 +347,8 @@ void WatchService::EndAllAfterLosingContact() {
 void WatchService::SendDueProgressNotifications() {
   const MonotonicTime now = environment_.backend->Now();
   for (auto& [id, state] : streams_) {
-    if (state.stream->CheckAndClearOutOfMemory()) {
-      hub_.Resume(state.stream);
-      Wake();
-    }
+    if (state.stream->CheckAndClearOutOfMemory() || state.large_revision) Resume(*state.stream);
+    if (now >= state.unpin_time) state.pinned_view.reset();
     if (now < state.next_progress_time) continue;
     state.next_progress_time = NextProgressTime();
     hub_.OnProgressTimer(state.stream);
@@ -332,9 +393,10 @@ void WatchService::RunOnce() {
   run_scheduled_.store(false);
   has_watchers_.store(hub_.size() > 0);
   if (hub_.size() == 0) return;
-  const std::shared_ptr<const kv::ReadView> view = environment_.backend->View();
-  RecheckPermissions(*view);
-  const watch::Hub::RunResult run_result = hub_.RunOnce(*view);
+  hub_view_ = environment_.backend->View();
+  RecheckPermissions(*hub_view_);
+  const watch::Hub::RunResult run_result = hub_.RunOnce(*hub_view_);
+  hub_view_.reset();
   change_waits_.CompleteTriggeredWaits();
   switch (run_result) {
     case watch::Hub::RunResult::kIdle:
@@ -347,7 +409,7 @@ void WatchService::RunOnce() {
 }
 
 WatchServicePool::WatchServicePool(const CallEnvironment* environment)
-    : backend_(*environment->backend) {
+    : backend_(*environment->backend), memory_(environment->options.memory) {
   const int thread_count = std::clamp(environment->options.serving_threads, 1, kMaxWatchThreads);
   for (int i = 0; i < thread_count; ++i) {
     services_.push_back(std::make_unique<WatchService>(environment, &memory_));

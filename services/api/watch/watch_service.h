@@ -47,16 +47,12 @@ namespace synod::api {
 
 // The memory limits that all watch threads of a node share.
 struct WatchMemory {
-  static constexpr size_t kMaxWatcherBytes = 256 << 20;
+  explicit WatchMemory(const BufferMemory& memory)
+      : watchers(memory.watchers()), large_events(memory.responses()) {}
 
-  MemoryBudget watchers{kMaxWatcherBytes};
+  MemoryBudget watchers;
   // Event responses of 64 KiB or more that clients have not read yet.
-  MemoryBudget large_events{192 << 20};
-  // Revisions that are being read. This memory is not attributed to clients.
-  MemoryBudget large_revisions{2 * watch::PageLimits().max_unsynced_revision_bytes,
-                               /*reserves=*/{}};
-  MemoryBudget throttled_large_revisions{watch::PageLimits().max_unsynced_revision_bytes,
-                                         /*reserves=*/{}};
+  MemoryBudget large_events;
 };
 
 class WatchService final : private WatchStream::Owner {
@@ -96,12 +92,19 @@ class WatchService final : private WatchStream::Owner {
     // The version of the auth store at which the stream's token was rejected. Remembering the
     // rejection avoids verifying the token's signature again for every request.
     std::optional<AuthVersion> token_rejected_at_version{};
+
+    // The large revision that the stream is sending, if any. Its watchers are blocked meanwhile.
+    std::shared_ptr<LargeRevision> large_revision{};
+    std::shared_ptr<const kv::ReadView> pinned_view{};  // Released at `unpin_time`.
+    MonotonicTime unpin_time{};
+    bool is_reading_piece = false;  // A pool thread is using `large_revision`.
   };
 
   void OnOpen(WatchStream* stream) override;
   void OnRequestsQueued(uint64_t stream_id) override;
   void OnWritable(uint64_t stream_id) override;
   void OnCloseRequested(uint64_t stream_id, const absl::Status& status) override;
+  void OnLargeRevision(uint64_t stream_id, std::unique_ptr<LargeRevision> revision) override;
 
   // Runs `task` on the watch thread, unless the stream has ended by then.
   void Post(uint64_t stream_id, std::function<void(WatchStream&)> task);
@@ -117,6 +120,12 @@ class WatchService final : private WatchStream::Owner {
   // caller must retry after a linearizable read.
   bool TryHandleRequest(WatchStream& stream, const WatchStream::Request& request, bool caught_up);
   bool TryCreateWatcher(WatchStream& stream, watch::WatchRequest request, bool caught_up);
+
+  // Reads the next piece of the stream's large revision, or else unblocks its watchers. Pieces are
+  // read on the pool for range reads, so that they do not delay the events of other clients.
+  void Resume(WatchStream& stream);
+  void OnPieceRead(WatchStream& stream, kv::ReadResult<std::string> piece);
+  void CancelLargeRevision(WatchStream& stream, const LargeRevision& revision, kv::Error error);
 
   // Checks the `creator` of each stream. Ends the stream if that user's credentials have been
   // revoked. Cancels a watcher if that user may no longer read the watched keys.
@@ -136,6 +145,7 @@ class WatchService final : private WatchStream::Owner {
   watch::Hub hub_;
   ChangeWaitRegistry change_waits_{&hub_, &memory_.large_events};
   std::map<uint64_t, StreamState> streams_;
+  std::shared_ptr<const kv::ReadView> hub_view_;  // Set while the hub is running.
   Random random_;
   AuthVersion checked_auth_version_;  // Auth store version at the last permission check.
   struct {

@@ -9,6 +9,7 @@
 #include "common/base/utf8.h"
 #include "common/grpc/message_reader.h"
 #include "common/grpc/slow_clients.h"
+#include "services/api/call/piecewise_response.h"
 #include "services/api/core/error_table.h"
 
 namespace synod::api {
@@ -83,6 +84,7 @@ void WatchStream::OnMessage(absl::string_view bytes) {
   request.is_resumed = watchers_to_restore_ > 0;
   if (request.is_resumed) --watchers_to_restore_;
   if (!QueueRequest(std::move(request))) {
+    RecordLimit(Limit::kWatchMemory);
     AbortWithStatus(absl::ResourceExhaustedError(
         "synod: too many pending requests on the watch stream; wait for the responses"));
   }
@@ -113,8 +115,10 @@ void WatchStream::OnAllSent() {
   {
     absl::MutexLock lock(&mutex_);
     sending_ = false;
-    large_event_memory_.Resize(buffered_frames_.large_event_bytes);
-    control_bytes_ = buffered_frames_.control_bytes;
+    large_event_memory_.Resize(buffered_frames_.large_event_bytes +
+                               (held_frames_ ? held_frames_->large_event_bytes : 0));
+    control_bytes_ =
+        buffered_frames_.control_bytes + (held_frames_ ? held_frames_->control_bytes : 0);
     control_memory_.Resize(control_bytes_);
     if (ended_) return;
     SendNext();
@@ -162,15 +166,17 @@ void WatchStream::SendResponse(kv::Revision revision, pb::WatchResponse response
   {
     absl::MutexLock lock(&mutex_);
     if (ended_) return;
-    if (buffered_frames_.control_bytes <= kMaxBufferedControlBytes &&
+    Frames& frames = held_frames_ ? *held_frames_ : buffered_frames_;
+    if (frames.control_bytes <= kMaxBufferedControlBytes &&
         control_memory_.Resize(control_bytes_ + frame.size())) {
       control_bytes_ += frame.size();
-      buffered_frames_.control_bytes += frame.size();
-      buffered_frames_.bytes.append(frame);
+      frames.control_bytes += frame.size();
+      frames.bytes.append(frame);
       return SendNext();
     }
     ended_ = true;  // No further responses may be sent once one has been dropped.
   }
+  RecordLimit(Limit::kWatchMemory);
   owner_->OnCloseRequested(
       id_, absl::ResourceExhaustedError("synod: too many unread responses on the watch stream; "
                                         "read them before sending more requests"));
@@ -220,19 +226,63 @@ bool WatchStream::Deliver(const watch::Watcher& watcher,
   }
   const size_t large_event_bytes = frames.size() >= kMinChargedResponseBytes ? frames.size() : 0;
   absl::MutexLock lock(&mutex_);
-  backpressured_ =
-      !large_event_memory_.Resize(large_event_memory_.charged_bytes() + large_event_bytes);
+  if (!ReserveEventMemory(large_event_bytes)) return false;
+  buffered_frames_.large_event_bytes += large_event_bytes;
+  BufferAndSend(std::move(frames));
+  return true;
+}
+
+bool WatchStream::ReserveEventMemory(size_t bytes) {
+  backpressured_ = !large_event_memory_.Resize(large_event_memory_.charged_bytes() + bytes);
   // The memory may be held by the paused streams of the same client.
   if (backpressured_ && !sending_) large_event_memory_.budget()->ReportShortage();
-  if (backpressured_) return false;
-  buffered_frames_.large_event_bytes += large_event_bytes;
+  return !backpressured_;
+}
+
+void WatchStream::BufferAndSend(std::string bytes) {
   if (buffered_frames_.bytes.empty()) {
-    buffered_frames_.bytes = std::move(frames);
+    buffered_frames_.bytes = std::move(bytes);
   } else {
-    buffered_frames_.bytes.append(frames);
+    buffered_frames_.bytes.append(bytes);
   }
   SendNext();
+}
+
+bool WatchStream::DeliverLargeRevision(const watch::Watcher& watcher, kv::Revision revision) {
+  // One piece is buffered while another is sent. An event has up to two values.
+  const size_t bytes = std::min(
+      options().memory.one_read(),
+      2 * (kResponsePieceBytes + (watcher.request.prev_kv ? 2 : 1) * options().max_request_bytes));
+  {
+    absl::MutexLock lock(&mutex_);
+    if (ended_ || !ReserveEventMemory(bytes)) return false;
+    held_frames_ = Frames{.large_event_bytes = bytes};
+  }
+  pb::WatchResponse envelope;
+  FillHeader(revision, envelope.mutable_header());
+  envelope.set_watch_id(watcher.request.id);
+  owner_->OnLargeRevision(id_, std::make_unique<LargeRevision>(watcher, std::move(envelope)));
   return true;
+}
+
+void WatchStream::SendPiece(std::string bytes, bool is_mid_message) {
+  absl::MutexLock lock(&mutex_);
+  set_mid_message(is_mid_message);
+  BufferAndSend(std::move(bytes));
+}
+
+void WatchStream::EndLargeRevision() {
+  absl::MutexLock lock(&mutex_);
+  Frames held = *std::exchange(held_frames_, std::nullopt);
+  buffered_frames_.control_bytes += held.control_bytes;
+  if (!buffered_frames_.bytes.empty()) buffered_frames_.large_event_bytes += held.large_event_bytes;
+  BufferAndSend(std::move(held.bytes));
+  if (!sending_) large_event_memory_.Resize(0);
+}
+
+bool WatchStream::has_held_responses() const {
+  absl::MutexLock lock(&mutex_);
+  return held_frames_ && !held_frames_->bytes.empty();
 }
 
 bool WatchStream::PauseIfFull() {
@@ -266,16 +316,6 @@ void WatchStream::OnCompacted(const watch::Watcher& watcher, kv::Revision compac
   response.set_canceled(true);
   response.set_compact_revision(compact_revision);
   SendResponse(0, std::move(response));
-}
-
-void WatchStream::OnRevisionTooLarge(const watch::Watcher& watcher, kv::Revision revision) {
-  pb::WatchResponse response;
-  response.set_watch_id(watcher.request.id);
-  response.set_canceled(true);
-  response.set_cancel_reason(absl::StrCat("synod: events of revision ", revision,
-                                          " exceed the watch size limit; read the keys and ",
-                                          "resume watching from revision ", revision + 1));
-  SendResponse(revision, std::move(response));
 }
 
 void WatchStream::End(const absl::Status& status) {

@@ -13,6 +13,8 @@
 #include <cstddef>
 #include <cstdint>
 #include <list>
+#include <memory>
+#include <optional>
 #include <string>
 
 #include "absl/base/thread_annotations.h"
@@ -26,6 +28,7 @@
 #include "etcd/watch.pb.h"
 #include "services/api/call/admitted_call.h"
 #include "services/api/core/environment.h"
+#include "services/api/watch/large_revision.h"
 #include "services/watch/watcher.h"
 
 namespace synod::api {
@@ -52,6 +55,9 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
     virtual void OnWritable(uint64_t stream_id) = 0;
     // The owner must respond by calling End().
     virtual void OnCloseRequested(uint64_t stream_id, const absl::Status& status) = 0;
+    // Runs on the watch thread. The owner must pass the pieces of `revision` to SendPiece() and
+    // then call EndLargeRevision().
+    virtual void OnLargeRevision(uint64_t stream_id, std::unique_ptr<LargeRevision> revision) = 0;
   };
 
   // `large_event_budget` is shared by all streams. The pointer arguments must outlive the stream.
@@ -81,13 +87,18 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   // not called when that memory becomes available.
   bool CheckAndClearOutOfMemory();
 
+  // Sends the next bytes of a large revision. Control responses wait until EndLargeRevision().
+  void SendPiece(std::string bytes, bool is_mid_message);
+  void EndLargeRevision();
+  bool has_held_responses() const;
+
   bool Deliver(const watch::Watcher& watcher,
                absl::Span<const watch::Event* const> events) override;
   bool PauseIfFull() override;
   void OnProgress(const watch::Watcher* watcher, kv::Revision revision) override;
   void OnCheckpoint(kv::Revision revision) override;
   void OnCompacted(const watch::Watcher& watcher, kv::Revision compact_revision) override;
-  void OnRevisionTooLarge(const watch::Watcher& watcher, kv::Revision revision) override;
+  bool DeliverLargeRevision(const watch::Watcher& watcher, kv::Revision revision) override;
 
  private:
   // Buffered gRPC frames, with the number of bytes that are charged to the memory budget.
@@ -109,6 +120,9 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   void AppendEventResponse(const watch::Watcher& watcher,
                            absl::Span<const watch::Event* const> events, bool has_more_fragments,
                            std::string& frames) const;
+  // Reserves additional memory for events. If that fails, marks the stream as full.
+  bool ReserveEventMemory(size_t bytes) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void BufferAndSend(std::string bytes) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void SendNext() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   Owner* const owner_;
@@ -119,6 +133,8 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
 
   mutable absl::Mutex mutex_;
   Frames buffered_frames_ ABSL_GUARDED_BY(mutex_);
+  // The control responses that follow the large revision. Set while there is such a revision.
+  std::optional<Frames> held_frames_ ABSL_GUARDED_BY(mutex_);
   // Memory reserved for large events that are buffered or being sent.
   MemoryShare large_event_memory_ ABSL_GUARDED_BY(mutex_);
   std::list<Request> pending_requests_ ABSL_GUARDED_BY(mutex_);

@@ -22,6 +22,7 @@ constexpr uint8_t kPrincipalTag = kHeaderTagBit | 3;
 constexpr uint8_t kMemberTag = kHeaderTagBit | 4;
 constexpr uint8_t kSessionTag = kHeaderTagBit | 5;
 constexpr uint8_t kClientHashTag = kHeaderTagBit | 6;
+constexpr uint8_t kCompareAllowanceTag = kHeaderTagBit | 7;
 
 constexpr size_t kTypicalCommandBytes = 255;
 
@@ -63,6 +64,11 @@ class Encoder final : public FieldWriter<RequestKinds> {
     }
     if (header.client_hash != 0) {
       WriteField(kClientHashTag, std::string(1, static_cast<char>(header.client_hash)));
+    }
+    if (header.compare_allowance != 0) {
+      std::string allowance;
+      AppendFixed(allowance, header.compare_allowance);
+      WriteField(kCompareAllowanceTag, allowance);
     }
   }
 
@@ -120,6 +126,10 @@ class Decoder final : public FieldReader<RequestKinds> {
         header.client_hash = field.ReadFixed<uint8_t>();
         Expect(field.done() && header.client_hash != 0);
       }
+      if (tag == kCompareAllowanceTag) {
+        header.compare_allowance = field.ReadFixed<uint32_t>();
+        Expect(field.done() && header.compare_allowance != 0);
+      }
       last_tag = tag;
     }
   }
@@ -154,6 +164,7 @@ bool IsDecodable(absl::string_view bytes) {
 // Its proposer checks that all members support the new version.
 ClusterVersion MinClusterVersion(const Request& request) {
   if (std::holds_alternative<RecordBackupRequest>(request)) return 2;
+  if (std::holds_alternative<ExtendLoginRequest>(request)) return 4;
   return kInitialClusterVersion;
 }
 

@@ -4,11 +4,11 @@
 // Replicas must interpret a log identically even if they run different releases. After an upgrade,
 // a node also replays commands written by the older release. The encoding can therefore be extended
 // in only two ways:
-//   1. A new header field that affects neither the state nor any result. Older releases skip it.
-//   2. A new request type, which is required for any other change, such as a field that affects
-//      execution (like the principal). Existing request types keep their encoding. The new type
-//      belongs to a new cluster version (model/cluster_version.h), and MinClusterVersion() keeps it
-//      out of the log until all members can decode it.
+//   1. A new header field that has no effect below a new cluster version. Older releases skip it.
+//   2. A new request type, which is required for any other change, such as a field that must
+//      never be ignored (like the principal). Existing request types keep their encoding. The new
+//      type belongs to a new cluster version (model/cluster_version.h), and MinClusterVersion()
+//      keeps it out of the log until all members can decode it.
 #ifndef SYNOD_SERVICES_KV_COMMAND_COMMAND_H_
 #define SYNOD_SERVICES_KV_COMMAND_COMMAND_H_
 
@@ -60,6 +60,11 @@ struct CommandHeader {
   // anonymous client a fair share of the space reserved for large responses
   // (dedup/large_responses.h).
   uint8_t client_hash = 0;
+
+  // If nonzero, a transaction whose comparisons cost more keys than this fails with
+  // kAllowanceExceeded. It then has no effect, not even on deduplication, so it can be proposed
+  // again. Ignored before cluster version 4.
+  uint32_t compare_allowance = 0;
 
   bool is_deduplicated() const { return session || !request_id.empty(); }
 

@@ -1,7 +1,7 @@
 // Defines the encoding of each request type. A request is encoded as a kind byte followed by its
 // fields in order. The same Fields() overloads serve both encoding and decoding: `Codec` is either
 // a writer or a reader, and Of<Codec, T> is `const T` for a writer and `T` for a reader. The second
-// argument of Enum() is the highest valid value. Internal to command.cc.
+// argument of Enum() is the highest valid value.
 #ifndef SYNOD_SERVICES_KV_COMMAND_COMMAND_FIELDS_H_
 #define SYNOD_SERVICES_KV_COMMAND_COMMAND_FIELDS_H_
 
@@ -42,6 +42,8 @@ enum class Kind : uint8_t {
   // Added with cluster version 2.
   kRaiseClusterVersion = 24,
   kRecordBackup = 25,
+  // Added with cluster version 4.
+  kExtendLogin = 26,
 };
 
 template <class T>
@@ -59,6 +61,7 @@ constexpr Kind KindOf() {
   if constexpr (std::is_same_v<T, OpenSessionRequest>) return Kind::kOpenSession;
   if constexpr (std::is_same_v<T, RaiseClusterVersionRequest>) return Kind::kRaiseClusterVersion;
   if constexpr (std::is_same_v<T, RecordBackupRequest>) return Kind::kRecordBackup;
+  if constexpr (std::is_same_v<T, ExtendLoginRequest>) return Kind::kExtendLogin;
   if constexpr (std::is_same_v<T, EnableAuth>) return Kind::kEnableAuth;
   if constexpr (std::is_same_v<T, DisableAuth>) return Kind::kDisableAuth;
   if constexpr (std::is_same_v<T, AddUser>) return Kind::kAddUser;
@@ -259,6 +262,14 @@ template <class Codec>
 void Fields(Codec& codec, Of<Codec, RecordBackupRequest>& request) {
   codec.Number(request.backup.unix_time_ms);
   codec.Number(request.backup.revision);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, ExtendLoginRequest>& request) {
+  codec.Bytes(request.user);
+  codec.Number(request.signed_expiry);
+  codec.Number(request.new_expiry);
+  codec.Number(request.now);
 }
 
 }  // namespace synod::kv

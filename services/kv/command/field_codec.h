@@ -12,6 +12,7 @@
 #include <algorithm>
 #include <cstddef>
 #include <cstdint>
+#include <memory>
 #include <optional>
 #include <string>
 #include <type_traits>
@@ -28,6 +29,8 @@ namespace synod::kv {
 // `const T` for a writer and `T` for a reader.
 template <class Codec, class T>
 using Of = std::conditional_t<Codec::kIsWriter, const T, T>;
+
+inline constexpr uint8_t kExtensionTag = 0xff;
 
 template <class Kinds>
 class FieldWriter {
@@ -74,6 +77,15 @@ class FieldWriter {
           Fields(*this, alternative);
         },
         value);
+  }
+
+  // Writes nothing if `value` is null, so it can be added to an existing encoding. It must be the
+  // last field of a variant's alternative that only another variant can follow.
+  template <class T, class FieldList>
+  void Extension(const std::shared_ptr<const T>& value, FieldList fields) {
+    if (value == nullptr) return;
+    AppendFixed(out_, kExtensionTag);
+    fields(*value);
   }
 
   void BeginNested() {}
@@ -156,6 +168,15 @@ class FieldReader {
         ((kind == Kinds::template Of<T>() && (Fields(*this, value.template emplace<T>()), true)) ||
          ...);
     Expect(is_known_kind);
+  }
+
+  template <class T, class FieldList>
+  void Extension(std::shared_ptr<const T>& value, FieldList fields) {
+    if (ByteReader(reader_.remaining()).ReadFixed<uint8_t>() != kExtensionTag) return;
+    reader_.ReadFixed<uint8_t>();
+    auto extension = std::make_shared<T>();
+    fields(*extension);
+    value = std::move(extension);
   }
 
   // Makes the reader validate its input without copying strings or keeping list items. The output

@@ -6,6 +6,7 @@
 #include <variant>
 
 #include "services/kv/command/command.h"
+#include "services/kv/command/command_fields.h"
 #include "services/kv/command/field_codec.h"
 
 namespace synod::kv {
@@ -29,6 +30,7 @@ struct ResponseKinds {
     if constexpr (std::is_same_v<T, OpenSessionResponse>) return 11;
     if constexpr (std::is_same_v<T, RaiseClusterVersionResponse>) return 12;
     if constexpr (std::is_same_v<T, RecordBackupResponse>) return 13;
+    if constexpr (std::is_same_v<T, ExtendLoginResponse>) return 14;
   }
 };
 
@@ -43,21 +45,32 @@ void Fields(Codec& codec, Of<Codec, KeyValue>& kv) {
 }
 
 template <class Codec>
+void DeferredField(Codec& codec, Of<Codec, DeferredRead>& deferred) {
+  codec.Extension(deferred, [&](Of<Codec, RangeRequest>& read) {
+    Fields(codec, read);
+    codec.Number(read.sub_revision);
+  });
+}
+
+template <class Codec>
 void Fields(Codec& codec, Of<Codec, RangeResponse>& range) {
   codec.List(range.kvs);
   codec.Bool(range.more);
   codec.Number(range.count);
+  DeferredField(codec, range.deferred);
 }
 
 template <class Codec>
 void Fields(Codec& codec, Of<Codec, PutResponse>& put) {
   codec.Optional(put.prev_kv);
+  DeferredField(codec, put.deferred);
 }
 
 template <class Codec>
 void Fields(Codec& codec, Of<Codec, DeleteRangeResponse>& response) {
   codec.Number(response.deleted);
   codec.List(response.prev_kvs);
+  DeferredField(codec, response.deferred);
 }
 
 template <class Codec>
@@ -122,6 +135,9 @@ void Fields(Codec& codec, Of<Codec, RaiseClusterVersionResponse>& response) {
 
 template <class Codec>
 void Fields(Codec&, Of<Codec, RecordBackupResponse>&) {}
+
+template <class Codec>
+void Fields(Codec&, Of<Codec, ExtendLoginResponse>&) {}
 
 }  // namespace
 

@@ -74,6 +74,11 @@ struct ClusterVersionRules {
   // A command that examines this many keys blocks other writes for about a second.
   int64_t max_keys_per_command = 1 << 20;
   OperationCosts costs{};
+  // If nonzero, a command reads at most this much for its response. It defers the remaining reads
+  // (DeferredRead in types.h), so `max_result_bytes` does not apply.
+  size_t max_inline_result_bytes = 0;
+  int64_t max_inline_result_keys = 0;
+  bool honors_compare_allowance = false;  // See CommandHeader::compare_allowance.
 
   // Keys that a revocation may delete unless LeaseRevokeRequest::allow_large is set.
   int64_t max_small_lease_keys = 64;
@@ -81,6 +86,7 @@ struct ClusterVersionRules {
 
   // Encoded size of the users and roles. Every change rewrites the whole record.
   size_t max_auth_bytes = 4 << 20;
+  size_t max_extended_logins = 4096;  // per user (auth/logins.h)
   // A client can raise an alarm for any member ID. Alarms beyond the limit are ignored. All alarms
   // of one type block the same requests, so one per type is enough.
   size_t max_alarms = 1024;
@@ -107,8 +113,18 @@ inline constexpr ClusterVersionRules kVersion3Rules = [] {
   return rules;
 }();
 
+// Version 4 moves large reads out of commands, and adds ExtendLoginRequest and its record.
+inline constexpr ClusterVersionRules kVersion4Rules = [] {
+  ClusterVersionRules rules = kVersion3Rules;
+  rules.state_format = 9;
+  rules.max_inline_result_bytes = 64 << 10;
+  rules.max_inline_result_keys = 1024;
+  rules.honors_compare_allowance = true;
+  return rules;
+}();
+
 inline constexpr ClusterVersionRules kRulesByVersion[] = {kVersion1Rules, kVersion2Rules,
-                                                          kVersion3Rules};
+                                                          kVersion3Rules, kVersion4Rules};
 
 inline constexpr ClusterVersion kInitialClusterVersion = 1;
 inline constexpr ClusterVersion kNewestClusterVersion = std::size(kRulesByVersion);

@@ -16,17 +16,26 @@ namespace synod::kv {
 
 class RequestBudget {
  public:
+  static constexpr int64_t kUnlimitedKeys = std::numeric_limits<int64_t>::max();
+
   // Creates the budget of a local read, which may examine any number of keys.
   explicit RequestBudget(size_t max_response_bytes)
       : RequestBudget(kNewestRules, max_response_bytes, kUnlimitedKeys) {}
 
-  // These functions create the budget of a command. Only a transaction has a key limit. `rules`
-  // must outlive the budget.
-  static RequestBudget ForWrite(const ClusterVersionRules& rules) {
-    return {rules, rules.max_result_bytes, kUnlimitedKeys};
-  }
-  static RequestBudget ForTxn(const ClusterVersionRules& rules) {
-    return {rules, rules.max_result_bytes, rules.max_keys_per_command};
+  // Creates the budget of a command. `rules` must outlive the budget.
+  RequestBudget(const ClusterVersionRules& rules, size_t max_response_bytes, int64_t max_keys)
+      : rules_(rules),
+        remaining_response_bytes_(max_response_bytes),
+        remaining_keys_(max_keys),
+        has_key_limit_(max_keys != kUnlimitedKeys) {}
+
+  // Charges the reads for the response to `inline_budget`, which must outlive this object. Once
+  // that budget is exceeded, the request continues and defers its reads (DeferredRead in types.h).
+  void DeferReadsBeyond(RequestBudget* inline_budget) { inline_budget_ = inline_budget; }
+  // Returns the budget that the reads for the response are charged to.
+  RequestBudget& for_reads() { return inline_budget_ != nullptr ? *inline_budget_ : *this; }
+  bool is_deferring() const {
+    return inline_budget_ != nullptr && inline_budget_->error() != Error::kNone;
   }
 
   // Returns the amounts to pass to ChargeKeys().
@@ -44,37 +53,30 @@ class RequestBudget {
     return error_ == Error::kNone;
   }
 
-  bool FitsInResponse(absl::string_view key, absl::string_view value) const {
-    return CostOf(key, value) <= remaining_response_bytes_;
+  bool FitsInResponse(absl::string_view key, size_t value_bytes) const {
+    return CostOf(key, value_bytes) <= remaining_response_bytes_;
   }
 
   // Charges the budget for adding a key-value pair to the response. Returns false if the budget is
   // exceeded, in which case the request must be aborted.
-  bool ChargeResponse(absl::string_view key, absl::string_view value) {
-    if (!FitsInResponse(key, value)) SetError(Error::kResponseTooLarge);
-    if (error_ == Error::kNone) remaining_response_bytes_ -= CostOf(key, value);
+  bool ChargeResponse(absl::string_view key, size_t value_bytes) {
+    if (!FitsInResponse(key, value_bytes)) SetError(Error::kResponseTooLarge);
+    if (error_ == Error::kNone) remaining_response_bytes_ -= CostOf(key, value_bytes);
     return error_ == Error::kNone;
   }
-  bool ChargeResponse(const KeyValue& kv) { return ChargeResponse(kv.key, kv.value); }
 
   // Reverts ChargeResponse() for a key-value pair that is removed from the response.
-  void RefundResponse(const KeyValue& kv) { remaining_response_bytes_ += CostOf(kv.key, kv.value); }
+  void RefundResponse(absl::string_view key, size_t value_bytes) {
+    remaining_response_bytes_ += CostOf(key, value_bytes);
+  }
 
   // Returns the error for the first limit that was exceeded, or kNone.
   Error error() const { return error_; }
   size_t remaining_response_bytes() const { return remaining_response_bytes_; }
 
  private:
-  static constexpr int64_t kUnlimitedKeys = std::numeric_limits<int64_t>::max();
-
-  RequestBudget(const ClusterVersionRules& rules, size_t max_response_bytes, int64_t max_keys)
-      : rules_(rules),
-        remaining_response_bytes_(max_response_bytes),
-        remaining_keys_(max_keys),
-        has_key_limit_(max_keys != kUnlimitedKeys) {}
-
-  size_t CostOf(absl::string_view key, absl::string_view value) const {
-    return rules_.key_value_overhead_bytes + key.size() + value.size();
+  size_t CostOf(absl::string_view key, size_t value_bytes) const {
+    return rules_.key_value_overhead_bytes + key.size() + value_bytes;
   }
   void SetError(Error error) {
     if (error_ == Error::kNone) error_ = error;
@@ -85,6 +87,7 @@ class RequestBudget {
   int64_t remaining_keys_;
   const bool has_key_limit_;
   Error error_ = Error::kNone;
+  RequestBudget* inline_budget_ = nullptr;
 };
 
 }  // namespace synod::kv

@@ -9,6 +9,7 @@
 
 #include <compare>
 #include <cstdint>
+#include <memory>
 #include <optional>
 #include <string>
 #include <variant>
@@ -68,12 +69,19 @@ struct RangeRequest {
   Revision min_create_revision = 0;
   Revision max_create_revision = 0;
   bool skip_count = false;  // do not count the keys beyond `limit`; not stored in the log
+  // The number of changes of `revision` + 1 that the read also sees. Not stored in the log.
+  int64_t sub_revision = 0;
 };
+
+// A read at a fixed point of the history that stands in for the key-value pairs of a response. The
+// member that responds to the client executes it. Null if the response is complete.
+using DeferredRead = std::shared_ptr<const RangeRequest>;
 
 struct RangeResponse {
   std::vector<KeyValue> kvs{};
   bool more = false;
   int64_t count = 0;
+  DeferredRead deferred{};  // replaces all other fields
 };
 
 struct PutRequest {
@@ -87,6 +95,7 @@ struct PutRequest {
 
 struct PutResponse {
   std::optional<KeyValue> prev_kv{};
+  DeferredRead deferred{};  // replaces `prev_kv`
 };
 
 struct DeleteRangeRequest {
@@ -98,6 +107,7 @@ struct DeleteRangeRequest {
 struct DeleteRangeResponse {
   int64_t deleted = 0;
   std::vector<KeyValue> prev_kvs{};
+  DeferredRead deferred{};  // replaces `prev_kvs`
 };
 
 enum class CompareResult : uint8_t { kEqual, kGreater, kLess, kNotEqual };
@@ -195,7 +205,7 @@ struct LeaseRevokeRequest {
   int64_t grant_id = 0;
   // Must be set to revoke a lease with more than `max_small_lease_keys` keys (cluster_version.h).
   // If this flag is set, the proposer treats the command as expensive to apply
-  // (command/apply_cost.h).
+  // (api/core/write_scheduler.h).
   bool allow_large = false;
 };
 
@@ -315,6 +325,17 @@ struct AuthResponse {
   std::string password_hash{};
 };
 
+// Postpones the expiry of a simple token that is in use (auth/logins.h). Times are Unix seconds.
+// Requires cluster version 4.
+struct ExtendLoginRequest {
+  std::string user{};
+  int64_t signed_expiry = 0;  // the expiry in the token, which identifies the login
+  int64_t new_expiry = 0;
+  int64_t now = 0;  // logins that have expired by this time are removed
+};
+
+struct ExtendLoginResponse {};
+
 // Opens a session for exactly-once writes (dedup/table.h).
 struct OpenSessionRequest {
   int64_t secret = 0;  // random; must be sent with every write in the session
@@ -364,14 +385,15 @@ struct HashResponse {
 
 // The requests that are replicated through the log. Range requests and read-only transactions do
 // not go through the log.
-using Request =
-    std::variant<PutRequest, DeleteRangeRequest, TxnRequest, CompactRequest, AlarmRequest,
-                 LeaseGrantRequest, LeaseRevokeRequest, LeaseCheckpointRequest, AuthRequest,
-                 OpenSessionRequest, RaiseClusterVersionRequest, RecordBackupRequest>;
+using Request = std::variant<PutRequest, DeleteRangeRequest, TxnRequest, CompactRequest,
+                             AlarmRequest, LeaseGrantRequest, LeaseRevokeRequest,
+                             LeaseCheckpointRequest, AuthRequest, OpenSessionRequest,
+                             RaiseClusterVersionRequest, RecordBackupRequest, ExtendLoginRequest>;
 using Response =
     std::variant<PutResponse, DeleteRangeResponse, TxnResponse, CompactResponse, AlarmResponse,
                  LeaseGrantResponse, LeaseRevokeResponse, LeaseCheckpointResponse, AuthResponse,
-                 OpenSessionResponse, RaiseClusterVersionResponse, RecordBackupResponse>;
+                 OpenSessionResponse, RaiseClusterVersionResponse, RecordBackupResponse,
+                 ExtendLoginResponse>;
 
 // Reasons why the state machine rejects a request. api/core/error_table.h maps each to etcd's
 // status code and message. The numeric values are persisted in deduplication sessions, so
@@ -422,17 +444,22 @@ enum class Error : uint8_t {
   kAuthStoreTooLarge,  // users and roles would exceed `max_auth_bytes`
 
   kClusterVersionTooLow,  // the request type requires a higher cluster version
+  kAllowanceExceeded,     // see CommandHeader::compare_allowance; never stored
 };
 
 // The outcome of one applied command. It is the same on every replica, except that `apply_time`
-// varies and a replica may report kResponseDropped instead of the response.
+// and `apply_index` vary and a replica may report kResponseDropped instead of the response.
 struct Result {
   Error error = Error::kNone;
   Response response;          // meaningful when error is kNone
   Revision revision = 0;      // store revision after the command, for the response header
   bool is_duplicate = false;  // a retry: this is the stored result of an earlier attempt
-  // Execution time on this replica (StateMachine::Options::clock). Not measured for puts.
+  // Execution time on this replica (StateMachine::Options::clock).
   absl::Duration apply_time{};
+  int64_t apply_index =
+      0;  // number of commands that this state machine has applied since it opened
+  // Returns the request to its proposer if `error` is kAllowanceExceeded.
+  std::shared_ptr<Request> unexecuted_request{};
 };
 
 }  // namespace synod::kv

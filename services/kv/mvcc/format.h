@@ -23,6 +23,7 @@
 //             "kv.dedup." ...          -> the deduplication table (dedup/records.h)
 //             "kv.configurations"      -> cluster membership (StateMachine::configurations)
 //             "kv.last_backup"         -> time and revision of the last backup (cluster version 2)
+//             "kv.logins." user        -> extended logins (auth/logins.h; cluster version 4)
 //
 // Since cluster version 3, values are stored in the engine's value log, and versions hold their
 // addresses. Earlier cluster versions stored a value inline, or in kValues if it was large. Those

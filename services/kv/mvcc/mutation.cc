@@ -22,6 +22,24 @@ Version WithoutCopyOfValue(Version version) {
 
 }  // namespace
 
+DeferredRead Mutation::Defer(RangeRequest request) const {
+  if (request.revision <= 0) {
+    request.revision = bounds_.revision;
+    request.sub_revision = change_count_;
+  }
+  return std::make_shared<const RangeRequest>(std::move(request));
+}
+
+absl::StatusOr<std::optional<KeyValue>> Mutation::ReadPair(absl::string_view key, Version version,
+                                                           ValueReader& values,
+                                                           RequestBudget& budget) {
+  if (budget.is_deferring()) return std::nullopt;
+  ASSIGN_OR_RETURN(const size_t value_bytes, values.SizeOf(key, &version));
+  if (!budget.for_reads().ChargeResponse(key, value_bytes)) return std::nullopt;
+  RETURN_IF_ERROR(values.Fetch(key, &version));
+  return ToKeyValue(key, version);
+}
+
 absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudget& budget) {
   std::string bytes;
   NewestRecord current;
@@ -36,10 +54,9 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudg
   PutResponse response;
   if (request.prev_kv && key_exists) {
     ValueReader values(writes_);
-    Version previous = old_version;
-    RETURN_IF_ERROR(values.Fetch(request.key, &previous));
-    response.prev_kv = ToKeyValue(request.key, previous);
-    if (!budget.ChargeResponse(*response.prev_kv)) return response;
+    ASSIGN_OR_RETURN(response.prev_kv, ReadPair(request.key, old_version, values, budget));
+    if (budget.error() != Error::kNone) return response;
+    if (budget.is_deferring()) response.deferred = Defer({.key = request.key});
   }
   Version new_version;
   new_version.position = next_position();
@@ -82,12 +99,19 @@ absl::StatusOr<DeleteRangeResponse> Mutation::DeleteRange(const DeleteRangeReque
   DeleteRangeResponse response;
   const KeyRange range{request.key, request.range_end};
   if (request.prev_kv) {
+    ValueReader values(writes_);
+    absl::StatusOr<std::optional<KeyValue>> pair = std::nullopt;
     const auto add_previous = [&](absl::string_view key, const Version& version) {
-      response.prev_kvs.push_back(ToKeyValue(key, version));
-      return budget.ChargeResponse(response.prev_kvs.back());
+      pair = ReadPair(key, version, values, budget);
+      if (!pair.ok() || !pair->has_value()) return false;
+      response.prev_kvs.push_back(std::move(**pair));
+      return true;
     };
-    RETURN_IF_ERROR(WalkLiveKeys(writes_, range, {.fetch_values = true}, add_previous));
+    RETURN_IF_ERROR(WalkLiveKeys(writes_, range, {}, add_previous));
+    RETURN_IF_ERROR(pair.status());
     if (budget.error() != Error::kNone) return response;
+    if (budget.is_deferring())
+      response = {.deferred = Defer({.key = request.key, .range_end = request.range_end})};
   }
 
   const Span span = SpanOf(range);

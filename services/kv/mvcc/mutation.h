@@ -41,7 +41,15 @@ class Mutation {
   // read at this revision. It is also the revision in the response header.
   Revision revision() const { return bounds_.revision + (change_count_ > 0 ? 1 : 0); }
 
+  // Returns a read that later gives the result that `request` has at this point of the command.
+  DeferredRead Defer(RangeRequest request) const;
+
  private:
+  // Reads a pair for the response. Returns nullopt if that exceeds RequestBudget::for_reads().
+  static absl::StatusOr<std::optional<KeyValue>> ReadPair(absl::string_view key, Version version,
+                                                          ValueReader& values,
+                                                          RequestBudget& budget);
+
   // Makes `new_version` the newest version of `key`. `current` is the existing record, or null if
   // there is none.
   absl::Status Write(absl::string_view key, const NewestRecord* current,

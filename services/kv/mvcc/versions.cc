@@ -183,6 +183,14 @@ std::array<Span, 2> EdgesOf(const Span& span, const Buckets::CoveredRange& cover
   return {Span{span.lower, lower}, upper.empty() ? empty_span : Span{upper, span.upper}};
 }
 
+absl::StatusOr<size_t> ValueReader::SizeOf(absl::string_view key, Version* version) {
+  if (!version->value_address.empty())
+    return size_t{version->value_address.size - storage::kValueHeaderBytes};
+  RETURN_IF_ERROR(Fetch(key, version));
+  version->value_position = Position();
+  return version->value.size();
+}
+
 absl::Status ValueReader::Fetch(absl::string_view key, Version* version) {
   if (version->value_position != Position()) {
     buffered_ = {};

@@ -137,6 +137,10 @@ class ValueReader {
   // Sets `version->value` if necessary. The value is valid until the next call.
   absl::Status Fetch(absl::string_view key, Version* version);
 
+  // Returns the size of the value. Fetches it only if the version does not record the size, and
+  // then turns `version` into one with an inline value.
+  absl::StatusOr<size_t> SizeOf(absl::string_view key, Version* version);
+
  private:
   absl::Status FillBuffer(storage::ValueExtent address);
 

@@ -27,7 +27,8 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
     if (record.kind == HistoryRecord::Kind::kDeleteKeys)
       return VisitDeletedKeys(position, key, record);
     if (position == from_.position && key < from_.key) return true;
-    const Interest interest = reader_.InterestIn(position.revision, key);
+    const Interest interest =
+        reader_.InterestIn(position.revision, key, record.kind == HistoryRecord::Kind::kDelete);
     if (interest == Interest::kNone) return true;
     if (interest == Interest::kStop) return StopAt(position, key);
     Change change;
@@ -60,22 +61,21 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
 
   // Visits the keys in the range that were live immediately before the range was deleted.
   bool VisitDeletedRange(Position position, absl::string_view lower, absl::string_view upper) {
-    Span span{std::string(lower), std::string(upper)};
+    Span span = Intersect({std::string(lower), std::string(upper)}, reader_.KeysOfInterest());
     if (position == from_.position) span.lower = std::max(span.lower, from_.key);
     if (span.empty() || !reader_.WantsBulkDelete(position.revision, span.lower, span.upper))
       return true;
     if (position.revision <= compact_revision_) return Fail(CompactedError(position.revision));
-    const absl::Status status =
-        WalkLiveKeysInSpan(versions_, span, {.read_bound = position},
-                           [&](absl::string_view key, const Version& version) {
-                             const Interest interest = reader_.InterestIn(position.revision, key);
-                             if (interest == Interest::kNone) return true;
-                             if (interest == Interest::kStop) return StopAt(position, key);
-                             Change change = MakeDeletion(position, key);
-                             if (interest == Interest::kChangeWithPrevKv)
-                               ReadPrevKv(position, key, version, change);
-                             return Emit(change);
-                           });
+    const absl::Status status = WalkLiveKeysInSpan(
+        versions_, span, {.read_bound = position},
+        [&](absl::string_view key, const Version& version) {
+          const Interest interest = reader_.InterestIn(position.revision, key, /*is_delete=*/true);
+          if (interest == Interest::kNone) return true;
+          if (interest == Interest::kStop) return StopAt(position, key);
+          Change change = MakeDeletion(position, key);
+          if (interest == Interest::kChangeWithPrevKv) ReadPrevKv(position, key, version, change);
+          return Emit(change);
+        });
     if (!status.ok()) return Fail(status);
     return !stopped() && status_.ok();
   }
@@ -91,7 +91,8 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
       return true;
     const absl::Status status = WalkDeletedKeys(record, [&](absl::string_view key) {
       const Interest interest =
-          key < lower ? Interest::kNone : reader_.InterestIn(position.revision, key);
+          key < lower ? Interest::kNone
+                      : reader_.InterestIn(position.revision, key, /*is_delete=*/true);
       if (interest == Interest::kNone) return true;
       if (interest == Interest::kStop) return StopAt(position, key);
       Change change = MakeDeletion(position, key);

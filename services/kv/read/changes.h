@@ -10,6 +10,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
+#include "services/kv/model/key_range.h"
 #include "services/kv/model/types.h"
 #include "services/kv/mvcc/format.h"
 
@@ -43,7 +44,10 @@ class ChangeReader {
   virtual ~ChangeReader() = default;
 
   // Called for each change before it is read.
-  virtual Interest InterestIn(Revision revision, absl::string_view key) = 0;
+  virtual Interest InterestIn(Revision revision, absl::string_view key, bool is_delete) = 0;
+
+  // Returns a span that contains all keys of interest. The walk may skip other keys.
+  virtual Span KeysOfInterest() const { return {}; }
 
   // Called before visiting the keys in [lower, upper) that a bulk delete (mvcc/buckets.h) removed.
   // An empty `upper` means no bound. Returning false skips these keys without reading them.

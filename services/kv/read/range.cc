@@ -2,18 +2,22 @@
 
 #include <algorithm>
 #include <limits>
+#include <memory>
 #include <utility>
 
+#include "common/base/bytes.h"
 #include "common/base/status_macros.h"
 #include "services/kv/command/validate.h"
 
 namespace synod::kv {
 namespace {
 
-// Returns the cost, in keys, of reading one version of a key, including its value.
-int64_t CostOf(const Version& version, const RequestBudget& budget) {
+// Bounds the time of one ContinueRange() call, even if the filters reject every key.
+constexpr int kMaxKeysPerPiece = 16 << 10;
+
+// Returns the cost, in keys, of reading a key and its value of `bytes` bytes.
+int64_t CostOf(size_t bytes, const RequestBudget& budget) {
   const OperationCosts& costs = budget.costs();
-  const size_t bytes = version.value.size();
   return std::max(1 + static_cast<int64_t>(bytes / costs.value_bytes_per_key),
                   bytes > costs.value_bytes_per_key ? costs.min_value_read : 0);
 }
@@ -39,122 +43,195 @@ bool IsStorageOrder(SortTarget target, SortOrder order) {
   return order == SortOrder::kNone || (target == SortTarget::kKey && order == SortOrder::kAscend);
 }
 
-bool Precedes(SortTarget target, const KeyValue& a, const KeyValue& b) {
+bool IsInKeyOrder(const RangeRequest& request) {
+  return request.sort_target == SortTarget::kKey && request.sort_order != SortOrder::kDescend;
+}
+
+ReadBound ReadBoundOf(const RangeRequest& request, Revision current_revision) {
+  if (request.revision <= 0 || request.revision >= current_revision) return kNewest;
+  return {request.revision + 1, static_cast<uint32_t>(request.sub_revision)};
+}
+
+void DropValue(Version& version) {
+  version.value = {};
+  version.value_address = {};
+  version.value_position = {};
+}
+
+// A pair that is being sorted. A value in the value log is read only if it is the sort target.
+struct SortEntry {
+  std::string key;
+  std::string value;  // replaces `version.value`
+  Version version;
+  size_t charged_value_bytes = 0;
+};
+
+bool Precedes(SortTarget target, const SortEntry& a, const SortEntry& b) {
   switch (target) {
     case SortTarget::kKey:
       return a.key < b.key;
     case SortTarget::kVersion:
-      return a.version < b.version;
+      return a.version.version < b.version.version;
     case SortTarget::kCreate:
-      return a.create_revision < b.create_revision;
+      return a.version.create_revision < b.version.create_revision;
     case SortTarget::kMod:
-      return a.mod_revision < b.mod_revision;
+      return a.version.mod_revision() < b.version.mod_revision();
     case SortTarget::kValue:
       return a.value < b.value;
   }
   return false;
 }
 
-// The sort is stable, so ties stay in key order on every replica.
-void Sort(const RangeRequest& request, std::vector<KeyValue>& kvs) {
-  const SortTarget target = request.sort_target;
-  SortOrder order = request.sort_order;
-  if (target != SortTarget::kKey && order == SortOrder::kNone) order = SortOrder::kAscend;
-  if (IsStorageOrder(target, order)) return;
-  const bool descending = order == SortOrder::kDescend;
-  std::stable_sort(kvs.begin(), kvs.end(), [&](const KeyValue& a, const KeyValue& b) {
-    return descending ? Precedes(target, b, a) : Precedes(target, a, b);
-  });
-}
-
-// Collects the key-value pairs of a range response. If the response is in ascending key order, the
-// pairs are streamed to the sink as they are read. Otherwise they are buffered and sorted first.
-// The buffer grows to about twice the request's limit.
+// Selects and orders the key-value pairs of a range response. If the response is in ascending key
+// order, the pairs are emitted as they are found. Otherwise they are buffered and sorted first. The
+// buffer grows to about twice the request's limit.
 class RangeCollector {
  public:
+  // Receives a version whose value may still have to be fetched.
+  using Emitter = absl::FunctionRef<absl::Status(absl::string_view key, Version& version)>;
+
+  // What counts toward the budget's limit on bytes.
+  enum class Charge : uint8_t { kWholeResponse, kSortBuffer };
+
   RangeCollector(const Versions& versions, const RangeRequest& request, RequestBudget& budget,
-                 KeyValueSink sink)
+                 Charge charge, Emitter emit)
       : versions_(versions),
         request_(request),
         budget_(budget),
-        sink_(sink),
+        charge_(charge),
+        emit_(emit),
         // Fetch one extra pair to determine the response's `more` flag.
         fetch_limit_(request.limit > 0 && request.limit < std::numeric_limits<int64_t>::max()
                          ? static_cast<size_t>(request.limit) + 1
                          : std::numeric_limits<size_t>::max()),
         in_storage_order_(
             IsStorageOrder(request.sort_target, request.sort_order) &&
-            (request.sort_target == SortTarget::kKey || !HasRevisionFilters(request))),
-        is_streaming_(request.sort_target == SortTarget::kKey &&
-                      request.sort_order != SortOrder::kDescend),
-        drop_values_(request.keys_only && request.sort_target != SortTarget::kValue) {}
+            (request.sort_target == SortTarget::kKey || !HasRevisionFilters(request))) {}
 
-  // Returns true if reading more keys cannot change which pairs are returned.
-  bool is_full() const { return in_storage_order_ && match_count_ >= fetch_limit_; }
-
-  // Returns false if the budget is exceeded or status() is an error. The read must then be aborted.
-  bool Add(absl::string_view key, Version version) {
-    if (!PassesFilters(request_, version)) return budget_.ChargeKeys(1);
-    if (drop_values_) {
-      version.value = {};
-    } else {
-      status_ = values_.Fetch(key, &version);
-    }
-    if (!status_.ok() || !budget_.ChargeKeys(CostOf(version, budget_))) return false;
-    if (!is_streaming_ && (kvs_.size() / 2 >= std::max(fetch_limit_, kMinSortBatch) ||
-                           !budget_.FitsInResponse(key, version.value))) {
-      TrimToLimit();
-    }
-    if (!budget_.ChargeResponse(key, version.value)) return false;
-    ++match_count_;
-    if (!is_streaming_) {
-      kvs_.push_back(ToKeyValue(key, version));
-    } else if (match_count_ < fetch_limit_) {
-      Emit(ViewOf(key, version));
-    }
-    return true;
-  }
-
-  const absl::Status& status() const { return status_; }
-
-  // Emits the buffered pairs. Returns true if the limit caused any pairs to be omitted.
-  bool Finish() {
-    Sort(request_, kvs_);
-    if (kvs_.size() >= fetch_limit_) kvs_.resize(fetch_limit_ - 1);
-    for (const KeyValue& kv : kvs_) {
-      Emit({kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease});
-    }
-    return match_count_ >= fetch_limit_;
+  absl::StatusOr<RangeResponse> Run(Revision current_revision) {
+    const KeyRange range{request_.key, request_.range_end};
+    const ReadBound read_bound = ReadBoundOf(request_, current_revision);
+    RangeResponse response;
+    if (!IsPointRead(request_) && !budget_.ChargeKeys(budget_.costs().range)) return response;
+    bool visited_all_keys = true;
+    absl::Status status;
+    const auto collect = [&](absl::string_view key, const Version& version) {
+      const bool is_full = in_storage_order_ && match_count_ >= fetch_limit_;
+      visited_all_keys = !request_.count_only && !is_full;
+      if (!visited_all_keys) return false;
+      ++response.count;
+      if (!PassesFilters(request_, version)) return budget_.ChargeKeys(1);
+      status = Add(key, version);
+      return status.ok() && budget_.error() == Error::kNone;
+    };
+    RETURN_IF_ERROR(
+        WalkLiveKeys(versions_, range, {.read_bound = read_bound, .budget = &budget_}, collect));
+    RETURN_IF_ERROR(status);
+    if (budget_.error() != Error::kNone) return response;
+    RETURN_IF_ERROR(EmitSortedEntries());
+    response.more = match_count_ >= fetch_limit_;
+    if (visited_all_keys || request_.skip_count) return response;
+    ASSIGN_OR_RETURN(response.count, CountLiveKeys(versions_, range, read_bound, budget_));
+    return response;
   }
 
  private:
   static constexpr size_t kMinSortBatch = 1024;
 
-  void Emit(KeyValueView view) {
-    if (request_.keys_only) view.value = {};
-    sink_(view);
+  absl::Status Add(absl::string_view key, Version version) {
+    if (request_.sort_target == SortTarget::kValue) {
+      RETURN_IF_ERROR(values_.Fetch(key, &version));
+    } else if (request_.keys_only) {
+      DropValue(version);
+    }
+    size_t value_bytes = version.value.size();
+    if (charge_ == Charge::kWholeResponse) {
+      ASSIGN_OR_RETURN(value_bytes, values_.SizeOf(key, &version));
+      if (!budget_.ChargeKeys(CostOf(value_bytes, budget_))) return absl::OkStatus();
+    }
+    ++match_count_;
+    if (IsInKeyOrder(request_)) {
+      const bool fits = charge_ == Charge::kSortBuffer || budget_.ChargeResponse(key, value_bytes);
+      return fits && match_count_ < fetch_limit_ ? emit_(key, version) : absl::OkStatus();
+    }
+    if (entries_.size() / 2 >= std::max(fetch_limit_, kMinSortBatch) ||
+        !budget_.FitsInResponse(key, value_bytes)) {
+      TrimToLimit();
+    }
+    if (!budget_.ChargeResponse(key, value_bytes)) return absl::OkStatus();
+    std::string value(std::exchange(version.value, {}));
+    entries_.push_back(std::make_unique<SortEntry>(
+        SortEntry{std::string(key), std::move(value), version, value_bytes}));
+    return absl::OkStatus();
+  }
+
+  // The sort is stable, so ties stay in key order on every replica.
+  void Sort() {
+    const SortTarget target = request_.sort_target;
+    const bool descending = request_.sort_order == SortOrder::kDescend;
+    std::stable_sort(entries_.begin(), entries_.end(), [&](const auto& a, const auto& b) {
+      return descending ? Precedes(target, *b, *a) : Precedes(target, *a, *b);
+    });
   }
 
   void TrimToLimit() {
-    if (kvs_.size() <= fetch_limit_) return;
-    Sort(request_, kvs_);
-    for (size_t i = fetch_limit_; i < kvs_.size(); ++i) budget_.RefundResponse(kvs_[i]);
-    kvs_.resize(fetch_limit_);
+    if (entries_.size() <= fetch_limit_) return;
+    Sort();
+    for (; entries_.size() > fetch_limit_; entries_.pop_back())
+      budget_.RefundResponse(entries_.back()->key, entries_.back()->charged_value_bytes);
+  }
+
+  absl::Status EmitSortedEntries() {
+    Sort();
+    if (entries_.size() >= fetch_limit_) entries_.resize(fetch_limit_ - 1);
+    for (std::unique_ptr<SortEntry>& entry : entries_) {
+      entry->version.value = entry->value;
+      if (request_.keys_only) DropValue(entry->version);
+      RETURN_IF_ERROR(emit_(entry->key, entry->version));
+      entry.reset();
+    }
+    return absl::OkStatus();
   }
 
   const Versions& versions_;
   const RangeRequest& request_;
   RequestBudget& budget_;
-  const KeyValueSink sink_;
+  const Charge charge_;
+  const Emitter emit_;
   const size_t fetch_limit_;     // the request's limit plus one
   const bool in_storage_order_;  // the limit applies in storage order, before any sorting
-  const bool is_streaming_;      // pairs go straight to the sink, without buffering
-  const bool drop_values_;
-  size_t match_count_ = 0;     // number of pairs that passed the filters
-  std::vector<KeyValue> kvs_;  // buffered pairs, if not streaming
+  size_t match_count_ = 0;       // number of pairs that passed the filters
+  std::vector<std::unique_ptr<SortEntry>> entries_;
   ValueReader values_{versions_};
-  absl::Status status_;
 };
+
+void AppendToIndex(absl::string_view key, Version version, std::string& index) {
+  if (!version.value_address.empty() || version.value_position != Position()) version.value = {};
+  AppendBytes(index, key);
+  AppendBytes(index, EncodeNewest({version, {}}));
+}
+
+// Visits the remaining entries of the cursor's index until `visit` returns false.
+absl::Status WalkIndex(const Versions& versions, ReadBound read_bound, RangeCursor& cursor,
+                       VersionVisitor visit) {
+  ByteReader index(absl::string_view(cursor.sorted_index).substr(cursor.index_offset));
+  bool wants_more = true;
+  const auto forward = [&](absl::string_view key, const Version& version) {
+    return wants_more = visit(key, version);
+  };
+  while (wants_more && !index.done()) {
+    const absl::string_view key = index.ReadBytes();
+    NewestRecord record;
+    if (!DecodeNewest(index.ReadBytes(), &record)) return CorruptRecordError("sorted index", key);
+    if (cursor.has_changed_view) {
+      RETURN_IF_ERROR(WalkLiveKeys(versions, {key, {}}, {.read_bound = read_bound}, forward));
+    } else {
+      forward(key, record.version);
+    }
+  }
+  cursor.index_offset = cursor.sorted_index.size() - index.remaining().size();
+  return absl::OkStatus();
+}
 
 template <class T>
 bool CompareHolds(CompareResult result, const T& actual, const T& expected) {
@@ -205,26 +282,14 @@ Error CheckRevisionInTxn(const RangeRequest& request, RevisionBounds bounds) {
 absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const RangeRequest& request,
                                            Revision current_revision, RequestBudget& budget,
                                            KeyValueSink sink) {
-  const KeyRange range{request.key, request.range_end};
-  const bool is_historical = request.revision > 0 && request.revision < current_revision;
-  const ReadBound read_bound = is_historical ? ReadBoundAfter(request.revision) : kNewest;
-  RangeResponse response;
-  RangeCollector collector(versions, request, budget, sink);
-  if (!IsPointRead(request) && !budget.ChargeKeys(budget.costs().range)) return response;
-  bool visited_all_keys = true;
-  const auto collect = [&](absl::string_view key, const Version& version) {
-    visited_all_keys = !request.count_only && !collector.is_full();
-    if (!visited_all_keys) return false;
-    ++response.count;
-    return collector.Add(key, version);
+  ValueReader values(versions);
+  const auto emit = [&](absl::string_view key, Version& version) {
+    absl::Status status = values.Fetch(key, &version);
+    if (status.ok()) sink(ViewOf(key, version));
+    return status;
   };
-  RETURN_IF_ERROR(
-      WalkLiveKeys(versions, range, {.read_bound = read_bound, .budget = &budget}, collect));
-  RETURN_IF_ERROR(collector.status());
-  response.more = collector.Finish();
-  if (visited_all_keys || request.skip_count) return response;
-  ASSIGN_OR_RETURN(response.count, CountLiveKeys(versions, range, read_bound, budget));
-  return response;
+  return RangeCollector(versions, request, budget, RangeCollector::Charge::kWholeResponse, emit)
+      .Run(current_revision);
 }
 
 absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const RangeRequest& request,
@@ -235,6 +300,53 @@ absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const Range
                    [&kvs](const KeyValueView& view) { kvs.push_back(ToKeyValue(view)); });
   if (response.ok()) response->kvs = std::move(kvs);
   return response;
+}
+
+absl::StatusOr<RangeResponse> BeginRange(const Versions& versions, Revision current_revision,
+                                         RequestBudget& budget, RangeSinks sinks,
+                                         RangeCursor& cursor) {
+  ValueReader values(versions);
+  const auto emit = [&](absl::string_view key, Version& version) -> absl::Status {
+    if (sinks.reads_values) {
+      RETURN_IF_ERROR(values.Fetch(key, &version));
+      sinks.reads_values = sinks.pair(ViewOf(key, version));
+      return absl::OkStatus();
+    }
+    if (cursor.remaining_pairs++ == 0) cursor.next_key = std::string(key);
+    if (!IsInKeyOrder(cursor.request)) AppendToIndex(key, version, cursor.sorted_index);
+    ASSIGN_OR_RETURN(const size_t value_bytes, values.SizeOf(key, &version));
+    version.value = {};
+    sinks.size(ViewOf(key, version), value_bytes);
+    return absl::OkStatus();
+  };
+  return RangeCollector(versions, cursor.request, budget, RangeCollector::Charge::kSortBuffer, emit)
+      .Run(current_revision);
+}
+
+absl::Status ContinueRange(const Versions& versions, Revision current_revision,
+                           absl::FunctionRef<bool(const KeyValueView&)> sink, RangeCursor& cursor) {
+  const RangeRequest& request = cursor.request;
+  const ReadBound read_bound = ReadBoundOf(request, current_revision);
+  const std::string first_key = cursor.next_key;
+  ValueReader values(versions);
+  absl::Status status;
+  int visited_keys = 0;
+  bool wants_more = true;
+  const auto visit = [&](absl::string_view key, Version version) {
+    if (PassesFilters(request, version)) {
+      if (request.keys_only) DropValue(version);
+      status = values.Fetch(key, &version);
+      wants_more = status.ok() && sink(ViewOf(key, version));
+      --cursor.remaining_pairs;
+    }
+    wants_more = wants_more && cursor.remaining_pairs > 0 && ++visited_keys < kMaxKeysPerPiece;
+    if (!wants_more) cursor.next_key = std::string(key) + '\0';
+    return wants_more;
+  };
+  RETURN_IF_ERROR(IsInKeyOrder(request) ? WalkLiveKeys(versions, {first_key, request.range_end},
+                                                       {.read_bound = read_bound}, visit)
+                                        : WalkIndex(versions, read_bound, cursor, visit));
+  return wants_more ? CorruptRecordError("range (missing keys)", first_key) : status;
 }
 
 absl::StatusOr<bool> EvaluateCompares(const Versions& versions,
@@ -248,8 +360,9 @@ absl::StatusOr<bool> EvaluateCompares(const Versions& versions,
         versions, {compare.key, compare.range_end}, options,
         [&](absl::string_view, const Version& version) {
           is_key_missing = false;
-          compare_holds = budget.ChargeKeys(options.fetch_values ? CostOf(version, budget) : 1) &&
-                          CompareHolds(compare, version);
+          compare_holds =
+              budget.ChargeKeys(options.fetch_values ? CostOf(version.value.size(), budget) : 1) &&
+              CompareHolds(compare, version);
           return compare_holds;
         }));
     // A missing key has no value, so comparing its value always fails. Its version, revisions, and

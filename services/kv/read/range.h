@@ -8,6 +8,7 @@
 #include "services/kv/model/request_budget.h"
 #include "services/kv/model/types.h"
 #include "services/kv/mvcc/versions.h"
+#include "services/kv/read/range_cursor.h"
 
 namespace synod::kv {
 
@@ -30,6 +31,14 @@ absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const Range
 // Like the overload above, but returns the key-value pairs in the response.
 absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const RangeRequest& request,
                                            Revision current_revision, RequestBudget& budget);
+
+// These functions implement the ReadView methods of the same names. `budget` limits the memory for
+// sorting. Precondition: CheckRevision() returned kNone.
+absl::StatusOr<RangeResponse> BeginRange(const Versions& versions, Revision current_revision,
+                                         RequestBudget& budget, RangeSinks sinks,
+                                         RangeCursor& cursor);
+absl::Status ContinueRange(const Versions& versions, Revision current_revision,
+                           absl::FunctionRef<bool(const KeyValueView&)> sink, RangeCursor& cursor);
 
 // Returns true if all `compares` hold in the newest state. If `budget` is exceeded, the result is
 // invalid. (etcd: txn/txn.go, applyCompares.)

@@ -2,10 +2,14 @@
 
 #include <xxhash.h>
 
+#include <limits>
 #include <memory>
 #include <optional>
 #include <string>
+#include <tuple>
 
+#include "absl/container/flat_hash_map.h"
+#include "common/base/bytes.h"
 #include "common/base/status_macros.h"
 #include "services/kv/mvcc/format.h"
 
@@ -14,40 +18,70 @@ namespace {
 
 class Hasher {
  public:
-  Hasher() { XXH3_64bits_reset(state_.get()); }
+  Hasher(const Versions& versions, Revision digest_revision)
+      : values_(versions), digest_revision_(digest_revision) {
+    XXH3_64bits_reset(state_.get());
+  }
 
   void Add(int64_t number) { XXH3_64bits_update(state_.get(), &number, sizeof number); }
   void Add(absl::string_view bytes) {
     Add(static_cast<int64_t>(bytes.size()));
     XXH3_64bits_update(state_.get(), bytes.data(), bytes.size());
   }
-  void Add(const Version& version) {
+  absl::Status Add(absl::string_view key, Version version) {
     Add(version.position.revision);
     Add(version.position.sub);
     Add(version.create_revision);
     Add(version.version);
     Add(version.lease);
-    Add(version.value);
+    const bool may_use_digest = version.mod_revision() > digest_revision_;
+    const ValueLocation location{version.value_address.file, version.value_address.offset,
+                                 version.value_position.revision, version.value_position.sub};
+    if (const auto cached = digests_.find(location); may_use_digest && cached != digests_.end()) {
+      Add(cached->second);
+      return absl::OkStatus();
+    }
+    RETURN_IF_ERROR(values_.Fetch(key, &version));
+    if (!may_use_digest || version.value.size() < kMinDigestedBytes) {
+      Add(version.value);
+      return absl::OkStatus();
+    }
+    const auto digest =
+        static_cast<int64_t>(XXH3_64bits(version.value.data(), version.value.size()));
+    if (digests_.size() == kMaxCachedDigests) digests_.clear();
+    if (location != ValueLocation()) digests_.emplace(location, digest);
+    Add(digest);
+    return absl::OkStatus();
   }
   uint32_t Finish() const { return static_cast<uint32_t>(XXH3_64bits_digest(state_.get())); }
 
  private:
+  static constexpr size_t kMinDigestedBytes = 16 << 10;
+  static constexpr size_t kMaxCachedDigests = 100'000;
+
+  using ValueLocation = std::tuple<uint64_t, uint32_t, Revision, uint32_t>;  // zero if inline
+
   struct StateDeleter {
     void operator()(XXH3_state_t* state) const { XXH3_freeState(state); }
   };
   const std::unique_ptr<XXH3_state_t, StateDeleter> state_{XXH3_createState()};
+  ValueReader values_;
+  const Revision digest_revision_;
+  absl::flat_hash_map<ValueLocation, int64_t> digests_;
 };
 
 constexpr absl::string_view kAllKeys("\0", 1);  // As both key and range_end, selects all keys.
 
 absl::Status HashLiveKeys(const Versions& versions, Revision revision, Hasher& hasher) {
-  return WalkLiveKeys(versions, {kAllKeys, kAllKeys},
-                      {.read_bound = ReadBoundAfter(revision), .fetch_values = true},
-                      [&hasher](absl::string_view key, const Version& version) {
-                        hasher.Add(key);
-                        hasher.Add(version);
-                        return true;
-                      });
+  absl::Status status;
+  const auto add = [&](absl::string_view key, const Version& version) {
+    hasher.Add(key);
+    status = hasher.Add(key, version);
+    return status.ok();
+  };
+  RETURN_IF_ERROR(
+      WalkLiveKeys(versions, {kAllKeys, kAllKeys}, {.read_bound = ReadBoundAfter(revision)}, add));
+  return status;
 }
 
 // Hashes the history in a way that does not depend on how it is stored. For example, a bulk delete
@@ -60,52 +94,47 @@ class HistoryHasher {
   absl::Status Add(Position position, absl::string_view key, const HistoryRecord& record) {
     using Kind = HistoryRecord::Kind;
     if (record.kind == Kind::kPut || record.kind == Kind::kDelete) {
-      std::optional<VersionLifetime> replaced = record.replaced;
-      absl::Status status;
-      if (replaced && replaced->dead_since() == Position()) {  // The replaced version was live.
-        status = values_.Fetch(key, &replaced->version);
-      }
-      AddChange(position, key, record.kind, replaced);
-      return status;
+      return AddChange(position, key, record.kind, record.replaced);
     }
-    const ReadOptions read_options{.read_bound = position, .fetch_values = true};
+    const ReadOptions read_options{.read_bound = position};
+    absl::Status status;
     const auto add_deleted_key = [&](absl::string_view deleted_key, const Version& version) {
-      AddChange(position, deleted_key, Kind::kDelete, VersionLifetime{version, Position()});
-      return true;
+      status =
+          AddChange(position, deleted_key, Kind::kDelete, VersionLifetime{version, Position()});
+      return status.ok();
     };
     if (record.kind == Kind::kDeleteRange) {
       const Span span{std::string(key), std::string(record.upper)};
-      return WalkLiveKeysInSpan(versions_, span, read_options, add_deleted_key);
+      RETURN_IF_ERROR(WalkLiveKeysInSpan(versions_, span, read_options, add_deleted_key));
+      return status;
     }
-    absl::Status visit_status;
-    const absl::Status status = WalkDeletedKeys(record, [&](absl::string_view deleted_key) {
-      visit_status = WalkLiveKeys(versions_, {deleted_key, {}}, read_options, add_deleted_key);
-      return visit_status.ok();
-    });
-    return visit_status.ok() ? status : visit_status;
+    RETURN_IF_ERROR(WalkDeletedKeys(record, [&](absl::string_view deleted_key) {
+      status.Update(WalkLiveKeys(versions_, {deleted_key, {}}, read_options, add_deleted_key));
+      return status.ok();
+    }));
+    return status;
   }
 
  private:
-  void AddChange(Position position, absl::string_view key, HistoryRecord::Kind kind,
-                 const std::optional<VersionLifetime>& replaced) {
+  absl::Status AddChange(Position position, absl::string_view key, HistoryRecord::Kind kind,
+                         const std::optional<VersionLifetime>& replaced) {
     hasher_.Add(position.revision);
     hasher_.Add(position.sub);
     hasher_.Add(key);
     hasher_.Add(static_cast<int64_t>(kind));
-    if (!replaced) return hasher_.Add(Version());
+    if (!replaced) return hasher_.Add(key, Version());
     const Position deleted_at = replaced->dead_since();
-    if (deleted_at == Position()) return hasher_.Add(replaced->version);
+    if (deleted_at == Position()) return hasher_.Add(key, replaced->version);
     // The key had already been deleted before this change. Treat the tombstone as absent if it is
     // at or before the compaction revision, because some replicas may already have
     // garbage-collected it.
-    hasher_.Add(deleted_at.revision > compact_revision_ ? Version{.position = deleted_at}
-                                                        : Version());
+    return hasher_.Add(
+        key, deleted_at.revision > compact_revision_ ? Version{.position = deleted_at} : Version());
   }
 
   const Versions& versions_;
   const Revision compact_revision_;
   Hasher& hasher_;
-  ValueReader values_{versions_};
 };
 
 absl::Status HashHistory(const Versions& versions, HashedRange range, Hasher& hasher) {
@@ -123,7 +152,11 @@ absl::Status HashHistory(const Versions& versions, HashedRange range, Hasher& ha
 }  // namespace
 
 absl::StatusOr<uint32_t> HashStore(const Versions& versions, HashedRange range) {
-  Hasher hasher;
+  std::string bytes;
+  ASSIGN_OR_RETURN(const bool uses_digests, versions.GetMeta(kDigestRevisionKey, &bytes));
+  Hasher hasher(versions, uses_digests
+                              ? static_cast<Revision>(ByteReader(bytes).ReadFixed<uint64_t>())
+                              : std::numeric_limits<Revision>::max());
   hasher.Add(range.revision);
   hasher.Add(range.compact_revision);
   RETURN_IF_ERROR(HashLiveKeys(versions, range.revision, hasher));

@@ -271,6 +271,8 @@ void DefineStorageFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
 void DefineServingFlags(Flags& flags, NodeOptions& options) {
   flags.BeginGroup("Client requests");
   flags.Add("max-request-bytes", AsSize{&options.max_request_bytes}, "Maximum client request size");
+  flags.Add("buffer-memory-bytes", AsSize{&options.buffer_memory_bytes},
+            "Maximum memory for requests, responses and watches; also scales the request queues");
   flags.Add("max-txn-ops", &options.max_txn_ops,
             "Maximum number of operations permitted in a transaction");
   flags.Add("max-concurrent-streams", &options.max_concurrent_streams,
@@ -295,7 +297,7 @@ void DefineServingFlags(Flags& flags, NodeOptions& options) {
             "Authentication token type and options: \"simple\", or "
             "\"jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m\"");
   flags.Add("auth-token-ttl=SECONDS", &options.auth_token_ttl,
-            "Lifetime of simple tokens in seconds");
+            "Time in seconds for which an unused simple token stays valid");
   flags.Add("bcrypt-cost", &options.bcrypt_cost,
             "bcrypt cost factor for hashing passwords, from 4 to 31; each increment doubles "
             "hashing time");
@@ -356,6 +358,8 @@ absl::Status ParseListenerFlags(const RawOptions& raw, NodeOptions& options) {
   if (options.max_concurrent_streams < 0 || options.max_concurrent_streams > kStreamsLimit) {
     return FlagError("max-concurrent-streams", absl::StrCat("must be from 0 to ", kStreamsLimit));
   }
+  if (options.buffer_memory_bytes < 256 << 20)
+    return FlagError("buffer-memory-bytes", "must be at least 256MiB");
   // For these three flags, zero means no limit, as in etcd.
   if (options.max_concurrent_streams == 0) options.max_concurrent_streams = kStreamsLimit;
   for (absl::Duration* limit : {&options.keepalive_interval, &options.keepalive_timeout}) {

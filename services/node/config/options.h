@@ -19,6 +19,7 @@
 #include "common/tls/tls_files.h"
 #include "services/api/auth/passwords.h"
 #include "services/api/auth/tokens.h"
+#include "services/api/core/server_options.h"
 
 namespace synod::node {
 
@@ -52,7 +53,8 @@ struct NodeOptions {
   std::string wal_dir;  // If empty, the log is in the data directory. See disk/wal_dir.h.
 
   ListenUrls listen;
-  bool enable_gateway = true;              // Whether the client URLs serve the JSON gateway.
+  bool enable_gateway = true;  // Whether the client URLs serve the JSON gateway.
+  int64_t buffer_memory_bytes = api::BufferMemory::kDefaultBytes;
   int64_t max_concurrent_streams = 1'000;  // Per client connection.
   // A client that has been silent for `keepalive_interval` must respond to a ping within
   // `keepalive_timeout`. The flags' value of zero is stored as an infinite duration.

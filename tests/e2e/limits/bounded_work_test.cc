@@ -81,35 +81,22 @@ TEST(BoundedWorkTest, RejectsExpensiveComparesEarly) {
 }
 
 // Sends `client_count` concurrent transactions that each put a key under written/ and execute
-// `read_op`. A node that is low on memory may drop a response, but the write must still take
-// effect. Requests may also time out or be rejected due to overload.
+// `read_op`.
 void RunConcurrentPutAndReadTxns(Client& client, int client_count, const pb::RequestOp& read_op) {
-  std::atomic<int> success_count{0};
-  std::atomic<int> dropped_response_count{0};
   RunConcurrently(client_count, [&](int i) {
     pb::TxnRequest txn;
     txn.add_success()->mutable_request_put()->set_key(absl::StrCat("written/", i));
     *txn.add_success() = read_op;
     pb::TxnResponse response;
-    const grpc::Status status = client.Txn(txn, kTimeout, &response);
-    if (status.ok()) {
-      ++success_count;
-    } else if (absl::StrContains(status.error_message(), "applied, but its response was dropped")) {
-      ++dropped_response_count;
-    } else if (!absl::StrContains(status.error_message(), "too many requests")) {
-      EXPECT_EQ(CodeAndMessage(status), "14 etcdserver: request timed out");
-    }
+    EXPECT_EQ(CodeAndMessage(client.Txn(txn, kTimeout, &response)), "0 ");
   });
-  std::cout << success_count << " of " << client_count << " writes succeeded, "
-            << dropped_response_count << " responses were dropped" << std::endl;
-  EXPECT_GT(success_count, 0);
   pb::RangeResponse written_keys;
   ASSERT_EQ(CodeAndMessage(client.List("written/", Read::kLinearizable, kTimeout, &written_keys)),
             "0 ");
-  EXPECT_GE(written_keys.count(), success_count + dropped_response_count);
+  EXPECT_EQ(written_keys.count(), client_count);
 }
 
-// Each response is below the 16 MiB limit, but the total size exceeds the node's memory limit.
+// The total size of the responses exceeds the node's memory limit.
 TEST(BoundedWorkTest, LimitsTotalMemoryUsedByLargeWriteResponses) {
   Cluster cluster({});
   Client client(cluster.node_address(1));
@@ -140,6 +127,14 @@ TEST(BoundedWorkTest, LimitsTotalMemoryUsedByManyMediumSizedResponses) {
   read_big_value.mutable_request_range()->set_key("big");
   RunConcurrentPutAndReadTxns(client, 400, read_big_value);
   ExpectNodesRunningWithPeakRssBelow(cluster, kMaxNodeRssBytes / 2);
+}
+
+TEST(BoundedWorkTest, SlowsDownBurstOfLargeRequestsInsteadOfRejectingIt) {
+  Cluster cluster({.nodes = 1});
+  Client client(cluster.node_address(1));
+  const std::string value(1'000'000, 'x');
+  RunConcurrently(
+      300, [&](int) { EXPECT_EQ(CodeAndMessage(client.Put("big", value, kTimeout)), "0 "); });
 }
 
 // If ignore_value is set, a put request of only 20 bytes makes the node rewrite a large value. When

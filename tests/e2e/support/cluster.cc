@@ -266,7 +266,11 @@ void Cluster::StartNode(int node_number, const std::vector<std::string>& extra_f
   Append(command.argv, certificates_.NodeFlags());
   if (options_.security.auth) command.argv.push_back("--bcrypt-cost=4");
   if (options_.security.expiring_tokens) {
-    command.argv.push_back(absl::StrCat("--auth-token-ttl=", absl::ToInt64Seconds(kShortTokenTtl)));
+    // Only a JWT expires while it is in use.
+    const std::string secret = TempPath("jwt-secret");
+    if (!std::filesystem::exists(secret)) testing::WriteFile(secret, "secret of the test cluster");
+    command.argv.push_back(absl::StrCat("--auth-token=jwt,sign-method=HS256,priv-key=", secret,
+                                        ",ttl=", absl::FormatDuration(kShortTokenTtl)));
   }
   Append(command.argv, options_.node_flags);
   Append(command.argv, extra_flags);

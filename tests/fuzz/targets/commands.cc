@@ -37,6 +37,7 @@ std::vector<std::string> Seeds() {
       kv::EncodeCommand(kv::CompactRequest{.revision = 1 << 20}),
       kv::EncodeCommand(kv::AlarmRequest{.alarm = {NodeId(1), kv::AlarmType::kNoSpace}}),
       kv::EncodeCommand(kv::RaiseClusterVersionRequest{kv::kNewestClusterVersion}),
+      kv::EncodeCommand(kv::ExtendLoginRequest{"u", 2, 3, 1}, {.compare_allowance = 9}),
       kv::EncodeCommand(kv::RecordBackupRequest{{.unix_time_ms = 1, .revision = 2}}),
   };
 }

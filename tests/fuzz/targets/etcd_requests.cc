@@ -5,7 +5,6 @@
 #include "common/base/check.h"
 #include "etcd/kv.pb.h"
 #include "services/api/etcd/etcd_codec.h"
-#include "services/kv/command/apply_cost.h"
 #include "services/kv/command/command.h"
 #include "services/kv/command/validate.h"
 #include "tests/fuzz/target.h"
@@ -55,7 +54,6 @@ void RunTxn(const pb::TxnRequest& message) {
   kv::TxnRequest txn;
   if (!api::FromProto(message, kMaxTxnOps, txn).ok()) return;
   if (kv::Validate(txn, kMaxTxnOps) != kv::Error::kNone) return;
-  kv::EstimateApplyCost(txn);
   if (!kv::IsReadOnly(txn)) return CheckEncodesAndApplies(std::move(txn));
   kv::Store store = NewStore();
   SYNOD_CHECK(store.machine().View()->Txn(txn).error != kv::Error::kCorrupt);

@@ -87,11 +87,11 @@ const TokenIssuers& Issuers() {
 }
 
 void CheckToken(const TokenIssuers::Issuer& issuer, const std::string& token) {
-  const auto principal = issuer.provider->Authenticate(token, Issuers().auth_store);
+  const auto claims = issuer.provider->Authenticate(token, Issuers().auth_store);
   const auto it = issuer.issued_tokens.find(token);
-  SYNOD_CHECK(principal.has_value() == (it != issuer.issued_tokens.end()))
-      << (principal ? "accepted: " : "rejected: ") << absl::CHexEscape(token);
-  SYNOD_CHECK(!principal || principal->user == it->second) << token;
+  SYNOD_CHECK(claims.has_value() == (it != issuer.issued_tokens.end()))
+      << (claims ? "accepted: " : "rejected: ") << absl::CHexEscape(token);
+  SYNOD_CHECK(!claims || claims->principal.user == it->second) << token;
 }
 
 void RunToken(absl::string_view input) {

@@ -65,6 +65,7 @@ void AppendResponse(std::string& out, const kv::LeaseRevokeResponse& response) {
 void AppendResponse(std::string&, const kv::LeaseCheckpointResponse&) {}
 void AppendResponse(std::string&, const kv::AuthResponse&) {}
 void AppendResponse(std::string&, const kv::RecordBackupResponse&) {}
+void AppendResponse(std::string&, const kv::ExtendLoginResponse&) {}
 
 void AppendResponse(std::string& out, const kv::RaiseClusterVersionResponse& response) {
   AppendNumber(out, response.version);

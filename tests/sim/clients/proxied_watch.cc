@@ -143,8 +143,9 @@ class ProxiedWatch::NodeStream final : public watch::Stream {
     response.set_compact_revision(compact_revision);
     Send(watcher.request.id, /*revision=*/0, std::move(response));
   }
-  void OnRevisionTooLarge(const watch::Watcher&, kv::Revision) override {
+  bool DeliverLargeRevision(const watch::Watcher&, kv::Revision) override {
     world_.verdict.Fail("W7: a small event was reported as too large");
+    return true;
   }
 
   World& world_;

@@ -51,8 +51,9 @@ class Watcher::Connection final : public watch::Stream {
     has_ended = true;
     owner_.OnCompacted(compact_revision);
   }
-  void OnRevisionTooLarge(const watch::Watcher&, kv::Revision) override {
+  bool DeliverLargeRevision(const watch::Watcher&, kv::Revision) override {
     owner_.world_.verdict.Fail("W7: a small event was reported as too large");
+    return true;
   }
 
   bool is_writable = true;

@@ -9,7 +9,8 @@ synod_test(admission_test
   SOURCES fair_limits_test.cc hostile_requests_test.cc method_access_test.cc revocation_test.cc
     audit_test.cc operator_service_test.cc
   DEPS synod::api_test_node synod::grpc_text synod::test_http2 synod::test_support ZLIB::ZLIB)
-synod_test(tokens_test SOURCES tokens_test.cc DEPS synod::api synod::test_support OpenSSL::Crypto)
+synod_test(tokens_test SOURCES tokens_test.cc
+  DEPS synod::api_test_node synod::test_support OpenSSL::Crypto)
 synod_test(request_id_test SOURCES request_id_test.cc DEPS synod::api_test_node)
 synod_test(call_test SOURCES call_test.cc request_timing_test.cc slow_request_log_test.cc
   DEPS synod::api_test_node synod::grpc_text synod::test_http2 synod::test_support)

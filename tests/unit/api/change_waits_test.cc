@@ -35,7 +35,7 @@ class ChangeWaitsTest : public ::testing::Test {
 
   TestNode node;
   MemoryBudget watcher_memory{16 << 20};
-  watch::Hub hub{EncodeEvent, {}, {.watchers = &watcher_memory}};
+  watch::Hub hub{EncodeEvent, {}, &watcher_memory};
   MemoryBudget event_memory{1 << 20};
   ChangeWaitRegistry waits{&hub, &event_memory};
   std::vector<std::string> notifications;

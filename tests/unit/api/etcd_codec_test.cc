@@ -26,7 +26,8 @@ TEST(EtcdCodecTest, AppendKeyValueMatchesProtobufEncoding) {
   }
   std::string encoded_bytes;
   for (const kv::KeyValue& kv : response.kvs) {
-    AppendKeyValue({kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease},
+    AppendKeyValue(etcdserverpb::RangeResponse::kKvsFieldNumber,
+                   {kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease},
                    encoded_bytes);
   }
   etcdserverpb::RangeResponse proto_response;

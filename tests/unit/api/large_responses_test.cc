@@ -1,6 +1,5 @@
-// Tests for very large responses. The server builds such responses one at a time, and it rejects
-// any request whose response would exceed a size limit. As a result, reads cannot exhaust memory,
-// no matter how many clients there are.
+// Tests for responses that are sent in pieces.
+#include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include <deque>
@@ -8,7 +7,12 @@
 #include <string>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/random.h"
+#include "common/grpc/message_reader.h"
 #include "etcd/kv.grpc.pb.h"
+#include "etcd/watch.grpc.pb.h"
+#include "services/api/etcd/etcd_codec.h"
+#include "services/api/etcd/kv_response.h"
 #include "tests/unit/api/support/served_kv.h"
 
 namespace synod::api {
@@ -17,15 +21,16 @@ namespace {
 namespace pb = etcdserverpb;
 
 constexpr char kTooLargeError[] =
-    "8 synod: response would exceed 128 MiB; request a smaller range or set a limit";
+    "8 synod: response would exceed 2048 MiB; request a smaller range or set a limit";
 
 class LargeResponsesTest : public ::testing::Test {
  protected:
   LargeResponsesTest() {
     grpc::ChannelArguments arguments;
     arguments.SetMaxReceiveMessageSize(-1);
-    kv = pb::KV::NewStub(grpc::CreateCustomChannel(harness.address(),
-                                                   grpc::InsecureChannelCredentials(), arguments));
+    channel =
+        grpc::CreateCustomChannel(harness.address(), grpc::InsecureChannelCredentials(), arguments);
+    kv = pb::KV::NewStub(channel);
     for (int i = 0; i < 13; ++i) {
       harness.node.Apply(
           kv::PutRequest{.key = absl::StrCat("big/", i), .value = std::string(1'400'000, 'x')});
@@ -39,7 +44,10 @@ class LargeResponsesTest : public ::testing::Test {
     return range;
   }
 
+  void Upgrade() { harness.node.Apply(kv::RaiseClusterVersionRequest{kv::kNewestClusterVersion}); }
+
   NodeWithServer harness;
+  std::shared_ptr<grpc::Channel> channel;
   std::unique_ptr<pb::KV::Stub> kv;
 };
 
@@ -77,6 +85,188 @@ TEST_F(LargeResponsesTest, ServesConcurrentLargeReads) {
     call.response.Clear();
   }
 }
+
+TEST_F(LargeResponsesTest, ServesLargeResultOfWriteAndOfItsRetry) {
+  Upgrade();
+  pb::TxnRequest txn;
+  for (int i = 0; i < 8; ++i) *txn.add_success()->mutable_request_range() = LargeRangeRequest();
+  pb::DeleteRangeRequest& deletion = *txn.add_success()->mutable_request_delete_range();
+  deletion.set_key("big/");
+  deletion.set_range_end("big0");
+  deletion.set_prev_kv(true);
+  *txn.add_success()->mutable_request_range() = LargeRangeRequest();
+  pb::TxnResponse response;
+  const auto send = [&] {
+    Context context(absl::Minutes(1));
+    context.AddMetadata("synod-request-id", "1/a");
+    return Text(kv->Txn(&context, txn, &response));
+  };
+  for (int attempt = 0; attempt < 2; ++attempt) {
+    ASSERT_EQ(send(), "OK");
+    EXPECT_EQ(response.header().revision(), 15);
+    EXPECT_EQ(response.responses(7).response_range().kvs_size(), 13);
+    EXPECT_EQ(response.responses(8).response_delete_range().prev_kvs_size(), 13);
+    EXPECT_EQ(response.responses(9).response_range().count(), 0);
+    harness.node.Apply(kv::PutRequest{.key = "big/new"});
+  }
+  harness.node.Apply(kv::CompactRequest{16});
+  EXPECT_THAT(send(), ::testing::StartsWith("2 synod: write was applied"));
+}
+
+TEST_F(LargeResponsesTest, TxnThatExceedsCompareAllowanceIsAppliedOnce) {
+  Upgrade();
+  pb::TxnRequest txn;
+  pb::Compare& compare = *txn.add_compare();
+  compare.set_key("big/0");
+  compare.set_target(pb::Compare::VALUE);
+  txn.add_failure()->mutable_request_put()->set_key("a");
+  const Slot start = harness.node.View()->applied();
+  for (int attempt = 0; attempt < 2; ++attempt) {
+    Context context;
+    context.AddMetadata("synod-request-id", "1/a");
+    pb::TxnResponse response;
+    ASSERT_EQ(Text(kv->Txn(&context, txn, &response)), "OK");
+    EXPECT_EQ(response.header().revision(), 15);
+  }
+  EXPECT_EQ(harness.node.View()->applied() - start, 3u);
+}
+
+TEST_F(LargeResponsesTest, WatchReceivesLargeRevisionInOrder) {
+  Upgrade();
+  for (int i = 0; i < 6000; ++i)
+    harness.node.Apply(
+        kv::PutRequest{.key = absl::StrCat("big/x", i), .value = std::string(10'000, 'x')});
+  const kv::Revision revision = harness.node.Apply(kv::DeleteRangeRequest{"big/", "big0"});
+  harness.node.Apply(kv::PutRequest{.key = "big/last"});
+  for (const bool fragment : {false, true}) {
+    Context context(absl::Minutes(1));
+    const auto stream = pb::Watch::NewStub(channel)->Watch(&context);
+    pb::WatchRequest request;
+    pb::WatchCreateRequest& create = *request.mutable_create_request();
+    create.set_key("big/");
+    create.set_range_end("big0");
+    create.set_start_revision(revision);
+    create.set_prev_kv(true);
+    create.set_fragment(fragment);
+    pb::WatchResponse response;
+    ASSERT_TRUE(stream->Write(request) && stream->Read(&response));
+    request.mutable_progress_request();
+    ASSERT_TRUE(stream->Write(request));
+    size_t value_bytes = 0;
+    do {
+      ASSERT_TRUE(stream->Read(&response));
+      EXPECT_EQ(response.header().revision(), revision);
+      EXPECT_EQ(response.ByteSizeLong() < 2 << 20, fragment);
+      for (const auto& event : response.events()) value_bytes += event.prev_kv().value().size();
+    } while (response.fragment());
+    EXPECT_EQ(value_bytes, 6000 * 10'000 + 13 * 1'400'000u);
+    ASSERT_TRUE(stream->Read(&response));
+    EXPECT_EQ(response.events_size(), 1);
+    ASSERT_TRUE(stream->Read(&response));
+    EXPECT_EQ(response.watch_id(), -1);
+    context.TryCancel();
+  }
+}
+
+// Compares deferred reads with those of cluster version 3, which reads everything in the command.
+class DeferredReadsTest : public ::testing::TestWithParam<uint64_t> {
+ protected:
+  std::string Key() { return absl::StrCat("k", 10 + random_.Below(60)); }
+
+  kv::PutRequest RandomPut() {
+    const size_t bytes = random_.Below(random_.Chance(0.3) ? 3 : 300'000);
+    return {.key = Key(),
+            .value = std::string(bytes, static_cast<char>('a' + random_.Below(26))),
+            .prev_kv = random_.Chance(0.5)};
+  }
+
+  kv::RangeRequest RandomRange(kv::Revision newest) {
+    const auto sometimes = [&](int64_t max) {
+      return random_.Chance(0.25) ? static_cast<int64_t>(random_.Below(max + 1)) : 0;
+    };
+    return {.key = random_.Chance(0.7) ? "k" : Key(),
+            .range_end = random_.Chance(0.9) ? "l" : "",
+            .limit = sometimes(60),
+            .revision = sometimes(newest),
+            .sort_order = static_cast<kv::SortOrder>(random_.Below(3)),
+            .sort_target = static_cast<kv::SortTarget>(sometimes(4)),
+            .keys_only = random_.Chance(0.15),
+            .count_only = random_.Chance(0.1),
+            .min_mod_revision = sometimes(newest)};
+  }
+
+  static kv::Result Apply(TestNode& node, const kv::Request& request) {
+    std::promise<kv::Result> result;
+    node.Propose({request}, MonotonicTime::InfiniteFuture(), [&](group::ProposeOutcome outcome) {
+      result.set_value(std::move(outcome.result));
+    });
+    return result.get_future().get();
+  }
+
+  static pb::TxnResponse Convert(const kv::Result& result) {
+    pb::TxnResponse message;
+    message.mutable_header();
+    ToProto(std::get<kv::TxnResponse>(result.response), result.revision, message);
+    return message;
+  }
+
+  static void CollectReads(const kv::TxnResponse& txn, std::vector<kv::DeferredRead>& reads) {
+    for (const kv::OperationResponse& operation : txn.responses)
+      std::visit([&](const auto& response) { CollectReads(response, reads); }, operation);
+  }
+  static void CollectReads(const auto& response, std::vector<kv::DeferredRead>& reads) {
+    reads.push_back(response.deferred);
+  }
+
+  void PutOnBothNodes() {
+    const kv::PutRequest put = RandomPut();
+    old_node_.Apply(put);
+    new_node_.Apply(put);
+  }
+
+  Random random_{GetParam()};
+  TestNode old_node_;
+  TestNode new_node_;
+};
+
+TEST_P(DeferredReadsTest, MatchInlineReads) {
+  for (int i = 0; i < 100; ++i) PutOnBothNodes();  // These values are not in the value log.
+  old_node_.Apply(kv::RaiseClusterVersionRequest{3});
+  new_node_.Apply(kv::RaiseClusterVersionRequest{4});
+  for (int round = 0; round < 25; ++round) {
+    const kv::Revision newest = old_node_.View()->revision();
+    const std::string key = Key();
+    const kv::DeleteRangeRequest deletion{key, key.substr(0, 2) + "z", random_.Chance(0.8)};
+    const kv::TxnRequest txn{
+        .success = {RandomPut(), RandomRange(newest),
+                    kv::TxnRequest{.success = {deletion, RandomRange(newest)}}}};
+    const kv::Result expected = Apply(old_node_, txn);
+    ASSERT_EQ(expected.error, kv::Error::kNone);
+    const kv::Result actual = Apply(new_node_, txn);
+    for (uint64_t i = random_.Below(12); i > 0; --i) PutOnBothNodes();
+
+    std::vector<kv::DeferredRead> reads;
+    CollectReads(std::get<kv::TxnResponse>(actual.response), reads);
+    const auto view = new_node_.View();
+    KvResponse response;
+    ASSERT_EQ(response.Plan(Convert(actual), {*view, {[] { return false; }}, reads}),
+              kv::Error::kNone);
+    std::string bytes;
+    for (bool is_pinned = true; response.remaining_bytes() > 0;) {
+      EXPECT_LT(response.memory_bytes(), 5u << 20);
+      const auto piece = response.NextPiece(is_pinned ? *view : *new_node_.View(), is_pinned);
+      ASSERT_EQ(piece.error, kv::Error::kNone);
+      bytes += piece.response;
+      is_pinned = is_pinned && random_.Chance(0.8);
+      PutOnBothNodes();
+    }
+    pb::TxnResponse message;
+    ASSERT_TRUE(message.ParseFromString(bytes.substr(kGrpcPrefixBytes)));
+    ASSERT_TRUE(GrpcFrame(message) == GrpcFrame(Convert(expected))) << "round " << round;
+  }
+}
+
+INSTANTIATE_TEST_SUITE_P(Seeds, DeferredReadsTest, ::testing::Range<uint64_t>(1, 5));
 
 }  // namespace
 }  // namespace synod::api

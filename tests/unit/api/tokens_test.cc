@@ -11,9 +11,12 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
+#include "absl/synchronization/notification.h"
+#include "services/api/auth/logins.h"
 #include "services/api/auth/passwords.h"
 #include "tests/support/manual_clock.h"
 #include "tests/support/process/temp_dir.h"
+#include "tests/unit/api/support/test_node.h"
 
 namespace synod::api {
 namespace {
@@ -64,16 +67,15 @@ class TokensTest : public ::testing::Test {
 TEST_F(TokensTest, TokenIsValidOnAllMembersWithSameKey) {
   const std::string token = MakeProvider("simple")->Sign("u", auth_store_);
   const auto other_member_provider = MakeProvider("simple");
-  EXPECT_EQ(other_member_provider->Authenticate(token, auth_store_),
+  EXPECT_EQ(other_member_provider->Authenticate(token, auth_store_).value().principal,
             (kv::Principal{"u", auth_store_.revision()}));
   EXPECT_FALSE(other_member_provider->Authenticate(token, MakeAuthStore("another secret")));
   EXPECT_THAT(token, ::testing::Not(HasSubstr("secret")));
 }
 
-TEST_F(TokensTest, TokenIsInvalidAfterExpiryOrPasswordChange) {
+TEST_F(TokensTest, TokenIsInvalidAfterPasswordChangeOrUserDeletion) {
   const auto provider = MakeProvider("simple");
   const std::string token = provider->Sign("u", auth_store_);
-  clock_.Advance(absl::Minutes(5) - absl::Seconds(1));
   EXPECT_TRUE(provider->Authenticate(token, auth_store_));
   EXPECT_EQ(auth_store_.Apply(kv::AddUser{"v"}), kv::Error::kNone);
   EXPECT_TRUE(provider->Authenticate(token, auth_store_));
@@ -86,8 +88,60 @@ TEST_F(TokensTest, TokenIsInvalidAfterExpiryOrPasswordChange) {
   modified_store = auth_store_;
   EXPECT_EQ(modified_store.Apply(kv::DeleteUser{"u"}), kv::Error::kNone);
   EXPECT_FALSE(provider->Authenticate(token, modified_store));
+}
+
+class LoginsTest : public TokensTest {
+ protected:
+  LoginsTest() { node_.Apply(kv::AuthRequest{kv::AddUser{"u"}}); }
+
+  // Uses `token` on a member that has not seen it before, and waits for any extension.
+  bool Use(const TokenProvider& provider, const std::string& token) {
+    const bool is_valid = Logins(&provider, &node_).Authenticate(token, auth_store_).has_value();
+    absl::Notification applied;
+    node_.AwaitReadable(MonotonicTime::InfiniteFuture(), [&](group::Failure) { applied.Notify(); });
+    applied.WaitForNotification();
+    return is_valid;
+  }
+
+  TestNode node_;
+};
+
+TEST_F(LoginsTest, SimpleTokenExpiresOnlyWhenUnused) {
+  node_.Apply(kv::RaiseClusterVersionRequest{4});
+  const auto provider = MakeProvider("simple");
+  const std::string idle_token = provider->Sign("u", auth_store_);
   clock_.Advance(absl::Seconds(1));
-  EXPECT_FALSE(provider->Authenticate(token, auth_store_));
+  const std::string token = provider->Sign("u", auth_store_);
+  const Slot start = node_.View()->applied();
+  for (int i = 0; i < 300; ++i) {
+    clock_.Advance(absl::Seconds(10));
+    ASSERT_TRUE(Use(*provider, token)) << i;
+  }
+  EXPECT_LE(node_.View()->applied() - start, 40u) << "at most four writes per TTL";
+  EXPECT_FALSE(Use(*provider, idle_token));
+  clock_.Advance(absl::Minutes(5) - absl::Seconds(1));
+  EXPECT_TRUE(Use(*provider, token));
+  clock_.Advance(absl::Seconds(375));
+  EXPECT_FALSE(Use(*provider, token));
+}
+
+TEST_F(LoginsTest, ProposesNoExtensionBeforeUpgradeIsFinalized) {
+  const auto provider = MakeProvider("simple");
+  const std::string token = provider->Sign("u", auth_store_);
+  const Slot start = node_.View()->applied();
+  clock_.Advance(absl::Minutes(4));
+  EXPECT_TRUE(Use(*provider, token));
+  EXPECT_EQ(node_.View()->applied(), start);
+}
+
+TEST_F(LoginsTest, JwtExpiresEvenWhileInUse) {
+  node_.Apply(kv::RaiseClusterVersionRequest{4});
+  const TokenProvider provider(SigningKey::FromSecret("key"), absl::Minutes(5), &clock_);
+  const std::string token = provider.Sign("u", auth_store_);
+  clock_.Advance(absl::Minutes(4));
+  EXPECT_TRUE(Use(provider, token));
+  clock_.Advance(absl::Minutes(1));
+  EXPECT_FALSE(Use(provider, token));
 }
 
 TEST_F(TokensTest, RejectsTamperedAndMalformedTokens) {

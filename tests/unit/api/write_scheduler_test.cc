@@ -3,48 +3,41 @@
 #include <gtest/gtest.h>
 
 #include "absl/synchronization/notification.h"
-#include "services/kv/command/apply_cost.h"
 #include "tests/unit/api/support/test_node.h"
 
 namespace synod::api {
 namespace {
 
 TEST(WriteSchedulerTest, TimedOutWriteStaysInFlightUntilApplierCatchesUp) {
-  absl::Notification first_started;
   absl::Notification second_started;
   TestNode node;
-  WriteScheduler scheduler(&node);
-  const WriteQueue::Charge charge{ClientId{1}, kv::kMaxApplyCost};
-  for (absl::Notification* started : {&first_started, &second_started}) {
-    ASSERT_TRUE(scheduler.Submit({.charge = charge,
-                                  .deadline = MonotonicTime::InfiniteFuture(),
-                                  .start = [started] { started->Notify(); }}));
-  }
-  first_started.WaitForNotification();
+  WriteScheduler scheduler(&node, /*max_waiters=*/100);
+  WriteQueue::Write write{.is_unbounded = true};
+  ASSERT_TRUE(scheduler.TryStart(write));
+  ASSERT_TRUE(scheduler.Add(
+      {write, MonotonicTime::InfiniteFuture(), [&](auto) { second_started.Notify(); }}));
 
   node.Stall(true);
-  scheduler.Finish(charge, {group::Failure::kTimeout, {}});
+  scheduler.Finish(write, {group::Failure::kTimeout, {}});
   ASSERT_TRUE(node.AwaitStalledRequests(1));
   EXPECT_FALSE(second_started.HasBeenNotified());
   node.Stall(false);
   second_started.WaitForNotification();
-  scheduler.Finish(charge, {});
+  scheduler.Finish(write, {});
 }
 
-TEST(WriteSchedulerTest, LimitsTotalCostOfWritesThatBypassQueue) {
+TEST(WriteSchedulerTest, RunsIndependentLocksConcurrentlyOnceReadsAreBounded) {
   TestNode node;
-  WriteScheduler scheduler(&node);
-  EXPECT_FALSE(scheduler.TryStartUnqueued(WriteScheduler::kMaxCheapCost + 1));
-  for (int i = 0; i < WriteScheduler::kMaxUnqueuedCost; ++i) {
-    ASSERT_TRUE(scheduler.TryStartUnqueued(1));
-  }
-  EXPECT_FALSE(scheduler.TryStartUnqueued(1));
-
-  node.Stall(true);
-  scheduler.FinishUnqueued(1, {group::Failure::kTimeout, {}});
-  EXPECT_FALSE(scheduler.TryStartUnqueued(1)) << "a write that timed out may still be in the log";
-  scheduler.FinishUnqueued(1, {});
-  EXPECT_TRUE(scheduler.TryStartUnqueued(1));
+  WriteScheduler scheduler(&node, /*max_waiters=*/100);
+  const kv::RangeRequest owner{.key = "l/", .range_end = "l0", .limit = 1};
+  const kv::TxnRequest lock{.compare = {{.key = "l/1"}},
+                            .success = {kv::PutRequest{.key = "l/1"}, owner},
+                            .failure = {kv::RangeRequest{.key = "l/1"}, owner}};
+  EXPECT_TRUE(scheduler.Describe(lock).is_unbounded);
+  node.Apply(kv::RaiseClusterVersionRequest{4});
+  WriteQueue::Write write = scheduler.Describe(lock);
+  for (int i = 0; i < 250; ++i) ASSERT_TRUE(scheduler.TryStart(write));
+  for (int i = 0; i < 250; ++i) scheduler.Finish(write, {});
 }
 
 }  // namespace

@@ -3,7 +3,7 @@ synod_test(kv_test
     alarms_test.cc cluster_version_test.cc reference_model_test.cc response_size_test.cc
     state_machine_test.cc txn_test.cc
     auth/access_test.cc auth/auth_store_test.cc
-    command/apply_cost_test.cc command/command_test.cc command/validate_test.cc
+    command/command_test.cc command/validate_test.cc
     dedup/dedup_eviction_test.cc dedup/dedup_request_id_test.cc dedup/dedup_session_test.cc
     lease/large_leases_test.cc lease/leases_test.cc
     mvcc/compaction_test.cc mvcc/large_ranges_test.cc mvcc/large_values_test.cc

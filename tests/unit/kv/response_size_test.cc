@@ -42,8 +42,9 @@ TEST(ResponseSizeTest, ReadFailsWhenResponseIsTooLarge) {
             Error::kResponseTooLarge);
   EXPECT_EQ(view->Range(kBigRange, ByteLimit(kKeyCount * (kValueBytes + 200))).error, Error::kNone);
   TxnRequest two_range_txn{.success = {kBigRange, kBigRange}};
-  EXPECT_EQ(view->Txn(two_range_txn, ByteLimit(kKeyCount * (kValueBytes + 200))).error,
-            Error::kResponseTooLarge);
+  const auto txn = view->Txn(two_range_txn, ByteLimit(kKeyCount * (kValueBytes + 200))).response;
+  EXPECT_EQ(std::get<RangeResponse>(txn.responses.at(0)).deferred, nullptr);
+  EXPECT_NE(std::get<RangeResponse>(txn.responses.at(1)).deferred, nullptr);
 }
 
 TEST(ResponseSizeTest, KeysOnlyAndCountOnlyResponsesFitWithinSmallLimit) {
@@ -77,8 +78,8 @@ TEST(ResponseSizeTest, SortedRangeCountsOnlyReturnedKeysTowardLimit) {
 }
 
 // For a write transaction, the response size is checked when the transaction is applied.
-TEST(ResponseSizeTest, WriteWithOversizedResponseHasNoEffect) {
-  Store store;
+TEST(ResponseSizeTest, WriteWithOversizedResponseHasNoEffectInVersion3) {
+  Store store({}, 3);
   Fill(store);
   const Revision revision_before = store.revision();
   const uint32_t hash = *store.machine().Hash();
@@ -105,8 +106,8 @@ TEST(ResponseSizeTest, WriteWithOversizedResponseHasNoEffect) {
   EXPECT_EQ(*reference_store.machine().Hash(), *store.machine().Hash());
 }
 
-TEST(ResponseSizeTest, DeleteWithOversizedPrevKvsHasNoEffect) {
-  Store store;
+TEST(ResponseSizeTest, DeleteWithOversizedPrevKvsHasNoEffectInVersion3) {
+  Store store({}, 3);
   for (int i = 0; i < 10; ++i) Fill(store);
   TxnRequest fill;
   for (int i = 0; i < 200; ++i) {

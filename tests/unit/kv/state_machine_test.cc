@@ -157,7 +157,8 @@ TEST(StateMachineTest, ViewIsImmutable) {
 TEST(StateMachineTest, LargeSlotsAreWrittenInSeparateBatches) {
   Store store;
   const std::string put = EncodeCommand(PutRequest{.key = "a", .value = std::string(9 << 20, 'v')});
-  const std::string get = EncodeCommand(TxnRequest{.success = {RangeRequest{.key = "a"}}});
+  const std::string get =
+      EncodeCommand(TxnRequest{.success = {RangeRequest{.key = "a", .keys_only = true}}});
   const SlotCommands slots[] = {{Slot(1), {put}}, {Slot(2), {get}}};
   Slot visible_slot;
   const auto results = store.machine().Apply(slots, [&](size_t result_index, size_t) {

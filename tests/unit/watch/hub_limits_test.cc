@@ -15,8 +15,8 @@ using ::testing::SizeIs;
 
 TEST(HubLimitsTest, HubsShareWatcherMemory) {
   MemoryBudget memory(30'000);
-  Hub first(EncodeText, {}, {.watchers = &memory});
-  Hub second(EncodeText, {}, {.watchers = &memory});
+  Hub first(EncodeText, {}, &memory);
+  Hub second(EncodeText, {}, &memory);
   RecordingStream first_stream;
   RecordingStream second_stream;
   const WatchRequest request{.key = std::string(6'000, 'k')};
@@ -26,31 +26,19 @@ TEST(HubLimitsTest, HubsShareWatcherMemory) {
   EXPECT_EQ(second.Create(&second_stream, request, 1).rejection, Hub::Rejection::kNone);
 }
 
-TEST(HubLimitsTest, LargeRevisionWaitsForMemoryHeldByAnotherHub) {
+TEST(HubLimitsTest, DoesNotReadValuesOfFilteredEvents) {
   kv::Store store;
-  for (const char* key : {"a", "b", "c", "d"}) store.Put(key, "v");
-  store.Apply(kv::DeleteRangeRequest{.key = "a", .range_end = "z"});
-  const auto view = store.machine().View();
-  const PageLimits limits{.max_page_changes = 3, .max_synced_revision_bytes = 1};
-  MemoryBudget memory(limits.max_unsynced_revision_bytes);
-  Hub first(EncodeText, limits, {.large_revisions = &memory});
-  Hub second(EncodeText, limits, {.large_revisions = &memory});
-  RecordingStream first_stream;
-  RecordingStream second_stream;
-  const WatchRequest request{.key = "a", .range_end = "z", .start_revision = view->revision()};
-  first.Create(&first_stream, request, view->revision());
-  second.Create(&second_stream, request, view->revision());
-
-  EXPECT_EQ(first.RunOnce(*view), Hub::RunResult::kMore);
-  for (int attempt = 0; attempt < 2; ++attempt) {
-    EXPECT_EQ(second.RunOnce(*view), Hub::RunResult::kIdle);
-    EXPECT_TRUE(second.is_waiting_for_memory());
-  }
-  first.Close(&first_stream);
-  EXPECT_EQ(second.RunOnce(*view), Hub::RunResult::kIdle);
-  EXPECT_FALSE(second.is_waiting_for_memory());
-  EXPECT_THAT(second_stream.events_by_watcher[0], SizeIs(4));
-  EXPECT_EQ(memory.HeldBy({}), 0u);
+  store.Put("k", std::string(1000, 'v'));
+  store.engine().SealValueLogTail();
+  const auto batch = store.engine().NewBatch();
+  batch->DeleteValueFile(store.engine().ListValueFiles().front().file);
+  ASSERT_TRUE(store.engine().Write(*batch).ok());
+  Hub hub(EncodeText);
+  RecordingStream stream;
+  hub.Create(&stream, {.key = "k", .include_puts = false}, 1);
+  EXPECT_EQ(hub.RunOnce(*store.machine().View()), Hub::RunResult::kIdle);
+  hub.Create(&stream, {.key = "k", .start_revision = 2}, 2);
+  EXPECT_EQ(hub.RunOnce(*store.machine().View()), Hub::RunResult::kUnreadable);
 }
 
 TEST(HubLimitsTest, ReplayToSlowStreamReadsEachChangeOnce) {

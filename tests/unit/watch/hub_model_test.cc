@@ -107,13 +107,12 @@ class HubModelTest : public ::testing::TestWithParam<uint64_t> {
                     .small_value_threshold = 1,
                     .value_file_bytes = 64}};
   // The hub reads changes in pages. These small limits make the pages end at arbitrary points. Some
-  // revisions also exceed max_synced_revision_bytes, the size limit for delivery to up-to-date
-  // watchers.
+  // revisions also exceed max_revision_bytes.
   Hub hub_{EncodeText,
            {.target_page_changes = 1 + random_.Below(4),
             .max_page_changes = 4,
             .max_page_visits = 1 + random_.Below(40),
-            .max_synced_revision_bytes = 400}};
+            .max_revision_bytes = 400}};
   std::vector<std::unique_ptr<WatchClient>> clients_;
 };
 
@@ -121,6 +120,14 @@ TEST_P(HubModelTest, DeliveredEventsMatchModel) {
   for (uint64_t i = 0; i < 4; ++i) {
     clients_.push_back(std::make_unique<WatchClient>());
     clients_.back()->stream.client.principal = i;
+    RecordingStream& stream = clients_.back()->stream;
+    stream.on_large_revision = [&](const Watcher& watcher, kv::Revision revision) {
+      for (const kv::Change& change : model_.ChangesAt(revision)) {
+        if (watcher.Contains(change.kv.key) && watcher.request.Includes(change.deleted))
+          stream.events_by_watcher[watcher.request.id].push_back(
+              {revision, EncodeText(change, false)});
+      }
+    };
   }
   for (int step = 0; step < 600; ++step) {
     WatchClient& client = *clients_[random_.Below(clients_.size())];
@@ -136,11 +143,14 @@ TEST_P(HubModelTest, DeliveredEventsMatchModel) {
       ASSERT_NE(hub_.RunOnce(*store_.machine().View()), Hub::RunResult::kUnreadable);
     }
   }
-  for (const auto& client : clients_) {
-    client->stream.capacity = 1 << 30;
-    hub_.Resume(&client->stream);
-  }
-  while (hub_.RunOnce(*store_.machine().View()) == Hub::RunResult::kMore) {
+  for (bool has_delivered = true; std::exchange(has_delivered, false);) {
+    for (const auto& client : clients_) {
+      client->stream.capacity = 1 << 30;
+      hub_.Resume(&client->stream);
+    }
+    while (hub_.RunOnce(*store_.machine().View()) == Hub::RunResult::kMore) {
+    }
+    for (const auto& client : clients_) has_delivered |= !client->stream.TakeResponses().empty();
   }
   for (const auto& client : clients_) {
     ASSERT_NO_FATAL_FAILURE(VerifyEvents(*client));

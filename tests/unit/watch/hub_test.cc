@@ -261,9 +261,8 @@ TEST_F(HubTest, BulkDeleteIsAtomicAndDoesNotBlockOtherStreams) {
   hub_.Close(&other_stream);
 }
 
-// When a revision is too large, only the watcher whose events exceed the memory limit is canceled.
-TEST_F(HubTest, OversizedRevisionCancelsOnlyAffectedWatcher) {
-  Hub hub(EncodeText, {.max_synced_revision_bytes = 1000, .max_unsynced_revision_bytes = 3000});
+TEST_F(HubTest, HandsLargeRevisionToStreamAndContinuesAfterIt) {
+  Hub hub(EncodeText, {.max_revision_bytes = 3000});
   hub.Create(&stream_, {.id = 1, .key = "k", .range_end = "l"}, 1);
   hub.Create(&stream_, {.id = 2, .key = "k07"}, 1);
   hub.Create(&stream_, {.id = 3, .key = "k", .range_end = "k05"}, 1);
@@ -273,12 +272,18 @@ TEST_F(HubTest, OversizedRevisionCancelsOnlyAffectedWatcher) {
         .key = absl::StrCat("k", absl::Dec(i, absl::kZeroPad2)), .value = std::string(100, 'x')});
   }
   store_.Apply(puts);
-  while (hub.RunOnce(*store_.machine().View()) == Hub::RunResult::kMore) {
-  }
-  EXPECT_THAT(stream_.events_by_watcher[1], IsEmpty());
+  store_.Put("kz", "later");
+  const auto run = [&] {
+    while (hub.RunOnce(*store_.machine().View()) == Hub::RunResult::kMore) {
+    }
+  };
+  run();
+  EXPECT_THAT(stream_.TakeResponses(), ElementsAre("1: large 2"));
+  hub.Resume(&stream_);
+  run();
+  EXPECT_THAT(stream_.events_by_watcher[1], SizeIs(1));
   EXPECT_THAT(stream_.events_by_watcher[2], SizeIs(1));
   EXPECT_THAT(stream_.events_by_watcher[3], SizeIs(5));
-  EXPECT_THAT(stream_.TakeResponses(), Contains("1: too large 2"));
   hub.Close(&stream_);
 }
 

@@ -2,6 +2,7 @@
 #ifndef SYNOD_TESTS_UNIT_WATCH_RECORDING_STREAM_H_
 #define SYNOD_TESTS_UNIT_WATCH_RECORDING_STREAM_H_
 
+#include <functional>
 #include <map>
 #include <string>
 #include <vector>
@@ -47,8 +48,11 @@ class RecordingStream final : public Stream {
     compact_revisions[watcher.request.id] = compact_revision;
     responses.push_back(absl::StrCat(watcher.request.id, ": compacted ", compact_revision));
   }
-  void OnRevisionTooLarge(const Watcher& watcher, kv::Revision revision) override {
-    responses.push_back(absl::StrCat(watcher.request.id, ": too large ", revision));
+  bool DeliverLargeRevision(const Watcher& watcher, kv::Revision revision) override {
+    if (capacity == 0) return false;
+    responses.push_back(absl::StrCat(watcher.request.id, ": large ", revision));
+    if (on_large_revision) on_large_revision(watcher, revision);
+    return true;
   }
 
   // Returns the responses received since the last call.
@@ -60,6 +64,7 @@ class RecordingStream final : public Stream {
   };
 
   ClientId client;
+  std::function<void(const Watcher&, kv::Revision)> on_large_revision;
   int capacity = 1 << 30;  // Number of further deliveries that the stream will accept.
   std::vector<std::string> responses;
   std::map<int64_t, std::vector<ReceivedEvent>> events_by_watcher;

@@ -31,6 +31,22 @@ class RangeHold::BlockingView final : public kv::ReadView {
     return view_->Range(request, limits, sink);
   }
 
+  kv::ReadResult<kv::RangeResponse> BeginRange(kv::RangeCursor& cursor, kv::ReadLimits limits,
+                                               kv::RangeSinks sinks) const override {
+    if (!hold_.BlockWhileHeld(limits.is_cancelled)) return {kv::Error::kCancelled, {}};
+    return view_->BeginRange(cursor, limits, sinks);
+  }
+
+  kv::Error ContinueRange(kv::RangeCursor& cursor,
+                          absl::FunctionRef<bool(const kv::KeyValueView&)> sink) const override {
+    return view_->ContinueRange(cursor, sink);
+  }
+
+  kv::ReadResult<int64_t> LoginExpiry(absl::string_view user,
+                                      int64_t signed_expiry) const override {
+    return view_->LoginExpiry(user, signed_expiry);
+  }
+
   kv::ReadResult<kv::TxnResponse> Txn(const kv::TxnRequest& request,
                                       kv::ReadLimits limits) const override {
     if (!kv::IsPointRead(request) && !hold_.BlockWhileHeld(limits.is_cancelled))

@@ -114,7 +114,9 @@ TEST(DefaultDedupLimitsTest, RetryReturnsPreviousValueOfMaximumRequestSize) {
   const Result retry = store.Apply(PutWithPrevKv("a"), header);
   ASSERT_EQ(retry.error, Error::kNone);
   EXPECT_TRUE(retry.is_duplicate);
-  EXPECT_TRUE(std::get<PutResponse>(retry.response).prev_kv->value == large_value);
+  const DeferredRead& read = std::get<PutResponse>(retry.response).deferred;
+  ASSERT_NE(read, nullptr);
+  EXPECT_TRUE(store.Range(*read).kvs.at(0).value == large_value);
 }
 
 TEST_F(SessionTest, LaterWriteInSameSlotFencesDelayedAttempt) {

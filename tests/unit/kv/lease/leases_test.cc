@@ -129,6 +129,7 @@ TEST_F(LeasesTest, KeyIsAttachedOnlyToLeaseOfItsLatestPut) {
 }
 
 TEST_F(LeasesTest, RolledBackTxnAttachesNoKeys) {
+  store_.SetClusterVersion(3);  // Later versions defer large reads instead of failing.
   Grant(7);
   const std::string large_value(kNewestRules.max_result_bytes / 2, 'v');
   for (const char* key : {"x", "y"}) store_.Put(key, large_value);

@@ -10,6 +10,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "services/kv/command/command.h"
+#include "services/kv/dedup/response_codec.h"
 #include "tests/unit/kv/support/store.h"
 #include "tests/unit/kv/support/text.h"
 
@@ -133,10 +134,11 @@ TEST_F(LargeRangesTest, TxnSeesOwnBulkDelete) {
   EXPECT_EQ(std::get<DeleteRangeResponse>(responses[0]).deleted,
             kLargeRangeKeys + 1);  // Includes "z".
   EXPECT_EQ(std::get<RangeResponse>(responses[2]).count, 2);
-  EXPECT_EQ(std::get<RangeResponse>(responses[3]).count, kLargeRangeKeys);
+  EXPECT_EQ(store_.Range(*std::get<RangeResponse>(responses[3]).deferred).count, kLargeRangeKeys);
 }
 
 TEST_F(LargeRangesTest, RejectedTxnRollsBackBulkDelete) {
+  store_.SetClusterVersion(3);  // Later versions defer large reads instead of failing.
   const uint32_t hash = *store_.machine().Hash();
   TxnRequest txn{.success = {DeleteRangeRequest{.key = "k/", .range_end = "k0"},
                              PutRequest{.key = "a", .value = std::string(1'000'000, 'x')}}};
@@ -157,6 +159,7 @@ TEST_F(LargeRangesTest, KeyLimitIncludesValuesReadByFailedCompares) {
 // Without a limit on scanned keys, a 130-byte command could block all writes for minutes. The stall
 // would occur on every replica, and again whenever the log is replayed.
 TEST_F(LargeRangesTest, LimitsKeysScannedPerCommand) {
+  store_.SetClusterVersion(3);  // Later versions defer large reads instead of failing.
   const RangeRequest range_without_matches{
       .key = "k/", .range_end = "k0", .min_mod_revision = 1'000'000};
   const Compare passing_compare{.result = CompareResult::kGreater, .key = "k/", .range_end = "k0"};
@@ -254,8 +257,8 @@ TEST(ManyDeletesTest, CopiesFewValuesAndCanBeRolledBack) {
 TEST(KeyBudgetTest, ReplicasRejectAtSameThreshold) {
   constexpr int kInitialKeyCount = 3000;
   Store replicas[] = {
-      Store({.max_bucket_keys = 64}),
-      Store({.cache_bytes = 0, .max_bucket_keys = 1000, .large_value_threshold = 0})};
+      Store({.max_bucket_keys = 64}, 3),
+      Store({.cache_bytes = 0, .max_bucket_keys = 1000, .large_value_threshold = 0}, 3)};
   const auto apply = [&](const Request& request) {
     const Result first = replicas[0].Apply(request);
     const Result second = replicas[1].Apply(request);
@@ -298,6 +301,16 @@ TEST(KeyBudgetTest, ReplicasRejectAtSameThreshold) {
       const Error error = apply(txn).error;
       ASSERT_TRUE(error == Error::kNone || error == Error::kTooManyKeys);
       (error == Error::kNone ? max_accepted_ranges : min_rejected_ranges) = range_count;
+    }
+  }
+  // Since version 4, the same counts decide which reads are deferred.
+  for (Store& replica : replicas) replica.SetClusterVersion(4);
+  for (RangeRequest range : {filtered_range, historical_range, historical_count}) {
+    for (int end = 1; end < kInitialKeyCount; end += 7) {
+      range.range_end = KeyOf(end);
+      const TxnRequest txn{.success = {range}};
+      ASSERT_EQ(EncodeResponse(replicas[0].Apply(txn).response),
+                EncodeResponse(replicas[1].Apply(txn).response));
     }
   }
   EXPECT_EQ(*replicas[0].machine().Hash(), *replicas[1].machine().Hash());

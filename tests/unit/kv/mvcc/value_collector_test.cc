@@ -75,6 +75,7 @@ TEST_F(ValueCollectorTest, OverwritesAndDeletesDoNotCopyValues) {
 }
 
 TEST_F(ValueCollectorTest, RejectedCommandStoresNoValue) {
+  store_.SetClusterVersion(3);  // Later versions defer large reads instead of failing.
   TxnRequest txn{.success = {PutRequest{.key = "a", .value = std::string(1'000'000, 'x')}}};
   txn.success.insert(txn.success.end(), 20, RangeRequest{.key = "a"});
   ASSERT_EQ(store_.Apply(txn).error, Error::kResponseTooLarge);

@@ -203,6 +203,28 @@ TEST(HashTest, ReturnsCompactedErrorAfterConcurrentCompaction) {
   EXPECT_EQ(TryHash(store).error, Error::kNone);
 }
 
+TEST(HashTest, ReadsSharedValueOnceAndMatchesCopiesOfIt) {
+  const std::string value(100'000, 'v');
+  Store shared({}, 3);
+  Store copied({}, 3);
+  for (Store* store : {&shared, &copied}) {
+    store->Put("a", value);
+    const uint32_t old_hash = *store->machine().Hash();
+    store->Apply(RaiseClusterVersionRequest{4});
+    EXPECT_EQ(*store->machine().Hash(), old_hash);
+    store->Put("filler", std::string(1 << 20, 'f'));
+    store->Put("b", value);
+  }
+  for (int i = 0; i < 100; ++i) {
+    shared.Apply(PutRequest{.key = i % 2 == 0 ? "a" : "b", .ignore_value = true});
+    copied.Put(i % 2 == 0 ? "a" : "b", value);
+  }
+  int reads = 0;  // Every read of a value checks for cancellation.
+  const auto hash = shared.machine().View()->Hash(0, [&] { return ++reads > 10; });
+  ASSERT_EQ(hash.error, Error::kNone);
+  EXPECT_EQ(hash.response.hash, *copied.machine().Hash());
+}
+
 TEST(HashTest, StopsWhenCanceled) {
   Store store_with_many_keys;
   for (int i = 0; i < 300; ++i) store_with_many_keys.Put(absl::StrCat("k", i), "v");

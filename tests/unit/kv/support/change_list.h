@@ -14,7 +14,7 @@
 namespace synod::kv {
 
 struct ChangeList final : public ChangeReader {
-  Interest InterestIn(Revision, absl::string_view key) override {
+  Interest InterestIn(Revision, absl::string_view key, bool) override {
     if (!absl::StartsWith(key, prefix)) return Interest::kNone;
     if (remaining_changes == 0) return Interest::kStop;
     --remaining_changes;

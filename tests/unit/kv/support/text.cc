@@ -81,6 +81,10 @@ std::string Text(const RaiseClusterVersionResponse& response) {
   return absl::StrCat("cluster version ", response.version);
 }
 
+std::string Text(const ExtendLoginResponse&) {
+  return "login extended";
+}
+
 std::string Text(const RecordBackupResponse&) {
   return "backup recorded";
 }

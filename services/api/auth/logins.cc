@@ -1,0 +1,47 @@
+#include "services/api/auth/logins.h"
+
+namespace synod::api {
+namespace {
+
+constexpr absl::Duration kLoginExtensionTimeout = absl::Seconds(5);
+
+}  // namespace
+
+std::optional<kv::Principal> Logins::Authenticate(absl::string_view token,
+                                                  const kv::AuthStore& auth_store) const {
+  std::optional<TokenProvider::Claims> claims = tokens_.Authenticate(token, auth_store);
+  if (!claims) return std::nullopt;
+  const absl::Time now = tokens_.Now();
+  const bool is_valid = tokens_.has_simple_tokens() && claims->expiry - now < tokens_.ttl()
+                            ? Extend(claims->principal.user, absl::ToUnixSeconds(claims->expiry),
+                                     absl::ToUnixSeconds(now))
+                            : now < claims->expiry;
+  if (!is_valid) return std::nullopt;
+  return std::move(claims->principal);
+}
+
+bool Logins::Extend(const std::string& user, int64_t signed_expiry, int64_t now) const {
+  {
+    absl::MutexLock lock(&mutex_);
+    if (std::exchange(current_second_, now) != now) accepted_.clear();
+    if (accepted_.contains(std::pair(user, signed_expiry))) return true;
+  }
+  const int64_t expiry = backend_.View()->LoginExpiry(user, signed_expiry).response;
+  if (expiry <= now) return false;
+  {
+    absl::MutexLock lock(&mutex_);
+    if (current_second_ == now) accepted_.emplace(user, signed_expiry);
+  }
+  const int64_t new_expiry = tokens_.NewExpiry();
+  if (absl::Seconds(expiry - now) > tokens_.ttl() || new_expiry <= expiry) return true;
+  kv::Command command{kv::ExtendLoginRequest{user, signed_expiry, new_expiry, now},
+                      {.member = self_}};
+  // If the proposal fails, a later use of the token repeats it.
+  if (backend_.CheckAdmission(command.request, command.header) == kv::Error::kNone) {
+    backend_.Propose(std::move(command), backend_.Now() + kLoginExtensionTimeout,
+                     [](const group::ProposeOutcome&) {});
+  }
+  return true;
+}
+
+}  // namespace synod::api

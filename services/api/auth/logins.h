@@ -1,0 +1,48 @@
+// Decides whether a token has expired. As in etcd, a JWT has a fixed expiry, and a simple token
+// expires once it has been unused for its TTL. A member that sees a simple token with less than the
+// TTL left replicates a later expiry (kv/auth/logins.h), which happens about four times per TTL.
+//
+// Thread safety: safe for concurrent use.
+#ifndef SYNOD_SERVICES_API_AUTH_LOGINS_H_
+#define SYNOD_SERVICES_API_AUTH_LOGINS_H_
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "absl/container/flat_hash_set.h"
+#include "absl/synchronization/mutex.h"
+#include "services/api/auth/tokens.h"
+#include "services/cluster/interface/backend.h"
+
+namespace synod::api {
+
+class Logins {
+ public:
+  // The arguments must outlive this object.
+  Logins(const TokenProvider* tokens, cluster::Backend* backend)
+      : tokens_(*tokens), backend_(*backend), self_(backend->Status().self) {}
+
+  // Returns the principal that `token` identifies, and counts as a use of the token. Returns
+  // nullopt if the token is invalid, expired or revoked according to the local state.
+  std::optional<kv::Principal> Authenticate(absl::string_view token,
+                                            const kv::AuthStore& auth_store) const;
+
+ private:
+  // Returns false if the login has expired. Times are Unix seconds.
+  bool Extend(const std::string& user, int64_t signed_expiry, int64_t now) const;
+
+  const TokenProvider& tokens_;
+  cluster::Backend& backend_;
+  const NodeId self_;
+
+  // The logins that Extend() has accepted during `current_second_`.
+  mutable absl::Mutex mutex_;
+  mutable int64_t current_second_ ABSL_GUARDED_BY(mutex_) = 0;
+  mutable absl::flat_hash_set<std::pair<std::string, int64_t>> accepted_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace synod::api
+
+#endif  // SYNOD_SERVICES_API_AUTH_LOGINS_H_

@@ -1,0 +1,79 @@
+#include "services/api/watch/large_revision.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "common/grpc/message_reader.h"
+#include "services/api/call/piecewise_response.h"
+#include "services/api/etcd/etcd_codec.h"
+
+namespace synod::api {
+namespace {
+
+constexpr int kMaxChangesPerPiece = 8 << 10;
+
+}  // namespace
+
+LargeRevision::LargeRevision(const watch::Watcher& watcher, etcdserverpb::WatchResponse envelope)
+    : request_(watcher.request),
+      keys_{watcher.lower(), watcher.upper()},
+      envelope_(std::move(envelope)),
+      cursor_{{revision(), 0}, {}} {}
+
+kv::ReadResult<std::string> LargeRevision::NextPiece(const kv::ReadView& view) {
+  if (!max_compact_revision_)
+    max_compact_revision_ = std::max(view.compact_revision(), revision() - 1);
+  if (view.compact_revision() > *max_compact_revision_) return {kv::Error::kCompacted, {}};
+  change_count_ = 0;
+  auto [error, end] = view.Changes(cursor_, *this);
+  if (error != kv::Error::kNone) return {error, {}};
+  cursor_ = std::move(end);
+  const bool is_at_end = cursor_.position.revision > revision();
+  std::string events = std::exchange(events_, {});
+  if (is_sized_) {
+    const size_t bytes = sent_bytes_ + events.size();
+    if (bytes > event_bytes_ || (is_at_end && bytes < event_bytes_))
+      return {kv::Error::kCorrupt, {}};
+    return {kv::Error::kNone, Frame(std::move(events))};
+  }
+  event_bytes_ += events.size();
+  if (!request_.fragment && event_bytes_ + envelope_.ByteSizeLong() > kMaxGrpcMessageBytes)
+    return {kv::Error::kResponseTooLarge, {}};
+  if (is_at_end) cursor_ = {{revision(), 0}, {}};
+  is_sized_ = is_at_end;
+  return {kv::Error::kNone, {}};
+}
+
+std::string LargeRevision::Frame(std::string events) {
+  const bool starts_message = !events.empty() && !is_mid_message();
+  sent_bytes_ += events.size();
+  if (!starts_message) return events;
+  envelope_.set_fragment(request_.fragment && !is_done());
+  std::string frame;
+  AddGrpcPrefix(envelope_.ByteSizeLong() + (request_.fragment ? events.size() : event_bytes_),
+                frame);
+  return frame + envelope_.SerializeAsString() + events;
+}
+
+LargeRevision::Interest LargeRevision::InterestIn(kv::Revision change_revision,
+                                                  absl::string_view key, bool is_delete) {
+  if (change_revision > revision() || events_.size() >= kResponsePieceBytes ||
+      ++change_count_ > kMaxChangesPerPiece) {
+    return Interest::kStop;
+  }
+  const bool is_watched = key >= keys_.lower && (keys_.upper.empty() || key < keys_.upper);
+  if (!is_watched || !request_.Includes(is_delete)) return Interest::kNone;
+  return request_.prev_kv ? Interest::kChangeWithPrevKv : Interest::kChange;
+}
+
+bool LargeRevision::WantsBulkDelete(kv::Revision change_revision, absl::string_view lower,
+                                    absl::string_view upper) {
+  return change_revision == revision() && request_.include_deletes &&
+         !kv::Intersect(keys_, {std::string(lower), std::string(upper)}).empty();
+}
+
+void LargeRevision::OnChange(const kv::Change& change) {
+  events_ += EncodeEvent(change, request_.prev_kv);
+}
+
+}  // namespace synod::api

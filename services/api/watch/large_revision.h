@@ -1,0 +1,61 @@
+// Encodes one watcher's events of a revision that is too large to buffer. The revision is read
+// twice in short steps, first to determine the length of the message and then to send it.
+//
+// Thread safety: used by one thread at a time.
+#ifndef SYNOD_SERVICES_API_WATCH_LARGE_REVISION_H_
+#define SYNOD_SERVICES_API_WATCH_LARGE_REVISION_H_
+
+#include <cstddef>
+#include <optional>
+#include <string>
+
+#include "etcd/watch.pb.h"
+#include "services/kv/read_view.h"
+#include "services/watch/watcher.h"
+
+namespace synod::api {
+
+class LargeRevision final : private kv::ChangeReader {
+ public:
+  // `envelope` is the response without its events. Its header holds the revision.
+  LargeRevision(const watch::Watcher& watcher, etcdserverpb::WatchResponse envelope);
+
+  // Returns the next bytes of the stream, or none during the first pass. Returns kCompacted if the
+  // events are no longer available, and kResponseTooLarge if they exceed the limit of a gRPC
+  // message and the watcher does not accept fragments. Precondition: !is_done().
+  kv::ReadResult<std::string> NextPiece(const kv::ReadView& view);
+
+  bool has_sent() const { return sent_bytes_ > 0; }
+  bool is_done() const { return is_sized_ && sent_bytes_ == event_bytes_; }
+  bool is_mid_message() const { return has_sent() && !is_done() && !request_.fragment; }
+  int64_t watch_id() const { return request_.id; }
+  kv::Revision revision() const { return envelope_.header().revision(); }
+
+ private:
+  Interest InterestIn(kv::Revision change_revision, absl::string_view key, bool is_delete) override;
+  kv::Span KeysOfInterest() const override { return keys_; }
+  bool WantsBulkDelete(kv::Revision change_revision, absl::string_view lower,
+                       absl::string_view upper) override;
+  void OnChange(const kv::Change& change) override;
+
+  // Adds the gRPC prefix and the envelope to `events` if they start a message.
+  std::string Frame(std::string events);
+
+  const watch::WatchRequest request_;
+  const kv::Span keys_;
+  etcdserverpb::WatchResponse envelope_;
+  kv::ChangeCursor cursor_;
+  // The highest compaction revision at which the events are the same as in the first view.
+  std::optional<kv::Revision> max_compact_revision_;
+  bool is_sized_ = false;
+  size_t event_bytes_ = 0;
+  size_t sent_bytes_ = 0;  // The part of `event_bytes_` that NextPiece() has returned.
+
+  // The state of the current step.
+  std::string events_;
+  int change_count_ = 0;
+};
+
+}  // namespace synod::api
+
+#endif  // SYNOD_SERVICES_API_WATCH_LARGE_REVISION_H_
