@@ -70,6 +70,10 @@ class ReadView {
   virtual Error ContinueRange(RangeCursor& cursor,
                               absl::FunctionRef<bool(const KeyValueView&)> sink) const = 0;
 
+  // Returns roughly how many records of deleted keys a scan of `range` steps over on this replica.
+  // Does not read from the engine.
+  virtual int64_t DeadKeysIn(KeyRange range, bool is_historical) const = 0;
+
   // The ranges that exceed the limit on bytes are returned as deferred reads.
   // Precondition: Validate() returns kNone and IsReadOnly(request) is true.
   virtual ReadResult<TxnResponse> Txn(const TxnRequest& request, ReadLimits limits) const = 0;

@@ -131,6 +131,13 @@ class SnapshotView final : public ReadView {
     return status.ok() ? Error::kNone : ToReadError(status);
   }
 
+  int64_t DeadKeysIn(KeyRange range, bool is_historical) const override {
+    const Span span = SpanOf(range);
+    if (span.empty()) return 0;
+    const Buckets::CoveredRange covered = buckets_->FindCoveredRange(span.lower, span.upper);
+    return is_historical ? covered.dead_keys : covered.unskippable_dead_keys;
+  }
+
   ReadResult<TxnResponse> Txn(const TxnRequest& request, ReadLimits limits) const override {
     if (!is_readable_) return {Error::kCorrupt, {}};
     const CancellableVersions versions(versions_, limits.is_cancelled);

@@ -1,6 +1,7 @@
 #include "services/api/core/write_scheduler.h"
 
 #include <algorithm>
+#include <memory>
 #include <variant>
 
 namespace synod::api {
@@ -10,6 +11,11 @@ namespace {
 constexpr double kMinNanosecondsPerOperation = 10'000;
 constexpr double kNanosecondsPerByte = 4;
 constexpr double kMeasurementDecay = 15.0 / 16;  // Per applied write.
+
+// The budget of a command cannot count deleted keys, because replicas collect them at different
+// times. The proposer counts them instead.
+constexpr int64_t kDeadKeysPerOperation = 64;
+constexpr int64_t kMaxBoundedDeadKeys = 100'000;
 
 constexpr int kPauseFactor = 3;
 // A process or disk stall can make one write look very slow, which must not lock its client out.
@@ -25,7 +31,9 @@ constexpr absl::Duration kMaxInFlightTimeAfterDeadline = absl::Seconds(3);
 struct RequestSize {
   void operator()(const kv::PutRequest& put) { Add(put.key.size() + put.value.size()); }
   void operator()(const kv::DeleteRangeRequest& range) { AddRange(range, range.prev_kv); }
-  void operator()(const kv::RangeRequest& range) { AddRange(range, /*is_read=*/true); }
+  void operator()(const kv::RangeRequest& range) {
+    AddRange(range, /*is_read=*/true, range.revision > 0);
+  }
   void operator()(const kv::TxnRequest& txn) {
     Add(0);
     for (const kv::Compare& compare : txn.compare) {
@@ -41,14 +49,18 @@ struct RequestSize {
     ++operations;
     bytes += operation_bytes;
   }
-  void AddRange(const auto& range, bool is_read) {
+  void AddRange(const auto& range, bool is_read, bool is_historical = false) {
     Add(range.key.size() + range.range_end.size());
-    reads_range = reads_range || (is_read && !range.range_end.empty());
+    if (!is_read || range.range_end.empty()) return;
+    if (view == nullptr) view = backend.View();
+    dead_keys += view->DeadKeysIn({range.key, range.range_end}, is_historical);
   }
 
+  const cluster::Backend& backend;
+  std::shared_ptr<const kv::ReadView> view{};  // Null unless the request reads a range.
   int64_t operations = 0;
   size_t bytes = 0;
-  bool reads_range = false;
+  int64_t dead_keys = 0;
 };
 
 }  // namespace
@@ -155,18 +167,19 @@ WriteScheduler::~WriteScheduler() {
   thread_.join();
 }
 
-WriteQueue::Write WriteScheduler::Describe(const kv::Request& request) {
-  RequestSize size;
+WriteQueue::Write WriteScheduler::Describe(const kv::Request& request) const {
+  RequestSize size{*backend_};
   std::visit(size, request);
-  if (size.reads_range && !are_reads_bounded_)
-    are_reads_bounded_ = kv::RulesOf(backend_->View()->cluster_version()).honors_compare_allowance;
+  const bool has_unbounded_reads =
+      size.dead_keys > kMaxBoundedDeadKeys ||
+      (size.view != nullptr && !kv::RulesOf(size.view->cluster_version()).honors_compare_allowance);
   const auto* revocation = std::get_if<kv::LeaseRevokeRequest>(&request);
-  return {.operations = size.operations,
+  return {.operations = size.operations + size.dead_keys / kDeadKeysPerOperation,
           .bytes = size.bytes,
           // Every auth change rewrites all users and roles.
           .is_unbounded = std::holds_alternative<kv::AuthRequest>(request) ||
                           (revocation != nullptr && revocation->allow_large) ||
-                          (size.reads_range && !are_reads_bounded_)};
+                          has_unbounded_reads};
 }
 
 bool WriteScheduler::TryStart(WriteQueue::Write& write) {

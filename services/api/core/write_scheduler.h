@@ -4,7 +4,6 @@
 #ifndef SYNOD_SERVICES_API_CORE_WRITE_SCHEDULER_H_
 #define SYNOD_SERVICES_API_CORE_WRITE_SCHEDULER_H_
 
-#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
@@ -116,7 +115,7 @@ class WriteScheduler {
   ~WriteScheduler();
 
   // Returns the size of `request`. The caller sets the client.
-  WriteQueue::Write Describe(const kv::Request& request);
+  WriteQueue::Write Describe(const kv::Request& request) const;
 
   bool TryStart(WriteQueue::Write& write);
   bool Add(WriteQueue::Waiter waiter);
@@ -132,7 +131,6 @@ class WriteScheduler {
 
   cluster::Backend* const backend_;
   LifetimeGuard lifetime_;
-  std::atomic<bool> are_reads_bounded_{false};  // The cluster version bounds a command's reads.
   absl::Mutex mutex_;
   SteadyCondVar queue_changed_;
   WriteQueue queue_ ABSL_GUARDED_BY(mutex_);

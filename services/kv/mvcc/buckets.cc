@@ -45,6 +45,8 @@ Position FindDeletionPosition(const Deletions* deletions, const Version& version
 void Buckets::Totals::Add(const Bucket& bucket, int sign) {
   total_keys += sign * static_cast<int64_t>(bucket.total_keys);
   live_keys += sign * static_cast<int64_t>(bucket.live_keys);
+  if (bucket.live_keys > 0)
+    unskippable_dead_keys += sign * static_cast<int64_t>(bucket.total_keys - bucket.live_keys);
   if (bucket.deletions) deletions += sign * static_cast<int64_t>(bucket.deletions->size());
 }
 
@@ -156,8 +158,11 @@ Buckets::CoveredRange Buckets::FindCoveredRange(absl::string_view lower,
   CoveredRange covered{*At(location).lower, AtEnd(end) ? absl::string_view() : *At(end).lower};
   while (location.chunk != end.chunk || location.bucket != end.bucket) {
     const bool covers_whole_chunk = location.bucket == 0 && location.chunk != end.chunk;
-    covered.live_keys +=
-        covers_whole_chunk ? chunks_[location.chunk]->totals.live_keys : At(location).live_keys;
+    Totals part = covers_whole_chunk ? chunks_[location.chunk]->totals : Totals();
+    if (!covers_whole_chunk) part.Add(At(location), 1);
+    covered.live_keys += part.live_keys;
+    covered.dead_keys += part.total_keys - part.live_keys;
+    covered.unskippable_dead_keys += part.unskippable_dead_keys;
     location = covers_whole_chunk ? Location{location.chunk + 1, 0} : Next(location);
   }
   return covered;

@@ -69,6 +69,8 @@ class Buckets {
     absl::string_view lower;
     absl::string_view upper;  // exclusive; empty means no bound
     int64_t live_keys = 0;
+    int64_t dead_keys = 0;
+    int64_t unskippable_dead_keys = 0;  // the dead keys in buckets that also have a live key
   };
   // Precondition: lower < upper, or `upper` is empty.
   CoveredRange FindCoveredRange(absl::string_view lower, absl::string_view upper) const;
@@ -118,6 +120,7 @@ class Buckets {
     int64_t total_keys = 0;
     int64_t live_keys = 0;
     int64_t deletions = 0;
+    int64_t unskippable_dead_keys = 0;  // maintained only for chunks
 
     void Add(const Bucket& bucket, int sign);
   };

@@ -2,6 +2,7 @@
 
 #include <gtest/gtest.h>
 
+#include "absl/strings/str_cat.h"
 #include "absl/synchronization/notification.h"
 #include "tests/unit/api/support/test_node.h"
 
@@ -38,6 +39,20 @@ TEST(WriteSchedulerTest, RunsIndependentLocksConcurrentlyOnceReadsAreBounded) {
   WriteQueue::Write write = scheduler.Describe(lock);
   for (int i = 0; i < 250; ++i) ASSERT_TRUE(scheduler.TryStart(write));
   for (int i = 0; i < 250; ++i) scheduler.Finish(write, {});
+}
+
+TEST(WriteSchedulerTest, CountsDeletedKeysThatRangeStepsOver) {
+  TestNode node;
+  node.Apply(kv::RaiseClusterVersionRequest{4});
+  const WriteScheduler scheduler(&node, /*max_waiters=*/100);
+  const kv::TxnRequest scan{.compare = {{.key = "k", .range_end = "l"}}};
+  for (int i = 0; i < 5000; ++i) {
+    node.Apply(kv::PutRequest{.key = absl::StrCat("k", i)});
+    if (i % 100 != 0) node.Apply(kv::DeleteRangeRequest{.key = absl::StrCat("k", i)});
+  }
+  EXPECT_GT(scheduler.Describe(scan).operations, 50);
+  node.Apply(kv::DeleteRangeRequest{"k", "l"});
+  EXPECT_EQ(scheduler.Describe(scan).operations, 2) << "a scan skips buckets without live keys";
 }
 
 }  // namespace

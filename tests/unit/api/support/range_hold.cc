@@ -47,6 +47,10 @@ class RangeHold::BlockingView final : public kv::ReadView {
     return view_->LoginExpiry(user, signed_expiry);
   }
 
+  int64_t DeadKeysIn(kv::KeyRange range, bool is_historical) const override {
+    return view_->DeadKeysIn(range, is_historical);
+  }
+
   kv::ReadResult<kv::TxnResponse> Txn(const kv::TxnRequest& request,
                                       kv::ReadLimits limits) const override {
     if (!kv::IsPointRead(request) && !hold_.BlockWhileHeld(limits.is_cancelled))
