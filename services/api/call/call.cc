@@ -14,6 +14,8 @@
 namespace synod::api {
 namespace {
 
+constexpr absl::Duration kPieceRetryInterval = absl::Milliseconds(20);  // If the pool is full.
+
 bool IsObserved(const ClientServerOptions& options, Method method) {
   return options.observer != nullptr && static_cast<int>(method) < kObservedMethodCount;
 }
@@ -141,8 +143,8 @@ void Call::ScheduleNextPiece() {
     response_memory_.Resize(bytes);
     environment().large_reads.OnMemoryReleased(client());
   }
-  const auto send = [this] { SendNextPiece(); };
-  if (!environment().range_read_pool.Post(client(), send)) PostToLoop(send);
+  if (environment().range_read_pool.Post(client(), [this] { SendNextPiece(); })) return;
+  loop().AddTimer(kPieceRetryInterval, [this] { ScheduleNextPiece(); });
 }
 
 void Call::SendNextPiece() {

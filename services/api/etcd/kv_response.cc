@@ -137,11 +137,12 @@ size_t KvResponse::memory_bytes() const {
 
 kv::ReadResult<std::string> KvResponse::NextPiece(const kv::ReadView& view, bool is_original_view) {
   std::string piece = std::exchange(segments_.front().bytes, {});
-  for (; !segments_.empty(); segments_.pop_front()) {
+  // Reading from only one range bounds the duration, however few pairs the ranges return.
+  for (bool has_read = false; !segments_.empty(); segments_.pop_front()) {
     Segment& segment = segments_.front();
     piece += std::exchange(segment.bytes, {});
     if (segment.cursor.remaining_pairs == 0) continue;
-    if (piece.size() >= kResponsePieceBytes) break;
+    if (piece.size() >= kResponsePieceBytes || std::exchange(has_read, true)) break;
     piece.reserve(kResponsePieceBytes + max_pair_bytes_ + kSpareBytes);
     segment.cursor.has_changed_view = !is_original_view;
     const kv::Error error = view.ContinueRange(segment.cursor, [&](const kv::KeyValueView& pair) {
