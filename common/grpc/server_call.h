@@ -133,6 +133,9 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   // Runs `task` on the loop. May be called from any thread until Finish() is called.
   void PostToLoop(std::function<void()> task) { connection_->loop().Post(std::move(task)); }
 
+  // Lets other large requests proceed (see UploadThrottle) although this call has not responded.
+  void ReleaseUploadTurn() { upload_turn_.reset(); }
+
   // Overrides the server's maximum request message size for the rest of this call.
   void SetMaxMessageBytes(size_t bytes) { reader_.set_max_message_bytes(bytes); }
 
