@@ -93,6 +93,8 @@ class Watcher final : public IndexedRange {
   size_t pending_index = 0;                    // 1-based index in the group's pending list, or 0.
   size_t first_event_index = 0;                // Bounds of this watcher's events in the page.
   size_t last_event_index = 0;
+  kv::Revision last_event_revision = 0;
+  size_t revision_bytes = 0;             // Size of the watcher's events of `last_event_revision`.
   bool sent_events_since_timer = false;  // Cleared whenever the progress timer fires.
 };
 

@@ -36,6 +36,7 @@ void WatcherGroup::ClearEvents() {
 
 void WatcherGroup::ResetPending(Watcher* watcher) {
   watcher->pending_index = 0;
+  watcher->last_event_revision = 0;
   watcher->eviction_reason = Watcher::Eviction::kNone;
   watcher->eviction_revision = Watcher::kNever;
 }
@@ -129,6 +130,8 @@ WatcherGroup::Interest WatcherGroup::InterestIn(kv::Revision revision, absl::str
     ++visits;
     if (!watcher->request.Includes(is_delete)) return;
     if (revision < watcher->next_revision || revision >= watcher->eviction_revision) return;
+    if (revision_bytes_ > limits_.max_revision_bytes && watcher->last_event_revision != revision)
+      return Evict(watcher, Watcher::Eviction::kDeferred, revision);
     wants_prev_kv = wants_prev_kv || watcher->request.prev_kv;
     matching_watchers_.push_back(watcher);
   });
@@ -173,7 +176,16 @@ void WatcherGroup::OnChange(const kv::Change& change) {
   events_.push_back(std::move(event));
   event_bytes_ += bytes;
   revision_bytes_ += bytes;
-  if (revision_bytes_ > limits_.max_revision_bytes) DropRevision(current_revision_);
+  for (Watcher* watcher : matching_watchers_) {
+    if (std::exchange(watcher->last_event_revision, current_revision_) != current_revision_)
+      watcher->revision_bytes = 0;
+    watcher->revision_bytes += bytes;
+    if (watcher->revision_bytes > limits_.max_revision_bytes)
+      Evict(watcher, Watcher::Eviction::kTooLarge, current_revision_);
+  }
+  // Watchers with interleaved events can each stay below the limit.
+  constexpr size_t kMaxOvershoot = 4;
+  if (revision_bytes_ > kMaxOvershoot * limits_.max_revision_bytes) DropRevision(current_revision_);
 }
 
 // Marks the watcher as a recipient of the next event appended to events_.

@@ -41,8 +41,9 @@ struct PageLimits {
   // even in the middle of a revision. The other limits do not bound this work, because a visit
   // produces no event if the watcher filters out the change.
   size_t max_page_visits = 64 << 10;
-  // Maximum total size of the events of a single revision. These events are buffered because they
-  // must be delivered together. See Stream::DeliverLargeRevision() for larger revisions.
+  // The events of a revision are buffered, because they must be delivered together. Beyond this
+  // size, the watchers that have no event yet are deferred to a later pass. A watcher whose own
+  // events exceed it receives them through Stream::DeliverLargeRevision().
   size_t max_revision_bytes = 4 << 20;
 };
 

@@ -41,6 +41,20 @@ TEST(HubLimitsTest, DoesNotReadValuesOfFilteredEvents) {
   EXPECT_EQ(hub.RunOnce(*store.machine().View()), Hub::RunResult::kUnreadable);
 }
 
+TEST(HubLimitsTest, SmallWatchersOfLargeRevisionAreServedInBatches) {
+  kv::Store store;
+  Hub hub(EncodeText, {.max_revision_bytes = 5000});
+  RecordingStream stream;
+  kv::TxnRequest puts;
+  for (int i = 0; i < 100; ++i) {
+    puts.success.emplace_back(kv::PutRequest{absl::StrCat("k", i), std::string(100, 'v')});
+    hub.Create(&stream, {.key = absl::StrCat("k", i)}, 1);
+  }
+  store.Apply(puts);
+  for (int pass = 0; pass < 6; ++pass) hub.RunOnce(*store.machine().View());
+  EXPECT_THAT(stream.events_by_watcher, SizeIs(100));
+}
+
 TEST(HubLimitsTest, ReplayToSlowStreamReadsEachChangeOnce) {
   kv::Store store;
   for (int i = 0; i < 5; ++i) store.Put("k", "v");
