@@ -2,19 +2,15 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"flag"
 	"fmt"
-	"io"
 	"log"
 	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -24,6 +20,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	testpb "google.golang.org/grpc/interop/grpc_testing"
+
+	"faults/measure"
 )
 
 var (
@@ -110,23 +108,12 @@ func startBalancer(backends string, flags ...string) balancer {
 	return balancer{address, pid}
 }
 
-// numberAfter returns the number that follows name on a line of input, or 0.
-func numberAfter(input io.ReadCloser, name string) float64 {
-	defer input.Close()
-	for lines := bufio.NewScanner(input); lines.Scan(); {
-		if fields := strings.Fields(lines.Text()); len(fields) > 1 && fields[0] == name {
-			return must(strconv.ParseFloat(fields[1], 64))
-		}
-	}
-	return 0
-}
-
 func (b balancer) metric(name string) float64 {
-	return numberAfter(must(http.Get("http://"+b.address+"/metrics")).Body, name)
+	return measure.NumberAfter(must(http.Get("http://"+b.address+"/metrics")).Body, name)
 }
 
 func (b balancer) peakMiB() float64 {
-	return numberAfter(must(os.Open(fmt.Sprintf("/proc/%d/status", b.pid))), "VmHWM:") / 1024
+	return must(measure.PeakRSS(b.pid)) / (1 << 20)
 }
 
 var chunk = &testpb.Payload{Body: make([]byte, 16_000)}
@@ -175,16 +162,6 @@ func dial(address string, options ...grpc.DialOption) testpb.TestServiceClient {
 func dialStore(address string) *clientv3.Client {
 	return must(clientv3.New(clientv3.Config{
 		Endpoints: []string{address}, MaxUnaryRetries: 1, Logger: zap.NewNop()}))
-}
-
-func milliseconds(run func()) float64 {
-	start := time.Now()
-	run()
-	return time.Since(start).Seconds() * 1000
-}
-
-func quantile(values []float64, q float64) float64 {
-	return slices.Sorted(slices.Values(values))[int(q*float64(len(values)-1))]
 }
 
 func main() {

@@ -13,46 +13,14 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	testpb "google.golang.org/grpc/interop/grpc_testing"
+
+	"faults/measure"
 )
 
 // distant returns an address that leads to target with half of --delay in each direction.
 func distant(target string) string {
-	type packet struct {
-		data [64 << 10]byte
-		size int
-		due  time.Time
-	}
-	packets := sync.Pool{New: func() any { return new(packet) }}
-	relay := func(from, to net.Conn) {
-		queue := make(chan *packet, 4096)
-		defer close(queue)
-		go func() {
-			defer to.Close()
-			for p := range queue {
-				time.Sleep(time.Until(p.due))
-				_, _ = to.Write(p.data[:p.size]) // The reader of this connection sees the error.
-				packets.Put(p)
-			}
-		}()
-		for err := error(nil); err == nil; {
-			p := packets.Get().(*packet)
-			p.size, err = from.Read(p.data[:])
-			p.due = time.Now().Add(*delay / 2)
-			queue <- p
-		}
-	}
 	listener := must(net.Listen("tcp", newAddress()))
-	go func() {
-		for {
-			client := must(listener.Accept())
-			if server, err := net.Dial("tcp", target); err != nil {
-				client.Close()
-			} else {
-				go relay(client, server)
-				go relay(server, client)
-			}
-		}
-	}()
+	go measure.Relay(listener, target, *delay)
 	return listener.Addr().String()
 }
 
@@ -100,25 +68,26 @@ func distance() {
 
 	fmt.Println("| Median (quartiles) | Direct | Distant client | Distant backend |")
 	fmt.Println("|---|--:|--:|--:|")
-	measure := func(name string, run func(path int)) {
+	compare := func(name string, run func(path int)) {
 		var times [3][]float64
 		for i := range 3 * *rounds {
-			times[i%3] = append(times[i%3], milliseconds(func() { run(i % 3) }))
+			times[i%3] = append(times[i%3], measure.Milliseconds(func() { run(i % 3) }))
 		}
 		fmt.Print("| ", name)
 		for _, t := range times {
-			fmt.Printf(" | %.0f ms (%.0f-%.0f), %.2fx", quantile(t, .5), quantile(t, .25),
-				quantile(t, .75), quantile(t, .5)/quantile(times[0], .5))
+			fmt.Printf(" | %.0f ms (%.0f-%.0f), %.2fx", measure.Quantile(t, .5),
+				measure.Quantile(t, .25), measure.Quantile(t, .75),
+				measure.Quantile(t, .5)/measure.Quantile(times[0], .5))
 		}
 		fmt.Println(" |")
 	}
-	measure("20 MB list", func(path int) { list(stores[path]) })
-	measure("20 MB list, new client", withNewClient(list))
-	measure("1 MB put", func(path int) { put(stores[path]) })
-	measure("1 MB put, new client", withNewClient(put))
-	measure("1 MB get", func(path int) { must(stores[path].Get(ctx, "large")) })
-	measure("20 MB generic download", func(path int) { download(services[path]) })
-	measure("20 MB generic upload", func(path int) { upload(services[path]) })
+	compare("20 MB list", func(path int) { list(stores[path]) })
+	compare("20 MB list, new client", withNewClient(list))
+	compare("1 MB put", func(path int) { put(stores[path]) })
+	compare("1 MB put, new client", withNewClient(put))
+	compare("1 MB get", func(path int) { must(stores[path].Get(ctx, "large")) })
+	compare("20 MB generic download", func(path int) { download(services[path]) })
+	compare("20 MB generic upload", func(path int) { upload(services[path]) })
 }
 
 func stalls() {
@@ -132,9 +101,10 @@ func stalls() {
 			var times []float64
 			for range 5000 {
 				times = append(times,
-					milliseconds(func() { must(other.EmptyCall(ctx, &testpb.Empty{})) }))
+					measure.Milliseconds(func() { must(other.EmptyCall(ctx, &testpb.Empty{})) }))
 			}
-			return fmt.Sprintf("%.2f/%.2f ms", quantile(times, .5), quantile(times, .99))
+			return fmt.Sprintf("%.2f/%.2f ms",
+				measure.Quantile(times, .5), measure.Quantile(times, .99))
 		}
 		before := latency()
 		streams, cancel := context.WithCancel(ctx)
