@@ -16,7 +16,7 @@ const maxTxnOps = 128
 
 var (
 	manyKeys = dataset{"/many/", 100_000, 16}
-	// The prefix of manyKeys as the name of a lock or an election, in which each key is a candidate.
+	// The prefix of manyKeys as a lock or an election, in which each key is a candidate.
 	crowdedName = strings.TrimSuffix(manyKeys.prefix, "/")
 	largeText   = strings.Repeat("x", largeValues.valueSize)
 )
@@ -76,9 +76,7 @@ func comparingTxn(d dataset) attack {
 
 func touchWatchedValues(c client) func(int) []byte {
 	largeValues.write(c, 0)
-	for range 18 {
-		c.watch(c.Ctx(), largeValues.prefix, clientv3.WithFilterPut())
-	}
+	openFilteredWatches(c, largeValues.prefix)
 	var ops []*pb.RequestOp
 	for i := range largeValues.keys {
 		ops = append(ops, putOp(&pb.PutRequest{Key: []byte(largeValues.key(i)), IgnoreValue: true}))
@@ -250,7 +248,8 @@ func floods() (all []flood) {
 	add("Downgrade", few, repeat(&pb.DowngradeRequest{Version: largeText}))
 
 	service = "etcdserverpb.Auth"
-	for _, method := range []string{"AuthEnable", "AuthDisable", "AuthStatus", "UserList", "RoleList"} {
+	for _, method := range []string{"AuthEnable", "AuthDisable", "AuthStatus",
+		"UserList", "RoleList"} {
 		add(method, many, repeat(""))
 	}
 	for _, method := range []string{"Authenticate", "UserAdd", "UserChangePassword"} {

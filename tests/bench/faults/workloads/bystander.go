@@ -114,7 +114,9 @@ func bystanderMain() {
 	kv, leases, key := pb.NewKVClient(conn), pb.NewLeaseClient(conn), []byte(bystanderUser)
 	lease := must(leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 3})).ID
 	probes := []func(context.Context, int){
-		func(ctx context.Context, _ int) { must(kv.Put(ctx, &pb.PutRequest{Key: key, Value: key})) },
+		func(ctx context.Context, _ int) {
+			must(kv.Put(ctx, &pb.PutRequest{Key: key, Value: key}))
+		},
 		func(ctx context.Context, _ int) { must(kv.Range(ctx, &pb.RangeRequest{Key: key})) },
 		eventProbe(ctx, conn),
 		func(ctx context.Context, _ int) {

@@ -43,7 +43,10 @@ func tlsConfig(caFile string) *tls.Config {
 	return config
 }
 
-type client struct{ *clientv3.Client }
+type client struct {
+	*clientv3.Client
+	endpoint endpoint
+}
 
 // connect returns an etcd client with default settings, which closes itself after --timeout.
 func (e endpoint) connect() client {
@@ -57,7 +60,7 @@ func (e endpoint) connect() client {
 		}
 		cancel()
 	})
-	return client{c}
+	return client{c, e}
 }
 
 // dial returns a connection that neither retries calls nor logs in again.
@@ -125,7 +128,7 @@ func receive(watch clientv3.WatchChan, count int) (events []*clientv3.Event) {
 	for len(events) < count {
 		response, open := <-watch
 		check(response.Err())
-		require(open, "the watch closed after %d of %d events", len(events), count)
+		require(open, "the watch closed after %d events", len(events))
 		events = append(events, response.Events...)
 	}
 	return events

@@ -138,7 +138,8 @@ func (c *cluster) start() {
 	var peers []string
 	for i := range cmp.Or(c.size, *size) {
 		m := &member{
-			name: fmt.Sprint("m", i+1), address: freeAddress(), metricsURL: "http://" + freeAddress()}
+			name: fmt.Sprint("m", i+1), address: freeAddress(),
+			metricsURL: "http://" + freeAddress()}
 		peerAddress := freeAddress()
 		peerURL := "http://" + c.distant(peerAddress, c.peerDelay)
 		m.flags = []string{
@@ -180,8 +181,9 @@ func (m *member) metric(name string) float64 {
 
 func (c *cluster) awaitHealthy(url string) {
 	transport := &http.Transport{TLSClientConfig: tlsConfig(c.caFile()), DisableKeepAlives: true}
+	prober := &http.Client{Transport: transport, Timeout: time.Second}
 	await(url, func() {
-		response := must((&http.Client{Transport: transport, Timeout: time.Second}).Get(url + "/health"))
+		response := must(prober.Get(url + "/health"))
 		response.Body.Close()
 		require(response.StatusCode == http.StatusOK, "%s", response.Status)
 	})
@@ -235,7 +237,8 @@ func (c *cluster) enableAuthentication() {
 		rootUser: "/", workloadUser: "/", bystanderUser: bystanderUser} {
 		must(admin.UserAdd(admin.Ctx(), user, user))
 		must(admin.RoleAdd(admin.Ctx(), user))
-		must(admin.RoleGrantPermission(admin.Ctx(), user, prefix, clientv3.GetPrefixRangeEnd(prefix),
+		must(admin.RoleGrantPermission(admin.Ctx(), user, prefix,
+			clientv3.GetPrefixRangeEnd(prefix),
 			clientv3.PermissionType(clientv3.PermReadWrite)))
 		must(admin.UserGrantRole(admin.Ctx(), user, user))
 	}

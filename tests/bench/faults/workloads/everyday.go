@@ -122,7 +122,8 @@ func keepAlive(s subject) func() float64 {
 	leases := make([]clientv3.LeaseID, 64)
 	parallel(len(leases), func(i int) { leases[i] = c.grant() })
 	return func() float64 {
-		return timePerStep(len(leases), func(i, _ int) { must(c.KeepAliveOnce(c.Ctx(), leases[i])) })
+		return timePerStep(len(leases),
+			func(i, _ int) { must(c.KeepAliveOnce(c.Ctx(), leases[i])) })
 	}
 }
 
@@ -210,7 +211,8 @@ func (l load) run(stores storePair) {
 		if o.err != nil {
 			cells = append(cells, failure(o.err))
 		} else {
-			cells = append(cells, fmt.Sprintf("%.2fx (%.3f ms)", etcd.median()/o.median(), o.median()))
+			cells = append(cells, fmt.Sprintf("%.2fx (%.3f ms)",
+				etcd.median()/o.median(), o.median()))
 		}
 	}
 	printRow(cells...)

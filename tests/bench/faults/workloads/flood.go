@@ -30,7 +30,8 @@ func encode(fields ...any) string {
 	for i, field := range fields {
 		number := protowire.Number(i + 1)
 		if text, ok := field.(string); ok {
-			data = protowire.AppendString(protowire.AppendTag(data, number, protowire.BytesType), text)
+			data = protowire.AppendString(
+				protowire.AppendTag(data, number, protowire.BytesType), text)
 		} else if field != nil {
 			data = protowire.AppendTag(data, number, protowire.VarintType)
 			data = protowire.AppendVarint(data, uint64(reflect.ValueOf(field).Int()))
@@ -156,7 +157,8 @@ func (f flood) run(target string) {
 	} else if counts.requests.Load() == 0 {
 		result = failure(errors.New("no request was sent; increase --duration"))
 	}
-	printRow(f.name(), target, report.String(), formatPeaks(c.takePeakRSS()), counts.String(), result)
+	printRow(f.name(), target, report.String(),
+		formatPeaks(c.takePeakRSS()), counts.String(), result)
 }
 
 func floodMethods() {

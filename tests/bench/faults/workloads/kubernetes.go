@@ -61,7 +61,8 @@ func startAPIServer(c *cluster, store endpoint) apiServer {
 		"--service-account-issuer=https://kubernetes.default.svc",
 		"--service-cluster-ip-range=10.96.0.0/16", "--token-auth-file="+c.path("tokens"))
 	transport := &http.Transport{TLSClientConfig: tlsConfig(c.path("ca.crt"))}
-	return apiServer{process, "https://" + address, &http.Client{Transport: transport, Timeout: *timeout}}
+	return apiServer{
+		process, "https://" + address, &http.Client{Transport: transport, Timeout: *timeout}}
 }
 
 // call returns the body of a successful response.
@@ -89,14 +90,16 @@ func expectEvents(watch io.Reader, eventType string, count int, secrets dataset,
 		_, suffix, _ := bytes.Cut(event, []byte("uid-secret-"))
 		i := must(strconv.Atoi(string(suffix[:7])))
 		require(!seen[i], "Secret %d has two events", i)
-		require(bytes.Contains(event, []byte(secrets.value(i, pass))), "Secret %d has wrong data", i)
+		require(bytes.Contains(event, []byte(secrets.value(i, pass))),
+			"Secret %d has wrong data", i)
 		seen[i] = true
 	}
 }
 
 func kubernetes() {
 	require(!*useAuth, "kube-apiserver cannot log in with a password; omit --auth")
-	target := selected([]string{cmp.Or(*at, "balancer")}, func(string) string { return "secrets" })[0]
+	target := selected([]string{cmp.Or(*at, "balancer")},
+		func(string) string { return "secrets" })[0]
 	c := newCluster(clusterOptions{etcd: target == "etcd"})
 	defer c.close()
 	c.start()
@@ -128,7 +131,8 @@ func kubernetes() {
 		})
 	})
 	defer watch.Close()
-	phase("receive each Secret", func(client) { expectEvents(watch, "ADDED", secrets.keys, secrets, 0) })
+	phase("receive each Secret",
+		func(client) { expectEvents(watch, "ADDED", secrets.keys, secrets, 0) })
 	// The watch would end if the API server had to list the Secrets again.
 	phase("watch an update of each Secret", func(writer client) {
 		const batchSize = 8 // The API server disconnects a watcher that falls behind.

@@ -150,7 +150,8 @@ func drawBatch(g *generator) batch {
 
 func (b batch) puts(prefix string, n int, options ...clientv3.OpOption) (ops []clientv3.Op) {
 	for i := range b.keys {
-		ops = append(ops, clientv3.OpPut(fmt.Sprint(prefix, i), value(n*b.keys+i, b.size), options...))
+		ops = append(ops, clientv3.OpPut(fmt.Sprint(prefix, i),
+			value(n*b.keys+i, b.size), options...))
 	}
 	return ops
 }
@@ -184,7 +185,8 @@ func drawUpdate(g *generator, _ dataset) operation {
 func drawTxn(g *generator, d dataset) operation {
 	ranges := g.size("ranges", 1, 40)
 	keys := g.size("span", 1, d.keys/ranges)
-	readOnly, compare, nested := g.sometimes("read-only"), g.sometimes("compare"), g.sometimes("nested")
+	readOnly, compare, nested :=
+		g.sometimes("read-only"), g.sometimes("compare"), g.sometimes("nested")
 	maxCallers := min(d.readers(2*ranges*keys), writers(ranges, 4*len(d.prefix)))
 	return stateless(maxCallers, func(e environment, caller, n int) {
 		var conditions []clientv3.Cmp
@@ -221,7 +223,8 @@ func drawWatch(g *generator, _ dataset) operation {
 		watches := make([][]clientv3.WatchChan, e.callers)
 		for caller := range watches {
 			for range watchers {
-				watches[caller] = append(watches[caller], e.watch(e.Ctx(), e.key(caller), options...))
+				watches[caller] = append(watches[caller],
+					e.watch(e.Ctx(), e.key(caller), options...))
 			}
 		}
 		return func(caller, n int) {

@@ -48,7 +48,8 @@ var reproducers = []reproducer{
 	{name: "txn-range", data: dataset{"/read/", 2000, 100_000}, run: writeWithLargeRange},
 	{name: "busy-token", run: useTokenContinuously, options: clusterOptions{
 		auth: true, flags: []string{fmt.Sprint("--auth-token-ttl=", shortTokenTTL)}}},
-	{name: "ignore-value", options: clusterOptions{auth: true}, data: largeValues, run: touchValues},
+	{name: "ignore-value", options: clusterOptions{auth: true}, data: largeValues,
+		run: touchValues},
 }
 
 func listLargePage(t *trial) { t.data.verify(t.client.listPages(t.data.prefix, 10_000, 0), 0) }
@@ -110,13 +111,21 @@ func useTokenContinuously(t *trial) {
 	}
 }
 
+// openFilteredWatches opens watches that ignore puts and end when c is closed. Each watch has its
+// own connection, so that the watches reach all members and threads.
+func openFilteredWatches(c client, prefix string) {
+	for range 18 {
+		watcher := c.endpoint.connect()
+		context.AfterFunc(c.Ctx(), func() { watcher.Close() })
+		watcher.watch(watcher.Ctx(), prefix, clientv3.WithFilterPut())
+	}
+}
+
 // touchValues sends small transactions that create large revisions, which the watches filter out.
 func touchValues(t *trial) {
 	const callers, transactions = 50, 500
 	c := t.client
-	for range 18 {
-		c.watch(c.Ctx(), t.data.prefix, clientv3.WithFilterPut())
-	}
+	openFilteredWatches(c, t.data.prefix)
 	var ops []clientv3.Op
 	for i := range t.data.keys {
 		ops = append(ops, clientv3.OpPut(t.data.key(i), "", clientv3.WithIgnoreValue()))
@@ -136,8 +145,11 @@ func touchValues(t *trial) {
 	ctx, cancel := context.WithTimeout(admin.Ctx(), 5*time.Second) // The default of etcdctl.
 	defer cancel()
 	var hashErr error
-	elapsed := measure.Milliseconds(func() { _, hashErr = admin.HashKV(ctx, admin.Endpoints()[0], 0) })
-	t.notes = []string{bystanderHeader + ": " + report.String(), fmt.Sprintf("HashKV: %.0f ms", elapsed)}
+	elapsed := measure.Milliseconds(func() {
+		_, hashErr = admin.HashKV(ctx, admin.Endpoints()[0], 0)
+	})
+	t.notes = []string{
+		bystanderHeader + ": " + report.String(), fmt.Sprintf("HashKV: %.0f ms", elapsed)}
 	check(writeErr)
 	report.check()
 	require(hashErr == nil, "HashKV: %v", hashErr)
@@ -159,7 +171,8 @@ func (r reproducer) runTrials(etcd bool, targets []string) {
 			if err != nil {
 				result = failure(err)
 			}
-			printRow(name, target, fmt.Sprintf("%.1f s", elapsed/1000), formatPeaks(s.takePeakRSS()),
+			printRow(name, target, fmt.Sprintf("%.1f s", elapsed/1000),
+				formatPeaks(s.takePeakRSS()),
 				strings.Join(append([]string{result}, t.notes...), "; "))
 			return err
 		}
