@@ -1,7 +1,7 @@
 #!/bin/bash
-# Runs the unit tests of the checks that ../faults.sh applies. Exits with code 77, which CTest
-# reports as skipped, if a usable version of Go is not installed.
+# Runs the unit tests of ../faults.sh and ../workloads.sh. Exits with code 77, which CTest reports as
+# skipped, if a usable version of Go is not installed.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 go list -m > /dev/null || exit 77
-exec go test .
+exec go test . ./workloads
