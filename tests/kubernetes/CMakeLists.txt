@@ -2,3 +2,8 @@
 synod_command_test(chart_test
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/chart_test.sh ${CMAKE_RUNTIME_OUTPUT_DIRECTORY}
   BUILD synod-node synod-balancer LABELS tools TIMEOUT 300)
+
+synod_command_test(large_secrets_test
+  COMMAND ${CMAKE_SOURCE_DIR}/tests/bench/workloads.sh kubernetes
+          --bin ${CMAKE_RUNTIME_OUTPUT_DIRECTORY}
+  BUILD synod-node synod-balancer LABELS release TIMEOUT 1500 LOAD machine)
