@@ -14,6 +14,7 @@
 #define SYNOD_SERVICES_PAXOS_READ_INDEX_H_
 
 #include <cstdint>
+#include <deque>
 #include <map>
 #include <memory>
 #include <optional>
@@ -24,8 +25,12 @@
 
 namespace synod::paxos {
 
-// The leader side of the protocol. One round runs at a time and serves all reads that were waiting
-// when it started.
+// The leader side of the protocol. A round serves all reads that were waiting when it started, and
+// also those of earlier rounds that are still in progress.
+//
+// Normally one round runs at a time, which batches the reads of all nodes. A node requests a second
+// read before its first is confirmed only if rounds are slow (see group::ReadBatcher). Such a
+// request starts an overlapping round.
 class ReadRounds {
  public:
   struct Reader {
@@ -42,8 +47,11 @@ class ReadRounds {
   // Queues a read for the next round. Returns false if the queue is full.
   bool Add(Reader reader);
 
-  // Returns true if reads are waiting and no round is in progress.
-  bool ShouldStart() const { return !in_progress_ && !waiting_readers_.empty(); }
+  // Returns true if reads are waiting and need not wait for a round in progress.
+  bool ShouldStart() const {
+    return !waiting_readers_.empty() &&
+           (rounds_.empty() || (should_overlap_ && rounds_.size() < kMaxRounds));
+  }
 
   // Starts a round at `slot` for all waiting reads. The caller must then send heartbeats.
   // `configuration` must be the one in effect at slot + 1, because a newer leader would need a
@@ -54,18 +62,23 @@ class ReadRounds {
   // confirmed reads if a quorum has now acknowledged the round.
   std::optional<ConfirmedReads> OnAck(NodeId from, uint64_t round);
 
-  // Returns the current or most recent round number, which is sent in heartbeats.
+  // Returns the most recent round number, which is sent in heartbeats.
   uint64_t round() const { return round_; }
 
  private:
+  static constexpr size_t kMaxRounds = 256;
+
+  struct Round {
+    ConfirmedReads reads;
+    std::shared_ptr<const Configuration> configuration;
+    Tally acks{};
+  };
+
   size_t max_waiting_;
   std::vector<Reader> waiting_readers_;
   uint64_t round_ = 1;  // On the wire, 0 means that no reply is needed.
-  bool in_progress_ = false;
-  Slot slot_;
-  std::shared_ptr<const Configuration> configuration_;
-  std::vector<Reader> readers_;
-  Tally acks_;
+  bool should_overlap_ = false;
+  std::deque<Round> rounds_;  // The rounds in progress. Their numbers end with `round_`.
 };
 
 // The requesting side of the protocol, which tracks a node's outstanding reads. Each read gets a

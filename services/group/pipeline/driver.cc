@@ -34,10 +34,11 @@ absl::Duration Driver::RunOnce() {
   ProcessInputs(inputs_, now);
   Tick(now);
   ProposeWaitingCommands();
-  StartReads();
+  StartReads(now);
   ProcessReady(now);
   ProcessStatus(now);
-  return last_tick_time_ + options_.ticks.tick() - deps_.clock->Monotonic();
+  return std::min(last_tick_time_ + options_.ticks.tick(), deps_.reads->NextOverlapTime()) -
+         deps_.clock->Monotonic();
 }
 
 void Driver::ProcessInputs(Inputs& inputs, MonotonicTime now) {
@@ -130,13 +131,13 @@ void Driver::ProcessReady(MonotonicTime now) {
     if (!ready.chosen.empty()) deps_.applier->Post(std::move(ready.chosen));
     if (ready.snapshot_fetch) deps_.host->FetchSnapshot(*ready.snapshot_fetch);
     for (const paxos::ConfirmedRead& read : ready.reads) {
-      deps_.reads->OnConfirmed(read.read_id, read.slot);
+      deps_.reads->OnConfirmed(read.read_id, read.slot, now);
     }
     if (!ready.rejected_sequences.empty())
       deps_.pending->Fail(ready.rejected_sequences, Failure::kOverloaded);
     // Reads are confirmed with the leader in rounds. A round has just ended, so start the next one
     // for the reads that arrived in the meantime.
-    if (!ready.reads.empty()) StartReads();
+    if (!ready.reads.empty()) StartReads(now);
   }
 }
 
@@ -238,8 +239,8 @@ void Driver::ProposeWaitingCommands() {
   }
 }
 
-void Driver::StartReads() {
-  const auto round = deps_.reads->StartRound();
+void Driver::StartReads(MonotonicTime now) {
+  const auto round = deps_.reads->StartRound(now);
   if (!round) return;
   deps_.metrics->read_rounds.Increment();
   // Without a leader, the reads keep waiting until a leader is elected or the timeout expires.
@@ -291,7 +292,7 @@ void Driver::OnNewLeader(const paxos::ReplicaStatus& status, MonotonicTime now) 
   if (deps_.reads->Add(deadline, barrier) == ReadBatcher::AddResult::kFull) {
     return barrier(Failure::kOverloaded);
   }
-  StartReads();
+  StartReads(now);
   ProcessReady(now);
 }
 

@@ -163,7 +163,7 @@ class Driver {
 
   void Propose(paxos::Command command);
   void ProposeWaitingCommands();
-  void StartReads();
+  void StartReads(MonotonicTime now);
   void CheckNoLeaderTimeout(MonotonicTime now);
   void OnNewLeader(const paxos::ReplicaStatus& status, MonotonicTime now);
   void TruncateLog(const paxos::ReplicaStatus& status);

@@ -2,8 +2,19 @@
 
 #include <algorithm>
 #include <iterator>
+#include <utility>
 
 namespace synod::group {
+namespace {
+
+// Below this round-trip time, additional rounds would save too little to justify their CPU time.
+constexpr absl::Duration kMinOverlapRoundTrip = absl::Milliseconds(3);
+constexpr absl::Duration kMinRoundInterval = absl::Milliseconds(1);
+constexpr int kRoundsPerRoundTrip = 16;
+constexpr size_t kMaxRoundsInFlight = 2 * kRoundsPerRoundTrip;
+constexpr int kRoundTripSmoothing = 8;  // A slower round has a weight of 1/8 in the estimate.
+
+}  // namespace
 
 ReadBatcher::AddResult ReadBatcher::Add(MonotonicTime deadline, ReadCallback& done, uint64_t* round,
                                         Dispatch dispatch) {
@@ -13,40 +24,54 @@ ReadBatcher::AddResult ReadBatcher::Add(MonotonicTime deadline, ReadCallback& do
   if (round != nullptr) *round = round_ + 1;
   waiting_reads_.push_back({deadline, std::move(done), dispatch});
   earliest_deadline_ = std::min(earliest_deadline_, deadline);
-  return waiting_reads_.size() == 1 && !round_in_flight_ ? AddResult::kNeedsNewRound
-                                                         : AddResult::kJoined;
+  const bool may_start = rounds_.empty() || round_trip_ >= kMinOverlapRoundTrip;
+  return waiting_reads_.size() == 1 && may_start ? AddResult::kNeedsNewRound : AddResult::kJoined;
 }
 
-std::optional<uint64_t> ReadBatcher::StartRound() {
+std::optional<uint64_t> ReadBatcher::StartRound(MonotonicTime now) {
   absl::MutexLock lock(&mutex_);
-  if (round_in_flight_ || waiting_reads_.empty()) return std::nullopt;
-  round_in_flight_ = true;
-  round_reads_.swap(waiting_reads_);
-  return ++round_;  // All reads in a round share one read index (see read_batcher.h).
+  if (waiting_reads_.empty() || (!rounds_.empty() && now < NextOverlapTimeLocked())) {
+    return std::nullopt;
+  }
+  rounds_.push_back({++round_, now, std::exchange(waiting_reads_, {})});
+  return round_;
+}
+
+MonotonicTime ReadBatcher::NextOverlapTime() const {
+  absl::MutexLock lock(&mutex_);
+  return NextOverlapTimeLocked();
+}
+
+MonotonicTime ReadBatcher::NextOverlapTimeLocked() const {
+  if (round_trip_ < kMinOverlapRoundTrip || waiting_reads_.empty() || rounds_.empty() ||
+      rounds_.size() >= kMaxRoundsInFlight) {
+    return MonotonicTime::InfiniteFuture();
+  }
+  return rounds_.back().start_time + std::max(kMinRoundInterval, round_trip_ / kRoundsPerRoundTrip);
 }
 
 void ReadBatcher::RequeueRound(uint64_t round) {
   absl::MutexLock lock(&mutex_);
-  if (!round_in_flight_ || round != round_) return;
-  round_in_flight_ = false;
+  if (rounds_.empty() || round != rounds_.back().id) return;
   // Keep the requeued reads ahead of the reads that arrived later.
-  std::move(waiting_reads_.begin(), waiting_reads_.end(), std::back_inserter(round_reads_));
-  waiting_reads_.clear();
-  waiting_reads_.swap(round_reads_);
+  std::ranges::move(waiting_reads_, std::back_inserter(rounds_.back().reads));
+  waiting_reads_ = std::move(rounds_.back().reads);
+  rounds_.pop_back();
+  round_trip_ = absl::ZeroDuration();  // Otherwise the next attempt would be due immediately.
 }
 
-void ReadBatcher::OnConfirmed(uint64_t round, Slot slot) {
+void ReadBatcher::OnConfirmed(uint64_t round, Slot slot, MonotonicTime now) {
   Completions completions;
   {
     absl::MutexLock lock(&mutex_);
-    if (!round_in_flight_ || round != round_) return;
-    round_in_flight_ = false;
-    if (slot <= applied_slot_) {
-      Complete(round_reads_, Failure::kNone, completions);
-    } else {
-      Batch& batch = awaiting_apply_[slot];
-      std::move(round_reads_.begin(), round_reads_.end(), std::back_inserter(batch));
-      round_reads_.clear();
+    for (; !rounds_.empty() && rounds_.front().id <= round; rounds_.pop_front()) {
+      const absl::Duration elapsed = now - rounds_.front().start_time;
+      round_trip_ = std::min(elapsed, round_trip_ + (elapsed - round_trip_) / kRoundTripSmoothing);
+      if (slot <= applied_slot_) {
+        Complete(rounds_.front().reads, Failure::kNone, completions);
+      } else {
+        std::ranges::move(rounds_.front().reads, std::back_inserter(awaiting_apply_[slot]));
+      }
     }
   }
   Run(std::move(completions));
@@ -92,7 +117,7 @@ void ReadBatcher::Expire(MonotonicTime now) {
     if (now < earliest_deadline_) return;
     earliest_deadline_ = MonotonicTime::InfiniteFuture();
     ExpireBatch(waiting_reads_, now, Failure::kTimeout, completions);
-    ExpireBatch(round_reads_, now, Failure::kTimeout, completions);
+    for (Round& round : rounds_) ExpireBatch(round.reads, now, Failure::kTimeout, completions);
     for (auto& [slot, batch] : awaiting_apply_) {
       ExpireBatch(batch, now, Failure::kTimeoutNotApplied, completions);
     }
@@ -111,9 +136,9 @@ void ReadBatcher::Run(Completions completions) {
 }
 
 void ReadBatcher::CompleteUnconfirmed(Failure failure, Completions& completions) {
-  Complete(round_reads_, failure, completions);
+  for (Round& round : rounds_) Complete(round.reads, failure, completions);
   Complete(waiting_reads_, failure, completions);
-  round_in_flight_ = false;
+  rounds_.clear();
 }
 
 void ReadBatcher::Complete(Batch& batch, Failure failure, Completions& completions) {

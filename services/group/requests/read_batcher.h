@@ -5,8 +5,11 @@
 //   waiting --StartRound()--> in round --OnConfirmed()--> awaiting apply --OnApplied()--> done
 //
 // Invariant: a read joins a round only if it arrived before the round started (Ongaro's Raft
-// dissertation, 2014, section 6.4). At most one round is in flight. Reads that arrive in the
-// meantime form the next round.
+// dissertation, 2014, section 6.4).
+//
+// On a fast network, at most one round is in flight, and the reads that arrive in the meantime form
+// the next round. If even the fastest recent rounds took milliseconds, rounds overlap, so that a
+// read waits for only a fraction of a round trip before its round starts.
 //
 // Thread safety: all methods are thread-safe. The driver, which runs the consensus core, calls
 // StartRound(), OnConfirmed() and RequeueRound(). The applier, which applies chosen slots, calls
@@ -16,6 +19,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <deque>
 #include <map>
 #include <optional>
 #include <vector>
@@ -49,18 +53,23 @@ class ReadBatcher {
                 Dispatch dispatch = Dispatch::kCompletionPool);
 
   // Starts a round for all waiting reads and returns its ID. Returns nullopt if no read is waiting
-  // or a round is already in flight.
-  std::optional<uint64_t> StartRound();
+  // or the round is not due yet.
+  std::optional<uint64_t> StartRound(MonotonicTime now);
 
-  // Requeues the reads of a round that the core rejected.
+  // Returns the time at which an overlapping round is due for the waiting reads, or the infinite
+  // future if there is no such time.
+  MonotonicTime NextOverlapTime() const;
+
+  // Requeues the reads of the most recent round, which the core rejected.
   void RequeueRound(uint64_t round);
 
-  // Records that the reads of `round` can be served once `slot` is applied. Ignores stale rounds.
-  void OnConfirmed(uint64_t round, Slot slot);
+  // Records that the reads of `round` and of all earlier rounds can be served once `slot` is
+  // applied. Ignores stale rounds.
+  void OnConfirmed(uint64_t round, Slot slot, MonotonicTime now);
 
   void OnApplied(Slot slot);
 
-  // Fails all reads whose read index has not been confirmed yet, and ends the round in flight.
+  // Fails all reads whose read index has not been confirmed yet, and ends the rounds in flight.
   void FailUnconfirmed(Failure failure);
 
   void FailAll(Failure failure);
@@ -79,12 +88,18 @@ class ReadBatcher {
     Dispatch dispatch;
   };
   using Batch = std::vector<Read>;
+  struct Round {
+    uint64_t id;
+    MonotonicTime start_time;
+    Batch reads;
+  };
 
   struct Completions {
     std::vector<CompletionPool::Completion> pooled;
     std::vector<CompletionPool::Completion> inlined;
   };
 
+  MonotonicTime NextOverlapTimeLocked() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Run(Completions completions) ABSL_LOCKS_EXCLUDED(mutex_);
   void Complete(Batch& batch, Failure failure, Completions& completions)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -100,9 +115,10 @@ class ReadBatcher {
   size_t size_ ABSL_GUARDED_BY(mutex_) = 0;
   Slot applied_slot_ ABSL_GUARDED_BY(mutex_);
   Batch waiting_reads_ ABSL_GUARDED_BY(mutex_);
-  uint64_t round_ ABSL_GUARDED_BY(mutex_) = 0;  // ID of the most recent round.
-  bool round_in_flight_ ABSL_GUARDED_BY(mutex_) = false;
-  Batch round_reads_ ABSL_GUARDED_BY(mutex_);
+  uint64_t round_ ABSL_GUARDED_BY(mutex_) = 0;        // ID of the most recent round.
+  std::deque<Round> rounds_ ABSL_GUARDED_BY(mutex_);  // The rounds in flight, oldest first.
+  // Estimated duration of a round without queueing. It falls immediately and rises slowly.
+  absl::Duration round_trip_ ABSL_GUARDED_BY(mutex_);
   std::map<Slot, Batch> awaiting_apply_ ABSL_GUARDED_BY(mutex_);
   // Lower bound on the pending deadlines. It may be the deadline of a read that has already
   // completed.

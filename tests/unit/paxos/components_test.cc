@@ -190,6 +190,32 @@ TEST(ReadRoundsTest, DefersNewReadsToNextRound) {
   EXPECT_FALSE(rounds.OnAck(NodeId(2), first_round));  // A late ack for the first round.
 }
 
+TEST(ReadRoundsTest, OverlapsOnlyForNodeWithSeveralReads) {
+  ReadRounds rounds(10);
+  rounds.Add({NodeId(1), 1});
+  rounds.Start(Slot(4), std::make_shared<const Configuration>(kThreeVoters));
+  rounds.Add({NodeId(2), 7});
+  rounds.Add({NodeId(2), 7});  // A retransmission.
+  EXPECT_FALSE(rounds.ShouldStart());
+  rounds.Add({NodeId(1), 2});
+  EXPECT_TRUE(rounds.ShouldStart());
+}
+
+TEST(ReadRoundsTest, RoundConfirmsEarlierRoundsButNotLaterOnes) {
+  ReadRounds rounds(10);
+  for (const uint64_t id : {1u, 2u, 3u}) {
+    rounds.Add({NodeId(1), id});
+    rounds.Start(Slot(id), std::make_shared<const Configuration>(kThreeVoters));
+    EXPECT_FALSE(rounds.OnAck(NodeId(1), rounds.round()));
+  }
+  EXPECT_FALSE(rounds.OnAck(NodeId(2), 0));
+  const auto confirmed = rounds.OnAck(NodeId(2), rounds.round() - 1).value();
+  EXPECT_EQ(confirmed.slot, Slot(2));
+  EXPECT_THAT(confirmed.readers, SizeIs(2));
+  EXPECT_FALSE(rounds.OnAck(NodeId(3), rounds.round() - 1));
+  EXPECT_EQ(rounds.OnAck(NodeId(3), rounds.round()).value().readers.at(0).read_id, 3u);
+}
+
 TEST(ReadRequestsTest, CompletesEachRequestOnce) {
   ReadRequests requests(1000, 2);
   const auto id = requests.Register(7);
