@@ -1,6 +1,7 @@
 #include "services/api/auth/tokens.h"
 
 #include <openssl/ecdsa.h>
+#include <openssl/err.h>
 #include <openssl/evp.h>
 #include <openssl/pem.h>
 #include <openssl/rand.h>
@@ -44,6 +45,7 @@ constexpr Algorithm kAlgorithms[] = {
 struct OpenSslDeleter {
   void operator()(EVP_PKEY* key) const { EVP_PKEY_free(key); }
   void operator()(EVP_MD_CTX* context) const { EVP_MD_CTX_free(context); }
+  void operator()(X509* certificate) const { X509_free(certificate); }
   void operator()(BIO* bytes) const { BIO_free(bytes); }
   void operator()(ECDSA_SIG* signature) const { ECDSA_SIG_free(signature); }
 };
@@ -149,13 +151,23 @@ absl::StatusOr<std::string> ReadFile(const std::string& path) {
   return bytes;
 }
 
+// Reads a public key, or else the key of a certificate. The certificate is not verified.
+EVP_PKEY* ReadPublicKey(BIO* pem) {
+  if (EVP_PKEY* key = PEM_read_bio_PUBKEY(pem, nullptr, nullptr, nullptr)) return key;
+  ERR_clear_error();
+  if (BIO_reset(pem) != 1) return nullptr;
+  const std::unique_ptr<X509, OpenSslDeleter> certificate(
+      PEM_read_bio_X509(pem, nullptr, nullptr, nullptr));
+  return certificate == nullptr ? nullptr : X509_get_pubkey(certificate.get());
+}
+
 // Reads a PEM key and checks that it matches `algorithm`.
 absl::StatusOr<Key> ReadKey(const std::string& path, bool is_private, const Algorithm& algorithm) {
   ASSIGN_OR_RETURN(const std::string bytes, ReadFile(path));
   const std::unique_ptr<BIO, OpenSslDeleter> pem(
       BIO_new_mem_buf(bytes.data(), static_cast<int>(bytes.size())));
   Key key(is_private ? PEM_read_bio_PrivateKey(pem.get(), nullptr, nullptr, nullptr)
-                     : PEM_read_bio_PUBKEY(pem.get(), nullptr, nullptr, nullptr));
+                     : ReadPublicKey(pem.get()));
   if (key == nullptr || EVP_PKEY_base_id(key.get()) != algorithm.key_type ||
       (algorithm.curve_bytes != 0 && (EVP_PKEY_bits(key.get()) + 7) / 8 != algorithm.curve_bytes)) {
     return FileError(path, absl::StrCat("no PEM-encoded ", is_private ? "private" : "public",

@@ -261,5 +261,24 @@ TEST(PasswordsTest, HashesAreCompatibleWithEtcd) {
             "bcrypt: password length exceeds 72 bytes");
 }
 
+TEST_F(TokensTest, ReadsPublicKeyFromCertificate) {
+  EVP_PKEY* const key = EVP_RSA_gen(2048);
+  const std::unique_ptr<X509, decltype(&X509_free)> certificate(X509_new(), X509_free);
+  X509_gmtime_adj(X509_getm_notBefore(certificate.get()), 0);
+  X509_gmtime_adj(X509_getm_notAfter(certificate.get()), 0);
+  X509_set_pubkey(certificate.get(), key);
+  X509_sign(certificate.get(), key, EVP_sha256());
+  const std::string path = directory_ / "server.crt";
+  std::FILE* const file = std::fopen(path.c_str(), "w");
+  PEM_write_X509(file, certificate.get());
+  std::fclose(file);
+  EXPECT_NE(MakeProvider(JwtOption("RS256", WriteKeyFiles(key).first + ",pub-key=" + path)),
+            nullptr);
+  const std::string other_key = WriteKeyFiles(EVP_RSA_gen(2048)).first;
+  EXPECT_FALSE(TokenProvider::Create(JwtOption("RS256", other_key + ",pub-key=" + path),
+                                     absl::Minutes(5), &clock_)
+                   .ok());
+}
+
 }  // namespace
 }  // namespace synod::api
