@@ -9,6 +9,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_join.h"
+#include "common/base/duration_text.h"
 #include "common/base/status_macros.h"
 
 namespace synod::balancer {
@@ -69,7 +70,7 @@ class Field {
 
   absl::StatusOr<absl::Duration> Duration(absl::Duration min = absl::Nanoseconds(1)) const {
     absl::Duration duration;
-    if (absl::ParseDuration(Text(), &duration) && duration >= min &&
+    if (ParseDurationText(Text(), &duration) && duration >= min &&
         duration != absl::InfiniteDuration())
       return duration;
     return Expected("a positive duration such as \"0.5s\"");

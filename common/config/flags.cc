@@ -18,6 +18,7 @@
 #include "absl/strings/strip.h"
 #include "common/base/byte_size.h"
 #include "common/base/check.h"
+#include "common/base/duration_text.h"
 #include "common/base/status_macros.h"
 #include "common/base/suggestion.h"
 #include "common/base/version.h"
@@ -60,7 +61,7 @@ absl::Status Parse(absl::string_view text, absl::Duration* value) {
   absl::Duration parsed;
   if (int64_t milliseconds = 0; absl::SimpleAtoi(text, &milliseconds)) {
     parsed = absl::Milliseconds(milliseconds);
-  } else if (!absl::ParseDuration(text, &parsed)) {
+  } else if (!ParseDurationText(text, &parsed)) {
     return absl::InvalidArgumentError(
         "is not a duration; use 1.5s, 100ms, or a number of milliseconds");
   }

@@ -19,6 +19,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "common/base/check.h"
+#include "common/base/duration_text.h"
 #include "common/base/status_macros.h"
 
 namespace synod::api {
@@ -288,7 +289,7 @@ absl::StatusOr<std::shared_ptr<const TokenProvider>> TokenProvider::Create(absl:
   }
   absl::Duration lifetime = kDefaultJwtTtl;
   if (!values["ttl"].empty() &&
-      (!absl::ParseDuration(values["ttl"], &lifetime) || lifetime <= absl::ZeroDuration())) {
+      (!ParseDurationText(values["ttl"], &lifetime) || lifetime <= absl::ZeroDuration())) {
     return OptionError(absl::StrCat("invalid ttl '", values["ttl"],
                                     "'; must be a positive duration such as 5m or 30s"));
   }

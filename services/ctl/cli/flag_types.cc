@@ -5,13 +5,14 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/byte_size.h"
+#include "common/base/duration_text.h"
 
 namespace synod::ctl {
 
 CLI::Option* AddDurationFlag(CLI::App& command, const std::string& name, absl::Duration& value,
                              const std::string& description) {
   const auto parse = [&value](const std::string& text) -> std::string {
-    if (absl::ParseDuration(text, &value) && value > absl::ZeroDuration() &&
+    if (ParseDurationText(text, &value) && value > absl::ZeroDuration() &&
         value != absl::InfiniteDuration()) {
       return "";
     }

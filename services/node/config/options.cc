@@ -12,6 +12,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "common/base/byte_size.h"
+#include "common/base/duration_text.h"
 #include "common/base/status_macros.h"
 #include "common/limits/resource_limits.h"
 #include "common/log/log_outputs.h"
@@ -498,7 +499,7 @@ absl::Status ParseRetentionFlags(const RawOptions& raw, NodeOptions& options) {
     return absl::OkStatus();
   }
   const bool is_valid_duration = !is_revision_mode &&
-                                 absl::ParseDuration(text, &options.retention_period) &&
+                                 ParseDurationText(text, &options.retention_period) &&
                                  options.retention_period >= absl::ZeroDuration();
   if (is_valid_duration) return absl::OkStatus();
   return FlagError(

@@ -167,5 +167,12 @@ TEST_F(EtcdFlagsTest, AdvertisesOnlyTcpPeerListeners) {
             *ParseCluster("default=http://localhost:2380"));
 }
 
+TEST_F(EtcdFlagsTest, AcceptsMicrosecondsAsGoWritesThem) {
+  EXPECT_EQ(Parse({"--grpc-keepalive-timeout=500\u00b5s"}).value().keepalive_timeout,
+            absl::Microseconds(500));
+  EXPECT_EQ(Parse({"--auto-compaction-retention=1s5\u03bcs"}).value().retention_period,
+            absl::Microseconds(1'000'005));
+}
+
 }  // namespace
 }  // namespace synod::node
