@@ -180,8 +180,8 @@ constexpr EtcdFlag kEtcdFlags[] = {
     {"distributed-tracing-service-name", kNoEffect, kNoTracing},
 
     // The v2 API.
-    {"enable-v2", kRejected, kNoV2, "false"},
-    {"experimental-enable-v2v3", kRejected, kNoV2},
+    {"enable-v2", kNoEffect, kNoV2, "false"},
+    {"experimental-enable-v2v3", kNoEffect, kNoV2},
     {"v2-deprecation", kNoEffect, kNoV2},
     {"proxy", kRejected, "Synod has no v2 proxy; use synod-balancer", "off"},
     {"proxy-dial-timeout", kNoEffect, kOnlyForProxy},

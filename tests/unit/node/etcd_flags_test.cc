@@ -174,5 +174,10 @@ TEST_F(EtcdFlagsTest, AcceptsMicrosecondsAsGoWritesThem) {
             absl::Microseconds(1'000'005));
 }
 
+TEST_F(EtcdFlagsTest, WarnsIfV2ApiIsEnabled) {
+  EXPECT_THAT(Parse({}, {{"ETCD_ENABLE_V2", "true"}}).value().warnings,
+              ElementsAre("ETCD_ENABLE_V2 has no effect: Synod serves only the v3 API"));
+}
+
 }  // namespace
 }  // namespace synod::node
