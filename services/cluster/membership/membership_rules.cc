@@ -116,8 +116,11 @@ class ChangeVisitor {
                !IsQuorum(count.started, count.members + 1)) {
       return RejectChange(MemberRejection::kNotEnoughStarted);
     }
-    if (observed_.strict_reconfig_check && CountStablyConnectedVoters() != current_.voters().size())
+    // The connected voters must form a quorum even if the new member becomes a voter and fails.
+    if (observed_.strict_reconfig_check && current_.voters().size() > 1 &&
+        !IsQuorum(CountStablyConnectedVoters(), current_.voters().size() + 1)) {
       return RejectChange(MemberRejection::kUnhealthy);
+    }
     if (current_.members().size() >= Configuration::kMaxMembers ||
         current_.voters().size() >= Configuration::kMaxVoters) {
       return RejectChange(MemberRejection::kTooManyNonVoting);  // etcd has no "cluster full" error.

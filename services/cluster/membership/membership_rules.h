@@ -6,7 +6,7 @@
 // quorum. The quorum checks, which come from etcd, treat such a member as a voter even before its
 // promotion.
 //
-// JoinMember has no counterpart in etcd. Unlike AddMember, it does not require all voters to be
+// JoinMember has no counterpart in etcd. Unlike AddMember, it requires only a bare quorum to be
 // connected, because several members may need to be replaced at once. It replaces a member only if
 // that member is unreachable and a majority of the remaining voters is connected.
 //

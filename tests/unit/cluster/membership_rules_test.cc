@@ -97,6 +97,16 @@ TEST(MembershipTest, AddedMemberIsLearnerUntilCaughtUp) {
       << "the learner's log incarnation is unknown";
 }
 
+TEST(MembershipTest, AddsMemberIfConnectedVotersAreQuorumOfLargerCluster) {
+  const Configuration current = ConfigurationWithVoters({1, 2, 3, 4, 5});
+  const AddMember change{{PeerUrlOf(6)}, false};
+  ObservedMembers observed = AllHealthy(current);
+  observed.stably_connected.erase(NodeId(5));
+  EXPECT_EQ(ApplyChange(current, change, observed, 9).rejection, MemberRejection::kNone);
+  observed.stably_connected.erase(NodeId(4));
+  EXPECT_EQ(ApplyChange(current, change, observed, 9).rejection, MemberRejection::kUnhealthy);
+}
+
 TEST(MembershipTest, QuorumChecksAreOptionalButLastVoterStays) {
   const Configuration current = ConfigurationWithVoters({1, 2, 3});
   ObservedMembers observed = AllHealthy(current);
