@@ -58,7 +58,8 @@ class MvccStateMachine final : public StateMachine {
         auth_(std::make_shared<const AuthStore>(std::move(metadata.auth))),
         auth_enabled_(auth_->enabled()),
         configurations_(std::move(metadata.configurations)),
-        newest_state_{state.batch_number, frozen_buckets_, auth_, cache_, state.cluster_version},
+        newest_state_{state.batch_number,    frozen_buckets_, auth_, cache_,
+                      state.cluster_version, counts_},
         next_state_(newest_state_) {}
 
   Slot applied() const override { return state_.applied; }
@@ -205,8 +206,8 @@ class MvccStateMachine final : public StateMachine {
     const bool buckets_changed = buckets_.has_changes();
     ASSIGN_OR_RETURN(const auto batch, writes.MakeBatch(state, options_.max_bucket_keys));
     if (buckets_changed) frozen_buckets_ = buckets_.Freeze();
-    const MemoryState next{state.batch_number, frozen_buckets_, auth_, cache_,
-                           state.cluster_version};
+    const MemoryState next{state.batch_number,    frozen_buckets_, auth_, cache_,
+                           state.cluster_version, counts_};
     {
       absl::MutexLock lock(&mutex_);
       next_state_ = next;
@@ -245,6 +246,7 @@ class MvccStateMachine final : public StateMachine {
   Buckets buckets_;
   std::shared_ptr<const Buckets> frozen_buckets_ = buckets_.Freeze();
   const std::shared_ptr<VersionCache> cache_;
+  const std::shared_ptr<CountCache> counts_ = std::make_shared<CountCache>();
   const EngineVersions stored_versions_{engine_, buckets_, *dropped_revision_, {cache_.get()}};
   Sweeper sweeper_{engine_, {options_.value_file_bytes, options_.spare_disk_bytes}};
   std::atomic<uint64_t> garbage_bytes_{0};  // mirrors sweeper_.garbage_bytes()

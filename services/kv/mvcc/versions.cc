@@ -63,7 +63,9 @@ class LiveKeyVisitor {
     stopped_ = changed_after_read_bound && options_.budget != nullptr &&
                !options_.budget->ChargeKeys(options_.budget->costs().historical_read);
     if (stopped_) return false;
-    if (visible.version.position >= read_bound) {
+    const bool is_known_live = options_.keys_suffice && visible.version.is_live() &&
+                               visible.version.create_revision < read_bound.revision;
+    if (visible.version.position >= read_bound && !is_known_live) {
       const absl::StatusOr<bool> found = FindOlderVersion(versions_, key, visible.version.position,
                                                           read_bound, &visible, &history_buffer_);
       if (!found.ok()) return Fail(found.status());
@@ -275,7 +277,8 @@ absl::Status WalkLiveKeysInSpan(const Versions& versions, const Span& span,
 namespace {
 
 absl::StatusOr<int64_t> CountByWalking(const Versions& versions, const Span& span,
-                                       const ReadOptions& options) {
+                                       ReadOptions options) {
+  options.keys_suffice = true;
   int64_t count = 0;
   RETURN_IF_ERROR(
       WalkLiveKeysInSpan(versions, span, options, [&](absl::string_view, const Version&) {
@@ -290,6 +293,14 @@ absl::StatusOr<int64_t> CountByWalking(const Versions& versions, const Span& spa
 // records.
 absl::StatusOr<std::optional<int64_t>> CountDeltaSince(const Versions& versions, const Span& span,
                                                        ReadBound read_bound, int64_t max_records) {
+  // Nearly every revision has a record, so one seek detects most histories that are too long.
+  bool is_too_long = false;
+  RETURN_IF_ERROR(versions.WalkHistory({read_bound.revision + max_records, 0}, kNewest,
+                                       [&](Position, absl::string_view, const HistoryRecord&) {
+                                         is_too_long = true;
+                                         return false;
+                                       }));
+  if (is_too_long) return std::nullopt;
   int64_t examined_records = 0;
   int64_t delta = 0;
   absl::Status visit_status;
@@ -330,27 +341,54 @@ absl::StatusOr<std::optional<int64_t>> CountDeltaSince(const Versions& versions,
   return delta;
 }
 
-}  // namespace
-
-absl::StatusOr<int64_t> CountLiveKeys(const Versions& versions, KeyRange range,
-                                      ReadBound read_bound, RequestBudget& budget) {
-  const Span span = SpanOf(range);
-  if (span.empty()) return 0;
-  // All replicas must charge the same amount to the budget. The fast path below cannot guarantee
-  // that, because its cost depends on how this replica has laid out its buckets and history.
-  if (read_bound != kNewest && budget.has_key_limit()) {
-    return CountByWalking(versions, span, {.read_bound = read_bound, .budget = &budget});
-  }
+absl::StatusOr<int64_t> CountNewest(const Versions& versions, const Span& span) {
   const Buckets::CoveredRange covered = versions.buckets().FindCoveredRange(span.lower, span.upper);
   int64_t count = covered.live_keys;
   for (const Span& edge : EdgesOf(span, covered)) {
     ASSIGN_OR_RETURN(const int64_t edge_count, CountByWalking(versions, edge, {}));
     count += edge_count;
   }
-  if (read_bound == kNewest) return count;
+  return count;
+}
+
+// Returns a lower bound on the number of keys that are now live in `span`, without reading any.
+int64_t EstimateCount(const Versions& versions, const Span& span) {
+  return versions.buckets().FindCoveredRange(span.lower, span.upper).live_keys;
+}
+
+absl::StatusOr<int64_t> CountHistorical(const Versions& versions, const Span& span,
+                                        ReadBound read_bound) {
   ASSIGN_OR_RETURN(const auto delta,
-                   CountDeltaSince(versions, span, read_bound, covered.live_keys));
-  return delta ? count + *delta : CountByWalking(versions, span, {.read_bound = read_bound});
+                   CountDeltaSince(versions, span, read_bound, EstimateCount(versions, span)));
+  if (!delta) return CountByWalking(versions, span, {.read_bound = read_bound});
+  ASSIGN_OR_RETURN(const int64_t count, CountNewest(versions, span));
+  return count + *delta;
+}
+
+}  // namespace
+
+absl::StatusOr<int64_t> CountLiveKeys(const Versions& versions, KeyRange range,
+                                      ReadBound read_bound, RequestBudget& budget) {
+  const Span span = SpanOf(range);
+  if (span.empty()) return 0;
+  if (read_bound == kNewest) return CountNewest(versions, span);
+  // All replicas must charge the same amount to the budget. The fast paths below cannot guarantee
+  // that, because their cost depends on this replica's buckets, history and cache.
+  if (budget.has_key_limit()) {
+    return CountByWalking(versions, span, {.read_bound = read_bound, .budget = &budget});
+  }
+  CountCache* const cache = versions.count_cache();
+  if (cache == nullptr) return CountHistorical(versions, span, read_bound);
+  const std::optional<CountCache::Entry> cached = cache->Find(read_bound, span);
+  if (cached && cached->span.lower == span.lower) return cached->count;
+  const Span gap = cached ? Span{cached->span.lower, span.lower} : Span();
+  const bool should_subtract =
+      cached && EstimateCount(versions, gap) <= EstimateCount(versions, span);
+  ASSIGN_OR_RETURN(int64_t count,
+                   CountHistorical(versions, should_subtract ? gap : span, read_bound));
+  if (should_subtract) count = cached->count - count;
+  cache->Insert({read_bound, span, count});
+  return count;
 }
 
 }  // namespace synod::kv

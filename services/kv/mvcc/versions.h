@@ -23,6 +23,7 @@
 #include "services/kv/model/key_range.h"
 #include "services/kv/model/request_budget.h"
 #include "services/kv/mvcc/buckets.h"
+#include "services/kv/mvcc/count_cache.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/mvcc/version_cache.h"
 #include "services/storage/engine/engine.h"
@@ -68,6 +69,9 @@ class Versions {
 
   // Returns the buckets (buckets.h) that match the state visible to this object.
   virtual const Buckets& buckets() const = 0;
+
+  // Returns the cache that CountLiveKeys() may use, or null.
+  virtual CountCache* count_cache() const { return nullptr; }
 };
 
 // Reads versions from an engine or an engine snapshot.
@@ -78,6 +82,7 @@ class EngineVersions final : public Versions {
   struct CacheRef {
     const VersionCache* cache = nullptr;
     uint64_t batch = std::numeric_limits<uint64_t>::max();
+    CountCache* counts = nullptr;
   };
 
   // `dropped_revision` is the highest revision whose history may have been dropped. It may increase
@@ -102,6 +107,7 @@ class EngineVersions final : public Versions {
   absl::Status WalkMeta(absl::string_view lower, absl::string_view upper,
                         BytesVisitor visit) const override;
   const Buckets& buckets() const override { return buckets_; }
+  CountCache* count_cache() const override { return cache_ref_.counts; }
 
  private:
   absl::Status Walk(storage::Column column, absl::string_view lower, absl::string_view upper,
@@ -162,6 +168,7 @@ struct ReadOptions {
   ReadBound read_bound = kNewest;   // must not be below the compaction revision
   bool fetch_values = false;        // also read values that are stored out of line
   RequestBudget* budget = nullptr;  // limits history reads; the walk ends when exhausted
+  bool keys_suffice = false;        // the visitor ignores the version, so it may get a newer one
 };
 
 // Calls `visit` in key order for every key in `range` that was live at `options.read_bound`. Stops
@@ -173,6 +180,7 @@ absl::Status WalkLiveKeys(const Versions& versions, KeyRange range, const ReadOp
 // Returns the number of keys in `range` that were live at `read_bound`. For the newest state, the
 // running time is nearly independent of the count. For an older state, the running time is
 // proportional to the number of later changes or the number of keys, whichever is smaller.
+// For the later pages of a list, only the keys since the previous page count (count_cache.h).
 absl::StatusOr<int64_t> CountLiveKeys(const Versions& versions, KeyRange range,
                                       ReadBound read_bound, RequestBudget& budget);
 

@@ -319,6 +319,21 @@ TEST_F(CancelledReadTest, ChecksPeriodicallyAndStopsImmediately) {
   EXPECT_GE(check_count_, kKeyCount / 500);
 }
 
+TEST_F(CancelledReadTest, HistoricalPagesDoNotRescanRemainingKeys) {
+  store_.Delete("k2", "k3");
+  store_.Put("k25", "recreated");
+  RangeRequest page{.key = "k", .range_end = "l", .limit = 100, .revision = 1 + kKeyCount};
+  page.keys_only = true;
+  for (int remaining = kKeyCount; remaining > 0; remaining -= 100) {
+    store_.Put(absl::StrCat("k", remaining, "-new"), "v");
+    const auto result = store_.machine().View()->Range(page, {CancelOnCheck(0)});
+    ASSERT_EQ(result.response.count, remaining);
+    page.key = result.response.kvs.back().key + NulKey();
+  }
+  EXPECT_LT(check_count_, 150);
+  EXPECT_EQ(store_.Range({.key = "k", .range_end = "l", .limit = 1, .revision = 11}).count, 10);
+}
+
 TEST_F(CancelledReadTest, CountsScannedKeysAcrossAllRangesOfTxn) {
   const auto view = store_.machine().View();
   TxnRequest txn;
