@@ -27,6 +27,6 @@ synod_library(rocksdb_engine
   SOURCES
     engine/btree_memtable.cc engine/rocksdb_engine.cc engine/rocksdb_options.cc
     engine/rocksdb_pacing.cc engine/rocksdb_status.cc engine/rocksdb_value_log.cc
-    engine/value_log.cc
+    engine/range_compactor.cc engine/value_log.cc
   DEPS synod::engine synod::storage
   PRIVATE_DEPS RocksDB::rocksdb)

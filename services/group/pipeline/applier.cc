@@ -256,17 +256,14 @@ absl::Status Applier::DefragmentOnce(std::atomic<bool>* cancel) {
     if (failed_) return absl::InternalError("the state machine has failed");
     if (!machine.is_defragmenting()) break;
   }
-  // History is dropped only in whole files, and only once its compaction is durable. The first call
-  // deletes the files that are already obsolete, so that the engine does not rewrite them. The
-  // second call deletes any obsolete files that the engine has produced.
-  const auto drop_history = [this] {
+  // History is dropped only once its compaction is durable.
+  const std::shared_ptr<State> state = deps_.state->Get();
+  RETURN_IF_ERROR(state->engine->Flush());
+  {
     absl::MutexLock lock(&mutex_);
-    return deps_.state->Get()->machine->DurableAppliedSlot().status();
-  };
-  RETURN_IF_ERROR(deps_.state->Get()->engine->Flush());
-  RETURN_IF_ERROR(drop_history());
-  RETURN_IF_ERROR(deps_.state->Get()->engine->Defragment(cancel));
-  return drop_history();
+    RETURN_IF_ERROR(state->machine->DurableAppliedSlot().status());
+  }
+  return state->engine->Defragment(cancel);
 }
 
 // Pausing between steps keeps the latency of writes low. The steps that became due during a long

@@ -115,7 +115,8 @@ class Engine : public EngineReader {
   // Immediately and permanently deletes every file whose keys all lie in [lower, upper). No files
   // are rewritten. The caller must never read these keys again, including through an older snapshot
   // or after a crash. Some keys may remain visible until a later DropRange(). This happens if a key
-  // is not yet flushed or if its file also has keys outside the range.
+  // is not yet flushed or if its file also has keys outside the range. Defragment() removes all
+  // keys in the most recently dropped range of each column.
   virtual absl::Status DropRange(Column column, absl::string_view lower,
                                  absl::string_view upper) = 0;
 

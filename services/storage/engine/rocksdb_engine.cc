@@ -1,7 +1,9 @@
 #include "services/storage/engine/rocksdb_engine.h"
 
+#include <rocksdb/compaction_filter.h>
 #include <rocksdb/convenience.h>
 #include <rocksdb/db.h>
+#include <rocksdb/perf_context.h>
 #include <rocksdb/utilities/checkpoint.h>
 #include <rocksdb/write_batch.h>
 
@@ -16,6 +18,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/mutex.h"
 #include "common/base/status_macros.h"
+#include "services/storage/engine/range_compactor.h"
 #include "services/storage/engine/rocksdb_compat.h"
 #include "services/storage/engine/rocksdb_options.h"
 #include "services/storage/engine/rocksdb_pacing.h"
@@ -28,6 +31,8 @@ namespace {
 using ColumnHandles = std::array<rocksdb::ColumnFamilyHandle*, kNumColumns>;
 
 constexpr size_t kMaxBatchReserveBytes = 2 << 20;
+// Fewer adjacent tombstones cost less than the rest of a request.
+constexpr uint64_t kMinReportedTombstones = 128;
 
 rocksdb::Slice ToSlice(absl::string_view bytes) {
   return {bytes.data(), bytes.size()};
@@ -73,25 +78,43 @@ class RocksdbBatch final : public EngineBatch {
 
 class RocksdbIterator final : public EngineIterator {
  public:
-  RocksdbIterator(rocksdb::DB* db, rocksdb::ColumnFamilyHandle* column,
-                  rocksdb::ReadOptions options, absl::string_view lower, absl::string_view upper)
-      : lower_(lower), upper_(upper), lower_slice_(lower_), upper_slice_(upper_) {
+  RocksdbIterator(rocksdb::DB* db, RangeCompactor* compactor, Column column,
+                  rocksdb::ColumnFamilyHandle* handle, rocksdb::ReadOptions options,
+                  absl::string_view lower, absl::string_view upper)
+      : compactor_(*compactor),
+        column_(column),
+        lower_(lower),
+        upper_(upper),
+        lower_slice_(lower_),
+        upper_slice_(upper_) {
+    rocksdb::SetPerfLevel(rocksdb::PerfLevel::kEnableCount);
     if (!lower_.empty()) options.iterate_lower_bound = &lower_slice_;
     if (!upper_.empty()) options.iterate_upper_bound = &upper_slice_;
-    it_.reset(db->NewIterator(options, column));
+    it_.reset(db->NewIterator(options, handle));
   }
   RocksdbIterator(const RocksdbIterator&) = delete;
   RocksdbIterator& operator=(const RocksdbIterator&) = delete;
 
-  void SeekToFirst() override { it_->SeekToFirst(); }
+  void SeekToFirst() override { Advance(&rocksdb::Iterator::SeekToFirst); }
   void SeekToLast() override { it_->SeekToLast(); }
   bool Valid() const override { return it_->Valid(); }
-  void Next() override { it_->Next(); }
+  void Next() override { Advance(&rocksdb::Iterator::Next); }
   absl::string_view key() const override { return ToView(it_->key()); }
   absl::string_view value() const override { return ToView(it_->value()); }
   absl::Status status() const override { return FromRocksdbRead(it_->status(), "scan"); }
 
  private:
+  void Advance(auto move) {
+    const uint64_t& skipped = rocksdb::get_perf_context()->internal_delete_skipped_count;
+    const uint64_t skipped_before = skipped;
+    (*it_.*move)();
+    if (skipped - skipped_before < kMinReportedTombstones) return;
+    compactor_.OnSkipped({column_, lower_, Valid() ? std::string(key()) : upper_},
+                         skipped - skipped_before);
+  }
+
+  RangeCompactor& compactor_;
+  const Column column_;
   // RocksDB keeps pointers to the slices for the lifetime of the iterator.
   const std::string lower_;
   const std::string upper_;
@@ -110,7 +133,8 @@ struct ColumnReader {
   }
   std::unique_ptr<EngineIterator> NewIterator(Column column, absl::string_view lower,
                                               absl::string_view upper) const {
-    return std::make_unique<RocksdbIterator>(db, HandleOf(column), options, lower, upper);
+    return std::make_unique<RocksdbIterator>(db, compactor, column, HandleOf(column), options,
+                                             lower, upper);
   }
   rocksdb::ColumnFamilyHandle* HandleOf(Column column) const {
     return handles[static_cast<size_t>(column)];
@@ -118,6 +142,7 @@ struct ColumnReader {
 
   rocksdb::DB* db;
   ColumnHandles handles;
+  RangeCompactor* compactor;
   rocksdb::ReadOptions options{};
 };
 
@@ -148,6 +173,40 @@ class RocksdbSnapshot final : public EngineReader {
   const std::shared_ptr<const ValueFiles> value_files_;
 };
 
+// Makes the compactions of one column discard the keys that DropRange() had to leave behind.
+class DroppedRange final : public rocksdb::CompactionFilterFactory {
+ public:
+  void Set(absl::string_view lower, absl::string_view upper) {
+    absl::MutexLock lock(&mutex_);
+    bounds_ = {std::string(lower), std::string(upper)};
+  }
+
+  const char* Name() const override { return "DroppedRange"; }
+  std::unique_ptr<rocksdb::CompactionFilter> CreateCompactionFilter(
+      const rocksdb::CompactionFilter::Context&) override {
+    absl::MutexLock lock(&mutex_);
+    return bounds_ ? std::make_unique<KeyFilter>(*bounds_) : nullptr;
+  }
+
+ private:
+  struct Bounds {
+    std::string lower;
+    std::string upper;
+  };
+  struct KeyFilter final : rocksdb::CompactionFilter {
+    explicit KeyFilter(Bounds dropped) : bounds(std::move(dropped)) {}
+    const char* Name() const override { return "DroppedRange"; }
+    bool Filter(int, const rocksdb::Slice& key, const rocksdb::Slice&, std::string*,
+                bool*) const override {
+      return ToView(key) >= bounds.lower && (bounds.upper.empty() || ToView(key) < bounds.upper);
+    }
+    const Bounds bounds;
+  };
+
+  absl::Mutex mutex_;
+  std::optional<Bounds> bounds_ ABSL_GUARDED_BY(mutex_);
+};
+
 // The objects that must outlive the database.
 struct DatabaseDeps {
   explicit DatabaseDeps(const RocksdbEngineOptions& options)
@@ -156,6 +215,7 @@ struct DatabaseDeps {
   ValueLog value_log;
   const std::unique_ptr<rocksdb::Env> env = NewValueLogSyncingEnv(&value_log);
   RocksdbPacing pacing;
+  std::array<std::shared_ptr<DroppedRange>, kNumColumns> dropped_ranges;
 };
 
 class RocksdbEngine final : public Engine {
@@ -167,6 +227,7 @@ class RocksdbEngine final : public Engine {
   }
 
   ~RocksdbEngine() override {
+    compactor_.Stop();
     value_log_worker_.reset();
     for (rocksdb::ColumnFamilyHandle* handle : handles_) db_->DestroyColumnFamilyHandle(handle);
   }
@@ -243,11 +304,12 @@ class RocksdbEngine final : public Engine {
   absl::StatusOr<bool> GetDurableMeta(absl::string_view key, std::string* value) override {
     rocksdb::ReadOptions options;
     options.read_tier = rocksdb::kPersistedTier;
-    return ColumnReader{db_.get(), handles_, options}.Get(Column::kMeta, key, value);
+    return ColumnReader{db_.get(), handles_, &compactor_, options}.Get(Column::kMeta, key, value);
   }
 
   absl::Status DropRange(Column column, absl::string_view lower, absl::string_view upper) override {
     if (!upper.empty() && lower >= upper) return absl::OkStatus();
+    deps_->dropped_ranges[static_cast<size_t>(column)]->Set(lower, upper);
     const rocksdb::Slice begin = ToSlice(lower);
     const rocksdb::Slice end = ToSlice(upper);
     const rocksdb::RangePtr range(&begin, upper.empty() ? nullptr : &end);
@@ -285,18 +347,26 @@ class RocksdbEngine final : public Engine {
   }
 
  private:
-  absl::Status ReclaimSpace(std::atomic<bool>* cancel) {
+  absl::Status Compact(const RangeCompactor::Range& range, std::atomic<bool>* cancel) {
     RETURN_IF_ERROR(Flush());
     rocksdb::CompactRangeOptions options;
     options.exclusive_manual_compaction = false;
     options.bottommost_level_compaction = rocksdb::BottommostLevelCompaction::kForceOptimized;
     options.canceled = cancel;
-    for (rocksdb::ColumnFamilyHandle* column : handles_) {
-      const rocksdb::Status status = db_->CompactRange(options, column, nullptr, nullptr);
-      if (status.IsManualCompactionPaused()) {
-        return absl::CancelledError("engine: defragmentation was canceled");
-      }
-      if (!status.ok()) return FromRocksdb(status, "defragmentation");
+    const rocksdb::Slice lower(range.lower);
+    const rocksdb::Slice upper(range.upper);
+    const rocksdb::Status status =
+        db_->CompactRange(options, latest_reader_.HandleOf(range.column),
+                          lower.empty() ? nullptr : &lower, upper.empty() ? nullptr : &upper);
+    if (status.IsManualCompactionPaused()) {
+      return absl::CancelledError("engine: defragmentation was canceled");
+    }
+    return FromRocksdb(status, "defragmentation");
+  }
+
+  absl::Status ReclaimSpace(std::atomic<bool>* cancel) {
+    for (int column = 0; column < kNumColumns; ++column) {
+      RETURN_IF_ERROR(Compact({static_cast<Column>(column)}, cancel));
     }
     absl::StatusOr<bool> has_removed = true;
     while (has_removed.value_or(false)) {
@@ -320,7 +390,11 @@ class RocksdbEngine final : public Engine {
   ValueLog& value_log_ = deps_->value_log;
   const std::unique_ptr<rocksdb::DB> db_;
   const ColumnHandles handles_;
-  const ColumnReader latest_reader_{db_.get(), handles_};
+  // A persistent error also fails a later write or flush.
+  RangeCompactor compactor_{[this](const RangeCompactor::Range& range, std::atomic<bool>* cancel) {
+    deps_->pacing.RunUnlimited([&] { return Compact(range, cancel); }).IgnoreError();
+  }};
+  const ColumnReader latest_reader_{db_.get(), handles_, &compactor_};
   // Concurrent flushes could each seal a memtable, and two sealed memtables stop all writes.
   absl::Mutex flush_mutex_;
   std::optional<ValueLogWorker> value_log_worker_;
@@ -369,7 +443,11 @@ absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOpt
   ValueLog& value_log = deps->value_log;
   rocksdb::DBOptions database_options = DatabaseOptions(options, deps->env.get());
   deps->pacing.Install(database_options);
-  const auto columns = ColumnDescriptors(options, deps->pacing.NewMemtableFactory());
+  auto columns = ColumnDescriptors(options, deps->pacing.NewMemtableFactory());
+  for (size_t i = 0; i < columns.size(); ++i) {
+    deps->dropped_ranges[i] = std::make_shared<DroppedRange>();
+    columns[i].options.compaction_filter_factory = deps->dropped_ranges[i];
+  }
   std::vector<rocksdb::ColumnFamilyHandle*> column_handles;
   std::unique_ptr<rocksdb::DB> owned_db;
   const rocksdb::Status status =

@@ -211,6 +211,14 @@ TEST_P(EngineTest, DropRangeFreesSpaceAndKeepsOtherKeys) {
   EXPECT_EQ(Collect(engine(), Column::kHistory, Key(2500)).size(), 500);
 }
 
+TEST_P(EngineTest, DefragmentRemovesDroppedKeysFromSharedFiles) {
+  for (uint64_t i = 0; i < 10; ++i) Put(Column::kHistory, Key(i), "v");
+  ASSERT_TRUE(engine().DropRange(Column::kHistory, "", Key(7)).ok());
+  std::atomic<bool> cancel{false};
+  ASSERT_TRUE(engine().Defragment(&cancel).ok());
+  EXPECT_EQ(Collect(engine(), Column::kHistory).size(), 3);
+}
+
 TEST_P(EngineTest, DroppingEmptyRangeIsNoOp) {
   for (uint64_t i = 0; i < 10; ++i) Put(Column::kHistory, Key(i), "v");
   ASSERT_TRUE(engine().DropRange(Column::kHistory, Key(4), Key(4)).ok());

@@ -4,6 +4,7 @@
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
+#include <rocksdb/perf_context.h>
 
 #include <atomic>
 #include <filesystem>
@@ -12,6 +13,7 @@
 #include <string>
 
 #include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
 #include "services/storage/engine/rocksdb_options.h"
 #include "services/storage/engine/rocksdb_value_log.h"
 #include "tests/support/process/temp_dir.h"
@@ -32,6 +34,24 @@ TEST_F(RocksdbEngineTest, DefragmentCanBeCanceled) {
   const auto engine = OpenRocksdbEngine(Options()).value();
   std::atomic<bool> cancel{true};
   EXPECT_EQ(engine->Defragment(&cancel).code(), absl::StatusCode::kCancelled);
+}
+
+TEST_F(RocksdbEngineTest, RemovesTombstonesThatSlowDownReads) {
+  const auto engine = OpenRocksdbEngine({.dir = dir_ / "engine"}).value();
+  const auto batch = engine->NewBatch();
+  for (int i = 0; i < 5000; ++i) batch->Delete(Column::kCurrent, absl::StrCat("lock/", i));
+  batch->Put(Column::kCurrent, "lock/owner", "");
+  ASSERT_TRUE(engine->Write(*batch).ok());
+  const auto count_skipped_tombstones = [&] {
+    rocksdb::get_perf_context()->Reset();
+    const auto it = engine->NewIterator(Column::kCurrent, "lock/", "lock0");
+    it->SeekToFirst();
+    EXPECT_TRUE(it->Valid() && it->key() == "lock/owner");
+    return rocksdb::get_perf_context()->internal_delete_skipped_count;
+  };
+  ASSERT_EQ(count_skipped_tombstones(), 5000);
+  const absl::Time deadline = absl::Now() + absl::Seconds(30);
+  while (count_skipped_tombstones() > 0) ASSERT_LT(absl::Now(), deadline);
 }
 
 TEST_F(RocksdbEngineTest, VerificationReadsEveryTableUnlessCanceled) {
