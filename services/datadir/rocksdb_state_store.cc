@@ -63,6 +63,7 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenStateWithOptions(
     storage::RocksdbEngineOptions options, const StateSizes& sizes) {
   options.block_cache_bytes = sizes.block_cache_bytes;
   options.write_buffer_bytes = sizes.write_buffer_bytes;
+  options.max_preload_bytes = sizes.max_preload_bytes;
   RETURN_IF_ERROR(CheckNotMarkedCorrupt(options.dir));
   auto state = std::make_shared<group::State>();
   state->dir = options.dir;

@@ -76,6 +76,7 @@ datadir::DataDir::Options MakeDataDirOptions(const NodeOptions& options,
                                      .new_incarnation = RandomNumber(),
                                      .stop_requested = callbacks.stop_requested,
                                      .state_sizes = datadir::StateSizesFor(memory_bytes, budget)};
+  data_dir.state_sizes.max_preload_bytes = ResourceLimits::ForProcess().memory_bytes / 4;
   data_dir.log.segment_bytes = budget.segment_bytes;
   data_dir.log.large_segment_bytes = storage::kLargeSegmentBytes;
   return data_dir;

@@ -234,6 +234,8 @@ class RocksdbEngine final : public Engine {
   RocksdbEngine(const RocksdbEngine&) = delete;
   RocksdbEngine& operator=(const RocksdbEngine&) = delete;
 
+  void StartPreload(uint64_t max_bytes) { value_log_worker_->StartPreload(max_bytes); }
+
   absl::StatusOr<bool> Get(Column column, absl::string_view key,
                            std::string* value) const override {
     return latest_reader_.Get(column, key, value);
@@ -461,6 +463,7 @@ absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOpt
   if (options.verify_checksums) {
     RETURN_IF_ERROR(VerifyChecksums(db, handles, *value_log.files(), options));
   }
+  if (options.max_preload_bytes > 0) engine->StartPreload(options.max_preload_bytes);
   return engine;
 }
 

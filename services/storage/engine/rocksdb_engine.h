@@ -10,6 +10,7 @@
 #define SYNOD_SERVICES_STORAGE_ENGINE_ROCKSDB_ENGINE_H_
 
 #include <cstddef>
+#include <cstdint>
 #include <functional>
 #include <memory>
 #include <string>
@@ -35,6 +36,9 @@ struct RocksdbEngineOptions {
   std::function<bool()> is_cancelled = [] { return false; };
 
   Env* value_log_env = Env::Posix();  // RocksDB does its own I/O.
+
+  // A value log of up to this size is read into the page cache in the background after opening.
+  uint64_t max_preload_bytes = 0;
 };
 
 // Opens the engine. Returns FailedPrecondition if the directory is in use by another process or was

@@ -156,6 +156,11 @@ ValueLogWorker::~ValueLogWorker() {
   Signal(has_retired_files_);
   writer_.join();
   remover_.join();
+  if (preloader_.joinable()) preloader_.join();
+}
+
+void ValueLogWorker::StartPreload(uint64_t max_bytes) {
+  preloader_ = std::thread([this, max_bytes] { log_.Preload(max_bytes, is_stopping_); });
 }
 
 void ValueLogWorker::Signal(Trigger& event) {

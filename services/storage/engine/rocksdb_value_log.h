@@ -55,7 +55,7 @@ inline constexpr int64_t kShrinkBytes = 1 << 20;
 // if it is not larger than that, if it is a symbolic link or has other hard links, or on an error.
 bool ShrinkUnsharedFile(const std::string& path);
 
-// Two threads that write the buffered blocks of a value log and remove its retired files. They do
+// Threads that preload a value log, write its buffered blocks and remove its retired files. They do
 // not report errors. A persistent write error also fails a later write or flush of the engine, and
 // a file that cannot be removed is left to the next startup.
 class ValueLogWorker {
@@ -63,6 +63,9 @@ class ValueLogWorker {
   // `log` must outlive the worker. See ValueLog::RemoveRetiredFile() for `flush`.
   ValueLogWorker(ValueLog* log, std::function<absl::Status()> flush);
   ~ValueLogWorker();
+
+  // Runs ValueLog::Preload(). May be called once, after the log has been recovered.
+  void StartPreload(uint64_t max_bytes);
 
   void OnBlockFilled() { Signal(has_blocks_); }
   void OnFileRetired() { Signal(has_retired_files_); }
@@ -86,6 +89,7 @@ class ValueLogWorker {
   Trigger has_blocks_;
   Trigger has_retired_files_;
   std::atomic<bool> is_stopping_ = false;
+  std::thread preloader_;
   std::thread writer_{[this] { WriteBlocks(); }};
   std::thread remover_{[this] { RemoveFiles(); }};
 };

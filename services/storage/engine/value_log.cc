@@ -40,6 +40,7 @@ ValueFile::ValueFile(ValueDirectory* directory, ValueExtent stored)
     : directory_(*directory),
       number_(stored.file),
       path_(absl::StrCat(directory->path, "/", ValueFileName(stored.file))),
+      is_preloaded_((stored.end() + kBlockBytes - 1) / kBlockBytes),
       size_(stored.size),
       written_bytes_(stored.size) {}
 
@@ -113,9 +114,18 @@ absl::StatusOr<std::string> ValueFile::Read(uint32_t offset, uint32_t size) cons
     }
   }
   if (written_end <= offset) return buffered;
+  if (size < kBlockBytes) Preload(offset);
   auto bytes = ReadWritten(offset, static_cast<uint32_t>(written_end - offset));
   if (bytes.ok()) bytes->append(buffered);
   return bytes;
+}
+
+void ValueFile::Preload(uint32_t offset) const {
+  const uint32_t block = offset / kBlockBytes;
+  if (block >= is_preloaded_.size() || is_preloaded_[block]) return;
+  is_preloaded_[block] = true;
+  const uint32_t start = block * kBlockBytes;
+  ReadWritten(start, std::min(kBlockBytes, size_ - start)).IgnoreError();
 }
 
 absl::StatusOr<std::string> ValueFile::ReadWritten(uint32_t offset, uint32_t size) const {
@@ -190,6 +200,23 @@ absl::Status ValueLog::Recover(const Manifest& manifest) {
 std::shared_ptr<const ValueFiles> ValueLog::files() const {
   absl::MutexLock lock(&mutex_);
   return files_;
+}
+
+void ValueLog::Preload(uint64_t max_bytes, const std::atomic<bool>& cancel) const {
+  std::vector<std::weak_ptr<ValueFile>> pending_files;  // Must not delay the removal of files.
+  uint64_t total_bytes = 0;
+  for (const auto all_files = files(); const auto& [number, file] : *all_files) {
+    pending_files.push_back(file);
+    total_bytes += file->extent().size;
+  }
+  if (total_bytes > max_bytes) return;
+  for (const std::weak_ptr<ValueFile>& pending : pending_files) {
+    const std::shared_ptr<ValueFile> file = pending.lock();
+    const uint32_t size = file == nullptr ? 0 : file->extent().size;
+    for (uint32_t offset = 0; offset < size && !cancel; offset += ValueFile::kBlockBytes) {
+      file->Preload(offset);
+    }
+  }
 }
 
 ValueLog::FileList ValueLog::UnsyncedFiles() const {

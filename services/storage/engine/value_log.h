@@ -72,6 +72,11 @@ class ValueFile {
   // See EngineReader::ReadValues().
   absl::StatusOr<std::string> Read(uint32_t offset, uint32_t size) const;
 
+  // Loads the block that contains `offset` into the page cache with one disk read. Does nothing if
+  // this process has written or preloaded the block. Read() calls this method, so scattered reads
+  // after a restart cost one disk read per block instead of one per value. Ignores errors.
+  void Preload(uint32_t offset) const;
+
   // Reads the whole file. Returns DataLoss if a record is corrupt.
   absl::Status VerifyChecksums() const;
 
@@ -82,6 +87,7 @@ class ValueFile {
   ValueDirectory& directory_;
   const uint64_t number_;
   const std::string path_;
+  mutable std::vector<std::atomic<bool>> is_preloaded_;  // One per initially stored block.
 
   absl::Mutex write_mutex_ ABSL_ACQUIRED_BEFORE(mutex_);  // Held during writes.
   std::shared_ptr<File> writer_ ABSL_GUARDED_BY(write_mutex_);
@@ -122,6 +128,10 @@ class ValueLog {
 
   // The result must not outlive the log.
   std::shared_ptr<const ValueFiles> files() const;
+
+  // Preloads all files (see ValueFile::Preload()), unless their total size exceeds `max_bytes`.
+  // Returns soon after `cancel` becomes true.
+  void Preload(uint64_t max_bytes, const std::atomic<bool>& cancel) const;
 
   // See the corresponding methods of Engine and EngineBatch.
   ValueExtent tail() const { return tail_; }

@@ -220,5 +220,41 @@ TEST_F(ValueLogTest, EngineFlushSucceedsOnlyIfValuesAreDurable) {
   EXPECT_TRUE(absl::IsDataLoss(OpenRocksdbEngine(options).status()));
 }
 
+// Without spare descriptors, the log opens a file once for each read.
+class ValueLogPreloadTest : public ::testing::Test {
+ protected:
+  static constexpr uint32_t kFileBytes = 3 * ValueFile::kBlockBytes - 1;
+
+  void SetUp() override {
+    ASSERT_TRUE(env_.CreateDirs("state").ok() && env_.CreateZeroed(kFirstFile, kFileBytes).ok());
+    ASSERT_TRUE(log_.Recover({{{.file = 1, .size = kFileBytes}}, 1}).ok());
+    env_.read_count = 0;
+  }
+
+  struct CountingEnv : FaultEnv {
+    absl::StatusOr<std::unique_ptr<File>> OpenForReading(const std::string& path) override {
+      ++read_count;
+      return Open(path);
+    }
+    int read_count = 0;
+  } env_;
+  ValueLog log_{{.env = &env_, .dir = "state", .max_buffered_bytes = 0, .max_open_files = 0}};
+};
+
+TEST_F(ValueLogPreloadTest, FirstReadOfBlockPreloadsIt) {
+  for (uint32_t i = 1; i <= 10; ++i) {
+    ASSERT_TRUE(ReadValueExtent(*log_.files(), {1, kFileBytes / 10 * i - 100, 100}).ok());
+  }
+  EXPECT_EQ(env_.read_count, 10 + 3);
+}
+
+TEST_F(ValueLogPreloadTest, PreloadsWholeLogOnlyIfItFits) {
+  log_.Preload(kFileBytes - 1, /*cancel=*/false);
+  log_.Preload(kFileBytes, /*cancel=*/true);
+  EXPECT_EQ(env_.read_count, 0);
+  log_.Preload(kFileBytes, /*cancel=*/false);
+  EXPECT_EQ(env_.read_count, 3);
+}
+
 }  // namespace
 }  // namespace synod::storage
