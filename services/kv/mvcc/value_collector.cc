@@ -17,9 +17,12 @@ constexpr int64_t kDefragmentCopyCostBytes = 2 << 10;
 
 // The following limits are fractions of the size of a file.
 constexpr uint64_t kSparseDivisor = 2;       // garbage that makes a file sparse
-constexpr uint64_t kDefragmentDivisor = 64;  // the same, for Mode::kDefragment
 constexpr uint64_t kMaxRecentDivisor = 16;   // recent values that do not prevent an evacuation
 constexpr uint64_t kMinGarbageDivisor = 32;  // total garbage that justifies another scan
+
+// An evacuation copies a smaller value once per reference, because remembering the new addresses
+// would take too much memory.
+constexpr uint32_t kMinSharedValueBytes = 256;
 
 // An evacuation of the whole log takes about this many scans.
 constexpr uint64_t kMaxScans = 32;
@@ -35,7 +38,7 @@ void ValueCollector::Start(Mode mode) {
   for (const storage::ValueExtent& file : engine_.ListValueFiles()) {
     files_[file.file] = {.size = file.size, .was_sealed = file.file != tail};
   }
-  if (!files_.empty()) scan_ = Scan();
+  scan_ = Scan();
 }
 
 void ValueCollector::Resume() {
@@ -43,12 +46,13 @@ void ValueCollector::Resume() {
 }
 
 absl::Status ValueCollector::Step(RevisionBounds bounds, WriteSet& writes) {
+  compact_revision_ = bounds.compact_revision;
   scan_->step_budget = static_cast<int64_t>(options_.file_bytes / kStepsPerFile) + 1;
   if (!scan_->last_revision) {
     ASSIGN_OR_RETURN(const bool is_done, ScanNewest(writes));
     if (is_done) scan_->last_revision = bounds.revision;
   } else {
-    ASSIGN_OR_RETURN(const bool is_done, ScanHistory(bounds.compact_revision, writes));
+    ASSIGN_OR_RETURN(const bool is_done, ScanHistory(writes));
     if (is_done) FinishScan(writes);
   }
   // Puts with `ignore_value` have multiplied the references since they were counted.
@@ -70,7 +74,7 @@ absl::StatusOr<bool> ValueCollector::ScanNewest(WriteSet& writes) {
         scan_->step_budget -= kRecordCostBytes + static_cast<int64_t>(key.size() + bytes.size());
         NewestRecord newest;
         const absl::StatusOr<bool> has_changed =
-            DecodeNewest(bytes, &newest) ? Visit(newest.version, /*is_recent=*/false, writes)
+            DecodeNewest(bytes, &newest) ? Visit(newest.version, Reference::kNewest, writes)
                                          : CorruptRecordError("version record", key);
         if (!has_changed.ok()) is_done = has_changed.status();
         if (has_changed.value_or(false)) updated_records.emplace_back(key, EncodeNewest(newest));
@@ -80,8 +84,8 @@ absl::StatusOr<bool> ValueCollector::ScanNewest(WriteSet& writes) {
   return is_done;
 }
 
-absl::StatusOr<bool> ValueCollector::ScanHistory(Revision compact_revision, WriteSet& writes) {
-  const Position from = std::max(scan_->next_position, ReadBoundAfter(compact_revision));
+absl::StatusOr<bool> ValueCollector::ScanHistory(WriteSet& writes) {
+  const Position from = std::max(scan_->next_position, Position{compact_revision_, 0});
   const Position to = ReadBoundAfter(*scan_->last_revision);
   if (from >= to) return true;
   const auto it = engine_.NewIterator(
@@ -100,31 +104,60 @@ absl::StatusOr<bool> ValueCollector::ScanHistory(Revision compact_revision, Writ
       return false;
     }
     scan_->step_budget -= kRecordCostBytes + static_cast<int64_t>(key.size() + it->value().size());
-    absl::StatusOr<bool> has_moved_new = false;
-    absl::StatusOr<bool> has_moved_old = false;
-    if (record.written) has_moved_new = Visit(*record.written, /*is_recent=*/true, writes);
-    if (!has_moved_new.ok()) return has_moved_new;
-    if (record.replaced) {
-      has_moved_old = Visit(record.replaced->version, /*is_recent=*/true, writes);
-    }
-    if (!has_moved_old.ok()) return has_moved_old;
-    if (*has_moved_new || *has_moved_old) writes.AppendHistory(position, key, record);
+    ASSIGN_OR_RETURN(const bool has_changed, VisitHistory(position.revision, record, writes));
+    if (has_changed) writes.AppendHistory(position, key, record);
   }
   if (!it->status().ok()) return it->status();
   return true;
 }
 
-absl::StatusOr<bool> ValueCollector::Visit(Version& version, bool is_recent, WriteSet& writes) {
+absl::StatusOr<bool> ValueCollector::VisitHistory(Revision revision, HistoryRecord& record,
+                                                  WriteSet& writes) {
+  bool has_changed = false;
+  if (mode_ == Mode::kDefragment && record.replaced) {
+    // A retained record can hold a replaced version that is no longer readable.
+    const Position deleted_at = record.replaced->bulk_deleted_at;
+    has_changed = (deleted_at == Position() ? revision : deleted_at.revision) <= compact_revision_;
+    if (has_changed) record.replaced.reset();
+  }
+  if (revision == compact_revision_) return has_changed;
+  const bool is_kept = record.written && record.replaced &&
+                       record.written->value_address == record.replaced->version.value_address;
+  if (record.written) {
+    const Reference reference = is_kept ? Reference::kKept : Reference::kWritten;
+    ASSIGN_OR_RETURN(const bool has_moved, Visit(*record.written, reference, writes));
+    has_changed |= has_moved;
+  }
+  if (record.replaced) {
+    const Reference reference = is_kept ? Reference::kKept : Reference::kReplaced;
+    ASSIGN_OR_RETURN(const bool has_moved, Visit(record.replaced->version, reference, writes));
+    has_changed |= has_moved;
+  }
+  return has_changed;
+}
+
+absl::StatusOr<bool> ValueCollector::Visit(Version& version, Reference reference,
+                                           WriteSet& writes) {
   const storage::ValueExtent address = version.value_address;
   const auto found = files_.find(address.file);
   if (found == files_.end()) return false;
   FileUsage& file = found->second;
+  const bool is_small = address.size < kMinSharedValueBytes;
   if (!scan_->is_evacuation) {
     file.size = std::max(file.size, address.end());  // The tail may have grown.
-    file.referenced_bytes += address.size;
-    if (is_recent) file.recent_bytes += address.size;
+    if (is_small || reference == Reference::kNewest || reference == Reference::kReplaced) {
+      file.referenced_bytes += address.size;
+    }
+    if (reference != Reference::kNewest) file.recent_bytes += address.size;
+    if (reference == Reference::kWritten) file.written_bytes += address.size;
   }
   if (!file.is_evacuating) return false;
+  const std::pair old_location(address.file, address.offset);
+  if (const auto moved = scan_->moved_values.find(old_location);
+      moved != scan_->moved_values.end()) {
+    version.value_address = moved->second;
+    return true;
+  }
   ValueReader values(writes);
   Version with_value = version;
   const absl::Status status = values.Fetch({}, &with_value);
@@ -136,6 +169,10 @@ absl::StatusOr<bool> ValueCollector::Visit(Version& version, bool is_recent, Wri
   }
   if (!status.ok()) return status;
   version.value_address = writes.AppendValue(with_value.value);
+  if (!is_small &&
+      (reference != Reference::kNewest || version.mod_revision() > compact_revision_)) {
+    scan_->moved_values.emplace(old_location, version.value_address);
+  }
   scan_->step_budget -=
       address.size + (mode_ == Mode::kDefragment ? kDefragmentCopyCostBytes : kCopyCostBytes);
   scan_->remaining_copy_bytes -= address.size;
@@ -143,10 +180,17 @@ absl::StatusOr<bool> ValueCollector::Visit(Version& version, bool is_recent, Wri
 }
 
 void ValueCollector::FinishScan(WriteSet& writes) {
-  for (auto& [number, file] : files_) file.is_evacuating &= !file.is_unreadable;
+  for (auto& [number, file] : files_) {
+    file.is_evacuating &= !file.is_unreadable;
+    if (scan_->is_evacuation) continue;
+    // With references from the history, `referenced_bytes` is only an estimate.
+    file.is_fully_live =
+        file.size == (file.recent_bytes == 0 ? file.referenced_bytes : file.written_bytes);
+  }
   std::erase_if(files_, [&](const auto& entry) {
     const auto& [number, file] = entry;
-    if (!file.is_evacuating && !(file.was_sealed && file.referenced_bytes == 0)) return false;
+    const bool is_unused = file.was_sealed && file.referenced_bytes == 0 && file.recent_bytes == 0;
+    if (!file.is_evacuating && !is_unused) return false;
     writes.DeleteValueFile(number);
     reclaimed_bytes_ += file.garbage_bytes();
     return true;
@@ -162,7 +206,7 @@ void ValueCollector::FinishScan(WriteSet& writes) {
   // Only a sealed file can be evacuated. Sealing is safe here, because the first scan appends no
   // values. If the tail has recent values, sealing it lets a later pass evacuate it.
   if (const auto tail = files_.find(engine_.value_log_tail().file);
-      !scan_->is_evacuation && tail != files_.end() && IsSparse(tail->second) &&
+      !scan_->is_evacuation && tail != files_.end() && ShouldEvacuate(tail->second) &&
       IsWorthScanning(tail->second.garbage_bytes())) {
     engine_.SealValueLogTail();
   }
@@ -178,7 +222,7 @@ std::optional<ValueCollector::Scan> ValueCollector::PlanEvacuation() {
     log_bytes += file.size;
     const bool is_recent =
         mode_ == Mode::kSparseFiles && file.recent_bytes > file.size / kMaxRecentDivisor;
-    if (IsSparse(file) && !is_recent && !file.is_unreadable &&
+    if (ShouldEvacuate(file) && !is_recent && !file.is_unreadable &&
         number != engine_.value_log_tail().file) {
       candidates.push_back(&file);
     }
@@ -199,21 +243,20 @@ std::optional<ValueCollector::Scan> ValueCollector::PlanEvacuation() {
     total.size += candidates[count]->size;
     total.referenced_bytes += candidates[count]->referenced_bytes;
   }
-  if (!IsWorthScanning(total.garbage_bytes())) return std::nullopt;
+  if (count == 0 || !IsWorthScanning(total.garbage_bytes())) return std::nullopt;
   is_waiting_for_space_ = false;
   for (size_t i = 0; i < count; ++i) candidates[i]->is_evacuating = true;
-  const uint64_t max_copy_bytes = std::min(total.size, spare_bytes);
+  const uint64_t max_copy_bytes = std::min(total.size + total.referenced_bytes, spare_bytes);
   return Scan{.is_evacuation = true, .remaining_copy_bytes = static_cast<int64_t>(max_copy_bytes)};
 }
 
-bool ValueCollector::IsSparse(const FileUsage& file) const {
-  const uint64_t divisor = mode_ == Mode::kDefragment ? kDefragmentDivisor : kSparseDivisor;
-  return file.garbage_bytes() * divisor >= file.size;
+bool ValueCollector::ShouldEvacuate(const FileUsage& file) const {
+  if (mode_ == Mode::kDefragment) return !file.is_fully_live;
+  return file.garbage_bytes() * kSparseDivisor >= file.size;
 }
 
 bool ValueCollector::IsWorthScanning(uint64_t garbage_bytes) const {
-  return garbage_bytes >
-         (mode_ == Mode::kDefragment ? 0 : options_.file_bytes / kMinGarbageDivisor);
+  return mode_ == Mode::kDefragment || garbage_bytes > options_.file_bytes / kMinGarbageDivisor;
 }
 
 }  // namespace synod::kv

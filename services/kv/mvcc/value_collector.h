@@ -24,6 +24,7 @@
 #include <string>
 #include <utility>
 
+#include "absl/container/btree_map.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "services/kv/mvcc/versions.h"
@@ -37,7 +38,7 @@ class ValueCollector {
   enum class Mode {
     kSparseFiles,  // Evacuates files that are at least half garbage, unless their values are
                    // recent.
-    kDefragment,   // Evacuates all files that contain at least 1/64 garbage.
+    kDefragment,   // Evacuates all files that may contain garbage.
   };
 
   // See StateMachine::Options.
@@ -70,14 +71,23 @@ class ValueCollector {
  private:
   struct FileUsage {
     uint64_t size = 0;
-    // The bytes that an evacuation would copy. A value counts once for each reference.
+    // The bytes that an evacuation would copy. A small value counts once for each reference.
     uint64_t referenced_bytes = 0;
-    uint64_t recent_bytes = 0;  // values written or replaced after the compaction revision
-    bool was_sealed = false;    // whether the file was sealed when the pass started
+    uint64_t recent_bytes = 0;   // values written or replaced after the compaction revision
+    uint64_t written_bytes = 0;  // values written after the compaction revision, counted once
+    bool is_fully_live = false;  // whether the first scan has ruled out any garbage
+    bool was_sealed = false;     // whether the file was sealed when the pass started
     bool is_evacuating = false;
     bool is_unreadable = false;  // whether reading a referenced value has failed
 
     uint64_t garbage_bytes() const { return size - std::min(size, referenced_bytes); }
+  };
+  // The place of a reference. Each value normally has exactly one kNewest or kReplaced reference.
+  enum class Reference {
+    kNewest,    // kCurrent
+    kWritten,   // the history record of the put that stored the value
+    kKept,      // the history record of a put with `ignore_value`
+    kReplaced,  // the history record of the change that replaced the value
   };
   struct Scan {
     bool is_evacuation = false;
@@ -86,25 +96,30 @@ class ValueCollector {
     std::optional<Revision> last_revision{};  // end of the scan; unset while it is in kCurrent
     Position next_position{};
     std::string next_key{};
+    // The new addresses of values that may have more references, by their old file and offset.
+    absl::btree_map<std::pair<uint64_t, uint32_t>, storage::ValueExtent> moved_values{};
   };
 
   // These methods continue the scan and return true if they reached the end of their column.
   absl::StatusOr<bool> ScanNewest(WriteSet& writes);
-  absl::StatusOr<bool> ScanHistory(Revision compact_revision, WriteSet& writes);
+  absl::StatusOr<bool> ScanHistory(WriteSet& writes);
 
   // Counts the reference in `version` or moves its value. Returns true if `version` has changed.
-  absl::StatusOr<bool> Visit(Version& version, bool is_recent, WriteSet& writes);
+  absl::StatusOr<bool> Visit(Version& version, Reference reference, WriteSet& writes);
+  // Likewise for the versions in a history record of `revision`.
+  absl::StatusOr<bool> VisitHistory(Revision revision, HistoryRecord& record, WriteSet& writes);
 
   // Deletes the files that are no longer referenced, and starts the next scan if one is needed.
   void FinishScan(WriteSet& writes);
   // Selects the next files to evacuate. Returns nullopt if the pass is complete.
   std::optional<Scan> PlanEvacuation();
-  bool IsSparse(const FileUsage& file) const;
+  bool ShouldEvacuate(const FileUsage& file) const;
   bool IsWorthScanning(uint64_t garbage_bytes) const;
 
   storage::Engine& engine_;
   const Options options_;
   Mode mode_ = Mode::kSparseFiles;
+  Revision compact_revision_ = -1;       // as of the current step
   std::map<uint64_t, FileUsage> files_;  // the files that existed when the pass started
   std::optional<Scan> scan_;
   bool should_finish_ = false;

@@ -142,6 +142,40 @@ TEST_F(ValueCollectorTest, OnlyDefragmentationRewritesMostlyLiveFiles) {
   ExpectOriginalValues();
 }
 
+TEST_F(ValueCollectorTest, DefragmentationLeavesNoCompactedValue) {
+  for (const ClusterVersion version : {kInitialClusterVersion, kNewestClusterVersion}) {
+    Store store({.max_bucket_keys = 3}, version);
+    for (int i = 0; i < 10; ++i) store.Put(absl::StrCat("bulk", i), "secret");
+    const Revision revision = store.Put("a", "secret").revision + 2;
+    store.Delete("bulk", "bull");
+    store.Delete("a");
+    for (int i = 0; i < 100; ++i) store.Put(absl::StrCat("bulk", i % 10), Value(i));
+    store.Apply(PutRequest{.key = "bulk1", .ignore_value = true});
+    ASSERT_EQ(store.Compact(revision), Error::kNone);
+    const uint32_t hash = store.machine().Hash().value();
+    store.machine().SetDefragmenting(true);
+    store.SweepAll();
+    ASSERT_TRUE(store.engine().Flush().ok() && store.machine().DurableAppliedSlot().ok());
+
+    EXPECT_EQ(store.machine().Hash().value(), hash);
+    EXPECT_EQ(LogBytes(store), RulesOf(version).uses_value_log ? 100 * kRecordBytes : 0);
+    for (int column = 0; column < storage::kNumColumns; ++column) {
+      const auto it = store.engine().NewIterator(static_cast<storage::Column>(column), "", "");
+      for (it->SeekToFirst(); it->Valid(); it->Next()) {
+        EXPECT_FALSE(absl::StrContains(it->value(), "secret")) << "column " << column;
+      }
+    }
+  }
+}
+
+TEST_F(ValueCollectorTest, DefragmentationDoesNotRewriteRetainedHistory) {
+  FillFiles(3, 5);
+  const auto files = store_.engine().ListValueFiles();
+  store_.machine().SetDefragmenting(true);
+  store_.SweepAll();
+  EXPECT_EQ(store_.engine().ListValueFiles(), files);
+}
+
 TEST_F(ValueCollectorTest, CopiesValuesOnlyIfDiskHasRoom) {
   FillFiles(2, 0);
   FillFiles(2, 1);
@@ -212,7 +246,10 @@ TEST_F(ValueCollectorTest, RandomHistoriesNeitherLoseNorLeakValues) {
     Random random(seed);
     RandomRequests requests{random.Fork()};
     for (int i = 0; i < 300; ++i) {
-      const Request request = requests.Command(store.revision());
+      Request request = requests.Command(store.revision());
+      auto* const put = std::get_if<PutRequest>(&request);
+      if (put != nullptr && !put->ignore_value && random.Chance(0.3)) put->value = Value(i);
+      if (random.Chance(0.02)) store.machine().SetDefragmenting(true);
       if (!std::holds_alternative<AlarmRequest>(request)) store.Apply(request);
       const absl::StatusOr<uint32_t> hash = store.machine().Hash();
       ASSERT_TRUE(hash.ok()) << "seed " << seed;
