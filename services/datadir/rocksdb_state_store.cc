@@ -59,6 +59,12 @@ uint64_t SpareDiskBytes(const std::string& dir, uint64_t reserve_bytes) {
   return (free_bytes - std::min(free_bytes, kept_bytes)) / 2;
 }
 
+// Garbage collection copies whole files, so they must be small compared with the quota.
+uint64_t ValueFileBytes(const StateSizes& sizes) {
+  if (sizes.quota_bytes == 0) return sizes.value_file_bytes;
+  return std::min(sizes.value_file_bytes, std::max<uint64_t>(sizes.quota_bytes / 32, 1 << 20));
+}
+
 absl::StatusOr<std::shared_ptr<group::State>> OpenStateWithOptions(
     storage::RocksdbEngineOptions options, const StateSizes& sizes) {
   options.block_cache_bytes = sizes.block_cache_bytes;
@@ -75,9 +81,10 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenStateWithOptions(
   ASSIGN_OR_RETURN(state->machine, kv::StateMachine::Open(
                                        state->engine.get(),
                                        {.cache_bytes = sizes.version_cache_bytes,
-                                        .value_file_bytes = sizes.value_file_bytes,
+                                        .value_file_bytes = ValueFileBytes(sizes),
                                         .spare_disk_bytes = std::bind_front(
                                             SpareDiskBytes, options.dir, sizes.disk_reserve_bytes),
+                                        .quota_bytes = sizes.quota_bytes,
                                         .clock = &kClock}));
   return state;
 }

@@ -33,6 +33,7 @@ struct StateSizes {
   uint64_t version_cache_bytes = 16 << 20;  // See kv::StateMachine::Options.
   uint64_t value_file_bytes = 32 << 20;
   uint64_t disk_reserve_bytes = 512 << 20;  // See storage::DiskBudget.
+  uint64_t quota_bytes = 0;                 // See kv::StateMachine::Options.
   uint64_t max_preload_bytes = 0;           // See storage::RocksdbEngineOptions.
 };
 

@@ -248,7 +248,8 @@ class MvccStateMachine final : public StateMachine {
   const std::shared_ptr<VersionCache> cache_;
   const std::shared_ptr<CountCache> counts_ = std::make_shared<CountCache>();
   const EngineVersions stored_versions_{engine_, buckets_, *dropped_revision_, {cache_.get()}};
-  Sweeper sweeper_{engine_, {options_.value_file_bytes, options_.spare_disk_bytes}};
+  Sweeper sweeper_{engine_,
+                   {options_.value_file_bytes, options_.spare_disk_bytes, options_.quota_bytes}};
   std::atomic<uint64_t> garbage_bytes_{0};  // mirrors sweeper_.garbage_bytes()
   DedupCache dedup_cache_;
   int64_t applied_command_count_ = 0;

@@ -60,6 +60,8 @@ class StateMachine {
     uint64_t value_file_bytes = 32 << 20;  // size at which a file of the value log is sealed
     // Returns how much disk space garbage collection may currently use for copies of values.
     std::function<uint64_t()> spare_disk_bytes = std::numeric_limits<uint64_t>::max;
+    // Garbage collection leaves less garbage as the engine approaches this size. 0 means no limit.
+    uint64_t quota_bytes = 0;
 
     // Replaces the limits of the cluster version. They affect results and must be the same on all
     // replicas. Only tests set this option.

@@ -77,6 +77,7 @@ datadir::DataDir::Options MakeDataDirOptions(const NodeOptions& options,
                                      .stop_requested = callbacks.stop_requested,
                                      .state_sizes = datadir::StateSizesFor(memory_bytes, budget)};
   data_dir.state_sizes.max_preload_bytes = ResourceLimits::ForProcess().memory_bytes / 4;
+  data_dir.state_sizes.quota_bytes = static_cast<uint64_t>(options.quota_backend_bytes);
   data_dir.log.segment_bytes = budget.segment_bytes;
   data_dir.log.large_segment_bytes = storage::kLargeSegmentBytes;
   return data_dir;
@@ -281,7 +282,8 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
                 .applier = {.self = status.self,
                             .window = replica_options.window,
                             .flush_threshold_slots = static_cast<uint64_t>(options_.snapshot_count),
-                            .flush_threshold_bytes = disk_budget_.flush_threshold_bytes},
+                            .flush_threshold_bytes = disk_budget_.flush_threshold_bytes,
+                            .quota_bytes = static_cast<uint64_t>(options_.quota_backend_bytes)},
                 .first_sequence = RandomNumber(),
                 .completion_worker_count = static_cast<size_t>(std::clamp(CpuCoreCount(), 2, 8))},
       .election_timeout = options_.election_timeout,
@@ -351,6 +353,7 @@ Node::~Node() {
     peer_endpoint_->StopServing();
     RejectClients();
     maintenance_worker_->Stop();
+    disk_space_monitor_.reset();
     health_worker_->Stop();
     member_->Stop();
   }

@@ -24,14 +24,18 @@ DiskSpaceMonitor::DiskSpaceMonitor(Limits limits, Probes probes, Backend* backen
       self_(backend->Status().self) {}
 
 void DiskSpaceMonitor::Poll() {
-  if (LowSpaceReason().empty() || IsAlarmActive()) return;
+  // During an alarm, the operator's own defragmentation must not be rejected.
+  if (IsAlarmActive()) return CancelDefragmentation();
+  const bool is_quota_exhausted = IsQuotaExhausted();
+  if (LowSpaceReason(is_quota_exhausted).empty()) return;
   // The local state may be stale. For example, the operator may have just freed space and disarmed
   // the alarm. Check the alarm and the free space again after a linearizable read.
   const auto read_failure = AwaitResult<group::Failure>(
       [&](auto done) { backend_->AwaitReadable(backend_->Now() + kAlarmCallTimeout, done); });
   if (read_failure != group::Failure::kNone || IsAlarmActive()) return;
-  const std::string reason = LowSpaceReason();
+  const std::string reason = LowSpaceReason(is_quota_exhausted);
   if (reason.empty()) return;
+  CancelDefragmentation();
   logger_
       ->Error(
           "low on space; raising NOSPACE alarm to stop writes; free up space, then run 'etcdctl "
@@ -46,8 +50,41 @@ void DiskSpaceMonitor::Poll() {
   AuditRaisedAlarm(*logger_, alarm, outcome);
 }
 
-std::string DiskSpaceMonitor::LowSpaceReason() {
-  if (limits_.quota_bytes > 0) {
+bool DiskSpaceMonitor::IsQuotaExhausted() {
+  using enum Defragmentation::State;
+  if (limits_.quota_bytes == 0) return false;
+  const auto state = defragmentation_ == nullptr ? kFinished : defragmentation_->state.load();
+  const uint64_t size = backend_->Size().bytes;
+  if (size >= limits_.quota_bytes + limits_.quota_bytes / 4) return true;
+  if (state == kRunning) return false;
+  if (size < limits_.quota_bytes) {
+    defragmentation_ = nullptr;
+    return false;
+  }
+  const kv::Revision compact_revision = backend_->View()->compact_revision();
+  if (state == kFinished) {
+    const bool was_futile = defragmentation_ != nullptr && size >= defragmentation_->initial_bytes;
+    if (was_futile || compact_revision <= defragmented_revision_) return true;
+    logger_->Info("database has reached its quota; defragmenting").With("bytes", size);
+  }
+  defragmented_revision_ = compact_revision;
+  defragmentation_ = std::make_shared<Defragmentation>();
+  defragmentation_->initial_bytes = size;
+  // The request is rejected while an operator's defragmentation runs. The next poll repeats it.
+  backend_->Defragment({defragmentation_, &defragmentation_->cancel},
+                       [started = defragmentation_](const absl::Status& status) {
+                         started->state =
+                             absl::IsFailedPrecondition(status) ? kRejected : kFinished;
+                       });
+  return false;
+}
+
+void DiskSpaceMonitor::CancelDefragmentation() {
+  if (defragmentation_ != nullptr) std::exchange(defragmentation_, nullptr)->cancel = true;
+}
+
+std::string DiskSpaceMonitor::LowSpaceReason(bool should_check_quota) {
+  if (should_check_quota) {
     const uint64_t size = backend_->Size().bytes;
     if (size >= limits_.quota_bytes) {
       return absl::StrCat("database size (", size, " bytes) has reached --quota-backend-bytes (",

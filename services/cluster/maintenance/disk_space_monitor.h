@@ -1,6 +1,10 @@
 // Monitors disk space and raises etcd's NOSPACE alarm for this member when space runs low. The
 // alarm is raised early enough to leave room for log writes, compactions, deletes and flushes.
 //
+// Garbage must not cause the alarm. If the database reaches the quota and the history has been
+// compacted, the monitor first defragments the database. Meanwhile, the database may exceed the
+// quota by a quarter.
+//
 // The monitor never disarms the alarm. As in etcd, the operator does so after freeing space. An
 // alarm that is disarmed too early is raised again by the next poll.
 //
@@ -8,8 +12,10 @@
 #ifndef SYNOD_SERVICES_CLUSTER_MAINTENANCE_DISK_SPACE_MONITOR_H_
 #define SYNOD_SERVICES_CLUSTER_MAINTENANCE_DISK_SPACE_MONITOR_H_
 
+#include <atomic>
 #include <cstdint>
 #include <functional>
+#include <memory>
 #include <string>
 
 #include "absl/status/statusor.h"
@@ -34,6 +40,7 @@ class DiskSpaceMonitor {
 
   // `backend` and `logger` must outlive this object.
   DiskSpaceMonitor(Limits limits, Probes probes, Backend* backend, Logger* logger);
+  ~DiskSpaceMonitor() { CancelDefragmentation(); }
 
   // Raises the alarm if space is low and the alarm is not already active. Blocks for at most a few
   // seconds. If the cluster does not respond, the next poll tries again. Poll frequently, because
@@ -41,14 +48,30 @@ class DiskSpaceMonitor {
   void Poll();
 
  private:
-  std::string LowSpaceReason();  // Returns an empty string if there is enough space.
-  bool IsAlarmActive() const;    // Checks only the local state.
+  // Shared with the callback of Backend::Defragment().
+  struct Defragmentation {
+    enum class State { kRunning, kRejected, kFinished };
+
+    uint64_t initial_bytes = 0;
+    std::atomic<bool> cancel = false;
+    std::atomic<State> state = State::kRunning;
+  };
+
+  // Returns whether the database has reached the quota and no garbage can be reclaimed in time.
+  // Starts a defragmentation if that may help.
+  bool IsQuotaExhausted();
+  void CancelDefragmentation();
+  // Returns an empty string if there is enough space.
+  std::string LowSpaceReason(bool should_check_quota);
+  bool IsAlarmActive() const;  // Checks only the local state.
 
   const Limits limits_;
   const Probes probes_;
   Backend* const backend_;
   Logger* const logger_;
   const NodeId self_;
+  std::shared_ptr<Defragmentation> defragmentation_;  // The latest one since the quota was reached.
+  kv::Revision defragmented_revision_ = -1;  // The compaction revision when the latest one started.
 };
 
 }  // namespace synod::cluster

@@ -24,7 +24,9 @@ constexpr uint64_t kToleratedGarbageDivisor = 32;
 constexpr size_t kDurableChecksPerFlush = 16;
 
 // Garbage collection gets 1/kSweepTimeDivisor of the apply worker's time.
-constexpr int kSweepTimeDivisor = 8;
+constexpr double kSweepTimeDivisor = 8;
+// Near the quota, it may have to copy several bytes for each byte that clients write.
+constexpr double kNearQuotaSweepTimeDivisor = 1.25;
 constexpr absl::Duration kMinSweepStepTime = absl::Microseconds(50);
 constexpr absl::Duration kMaxSweepBacklog = absl::Milliseconds(100);
 
@@ -274,7 +276,8 @@ void Applier::SweepUntil(MonotonicTime now) {
     const MonotonicTime start = deps_.clock->Monotonic();
     const bool has_more = Sweep();
     const absl::Duration elapsed = std::max(deps_.clock->Monotonic() - start, kMinSweepStepTime);
-    next_sweep_time_ += has_more ? kSweepTimeDivisor * elapsed : absl::InfiniteDuration();
+    const double divisor = is_near_quota_ ? kNearQuotaSweepTimeDivisor : kSweepTimeDivisor;
+    next_sweep_time_ += has_more ? divisor * elapsed : absl::InfiniteDuration();
   }
 }
 
@@ -300,6 +303,8 @@ void Applier::CheckDurableSlot(MonotonicTime now) {
     durable_slot_ = *durable_slot;
     deps_.inbox->PostDurableSlot(durable_slot_);
   }
+  is_near_quota_ =
+      options_.quota_bytes > 0 && state->engine->SizeBytes() > options_.quota_bytes / 8 * 7;
   if (next_sweep_time_ == MonotonicTime::InfiniteFuture()) next_sweep_time_ = now;
   const Slot applied = state->machine->applied();
   if (applied - std::max(durable_slot_, flush_requested_slot_) >= options_.flush_threshold_slots ||

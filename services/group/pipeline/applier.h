@@ -50,6 +50,7 @@ class Applier {
     size_t flush_threshold_bytes = 128 << 20;  // Size of unflushed values that triggers a flush.
     // How often to check the durable slot, i.e. the last applied slot that would survive a crash.
     absl::Duration durable_check_interval = absl::Seconds(1);
+    uint64_t quota_bytes = 0;  // Garbage collection gets more time near this size, unless it is 0.
   };
 
   // All dependencies must outlive the applier.
@@ -136,6 +137,7 @@ class Applier {
   paxos::ConfigurationHistory configurations_ ABSL_GUARDED_BY(mutex_);
   MonotonicTime next_durable_check_time_ ABSL_GUARDED_BY(mutex_);
   MonotonicTime next_sweep_time_ ABSL_GUARDED_BY(mutex_) = MonotonicTime::InfiniteFuture();
+  bool is_near_quota_ ABSL_GUARDED_BY(mutex_) = false;
   Slot durable_slot_ ABSL_GUARDED_BY(mutex_);
   Slot flush_requested_slot_ ABSL_GUARDED_BY(mutex_);     // Applied slot at the last flush request.
   size_t bytes_since_flush_ ABSL_GUARDED_BY(mutex_) = 0;  // Total size of the applied values.

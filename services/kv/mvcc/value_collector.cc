@@ -15,8 +15,13 @@ constexpr int64_t kRecordCostBytes = 256;
 constexpr int64_t kCopyCostBytes = 16 << 10;
 constexpr int64_t kDefragmentCopyCostBytes = 2 << 10;
 
+// The fraction of garbage that makes a file sparse, far from the quota and at the quota.
+constexpr double kMaxSparseFraction = 1.0 / 2;
+constexpr double kMinSparseFraction = 1.0 / 32;
+// Below this fraction, the quota is too close to wait until recent values become garbage.
+constexpr double kUrgentSparseFraction = 1.0 / 4;
+
 // The following limits are fractions of the size of a file.
-constexpr uint64_t kSparseDivisor = 2;       // garbage that makes a file sparse
 constexpr uint64_t kMaxRecentDivisor = 16;   // recent values that do not prevent an evacuation
 constexpr uint64_t kMinGarbageDivisor = 32;  // total garbage that justifies another scan
 
@@ -42,7 +47,8 @@ void ValueCollector::Start(Mode mode) {
 }
 
 void ValueCollector::Resume() {
-  if (!scan_ && is_waiting_for_space_) scan_ = PlanEvacuation();
+  if (scan_) return;
+  if (is_waiting_for_space_ || SparseFraction() < kMaxSparseFraction) scan_ = PlanEvacuation();
 }
 
 absl::Status ValueCollector::Step(RevisionBounds bounds, WriteSet& writes) {
@@ -206,7 +212,8 @@ void ValueCollector::FinishScan(WriteSet& writes) {
   // Only a sealed file can be evacuated. Sealing is safe here, because the first scan appends no
   // values. If the tail has recent values, sealing it lets a later pass evacuate it.
   if (const auto tail = files_.find(engine_.value_log_tail().file);
-      !scan_->is_evacuation && tail != files_.end() && ShouldEvacuate(tail->second) &&
+      !scan_->is_evacuation && tail != files_.end() &&
+      ShouldEvacuate(tail->second, SparseFraction()) &&
       IsWorthScanning(tail->second.garbage_bytes())) {
     engine_.SealValueLogTail();
   }
@@ -218,11 +225,12 @@ void ValueCollector::FinishScan(WriteSet& writes) {
 std::optional<ValueCollector::Scan> ValueCollector::PlanEvacuation() {
   std::vector<FileUsage*> candidates;
   uint64_t log_bytes = 0;
+  const double sparse_fraction = SparseFraction();
+  const bool may_postpone = mode_ == Mode::kSparseFiles && sparse_fraction >= kUrgentSparseFraction;
   for (auto& [number, file] : files_) {
     log_bytes += file.size;
-    const bool is_recent =
-        mode_ == Mode::kSparseFiles && file.recent_bytes > file.size / kMaxRecentDivisor;
-    if (ShouldEvacuate(file) && !is_recent && !file.is_unreadable &&
+    const bool is_recent = may_postpone && file.recent_bytes > file.size / kMaxRecentDivisor;
+    if (ShouldEvacuate(file, sparse_fraction) && !is_recent && !file.is_unreadable &&
         number != engine_.value_log_tail().file) {
       candidates.push_back(&file);
     }
@@ -231,7 +239,9 @@ std::optional<ValueCollector::Scan> ValueCollector::PlanEvacuation() {
 
   // The copies count toward the quota until the scan ends. They may occupy the disk much longer,
   // because a view or a checkpoint keeps the evacuated files.
-  const uint64_t target_bytes = options_.file_bytes + log_bytes / kMaxScans + reclaimed_bytes_ / 2;
+  const uint64_t target_bytes =
+      options_.file_bytes + log_bytes / kMaxScans +
+      (sparse_fraction < kUrgentSparseFraction ? 0 : reclaimed_bytes_ / 2);
   const uint64_t spare_bytes = options_.spare_disk_bytes();
   FileUsage total;
   size_t count = 0;
@@ -250,9 +260,18 @@ std::optional<ValueCollector::Scan> ValueCollector::PlanEvacuation() {
   return Scan{.is_evacuation = true, .remaining_copy_bytes = static_cast<int64_t>(max_copy_bytes)};
 }
 
-bool ValueCollector::ShouldEvacuate(const FileUsage& file) const {
+// With this fraction, the remaining garbage is at most as large as the room below the quota.
+double ValueCollector::SparseFraction() const {
+  if (options_.quota_bytes == 0) return kMaxSparseFraction;
+  const auto size = static_cast<double>(engine_.SizeBytes() + 1);
+  const double room = static_cast<double>(options_.quota_bytes) - size;
+  return std::clamp(room / size, kMinSparseFraction, kMaxSparseFraction);
+}
+
+bool ValueCollector::ShouldEvacuate(const FileUsage& file, double sparse_fraction) const {
   if (mode_ == Mode::kDefragment) return !file.is_fully_live;
-  return file.garbage_bytes() * kSparseDivisor >= file.size;
+  return static_cast<double>(file.garbage_bytes()) >=
+         sparse_fraction * static_cast<double>(file.size);
 }
 
 bool ValueCollector::IsWorthScanning(uint64_t garbage_bytes) const {

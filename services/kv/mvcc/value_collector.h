@@ -36,8 +36,7 @@ namespace synod::kv {
 class ValueCollector {
  public:
   enum class Mode {
-    kSparseFiles,  // Evacuates files that are at least half garbage, unless their values are
-                   // recent.
+    kSparseFiles,  // Evacuates files that are half garbage, or less if the quota is near.
     kDefragment,   // Evacuates all files that may contain garbage.
   };
 
@@ -45,6 +44,7 @@ class ValueCollector {
   struct Options {
     uint64_t file_bytes;
     std::function<uint64_t()> spare_disk_bytes;
+    uint64_t quota_bytes;
   };
 
   // `engine` must outlive the collector.
@@ -53,7 +53,7 @@ class ValueCollector {
 
   // Starts a pass, and abandons any current pass.
   void Start(Mode mode);
-  // Continues a pass that has ended for lack of disk space, if there is enough space now.
+  // Continues the last pass if the disk has more room now or the quota has come closer.
   void Resume();
   // Ends the current pass after the evacuation that is in progress, if any.
   void FinishEarly() { should_finish_ = scan_ && scan_->is_evacuation; }
@@ -113,7 +113,9 @@ class ValueCollector {
   void FinishScan(WriteSet& writes);
   // Selects the next files to evacuate. Returns nullopt if the pass is complete.
   std::optional<Scan> PlanEvacuation();
-  bool ShouldEvacuate(const FileUsage& file) const;
+  // Returns the fraction of garbage that currently makes a file sparse.
+  double SparseFraction() const;
+  bool ShouldEvacuate(const FileUsage& file, double sparse_fraction) const;
   bool IsWorthScanning(uint64_t garbage_bytes) const;
 
   storage::Engine& engine_;

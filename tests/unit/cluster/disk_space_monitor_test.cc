@@ -5,6 +5,7 @@
 
 #include <vector>
 
+#include "common/base/await_result.h"
 #include "tests/unit/api/support/test_node.h"
 
 namespace synod::cluster {
@@ -55,6 +56,24 @@ TEST_F(DiskSpaceMonitorTest, RaisesAlarmWhenDatabaseReachesQuota) {
   EXPECT_THAT(ActiveAlarms(), IsEmpty());
   DiskSpaceMonitor at_quota_monitor = MakeMonitor({.quota_bytes = 4096});
   at_quota_monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
+}
+
+TEST_F(DiskSpaceMonitorTest, DefragmentsCompactedDatabaseBeforeRaisingAlarm) {
+  node_.Apply(kv::CompactRequest{.revision = 1});
+  DiskSpaceMonitor monitor = MakeMonitor({.quota_bytes = 4000});
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+  // The node completes its requests in order, and its defragmentation frees nothing.
+  AwaitResult<group::Failure>(
+      [&](auto done) { node_.AwaitReadable(node_.Now() + absl::Seconds(30), done); });
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
+}
+
+TEST_F(DiskSpaceMonitorTest, RaisesAlarmImmediatelyFarAboveQuota) {
+  node_.Apply(kv::CompactRequest{.revision = 1});
+  MakeMonitor({.quota_bytes = 3000}).Poll();
   EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
 }
 

@@ -176,6 +176,33 @@ TEST_F(ValueCollectorTest, DefragmentationDoesNotRewriteRetainedHistory) {
   EXPECT_EQ(store_.engine().ListValueFiles(), files);
 }
 
+TEST_F(ValueCollectorTest, RandomOverwritesStayBelowQuota) {
+  constexpr uint64_t kQuotaBytes = 500 * kRecordBytes;
+  constexpr int kKeys = 380;
+  Store store({.value_file_bytes = kQuotaBytes / 32, .quota_bytes = kQuotaBytes});
+  for (int i = 0; i < kKeys; ++i) store.Put(absl::StrCat(i), Value(i));
+  Random random(1);
+  for (int round = 0; round < 50; ++round) {
+    const Revision revision = store.revision();
+    for (int i = 0; i < 15; ++i) store.Put(absl::StrCat(random.Next() % kKeys), Value(i));
+    ASSERT_LT(store.engine().SizeBytes(), kQuotaBytes) << "round " << round;
+    ASSERT_EQ(store.Compact(revision), Error::kNone);
+    ASSERT_TRUE(store.engine().Flush().ok() && store.machine().DurableAppliedSlot().ok());
+    store.SweepAll();
+  }
+}
+
+TEST_F(ValueCollectorTest, GrowthTowardQuotaCollectsGarbageOfEarlierCompaction) {
+  Store store({.value_file_bytes = 20 * kRecordBytes, .quota_bytes = 100 * kRecordBytes});
+  for (int i = 0; i < 20; ++i) store.Put(absl::StrCat(i % 15), Value(i));
+  store.Compact(store.revision());
+  store.SweepAll();
+  EXPECT_EQ(store.machine().garbage_bytes(), 5 * kRecordBytes);
+  for (int i = 20; i < 85; ++i) store.Put(absl::StrCat(i), Value(i));
+  store.SweepAll();
+  EXPECT_EQ(LogBytes(store), 80 * kRecordBytes);
+}
+
 TEST_F(ValueCollectorTest, CopiesValuesOnlyIfDiskHasRoom) {
   FillFiles(2, 0);
   FillFiles(2, 1);
