@@ -27,7 +27,7 @@
 //
 // Since cluster version 3, values are stored in the engine's value log, and versions hold their
 // addresses. Earlier cluster versions stored a value inline, or in kValues if it was large. Those
-// records are not converted, so a store may contain both kinds.
+// records are converted gradually (value_collector.h), so a store may contain both kinds.
 //
 // Numbers in values are little-endian (common/base/bytes.h). Positions in keys are big-endian, so
 // that bytewise order matches numeric order. Decoders never read out of bounds and return false for

@@ -21,6 +21,9 @@ constexpr absl::string_view kFirstKey("\0", 1);
 absl::StatusOr<bool> Sweeper::Sweep(RevisionBounds bounds, WriteSet& writes) {
   absl::Status status = SweepKeys(bounds.compact_revision, writes);
   if (status.ok()) status = SweepLargeValues(bounds.compact_revision, writes);
+  // Once the cluster version permits it, another pass converts the existing keys.
+  if (std::exchange(uses_value_log_, writes.uses_value_log()) != writes.uses_value_log())
+    collected_revision_ = -1;
   // The collector starts after the keys have been swept, because dead keys can refer to values.
   if (!key_pass_.in_progress && !large_value_pass_.in_progress && !value_collector_.in_progress() &&
       (defragment_revision_ || collected_revision_ < key_pass_.compact_revision)) {

@@ -64,6 +64,7 @@ class Sweeper {
   Pass large_value_pass_;
   ValueCollector value_collector_;
   Revision collected_revision_ = -1;  // the compaction that started the collector's latest pass
+  bool uses_value_log_ = false;
   std::optional<Revision> defragment_revision_;  // the compaction that a pending request must cover
 };
 

@@ -44,6 +44,12 @@ void ValueCollector::Start(Mode mode) {
     files_[file.file] = {.size = file.size, .was_sealed = file.file != tail};
   }
   scan_ = Scan();
+  // The old copies stay until the engine rewrites its files, and they may be compressed.
+  max_converted_bytes_ = options_.spare_disk_bytes() / 2;
+  if (const uint64_t limit = options_.quota_bytes / 3 * 2; limit > 0) {
+    max_converted_bytes_ =
+        std::min(max_converted_bytes_, limit - std::min(limit, engine_.SizeBytes()));
+  }
 }
 
 void ValueCollector::Resume() {
@@ -79,9 +85,9 @@ absl::StatusOr<bool> ValueCollector::ScanNewest(WriteSet& writes) {
         }
         scan_->step_budget -= kRecordCostBytes + static_cast<int64_t>(key.size() + bytes.size());
         NewestRecord newest;
-        const absl::StatusOr<bool> has_changed =
-            DecodeNewest(bytes, &newest) ? Visit(newest.version, Reference::kNewest, writes)
-                                         : CorruptRecordError("version record", key);
+        const absl::StatusOr<bool> has_changed = DecodeNewest(bytes, &newest)
+                                                     ? VisitNewest(key, newest.version, writes)
+                                                     : CorruptRecordError("version record", key);
         if (!has_changed.ok()) is_done = has_changed.status();
         if (has_changed.value_or(false)) updated_records.emplace_back(key, EncodeNewest(newest));
         return is_done.ok();
@@ -114,6 +120,21 @@ absl::StatusOr<bool> ValueCollector::ScanHistory(WriteSet& writes) {
     if (has_changed) writes.AppendHistory(position, key, record);
   }
   if (!it->status().ok()) return it->status();
+  return true;
+}
+
+absl::StatusOr<bool> ValueCollector::VisitNewest(absl::string_view key, Version& version,
+                                                 WriteSet& writes) {
+  if (scan_->is_evacuation || !writes.HasOldLayout(version) ||
+      version.mod_revision() > compact_revision_ || converted_bytes_ >= max_converted_bytes_) {
+    return Visit(version, Reference::kNewest, writes);
+  }
+  ValueReader values(writes);
+  if (!values.Fetch(key, &version).ok()) return false;  // An unreadable value affects only its key.
+  writes.MoveToValueLog(key, version);
+  converted_bytes_ += version.value_address.size;
+  scan_->step_budget -= version.value_address.size;
+  RETURN_IF_ERROR(Visit(version, Reference::kNewest, writes).status());
   return true;
 }
 
@@ -186,6 +207,10 @@ absl::StatusOr<bool> ValueCollector::Visit(Version& version, Reference reference
 }
 
 void ValueCollector::FinishScan(WriteSet& writes) {
+  if (std::exchange(converted_bytes_, 0) > options_.file_bytes / kMinGarbageDivisor) {
+    engine_.OnColumnShrunk(storage::Column::kCurrent);
+    engine_.OnColumnShrunk(storage::Column::kValues);
+  }
   for (auto& [number, file] : files_) {
     file.is_evacuating &= !file.is_unreadable;
     if (scan_->is_evacuation) continue;
@@ -209,7 +234,7 @@ void ValueCollector::FinishScan(WriteSet& writes) {
     found->second.referenced_bytes += new_bytes;
     found->second.recent_bytes += new_bytes;
   }
-  // Only a sealed file can be evacuated. Sealing is safe here, because the first scan appends no
+  // Only a sealed file can be evacuated. Sealing is safe here, because this step has appended no
   // values. If the tail has recent values, sealing it lets a later pass evacuate it.
   if (const auto tail = files_.find(engine_.value_log_tail().file);
       !scan_->is_evacuation && tail != files_.end() &&

@@ -10,6 +10,9 @@
 // or to a new history record. The scan includes all history that was written while it was in
 // kCurrent.
 //
+// The first scan also *converts* the keys of a restored store or of an early cluster version. It
+// moves their values to the value log, in key order.
+//
 // The collector stores nothing, so writes do no bookkeeping for it, and a restart repeats the pass.
 //
 // Not thread-safe. See versions.h for the errors that Step() can return.
@@ -106,6 +109,8 @@ class ValueCollector {
 
   // Counts the reference in `version` or moves its value. Returns true if `version` has changed.
   absl::StatusOr<bool> Visit(Version& version, Reference reference, WriteSet& writes);
+  // Likewise for the newest version of `key`, which it first converts if possible.
+  absl::StatusOr<bool> VisitNewest(absl::string_view key, Version& version, WriteSet& writes);
   // Likewise for the versions in a history record of `revision`.
   absl::StatusOr<bool> VisitHistory(Revision revision, HistoryRecord& record, WriteSet& writes);
 
@@ -127,6 +132,8 @@ class ValueCollector {
   bool should_finish_ = false;
   bool is_waiting_for_space_ = false;
   uint64_t reclaimed_bytes_ = 0;  // garbage that the current pass has deleted
+  uint64_t converted_bytes_ = 0;  // values converted since the last complete scan
+  uint64_t max_converted_bytes_ = 0;
   uint64_t garbage_bytes_ = 0;
 };
 

@@ -196,6 +196,12 @@ void WriteSet::StoreValue(absl::string_view key, Version& version) {
   }
 }
 
+void WriteSet::MoveToValueLog(absl::string_view key, Version& version) {
+  const Position old_position = std::exchange(version.value_position, {});
+  if (old_position != Position()) erased_values_.push_back(HistoryKey(old_position, key));
+  version.value_address = AppendValue(std::exchange(version.value, {}));
+}
+
 storage::ValueExtent WriteSet::AppendValue(absl::string_view value) {
   buffered_bytes_ += value.size();
   return storage::AppendValueRecord(engine_.value_log_tail(), value, value_records_);

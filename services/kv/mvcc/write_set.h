@@ -108,6 +108,9 @@ class WriteSet final : public Versions {
   void RewriteNewest(absl::string_view key, std::string bytes) {
     newest_.Set(key, std::move(bytes));
   }
+  // Moves the value of `version` from kCurrent or kValues to the value log, and updates `version`.
+  // Precondition: the value has been fetched, and no readable history refers to it.
+  void MoveToValueLog(absl::string_view key, Version& version);
   void DeleteValueFile(uint64_t file) { deleted_value_files_.push_back(file); }
 
   // `old_version` is the version being replaced or erased, or null if there is none. Both methods
@@ -142,6 +145,14 @@ class WriteSet final : public Versions {
   // Erases a large value that is no longer readable, along with its garbage collection (GC) marker.
   // The argument is the marker's key (see ReplacedValueKey() in format.h).
   void EraseReplacedValue(std::string replaced_value_key);
+
+  // Returns true if a value of `version` that is too large for kCurrent is not in the value log,
+  // although the layout would store it there.
+  bool HasOldLayout(const Version& version) const {
+    return layout_.uses_value_log && version.value_address.empty() &&
+           (version.value_position != Position() ||
+            version.value.size() > layout_.small_value_threshold);
+  }
 
   // Returns the approximate number of bytes buffered.
   size_t bytes() const { return buffered_bytes_; }

@@ -125,6 +125,10 @@ class Engine : public EngineReader {
   // writes. Returns a Cancelled error soon after `*cancel` becomes true. Thread-safe.
   virtual absl::Status Defragment(std::atomic<bool>* cancel) = 0;
 
+  // Reports that much of `column` has been deleted or replaced with smaller entries. The engine may
+  // then rewrite the column in the background. Thread-safe.
+  virtual void OnColumnShrunk(Column /*column*/) {}
+
   // Creates a consistent copy in `dir`, which must not exist. The copy shares files with this
   // engine. Only the writer may call this method.
   virtual absl::Status Checkpoint(const std::string& dir) = 0;

@@ -326,6 +326,10 @@ class RocksdbEngine final : public Engine {
     return deps_->pacing.RunUnlimited([&] { return ReclaimSpace(cancel); });
   }
 
+  void OnColumnShrunk(Column column) override {
+    compactor_.OnSkipped({column}, RangeCompactor::kTriggerEntries);
+  }
+
   absl::Status Checkpoint(const std::string& dir) override {
     if (std::error_code error; std::filesystem::exists(dir, error)) {
       return absl::AlreadyExistsError(absl::StrCat("engine: checkpoint: ", dir, " exists"));

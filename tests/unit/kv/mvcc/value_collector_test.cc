@@ -92,6 +92,27 @@ TEST_F(ValueCollectorTest, OlderClusterVersionsDoNotUseValueLog) {
   EXPECT_EQ(store.Get("a", 2).at(0).value, Value(1));
 }
 
+TEST_F(ValueCollectorTest, MovesOldValuesToValueLogIfQuotaHasRoom) {
+  for (const uint64_t quota_bytes : {0u, 10'000u}) {
+    Store store({.quota_bytes = quota_bytes}, kInitialClusterVersion);
+    const std::string large(5 * kRecordBytes - storage::kValueHeaderBytes, 'x');
+    store.Put("small", "v");
+    store.Put("inline", Value(1));
+    store.Put("large", large);
+    store.Compact(store.Put("shared", large).revision);
+    store.Apply(PutRequest{.key = "shared", .ignore_value = true});
+    store.SweepAll();
+    EXPECT_EQ(LogBytes(store), 0u);
+    const uint32_t hash = store.machine().Hash().value();
+
+    store.Apply(RaiseClusterVersionRequest{3});
+    store.SweepAll();
+    EXPECT_EQ(LogBytes(store), quota_bytes == 0 ? 6 * kRecordBytes : 0);
+    EXPECT_EQ(store.CountRecords(storage::Column::kValues), quota_bytes == 0 ? 1u : 2u);
+    EXPECT_EQ(store.machine().Hash().value(), hash);
+  }
+}
+
 TEST_F(ValueCollectorTest, ReclaimsFilesWithFewLiveKeys) {
   FillFiles(50, 1);
   const auto old_view = store_.machine().View();
