@@ -127,14 +127,14 @@ absl::StatusOr<bool> ValueCollector::VisitNewest(absl::string_view key, Version&
                                                  WriteSet& writes) {
   if (scan_->is_evacuation || !writes.HasOldLayout(version) ||
       version.mod_revision() > compact_revision_ || converted_bytes_ >= max_converted_bytes_) {
-    return Visit(version, Reference::kNewest, writes);
+    return Visit(version, Reference::kCurrent, writes);
   }
   ValueReader values(writes);
   if (!values.Fetch(key, &version).ok()) return false;  // An unreadable value affects only its key.
   writes.MoveToValueLog(key, version);
   converted_bytes_ += version.value_address.size;
   scan_->step_budget -= version.value_address.size;
-  RETURN_IF_ERROR(Visit(version, Reference::kNewest, writes).status());
+  RETURN_IF_ERROR(Visit(version, Reference::kCurrent, writes).status());
   return true;
 }
 
@@ -172,10 +172,10 @@ absl::StatusOr<bool> ValueCollector::Visit(Version& version, Reference reference
   const bool is_small = address.size < kMinSharedValueBytes;
   if (!scan_->is_evacuation) {
     file.size = std::max(file.size, address.end());  // The tail may have grown.
-    if (is_small || reference == Reference::kNewest || reference == Reference::kReplaced) {
+    if (is_small || reference == Reference::kCurrent || reference == Reference::kReplaced) {
       file.referenced_bytes += address.size;
     }
-    if (reference != Reference::kNewest) file.recent_bytes += address.size;
+    if (reference != Reference::kCurrent) file.recent_bytes += address.size;
     if (reference == Reference::kWritten) file.written_bytes += address.size;
   }
   if (!file.is_evacuating) return false;
@@ -197,7 +197,7 @@ absl::StatusOr<bool> ValueCollector::Visit(Version& version, Reference reference
   if (!status.ok()) return status;
   version.value_address = writes.AppendValue(with_value.value);
   if (!is_small &&
-      (reference != Reference::kNewest || version.mod_revision() > compact_revision_)) {
+      (reference != Reference::kCurrent || version.mod_revision() > compact_revision_)) {
     scan_->moved_values.emplace(old_location, version.value_address);
   }
   scan_->step_budget -=

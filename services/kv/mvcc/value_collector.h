@@ -85,9 +85,9 @@ class ValueCollector {
 
     uint64_t garbage_bytes() const { return size - std::min(size, referenced_bytes); }
   };
-  // The place of a reference. Each value normally has exactly one kNewest or kReplaced reference.
+  // The place of a reference. Each value normally has exactly one kCurrent or kReplaced reference.
   enum class Reference {
-    kNewest,    // kCurrent
+    kCurrent,   // the newest version of a key
     kWritten,   // the history record of the put that stored the value
     kKept,      // the history record of a put with `ignore_value`
     kReplaced,  // the history record of the change that replaced the value
