@@ -3,6 +3,11 @@
 #include <utility>
 
 namespace synod::cluster {
+namespace {
+
+constexpr size_t kMaxQueuedDefragmentations = 64;
+
+}  // namespace
 
 Defragmenter::Defragmenter(group::Group* group)
     : group_(group), worker_(group->deps().workers->New(group::WorkerKind::kMaintenance)) {}
@@ -13,35 +18,32 @@ void Defragmenter::Start() {
 
 void Defragmenter::Stop() {
   worker_->Stop();
-  RunOnce();  // The worker may have stopped before it saw the request.
+  // The worker may have stopped before it saw all requests.
+  while (RunOnce() != absl::InfiniteDuration()) continue;
 }
 
 void Defragmenter::Defragment(std::shared_ptr<std::atomic<bool>> cancel,
                               std::function<void(absl::Status)> done) {
   {
     absl::MutexLock lock(&mutex_);
-    if (!request_) {
-      request_ = Request{std::move(cancel), std::move(done)};
+    if (requests_.size() < kMaxQueuedDefragmentations) {
+      requests_.push_back({std::move(cancel), std::move(done)});
       return worker_->Wake();
     }
   }
-  done(absl::FailedPreconditionError("defragmentation is already in progress on this member"));
+  done(absl::FailedPreconditionError("too many defragmentations are queued on this member"));
 }
 
 absl::Duration Defragmenter::RunOnce() {
   Request request;
   {
     absl::MutexLock lock(&mutex_);
-    if (!request_) return absl::InfiniteDuration();
-    request = std::move(*request_);
+    if (requests_.empty()) return absl::InfiniteDuration();
+    request = std::move(requests_.front());
+    requests_.pop_front();
   }
-  const absl::Status status = group_->applier().Defragment(request.cancel.get());
-  {
-    absl::MutexLock lock(&mutex_);
-    request_.reset();
-  }
-  request.done(status);
-  return absl::InfiniteDuration();
+  request.done(group_->applier().Defragment(request.cancel.get()));
+  return absl::ZeroDuration();
 }
 
 }  // namespace synod::cluster

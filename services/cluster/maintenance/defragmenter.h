@@ -6,9 +6,9 @@
 #define SYNOD_SERVICES_CLUSTER_MAINTENANCE_DEFRAGMENTER_H_
 
 #include <atomic>
+#include <deque>
 #include <functional>
 #include <memory>
-#include <optional>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
@@ -41,7 +41,7 @@ class Defragmenter {
 
   group::Group* const group_;
   absl::Mutex mutex_;
-  std::optional<Request> request_ ABSL_GUARDED_BY(mutex_);  // Set until the work has finished.
+  std::deque<Request> requests_ ABSL_GUARDED_BY(mutex_);  // The requests that have not started.
   const std::unique_ptr<group::Worker> worker_;
 };
 

@@ -24,8 +24,7 @@ DiskSpaceMonitor::DiskSpaceMonitor(Limits limits, Probes probes, Backend* backen
       self_(backend->Status().self) {}
 
 void DiskSpaceMonitor::Poll() {
-  // During an alarm, the operator's own defragmentation must not be rejected.
-  if (IsAlarmActive()) return CancelDefragmentation();
+  if (IsAlarmActive()) return;
   const bool is_quota_exhausted = IsQuotaExhausted();
   if (LowSpaceReason(is_quota_exhausted).empty()) return;
   // The local state may be stale. For example, the operator may have just freed space and disarmed
@@ -51,31 +50,25 @@ void DiskSpaceMonitor::Poll() {
 }
 
 bool DiskSpaceMonitor::IsQuotaExhausted() {
-  using enum Defragmentation::State;
   if (limits_.quota_bytes == 0) return false;
-  const auto state = defragmentation_ == nullptr ? kFinished : defragmentation_->state.load();
+  const bool is_running = defragmentation_ != nullptr && !defragmentation_->is_done;
   const uint64_t size = backend_->Size().bytes;
   if (size >= limits_.quota_bytes + limits_.quota_bytes / 4) return true;
-  if (state == kRunning) return false;
+  if (is_running) return false;
   if (size < limits_.quota_bytes) {
     defragmentation_ = nullptr;
     return false;
   }
   const kv::Revision compact_revision = backend_->View()->compact_revision();
-  if (state == kFinished) {
-    const bool was_futile = defragmentation_ != nullptr && size >= defragmentation_->initial_bytes;
-    if (was_futile || compact_revision <= defragmented_revision_) return true;
-    logger_->Info("database has reached its quota; defragmenting").With("bytes", size);
-  }
+  const bool was_futile = defragmentation_ != nullptr && size >= defragmentation_->initial_bytes;
+  if (was_futile || compact_revision <= defragmented_revision_) return true;
+  logger_->Info("database has reached its quota; defragmenting").With("bytes", size);
   defragmented_revision_ = compact_revision;
   defragmentation_ = std::make_shared<Defragmentation>();
   defragmentation_->initial_bytes = size;
-  // The request is rejected while an operator's defragmentation runs. The next poll repeats it.
-  backend_->Defragment({defragmentation_, &defragmentation_->cancel},
-                       [started = defragmentation_](const absl::Status& status) {
-                         started->state =
-                             absl::IsFailedPrecondition(status) ? kRejected : kFinished;
-                       });
+  backend_->Defragment(
+      {defragmentation_, &defragmentation_->cancel},
+      [started = defragmentation_](const absl::Status&) { started->is_done = true; });
   return false;
 }
 

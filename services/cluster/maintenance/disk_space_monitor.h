@@ -50,11 +50,9 @@ class DiskSpaceMonitor {
  private:
   // Shared with the callback of Backend::Defragment().
   struct Defragmentation {
-    enum class State { kRunning, kRejected, kFinished };
-
     uint64_t initial_bytes = 0;
     std::atomic<bool> cancel = false;
-    std::atomic<State> state = State::kRunning;
+    std::atomic<bool> is_done = false;
   };
 
   // Returns whether the database has reached the quota and no garbage can be reclaimed in time.

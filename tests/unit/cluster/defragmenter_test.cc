@@ -42,12 +42,8 @@ TEST_F(DefragmenterTest, RunsAsynchronouslyOnWorker) {
   EXPECT_THAT(results_, ElementsAre(absl::StatusCode::kOk));
 }
 
-TEST_F(DefragmenterTest, AcceptsOneRequestAtATime) {
+TEST_F(DefragmenterTest, QueuesConcurrentRequests) {
   RequestDefragmentation();
-  RequestDefragmentation();
-  EXPECT_THAT(results_, ElementsAre(absl::StatusCode::kFailedPrecondition));
-  results_.clear();
-  group_.Run();
   RequestDefragmentation();
   group_.Run();
   EXPECT_THAT(results_, ElementsAre(absl::StatusCode::kOk, absl::StatusCode::kOk));
