@@ -81,7 +81,7 @@ class CancellableVersions final : public Versions {
   }
 
   const Buckets& buckets() const override { return versions_.buckets(); }
-  CountCache* count_cache() const override { return versions_.count_cache(); }
+  HistoryCache* history_cache() const override { return versions_.history_cache(); }
 
  private:
   const Versions& versions_;
@@ -98,7 +98,7 @@ class SnapshotView final : public ReadView {
         buckets_(memory.buckets),
         auth_(memory.auth),
         cache_(memory.cache),
-        counts_(memory.counts),
+        history_cache_(memory.history_cache),
         cluster_version_(memory.cluster_version),
         dropped_revision_(std::move(dropped_revision)),
         state_(state == nullptr ? State() : *state),
@@ -272,14 +272,14 @@ class SnapshotView final : public ReadView {
   const std::shared_ptr<const Buckets> buckets_;
   const std::shared_ptr<const AuthStore> auth_;
   const std::shared_ptr<const VersionCache> cache_;
-  const std::shared_ptr<CountCache> counts_;
+  const std::shared_ptr<HistoryCache> history_cache_;
   const ClusterVersion cluster_version_;
   const std::shared_ptr<const std::atomic<Revision>> dropped_revision_;  // See EngineVersions.
   const State state_;  // The store's applied slot and revisions, as of the snapshot.
   const EngineVersions versions_{*snapshot_,
                                  *buckets_,
                                  *dropped_revision_,
-                                 {cache_.get(), state_.batch_number, counts_.get()}};
+                                 {cache_.get(), state_.batch_number, history_cache_.get()}};
   const bool is_readable_;  // False if the State record is missing or corrupt.
 };
 

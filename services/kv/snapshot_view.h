@@ -8,7 +8,7 @@
 #include "services/kv/auth/auth_store.h"
 #include "services/kv/model/types.h"
 #include "services/kv/mvcc/buckets.h"
-#include "services/kv/mvcc/count_cache.h"
+#include "services/kv/mvcc/history_cache.h"
 #include "services/kv/mvcc/version_cache.h"
 #include "services/kv/read_view.h"
 #include "services/storage/engine/engine.h"
@@ -22,7 +22,7 @@ struct MemoryState {
   std::shared_ptr<const AuthStore> auth;
   std::shared_ptr<const VersionCache> cache;  // may also contain entries of later batches
   ClusterVersion cluster_version = kInitialClusterVersion;
-  std::shared_ptr<CountCache> counts;  // shared by all batches
+  std::shared_ptr<HistoryCache> history_cache;  // shared with other batches
 };
 
 // Takes an engine snapshot and returns a view of it. `newest` is the in-memory state after the last

@@ -59,7 +59,7 @@ class MvccStateMachine final : public StateMachine {
         auth_enabled_(auth_->enabled()),
         configurations_(std::move(metadata.configurations)),
         newest_state_{state.batch_number,    frozen_buckets_, auth_, cache_,
-                      state.cluster_version, counts_},
+                      state.cluster_version, history_cache_},
         next_state_(newest_state_) {}
 
   Slot applied() const override { return state_.applied; }
@@ -108,6 +108,7 @@ class MvccStateMachine final : public StateMachine {
         sweeper_.Sweep({state_.revision, state_.compact_revision}, writes);
     garbage_bytes_.store(sweeper_.garbage_bytes(), std::memory_order_relaxed);
     if (!has_more.ok() || writes.empty()) return has_more;
+    if (writes.has_history()) history_cache_ = std::make_shared<HistoryCache>();
     RETURN_IF_ERROR(Write(writes, state_));
     return has_more;
   }
@@ -207,7 +208,7 @@ class MvccStateMachine final : public StateMachine {
     ASSIGN_OR_RETURN(const auto batch, writes.MakeBatch(state, options_.max_bucket_keys));
     if (buckets_changed) frozen_buckets_ = buckets_.Freeze();
     const MemoryState next{state.batch_number,    frozen_buckets_, auth_, cache_,
-                           state.cluster_version, counts_};
+                           state.cluster_version, history_cache_};
     {
       absl::MutexLock lock(&mutex_);
       next_state_ = next;
@@ -246,7 +247,7 @@ class MvccStateMachine final : public StateMachine {
   Buckets buckets_;
   std::shared_ptr<const Buckets> frozen_buckets_ = buckets_.Freeze();
   const std::shared_ptr<VersionCache> cache_;
-  const std::shared_ptr<CountCache> counts_ = std::make_shared<CountCache>();
+  std::shared_ptr<HistoryCache> history_cache_ = std::make_shared<HistoryCache>();
   const EngineVersions stored_versions_{engine_, buckets_, *dropped_revision_, {cache_.get()}};
   Sweeper sweeper_{engine_,
                    {options_.value_file_bytes, options_.spare_disk_bytes, options_.quota_bytes}};

@@ -17,6 +17,34 @@ constexpr size_t kMaxReadAheadBytes = 128 << 10;
 // Copying this many unneeded bytes costs about as much as another read.
 constexpr size_t kMaxReadAheadGapBytes = 4 << 10;
 
+// A walk that has searched the history of this many keys caches the next kScannedRecords records.
+// Both take about the same time, so a scan that is of no use at most doubles the cost.
+constexpr int kSearchesPerScan = 64;
+constexpr int kScannedRecords = 512;
+
+absl::Status ScanFirstChanges(const Versions& versions, FirstChanges& changes) {
+  const std::optional<Position> start = changes.end();
+  if (!start) return absl::OkStatus();
+  Position end = *start;
+  FirstChanges::Records records;
+  int count = 0;
+  const absl::Status status = versions.WalkHistory(
+      *start, kNewest, [&](Position position, absl::string_view key, const HistoryRecord& record) {
+        if (++count > kScannedRecords && position >= end)
+          return false;  // Keys can share a position.
+        end = {position.revision, position.sub + 1};
+        if (record.kind == HistoryRecord::Kind::kPut ||
+            record.kind == HistoryRecord::Kind::kDelete) {
+          records.emplace_back(key,
+                               EncodeHistory({.kind = record.kind, .replaced = record.replaced}));
+        }
+        return true;
+      });
+  if (status.ok()) changes.Extend(std::move(records), end);
+  // Other errors may concern records that this read does not need.
+  return absl::IsCancelled(status) ? status : absl::OkStatus();
+}
+
 // Finds the newest version of `key` before `read_bound` by walking the history backward from
 // `start`. Returns false if there is no such version. Precondition: `start` >= `read_bound`. The
 // walk visits only records that are newer than the compaction revision. `*found` points into
@@ -66,8 +94,7 @@ class LiveKeyVisitor {
     const bool is_known_live = options_.keys_suffice && visible.version.is_live() &&
                                visible.version.create_revision < read_bound.revision;
     if (visible.version.position >= read_bound && !is_known_live) {
-      const absl::StatusOr<bool> found = FindOlderVersion(versions_, key, visible.version.position,
-                                                          read_bound, &visible, &history_buffer_);
+      const absl::StatusOr<bool> found = RollBack(key, visible);
       if (!found.ok()) return Fail(found.status());
       if (!*found) return true;
     }
@@ -86,6 +113,25 @@ class LiveKeyVisitor {
   const absl::Status& status() const { return status_; }
 
  private:
+  // Replaces `visible` with the newest version before the read bound. Returns false if there is
+  // none.
+  absl::StatusOr<bool> RollBack(absl::string_view key, VersionLifetime& visible) {
+    if (HistoryCache* const cache = versions_.history_cache()) {
+      const auto changes = cache->ChangesSince(options_.read_bound, /*should_create=*/false);
+      if (HistoryRecord record; changes != nullptr && changes->Find(key, &history_buffer_) &&
+                                DecodeHistory(history_buffer_, &record)) {
+        if (record.replaced) visible = *record.replaced;
+        return record.replaced.has_value();
+      }
+      if (++search_count_ % kSearchesPerScan == 0) {
+        RETURN_IF_ERROR(ScanFirstChanges(
+            versions_, *cache->ChangesSince(options_.read_bound, /*should_create=*/true)));
+      }
+    }
+    return FindOlderVersion(versions_, key, visible.version.position, options_.read_bound, &visible,
+                            &history_buffer_);
+  }
+
   bool Fail(absl::Status status) {
     status_ = std::move(status);
     return false;
@@ -95,6 +141,7 @@ class LiveKeyVisitor {
   const ReadOptions options_;
   const VersionVisitor visit_;
   std::string history_buffer_;
+  int64_t search_count_ = 0;
   ValueReader values_{versions_};
   bool stopped_ = false;
   absl::Status status_;
@@ -377,9 +424,9 @@ absl::StatusOr<int64_t> CountLiveKeys(const Versions& versions, KeyRange range,
   if (budget.has_key_limit()) {
     return CountByWalking(versions, span, {.read_bound = read_bound, .budget = &budget});
   }
-  CountCache* const cache = versions.count_cache();
+  HistoryCache* const cache = versions.history_cache();
   if (cache == nullptr) return CountHistorical(versions, span, read_bound);
-  const std::optional<CountCache::Entry> cached = cache->Find(read_bound, span);
+  const std::optional<HistoryCache::Count> cached = cache->FindCount(read_bound, span);
   if (cached && cached->span.lower == span.lower) return cached->count;
   const Span gap = cached ? Span{cached->span.lower, span.lower} : Span();
   const bool should_subtract =
@@ -387,7 +434,7 @@ absl::StatusOr<int64_t> CountLiveKeys(const Versions& versions, KeyRange range,
   ASSIGN_OR_RETURN(int64_t count,
                    CountHistorical(versions, should_subtract ? gap : span, read_bound));
   if (should_subtract) count = cached->count - count;
-  cache->Insert({read_bound, span, count});
+  cache->InsertCount({read_bound, span, count});
   return count;
 }
 

@@ -23,8 +23,8 @@
 #include "services/kv/model/key_range.h"
 #include "services/kv/model/request_budget.h"
 #include "services/kv/mvcc/buckets.h"
-#include "services/kv/mvcc/count_cache.h"
 #include "services/kv/mvcc/format.h"
+#include "services/kv/mvcc/history_cache.h"
 #include "services/kv/mvcc/version_cache.h"
 #include "services/storage/engine/engine.h"
 
@@ -70,8 +70,8 @@ class Versions {
   // Returns the buckets (buckets.h) that match the state visible to this object.
   virtual const Buckets& buckets() const = 0;
 
-  // Returns the cache that CountLiveKeys() may use, or null.
-  virtual CountCache* count_cache() const { return nullptr; }
+  // Returns the cache that historical reads may use, or null.
+  virtual HistoryCache* history_cache() const { return nullptr; }
 };
 
 // Reads versions from an engine or an engine snapshot.
@@ -82,7 +82,7 @@ class EngineVersions final : public Versions {
   struct CacheRef {
     const VersionCache* cache = nullptr;
     uint64_t batch = std::numeric_limits<uint64_t>::max();
-    CountCache* counts = nullptr;
+    HistoryCache* history_cache = nullptr;
   };
 
   // `dropped_revision` is the highest revision whose history may have been dropped. It may increase
@@ -107,7 +107,7 @@ class EngineVersions final : public Versions {
   absl::Status WalkMeta(absl::string_view lower, absl::string_view upper,
                         BytesVisitor visit) const override;
   const Buckets& buckets() const override { return buckets_; }
-  CountCache* count_cache() const override { return cache_ref_.counts; }
+  HistoryCache* history_cache() const override { return cache_ref_.history_cache; }
 
  private:
   absl::Status Walk(storage::Column column, absl::string_view lower, absl::string_view upper,
@@ -180,7 +180,7 @@ absl::Status WalkLiveKeys(const Versions& versions, KeyRange range, const ReadOp
 // Returns the number of keys in `range` that were live at `read_bound`. For the newest state, the
 // running time is nearly independent of the count. For an older state, the running time is
 // proportional to the number of later changes or the number of keys, whichever is smaller.
-// For the later pages of a list, only the keys since the previous page count (count_cache.h).
+// For the later pages of a list, only the keys since the previous page count (history_cache.h).
 absl::StatusOr<int64_t> CountLiveKeys(const Versions& versions, KeyRange range,
                                       ReadBound read_bound, RequestBudget& budget);
 

@@ -157,6 +157,8 @@ class WriteSet final : public Versions {
   // Returns the approximate number of bytes buffered.
   size_t bytes() const { return buffered_bytes_; }
 
+  bool has_history() const { return !history_.empty(); }
+
   // Returns true if no key, history record or value has been written or erased.
   bool empty() const {
     return newest_.empty() && history_.empty() && erased_replaced_values_.empty() &&

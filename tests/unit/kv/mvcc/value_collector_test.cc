@@ -133,6 +133,29 @@ TEST_F(ValueCollectorTest, ReclaimsFilesThatOnlyHistoryRefersTo) {
   EXPECT_EQ(StoredRecords(), 0u);
 }
 
+TEST_F(ValueCollectorTest, HistoricalListSurvivesWritesAndMovedValues) {
+  FillFiles(60, 15);
+  const Revision revision = store_.revision();
+  const auto list = [revision](const ReadView& view) {
+    std::string text;
+    const auto result = view.Range({.key = "k", .range_end = "l", .revision = revision});
+    for (const KeyValue& kv : result.response.kvs) absl::StrAppend(&text, kv.key, kv.value);
+    return text;
+  };
+  const std::string expected = list(*store_.machine().View());
+  ASSERT_EQ(store_.Compact(revision), Error::kNone);
+  Random random(1);
+  for (int round = 1; round <= 6; ++round) {
+    const auto old_view = store_.machine().View();
+    for (int i = 0; i < 300; ++i) store_.Put(absl::StrCat("k", random.Next() % 1200), "new");
+    store_.Delete(absl::StrCat("k", round), absl::StrCat("k", round + 1));
+    store_.machine().SetDefragmenting(round == 4);
+    store_.SweepAll();
+    EXPECT_TRUE(list(*store_.machine().View()) == expected) << "round " << round;
+    EXPECT_TRUE(list(*old_view) == expected) << "round " << round;
+  }
+}
+
 TEST_F(ValueCollectorTest, DoesNotMoveRecentValues) {
   FillFiles(3, 0);
   const auto files = store_.engine().ListValueFiles();

@@ -239,6 +239,7 @@ class CountingVersions final : public Versions {
     return base_.WalkMeta(lower, upper, visit);
   }
   const Buckets& buckets() const override { return base_.buckets(); }
+  HistoryCache* history_cache() const override { return base_.history_cache(); }
 
   int TakeHistoryReads() const { return std::exchange(history_reads_, 0); }
 
@@ -274,6 +275,25 @@ TEST(RangeCostTest, ReadingOldVersionTakesLogarithmicNumberOfLookups) {
       ExecuteRange(counting_versions, {.key = "a", .range_end = NulKey()}, latest_revision, budget)
           .ok());
   EXPECT_EQ(counting_versions.TakeHistoryReads(), 0);
+}
+
+TEST(RangeCostTest, HistoricalListLooksUpFewKeysIndividually) {
+  constexpr int kKeys = 2000;
+  Store store;
+  for (int i = 0; i < 3 * kKeys; ++i) store.Put(absl::StrCat("k", i * 7 % kKeys), "v");
+  const std::atomic<Revision> dropped_revision{-1};
+  const Buckets buckets;
+  HistoryCache cache;
+  const EngineVersions stored(store.engine(), buckets, dropped_revision, {.history_cache = &cache});
+  const CountingVersions versions(stored);
+  int count = 0;
+  const auto visit = [&](absl::string_view, const Version& version) {
+    count += version.version == 1;
+    return true;
+  };
+  ASSERT_TRUE(WalkLiveKeys(versions, {"k", "l"}, {ReadBoundAfter(1 + kKeys)}, visit).ok());
+  EXPECT_EQ(count, kKeys);
+  EXPECT_LT(versions.TakeHistoryReads(), kKeys / 2);
 }
 
 // Tests that a read checks for cancellation periodically. The interval between checks is measured
