@@ -112,17 +112,13 @@ bool AdmittedCall::IsBehindClient(const kv::ReadView& view) const {
 
 void AdmittedCall::AdmitWhileStarting(std::optional<group::Failure> read_result) {
   CallEnvironment& server = loop_environment_.server;
-  const bool is_status_call = method_ == Method::kStatus;
   if (!read_result.has_value()) {
-    constexpr absl::Duration kMaxStatusWait = absl::Milliseconds(200);
-    return RetryAfterLinearizableRead(is_status_call ? kMaxStatusWait
-                                                     : server.options.quorum_contact_timeout);
+    return RetryAfterLinearizableRead(server.options.quorum_contact_timeout);
   }
   if (*read_result == group::Failure::kNone) {
     server.startup_gate.Open();
     return TryAdmit(read_result);
   }
-  if (is_status_call) return Accept(/*anonymous=*/true);  // StatusCall sends a minimal response.
   const bool has_etcd_equivalent =
       *read_result == group::Failure::kNoLeader || *read_result == group::Failure::kStopped;
   Reject(has_etcd_equivalent ? ToStatus(*read_result) : StillStartingError());

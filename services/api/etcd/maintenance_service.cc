@@ -46,13 +46,11 @@ class StatusCall final : public UnaryCall<pb::StatusRequest, pb::StatusResponse>
 
   // The Status RPC must work even without a leader, so it uses the local state. It runs on the same
   // thread pool as range reads, because computing the database size requires inspecting all files.
-  void Begin() override {
-    if (!environment().startup_gate.is_open()) return ReplyWhileStarting();
-    reader().Start(/*linearizable=*/false, ReadKind::kRange);
-  }
+  void Begin() override { reader().Start(/*linearizable=*/false, ReadKind::kRange); }
 
  private:
-  void FillBasicStatus(const cluster::NodeStatus& status) {
+  void Read(const kv::ReadView& view) override {
+    const cluster::NodeStatus status = backend().Status();
     response_.set_version(kEtcdVersion);
     if (!status.leader) {
       response_.add_errors(std::string(ToStatus(group::Failure::kNoLeader).message()));
@@ -60,19 +58,6 @@ class StatusCall final : public UnaryCall<pb::StatusRequest, pb::StatusResponse>
     for (const cluster::Member& member : status.members) {
       if (member.id == status.self) response_.set_islearner(member.non_voting);
     }
-  }
-
-  // The node cannot check the caller's permissions yet, so the response reveals nothing about the
-  // data or other members.
-  void ReplyWhileStarting() {
-    FillBasicStatus(backend().Status());
-    response_.add_errors(std::string(StillStartingError().message()));
-    Reply(/*revision=*/0);
-  }
-
-  void Read(const kv::ReadView& view) override {
-    const cluster::NodeStatus status = backend().Status();
-    FillBasicStatus(status);
     response_.set_storageversion(kEtcdVersion);
     const cluster::DatabaseSize size = backend().Size();
     response_.set_dbsize(static_cast<int64_t>(size.bytes));

@@ -64,8 +64,7 @@ TEST(ExposureTest, RestartedMemberRejectsRequestsIfAuthWasEnabledWhileItWasDown)
       kTimeout, [&] { return testing::HttpGet(member_address, "/livez").status == 200; }));
   EXPECT_THAT(Curl(member_address, "/v3/kv/range", {"-d", kRequestBody}), EndsWith("503"));
   EXPECT_THAT(Curl(member_address, "/v3/cluster/member/list", {"-d", "{}"}), EndsWith("503"));
-  EXPECT_THAT(Curl(member_address, "/v3/maintenance/status", {"-d", "{}"}),
-              HasSubstr("has not caught up"));
+  EXPECT_THAT(Curl(member_address, "/v3/maintenance/status", {"-d", "{}"}), EndsWith("503"));
   EXPECT_THAT(Curl(member_address, "/readyz", {}), EndsWith("503"));
   EXPECT_THAT(RunSynodctl(member_address, {"doctor"}).output, HasSubstr("has not caught up"));
 

@@ -253,12 +253,12 @@ TEST_F(MethodAccessTest, WatchViewHidesMembersFromAnonymousCallers) {
   EXPECT_TRUE(user.Await([&] { return user.AwaitMessages<View>(id, 0).back().has_restriction(); }));
 }
 
-TEST_F(MethodAccessTest, StartingMemberServesOnlyHealthAndStatus) {
+TEST_F(MethodAccessTest, StartingMemberServesOnlyHealth) {
   node_.FailWith(group::Failure::kTimeoutNotApplied);
   StartServer();
   RawClient client = Connect();
   ForEachCase([&](const AccessCase& test_case, bool use_json) {
-    const bool is_allowed = test_case.effect == Effect::kNone || test_case.method == kStatus;
+    const bool is_allowed = test_case.effect == Effect::kNone;
     EXPECT_THAT(CallAndGetResult(client, test_case, use_json),
                 StartsWith(is_allowed ? "served" : "14 synod: this member has not caught up"));
   });
@@ -267,22 +267,12 @@ TEST_F(MethodAccessTest, StartingMemberServesOnlyHealthAndStatus) {
   EXPECT_THAT(client.Metadata(put_stream, rpc::kOutcomeKey), StartsWith("not-executed"));
 }
 
-TEST_F(MethodAccessTest, StartingMemberReportsNotServingAndMinimalStatus) {
+TEST_F(MethodAccessTest, StartingMemberReportsNotServing) {
   using grpc::health::v1::HealthCheckResponse;
   node_.Apply(kv::PutRequest{.key = "k"});
   node_.FailWith(group::Failure::kTimeoutNotApplied);
   StartServer();
   RawClient client = Connect();
-  const auto status =
-      client
-          .AwaitMessages<etcdserverpb::StatusResponse>(client.Start(kStatus, WithGrpcPrefix("")), 1)
-          .at(0);
-  EXPECT_NE(status.version(), "");
-  EXPECT_THAT(status.errors(), ::testing::ElementsAre(HasSubstr("has not caught up")));
-  EXPECT_EQ(status.header().revision(), 0);
-  EXPECT_EQ(status.leader(), 0u);
-  EXPECT_EQ(status.dbsize(), 0);
-
   const int32_t view_stream = client.Start(kWatchView, WithGrpcPrefix(""));
   EXPECT_TRUE(
       client.AwaitMessages<cluster::v1::View>(view_stream, 1).at(0).restriction().starting());
