@@ -1,5 +1,6 @@
 #include "services/node/http_endpoints.h"
 
+#include <functional>
 #include <memory>
 #include <vector>
 
@@ -46,58 +47,91 @@ HttpResponse HandleMetrics(std::vector<prometheus::MetricFamily> metrics) {
   return MakeMetricsResponse(metrics);
 }
 
-HttpResponse HandleLivez(cluster::Backend& backend) {
-  backend.View();  // Checks only that the state can be accessed without blocking forever.
-  return {.body = "ok\n"};
+struct ProbeCheck {
+  std::string name;
+  std::function<std::string()> failure_reason;  // Returns an empty string if the check passes.
+};
+
+HttpResponse RunChecks(const std::vector<ProbeCheck>& checks, const HttpQuery& query) {
+  HttpResponse response;
+  for (const ProbeCheck& check : checks) {
+    if (HasParameter(query, "exclude", check.name)) continue;
+    if (const std::string reason = check.failure_reason(); reason.empty()) {
+      absl::StrAppend(&response.body, "[+]", check.name, " ok\n");
+    } else {
+      absl::StrAppend(&response.body, "[-]", check.name, " failed: ", reason, "\n");
+      response.status = 503;
+    }
+  }
+  if (response.status != 200) return response;
+  return {.body = absl::StrCat(query.contains("verbose") ? response.body : "", "ok\n")};
 }
 
-HttpResponse HandleReadyz(const Node& node, const HttpQuery& query) {
-  std::string failures;
-  const auto check = [&](absl::string_view name, const auto& failure_reason) {
-    if (HasParameter(query, "exclude", name)) return;
-    const std::string reason = failure_reason();
-    if (!reason.empty()) absl::StrAppend(&failures, "[-]", name, ": ", reason, "\n");
+// Serves all checks at `path`, and each check at `path`/NAME.
+void AddProbe(const std::string& path, const std::vector<ProbeCheck>& checks,
+              std::map<std::string, HttpHandler>& handlers) {
+  handlers[path] = std::bind_front(RunChecks, checks);
+  for (const ProbeCheck& check : checks) {
+    handlers[absl::StrCat(path, "/", check.name)] = std::bind_front(RunChecks, std::vector{check});
+  }
+}
+
+// Checks only that the state can be accessed without blocking forever.
+ProbeCheck LivenessCheck(const Node* node) {
+  const auto read_locally = [node] {
+    if (node != nullptr) node->backend().View();
+    return "";
   };
-  // The read comes first, so that the other checks see the current state.
-  check("linearizable_read", [&] { return CheckLinearizableRead(node.backend()); });
-  // A rolling restart must not move on to the next voter while this one is still missing.
-  check("non_learner",
-        [&] { return node.membership().AwaitsPromotion() ? "AWAITING PROMOTION" : ""; });
-  check("data_corruption", [&] {
-    const auto result = node.backend().View()->Alarms(kv::AlarmType::kCorrupt);
-    return result.response.alarms.empty() ? "" : "ALARM CORRUPT";
-  });
-  if (failures.empty()) return {.body = "ok\n"};
-  return {.status = 503, .body = failures};
+  return {"serializable_read", read_locally};
+}
+
+std::vector<ProbeCheck> ReadinessChecks(const Node* node) {
+  const auto check_alarm = [node] {
+    const auto result = node->backend().View()->Alarms(kv::AlarmType::kCorrupt);
+    return result.response.alarms.empty() ? "" : "alarm activated: CORRUPT";
+  };
+  std::vector<ProbeCheck> checks = {
+      // This read comes first, so that the other checks see the current state.
+      {"linearizable_read", [node] { return CheckLinearizableRead(node->backend()); }},
+      LivenessCheck(node),
+      // A rolling restart must not move on to the next voter while this one is still missing.
+      {"non_learner",
+       [node] { return node->membership().AwaitsPromotion() ? "AWAITING PROMOTION" : ""; }},
+      {"data_corruption", check_alarm}};
+  if (node == nullptr) {
+    for (ProbeCheck& check : checks) check.failure_reason = [] { return "NOT STARTED"; };
+  }
+  return checks;
+}
+
+// Adds /livez and /readyz. `node` is null if the process does not run a member yet.
+std::map<std::string, HttpHandler> WithProbes(const Node* node,
+                                              std::map<std::string, HttpHandler> handlers) {
+  AddProbe("/livez", {LivenessCheck(node)}, handlers);
+  AddProbe("/readyz", ReadinessChecks(node), handlers);
+  return handlers;
 }
 
 }  // namespace
 
 std::map<std::string, HttpHandler> NodeEndpoints(Node* node) {
-  return {
-      {"/metrics", [node](const HttpQuery&) { return HandleMetrics(node->metrics()); }},
-      {"/health", [node](const HttpQuery& query) { return HandleHealth(node->backend(), query); }},
-      {"/livez", [node](const HttpQuery&) { return HandleLivez(node->backend()); }},
-      {"/readyz", [node](const HttpQuery& query) { return HandleReadyz(*node, query); }},
-      {"/version", [](const HttpQuery&) { return MakeVersionResponse(); }},
-  };
+  return WithProbes(
+      node,
+      {{"/metrics", [node](const HttpQuery&) { return HandleMetrics(node->metrics()); }},
+       {"/health", [node](const HttpQuery& query) { return HandleHealth(node->backend(), query); }},
+       {"/version", [](const HttpQuery&) { return MakeVersionResponse(); }}});
 }
 
 bool IsActiveMember(const Node& node) {
-  return HandleReadyz(node, {{"exclude", "data_corruption"}}).status == 200;
+  return RunChecks(ReadinessChecks(&node), {{"exclude", "data_corruption"}}).status == 200;
 }
 
 std::map<std::string, HttpHandler> StartupEndpoints() {
   const auto health = [](const HttpQuery& query) {
     return MakeHealthResponse(query, {}, [](bool) { return std::string("NOT STARTED"); });
   };
-  const auto ready = [](const HttpQuery&) {
-    return HttpResponse{.status = 503, .body = "[-]member: NOT STARTED\n"};
-  };
-  return {{"/metrics", [](const HttpQuery&) { return HandleMetrics({}); }},
-          {"/health", health},
-          {"/livez", [](const HttpQuery&) { return HttpResponse{.body = "ok\n"}; }},
-          {"/readyz", ready}};
+  return WithProbes(nullptr, {{"/metrics", [](const HttpQuery&) { return HandleMetrics({}); }},
+                              {"/health", health}});
 }
 
 }  // namespace synod::node

@@ -18,7 +18,9 @@ namespace synod::node {
 // - /livez checks that the node can serve a local read. Restart the node if this check fails.
 // - /readyz checks that the node can serve a linearizable read and is not waiting to be promoted to
 //   a voter, and that no member has a CORRUPT alarm. If the check fails, route clients elsewhere.
-//   ?exclude=NAME skips linearizable_read, non_learner or data_corruption.
+//
+// For /livez and /readyz, ?verbose lists the checks, ?exclude=NAME skips one, and the suffix /NAME
+// runs only one.
 std::map<std::string, HttpHandler> NodeEndpoints(Node* node);
 
 // Returns whether /readyz would succeed if there were no alarm. Blocks for at most two seconds.

@@ -13,6 +13,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_replace.h"
 #include "absl/strings/substitute.h"
 #include "tests/e2e/support/cluster.h"
 #include "tests/e2e/support/security.h"
@@ -52,6 +53,25 @@ class EtcdConfigTest : public ::testing::Test {
     flags.insert(flags.begin(), Program("synod-node"));
     nodes_[i] = std::make_unique<testing::Process>(testing::Command{flags, std::move(environment)},
                                                    dir_ / (Name(i) + ".log"));
+  }
+
+  // Starts a member of a cluster without TLS.
+  void StartPlain(int i, std::map<std::string, std::string> environment = {}) {
+    Arguments flags = ClusterFlags(i);
+    for (std::string& flag : flags) absl::StrReplaceAll({{"https:", "http:"}}, &flag);
+    Start(i, flags, std::move(environment));
+  }
+
+  Arguments ClusterFlags(int i) const {
+    return {"--name=" + Name(i), "--data-dir=" + dir_ / Name(i),
+            "--listen-client-urls=" + ClientUrl(i), "--listen-peer-urls=" + PeerUrl(i),
+            "--initial-cluster=" + InitialCluster()};
+  }
+
+  bool AwaitBody(int i, const std::string& path, const std::string& text) const {
+    return testing::Await(kTimeout, [&] {
+      return absl::StrContains(testing::HttpGet(ClientAddress(i), path).body, text);
+    });
   }
 
   void Stop(int i) {
@@ -263,6 +283,24 @@ TEST_F(EtcdConfigTest, ServesOnEveryListener) {
   EXPECT_TRUE(std::filesystem::exists(dir_ / "wal/identity"));
   EXPECT_THAT(testing::ReadFile(dir_ / "node.log"), HasSubstr("serving"));
   EXPECT_EQ(Log(0), "");
+}
+
+TEST_F(EtcdConfigTest, ProbesReportEachCheck) {
+  const auto get = [&](const std::string& path) {
+    const testing::HttpGetResult result = testing::HttpGet(ClientAddress(0), path);
+    return absl::StrCat(result.status, " ", result.body);
+  };
+  StartPlain(0);
+  ASSERT_TRUE(AwaitBody(0, "/livez", "ok"));
+  EXPECT_EQ(get("/livez?verbose"), "200 [+]serializable_read ok\nok\n");
+  EXPECT_EQ(get("/livez?verbose&exclude=serializable_read"), "200 ok\n");
+  EXPECT_EQ(get("/livez/serializable_read"), "200 ok\n");
+  EXPECT_EQ(get("/readyz"),
+            "503 [-]linearizable_read failed: NO LEADER\n[+]serializable_read ok\n"
+            "[+]non_learner ok\n[+]data_corruption ok\n");
+  EXPECT_EQ(get("/readyz?exclude=linearizable_read&exclude=unknown"), "200 ok\n");
+  EXPECT_EQ(get("/readyz/linearizable_read"), "503 [-]linearizable_read failed: NO LEADER\n");
+  EXPECT_EQ(get("/readyz/non_learner?verbose"), "200 [+]non_learner ok\nok\n");
 }
 
 }  // namespace
