@@ -35,7 +35,8 @@ IoResult ToIoResult(ssize_t n) {
 
 // Returns a human-readable reason for the session's failure and clears OpenSSL's error queue.
 std::string TlsError(const SSL* tls) {
-  const auto verify_result = SSL_get_verify_result(tls);
+  const bool verifies_peer = SSL_get_verify_mode(tls) != SSL_VERIFY_NONE;
+  const auto verify_result = verifies_peer ? SSL_get_verify_result(tls) : X509_V_OK;
   const auto error = ERR_peek_last_error();
   ERR_clear_error();
   if (verify_result == X509_V_ERR_APPLICATION_VERIFICATION) {

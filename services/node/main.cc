@@ -30,6 +30,7 @@
 #include "common/tls/certificates.h"
 #include "services/api/client_server.h"
 #include "services/datadir/cluster_files.h"
+#include "services/node/auto_tls.h"
 #include "services/node/bootstrap.h"
 #include "services/node/config/options.h"
 #include "services/node/etcd_data_dir.h"
@@ -99,7 +100,9 @@ int CheckConfig(const NodeOptions& options) {
       api::TokenProvider::Create(options.auth_token, absl::Seconds(options.auth_token_ttl), &clock);
   if (!tokens.ok()) return Fail(tokens.status().message());
   std::vector<std::string> warnings = ConfigWarnings(options);
-  const absl::Status status = CheckExpiries(TlsFlagGroupsOf(options), clock.Wall(), warnings);
+  std::vector<TlsFlagGroup> groups = TlsFlagGroupsOf(options);
+  for (TlsFlagGroup& group : groups) group.files = SuppliedTlsFiles(group.files, options);
+  const absl::Status status = CheckExpiries(groups, clock.Wall(), warnings);
   for (const std::string& warning : warnings) {
     std::fprintf(stderr, "synod-node: warning: %s\n", warning.c_str());
   }
@@ -226,6 +229,10 @@ void WaitForStopRequest(const Process& process, const Node& node) {
     if (must_record_instance_id) must_record_instance_id = !RecordInstanceIdIfReady(process, node);
     const StopSignals::Request request = process.signals.Wait(CertificateMonitor::kPollInterval);
     if (request == StopSignals::Request::kStop) return;
+    if (auto status = RefreshSelfSignedCertificates(process.options, process.clock.Wall());
+        !status.ok()) {
+      process.log.Warn("cannot renew a self-signed certificate").With("error", status.message());
+    }
     process.certificates.Poll();
     if (request == StopSignals::Request::kReload) {
       process.log.Warn("ignoring SIGHUP; flags are read only at startup");
@@ -296,6 +303,8 @@ int Run(const NodeOptions& options, StopSignals& signals) {
       .With("release", BuildRelease())
       .With("commit", BuildCommit());
   for (const std::string& warning : ConfigWarnings(options)) log.Warn(warning);
+  if (auto status = RefreshSelfSignedCertificates(options, clock.Wall()); !status.ok())
+    return Fail(status.message());
   CertificateMonitor certificates(TlsFlagGroupsOf(options), &clock, &log);
   Process process{options, signals, clock, log, certificates};
   if (!options.client_tls.empty()) {

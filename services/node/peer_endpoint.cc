@@ -7,6 +7,7 @@
 
 #include "common/base/status_macros.h"
 #include "services/cluster/maintenance/corruption_checker.h"
+#include "services/node/auto_tls.h"
 #include "services/peers/peer_calls.h"
 
 namespace synod::node {
@@ -40,7 +41,9 @@ void SetHandshakeHandlers(peers::PeerTransportOptions& transport, const PeerEndp
 absl::StatusOr<std::shared_ptr<TlsContext>> LoadPeerClientTls(const NodeOptions& options,
                                                               Logger* logger, const Clock* clock) {
   if (!options.may_dial_tls) return nullptr;
-  return TlsContext::Load(TlsContext::Side::kClient, options.peer_client_tls, clock, logger);
+  ASSIGN_OR_RETURN(auto context, TlsContext::Load(TlsContext::Side::kClient,
+                                                  options.peer_client_tls, clock, logger));
+  return options.verify_peers ? context : WithoutServerVerification(context);
 }
 
 absl::StatusOr<peers::PeerTransportOptions> PeerListenerOptions(const NodeOptions& options,

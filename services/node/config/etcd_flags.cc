@@ -22,9 +22,6 @@ constexpr absl::string_view kOnlyForDiscovery =
     "it applies only to discovery, which Synod does not use";
 constexpr absl::string_view kOnlyForProxy = "it applies only to etcd's v2 proxy";
 constexpr absl::string_view kNoTracing = "Synod does not export traces";
-constexpr absl::string_view kNoAutoTls =
-    "Synod does not generate self-signed certificates, which cannot be verified; provide "
-    "certificate files";
 constexpr absl::string_view kNoV2 = "Synod serves only the v3 API";
 constexpr absl::string_view kGatewayIsLocal =
     "the JSON gateway runs in the process and needs no client certificate";
@@ -131,9 +128,9 @@ constexpr EtcdFlag kEtcdFlags[] = {
     {"bcrypt-cost", kImplemented},
     {"host-whitelist", kImplemented},
     {"cors", kImplemented, "The default allows no other origin instead of all"},
-    {"auto-tls", kRejected, kNoAutoTls, "false"},
-    {"peer-auto-tls", kRejected, kNoAutoTls, "false"},
-    {"self-signed-cert-validity", kNoEffect, "it applies only to --auto-tls and --peer-auto-tls"},
+    {"auto-tls", kImplemented},
+    {"peer-auto-tls", kImplemented, "Cannot be combined with --peer-trusted-ca-file"},
+    {"self-signed-cert-validity", kImplemented, "Certificates are renewed before they expire"},
     {"client-cert-file", kNoEffect, kGatewayIsLocal},
     {"client-key-file", kNoEffect, kGatewayIsLocal},
     {"peer-skip-client-san-verification", kRejected,

@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <iterator>
 #include <limits>
 #include <set>
 #include <utility>
@@ -172,6 +173,9 @@ struct RawOptions {
   std::string peer_client_certificate;
   std::string peer_client_key;
   TlsPolicy tls_policy;
+  bool auto_tls = false;
+  bool peer_auto_tls = false;
+  int self_signed_years = 1;
 };
 
 void AddExamples(Flags& flags) {
@@ -313,8 +317,14 @@ void DefineServingFlags(Flags& flags, NodeOptions& options) {
 void DefineTlsFlags(Flags& flags, RawOptions& raw) {
   flags.BeginGroup("TLS for clients");
   raw.client_tls.AddTo(flags, "clients");
+  flags.Add("auto-tls", &raw.auto_tls,
+            "Generate a self-signed certificate unless --cert-file is set");
+  flags.Add("self-signed-cert-validity=YEARS", &raw.self_signed_years,
+            "Lifetime of the certificates of --auto-tls and --peer-auto-tls");
   flags.BeginGroup("TLS for peers");
   raw.peer_tls.AddTo(flags, "peers");
+  flags.Add("peer-auto-tls", &raw.peer_auto_tls,
+            "Generate a self-signed certificate and trust any peer unless --peer-cert-file is set");
   flags.Add(
       "peer-client-cert-file=FILE", &raw.peer_client_certificate,
       "Path to the TLS certificate (PEM) for connecting to peers (default: --peer-cert-file)");
@@ -441,6 +451,52 @@ absl::Status ValidateAutoJoinFlags(const NodeOptions& options) {
   return absl::OkStatus();
 }
 
+// Configures a generated certificate for `urls`, in the directory that etcd uses. Returns false
+// without doing so if the operator has supplied a certificate.
+bool UseSelfSignedCertificate(const std::vector<ServerUrl>& urls, int years, ServerTlsFlags& tls,
+                              NodeOptions& options) {
+  const std::string flag = absl::StrCat("--", tls.prefix, "auto-tls");
+  if (!tls.files.certificate.empty() || !tls.files.key.empty()) {
+    options.warnings.push_back(
+        absl::StrCat("ignoring ", flag, " in favor of --", tls.prefix, "cert-file"));
+    return false;
+  }
+  options.warnings.push_back(absl::StrCat(flag,
+                                          " encrypts connections but authenticates nobody; use --",
+                                          tls.prefix, "cert-file in production"));
+  SelfSignedCertificate certificate{
+      .dir = absl::StrCat(options.data_dir, "/fixtures/", tls.prefix.empty() ? "client" : "peer"),
+      .validity = years * absl::Hours(365 * 24)};
+  for (const ServerUrl& url : urls) certificate.hosts.insert(url.address.host);
+  certificate.SetPaths(tls.files);
+  options.self_signed_certificates.push_back(std::move(certificate));
+  return true;
+}
+
+absl::Status ParseAutoTlsFlags(RawOptions& raw, NodeOptions& options) {
+  constexpr int kMaxYears = 1000;
+  if ((raw.auto_tls || raw.peer_auto_tls) &&
+      (raw.self_signed_years < 1 || raw.self_signed_years > kMaxYears)) {
+    return FlagError("self-signed-cert-validity", absl::StrCat("must be from 1 to ", kMaxYears));
+  }
+  std::vector<ServerUrl> urls = options.listen.client;
+  std::ranges::copy(options.listen.metrics, std::back_inserter(urls));
+  if (raw.auto_tls && AnyUsesTls(urls)) {
+    std::ranges::copy(options.listen.advertised_client, std::back_inserter(urls));
+    UseSelfSignedCertificate(urls, raw.self_signed_years, raw.client_tls, options);
+  } else if (raw.auto_tls) {
+    options.warnings.push_back("ignoring --auto-tls because --listen-client-urls has no https URL");
+  }
+  if (raw.peer_auto_tls &&
+      UseSelfSignedCertificate(options.listen.peer, raw.self_signed_years, raw.peer_tls, options)) {
+    if (!raw.peer_tls.files.trusted_ca.empty()) {
+      return FlagError("peer-auto-tls", "cannot verify peers; remove it or --peer-trusted-ca-file");
+    }
+    options.verify_peers = false;
+  }
+  return absl::OkStatus();
+}
+
 absl::Status ParseTlsFlags(const RawOptions& raw, NodeOptions& options) {
   const ListenUrls& urls = options.listen;
   const bool serves_tls = AnyUsesTls(urls.client) || AnyUsesTls(urls.metrics);
@@ -464,7 +520,7 @@ absl::Status ParseTlsFlags(const RawOptions& raw, NodeOptions& options) {
   }
   for (TlsFiles* files : {&options.client_tls, &options.peer_tls, &options.peer_client_tls}) {
     files->policy = raw.tls_policy;
-    RETURN_IF_ERROR(TlsContext::Check(*files));
+    RETURN_IF_ERROR(TlsContext::Check(SuppliedTlsFiles(*files, options)));
   }
 
   // Each peer connection uses the scheme of that peer's URL, so http and https peers can coexist
@@ -602,12 +658,20 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
   RETURN_IF_ERROR(ParseEtcdFlags(flags, options));
   RETURN_IF_ERROR(ParseListenerFlags(raw, options));
   RETURN_IF_ERROR(ParseClusterFlags(raw, options));
+  RETURN_IF_ERROR(ParseAutoTlsFlags(raw, options));
   RETURN_IF_ERROR(ParseTlsFlags(raw, options));
   RETURN_IF_ERROR(ValidateAutoJoinFlags(options));
   RETURN_IF_ERROR(ParseRetentionFlags(raw, options));
   RETURN_IF_ERROR(ValidateStorageSizes(options));
   RETURN_IF_ERROR(ValidateAndClampNumericOptions(options));
   return parsed;
+}
+
+TlsFiles SuppliedTlsFiles(TlsFiles files, const NodeOptions& options) {
+  for (const SelfSignedCertificate& certificate : options.self_signed_certificates) {
+    if (files.certificate.starts_with(certificate.dir + "/")) files.certificate = files.key = {};
+  }
+  return files;
 }
 
 bool AnyUsesTls(const std::vector<ServerUrl>& urls) {

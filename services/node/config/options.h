@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -45,6 +46,21 @@ struct AutoJoinOptions {
   std::string instance_id;    // Empty if not set.
 };
 
+// A certificate that the node generates. See auto_tls.h.
+struct SelfSignedCertificate {
+  static constexpr char kCertificateFile[] = "cert.pem";
+  static constexpr char kKeyFile[] = "key.pem";
+
+  void SetPaths(TlsFiles& files) const {
+    files.certificate = dir + "/" + kCertificateFile;
+    files.key = dir + "/" + kKeyFile;
+  }
+
+  std::string dir;
+  absl::Duration validity;
+  std::set<std::string> hosts = {};  // DNS names and IP addresses.
+};
+
 inline constexpr absl::Duration kDefaultCorruptCheckTime = absl::Hours(12);
 
 struct NodeOptions {
@@ -68,6 +84,8 @@ struct NodeOptions {
   TlsFiles peer_tls;                   // Used for incoming peer connections.
   TlsFiles peer_client_tls;            // Used for outgoing peer connections.
   bool may_dial_tls = false;           // Whether this node may use TLS to connect to peers.
+  bool verify_peers = true;            // False if --peer-auto-tls is in effect.
+  std::vector<SelfSignedCertificate> self_signed_certificates;
 
   // Includes this node, unless the node has data or `auto_join` is enabled.
   std::vector<ClusterMember> initial_cluster;
@@ -144,6 +162,9 @@ struct NodeOptions {
   // One line for each setting that is accepted but may not do what the operator expects.
   std::vector<std::string> warnings;
 };
+
+// Returns `files` without a certificate that the node generates, which may not exist yet.
+TlsFiles SuppliedTlsFiles(TlsFiles files, const NodeOptions& options);
 
 struct ParsedOptions {
   FlagsOutcome outcome = FlagsOutcome::kRun;

@@ -303,5 +303,15 @@ TEST_F(EtcdConfigTest, ProbesReportEachCheck) {
   EXPECT_EQ(get("/readyz/non_learner?verbose"), "200 [+]non_learner ok\nok\n");
 }
 
+TEST_F(EtcdConfigTest, FormsClusterWithGeneratedCertificates) {
+  for (int i = 0; i < kMembers; ++i) {
+    Start(i, ClusterFlags(i), {{"ETCD_AUTO_TLS", "true"}, {"ETCD_PEER_AUTO_TLS", "true"}});
+  }
+  const std::string certificate = dir_ / "infra0/fixtures/client/cert.pem";
+  EXPECT_EQ(Ctl({"--endpoints=" + ClientUrl(0), "--cacert=" + certificate, "put", "k", "v"}, {}),
+            "OK\n");
+  EXPECT_THAT(Log(0), HasSubstr("--auto-tls encrypts connections but authenticates nobody"));
+}
+
 }  // namespace
 }  // namespace synod::e2e

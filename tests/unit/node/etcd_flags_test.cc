@@ -2,6 +2,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include "services/node/auto_tls.h"
 #include "services/node/config/options.h"
 #include "tests/support/process/temp_dir.h"
 
@@ -79,13 +80,14 @@ TEST_F(EtcdFlagsTest, WarningsOmitValuesAndKubernetesVariables) {
 
 TEST_F(EtcdFlagsTest, RejectsUnsafeSettingFromEverySourceUnlessOverridden) {
   EXPECT_THAT(Error({"-unsafe-no-fsync"}), HasSubstr("--unsafe-no-fsync is not supported: "));
-  EXPECT_THAT(Error({}, {{"ETCD_AUTO_TLS", "True"}}), HasSubstr("ETCD_AUTO_TLS is not supported"));
-  EXPECT_THAT(Error({File("peer-transport-security:\n  auto-tls: yes\n")}),
-              HasSubstr("key \"peer-transport-security.auto-tls\" is not supported"));
-  EXPECT_THAT(Error({"--auto-tls=maybe"}), HasSubstr("is not true or false"));
+  EXPECT_THAT(Error({}, {{"ETCD_UNSAFE_NO_FSYNC", "True"}}),
+              HasSubstr("ETCD_UNSAFE_NO_FSYNC is not supported"));
+  EXPECT_THAT(Error({File("unsafe-no-fsync: yes\n")}),
+              HasSubstr("key \"unsafe-no-fsync\" is not supported"));
+  EXPECT_THAT(Error({"--unsafe-no-fsync=maybe"}), HasSubstr("is not true or false"));
   EXPECT_THAT(Error({File("client-transport-security:\n  cert-flie: a\n")}),
               HasSubstr("unknown key \"client-transport-security.cert-flie\""));
-  EXPECT_EQ(Error({"--auto-tls=false"}, {{"ETCD_AUTO_TLS", "true"}}), "");
+  EXPECT_EQ(Error({"--unsafe-no-fsync=false"}, {{"ETCD_UNSAFE_NO_FSYNC", "true"}}), "");
 }
 
 TEST_F(EtcdFlagsTest, AcceptsEarlierNamesAndFeatureGates) {
@@ -177,6 +179,31 @@ TEST_F(EtcdFlagsTest, AcceptsMicrosecondsAsGoWritesThem) {
 TEST_F(EtcdFlagsTest, WarnsIfV2ApiIsEnabled) {
   EXPECT_THAT(Parse({}, {{"ETCD_ENABLE_V2", "true"}}).value().warnings,
               ElementsAre("ETCD_ENABLE_V2 has no effect: Synod serves only the v3 API"));
+}
+
+TEST_F(EtcdFlagsTest, AutoTlsNeverDisablesConfiguredVerification) {
+  EXPECT_TRUE(Parse({"--auto-tls"}).value().verify_peers);
+  EXPECT_FALSE(Parse({File("peer-transport-security:\n  auto-tls: yes\n")}).value().verify_peers);
+  EXPECT_THAT(Error({"--peer-auto-tls", "--peer-trusted-ca-file=ca"}),
+              HasSubstr("cannot verify peers"));
+  EXPECT_THAT(Error({"--peer-auto-tls", "--peer-cert-file=missing", "--peer-key-file=missing"}),
+              HasSubstr("missing: No such file"));
+}
+
+TEST_F(EtcdFlagsTest, KeepsSelfSignedCertificateUntilItExpiresSoonOrIsDamaged) {
+  const testing::TempDir data_dir;
+  const NodeOptions options = Parse({"--peer-auto-tls", "--data-dir=" + data_dir.path()}).value();
+  const auto certificate_on_day = [&](int day) {
+    EXPECT_EQ(RefreshSelfSignedCertificates(options, absl::FromUnixSeconds(day * 86'400)),
+              absl::OkStatus());
+    return testing::ReadFile(options.peer_tls.certificate);
+  };
+  const std::string first = certificate_on_day(1);
+  EXPECT_EQ(certificate_on_day(300), first);
+  const std::string second = certificate_on_day(350);
+  EXPECT_NE(second, first);
+  testing::WriteFile(options.peer_tls.key, "");
+  EXPECT_NE(certificate_on_day(350), second);
 }
 
 }  // namespace
