@@ -13,7 +13,7 @@
 namespace synod {
 
 enum class ServiceState {
-  // Startup or a reload has finished. This state must not depend on other machines, because
+  // Startup or a reload has finished. Do not wait indefinitely for other machines, because
   // `systemctl start` blocks until it is reported and operators start members one at a time.
   kReady,
   kReloading,

@@ -222,18 +222,68 @@ bool RecordInstanceIdIfReady(const Process& process, const Node& node) {
   return status.ok();
 }
 
-// Waits for a stop request. While waiting, it periodically polls the certificate monitor.
-void WaitForStopRequest(const Process& process, const Node& node) {
-  bool must_record_instance_id = !process.options.auto_join.instance_id.empty();
-  while (true) {
-    if (must_record_instance_id) must_record_instance_id = !RecordInstanceIdIfReady(process, node);
-    const StopSignals::Request request = process.signals.Wait(CertificateMonitor::kPollInterval);
-    if (request == StopSignals::Request::kStop) return;
-    if (auto status = RefreshSelfSignedCertificates(process.options, process.clock.Wall());
-        !status.ok()) {
-      process.log.Warn("cannot renew a self-signed certificate").With("error", status.message());
+// Tells the service manager when the member serves clients, so that a rolling restart waits for it.
+// A member without a cluster to catch up with is reported as started too, because an operator may
+// start the other members only afterward.
+class StartupReporter {
+ public:
+  static constexpr absl::Duration kPollInterval = absl::Milliseconds(10);
+
+  explicit StartupReporter(const Process& process)
+      : process_(process), last_leader_time_(process.clock.Monotonic()) {}
+
+  // Returns true once the member serves clients, after which it must not be called again.
+  bool Poll(const cluster::NodeStatus& status, bool is_serving) {
+    constexpr int kMaxLeaderlessElectionTimeouts = 5;
+    if (is_serving) {
+      process_.log.Info("ready to serve client requests");  // Tools for etcd wait for this line.
+      NotifyServiceManager(ServiceState::kReady, "serving", process_.log);
+      return true;
     }
-    process.certificates.Poll();
+    const MonotonicTime now = process_.clock.Monotonic();
+    if (status.leader) last_leader_time_ = now;
+    const bool needs_other_members =
+        (!status.cluster_uuid && status.members.size() > 1) ||
+        now - last_leader_time_ >
+            kMaxLeaderlessElectionTimeouts * process_.options.election_timeout;
+    if (needs_other_members && !std::exchange(has_reported_waiting_, true)) {
+      NotifyServiceManager(ServiceState::kReady, "waiting for a quorum", process_.log);
+    }
+    return false;
+  }
+
+ private:
+  const Process& process_;
+  MonotonicTime last_leader_time_;
+  bool has_reported_waiting_ = false;
+};
+
+void PollCertificates(const Process& process) {
+  const absl::Status status = RefreshSelfSignedCertificates(process.options, process.clock.Wall());
+  if (!status.ok()) {
+    process.log.Warn("cannot renew a self-signed certificate").With("error", status.message());
+  }
+  process.certificates.Poll();
+}
+
+// Waits for a stop request. Meanwhile, reports the end of the startup and polls the certificates.
+void WaitForStopRequest(const Process& process, const Node& node, const api::ClientServer& server) {
+  bool must_record_instance_id = !process.options.auto_join.instance_id.empty();
+  StartupReporter startup(process);
+  bool has_started = false;
+  MonotonicTime next_certificate_poll = process.clock.Monotonic();
+  while (true) {
+    if (!has_started) has_started = startup.Poll(node.backend().Status(), server.ready());
+    if (has_started && must_record_instance_id) {
+      must_record_instance_id = !RecordInstanceIdIfReady(process, node);
+    }
+    const StopSignals::Request request = process.signals.Wait(
+        has_started ? CertificateMonitor::kPollInterval : StartupReporter::kPollInterval);
+    if (request == StopSignals::Request::kStop) return;
+    if (const MonotonicTime now = process.clock.Monotonic(); now >= next_certificate_poll) {
+      next_certificate_poll = now + CertificateMonitor::kPollInterval;
+      PollCertificates(process);
+    }
     if (request == StopSignals::Request::kReload) {
       process.log.Warn("ignoring SIGHUP; flags are read only at startup");
     }
@@ -261,8 +311,7 @@ absl::Status Serve(const Process& process, Node& node) {
   ASSIGN_OR_RETURN(auto metrics_server, StartMetricsServer(process, NodeEndpoints(&node)));
 
   process.log.Info("serving").With("name", options.name);
-  NotifyServiceManager(ServiceState::kReady, "serving", process.log);
-  WaitForStopRequest(process, node);
+  WaitForStopRequest(process, node, *client_server);
   process.log.Info("stopping");
   NotifyServiceManager(ServiceState::kStopping, "stopping", process.log);
   StopServing(*client_server, node);

@@ -2,6 +2,9 @@
 // kubeadm's flags, and several listeners.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <unistd.h>
 
 #include <csignal>
 #include <filesystem>
@@ -11,6 +14,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/cleanup/cleanup.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
@@ -311,6 +315,33 @@ TEST_F(EtcdConfigTest, FormsClusterWithGeneratedCertificates) {
   EXPECT_EQ(Ctl({"--endpoints=" + ClientUrl(0), "--cacert=" + certificate, "put", "k", "v"}, {}),
             "OK\n");
   EXPECT_THAT(Log(0), HasSubstr("--auto-tls encrypts connections but authenticates nobody"));
+}
+
+TEST_F(EtcdConfigTest, NotifiesSystemdOnceServingOrWithoutQuorum) {
+  const int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+  const absl::Cleanup close_socket = [fd] { close(fd); };
+  sockaddr_un address{.sun_family = AF_UNIX, .sun_path = {}};
+  const std::string path = dir_ / "notify";
+  path.copy(address.sun_path, sizeof address.sun_path - 1);
+  ASSERT_EQ(bind(fd, reinterpret_cast<sockaddr*>(&address), sizeof address), 0);
+  const auto next_message = [fd] {
+    char text[256] = {};
+    EXPECT_TRUE(testing::Await(kTimeout, [&] { return read(fd, text, sizeof text - 1) > 0; }));
+    return std::string(text);
+  };
+  for (const char* cluster : {"new cluster", "stopped cluster"}) {
+    SCOPED_TRACE(cluster);
+    for (auto& node : nodes_) node.reset();
+    StartPlain(0, {{"NOTIFY_SOCKET", path}});
+    EXPECT_THAT(next_message(), HasSubstr("READY=1\nSTATUS=waiting for a quorum"));
+    for (const int i : {1, 2}) StartPlain(i);
+    EXPECT_THAT(next_message(), HasSubstr("READY=1\nSTATUS=serving"));
+    Stop(0);
+    EXPECT_THAT(next_message(), HasSubstr("STOPPING=1"));
+  }
+  StartPlain(0, {{"NOTIFY_SOCKET", path}});
+  EXPECT_THAT(next_message(), HasSubstr("READY=1\nSTATUS=serving"));
+  EXPECT_EQ(testing::HttpGet(ClientAddress(0), "/readyz").status, 200);
 }
 
 }  // namespace
