@@ -273,8 +273,8 @@ absl::Status Import(const BoltFile& backup, const ImportOptions& options, storag
   RETURN_IF_ERROR(ImportLeases(backup, store));
   ASSIGN_OR_RETURN(const kv::AuthStore auth, ReadAuthStore(backup));
   RETURN_IF_ERROR(store.SetAuthStore(auth));
-  if (options.revision_bump < 1 || options.revision_bump > kMaxRevision) {
-    return absl::InvalidArgumentError("revision bump must be between 1 and 2^60");
+  if (options.revision_bump < 0 || options.revision_bump > kMaxRevision) {
+    return absl::InvalidArgumentError("revision bump must be between 0 and 2^60");
   }
   return store.Finish(
       {max_revision + options.revision_bump, options.applied, options.configurations});

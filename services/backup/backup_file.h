@@ -69,8 +69,8 @@ struct BackupStatus {
 absl::StatusOr<BackupStatus> GetBackupStatus(const BoltFile& backup);
 
 struct ImportOptions {
-  // The amount to add to the backup's revision. Must be at least 1. Clients of the old cluster may
-  // have seen revisions newer than the backup, and the new cluster must not reuse those revisions.
+  // The amount to add to the backup's revision. Must be at least 0. Clients of the old cluster may
+  // have seen revisions newer than the backup, and the new cluster should not reuse them.
   kv::Revision revision_bump = 1;
   Slot applied{};                // The imported state is treated as applied through this log slot.
   std::string configurations{};  // The new cluster's encoded membership history.

@@ -42,7 +42,7 @@ class StoreImporter {
   // Returns InvalidArgument if the encoded size exceeds ClusterVersionRules::max_auth_bytes.
   absl::Status SetAuthStore(const AuthStore& auth);
 
-  // The state of the store after the import. `revision` must be above the revisions of all keys.
+  // The state of the store after the import. `revision` must not be below that of any key.
   // This revision also becomes the compaction revision, so requests for earlier revisions fail with
   // kCompacted.
   struct InitialState {

@@ -332,9 +332,12 @@ std::string FormatNodeFlags(const RestoreOptions& options) {
 }
 
 ExitCode RestoreSnapshot(const Session& session, const SnapshotArguments& arguments) {
-  if (arguments.restore.bump_revision < 1) {
-    return Session::FailInput(absl::InvalidArgumentError(
-        "--bump-revision must be at least 1 so that existing watchers detect the restore"));
+  if (arguments.restore.bump_revision < 0) {
+    return Session::FailInput(absl::InvalidArgumentError("--bump-revision must be at least 0"));
+  }
+  if (arguments.restore.bump_revision == 0) {
+    std::cerr << "Warning: with --bump-revision=0, clients cannot detect the restore; restart "
+                 "those that watch or cache keys\n";
   }
   ProgressMeter progress("Reading " + arguments.file);
   const auto check =

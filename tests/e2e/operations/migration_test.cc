@@ -284,5 +284,22 @@ TEST_F(MigrationTest, NodeFindsDefaultDataDirectoryOfEtcd) {
               HasSubstr("synodctl migrate m1.etcd --data-dir=m1.synod "));
 }
 
+TEST_F(MigrationTest, RestoreWithoutBumpContinuesAtNextRevision) {
+  ASSERT_NO_FATAL_FAILURE(StartEtcd());
+  Put("a", "1");
+  Etcdctl({"snapshot", "save", directory_ / "etcd.db"});
+  StopServer();
+  const std::string peer_url = "http://" + testing::Loopback(ports_[1]);
+  ExpectSuccess(
+      absl::StrCat("synodctl snapshot restore etcd.db --bump-revision=0 --name=m1 --data-dir=\"",
+                   new_dir_, "\" --initial-cluster-token='a token' --initial-cluster=m1=", peer_url,
+                   " --initial-advertise-peer-urls=", peer_url));
+  ASSERT_NO_FATAL_FAILURE(StartMigratedNode());
+  Put("a", "2");
+  const std::string get = "synodctl get a --endpoints=" + address_;
+  EXPECT_EQ(Shell(get + " --rev=2").output, "a\n1\n");
+  EXPECT_EQ(Shell(get + " --rev=3").output, "a\n2\n");
+}
+
 }  // namespace
 }  // namespace synod::e2e
