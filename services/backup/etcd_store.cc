@@ -36,12 +36,15 @@ class AuthStoreBuilder {
   absl::Status AddRole(const std::string& name, const std::string& bytes) {
     authpb::Role role;
     bool valid = Parse(bytes, role) && role.name() == name && Apply(kv::AddRole{name});
+    // etcd may store several permissions for one range, and grants their union.
+    std::map<std::pair<std::string, std::string>, kv::PermissionType> types;
     for (const authpb::Permission& entry : role.keypermission()) {
-      const bool is_known_type = authpb::Permission::Type_IsValid(entry.permtype());
-      valid = valid && is_known_type &&
-              Apply(kv::GrantPermission{name,
-                                        {static_cast<kv::PermissionType>(entry.permtype()),
-                                         entry.key(), entry.range_end()}});
+      const auto type = static_cast<kv::PermissionType>(entry.permtype());
+      kv::PermissionType& merged =
+          types.try_emplace({entry.key(), entry.range_end()}, type).first->second;
+      if (merged != type) merged = kv::PermissionType::kReadWrite;
+      valid = valid && authpb::Permission::Type_IsValid(entry.permtype()) &&
+              Apply(kv::GrantPermission{name, {merged, entry.key(), entry.range_end()}});
     }
     return valid ? absl::OkStatus() : InvalidRecordError("role", name);
   }

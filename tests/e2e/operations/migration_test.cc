@@ -301,5 +301,25 @@ TEST_F(MigrationTest, RestoreWithoutBumpContinuesAtNextRevision) {
   EXPECT_EQ(Shell(get + " --rev=3").output, "a\n2\n");
 }
 
+TEST_F(MigrationTest, MergesPermissionsForSameRange) {
+  ASSERT_NO_FATAL_FAILURE(StartEtcd());
+  Put("p1", "1");
+  Etcdctl({"role", "add", "r"});
+  Etcdctl({"role", "grant-permission", "r", "read", "p"});
+  Etcdctl({"role", "grant-permission", "r", "read", "p", "q"});
+  Etcdctl({"role", "grant-permission", "r", "write", "p", "q"});
+  Etcdctl({"user", "add", "ann:secret"});
+  Etcdctl({"user", "grant-role", "ann", "r"});
+  Etcdctl({"user", "add", "root:secret"});
+  Etcdctl({"auth", "enable"});
+  Etcdctl({"--user=ann:secret", "get", "p1"});
+  Etcdctl({"--user=ann:secret", "put", "p1", "2"});
+  StopServer();
+  ExpectSuccess(PrintedCommand());
+  ASSERT_NO_FATAL_FAILURE(StartMigratedNode({.user = "root", .password = "secret"}));
+  Etcdctl({"--user=ann:secret", "get", "p1"});
+  Etcdctl({"--user=ann:secret", "put", "p1", "3"});
+}
+
 }  // namespace
 }  // namespace synod::e2e
