@@ -20,6 +20,7 @@
 #include "absl/strings/str_join.h"
 #include "common/base/bytes.h"
 #include "common/base/status_macros.h"
+#include "etcd/maintenance.pb.h"
 #include "etcd/stored_wal.pb.h"
 #include "services/backup/etcd_store.h"
 #include "services/storage/env.h"
@@ -114,6 +115,7 @@ absl::Status CheckWalApplied(const std::string& wal_dir, uint64_t consistent_ind
                                                     " write(s) that its database may lack"));
 }
 
+constexpr char kAlarmBucket[] = "alarm";     // Each key is an AlarmMember message.
 constexpr char kMemberBucket[] = "members";  // Maps a hexadecimal member ID to a JSON object.
 constexpr char kConsistentIndexKey[] = "consistent_index";  // A big-endian u64.
 
@@ -223,6 +225,19 @@ absl::StatusOr<backup::BoltFile> OpenEtcdSource(const EtcdSourceOptions& options
   RETURN_IF_ERROR(CheckDatabaseIsComplete(database, options));
   RETURN_IF_ERROR(CheckAllMembersAreMigrated(database, options));
   return database;
+}
+
+absl::StatusOr<std::vector<NodeId>> CorruptMembers(const backup::BoltFile& database) {
+  std::vector<NodeId> members;
+  RETURN_IF_ERROR(database.Walk(kAlarmBucket, [&](absl::string_view key, absl::string_view) {
+    etcdserverpb::AlarmMember alarm;
+    if (!alarm.ParseFromString(std::string(key))) {
+      return absl::DataLossError("corrupt snapshot: invalid alarm record");
+    }
+    if (alarm.alarm() == etcdserverpb::CORRUPT) members.emplace_back(alarm.memberid());
+    return absl::OkStatus();
+  }));
+  return members;
 }
 
 absl::StatusOr<uint64_t> Fingerprint(const backup::BoltFile& database) {

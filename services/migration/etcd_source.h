@@ -9,6 +9,7 @@
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "absl/status/statusor.h"
 #include "services/backup/backup_file.h"
@@ -27,6 +28,10 @@ struct EtcdSourceOptions {
 // the etcd cluster, or if a data directory may lack acknowledged writes because etcd is running or
 // the database lags behind the WAL. Error messages say how to proceed.
 absl::StatusOr<backup::BoltFile> OpenEtcdSource(const EtcdSourceOptions& options);
+
+// Returns the IDs of the etcd members that have a CORRUPT alarm, or DataLoss if a record is
+// malformed. etcd uses the ID 0 if it cannot tell which member is corrupt.
+absl::StatusOr<std::vector<NodeId>> CorruptMembers(const backup::BoltFile& database);
 
 // Returns a hash of the keys, leases, users and roles. Unlike backup::HashRecords(), it is equal
 // for two etcd members that have applied the same writes. The new cluster's ID is derived from it,

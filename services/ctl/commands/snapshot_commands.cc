@@ -331,6 +331,20 @@ std::string FormatNodeFlags(const RestoreOptions& options) {
   return absl::StrJoin(flags, " ");
 }
 
+// Alarms are not imported, so this warning is the only sign that the data may be wrong.
+void WarnOfCorruptAlarms(const backup::BoltFile& database) {
+  const absl::StatusOr<std::vector<NodeId>> members = migration::CorruptMembers(database);
+  if (!members.ok()) {
+    std::cerr << "Warning: cannot read the alarms: " << members.status().message() << "\n";
+    return;
+  }
+  for (const NodeId member : *members) {
+    std::cerr << "Warning: etcd had a CORRUPT alarm"
+              << (member ? " for member " + HexId(member) : "")
+              << "; make sure that this data comes from an intact member\n";
+  }
+}
+
 ExitCode RestoreSnapshot(const Session& session, const SnapshotArguments& arguments) {
   if (arguments.restore.bump_revision < 0) {
     return Session::FailInput(absl::InvalidArgumentError("--bump-revision must be at least 0"));
@@ -349,6 +363,7 @@ ExitCode RestoreSnapshot(const Session& session, const SnapshotArguments& argume
   progress.Stop();
   if (!file.ok()) return FailWithFileError(arguments, file.status());
   if (!dir.ok()) return Session::Fail(dir.status());
+  WarnOfCorruptAlarms(*file);
   const std::string node_flags = FormatNodeFlags(arguments.restore);
   ResultPrinter(session.json())
       .Add({{"data_dir", *dir}, {"node_flags", node_flags}},
@@ -397,6 +412,7 @@ ExitCode Migrate(const Session& session, MigrateArguments arguments) {
   const auto database = WithProgress("Reading " + arguments.source.path,
                                      [&] { return migration::OpenEtcdSource(arguments.source); });
   if (!database.ok()) return Session::Fail(database.status());
+  WarnOfCorruptAlarms(*database);
   if (auto status = ReportLimits(*database, arguments, result); !status.ok()) {
     return Session::Fail(status);
   }

@@ -321,5 +321,18 @@ TEST_F(MigrationTest, MergesPermissionsForSameRange) {
   Etcdctl({"--user=ann:secret", "put", "p1", "3"});
 }
 
+TEST_F(MigrationTest, WarnsOfCorruptAlarm) {
+  ASSERT_NO_FATAL_FAILURE(StartEtcd());
+  etcdserverpb::AlarmResponse response;
+  ASSERT_TRUE(client_
+                  ->Alarm(etcdserverpb::AlarmRequest::ACTIVATE, 0xabc, etcdserverpb::CORRUPT,
+                          kMigrationTimeout, &response)
+                  .ok());
+  StopServer();
+  const testing::ProcessResult result = Shell(PrintedCommand());
+  EXPECT_EQ(result.exit_code, 0);
+  EXPECT_THAT(result.error, ContainsRegex("CORRUPT alarm for member 0*abc"));
+}
+
 }  // namespace
 }  // namespace synod::e2e
