@@ -15,6 +15,7 @@ constexpr size_t kDescriptorsPerEventLoop = 6;
 constexpr size_t kControlListenerCount = 2;     // Peer and metrics ports, or the two admin ports.
 constexpr size_t kMaxControlDescriptors = 272;  // Per control listener.
 constexpr size_t kMinListenerDescriptors = 8;
+constexpr size_t kAmpleReservedDescriptors = 4096;
 constexpr size_t kMaxEngineFiles = 4096;  // Open files per storage engine.
 
 size_t MaxConnectionsFor(size_t descriptors) {
@@ -25,7 +26,7 @@ size_t MaxConnectionsFor(size_t descriptors) {
 }  // namespace
 
 DescriptorBudget DescriptorBudget::Divide(size_t limit, int threads) {
-  const size_t reserved = limit / 2;
+  const size_t reserved = std::clamp(kAmpleReservedDescriptors, limit / 4, limit / 2);
   const size_t control_descriptors = std::min(limit / 16, kMaxControlDescriptors);
   const size_t loop_descriptors =
       (static_cast<size_t>(threads) + kControlListenerCount) * kDescriptorsPerEventLoop;

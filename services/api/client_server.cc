@@ -16,6 +16,7 @@
 #include "common/grpc/gateway/json_gateway.h"
 #include "common/grpc/service.h"
 #include "common/http/server/server.h"
+#include "common/limits/resource_limits.h"
 #include "services/api/core/environment.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_services.h"
@@ -96,6 +97,9 @@ constexpr size_t kGrpcOverheadBytes = 512 << 10;
 constexpr size_t kStreamWindowBytes = 1 << 20;
 constexpr size_t kConnectionWindowBytes = 4 << 20;
 
+// The connection limit grows with the memory of the process, as far as file descriptors allow.
+constexpr size_t kMemoryBytesPerConnection = 64 << 10;
+
 // Decoding a request may use up to kDecodingBytesPerTxnOp * --max-txn-ops bytes of memory.
 // Including nested operations, a transaction may contain up to 64 * --max-txn-ops operations (see
 // etcd_codec.cc). Decoding one operation takes up to 1 KiB.
@@ -114,6 +118,9 @@ HttpServerOptions ToHttpServerOptions(const ClientServerOptions& options) {
   server.allowed_hosts = options.allowed_hosts;
   server.threads = options.serving_threads;
   server.role = ListenerRole::kClients;
+  server.max_connections =
+      std::max<size_t>(server.max_connections,
+                       ResourceLimits::ForProcess().memory_bytes / kMemoryBytesPerConnection);
   server.max_streams_per_connection = options.max_concurrent_streams;
   server.ping_interval = options.ping_interval;
   server.ping_timeout = options.ping_timeout;

@@ -26,5 +26,9 @@ TEST(DescriptorBudgetTest, TinyLimitStillAdmitsConnections) {
   EXPECT_GT(budget.control_connections, 0u);
 }
 
+TEST(DescriptorBudgetTest, ClientsGetMostOfLargeLimit) {
+  EXPECT_GT(DescriptorBudget::Divide(20'000, 16).client_connections, 13'000u);
+}
+
 }  // namespace
 }  // namespace synod
