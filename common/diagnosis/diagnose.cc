@@ -57,9 +57,14 @@ void CheckReplicatedState(const Roster& roster, std::vector<Finding>& findings) 
     if (std::ranges::count(source->view()->alarms(), name) == 0) return;
     const std::optional<Condition> condition = roster.Oldest(condition_kind);
     const RosterEntry* const owner = condition ? roster.Find(condition->peer_id()) : nullptr;
+    std::string detail = owner ? "raised for " + owner->name : "";
+    if (!owner && condition && condition->peer_id() != 0) {
+      detail =
+          absl::StrCat("raised for ", absl::Hex(condition->peer_id()), ", which is not a member");
+    }
     findings.push_back({kind, Severity::kCritical, owner ? owner->name : "",
-                        absl::StrCat(name, " alarm active"), DurationIfKnown(condition),
-                        owner ? "raised for " + owner->name : "", impact});
+                        absl::StrCat(name, " alarm active"), DurationIfKnown(condition), detail,
+                        impact});
   };
   check_alarm("CORRUPT", Kind::kCorruptAlarm, Condition::CORRUPT_ALARM, "writes are rejected");
   check_alarm("NOSPACE", Kind::kNoSpaceAlarm, Condition::NOSPACE_ALARM, "puts are rejected");

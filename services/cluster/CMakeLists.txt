@@ -23,7 +23,7 @@ synod_library(cluster
     lease/lease_expiry_queue.cc lease/lessor.cc
     maintenance/compactor.cc maintenance/corruption_checker.cc maintenance/defragmenter.cc
     maintenance/disk_space_monitor.cc
-    maintenance/upgrade_finalizer.cc
+    maintenance/alarm_cleaner.cc maintenance/upgrade_finalizer.cc
     membership/cluster_identity.cc membership/join_decision.cc membership/member_changes.cc
     membership/membership_rules.cc membership/membership_tracker.cc
     snapshot/snapshot_receiver.cc snapshot/state_recovery.cc

@@ -338,10 +338,12 @@ void Node::StartMaintenance() {
       cluster::DiskSpaceMonitor::Probes{free_bytes,
                                         [this] { return data_dir_->log()->low_on_space(); }},
       member_.get(), logger_);
+  alarm_cleaner_.emplace(member_.get(), logger_);
   maintenance_worker_ = threads_->New(group::WorkerKind::kMaintenance);
   maintenance_worker_->Start([this] {
     disk_space_monitor_->Poll();
     health_->SampleStorage([this] { return datadir::MeasureVolumes(options_.data_dir); });
+    alarm_cleaner_->Poll(membership_.members().Get());
     peer_endpoint_->RemoveIdleSnapshots();
     RecordClusterUuid();
     return disk_budget_.check_interval;

@@ -14,6 +14,7 @@
 #include "common/base/clock.h"
 #include "common/log/logger.h"
 #include "services/cluster/local_member.h"
+#include "services/cluster/maintenance/alarm_cleaner.h"
 #include "services/cluster/maintenance/disk_space_monitor.h"
 #include "services/datadir/data_dir.h"
 #include "services/node/bootstrap.h"
@@ -101,6 +102,7 @@ class Node {
   std::optional<ThreadWorkerFactory> threads_;
   std::unique_ptr<cluster::LocalMember> member_;  // Null only if Start() fails.
   std::optional<cluster::DiskSpaceMonitor> disk_space_monitor_;
+  std::optional<cluster::AlarmCleaner> alarm_cleaner_;
   std::optional<HealthMonitor> health_;
   std::unique_ptr<group::Worker> health_worker_;
   std::unique_ptr<group::Worker> maintenance_worker_;

@@ -17,8 +17,8 @@ inline AuditOutcome ProposalAuditOutcome(const group::ProposeOutcome& outcome) {
   return succeeded ? AuditOutcome::kSuccess : AuditOutcome::kFailure;
 }
 
-// Records an attempt to raise `alarm`, with the same fields as for the Alarm RPC.
-inline void AuditRaisedAlarm(Logger& logger, const kv::Alarm& alarm,
+// Records an attempt to change `alarm`, with the same fields as for the Alarm RPC.
+inline void AuditAlarmChange(Logger& logger, const kv::Alarm& alarm, const char* change,
                              const group::ProposeOutcome& outcome) {
   logger.Audit(
       {.action = "Alarm",
@@ -26,7 +26,12 @@ inline void AuditRaisedAlarm(Logger& logger, const kv::Alarm& alarm,
        .details = {{"member", logger.member_names().NameOf(alarm.member)},
                    {"member_id", HexId(alarm.member)},
                    {"alarm", alarm.type == kv::AlarmType::kNoSpace ? "NOSPACE" : "CORRUPT"},
-                   {"change", "ACTIVATE"}}});
+                   {"change", change}}});
+}
+
+inline void AuditRaisedAlarm(Logger& logger, const kv::Alarm& alarm,
+                             const group::ProposeOutcome& outcome) {
+  AuditAlarmChange(logger, alarm, "ACTIVATE", outcome);
 }
 
 }  // namespace synod::cluster

@@ -344,5 +344,28 @@ TEST_F(EtcdConfigTest, NotifiesSystemdOnceServingOrWithoutQuorum) {
   EXPECT_EQ(testing::HttpGet(ClientAddress(0), "/readyz").status, 200);
 }
 
+TEST_F(EtcdConfigTest, RemovingMemberDisarmsOnlyItsNoSpaceAlarm) {
+  using Request = etcdserverpb::AlarmRequest;
+  for (int i = 0; i < kMembers; ++i) StartPlain(i, {{"ETCD_STRICT_RECONFIG_CHECK", "false"}});
+  for (int i = 0; i < kMembers; ++i) ASSERT_TRUE(AwaitBody(i, "/health", "true"));
+  etcdserverpb::StatusResponse status;
+  ASSERT_TRUE(Client(ClientAddress(2)).MemberStatus(kTimeout, &status).ok());
+  Ctl({"--endpoints=" + ClientAddress(0), "user", "add", "root:secret"}, {});
+  Ctl({"--endpoints=" + ClientAddress(0), "auth", "enable"}, {});
+  Client client({ClientAddress(0), {.user = "root", .password = "secret"}});
+  constexpr uint64_t kUnknownId = 1;
+  etcdserverpb::AlarmResponse response;
+  for (const uint64_t id : {kUnknownId, status.header().member_id()}) {
+    ASSERT_TRUE(
+        client.Alarm(Request::ACTIVATE, id, etcdserverpb::NOSPACE, kTimeout, &response).ok());
+  }
+  ASSERT_TRUE(client.MemberRemove(status.header().member_id(), kTimeout).ok());
+  ASSERT_TRUE(testing::Await(kTimeout, [&] {
+    return client.Alarm(Request::GET, 0, etcdserverpb::NONE, kTimeout, &response).ok() &&
+           response.alarms_size() == 1;
+  }));
+  EXPECT_EQ(response.alarms(0).memberid(), kUnknownId);
+}
+
 }  // namespace
 }  // namespace synod::e2e

@@ -227,6 +227,13 @@ TEST_P(DiagnoseTest, ListsProblemsBySeverityWithCausesFirst) {
                                     "mixed versions", "backup overdue for 40 s"));
 }
 
+TEST_P(DiagnoseTest, NamesAlarmOwnerThatIsNotMember) {
+  views_[1].add_alarms("CORRUPT");
+  Report(1, Condition::CORRUPT_ALARM, 0, 0xabc);
+  EXPECT_EQ(Result().problems(0).detail(),
+            GetParam() ? "" : "raised for abc, which is not a member");
+}
+
 TEST_P(DiagnoseTest, StartingMemberIsNotHealthy) {
   views_[2].set_starting(true);
   EXPECT_EQ(Result().summary(), "Degraded: n2 starting");
