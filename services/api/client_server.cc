@@ -247,6 +247,9 @@ class GrpcClientServer final : public ClientServer {
                                  now - last_leader_seen_time_ <= server_options.leaderless_timeout);
       watch_services_.Poll(is_responsive &&
                            now - last_leader_seen_time_ <= server_options.quorum_contact_timeout);
+      if (CallObserver* observer = server_options.observer) {
+        observer->OnWatcherCount(watch_services_.watcher_count());
+      }
       return std::min(is_ready ? kHealthPollInterval : kStartupPollInterval,
                       view_service_.Publish(changed));
     });

@@ -102,7 +102,10 @@ absl::StatusOr<Result> CommandRunner::FinishMutation(const Mutation& mutation,
       inline_budget_ ? rules_.max_inline_result_bytes - inline_budget_->remaining_response_bytes()
                      : rules_.max_result_bytes - budget.remaining_response_bytes();
   state_.revision = mutation.revision();
-  return MakeResult(*std::move(response));
+  Result result = MakeResult(*std::move(response));
+  result.put_count = mutation.put_count();
+  result.delete_count = mutation.delete_count();
+  return result;
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const PutRequest& request) {

@@ -5,7 +5,9 @@
 #include <string>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
+#include "common/etcd/etcd_version.h"
 #include "common/grpc/outcome.h"
 
 namespace synod::node {
@@ -46,6 +48,13 @@ MetricLabels LabelsOf(api::Method method) {
           {"grpc_type", GrpcTypeOf(method)}};
 }
 
+// The names of some of etcd's gauges end in _total, which Prometheus reserves for counters.
+void AppendUntyped(const char* name, const char* help, double value,
+                   std::vector<MetricFamily>& families) {
+  families.push_back({name, help, prometheus::MetricType::Untyped, {}});
+  families.back().metric.emplace_back().untyped.value = value;
+}
+
 }  // namespace
 
 void CallMetrics::AppendCounters(std::vector<MetricFamily>& families) const {
@@ -83,6 +92,26 @@ void CallMetrics::AppendCounters(std::vector<MetricFamily>& families) const {
       CounterFamily("synod_slow_requests_total",
                     "Total number of requests that took at least --slow-request-threshold"));
   AddSample(families.back(), {}, static_cast<double>(slow_total()));
+}
+
+void CallMetrics::AppendStoreUsage(std::vector<MetricFamily>& families) const {
+  using enum api::Method;
+  const auto successes = [this](api::Method method) {
+    return static_cast<double>(stats_[static_cast<size_t>(method)].handled[0]);
+  };
+  families.push_back(CounterFamily("etcd_mvcc_range_total",
+                                   "Total number of range requests that this member has served"));
+  AddSample(families.back(), {}, successes(kRange) + successes(kRangeStream));
+  families.push_back(CounterFamily("etcd_mvcc_txn_total",
+                                   "Total number of transactions that this member has served"));
+  AddSample(families.back(), {}, successes(kTxn));
+  const GrpcMethodStats& watches = stats_[static_cast<size_t>(kWatch)];
+  uint64_t ended_streams = 0;
+  for (const auto& count : watches.handled) ended_streams += count;
+  AppendUntyped("etcd_debugging_mvcc_watch_stream_total", "Number of open watch streams",
+                static_cast<double>(watches.started - ended_streams), families);
+  AppendUntyped("etcd_debugging_mvcc_watcher_total", "Number of watchers",
+                static_cast<double>(watcher_count_), families);
 }
 
 void CallMetrics::AppendLatencies(std::vector<MetricFamily>& families) const {
@@ -129,6 +158,29 @@ uint32_t CallMetrics::in_flight() const {
   const uint64_t finished = finished_total_.load(std::memory_order_relaxed);
   const uint64_t started = started_total_.load(std::memory_order_relaxed);
   return started > finished ? static_cast<uint32_t>(started - finished) : 0;
+}
+
+void StoreMetrics::Append(const kv::ReadView& view, const Clock& clock,
+                          std::vector<MetricFamily>& families) {
+  if (mutex_.TryLock()) {
+    if (const MonotonicTime start = clock.Monotonic(); start >= next_count_time_) {
+      const std::string all_keys(1, '\0');
+      const auto result = view.Range({.key = all_keys, .range_end = all_keys, .count_only = true});
+      if (result.error == kv::Error::kNone) key_count_ = result.response.count;
+      next_count_time_ = start + 100 * (clock.Monotonic() - start);
+    }
+    mutex_.Unlock();
+  }
+  AppendUntyped("etcd_debugging_mvcc_keys_total", "Number of keys", static_cast<double>(key_count_),
+                families);
+  families.push_back(GaugeFamily("etcd_debugging_mvcc_current_revision", "Revision of the store"));
+  AddSample(families.back(), {}, static_cast<double>(view.revision()));
+  families.push_back(GaugeFamily("etcd_debugging_mvcc_compact_revision",
+                                 "Revision of the last compaction, or -1 if there was none"));
+  AddSample(families.back(), {}, static_cast<double>(view.compact_revision()));
+  families.push_back(
+      GaugeFamily("etcd_debugging_auth_revision", "Revision of the users and roles"));
+  AddSample(families.back(), {}, static_cast<double>(view.auth().revision()));
 }
 
 NodeMetrics::NodeMetrics()
@@ -180,6 +232,12 @@ void AppendMemberMetrics(const cluster::NodeStatus& status, const cluster::Datab
             std::ranges::count(status.members, false, &cluster::Member::non_voting));
   families.push_back(GaugeFamily("etcd_server_id", "Always 1; the label is this member's ID"));
   AddSample(families.back(), {{"server_id", HexId(status.self)}}, 1);
+  families.push_back(
+      GaugeFamily("etcd_server_version", "Always 1; the label is the version of the etcd API"));
+  AddSample(families.back(), {{"server_version", std::string(kEtcdVersion)}}, 1);
+  families.push_back(GaugeFamily("etcd_cluster_version",
+                                 "Always 1; the label is the minor version of the etcd API"));
+  AddSample(families.back(), {{"cluster_version", absl::StrCat(kEtcdMajor, ".", kEtcdMinor)}}, 1);
 }
 
 void AppendPeerMetrics(const std::map<NodeId, peers::PeerTraffic>& traffic,

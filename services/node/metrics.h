@@ -15,6 +15,8 @@
 #include <map>
 #include <vector>
 
+#include "absl/synchronization/mutex.h"
+#include "common/base/clock.h"
 #include "common/metrics/instruments.h"
 #include "services/api/core/call_observer.h"
 #include "services/cluster/interface/backend.h"
@@ -29,6 +31,7 @@ namespace synod::node {
 class CallMetrics final : public api::CallObserver {
  public:
   void AppendCounters(std::vector<prometheus::MetricFamily>& families) const;
+  void AppendStoreUsage(std::vector<prometheus::MetricFamily>& families) const;
   void AppendLatencies(std::vector<prometheus::MetricFamily>& families) const;
 
   GrpcMethodStats* StatsFor(api::Method method) override;
@@ -36,6 +39,7 @@ class CallMetrics final : public api::CallObserver {
   void OnCallFinished(api::Method method, const absl::Status& status,
                       absl::Duration latency) override;
   void OnSlowCall() override { slow_total_.fetch_add(1, std::memory_order_relaxed); }
+  void OnWatcherCount(size_t count) override { watcher_count_ = count; }
 
   uint64_t finished_total() const { return finished_total_.load(std::memory_order_relaxed); }
   // Returns the number of failed calls, excluding errors that are the client's fault.
@@ -56,6 +60,21 @@ class CallMetrics final : public api::CallObserver {
   std::atomic<uint64_t> errors_total_{0};
   std::atomic<uint64_t> write_errors_total_{0};
   std::atomic<uint64_t> slow_total_{0};
+  std::atomic<size_t> watcher_count_{0};
+};
+
+// Exports the revisions and the number of keys.
+class StoreMetrics {
+ public:
+  // May block on the disk. Scrapes need no authentication, so the last count of the keys is reused
+  // whenever counting again would take more than 1% of the time.
+  void Append(const kv::ReadView& view, const Clock& clock,
+              std::vector<prometheus::MetricFamily>& families);
+
+ private:
+  std::atomic<int64_t> key_count_{0};
+  absl::Mutex mutex_;
+  MonotonicTime next_count_time_ ABSL_GUARDED_BY(mutex_) = MonotonicTime::InfinitePast();
 };
 
 struct NodeMetrics {
@@ -65,6 +84,7 @@ struct NodeMetrics {
   void Update(const kv::ReadView& view);
 
   CallMetrics calls;
+  StoreMetrics store;
 
   prometheus::Registry registry;  // Owns the metrics below.
   group::GroupMetrics group;

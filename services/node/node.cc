@@ -390,6 +390,8 @@ std::vector<prometheus::MetricFamily> Node::metrics() {
   families.push_back(
       LimitMetric("synod_limit_hits_total",
                   {logger_->limit_counts().data(), static_cast<size_t>(kFirstBalancerLimit)}));
+  metrics_.store.Append(*member_->View(), *clock_, families);
+  metrics_.calls.AppendStoreUsage(families);
   metrics_.calls.AppendCounters(families);
   if (options_.extensive_metrics) metrics_.calls.AppendLatencies(families);
   return families;

@@ -24,6 +24,7 @@
 #ifndef SYNOD_SERVICES_WATCH_HUB_H_
 #define SYNOD_SERVICES_WATCH_HUB_H_
 
+#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <vector>
@@ -87,7 +88,7 @@ class Hub {
   //   - kUnreadable if the store cannot be read. No further events will be delivered.
   RunResult RunOnce(const kv::ReadView& view);
 
-  size_t size() const { return watcher_count_; }
+  size_t size() const { return watcher_count_; }  // May be called from any thread.
 
  private:
   using State = Watcher::State;
@@ -141,7 +142,7 @@ class Hub {
   Lane throttled_lane_;
   std::vector<Stream*> progress_queue_;  // Streams with a pending progress notification.
   std::vector<const Event*> events_;     // Scratch buffer for one watcher's events.
-  size_t watcher_count_ = 0;
+  std::atomic<size_t> watcher_count_ = 0;
   MemoryBudget* const watcher_memory_;
 };
 

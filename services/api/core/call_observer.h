@@ -37,6 +37,8 @@ class CallObserver {
                               absl::Duration latency) = 0;
   // Called for every slow call (see slow_request_log.h), even if it is not logged.
   virtual void OnSlowCall() {}
+  // Called several times per second with the number of watchers, including waits for locks.
+  virtual void OnWatcherCount(size_t /*count*/) {}
 };
 
 }  // namespace synod::api

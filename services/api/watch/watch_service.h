@@ -80,6 +80,8 @@ class WatchService final : private WatchStream::Owner {
   // which case all streams and waits are ended.
   void Poll(bool connected);
 
+  size_t watcher_count() const { return hub_.size(); }
+
   // Ends all streams and waits, and rejects new ones.
   void Shutdown();
 
@@ -177,6 +179,12 @@ class WatchServicePool {
 
   // Returns the service for a new event loop. The pool owns the service.
   WatchService* Assign() { return services_[assigned_count_++ % services_.size()].get(); }
+
+  size_t watcher_count() const {
+    size_t count = 0;
+    for (const auto& service : services_) count += service->watcher_count();
+    return count;
+  }
 
   // These methods call the method of the same name on every service.
   void Poll(bool connected);

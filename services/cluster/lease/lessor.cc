@@ -171,6 +171,8 @@ void Lessor::OnRevoked(const paxos::Ballot& ballot, const kv::LeaseRevokeRequest
       expiry_queue_->RetryExpiry(ref, Now() + kRevokeRetryDelay);
     } else if (std::get<kv::LeaseRevokeResponse>(outcome.result.response).more) {
       takeover_.large_revocation_queue.push_back(ref);
+    } else {
+      deps_.metrics->leases_expired.Increment();
     }
   }
   if (request.allow_large) {
@@ -305,8 +307,10 @@ LeaseResult Lessor::Evaluate(const LeaseQuery& query, const kv::ReadView& view,
   if (lease->revoking || lease->expiry <= now) return {};  // The default result is kRetry.
   if (lease->checkpoint_state == LeaseExpiryQueue::CheckpointState::kPending) return {};
   expiry_queue_->Renew(query.id, now);
-  if (lease->checkpoint_state == LeaseExpiryQueue::CheckpointState::kNone)
+  if (lease->checkpoint_state == LeaseExpiryQueue::CheckpointState::kNone) {
+    deps_.metrics->leases_renewed.Increment();
     return {Kind::kOk, lease->ttl};
+  }
   // Make the caller retry. The renewal succeeds once the checkpoint has been cleared.
   expiry_queue_->SetCheckpointState({query.id, lease->grant_id},
                                     LeaseExpiryQueue::CheckpointState::kPending);

@@ -34,6 +34,25 @@ size_t SizeInBytes(const paxos::ChosenValue& chosen) {
   return sizeof chosen + chosen.value.bytes().size();
 }
 
+void CountChanges(const std::vector<kv::Result>& results, GroupMetrics& metrics) {
+  int64_t puts = 0;
+  int64_t deletes = 0;
+  for (const kv::Result& result : results) {
+    if (result.is_duplicate) continue;
+    puts += result.put_count;
+    deletes += result.delete_count;
+    if (result.error != kv::Error::kNone) continue;
+    if (std::holds_alternative<kv::LeaseGrantResponse>(result.response)) {
+      metrics.leases_granted.Increment();
+    } else if (const auto* revocation = std::get_if<kv::LeaseRevokeResponse>(&result.response)) {
+      deletes += revocation->keys;
+      if (!revocation->more) metrics.leases_revoked.Increment();
+    }
+  }
+  metrics.keys_put.Increment(static_cast<double>(puts));
+  metrics.keys_deleted.Increment(static_cast<double>(deletes));
+}
+
 }  // namespace
 
 Applier::Applier(Options options, const Deps& deps, paxos::ConfigurationHistory configurations,
@@ -134,6 +153,7 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
   SYNOD_CHECK(command_results->size() == command_ids.size())
       << command_results->size() << " results for " << command_ids.size() << " commands";
   deps_.host->OnResults(*command_results);
+  CountChanges(*command_results, *deps_.metrics);
   for (size_t i = 0; i < command_ids.size(); ++i) {
     if (has_waiter[i])
       results.completed.push_back(

@@ -53,6 +53,18 @@ GroupMetrics::GroupMetrics(prometheus::Registry& registry)
                                    "Size in bytes of chosen values waiting to be applied")),
       flush_seconds(
           NewLatencyHistogram(registry, "synod_flush_seconds",
-                              "Duration of flushes triggered by log growth, including pacing")) {}
+                              "Duration of flushes triggered by log growth, including pacing")),
+      keys_put(NewCounter(registry, "etcd_mvcc_put_total",
+                          "Total number of puts applied, including those in transactions")),
+      keys_deleted(NewCounter(registry, "etcd_mvcc_delete_total", "Total number of keys deleted")),
+      leases_granted(NewCounter(registry, "etcd_debugging_lease_granted_total",
+                                "Total number of leases granted")),
+      leases_revoked(NewCounter(registry, "etcd_debugging_lease_revoked_total",
+                                "Total number of leases revoked, including expired leases")),
+      leases_renewed(NewCounter(registry, "etcd_debugging_lease_renewed_total",
+                                "Total number of lease renewals while this member was the leader")),
+      leases_expired(
+          NewCounter(registry, "etcd_debugging_server_lease_expired_total",
+                     "Total number of leases that expired while this member was the leader")) {}
 
 }  // namespace synod::group

@@ -45,6 +45,14 @@ struct GroupMetrics {
   SampledCounter applied_slot;
   prometheus::Gauge& apply_backlog_bytes;
   prometheus::Histogram& flush_seconds;
+  prometheus::Counter& keys_put;
+  prometheus::Counter& keys_deleted;
+
+  // Leases.
+  prometheus::Counter& leases_granted;
+  prometheus::Counter& leases_revoked;
+  prometheus::Counter& leases_renewed;
+  prometheus::Counter& leases_expired;
 };
 
 }  // namespace synod::group

@@ -456,10 +456,12 @@ struct Result {
   bool is_duplicate = false;  // a retry: this is the stored result of an earlier attempt
   // Execution time on this replica (StateMachine::Options::clock).
   absl::Duration apply_time{};
-  int64_t apply_index =
-      0;  // number of commands that this state machine has applied since it opened
+  int64_t apply_index = 0;  // counts the commands that this replica has applied
   // Returns the request to its proposer if `error` is kAllowanceExceeded.
   std::shared_ptr<Request> unexecuted_request{};
+  // For metrics. Unlike `response`, these counts are never dropped.
+  uint32_t put_count = 0;
+  uint32_t delete_count = 0;  // in keys
 };
 
 }  // namespace synod::kv

@@ -78,6 +78,7 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudg
   }
   writes_.StoreValue(request.key, new_version);
   RETURN_IF_ERROR(Write(request.key, found ? &current : nullptr, new_version));
+  ++put_count_;
   ++change_count_;
   return response;
 }
@@ -123,6 +124,7 @@ absl::StatusOr<DeleteRangeResponse> Mutation::DeleteRange(const DeleteRangeReque
   ASSIGN_OR_RETURN(const int64_t right_deleted_count, DeleteRangeEdge(right_edge, next_position()));
   response.deleted = left_deleted_count + covered.live_keys + right_deleted_count;
   if (response.deleted > 0) ++change_count_;
+  delete_count_ += static_cast<uint32_t>(response.deleted);
   // All replicas must charge the same amount to the budget. Their bucket boundaries may differ, so
   // estimate the number of individual deletes instead of counting them.
   const OperationCosts& costs = budget.costs();

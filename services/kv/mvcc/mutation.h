@@ -44,6 +44,10 @@ class Mutation {
   // Returns a read that later gives the result that `request` has at this point of the command.
   DeferredRead Defer(RangeRequest request) const;
 
+  // Return the number of keys that Put() and DeleteRange() have changed so far.
+  uint32_t put_count() const { return put_count_; }
+  uint32_t delete_count() const { return delete_count_; }
+
  private:
   // Reads a pair for the response. Returns nullopt if that exceeds RequestBudget::for_reads().
   static absl::StatusOr<std::optional<KeyValue>> ReadPair(absl::string_view key, Version version,
@@ -70,6 +74,8 @@ class Mutation {
 
   WriteSet& writes_;
   const RevisionBounds bounds_;
+  uint32_t put_count_ = 0;
+  uint32_t delete_count_ = 0;
   uint32_t change_count_ = 0;  // a range delete counts as one change, however many keys it removes
 };
 

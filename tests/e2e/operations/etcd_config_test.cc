@@ -367,5 +367,31 @@ TEST_F(EtcdConfigTest, RemovingMemberDisarmsOnlyItsNoSpaceAlarm) {
   EXPECT_EQ(response.alarms(0).memberid(), kUnknownId);
 }
 
+TEST_F(EtcdConfigTest, ExportsStoreMetricsUnderEtcdNames) {
+  for (int i = 0; i < kMembers; ++i) StartPlain(i);
+  for (int i = 0; i < kMembers; ++i) ASSERT_TRUE(AwaitBody(i, "/health", "true"));
+  const auto expect = [&](const std::string& sample) {
+    EXPECT_TRUE(AwaitBody(1, "/metrics", "\netcd_" + sample + "\n")) << sample;
+  };
+  const std::string endpoint = "--endpoints=" + ClientAddress(0);
+  for (const char* key : {"a", "a", "b", "c"}) Ctl({endpoint, "put", "--prev-kv", key, "v"}, {});
+  Ctl({endpoint, "del", "a", "c"}, {});
+  Ctl({endpoint, "compaction", "3"}, {});
+  Ctl({endpoint, "lease", "grant", "1"}, {});
+  testing::Process watcher({{Program("synodctl"), "--endpoints=" + ClientAddress(1), "watch", "a"}},
+                           dir_ / "watch.log");
+  for (const char* sample :
+       {"mvcc_put_total 4", "mvcc_delete_total 2", "debugging_mvcc_keys_total 1",
+        "debugging_mvcc_current_revision 6", "debugging_mvcc_compact_revision 3",
+        "debugging_lease_granted_total 1", "debugging_lease_revoked_total 1",
+        "debugging_mvcc_watcher_total 1", "debugging_mvcc_watch_stream_total 1",
+        "cluster_version{cluster_version=\"3.7\"} 1"}) {
+    expect(sample);
+  }
+  watcher.Kill();
+  expect("debugging_mvcc_watcher_total 0");
+  expect("debugging_mvcc_watch_stream_total 0");
+}
+
 }  // namespace
 }  // namespace synod::e2e
