@@ -68,6 +68,11 @@ void CheckReplicatedState(const Roster& roster, std::vector<Finding>& findings) 
   };
   check_alarm("CORRUPT", Kind::kCorruptAlarm, Condition::CORRUPT_ALARM, "writes are rejected");
   check_alarm("NOSPACE", Kind::kNoSpaceAlarm, Condition::NOSPACE_ALARM, "puts are rejected");
+  if (const std::optional<Condition> history = roster.Oldest(Condition::UNCOMPACTED_HISTORY)) {
+    findings.push_back({Kind::kUncompactedHistory, Severity::kWarning, "",
+                        "history growing without compaction", DurationOf(*history),
+                        absl::StrFormat("%.0f revisions are retained", history->value())});
+  }
   for (const Condition& condition : source->Conditions(Condition::STALE_BACKUP)) {
     findings.push_back(
         {Kind::kStaleBackup, Severity::kWarning, "", "backup overdue", DurationOf(condition),
@@ -178,6 +183,11 @@ void CheckLocalCondition(const std::string& name, const Condition& condition,
     case Condition::HIGH_ERROR_RATE:
       return add(Kind::kHighErrorRate, kDegraded, "requests failing on " + name,
                  absl::StrFormat("%.0f%% end with a server error", 100 * value));
+    case Condition::LIMIT_REACHED:
+      return add(Kind::kLimitReached, kWarning,
+                 absl::StrCat("limit ", condition.limit(), " reached on ", name),
+                 absl::StrFormat("%.0f %s in the last %s", value, value == 1 ? "time" : "times",
+                                 FormatRounded(DurationOf(condition) + absl::Seconds(1))));
     case Condition::LOW_DISK_SPACE:
       return add(Kind::kLowDiskSpace, kWarning, name + " low on disk space", FormatHeadroom(value));
     case Condition::NEAR_QUOTA:

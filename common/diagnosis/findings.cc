@@ -57,6 +57,11 @@ constexpr KindInfo kKinds[] = {
     {Kind::kSlowRequests, "slow_requests",
      "Look for 'slow request' in the members' logs, and run 'synodctl paxos trace'. If the members "
      "are fast, check the balancer's CPU and network."},
+    {Kind::kLimitReached, "limit_reached",
+     "Search the member's log for the limit to find the client, and see docs/operating/limits.md.",
+     /*title_has_own_time=*/true},
+    {Kind::kUncompactedHistory, "uncompacted_history",
+     "Set --auto-compaction-retention on all members, or run 'synodctl compaction' regularly."},
     {Kind::kLowDiskSpace, "low_disk_space",
      "Enlarge the volume, or free space with 'synodctl compaction' and 'synodctl defrag'."},
     {Kind::kNearQuota, "near_quota",

@@ -37,6 +37,8 @@ enum class Kind : uint8_t {
   kBackendUnavailable,
   kHighErrorRate,
   kSlowRequests,
+  kLimitReached,
+  kUncompactedHistory,
   kLowDiskSpace,
   kNearQuota,
   kCertificateExpiring,

@@ -18,6 +18,13 @@ constexpr double kMaxFailedFraction = 0.05;
 constexpr double kMinVolumeHeadroomFraction = 0.1;
 constexpr double kAmpleVolumeHeadroomBytes = 4.0 * (1 << 30);
 constexpr double kMinQuotaHeadroomFraction = 0.2;
+constexpr absl::Duration kLimitRetention = absl::Minutes(5);
+constexpr int64_t kLongHistoryRevisions = 100'000;
+constexpr int64_t kMinHistoryRevisions = 1'000;  // Applies to a large database.
+constexpr uint64_t kLargeDatabaseBytes = 1 << 30;
+// Kubernetes compacts every five minutes. Once a compaction was seen, allow for a daily schedule.
+constexpr absl::Duration kFirstCompactionTimeout = absl::Minutes(15);
+constexpr absl::Duration kNextCompactionTimeout = absl::Hours(25);
 
 // An idle node takes no measurements of its disk and requests. It keeps reporting a condition for
 // twice the interval between the last two abnormal measurements, within these limits.
@@ -55,6 +62,7 @@ std::vector<Condition> ConditionTracker::Update(const HealthSample& sample) {
   ReadActivity(sample, readings);
   ReadReplication(sample, readings);
   ReadStorage(sample.storage, readings);
+  ReadHistory(sample, readings);
   Debounce(readings, sample.time);
 
   // The durations for certificates and backups follow from dates, so they survive a restart.
@@ -73,7 +81,42 @@ std::vector<Condition> ConditionTracker::Update(const HealthSample& sample) {
     conditions.push_back(MakeCondition(key.first, sample.time - entry.start_time, entry.value));
     conditions.back().set_peer_id(key.second.value());
   }
+  AppendLimits(sample, conditions);
   return conditions;
+}
+
+void ConditionTracker::AppendLimits(const HealthSample& sample,
+                                    std::vector<Condition>& conditions) {
+  for (size_t i = 0; i < limit_entries_.size(); ++i) {
+    LimitEntry& entry = limit_entries_[i];
+    if (entry.last_hit_time + kLimitRetention < sample.time) {
+      entry.start_time = sample.time;
+      entry.count_at_start = entry.count;
+    }
+    if (sample.limit_counts[i] > entry.count) entry.last_hit_time = sample.time;
+    entry.count = sample.limit_counts[i];
+    if (entry.count == entry.count_at_start) continue;
+    conditions.push_back(MakeCondition(Condition::LIMIT_REACHED, sample.time - entry.start_time,
+                                       static_cast<double>(entry.count - entry.count_at_start)));
+    conditions.back().set_limit(kLimits[i].name);
+  }
+}
+
+void ConditionTracker::ReadHistory(const HealthSample& sample, Readings& readings) {
+  const StorageSample& storage = sample.storage;
+  if (limits_.has_auto_compaction || storage.revision == 0) return;
+  if (!history_ || history_->compact_revision != storage.compact_revision) {
+    history_ = {storage.revision, storage.compact_revision,
+                sample.time + (history_ ? kNextCompactionTimeout : kFirstCompactionTimeout)};
+  }
+  if (storage.revision == history_->revision || sample.time < history_->compaction_due_time) return;
+  const int64_t revisions = storage.revision - std::max<int64_t>(storage.compact_revision, 0);
+  const bool is_large =
+      storage.database_bytes >= kLargeDatabaseBytes ||
+      (limits_.quota_bytes > 0 && storage.database_bytes >= limits_.quota_bytes / 2);
+  if (revisions >= (is_large ? kMinHistoryRevisions : kLongHistoryRevisions)) {
+    readings[{Condition::UNCOMPACTED_HISTORY, {}}] = static_cast<double>(revisions);
+  }
 }
 
 void ConditionTracker::ReadActivity(const HealthSample& sample, Readings& readings) {

@@ -8,6 +8,7 @@
 #ifndef SYNOD_SERVICES_NODE_CONDITION_TRACKER_H_
 #define SYNOD_SERVICES_NODE_CONDITION_TRACKER_H_
 
+#include <array>
 #include <cstdint>
 #include <map>
 #include <optional>
@@ -17,6 +18,7 @@
 #include "absl/time/time.h"
 #include "common/base/ids.h"
 #include "common/base/monotonic_time.h"
+#include "common/log/limits.h"
 #include "common/tls/certificates.h"
 #include "synod/cluster/v1/cluster.pb.h"
 
@@ -43,6 +45,8 @@ struct StorageSample {
   // the cluster cannot record backups yet.
   std::optional<absl::Time> backup_time = {};
   bool has_backup = false;
+  int64_t revision = 0;  // 0 if unknown.
+  int64_t compact_revision = 0;
 };
 
 // Totals since the node started.
@@ -68,6 +72,7 @@ struct HealthSample {
   StorageSample storage = {};
   std::map<NodeId, PeerSample> peers = {};
   std::vector<CertificateExpiry> certificates = {};
+  LimitCounts limit_counts = {};
 };
 
 class ConditionTracker {
@@ -81,6 +86,7 @@ class ConditionTracker {
     uint64_t reserve_bytes = 0;          // Free space at which the NOSPACE alarm is raised.
     uint64_t quota_bytes = 0;            // 0 disables NEAR_QUOTA.
     absl::Duration max_backup_age = {};  // Zero disables STALE_BACKUP.
+    bool has_auto_compaction = false;    // True disables UNCOMPACTED_HISTORY.
   };
 
   explicit ConditionTracker(const Limits& limits) : limits_(limits) {}
@@ -103,6 +109,22 @@ class ConditionTracker {
     bool is_active = false;
   };
 
+  // The store when its current compaction revision was first sampled.
+  struct HistoryBaseline {
+    int64_t revision;
+    int64_t compact_revision;
+    MonotonicTime compaction_due_time;
+  };
+
+  struct LimitEntry {
+    MonotonicTime start_time;
+    MonotonicTime last_hit_time = MonotonicTime::InfinitePast();
+    uint64_t count_at_start = 0;
+    uint64_t count = 0;
+  };
+
+  void AppendLimits(const HealthSample& sample, std::vector<Condition>& conditions);
+  void ReadHistory(const HealthSample& sample, Readings& readings);
   void ReadActivity(const HealthSample& sample, Readings& readings);
   void ReadReplication(const HealthSample& sample, Readings& readings);
   void ReadStorage(const StorageSample& storage, Readings& readings) const;
@@ -112,6 +134,8 @@ class ConditionTracker {
   ActivityTotals previous_totals_;
   Slot previous_chosen_;  // The highest slot that any member had chosen in the previous sample.
   std::map<Key, Entry> entries_;
+  std::optional<HistoryBaseline> history_;
+  std::array<LimitEntry, std::size(kLimits)> limit_entries_;  // Indexed by Limit.
 };
 
 }  // namespace synod::node

@@ -21,7 +21,7 @@ std::string ConditionName(Condition::Kind kind) {
 // Returns true if the component that detects the condition logs it in more detail.
 bool IsLoggedElsewhere(Condition::Kind kind) {
   return kind == Condition::NO_LEADER || kind == Condition::PEER_UNREACHABLE ||
-         kind == Condition::CERTIFICATE_EXPIRING;
+         kind == Condition::CERTIFICATE_EXPIRING || kind == Condition::LIMIT_REACHED;
 }
 
 std::optional<NodeId> AlarmOwner(const kv::ReadView& state, kv::AlarmType type) {
@@ -133,7 +133,8 @@ absl::Duration HealthMonitor::Poll() {
                       .log_stall = deps_.member->group().log_writer().stalled_for(),
                       .totals = deps_.totals(),
                       .peers = prober_.Poll(status),
-                      .certificates = deps_.certificates()};
+                      .certificates = deps_.certificates(),
+                      .limit_counts = deps_.logger->limit_counts()};
   const absl::MutexLock lock(&mutex_);
   sample.storage = storage_;
   const std::vector<Condition> previous = std::exchange(conditions_, tracker_.Update(sample));
@@ -159,7 +160,9 @@ void HealthMonitor::SampleStorage(
                        .free_bytes = volume.free_bytes,
                        .database_bytes = deps_.member->Size().bytes,
                        .nospace_alarm = AlarmOwner(*state, kv::AlarmType::kNoSpace),
-                       .corrupt_alarm = AlarmOwner(*state, kv::AlarmType::kCorrupt)};
+                       .corrupt_alarm = AlarmOwner(*state, kv::AlarmType::kCorrupt),
+                       .revision = state->revision(),
+                       .compact_revision = state->compact_revision()};
   const ClusterUuid uuid = deps_.member->Status().cluster_uuid;
   const kv::ReadResult<kv::BackupRecord> backup = state->LastBackup();
   if (uuid && backup.error == kv::Error::kNone &&

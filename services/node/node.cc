@@ -312,10 +312,12 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
 }
 
 void Node::StartHealthMonitor(const Callbacks& callbacks) {
+  const bool has_auto_compaction =
+      options_.retention_period > absl::ZeroDuration() || options_.retention_revisions > 0;
   health_.emplace(
       ConditionTracker::Limits{options_.heartbeat_interval, disk_budget_.reserve_bytes,
                                static_cast<uint64_t>(options_.quota_backend_bytes),
-                               options_.max_backup_age},
+                               options_.max_backup_age, has_auto_compaction},
       HealthMonitor::Deps{member_.get(), peer_endpoint_->transport(), &metrics_.registry,
                           [this] { return ReadActivityTotals(metrics_); }, callbacks.certificates,
                           logger_, clock_});

@@ -393,5 +393,15 @@ TEST_F(EtcdConfigTest, ExportsStoreMetricsUnderEtcdNames) {
   expect("debugging_mvcc_watch_stream_total 0");
 }
 
+TEST_F(EtcdConfigTest, DoctorNamesLimitThatActed) {
+  for (int i = 0; i < kMembers; ++i) StartPlain(i);
+  ASSERT_TRUE(AwaitBody(1, "/health", "true"));
+  Curl({"--header", "x: " + std::string(100'000, 'x'), ClientAddress(1) + "/version"});
+  EXPECT_TRUE(testing::Await(kTimeout, [&] {
+    return absl::StrContains(Ctl({"--endpoints=" + ClientAddress(0), "doctor"}, {}),
+                             "limit header_size reached on infra1");
+  }));
+}
+
 }  // namespace
 }  // namespace synod::e2e

@@ -132,5 +132,36 @@ TEST_F(ConditionTrackerTest, DerivesDurationsFromDates) {
   EXPECT_EQ(Sample(1), "CERTIFICATE_EXPIRING 5, STALE_BACKUP 7205");
 }
 
+TEST_F(ConditionTrackerTest, ReportsEachLimitForFiveMinutes) {
+  ++sample_.limit_counts[0];
+  EXPECT_EQ(Sample(100), "LIMIT_REACHED 99");
+  ++sample_.limit_counts[1];
+  EXPECT_EQ(Sample(201), "LIMIT_REACHED 300, LIMIT_REACHED 200");
+  EXPECT_EQ(Sample(101), "");
+  sample_.limit_counts[1] += 2;
+  const auto condition = tracker_.Update(sample_).at(0);
+  EXPECT_EQ(condition.limit(), kLimits[1].name);
+  EXPECT_EQ(condition.value(), 2);
+}
+
+TEST_F(ConditionTrackerTest, ReportsGrowingHistoryUntilItIsCompacted) {
+  const auto write = [&] { sample_.storage.revision += 1000; };
+  EXPECT_EQ(Sample(900, write), "");
+  EXPECT_EQ(Sample(1, write), "UNCOMPACTED_HISTORY 0");
+  sample_.storage.compact_revision = 5;
+  EXPECT_EQ(Sample(1000, write), "");
+  sample_.time += absl::Hours(25);
+  EXPECT_EQ(Sample(1), "UNCOMPACTED_HISTORY 0");
+}
+
+TEST_F(ConditionTrackerTest, ReportsShortHistoryOnlyIfLargeAndGrowing) {
+  sample_.storage = {.database_bytes = 500, .revision = 2000};
+  EXPECT_EQ(Sample(1000), "");
+  ++sample_.storage.revision;
+  EXPECT_EQ(Sample(1), "UNCOMPACTED_HISTORY 0");
+  --sample_.storage.database_bytes;
+  EXPECT_EQ(Sample(1), "");
+}
+
 }  // namespace
 }  // namespace synod::node

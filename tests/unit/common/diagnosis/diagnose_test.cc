@@ -234,6 +234,16 @@ TEST_P(DiagnoseTest, NamesAlarmOwnerThatIsNotMember) {
             GetParam() ? "" : "raised for abc, which is not a member");
 }
 
+TEST_P(DiagnoseTest, NamesEachLimitAndReportsHistoryOnce) {
+  Report(2, Condition::LIMIT_REACHED, 3).set_limit("connections");
+  Report(2, Condition::LIMIT_REACHED, 1).set_limit("header_size");
+  for (const int id : {2, 3}) Report(id, Condition::UNCOMPACTED_HISTORY, 200'000);
+  EXPECT_THAT(Titles(),
+              ElementsAre("limit connections reached on n2", "limit header_size reached on n2",
+                          "history growing without compaction for 40 s"));
+  EXPECT_EQ(Result().verdict(), "warning");
+}
+
 TEST_P(DiagnoseTest, StartingMemberIsNotHealthy) {
   views_[2].set_starting(true);
   EXPECT_EQ(Result().summary(), "Degraded: n2 starting");
