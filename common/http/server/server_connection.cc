@@ -243,7 +243,9 @@ void ServerConnection::TerminateForAbuse(Limit limit, absl::string_view reason) 
 }
 
 void ServerConnection::CloseForAbuse(Limit limit, absl::string_view reason) {
-  RecordAbuse(limit, reason);
+  // A silent peer is reported as an unreachable member, not as a limit that affects clients.
+  const bool serves_peers = options_.identify_timeout != absl::InfiniteDuration();
+  RecordAbuse(serves_peers ? std::nullopt : std::optional(limit), reason);
   session_->Close(reason);
 }
 
