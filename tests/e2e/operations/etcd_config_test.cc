@@ -19,6 +19,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
 #include "absl/strings/substitute.h"
+#include "common/limits/descriptor_budget.h"
 #include "tests/e2e/support/cluster.h"
 #include "tests/e2e/support/security.h"
 #include "tests/support/await.h"
@@ -401,6 +402,33 @@ TEST_F(EtcdConfigTest, DoctorNamesLimitThatActed) {
     return absl::StrContains(Ctl({"--endpoints=" + ClientAddress(0), "doctor"}, {}),
                              "limit header_size reached on infra1");
   }));
+}
+
+TEST_F(EtcdConfigTest, ServesMoreThanTenThousandConnectionsFromOneHost) {
+  constexpr int kWatches = 11'000;
+  if (DescriptorBudget::ForProcess().reserved < DescriptorBudget::Divide(20'000, 1).reserved) {
+    GTEST_SKIP() << "the file descriptor limit is below 20,000";
+  }
+  for (int i = 0; i < kMembers; ++i) StartPlain(i);
+  ASSERT_TRUE(AwaitBody(0, "/health", "true"));
+  const std::string body = R"({"create_request":{"key":"aw=="}})";
+  const std::string request =
+      absl::StrCat("POST /v3/watch HTTP/1.1\r\nhost: localhost\r\ncontent-length: ", body.size(),
+                   "\r\n\r\n", body);
+  const sockaddr_in address = testing::LoopbackAddress(ports_[0]);
+  std::vector<int> sockets;
+  const absl::Cleanup close_sockets = [&] {
+    for (const int fd : sockets) close(fd);
+  };
+  for (int i = 0; i < kWatches; ++i) {
+    const int fd = sockets.emplace_back(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
+    ASSERT_EQ(connect(fd, reinterpret_cast<const sockaddr*>(&address), sizeof address), 0);
+    ASSERT_GT(send(fd, request.data(), request.size(), MSG_NOSIGNAL), 0);
+    char status_line[sizeof "HTTP/1.1 200"] = {};
+    ASSERT_GT(recv(fd, status_line, sizeof status_line - 1, MSG_WAITALL), 0);
+    ASSERT_STREQ(status_line, "HTTP/1.1 200") << "watch " << i;
+  }
+  EXPECT_TRUE(AwaitBody(0, "/metrics", absl::StrCat("mvcc_watcher_total ", kWatches)));
 }
 
 }  // namespace
