@@ -10,6 +10,7 @@
 #   fuzz          every fuzz target for SYNOD_FUZZ_SECONDS (default: 60)
 #   tidy          clang-tidy
 #   h2spec        HTTP/2 conformance of a node and of the balancer
+#   etcd          etcd's own end-to-end tests (the package `common`) against a node
 #   seeds         SYNOD_SEEDS simulator seeds (default: 5000) from a random start
 #   upgrade       a rolling upgrade from 1.0.0 and a rollback, under load
 #   integrations  the tests labeled "release": packages, the archive, and slow third-party clients
@@ -21,7 +22,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-steps=(asan tsan fuzz tidy h2spec seeds upgrade integrations kubernetes debian13 conda)
+steps=(asan tsan fuzz tidy h2spec etcd seeds upgrade integrations kubernetes debian13 conda)
 release_1_0_0=5c0be81e
 logs=build/release-checks
 export CI=true # Makes tests/run.sh fail if a test is skipped.
@@ -43,6 +44,11 @@ step_conda() { tests/release/other_system.sh conda; }
 step_h2spec() {
   build programs
   tests/release/h2spec.sh
+}
+
+step_etcd() {
+  build synod-node
+  tests/release/etcd_common.sh
 }
 
 step_seeds() {

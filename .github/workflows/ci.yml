@@ -72,7 +72,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [asan, tsan, fuzz, h2spec, seeds, upgrade, integrations, debian13, conda]
+        step: [asan, tsan, fuzz, h2spec, etcd, seeds, upgrade, integrations, debian13, conda]
     env:
       SYNOD_FUZZ_SECONDS: 300
       SYNOD_SEEDS: 50000
@@ -92,5 +92,6 @@ jobs:
           path: |
             build/*.log
             build/*san/reports
+            build/etcd-common/logs
             build/fuzz/found
             build/release-checks
