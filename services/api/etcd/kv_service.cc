@@ -180,6 +180,14 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
       range_.limit /= 2;
       chunk = view.Range(range_, reader().limits());
     }
+    // A sort target applies only if the first chunk holds the whole range.
+    if (chunk.error == kv::Error::kNone && !range_.skip_count && !chunk.response.more &&
+        request_.sort_target() != pb::RangeRequest::KEY) {
+      kv::RangeRequest sorted = range_;
+      sorted.sort_target = static_cast<kv::SortTarget>(request_.sort_target());
+      chunk.response = {};
+      chunk = view.Range(sorted, reader().limits());
+    }
     if (chunk.error != kv::Error::kNone) return reader().FailOrRestart(chunk.error);
     if (!range_.skip_count) {  // This is the first chunk.
       revision_ = view.revision();

@@ -131,5 +131,18 @@ TEST_F(RangeStreamTest, RejectsInvalidAndUnsupportedRequests) {
             "11 etcdserver: mvcc: required revision is a future revision");
 }
 
+TEST_F(RangeStreamTest, SortsRangeThatFitsInOneChunk) {
+  harness.node.Apply(kv::PutRequest{.key = "sorted/a", .value = "2"});
+  harness.node.Apply(kv::PutRequest{.key = "sorted/b", .value = "1"});
+  pb::RangeRequest request;
+  request.set_key("sorted/");
+  request.set_range_end("sorted0");
+  request.set_sort_target(pb::RangeRequest::VALUE);
+  pb::RangeResponse response;
+  ReadAndMerge(request, &response);
+  ASSERT_EQ(response.kvs_size(), 2);
+  EXPECT_EQ(response.kvs(0).key(), "sorted/b");
+}
+
 }  // namespace
 }  // namespace synod::api
