@@ -14,6 +14,10 @@ namespace {
 // tries again.
 constexpr absl::Duration kAlarmCallTimeout = absl::Seconds(1);
 
+// Writes create new garbage during a defragmentation, so one may not be enough. The limit applies
+// if the database is really full and the history is compacted continually.
+constexpr int kMaxDefragmentationAttempts = 4;
+
 }  // namespace
 
 DiskSpaceMonitor::DiskSpaceMonitor(Limits limits, Probes probes, Backend* backend, Logger* logger)
@@ -24,7 +28,10 @@ DiskSpaceMonitor::DiskSpaceMonitor(Limits limits, Probes probes, Backend* backen
       self_(backend->Status().self) {}
 
 void DiskSpaceMonitor::Poll() {
-  if (IsAlarmActive()) return;
+  if (IsAlarmActive()) {
+    attempt_count_ = 0;
+    return;
+  }
   const bool is_quota_exhausted = IsQuotaExhausted();
   if (LowSpaceReason(is_quota_exhausted).empty()) return;
   // The local state may be stale. For example, the operator may have just freed space and disarmed
@@ -54,18 +61,16 @@ bool DiskSpaceMonitor::IsQuotaExhausted() {
   const bool is_running = defragmentation_ != nullptr && !defragmentation_->is_done;
   const uint64_t size = backend_->Size().bytes;
   if (size >= limits_.quota_bytes + limits_.quota_bytes / 4) return true;
-  if (is_running) return false;
-  if (size < limits_.quota_bytes) {
-    defragmentation_ = nullptr;
-    return false;
-  }
+  if (size < limits_.quota_bytes) attempt_count_ = 0;
+  if (size < limits_.quota_bytes || is_running) return false;
   const kv::Revision compact_revision = backend_->View()->compact_revision();
-  const bool was_futile = defragmentation_ != nullptr && size >= defragmentation_->initial_bytes;
-  if (was_futile || compact_revision <= defragmented_revision_) return true;
+  if (attempt_count_ == kMaxDefragmentationAttempts || compact_revision <= defragmented_revision_) {
+    return true;
+  }
+  ++attempt_count_;
   logger_->Info("database has reached its quota; defragmenting").With("bytes", size);
   defragmented_revision_ = compact_revision;
   defragmentation_ = std::make_shared<Defragmentation>();
-  defragmentation_->initial_bytes = size;
   backend_->Defragment(
       {defragmentation_, &defragmentation_->cancel},
       [started = defragmentation_](const absl::Status&) { started->is_done = true; });

@@ -50,7 +50,6 @@ class DiskSpaceMonitor {
  private:
   // Shared with the callback of Backend::Defragment().
   struct Defragmentation {
-    uint64_t initial_bytes = 0;
     std::atomic<bool> cancel = false;
     std::atomic<bool> is_done = false;
   };
@@ -68,7 +67,8 @@ class DiskSpaceMonitor {
   Backend* const backend_;
   Logger* const logger_;
   const NodeId self_;
-  std::shared_ptr<Defragmentation> defragmentation_;  // The latest one since the quota was reached.
+  std::shared_ptr<Defragmentation> defragmentation_;  // The latest one, or null.
+  int attempt_count_ = 0;  // Defragmentations since the database was last below the quota.
   kv::Revision defragmented_revision_ = -1;  // The compaction revision when the latest one started.
 };
 

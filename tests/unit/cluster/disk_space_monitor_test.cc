@@ -28,6 +28,12 @@ class DiskSpaceMonitorTest : public ::testing::Test {
   }
   Slot applied_slot() { return node_.Status().applied; }
 
+  // The node completes its requests in order. Its defragmentation frees nothing.
+  void AwaitDefragmentation() {
+    AwaitResult<group::Failure>(
+        [&](auto done) { node_.AwaitReadable(node_.Now() + absl::Seconds(30), done); });
+  }
+
   void DisarmAlarm() {
     node_.Apply(kv::AlarmRequest{.action = kv::AlarmAction::kDeactivate, .alarm = kOwnAlarm});
   }
@@ -64,10 +70,20 @@ TEST_F(DiskSpaceMonitorTest, DefragmentsCompactedDatabaseBeforeRaisingAlarm) {
   DiskSpaceMonitor monitor = MakeMonitor({.quota_bytes = 4000});
   monitor.Poll();
   EXPECT_THAT(ActiveAlarms(), IsEmpty());
-  // The node completes its requests in order, and its defragmentation frees nothing.
-  AwaitResult<group::Failure>(
-      [&](auto done) { node_.AwaitReadable(node_.Now() + absl::Seconds(30), done); });
+  AwaitDefragmentation();
   monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
+}
+
+TEST_F(DiskSpaceMonitorTest, NewCompactionsAllowLimitedNumberOfDefragmentations) {
+  DiskSpaceMonitor monitor = MakeMonitor({.quota_bytes = 4000});
+  for (kv::Revision revision = 1; revision <= 5; ++revision) {
+    ASSERT_THAT(ActiveAlarms(), IsEmpty());
+    node_.Apply(kv::PutRequest{.key = "k"});
+    node_.Apply(kv::CompactRequest{.revision = revision});
+    monitor.Poll();
+    AwaitDefragmentation();
+  }
   EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
 }
 
