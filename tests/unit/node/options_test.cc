@@ -21,8 +21,8 @@ TEST(StateSizesTest, DividesQuarterOfMemoryLimit) {
                                   storage::DiskBudgetFor(uint64_t{100} << 30));
   };
   using ::testing::_;
-  EXPECT_THAT(sizes_for(160), ::testing::FieldsAre(16u << 20, 4u << 20, 4u << 20, _, _));
-  EXPECT_THAT(sizes_for(64'000), ::testing::FieldsAre(64u << 20, 16u << 20, 16u << 20, _, _));
+  EXPECT_THAT(sizes_for(160), ::testing::FieldsAre(16u << 20, 4u << 20, 4u << 20, _, _, _, _));
+  EXPECT_THAT(sizes_for(64'000), ::testing::FieldsAre(64u << 20, 16u << 20, 16u << 20, _, _, _, _));
 }
 
 TEST(NodeOptionsTest, DefaultsMatchEtcd) {
