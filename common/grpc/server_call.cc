@@ -40,6 +40,7 @@ constexpr absl::Duration kMaxFastReaderExemption = absl::Seconds(10);
 constexpr absl::Duration kMinReaderPause = absl::Seconds(3);
 
 constexpr absl::Duration kUploadRetryInterval = absl::Milliseconds(10);
+constexpr absl::Duration kMaxIdleUploadTurn = absl::Seconds(1);
 
 absl::Status DeadlineExceededStatus() {
   return absl::DeadlineExceededError("context deadline exceeded");
@@ -369,21 +370,26 @@ void GrpcCall::ReadMessages(absl::string_view bytes) {
     return AbortWithStatus(OutOfMemoryError());
   if (request_memory_.charged_bytes() > 0 && !slow_client_timer_.is_monitoring())
     slow_client_timer_.Monitor(trailers_sent_ ? limits_.response_budget : limits_.request_budget);
-  if (limits_.upload_throttle != nullptr && !upload_timer_) ThrottleUpload();
+  if (limits_.upload_throttle != nullptr) ThrottleUpload();
 }
 
 void GrpcCall::ThrottleUpload() {
+  EventLoop& loop = connection_->loop();
+  if (upload_timer_) loop.CancelTimer(*std::exchange(upload_timer_, std::nullopt));
   const size_t bytes = reader_.announced_bytes();
   if (bytes <= UploadThrottle::kNarrowWindowBytes || !AwaitsWholeRequest() || !wants_messages())
     return;
   UploadThrottle& throttle = *limits_.upload_throttle;
   if (!upload_turn_) upload_turn_ = std::make_unique<MemoryShare>(throttle.turns(), client());
-  if (throttle.Admit(*session_, this, bytes, *upload_turn_)) return;
-  upload_timer_ = connection_->loop().AddTimer(kUploadRetryInterval, [this] {
-    upload_timer_.reset();
-    slow_client_timer_.RestartWait();  // The delay is not caused by the client.
-    ThrottleUpload();
-  });
+  if (!throttle.Admit(*session_, this, bytes, *upload_turn_)) {
+    upload_timer_ = loop.AddTimer(kUploadRetryInterval, [this] {
+      upload_timer_.reset();
+      slow_client_timer_.RestartWait();  // The delay is not caused by the client.
+      ThrottleUpload();
+    });
+  } else if (upload_turn_->charged_bytes() > 0) {
+    upload_timer_ = loop.AddTimer(kMaxIdleUploadTurn, [this] { ReleaseUploadTurn(); });
+  }
 }
 
 void GrpcCall::OnEnd(HeaderList&&) {

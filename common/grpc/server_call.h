@@ -257,7 +257,7 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   uint64_t bytes_written_at_wait_start_ = 0;
   std::optional<EventLoop::TimerId> deadline_timer_;
   std::unique_ptr<MemoryShare> upload_turn_;
-  std::optional<EventLoop::TimerId> upload_timer_;  // Set while the request waits for its turn.
+  std::optional<EventLoop::TimerId> upload_timer_;  // Asks for a turn, or ends an unused one.
   bool headers_sent_ = false;                       // The response headers have been submitted.
   bool trailers_sent_ = false;                      // The trailers have been submitted.
   bool half_closed_ = false;
