@@ -108,8 +108,8 @@ TEST(BalancerRestartTest, ReplacementListensBeforeOldBalancerStops) {
   ASSERT_TRUE(testing::Await(kStepTimeout, [&] { return HasReadyBackend(admin_address); }))
       << testing::ReadFile(directory / "log");
   cluster.balancer().Signal(SIGTERM);
-  EXPECT_TRUE(testing::IsListening(cluster.balancer_address()));
   ASSERT_EQ(cluster.balancer().WaitForExit(kStepTimeout), 0);
+  EXPECT_TRUE(testing::IsListening(cluster.balancer_address()));
   EXPECT_EQ(StatusText(Client(cluster.endpoint()).Put("key", "value", kStepTimeout)), "OK");
 }
 
