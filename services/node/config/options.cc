@@ -462,7 +462,7 @@ bool UseSelfSignedCertificate(const std::vector<ServerUrl>& urls, int years, Ser
     return false;
   }
   options.warnings.push_back(absl::StrCat(flag,
-                                          " encrypts connections but authenticates nobody; use --",
+                                          " encrypts connections but verifies no identity; use --",
                                           tls.prefix, "cert-file in production"));
   SelfSignedCertificate certificate{
       .dir = absl::StrCat(options.data_dir, "/fixtures/", tls.prefix.empty() ? "client" : "peer"),

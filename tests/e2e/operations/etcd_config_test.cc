@@ -315,7 +315,7 @@ TEST_F(EtcdConfigTest, FormsClusterWithGeneratedCertificates) {
   const std::string certificate = dir_ / "infra0/fixtures/client/cert.pem";
   EXPECT_EQ(Ctl({"--endpoints=" + ClientUrl(0), "--cacert=" + certificate, "put", "k", "v"}, {}),
             "OK\n");
-  EXPECT_THAT(Log(0), HasSubstr("--auto-tls encrypts connections but authenticates nobody"));
+  EXPECT_THAT(Log(0), HasSubstr("--auto-tls encrypts connections but verifies no identity"));
 }
 
 TEST_F(EtcdConfigTest, NotifiesSystemdOnceServingOrWithoutQuorum) {
