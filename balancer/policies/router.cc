@@ -77,6 +77,12 @@ bool ShouldAvoidLeader(absl::string_view path) {
   return etcd::FindMethod(path) == &etcd::GetMethodInfo(etcd::Method::kSnapshot);
 }
 
+// Only the leader executes writes and lease renewals.
+bool IsForwardedToLeader(absl::string_view path, MethodClass method_class) {
+  if (method_class != MethodClass::kStream) return method_class == MethodClass::kWrite;
+  return etcd::FindMethod(path) == &etcd::GetMethodInfo(etcd::Method::kLeaseKeepAlive);
+}
+
 // Lock and Campaign are streams, but they write keys.
 bool AllowsReadReplicas(absl::string_view path, MethodClass method_class) {
   if (method_class != MethodClass::kStream) return method_class == MethodClass::kRead;
@@ -129,7 +135,7 @@ Route Router::Pick(const Attempt& attempt, MonotonicTime now) {
   if (candidates_.empty()) {
     route.error = NoBackendError(*view_, attempt, route.method_class);
   } else {
-    route.backend = Choose({route.load_class, now, &random_, attempt.hash_key});
+    route.backend = Choose(attempt.path, {route.load_class, now, &random_, attempt.hash_key});
   }
   return route;
 }
@@ -168,9 +174,9 @@ void Router::FindCandidates(const Attempt& attempt, MethodClass method_class) {
 }
 
 // Requires at least one candidate.
-const Backend* Router::Choose(const PickContext& context) {
+const Backend* Router::Choose(absl::string_view path, const PickContext& context) {
   const bool prefers_leader = context.method_class == MethodClass::kMemberLocal ||
-                              (context.method_class == MethodClass::kWrite &&
+                              (IsForwardedToLeader(path, context.method_class) &&
                                view_->write_routing == WriteRouting::kLeader);
   if (prefers_leader && view_->leader_index) {
     const Backend* leader = &view_->backends[*view_->leader_index];

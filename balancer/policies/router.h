@@ -69,7 +69,7 @@ class Router {
 
  private:
   void FindCandidates(const Attempt& attempt, MethodClass method_class);
-  const Backend* Choose(const PickContext& context);
+  const Backend* Choose(absl::string_view path, const PickContext& context);
   absl::Span<const Backend* const> PreferLocalZone();
   const Backend* ChooseWithSlowStart(const PickContext& context);
 

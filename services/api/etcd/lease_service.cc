@@ -263,15 +263,16 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   // ID. May be called from any thread.
   absl::StatusOr<int64_t> AuthorizeRenewal(int64_t id, kv::IsCancelled is_cancelled) const {
     const std::shared_ptr<const kv::ReadView> view = backend().View();
-    RETURN_IF_ERROR(authorizer().Authorize(kv::RequiredAccessFor(kv::RenewLeaseAction{id}), *view,
-                                           is_cancelled));
+    if (view->auth().enabled()) {
+      RETURN_IF_ERROR(authorizer().Authorize(kv::RequiredAccessFor(kv::RenewLeaseAction{id}), *view,
+                                             is_cancelled));
+    }
     const auto lease = view->FindLease(id);
     if (lease.error != kv::Error::kNone) return ToStatus(lease.error);
     return lease.response.has_value() ? lease.response->grant_id : 0;
   }
 
   void AuthorizeAndRenew(RenewalRef renewal_ref) {
-    if (!backend().View()->auth().enabled()) return Renew(renewal_ref, /*grant_id=*/0);
     int seek_count = 0;
     const auto grant_id =
         AuthorizeRenewal(renewal_ref.id, [&seek_count] { return ++seek_count > kMaxSeeksOnLoop; });
@@ -296,7 +297,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
     End(grant_id.status());
   }
 
-  // A nonzero `grant_id` identifies the lease whose permissions were checked. It prevents the
+  // `grant_id` identifies the lease whose permissions were checked. It prevents the
   // renewal of a later lease with the same lease ID.
   void Renew(RenewalRef renewal_ref, int64_t grant_id) {
     const cluster::LeaseQuery query{.id = renewal_ref.id, .renew = true, .grant_id = grant_id};

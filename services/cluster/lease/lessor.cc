@@ -256,42 +256,53 @@ void Lessor::ProposeCheckpoint(const paxos::Ballot& ballot,
 
 // --- queries -----------------------------------------------------------------------------------
 
+// A confirmation expires after one election timeout, because that is all the extra time that a new
+// leader gives to each lease. Reusing it for only half as long leaves time to deliver the response.
 void Lessor::Query(std::vector<LeaseQuery> queries, MonotonicTime deadline,
                    LeaseResultsCallback done) {
-  group_->AwaitReadable(deadline, [this, requested_at = Now(), queries = std::move(queries),
+  if (std::ranges::all_of(queries, [](const LeaseQuery& query) { return query.grant_id != 0; })) {
+    std::vector<LeaseResult> results = EvaluateAll(queries, options_.election_timeout / 2);
+    // If a lease is missing, this replica may not have applied its grant yet.
+    const auto is_ok = [](const LeaseResult& result) {
+      return result.kind == LeaseResult::Kind::kOk;
+    };
+    if (std::ranges::all_of(results, is_ok)) return done(std::move(results));
+  }
+  group_->AwaitReadable(deadline, [this, start = Now(), queries = std::move(queries),
                                    done = std::move(done)](group::Failure failure) {
-    std::vector<LeaseResult> results(queries.size());
-    Deadlines checkpoints_to_clear;
-    paxos::Ballot ballot;
-    {
-      absl::MutexLock lock(&mutex_);
-      // AwaitReadable() confirms that this member was still the leader after `requested_at`. The
-      // confirmation expires after one election timeout, because that is all the extra time that a
-      // new leader gives to each lease.
-      const bool leadership_confirmed =
-          failure == group::Failure::kNone && Now() - requested_at <= options_.election_timeout;
-      if (leadership_confirmed && expiry_queue_.has_value() &&
-          group_->leader_tasks().IsLeaderAt(ballot_)) {
-        ballot = ballot_;
-        const std::shared_ptr<const kv::ReadView> view = deps_.state->View();
-        for (size_t i = 0; i < queries.size(); ++i) {
-          results[i] = Evaluate(queries[i], *view, checkpoints_to_clear);
-        }
-      }
-    }
-    if (!checkpoints_to_clear.empty())
-      ProposeCheckpoint(ballot, {.leases = std::move(checkpoints_to_clear)}, [] {});
-    done(std::move(results));
+    if (failure != group::Failure::kNone) return done(std::vector<LeaseResult>(queries.size()));
+    if (absl::MutexLock lock(&mutex_); group_->leader_tasks().IsLeaderAt(ballot_))
+      takeover_.confirmation_time = std::max(takeover_.confirmation_time, start);
+    done(EvaluateAll(queries, options_.election_timeout));
   });
 }
 
-LeaseResult Lessor::Evaluate(const LeaseQuery& query, const kv::ReadView& view,
-                             Deadlines& checkpoints_to_clear) {
+std::vector<LeaseResult> Lessor::EvaluateAll(absl::Span<const LeaseQuery> queries,
+                                             absl::Duration max_age) {
+  std::vector<LeaseResult> results(queries.size());
+  Deadlines checkpoints_to_clear;
+  paxos::Ballot ballot;
+  {
+    absl::MutexLock lock(&mutex_);
+    if (!expiry_queue_.has_value() || Now() > takeover_.confirmation_time + max_age ||
+        !group_->leader_tasks().IsLeaderAt(ballot_)) {
+      return results;
+    }
+    ballot = ballot_;
+    for (size_t i = 0; i < queries.size(); ++i)
+      results[i] = Evaluate(queries[i], checkpoints_to_clear);
+  }
+  if (!checkpoints_to_clear.empty())
+    ProposeCheckpoint(ballot, {.leases = std::move(checkpoints_to_clear)}, [] {});
+  return results;
+}
+
+LeaseResult Lessor::Evaluate(const LeaseQuery& query, Deadlines& checkpoints_to_clear) {
   using Kind = LeaseResult::Kind;
   const LeaseExpiryQueue::Entry* lease = expiry_queue_->Find(query.id);
   if (lease == nullptr) {
     // The lease may exist in the store even though LoadLeases() has not reached it yet.
-    const auto stored = view.FindLease(query.id);
+    const auto stored = deps_.state->View()->FindLease(query.id);
     const bool not_found = stored.error == kv::Error::kNone && !stored.response.has_value();
     return {not_found ? Kind::kNotFound : Kind::kRetry, 0};
   }

@@ -3,8 +3,8 @@
 //
 //   takeover    A new leader commits a command to take over the leases. It then resets each lease
 //               to its full or checkpointed TTL, plus one election timeout.
-//   renewal     A renewal is acknowledged once a quorum has confirmed this replica's leadership
-//               after the request arrived. Nothing is written to the log.
+//   renewal     A renewal is acknowledged within one election timeout of the start of a read that
+//               confirmed this replica's leadership. Nothing is written to the log.
 //   expiry      An expired lease is revoked through the log. Leases with many keys are revoked
 //               one at a time, so that other writes can be applied in between.
 //   checkpoint  If a lease is not being renewed, its deadline is written to the log once. While
@@ -53,7 +53,8 @@ class Lessor {
   Lessor(const Options& options, group::Group* group);
 
   // Evaluates the queries (renewals and TTL lookups) and runs `done` exactly once, no later than
-  // `deadline`.
+  // `deadline`. A query with a grant ID can reuse an earlier confirmation, because its sender has
+  // found that grant with a linearizable read. `done` then runs before this method returns.
   void Query(std::vector<LeaseQuery> queries, MonotonicTime deadline, LeaseResultsCallback done);
 
   // Must be called with the result of every applied command, in order (see group::Host::OnResults).
@@ -65,9 +66,11 @@ class Lessor {
 
   // State that is reset on each takeover.
   struct TakeoverState {
-    MonotonicTime start_time{};              // Time of the takeover.
-    MonotonicTime lease_clock_origin{};      // Time when the replicated clock was 0.
-    MonotonicTime last_checkpoint_time{};    // Time of the last checkpoint.
+    MonotonicTime start_time{};            // Time of the takeover.
+    MonotonicTime lease_clock_origin{};    // Time when the replicated clock was 0.
+    MonotonicTime last_checkpoint_time{};  // Time of the last checkpoint.
+    // Start of the latest read that confirmed the leadership.
+    MonotonicTime confirmation_time = MonotonicTime::InfinitePast();
     size_t small_revocations_in_flight = 0;  // "Small" and "large" refer to a lease's key count.
     bool large_revocation_active = false;    // Stays true for a short pause afterward.
     std::deque<GrantRef> large_revocation_queue{};  // Expired leases with many keys.
@@ -88,10 +91,13 @@ class Lessor {
   // kPending.
   void ProposeCheckpoint(const paxos::Ballot& ballot, const kv::LeaseCheckpointRequest& request,
                          DoneCallback done);
+  // Returns kRetry for every query unless the leadership was confirmed within `max_age`.
+  std::vector<LeaseResult> EvaluateAll(absl::Span<const LeaseQuery> queries,
+                                       absl::Duration max_age);
   // Evaluates one query. If the lease cannot be renewed until its checkpoint is cleared, adds the
   // lease to `checkpoints_to_clear`.
-  LeaseResult Evaluate(const LeaseQuery& query, const kv::ReadView& view,
-                       Deadlines& checkpoints_to_clear) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  LeaseResult Evaluate(const LeaseQuery& query, Deadlines& checkpoints_to_clear)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   // Proposes `request`, tagged with `ballot`. The proposal has no deadline, so its outcome can be
   // unknown only if this replica loses leadership.
