@@ -2,7 +2,6 @@
 
 #include <pthread.h>
 
-#include <algorithm>
 #include <vector>
 
 #include "common/base/clock.h"
@@ -24,17 +23,16 @@ void RangeCompactor::Stop() {
   thread_.join();
 }
 
+// The report that reaches the threshold selects the range. Ranges are thus sampled by the time that
+// they waste, and the keys between two of them are not rewritten.
 void RangeCompactor::OnSkipped(Range range, uint64_t entries) {
   absl::MutexLock lock(&mutex_);
   Backlog& backlog = backlogs_[static_cast<size_t>(range.column)];
-  if (backlog.entries > 0) {
-    const Range& old = backlog.range;
-    range.lower = std::min(range.lower, old.lower);
-    range.upper = range.upper.empty() || old.upper.empty() ? "" : std::max(range.upper, old.upper);
-  }
-  const bool was_due = backlog.entries >= kTriggerEntries;
-  backlog = {std::move(range), backlog.entries + entries};
-  if (!was_due && backlog.entries >= kTriggerEntries) condition_.Signal();
+  backlog.entries += entries;
+  const bool is_whole_column = range.lower.empty() && range.upper.empty();
+  if (backlog.entries < kTriggerEntries || (backlog.due_range && !is_whole_column)) return;
+  backlog.due_range = std::move(range);
+  condition_.Signal();
 }
 
 void RangeCompactor::Run() {
@@ -45,7 +43,7 @@ void RangeCompactor::Run() {
       absl::MutexLock lock(&mutex_);
       if (condition_.Await(&mutex_, pause, [this] { return is_stopping_.load(); })) return;
       for (Backlog& backlog : backlogs_) {
-        if (backlog.entries >= kTriggerEntries) ranges.push_back(std::exchange(backlog, {}).range);
+        if (backlog.due_range) ranges.push_back(*std::exchange(backlog, {}).due_range);
       }
       if (ranges.empty()) condition_.WaitWithTimeout(&mutex_, absl::InfiniteDuration());
     }

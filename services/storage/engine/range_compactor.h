@@ -12,6 +12,7 @@
 #include <atomic>
 #include <cstdint>
 #include <functional>
+#include <optional>
 #include <string>
 #include <thread>
 #include <utility>
@@ -49,8 +50,8 @@ class RangeCompactor {
 
  private:
   struct Backlog {
-    Range range;  // Covers all reports.
     uint64_t entries = 0;
+    std::optional<Range> due_range;
   };
 
   void Run();

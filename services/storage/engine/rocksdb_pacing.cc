@@ -150,6 +150,7 @@ void RocksdbPacing::ThrottleFlush(uint64_t bytes) {
 absl::Status RocksdbPacing::RunUnlimited(absl::FunctionRef<absl::Status()> work) {
   const Pacer::Bypass flush_bypass(&flushes_);
   const Pacer::Bypass compaction_bypass(&compactions_);
+  absl::MutexLock lock(&unlimited_mutex_);
   file_manager_->SetDeleteRateBytesPerSecond(0);
   absl::Status status = work();
   file_manager_->SetDeleteRateBytesPerSecond(kDeletedBytesPerSecond);

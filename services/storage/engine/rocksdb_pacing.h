@@ -17,6 +17,7 @@
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
+#include "absl/synchronization/mutex.h"
 #include "services/storage/pacer.h"
 
 namespace synod::storage {
@@ -57,6 +58,7 @@ class RocksdbPacing {
 
   const uint64_t max_trash_bytes_;  // Above this backlog, files are deleted immediately.
   const std::shared_ptr<rocksdb::SstFileManager> file_manager_;
+  absl::Mutex unlimited_mutex_;  // Serializes RunUnlimited().
   Pacer flushes_;
   Pacer compactions_;
   std::atomic<uint64_t> compaction_speedup_ = 1;
