@@ -52,7 +52,7 @@ class FirstChanges {
     for (auto& [key, record] : records) {
       if (bytes_ >= kMaxBytes) return;
       const size_t bytes = sizeof(Records::value_type) + key.size() + record.size();
-      if (records_.try_emplace(std::move(key), record).second) bytes_ += bytes;
+      if (records_.try_emplace(std::move(key), std::move(record)).second) bytes_ += bytes;
     }
     end_ = std::max(end_, end);
   }

@@ -10,6 +10,7 @@
 #include <iterator>
 #include <utility>
 
+#include "absl/base/optimization.h"
 #include "absl/base/thread_annotations.h"
 #include "absl/container/btree_map.h"
 #include "absl/strings/string_view.h"
@@ -148,6 +149,10 @@ class BtreeIterator : public rocksdb::MemTableRep::Iterator {
     position_ = window_size_ = 0;
     for (auto it = find(index_.tree); it != index_.tree.end() && window_size_ < max_size; ++it) {
       window_[window_size_++] = {it->first, it->second};
+      // The entries are scattered in memory. The key is part of the oldest one.
+      __builtin_prefetch(it->first.data());
+      __builtin_prefetch(it->second - sizeof(Entry));
+      __builtin_prefetch(it->second + ABSL_CACHELINE_SIZE);
     }
     entry_ = window_size_ == 0 ? nullptr : current().newest;
   }
