@@ -59,6 +59,12 @@ void DiskSpaceMonitor::Poll() {
 bool DiskSpaceMonitor::IsQuotaExhausted() {
   if (limits_.quota_bytes == 0) return false;
   const bool is_running = defragmentation_ != nullptr && !defragmentation_->is_done;
+  if (defragmentation_ != nullptr && !is_running && !defragmentation_->status.ok()) {
+    logger_->Warn("automatic defragmentation failed")
+        .With("error", defragmentation_->status.message());
+    defragmentation_ = nullptr;
+    defragmented_revision_ = -1;
+  }
   const uint64_t size = backend_->Size().bytes;
   if (size >= limits_.quota_bytes + limits_.quota_bytes / 4) return true;
   if (size < limits_.quota_bytes) attempt_count_ = 0;
@@ -71,9 +77,11 @@ bool DiskSpaceMonitor::IsQuotaExhausted() {
   logger_->Info("database has reached its quota; defragmenting").With("bytes", size);
   defragmented_revision_ = compact_revision;
   defragmentation_ = std::make_shared<Defragmentation>();
-  backend_->Defragment(
-      {defragmentation_, &defragmentation_->cancel},
-      [started = defragmentation_](const absl::Status&) { started->is_done = true; });
+  backend_->Defragment({defragmentation_, &defragmentation_->cancel},
+                       [started = defragmentation_](const absl::Status& status) {
+                         started->status = status;
+                         started->is_done = true;
+                       });
   return false;
 }
 

@@ -52,6 +52,7 @@ class DiskSpaceMonitor {
   struct Defragmentation {
     std::atomic<bool> cancel = false;
     std::atomic<bool> is_done = false;
+    absl::Status status;  // Valid once `is_done` is set.
   };
 
   // Returns whether the database has reached the quota and no garbage can be reclaimed in time.

@@ -75,6 +75,17 @@ TEST_F(DiskSpaceMonitorTest, DefragmentsCompactedDatabaseBeforeRaisingAlarm) {
   EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
 }
 
+TEST_F(DiskSpaceMonitorTest, RepeatsFailedDefragmentation) {
+  node_.Apply(kv::CompactRequest{.revision = 1});
+  node_.SetDefragmentStatus(absl::UnavailableError("busy"));
+  DiskSpaceMonitor monitor = MakeMonitor({.quota_bytes = 4000});
+  for (int i = 0; i < 2; ++i) {
+    monitor.Poll();
+    AwaitDefragmentation();
+  }
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+}
+
 TEST_F(DiskSpaceMonitorTest, NewCompactionsAllowLimitedNumberOfDefragmentations) {
   DiskSpaceMonitor monitor = MakeMonitor({.quota_bytes = 4000});
   for (kv::Revision revision = 1; revision <= 5; ++revision) {
