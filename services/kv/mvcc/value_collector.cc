@@ -46,9 +46,9 @@ void ValueCollector::Start(Mode mode) {
   scan_ = Scan();
   // The old copies stay until the engine rewrites its files, and they may be compressed.
   max_converted_bytes_ = options_.spare_disk_bytes() / 2;
-  if (const uint64_t limit = options_.quota_bytes / 3 * 2; limit > 0) {
-    max_converted_bytes_ =
-        std::min(max_converted_bytes_, limit - std::min(limit, engine_.SizeBytes()));
+  if (const uint64_t quota = options_.quota_bytes; quota > 0) {
+    const uint64_t room = quota - std::min(quota, engine_.SizeBytes());
+    max_converted_bytes_ = std::min(max_converted_bytes_, room / 2);
   }
 }
 
