@@ -164,8 +164,11 @@ void Call::SendNextPiece() {
 void Call::SendChunk(std::string messages) {
   PostToLoop([this, messages = std::move(messages)]() mutable {
     if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
-    state_ = State::kSendingChunk;
+    const bool reads_ahead =
+        pieces_ != nullptr && unsent_size() + messages.size() <= kMaxOverlapBytes;
+    if (!reads_ahead) state_ = State::kSendingChunk;
     Send(std::move(messages));
+    if (reads_ahead) ScheduleNextPiece();
   });
 }
 

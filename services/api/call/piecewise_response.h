@@ -15,6 +15,8 @@ namespace synod::api {
 
 // A piece ends with the first key-value pair or event that brings it to this size.
 inline constexpr size_t kResponsePieceBytes = 512 << 10;
+// The next piece is read while at most this much is still being sent.
+inline constexpr size_t kMaxOverlapBytes = kResponsePieceBytes * 5 / 4;
 
 // How long a response keeps its view, which prevents the engine from freeing space. A slower client
 // continues at the same revision on the latest view, until that revision is compacted.

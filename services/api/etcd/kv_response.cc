@@ -129,7 +129,8 @@ kv::Error KvResponse::FinishPlan() {
 }
 
 size_t KvResponse::memory_bytes() const {
-  size_t bytes = max_pair_bytes_ == 0 ? 0 : kResponsePieceBytes + max_pair_bytes_;
+  size_t bytes =
+      max_pair_bytes_ == 0 ? 0 : kMaxOverlapBytes + kResponsePieceBytes + max_pair_bytes_;
   for (const Segment& segment : segments_)
     bytes += sizeof segment + segment.bytes.size() + segment.cursor.sorted_index.size();
   return bytes;
