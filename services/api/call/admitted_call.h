@@ -47,6 +47,7 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   EventLoop& loop() const { return loop_environment_.loop; }
   // Returns the ReadGate (see read_gate.h) of the call's event loop.
   ReadGate& read_gate() const { return loop_environment_.read_gate; }
+  const LoopEnvironment& loop_environment() const { return loop_environment_; }
   const Authorizer& authorizer() const { return authorizer_; }
   using GrpcCall::cancelled;
   using GrpcCall::connection;

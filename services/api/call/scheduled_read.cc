@@ -17,6 +17,9 @@ namespace {
 // scans have a dedicated thread and are limited only by the client's deadline.
 constexpr absl::Duration kMaxReadDuration = absl::Seconds(60);
 constexpr size_t kMaxSmallResponseBytes = 4 << 20;  // Larger reads restart as ReadKind::kLarge.
+// After a range read has overrun its time on the event loop, the loop runs no others for this many
+// times as long. This bounds the wasted work.
+constexpr int kOverrunPauseFactor = 50;
 
 }  // namespace
 
@@ -44,12 +47,26 @@ void ScheduledRead::AwaitView(bool linearizable, ReadKind kind, NextStep next_st
 
 void ScheduledRead::Dispatch() {
   if (kind_ == ReadKind::kPoint) return RunWithLatestView();
+  if (kind_ == ReadKind::kShortRange) return RunShortRange();
   CallEnvironment& env = call_.environment();
   FairPool& pool = kind_ == ReadKind::kFullScan ? env.full_scan_pool : env.range_read_pool;
   const auto run = [this] { RunWithLatestView(); };
   const bool posted = kind_ == ReadKind::kLarge ? env.large_reads.Post(call_.client(), run)
                                                 : pool.Post(call_.client(), run);
   if (!posted) FailWith(group::Failure::kOverloaded);
+}
+
+void ScheduledRead::RunShortRange() {
+  const LoopEnvironment& loop = call_.loop_environment();
+  const absl::Duration limit = call_.options().max_short_read_duration;
+  const MonotonicTime start = call_.backend().Now();
+  if (limit == absl::ZeroDuration() || start < loop.next_range_read_time) {
+    kind_ = ReadKind::kRange;
+    return Dispatch();
+  }
+  RunWithLatestView();  // May destroy this object.
+  const MonotonicTime end = loop.server.backend->Now();
+  loop.next_range_read_time = end + (end - start) * (end - start > limit ? kOverrunPauseFactor : 1);
 }
 
 void ScheduledRead::RunWithLatestView() {
@@ -108,7 +125,7 @@ void ScheduledRead::FailOrRestart(kv::Error error) {
   const bool is_too_large = error == kv::Error::kResponseTooLarge;
   const bool was_stopped = error == kv::Error::kCancelled;
   if (is_small() && (is_too_large || was_stopped) && !IsAbandoned()) {
-    kind_ = ReadKind::kLarge;
+    kind_ = kind_ == ReadKind::kShortRange ? ReadKind::kRange : ReadKind::kLarge;
     return Dispatch();
   }
   if (was_stopped && !call_.cancelled()) return FailWith(group::Failure::kTimeout);
@@ -136,7 +153,10 @@ bool ScheduledRead::IsAbandoned() const {
 
 bool ScheduledRead::CancellationCheck::operator()() const {
   if (read.IsAbandoned()) return true;
-  const absl::Duration max_duration = read.call_.options().max_small_read_duration;
+  const ClientServerOptions& options = read.call_.options();
+  const absl::Duration max_duration = read.kind_ == ReadKind::kShortRange
+                                          ? options.max_short_read_duration
+                                          : options.max_small_read_duration;
   return read.is_small() && read.call_.backend().Now() - read.start_time_ > max_duration;
 }
 

@@ -20,11 +20,12 @@
 namespace synod::api {
 
 enum class ReadKind : uint8_t {
-  kNone,      // The call has no current read.
-  kPoint,     // A cheap read, such as a single-key lookup. Runs on the event loop.
-  kRange,     // Runs on a thread pool, which bounds the number of concurrent reads.
-  kLarge,     // A kPoint or kRange read that was restarted. Only one runs at a time.
-  kFullScan,  // Reads the entire store. Only one runs at a time.
+  kNone,        // The call has no current read.
+  kPoint,       // A cheap read, such as a single-key lookup. Runs on the event loop.
+  kShortRange,  // Tries the event loop if that has time to spare, and continues as kRange.
+  kRange,       // Runs on a thread pool, which bounds the number of concurrent reads.
+  kLarge,       // A kPoint or kRange read that was restarted. Only one runs at a time.
+  kFullScan,    // Reads the entire store. Only one runs at a time.
 };
 
 class ScheduledRead {
@@ -78,7 +79,7 @@ class ScheduledRead {
   std::shared_ptr<const kv::ReadView> view() const { return *view_; }
 
   ReadKind kind() const { return kind_; }
-  bool is_small() const { return kind_ == ReadKind::kPoint || kind_ == ReadKind::kRange; }
+  bool is_small() const { return kind_ >= ReadKind::kPoint && kind_ <= ReadKind::kRange; }
   bool has_authorized() const { return has_authorized_; }  // OnAuthorized() has been called.
   // See RequestProgress.
   uint64_t round() const { return round_; }
@@ -95,6 +96,7 @@ class ScheduledRead {
 
   void AwaitView(bool linearizable, ReadKind kind, NextStep next_step);
   void Dispatch();
+  void RunShortRange();
   void RunWithLatestView();
   // If no quorum is available, the call fails with `denial`.
   void ReauthorizeAfterLinearizableRead(const absl::Status& denial);

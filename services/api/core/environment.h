@@ -78,6 +78,8 @@ struct LoopEnvironment {
   EventLoop& loop;
   ReadGate& read_gate;
   RevocationMonitor& revocation_monitor;
+  // The loop runs no range reads before this time (see ReadKind::kShortRange).
+  mutable MonotonicTime next_range_read_time{};
 };
 
 }  // namespace synod::api

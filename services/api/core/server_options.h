@@ -105,6 +105,8 @@ struct ClientServerOptions {
   int serving_threads = 1;
   // Number of threads for range reads.
   int read_threads = 2;
+  // A range read may run on the event loop for this long, which saves two thread switches.
+  absl::Duration max_short_read_duration = absl::Microseconds(150);
   // A range read that takes longer than this is restarted on a dedicated thread (see
   // large_reads.h), so that it does not block other reads.
   absl::Duration max_small_read_duration = absl::Milliseconds(500);

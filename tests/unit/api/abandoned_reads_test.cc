@@ -42,6 +42,7 @@ class AbandonedReadsTest : public ::testing::Test {
   ClientServerOptions ServerOptions() {
     ClientServerOptions options;
     options.read_threads = 1;
+    options.max_short_read_duration = absl::ZeroDuration();
     options.max_small_read_duration = absl::Seconds(30);
     options.request_timeout = absl::Minutes(5);
     options.observer = &observer;
@@ -106,6 +107,21 @@ TEST_F(AbandonedReadsTest, CancellationStopsScan) {
     // The client observes the cancellation before the server does.
     EXPECT_TRUE(testing::Await(absl::Seconds(20), [&] { return harness.node.ranges_held() == 0; }));
   }
+}
+
+TEST_F(AbandonedReadsTest, RangeThatOverrunsLeavesEventLoop) {
+  ClientServerOptions options = ServerOptions();
+  options.max_short_read_duration = absl::Seconds(1);
+  NodeWithServer other(options);
+  kv = pb::KV::NewStub(other.channel);
+  other.node.HoldRanges(true);
+  Call& call = StartRange(/*serializable=*/true);
+  ASSERT_TRUE(other.node.AwaitHeldRanges(1));
+  other.node.Advance(absl::Seconds(2));
+  EXPECT_EQ(PointRead(/*serializable=*/true), "OK");
+  other.node.HoldRanges(false);
+  EXPECT_EQ(Text(call.done.get_future().get()), "OK");
+  EXPECT_EQ(other.node.ranges_started(), 2u);
 }
 
 TEST_F(AbandonedReadsTest, ScanStopsAtClientDeadline) {
