@@ -74,6 +74,18 @@ func comparingTxn(d dataset) attack {
 		Success: []*pb.RequestOp{putOp(&pb.PutRequest{Key: []byte("/written")})}}, d)
 }
 
+// nestedPuts returns a transaction whose branches have the given numbers of operations.
+func nestedPuts(key string, widths ...int) *pb.RequestOp {
+	if len(widths) == 0 {
+		return putOp(&pb.PutRequest{Key: []byte(key)})
+	}
+	txn := &pb.TxnRequest{}
+	for i := range widths[0] {
+		txn.Success = append(txn.Success, nestedPuts(key+string(rune(i)), widths[1:]...))
+	}
+	return &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: txn}}
+}
+
 func touchWatchedValues(c client) func(int) []byte {
 	largeValues.write(c, 0)
 	openFilteredWatches(c, largeValues.prefix)
@@ -202,6 +214,8 @@ func floods() (all []flood) {
 	add("Txn-write-scans", many, scanningTxn(manyKeys, maxTxnOps-1, true))
 	add("Txn-compare-many", many, comparingTxn(manyKeys))
 	add("Txn-compare-large", many, comparingTxn(largeValues))
+	add("Txn-nested", few, repeat(nestedPuts("/", 64, 64).GetRequestTxn()))
+	add("Txn-nested-twice", few, repeat(nestedPuts("/", 42, 43, 43).GetRequestTxn()))
 	add("Txn-ignore-value", many, touchWatchedValues)
 	add("Compact", many, compactHistory)
 

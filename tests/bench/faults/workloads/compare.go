@@ -4,6 +4,7 @@ package main
 
 import (
 	"runtime"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -13,8 +14,20 @@ import (
 // A store is a cluster with data.
 type store struct {
 	*cluster
-	oldRevision int64 // The revision for historical reads.
+	oldRevision int64 // The first of the revisions for historical reads.
+	oldReads    atomic.Int64
 }
+
+const oldRevisions = 32
+
+// markOld creates revisions at which the datasets are as they are now.
+func (s *store) markOld(c client) {
+	s.oldRevision = c.revision()
+	parallel(oldRevisions, func(int) { c.put("/mark", "") })
+}
+
+// nextOldRevision varies its result, so that a read gains nothing from the previous one's caches.
+func (s *store) nextOldRevision() int64 { return s.oldRevision + s.oldReads.Add(1)%oldRevisions }
 
 // A fixture describes how to create a store.
 type fixture struct {

@@ -29,7 +29,7 @@ var (
 	distantStore = &fixture{clusterOptions{peerDelay: 20 * time.Millisecond}, smallStore.fill}
 	churnedStore = &fixture{fill: func(s *store, c client) {
 		objects.write(c, 0)
-		s.oldRevision = c.revision()
+		s.markOld(c)
 		objects.write(c, 1)
 		objects.write(c, 2)
 	}}
@@ -103,7 +103,7 @@ func listOldPages(s subject) func() float64 {
 	return func() float64 {
 		var kvs []*mvccpb.KeyValue
 		elapsed := timePerStep(1, func(_, _ int) {
-			kvs = c.listPages(objects.prefix, 500, s.oldRevision)
+			kvs = c.listPages(objects.prefix, 500, s.nextOldRevision())
 		})
 		objects.verify(kvs, 0)
 		return elapsed

@@ -17,9 +17,9 @@ import (
 
 type environment struct {
 	client
-	prefix      string // For the operation's own keys.
-	callers     int
-	oldRevision int64
+	prefix  string // For the operation's own keys.
+	callers int
+	store   *store
 }
 
 func (e environment) key(i int) string { return fmt.Sprintf("%s%04d/", e.prefix, i) }
@@ -66,7 +66,7 @@ func drawRead(
 	return stateless(maxCallers, func(e environment, _, n int) {
 		key, options := request(e, n)
 		if options = slices.Concat(options, shared); historical {
-			options = append(options, clientv3.WithRev(e.oldRevision))
+			options = append(options, clientv3.WithRev(e.store.nextOldRevision()))
 		}
 		require(e.get(key, options...).Count > 0, "a read found no keys")
 	})
@@ -106,7 +106,7 @@ func drawSortedRange(g *generator, d dataset) operation {
 		options := []clientv3.OpOption{clientv3.WithPrefix(), clientv3.WithLimit(limit),
 			clientv3.WithSort(clientv3.SortTarget(target), clientv3.SortOrder(order))}
 		if filter != nil {
-			options = append(options, filter(e.oldRevision))
+			options = append(options, filter(e.store.oldRevision))
 		}
 		return d.prefix, options
 	})
@@ -115,10 +115,11 @@ func drawSortedRange(g *generator, d dataset) operation {
 func drawPages(g *generator, d dataset) operation {
 	limit, historical := g.size("limit", d.keys/50+1, d.keys), g.sometimes("historical")
 	return stateless(min(32, d.readers(2*d.keys)), func(e environment, _, _ int) {
-		if !historical {
-			e.oldRevision = 0
+		var revision int64
+		if historical {
+			revision = e.store.nextOldRevision()
 		}
-		d.verifyCount(len(e.listPages(d.prefix, limit, e.oldRevision)))
+		d.verifyCount(len(e.listPages(d.prefix, limit, revision)))
 	})
 }
 

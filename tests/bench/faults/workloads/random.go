@@ -84,7 +84,7 @@ func drawStore(g *generator) (dataset, *fixture) {
 	delay := pick(g, "peer-delay", 0, 0, 0, 2*time.Millisecond, 20*time.Millisecond)
 	return d, &fixture{clusterOptions{peerDelay: delay}, func(s *store, c client) {
 		d.write(c, 0)
-		s.oldRevision = c.revision()
+		s.markOld(c)
 		if history == "churned" || history == "compacted" {
 			deleted := dataset{d.prefix + "-", d.keys, 8} // Sorts before the live keys.
 			deleted.write(c, 0)
@@ -94,10 +94,10 @@ func drawStore(g *generator) (dataset, *fixture) {
 		switch history {
 		case "compacted":
 			s.compact()
-			s.oldRevision = c.revision()
+			s.markOld(c)
 		case "restored":
 			s.restore()
-			s.oldRevision = subject{s, "leader"}.connect(0).revision()
+			s.markOld(subject{s, "leader"}.connect(0))
 		}
 	}}
 }
@@ -130,9 +130,9 @@ func drawWorkload(seed uint64) workload {
 func (w workload) prepare(s subject) func() float64 {
 	c := s.connect(w.clientDelay)
 	var steps []step
-	for i, op := range w.operations {
-		prefix := fmt.Sprintf("/scratch/%d/%.1s%d/", w.seed, s.target, i)
-		steps = append(steps, op.prepare(environment{c, prefix, w.callers, s.oldRevision}))
+	for _, op := range w.operations {
+		prefix := fmt.Sprintf("/scratch/%08x/", rand.Uint32())
+		steps = append(steps, op.prepare(environment{c, prefix, w.callers, s.store}))
 	}
 	return func() float64 {
 		return timePerStep(w.callers, func(caller, n int) {
@@ -234,13 +234,18 @@ func random() {
 		return
 	}
 	var results []comparison
-	printWorkloadHeader("One round of each workload (above 1x is faster than etcd):")
+	printWorkloadHeader("Above 1x is faster than etcd. A slow workload is repeated:")
 	for start := first; start < end; {
 		next := min(end, (start/seedsPerStore+1)*seedsPerStore)
 		runOrReport(fmt.Sprint(start, " to ", next-1), func() {
 			drawWorkload(start).fixture.with(func(stores storePair) {
 				for seed := start; seed < next; seed++ {
-					if r := drawWorkload(seed).run(stores, 1); r.ratios != nil {
+					r := drawWorkload(seed).run(stores, 1)
+					// A repetition does not excuse a failure.
+					if r.ratios != nil && isSlow(r.worst()) {
+						r = r.run(stores, *rounds)
+					}
+					if r.ratios != nil {
 						results = append(results, r)
 					}
 				}
@@ -248,21 +253,6 @@ func random() {
 		})
 		start = next
 	}
-	printWorkloadHeader(fmt.Sprintf("Workloads below %v, repeated on new stores:", minRatio))
-	for _, r := range results {
-		if !slices.ContainsFunc(r.ratios, isSlow) {
-			continue
-		}
-		runOrReport(fmt.Sprint(r.seed), func() {
-			r.fixture.with(func(stores storePair) {
-				for i, ratio := range r.run(stores, *rounds).ratios {
-					if r.ratios[i] > 0 { // A repetition does not excuse a failure.
-						r.ratios[i] = ratio
-					}
-				}
-			})
-		})
-	}
-	require(len(results) > 0, "no workload was compared")
+	require(len(results) > int(*seedCount)*9/10, "only %d workloads were compared", len(results))
 	summarize(results)
 }
