@@ -103,6 +103,7 @@ absl::StatusOr<Result> CommandRunner::FinishMutation(const Mutation& mutation,
                      : rules_.max_result_bytes - budget.remaining_response_bytes();
   state_.revision = mutation.revision();
   Result result = MakeResult(*std::move(response));
+  result.has_deferred_reads = budget.is_deferring();
   result.put_count = mutation.put_count();
   result.delete_count = mutation.delete_count();
   return result;
@@ -123,11 +124,15 @@ absl::StatusOr<Result> CommandRunner::Handle(const DeleteRangeRequest& request) 
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const TxnRequest& request) {
-  RequestBudget budget = NewBudget(rules_.max_keys_per_command);
-  RequestBudget allowance(rules_, /*max_response_bytes=*/0, header_->compare_allowance);
   const bool has_allowance = rules_.honors_compare_allowance && header_->compare_allowance > 0;
-  ASSIGN_OR_RETURN(const TxnPath path,
-                   ChooseBranches(writes_, request, has_allowance ? allowance : budget));
+  RequestBudget budget = has_allowance ? NewBudget() : NewBudget(rules_.max_keys_per_command);
+  RequestBudget allowance(rules_, /*max_response_bytes=*/0, header_->compare_allowance);
+  CompareEvaluator evaluator(writes_, has_allowance ? allowance : budget);
+  if (has_allowance && header_->compare_hints) {
+    RETURN_IF_ERROR(evaluator.UseHints(*header_->compare_hints, bounds()));
+    budget.for_reads().ChargeKeys(rules_.max_inline_result_keys);
+  }
+  ASSIGN_OR_RETURN(const TxnPath path, ChooseBranches(request, evaluator));
   if (allowance.error() != Error::kNone) return Reject(Error::kAllowanceExceeded);
   if (budget.error() != Error::kNone) return Reject(budget.error());
   ASSIGN_OR_RETURN(const Error error, CheckTxn(writes_, request, path, bounds()));

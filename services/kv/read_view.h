@@ -41,7 +41,7 @@ struct ReadLimits {
 };
 
 // An immutable view of the store as it was after one call to StateMachine::Apply(). A view prevents
-// the engine from deleting obsolete files, so hold it only for the duration of a request.
+// the engine from deleting obsolete files and history, so hold it only during a request.
 class ReadView {
  public:
   virtual ~ReadView() = default;
@@ -81,12 +81,17 @@ class ReadView {
     return Txn(request, {[] { return false; }});
   }
 
+  // Evaluates the comparisons of `request` for CommandHeader::compare_hints. A `previous` result
+  // makes this faster. The limit on bytes applies to the hints.
+  virtual ReadResult<CompareHints> PrecomputeCompares(const TxnRequest& request,
+                                                      const std::optional<CompareHints>& previous,
+                                                      ReadLimits limits) const = 0;
+
   // Computes a hash that covers the keys at `revision` and every change from the compaction
   // revision up to `revision`. A `revision` <= 0 means the newest revision. Replicas with the same
   // compaction revision return the same hash for the same `revision`, regardless of what they have
   // applied since. The hash is not compatible with etcd's. This method reads the whole store but
-  // uses constant memory. It returns kCompacted if `revision` has been compacted or if a concurrent
-  // compaction drops the required history.
+  // uses constant memory. It returns kCompacted if `revision` has been compacted.
   virtual ReadResult<HashResponse> Hash(Revision revision, IsCancelled is_cancelled) const = 0;
 
   // Visits all keys that are live at the newest revision, in ascending order, until `visit` returns

@@ -99,6 +99,7 @@ class SnapshotView final : public ReadView {
         auth_(memory.auth),
         cache_(memory.cache),
         history_cache_(memory.history_cache),
+        history_pin_(memory.history_pin),
         cluster_version_(memory.cluster_version),
         dropped_revision_(std::move(dropped_revision)),
         state_(state == nullptr ? State() : *state),
@@ -146,12 +147,27 @@ class SnapshotView final : public ReadView {
     RequestBudget inline_budget(limits.max_response_bytes);
     RequestBudget budget(/*max_response_bytes=*/0);
     budget.DeferReadsBeyond(&inline_budget);
-    const absl::StatusOr<TxnPath> path = ChooseBranches(versions, request, budget);
+    CompareEvaluator evaluator(versions, budget);
+    const absl::StatusOr<TxnPath> path = ChooseBranches(request, evaluator);
     if (!path.ok()) return {ToReadError(path.status()), {}};
     const absl::StatusOr<Error> error = CheckTxn(versions, request, *path, bounds());
     if (!error.ok()) return {ToReadError(error.status()), {}};
     if (*error != Error::kNone) return {*error, {}};
     return ToReadResult(RunReadOnlyTxn(versions, request, *path, bounds(), budget), budget);
+  }
+
+  ReadResult<CompareHints> PrecomputeCompares(const TxnRequest& request,
+                                              const std::optional<CompareHints>& previous,
+                                              ReadLimits limits) const override {
+    if (!is_readable_) return {Error::kCorrupt, {}};
+    const CancellableVersions versions(versions_, limits.is_cancelled);
+    RequestBudget budget(limits.max_response_bytes);
+    CompareHints hints{.revision = state_.revision};
+    CompareEvaluator evaluator(versions, budget);
+    evaluator.RecordFailures(&hints.failures);
+    absl::Status status = previous ? evaluator.UseHints(*previous, bounds()) : absl::OkStatus();
+    if (status.ok()) status = ChooseBranches(request, evaluator).status();
+    return {status.ok() ? budget.error() : ToReadError(status), std::move(hints)};
   }
 
   ReadResult<HashResponse> Hash(Revision revision, IsCancelled is_cancelled) const override {
@@ -263,7 +279,6 @@ class SnapshotView final : public ReadView {
   }
 
   static Error ToReadError(const absl::Status& status) {
-    // A compaction after this view was created may have dropped the history that the read needs.
     if (absl::IsOutOfRange(status)) return Error::kCompacted;
     return absl::IsCancelled(status) ? Error::kCancelled : Error::kCorrupt;
   }
@@ -273,6 +288,7 @@ class SnapshotView final : public ReadView {
   const std::shared_ptr<const AuthStore> auth_;
   const std::shared_ptr<const VersionCache> cache_;
   const std::shared_ptr<HistoryCache> history_cache_;
+  const std::shared_ptr<const Revision> history_pin_;
   const ClusterVersion cluster_version_;
   const std::shared_ptr<const std::atomic<Revision>> dropped_revision_;  // See EngineVersions.
   const State state_;  // The store's applied slot and revisions, as of the snapshot.

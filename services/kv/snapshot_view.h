@@ -23,6 +23,8 @@ struct MemoryState {
   std::shared_ptr<const VersionCache> cache;  // may also contain entries of later batches
   ClusterVersion cluster_version = kInitialClusterVersion;
   std::shared_ptr<HistoryCache> history_cache;  // shared with other batches
+  // The compaction revision. No later history is dropped while a reference exists.
+  std::shared_ptr<const Revision> history_pin;
 };
 
 // Takes an engine snapshot and returns a view of it. `newest` is the in-memory state after the last

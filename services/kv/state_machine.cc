@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <map>
 #include <utility>
 
 #include "absl/base/thread_annotations.h"
@@ -58,8 +59,13 @@ class MvccStateMachine final : public StateMachine {
         auth_(std::make_shared<const AuthStore>(std::move(metadata.auth))),
         auth_enabled_(auth_->enabled()),
         configurations_(std::move(metadata.configurations)),
-        newest_state_{state.batch_number,    frozen_buckets_, auth_, cache_,
-                      state.cluster_version, history_cache_},
+        newest_state_{state.batch_number,
+                      frozen_buckets_,
+                      auth_,
+                      cache_,
+                      state.cluster_version,
+                      history_cache_,
+                      PinHistory(state.compact_revision)},
         next_state_(newest_state_) {}
 
   Slot applied() const override { return state_.applied; }
@@ -207,8 +213,13 @@ class MvccStateMachine final : public StateMachine {
     const bool buckets_changed = buckets_.has_changes();
     ASSIGN_OR_RETURN(const auto batch, writes.MakeBatch(state, options_.max_bucket_keys));
     if (buckets_changed) frozen_buckets_ = buckets_.Freeze();
-    const MemoryState next{state.batch_number,    frozen_buckets_, auth_, cache_,
-                           state.cluster_version, history_cache_};
+    const MemoryState next{state.batch_number,
+                           frozen_buckets_,
+                           auth_,
+                           cache_,
+                           state.cluster_version,
+                           history_cache_,
+                           PinHistory(state.compact_revision)};
     {
       absl::MutexLock lock(&mutex_);
       next_state_ = next;
@@ -226,16 +237,25 @@ class MvccStateMachine final : public StateMachine {
     return absl::OkStatus();
   }
 
+  std::shared_ptr<const Revision> PinHistory(Revision compact_revision) {
+    std::weak_ptr<const Revision>& entry = history_pins_[compact_revision];
+    std::shared_ptr<const Revision> pin = entry.lock();
+    if (pin == nullptr) entry = pin = std::make_shared<Revision>(compact_revision);
+    return pin;
+  }
+
   // Deletes the history below the compaction revision. The compaction must already be durable.
   // Otherwise the node could restart from a state before the compaction. Reads and replayed
   // transactions would then need the dropped records. The changes made at the compaction revision
   // are kept, because a watch may start there.
   absl::Status DropHistory(Revision durable_compact_revision) {
-    if (durable_compact_revision < 0) return absl::OkStatus();
-    dropped_revision_->store(durable_compact_revision - 1);
+    std::erase_if(history_pins_, [](const auto& entry) { return entry.second.expired(); });
+    const Revision first_kept = std::min(durable_compact_revision, history_pins_.begin()->first);
+    if (first_kept < 0) return absl::OkStatus();
+    dropped_revision_->store(first_kept - 1);
     // Repeat the drop even if the compaction revision is unchanged. An earlier call may have
     // skipped files that the engine was rewriting at the time.
-    return engine_.DropRange(Column::kHistory, "", HistoryKey({durable_compact_revision, 0}));
+    return engine_.DropRange(Column::kHistory, "", HistoryKey({first_kept, 0}));
   }
 
   storage::Engine& engine_;
@@ -252,6 +272,8 @@ class MvccStateMachine final : public StateMachine {
   Sweeper sweeper_{engine_,
                    {options_.value_file_bytes, options_.spare_disk_bytes, options_.quota_bytes}};
   std::atomic<uint64_t> garbage_bytes_{0};  // mirrors sweeper_.garbage_bytes()
+  // See MemoryState::history_pin. Never empty, because `newest_state_` holds a pin.
+  std::map<Revision, std::weak_ptr<const Revision>> history_pins_;
   DedupCache dedup_cache_;
   int64_t applied_command_count_ = 0;
   State state_;

@@ -111,7 +111,8 @@ class StateMachine {
   virtual Error Precheck(const Request& request, const CommandHeader& header) const = 0;
 
   // Returns the last applied slot that would survive a crash. As a side effect, drops the history
-  // below the most recent durable compaction revision. Call periodically from the apply thread.
+  // below the most recent durable compaction revision, unless a view needs it. Call periodically
+  // from the apply thread.
   virtual absl::StatusOr<Slot> DurableAppliedSlot() = 0;
 
   // Garbage-collects one batch of the data that compaction has made unreachable. Returns true if

@@ -26,13 +26,17 @@ class BranchCursor {
   bool succeeded_ = false;
 };
 
-absl::Status AppendChosenBranches(const Versions& versions, const TxnRequest& request,
-                                  RequestBudget& budget, TxnPath* path) {
-  ASSIGN_OR_RETURN(const bool succeeded, EvaluateCompares(versions, request.compare, budget));
+absl::Status AppendChosenBranches(const TxnRequest& request, CompareEvaluator& evaluator,
+                                  TxnPath* path) {
+  bool succeeded = true;
+  for (const Compare& compare : request.compare) {
+    ASSIGN_OR_RETURN(succeeded, evaluator.Evaluate(compare));
+    if (!succeeded) break;
+  }
   path->push_back(succeeded);
   for (const Operation& operation : succeeded ? request.success : request.failure) {
     if (const auto* nested = std::get_if<TxnRequest>(&operation)) {
-      RETURN_IF_ERROR(AppendChosenBranches(versions, *nested, budget, path));
+      RETURN_IF_ERROR(AppendChosenBranches(*nested, evaluator, path));
     }
   }
   return absl::OkStatus();
@@ -157,10 +161,9 @@ absl::StatusOr<Error> CheckPut(const Versions& versions, const PutRequest& reque
   return found ? Error::kNone : Error::kKeyNotFound;
 }
 
-absl::StatusOr<TxnPath> ChooseBranches(const Versions& versions, const TxnRequest& request,
-                                       RequestBudget& budget) {
+absl::StatusOr<TxnPath> ChooseBranches(const TxnRequest& request, CompareEvaluator& evaluator) {
   TxnPath path;
-  RETURN_IF_ERROR(AppendChosenBranches(versions, request, budget, &path));
+  RETURN_IF_ERROR(AppendChosenBranches(request, evaluator, &path));
   return path;
 }
 

@@ -14,6 +14,7 @@
 #include "services/kv/model/types.h"
 #include "services/kv/mvcc/mutation.h"
 #include "services/kv/mvcc/versions.h"
+#include "services/kv/read/compares.h"
 #include "services/kv/read/range.h"
 
 namespace synod::kv {
@@ -25,10 +26,9 @@ absl::StatusOr<Error> CheckPut(const Versions& versions, const PutRequest& reque
 // A TxnPath has one entry for the outermost transaction and one for each nested transaction that
 // will run, in preorder. An entry is true if that transaction's comparisons succeeded.
 // ChooseBranches() evaluates all comparisons against the state before any writes. Its result is
-// invalid if `budget` is exceeded.
+// invalid if the evaluator's budget is exceeded.
 using TxnPath = std::vector<bool>;
-absl::StatusOr<TxnPath> ChooseBranches(const Versions& versions, const TxnRequest& request,
-                                       RequestBudget& budget);
+absl::StatusOr<TxnPath> ChooseBranches(const TxnRequest& request, CompareEvaluator& evaluator);
 
 // Checks whether the chosen operations may run.
 absl::StatusOr<Error> CheckTxn(const Versions& versions, const TxnRequest& request,

@@ -1,6 +1,5 @@
 #include "services/api/call/write_submitter.h"
 
-#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <memory>
@@ -24,9 +23,9 @@ namespace {
 // writes.
 constexpr size_t kMaxRequestIdBytes = 80;
 
-// A transaction may compare a few times as many keys as its reserved time is good for.
-constexpr absl::Duration kTimePerAllowedKey = absl::Nanoseconds(50);
-constexpr int64_t kMaxCompareAllowance = 64 << 10;
+// Limits WriteQueue::Write::scans, as a multiple of --max-txn-ops. Only nesting can reach it.
+constexpr int64_t kMaxScansFactor = 64;
+constexpr size_t kMaxCompareHintsBytes = 2 << 20;
 
 }  // namespace
 
@@ -112,10 +111,41 @@ void WriteSubmitter::Schedule(kv::Request request) {
                      "); move the excess data into the value")));
   }
   write_ = call_.environment().write_scheduler.Describe(request);
+  if (const int64_t limit = kMaxScansFactor * call_.options().max_txn_ops; write_.scans > limit) {
+    call_.RecordLimit(Limit::kTxnKeys);
+    return owner_.Fail(absl::InvalidArgumentError(
+        absl::StrCat("synod: nested transactions have too many deletes and range comparisons (",
+                     write_.scans, ", limit ", limit, "); raise --max-txn-ops")));
+  }
   // The write queue treats all connections of an authenticated user as a single client.
   write_.client =
       header_.principal.user.empty() ? call_.client() : ClientId{call_.client().principal};
+  header_.compare_hints.reset();
+  if (write_.is_unbounded && std::holds_alternative<kv::TxnRequest>(request) &&
+      kv::RulesOf(call_.backend().View()->cluster_version()).honors_compare_allowance) {
+    return PrecomputeCompares(std::move(request));
+  }
   AwaitTurn(std::move(request));
+}
+
+void WriteSubmitter::PrecomputeCompares(kv::Request request) {
+  write_.is_unbounded = true;
+  auto read = [this, request = std::move(request)]() mutable {
+    // A write on behalf of this member cleans up after a client that may have disconnected.
+    const auto is_abandoned = [this] {
+      return (call_.cancelled() && !header_.member) || call_.backend().Now() >= deadline_.value();
+    };
+    if (is_abandoned()) return FailWith(group::Failure::kOverloaded);
+    auto [error, hints] = call_.backend().View()->PrecomputeCompares(
+        std::get<kv::TxnRequest>(request), header_.compare_hints,
+        {is_abandoned, kMaxCompareHintsBytes});
+    if (error == kv::Error::kCorrupt) return owner_.Fail(ToStatus(error));
+    if (error != kv::Error::kNone) return FailWith(group::Failure::kOverloaded);
+    header_.compare_hints = std::move(hints);
+    AwaitTurn(std::move(request));
+  };
+  if (!call_.environment().large_reads.Post(call_.client(), std::move(read)))
+    FailWith(group::Failure::kOverloaded);
 }
 
 void WriteSubmitter::AwaitTurn(kv::Request request) {
@@ -138,10 +168,8 @@ void WriteSubmitter::Propose(kv::Request request) {
   if (header_.is_deduplicated() && header_.principal.user.empty()) {
     command.header.client_hash = static_cast<uint8_t>(absl::HashOf(call_.client().groups().back()));
   }
-  if (!write_.is_unbounded && std::holds_alternative<kv::TxnRequest>(command.request)) {
-    command.header.compare_allowance = static_cast<uint32_t>(
-        std::min(write_.reserved_time / kTimePerAllowedKey, kMaxCompareAllowance));
-  }
+  if (std::holds_alternative<kv::TxnRequest>(command.request))
+    command.header.compare_allowance = write_.compare_allowance;
   call_.backend().Propose(std::move(command), deadline_.value(),
                           [this](group::ProposeOutcome outcome) { OnOutcome(std::move(outcome)); });
 }
@@ -155,10 +183,8 @@ void WriteSubmitter::OnOutcome(group::ProposeOutcome outcome) {
   call_.environment().write_scheduler.Finish(write_, outcome);
   progress_ = {outcome.sequence, outcome.failure};
   const kv::Error error = outcome.result.error;
-  if (error == kv::Error::kAllowanceExceeded) {
-    write_.is_unbounded = true;
-    return AwaitTurn(std::move(*outcome.result.unexecuted_request));
-  }
+  if (error == kv::Error::kAllowanceExceeded)
+    return PrecomputeCompares(std::move(*outcome.result.unexecuted_request));
   // The request ID and the session apply only to this write, but the RPC may propose more writes.
   header_.request_id.clear();
   const bool is_in_session = ExchangeSession(std::nullopt).has_value();

@@ -79,6 +79,8 @@ class WriteSubmitter {
   // fails with the alarm's error. Must be called after a linearizable read.
   void HandleRetryDuringNoSpaceAlarm(kv::Request request);
   void Schedule(kv::Request request);
+  // Evaluates a transaction's comparisons as a large read, so that they do not block other writes.
+  void PrecomputeCompares(kv::Request request);
   void AwaitTurn(kv::Request request);
   void Propose(kv::Request request);
   void OnOutcome(group::ProposeOutcome outcome);

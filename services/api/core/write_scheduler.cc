@@ -12,6 +12,11 @@ constexpr double kMinNanosecondsPerOperation = 10'000;
 constexpr double kNanosecondsPerByte = 4;
 constexpr double kMeasurementDecay = 15.0 / 16;  // Per applied write.
 
+// A transaction may compare a few times as many keys as its reserved time is good for. It gets the
+// maximum if no other write is in flight.
+constexpr absl::Duration kTimePerAllowedKey = absl::Nanoseconds(50);
+constexpr int64_t kMaxCompareAllowance = 64 << 10;
+
 // The budget of a command cannot count deleted keys, because replicas collect them at different
 // times. The proposer counts them instead.
 constexpr int64_t kDeadKeysPerOperation = 64;
@@ -30,7 +35,10 @@ constexpr absl::Duration kMaxInFlightTimeAfterDeadline = absl::Seconds(3);
 // Counts the operations and bytes of a request. A type without an overload is one operation.
 struct RequestSize {
   void operator()(const kv::PutRequest& put) { Add(put.key.size() + put.value.size()); }
-  void operator()(const kv::DeleteRangeRequest& range) { AddRange(range, range.prev_kv); }
+  void operator()(const kv::DeleteRangeRequest& range) {
+    AddRange(range, range.prev_kv);
+    ++scans;
+  }
   void operator()(const kv::RangeRequest& range) {
     AddRange(range, /*is_read=*/true, range.revision > 0);
   }
@@ -39,6 +47,7 @@ struct RequestSize {
     for (const kv::Compare& compare : txn.compare) {
       AddRange(compare, /*is_read=*/true);
       bytes += compare.value.size();
+      scans += !compare.range_end.empty();
     }
     for (const kv::Operation& operation : txn.success) std::visit(*this, operation);
     for (const kv::Operation& operation : txn.failure) std::visit(*this, operation);
@@ -61,6 +70,7 @@ struct RequestSize {
   int64_t operations = 0;
   size_t bytes = 0;
   int64_t dead_keys = 0;
+  int64_t scans = 0;
 };
 
 }  // namespace
@@ -81,6 +91,10 @@ void WriteQueue::Start(Account& account, Write& write) {
   write.reserved_time =
       write.is_unbounded ? kWindow
                          : std::min(absl::Nanoseconds(static_cast<int64_t>(nanoseconds)), kWindow);
+  const absl::Duration allowed_time =
+      reserved_time_ == absl::ZeroDuration() ? kWindow : write.reserved_time;
+  write.compare_allowance =
+      static_cast<uint32_t>(std::min(allowed_time / kTimePerAllowedKey, kMaxCompareAllowance));
   account.reserved_time += write.reserved_time;
   reserved_time_ += write.reserved_time;
 }
@@ -127,12 +141,10 @@ void WriteQueue::Finish(const Write& write, const kv::Result& result, MonotonicT
       account.paused_until +=
           std::min(kPauseFactor * (result.apply_time - kWindow), kMaxClientPause);
   } else if (result.apply_time > absl::ZeroDuration()) {
-    // If an unbounded write was quick, similar writes get a reservation that is large enough.
-    Account& bounded = write.is_unbounded ? AccountOf(write.client, false) : account;
-    bounded.recent_nanoseconds = bounded.recent_nanoseconds * kMeasurementDecay +
+    account.recent_nanoseconds = account.recent_nanoseconds * kMeasurementDecay +
                                  static_cast<double>(absl::ToInt64Nanoseconds(result.apply_time));
-    bounded.recent_operations =
-        bounded.recent_operations * kMeasurementDecay + static_cast<double>(write.operations);
+    account.recent_operations =
+        account.recent_operations * kMeasurementDecay + static_cast<double>(write.operations);
   }
   Schedule(account, now);
 }
@@ -178,8 +190,8 @@ WriteQueue::Write WriteScheduler::Describe(const kv::Request& request) const {
           .bytes = size.bytes,
           // Every auth change rewrites all users and roles.
           .is_unbounded = std::holds_alternative<kv::AuthRequest>(request) ||
-                          (revocation != nullptr && revocation->allow_large) ||
-                          has_unbounded_reads};
+                          (revocation != nullptr && revocation->allow_large) || has_unbounded_reads,
+          .scans = size.scans};
 }
 
 bool WriteScheduler::TryStart(WriteQueue::Write& write) {

@@ -44,8 +44,11 @@ class WriteQueue {
     ClientId client{};
     int64_t operations = 1;
     size_t bytes = 0;
-    bool is_unbounded = false;       // The work can be any multiple of the request's size.
-    absl::Duration reserved_time{};  // Set when the write starts.
+    bool is_unbounded = false;  // The work can be any multiple of the request's size.
+    int64_t scans = 0;          // Deletes, and comparisons of ranges. Each has a high fixed cost.
+    // The remaining fields are set when the write starts.
+    absl::Duration reserved_time{};
+    uint32_t compare_allowance = 0;  // See kv::CommandHeader.
   };
 
   struct Waiter {

@@ -23,6 +23,7 @@ constexpr uint8_t kMemberTag = kHeaderTagBit | 4;
 constexpr uint8_t kSessionTag = kHeaderTagBit | 5;
 constexpr uint8_t kClientHashTag = kHeaderTagBit | 6;
 constexpr uint8_t kCompareAllowanceTag = kHeaderTagBit | 7;
+constexpr uint8_t kCompareHintsTag = kHeaderTagBit | 8;
 
 constexpr size_t kTypicalCommandBytes = 255;
 
@@ -69,6 +70,15 @@ class Encoder final : public FieldWriter<RequestKinds> {
       std::string allowance;
       AppendFixed(allowance, header.compare_allowance);
       WriteField(kCompareAllowanceTag, allowance);
+    }
+    if (header.compare_hints) {
+      std::string hints;
+      AppendFixed(hints, static_cast<uint64_t>(header.compare_hints->revision));
+      for (const CompareHints::Failure& failure : header.compare_hints->failures) {
+        AppendFixed(hints, failure.index);
+        AppendBytes(hints, failure.key);
+      }
+      WriteField(kCompareHintsTag, hints);
     }
   }
 
@@ -130,8 +140,19 @@ class Decoder final : public FieldReader<RequestKinds> {
         header.compare_allowance = field.ReadFixed<uint32_t>();
         Expect(field.done() && header.compare_allowance != 0);
       }
+      if (tag == kCompareHintsTag) ReadHints(field, header.compare_hints.emplace());
       last_tag = tag;
     }
+  }
+
+  void ReadHints(ByteReader field, CompareHints& hints) {
+    hints.revision = static_cast<Revision>(field.ReadFixed<uint64_t>());
+    while (field.ok() && !field.done()) {
+      const auto index = field.ReadFixed<uint32_t>();
+      Expect(hints.failures.empty() || hints.failures.back().index < index);
+      hints.failures.push_back({index, std::string(field.ReadBytes())});
+    }
+    Expect(field.ok() && hints.revision > 0);
   }
 
   uint8_t PeekByte() const { return ByteReader(reader_.remaining()).ReadFixed<uint8_t>(); }
@@ -158,6 +179,15 @@ bool IsDecodable(absl::string_view bytes) {
   decoder.ValidateOnly();
   Command unused;
   return decoder.Read(unused);
+}
+
+bool IsCompaction(absl::string_view bytes) {
+  for (ByteReader reader(absl::ClippedSubstr(bytes, sizeof kCommandFormatVersion)); reader.ok();
+       reader.ReadBytes()) {
+    const auto tag = reader.ReadFixed<uint8_t>();
+    if ((tag & kHeaderTagBit) == 0) return tag == RequestKinds::Of<CompactRequest>();
+  }
+  return false;
 }
 
 // RaiseClusterVersionRequest is the only request that is proposed before the version that added it.

@@ -66,6 +66,10 @@ struct CommandHeader {
   // again. Ignored before cluster version 4.
   uint32_t compare_allowance = 0;
 
+  // Reduces the cost of a transaction's comparisons, and makes it defer all of its ranges. Ignored
+  // unless the allowance applies.
+  std::optional<CompareHints> compare_hints{};
+
   bool is_deduplicated() const { return session || !request_id.empty(); }
 
   // Returns true if the cluster itself issued the command. Such commands bypass authorization.
@@ -88,6 +92,9 @@ absl::StatusOr<Command> DecodeCommand(absl::string_view bytes);
 // Returns whether DecodeCommand would succeed. Runs the same decoder without copying keys or
 // values.
 bool IsDecodable(absl::string_view bytes);
+
+// Returns whether the encoded command is a CompactRequest, without decoding it.
+bool IsCompaction(absl::string_view bytes);
 
 // Returns the lowest cluster version at which `request` may be proposed.
 ClusterVersion MinClusterVersion(const Request& request);

@@ -71,7 +71,8 @@ struct ClusterVersionRules {
   // dominates the memory use when keys and values are small.
   size_t max_result_bytes = 16 << 20;
   size_t key_value_overhead_bytes = 128;
-  // A command that examines this many keys blocks other writes for about a second.
+  // A command that examines this many keys blocks other writes for about a second. The limit does
+  // not apply to a transaction with a compare allowance.
   int64_t max_keys_per_command = 1 << 20;
   OperationCosts costs{};
   // If nonzero, a command reads at most this much for its response. It defers the remaining reads
@@ -118,7 +119,7 @@ inline constexpr ClusterVersionRules kVersion4Rules = [] {
   ClusterVersionRules rules = kVersion3Rules;
   rules.state_format = 9;
   rules.max_inline_result_bytes = 64 << 10;
-  rules.max_inline_result_keys = 1024;
+  rules.max_inline_result_keys = 320;
   rules.honors_compare_allowance = true;
   return rules;
 }();

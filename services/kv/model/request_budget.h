@@ -5,6 +5,7 @@
 #ifndef SYNOD_SERVICES_KV_MODEL_REQUEST_BUDGET_H_
 #define SYNOD_SERVICES_KV_MODEL_REQUEST_BUDGET_H_
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <limits>
@@ -38,6 +39,7 @@ class RequestBudget {
     return inline_budget_ != nullptr && inline_budget_->error() != Error::kNone;
   }
 
+  const ClusterVersionRules& rules() const { return rules_; }
   // Returns the amounts to pass to ChargeKeys().
   const OperationCosts& costs() const { return rules_.costs; }
 
@@ -51,6 +53,12 @@ class RequestBudget {
     if (keys > remaining_keys_) SetError(Error::kTooManyKeys);
     remaining_keys_ -= keys;
     return error_ == Error::kNone;
+  }
+
+  // Like ChargeKeys(), for reading one key and `bytes` bytes of data.
+  bool ChargeRead(size_t bytes) {
+    return ChargeKeys(std::max(1 + static_cast<int64_t>(bytes / costs().value_bytes_per_key),
+                               bytes > costs().value_bytes_per_key ? costs().min_value_read : 0));
   }
 
   bool FitsInResponse(absl::string_view key, size_t value_bytes) const {

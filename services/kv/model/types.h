@@ -122,6 +122,21 @@ struct Compare {
   std::string value{};  // operand for kValue
 };
 
+// The results that the comparisons of a transaction had at `revision` (read/compares.h).
+struct CompareHints {
+  struct Failure {
+    uint32_t index = 0;  // counts the comparisons in the order of their evaluation
+    std::string key{};   // the first key that failed; empty if the range had no keys
+
+    friend bool operator==(const Failure&, const Failure&) = default;
+  };
+
+  Revision revision = 0;
+  std::vector<Failure> failures{};  // sorted by index; all other evaluated comparisons held
+
+  friend bool operator==(const CompareHints&, const CompareHints&) = default;
+};
+
 struct TxnRequest;
 using Operation = std::variant<RangeRequest, PutRequest, DeleteRangeRequest, TxnRequest>;
 
@@ -447,6 +462,8 @@ enum class Error : uint8_t {
   kAllowanceExceeded,     // see CommandHeader::compare_allowance; never stored
 };
 
+class ReadView;
+
 // The outcome of one applied command. It is the same on every replica, except that `apply_time`
 // and `apply_index` vary and a replica may report kResponseDropped instead of the response.
 struct Result {
@@ -459,6 +476,9 @@ struct Result {
   int64_t apply_index = 0;  // counts the commands that this replica has applied
   // Returns the request to its proposer if `error` is kAllowanceExceeded.
   std::shared_ptr<Request> unexecuted_request{};
+  bool has_deferred_reads = false;  // not set for a duplicate
+  // A view for those reads that precedes any compaction in a later slot. Set by group::Applier.
+  std::shared_ptr<const ReadView> view{};
   // For metrics. Unlike `response`, these counts are never dropped.
   uint32_t put_count = 0;
   uint32_t delete_count = 0;  // in keys

@@ -4,8 +4,7 @@
 // (present and not deleted) at a given revision.
 //
 // All methods return DataLoss if stored data is missing or corrupt. They return OutOfRange if a
-// compaction has dropped the requested history since this object was created. Other errors come
-// from the engine.
+// compaction has dropped the requested history. Other errors come from the engine.
 #ifndef SYNOD_SERVICES_KV_MVCC_VERSIONS_H_
 #define SYNOD_SERVICES_KV_MVCC_VERSIONS_H_
 

@@ -15,13 +15,6 @@ namespace {
 // Bounds the time of one ContinueRange() call, even if the filters reject every key.
 constexpr int kMaxKeysPerPiece = 16 << 10;
 
-// Returns the cost, in keys, of reading a key and its value of `bytes` bytes.
-int64_t CostOf(size_t bytes, const RequestBudget& budget) {
-  const OperationCosts& costs = budget.costs();
-  return std::max(1 + static_cast<int64_t>(bytes / costs.value_bytes_per_key),
-                  bytes > costs.value_bytes_per_key ? costs.min_value_read : 0);
-}
-
 bool HasRevisionFilters(const RangeRequest& request) {
   return request.min_mod_revision != 0 || request.max_mod_revision != 0 ||
          request.min_create_revision != 0 || request.max_create_revision != 0;
@@ -147,7 +140,7 @@ class RangeCollector {
     size_t value_bytes = version.value.size();
     if (charge_ == Charge::kWholeResponse) {
       ASSIGN_OR_RETURN(value_bytes, values_.SizeOf(key, &version));
-      if (!budget_.ChargeKeys(CostOf(value_bytes, budget_))) return absl::OkStatus();
+      if (!budget_.ChargeRead(value_bytes)) return absl::OkStatus();
     }
     ++match_count_;
     if (IsInKeyOrder(request_)) {
@@ -233,37 +226,6 @@ absl::Status WalkIndex(const Versions& versions, ReadBound read_bound, RangeCurs
   return absl::OkStatus();
 }
 
-template <class T>
-bool CompareHolds(CompareResult result, const T& actual, const T& expected) {
-  switch (result) {
-    case CompareResult::kEqual:
-      return actual == expected;
-    case CompareResult::kGreater:
-      return actual > expected;
-    case CompareResult::kLess:
-      return actual < expected;
-    case CompareResult::kNotEqual:
-      return actual != expected;
-  }
-  return true;
-}
-
-bool CompareHolds(const Compare& compare, const Version& version) {
-  switch (compare.target) {
-    case CompareTarget::kVersion:
-      return CompareHolds(compare.result, version.version, compare.number);
-    case CompareTarget::kCreate:
-      return CompareHolds(compare.result, version.create_revision, compare.number);
-    case CompareTarget::kMod:
-      return CompareHolds(compare.result, version.mod_revision(), compare.number);
-    case CompareTarget::kValue:
-      return CompareHolds(compare.result, version.value, absl::string_view(compare.value));
-    case CompareTarget::kLease:
-      return CompareHolds(compare.result, version.lease, compare.number);
-  }
-  return false;
-}
-
 }  // namespace
 
 Error CheckRevision(const RangeRequest& request, RevisionBounds bounds) {
@@ -347,31 +309,6 @@ absl::Status ContinueRange(const Versions& versions, Revision current_revision,
                                                        {.read_bound = read_bound}, visit)
                                         : WalkIndex(versions, read_bound, cursor, visit));
   return wants_more ? CorruptRecordError("range (missing keys)", first_key) : status;
-}
-
-absl::StatusOr<bool> EvaluateCompares(const Versions& versions,
-                                      const std::vector<Compare>& compares, RequestBudget& budget) {
-  for (const Compare& compare : compares) {
-    if (!budget.ChargeKeys(compare.range_end.empty() ? 0 : budget.costs().range)) return false;
-    bool compare_holds = true;
-    bool is_key_missing = true;
-    const ReadOptions options{.fetch_values = compare.target == CompareTarget::kValue};
-    RETURN_IF_ERROR(WalkLiveKeys(
-        versions, {compare.key, compare.range_end}, options,
-        [&](absl::string_view, const Version& version) {
-          is_key_missing = false;
-          compare_holds =
-              budget.ChargeKeys(options.fetch_values ? CostOf(version.value.size(), budget) : 1) &&
-              CompareHolds(compare, version);
-          return compare_holds;
-        }));
-    // A missing key has no value, so comparing its value always fails. Its version, revisions, and
-    // lease are treated as zero.
-    if (is_key_missing)
-      compare_holds = compare.target != CompareTarget::kValue && CompareHolds(compare, Version());
-    if (!compare_holds) return false;
-  }
-  return true;
 }
 
 }  // namespace synod::kv

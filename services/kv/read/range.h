@@ -1,4 +1,4 @@
-// Executes range requests and evaluates transaction comparisons, with the same semantics as etcd.
+// Executes range requests with the same semantics as etcd.
 //
 // Thread safety: all functions are stateless. The error statuses are described in mvcc/versions.h.
 #ifndef SYNOD_SERVICES_KV_READ_RANGE_H_
@@ -39,11 +39,6 @@ absl::StatusOr<RangeResponse> BeginRange(const Versions& versions, Revision curr
                                          RangeCursor& cursor);
 absl::Status ContinueRange(const Versions& versions, Revision current_revision,
                            absl::FunctionRef<bool(const KeyValueView&)> sink, RangeCursor& cursor);
-
-// Returns true if all `compares` hold in the newest state. If `budget` is exceeded, the result is
-// invalid. (etcd: txn/txn.go, applyCompares.)
-absl::StatusOr<bool> EvaluateCompares(const Versions& versions,
-                                      const std::vector<Compare>& compares, RequestBudget& budget);
 
 }  // namespace synod::kv
 

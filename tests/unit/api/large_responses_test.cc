@@ -116,10 +116,14 @@ TEST_F(LargeResponsesTest, ServesLargeResultOfWriteAndOfItsRetry) {
 TEST_F(LargeResponsesTest, TxnThatExceedsCompareAllowanceIsAppliedOnce) {
   Upgrade();
   pb::TxnRequest txn;
-  pb::Compare& compare = *txn.add_compare();
-  compare.set_key("big/0");
-  compare.set_target(pb::Compare::VALUE);
-  txn.add_failure()->mutable_request_put()->set_key("a");
+  for (int i = 0; i < 10; ++i) {  // 180 MB of values
+    pb::Compare& compare = *txn.add_compare();
+    compare.set_key("big/");
+    compare.set_range_end("big0");
+    compare.set_target(pb::Compare::VALUE);
+    compare.set_result(pb::Compare::NOT_EQUAL);
+  }
+  txn.add_success()->mutable_request_put()->set_key("a");
   const Slot start = harness.node.View()->applied();
   for (int attempt = 0; attempt < 2; ++attempt) {
     Context context;
@@ -129,6 +133,28 @@ TEST_F(LargeResponsesTest, TxnThatExceedsCompareAllowanceIsAppliedOnce) {
     EXPECT_EQ(response.header().revision(), 15);
   }
   EXPECT_EQ(harness.node.View()->applied() - start, 3u);
+}
+
+TEST_F(LargeResponsesTest, LargeComparisonDoesNotBlockOtherWrites) {
+  Upgrade();
+  pb::TxnRequest txn;
+  pb::Compare& compare = *txn.add_compare();
+  compare.set_key("big/");
+  compare.set_range_end("big0");
+  compare.set_target(pb::Compare::VALUE);
+  compare.set_result(pb::Compare::NOT_EQUAL);
+  txn.add_success()->mutable_request_put()->set_key("a");
+  harness.node.HoldRanges(true);
+  pb::TxnResponse response;
+  auto status = std::async(std::launch::async, [&] {
+    Context context;
+    return Text(kv->Txn(&context, txn, &response));
+  });
+  ASSERT_TRUE(harness.node.AwaitHeldRanges(1));
+  harness.node.Apply(kv::PutRequest{.key = "big/9"});
+  harness.node.HoldRanges(false);
+  EXPECT_EQ(status.get(), "OK");
+  EXPECT_FALSE(response.succeeded()) << "the put precedes the transaction";
 }
 
 TEST_F(LargeResponsesTest, WatchReceivesLargeRevisionInOrder) {

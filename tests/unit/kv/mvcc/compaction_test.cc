@@ -142,23 +142,28 @@ TEST(CompactionTest, GarbageCollectsKeyWhenPutDeleteAndCompactShareOneSlot) {
   EXPECT_EQ(store.CountRecords(storage::Column::kCurrent), 0u);
 }
 
-TEST(CompactionTest, OldViewReturnsCompactedErrorAfterHistoryIsDropped) {
+// In RocksDB, dropping history also removes it from existing snapshots.
+TEST(CompactionTest, KeepsHistoryWhileOlderViewExists) {
   Store store;
   for (int i = 2; i <= 9; ++i) store.Put("a", absl::StrCat(i));
-  // In RocksDB, dropping history files also removes their records from existing snapshots. The
-  // in-memory engine does not do that, so simulate it by deleting a history record directly.
-  auto batch = store.engine().NewBatch();
-  batch->Delete(storage::Column::kHistory, HistoryKey({7, 0}, "a"));
-  ASSERT_TRUE(store.engine().Write(*batch).ok());
-  const auto view = store.machine().View();
-  const RangeRequest read_at_revision_6{.key = "a", .revision = 6};
-  EXPECT_EQ(view->Range(read_at_revision_6).error, Error::kCorrupt);
-
+  ASSERT_EQ(store.Compact(4), Error::kNone);
+  auto view = store.machine().View();
   ASSERT_EQ(store.Compact(8), Error::kNone);
   ASSERT_TRUE(store.engine().Flush().ok());
   ASSERT_TRUE(store.machine().DurableAppliedSlot().ok());
-  EXPECT_EQ(view->Range(read_at_revision_6).error, Error::kCompacted);
-  EXPECT_EQ(view->Range({.key = "a", .revision = 8}).response.kvs[0].value, "8");
+  EXPECT_EQ(store.CountRecords(storage::Column::kHistory), 6u);
+  view.reset();
+  ASSERT_TRUE(store.machine().DurableAppliedSlot().ok());
+  EXPECT_EQ(store.CountRecords(storage::Column::kHistory), 2u);
+}
+
+TEST(CompactionTest, ReportsMissingHistoryAsCorruption) {
+  Store store;
+  for (int i = 2; i <= 9; ++i) store.Put("a", absl::StrCat(i));
+  auto batch = store.engine().NewBatch();
+  batch->Delete(storage::Column::kHistory, HistoryKey({7, 0}, "a"));
+  ASSERT_TRUE(store.engine().Write(*batch).ok());
+  EXPECT_EQ(store.TryRange({.key = "a", .revision = 6}).error, Error::kCorrupt);
 }
 
 }  // namespace

@@ -1,0 +1,130 @@
+#include "services/kv/read/compares.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "common/base/status_macros.h"
+
+namespace synod::kv {
+namespace {
+
+template <class T>
+bool CompareHolds(CompareResult result, const T& actual, const T& expected) {
+  switch (result) {
+    case CompareResult::kEqual:
+      return actual == expected;
+    case CompareResult::kGreater:
+      return actual > expected;
+    case CompareResult::kLess:
+      return actual < expected;
+    case CompareResult::kNotEqual:
+      return actual != expected;
+  }
+  return true;
+}
+
+bool CompareHolds(const Compare& compare, const Version& version) {
+  switch (compare.target) {
+    case CompareTarget::kVersion:
+      return CompareHolds(compare.result, version.version, compare.number);
+    case CompareTarget::kCreate:
+      return CompareHolds(compare.result, version.create_revision, compare.number);
+    case CompareTarget::kMod:
+      return CompareHolds(compare.result, version.mod_revision(), compare.number);
+    case CompareTarget::kValue:
+      return CompareHolds(compare.result, version.value, absl::string_view(compare.value));
+    case CompareTarget::kLease:
+      return CompareHolds(compare.result, version.lease, compare.number);
+  }
+  return false;
+}
+
+}  // namespace
+
+// Only puts are charged, because replicas may record the same delete in different ways.
+absl::Status CompareEvaluator::UseHints(const CompareHints& hints, RevisionBounds bounds) {
+  if (hints.revision < bounds.compact_revision || hints.revision > bounds.revision)
+    return absl::OkStatus();
+  RequestBudget memory(budget_.rules(), budget_.rules().max_result_bytes,
+                       RequestBudget::kUnlimitedKeys);
+  RETURN_IF_ERROR(versions_.WalkHistory(
+      ReadBoundAfter(hints.revision), kNewest,
+      [&](Position, absl::string_view key, const HistoryRecord& record) {
+        if (record.kind != HistoryRecord::Kind::kPut) return true;
+        const bool is_new = written_keys_.emplace(key).second;
+        return budget_.ChargeKeys(1) && (!is_new || memory.ChargeResponse(key, /*value_bytes=*/0));
+      }));
+  if (memory.error() == Error::kNone) hints_ = &hints;
+  return absl::OkStatus();
+}
+
+absl::StatusOr<bool> CompareEvaluator::Evaluate(const Compare& compare) {
+  const uint32_t index = index_++;
+  const CompareHints::Failure* old_failure = nullptr;
+  if (hints_ != nullptr) {
+    const auto found =
+        std::ranges::lower_bound(hints_->failures, index, {}, &CompareHints::Failure::index);
+    if (found != hints_->failures.end() && found->index == index) old_failure = &*found;
+  }
+  const bool scans_range = hints_ == nullptr && !compare.range_end.empty();
+  if (!budget_.ChargeKeys(scans_range ? budget_.costs().range : 0)) return false;
+  ASSIGN_OR_RETURN(
+      const Scan scan,
+      ScanKeys(compare, old_failure != nullptr ? old_failure->key : absl::string_view()));
+  // A missing key has no value, so comparing its value always fails. Its version, revisions, and
+  // lease are treated as zero.
+  const bool holds =
+      scan.has_keys ? !scan.failed_key.has_value()
+                    : compare.target != CompareTarget::kValue && CompareHolds(compare, Version());
+  if (holds != (old_failure == nullptr)) hints_ = nullptr;
+  if (!holds && failures_ != nullptr) {
+    failures_->push_back({index, scan.failed_key.value_or("")});
+    budget_.ChargeResponse(failures_->back().key, /*value_bytes=*/0);
+  }
+  return holds;
+}
+
+absl::StatusOr<CompareEvaluator::Scan> CompareEvaluator::ScanKeys(
+    const Compare& compare, absl::string_view old_failed_key) {
+  Scan scan;
+  absl::Status status;
+  ValueReader values(versions_);
+  // The earlier evaluation stopped at `old_failed_key`.
+  const auto was_scanned = [&](absl::string_view key) {
+    return hints_ != nullptr && (old_failed_key.empty() || key <= old_failed_key);
+  };
+  const auto holds_for = [&](absl::string_view key, Version version) {
+    if (was_scanned(key) && version.mod_revision() <= hints_->revision)
+      return key != old_failed_key;
+    if (compare.target != CompareTarget::kValue)
+      return budget_.ChargeKeys(1) && CompareHolds(compare, version);
+    status = values.Fetch(key, &version);
+    return status.ok() && budget_.ChargeRead(version.value.size()) &&
+           CompareHolds(compare, version);
+  };
+  const auto walk = [&](KeyRange range, bool only_first_key = false) -> absl::Status {
+    RETURN_IF_ERROR(
+        WalkLiveKeys(versions_, range, {}, [&](absl::string_view key, const Version& version) {
+          scan.has_keys = true;
+          if (!holds_for(key, version)) scan.failed_key.emplace(key);
+          return !scan.failed_key && !only_first_key;
+        }));
+    return status;
+  };
+
+  const KeyRange range{compare.key, compare.range_end};
+  if (hints_ == nullptr || compare.range_end.empty()) {
+    RETURN_IF_ERROR(walk(range));
+    return scan;
+  }
+  for (auto key = written_keys_.lower_bound(compare.key);
+       key != written_keys_.end() && Contains(range, *key) && was_scanned(*key); ++key) {
+    RETURN_IF_ERROR(walk({*key, {}}));
+    if (scan.failed_key || !budget_.ChargeKeys(1)) return scan;
+  }
+  if (!old_failed_key.empty()) RETURN_IF_ERROR(walk({old_failed_key, compare.range_end}));
+  if (!scan.has_keys) RETURN_IF_ERROR(walk(range, /*only_first_key=*/true));
+  return scan;
+}
+
+}  // namespace synod::kv

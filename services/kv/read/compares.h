@@ -1,0 +1,63 @@
+// Evaluates the comparisons of a transaction. (etcd: txn/txn.go, applyCompares.)
+//
+// A comparison can cover any number of keys, and a command blocks all later writes. A proposer can
+// therefore evaluate the comparisons on a view and attach the results to the command (CompareHints
+// in model/types.h). Replicas then examine only the keys that have changed since. Hints never
+// change a result.
+//
+// Not thread-safe. The error statuses are described in mvcc/versions.h.
+#ifndef SYNOD_SERVICES_KV_READ_COMPARES_H_
+#define SYNOD_SERVICES_KV_READ_COMPARES_H_
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/container/btree_set.h"
+#include "absl/status/statusor.h"
+#include "services/kv/model/request_budget.h"
+#include "services/kv/model/types.h"
+#include "services/kv/mvcc/versions.h"
+
+namespace synod::kv {
+
+// Used for one transaction, including its nested transactions.
+class CompareEvaluator {
+ public:
+  // The arguments must outlive the evaluator. All replicas charge the same amounts to `budget`.
+  CompareEvaluator(const Versions& versions, RequestBudget& budget)
+      : versions_(versions), budget_(budget) {}
+
+  // Reuses an earlier evaluation of the same transaction, unless the history since then is
+  // compacted or very long. Must precede Evaluate(). `hints` must outlive the evaluator.
+  absl::Status UseHints(const CompareHints& hints, RevisionBounds bounds);
+
+  // Appends the failed comparisons to `*failures`, and charges them to the budget as a response.
+  void RecordFailures(std::vector<CompareHints::Failure>* failures) { failures_ = failures; }
+
+  // Returns whether the transaction's next comparison holds in the newest state. The result is
+  // invalid if the budget is exceeded.
+  absl::StatusOr<bool> Evaluate(const Compare& compare);
+
+ private:
+  struct Scan {
+    bool has_keys = false;
+    std::optional<std::string> failed_key;  // the first key for which the comparison is false
+  };
+
+  // `old_failed_key` is the key that the hints name for this comparison, or empty.
+  absl::StatusOr<Scan> ScanKeys(const Compare& compare, absl::string_view old_failed_key);
+
+  const Versions& versions_;
+  RequestBudget& budget_;
+  std::vector<CompareHints::Failure>* failures_ = nullptr;
+  uint32_t index_ = 0;
+  // Reset when a result differs from the hints, because different comparisons then follow.
+  const CompareHints* hints_ = nullptr;
+  absl::btree_set<std::string> written_keys_;  // the keys put after the revision of the hints
+};
+
+}  // namespace synod::kv
+
+#endif  // SYNOD_SERVICES_KV_READ_COMPARES_H_
