@@ -109,7 +109,7 @@ class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse> {
       return Fail(ToStatus(error));
     }
     reader().Start(!range_.serializable,
-                   kv::IsPointRead(range_) ? ReadKind::kPoint : ReadKind::kRange);
+                   kv::IsPointRead(range_) ? ReadKind::kPoint : ReadKind::kShortRange);
   }
 
  private:
@@ -242,12 +242,12 @@ class MutationCall : public KvCall<Request, Response> {
 
  protected:
   // Sends `response_` with the results of `reads`. Must be called from OnApplied().
-  void ReplyToWrite(std::vector<kv::DeferredRead> reads, kv::Revision revision) {
-    if (reads.empty()) return this->Reply(revision);
+  void ReplyToWrite(std::vector<kv::DeferredRead> reads, const kv::Result& result) {
+    if (reads.empty()) return this->Reply(result.revision);
     reads_ = std::move(reads);
-    revision_ = revision;
+    revision_ = result.revision;
     // Pin the view now, so that a compaction does not affect a read that has to wait.
-    this->PostToLoop([this, view = this->backend().View()] {
+    this->PostToLoop([this, view = result.view ? result.view : this->backend().View()] {
       this->PinView(view);
       this->reader().Start(/*linearizable=*/false, ReadKind::kRange);
     });
@@ -299,7 +299,7 @@ class WriteCall final : public MutationCall<Request, Response> {
     auto& response = std::get<StoreResponse>(result.response);
     std::vector<kv::DeferredRead> reads = DeferredReadsOf(response);
     ToProto(std::move(response), this->response_);
-    this->ReplyToWrite(std::move(reads), result.revision);
+    this->ReplyToWrite(std::move(reads), result);
   }
 };
 using PutCall = WriteCall<pb::PutRequest, pb::PutResponse, kv::PutResponse>;
@@ -343,7 +343,7 @@ class TxnCall final : public MutationCall<pb::TxnRequest, pb::TxnResponse> {
     auto& response = std::get<kv::TxnResponse>(result.response);
     std::vector<kv::DeferredRead> reads = DeferredReadsOf(response);
     ToProto(std::move(response), result.revision, response_);
-    ReplyToWrite(std::move(reads), result.revision);
+    ReplyToWrite(std::move(reads), result);
   }
 
   kv::TxnRequest txn_;

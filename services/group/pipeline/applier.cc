@@ -34,6 +34,11 @@ size_t SizeInBytes(const paxos::ChosenValue& chosen) {
   return sizeof chosen + chosen.value.bytes().size();
 }
 
+bool HasCompaction(const paxos::ChosenValue& chosen) {
+  return std::ranges::any_of(chosen.value.Commands(), kv::IsCompaction,
+                             &paxos::CommandView::payload);
+}
+
 void CountChanges(const std::vector<kv::Result>& results, GroupMetrics& metrics) {
   int64_t puts = 0;
   int64_t deletes = 0;
@@ -97,6 +102,7 @@ absl::Duration Applier::RunOnce() {
   return std::max(std::min(next_durable_check_time_, next_sweep_time_) - now, absl::ZeroDuration());
 }
 
+// A compaction starts a new batch, so that earlier results get a view that has their history.
 std::vector<paxos::ChosenValue> Applier::TakeBatch() {
   std::vector<paxos::ChosenValue> batch;
   size_t bytes = 0;
@@ -105,7 +111,7 @@ std::vector<paxos::ChosenValue> Applier::TakeBatch() {
     batch.push_back(std::move(queued_slots_.front()));
     queued_slots_.pop_front();
   } while (!queued_slots_.empty() && batch.size() < options_.max_batch_slots &&
-           bytes < options_.max_batch_bytes);
+           bytes < options_.max_batch_bytes && !HasCompaction(queued_slots_.front()));
   return batch;
 }
 
@@ -155,9 +161,10 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
   deps_.host->OnResults(*command_results);
   CountChanges(*command_results, *deps_.metrics);
   for (size_t i = 0; i < command_ids.size(); ++i) {
-    if (has_waiter[i])
-      results.completed.push_back(
-          {command_ids[i].sequence, std::move((*command_results)[i]), reserved_bytes[i]});
+    if (!has_waiter[i]) continue;
+    kv::Result& result = (*command_results)[i];
+    if (result.has_deferred_reads) result.view = deps_.state->View();
+    results.completed.push_back({command_ids[i].sequence, std::move(result), reserved_bytes[i]});
   }
   mailbox_.MarkDone(bytes);
   const size_t check_interval_bytes = options_.flush_threshold_bytes / kDurableChecksPerFlush + 1;

@@ -1,6 +1,7 @@
 #include <gtest/gtest.h>
 
 #include <string>
+#include <vector>
 
 #include "services/kv/command/command.h"
 #include "tests/support/memory_engine.h"
@@ -29,6 +30,35 @@ TEST(ApplierTest, ReportsFailedTransactionsAsLogGrowth) {
 
   EXPECT_EQ(state.View()->revision(), initial_revision);
   EXPECT_GE(storage::AppliedLogBytes(*state.Get()->engine), value.size());
+}
+
+TEST(ApplierTest, DeferredReadPrecedesCompactionThatIsAlreadyChosen) {
+  AppliedState state(EmptyState());
+  GroupHarness group(&state, /*reject_threshold_bytes=*/32 << 20,
+                     /*drop_threshold_bytes=*/128 << 20,
+                     testing::ConfigurationOf({GroupHarness::kSelf}));
+  for (int i = 0; i < 30; ++i) group.AdvanceTime(absl::Milliseconds(100));
+  const std::string value(100'000, 'v');
+  const kv::Request requests[] = {
+      kv::RaiseClusterVersionRequest{4}, kv::PutRequest{.key = "k", .value = value},
+      kv::DeleteRangeRequest{.key = "k", .prev_kv = true}, kv::CompactRequest{3}};
+  std::vector<kv::Result> results(std::size(requests));
+  group->applier().Pause();
+  for (size_t i = 0; i < results.size(); ++i) {
+    group->Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(requests[i], {.client_hash = 1}),
+                   MonotonicTime::InfiniteFuture(),
+                   [&, i](const ProposeOutcome& outcome) { results[i] = outcome.result; });
+    group.Run();
+  }
+  group->applier().Resume();
+  group.Run();
+
+  ASSERT_EQ(state.View()->compact_revision(), 3);
+  ASSERT_NE(results[2].view, nullptr);
+  const auto read =
+      results[2].view->Range(*std::get<kv::DeleteRangeResponse>(results[2].response).deferred);
+  ASSERT_EQ(read.error, kv::Error::kNone);
+  EXPECT_EQ(read.response.kvs.at(0).value, value);
 }
 
 }  // namespace
