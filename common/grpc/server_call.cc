@@ -277,7 +277,10 @@ absl::StatusOr<size_t> GrpcCall::Decode(absl::string_view bytes,
   const std::optional<size_t> overhead =
       DecodingOverhead(*message.GetDescriptor(), bytes, limits_.max_decoding_overhead);
   if (overhead.has_value()) {
-    if (*overhead > limits_.max_decoding_overhead) return TooManyFieldsError();
+    if (*overhead > limits_.max_decoding_overhead) {
+      RecordLimit(Limit::kRequestSize);
+      return TooManyFieldsError();
+    }
     const size_t total_bytes = bytes.size() + *overhead;
     // If the handler retains its messages, retained_bytes_ already includes the size of `bytes`.
     const size_t needed_bytes = AwaitsWholeRequest() ? retained_bytes_ + *overhead : total_bytes;
@@ -365,6 +368,7 @@ void GrpcCall::ReadMessages(absl::string_view bytes) {
     }
     OnMessage(message);
   });
+  if (absl::IsResourceExhausted(status)) RecordLimit(Limit::kRequestSize);
   if (!status.ok()) return AbortWithStatus(status);
   if (!memory_reserved || !request_memory_.Resize(retained_bytes_ + reader_.buffered_bytes()))
     return AbortWithStatus(OutOfMemoryError());

@@ -32,6 +32,8 @@ enum class Limit : uint8_t {
   kWorkQueue,
   kStreams,
   kWatchMemory,
+  kRequestSize,
+  kAuthSize,
   // Limits of the balancer.
   kWindowMemory,
   kBackendStreams,
@@ -72,6 +74,8 @@ inline constexpr LimitInfo kLimits[] = {
     {Limit::kWorkQueue, "work_queue", "too many waiting requests; rejecting the call"},
     {Limit::kStreams, "streams", "too many streams; rejecting new stream"},
     {Limit::kWatchMemory, "watch_memory", "out of memory for watches; rejecting a watch request"},
+    {Limit::kRequestSize, "request_size", "request too large or too complex; failing the call"},
+    {Limit::kAuthSize, "auth_size", "users and roles are too large; rejecting the change"},
     {Limit::kWindowMemory, "window_memory", "buffer memory is low; slowing a transfer"},
     {Limit::kBackendStreams, "backend_streams", "backend stream limit reached"},
     {Limit::kBackendConnectTimeout, "backend_connect_timeout", "timed out connecting to backend"},

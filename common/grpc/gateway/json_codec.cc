@@ -130,4 +130,8 @@ void JsonObjectSplitter::DropConsumed() {
   scan_offset_ -= std::exchange(object_offset_, 0);
 }
 
+bool JsonObjectSplitter::exceeds_limits() const {
+  return depth_ > kMaxJsonDepth || value_count_ > max_values_;
+}
+
 }  // namespace synod

@@ -55,6 +55,8 @@ class JsonObjectSplitter {
   // Returns the next object, or nullopt if it is still incomplete. Returns InvalidArgument if the
   // input is not an object, contains too many values, or is nested too deeply.
   absl::StatusOr<std::optional<std::string>> Next();
+  // Returns true if Next() has failed because an object has too many levels or values.
+  bool exceeds_limits() const;
 
   // Returns the number of buffered bytes that Next() has not returned yet.
   size_t buffered_bytes() const { return text_.size() - object_offset_; }

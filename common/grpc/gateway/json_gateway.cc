@@ -248,9 +248,11 @@ void JsonCall::ChargeRequestMemory() {
   const size_t buffered_bytes = splitter_.buffered_bytes();
   const size_t max_bytes = inner_call_->max_message_bytes() / 2 * 3;  // Base64 adds a third.
   if (buffered_bytes > max_bytes) {
+    connection_->RecordLimit(Limit::kRequestSize);
     Finish(absl::ResourceExhaustedError(absl::StrCat("grpc: received message larger than max (",
                                                      buffered_bytes, " vs. ", max_bytes, ")")));
   } else if (!request_memory_.Resize(buffered_bytes)) {
+    connection_->RecordLimit(Limit::kRequestMemory);
     Finish(environment_.limits.out_of_memory_error);
   } else if (!slow_client_timer_.is_monitoring()) {
     slow_client_timer_.Monitor(monitored_budget());
@@ -265,6 +267,7 @@ void JsonCall::ProcessRequest() {
     absl::StatusOr<std::optional<std::string>> object = std::nullopt;
     if (expects_message()) object = splitter_.Next();
     if (!object.ok()) {
+      if (splitter_.exceeds_limits()) connection_->RecordLimit(Limit::kRequestSize);
       Finish(object.status());
     } else if (object->has_value()) {
       const size_t json_bytes = (*object)->size();
@@ -487,7 +490,9 @@ void JsonCall::RunOrOffload(size_t bytes, const std::function<void()>& work,
           ProcessResponse();
         });
       });
-  if (!conversion_offloaded_) Finish(environment_.limits.out_of_memory_error);
+  if (conversion_offloaded_) return;
+  connection_->RecordLimit(Limit::kWorkQueue);
+  Finish(environment_.limits.out_of_memory_error);
 }
 
 void JsonCall::CloseInnerCall() {

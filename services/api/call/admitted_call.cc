@@ -129,6 +129,7 @@ void AdmittedCall::RetryAfterLinearizableRead(absl::Duration max_wait) {
   const MonotonicTime deadline =
       backend().Now() + std::min(max_wait, timeout() * kAdmissionTimeoutFraction);
   loop_environment_.read_gate.Await(client(), deadline, [this](group::Failure failure) {
+    if (failure == group::Failure::kOverloaded) RecordLimit(Limit::kWorkQueue);
     ResumeRequest([this, failure] { TryAdmit(failure); });
   });
 }

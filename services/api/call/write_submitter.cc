@@ -192,6 +192,7 @@ void WriteSubmitter::OnOutcome(group::ProposeOutcome outcome) {
   if (error == kv::Error::kTooManyKeys) call_.RecordLimit(Limit::kTxnKeys);
   if (error == kv::Error::kResponseTooLarge) call_.RecordLimit(Limit::kResponseSize);
   if (error == kv::Error::kResponseDropped) call_.RecordLimit(Limit::kResponseDropped);
+  if (error == kv::Error::kAuthStoreTooLarge) call_.RecordLimit(Limit::kAuthSize);
   if (error != kv::Error::kNone)
     return owner_.Fail(is_in_session ? SessionWriteError(error) : ToStatus(error));
   has_written_ = true;

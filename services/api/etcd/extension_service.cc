@@ -137,7 +137,9 @@ class TraceWriteCall final
   void PostCollection(const absl::Status& status) {
     const bool posted = environment().trace_pool.Post(
         client(), [this, status, progress = Progress()] { Collect(progress, status); });
-    if (!posted) Call::Fail(deadline().FailureToStatus(group::Failure::kOverloaded));
+    if (posted) return;
+    RecordLimit(Limit::kWorkQueue);
+    Call::Fail(deadline().FailureToStatus(group::Failure::kOverloaded));
   }
 
   void Collect(const RequestProgress& progress, const absl::Status& status) {

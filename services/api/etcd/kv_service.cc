@@ -76,6 +76,7 @@ class KvCall : public UnaryCall<Request, Response> {
   // to the size of the log entry and is checked after all other validation.
   void ProposeWithSizeCheck(kv::Request request) {
     if (this->request_.ByteSizeLong() + kEnvelopeBytes > this->options().max_request_bytes) {
+      this->RecordLimit(Limit::kRequestSize);
       return this->Fail(ToStatus(errors::kRequestTooLarge));
     }
     this->writer().Submit(std::move(request));
@@ -312,11 +313,11 @@ class TxnCall final : public MutationCall<pb::TxnRequest, pb::TxnResponse> {
 
   void Begin() override {
     const int max_ops = options().max_txn_ops;
-    if (const absl::Status status = FromProto(request_, max_ops, txn_); !status.ok()) {
+    absl::Status status = FromProto(request_, max_ops, txn_);
+    if (status.ok()) status = ToStatus(kv::Validate(txn_, max_ops));
+    if (!status.ok()) {
+      if (status == ToStatus(kv::Error::kTooManyOps)) RecordLimit(Limit::kRequestSize);
       return Fail(status);
-    }
-    if (const kv::Error error = kv::Validate(txn_, max_ops); error != kv::Error::kNone) {
-      return Fail(ToStatus(error));
     }
     if (!kv::IsReadOnly(txn_)) return ProposeWithSizeCheck(std::move(txn_));
     reader().Start(!kv::IsSerializable(txn_),

@@ -316,6 +316,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
       renewal.completed = true;
       SendResponses();
     } else {
+      if (outcome.failure == group::Failure::kOverloaded) RecordLimit(Limit::kWorkQueue);
       SetFinalStatus(ToStatus(outcome.failure));
     }
     FinishIfDone();

@@ -72,6 +72,7 @@ void WaitingCall::AwaitChange(std::vector<watch::WatchRequest> watch_requests) {
       PostToLoop([this, status, events = std::move(events)] {
         wait_id_.reset();
         ResetDeadline();
+        if (absl::IsResourceExhausted(status)) RecordLimit(Limit::kWatchMemory);
         if (!status.ok()) return Fail(status);
         OnChanged(events);
       });

@@ -139,6 +139,7 @@ void ViewService::OnOpen(Stream* stream, const wire::WatchViewRequest& request) 
   if (shut_down_) {
     stream->End(ToStatus(group::Failure::kStopped));
   } else if (streams_.size() >= kMaxStreams && HasStream(stream->connection())) {
+    stream->RecordLimit(Limit::kStreams);
     stream->End(absl::ResourceExhaustedError(absl::StrCat("synod: too many view streams (limit ",
                                                           kMaxStreams, "); close unused streams")));
   } else {

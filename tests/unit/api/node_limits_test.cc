@@ -1,0 +1,56 @@
+// Tests that a node's limits admit what etcd serves, and that a limit is counted when it acts.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <string>
+#include <vector>
+
+#include "etcd/auth.pb.h"
+#include "etcd/kv.pb.h"
+#include "tests/unit/api/support/auth_fixture.h"
+
+namespace synod::api {
+namespace {
+
+using etcd::Method;
+using ::testing::StartsWith;
+
+class NodeLimitsTest : public AuthFixture {
+ protected:
+  NodeLimitsTest() { options_.logger = &logger_; }
+  ~NodeLimitsTest() override { server_.reset(); }
+
+  uint64_t Hits(Limit limit) const { return logger_.limit_counts()[static_cast<size_t>(limit)]; }
+
+  std::string Invoke(Method method, const google::protobuf::Message& request,
+                     const std::string& user = "") {
+    RawClient client = Connect(user);
+    return client.AwaitStatus(client.Start(method, GrpcFrame(request)));
+  }
+
+  Logger logger_{LogOptions(), &clock_, [](absl::string_view) {}};
+};
+
+TEST_F(NodeLimitsTest, CountsOversizedRequests) {
+  Serve();
+  etcdserverpb::TxnRequest txn;
+  for (int i = 0; i <= options_.max_txn_ops; ++i) txn.add_compare();
+  EXPECT_NE(Invoke(Method::kTxn, txn), "OK");
+  txn.mutable_compare(0)->set_key(std::string(3 << 20, 'k'));
+  EXPECT_NE(Invoke(Method::kTxn, txn), "OK");
+  RawClient client = Connect();
+  EXPECT_NE(client.AwaitStatus(client.StartJson(Method::kTxn, std::string(200, '{'))), "OK");
+  EXPECT_EQ(Hits(Limit::kRequestSize), 3u);
+}
+
+TEST_F(NodeLimitsTest, CountsRejectedGrowthOfUsersAndRoles) {
+  ApplyAuthChange(kv::AddRole{std::string(3 << 20, 'a')});
+  Serve();
+  etcdserverpb::AuthRoleAddRequest request;
+  request.set_name(std::string(1 << 20, 'b'));
+  EXPECT_THAT(Invoke(Method::kRoleAdd, request), StartsWith("8 synod: users and roles"));
+  EXPECT_EQ(Hits(Limit::kAuthSize), 1u);
+}
+
+}  // namespace
+}  // namespace synod::api
