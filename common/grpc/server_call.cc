@@ -275,9 +275,9 @@ void GrpcCall::ResumeRequest(absl::FunctionRef<void()> on_resume) {
 absl::StatusOr<size_t> GrpcCall::Decode(absl::string_view bytes,
                                         google::protobuf::Message& message) {
   const std::optional<size_t> overhead =
-      DecodingOverhead(*message.GetDescriptor(), bytes, limits_.max_decoding_overhead);
+      DecodingOverhead(*message.GetDescriptor(), bytes, MaxDecodingOverhead());
   if (overhead.has_value()) {
-    if (*overhead > limits_.max_decoding_overhead) {
+    if (*overhead > MaxDecodingOverhead()) {
       RecordLimit(Limit::kRequestSize);
       return TooManyFieldsError();
     }
@@ -294,7 +294,7 @@ absl::StatusOr<size_t> GrpcCall::Decode(absl::string_view bytes,
 absl::Status GrpcCall::TooManyFieldsError() const {
   return absl::InvalidArgumentError(
       absl::StrCat("synod: the request has too many fields; decoding it would take more than ",
-                   limits_.max_decoding_overhead >> 20, " MiB"));
+                   MaxDecodingOverhead() >> 10, " KiB"));
 }
 
 void GrpcCall::Abort(absl::string_view) {

@@ -160,7 +160,8 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   // of `bytes` plus the estimated parsing overhead. Fails with InvalidArgument,
   // TooManyFieldsError(), or GrpcServerLimits::out_of_memory_error.
   absl::StatusOr<size_t> Decode(absl::string_view bytes, google::protobuf::Message& message);
-  virtual absl::Status TooManyFieldsError() const;  // For a message over max_decoding_overhead.
+  virtual size_t MaxDecodingOverhead() const { return limits_.max_decoding_overhead; }
+  virtual absl::Status TooManyFieldsError() const;  // For a message over MaxDecodingOverhead().
 
   // Responds with `status` and cancels the call. The handler must still call Finish().
   void AbortWithStatus(const absl::Status& status, HeaderList trailers = {});

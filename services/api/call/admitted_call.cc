@@ -7,6 +7,7 @@
 #include "absl/hash/hash.h"
 #include "absl/strings/numbers.h"
 #include "common/etcd/metadata.h"
+#include "common/grpc/decoded_size.h"
 #include "common/grpc/outcome.h"
 #include "services/api/call/call_audit.h"
 #include "services/api/core/error_table.h"
@@ -16,6 +17,9 @@ namespace {
 
 // Maximum decompressed message size for callers that are admitted without credentials.
 constexpr size_t kMaxAnonymousMessageBytes = 64 << 10;
+
+// Only a transaction has a use for more fields than this. Requests are parsed on the event loop.
+constexpr size_t kMaxNonTxnFields = 1024;
 
 // Deciding whether to admit a call may take at most this fraction of the client's timeout, so that
 // a rejection reaches the client before its deadline.
@@ -62,6 +66,11 @@ void AdmittedCall::FillHeader(kv::Revision revision, etcdserverpb::ResponseHeade
   header->set_member_id(environment().self.value());
   header->set_revision(revision);
   header->set_raft_term(backend().ballot_round());
+}
+
+size_t AdmittedCall::MaxDecodingOverhead() const {
+  if (method_ == Method::kTxn) return GrpcCall::MaxDecodingOverhead();
+  return kMaxNonTxnFields * kFieldOverheadBytes;
 }
 
 void AdmittedCall::OnStart() {  // See admitted_call.h for how admission works.

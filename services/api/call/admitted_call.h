@@ -67,6 +67,7 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
 
  private:
   void OnStart() final;
+  size_t MaxDecodingOverhead() const final;
   void CheckCredentials(const kv::AuthStore& auth_store) final;
 
   // Admits or rejects the call, or schedules another attempt. `read_result` is nullopt on the first

@@ -1,8 +1,8 @@
 #include "services/kv/auth/access.h"
 
-#include <algorithm>
 #include <utility>
 
+#include "absl/container/flat_hash_set.h"
 #include "common/base/status_macros.h"
 #include "services/kv/lease/leases.h"
 #include "services/kv/mvcc/versions.h"
@@ -94,15 +94,11 @@ class AccessCollector {
 
   void RequireLeaseKeys(PermissionType type, int64_t id, int64_t grant_id = 0) {
     RequireAuthentication();
-    const bool already_required =
-        std::any_of(access_.leases.begin(), access_.leases.end(),
-                    [&](const RequiredAccess::LeaseKeys& required) {
-                      return required.type == type && required.lease == id;
-                    });
-    if (!already_required) access_.leases.push_back({type, id, grant_id});
+    if (required_leases_.emplace(type, id).second) access_.leases.push_back({type, id, grant_id});
   }
 
   RequiredAccess access_;
+  absl::flat_hash_set<std::pair<PermissionType, int64_t>> required_leases_;
   bool requires_root_ = false;
 };
 

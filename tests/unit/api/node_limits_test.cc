@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "etcd/auth.pb.h"
+#include "etcd/cluster.pb.h"
 #include "etcd/kv.pb.h"
 #include "tests/unit/api/support/auth_fixture.h"
 
@@ -50,6 +51,18 @@ TEST_F(NodeLimitsTest, CountsRejectedGrowthOfUsersAndRoles) {
   request.set_name(std::string(1 << 20, 'b'));
   EXPECT_THAT(Invoke(Method::kRoleAdd, request), StartsWith("8 synod: users and roles"));
   EXPECT_EQ(Hits(Limit::kAuthSize), 1u);
+}
+
+TEST_F(NodeLimitsTest, RejectsThousandsOfPeerUrlsBeforeParsing) {
+  ServeWithAuth();
+  etcdserverpb::MemberAddRequest add;
+  for (int i = 0; i < 50'000; ++i) add.add_peerurls("http://a:1");
+  etcdserverpb::MemberUpdateRequest update;
+  *update.mutable_peerurls() = add.peerurls();
+  const auto has_too_many_fields = StartsWith("3 synod: the request has too many fields");
+  EXPECT_THAT(Invoke(Method::kMemberAdd, add, "u"), has_too_many_fields);
+  EXPECT_THAT(Invoke(Method::kMemberUpdate, update, "u"), has_too_many_fields);
+  EXPECT_EQ(Hits(Limit::kRequestSize), 2u);
 }
 
 }  // namespace
