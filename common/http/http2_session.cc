@@ -384,6 +384,13 @@ void Http2Session::SendEmptySettings() {
   ScheduleFlush();
 }
 
+void Http2Session::RaiseStreamLimit(uint32_t max_streams) {
+  if (closed()) return;
+  const nghttp2_settings_entry setting{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, max_streams};
+  nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, &setting, 1);
+  ScheduleFlush();
+}
+
 void Http2Session::SubmitShutdownNotice() {
   if (closed()) return;
   nghttp2_submit_shutdown_notice(session_);

@@ -119,6 +119,8 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   void Ping();
   // Sends an empty SETTINGS frame, which the peer must acknowledge like a PING.
   void SendEmptySettings();
+  // Advertises a higher SessionOptions::max_concurrent_streams.
+  void RaiseStreamLimit(uint32_t max_streams);
   // Sends a GOAWAY that only announces the shutdown. Streams that the peer opens before it reads
   // this frame are still served.
   void SubmitShutdownNotice();

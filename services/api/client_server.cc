@@ -121,7 +121,8 @@ HttpServerOptions ToHttpServerOptions(const ClientServerOptions& options) {
   server.max_connections =
       std::max<size_t>(server.max_connections,
                        ResourceLimits::ForProcess().memory_bytes / kMemoryBytesPerConnection);
-  server.max_streams_per_connection = options.max_concurrent_streams;
+  if (options.max_concurrent_streams != 0)
+    server.max_streams_per_connection = options.max_concurrent_streams;
   server.ping_interval = options.ping_interval;
   server.ping_timeout = options.ping_timeout;
   server.header_hints = &etcd::kHeaderHints;

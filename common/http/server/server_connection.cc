@@ -112,6 +112,13 @@ void ServerConnection::SetCharge(size_t& charge, size_t bytes) {
   owner_->ChargeMemory(*this, std::exchange(charged_bytes_, total), total);
 }
 
+void ServerConnection::AddLongLivedStream() {
+  const uint32_t headroom = options_.max_streams_per_connection / 2;
+  if (++long_lived_streams_ + headroom <= max_streams_ || http1_ != nullptr) return;
+  max_streams_ += headroom;
+  session_->RaiseStreamLimit(max_streams_);
+}
+
 void ServerConnection::RecordLimit(Limit limit, absl::string_view path) const {
   LogEntry entry = Logger::LimitReached(options_.logger, limit);
   entry.With("client", host_);
@@ -157,10 +164,8 @@ void ServerConnection::Abort(absl::string_view reason) {
 Http2Stream* ServerConnection::OnNewStream(const HeaderList& headers) {
   // An exchange (the handler of one request) may still be running after the client has canceled its
   // stream.
-  const bool too_many_exchanges =
-      exchanges_.size() >= 2 * size_t{options_.max_streams_per_connection};
-  if (too_many_exchanges ||
-      session_->attached_stream_count() + 1 == options_.max_streams_per_connection)
+  const bool too_many_exchanges = exchanges_.size() >= 2 * size_t{max_streams_};
+  if (too_many_exchanges || session_->attached_stream_count() + 1 == max_streams_)
     RecordLimit(Limit::kConcurrentStreams);
   if (drain_state_ == DrainState::kFinal || abuse_recorded_ || too_many_exchanges) return nullptr;
   size_t charge = 0;

@@ -146,6 +146,11 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   size_t charged_bytes() const { return charged_bytes_; }
   size_t free_memory_bytes() const { return owner_->free_memory_bytes(); }
 
+  // Registers a stream that may stay open indefinitely. The connection's stream limit grows so that
+  // such streams leave at least half of `max_streams_per_connection` to other calls.
+  void AddLongLivedStream();
+  void RemoveLongLivedStream() { --long_lived_streams_; }
+
   // Logs and counts that `limit` has acted on this client. `path` is that of the call, if any.
   void RecordLimit(Limit limit, absl::string_view path = {}) const;
 
@@ -211,6 +216,8 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   const int fd_;  // Owned by the transport. Used to get the client's address.
   const std::unique_ptr<Http2Session> session_;
   std::unique_ptr<Http1Session> http1_;  // Set if the client uses HTTP/1.1.
+  uint32_t max_streams_ = options_.max_streams_per_connection;
+  uint32_t long_lived_streams_ = 0;
   std::vector<std::unique_ptr<Exchange>> exchanges_;
   size_t charged_bytes_ = 0;
   MonotonicTime last_used_time_;

@@ -58,7 +58,9 @@ AdmittedCall::AdmittedCall(const LoopEnvironment& environment, Method method,
                   &environment.server.logins) {}
 
 AdmittedCall::~AdmittedCall() {
-  if (stream_reservation_.has_value()) loop_environment_.revocation_monitor.Remove(this);
+  if (!stream_reservation_.has_value()) return;
+  loop_environment_.revocation_monitor.Remove(this);
+  if (options().max_concurrent_streams == 0) connection().RemoveLongLivedStream();
 }
 
 void AdmittedCall::FillHeader(kv::Revision revision, etcdserverpb::ResponseHeader* header) const {
@@ -151,10 +153,12 @@ void AdmittedCall::Accept(bool anonymous) {
     stream_reservation_.emplace(anonymous ? &server.anonymous_stream_budget : &server.stream_budget,
                                 client());
     if (!stream_reservation_->Resize(1)) {
+      stream_reservation_.reset();
       RecordLimit(Limit::kStreams);
       return Reject(ToStatus(group::Failure::kOverloaded));
     }
     loop_environment_.revocation_monitor.Add(this);
+    if (options().max_concurrent_streams == 0) connection().AddLongLivedStream();
   }
   OnAdmitted();
 }

@@ -56,8 +56,10 @@ struct ClientServerOptions {
   size_t max_request_bytes = 1'572'864;
   int max_txn_ops = 128;
   BufferMemory memory;
-  int64_t min_lease_ttl_seconds = 2;                  // Shorter TTLs are rounded up.
-  uint32_t max_concurrent_streams = 1'000;            // Per connection.
+  int64_t min_lease_ttl_seconds = 2;  // Shorter TTLs are rounded up.
+  // Per connection. If zero, the HTTP server's default applies, but only to short calls. It makes a
+  // burst of calls wait in the client instead of overflowing the node's queues.
+  uint32_t max_concurrent_streams = 0;
   size_t max_long_lived_calls = 128 << 10;            // Streams plus lock waiters; see Scale().
   absl::Duration request_timeout = absl::Seconds(7);  // As in etcd: 5 s + 2 election timeouts.
 

@@ -64,7 +64,7 @@ constexpr EtcdFlag kEtcdFlags[] = {
     {"listen-metrics-urls", kImplemented},
     {"advertise-client-urls", kImplemented, "The default is --listen-client-urls"},
     {"enable-grpc-gateway", kImplemented},
-    {"max-concurrent-streams", kImplemented, "The default is 1000"},
+    {"max-concurrent-streams", kImplemented, "By default, short calls beyond 1000 wait"},
     {"grpc-keepalive-interval", kImplemented, "Checked every 10 s"},
     {"grpc-keepalive-timeout", kImplemented, "Checked every 10 s"},
     {"grpc-keepalive-min-time", kNoEffect, "Synod allows every client 100 pings per second"},

@@ -281,7 +281,8 @@ void DefineServingFlags(Flags& flags, NodeOptions& options) {
   flags.Add("max-txn-ops", &options.max_txn_ops,
             "Maximum number of operations permitted in a transaction");
   flags.Add("max-concurrent-streams", &options.max_concurrent_streams,
-            "Maximum number of concurrent calls on each client connection");
+            "Maximum number of concurrent calls on each client connection; 0 allows 1000 short "
+            "calls and any number of streams and lock waiters");
   flags.Add("watch-progress-notify-interval", &options.watch_progress_notify_interval,
             "Interval between periodic watch progress notifications; at least 100ms");
   flags.Add("grpc-keepalive-interval", &options.keepalive_interval,
@@ -371,8 +372,7 @@ absl::Status ParseListenerFlags(const RawOptions& raw, NodeOptions& options) {
   }
   if (options.buffer_memory_bytes < 256 << 20)
     return FlagError("buffer-memory-bytes", "must be at least 256MiB");
-  // For these three flags, zero means no limit, as in etcd.
-  if (options.max_concurrent_streams == 0) options.max_concurrent_streams = kStreamsLimit;
+  // For these flags, zero means no limit, as in etcd.
   for (absl::Duration* limit : {&options.keepalive_interval, &options.keepalive_timeout}) {
     if (*limit == absl::ZeroDuration()) *limit = absl::InfiniteDuration();
   }

@@ -65,5 +65,22 @@ TEST_F(NodeLimitsTest, RejectsThousandsOfPeerUrlsBeforeParsing) {
   EXPECT_EQ(Hits(Limit::kRequestSize), 2u);
 }
 
+TEST_F(NodeLimitsTest, OpenStreamsDoNotBlockOtherCallsOnTheConnection) {
+  Serve();
+  RawClient client = Connect();
+  ASSERT_TRUE(test::SyncWithServer(client.peer()));
+  for (int i = 0; i < 5'000; ++i) client.Start(Method::kWatch, "", /*end=*/false);
+  EXPECT_EQ(client.AwaitStatus(client.Start(Method::kStatus, WithGrpcPrefix(""))), "OK");
+  EXPECT_EQ(Hits(Limit::kConcurrentStreams), 0u);
+}
+
+TEST_F(NodeLimitsTest, ConfiguredStreamLimitIncludesOpenStreams) {
+  options_.max_concurrent_streams = 10;
+  Serve();
+  RawClient client = Connect();
+  for (int i = 0; i < 10; ++i) client.Start(Method::kWatch, "", /*end=*/false);
+  EXPECT_TRUE(client.Await([&] { return Hits(Limit::kConcurrentStreams) == 1; }));
+}
+
 }  // namespace
 }  // namespace synod::api
