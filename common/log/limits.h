@@ -34,6 +34,7 @@ enum class Limit : uint8_t {
   kWatchMemory,
   kRequestSize,
   kAuthSize,
+  kReadDuration,
   // Limits of the balancer.
   kWindowMemory,
   kBackendStreams,
@@ -76,6 +77,7 @@ inline constexpr LimitInfo kLimits[] = {
     {Limit::kWatchMemory, "watch_memory", "out of memory for watches; rejecting a watch request"},
     {Limit::kRequestSize, "request_size", "request too large or too complex; failing the call"},
     {Limit::kAuthSize, "auth_size", "users and roles are too large; rejecting the change"},
+    {Limit::kReadDuration, "read_duration", "read exceeded --max-read-duration; failing the call"},
     {Limit::kWindowMemory, "window_memory", "buffer memory is low; slowing a transfer"},
     {Limit::kBackendStreams, "backend_streams", "backend stream limit reached"},
     {Limit::kBackendConnectTimeout, "backend_connect_timeout", "timed out connecting to backend"},

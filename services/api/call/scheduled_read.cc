@@ -12,10 +12,6 @@
 namespace synod::api {
 namespace {
 
-// Reads have a time limit because each read occupies a pool thread. A read also keeps the database
-// files open, even if the node has since installed a snapshot and no longer needs those files. Full
-// scans have a dedicated thread and are limited only by the client's deadline.
-constexpr absl::Duration kMaxReadDuration = absl::Seconds(60);
 constexpr size_t kMaxSmallResponseBytes = 4 << 20;  // Larger reads restart as ReadKind::kLarge.
 // After a range read has overrun its time on the event loop, the loop runs no others for this many
 // times as long. This bounds the wasted work.
@@ -70,13 +66,13 @@ void ScheduledRead::RunShortRange() {
 }
 
 void ScheduledRead::RunWithLatestView() {
+  start_time_ = call_.backend().Now();
   if (IsAbandoned()) {
     // If a large read times out in the queue, the node is busy rather than unhealthy, so report
     // overload instead of a timeout.
     if (kind_ == ReadKind::kLarge) return FailWith(group::Failure::kOverloaded);
     return FailOrRestart(kv::Error::kCancelled);
   }
-  start_time_ = call_.backend().Now();
   if (!first_start_time_) first_start_time_ = start_time_;
   const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
   if (view->revision() < min_revision_) {
@@ -128,6 +124,7 @@ void ScheduledRead::FailOrRestart(kv::Error error) {
     kind_ = kind_ == ReadKind::kShortRange ? ReadKind::kRange : ReadKind::kLarge;
     return Dispatch();
   }
+  if (was_stopped && call_.backend().Now() >= time_limit()) call_.RecordLimit(Limit::kReadDuration);
   if (was_stopped && !call_.cancelled()) return FailWith(group::Failure::kTimeout);
   if (is_too_large) call_.RecordLimit(Limit::kResponseSize);
   owner_.Fail(is_too_large ? ResponseTooLargeError(call_.options().memory.one_read())
@@ -143,11 +140,13 @@ kv::ReadLimits ScheduledRead::limits() const {
   return {is_cancelled_, is_small() ? kMaxSmallResponseBytes : call_.options().memory.one_read()};
 }
 
+MonotonicTime ScheduledRead::time_limit() const {
+  if (kind_ == ReadKind::kFullScan) return MonotonicTime::InfiniteFuture();
+  return start_time_ + call_.options().max_read_duration;
+}
+
 bool ScheduledRead::IsAbandoned() const {
-  MonotonicTime read_deadline = deadline_.client_deadline();
-  if (kind_ != ReadKind::kFullScan) {
-    read_deadline = std::min(read_deadline, deadline_.start_time() + kMaxReadDuration);
-  }
+  const MonotonicTime read_deadline = std::min(deadline_.client_deadline(), time_limit());
   return call_.cancelled() || call_.backend().Now() >= read_deadline;
 }
 

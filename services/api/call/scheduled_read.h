@@ -100,6 +100,7 @@ class ScheduledRead {
   void RunWithLatestView();
   // If no quorum is available, the call fails with `denial`.
   void ReauthorizeAfterLinearizableRead(const absl::Status& denial);
+  MonotonicTime time_limit() const;  // See ClientServerOptions::max_read_duration.
   void FailWith(group::Failure failure);
 
   const AdmittedCall& call_;

@@ -112,6 +112,9 @@ struct ClientServerOptions {
   // A range read that takes longer than this is restarted on a dedicated thread (see
   // large_reads.h), so that it does not block other reads.
   absl::Duration max_small_read_duration = absl::Milliseconds(500);
+  // A running read occupies a thread and keeps the database files open, so its time is limited. The
+  // time in a queue does not count. Full scans have a dedicated thread and no limit.
+  absl::Duration max_read_duration = absl::Minutes(1);
 
   // A request that takes at least this long is logged (see slow_request_log.h). Applies only
   // to the calls that are reported to `observer`.

@@ -283,6 +283,8 @@ void DefineServingFlags(Flags& flags, NodeOptions& options) {
   flags.Add("max-concurrent-streams", &options.max_concurrent_streams,
             "Maximum number of concurrent calls on each client connection; 0 allows 1000 short "
             "calls and any number of streams and lock waiters");
+  flags.Add("max-read-duration", &options.max_read_duration,
+            "Maximum time for which one read may occupy a thread; 0 means no limit");
   flags.Add("watch-progress-notify-interval", &options.watch_progress_notify_interval,
             "Interval between periodic watch progress notifications; at least 100ms");
   flags.Add("grpc-keepalive-interval", &options.keepalive_interval,
@@ -372,8 +374,9 @@ absl::Status ParseListenerFlags(const RawOptions& raw, NodeOptions& options) {
   }
   if (options.buffer_memory_bytes < 256 << 20)
     return FlagError("buffer-memory-bytes", "must be at least 256MiB");
-  // For these flags, zero means no limit, as in etcd.
-  for (absl::Duration* limit : {&options.keepalive_interval, &options.keepalive_timeout}) {
+  // For these flags, zero means no limit.
+  for (absl::Duration* limit :
+       {&options.keepalive_interval, &options.keepalive_timeout, &options.max_read_duration}) {
     if (*limit == absl::ZeroDuration()) *limit = absl::InfiniteDuration();
   }
   return absl::OkStatus();

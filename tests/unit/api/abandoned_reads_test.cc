@@ -144,7 +144,7 @@ TEST_F(AbandonedReadsTest, ScanOutlivesServerRequestTimeout) {
   EXPECT_EQ(Text(queued_call.done.get_future().get()), "OK");
 }
 
-TEST_F(AbandonedReadsTest, QueuedReadExpiresAfterOneMinute) {
+TEST_F(AbandonedReadsTest, TimeInQueueDoesNotCountAgainstRead) {
   harness.node.HoldRanges(true);
   Call& running_call = StartRange(/*serializable=*/true, absl::Hours(1));
   ASSERT_TRUE(harness.node.AwaitHeldRanges(1));
@@ -152,7 +152,7 @@ TEST_F(AbandonedReadsTest, QueuedReadExpiresAfterOneMinute) {
   ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.num_started_calls == 2; }));
   harness.node.Advance(absl::Seconds(61));
   harness.node.HoldRanges(false);
-  EXPECT_EQ(Text(queued_call.done.get_future().get()), "14 etcdserver: request timed out");
+  EXPECT_EQ(Text(queued_call.done.get_future().get()), "OK");
   running_call.done.get_future().wait();
 }
 

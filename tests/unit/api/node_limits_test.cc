@@ -82,5 +82,21 @@ TEST_F(NodeLimitsTest, ConfiguredStreamLimitIncludesOpenStreams) {
   EXPECT_TRUE(client.Await([&] { return Hits(Limit::kConcurrentStreams) == 1; }));
 }
 
+TEST_F(NodeLimitsTest, StopsReadAfterConfiguredDuration) {
+  options_.max_read_duration = absl::Seconds(5);
+  options_.max_small_read_duration = absl::Hours(1);
+  Serve();
+  node_.HoldRanges(true);
+  etcdserverpb::RangeRequest request;
+  request.set_key("a");
+  request.set_range_end("z");
+  RawClient client = Connect();
+  const int32_t id = client.Start(Method::kRange, GrpcFrame(request));
+  ASSERT_TRUE(client.Await([&] { return node_.ranges_held() == 1; }));
+  node_.Advance(absl::Seconds(5));
+  EXPECT_EQ(client.AwaitStatus(id), "14 etcdserver: request timed out");
+  EXPECT_EQ(Hits(Limit::kReadDuration), 1u);
+}
+
 }  // namespace
 }  // namespace synod::api
