@@ -123,6 +123,10 @@ HttpServerOptions ToHttpServerOptions(const ClientServerOptions& options) {
                        ResourceLimits::ForProcess().memory_bytes / kMemoryBytesPerConnection);
   if (options.max_concurrent_streams != 0)
     server.max_streams_per_connection = options.max_concurrent_streams;
+  server.max_header_bytes = static_cast<size_t>(options.protocol.max_header_bytes);
+  server.header_timeout = options.protocol.header_timeout;
+  server.max_misuses_per_second = options.protocol.max_misuses_per_second;
+  server.max_control_frames_per_second = options.protocol.max_control_frames_per_second;
   server.ping_interval = options.ping_interval;
   server.ping_timeout = options.ping_timeout;
   server.header_hints = &etcd::kHeaderHints;

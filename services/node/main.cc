@@ -152,6 +152,7 @@ api::ClientServerOptions MakeClientServerOptions(const NodeOptions& options) {
   client_options.memory = {static_cast<size_t>(options.buffer_memory_bytes)};
   client_options.max_concurrent_streams = static_cast<uint32_t>(options.max_concurrent_streams);
   client_options.max_read_duration = options.max_read_duration;
+  client_options.protocol = options.protocol;
   client_options.ping_interval = options.keepalive_interval;
   client_options.ping_timeout = options.keepalive_timeout;
   client_options.max_request_bytes = options.max_request_bytes;

@@ -14,6 +14,7 @@
 #include "absl/time/time.h"
 #include "common/http/server/endpoints.h"
 #include "common/http/server/origin_policy.h"
+#include "common/http/server/server_options.h"
 #include "common/log/logger.h"
 #include "common/net/address_ranges.h"
 #include "common/tls/tls_context.h"
@@ -43,6 +44,14 @@ struct BufferMemory {
   size_t total_bytes = kDefaultBytes;
 };
 
+// See the fields of the same names in HttpServerOptions.
+struct ProtocolLimits {
+  int64_t max_header_bytes = static_cast<int64_t>(HttpServerOptions().max_header_bytes);
+  absl::Duration header_timeout = HttpServerOptions().header_timeout;
+  int max_misuses_per_second = HttpServerOptions().max_misuses_per_second;
+  int max_control_frames_per_second = HttpServerOptions().max_control_frames_per_second;
+};
+
 struct ClientServerOptions {
   std::vector<std::string> listen;                // URLs or host:port. Port 0 picks a free port.
   std::shared_ptr<TlsContext> tls;                // Used for https:// listen URLs.
@@ -56,6 +65,7 @@ struct ClientServerOptions {
   size_t max_request_bytes = 1'572'864;
   int max_txn_ops = 128;
   BufferMemory memory;
+  ProtocolLimits protocol;
   int64_t min_lease_ttl_seconds = 2;  // Shorter TTLs are rounded up.
   // Per connection. If zero, the HTTP server's default applies, but only to short calls. It makes a
   // burst of calls wait in the client instead of overflowing the node's queues.

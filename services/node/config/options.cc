@@ -285,6 +285,14 @@ void DefineServingFlags(Flags& flags, NodeOptions& options) {
             "calls and any number of streams and lock waiters");
   flags.Add("max-read-duration", &options.max_read_duration,
             "Maximum time for which one read may occupy a thread; 0 means no limit");
+  flags.Add("max-header-bytes", AsSize{&options.protocol.max_header_bytes},
+            "Maximum size of a call's headers");
+  flags.Add("header-timeout", &options.protocol.header_timeout,
+            "Time for a client to complete its handshake or the headers of a call");
+  flags.Add("max-reset-rate", &options.protocol.max_misuses_per_second,
+            "Maximum immediate cancellations and invalid frames per second on a client connection");
+  flags.Add("max-ping-rate", &options.protocol.max_control_frames_per_second,
+            "Maximum PING, SETTINGS and empty DATA frames per second on an idle client connection");
   flags.Add("watch-progress-notify-interval", &options.watch_progress_notify_interval,
             "Interval between periodic watch progress notifications; at least 100ms");
   flags.Add("grpc-keepalive-interval", &options.keepalive_interval,
@@ -366,6 +374,19 @@ bool HasHttpsUrl(const std::vector<Url>& urls) {
                      [](const Url& url) { return url.scheme == "https"; });
 }
 
+absl::Status CheckProtocolLimits(const api::ProtocolLimits& limits) {
+  if (limits.max_header_bytes < 4 << 10 || limits.max_header_bytes > 128 << 10)
+    return FlagError("max-header-bytes", "must be from 4KiB to 128KiB");
+  if (limits.header_timeout < absl::Seconds(1))
+    return FlagError("header-timeout", "must be at least 1s");
+  for (const auto& [flag, rate] :
+       {std::pair("max-reset-rate", limits.max_misuses_per_second),
+        std::pair("max-ping-rate", limits.max_control_frames_per_second)}) {
+    if (rate < 1 || rate > 1'000'000) return FlagError(flag, "must be from 1 to 1000000");
+  }
+  return absl::OkStatus();
+}
+
 absl::Status ParseListenerFlags(const RawOptions& raw, NodeOptions& options) {
   ASSIGN_OR_RETURN(options.listen, raw.listeners.Parse(options.enable_gateway, options.warnings));
   constexpr int64_t kStreamsLimit = std::numeric_limits<uint32_t>::max();
@@ -374,6 +395,7 @@ absl::Status ParseListenerFlags(const RawOptions& raw, NodeOptions& options) {
   }
   if (options.buffer_memory_bytes < 256 << 20)
     return FlagError("buffer-memory-bytes", "must be at least 256MiB");
+  RETURN_IF_ERROR(CheckProtocolLimits(options.protocol));
   // For these flags, zero means no limit.
   for (absl::Duration* limit :
        {&options.keepalive_interval, &options.keepalive_timeout, &options.max_read_duration}) {

@@ -73,6 +73,7 @@ struct NodeOptions {
   int64_t buffer_memory_bytes = api::BufferMemory::kDefaultBytes;
   int64_t max_concurrent_streams = 0;  // See api::ClientServerOptions.
   absl::Duration max_read_duration = absl::Minutes(1);
+  api::ProtocolLimits protocol;
   // A client that has been silent for `keepalive_interval` must respond to a ping within
   // `keepalive_timeout`. The flags' value of zero is stored as an infinite duration.
   absl::Duration keepalive_interval = absl::Hours(2);

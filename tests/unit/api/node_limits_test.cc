@@ -98,5 +98,15 @@ TEST_F(NodeLimitsTest, StopsReadAfterConfiguredDuration) {
   EXPECT_EQ(Hits(Limit::kReadDuration), 1u);
 }
 
+TEST_F(NodeLimitsTest, AcceptsHeadersUpToConfiguredSize) {
+  options_.protocol.max_header_bytes = 64 << 10;
+  Serve();
+  RawClient client = Connect();
+  const test::Headers headers = {{"baggage", std::string(32 << 10, 'b')}};
+  EXPECT_EQ(
+      client.AwaitStatus(client.Start(Method::kStatus, WithGrpcPrefix(""), /*end=*/true, headers)),
+      "OK");
+}
+
 }  // namespace
 }  // namespace synod::api
