@@ -35,6 +35,7 @@ enum class Limit : uint8_t {
   kRequestSize,
   kAuthSize,
   kReadDuration,
+  kBackups,
   // Limits of the balancer.
   kWindowMemory,
   kBackendStreams,
@@ -78,6 +79,7 @@ inline constexpr LimitInfo kLimits[] = {
     {Limit::kRequestSize, "request_size", "request too large or too complex; failing the call"},
     {Limit::kAuthSize, "auth_size", "users and roles are too large; rejecting the change"},
     {Limit::kReadDuration, "read_duration", "read exceeded --max-read-duration; failing the call"},
+    {Limit::kBackups, "backups", "too many backups in progress; delaying a backup"},
     {Limit::kWindowMemory, "window_memory", "buffer memory is low; slowing a transfer"},
     {Limit::kBackendStreams, "backend_streams", "backend stream limit reached"},
     {Limit::kBackendConnectTimeout, "backend_connect_timeout", "timed out connecting to backend"},

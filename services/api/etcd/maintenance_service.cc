@@ -1,6 +1,7 @@
 #include <atomic>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <type_traits>
 #include <utility>
@@ -246,6 +247,8 @@ class DowngradeCall final : public UnaryCall<pb::DowngradeRequest, pb::Downgrade
 // caller accepts stale data, the member waits only this long before it sends its local state.
 constexpr absl::Duration kStaleBackupReadTimeout = absl::Seconds(2);
 
+constexpr absl::Duration kBackupPermitRetryInterval = absl::Seconds(1);
+
 absl::Status BackupReadError(group::Failure failure) {
   if (!IsQuorumUnavailable(failure)) return ToStatus(failure);
   // etcdctl would retry UNAVAILABLE indefinitely. The outcome lets a balancer try another member,
@@ -294,12 +297,17 @@ class SnapshotCall final : public AdmittedCall {
     const absl::Status auth_status = AuthorizeBackup(*backend().View());
     if (!auth_status.ok()) return End(auth_status);
     backup_permit_.Reassign(client());
-    if (!backup_permit_.Resize(1)) {
-      return End(
-          absl::ResourceExhaustedError("synod: too many backups are in progress; wait for one to "
-                                       "finish or use another endpoint"));
-    }
-    Post(environment().full_scan_pool, [this] { CopyStore(); });
+    if (!backup_permit_.Resize(1)) RecordLimit(Limit::kBackups);
+    CopyStoreWhenPermitted();
+  }
+
+  void CopyStoreWhenPermitted() {
+    permit_timer_.reset();
+    if (cancelled()) return End(ClientCancelledError());
+    if (backup_permit_.Resize(1))
+      return Post(environment().full_scan_pool, [this] { CopyStore(); });
+    permit_timer_ =
+        loop().AddTimer(kBackupPermitRetryInterval, [this] { CopyStoreWhenPermitted(); });
   }
 
   absl::Status AuthorizeBackup(const kv::ReadView& view) const {
@@ -314,6 +322,10 @@ class SnapshotCall final : public AdmittedCall {
   // An active worker notices the cancellation by itself. If there is none, schedule a worker to end
   // the call, because deleting the copy of the store may be slow.
   void OnCancel() override {
+    if (permit_timer_) {
+      loop().CancelTimer(*permit_timer_);
+      return End(ClientCancelledError());
+    }
     if (TryStartWork())
       Post(environment().range_read_pool, [this] { End(ClientCancelledError()); });
   }
@@ -391,6 +403,9 @@ class SnapshotCall final : public AdmittedCall {
     trailers.Add(etcd::kMemberKey, environment().name);
     Finish(status, std::move(trailers));
   }
+
+  // Set while the call waits for other backups. Accessed only on the event loop.
+  std::optional<EventLoop::TimerId> permit_timer_;
 
   // Accessed only by the active worker.
   MemoryShare backup_permit_{&environment().backup_budget, client()};  // One unit per backup.

@@ -20,7 +20,6 @@ namespace {
 
 using etcd::Method;
 using ::testing::HasSubstr;
-using ::testing::StartsWith;
 
 class FairLimitsTest : public AuthFixture {
  protected:
@@ -117,8 +116,9 @@ TEST_F(FairLimitsTest, BackupLimitIsSharedFairlyAmongAuthorizedUsers) {
   const test::RawOptions slow_reader_options{.auto_window_update = false};
   for (int i = 0; i < 3; ++i)
     EXPECT_EQ(StartBackup(NewClient("admin", slow_reader_options)), "started");
-  EXPECT_THAT(StartBackup(NewClient("admin", slow_reader_options)),
-              StartsWith("8 synod: too many backups"));
+  RawClient& waiting_client = NewClient("admin", slow_reader_options);
+  waiting_client.Start(Method::kSnapshot, WithGrpcPrefix(""));
+  ASSERT_TRUE(test::SyncWithServer(waiting_client.peer()));
   EXPECT_EQ(StartBackup(NewClient("root", slow_reader_options)), "started");
 }
 

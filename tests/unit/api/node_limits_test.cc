@@ -108,5 +108,14 @@ TEST_F(NodeLimitsTest, AcceptsHeadersUpToConfiguredSize) {
       "OK");
 }
 
+TEST_F(NodeLimitsTest, WaitingBackupIsCountedAndDoesNotBlockShutdown) {
+  Serve();
+  node_.HoldRanges(true);
+  RawClient client = Connect();
+  for (int i = 0; i < 3; ++i) client.Start(Method::kSnapshot, WithGrpcPrefix(""));
+  EXPECT_TRUE(client.Await([&] { return Hits(Limit::kBackups) == 1; }));
+  server_->Shutdown(absl::ZeroDuration());  // Waits for every call to finish.
+}
+
 }  // namespace
 }  // namespace synod::api

@@ -7,7 +7,6 @@
 #include <vector>
 
 #include "etcd/maintenance.grpc.pb.h"
-#include "tests/support/await.h"
 #include "tests/support/process/temp_dir.h"
 #include "tests/unit/api/support/served_kv.h"
 
@@ -102,7 +101,7 @@ TEST_F(SnapshotServiceTest, SendsLocalDataWithoutQuorumOnRequest) {
 
 // Each connection is limited to two concurrent backups. Stalled downloads count toward this limit
 // until they are canceled. A stalled download does not occupy a thread, so reads still succeed.
-TEST_F(SnapshotServiceTest, LimitsConcurrentBackupsPerConnection) {
+TEST_F(SnapshotServiceTest, ExcessBackupStartsWhenAnotherEnds) {
   FillStore();
   pb::SnapshotResponse response;
   std::vector<std::unique_ptr<Download>> stalled_downloads;
@@ -110,9 +109,7 @@ TEST_F(SnapshotServiceTest, LimitsConcurrentBackupsPerConnection) {
     stalled_downloads.push_back(StartDownload());
     ASSERT_TRUE(stalled_downloads.back()->reader->Read(&response));
   }
-  const auto rejected_download = StartDownload();
-  EXPECT_FALSE(rejected_download->reader->Read(&response));
-  EXPECT_EQ(rejected_download->reader->Finish().error_code(), grpc::StatusCode::RESOURCE_EXHAUSTED);
+  const auto waiting_download = StartDownload();
 
   const auto kv = pb::KV::NewStub(harness_.channel);
   Context context;
@@ -125,8 +122,7 @@ TEST_F(SnapshotServiceTest, LimitsConcurrentBackupsPerConnection) {
   EXPECT_EQ(range.count(), 200);
 
   stalled_downloads[0]->context.TryCancel();
-  EXPECT_TRUE(
-      testing::Await(absl::Seconds(20), [&] { return StartDownload()->reader->Read(&response); }));
+  EXPECT_TRUE(waiting_download->reader->Read(&response));
 }
 
 TEST_F(SnapshotServiceTest, ToleratesReaderThatPauses) {
