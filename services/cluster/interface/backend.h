@@ -81,8 +81,8 @@ class Backend {
                                    const kv::CommandHeader& header) const = 0;
 
   // Reclaims the disk space used by deleted data in this member's database. This may take minutes.
-  // Completes with Cancelled soon after `*cancel` becomes true, or with FailedPrecondition if too
-  // many defragmentations are queued. They run one at a time.
+  // Completes with Cancelled soon after `*cancel` becomes true. Requests that wait together share
+  // one run.
   virtual void Defragment(std::shared_ptr<std::atomic<bool>> cancel,
                           std::function<void(absl::Status)> done) = 0;
 

@@ -3,11 +3,6 @@
 #include <utility>
 
 namespace synod::cluster {
-namespace {
-
-constexpr size_t kMaxQueuedDefragmentations = 64;
-
-}  // namespace
 
 Defragmenter::Defragmenter(group::Group* group)
     : group_(group), worker_(group->deps().workers->New(group::WorkerKind::kMaintenance)) {}
@@ -24,25 +19,25 @@ void Defragmenter::Stop() {
 
 void Defragmenter::Defragment(std::shared_ptr<std::atomic<bool>> cancel,
                               std::function<void(absl::Status)> done) {
-  {
-    absl::MutexLock lock(&mutex_);
-    if (requests_.size() < kMaxQueuedDefragmentations) {
-      requests_.push_back({std::move(cancel), std::move(done)});
-      return worker_->Wake();
-    }
-  }
-  done(absl::FailedPreconditionError("too many defragmentations are queued on this member"));
+  absl::MutexLock lock(&mutex_);
+  requests_.push_back({std::move(cancel), std::move(done)});
+  worker_->Wake();
 }
 
 absl::Duration Defragmenter::RunOnce() {
-  Request request;
+  std::deque<Request> batch;
   {
     absl::MutexLock lock(&mutex_);
     if (requests_.empty()) return absl::InfiniteDuration();
-    request = std::move(requests_.front());
-    requests_.pop_front();
+    batch.swap(requests_);
   }
-  request.done(group_->applier().Defragment(request.cancel.get()));
+  // The first run that is not canceled serves the rest of the batch.
+  absl::Status status = absl::CancelledError("defragmentation was canceled");
+  for (const Request& request : batch) {
+    if (absl::IsCancelled(status) && !*request.cancel)
+      status = group_->applier().Defragment(request.cancel.get());
+    request.done(status);
+  }
   return absl::ZeroDuration();
 }
 

@@ -23,9 +23,9 @@ class DefragmenterTest : public ::testing::Test {
     group_.Run();
   }
 
-  void RequestDefragmentation() {
+  void RequestDefragmentation(bool canceled = false) {
     defragmenter_.Defragment(
-        std::make_shared<std::atomic<bool>>(false),
+        std::make_shared<std::atomic<bool>>(canceled),
         [this](const absl::Status& status) { results_.push_back(status.code()); });
   }
 
@@ -42,11 +42,17 @@ TEST_F(DefragmenterTest, RunsAsynchronouslyOnWorker) {
   EXPECT_THAT(results_, ElementsAre(absl::StatusCode::kOk));
 }
 
-TEST_F(DefragmenterTest, QueuesConcurrentRequests) {
-  RequestDefragmentation();
+TEST_F(DefragmenterTest, ServesAnyNumberOfConcurrentRequests) {
+  for (int i = 0; i < 1000; ++i) RequestDefragmentation();
+  group_.Run();
+  EXPECT_EQ(results_, std::vector(1000, absl::StatusCode::kOk));
+}
+
+TEST_F(DefragmenterTest, CancellationDoesNotAffectOtherRequests) {
+  RequestDefragmentation(/*canceled=*/true);
   RequestDefragmentation();
   group_.Run();
-  EXPECT_THAT(results_, ElementsAre(absl::StatusCode::kOk, absl::StatusCode::kOk));
+  EXPECT_THAT(results_, ElementsAre(absl::StatusCode::kCancelled, absl::StatusCode::kOk));
 }
 
 TEST_F(DefragmenterTest, StopCompletesAcceptedRequest) {
