@@ -124,6 +124,8 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   // Returns the number of bytes passed to Send() but not yet written to the connection. `body` is
   // inherited from Http2Stream.
   size_t unsent_size() const { return body.unsent_size(); }
+  // Returns the memory that the request holds. See AwaitsWholeRequest().
+  size_t retained_bytes() const { return retained_bytes_; }
   ServerConnection& connection() const { return *connection_; }
 
   // Must be set while Send() has received only a part of a message. If the call ends in that state,

@@ -515,7 +515,7 @@ void JsonCall::MaybeDelete() {
 }
 
 constexpr int kConversionThreads = 2;
-constexpr size_t kMaxQueuedConversions = 1'000;
+constexpr size_t kMaxQueuedConversions = 16'384;
 
 std::unique_ptr<Exchange> Reject(ServerConnection* connection, int http_status,
                                  const absl::Status& status) {

@@ -13,10 +13,8 @@ namespace {
 
 // Queue limits for the default --buffer-memory-bytes.
 constexpr size_t kMaxWaitingWrites = 32'768;
-constexpr size_t kMaxQueuedReads = 16'384;
-constexpr size_t kMaxQueuedFullScans = 16;
+constexpr size_t kMaxQueuedTasks = 16'384;  // Per thread pool.
 constexpr size_t kMaxQueuedTraces = 16;
-constexpr size_t kMaxQueuedPasswordHashes = 1'024;
 
 // A client that has not read this much of its responses waits for its next large response.
 constexpr size_t kResponseBytesPerClient = 32 << 20;
@@ -36,13 +34,14 @@ CallEnvironment::CallEnvironment(ClientServerOptions server_options, cluster::Ba
       stream_budget(options.memory.Scale(options.max_long_lived_calls)),
       anonymous_stream_budget(options.memory.Scale(options.max_long_lived_calls) / 8),
       backup_budget(kMaxBackups, kBackupReserves),
+      password_budget(options.memory.requests() / 4),
       large_reads({.max_bytes_per_client = kResponseBytesPerClient,
-                   .max_reads = options.memory.Scale(kMaxQueuedReads)},
+                   .max_reads = options.memory.Scale(kMaxQueuedTasks)},
                   &response_budget),
-      range_read_pool(options.read_threads, options.memory.Scale(kMaxQueuedReads)),
-      full_scan_pool(1, options.memory.Scale(kMaxQueuedFullScans)),
+      range_read_pool(options.read_threads, options.memory.Scale(kMaxQueuedTasks)),
+      full_scan_pool(1, options.memory.Scale(kMaxQueuedTasks)),
       write_scheduler(backend, options.memory.Scale(kMaxWaitingWrites)),
-      password_pool(options.password_threads, options.memory.Scale(kMaxQueuedPasswordHashes)),
+      password_pool(options.password_threads, options.memory.Scale(kMaxQueuedTasks)),
       trace_pool(1, kMaxQueuedTraces),
       tokens(options.tokens != nullptr
                  ? options.tokens

@@ -60,6 +60,8 @@ struct CallEnvironment {
   // Used instead of `stream_budget` for callers that failed to authenticate.
   MemoryBudget anonymous_stream_budget;
   MemoryBudget backup_budget;  // Counts backups in progress rather than bytes.
+  // The part of `request_budget` that may wait for `password_pool`, which anyone can keep busy.
+  MemoryBudget password_budget;
   LargeReadScheduler large_reads;
   FairPool range_read_pool;
   FairPool full_scan_pool;  // Runs reads that scan the entire store.

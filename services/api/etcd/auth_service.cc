@@ -23,16 +23,23 @@ class PasswordHashingCall : public Call {
   using Call::Call;
 
  protected:
-  // Runs `work` on the password hashing pool. Fails the call if the pool's queue is full.
+  // Runs `work` on the password hashing pool. Fails the call if the pool's queue is full. As in
+  // etcd, the server's request timeout does not apply to hashing.
   void SchedulePasswordHash(const ClientId& client_id, std::function<void()> work) {
+    queue_memory_.Reassign(client_id);
+    if (!queue_memory_.Resize(retained_bytes())) return FailWith(group::Failure::kOverloaded);
     // Skip abandoned calls so that they do not delay other calls.
     const bool posted = environment().password_pool.Post(client_id, [this, work = std::move(work)] {
       if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
-      if (backend().Now() >= deadline().value()) return FailWith(group::Failure::kTimeout);
+      if (backend().Now() >= deadline().client_deadline())
+        return FailWith(group::Failure::kTimeout);
       work();
     });
     if (!posted) FailWith(group::Failure::kOverloaded);
   }
+
+ private:
+  MemoryShare queue_memory_{&environment().password_budget, client()};
 };
 
 // --- Authenticate ------------------------------------------------------------------------------
@@ -215,6 +222,7 @@ class SetPasswordCall final : public UnaryCall<Request, Response, PasswordHashin
 
   void ProposeWithHash(const absl::StatusOr<std::string>& hash) {
     if (!hash.ok()) return this->Fail(hash.status());
+    this->ResetDeadline();
     this->writer().Submit(kv::AuthRequest{ToAuthChange(this->request_, *hash)});
   }
 

@@ -117,5 +117,31 @@ TEST_F(NodeLimitsTest, WaitingBackupIsCountedAndDoesNotBlockShutdown) {
   server_->Shutdown(absl::ZeroDuration());  // Waits for every call to finish.
 }
 
+TEST_F(NodeLimitsTest, BurstOfLoginsOutlastsRequestTimeout) {
+  ServeWithAuth();
+  etcdserverpb::AuthenticateRequest request;
+  request.set_name("u");
+  request.set_password("pass");
+  RawClient client = Connect();
+  std::vector<int32_t> ids;
+  for (int i = 0; i < 990; ++i)
+    ids.push_back(client.Start(Method::kAuthenticate, GrpcFrame(request)));
+  // This linearizable read completes after those of the logins.
+  ASSERT_EQ(client.AwaitStatus(client.Start(Method::kAuthStatus, WithGrpcPrefix(""))), "OK");
+  node_.Advance(options_.request_timeout);
+  for (const int32_t id : ids) ASSERT_EQ(client.AwaitStatus(id), "OK");
+}
+
+TEST_F(NodeLimitsTest, QueuesManyFullScans) {
+  Serve();
+  node_.HoldRanges(true);
+  RawClient client = Connect();
+  std::vector<int32_t> ids;
+  for (int i = 0; i < 50; ++i) ids.push_back(client.Start(Method::kHashKv, WithGrpcPrefix("")));
+  ASSERT_TRUE(test::SyncWithServer(client.peer()));
+  node_.HoldRanges(false);
+  for (const int32_t id : ids) ASSERT_EQ(client.AwaitStatus(id), "OK");
+}
+
 }  // namespace
 }  // namespace synod::api
