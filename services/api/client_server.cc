@@ -123,6 +123,7 @@ HttpServerOptions ToHttpServerOptions(const ClientServerOptions& options) {
                        ResourceLimits::ForProcess().memory_bytes / kMemoryBytesPerConnection);
   if (options.max_concurrent_streams != 0)
     server.max_streams_per_connection = options.max_concurrent_streams;
+  server.exchange_memory_bytes = options.memory.Scale(server.exchange_memory_bytes);
   server.max_header_bytes = static_cast<size_t>(options.protocol.max_header_bytes);
   server.header_timeout = options.protocol.header_timeout;
   server.max_misuses_per_second = options.protocol.max_misuses_per_second;
@@ -153,7 +154,8 @@ class LoopService final : public HttpService {
  public:
   LoopService(EventLoop* loop, CallEnvironment& call_environment, const GrpcServerLimits* limits,
               JsonGateway* gateway, HealthService* health, ViewService* view, WatchService* watch)
-      : read_gate_(call_environment.backend, loop),
+      : read_gate_(call_environment.backend, loop,
+                   call_environment.options.memory.Scale(ReadGate::kMaxChargedReads)),
         revocation_monitor_(call_environment.backend, loop),
         environment_{call_environment, *loop, read_gate_, revocation_monitor_},
         grpc_service_(&methods_, limits),

@@ -37,7 +37,8 @@ class ReadGate final : public EventLoop::Handler {
   static constexpr size_t kMaxChargedReads = 60 << 10;
 
   // `backend` and `loop` must outlive the gate.
-  ReadGate(cluster::Backend* backend, EventLoop* loop) : backend_(backend), loop_(loop) {}
+  ReadGate(cluster::Backend* backend, EventLoop* loop, size_t max_charged_reads = kMaxChargedReads)
+      : backend_(backend), loop_(loop), charged_reads_(max_charged_reads) {}
 
   // Runs `done` once the backend's view reflects every write that any member has acknowledged so
   // far. If the view is not ready by `deadline` (on the backend's clock), `done` receives a failure
@@ -70,7 +71,7 @@ class ReadGate final : public EventLoop::Handler {
   uint64_t completing_round_ = 0;
   std::vector<Read> next_batch_;  // Reads that arrived in the current loop iteration.
   size_t uncharged_read_count_ = 0;
-  FairShare charged_reads_{kMaxChargedReads};
+  FairShare charged_reads_;
 };
 
 // A gate that opens when the first linearizable read after startup succeeds. It never closes again.

@@ -202,8 +202,8 @@ class LeaseKeepAliveCall final : public AdmittedCall {
     if (final_status_.has_value()) return;
     pb::LeaseKeepAliveRequest request;
     if (const auto decoded = Decode(bytes, request); !decoded.ok()) return End(decoded.status());
-    if (renewals_.size() >= kMaxPendingRenewals || unsent_size() >= kMaxUnsentResponseBytes ||
-        !UpdateMemoryCharge()) {
+    if (renewals_.size() >= options().memory.Scale(kMaxPendingRenewals) ||
+        unsent_size() >= options().memory.Scale(kMaxUnsentResponseBytes) || !UpdateMemoryCharge()) {
       RecordLimit(Limit::kWorkQueue);
       return End(ToStatus(group::Failure::kOverloaded));
     }

@@ -20,7 +20,7 @@ namespace pb = etcdserverpb;
 // Event delivery pauses when this many bytes are buffered for the client.
 constexpr size_t kMaxBufferedEventBytes = 256 << 10;
 // A control response is a response without events. The stream is closed if its buffered control
-// responses exceed this size.
+// responses exceed this size, scaled by BufferMemory::Scale().
 constexpr size_t kMaxBufferedControlBytes = 4 << 20;
 
 // Per-stream limits on the total size of requests waiting to be handled. A request may exceed them
@@ -93,8 +93,8 @@ void WatchStream::OnMessage(absl::string_view bytes) {
 bool WatchStream::QueueRequest(Request request) {
   {
     absl::MutexLock lock(&mutex_);
-    const size_t limit =
-        is_anonymous() ? kMaxAnonymousPendingRequestBytes : kMaxPendingRequestBytes;
+    const size_t limit = is_anonymous() ? kMaxAnonymousPendingRequestBytes
+                                        : options().memory.Scale(kMaxPendingRequestBytes);
     const size_t total_bytes = pending_request_bytes_ + request.bytes;
     if (!pending_requests_.empty() && total_bytes > limit) return false;
     if (!pending_request_memory_.Resize(total_bytes)) return false;
@@ -167,7 +167,7 @@ void WatchStream::SendResponse(kv::Revision revision, pb::WatchResponse response
     absl::MutexLock lock(&mutex_);
     if (ended_) return;
     Frames& frames = held_frames_ ? *held_frames_ : buffered_frames_;
-    if (frames.control_bytes <= kMaxBufferedControlBytes &&
+    if (frames.control_bytes <= options().memory.Scale(kMaxBufferedControlBytes) &&
         control_memory_.Resize(control_bytes_ + frame.size())) {
       control_bytes_ += frame.size();
       frames.control_bytes += frame.size();

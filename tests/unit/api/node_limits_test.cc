@@ -8,6 +8,7 @@
 #include "etcd/auth.pb.h"
 #include "etcd/cluster.pb.h"
 #include "etcd/kv.pb.h"
+#include "etcd/watch.pb.h"
 #include "tests/unit/api/support/auth_fixture.h"
 
 namespace synod::api {
@@ -141,6 +142,26 @@ TEST_F(NodeLimitsTest, QueuesManyFullScans) {
   ASSERT_TRUE(test::SyncWithServer(client.peer()));
   node_.HoldRanges(false);
   for (const int32_t id : ids) ASSERT_EQ(client.AwaitStatus(id), "OK");
+}
+
+TEST_F(NodeLimitsTest, PendingWatchRequestsScaleWithBufferMemory) {
+  options_.memory.total_bytes *= 2;
+  options_.request_timeout = absl::Minutes(5);
+  ApplyAuthChange(kv::AddUser{"nobody", "hash"});
+  ServeWithAuth();
+  node_.Stall(true);  // A denied request waits for a linearizable read.
+  etcdserverpb::WatchRequest request;
+  request.mutable_create_request()->set_key(std::string(1 << 20, 'k'));
+  const auto start = [&](RawClient& client, int count) {
+    std::string frames;
+    for (int i = 0; i < count; ++i) frames += GrpcFrame(request);
+    frames += WithGrpcPrefix("\xff");  // Ends the stream if all requests have been queued.
+    return client.Start(Method::kWatch, frames, /*end=*/false);
+  };
+  RawClient client = Connect("nobody");
+  EXPECT_EQ(client.AwaitStatus(start(client, 24)), "3 synod: the request cannot be parsed");
+  EXPECT_THAT(client.AwaitStatus(start(client, 33)), StartsWith("8 synod: too many pending"));
+  node_.Stall(false);
 }
 
 }  // namespace
