@@ -11,7 +11,7 @@ namespace {
 using google::protobuf::FieldDescriptor;
 
 // Deep enough to generate transactions that exceed a node's nesting limit.
-constexpr int kMaxMessageDepth = 24;
+constexpr int kMaxMessageDepth = 72;
 
 template <class T>
 T PickValue(const std::vector<T>& values, uint8_t choice) {

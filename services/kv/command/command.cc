@@ -1,5 +1,6 @@
 #include "services/kv/command/command.h"
 
+#include <algorithm>
 #include <utility>
 #include <variant>
 
@@ -158,6 +159,19 @@ class Decoder final : public FieldReader<RequestKinds> {
   uint8_t PeekByte() const { return ByteReader(reader_.remaining()).ReadFixed<uint8_t>(); }
 };
 
+constexpr int kMaxTxnDepthBeforeVersion4 = 8;
+
+int NestingDepth(const TxnRequest& txn) {
+  int depth = 0;
+  for (const auto* branch : {&txn.success, &txn.failure}) {
+    for (const Operation& operation : *branch) {
+      if (const auto* nested = std::get_if<TxnRequest>(&operation))
+        depth = std::max(depth, NestingDepth(*nested));
+    }
+  }
+  return depth + 1;
+}
+
 }  // namespace
 
 std::string EncodeCommand(const Request& request, const CommandHeader& header) {
@@ -195,6 +209,8 @@ bool IsCompaction(absl::string_view bytes) {
 ClusterVersion MinClusterVersion(const Request& request) {
   if (std::holds_alternative<RecordBackupRequest>(request)) return 2;
   if (std::holds_alternative<ExtendLoginRequest>(request)) return 4;
+  const auto* txn = std::get_if<TxnRequest>(&request);
+  if (txn != nullptr && NestingDepth(*txn) > kMaxTxnDepthBeforeVersion4) return 4;
   return kInitialClusterVersion;
 }
 

@@ -99,8 +99,9 @@ bool IsCompaction(absl::string_view bytes);
 // Returns the lowest cluster version at which `request` may be proposed.
 ClusterVersion MinClusterVersion(const Request& request);
 
-// Part of the encoding, so it must not change.
-inline constexpr int kMaxTxnDepth = 8;
+// Part of the encoding, so raising it requires a new cluster version. Protobuf and JSON parsers
+// stop at 100 levels, and a transaction takes three levels in JSON.
+inline constexpr int kMaxTxnDepth = 32;
 
 }  // namespace synod::kv
 

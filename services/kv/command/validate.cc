@@ -1,6 +1,7 @@
 #include "services/kv/command/validate.h"
 
 #include <algorithm>
+#include <utility>
 #include <variant>
 
 #include "absl/container/flat_hash_set.h"
@@ -17,31 +18,42 @@ class WriteFootprint {
   // As in etcd, `range_end` is taken literally. "\0" does not mean "to the end of the key space"
   // here, so an open-ended delete does not overlap any put.
   void AddDelete(const DeleteRangeRequest& request) {
+    bytes_ += kEntryBytes + request.key.size() + request.range_end.size();
     deleted_keys_.Add(
         Span{request.key, request.range_end.empty() ? request.key + '\0' : request.range_end});
   }
 
-  void AddDeletes(const WriteFootprint& other) { deleted_keys_.Add(other.deleted_keys_); }
-
   // Returns false if the branch already puts or deletes the key.
   bool AddPut(absl::string_view key) {
+    bytes_ += kEntryBytes + key.size();
     return !deleted_keys_.Contains(key) && put_keys_.insert(key).second;
   }
 
-  // Adds the puts of both branches of a nested transaction. Returns false if any of these puts
+  // Adds the writes of both branches of a nested transaction. Returns false if any of their puts
   // overlaps an earlier write. The two branches may put the same key, because only one of them
   // runs.
-  bool AddPuts(const WriteFootprint& success, const WriteFootprint& failure) {
+  bool AddNested(WriteFootprint success, WriteFootprint failure) {
+    success.Merge(std::move(failure));
     for (const absl::string_view key : success.put_keys_) {
-      if (!AddPut(key)) return false;
+      if (deleted_keys_.Contains(key)) return false;
     }
-    for (const absl::string_view key : failure.put_keys_) {
-      if (success.put_keys_.count(key) == 0 && !AddPut(key)) return false;
-    }
-    return true;
+    const size_t put_count = put_keys_.size() + success.put_keys_.size();
+    Merge(std::move(success));
+    return put_keys_.size() == put_count;
   }
 
  private:
+  static constexpr size_t kEntryBytes = 128;
+
+  // Copies the smaller footprint, so that a key is not copied again at every level of nesting.
+  void Merge(WriteFootprint other) {
+    if (other.bytes_ > bytes_) std::swap(*this, other);
+    bytes_ += other.bytes_;
+    put_keys_.insert(other.put_keys_.begin(), other.put_keys_.end());
+    deleted_keys_.Add(other.deleted_keys_);
+  }
+
+  size_t bytes_ = 0;                                 // approximate size
   absl::flat_hash_set<absl::string_view> put_keys_;  // points into the request
   KeySet deleted_keys_;
 };
@@ -65,9 +77,7 @@ bool HasOverlappingWrites(const std::vector<Operation>& branch, WriteFootprint* 
     if (HasOverlappingWrites(nested->success, &success) ||
         HasOverlappingWrites(nested->failure, &failure))
       return true;
-    if (!footprint->AddPuts(success, failure)) return true;
-    footprint->AddDeletes(success);
-    footprint->AddDeletes(failure);
+    if (!footprint->AddNested(std::move(success), std::move(failure))) return true;
   }
   for (const Operation& operation : branch) {
     const auto* request = std::get_if<PutRequest>(&operation);

@@ -164,5 +164,24 @@ TEST_F(NodeLimitsTest, PendingWatchRequestsScaleWithBufferMemory) {
   node_.Stall(false);
 }
 
+TEST_F(NodeLimitsTest, ServesDeeplyNestedTxnFromClusterVersion4) {
+  Serve();
+  const auto invoke_with_depth = [&](int depth) {
+    etcdserverpb::TxnRequest request;
+    etcdserverpb::TxnRequest* txn = &request;
+    for (int i = 1; i < depth; ++i) txn = txn->add_success()->mutable_request_txn();
+    txn->add_success()->mutable_request_put()->set_key("k");
+    return Invoke(Method::kTxn, request);
+  };
+  EXPECT_EQ(invoke_with_depth(8), "OK");
+  const Slot applied = node_.View()->applied();
+  EXPECT_THAT(invoke_with_depth(9), StartsWith("9 synod: the request requires a higher"));
+  EXPECT_EQ(node_.View()->applied(), applied) << "an older member could not decode the command";
+  node_.Apply(kv::RaiseClusterVersionRequest{4});
+  EXPECT_EQ(invoke_with_depth(32), "OK");
+  EXPECT_EQ(invoke_with_depth(33), "3 etcdserver: too many operations in txn request");
+  EXPECT_EQ(Hits(Limit::kRequestSize), 1u);
+}
+
 }  // namespace
 }  // namespace synod::api
