@@ -163,7 +163,13 @@ absl::StatusOr<Result> CommandRunner::Handle(const AuthRequest& request) {
   const Error error = updated_auth->Apply(request.change);
   if (error != Error::kNone) return Reject(error);
   std::string bytes = updated_auth->Encode();
-  if (bytes.size() > rules_.max_auth_bytes) return Reject(Error::kAuthStoreTooLarge);
+  if (bytes.size() > rules_.max_auth_bytes) {
+    // A restored store starts at the initial cluster version and may exceed its limit. Raising the
+    // version can require a login, which requires a token key.
+    const bool enables_login = std::holds_alternative<InitTokenKey>(request.change) &&
+                               auth_->Encode().size() > rules_.max_auth_bytes;
+    if (!enables_login) return Reject(Error::kAuthStoreTooLarge);
+  }
   writes_.PutMeta(kAuthKey, std::move(bytes));
   auth_ = updated_auth;
   if (const auto* delete_user = std::get_if<DeleteUser>(&request.change)) {

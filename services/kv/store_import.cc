@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
 #include "services/kv/dedup/table.h"
 #include "services/kv/mvcc/format.h"
@@ -49,8 +50,9 @@ absl::Status StoreImporter::AddLease(const Lease& lease) {
 
 absl::Status StoreImporter::SetAuthStore(const AuthStore& auth) {
   std::string bytes = auth.Encode();
-  if (bytes.size() > RulesOf(kInitialClusterVersion).max_auth_bytes) {
-    return absl::InvalidArgumentError("users and roles exceed the 4 MiB limit");
+  if (bytes.size() > kNewestRules.max_auth_bytes) {
+    return absl::InvalidArgumentError(absl::StrCat(
+        "users and roles exceed the ", kNewestRules.max_auth_bytes >> 20, " MiB limit"));
   }
   writes().PutMeta(kAuthKey, std::move(bytes));
   return MaybeWriteBatch(0);

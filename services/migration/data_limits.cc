@@ -98,9 +98,9 @@ void CheckLeases(const LiveKeys& keys, LimitReport& report) {
 void CheckAuthStore(const backup::BoltFile& database, LimitReport& report) {
   const absl::StatusOr<kv::AuthStore> auth = backup::ReadAuthStore(database);
   const size_t bytes = auth.ok() ? auth->Encode().size() : 0;
-  if (auth.ok() && bytes <= kImportRules.max_auth_bytes) return;
+  if (auth.ok() && bytes <= kv::kNewestRules.max_auth_bytes) return;
   const std::string problem =
-      auth.ok() ? absl::StrCat(bytes, " bytes (limit ", kImportRules.max_auth_bytes, ")")
+      auth.ok() ? absl::StrCat(bytes, " bytes (limit ", kv::kNewestRules.max_auth_bytes, ")")
                 : std::string(auth.status().message());
   report.violations.push_back(
       absl::StrCat("users and roles: ", problem, "; they cannot be imported"));

@@ -54,8 +54,9 @@ absl::Status AuthErrorToStatus(kv::Error error) {
     case kv::Error::kAuthStoreTooLarge:
       return {kResourceExhausted,
               absl::StrCat("synod: users and roles would exceed the size limit of ",
-                           kv::kNewestRules.max_auth_bytes >> 20,
-                           " MiB; delete unused users or roles")};
+                           kv::kNewestRules.max_auth_bytes >> 20, " MiB (",
+                           kv::kVersion3Rules.max_auth_bytes >> 20,
+                           " MiB before cluster version 4); delete unused users or roles")};
     default:
       return {kDataLoss, "etcdserver: corrupt cluster"};
   }

@@ -118,6 +118,7 @@ inline constexpr ClusterVersionRules kVersion3Rules = [] {
 inline constexpr ClusterVersionRules kVersion4Rules = [] {
   ClusterVersionRules rules = kVersion3Rules;
   rules.state_format = 9;
+  rules.max_auth_bytes = 16 << 20;
   rules.max_inline_result_bytes = 64 << 10;
   rules.max_inline_result_keys = 320;
   rules.honors_compare_allowance = true;

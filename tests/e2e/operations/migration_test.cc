@@ -208,7 +208,7 @@ TEST_F(MigrationTest, ReportsAllDataThatExceedsLimitsBeforeWriting) {
 
 TEST_F(MigrationTest, OversizedAuthStoreCannotBeIgnored) {
   ASSERT_NO_FATAL_FAILURE(StartEtcd());
-  for (const char letter : {'a', 'b', 'c', 'd', 'e'}) {
+  for (char letter = 'a'; letter < 'a' + 17; ++letter) {
     etcdserverpb::AuthRoleAddRequest request;
     request.set_name(std::string(1, letter));
     ASSERT_TRUE(
@@ -222,7 +222,8 @@ TEST_F(MigrationTest, OversizedAuthStoreCannotBeIgnored) {
   }
   Put("a", "1");
   StopServer();
-  EXPECT_THAT(Rejection(PrintedCommand() + " --ignore-limits"), HasSubstr("users and roles: 5000"));
+  EXPECT_THAT(Rejection(PrintedCommand() + " --ignore-limits"),
+              HasSubstr("users and roles: 17000"));
 }
 
 TEST_F(MigrationTest, ReportsOversizedLeaseAndLackOfDiskSpace) {

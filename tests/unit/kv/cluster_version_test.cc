@@ -25,7 +25,7 @@ TEST(ClusterVersionTest, RulesOfReleasedVersionsDoNotChange) {
                            5 + version, version >= 3, 16u << 20, 128u, 1 << 20,
                            ::testing::FieldsAre(128, 8, 4, 1024, 128u, version >= 3 ? 16 : 0),
                            version >= 4 ? 64u << 10 : 0, version >= 4 ? 320 : 0, version >= 4, 64,
-                           64u << 20, 4u << 20, 4096u, 1024u,
+                           64u << 20, (version >= 4 ? 16u : 4u) << 20, 4096u, 1024u,
                            ::testing::FieldsAre(1 << 19, 1 << 13, 256, 1024, 96u, 2u << 20,
                                                 64 << 20, 256)));
   }

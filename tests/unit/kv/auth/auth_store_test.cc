@@ -177,6 +177,7 @@ TEST_F(AuthStoreTest, SurvivesRestart) {
 }
 
 TEST_F(AuthStoreTest, LimitsEncodedSize) {
+  store.SetClusterVersion(kInitialClusterVersion);
   const std::string name(1 << 20, 'n');
   for (const char* suffix : {"a", "b", "c"})
     EXPECT_EQ(ChangeAuth(AddRole{name + suffix}), Error::kNone);
@@ -184,6 +185,24 @@ TEST_F(AuthStoreTest, LimitsEncodedSize) {
   EXPECT_EQ(auth().roles().size(), 3u);
   EXPECT_EQ(ChangeAuth(DeleteRole{name + "a"}), Error::kNone);
   EXPECT_EQ(ChangeAuth(AddRole{name}), Error::kNone);
+}
+
+TEST_F(AuthStoreTest, ClusterVersion4RaisesSizeLimit) {
+  store.SetClusterVersion(4);
+  EXPECT_EQ(ChangeAuth(AddRole{std::string(15 << 20, 'a')}), Error::kNone);
+  EXPECT_EQ(ChangeAuth(AddRole{std::string(1 << 20, 'b')}), Error::kAuthStoreTooLarge);
+}
+
+TEST_F(AuthStoreTest, RestoredStoreAboveInitialLimitAcceptsTokenKey) {
+  store.SetClusterVersion(kInitialClusterVersion);
+  AuthStore restored;
+  restored.Apply(AddRole{std::string(5 << 20, 'a')});
+  const auto batch = store.engine().NewBatch();
+  batch->Put(storage::Column::kMeta, kAuthKey, restored.Encode());
+  ASSERT_TRUE(store.engine().Write(*batch).ok() && store.engine().Flush().ok());
+  store.Reopen();
+  EXPECT_EQ(ChangeAuth(AddRole{"b"}), Error::kAuthStoreTooLarge);
+  EXPECT_EQ(ChangeAuth(InitTokenKey{"key"}), Error::kNone);
 }
 
 TEST_F(AuthStoreTest, DetectsCorruptRecord) {
