@@ -1,4 +1,4 @@
-// The default size limit of a client request, which is the same as in etcd.
+// The size limits of a client request. The default is the same as in etcd.
 #ifndef SYNOD_COMMON_LIMITS_REQUEST_SIZE_H_
 #define SYNOD_COMMON_LIMITS_REQUEST_SIZE_H_
 
@@ -7,6 +7,10 @@
 namespace synod {
 
 inline constexpr int64_t kDefaultMaxRequestBytes = 1'572'864;
+
+// A request must fit in a single Paxos value. Both the log and the peer protocol limit the size of
+// a value.
+inline constexpr int64_t kRequestBytesLimit = 10 << 20;
 
 }  // namespace synod
 

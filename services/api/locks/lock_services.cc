@@ -18,6 +18,7 @@
 #include "common/etcd/metadata.h"
 #include "common/etcd/queue_entry.h"
 #include "common/grpc/outcome.h"
+#include "common/limits/request_size.h"
 #include "etcd/election.pb.h"
 #include "etcd/lock.pb.h"
 #include "etcd/mvcc.pb.h"
@@ -180,11 +181,8 @@ class CandidateCall : public WaitingCall {
 // client/v3/concurrency/session.go.
 constexpr int64_t kDefaultSessionTtlSeconds = 60;
 
-// These constants are used to estimate the size of the transaction that creates a candidate's key.
-// The transaction contains several copies of the name and the value. The key is the name plus a
-// suffix, which consists of a slash and the lease ID.
-constexpr size_t kNameCopies = 5;
-constexpr size_t kValueCopies = 3;
+// The transaction that creates a candidate's key has three copies of the key and one of the value
+// in etcd, and one more of each here. The key is the name plus a slash and the lease ID.
 constexpr size_t kLeaseSuffixBytes = 18;
 
 // A candidate withdraws from the queue by deleting its key. If the deletion fails, for example
@@ -211,8 +209,10 @@ void CandidateCall::Enqueue(const std::string& name, int64_t lease,
   value_ = std::move(value);
   lease_ = lease;
   const size_t value_bytes = value_.has_value() ? value_->size() : 0;
-  if (kNameCopies * (name.size() + kLeaseSuffixBytes) + kValueCopies * value_bytes >
-      options().max_request_bytes) {
+  const size_t key_bytes = name.size() + kLeaseSuffixBytes;
+  if (3 * key_bytes + value_bytes > options().max_request_bytes ||
+      4 * key_bytes + 2 * value_bytes > size_t{kRequestBytesLimit}) {
+    RecordLimit(Limit::kRequestSize);
     return Fail(ToStatus(errors::kRequestTooLarge));
   }
   session_ =

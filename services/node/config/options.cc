@@ -640,9 +640,6 @@ absl::Status ValidateAndClampNumericOptions(NodeOptions& options) {
                                                  api::kMaxPasswordCost));
   }
   if (options.max_txn_ops < 1) return FlagError("max-txn-ops", "must be at least 1");
-  // A request must fit in a single Paxos value. Both the log and the peer protocol limit the size
-  // of a value.
-  constexpr int64_t kRequestBytesLimit = 10 << 20;
   if (options.max_request_bytes < 1 || options.max_request_bytes > kRequestBytesLimit) {
     return FlagError("max-request-bytes",
                      absl::StrCat("must be from 1 to ", FormatByteSize(kRequestBytesLimit)));

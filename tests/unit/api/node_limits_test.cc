@@ -7,6 +7,7 @@
 
 #include "etcd/auth.pb.h"
 #include "etcd/cluster.pb.h"
+#include "etcd/election.pb.h"
 #include "etcd/kv.pb.h"
 #include "etcd/watch.pb.h"
 #include "tests/unit/api/support/auth_fixture.h"
@@ -181,6 +182,16 @@ TEST_F(NodeLimitsTest, ServesDeeplyNestedTxnFromClusterVersion4) {
   EXPECT_EQ(invoke_with_depth(32), "OK");
   EXPECT_EQ(invoke_with_depth(33), "3 etcdserver: too many operations in txn request");
   EXPECT_EQ(Hits(Limit::kRequestSize), 1u);
+}
+
+TEST_F(NodeLimitsTest, CampaignValueMayFillTheRequest) {
+  Serve();
+  v3electionpb::CampaignRequest request;
+  request.set_name("election");
+  request.set_value(std::string(options_.max_request_bytes - 1000, 'v'));
+  EXPECT_EQ(Invoke(Method::kCampaign, request), "OK");
+  request.set_value(std::string(options_.max_request_bytes, 'v'));
+  EXPECT_EQ(Invoke(Method::kCampaign, request), "2 etcdserver: request is too large");
 }
 
 }  // namespace
