@@ -13,13 +13,14 @@ constexpr absl::Duration kRevocationPollInterval = absl::Milliseconds(200);
 
 }  // namespace
 
-std::optional<kv::Principal> ResolvePrincipal(const Credentials& credentials, const Logins& logins,
-                                              const kv::AuthStore& auth_store) {
-  if (!auth_store.enabled()) return kv::Principal();
+PrincipalResult ResolvePrincipal(const Credentials& credentials, const Logins& logins,
+                                 const kv::AuthStore& auth_store) {
+  if (!auth_store.enabled()) return {.response = kv::Principal()};
   absl::string_view token = credentials.token;
   if (token.data() == nullptr) token = credentials.authorization;
   if (token.data() == nullptr) {
-    return kv::Principal{std::string(credentials.certificate_name), auth_store.revision()};
+    return {.response =
+                kv::Principal{std::string(credentials.certificate_name), auth_store.revision()}};
   }
   absl::ConsumePrefix(&token, "Bearer ");
   return logins.Authenticate(token, auth_store);

@@ -29,8 +29,8 @@ struct Credentials {
 // Returns the principal that `credentials` identify. The principal is empty if there are no
 // credentials or authentication is disabled. A token takes precedence over a certificate. Returns
 // nullopt if the token is invalid.
-std::optional<kv::Principal> ResolvePrincipal(const Credentials& credentials, const Logins& logins,
-                                              const kv::AuthStore& auth_store);
+PrincipalResult ResolvePrincipal(const Credentials& credentials, const Logins& logins,
+                                 const kv::AuthStore& auth_store);
 
 // Returns whether the principal's user still exists and the user's password has not changed since
 // the principal was authenticated.

@@ -7,33 +7,38 @@ constexpr absl::Duration kLoginExtensionTimeout = absl::Seconds(5);
 
 }  // namespace
 
-std::optional<kv::Principal> Logins::Authenticate(absl::string_view token,
-                                                  const kv::AuthStore& auth_store) const {
+PrincipalResult Logins::Authenticate(absl::string_view token,
+                                     const kv::AuthStore& auth_store) const {
   std::optional<TokenProvider::Claims> claims = tokens_.Authenticate(token, auth_store);
-  if (!claims) return std::nullopt;
+  if (!claims) return {};
   const absl::Time now = tokens_.Now();
-  const bool is_valid = tokens_.has_simple_tokens() && claims->expiry - now < tokens_.ttl()
-                            ? Extend(claims->principal.user, absl::ToUnixSeconds(claims->expiry),
-                                     absl::ToUnixSeconds(now))
-                            : now < claims->expiry;
-  if (!is_valid) return std::nullopt;
-  return std::move(claims->principal);
+  const auto [error, is_valid] =
+      tokens_.has_simple_tokens() && claims->expiry - now < tokens_.ttl()
+          ? Extend(claims->principal.user, absl::ToUnixSeconds(claims->expiry),
+                   absl::ToUnixSeconds(now))
+          : kv::ReadResult<bool>{.response = now < claims->expiry};
+  if (!is_valid) return {error, std::nullopt};
+  return {.response = std::move(claims->principal)};
 }
 
-bool Logins::Extend(const std::string& user, int64_t signed_expiry, int64_t now) const {
+kv::ReadResult<bool> Logins::Extend(const std::string& user, int64_t signed_expiry,
+                                    int64_t now) const {
   {
     absl::MutexLock lock(&mutex_);
     if (std::exchange(current_second_, now) != now) accepted_.clear();
-    if (accepted_.contains(std::pair(user, signed_expiry))) return true;
+    if (accepted_.contains(std::pair(user, signed_expiry))) return {.response = true};
   }
-  const int64_t expiry = backend_.View()->LoginExpiry(user, signed_expiry).response;
-  if (expiry <= now) return false;
+  const auto [error, expiry] = backend_.View()->LoginExpiry(user, signed_expiry);
+  if (expiry <= now) return {error, false};
+  // The token is valid without an extension. Applying one would fail on the same record.
+  if (error != kv::Error::kNone) return {.response = true};
   {
     absl::MutexLock lock(&mutex_);
     if (current_second_ == now) accepted_.emplace(user, signed_expiry);
   }
   const int64_t new_expiry = tokens_.NewExpiry();
-  if (absl::Seconds(expiry - now) > tokens_.ttl() || new_expiry <= expiry) return true;
+  if (absl::Seconds(expiry - now) > tokens_.ttl() || new_expiry <= expiry)
+    return {.response = true};
   kv::Command command{kv::ExtendLoginRequest{user, signed_expiry, new_expiry, now},
                       {.member = self_}};
   // If the proposal fails, a later use of the token repeats it.
@@ -41,7 +46,7 @@ bool Logins::Extend(const std::string& user, int64_t signed_expiry, int64_t now)
     backend_.Propose(std::move(command), backend_.Now() + kLoginExtensionTimeout,
                      [](const group::ProposeOutcome&) {});
   }
-  return true;
+  return {.response = true};
 }
 
 }  // namespace synod::api

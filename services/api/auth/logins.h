@@ -18,6 +18,9 @@
 
 namespace synod::api {
 
+// The principal is nullopt if the credentials are invalid, or if a failed read leaves that open.
+using PrincipalResult = kv::ReadResult<std::optional<kv::Principal>>;
+
 class Logins {
  public:
   // The arguments must outlive this object.
@@ -26,12 +29,11 @@ class Logins {
 
   // Returns the principal that `token` identifies, and counts as a use of the token. Returns
   // nullopt if the token is invalid, expired or revoked according to the local state.
-  std::optional<kv::Principal> Authenticate(absl::string_view token,
-                                            const kv::AuthStore& auth_store) const;
+  PrincipalResult Authenticate(absl::string_view token, const kv::AuthStore& auth_store) const;
 
  private:
   // Returns false if the login has expired. Times are Unix seconds.
-  bool Extend(const std::string& user, int64_t signed_expiry, int64_t now) const;
+  kv::ReadResult<bool> Extend(const std::string& user, int64_t signed_expiry, int64_t now) const;
 
   const TokenProvider& tokens_;
   cluster::Backend& backend_;

@@ -107,8 +107,8 @@ const wire::View& ViewService::SelectView(const Views& views, const Stream& stre
   if (!auth_store.enabled()) return views.full;
   if (std::exchange(stream_state.checked_auth_version, VersionOf(auth_store)) !=
       VersionOf(auth_store)) {
-    const std::optional<kv::Principal> caller =
-        ResolvePrincipal(credentials, environment_.logins, auth_store);
+    const auto [error, caller] = ResolvePrincipal(credentials, environment_.logins, auth_store);
+    if (error != kv::Error::kNone) stream_state.checked_auth_version.reset();
     stream_state.authenticated = caller.has_value() && !caller->user.empty();
   }
   return stream_state.authenticated ? views.full : views.restricted;

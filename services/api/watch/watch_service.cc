@@ -208,8 +208,13 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, watch::WatchRequest req
   const AuthVersion version = VersionOf(view->auth());
   std::optional<kv::Principal> principal;
   if (state.token_rejected_at_version != version) {
-    principal =
+    PrincipalResult caller =
         ResolvePrincipal(stream.authorizer().credentials(), environment_.logins, view->auth());
+    if (caller.error != kv::Error::kNone) {
+      OnCloseRequested(stream.id(), ToStatus(caller.error));
+      return true;
+    }
+    principal = std::move(caller.response);
     state.token_rejected_at_version = principal.has_value() ? std::nullopt : std::optional(version);
   }
   const absl::Status rejection =

@@ -96,7 +96,8 @@ class LoginsTest : public TokensTest {
 
   // Uses `token` on a member that has not seen it before, and waits for any extension.
   bool Use(const TokenProvider& provider, const std::string& token) {
-    const bool is_valid = Logins(&provider, &node_).Authenticate(token, auth_store_).has_value();
+    const bool is_valid =
+        Logins(&provider, &node_).Authenticate(token, auth_store_).response.has_value();
     absl::Notification applied;
     node_.AwaitReadable(MonotonicTime::InfiniteFuture(), [&](group::Failure) { applied.Notify(); });
     applied.WaitForNotification();
@@ -132,6 +133,21 @@ TEST_F(LoginsTest, ProposesNoExtensionBeforeUpgradeIsFinalized) {
   clock_.Advance(absl::Minutes(4));
   EXPECT_TRUE(Use(*provider, token));
   EXPECT_EQ(node_.View()->applied(), start);
+}
+
+TEST_F(LoginsTest, UnreadableExtensionIsAnErrorOnceTokenDependsOnIt) {
+  const auto batch = node_.engine().NewBatch();
+  batch->Put(storage::Column::kMeta, "kv.logins.u", "corrupt");
+  ASSERT_TRUE(node_.engine().Write(*batch).ok());
+  node_.Apply(kv::RaiseClusterVersionRequest{4});
+  const auto provider = MakeProvider("simple");
+  const std::string token = provider->Sign("u", auth_store_);
+  const Slot start = node_.View()->applied();
+  clock_.Advance(absl::Minutes(4));
+  EXPECT_TRUE(Use(*provider, token));
+  EXPECT_EQ(node_.View()->applied(), start);
+  clock_.Advance(absl::Minutes(4));
+  EXPECT_EQ(Logins(&*provider, &node_).Authenticate(token, auth_store_).error, kv::Error::kCorrupt);
 }
 
 TEST_F(LoginsTest, JwtExpiresEvenWhileInUse) {

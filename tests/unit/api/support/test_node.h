@@ -73,6 +73,9 @@ class TestNode final : public cluster::Backend {
   // Returns whether the last Defragment() call was canceled.
   bool is_defragment_canceled() const;
 
+  // Changes to the engine become visible after the next Apply().
+  storage::Engine& engine() { return *engine_; }
+
   // Applies `request` immediately, bypassing fault injection. Returns the resulting revision.
   kv::Revision Apply(const kv::Request& request);
 
