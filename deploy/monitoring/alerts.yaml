@@ -141,6 +141,31 @@ groups:
             time is spent.
           runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#slow-requests
 
+      # The excluded limits fail no call.
+      - alert: SynodLimitReached
+        expr: |
+          increase(synod_limit_hits_total{
+            job=~"synod-node.*", limit!~"backups|concurrent_streams|idle_connections"}[5m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: A limit of a member has affected a client.
+          description: >-
+            The limit {{ $labels.limit }} has acted on {{ $labels.instance }} in
+            {{ $labels.cluster }} in the last five minutes. The member's log names the client.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#limit-reached
+
+      - alert: SynodUncompactedHistory
+        expr: |
+          max by (cluster) (
+            synod_condition_duration_seconds{job=~"synod-node.*", condition="uncompacted_history"}
+          ) > 60
+        labels: { severity: warning }
+        annotations:
+          summary: The history grows without compaction.
+          description: >-
+            Nothing compacts the history of {{ $labels.cluster }}, so its database keeps growing.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#uncompacted-history
+
       - alert: SynodLowDiskSpace
         expr: |
           synod_condition_duration_seconds{job=~"synod-node.*", condition="low_disk_space"} > 60

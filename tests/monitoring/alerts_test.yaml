@@ -246,6 +246,32 @@ tests:
           - { labels: '{alertname="SynodSlowRequests", cluster="a", instance="n1"}', value: 1 }
           - { labels: '{alertname="SynodMixedVersions", cluster="a"}', value: 1 }
 
+  - name: a limit acts once while the history keeps growing
+    interval: 15s
+    input_series:
+      - series: up{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: etcd_server_has_leader{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: synod_limit_hits_total{
+          job="synod-node", cluster="a", instance="n1", limit="key_size"}
+        values: 0 1x60
+      - series: synod_limit_hits_total{
+          job="synod-node", cluster="a", instance="n1", limit="concurrent_streams"}
+        values: 0+1x60
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="uncompacted_history"}
+        values: 0+15x60
+    promql_expr_test:
+      - eval_time: 1m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodLimitReached", cluster="a", instance="n1"}', value: 1 }
+      - eval_time: 6m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodUncompactedHistory", cluster="a"}', value: 1 }
+
   - name: certificates expire
     interval: 15s
     input_series:

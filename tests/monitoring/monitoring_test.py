@@ -186,11 +186,10 @@ class RunningClusterTest(unittest.TestCase):
         self.assert_queries_return_data(set(re.findall(r"([a-z_]+)\{", rules)))
         exported = {labels["condition"] for labels, _
                     in self.node.metrics()["synod_condition_duration_seconds"].samples}
-        # The certificate alert reads a metric that balancers also export. Limits and the history
-        # cause an alert only through their effects on errors, latency or space.
+        # The certificate alert reads a metric that balancers also export. The alert for limits
+        # reads a metric that names the limit.
         self.assertEqual(set(re.findall(r'condition="(\w+)"', rules)),
-                         exported - {"certificate_expiring", "limit_reached",
-                                     "uncompacted_history"})
+                         exported - {"certificate_expiring", "limit_reached"})
 
 
 if __name__ == "__main__":
