@@ -77,17 +77,23 @@ bool ShouldAvoidLeader(absl::string_view path) {
   return etcd::FindMethod(path) == &etcd::GetMethodInfo(etcd::Method::kSnapshot);
 }
 
+// Lock and Campaign are streams, but they write keys.
+bool IsWritingStream(absl::string_view path) {
+  const etcd::Method method = etcd::FindMethod(path)->method;
+  return method == etcd::Method::kLock || method == etcd::Method::kCampaign;
+}
+
 // Only the leader executes writes and lease renewals.
 bool IsForwardedToLeader(absl::string_view path, MethodClass method_class) {
   if (method_class != MethodClass::kStream) return method_class == MethodClass::kWrite;
-  return etcd::FindMethod(path) == &etcd::GetMethodInfo(etcd::Method::kLeaseKeepAlive);
+  const etcd::MethodInfo* const info = etcd::FindMethod(path);
+  return info != nullptr &&
+         (info->method == etcd::Method::kLeaseKeepAlive || IsWritingStream(path));
 }
 
-// Lock and Campaign are streams, but they write keys.
 bool AllowsReadReplicas(absl::string_view path, MethodClass method_class) {
   if (method_class != MethodClass::kStream) return method_class == MethodClass::kRead;
-  const etcd::Method method = etcd::FindMethod(path)->method;
-  return method != etcd::Method::kLock && method != etcd::Method::kCampaign;
+  return !IsWritingStream(path);
 }
 
 }  // namespace

@@ -113,6 +113,7 @@ TEST_F(RouterTest, RoutesWritesToLeaderAndReadsAnywhere) {
   EXPECT_THAT(PickedBackends({kWatch}), UnorderedElementsAre("a", "b", "c"));
   EXPECT_THAT(PickedBackends({kPut}), UnorderedElementsAre("b"));
   EXPECT_THAT(PickedBackends({kTxn}), UnorderedElementsAre("b"));
+  EXPECT_THAT(PickedBackends({"/v3lockpb.Lock/Lock"}), UnorderedElementsAre("b"));
   EXPECT_THAT(PickedBackends({"/etcdserverpb.Lease/LeaseKeepAlive"}), UnorderedElementsAre("b"));
   view_.write_routing = WriteRouting::kPolicy;
   EXPECT_THAT(PickedBackends({kPut}), UnorderedElementsAre("a", "b", "c"));
