@@ -427,9 +427,13 @@ bool CallStateMachine::DetectStall(absl::Duration silence) {
        method_->method == etcd::Method::kAuthenticate || method_->method == etcd::Method::kCompact))
     return false;
   BackendStats& stats = *route_.backend->stats;
-  if (silence < kStallLatencyFactor *
-                    absl::Seconds(stats.ForClass(route_.load_class).mean_latency_seconds.load()))
+  const MethodClassStats& class_stats = stats.ForClass(route_.load_class);
+  if (silence < kStallLatencyFactor * absl::Seconds(class_stats.mean_latency_seconds.load()))
     return false;
+  // A node that completes such calls on other connections is only slowing down an expensive client.
+  const absl::Duration since_success =
+      Now().SinceOrigin() - absl::Seconds(class_stats.last_success_second.load());
+  if (method_ != nullptr && since_success < silence / 2) return false;
 
   // A large read may just be slow, so it moves only once other calls have had its node ejected.
   const RetryRules& rules = retry_state_.rules();

@@ -100,7 +100,11 @@ void ActiveCall::Finish(CallResult result, MonotonicTime now) {
     ++stats_->unscored_errors;
   }
   if (result == kFailed) ++stats_->consecutive_failures;
-  if (result == kCompleted) ClearIfNonzero(stats_->consecutive_failures);
+  if (result == kCompleted) {
+    ClearIfNonzero(stats_->consecutive_failures);
+    const int64_t second = absl::ToInt64Seconds(now.SinceOrigin());
+    if (class_stats.last_success_second < second) class_stats.last_success_second = second;
+  }
   if (result == kDeadlineExceeded) {
     if (!response_time_ && elapsed >= BackendStats::kMinCountedTimeout) RecordTimeout(now);
   } else if (result != kClientCancelled) {

@@ -40,7 +40,8 @@ struct MethodClassStats {
 
   // The expected time per call in flight, relative to the pool. Includes a penalty for errors.
   std::atomic<double> cost{1};
-  std::atomic<double> mean_latency_seconds{0};  // 0 if unknown.
+  std::atomic<double> mean_latency_seconds{0};   // 0 if unknown.
+  std::atomic<int64_t> last_success_second{-1};  // On the monotonic clock. -1 if there was none.
   // Calls in `in_flight` that started before their method was known to be long-lived.
   std::atomic<int> long_lived_calls{0};
 };

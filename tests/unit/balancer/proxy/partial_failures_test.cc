@@ -92,6 +92,18 @@ TEST_F(PartialFailuresTest, StalledWriteGoesThroughFollower) {
   EXPECT_EQ(proxy_->limit_count(Limit::kBackendStallTimeout), 1);
 }
 
+TEST_F(PartialFailuresTest, ThrottledWriteDoesNotCountAgainstLeader) {
+  const auto view = StartWithCluster();
+  client_->Request(GrpcRequest(kWritePath, {{"synod-request-id", "1"}}), "put");
+  const ScriptedBackend::Call throttled = NextCall();
+  // Another worker's writes keep succeeding.
+  view->backends[0].stats->ForClass(MethodClass::kWrite).last_success_second = INT64_MAX / 2;
+  Advance(kStep);
+  EXPECT_EQ(proxy_->limit_count(Limit::kBackendStallTimeout), 0);
+  throttled.Succeed("");
+  EXPECT_EQ(AwaitStatus(1), "0");
+}
+
 TEST_F(PartialFailuresTest, StalledGenericCallIsNotRepeatedButItsConnectionIsReplaced) {
   Start({.backend_stall_timeout = kStep});
   client_->Request(GrpcRequest("/a.B/C"), "");
