@@ -58,8 +58,6 @@ void Call::OnHalfClose() {
   ResetDeadline();
   if (state_ == State::kAwaitingRequest) return Fail(WrongMessageCountError());
   state_ = State::kRunning;
-  // A call such as Campaign can wait indefinitely.
-  if (etcd::GetMethodInfo(method()).kind == etcd::MethodKind::kStream) ReleaseUploadTurn();
   // An override of Fail() must not translate these errors, which are the same for all methods.
   if (const absl::Status status = ParseMetadata(); !status.ok()) return Call::Fail(status);
   Begin();

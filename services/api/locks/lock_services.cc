@@ -69,6 +69,7 @@ class WaitingCall : public Call {
 void WaitingCall::AwaitChange(std::vector<watch::WatchRequest> watch_requests) {
   PostToLoop([this, any_of = std::move(watch_requests)]() mutable {
     if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
+    ReleaseUploadTurn();  // The wait has no time limit.
     auto on_change = [this](const absl::Status& status, std::string events) {
       PostToLoop([this, status, events = std::move(events)] {
         wait_id_.reset();
@@ -236,14 +237,14 @@ void CandidateCall::OnAuthorized() {
 kv::TxnRequest CandidateCall::BuildEnqueueTxn() {
   key_ = candidates_->KeyForLease(lease_);
   writer().ExchangeSession(session_);
-  const kv::PutRequest put{.key = key_, .value = value_.value_or(""), .lease = lease_};
+  const bool has_value = value_.has_value();
+  kv::PutRequest put{.key = key_, .value = std::exchange(value_, {}).value_or(""), .lease = lease_};
   kv::TxnRequest txn = TxnIfCreatedAt(0, key_, put);
   txn.failure.emplace_back(kv::RangeRequest{.key = key_, .keys_only = true});
   // If the key already exists, overwrite it. An earlier Lock or Campaign call may still be using
   // the key. If that call withdraws, the new mod revision prevents it from deleting the key.
-  kv::PutRequest overwrite = put;
-  overwrite.ignore_value = !value_.has_value();
-  txn.failure.emplace_back(std::move(overwrite));
+  put.ignore_value = !has_value;
+  txn.failure.emplace_back(std::move(put));
   return txn;
 }
 
