@@ -175,7 +175,6 @@ class MvccStateMachine final : public StateMachine {
         absl::StatusOr<Result> result = runner.Run(command);
         if (!result.ok()) return result.status();
         result->apply_time = Now() - start;
-        result->apply_index = ++applied_command_count_;
         start += result->apply_time;
         if (result->error == Error::kNone && runner.response_bytes() > 0 &&
             !should_keep(results.size(), runner.response_bytes())) {
@@ -275,7 +274,6 @@ class MvccStateMachine final : public StateMachine {
   // See MemoryState::history_pin. Never empty, because `newest_state_` holds a pin.
   std::map<Revision, std::weak_ptr<const Revision>> history_pins_;
   DedupCache dedup_cache_;
-  int64_t applied_command_count_ = 0;
   State state_;
   std::atomic<ClusterVersion> cluster_version_;  // mirrors state_.cluster_version
   Alarms alarms_;

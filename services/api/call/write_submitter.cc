@@ -23,8 +23,6 @@ namespace {
 // writes.
 constexpr size_t kMaxRequestIdBytes = 80;
 
-// Limits WriteQueue::Write::scans, as a multiple of --max-txn-ops. Only nesting can reach it.
-constexpr int64_t kMaxScansFactor = 64;
 constexpr size_t kMaxCompareHintsBytes = 2 << 20;
 
 }  // namespace
@@ -111,12 +109,6 @@ void WriteSubmitter::Schedule(kv::Request request) {
                      "); move the excess data into the value")));
   }
   write_ = call_.environment().write_scheduler.Describe(request);
-  if (const int64_t limit = kMaxScansFactor * call_.options().max_txn_ops; write_.scans > limit) {
-    call_.RecordLimit(Limit::kTxnKeys);
-    return owner_.Fail(absl::InvalidArgumentError(
-        absl::StrCat("synod: nested transactions have too many deletes and range comparisons (",
-                     write_.scans, ", limit ", limit, "); raise --max-txn-ops")));
-  }
   // The write queue treats all connections of an authenticated user as a single client.
   write_.client =
       header_.principal.user.empty() ? call_.client() : ClientId{call_.client().principal};

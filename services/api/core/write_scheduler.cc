@@ -10,12 +10,15 @@ namespace {
 // The minimum reservations. They limit a window to 1,600 operations or 4 MB.
 constexpr double kMinNanosecondsPerOperation = 10'000;
 constexpr double kNanosecondsPerByte = 4;
+// Competing writes also wait behind these bytes on the peer links and in the log.
+constexpr double kContendedNanosecondsPerByte = 16;
 constexpr double kMeasurementDecay = 15.0 / 16;  // Per applied write.
 
-// A transaction may compare a few times as many keys as its reserved time is good for. It gets the
-// maximum if no other write is in flight.
-constexpr absl::Duration kTimePerAllowedKey = absl::Nanoseconds(50);
-constexpr int64_t kMaxCompareAllowance = 64 << 10;
+// A transaction may compare as many keys as its reserved time is good for. That is a whole window
+// if no other write is in flight.
+constexpr absl::Duration kTimePerAllowedKey = absl::Nanoseconds(500);
+constexpr int64_t kRangeCompareOperations = 7;  // Covers kv::OperationCosts::range.
+constexpr int kAllowanceGrowthFactor = 4;
 
 // The budget of a command cannot count deleted keys, because replicas collect them at different
 // times. The proposer counts them instead.
@@ -23,8 +26,10 @@ constexpr int64_t kDeadKeysPerOperation = 64;
 constexpr int64_t kMaxBoundedDeadKeys = 100'000;
 
 constexpr int kPauseFactor = 3;
+constexpr absl::Duration kContentionMemory = absl::Seconds(1);
 // A process or disk stall can make one write look very slow, which must not lock its client out.
 constexpr absl::Duration kMaxClientPause = absl::Seconds(3);
+constexpr int kMaxChargeFactor = 64;  // Relative to the reserved time.
 constexpr absl::Duration kIdleAccountLifetime = absl::Seconds(1);
 
 constexpr absl::Duration kWritePollInterval = absl::Milliseconds(10);
@@ -35,10 +40,7 @@ constexpr absl::Duration kMaxInFlightTimeAfterDeadline = absl::Seconds(3);
 // Counts the operations and bytes of a request. A type without an overload is one operation.
 struct RequestSize {
   void operator()(const kv::PutRequest& put) { Add(put.key.size() + put.value.size()); }
-  void operator()(const kv::DeleteRangeRequest& range) {
-    AddRange(range, range.prev_kv);
-    ++scans;
-  }
+  void operator()(const kv::DeleteRangeRequest& range) { AddRange(range, range.prev_kv); }
   void operator()(const kv::RangeRequest& range) {
     AddRange(range, /*is_read=*/true, range.revision > 0);
   }
@@ -47,7 +49,7 @@ struct RequestSize {
     for (const kv::Compare& compare : txn.compare) {
       AddRange(compare, /*is_read=*/true);
       bytes += compare.value.size();
-      scans += !compare.range_end.empty();
+      if (!compare.range_end.empty()) operations += kRangeCompareOperations;
     }
     for (const kv::Operation& operation : txn.success) std::visit(*this, operation);
     for (const kv::Operation& operation : txn.failure) std::visit(*this, operation);
@@ -70,7 +72,6 @@ struct RequestSize {
   int64_t operations = 0;
   size_t bytes = 0;
   int64_t dead_keys = 0;
-  int64_t scans = 0;
 };
 
 }  // namespace
@@ -79,22 +80,23 @@ bool WriteQueue::TryStart(Write& write, MonotonicTime now) {
   if (reserved_time_ >= kTotalWindow || !run_queue_.empty()) return false;
   Account& account = AccountOf(write.client, write.is_unbounded);
   if (!account.waiters.empty() || !account.HasRoom(now)) return false;
-  Start(account, write);
+  Start(account, write, now);
   return true;
 }
 
-void WriteQueue::Start(Account& account, Write& write) {
+void WriteQueue::Start(Account& account, Write& write, MonotonicTime now) {
+  const double per_byte =
+      now < contended_until_ ? kContendedNanosecondsPerByte : kNanosecondsPerByte;
   const double measured = account.recent_nanoseconds / std::max(account.recent_operations, 1.0);
   const double nanoseconds = std::max(
       std::max(measured, kMinNanosecondsPerOperation) * static_cast<double>(write.operations),
-      kNanosecondsPerByte * static_cast<double>(write.bytes));
+      per_byte * static_cast<double>(write.bytes));
   write.reserved_time =
       write.is_unbounded ? kWindow
                          : std::min(absl::Nanoseconds(static_cast<int64_t>(nanoseconds)), kWindow);
   const absl::Duration allowed_time =
       reserved_time_ == absl::ZeroDuration() ? kWindow : write.reserved_time;
-  write.compare_allowance =
-      static_cast<uint32_t>(std::min(allowed_time / kTimePerAllowedKey, kMaxCompareAllowance));
+  write.compare_allowance = static_cast<uint32_t>(allowed_time / kTimePerAllowedKey);
   account.reserved_time += write.reserved_time;
   reserved_time_ += write.reserved_time;
 }
@@ -118,11 +120,12 @@ std::vector<WriteQueue::Waiter> WriteQueue::TakeReady(MonotonicTime now) {
   while (reserved_time_ < kTotalWindow && !run_queue_.empty()) {
     Account& account = *run_queue_.Pop();
     account.is_scheduled = false;
-    if (account.waiters.empty()) continue;  // The waiters have expired.
+    // The waiters may have expired, or the client may have been paused.
+    if (account.waiters.empty() || !account.HasRoom(now)) continue;
     Write& write = ready.emplace_back(std::move(account.waiters.front())).write;
     account.waiters.pop_front();
     queue_slots_.Release(write.client);
-    Start(account, write);
+    Start(account, write, now);
     Schedule(account, now);
   }
   return ready;
@@ -132,17 +135,22 @@ void WriteQueue::Finish(const Write& write, const kv::Result& result, MonotonicT
   Account& account = AccountOf(write.client, write.is_unbounded);
   account.reserved_time -= write.reserved_time;
   reserved_time_ -= write.reserved_time;
-  account.paused_until = now;
-  // A lone transaction takes two commands, because it first exceeds its compare allowance.
-  const int64_t commands =
-      result.apply_index - std::exchange(account.last_apply_index, result.apply_index);
-  if (write.is_unbounded && result.apply_time > kWindow) {
-    if (commands != 1 && commands != 2)
-      account.paused_until +=
-          std::min(kPauseFactor * (result.apply_time - kWindow), kMaxClientPause);
-  } else if (result.apply_time > absl::ZeroDuration()) {
+  account.paused_until = std::max(account.paused_until, now - kPauseFactor * kWindow);
+  if (result.apply_time > absl::ZeroDuration()) {
+    const std::pair writers(write.client.groups().back(), result.remote_commands);
+    if (std::exchange(last_writers_, writers).value_or(writers) != writers)
+      contended_until_ = now + kContentionMemory;
+    if (now < contended_until_) {
+      const absl::Duration charge =
+          std::min(result.apply_time, kMaxChargeFactor * write.reserved_time);
+      account.paused_until =
+          std::min(account.paused_until + kPauseFactor * charge, now + kMaxClientPause);
+    }
+    const absl::Duration needed_time = result.error == kv::Error::kAllowanceExceeded
+                                           ? kAllowanceGrowthFactor * write.reserved_time
+                                           : result.apply_time;
     account.recent_nanoseconds = account.recent_nanoseconds * kMeasurementDecay +
-                                 static_cast<double>(absl::ToInt64Nanoseconds(result.apply_time));
+                                 static_cast<double>(absl::ToInt64Nanoseconds(needed_time));
     account.recent_operations =
         account.recent_operations * kMeasurementDecay + static_cast<double>(write.operations);
   }
@@ -160,7 +168,8 @@ std::vector<WriteQueue::Waiter> WriteQueue::Poll(MonotonicTime now) {
       return true;
     });
     Schedule(account, now);
-    const bool is_idle = !account.is_scheduled && account.reserved_time == absl::ZeroDuration();
+    const bool is_idle = !account.is_scheduled && account.waiters.empty() &&
+                         account.reserved_time == absl::ZeroDuration();
     if (is_idle && account.paused_until + kIdleAccountLifetime <= now) accounts_.erase(entry);
   }
   return expired;
@@ -190,8 +199,8 @@ WriteQueue::Write WriteScheduler::Describe(const kv::Request& request) const {
           .bytes = size.bytes,
           // Every auth change rewrites all users and roles.
           .is_unbounded = std::holds_alternative<kv::AuthRequest>(request) ||
-                          (revocation != nullptr && revocation->allow_large) || has_unbounded_reads,
-          .scans = size.scans};
+                          (revocation != nullptr && revocation->allow_large) ||
+                          has_unbounded_reads};
 }
 
 bool WriteScheduler::TryStart(WriteQueue::Write& write) {

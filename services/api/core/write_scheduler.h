@@ -31,8 +31,10 @@ namespace synod::api {
 //      is a minimum per operation and per byte, which bounds the harm of a sudden change.
 //   2. A client starts writes, in order, while it has reserved less than kWindow, and all clients
 //      together less than kTotalWindow. Waiting clients are served round-robin (see FairQueue).
-//   3. A write whose work is unbounded reserves a whole second window of its client. If it takes
-//      longer while other writes compete, the next such write waits for three times the excess.
+//   3. A write whose work is unbounded reserves a whole second window of its client.
+//   4. While others are writing too, a client is paused so that it uses at most a third of the
+//   time.
+//      Without that headroom, a slightly slower member would fall behind, and so would its reads.
 //
 // Thread safety: not thread-safe. WriteScheduler does the locking and supplies the current time.
 class WriteQueue {
@@ -45,7 +47,6 @@ class WriteQueue {
     int64_t operations = 1;
     size_t bytes = 0;
     bool is_unbounded = false;  // The work can be any multiple of the request's size.
-    int64_t scans = 0;          // Deletes, and comparisons of ranges. Each has a high fixed cost.
     // The remaining fields are set when the write starts.
     absl::Duration reserved_time{};
     uint32_t compare_allowance = 0;  // See kv::CommandHeader.
@@ -86,21 +87,24 @@ class WriteQueue {
     // Exponentially decaying sums over the applied writes.
     double recent_nanoseconds = 0;
     double recent_operations = 0;
-    int64_t last_apply_index = 0;
-    MonotonicTime paused_until = MonotonicTime::InfinitePast();  // Also the time of the last use.
-    bool is_scheduled = false;                                   // The account is in `run_queue_`.
+    // Trails the last use slightly, which permits a burst.
+    MonotonicTime paused_until = MonotonicTime::InfinitePast();
+    bool is_scheduled = false;  // The account is in `run_queue_`.
   };
 
   Account& AccountOf(const ClientId& client, bool is_unbounded) {
     return accounts_[std::pair(client.groups().back(), is_unbounded)];
   }
-  void Start(Account& account, Write& write);
+  void Start(Account& account, Write& write, MonotonicTime now);
   void Schedule(Account& account, MonotonicTime now);
 
   FairShare queue_slots_;
   absl::node_hash_map<std::pair<uint64_t, bool>, Account> accounts_;
   FairQueue<Account*> run_queue_;
   absl::Duration reserved_time_;
+  // The client and Result::remote_commands of the last write. A change indicates competition.
+  std::optional<std::pair<uint64_t, int64_t>> last_writers_;
+  MonotonicTime contended_until_ = MonotonicTime::InfinitePast();
 };
 
 // Runs a WriteQueue. The methods correspond to those of WriteQueue.

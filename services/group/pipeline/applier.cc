@@ -161,8 +161,10 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
   deps_.host->OnResults(*command_results);
   CountChanges(*command_results, *deps_.metrics);
   for (size_t i = 0; i < command_ids.size(); ++i) {
+    remote_commands_ += command_ids[i].origin != options_.self;
     if (!has_waiter[i]) continue;
     kv::Result& result = (*command_results)[i];
+    result.remote_commands = remote_commands_;
     if (result.has_deferred_reads) result.view = deps_.state->View();
     results.completed.push_back({command_ids[i].sequence, std::move(result), reserved_bytes[i]});
   }

@@ -141,6 +141,7 @@ class Applier {
   Slot durable_slot_ ABSL_GUARDED_BY(mutex_);
   Slot flush_requested_slot_ ABSL_GUARDED_BY(mutex_);     // Applied slot at the last flush request.
   size_t bytes_since_flush_ ABSL_GUARDED_BY(mutex_) = 0;  // Total size of the applied values.
+  int64_t remote_commands_ ABSL_GUARDED_BY(mutex_) = 0;   // See kv::Result.
 };
 
 }  // namespace synod::group

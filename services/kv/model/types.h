@@ -465,7 +465,7 @@ enum class Error : uint8_t {
 class ReadView;
 
 // The outcome of one applied command. It is the same on every replica, except that `apply_time`
-// and `apply_index` vary and a replica may report kResponseDropped instead of the response.
+// and the applier's fields vary and a replica may report kResponseDropped instead of the response.
 struct Result {
   Error error = Error::kNone;
   Response response;          // meaningful when error is kNone
@@ -473,7 +473,8 @@ struct Result {
   bool is_duplicate = false;  // a retry: this is the stored result of an earlier attempt
   // Execution time on this replica (StateMachine::Options::clock).
   absl::Duration apply_time{};
-  int64_t apply_index = 0;  // counts the commands that this replica has applied
+  // Counts the applied commands that other members proposed. Set by group::Applier.
+  int64_t remote_commands = 0;
   // Returns the request to its proposer if `error` is kAllowanceExceeded.
   std::shared_ptr<Request> unexecuted_request{};
   bool has_deferred_reads = false;  // not set for a duplicate

@@ -22,13 +22,14 @@ class WriteQueueTest : public ::testing::Test {
   }
   void Finish(const std::vector<Write>& writes, absl::Duration apply_time) {
     for (const Write& write : writes)
-      queue_.Finish(
-          write, {.response = {}, .apply_time = apply_time, .apply_index = ++apply_index_}, now_);
+      queue_.Finish(write,
+                    {.response = {}, .apply_time = apply_time, .remote_commands = remote_commands_},
+                    now_);
   }
   bool Add(const Write& write) { return queue_.Add({write, now_ + absl::Seconds(5)}, now_); }
 
   MonotonicTime now_;
-  int64_t apply_index_ = 0;
+  int64_t remote_commands_ = 0;
   WriteQueue queue_{100};
 };
 
@@ -78,7 +79,7 @@ TEST_F(WriteQueueTest, PausesSlowWritesOnlyWhileOthersCompete) {
   Finish(FillWindow(slow), apply_time);
   const std::vector<Write> second = FillWindow(slow);
   ASSERT_THAT(second, SizeIs(1));
-  apply_index_ += 5;
+  remote_commands_ += 5;
   Finish(second, apply_time);
   EXPECT_THAT(FillWindow({}), SizeIs(1600)) << "the client's ordinary writes continue";
   ASSERT_TRUE(Add(slow));
@@ -86,6 +87,25 @@ TEST_F(WriteQueueTest, PausesSlowWritesOnlyWhileOthersCompete) {
   EXPECT_THAT(queue_.TakeReady(now_), SizeIs(0));
   queue_.Poll(now_ += absl::Milliseconds(1));
   EXPECT_THAT(queue_.TakeReady(now_), SizeIs(1));
+}
+
+TEST_F(WriteQueueTest, FloodOfCheapWritesLeavesHeadroomOnlyWhileOthersCompete) {
+  const auto measure_share = [&](bool has_competitor) {
+    absl::Duration used;
+    for (const MonotonicTime end = now_ + absl::Seconds(2); now_ < end;) {
+      const std::vector<Write> writes = FillWindow({.operations = 100});
+      used += absl::Milliseconds(writes.size());
+      now_ += absl::Milliseconds(writes.empty() ? 1 : writes.size());
+      Finish(writes, absl::Milliseconds(1));
+      if (Write put{.client = {2}}; has_competitor) {
+        EXPECT_TRUE(queue_.TryStart(put, now_));
+        Finish({put}, absl::Microseconds(10));
+      }
+    }
+    return absl::FDivDuration(used, absl::Seconds(2));
+  };
+  EXPECT_NEAR(measure_share(false), 1, 0.02);
+  EXPECT_NEAR(measure_share(true), 1.0 / 3, 0.02);
 }
 
 TEST_F(WriteQueueTest, ExpiresWaitingWritesAndRemovesIdleClients) {

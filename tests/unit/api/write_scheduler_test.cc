@@ -52,7 +52,7 @@ TEST(WriteSchedulerTest, CountsDeletedKeysThatRangeStepsOver) {
   }
   EXPECT_GT(scheduler.Describe(scan).operations, 50);
   node.Apply(kv::DeleteRangeRequest{"k", "l"});
-  EXPECT_EQ(scheduler.Describe(scan).operations, 2) << "a scan skips buckets without live keys";
+  EXPECT_EQ(scheduler.Describe(scan).operations, 9) << "a scan skips buckets without live keys";
 }
 
 }  // namespace

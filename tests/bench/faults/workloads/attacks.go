@@ -214,8 +214,7 @@ func floods() (all []flood) {
 	add("Txn-write-scans", many, scanningTxn(manyKeys, maxTxnOps-1, true))
 	add("Txn-compare-many", many, comparingTxn(manyKeys))
 	add("Txn-compare-large", many, comparingTxn(largeValues))
-	add("Txn-nested", few, repeat(nestedPuts("/", 64, 64).GetRequestTxn()))
-	add("Txn-nested-twice", few, repeat(nestedPuts("/", 42, 43, 43).GetRequestTxn()))
+	add("Txn-nested", few, repeat(nestedPuts("/", 2, 62, 64).GetRequestTxn()))
 	add("Txn-ignore-value", many, touchWatchedValues)
 	add("Compact", many, compactHistory)
 

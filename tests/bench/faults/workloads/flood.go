@@ -141,7 +141,7 @@ func (f flood) run(target string) {
 	ctx := e.login(user.Ctx(), conns[0])
 	counts := &floodCounts{errors: map[string]int{}}
 	report := observe(c.endpoint(target, bystanderUser), func() {
-		time.AfterFunc(cmp.Or(*duration, 3*time.Second), func() { user.Close() })
+		time.AfterFunc(cmp.Or(*duration, 4*time.Second), func() { user.Close() })
 		parallel(f.callers, func(caller int) {
 			for ctx.Err() == nil {
 				err := try(func() { f.call(ctx, conns[caller%len(conns)], next, counts) })
