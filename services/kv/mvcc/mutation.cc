@@ -78,6 +78,7 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudg
   }
   writes_.StoreValue(request.key, new_version);
   RETURN_IF_ERROR(Write(request.key, found ? &current : nullptr, new_version));
+  if (empty_keys_.Contains(request.key)) empty_keys_ = {};
   ++put_count_;
   ++change_count_;
   return response;
@@ -108,7 +109,9 @@ absl::StatusOr<DeleteRangeResponse> Mutation::DeleteRange(const DeleteRangeReque
       response.prev_kvs.push_back(std::move(**pair));
       return true;
     };
-    RETURN_IF_ERROR(WalkLiveKeys(writes_, range, {}, add_previous));
+    RETURN_IF_ERROR(request.range_end.empty()
+                        ? WalkLiveKeys(writes_, range, {}, add_previous)
+                        : WalkLiveKeysExcept(writes_, SpanOf(range), empty_keys_, add_previous));
     RETURN_IF_ERROR(pair.status());
     if (budget.error() != Error::kNone) return response;
     if (budget.is_deferring())
@@ -122,6 +125,7 @@ absl::StatusOr<DeleteRangeResponse> Mutation::DeleteRange(const DeleteRangeReque
   ASSIGN_OR_RETURN(const int64_t left_deleted_count, DeleteRangeEdge(left_edge, next_position()));
   if (covered.live_keys > 0) writes_.DeleteCoveredRange(covered, next_position());
   ASSIGN_OR_RETURN(const int64_t right_deleted_count, DeleteRangeEdge(right_edge, next_position()));
+  if (!request.range_end.empty()) empty_keys_.Add(span);
   response.deleted = left_deleted_count + covered.live_keys + right_deleted_count;
   if (response.deleted > 0) ++change_count_;
   delete_count_ += static_cast<uint32_t>(response.deleted);
@@ -135,12 +139,12 @@ absl::StatusOr<DeleteRangeResponse> Mutation::DeleteRange(const DeleteRangeReque
 absl::StatusOr<int64_t> Mutation::DeleteRangeEdge(const Span& span, Position position) {
   std::vector<std::string> keys;
   size_t bytes = 0;
-  absl::Status status =
-      WalkLiveKeysInSpan(writes_, span, {}, [&](absl::string_view key, const Version& version) {
-        keys.emplace_back(key);
-        bytes += key.size() + version.value.size();
-        return true;
-      });
+  absl::Status status = WalkLiveKeysExcept(writes_, span, empty_keys_,
+                                           [&](absl::string_view key, const Version& version) {
+                                             keys.emplace_back(key);
+                                             bytes += key.size() + version.value.size();
+                                             return true;
+                                           });
   if (!status.ok()) return status;
   if (keys.size() > 1 && !writes_.CanDeleteIndividually(bytes)) {
     status = writes_.BulkDelete(keys.front(), keys.back() + '\0', position);

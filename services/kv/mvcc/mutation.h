@@ -74,6 +74,7 @@ class Mutation {
 
   WriteSet& writes_;
   const RevisionBounds bounds_;
+  KeySet empty_keys_;  // ranges that this command has deleted
   uint32_t put_count_ = 0;
   uint32_t delete_count_ = 0;
   uint32_t change_count_ = 0;  // a range delete counts as one change, however many keys it removes

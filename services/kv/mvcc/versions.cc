@@ -321,6 +321,20 @@ absl::Status WalkLiveKeysInSpan(const Versions& versions, const Span& span,
   return visitor.status().ok() ? status : visitor.status();
 }
 
+absl::Status WalkLiveKeysExcept(const Versions& versions, const Span& span,
+                                const KeySet& empty_keys, VersionVisitor visit) {
+  bool wants_more = true;
+  for (auto gap = empty_keys.NextGap(span.lower); gap; gap = empty_keys.NextGap(gap->upper)) {
+    const Span part = Intersect(*gap, span);
+    RETURN_IF_ERROR(
+        WalkLiveKeysInSpan(versions, part, {}, [&](absl::string_view key, const Version& version) {
+          return wants_more = visit(key, version);
+        }));
+    if (!wants_more || part.upper == span.upper) break;
+  }
+  return absl::OkStatus();
+}
+
 namespace {
 
 absl::StatusOr<int64_t> CountByWalking(const Versions& versions, const Span& span,

@@ -185,6 +185,10 @@ absl::StatusOr<int64_t> CountLiveKeys(const Versions& versions, KeyRange range,
 
 absl::Status WalkLiveKeysInSpan(const Versions& versions, const Span& span,
                                 const ReadOptions& options, VersionVisitor visit);
+// Visits the keys of `span` that are live now. Skips `empty_keys`, which must have no live key, so
+// that the operations of a transaction do not step over the same deleted keys again.
+absl::Status WalkLiveKeysExcept(const Versions& versions, const Span& span,
+                                const KeySet& empty_keys, VersionVisitor visit);
 // Returns the parts of `span` to the left and right of `covered`, which must be the key range of
 // the buckets that lie entirely within `span`.
 std::array<Span, 2> EdgesOf(const Span& span, const Buckets::CoveredRange& covered);

@@ -102,12 +102,12 @@ absl::StatusOr<CompareEvaluator::Scan> CompareEvaluator::ScanKeys(
     return status.ok() && budget_.ChargeRead(version.value.size()) &&
            CompareHolds(compare, version);
   };
-  const auto walk = [&](KeyRange range, bool only_first_key = false) -> absl::Status {
+  const auto walk = [&](KeyRange range) -> absl::Status {
     RETURN_IF_ERROR(
         WalkLiveKeys(versions_, range, {}, [&](absl::string_view key, const Version& version) {
           scan.has_keys = true;
           if (!holds_for(key, version)) scan.failed_key.emplace(key);
-          return !scan.failed_key && !only_first_key;
+          return !scan.failed_key;
         }));
     return status;
   };
@@ -123,8 +123,20 @@ absl::StatusOr<CompareEvaluator::Scan> CompareEvaluator::ScanKeys(
     if (scan.failed_key || !budget_.ChargeKeys(1)) return scan;
   }
   if (!old_failed_key.empty()) RETURN_IF_ERROR(walk({old_failed_key, compare.range_end}));
-  if (!scan.has_keys) RETURN_IF_ERROR(walk(range, /*only_first_key=*/true));
+  if (scan.has_keys) return scan;
+  ASSIGN_OR_RETURN(scan.has_keys, HasLiveKey(SpanOf(range)));
   return scan;
+}
+
+absl::StatusOr<bool> CompareEvaluator::HasLiveKey(Span span) {
+  std::optional<std::string> first_key;
+  RETURN_IF_ERROR(
+      WalkLiveKeysExcept(versions_, span, empty_keys_, [&](absl::string_view key, const Version&) {
+        first_key.emplace(key);
+        return false;
+      }));
+  empty_keys_.Add(Span{std::move(span.lower), first_key.value_or(span.upper)});
+  return first_key.has_value();
 }
 
 }  // namespace synod::kv

@@ -48,6 +48,7 @@ class CompareEvaluator {
 
   // `old_failed_key` is the key that the hints name for this comparison, or empty.
   absl::StatusOr<Scan> ScanKeys(const Compare& compare, absl::string_view old_failed_key);
+  absl::StatusOr<bool> HasLiveKey(Span span);
 
   const Versions& versions_;
   RequestBudget& budget_;
@@ -56,6 +57,7 @@ class CompareEvaluator {
   // Reset when a result differs from the hints, because different comparisons then follow.
   const CompareHints* hints_ = nullptr;
   absl::btree_set<std::string> written_keys_;  // the keys put after the revision of the hints
+  KeySet empty_keys_;                          // where HasLiveKey() has found none
 };
 
 }  // namespace synod::kv
