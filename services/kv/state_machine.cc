@@ -108,6 +108,8 @@ class MvccStateMachine final : public StateMachine {
     return durable_state.applied;
   }
 
+  Revision min_viewed_compact_revision() const override { return history_pins_.begin()->first; }
+
   absl::StatusOr<bool> Sweep() override {
     WriteSet writes = NewWriteSet();
     const absl::StatusOr<bool> has_more =
@@ -249,7 +251,7 @@ class MvccStateMachine final : public StateMachine {
   // are kept, because a watch may start there.
   absl::Status DropHistory(Revision durable_compact_revision) {
     std::erase_if(history_pins_, [](const auto& entry) { return entry.second.expired(); });
-    const Revision first_kept = std::min(durable_compact_revision, history_pins_.begin()->first);
+    const Revision first_kept = std::min(durable_compact_revision, min_viewed_compact_revision());
     if (first_kept < 0) return absl::OkStatus();
     dropped_revision_->store(first_kept - 1);
     // Repeat the drop even if the compaction revision is unchanged. An earlier call may have

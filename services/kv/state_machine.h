@@ -115,6 +115,9 @@ class StateMachine {
   // from the apply thread.
   virtual absl::StatusOr<Slot> DurableAppliedSlot() = 0;
 
+  // Returns the lowest compaction revision of any view, as of the last DurableAppliedSlot().
+  virtual Revision min_viewed_compact_revision() const = 0;
+
   // Garbage-collects one batch of the data that compaction has made unreachable. Returns true if
   // there is more to collect. Call from the apply thread.
   virtual absl::StatusOr<bool> Sweep() = 0;

@@ -16,6 +16,7 @@ namespace {
 // Defragment() sleeps for this long between garbage collection steps to give the apply worker a
 // chance to acquire the mutex.
 constexpr absl::Duration kGarbageCollectionPause = absl::Milliseconds(1);
+constexpr absl::Duration kOldViewPollInterval = absl::Milliseconds(50);
 // Defragment() succeeds if at most 1/kToleratedGarbageDivisor of the state is still garbage.
 constexpr uint64_t kToleratedGarbageDivisor = 32;
 
@@ -287,12 +288,15 @@ absl::Status Applier::DefragmentOnce(std::atomic<bool>* cancel) {
     if (failed_) return absl::InternalError("the state machine has failed");
     if (!machine.is_defragmenting()) break;
   }
-  // History is dropped only once its compaction is durable.
+  // History is dropped only once its compaction is durable and no older view remains.
   const std::shared_ptr<State> state = deps_.state->Get();
+  const kv::Revision compact_revision = state->machine->View()->compact_revision();
   RETURN_IF_ERROR(state->engine->Flush());
-  {
+  for (;; absl::SleepFor(kOldViewPollInterval)) {
+    if (*cancel) return absl::CancelledError("defragmentation was canceled");
     absl::MutexLock lock(&mutex_);
     RETURN_IF_ERROR(state->machine->DurableAppliedSlot().status());
+    if (state->machine->min_viewed_compact_revision() >= compact_revision) break;
   }
   return state->engine->Defragment(cancel);
 }

@@ -105,6 +105,7 @@ class Node::RecordingStateMachine final : public kv::StateMachine {
   absl::StatusOr<bool> Sweep() override { return false; }
   void SetDefragmenting(bool) override {}
   bool is_defragmenting() const override { return false; }
+  kv::Revision min_viewed_compact_revision() const override { return 0; }
   uint64_t garbage_bytes() const override { return 0; }
   absl::StatusOr<Slot> DurableAppliedSlot() override { return node_.durable_state_.slot; }
   absl::StatusOr<uint32_t> Hash() const override { return 0; }

@@ -43,6 +43,9 @@ class ObservedMachine final : public kv::StateMachine {
   absl::StatusOr<uint32_t> Hash() const override { return machine_->Hash(); }
   void SetDefragmenting(bool enable) override { machine_->SetDefragmenting(enable); }
   bool is_defragmenting() const override { return machine_->is_defragmenting(); }
+  kv::Revision min_viewed_compact_revision() const override {
+    return machine_->min_viewed_compact_revision();
+  }
   uint64_t garbage_bytes() const override { return machine_->garbage_bytes(); }
 
   // Ignores the response filter and builds all responses, because the simulator compares them

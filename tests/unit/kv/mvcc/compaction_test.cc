@@ -152,6 +152,7 @@ TEST(CompactionTest, KeepsHistoryWhileOlderViewExists) {
   ASSERT_TRUE(store.engine().Flush().ok());
   ASSERT_TRUE(store.machine().DurableAppliedSlot().ok());
   EXPECT_EQ(store.CountRecords(storage::Column::kHistory), 6u);
+  EXPECT_EQ(store.machine().min_viewed_compact_revision(), 4);
   view.reset();
   ASSERT_TRUE(store.machine().DurableAppliedSlot().ok());
   EXPECT_EQ(store.CountRecords(storage::Column::kHistory), 2u);
