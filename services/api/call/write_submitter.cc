@@ -1,5 +1,6 @@
 #include "services/api/call/write_submitter.h"
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <memory>
@@ -24,6 +25,9 @@ namespace {
 constexpr size_t kMaxRequestIdBytes = 80;
 
 constexpr size_t kMaxCompareHintsBytes = 2 << 20;
+constexpr absl::Duration kMaxSmallCompareTime = absl::Milliseconds(100);
+// If concurrent writes keep changing the compared keys, the allowance doubles up to this often.
+constexpr int kMaxAllowanceDoublings = 3;
 
 }  // namespace
 
@@ -120,24 +124,38 @@ void WriteSubmitter::Schedule(kv::Request request) {
   AwaitTurn(std::move(request));
 }
 
-void WriteSubmitter::PrecomputeCompares(kv::Request request) {
+void WriteSubmitter::PrecomputeCompares(kv::Request request, bool is_large_read) {
   write_.is_unbounded = true;
-  auto read = [this, request = std::move(request)]() mutable {
+  auto read = [this, is_large_read, request = std::move(request)]() mutable {
+    const MonotonicTime end =
+        is_large_read ? deadline_.value()
+                      : std::min(deadline_.value(), call_.backend().Now() + kMaxSmallCompareTime);
     // A write on behalf of this member cleans up after a client that may have disconnected.
-    const auto is_abandoned = [this] {
-      return (call_.cancelled() && !header_.member) || call_.backend().Now() >= deadline_.value();
+    const auto should_stop = [&] {
+      return (call_.cancelled() && !header_.member) || call_.backend().Now() >= end;
     };
-    if (is_abandoned()) return FailWith(group::Failure::kOverloaded);
+    if (is_large_read && should_stop()) return FailWith(group::Failure::kOverloaded);
     auto [error, hints] = call_.backend().View()->PrecomputeCompares(
         std::get<kv::TxnRequest>(request), header_.compare_hints,
-        {is_abandoned, kMaxCompareHintsBytes});
-    if (error == kv::Error::kCorrupt) return owner_.Fail(ToStatus(error));
-    if (error != kv::Error::kNone) return FailWith(group::Failure::kOverloaded);
+        {should_stop, kMaxCompareHintsBytes});
+    if (error == kv::Error::kCancelled) {
+      if (is_large_read) return FailWith(group::Failure::kOverloaded);
+      return PrecomputeCompares(std::move(request), /*is_large_read=*/true);
+    }
+    if (error == kv::Error::kResponseTooLarge) {
+      call_.RecordLimit(Limit::kTxnKeys);
+      return owner_.Fail(absl::ResourceExhaustedError(
+          absl::StrCat("synod: the keys that fail the comparisons exceed ",
+                       kMaxCompareHintsBytes >> 20, " MiB; use fewer nested transactions")));
+    }
+    if (error != kv::Error::kNone) return owner_.Fail(ToStatus(error));
     header_.compare_hints = std::move(hints);
     AwaitTurn(std::move(request));
   };
-  if (!call_.environment().large_reads.Post(call_.client(), std::move(read)))
-    FailWith(group::Failure::kOverloaded);
+  CallEnvironment& env = call_.environment();
+  const bool posted = is_large_read ? env.large_reads.Post(call_.client(), std::move(read))
+                                    : env.range_read_pool.Post(call_.client(), std::move(read));
+  if (!posted) FailWith(group::Failure::kOverloaded);
 }
 
 void WriteSubmitter::AwaitTurn(kv::Request request) {
@@ -161,7 +179,8 @@ void WriteSubmitter::Propose(kv::Request request) {
     command.header.client_hash = static_cast<uint8_t>(absl::HashOf(call_.client().groups().back()));
   }
   if (std::holds_alternative<kv::TxnRequest>(command.request))
-    command.header.compare_allowance = write_.compare_allowance;
+    command.header.compare_allowance = write_.compare_allowance
+                                       << std::min(stale_hints_count_, kMaxAllowanceDoublings);
   call_.backend().Propose(std::move(command), deadline_.value(),
                           [this](group::ProposeOutcome outcome) { OnOutcome(std::move(outcome)); });
 }
@@ -175,8 +194,10 @@ void WriteSubmitter::OnOutcome(group::ProposeOutcome outcome) {
   call_.environment().write_scheduler.Finish(write_, outcome);
   progress_ = {outcome.sequence, outcome.failure};
   const kv::Error error = outcome.result.error;
-  if (error == kv::Error::kAllowanceExceeded)
+  if (error == kv::Error::kAllowanceExceeded) {
+    stale_hints_count_ += header_.compare_hints.has_value();
     return PrecomputeCompares(std::move(*outcome.result.unexecuted_request));
+  }
   // The request ID and the session apply only to this write, but the RPC may propose more writes.
   header_.request_id.clear();
   const bool is_in_session = ExchangeSession(std::nullopt).has_value();

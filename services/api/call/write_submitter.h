@@ -79,8 +79,8 @@ class WriteSubmitter {
   // fails with the alarm's error. Must be called after a linearizable read.
   void HandleRetryDuringNoSpaceAlarm(kv::Request request);
   void Schedule(kv::Request request);
-  // Evaluates a transaction's comparisons as a large read, so that they do not block other writes.
-  void PrecomputeCompares(kv::Request request);
+  // Evaluates a transaction's comparisons as a read, so that they do not block other writes.
+  void PrecomputeCompares(kv::Request request, bool is_large_read = false);
   void AwaitTurn(kv::Request request);
   void Propose(kv::Request request);
   void OnOutcome(group::ProposeOutcome outcome);
@@ -90,6 +90,7 @@ class WriteSubmitter {
   const CallDeadline& deadline_;
   Owner& owner_;
   kv::CommandHeader header_;
+  int stale_hints_count_ = 0;  // Attempts that exceeded their allowance despite hints.
   bool has_proposed_ = false;
   WriteQueue::Write write_;  // Describes the latest write.
   std::optional<WriteProgress> progress_;

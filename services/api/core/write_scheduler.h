@@ -33,8 +33,7 @@ namespace synod::api {
 //      together less than kTotalWindow. Waiting clients are served round-robin (see FairQueue).
 //   3. A write whose work is unbounded reserves a whole second window of its client.
 //   4. While others are writing too, a client is paused so that it uses at most a third of the
-//   time.
-//      Without that headroom, a slightly slower member would fall behind, and so would its reads.
+//      time. Otherwise a slightly slower member would fall behind, and so would its reads.
 //
 // Thread safety: not thread-safe. WriteScheduler does the locking and supplies the current time.
 class WriteQueue {
