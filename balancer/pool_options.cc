@@ -29,8 +29,9 @@ void AddRoutingFlags(Flags& flags, PoolFlagValues* values) {
             "least_request policies");
   flags.Add("hash-metadata-key=KEY", &values->hash_metadata_key,
             "Request metadata whose value selects the backend under the ring_hash policy");
-  flags.AddChoice("write-routing", &values->write_routing, {"leader", "policy"},
-                  "Whether writes go to the leader or are balanced by --policy");
+  flags.AddChoice(
+      "write-routing", &values->write_routing, {"leader", "policy"},
+      "Whether writes, locks and lease renewals go to the leader or are balanced by --policy");
   flags.Add("zone=ZONE", &values->zone,
             "Zone of this balancer; backends in this zone are preferred");
   flags.Add("backend-zones=NAME=ZONE,...", &values->backend_zones,

@@ -54,11 +54,11 @@ class Router {
   // quorum, so that serializable reads keep working. Ready read replicas (non-voting members) are
   // also candidates for reads and for streams that do not write keys.
   //
-  // If the leader is a candidate, it receives writes (unless --write-routing=policy is set) and
-  // member-specific calls (MethodClass::kMemberLocal). If the leader is not a candidate,
-  // member-specific calls go to the candidate with the lowest address. Snapshot calls avoid the
-  // leader unless there is no other candidate. The policy decides all other cases. In generic mode
-  // (see View::generic), every call is treated as kRead.
+  // If the leader is a candidate, it receives writes, locks and renewals (unless
+  // --write-routing=policy is set) and member-specific calls (MethodClass::kMemberLocal). If the
+  // leader is not a candidate, member-specific calls go to the candidate with the lowest address.
+  // Snapshot calls avoid the leader unless there is no other candidate. The policy decides all
+  // other cases. In generic mode (see View::generic), every call is treated as kRead.
   //
   // If some candidates are ready and in the balancer's zone, the policy chooses only among those. A
   // backend receives a reduced share of the calls during View::slow_start. Streams are exempt.

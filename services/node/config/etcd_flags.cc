@@ -67,7 +67,7 @@ constexpr EtcdFlag kEtcdFlags[] = {
     {"max-concurrent-streams", kImplemented, "By default, short calls beyond 1000 wait"},
     {"grpc-keepalive-interval", kImplemented, "Checked every 10 s"},
     {"grpc-keepalive-timeout", kImplemented, "Checked every 10 s"},
-    {"grpc-keepalive-min-time", kNoEffect, "Synod allows every client 100 pings per second"},
+    {"grpc-keepalive-min-time", kNoEffect, "See --max-ping-rate"},
     {"socket-reuse-address", kNoEffect, "Synod always sets SO_REUSEADDR", "true"},
     {"socket-reuse-port", kNoEffect, "a node never shares its ports with another process", "false"},
     {"raft-read-timeout", kNoEffect, kNoRaftHttp},
