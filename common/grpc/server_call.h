@@ -94,6 +94,9 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   // report whether the call was executed (see common/grpc/outcome.h).
   void Finish(const absl::Status& status, HeaderList trailers = {}, std::string message = {});
 
+  // Reports that the server, not the client, has delayed the response until now.
+  void ExcuseDelay() { slow_client_timer_.RestartWait(); }
+
   // Logs and counts that `limit` has acted on this call. May be called from any thread.
   void RecordLimit(Limit limit) const { connection_->RecordLimit(limit, Metadata(":path")); }
 

@@ -35,7 +35,7 @@ class BudgetedOutputStream final : public protobuf::io::ZeroCopyOutputStream {
   bool Next(void** data, int* size) override {
     const size_t written = out_.size();
     const size_t growth = std::clamp(written, kMinGrowthBytes, kMaxGrowthBytes);
-    out_of_memory_ = !memory_.Resize(written + growth);
+    out_of_memory_ = !memory_.Resize(std::max(written + growth, memory_.charged_bytes()));
     if (out_of_memory_) return false;
     out_.resize(written + growth);
     *data = out_.data() + written;

@@ -2,6 +2,7 @@
 
 #include <google/protobuf/descriptor.h>
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
@@ -88,7 +89,9 @@ class JsonCall final : public Exchange,
 
   // Continues processing in a later event loop task. Continuing immediately could reenter the inner
   // call.
-  void ScheduleProcessing();
+  void ScheduleProcessing(absl::Duration delay = absl::ZeroDuration());
+  // Returns false if the conversion of `frames` must wait until other calls release memory.
+  bool ReserveJsonMemory(absl::string_view frames);
   void ProcessResponse();
   void ConvertToJson(absl::string_view frames);
   void SendJson(size_t frame_bytes);
@@ -170,12 +173,25 @@ HeaderList MakeInnerCallHeaders(absl::string_view method, const HeaderList& head
   return result;
 }
 
+size_t FirstMessageLength(absl::string_view frames) {
+  size_t length = 0;
+  for (const char byte : frames.substr(1, kGrpcPrefixBytes - 1))
+    length = length << 8 | static_cast<uint8_t>(byte);
+  return length;
+}
+
+// Base64 adds a third to a value, and field names multiply the size of a small pair.
+size_t EstimateJsonBytes(size_t message_bytes) {
+  constexpr size_t kMaxSpareBytes = 24 << 20;
+  return message_bytes / 3 * 4 + std::min(3 * message_bytes, kMaxSpareBytes);
+}
+
+constexpr absl::Duration kResponseMemoryPollInterval = absl::Milliseconds(20);
+
 // Returns true if `frames` does not end in the middle of a gRPC message.
 bool HasOnlyWholeMessages(absl::string_view frames) {
   while (frames.size() >= kGrpcPrefixBytes) {
-    size_t length = 0;
-    for (const char byte : frames.substr(1, kGrpcPrefixBytes - 1))
-      length = length << 8 | static_cast<uint8_t>(byte);
+    const size_t length = FirstMessageLength(frames);
     if (frames.size() - kGrpcPrefixBytes < length) return false;
     frames.remove_prefix(kGrpcPrefixBytes + length);
   }
@@ -323,14 +339,25 @@ void JsonCall::SubmitResponse(const HeaderList& headers, Http2Stream*) {
   ScheduleProcessing();
 }
 
-void JsonCall::ScheduleProcessing() {
+void JsonCall::ScheduleProcessing(absl::Duration delay) {
   if (std::exchange(processing_scheduled_, true)) return;
-  connection_->loop().Post([this] {
+  const auto process = [this] {
     processing_scheduled_ = false;
     if (client_stream_closed_) return MaybeDelete();
     ProcessRequest();
     ProcessResponse();
-  });
+  };
+  if (delay == absl::ZeroDuration()) return connection_->loop().Post(process);
+  connection_->loop().AddTimer(delay, process);
+}
+
+// Without a reservation, many partly converted responses could exhaust the memory together. If the
+// estimate exceeds even the whole budget, the actual size decides.
+bool JsonCall::ReserveJsonMemory(absl::string_view frames) {
+  const size_t bytes = std::max(frames.size(), FirstMessageLength(frames));
+  return bytes <= kMinChargedResponseBytes / 2 ||
+         response_memory_.Resize(EstimateJsonBytes(bytes)) ||
+         response_memory_.budget()->used() == response_memory_.charged_bytes();
 }
 
 void JsonCall::ProcessResponse() {
@@ -349,6 +376,10 @@ void JsonCall::ProcessResponse() {
           response.trailers().empty() ? inner_response_headers_ : response.trailers();
       return Finish(ParseTrailerStatus(trailers), trailers);
     }
+    if (frames_copy_.empty() && !ReserveJsonMemory(frames)) {
+      inner_call_->ExcuseDelay();
+      return ScheduleProcessing(kResponseMemoryPollInterval);
+    }
     const size_t new_bytes = frames.size();
     if (!response.ended() || !frames_copy_.empty())
       frames = frames_copy_.append(frames.data(), frames.size());
@@ -356,7 +387,8 @@ void JsonCall::ProcessResponse() {
       RunOrOffload(
           frames.size(), [this, frames] { ConvertToJson(frames); },
           [this, new_bytes] { SendJson(new_bytes); });
-    } else if (response_memory_.Resize(frames.size())) {  // Ask for the next part of the message.
+    } else if (response_memory_.Resize(std::max(frames.size(), response_memory_.charged_bytes()))) {
+      // Ask for the next part of the message.
       response.MarkSent(new_bytes);
       inner_stream_->OnSent(new_bytes);
     } else {
@@ -385,6 +417,7 @@ void JsonCall::ConvertToJson(absl::string_view frames) {
 }
 
 void JsonCall::SendJson(size_t frame_bytes) {
+  if (absl::IsResourceExhausted(conversion_status_)) connection_->RecordLimit(Limit::kResponseSize);
   if (!conversion_status_.ok()) return Finish(conversion_status_);
   std::string().swap(frames_copy_);
   converted_bytes_ += frame_bytes;

@@ -4,8 +4,10 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <future>
 #include <memory>
 #include <string>
+#include <thread>
 #include <utility>
 #include <vector>
 
@@ -326,6 +328,17 @@ TEST_F(JsonGatewayTest, WriteWhoseResponseDoesNotFitIsNotReportedAsRejected) {
               StartsWith("HTTP/1.1 503"));
 }
 
+TEST_F(JsonGatewayTest, LargeResponseWaitsForMemoryOfOtherCalls) {
+  MemoryShare other_call(&response_budget_, ClientId{});
+  ASSERT_TRUE(other_call.Resize(4 << 20));
+  auto response = std::async(std::launch::async, [this] {
+    return RoundTrip("/v3/kv/range", R"({"limit":1500000,"key":"Zm9v"})");
+  });
+  while (response_budget_.shortage_count() == 0) std::this_thread::yield();
+  other_call.Resize(0);
+  EXPECT_EQ(response.get().substr(0, 12), "HTTP/1.1 200");
+}
+
 TEST_F(JsonGatewayTest, ReservesAndReleasesMemoryForLargeMessages) {
   const std::string key(300'000, 'k');
   const std::string request =
@@ -368,13 +381,9 @@ TEST_F(JsonGatewayTest, EvictsUnreadResponseUnderMemoryPressure) {
       slow_reader->Request({{":method", "POST"}, {":scheme", "http"}, {":path", "/v3/kv/range"}},
                            R"({"limit":2500000,"key":"Zm9v"})");
   ASSERT_TRUE(RunUntil({slow_reader.get()}, [&] { return slow_reader->stream(id).has_headers; }));
-  int rejection_count = 0;
-  while (!absl::StartsWith(RoundTrip("/v3/kv/range", R"({"limit":1000000,"key":"Zm9v"})"),
-                           "HTTP/1.1 200")) {
-    ASSERT_LT(++rejection_count, 10);
-    clock_.Advance(absl::Seconds(1));
-  }
-  EXPECT_GT(rejection_count, 1);
+  clock_.Advance(absl::Seconds(5));
+  EXPECT_EQ(RoundTrip("/v3/kv/range", R"({"limit":1000000,"key":"Zm9v"})").substr(0, 12),
+            "HTTP/1.1 200");
   EXPECT_TRUE(RunUntil({slow_reader.get()}, [&] { return slow_reader->stream(id).closed; }));
   EXPECT_EQ(slow_reader->stream(id).reset_code, NGHTTP2_ENHANCE_YOUR_CALM);
 }
