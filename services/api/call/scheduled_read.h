@@ -24,7 +24,7 @@ enum class ReadKind : uint8_t {
   kPoint,       // A cheap read, such as a single-key lookup. Runs on the event loop.
   kShortRange,  // Tries the event loop if that has time to spare, and continues as kRange.
   kRange,       // Runs on a thread pool, which bounds the number of concurrent reads.
-  kLarge,       // A kPoint or kRange read that was restarted. Only one runs at a time.
+  kLarge,       // A kPoint or kRange read that was restarted. See core/large_reads.h.
   kFullScan,    // Reads the entire store. Only one runs at a time.
 };
 

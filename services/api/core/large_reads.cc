@@ -1,5 +1,6 @@
 #include "services/api/core/large_reads.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "common/base/check.h"
@@ -19,6 +20,12 @@ void LargeReadScheduler::OnMemoryReleased(ClientId id) {
   if (clients_.contains(id)) ScheduleNextRead(id);
 }
 
+LargeReadScheduler::Lane& LargeReadScheduler::LaneOf(uint64_t principal) {
+  return *std::ranges::min_element(lanes_, {}, [principal](const Lane& lane) {
+    return std::pair(!lane.principals.contains(principal), lane.principals.size());
+  });
+}
+
 void LargeReadScheduler::ScheduleNextRead(ClientId id) {
   Client& client = clients_.at(id);
   if (client.has_scheduled_read) return;
@@ -28,13 +35,17 @@ void LargeReadScheduler::ScheduleNextRead(ClientId id) {
   }
   if (!HasCapacity(id)) return;
   client.has_scheduled_read = true;
-  const bool posted = worker_.Post(id, [this, id, read = std::move(client.queued_reads.front())] {
-    read();
-    absl::MutexLock lock(&mutex_);
-    queue_slots_.Release(id);
-    clients_.at(id).has_scheduled_read = false;
-    ScheduleNextRead(id);
-  });
+  Lane& lane = LaneOf(id.principal);
+  lane.principals.insert(id.principal);
+  const bool posted =
+      lane.worker.Post(id, [this, id, &lane, read = std::move(client.queued_reads.front())] {
+        read();
+        absl::MutexLock lock(&mutex_);
+        lane.principals.erase(lane.principals.find(id.principal));
+        queue_slots_.Release(id);
+        clients_.at(id).has_scheduled_read = false;
+        ScheduleNextRead(id);
+      });
   SYNOD_CHECK(posted);
   client.queued_reads.pop_front();
 }

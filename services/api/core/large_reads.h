@@ -1,16 +1,21 @@
-// Schedules reads that have large responses. The reads run one at a time, and clients take turns. A
-// response counts toward its client's memory limit until the client has received it. A client that
-// has reached its limit is skipped until it receives some of its responses, so a slow client does
-// not delay the others.
+// Schedules reads that take long or have large responses. A read cannot be preempted, so there are
+// two threads, and each principal uses only one of them. Clients take turns.
+//
+// A response counts toward its client's memory limit until the client has received it. A client
+// that has reached its limit is skipped until it receives some of its responses, so a slow client
+// does not delay the others.
+//
 // Thread safety: all methods may be called from any thread.
 #ifndef SYNOD_SERVICES_API_CORE_LARGE_READS_H_
 #define SYNOD_SERVICES_API_CORE_LARGE_READS_H_
 
+#include <array>
 #include <cstddef>
 #include <deque>
 #include <functional>
 #include <limits>
 #include <map>
+#include <set>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
@@ -44,9 +49,15 @@ class LargeReadScheduler {
  private:
   struct Client {
     std::deque<std::function<void()>> queued_reads;
-    bool has_scheduled_read = false;  // One of the client's reads has been posted to `worker_`.
+    bool has_scheduled_read = false;  // One of the client's reads has been posted to a lane.
   };
 
+  struct Lane {
+    std::multiset<uint64_t> principals;  // One entry per scheduled read. Guarded by `mutex_`.
+    FairPool worker{1, std::numeric_limits<size_t>::max()};  // `queue_slots_` limits its queue.
+  };
+
+  Lane& LaneOf(uint64_t principal) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Schedules the client's next read, unless the client already has a read scheduled or has reached
   // its memory limit. Removes the client if it has no reads left.
   void ScheduleNextRead(ClientId id) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -56,7 +67,7 @@ class LargeReadScheduler {
   absl::Mutex mutex_;
   std::map<ClientId, Client> clients_ ABSL_GUARDED_BY(mutex_);
   FairShare queue_slots_ ABSL_GUARDED_BY(mutex_);
-  FairPool worker_{1, std::numeric_limits<size_t>::max()};  // `queue_slots_` limits its queue.
+  std::array<Lane, 2> lanes_;
 };
 
 }  // namespace synod::api
