@@ -57,6 +57,7 @@ struct SortEntry {
   std::string value;  // replaces `version.value`
   Version version;
   size_t charged_value_bytes = 0;
+  bool is_truncated = false;  // `value` is only a prefix, and the rest is stored out of line
 };
 
 bool Precedes(SortTarget target, const SortEntry& a, const SortEntry& b) {
@@ -130,6 +131,9 @@ class RangeCollector {
 
  private:
   static constexpr size_t kMinSortBatch = 1024;
+  // Once a sort holds this much, it keeps only a prefix of further values.
+  static constexpr size_t kMaxWholeValueBytes = 32 << 20;
+  static constexpr size_t kValuePrefixBytes = 128;
 
   absl::Status Add(absl::string_view key, Version version) {
     if (request_.sort_target == SortTarget::kValue) {
@@ -137,6 +141,11 @@ class RangeCollector {
     } else if (request_.keys_only) {
       DropValue(version);
     }
+    const bool is_truncated =
+        charge_ == Charge::kSortBuffer && version.value.size() > kValuePrefixBytes &&
+        (!version.value_address.empty() || version.value_position != Position()) &&
+        initial_budget_bytes_ - budget_.remaining_response_bytes() > kMaxWholeValueBytes;
+    if (is_truncated) version.value = version.value.substr(0, kValuePrefixBytes);
     size_t value_bytes = version.value.size();
     if (charge_ == Charge::kWholeResponse) {
       ASSIGN_OR_RETURN(value_bytes, values_.SizeOf(key, &version));
@@ -148,22 +157,40 @@ class RangeCollector {
       return fits && match_count_ < fetch_limit_ ? emit_(key, version) : absl::OkStatus();
     }
     if (entries_.size() / 2 >= std::max(fetch_limit_, kMinSortBatch) ||
-        !budget_.FitsInResponse(key, value_bytes)) {
+        !budget_.FitsInResponse(key, value_bytes) ||
+        (is_truncated && entries_.size() / 2 >= fetch_limit_)) {
       TrimToLimit();
     }
     if (!budget_.ChargeResponse(key, value_bytes)) return absl::OkStatus();
     std::string value(std::exchange(version.value, {}));
     entries_.push_back(std::make_unique<SortEntry>(
-        SortEntry{std::string(key), std::move(value), version, value_bytes}));
-    return absl::OkStatus();
+        SortEntry{std::string(key), std::move(value), version, value_bytes, is_truncated}));
+    return sort_status_;
+  }
+
+  // Reads the values again if their prefixes do not decide. Returns false after an error.
+  bool IsLess(const SortEntry& a, const SortEntry& b) {
+    if (!sort_status_.ok()) return false;
+    if ((!a.is_truncated && !b.is_truncated) ||
+        a.value.compare(0, kValuePrefixBytes, b.value, 0, kValuePrefixBytes) != 0) {
+      return Precedes(request_.sort_target, a, b);
+    }
+    const auto value_of = [this](const SortEntry& entry, ValueReader& reader) -> absl::string_view {
+      if (!entry.is_truncated) return entry.value;
+      Version version = entry.version;
+      sort_status_.Update(reader.Fetch(entry.key, &version));
+      return version.value;
+    };
+    ValueReader a_reader(versions_);
+    ValueReader b_reader(versions_);
+    return value_of(a, a_reader) < value_of(b, b_reader) && sort_status_.ok();
   }
 
   // The sort is stable, so ties stay in key order on every replica.
   void Sort() {
-    const SortTarget target = request_.sort_target;
     const bool descending = request_.sort_order == SortOrder::kDescend;
     std::stable_sort(entries_.begin(), entries_.end(), [&](const auto& a, const auto& b) {
-      return descending ? Precedes(target, *b, *a) : Precedes(target, *a, *b);
+      return descending ? IsLess(*b, *a) : IsLess(*a, *b);
     });
   }
 
@@ -176,9 +203,10 @@ class RangeCollector {
 
   absl::Status EmitSortedEntries() {
     Sort();
+    RETURN_IF_ERROR(sort_status_);
     if (entries_.size() >= fetch_limit_) entries_.resize(fetch_limit_ - 1);
     for (std::unique_ptr<SortEntry>& entry : entries_) {
-      entry->version.value = entry->value;
+      if (!entry->is_truncated) entry->version.value = entry->value;
       if (request_.keys_only) DropValue(entry->version);
       RETURN_IF_ERROR(emit_(entry->key, entry->version));
       entry.reset();
@@ -195,6 +223,8 @@ class RangeCollector {
   const bool in_storage_order_;  // the limit applies in storage order, before any sorting
   size_t match_count_ = 0;       // number of pairs that passed the filters
   std::vector<std::unique_ptr<SortEntry>> entries_;
+  const size_t initial_budget_bytes_ = budget_.remaining_response_bytes();
+  absl::Status sort_status_;
   ValueReader values_{versions_};
 };
 

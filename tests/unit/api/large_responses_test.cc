@@ -157,6 +157,26 @@ TEST_F(LargeResponsesTest, LargeComparisonDoesNotBlockOtherWrites) {
   EXPECT_FALSE(response.succeeded()) << "the put precedes the transaction";
 }
 
+TEST_F(LargeResponsesTest, SortsMoreValuesThanFitInMemory) {
+  Upgrade();
+  for (int i = 0; i < 150; ++i) {
+    harness.node.Apply(
+        kv::PutRequest{.key = absl::StrCat("big/x", i),
+                       .value = absl::StrCat(i % 20, std::string(1'000'000, 'x'), i * 37 % 150)});
+  }
+  pb::RangeRequest range = LargeRangeRequest();
+  range.set_sort_target(pb::RangeRequest::VALUE);
+  range.set_sort_order(pb::RangeRequest::ASCEND);
+  Context context(absl::Minutes(1));
+  pb::RangeResponse response;
+  ASSERT_EQ(Text(kv->Range(&context, range, &response)), "OK");
+  ASSERT_EQ(response.kvs_size(), 163);
+  for (int i = 1; i < response.kvs_size(); ++i) {
+    EXPECT_GT(response.kvs(i).value().size(), 1'000'000u);
+    EXPECT_TRUE(response.kvs(i - 1).value() <= response.kvs(i).value()) << i;
+  }
+}
+
 TEST_F(LargeResponsesTest, WatchReceivesLargeRevisionInOrder) {
   Upgrade();
   for (int i = 0; i < 6000; ++i)
