@@ -244,8 +244,6 @@ bool Hub::ReadPage(WatcherGroup& group, const kv::ReadView& view) {
   if (group.size() == 0) return true;
   const kv::Error error = group.Read(view);
   if (error == kv::Error::kCompacted) {
-    // If the group has reached `compact_revision`, the error comes from a compaction that is newer
-    // than this view. The next view will reflect that compaction.
     if (group.next_revision() < compact_revision) CancelCompactedWatchers(group, compact_revision);
     return true;
   }

@@ -119,7 +119,7 @@ void Call::FailWith(group::Failure failure) {
 void Call::PinView(std::shared_ptr<const kv::ReadView> view) {
   if (unpin_timer_) return;
   pinned_view_ = view;
-  unpin_timer_ = loop().AddTimer(kMaxViewPinTime, [view = std::move(view)] {});
+  unpin_timer_ = loop().AddTimer(options().max_view_pin_time(), [view = std::move(view)] {});
 }
 
 void Call::CompleteInPieces(std::unique_ptr<PiecewiseResponse> response,

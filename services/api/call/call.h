@@ -97,7 +97,7 @@ class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSub
   // runs instead.
   void SendChunk(std::string messages);
 
-  // Keeps `view` for kMaxViewPinTime, after which pinned_view() returns null. Does nothing if a
+  // Keeps `view` for max_view_pin_time(), after which pinned_view() returns null. Does nothing if a
   // view was pinned before. PinView() must be called on the event loop.
   void PinView(std::shared_ptr<const kv::ReadView> view);
   std::shared_ptr<const kv::ReadView> pinned_view() const { return pinned_view_.lock(); }

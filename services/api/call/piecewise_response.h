@@ -8,7 +8,6 @@
 #include <cstddef>
 #include <string>
 
-#include "absl/time/time.h"
 #include "services/kv/read_view.h"
 
 namespace synod::api {
@@ -17,10 +16,6 @@ namespace synod::api {
 inline constexpr size_t kResponsePieceBytes = 512 << 10;
 // The next piece is read while at most this much is still being sent.
 inline constexpr size_t kMaxOverlapBytes = kResponsePieceBytes * 5 / 4;
-
-// How long a response keeps its view, which prevents the engine from freeing space. A slower client
-// continues at the same revision on the latest view, until that revision is compacted.
-inline constexpr absl::Duration kMaxViewPinTime = absl::Seconds(30);
 
 class PiecewiseResponse {
  public:

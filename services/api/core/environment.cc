@@ -35,7 +35,7 @@ CallEnvironment::CallEnvironment(ClientServerOptions server_options, cluster::Ba
       anonymous_stream_budget(options.memory.Scale(options.max_long_lived_calls) / 8),
       backup_budget(kMaxBackups, kBackupReserves),
       password_budget(options.memory.requests() / 4),
-      large_reads({.max_bytes_per_client = kResponseBytesPerClient,
+      large_reads({.max_bytes_per_client = options.memory.Scale(kResponseBytesPerClient),
                    .max_reads = options.memory.Scale(kMaxQueuedTasks)},
                   &response_budget),
       range_read_pool(options.read_threads, options.memory.Scale(kMaxQueuedTasks)),

@@ -4,6 +4,7 @@
 #ifndef SYNOD_SERVICES_API_CORE_SERVER_OPTIONS_H_
 #define SYNOD_SERVICES_API_CORE_SERVER_OPTIONS_H_
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
@@ -125,6 +126,11 @@ struct ClientServerOptions {
   // A running read occupies a thread and keeps the database files open, so its time is limited. The
   // time in a queue does not count. Full scans have a dedicated thread and no limit.
   absl::Duration max_read_duration = absl::Minutes(1);
+  // How long a response keeps its view, which prevents the engine from freeing space. A slower
+  // client continues at the same revision on the latest view, until that revision is compacted.
+  absl::Duration max_view_pin_time() const {
+    return std::min(max_read_duration / 2, absl::Hours(1));
+  }
 
   // A request that takes at least this long is logged (see slow_request_log.h). Applies only
   // to the calls that are reported to `observer`.

@@ -247,7 +247,7 @@ void WatchService::OnLargeRevision(uint64_t stream_id, std::unique_ptr<LargeRevi
   StreamState& state = streams_.at(stream_id);
   state.large_revision = std::move(revision);
   state.pinned_view = hub_view_;
-  state.unpin_time = environment_.backend->Now() + kMaxViewPinTime;
+  state.unpin_time = environment_.backend->Now() + environment_.options.max_view_pin_time();
   Resume(*state.stream);
 }
 
