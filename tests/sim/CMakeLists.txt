@@ -69,7 +69,7 @@ function(synod_schedule_test bug rule seed)
 endfunction()
 synod_schedule_test(durable-early L3 12)
 synod_schedule_test(lowest-vote-wins O1 1128)
-synod_schedule_test(reuse-ballot O6 93)
+synod_schedule_test(reuse-ballot O6 155)
 synod_schedule_test(truncate-after-swap S1 3)
 
 # Regression test: a delayed cluster view must not make a balancer treat a dead node as alive.
