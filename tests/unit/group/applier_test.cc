@@ -38,10 +38,12 @@ TEST(ApplierTest, DeferredReadPrecedesCompactionThatIsAlreadyChosen) {
                      /*drop_threshold_bytes=*/128 << 20,
                      testing::ConfigurationOf({GroupHarness::kSelf}));
   for (int i = 0; i < 30; ++i) group.AdvanceTime(absl::Milliseconds(100));
-  const std::string value(100'000, 'v');
-  const kv::Request requests[] = {
-      kv::RaiseClusterVersionRequest{4}, kv::PutRequest{.key = "k", .value = value},
-      kv::DeleteRangeRequest{.key = "k", .prev_kv = true}, kv::CompactRequest{3}};
+  const std::string value(8000, 'v');
+  kv::TxnRequest txn{.success = std::vector<kv::Operation>(10, kv::RangeRequest{.key = "k"})};
+  txn.success.emplace_back(kv::DeleteRangeRequest{.key = "k", .prev_kv = true});
+  const kv::Request requests[] = {kv::RaiseClusterVersionRequest{4},
+                                  kv::PutRequest{.key = "k", .value = value}, txn,
+                                  kv::CompactRequest{3}};
   std::vector<kv::Result> results(std::size(requests));
   group->applier().Pause();
   for (size_t i = 0; i < results.size(); ++i) {
@@ -55,8 +57,8 @@ TEST(ApplierTest, DeferredReadPrecedesCompactionThatIsAlreadyChosen) {
 
   ASSERT_EQ(state.View()->compact_revision(), 3);
   ASSERT_NE(results[2].view, nullptr);
-  const auto read =
-      results[2].view->Range(*std::get<kv::DeleteRangeResponse>(results[2].response).deferred);
+  const auto& deletion = std::get<kv::TxnResponse>(results[2].response).responses.back();
+  const auto read = results[2].view->Range(*std::get<kv::DeleteRangeResponse>(deletion).deferred);
   ASSERT_EQ(read.error, kv::Error::kNone);
   EXPECT_EQ(read.response.kvs.at(0).value, value);
 }

@@ -86,6 +86,22 @@ func nestedPuts(key string, widths ...int) *pb.RequestOp {
 	return &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: txn}}
 }
 
+// deleteDeletedKeys repeats a delete that finds only tombstones.
+func deleteDeletedKeys(c client) func(int) []byte {
+	d := dataset{"/deleted/" + strings.Repeat("k", 100), 400, 1}
+	d.write(c, 0)
+	d.deleteEach(c)
+	c.put("/live", "")
+	key, end := d.bounds()
+	op := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{
+		RequestDeleteRange: &pb.DeleteRangeRequest{Key: key, RangeEnd: end}}}
+	for range 2 {
+		txn := &pb.TxnRequest{Success: slices.Repeat([]*pb.RequestOp{op}, maxTxnOps/2)}
+		op = &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: txn}}
+	}
+	return constant(op.GetRequestTxn())
+}
+
 func touchWatchedValues(c client) func(int) []byte {
 	largeValues.write(c, 0)
 	openFilteredWatches(c, largeValues.prefix)
@@ -215,6 +231,7 @@ func floods() (all []flood) {
 	add("Txn-compare-many", many, comparingTxn(manyKeys))
 	add("Txn-compare-large", many, comparingTxn(largeValues))
 	add("Txn-nested", few, repeat(nestedPuts("/", 2, 62, 64).GetRequestTxn()))
+	add("Txn-tombstones", few, deleteDeletedKeys)
 	add("Txn-ignore-value", many, touchWatchedValues)
 	add("Compact", many, compactHistory)
 

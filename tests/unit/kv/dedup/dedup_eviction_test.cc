@@ -34,12 +34,12 @@ TEST_F(DedupEvictionTest, RejectsEvictedIdInsteadOfReexecuting) {
 
 TEST_F(DedupEvictionTest, LargeResponsesDoNotEvictIds) {
   DedupStore store((DedupLimits()));
-  store.Put("large", std::string(65'000, 'x'));
+  store.Put("large", std::string(32'500, 'x'));
   store.Write(anonymous_user_, "2/first", WriteTxnThatReads("large"));
   store.Write(anonymous_user_, "2/small", DeleteMissingKey());
-  store.Flood(anonymous_user_, 1100, WriteTxnThatReads("large"));
+  store.Flood(anonymous_user_, 2200, WriteTxnThatReads("large"));
   EXPECT_EQ(store.revision(), 2);
-  EXPECT_LE(store.CountDedupRecords("response"), 1032u);
+  EXPECT_LE(store.CountDedupRecords("response"), 2064u);
 
   EXPECT_EQ(store.Write(anonymous_user_, "2/first", WriteTxnThatReads("large")).error,
             Error::kResponseNotStored);

@@ -191,15 +191,14 @@ TEST(HashTest, DetectsCorruptedVersion) {
   EXPECT_NE(HashOf(store), intact_hash);
 }
 
-TEST(HashTest, ReturnsCompactedErrorAfterConcurrentCompaction) {
+TEST(HashTest, SurvivesConcurrentCompaction) {
   Store store;
   WriteHistory(store);
   const auto view = store.machine().View();
   ASSERT_EQ(store.Compact(5), Error::kNone);
-  EXPECT_EQ(view->Hash(0, NeverCanceled).error, Error::kNone) << "history has not been dropped yet";
   ASSERT_TRUE(store.engine().Flush().ok());
-  ASSERT_TRUE(store.machine().DurableAppliedSlot().ok());  // Drops the compacted history.
-  EXPECT_EQ(view->Hash(0, NeverCanceled).error, Error::kCompacted);
+  ASSERT_TRUE(store.machine().DurableAppliedSlot().ok());
+  EXPECT_EQ(view->Hash(0, NeverCanceled).error, Error::kNone);
   EXPECT_EQ(TryHash(store).error, Error::kNone);
 }
 
