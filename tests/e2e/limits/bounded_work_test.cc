@@ -55,15 +55,14 @@ TEST(BoundedWorkTest, RejectsHugeResponsesAndThrottlesLargeOnes) {
   }
 }
 
-// The transaction in this test is only a few KB in size, but its comparisons would read 2.3 GB of
-// values and block all other writes in the meantime.
-TEST(BoundedWorkTest, RejectsExpensiveComparesEarly) {
+// The transaction in this test is only a few KB in size, but its comparisons read 580 MB of values.
+TEST(BoundedWorkTest, ServesExpensiveComparesAlongsideOtherWrites) {
   Cluster cluster({});
   Client client(cluster.balancer_address());
   PutBigValues(client);
   BackgroundPutLoad puts(cluster.balancer_address());
   pb::TxnRequest txn;
-  for (int i = 0; i < 128; ++i) {
+  for (int i = 0; i < 32; ++i) {
     pb::Compare& compare = *txn.add_compare();
     compare.set_target(pb::Compare::VALUE);
     compare.set_result(pb::Compare::NOT_EQUAL);
@@ -74,8 +73,8 @@ TEST(BoundedWorkTest, RejectsExpensiveComparesEarly) {
   txn.add_success()->mutable_request_put()->set_key("compared");
   for (int i = 0; i < 5; ++i) {
     pb::TxnResponse response;
-    const grpc::Status status = client.Txn(txn, kTimeout, &response);
-    EXPECT_EQ(status.error_code(), grpc::StatusCode::RESOURCE_EXHAUSTED) << CodeAndMessage(status);
+    EXPECT_EQ(CodeAndMessage(client.Txn(txn, kTimeout, &response)), "0 ");
+    EXPECT_TRUE(response.succeeded());
   }
   EXPECT_EQ(puts.Stop(), "");
 }

@@ -5,6 +5,7 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <memory>
 #include <string>
 #include <vector>
@@ -27,6 +28,27 @@ struct Log {
   std::vector<std::vector<std::string>> results;
 };
 
+// Executes the deferred reads of a transaction. Returns false if one of them is compacted.
+struct DeferredReader {
+  bool operator()(TxnResponse& txn) const {
+    return std::ranges::all_of(txn.responses,
+                               [this](auto& nested) { return std::visit(*this, nested); });
+  }
+  bool operator()(auto& response) const {
+    if (response.deferred == nullptr) return true;
+    const auto [error, range] = view.Range(*response.deferred);
+    if (error == Error::kNone) Fill(range, response);
+    return error != Error::kCompacted;
+  }
+  static void Fill(const RangeResponse& range, RangeResponse& out) { out = range; }
+  static void Fill(const RangeResponse& range, PutResponse& out) { out.prev_kv = range.kvs.at(0); }
+  static void Fill(const RangeResponse& range, DeleteRangeResponse& out) {
+    out.prev_kvs = range.kvs;
+  }
+
+  const ReadView& view;
+};
+
 // A replica that applies the log at its own pace.
 class Replica {
  public:
@@ -47,10 +69,14 @@ class Replica {
           expected.insert(expected.end(), log.results[i].begin(), log.results[i].end());
         }
       }
-      const auto results = store_.machine().Apply(slots);
+      auto results = store_.machine().Apply(slots);
       ASSERT_TRUE(results.ok()) << results.status();
       ASSERT_EQ(results->size(), expected.size());
-      for (size_t i = 0; i < expected.size(); ++i) ASSERT_EQ(Text((*results)[i]), expected[i]);
+      for (size_t i = 0; i < expected.size(); ++i) {
+        auto* const txn = std::get_if<TxnResponse>(&(*results)[i].response);
+        if (txn != nullptr && !DeferredReader{*store_.machine().View()}(*txn)) continue;
+        ASSERT_EQ(Text((*results)[i]), expected[i]);
+      }
     }
   }
 
@@ -136,14 +162,12 @@ class ReferenceModelTest : public ::testing::TestWithParam<uint64_t> {
     ASSERT_EQ(list.changes, expected);
   }
 
-  // A view may outlive a compaction. A read from that view must then return either the same result
-  // as before or kCompacted.
+  // A view may outlive a compaction. Its reads must return the same results as before.
   void CompareOldView(const ReadView& view, const ReferenceModel& model) {
     for (Revision revision = std::max<Revision>(1, model.compact_revision());
          revision <= model.revision(); ++revision) {
       const RangeRequest all{.key = NulKey(), .range_end = NulKey(), .revision = revision};
       const auto result = view.Range(all);
-      if (result.error == Error::kCompacted) continue;
       ASSERT_EQ(Text(result), Text(model.Range(all))) << "at revision " << revision;
     }
   }
