@@ -25,6 +25,7 @@ void EndpointExchange::OnHeaders(HeaderList&& request, bool) {
 }
 
 void EndpointExchange::Respond() {
+  if (response_.is_overload) connection_->RecordLimit(Limit::kWorkQueue);
   response_start_time_ = connection_->loop().now();
   if (!connection_->ChargeBuffer(this, response_.body.size())) {
     response_ = {.status = 429, .body = "too many unread responses on this connection\n"};

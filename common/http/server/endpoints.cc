@@ -70,7 +70,8 @@ void HttpEndpoints::Run(const HttpHandler& handler, absl::string_view target,
       absl::StrSplit(target, absl::MaxSplits('?', 1));
   const bool queued =
       pool_.Post([&handler, query = ParseQuery(parts.second), done] { done(handler(query)); });
-  if (!queued) done({.status = 503, .body = "too many concurrent HTTP requests\n"});
+  if (!queued)
+    done({.status = 503, .body = "too many concurrent HTTP requests\n", .is_overload = true});
 }
 
 }  // namespace synod

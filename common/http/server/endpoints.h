@@ -23,6 +23,7 @@ struct HttpResponse {
   std::string content_type = "text/plain; charset=utf-8";
   std::string body;
   std::map<std::string, std::string> headers = {};  // Additional headers, with lowercase names.
+  bool is_overload = false;  // The request was rejected because too many were waiting.
 };
 
 // Handlers may run concurrently.

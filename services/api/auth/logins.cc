@@ -41,10 +41,16 @@ kv::ReadResult<bool> Logins::Extend(const std::string& user, int64_t signed_expi
     return {.response = true};
   kv::Command command{kv::ExtendLoginRequest{user, signed_expiry, new_expiry, now},
                       {.member = self_}};
+  auto done = [&backend = backend_, logger = logger_, user,
+               signed_expiry](const group::ProposeOutcome& outcome) {
+    if (outcome.failure != group::Failure::kNone || outcome.result.error != kv::Error::kNone)
+      return;
+    if (backend.View()->LoginExpiry(user, signed_expiry).response == signed_expiry)
+      Logger::LimitReached(logger, Limit::kLogins).With("user", user);
+  };
   // If the proposal fails, a later use of the token repeats it.
   if (backend_.CheckAdmission(command.request, command.header) == kv::Error::kNone) {
-    backend_.Propose(std::move(command), backend_.Now() + kLoginExtensionTimeout,
-                     [](const group::ProposeOutcome&) {});
+    backend_.Propose(std::move(command), backend_.Now() + kLoginExtensionTimeout, std::move(done));
   }
   return {.response = true};
 }

@@ -13,6 +13,7 @@
 
 #include "absl/container/flat_hash_set.h"
 #include "absl/synchronization/mutex.h"
+#include "common/log/logger.h"
 #include "services/api/auth/tokens.h"
 #include "services/cluster/interface/backend.h"
 
@@ -23,9 +24,9 @@ using PrincipalResult = kv::ReadResult<std::optional<kv::Principal>>;
 
 class Logins {
  public:
-  // The arguments must outlive this object.
-  Logins(const TokenProvider* tokens, cluster::Backend* backend)
-      : tokens_(*tokens), backend_(*backend), self_(backend->Status().self) {}
+  // The arguments must outlive this object, and `logger`, unless null, must outlive `backend`.
+  Logins(const TokenProvider* tokens, cluster::Backend* backend, Logger* logger = nullptr)
+      : tokens_(*tokens), backend_(*backend), logger_(logger), self_(backend->Status().self) {}
 
   // Returns the principal that `token` identifies, and counts as a use of the token. Returns
   // nullopt if the token is invalid, expired or revoked according to the local state.
@@ -37,6 +38,7 @@ class Logins {
 
   const TokenProvider& tokens_;
   cluster::Backend& backend_;
+  Logger* const logger_;
   const NodeId self_;
 
   // The logins that Extend() has accepted during `current_second_`.

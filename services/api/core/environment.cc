@@ -1,5 +1,6 @@
 #include "services/api/core/environment.h"
 
+#include <algorithm>
 #include <cstddef>
 #include <utility>
 
@@ -33,7 +34,7 @@ CallEnvironment::CallEnvironment(ClientServerOptions server_options, cluster::Ba
       response_budget(options.memory.responses()),
       stream_budget(options.memory.Scale(options.max_long_lived_calls)),
       anonymous_stream_budget(options.memory.Scale(options.max_long_lived_calls) / 8),
-      backup_budget(kMaxBackups, kBackupReserves),
+      backup_budget(std::max(kMaxBackups, options.memory.Scale(kMaxBackups)), kBackupReserves),
       password_budget(options.memory.requests() / 4),
       large_reads({.max_bytes_per_client = options.memory.Scale(kResponseBytesPerClient),
                    .max_reads = options.memory.Scale(kMaxQueuedTasks)},

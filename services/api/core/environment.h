@@ -71,7 +71,7 @@ struct CallEnvironment {
 
   const SystemClock clock;
   const std::shared_ptr<const TokenProvider> tokens;  // Issues and verifies auth tokens.
-  const Logins logins{tokens.get(), backend};
+  const Logins logins{tokens.get(), backend, options.logger};
 };
 
 // State shared by the calls of one event loop.

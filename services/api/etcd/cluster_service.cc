@@ -93,6 +93,8 @@ class MemberChangeCall final : public UnaryCall<Request, Response> {
 
   void OnChanged(const cluster::MemberOutcome& outcome) {
     if (outcome.failure != group::Failure::kNone) return this->FailWith(outcome.failure);
+    if (outcome.rejection == cluster::MemberRejection::kTooManyNonVoting)
+      this->RecordLimit(Limit::kMembers);
     if (outcome.rejection != cluster::MemberRejection::kNone) {
       return this->Fail(ToStatus(outcome.rejection));
     }

@@ -115,7 +115,11 @@ class AlarmCall final : public UnaryCall<pb::AlarmRequest, pb::AlarmResponse> {
   }
 
   void OnApplied(kv::Result result) override {
-    ReplyWith(std::get<kv::AlarmResponse>(result.response), result.revision);
+    const auto& response = std::get<kv::AlarmResponse>(result.response);
+    const bool is_activation =
+        request_.action() == pb::AlarmRequest::ACTIVATE && type() != kv::AlarmType::kNone;
+    if (is_activation && response.alarms.empty()) RecordLimit(Limit::kAlarms);
+    ReplyWith(response, result.revision);
   }
 
   void ReplyWith(const kv::AlarmResponse& alarms, kv::Revision revision) {

@@ -116,6 +116,8 @@ void Lessor::OnApplied(absl::Span<const kv::Result> results) {
     const auto* grant_response = std::get_if<kv::LeaseGrantResponse>(&result.response);
     const auto* revoke_response = std::get_if<kv::LeaseRevokeResponse>(&result.response);
     if (grant_response == nullptr && revoke_response == nullptr) continue;
+    if (revoke_response != nullptr && revoke_response->more && revoke_response->keys > 0)
+      Logger::LimitReached(deps_.logger, Limit::kLeaseKeys).With("lease", revoke_response->id);
     absl::MutexLock lock(&mutex_);
     if (!expiry_queue_.has_value()) continue;
     // Free the queue if this member is no longer the leader.

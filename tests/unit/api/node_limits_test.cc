@@ -9,6 +9,7 @@
 #include "etcd/cluster.pb.h"
 #include "etcd/election.pb.h"
 #include "etcd/kv.pb.h"
+#include "etcd/maintenance.pb.h"
 #include "etcd/watch.pb.h"
 #include "tests/unit/api/support/auth_fixture.h"
 
@@ -53,6 +54,20 @@ TEST_F(NodeLimitsTest, CountsRejectedGrowthOfUsersAndRoles) {
   request.set_name(std::string(1 << 20, 'b'));
   EXPECT_THAT(Invoke(Method::kRoleAdd, request), StartsWith("8 synod: users and roles"));
   EXPECT_EQ(Hits(Limit::kAuthSize), 1u);
+}
+
+TEST_F(NodeLimitsTest, CountsIgnoredAlarm) {
+  for (uint64_t id = 1; id < kv::kNewestRules.max_alarms; ++id)
+    node_.Apply(kv::AlarmRequest{.alarm = {NodeId(id), kv::AlarmType::kNoSpace}});
+  Serve();
+  etcdserverpb::AlarmRequest request;
+  request.set_action(etcdserverpb::AlarmRequest::ACTIVATE);
+  request.set_alarm(etcdserverpb::NOSPACE);
+  for (const uint64_t hits : {0u, 1u}) {
+    request.set_memberid(5000 + hits);
+    EXPECT_EQ(Invoke(Method::kAlarm, request), "OK");
+    EXPECT_EQ(Hits(Limit::kAlarms), hits);
+  }
 }
 
 TEST_F(NodeLimitsTest, RejectsThousandsOfPeerUrlsBeforeParsing) {
