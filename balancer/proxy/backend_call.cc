@@ -105,6 +105,7 @@ void BackendCall::ReleaseResponseWindow(size_t unread_bytes) {
 }
 
 ConnectionPool::TrafficClass BackendCall::traffic_class() const {
+  if (is_lease_renewal()) return ConnectionPool::TrafficClass::kRenewal;
   const bool long_lived = route().method_class == MethodClass::kStream ||
                           route().method_class == MethodClass::kMemberLocal;
   return long_lived ? ConnectionPool::TrafficClass::kLongLived

@@ -8,7 +8,7 @@
 // (see stream_shares.h).
 //
 // Long-lived streams do not share connections with unary calls, so that bulk reads cannot starve a
-// watch.
+// watch. Lease renewals have their own connections, so that bulk events cannot delay them.
 //
 // A connection can die while its backend passes health checks, so a quiet connection is pinged. If
 // a node does not respond, its connection is closed and the calls move. Calls to a generic backend
@@ -19,6 +19,7 @@
 #ifndef SYNOD_BALANCER_PROXY_CONNECTION_POOL_H_
 #define SYNOD_BALANCER_PROXY_CONNECTION_POOL_H_
 
+#include <algorithm>
 #include <array>
 #include <memory>
 #include <string>
@@ -38,7 +39,7 @@ namespace synod::balancer {
 
 class ConnectionPool {
  public:
-  enum class TrafficClass { kUnary, kLongLived };
+  enum class TrafficClass { kUnary, kLongLived, kRenewal };
 
   class Waiter : public StreamShares::Holder {
    public:
@@ -90,7 +91,9 @@ class ConnectionPool {
   void RetireAll();
   // Frees the state of removed backends that have no connections left. Must be called periodically.
   void FreeRetired();
-  bool empty() const { return groups_[0].empty() && groups_[1].empty() && retired_groups_.empty(); }
+  bool empty() const {
+    return std::ranges::all_of(groups_, std::ranges::empty) && retired_groups_.empty();
+  }
 
  private:
   class ConnectionGroup;
@@ -104,7 +107,7 @@ class ConnectionPool {
   BackendTls tls_;
   bool generic_ = false;
   std::string cluster_uuid_;                  // Cluster UUID in the latest view.
-  std::array<ConnectionGroupMap, 2> groups_;  // Indexed by TrafficClass.
+  std::array<ConnectionGroupMap, 3> groups_;  // Indexed by TrafficClass.
   std::vector<std::unique_ptr<ConnectionGroup>> retired_groups_;
 };
 
