@@ -177,7 +177,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
 
   // If a permission check needs more than this many storage seeks, it is moved to a thread pool.
   static constexpr int kMaxSeeksOnLoop = 8;
-  static constexpr uint64_t kRenewalsPerBatch = 64;
+  static constexpr uint64_t kRenewalsPerBatch = 16;
 
   // Identifies a renewal by its sequence number and lease ID.
   struct RenewalRef {
@@ -209,10 +209,6 @@ class LeaseKeepAliveCall final : public AdmittedCall {
     }
     Renewal& renewal = renewals_.emplace_back();
     renewal.response.set_id(request.id());
-    // As in etcd, fill in the header before renewing. A successful renewal then implies that the
-    // lease had not been revoked at the header's revision.
-    const std::shared_ptr<const kv::ReadView> view = backend().View();
-    FillHeader(view->revision(), renewal.response.mutable_header());
     ++outstanding_renewal_count_;
     StartLinearizableRead();
   }
@@ -234,10 +230,15 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   // does not delay other clients.
   void ProcessRenewalsBefore(uint64_t end_sequence, group::Failure read_result) {
     const uint64_t batch_end = std::min(end_sequence, next_unchecked_sequence_ + kRenewalsPerBatch);
+    // As in etcd, fill in the header before renewing. A successful renewal then implies that the
+    // lease had not been revoked at the header's revision.
+    const kv::Revision revision = backend().View()->revision();
     while (next_unchecked_sequence_ < batch_end) {
       const uint64_t sequence = next_unchecked_sequence_++;
       if (read_result == group::Failure::kNone) {
-        AuthorizeAndRenew({sequence, renewals_[sequence - front_sequence_].response.id()});
+        pb::LeaseKeepAliveResponse& response = renewals_[sequence - front_sequence_].response;
+        FillHeader(revision, response.mutable_header());
+        AuthorizeAndRenew({sequence, response.id()});
       } else {
         OnRenewalDone(sequence, {read_result, {}});
       }
