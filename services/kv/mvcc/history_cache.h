@@ -39,6 +39,10 @@ class FirstChanges {
   explicit FirstChanges(Position read_bound) : read_bound_(read_bound), end_(read_bound) {}
 
   Position read_bound() const { return read_bound_; }
+  size_t bytes() const {
+    absl::ReaderMutexLock lock(&mutex_);
+    return bytes_;
+  }
 
   // Returns the end of the covered history, or nullopt if there is no room for more records.
   std::optional<Position> end() const {
@@ -103,21 +107,29 @@ class HistoryCache {
     counts_.push_back(std::move(entry));
   }
 
-  // Returns the changes since `read_bound`. If they are not cached, returns null or, if
-  // `should_create` is set, a new object that evicts the oldest one. Readers must hold the result
-  // only briefly, so that evictions free memory.
-  std::shared_ptr<FirstChanges> ChangesSince(Position read_bound, bool should_create) {
+  // Returns the changes since `read_bound`, or null if they are not cached. `will_extend` creates
+  // them if necessary, and evicts the oldest others to make room. Readers must hold the result only
+  // briefly, so that evictions free memory.
+  std::shared_ptr<FirstChanges> ChangesSince(Position read_bound, bool will_extend) {
     absl::MutexLock lock(&mutex_);
     const auto found = std::ranges::find(changes_, read_bound, &FirstChanges::read_bound);
-    if (found != changes_.end()) return *found;
-    if (!should_create) return nullptr;
-    if (changes_.size() == kMaxReadBounds) changes_.pop_front();
-    return changes_.emplace_back(std::make_shared<FirstChanges>(read_bound));
+    std::shared_ptr<FirstChanges> result = found == changes_.end() ? nullptr : *found;
+    if (!will_extend) return result;
+    std::erase(changes_, result);
+    size_t bytes = 0;
+    for (const auto& other : changes_) bytes += other->bytes();
+    while (changes_.size() >= kMaxReadBounds ||
+           (changes_.size() > 1 && bytes > FirstChanges::kMaxBytes * 2)) {
+      bytes -= std::min(bytes, changes_.back()->bytes());
+      changes_.pop_back();
+    }
+    return changes_.emplace_front(result != nullptr ? result
+                                                    : std::make_shared<FirstChanges>(read_bound));
   }
 
  private:
   static constexpr size_t kMaxCounts = 256;
-  static constexpr size_t kMaxReadBounds = 2;
+  static constexpr size_t kMaxReadBounds = 64;
   static constexpr size_t kMaxSpanBytes = 8 << 10;
 
   mutable absl::Mutex mutex_;

@@ -117,7 +117,7 @@ class LiveKeyVisitor {
   // none.
   absl::StatusOr<bool> RollBack(absl::string_view key, VersionLifetime& visible) {
     if (HistoryCache* const cache = versions_.history_cache()) {
-      const auto changes = cache->ChangesSince(options_.read_bound, /*should_create=*/false);
+      const auto changes = cache->ChangesSince(options_.read_bound, /*will_extend=*/false);
       if (HistoryRecord record; changes != nullptr && changes->Find(key, &history_buffer_) &&
                                 DecodeHistory(history_buffer_, &record)) {
         if (record.replaced) visible = *record.replaced;
@@ -125,7 +125,7 @@ class LiveKeyVisitor {
       }
       if (++search_count_ % kSearchesPerScan == 0) {
         RETURN_IF_ERROR(ScanFirstChanges(
-            versions_, *cache->ChangesSince(options_.read_bound, /*should_create=*/true)));
+            versions_, *cache->ChangesSince(options_.read_bound, /*will_extend=*/true)));
       }
     }
     return FindOlderVersion(versions_, key, visible.version.position, options_.read_bound, &visible,
