@@ -4,6 +4,8 @@
 #include <rocksdb/filter_policy.h>
 #include <rocksdb/table.h>
 
+#include <algorithm>
+#include <bit>
 #include <cstdint>
 
 #include "common/limits/descriptor_budget.h"
@@ -21,12 +23,19 @@ constexpr size_t kBytesPerSync = 256 << 10;
 constexpr int kFilterBitsPerKey = 10;
 constexpr double kMemtableFilterSizeRatio = 0.01;
 constexpr size_t kBlockBytes = 8 << 10;
+// With long keys, the index of a file has megabytes. If it did not fit into its shard of the cache,
+// every lookup would read it again.
+constexpr size_t kMinCacheShardBytes = 16 << 20;
+constexpr int kMaxCacheShardBits = 6;
 constexpr int kNumLevels = 7;
 constexpr int kNumUncompressedLevels = 2;
 
 rocksdb::BlockBasedTableOptions TableOptions(const RocksdbEngineOptions& options) {
   rocksdb::BlockBasedTableOptions table;
-  table.block_cache = rocksdb::NewLRUCache(options.block_cache_bytes);
+  const int shard_bits = std::min(
+      static_cast<int>(std::bit_width(options.block_cache_bytes / kMinCacheShardBytes / 2)),
+      kMaxCacheShardBits);
+  table.block_cache = rocksdb::NewLRUCache(options.block_cache_bytes, shard_bits);
   table.block_size = kBlockBytes;
   // Keep index and filter blocks in the cache so that memory usage does not grow with the data.
   table.cache_index_and_filter_blocks = true;
