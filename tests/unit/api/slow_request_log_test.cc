@@ -30,7 +30,7 @@ class SlowRequestLogTest : public AuthFixture, private CallObserver {
     options_.observer = this;
     options_.slow_request_threshold = absl::Seconds(5);
   }
-  ~SlowRequestLogTest() override { StopAndReadLog(); }
+  void TearDown() override { StopAndReadLog(); }  // The server calls virtual methods.
 
   static std::string PutFrame() {
     etcdserverpb::PutRequest put;
