@@ -233,16 +233,21 @@ TEST_F(LeaseServiceTest, KeepAliveCompletesPendingRenewalsAfterHalfClose) {
   EXPECT_EQ(stream.Receive(), "OK");
 }
 
-TEST_F(LeaseServiceTest, KeepAliveResponseCarriesRevisionFromBeforeRenewal) {
+TEST_F(LeaseServiceTest, KeepAliveSucceedsOnlyIfLeaseExistsAtRevisionOfHeader) {
   Grant(7, 60);
-  harness.node.Stall(true);
   KeepAliveStream stream(*lease);
-  stream.Send(7);
-  ASSERT_TRUE(harness.node.AwaitStalledRequests(1));
-  harness.node.Apply(kv::PutRequest{.key = "a"});
-  harness.node.Stall(false);
-  EXPECT_EQ(stream.Receive(), "7 60");
-  EXPECT_EQ(stream.revision, 1);
+  const auto renew_during = [&](const kv::Request& write) {
+    harness.node.Stall(true);
+    stream.Send(7);
+    EXPECT_TRUE(harness.node.AwaitStalledRequests(1));
+    harness.node.Apply(write);
+    harness.node.Stall(false);
+    return stream.Receive();
+  };
+  EXPECT_EQ(renew_during(kv::PutRequest{.key = "a", .lease = 7}), "7 60");
+  EXPECT_EQ(stream.revision, 2);
+  EXPECT_EQ(renew_during(kv::LeaseRevokeRequest{7}), "7 0");
+  EXPECT_EQ(stream.revision, 3);
 }
 
 TEST_F(LeaseServiceTest, KeepAliveStreamEndsWhenRenewalFails) {
