@@ -44,6 +44,20 @@ class LargeResponsesTest : public ::testing::Test {
     return range;
   }
 
+  // Each comparison reads 18 MB of values, and holds unless one of them is empty.
+  static pb::TxnRequest TxnThatComparesValues(int comparisons) {
+    pb::TxnRequest txn;
+    for (int i = 0; i < comparisons; ++i) {
+      pb::Compare& compare = *txn.add_compare();
+      compare.set_key("big/");
+      compare.set_range_end("big0");
+      compare.set_target(pb::Compare::VALUE);
+      compare.set_result(pb::Compare::NOT_EQUAL);
+    }
+    txn.add_success()->mutable_request_put()->set_key("a");
+    return txn;
+  }
+
   void Upgrade() { harness.node.Apply(kv::RaiseClusterVersionRequest{kv::kNewestClusterVersion}); }
 
   NodeWithServer harness;
@@ -115,15 +129,7 @@ TEST_F(LargeResponsesTest, ServesLargeResultOfWriteAndOfItsRetry) {
 
 TEST_F(LargeResponsesTest, TxnThatExceedsCompareAllowanceIsAppliedOnce) {
   Upgrade();
-  pb::TxnRequest txn;
-  for (int i = 0; i < 10; ++i) {  // 180 MB of values
-    pb::Compare& compare = *txn.add_compare();
-    compare.set_key("big/");
-    compare.set_range_end("big0");
-    compare.set_target(pb::Compare::VALUE);
-    compare.set_result(pb::Compare::NOT_EQUAL);
-  }
-  txn.add_success()->mutable_request_put()->set_key("a");
+  const pb::TxnRequest txn = TxnThatComparesValues(10);
   const Slot start = harness.node.View()->applied();
   for (int attempt = 0; attempt < 2; ++attempt) {
     Context context;
@@ -137,13 +143,7 @@ TEST_F(LargeResponsesTest, TxnThatExceedsCompareAllowanceIsAppliedOnce) {
 
 TEST_F(LargeResponsesTest, LargeComparisonDoesNotBlockOtherWrites) {
   Upgrade();
-  pb::TxnRequest txn;
-  pb::Compare& compare = *txn.add_compare();
-  compare.set_key("big/");
-  compare.set_range_end("big0");
-  compare.set_target(pb::Compare::VALUE);
-  compare.set_result(pb::Compare::NOT_EQUAL);
-  txn.add_success()->mutable_request_put()->set_key("a");
+  const pb::TxnRequest txn = TxnThatComparesValues(1);
   harness.node.HoldRanges(true);
   pb::TxnResponse response;
   auto status = std::async(std::launch::async, [&] {

@@ -163,7 +163,7 @@ TEST_F(NodeLimitsTest, QueuesManyFullScans) {
 TEST_F(NodeLimitsTest, PendingWatchRequestsScaleWithBufferMemory) {
   options_.memory.total_bytes *= 2;
   options_.request_timeout = absl::Minutes(5);
-  ApplyAuthChange(kv::AddUser{"nobody", "hash"});
+  ApplyAuthChange(kv::AddUser{"guest", "hash"});
   ServeWithAuth();
   node_.Stall(true);  // A denied request waits for a linearizable read.
   etcdserverpb::WatchRequest request;
@@ -174,7 +174,7 @@ TEST_F(NodeLimitsTest, PendingWatchRequestsScaleWithBufferMemory) {
     frames += WithGrpcPrefix("\xff");  // Ends the stream if all requests have been queued.
     return client.Start(Method::kWatch, frames, /*end=*/false);
   };
-  RawClient client = Connect("nobody");
+  RawClient client = Connect("guest");
   EXPECT_EQ(client.AwaitStatus(start(client, 24)), "3 synod: the request cannot be parsed");
   EXPECT_THAT(client.AwaitStatus(start(client, 33)), StartsWith("8 synod: too many pending"));
   node_.Stall(false);
