@@ -4,6 +4,7 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/bytes.h"
 #include "common/base/random.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/queue_entry.h"
@@ -124,9 +125,20 @@ void ForwardedCall::TakeQueueEntry(HeaderList& headers) {
   headers.RemoveIf([](absl::string_view name) { return name == etcd::kQueueEntryKey; });
 }
 
+// Growing the buffer in steps would copy a large response several times.
+void ForwardedCall::ReserveHeldResponse(absl::string_view first_bytes) {
+  constexpr size_t kFreeMemoryDivisor = 16;
+  if (first_bytes.size() < kGrpcPrefixBytes) return;
+  const size_t bytes = kGrpcPrefixBytes + ReadBigEndian<uint32_t>(first_bytes.substr(1));
+  if (bytes > kInitialWindowBytes && bytes <= MaxHeldResponseBytes() &&
+      bytes <= client_state_.connection().free_memory_bytes() / kFreeMemoryDivisor)
+    response_body().Reserve(bytes);
+}
+
 void ForwardedCall::OnResponseData(absl::string_view bytes) {
   if (response_started()) queued_key_.reset();  // See Commit().
   if (method_ == nullptr) response_messages_.Add(bytes);
+  if (!response_started() && response_body().unsent_size() == 0) ReserveHeldResponse(bytes);
   response_body().Append(bytes);
   const bool can_keep = UpdateBuffers();
   if (!response_started() &&

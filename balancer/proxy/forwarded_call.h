@@ -52,6 +52,7 @@ class ForwardedCall : public Call, private SessionBroker::Waiter {
   void TakeQueueEntry(HeaderList& headers);
   // Returns how much of the response may be held, or nullopt if even the headers are sent at once.
   std::optional<size_t> MaxHeldResponseBytes() const;
+  void ReserveHeldResponse(absl::string_view first_bytes);
   // Starts the response, which rules out further attempts.
   void Commit(const HeaderList& headers, bool end_stream);
 

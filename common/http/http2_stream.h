@@ -26,6 +26,7 @@ class OutgoingBody {
  public:
   void Append(absl::string_view bytes) { bytes_.Append(bytes); }
   void Append(std::string&& bytes) { bytes_.Append(std::move(bytes)); }
+  void Reserve(size_t n) { bytes_.Reserve(n); }
   // Marks the end of the body. `trailers` may be empty.
   void End(HeaderList trailers) {
     trailers_ = std::move(trailers);
