@@ -83,8 +83,9 @@ bool IsWritingStream(absl::string_view path) {
   return method == etcd::Method::kLock || method == etcd::Method::kCampaign;
 }
 
-// Only the leader executes writes and lease renewals.
+// Only the leader executes writes and knows the remaining time of leases.
 bool IsForwardedToLeader(absl::string_view path, MethodClass method_class) {
+  if (path == etcd::GetMethodInfo(etcd::Method::kLeaseTimeToLive).path) return true;
   if (method_class != MethodClass::kStream) return method_class == MethodClass::kWrite;
   const etcd::MethodInfo* const info = etcd::FindMethod(path);
   return info != nullptr &&

@@ -115,6 +115,7 @@ TEST_F(RouterTest, RoutesWritesToLeaderAndReadsAnywhere) {
   EXPECT_THAT(PickedBackends({kTxn}), UnorderedElementsAre("b"));
   EXPECT_THAT(PickedBackends({"/v3lockpb.Lock/Lock"}), UnorderedElementsAre("b"));
   EXPECT_THAT(PickedBackends({"/etcdserverpb.Lease/LeaseKeepAlive"}), UnorderedElementsAre("b"));
+  EXPECT_THAT(PickedBackends({"/etcdserverpb.Lease/LeaseTimeToLive"}), UnorderedElementsAre("b"));
   view_.write_routing = WriteRouting::kPolicy;
   EXPECT_THAT(PickedBackends({kPut}), UnorderedElementsAre("a", "b", "c"));
 }
