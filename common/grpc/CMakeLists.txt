@@ -18,7 +18,8 @@ synod_library(gateway_text
 # gRPC server and client built on Synod's HTTP/2 stack, and the JSON gateway.
 synod_library(grpc_service
   SOURCES
-    client_call.cc decoded_size.cc gateway/json_gateway.cc gateway/json_codec.cc message_reader.cc
+    client_call.cc decoded_size.cc gateway/json_gateway.cc gateway/json_codec.cc
+    gateway/json_printer.cc message_reader.cc
     server_call.cc service.cc slow_clients.cc
     upload_throttle.cc
   DEPS

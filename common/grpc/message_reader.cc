@@ -17,11 +17,6 @@
 namespace synod {
 namespace {
 
-// Limits the compression ratio of a stream as a whole. Decompression runs on the event loop, so a
-// small amount of input must not cause a large amount of work. A single message may still expand to
-// the maximum message size.
-constexpr size_t kMaxSustainedCompressionRatio = 64;
-
 size_t ParseMessageLength(absl::string_view prefix) {
   return ReadBigEndian<uint32_t>(prefix.substr(1));
 }
@@ -130,6 +125,7 @@ absl::Status GrpcMessageReader::Read(absl::string_view bytes,
 
 absl::Status GrpcMessageReader::Deliver(absl::string_view frame,
                                         absl::FunctionRef<void(absl::string_view)> on_message) {
+  current_frame_ = frame;
   const char compressed_flag = frame.front();
   const absl::string_view message = frame.substr(kGrpcPrefixBytes);
   if (compressed_flag == 0) {
@@ -140,18 +136,17 @@ absl::Status GrpcMessageReader::Deliver(absl::string_view frame,
     return absl::InvalidArgumentError(
         "synod: invalid compressed flag, or compressed message without grpc-encoding");
   }
-  if (decompressed_bytes_ >
-      max_message_bytes_ + kMaxSustainedCompressionRatio * compressed_bytes_) {
+  if (decompressed_bytes_ > max_message_bytes_ + max_compression_ratio_ * compressed_bytes_) {
     return absl::ResourceExhaustedError(
-        absl::StrCat("synod: compression ratio of this stream exceeds ",
-                     kMaxSustainedCompressionRatio, ":1; disable compression"));
+        absl::StrCat("synod: compression ratio of this stream exceeds ", max_compression_ratio_,
+                     ":1; disable compression"));
   }
   std::string decompressed;
-  RETURN_IF_ERROR(Decompress(message, max_message_bytes_, decompressed));
+  const absl::Status status = Decompress(message, max_message_bytes_, decompressed);
   compressed_bytes_ += message.size();
   decompressed_bytes_ += decompressed.size();
-  on_message(decompressed);
-  return absl::OkStatus();
+  if (status.ok()) on_message(decompressed);
+  return status;
 }
 
 }  // namespace synod

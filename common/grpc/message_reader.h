@@ -18,9 +18,15 @@ class MessageLite;
 
 namespace synod {
 
+inline constexpr size_t kDefaultMaxCompressionRatio = 64;
+
 class GrpcMessageReader {
  public:
-  explicit GrpcMessageReader(size_t max_message_bytes) : max_message_bytes_(max_message_bytes) {}
+  // `max_compression_ratio` applies to the stream as a whole, so that little input cannot cause
+  // much work. A single message may still expand to `max_message_bytes`.
+  explicit GrpcMessageReader(size_t max_message_bytes,
+                             size_t max_compression_ratio = kDefaultMaxCompressionRatio)
+      : max_message_bytes_(max_message_bytes), max_compression_ratio_(max_compression_ratio) {}
 
   // Sets the compression algorithm. `encoding` is the value of the grpc-encoding header. Returns
   // false if the encoding is not supported. The supported encodings are identity, gzip, and
@@ -32,6 +38,13 @@ class GrpcMessageReader {
   // a message is too large. Returns InvalidArgument if the compressed flag is invalid or
   // decompression fails. The reader must not be used after an error.
   absl::Status Read(absl::string_view bytes, absl::FunctionRef<void(absl::string_view)> on_message);
+
+  // Returns the message as it was received, with its prefix. Valid only during `on_message`.
+  absl::string_view current_frame() const { return current_frame_; }
+  // Returns the total output of decompression, including that of a message that was rejected.
+  size_t decompressed_bytes() const { return decompressed_bytes_; }
+  // Must be called before a frame is read again.
+  void ForgetCompressionRatio() { compressed_bytes_ = decompressed_bytes_ = 0; }
 
   // Returns the message size limit, which applies both before and after decompression.
   size_t max_message_bytes() const { return max_message_bytes_; }
@@ -51,6 +64,8 @@ class GrpcMessageReader {
                        absl::FunctionRef<void(absl::string_view)> on_message);
 
   size_t max_message_bytes_;
+  size_t max_compression_ratio_;
+  absl::string_view current_frame_;
   bool compression_enabled_ = false;  // The encoding is gzip or deflate.
   std::string partial_message_;
   // Total size of all compressed messages so far, before and after decompression. Used to limit the

@@ -3,6 +3,8 @@
 #include <google/protobuf/message.h>
 #include <google/protobuf/unknown_field_set.h>
 
+#include <algorithm>
+
 #include "absl/hash/hash.h"
 #include "absl/strings/cord.h"
 #include "absl/strings/escaping.h"
@@ -39,8 +41,9 @@ constexpr absl::Duration kMaxFastReaderExemption = absl::Seconds(10);
 // A stream that has not been read for this long may be evicted when memory runs short.
 constexpr absl::Duration kMinReaderPause = absl::Seconds(3);
 
-constexpr absl::Duration kUploadRetryInterval = absl::Milliseconds(10);
-constexpr absl::Duration kMaxIdleUploadTurn = absl::Seconds(1);
+absl::Status UnparsableRequestError() {
+  return absl::InvalidArgumentError("synod: the request cannot be parsed");
+}
 
 absl::Status DeadlineExceededStatus() {
   return absl::DeadlineExceededError("context deadline exceeded");
@@ -97,14 +100,13 @@ GrpcCall::GrpcCall(const GrpcCallArgs& args)
       timeout_(
           ParseGrpcTimeout(args.headers.Get("grpc-timeout")).value_or(absl::InfiniteDuration())),
       deadline_(connection_->loop().now() + timeout_),
-      reader_(args.limits.max_message_bytes),
+      reader_(args.limits.max_message_bytes, args.limits.max_compression_ratio),
       request_memory_(limits_.request_budget, IdentifyClient(args.headers, connection_),
                       kMinChargedRequestBytes),
       slow_client_timer_(&connection_->loop(), this) {}
 
 GrpcCall::~GrpcCall() {
   if (deadline_timer_) connection_->loop().CancelTimer(*deadline_timer_);
-  if (upload_timer_) connection_->loop().CancelTimer(*upload_timer_);
 }
 
 void GrpcCall::RecordStatsIn(GrpcMethodStats* stats) {
@@ -172,7 +174,7 @@ void GrpcCall::FlushOutbox() {
 
 void GrpcCall::Respond(std::string messages, std::optional<HeaderList> trailers) {
   trailers_sent_ = trailers.has_value();
-  upload_turn_.reset();
+  upload_.reset();
   if (trailers_sent_ && mid_message_.load()) return AbandonResponse();
   if (stats_ != nullptr) stats_->sent_bytes += messages.size();
   if (unsent_size() == 0 || trailers_sent_) {
@@ -282,13 +284,21 @@ absl::StatusOr<size_t> GrpcCall::Decode(absl::string_view bytes,
       return TooManyFieldsError();
     }
     const size_t total_bytes = bytes.size() + *overhead;
+    const size_t growth = total_bytes - std::min(total_bytes, reader_.current_frame().size());
+    if (ThrottledUpload* upload = ThrottleFor(growth); upload && !upload->AdmitDecoding(growth)) {
+      paused_ = true;
+      paused_input_ = std::string(reader_.current_frame());
+      retained_bytes_ -= bytes.size();
+      AwaitDecodingTurn(growth);
+      return 0;
+    }
     // If the handler retains its messages, retained_bytes_ already includes the size of `bytes`.
     const size_t needed_bytes = AwaitsWholeRequest() ? retained_bytes_ + *overhead : total_bytes;
     if (!request_memory_.Resize(needed_bytes)) return OutOfMemoryError();
     if (AwaitsWholeRequest()) retained_bytes_ = needed_bytes;
     if (message.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return total_bytes;
   }
-  return absl::InvalidArgumentError("synod: the request cannot be parsed");
+  return UnparsableRequestError();
 }
 
 absl::Status GrpcCall::TooManyFieldsError() const {
@@ -356,7 +366,11 @@ void GrpcCall::OnData(absl::string_view bytes) {
 void GrpcCall::ReadMessages(absl::string_view bytes) {
   if (!AwaitsWholeRequest() && reader_.buffered_bytes() == 0) slow_client_timer_.RestartWait();
   bool memory_reserved = true;
+  bool has_extra_message = false;
+  const size_t old_decompressed_bytes = reader_.decompressed_bytes();
   const absl::Status status = reader_.Read(bytes, [&](absl::string_view message) {
+    has_extra_message = paused_;
+    if (has_extra_message) return;
     memory_reserved = memory_reserved && request_memory_.Resize(retained_bytes_ + message.size());
     if (!memory_reserved || trailers_sent_ || cancelled()) return;
     if (AwaitsWholeRequest()) {
@@ -368,32 +382,43 @@ void GrpcCall::ReadMessages(absl::string_view bytes) {
     }
     OnMessage(message);
   });
+  if (reader_.decompressed_bytes() > old_decompressed_bytes)
+    session_->OnDecompressed(reader_.decompressed_bytes() - old_decompressed_bytes);
   if (absl::IsResourceExhausted(status)) RecordLimit(Limit::kRequestSize);
   if (!status.ok()) return AbortWithStatus(status);
-  if (!memory_reserved || !request_memory_.Resize(retained_bytes_ + reader_.buffered_bytes()))
+  if (paused_ && (has_extra_message || reader_.buffered_bytes() > 0))
+    return AbortWithStatus(UnparsableRequestError());
+  if (!memory_reserved ||
+      !request_memory_.Resize(retained_bytes_ + reader_.buffered_bytes() + paused_input_.size()))
     return AbortWithStatus(OutOfMemoryError());
   if (request_memory_.charged_bytes() > 0 && !slow_client_timer_.is_monitoring())
     slow_client_timer_.Monitor(trailers_sent_ ? limits_.response_budget : limits_.request_budget);
-  if (limits_.upload_throttle != nullptr) ThrottleUpload();
+  if (ThrottledUpload* upload = ThrottleFor(reader_.announced_bytes())) {
+    upload->OnPartialMessage(session_, this, reader_.announced_bytes(), [this] { ExcuseDelay(); });
+  } else {
+    EndThrottling();
+  }
 }
 
-void GrpcCall::ThrottleUpload() {
-  EventLoop& loop = connection_->loop();
-  if (upload_timer_) loop.CancelTimer(*std::exchange(upload_timer_, std::nullopt));
-  const size_t bytes = reader_.announced_bytes();
-  if (bytes <= UploadThrottle::kNarrowWindowBytes || !AwaitsWholeRequest() || !wants_messages())
-    return;
-  UploadThrottle& throttle = *limits_.upload_throttle;
-  if (!upload_turn_) upload_turn_ = std::make_unique<MemoryShare>(throttle.turns(), client());
-  if (!throttle.Admit(*session_, this, bytes, *upload_turn_)) {
-    upload_timer_ = loop.AddTimer(kUploadRetryInterval, [this] {
-      upload_timer_.reset();
-      slow_client_timer_.RestartWait();  // The delay is not caused by the client.
-      ThrottleUpload();
-    });
-  } else if (upload_turn_->charged_bytes() > 0) {
-    upload_timer_ = loop.AddTimer(kMaxIdleUploadTurn, [this] { ReleaseUploadTurn(); });
+ThrottledUpload* GrpcCall::ThrottleFor(size_t bytes) {
+  if (bytes <= UploadThrottle::kNarrowWindowBytes || limits_.upload_throttle == nullptr ||
+      !AwaitsWholeRequest() || !wants_messages())
+    return nullptr;
+  if (upload_ == nullptr) {
+    upload_ =
+        std::make_unique<ThrottledUpload>(limits_.upload_throttle, &connection_->loop(), client());
   }
+  return upload_.get();
+}
+
+// The timer needs no cancellation, because a paused call cannot finish.
+void GrpcCall::AwaitDecodingTurn(size_t bytes) {
+  connection_->loop().AddTimer(UploadThrottle::kRetryInterval, [this, bytes] {
+    ExcuseDelay();
+    if (wants_messages() && !upload_->AdmitDecoding(bytes)) return AwaitDecodingTurn(bytes);
+    reader_.ForgetCompressionRatio();
+    ResumeRequest([] {});
+  });
 }
 
 void GrpcCall::OnEnd(HeaderList&&) {
@@ -427,6 +452,7 @@ void GrpcCall::OnSendComplete() {
 
 void GrpcCall::OnClose(const StreamEnd& end) {
   stream_closed_ = true;
+  EndThrottling();
   session_ = &connection_->session();            // A JSON gateway session may be deleted first.
   if (finished_) return connection_->End(this);  // Deletes this.
   cancelled_explicitly_ = end.reset_by_peer && end.code == NGHTTP2_CANCEL;

@@ -62,6 +62,7 @@ struct GrpcServerLimits {
   absl::Status shutdown_error = absl::UnavailableError("the server has shut down");
   // Applies to the methods that wait for their whole request. May be null.
   UploadThrottle* upload_throttle = nullptr;
+  size_t max_compression_ratio = kDefaultMaxCompressionRatio;  // See GrpcMessageReader.
 };
 
 // Identifies an anonymous caller by its IP address and connection. A proxy can identify the
@@ -96,6 +97,14 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
 
   // Reports that the server, not the client, has delayed the response until now.
   void ExcuseDelay() { slow_client_timer_.RestartWait(); }
+
+  // Returns null if `bytes` of this call's request need no turn. The call keeps its turns until it
+  // responds.
+  ThrottledUpload* ThrottleFor(size_t bytes);
+  // Stops asking for a turn to receive the request.
+  void EndThrottling() {
+    if (upload_ != nullptr) upload_->OnInputEnd();
+  }
 
   // Logs and counts that `limit` has acted on this call. May be called from any thread.
   void RecordLimit(Limit limit) const { connection_->RecordLimit(limit, Metadata(":path")); }
@@ -139,7 +148,7 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   void PostToLoop(std::function<void()> task) { connection_->loop().Post(std::move(task)); }
 
   // Lets other large requests proceed (see UploadThrottle) although this call has not responded.
-  void ReleaseUploadTurn() { upload_turn_.reset(); }
+  void ReleaseUploadTurn() { upload_.reset(); }
 
   // Overrides the server's maximum request message size for the rest of this call.
   void SetMaxMessageBytes(size_t bytes) { reader_.set_max_message_bytes(bytes); }
@@ -163,7 +172,8 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   // Parses `bytes`, the argument of OnMessage(), into `message`. The memory needed for parsing is
   // reserved up front and released together with the memory reserved for `bytes`. Returns the size
   // of `bytes` plus the estimated parsing overhead. Fails with InvalidArgument,
-  // TooManyFieldsError(), or GrpcServerLimits::out_of_memory_error.
+  // TooManyFieldsError(), or GrpcServerLimits::out_of_memory_error. If AwaitsWholeRequest() and
+  // memory is short, it may instead leave the call paused(). The message is then delivered again.
   absl::StatusOr<size_t> Decode(absl::string_view bytes, google::protobuf::Message& message);
   virtual size_t MaxDecodingOverhead() const { return limits_.max_decoding_overhead; }
   virtual absl::Status TooManyFieldsError() const;  // For a message over MaxDecodingOverhead().
@@ -225,7 +235,7 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   void FlushOutbox();
   void Respond(std::string messages, std::optional<HeaderList> trailers);
   void ReadMessages(absl::string_view bytes);
-  void ThrottleUpload();
+  void AwaitDecodingTurn(size_t bytes);
   void Cancel();
   // Counts the call as handled. Only the first status counts, because the status that the handler
   // reports after an abort is not sent.
@@ -262,10 +272,9 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   size_t unsent_bytes_at_wait_start_ = 0;
   uint64_t bytes_written_at_wait_start_ = 0;
   std::optional<EventLoop::TimerId> deadline_timer_;
-  std::unique_ptr<MemoryShare> upload_turn_;
-  std::optional<EventLoop::TimerId> upload_timer_;  // Asks for a turn, or ends an unused one.
-  bool headers_sent_ = false;                       // The response headers have been submitted.
-  bool trailers_sent_ = false;                      // The trailers have been submitted.
+  std::unique_ptr<ThrottledUpload> upload_;  // Null for small requests.
+  bool headers_sent_ = false;                // The response headers have been submitted.
+  bool trailers_sent_ = false;               // The trailers have been submitted.
   bool half_closed_ = false;
   bool paused_ = false;
   bool finished_ = false;  // The loop has processed Finish().

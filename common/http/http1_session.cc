@@ -130,6 +130,12 @@ void Http1Session::Release(Http2Stream* stream, size_t n) {
   UpdateEpollInterest();
 }
 
+size_t Http1Session::SetWindow(Http2Stream* stream, size_t bytes) {
+  if (stream == request_.stream) request_.is_paused = bytes == kPausedWindow;
+  UpdateEpollInterest();
+  return bytes;
+}
+
 // --- responses -----------------------------------------------------------------------------------
 
 void Http1Session::SubmitResponse(const HeaderList& headers, Http2Stream* stream) {
@@ -261,8 +267,9 @@ void Http1Session::OnEvents(uint32_t epoll_events) {
 
 void Http1Session::UpdateEpollInterest() {
   if (closed()) return;
-  const bool is_input_full =
-      request_.unreleased_bytes >= options_.stream_window || input_.size() >= kMaxPipelinedBytes;
+  const bool is_input_full = request_.is_paused ||
+                             request_.unreleased_bytes >= options_.stream_window ||
+                             input_.size() >= kMaxPipelinedBytes;
   const uint32_t events =
       (is_input_full && !lingering_ ? 0U : EPOLLIN) | (write_blocked_ ? EPOLLOUT : 0U);
   if (std::exchange(epoll_interest_, events) == events) return;

@@ -45,6 +45,7 @@ class Http1Session final : public HttpSession, public EventLoop::Handler {
   void SubmitResponse(const HeaderList& headers, Http2Stream* stream) override;
   void Resume(Http2Stream* stream) override;
   void Reset(Http2Stream* stream, uint32_t code) override;
+  size_t SetWindow(Http2Stream* stream, size_t bytes) final;
   void Release(Http2Stream* stream, size_t n) override;  // n body bytes have been consumed.
   bool closed() const override { return transport_ == nullptr; }
   std::string PeerName() const override { return closed() ? "" : transport_->PeerName(); }
@@ -68,6 +69,7 @@ class Http1Session final : public HttpSession, public EventLoop::Handler {
     bool headers_complete = false;
     bool body_complete = false;     // The whole body has been read.
     Http2Stream* stream = nullptr;  // Set from the end of the headers until the response is sent.
+    bool is_paused = false;         // See kPausedWindow.
     size_t unreleased_bytes = 0;    // Body bytes delivered but not yet passed to Release().
 
     std::optional<HeaderList> response_headers;

@@ -96,7 +96,7 @@ struct Http2Session::Callbacks {
     stream->delivered_bytes_ += size;
     self->ReleaseConnectionWindow(size - (self->ExcessUnreleasedBytes() - excess_before));
     stream->OnData(absl::string_view(reinterpret_cast<const char*>(data), size));
-    return 0;
+    return self->should_yield() ? NGHTTP2_ERR_PAUSE : 0;
   }
 
   static int OnStreamClose(nghttp2_session*, int32_t id, uint32_t code, void* user_data) {
@@ -198,6 +198,7 @@ Http2Session::Http2Session(EventLoop* loop, std::unique_ptr<Transport> transport
 }
 
 Http2Session::~Http2Session() {
+  if (resume_timer_) loop_->CancelTimer(*resume_timer_);
   nghttp2_session_del(session_);
 }
 
@@ -487,6 +488,8 @@ void Http2Session::Open() {
 }
 
 void Http2Session::ReadSome() {
+  if (resume_timer_) return;
+  decompressed_bytes_ = 0;
   static thread_local std::array<char, kReadBytes> buffer;
   for (int i = 0; i < kMaxReadsPerIteration; ++i) {
     const IoResult result = transport_->Read(absl::MakeSpan(buffer));
@@ -506,16 +509,34 @@ void Http2Session::ReadSome() {
       }
       LimitUnsentBytes(transport_->fd(), kMaxUnsentSocketBytes);
     }
-    const ssize_t n = nghttp2_session_mem_recv(
-        session_, reinterpret_cast<const uint8_t*>(bytes.data()), bytes.size());
-    if (n < 0) {
-      const char* const error = nghttp2_strerror(static_cast<int>(n));
-      if (!options_.is_server) return Close(absl::StrCat("HTTP/2: ", error));
-      return Terminate(NGHTTP2_PROTOCOL_ERROR, error);  // Report the error to the client.
-    }
+    if (!Receive(bytes)) return;
     if (result.bytes < buffer.size()) break;
   }
   ScheduleFlush();
+}
+
+bool Http2Session::Receive(absl::string_view bytes) {
+  const ssize_t n = nghttp2_session_mem_recv(
+      session_, reinterpret_cast<const uint8_t*>(bytes.data()), bytes.size());
+  if (n < 0) {
+    const char* const error = nghttp2_strerror(static_cast<int>(n));
+    if (options_.is_server) {
+      Terminate(NGHTTP2_PROTOCOL_ERROR, error);  // Report the error to the client.
+    } else {
+      Close(absl::StrCat("HTTP/2: ", error));
+    }
+    return false;
+  }
+  if (!should_yield()) return true;
+  // Even if no input remains, nghttp2 has not reported the end of the current frame yet.
+  auto resume = [this, rest = std::string(bytes.substr(static_cast<size_t>(n)))] {
+    resume_timer_.reset();
+    decompressed_bytes_ = 0;
+    if (!closed() && !terminated_ && Receive(rest)) ScheduleFlush();
+  };
+  resume_timer_ = loop_->AddTimer(absl::Microseconds(1), std::move(resume));
+  ScheduleFlush();
+  return false;
 }
 
 void Http2Session::OnFlush() {

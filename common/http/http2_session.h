@@ -21,6 +21,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -111,6 +112,7 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   void Release(Http2Stream* stream, size_t n) override;
   size_t SendCredit(const Http2Stream* stream) const override;
   size_t SetWindow(Http2Stream* stream, size_t bytes) override;
+  void OnDecompressed(size_t bytes) final { decompressed_bytes_ += bytes; }
   void SetInitialWindow(size_t bytes) override;
   // Adds `n` bytes back to the connection's flow-control window. Unlike Release(), this does not
   // require the stream to still exist.
@@ -166,6 +168,7 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   // Spare capacity of output_: four full DATA frames including their headers. With less than one
   // frame of spare capacity, every append would copy the buffer.
   static constexpr size_t kOutputSpareBytes = 4 * ((16 << 10) + 9);
+  static constexpr size_t kMaxDecompressedBytesPerIteration = 512 << 10;
 
   struct Callbacks;                                  // C callbacks for nghttp2.
   static const nghttp2_data_provider kBodyProvider;  // Reads from stream->body.
@@ -174,6 +177,9 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   void End(absl::string_view reason, bool by_peer);
   void Open();  // Continues the TCP connect or the TLS handshake.
   void ReadSome();
+  // Passes `bytes` to nghttp2. Returns false if no more input may be read in this iteration.
+  bool Receive(absl::string_view bytes);
+  bool should_yield() const { return decompressed_bytes_ >= kMaxDecompressedBytesPerIteration; }
   bool SerializeFrames();
   bool StartNextTurn();
   std::vector<Http2Stream*>::iterator ChooseNextTurn();
@@ -210,8 +216,10 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   uint32_t acknowledged_initial_window_ = NGHTTP2_INITIAL_WINDOW_SIZE;
   bool started_ = false;
   bool connecting_;
-  bool awaiting_preface_;      // The server has not detected the protocol yet.
-  std::string initial_bytes_;  // Bytes received during protocol detection.
+  bool awaiting_preface_;                           // The server has not detected the protocol yet.
+  std::string initial_bytes_;                       // Bytes received during protocol detection.
+  size_t decompressed_bytes_ = 0;                   // In this iteration of the loop.
+  std::optional<EventLoop::TimerId> resume_timer_;  // Holds the rest of the input after yielding.
   bool write_blocked_ = false;
   MonotonicTime last_write_time_;
   bool client_sent_goaway_ = false;

@@ -30,7 +30,7 @@ class HttpSession {
   // Reports that the stream has consumed `n` of the bytes delivered by OnData(), so that flow
   // control lets the peer send more.
   virtual void Release(Http2Stream* stream, size_t n) = 0;
-  // These three methods have an effect only in HTTP/2.
+  // These three methods have an effect only in HTTP/2, except for kPausedWindow.
   // Returns the number of bytes that the stream's flow control allows this side to send.
   virtual size_t SendCredit(const Http2Stream*) const { return 0; }
   // Sets how many unreleased bytes the peer may send on the stream, and returns the unreleased
@@ -40,6 +40,10 @@ class HttpSession {
   virtual size_t SetWindow(Http2Stream*, size_t bytes) { return bytes; }
   // Changes the initial window of all streams. This does revoke credit (RFC 9113, section 6.9.2).
   virtual void SetInitialWindow(size_t /*bytes*/) {}
+
+  // Reports that the data from OnData() was decompressed to `bytes`. An HTTP/2 session then serves
+  // other connections first, as if it had read that much.
+  virtual void OnDecompressed(size_t /*bytes*/) {}
 
   // Called when the stream resumes reading its request after GrpcCall::PauseRequest().
   virtual void OnRequestResumed() {}

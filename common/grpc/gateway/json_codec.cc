@@ -86,7 +86,6 @@ absl::Status JsonCodec::Print(const protobuf::Descriptor& type, absl::string_vie
     return absl::ResourceExhaustedError(
         "synod: not enough memory to encode the response as JSON; request less data or use gRPC");
   }
-  memory.Resize(out.size());
   return status.ok() ? absl::OkStatus()
                      : absl::InternalError("synod: failed to encode the response as JSON");
 }

@@ -31,8 +31,8 @@ class JsonCodec {
   absl::StatusOr<std::string> Parse(const google::protobuf::Descriptor& type,
                                     absl::string_view json) const;
 
-  // Converts the serialized `message` to JSON and appends it to `out`. Resizes the `memory`
-  // reservation (common/limits/memory_budget.h) to match the size of `out`. Returns
+  // Converts the serialized `message` to JSON and appends it to `out`. Grows the `memory`
+  // reservation (common/limits/memory_budget.h) to cover the size of `out`. Returns
   // ResourceExhausted if the memory cannot be reserved.
   absl::Status Print(const google::protobuf::Descriptor& type, absl::string_view message,
                      MemoryShare& memory, std::string& out) const;

@@ -20,6 +20,7 @@
 #include "absl/time/time.h"
 #include "common/grpc/decoded_size.h"
 #include "common/grpc/gateway/gateway_errors.h"
+#include "common/grpc/gateway/json_printer.h"
 #include "common/grpc/grpc_headers.h"
 #include "common/grpc/message_reader.h"
 #include "common/grpc/outcome.h"
@@ -86,6 +87,8 @@ class JsonCall final : public Exchange,
   void SyncClientIdentity();
   // Reserves memory for the buffered request. Fails the call if a limit is exceeded.
   void ChargeRequestMemory();
+  void ThrottleUpload();
+  void EndThrottling();
 
   // Continues processing in a later event loop task. Continuing immediately could reenter the inner
   // call.
@@ -93,7 +96,6 @@ class JsonCall final : public Exchange,
   // Returns false if the conversion of `frames` must wait until other calls release memory.
   bool ReserveJsonMemory(absl::string_view frames);
   void ProcessResponse();
-  void ConvertToJson(absl::string_view frames);
   void SendJson(size_t frame_bytes);
   // Ends the response and closes the inner call. Sends an error body if `status` is not OK.
   void Finish(absl::Status status, HeaderList trailers = {});
@@ -136,15 +138,16 @@ class JsonCall final : public Exchange,
   bool client_half_closed_ = false;             // The client has finished sending.
   bool half_close_delivered_ = false;           // The inner call has seen the half-close.
   SlowClientTimer slow_client_timer_;
+  bool is_throttled_ = false;
 
   std::string origin_;  // The Origin header, if any. The gateway has already validated it.
   HeaderList inner_response_headers_;
   // Bytes at the front of the inner call's body that have already been converted to JSON.
   size_t converted_bytes_ = 0;
-  std::string frames_copy_;  // Frames being converted, copied because the body may still grow.
   std::string response_json_;
   absl::Status conversion_status_;
   MemoryShare response_memory_;
+  JsonPrinter printer_{&environment_.codec, &method_, &response_memory_};
   bool headers_sent_ = false;
   bool finished_ = false;
 };
@@ -173,13 +176,6 @@ HeaderList MakeInnerCallHeaders(absl::string_view method, const HeaderList& head
   return result;
 }
 
-size_t FirstMessageLength(absl::string_view frames) {
-  size_t length = 0;
-  for (const char byte : frames.substr(1, kGrpcPrefixBytes - 1))
-    length = length << 8 | static_cast<uint8_t>(byte);
-  return length;
-}
-
 // Base64 adds a third to a value, and field names multiply the size of a small pair.
 size_t EstimateJsonBytes(size_t message_bytes) {
   constexpr size_t kMaxSpareBytes = 24 << 20;
@@ -187,16 +183,6 @@ size_t EstimateJsonBytes(size_t message_bytes) {
 }
 
 constexpr absl::Duration kResponseMemoryPollInterval = absl::Milliseconds(20);
-
-// Returns true if `frames` does not end in the middle of a gRPC message.
-bool HasOnlyWholeMessages(absl::string_view frames) {
-  while (frames.size() >= kGrpcPrefixBytes) {
-    const size_t length = FirstMessageLength(frames);
-    if (frames.size() - kGrpcPrefixBytes < length) return false;
-    frames.remove_prefix(kGrpcPrefixBytes + length);
-  }
-  return frames.empty();
-}
 
 absl::Status ParseTrailerStatus(const HeaderList& trailers) {
   const auto code = ParseGrpcStatus(trailers.Get("grpc-status"));
@@ -251,6 +237,26 @@ void JsonCall::OnData(absl::string_view bytes) {
   if (wants_data) splitter_.Add(bytes);
   ChargeRequestMemory();
   ProcessRequest();
+  ThrottleUpload();
+}
+
+// The length of the request may be unknown, so its turn covers the largest message.
+void JsonCall::ThrottleUpload() {
+  const bool is_receiving = !finished_ && !conversion_offloaded_ && expects_message();
+  ThrottledUpload* const upload =
+      is_receiving ? inner_call_->ThrottleFor(splitter_.buffered_bytes()) : nullptr;
+  if (upload == nullptr) return EndThrottling();
+  is_throttled_ = true;
+  upload->OnPartialMessage(&connection_->session(), this, inner_call_->max_message_bytes(), [this] {
+    slow_client_timer_.RestartWait();
+    inner_call_->ExcuseDelay();
+  });
+}
+
+void JsonCall::EndThrottling() {
+  if (!std::exchange(is_throttled_, false)) return;
+  inner_call_->EndThrottling();
+  if (!client_stream_closed_) connection_->session().SetWindow(this, 0);
 }
 
 void JsonCall::OnEnd(HeaderList&&) {
@@ -307,6 +313,7 @@ void JsonCall::Parse(absl::string_view json) {
 
 void JsonCall::DeliverMessage() {
   if (!parsed_message_.ok()) return Finish(parsed_message_.status());
+  EndThrottling();
   message_delivered_ = true;
   std::string frame;
   AddGrpcPrefix(parsed_message_->size(), frame);
@@ -354,7 +361,7 @@ void JsonCall::ScheduleProcessing(absl::Duration delay) {
 // Without a reservation, many partly converted responses could exhaust the memory together. If the
 // estimate exceeds even the whole budget, the actual size decides.
 bool JsonCall::ReserveJsonMemory(absl::string_view frames) {
-  const size_t bytes = std::max(frames.size(), FirstMessageLength(frames));
+  const size_t bytes = printer_.buffered_bytes() + frames.size();
   return bytes <= kMinChargedResponseBytes / 2 ||
          response_memory_.Resize(EstimateJsonBytes(bytes)) ||
          response_memory_.budget()->used() == response_memory_.charged_bytes();
@@ -363,65 +370,37 @@ bool JsonCall::ReserveJsonMemory(absl::string_view frames) {
 void JsonCall::ProcessResponse() {
   while (!conversion_offloaded_ && !finished_ && body.unsent_size() == 0) {
     OutgoingBody& response = inner_stream_->body;
-    if (method_.server_streaming() && converted_bytes_ > 0) {  // The JSON has been sent.
+    if (headers_sent_ && converted_bytes_ > 0) {  // The JSON has been sent.
       const size_t sent_bytes = std::exchange(converted_bytes_, 0);
       response.MarkSent(sent_bytes);
-      response_memory_.Resize(0);
+      response_memory_.Resize(printer_.buffered_bytes());
       inner_stream_->OnSent(sent_bytes);
     }
-    absl::string_view frames = response.unsent_bytes().substr(converted_bytes_);
+    const absl::string_view frames = response.unsent_bytes().substr(converted_bytes_);
     if (frames.empty()) {
       if (!response.ended()) return;
       const HeaderList& trailers =
           response.trailers().empty() ? inner_response_headers_ : response.trailers();
       return Finish(ParseTrailerStatus(trailers), trailers);
     }
-    if (frames_copy_.empty() && !ReserveJsonMemory(frames)) {
+    if (!ReserveJsonMemory(frames)) {
       inner_call_->ExcuseDelay();
       return ScheduleProcessing(kResponseMemoryPollInterval);
     }
-    const size_t new_bytes = frames.size();
-    if (!response.ended() || !frames_copy_.empty())
-      frames = frames_copy_.append(frames.data(), frames.size());
-    if (response.ended() || HasOnlyWholeMessages(frames)) {
-      RunOrOffload(
-          frames.size(), [this, frames] { ConvertToJson(frames); },
-          [this, new_bytes] { SendJson(new_bytes); });
-    } else if (response_memory_.Resize(std::max(frames.size(), response_memory_.charged_bytes()))) {
-      // Ask for the next part of the message.
-      response.MarkSent(new_bytes);
-      inner_stream_->OnSent(new_bytes);
-    } else {
-      connection_->RecordLimit(Limit::kResponseSize);
-      Finish(environment_.limits.out_of_memory_error);
-    }
-  }
-}
-
-void JsonCall::ConvertToJson(absl::string_view frames) {
-  const bool is_streaming = method_.server_streaming();
-  GrpcMessageReader reader(std::numeric_limits<size_t>::max());
-  absl::Status print_status;
-  const absl::Status read_status = reader.Read(frames, [&](absl::string_view message) {
-    if (!print_status.ok()) return;
-    if (is_streaming) response_json_ += "{\"result\":";
-    print_status =
-        environment_.codec.Print(*method_.output_type(), message, response_memory_, response_json_);
-    if (is_streaming) response_json_ += "}\n";
-  });
-  conversion_status_ = read_status.ok() ? print_status : read_status;
-  if (conversion_status_.ok() && reader.buffered_bytes() > 0) {
-    conversion_status_ =
-        absl::InternalError("synod: failed to encode the response as JSON: truncated message");
+    printer_.Add(frames);
+    RunOrOffload(
+        printer_.buffered_bytes(), [this] { conversion_status_ = printer_.Print(response_json_); },
+        [this, bytes = frames.size()] { SendJson(bytes); });
   }
 }
 
 void JsonCall::SendJson(size_t frame_bytes) {
   if (absl::IsResourceExhausted(conversion_status_)) connection_->RecordLimit(Limit::kResponseSize);
   if (!conversion_status_.ok()) return Finish(conversion_status_);
-  std::string().swap(frames_copy_);
+  response_memory_.Resize(response_json_.size() + printer_.buffered_bytes());
   converted_bytes_ += frame_bytes;
-  if (!method_.server_streaming()) return;  // Buffer the JSON until the status is known.
+  // A unary response that arrives in one piece is buffered until its status is known.
+  if (!method_.server_streaming() && !headers_sent_ && !printer_.is_mid_message()) return;
   body.Append(std::exchange(response_json_, {}));
   slow_client_timer_.RestartWait();
   slow_client_timer_.Monitor(monitored_budget());
@@ -430,8 +409,11 @@ void JsonCall::SendJson(size_t frame_bytes) {
 
 void JsonCall::Finish(absl::Status status, HeaderList trailers) {
   finished_ = true;
-  std::string().swap(frames_copy_);
+  EndThrottling();
   CloseInnerCall();  // Free the inner call's memory now; the client may be slow to read.
+  const bool can_append_error = method_.server_streaming() && conversion_status_.ok();
+  if (headers_sent_ && (printer_.is_mid_message() || (!status.ok() && !can_append_error)))
+    return connection_->session().Reset(this, NGHTTP2_PROTOCOL_ERROR);  // The JSON is incomplete.
   // If there is no memory for the response to a write, the client must not see a rejection.
   if (is_write_ && absl::IsResourceExhausted(status) && trailers.empty() && half_close_delivered_)
     status = absl::UnavailableError(status.message());
@@ -537,6 +519,7 @@ void JsonCall::CloseInnerCall() {
 void JsonCall::OnClose(const StreamEnd& end) {
   if (!end.reset_by_peer || end.code != NGHTTP2_CANCEL) inner_reset_code_ = NGHTTP2_NO_ERROR;
   client_stream_closed_ = true;
+  EndThrottling();
   connection_->session().Release(this, std::exchange(unreleased_bytes_, 0));
   MaybeDelete();
 }
@@ -548,7 +531,7 @@ void JsonCall::MaybeDelete() {
 }
 
 constexpr int kConversionThreads = 2;
-constexpr size_t kMaxQueuedConversions = 16'384;
+constexpr size_t kMaxQueuedConversions = 1 << 30;  // Each call has at most one.
 
 std::unique_ptr<Exchange> Reject(ServerConnection* connection, int http_status,
                                  const absl::Status& status) {

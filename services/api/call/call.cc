@@ -51,7 +51,9 @@ Call::~Call() {
 void Call::OnMessage(absl::string_view bytes) {
   if (state_ != State::kAwaitingRequest) return Fail(WrongMessageCountError());
   state_ = State::kAwaitingHalfClose;
-  if (const auto decoded = Decode(bytes, request_message()); !decoded.ok()) Fail(decoded.status());
+  if (const auto decoded = Decode(bytes, request_message()); !decoded.ok())
+    return Fail(decoded.status());
+  if (paused()) state_ = State::kAwaitingRequest;
 }
 
 void Call::OnHalfClose() {

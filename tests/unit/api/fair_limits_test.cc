@@ -150,23 +150,29 @@ TEST_F(FairLimitsTest, ForgedClientNamesDoNotRaiseCallLimit) {
 
 TEST_F(FairLimitsTest, OneUserCannotExhaustRequestMemory) {
   ServeWithAuth();
-  // For each request that has 40,000 comparisons, the server reserves 7 MiB of decoding memory. The
-  // smaller requests then use up the rest of the user's share.
-  for (const int num_compares : {40'000, 5'000, 600}) {
-    etcdserverpb::TxnRequest txn;
-    for (int i = 0; i < num_compares; ++i) txn.add_compare();
-    for (bool rejected = false; !rejected;) {
-      RawClient& client = NewClient("u");
-      const int32_t id = client.Start(Method::kTxn, GrpcFrame(txn), /*end=*/false);
-      ASSERT_TRUE(client.Await([&] { return client.peer().bytes_unsent(id) == 0; }));
-      ASSERT_TRUE(test::SyncWithServer(client.peer()));
-      rejected = client.stream(id).ended;
-    }
-  }
+  // Decoding this request takes 7 MiB, so the user takes all the decoding turns that it can.
+  etcdserverpb::TxnRequest txn;
+  for (int i = 0; i < 40'000; ++i) txn.add_compare();
+  const auto send_unfinished = [&](Method method, const std::string& frame, int count) {
+    RawClient& client = NewClient("u");
+    int32_t id = 0;
+    for (int i = 0; i < count; ++i) id = client.Start(method, frame, /*end=*/false);
+    EXPECT_TRUE(client.Await(
+        [&] { return client.peer().bytes_unsent(id) == 0 || client.stream(id).ended; }));
+    EXPECT_TRUE(test::SyncWithServer(client.peer()));
+    return !client.stream(id).ended;
+  };
+  for (int i = 0; i < 20; ++i) ASSERT_TRUE(send_unfinished(Method::kTxn, GrpcFrame(txn), 1));
+  RawClient& root = NewClient("root");
+  EXPECT_EQ(root.AwaitStatus(root.Start(Method::kTxn, GrpcFrame(txn))),
+            "3 etcdserver: too many operations in txn request");
+
+  // Small requests need no turn, so they use up the rest of the user's share.
   etcdserverpb::PutRequest put;
   put.set_key("k");
+  put.set_value(std::string(16'000, 'v'));
+  while (send_unfinished(Method::kPut, GrpcFrame(put), 500)) continue;
   put.set_value(std::string(1'000'000, 'v'));
-  RawClient& root = NewClient("root");
   EXPECT_EQ(root.AwaitStatus(root.Start(Method::kPut, GrpcFrame(put))), "OK");
 }
 

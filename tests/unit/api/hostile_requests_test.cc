@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "etcd/kv.pb.h"
 #include "tests/unit/api/support/auth_fixture.h"
@@ -72,9 +73,28 @@ TEST_F(HostileRequestsTest, CountsDecodedSizeOfOpenRequestsAgainstMemoryLimit) {
   Serve();
   RawClient client = Connect();
   const std::string request = CompressedFrame(Repeat(empty_compare_, 40'000));  // 80 KB of data
-  int32_t last_stream_id = 0;
-  for (int i = 0; i < 20; ++i) last_stream_id = StartCompressed(client, Method::kTxn, request);
-  EXPECT_EQ(client.AwaitStatus(last_stream_id), "8 etcdserver: too many requests");
+  std::vector<int32_t> open_ids(20);
+  for (int32_t& id : open_ids) id = StartCompressed(client, Method::kTxn, request);
+  const int32_t waiting_id =
+      client.Start(Method::kTxn, request, /*end=*/true, {{"grpc-encoding", "deflate"}});
+  ASSERT_TRUE(client.Await([&] { return client.peer().bytes_unsent(waiting_id) == 0; }));
+  ASSERT_TRUE(test::SyncWithServer(client.peer()));
+  EXPECT_FALSE(client.stream(waiting_id).ended);
+  for (const int32_t id : open_ids) client.peer().Reset(id, NGHTTP2_CANCEL);
+  EXPECT_EQ(client.AwaitStatus(waiting_id), "3 etcdserver: too many operations in txn request");
+}
+
+// The session yields to other connections after each of these requests.
+TEST_F(HostileRequestsTest, ServesBurstOfHighlyCompressedRequests) {
+  Serve();
+  RawClient client = Connect();
+  etcdserverpb::RangeRequest range;
+  range.set_key(std::string(1 << 20, 'k'));
+  const std::string request = CompressedFrame(range.SerializeAsString());
+  std::vector<int32_t> ids(150);
+  for (int32_t& id : ids)
+    id = client.Start(Method::kRange, request, /*end=*/true, {{"grpc-encoding", "deflate"}});
+  for (const int32_t id : ids) ASSERT_EQ(client.AwaitStatus(id), "OK");
 }
 
 TEST_F(HostileRequestsTest, RejectsAnonymousCallBeforeReadingMessage) {

@@ -312,15 +312,16 @@ TEST_F(JsonGatewayTest, AllowsWhitespaceAfterLastRequestOfStream) {
   EXPECT_EQ(canceled_calls_.value(), 0u);
 }
 
-TEST_F(JsonGatewayTest, AssemblesResponseThatIsSentInPieces) {
+constexpr char kLastChunk[] = "\r\n0\r\n\r\n";
+
+TEST_F(JsonGatewayTest, ConvertsResponseThatIsSentInPieces) {
   EXPECT_THAT(RoundTrip("/v3/kv/range", R"({"key":"Zm9v"})", "split: 1\r\n"),
-              HasSubstr(R"({"kvs":[{"key":"Zm9v"}]})"));
+              ::testing::EndsWith(absl::StrCat(R"("key":"Zm9v"}]})", kLastChunk)));
 }
 
-TEST_F(JsonGatewayTest, ReportsTruncatedResponse) {
-  const std::string response = RoundTrip("/v3/kv/range", R"({"key":"Zm9v"})", "truncate: 1\r\n");
-  EXPECT_THAT(response, StartsWith("HTTP/1.1 500"));
-  EXPECT_THAT(response, HasSubstr("truncated message"));
+TEST_F(JsonGatewayTest, AbortsTruncatedResponse) {
+  EXPECT_THAT(RoundTrip("/v3/kv/range", R"({"key":"Zm9v"})", "truncate: 1\r\n"),
+              ::testing::Not(::testing::EndsWith(kLastChunk)));
 }
 
 TEST_F(JsonGatewayTest, WriteWhoseResponseDoesNotFitIsNotReportedAsRejected) {

@@ -6,6 +6,8 @@
 #include <vector>
 
 #include "common/grpc/gateway/json_codec.h"
+#include "common/grpc/gateway/json_printer.h"
+#include "common/grpc/message_reader.h"
 #include "etcd/kv.pb.h"
 #include "etcd/watch.pb.h"
 #include "tests/support/proto_text.h"
@@ -84,6 +86,46 @@ TEST(JsonCodecTest, PrintsLikeEtcd) {
                   R"("watch_id":"-1","events":[{"kv":{"key":"YTxi/w=="}},{"type":"DELETE"}]})");
 }
 
+void ExpectSameJsonForEveryPieceSize(const std::string& method_name, const std::string& frames) {
+  const JsonCodec codec;
+  const auto* method =
+      google::protobuf::DescriptorPool::generated_pool()->FindMethodByName(method_name);
+  const auto print = [&](size_t piece_bytes) {
+    MemoryShare memory(nullptr, ClientId{});
+    JsonPrinter printer(&codec, method, &memory);
+    std::string json;
+    for (size_t offset = 0; offset < frames.size(); offset += piece_bytes) {
+      printer.Add(frames.substr(offset, piece_bytes));
+      EXPECT_TRUE(printer.Print(json).ok());
+      EXPECT_LT(printer.buffered_bytes(), 64u);
+    }
+    EXPECT_FALSE(printer.is_mid_message());
+    return json;
+  };
+  const std::string whole = print(frames.size());
+  for (size_t bytes = 1; bytes < frames.size(); ++bytes) ASSERT_EQ(print(bytes), whole) << bytes;
+}
+
+TEST(JsonPrinterTest, OutputDoesNotDependOnPieceSize) {
+  etcdserverpb::TxnResponse txn;
+  txn.mutable_header()->set_revision(300);
+  txn.add_responses()->mutable_response_put();
+  auto* range =
+      txn.add_responses()->mutable_response_txn()->add_responses()->mutable_response_range();
+  for (int i = 0; i < 5; ++i) range->add_kvs()->set_value(std::string(50, 'v'));
+  range->set_count(5);
+  txn.add_responses()->mutable_response_delete_range()->add_prev_kvs()->set_key("k");
+  ExpectSameJsonForEveryPieceSize("etcdserverpb.KV.Txn", GrpcFrame(txn));
+
+  etcdserverpb::WatchResponse watch;
+  const std::string empty = GrpcFrame(watch);
+  watch.set_watch_id(-1);
+  watch.add_events()->set_type(mvccpb::Event::DELETE);
+  watch.add_events()->mutable_kv()->set_key("k");
+  ExpectSameJsonForEveryPieceSize("etcdserverpb.Watch.Watch",
+                                  GrpcFrame(watch) + empty + GrpcFrame(watch));
+}
+
 TEST(JsonCodecTest, PrintingRespectsMemoryBudget) {
   etcdserverpb::RangeResponse response;
   for (int i = 0; i < 10'000; ++i) response.add_kvs()->set_mod_revision(i + 1);
@@ -99,7 +141,8 @@ TEST(JsonCodecTest, PrintingRespectsMemoryBudget) {
       EXPECT_THAT(std::string(status.message()), HasSubstr("request less data"));
       break;
     }
-    EXPECT_EQ(memory.charged_bytes(), json.size());
+    EXPECT_GE(memory.charged_bytes(), json.size());
+    memory.Resize(json.size());
     EXPECT_TRUE(budget.Resize(ClientId{2}, 0, 300'000 - json.size()));
   }
 }
