@@ -40,6 +40,7 @@ enum class Limit : uint8_t {
   kLeaseKeys,
   kLogins,
   kAlarms,
+  kUnreadResponses,
   // Limits of the balancer.
   kWindowMemory,
   kBackendStreams,
@@ -88,6 +89,7 @@ inline constexpr LimitInfo kLimits[] = {
     {Limit::kLeaseKeys, "lease_keys", "lease has too many keys; revoking it in several revisions"},
     {Limit::kLogins, "logins", "user has too many active logins; not extending a token"},
     {Limit::kAlarms, "alarms", "too many alarms; ignoring a new one"},
+    {Limit::kUnreadResponses, "unread_responses", "too many unread responses; delaying a read"},
     {Limit::kWindowMemory, "window_memory", "buffer memory is low; slowing a transfer"},
     {Limit::kBackendStreams, "backend_streams", "backend stream limit reached"},
     {Limit::kBackendConnectTimeout, "backend_connect_timeout", "timed out connecting to backend"},

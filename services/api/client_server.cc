@@ -289,7 +289,9 @@ class GrpcClientServer final : public ClientServer {
             .response_budget = responses,
             .out_of_memory_error = ToStatus(group::Failure::kOverloaded),
             .shutdown_error = ToStatus(group::Failure::kStopped),
-            .upload_throttle = &upload_throttle_};
+            .upload_throttle = &upload_throttle_,
+            .max_compression_ratio =
+                static_cast<size_t>(environment_.options.protocol.max_compression_ratio)};
   }
 
   UploadThrottle upload_throttle_{&environment_.request_budget,

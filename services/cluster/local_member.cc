@@ -60,7 +60,8 @@ class LeaseCall final : public LeaderCall {
 
 LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks callbacks,
                          std::unique_ptr<paxos::Replica> core, group::Group::Recovered recovered)
-    : deps_(deps),
+    : command_limits_(options.command_limits),
+      deps_(deps),
       callbacks_(std::move(callbacks)),
       group_(options.group,
              {deps.workers, deps.log, deps.state, this, deps.metrics, deps.logger, deps.clock},
@@ -71,11 +72,12 @@ LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks cal
                          {std::bind_front(&LocalMember::OnFetchDone, this), callbacks_.fatal}),
       member_changes_({options.group.self, options.election_timeout,
                        options.group.driver.ticks.election_ticks(), options.max_learners,
-                       options.strict_reconfig_check},
+                       options.strict_reconfig_check, options.max_pending_member_changes},
                       {&group_.leader_tasks(), &deps.membership->members(), deps.status_cache,
                        deps.logger, deps.clock},
                       MakeMemberChangeCallbacks()),
-      lessor_({.election_timeout = options.election_timeout}, &group_),
+      lessor_({.election_timeout = options.election_timeout, .command_limits = command_limits_},
+              &group_),
       defragmenter_(&group_) {
   if (options.corruption_check_interval > absl::ZeroDuration()) {
     corruption_checker_.emplace(options.corruption_check_interval, &group_,
@@ -132,6 +134,8 @@ void LocalMember::Stop() {
 
 void LocalMember::Propose(kv::Command command, MonotonicTime deadline,
                           group::ProposeCallback done) {
+  command.header.allowance =
+      command_limits_.AllowanceFor(command.request, command.header.allowance);
   group_.Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(command.request, command.header),
                  deadline, std::move(done));
 }

@@ -47,6 +47,8 @@ class LocalMember final : public Backend, private group::Host {
     bool strict_reconfig_check = true;  // Rejects membership changes that risk the quorum.
     // See UpgradeFinalizer. If unset, this member never raises the cluster version by itself.
     std::optional<absl::Duration> finalize_delay = {};
+    kv::CommandLimits command_limits = {};
+    int max_pending_member_changes = MemberChanges::Options().max_changes_in_flight;
   };
 
   // All dependencies must outlive the member.
@@ -148,6 +150,7 @@ class LocalMember final : public Backend, private group::Host {
   void ConnectToMembers(const paxos::ConfigurationHistory& configurations);
   void OnFetchDone(const paxos::SnapshotFetch& request, const absl::StatusOr<Slot>& result);
 
+  const kv::CommandLimits command_limits_;
   const Deps deps_;
   const Callbacks callbacks_;
   Hook apply_hook_;  // Holds the callback passed to SetApplyCallback().

@@ -85,7 +85,7 @@ bool Alarms::Decode(absl::string_view bytes) {
     const bool is_known_type = type == AlarmType::kNoSpace || type == AlarmType::kCorrupt;
     if (!is_known_type || !alarms_.insert({member, type}).second) return false;
   }
-  return reader.done() && alarms_.size() <= kNewestRules.max_alarms;
+  return reader.done();
 }
 
 Error CheckAlarms(ActiveAlarms active, const Request& request) {

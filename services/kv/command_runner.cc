@@ -1,5 +1,6 @@
 #include "services/kv/command_runner.h"
 
+#include <algorithm>
 #include <string>
 #include <utility>
 #include <variant>
@@ -124,11 +125,10 @@ absl::StatusOr<Result> CommandRunner::Handle(const DeleteRangeRequest& request) 
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const TxnRequest& request) {
-  const bool has_allowance = rules_.honors_compare_allowance && header_->compare_allowance > 0;
-  RequestBudget budget = has_allowance ? NewBudget() : NewBudget(rules_.max_keys_per_command);
-  RequestBudget allowance(rules_, /*max_response_bytes=*/0, header_->compare_allowance);
-  CompareEvaluator evaluator(writes_, has_allowance ? allowance : budget);
-  if (has_allowance && header_->compare_hints) {
+  RequestBudget budget = has_allowance() ? NewBudget() : NewBudget(rules_.max_keys_per_command);
+  RequestBudget allowance(rules_, /*max_response_bytes=*/0, header_->allowance);
+  CompareEvaluator evaluator(writes_, has_allowance() ? allowance : budget);
+  if (has_allowance() && header_->compare_hints) {
     RETURN_IF_ERROR(evaluator.UseHints(*header_->compare_hints, bounds()));
     budget.for_reads().ChargeKeys(rules_.max_inline_result_keys);
   }
@@ -152,7 +152,7 @@ absl::StatusOr<Result> CommandRunner::Handle(const CompactRequest& request) {
 
 absl::StatusOr<Result> CommandRunner::Handle(const AlarmRequest& request) {
   AlarmResponse response = request.action == AlarmAction::kActivate
-                               ? alarms_.Activate(request.alarm, rules_.max_alarms)
+                               ? alarms_.Activate(request.alarm, AllowanceOr(rules_.max_alarms))
                                : alarms_.Deactivate(request.alarm);
   if (!response.alarms.empty()) writes_.PutMeta(kAlarmsKey, alarms_.Encode());
   return MakeResult(std::move(response));
@@ -163,12 +163,14 @@ absl::StatusOr<Result> CommandRunner::Handle(const AuthRequest& request) {
   const Error error = updated_auth->Apply(request.change);
   if (error != Error::kNone) return Reject(error);
   std::string bytes = updated_auth->Encode();
-  if (bytes.size() > rules_.max_auth_bytes) {
+  if (const size_t max_bytes = AllowanceOr(rules_.max_auth_bytes); bytes.size() > max_bytes) {
+    const size_t old_bytes = auth_->Encode().size();
     // A restored store starts at the initial cluster version and may exceed its limit. Raising the
     // version can require a login, which requires a token key.
-    const bool enables_login = std::holds_alternative<InitTokenKey>(request.change) &&
-                               auth_->Encode().size() > rules_.max_auth_bytes;
-    if (!enables_login) return Reject(Error::kAuthStoreTooLarge);
+    const bool enables_login =
+        std::holds_alternative<InitTokenKey>(request.change) && old_bytes > max_bytes;
+    const bool is_harmless = rules_.honors_allowance && bytes.size() <= old_bytes;
+    if (!enables_login && !is_harmless) return Reject(Error::kAuthStoreTooLarge);
   }
   writes_.PutMeta(kAuthKey, std::move(bytes));
   auth_ = updated_auth;
@@ -196,7 +198,15 @@ absl::StatusOr<Result> CommandRunner::Handle(const LeaseRevokeRequest& request) 
   ASSIGN_OR_RETURN(const bool is_from_lease_leader, IsFromLeaseLeader(writes_, *header_));
   if (!is_from_lease_leader) return Reject(Error::kLeaderChanged);  // Sent by a stale leader.
   Mutation mutation(writes_, bounds());
-  ASSIGN_OR_RETURN(const auto revoke_response, RevokeLease(writes_, mutation, request, rules_));
+  ClusterVersionRules rules = rules_;
+  if (has_allowance()) {
+    const size_t bytes_per_key =
+        rules.max_revoked_key_bytes / static_cast<size_t>(rules.max_keys_per_command);
+    rules.max_revoked_key_bytes =
+        std::max(rules.max_revoked_key_bytes, bytes_per_key * header_->allowance);
+    rules.max_keys_per_command = rules.max_small_lease_keys = header_->allowance;
+  }
+  ASSIGN_OR_RETURN(const auto revoke_response, RevokeLease(writes_, mutation, request, rules));
   if (!revoke_response.has_value()) return Reject(Error::kLeaseNotFound);
   state_.revision = mutation.revision();
   return MakeResult(*revoke_response);
@@ -231,7 +241,7 @@ absl::StatusOr<Result> CommandRunner::Handle(const RecordBackupRequest& request)
 
 absl::StatusOr<Result> CommandRunner::Handle(const ExtendLoginRequest& request) {
   if (auth_->FindUser(request.user) == nullptr) return Reject(Error::kUserNotFound);
-  RETURN_IF_ERROR(ExtendLogin(writes_, request, rules_.max_extended_logins));
+  RETURN_IF_ERROR(ExtendLogin(writes_, request, AllowanceOr(rules_.max_extended_logins)));
   return MakeResult(ExtendLoginResponse());
 }
 

@@ -67,6 +67,8 @@ class CommandRunner {
   RevisionBounds bounds() const {
     return {.revision = state_.revision, .compact_revision = state_.compact_revision};
   }
+  bool has_allowance() const { return rules_.honors_allowance && header_->allowance > 0; }
+  size_t AllowanceOr(size_t limit) const { return has_allowance() ? header_->allowance : limit; }
   RequestBudget NewBudget(int64_t max_keys = RequestBudget::kUnlimitedKeys);
   Result MakeResult(Response response) const;
   Result Reject(Error error) const;

@@ -49,12 +49,7 @@ absl::Status StoreImporter::AddLease(const Lease& lease) {
 }
 
 absl::Status StoreImporter::SetAuthStore(const AuthStore& auth) {
-  std::string bytes = auth.Encode();
-  if (bytes.size() > kNewestRules.max_auth_bytes) {
-    return absl::InvalidArgumentError(absl::StrCat(
-        "users and roles exceed the ", kNewestRules.max_auth_bytes >> 20, " MiB limit"));
-  }
-  writes().PutMeta(kAuthKey, std::move(bytes));
+  writes().PutMeta(kAuthKey, auth.Encode());
   return MaybeWriteBatch(0);
 }
 

@@ -39,7 +39,6 @@ class StoreImporter {
   absl::Status Put(const KeyValue& kv, uint32_t sub);
   absl::Status Delete(absl::string_view key);
   absl::Status AddLease(const Lease& lease);
-  // Returns InvalidArgument if the encoded size exceeds ClusterVersionRules::max_auth_bytes.
   absl::Status SetAuthStore(const AuthStore& auth);
 
   // The state of the store after the import. `revision` must not be below that of any key.

@@ -97,14 +97,15 @@ void CheckLeases(const LiveKeys& keys, LimitReport& report) {
 
 void CheckAuthStore(const backup::BoltFile& database, LimitReport& report) {
   const absl::StatusOr<kv::AuthStore> auth = backup::ReadAuthStore(database);
-  const size_t bytes = auth.ok() ? auth->Encode().size() : 0;
-  if (auth.ok() && bytes <= kv::kNewestRules.max_auth_bytes) return;
-  const std::string problem =
-      auth.ok() ? absl::StrCat(bytes, " bytes (limit ", kv::kNewestRules.max_auth_bytes, ")")
-                : std::string(auth.status().message());
-  report.violations.push_back(
-      absl::StrCat("users and roles: ", problem, "; they cannot be imported"));
-  report.can_import = false;
+  if (!auth.ok()) {
+    report.violations.push_back(
+        absl::StrCat("users and roles: ", auth.status().message(), "; they cannot be imported"));
+    report.can_import = false;
+  } else if (const size_t bytes = auth->Encode().size(); bytes > kv::kNewestRules.max_auth_bytes) {
+    report.violations.push_back(absl::StrCat("users and roles: ", bytes, " bytes (limit ",
+                                             kv::kNewestRules.max_auth_bytes,
+                                             "); raise --max-auth-bytes to add more"));
+  }
 }
 
 void CheckTotalSize(const DataLimits& limits, const storage::VolumeSpace& volume,

@@ -149,7 +149,7 @@ api::ClientServerOptions MakeClientServerOptions(const NodeOptions& options) {
   client_options.allowed_origins = AllowedOrigins(options.cors);
   client_options.listen = UrlStrings(options.listen.client);
   client_options.enable_gateway = options.enable_gateway;
-  client_options.memory = {static_cast<size_t>(options.buffer_memory_bytes)};
+  client_options.memory = options.buffer_memory();
   client_options.max_concurrent_streams = static_cast<uint32_t>(options.max_concurrent_streams);
   client_options.max_read_duration = options.max_read_duration;
   client_options.protocol = options.protocol;
@@ -185,7 +185,8 @@ std::shared_ptr<HttpEndpoints> MakeEndpoints(const Process& process,
                                              std::map<std::string, HttpHandler> handlers) {
   return std::make_shared<HttpEndpoints>(
       WithCertificateEndpoints(std::move(handlers), &process.certificates),
-      "This port serves the etcd v3 gRPC API. Use etcdctl or an etcd client.");
+      "This port serves the etcd v3 gRPC API. Use etcdctl or an etcd client.",
+      process.options.buffer_memory().Grow(HttpEndpoints::kDefaultMaxPendingRequests));
 }
 
 // Returns null if there are no --listen-metrics-urls. The server has its own handler threads, so

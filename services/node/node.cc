@@ -293,7 +293,10 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
       .strict_reconfig_check = options_.strict_reconfig_check,
       .finalize_delay = options_.auto_finalize_delay > absl::ZeroDuration()
                             ? options_.auto_finalize_delay
-                            : absl::InfiniteDuration()};
+                            : absl::InfiniteDuration(),
+      .command_limits = options_.command_limits,
+      .max_pending_member_changes =
+          options_.buffer_memory().Grow(cluster::MemberChanges::Options().max_changes_in_flight)};
   group::Group::Recovered group_state{recovered.votes_discarded_through, recovered.configurations};
   threads_.emplace(peer_endpoint_->loop());
   member_ = std::make_unique<cluster::LocalMember>(

@@ -13,7 +13,6 @@ namespace {
 // Several threads are needed because /health and /readyz block for up to a second on a node that
 // has lost its quorum.
 constexpr int kHandlerThreads = 4;
-constexpr size_t kMaxPendingRequests = 256;
 
 // Decodes %XX escapes and '+'. All other characters are left unchanged.
 std::string UrlDecode(absl::string_view text) {
@@ -44,10 +43,11 @@ HttpQuery ParseQuery(absl::string_view text) {
 
 }  // namespace
 
-HttpEndpoints::HttpEndpoints(std::map<std::string, HttpHandler> handlers, std::string description)
+HttpEndpoints::HttpEndpoints(std::map<std::string, HttpHandler> handlers, std::string description,
+                             size_t max_pending_requests)
     : handlers_(std::move(handlers)),
       description_(std::move(description)),
-      pool_(kHandlerThreads, kMaxPendingRequests) {}
+      pool_(kHandlerThreads, max_pending_requests) {}
 
 void HttpEndpoints::Get(absl::string_view target, std::function<void(HttpResponse)> done) {
   const std::pair<absl::string_view, absl::string_view> parts =

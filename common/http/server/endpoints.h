@@ -31,9 +31,12 @@ using HttpHandler = std::function<HttpResponse(const HttpQuery&)>;
 
 class HttpEndpoints {
  public:
+  static constexpr size_t kDefaultMaxPendingRequests = 256;
+
   // `handlers` is keyed by exact path. `description` explains the purpose of the port and is
   // included in the 404 response for unknown paths.
-  HttpEndpoints(std::map<std::string, HttpHandler> handlers, std::string description);
+  HttpEndpoints(std::map<std::string, HttpHandler> handlers, std::string description,
+                size_t max_pending_requests = kDefaultMaxPendingRequests);
 
   // Handles a request for `target`, such as "/health?exclude=NOSPACE", and passes the response to
   // `done`. The callback runs either on a pool thread or before Get() returns.

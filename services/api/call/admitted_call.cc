@@ -72,7 +72,7 @@ void AdmittedCall::FillHeader(kv::Revision revision, etcdserverpb::ResponseHeade
 
 size_t AdmittedCall::MaxDecodingOverhead() const {
   if (method_ == Method::kTxn) return GrpcCall::MaxDecodingOverhead();
-  return kMaxNonTxnFields * kFieldOverheadBytes;
+  return options().memory.Grow(kMaxNonTxnFields) * kFieldOverheadBytes;
 }
 
 void AdmittedCall::OnStart() {  // See admitted_call.h for how admission works.
@@ -147,7 +147,9 @@ void AdmittedCall::RetryAfterLinearizableRead(absl::Duration max_wait) {
 
 void AdmittedCall::Accept(bool anonymous) {
   anonymous_ = anonymous;
-  if (anonymous) SetMaxMessageBytes(kMaxAnonymousMessageBytes);
+  if (anonymous)
+    SetMaxMessageBytes(
+        std::min(max_message_bytes(), options().memory.Grow(kMaxAnonymousMessageBytes)));
   if (IsLongLived(method_)) {
     CallEnvironment& server = loop_environment_.server;
     stream_reservation_.emplace(anonymous ? &server.anonymous_stream_budget : &server.stream_budget,

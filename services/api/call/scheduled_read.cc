@@ -46,6 +46,8 @@ void ScheduledRead::Dispatch() {
   if (kind_ == ReadKind::kShortRange) return RunShortRange();
   CallEnvironment& env = call_.environment();
   FairPool& pool = kind_ == ReadKind::kFullScan ? env.full_scan_pool : env.range_read_pool;
+  if (kind_ == ReadKind::kLarge && !env.large_reads.HasCapacity(call_.client()))
+    call_.RecordLimit(Limit::kUnreadResponses);
   const auto run = [this] { RunWithLatestView(); };
   const bool posted = kind_ == ReadKind::kLarge ? env.large_reads.Post(call_.client(), run)
                                                 : pool.Post(call_.client(), run);

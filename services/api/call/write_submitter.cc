@@ -24,10 +24,16 @@ namespace {
 // writes.
 constexpr size_t kMaxRequestIdBytes = 80;
 
+// Hints may also use what their request leaves of --max-request-bytes.
 constexpr size_t kMaxCompareHintsBytes = 2 << 20;
 constexpr absl::Duration kMaxSmallCompareTime = absl::Milliseconds(100);
 // If concurrent writes keep changing the compared keys, the allowance doubles up to this often.
 constexpr int kMaxAllowanceDoublings = 3;
+
+// A larger lease, of about 3,000 keys, is revoked by an unbounded write.
+constexpr size_t kMaxCountedLeaseBytes = 512 << 10;
+constexpr absl::Duration kMaxLeaseCountTime = absl::Milliseconds(20);
+constexpr int64_t kRevokedKeysPerOperation = 8;
 
 }  // namespace
 
@@ -117,11 +123,29 @@ void WriteSubmitter::Schedule(kv::Request request) {
   write_.client =
       header_.principal.user.empty() ? call_.client() : ClientId{call_.client().principal};
   header_.compare_hints.reset();
-  if (write_.is_unbounded && std::holds_alternative<kv::TxnRequest>(request) &&
-      kv::RulesOf(call_.backend().View()->cluster_version()).honors_compare_allowance) {
-    return PrecomputeCompares(std::move(request));
-  }
-  AwaitTurn(std::move(request));
+  header_.allowance = 0;
+  const auto* revocation = std::get_if<kv::LeaseRevokeRequest>(&request);
+  const bool needs_read =
+      write_.is_unbounded ? std::holds_alternative<kv::TxnRequest>(request) : revocation != nullptr;
+  if (!needs_read || !kv::RulesOf(call_.backend().View()->cluster_version()).honors_allowance)
+    return AwaitTurn(std::move(request));
+  if (revocation != nullptr) return CountLeaseKeys(*revocation);
+  PrecomputeCompares(std::move(request));
+}
+
+void WriteSubmitter::CountLeaseKeys(const kv::LeaseRevokeRequest& request) {
+  const bool posted = call_.environment().range_read_pool.Post(call_.client(), [this, request] {
+    const MonotonicTime end = call_.backend().Now() + kMaxLeaseCountTime;
+    const auto [error, keys] = call_.backend().View()->KeysOfLease(
+        request.id, {[&] { return call_.backend().Now() >= end; }, kMaxCountedLeaseBytes});
+    if (error == kv::Error::kNone) {
+      write_.operations += std::ssize(keys) / kRevokedKeysPerOperation;
+      header_.allowance =
+          static_cast<uint32_t>(std::ssize(keys) + kv::kNewestRules.max_small_lease_keys);
+    }
+    AwaitTurn(request);
+  });
+  if (!posted) AwaitTurn(request);
 }
 
 void WriteSubmitter::PrecomputeCompares(kv::Request request, bool is_large_read) {
@@ -135,9 +159,11 @@ void WriteSubmitter::PrecomputeCompares(kv::Request request, bool is_large_read)
       return (call_.cancelled() && !header_.member) || call_.backend().Now() >= end;
     };
     if (is_large_read && should_stop()) return FailWith(group::Failure::kOverloaded);
+    const size_t max_hint_bytes =
+        std::max(call_.options().max_request_bytes, write_.bytes + kMaxCompareHintsBytes) -
+        write_.bytes;
     auto [error, hints] = call_.backend().View()->PrecomputeCompares(
-        std::get<kv::TxnRequest>(request), header_.compare_hints,
-        {should_stop, kMaxCompareHintsBytes});
+        std::get<kv::TxnRequest>(request), header_.compare_hints, {should_stop, max_hint_bytes});
     if (error == kv::Error::kCancelled) {
       if (is_large_read) return FailWith(group::Failure::kOverloaded);
       return PrecomputeCompares(std::move(request), /*is_large_read=*/true);
@@ -145,8 +171,8 @@ void WriteSubmitter::PrecomputeCompares(kv::Request request, bool is_large_read)
     if (error == kv::Error::kResponseTooLarge) {
       call_.RecordLimit(Limit::kTxnKeys);
       return owner_.Fail(absl::ResourceExhaustedError(
-          absl::StrCat("synod: the keys that fail the comparisons exceed ",
-                       kMaxCompareHintsBytes >> 20, " MiB; use fewer nested transactions")));
+          absl::StrCat("synod: the keys that fail the comparisons exceed ", max_hint_bytes >> 20,
+                       " MiB; use fewer nested transactions or raise --max-request-bytes")));
     }
     if (error != kv::Error::kNone) return owner_.Fail(ToStatus(error));
     header_.compare_hints = std::move(hints);
@@ -179,8 +205,8 @@ void WriteSubmitter::Propose(kv::Request request) {
     command.header.client_hash = static_cast<uint8_t>(absl::HashOf(call_.client().groups().back()));
   }
   if (std::holds_alternative<kv::TxnRequest>(command.request))
-    command.header.compare_allowance = write_.compare_allowance
-                                       << std::min(stale_hints_count_, kMaxAllowanceDoublings);
+    command.header.allowance = write_.allowance
+                               << std::min(stale_hints_count_, kMaxAllowanceDoublings);
   call_.backend().Propose(std::move(command), deadline_.value(),
                           [this](group::ProposeOutcome outcome) { OnOutcome(std::move(outcome)); });
 }

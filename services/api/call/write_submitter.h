@@ -79,6 +79,9 @@ class WriteSubmitter {
   // fails with the alarm's error. Must be called after a linearizable read.
   void HandleRetryDuringNoSpaceAlarm(kv::Request request);
   void Schedule(kv::Request request);
+  // Gives a revocation an allowance for the keys that its lease has now, so that it usually needs
+  // no unbounded follow-up write.
+  void CountLeaseKeys(const kv::LeaseRevokeRequest& request);
   // Evaluates a transaction's comparisons as a read, so that they do not block other writes.
   void PrecomputeCompares(kv::Request request, bool is_large_read = false);
   void AwaitTurn(kv::Request request);

@@ -34,7 +34,7 @@ CallEnvironment::CallEnvironment(ClientServerOptions server_options, cluster::Ba
       response_budget(options.memory.responses()),
       stream_budget(options.memory.Scale(options.max_long_lived_calls)),
       anonymous_stream_budget(options.memory.Scale(options.max_long_lived_calls) / 8),
-      backup_budget(std::max(kMaxBackups, options.memory.Scale(kMaxBackups)), kBackupReserves),
+      backup_budget(options.memory.Grow(kMaxBackups), kBackupReserves),
       password_budget(options.memory.requests() / 4),
       large_reads({.max_bytes_per_client = options.memory.Scale(kResponseBytesPerClient),
                    .max_reads = options.memory.Scale(kMaxQueuedTasks)},
@@ -43,7 +43,7 @@ CallEnvironment::CallEnvironment(ClientServerOptions server_options, cluster::Ba
       full_scan_pool(1, options.memory.Scale(kMaxQueuedTasks)),
       write_scheduler(backend, options.memory.Scale(kMaxWaitingWrites)),
       password_pool(options.password_threads, options.memory.Scale(kMaxQueuedTasks)),
-      trace_pool(1, kMaxQueuedTraces),
+      trace_pool(1, options.memory.Grow(kMaxQueuedTraces)),
       tokens(options.tokens != nullptr
                  ? options.tokens
                  : std::make_shared<const TokenProvider>(nullptr, kDefaultTokenTtl, &clock)) {

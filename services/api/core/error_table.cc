@@ -53,8 +53,7 @@ absl::Status AuthErrorToStatus(kv::Error error) {
       return {kInvalidArgument, "etcdserver: revision of auth store is old"};
     case kv::Error::kAuthStoreTooLarge:
       return {kResourceExhausted,
-              absl::StrCat("synod: users and roles would exceed the size limit of ",
-                           kv::kNewestRules.max_auth_bytes >> 20, " MiB (",
+              absl::StrCat("synod: users and roles would exceed --max-auth-bytes (",
                            kv::kVersion3Rules.max_auth_bytes >> 20,
                            " MiB before cluster version 4); delete unused users or roles")};
     default:

@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "absl/time/time.h"
+#include "common/grpc/message_reader.h"
 #include "common/http/server/endpoints.h"
 #include "common/http/server/origin_policy.h"
 #include "common/http/server/server_options.h"
@@ -41,16 +42,22 @@ struct BufferMemory {
   size_t Scale(size_t default_count) const {
     return default_count * (total_bytes >> 20) / (kDefaultBytes >> 20);
   }
+  // Like Scale(), for a small limit that need not shrink with the memory.
+  template <class T>
+  T Grow(T default_limit) const {
+    return std::max(default_limit, static_cast<T>(Scale(static_cast<size_t>(default_limit))));
+  }
 
   size_t total_bytes = kDefaultBytes;
 };
 
-// See the fields of the same names in HttpServerOptions.
+// See the fields of the same names in HttpServerOptions and GrpcServerLimits.
 struct ProtocolLimits {
   int64_t max_header_bytes = static_cast<int64_t>(HttpServerOptions().max_header_bytes);
   absl::Duration header_timeout = HttpServerOptions().header_timeout;
   int max_misuses_per_second = HttpServerOptions().max_misuses_per_second;
   int max_control_frames_per_second = HttpServerOptions().max_control_frames_per_second;
+  int max_compression_ratio = kDefaultMaxCompressionRatio;
 };
 
 struct ClientServerOptions {

@@ -16,7 +16,7 @@ constexpr double kMeasurementDecay = 15.0 / 16;  // Per applied write.
 
 // A transaction may compare as many keys as its reserved time is good for. That is a whole window
 // if no other write is in flight.
-constexpr absl::Duration kTimePerAllowedKey = absl::Nanoseconds(500);
+constexpr int64_t kNanosecondsPerAllowedKey = 500;
 constexpr int64_t kRangeCompareOperations = 7;  // Covers kv::OperationCosts::range.
 constexpr int kAllowanceGrowthFactor = 4;
 
@@ -26,6 +26,7 @@ constexpr int64_t kDeadKeysPerOperation = 64;
 constexpr int64_t kMaxBoundedDeadKeys = 100'000;
 
 constexpr int kPauseFactor = 3;
+constexpr absl::Duration kMaxBurstCredit = absl::Milliseconds(48);  // The pause for one window.
 constexpr absl::Duration kContentionMemory = absl::Seconds(1);
 // A process or disk stall can make one write look very slow, which must not lock its client out.
 constexpr absl::Duration kMaxClientPause = absl::Seconds(3);
@@ -96,7 +97,8 @@ void WriteQueue::Start(Account& account, Write& write, MonotonicTime now) {
                          : std::min(absl::Nanoseconds(static_cast<int64_t>(nanoseconds)), kWindow);
   const absl::Duration allowed_time =
       reserved_time_ == absl::ZeroDuration() ? kWindow : write.reserved_time;
-  write.compare_allowance = static_cast<uint32_t>(allowed_time / kTimePerAllowedKey);
+  write.allowance =
+      static_cast<uint32_t>(absl::ToInt64Nanoseconds(allowed_time) / kNanosecondsPerAllowedKey);
   account.reserved_time += write.reserved_time;
   reserved_time_ += write.reserved_time;
 }
@@ -135,16 +137,17 @@ void WriteQueue::Finish(const Write& write, const kv::Result& result, MonotonicT
   Account& account = AccountOf(write.client, write.is_unbounded);
   account.reserved_time -= write.reserved_time;
   reserved_time_ -= write.reserved_time;
-  account.paused_until = std::max(account.paused_until, now - kPauseFactor * kWindow);
+  account.paused_until = std::max(account.paused_until, now - kMaxBurstCredit);
   if (result.apply_time > absl::ZeroDuration()) {
     const std::pair writers(write.client.groups().back(), result.remote_commands);
     if (std::exchange(last_writers_, writers).value_or(writers) != writers)
       contended_until_ = now + kContentionMemory;
     if (now < contended_until_) {
-      const absl::Duration charge =
-          std::min(result.apply_time, kMaxChargeFactor * write.reserved_time);
-      account.paused_until =
-          std::min(account.paused_until + kPauseFactor * charge, now + kMaxClientPause);
+      const int64_t charge =
+          std::min(absl::ToInt64Nanoseconds(result.apply_time),
+                   kMaxChargeFactor * absl::ToInt64Nanoseconds(write.reserved_time));
+      account.paused_until = std::min(
+          account.paused_until + absl::Nanoseconds(kPauseFactor * charge), now + kMaxClientPause);
     }
     const absl::Duration needed_time = result.error == kv::Error::kAllowanceExceeded
                                            ? kAllowanceGrowthFactor * write.reserved_time
@@ -193,7 +196,7 @@ WriteQueue::Write WriteScheduler::Describe(const kv::Request& request) const {
   std::visit(size, request);
   const bool has_unbounded_reads =
       size.dead_keys > kMaxBoundedDeadKeys ||
-      (size.view != nullptr && !kv::RulesOf(size.view->cluster_version()).honors_compare_allowance);
+      (size.view != nullptr && !kv::RulesOf(size.view->cluster_version()).honors_allowance);
   const auto* revocation = std::get_if<kv::LeaseRevokeRequest>(&request);
   return {.operations = size.operations + size.dead_keys / kDeadKeysPerOperation,
           .bytes = size.bytes,

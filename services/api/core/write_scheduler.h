@@ -48,7 +48,7 @@ class WriteQueue {
     bool is_unbounded = false;  // The work can be any multiple of the request's size.
     // The remaining fields are set when the write starts.
     absl::Duration reserved_time{};
-    uint32_t compare_allowance = 0;  // See kv::CommandHeader.
+    uint32_t allowance = 0;  // See kv::CommandHeader.
   };
 
   struct Waiter {

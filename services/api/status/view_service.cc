@@ -135,13 +135,14 @@ void ViewService::OnOpen(Stream* stream, const wire::WatchViewRequest& request) 
       request.interval_ms() == 0
           ? kDefaultInterval
           : std::max(absl::Milliseconds(request.interval_ms()), kMinInterval);
+  const size_t max_streams = environment_.options.memory.Grow(kMaxStreams);
   absl::MutexLock lock(&mutex_);
   if (shut_down_) {
     stream->End(ToStatus(group::Failure::kStopped));
-  } else if (streams_.size() >= kMaxStreams && HasStream(stream->connection())) {
+  } else if (streams_.size() >= max_streams && HasStream(stream->connection())) {
     stream->RecordLimit(Limit::kStreams);
     stream->End(absl::ResourceExhaustedError(absl::StrCat("synod: too many view streams (limit ",
-                                                          kMaxStreams, "); close unused streams")));
+                                                          max_streams, "); close unused streams")));
   } else {
     StreamState& stream_state = streams_[{stream->connection(), stream}];
     stream->Publish(SelectView(Views(environment_), *stream, stream_state));

@@ -93,7 +93,7 @@ void WatchStream::OnMessage(absl::string_view bytes) {
 bool WatchStream::QueueRequest(Request request) {
   {
     absl::MutexLock lock(&mutex_);
-    const size_t limit = is_anonymous() ? kMaxAnonymousPendingRequestBytes
+    const size_t limit = is_anonymous() ? options().memory.Grow(kMaxAnonymousPendingRequestBytes)
                                         : options().memory.Scale(kMaxPendingRequestBytes);
     const size_t total_bytes = pending_request_bytes_ + request.bytes;
     if (!pending_requests_.empty() && total_bytes > limit) return false;

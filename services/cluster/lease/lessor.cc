@@ -54,7 +54,9 @@ Lessor::Lessor(const Options& options, group::Group* group)
 
 void Lessor::Propose(const paxos::Ballot& ballot, const kv::Request& request,
                      group::ProposeCallback done) {
-  const kv::CommandHeader header{.ballot_round = ballot.round, .ballot_node = ballot.node};
+  const kv::CommandHeader header{.ballot_round = ballot.round,
+                                 .ballot_node = ballot.node,
+                                 .allowance = options_.command_limits.AllowanceFor(request)};
   group_->Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(request, header),
                   MonotonicTime::InfiniteFuture(), std::move(done));
 }

@@ -47,6 +47,7 @@ class Lessor {
  public:
   struct Options {
     absl::Duration election_timeout;
+    kv::CommandLimits command_limits = {};
   };
 
   // The lessor must remain alive until the group has stopped.

@@ -1,6 +1,7 @@
 #include "services/cluster/maintenance/corruption_checker.h"
 
 #include <algorithm>
+#include <limits>
 #include <map>
 #include <utility>
 
@@ -132,7 +133,10 @@ void CorruptionChecker::CompareHashes(const CheckRound& round) {
 void CorruptionChecker::RaiseAlarm(NodeId member, const paxos::Ballot& ballot, int attempts_left) {
   const kv::AlarmRequest alarm{.action = kv::AlarmAction::kActivate,
                                .alarm = {member, kv::AlarmType::kCorrupt}};
-  const kv::CommandHeader header{.ballot_round = ballot.round, .ballot_node = ballot.node};
+  // The alarms that clients have raised must not crowd this one out.
+  const kv::CommandHeader header{.ballot_round = ballot.round,
+                                 .ballot_node = ballot.node,
+                                 .allowance = std::numeric_limits<uint32_t>::max()};
   group_->Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(alarm, header),
                   deps_.clock->Monotonic() + kAlarmProposalTimeout,
                   [this, member, ballot, attempts_left](const group::ProposeOutcome& outcome) {

@@ -15,10 +15,6 @@ namespace {
 
 using group::Failure;
 
-// Maximum number of concurrent change requests. Further requests are rejected, because every
-// waiting request consumes CPU time by retrying periodically.
-constexpr int kMaxChangesInFlight = 256;
-
 // Join requests come from nodes that are not members. This lower limit keeps them from crowding
 // out an operator's changes.
 constexpr int kMaxChangesInFlightForJoin = 8;
@@ -96,8 +92,8 @@ MemberChanges::MemberChanges(Options options, Deps deps, Callbacks callbacks)
 
 void MemberChanges::Change(MemberChange change, MonotonicTime deadline, bool forwarded,
                            MemberChangeCallback done) {
-  const int limit =
-      std::holds_alternative<JoinMember>(change) ? kMaxChangesInFlightForJoin : kMaxChangesInFlight;
+  const int limit = std::holds_alternative<JoinMember>(change) ? kMaxChangesInFlightForJoin
+                                                               : options_.max_changes_in_flight;
   if (changes_in_flight_.fetch_add(1) >= limit) {
     changes_in_flight_.fetch_sub(1);
     return done(FailedOutcome(Failure::kOverloaded));

@@ -43,6 +43,8 @@ class MemberChanges {
     int max_silent_ticks = 0;  // A member that is silent for longer counts as disconnected.
     int max_learners = 1;      // Limit on the members that stay non-voting.
     bool strict_reconfig_check = true;  // See ObservedMembers.
+    // Further requests are rejected, because every waiting request retries periodically.
+    int max_changes_in_flight = 256;
   };
 
   // All dependencies must outlive this object.

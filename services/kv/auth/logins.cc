@@ -45,10 +45,10 @@ absl::Status ExtendLogin(WriteSet& writes, const ExtendLoginRequest& request, si
   ASSIGN_OR_RETURN(std::vector<Login> logins, ReadLogins(writes, request.user));
   std::erase_if(logins, [&](const Login& login) { return login.expiry <= request.now; });
   auto found = std::ranges::lower_bound(logins, request.signed_expiry, {}, &Login::signed_expiry);
-  if (found == logins.end() || found->signed_expiry != request.signed_expiry)
-    found = logins.insert(found, {request.signed_expiry, request.signed_expiry});
+  const bool is_new = found == logins.end() || found->signed_expiry != request.signed_expiry;
+  if (is_new) found = logins.insert(found, {request.signed_expiry, request.signed_expiry});
   found->expiry = std::max(found->expiry, request.new_expiry);
-  if (logins.size() > max_logins) logins.pop_back();
+  if (is_new && logins.size() > max_logins) logins.pop_back();
   std::string bytes;
   for (const Login& login : logins) {
     AppendFixed(bytes, static_cast<uint64_t>(login.signed_expiry));

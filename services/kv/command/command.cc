@@ -67,9 +67,9 @@ class Encoder final : public FieldWriter<RequestKinds> {
     if (header.client_hash != 0) {
       WriteField(kClientHashTag, std::string(1, static_cast<char>(header.client_hash)));
     }
-    if (header.compare_allowance != 0) {
+    if (header.allowance != 0) {
       std::string allowance;
-      AppendFixed(allowance, header.compare_allowance);
+      AppendFixed(allowance, header.allowance);
       WriteField(kCompareAllowanceTag, allowance);
     }
     if (header.compare_hints) {
@@ -138,8 +138,8 @@ class Decoder final : public FieldReader<RequestKinds> {
         Expect(field.done() && header.client_hash != 0);
       }
       if (tag == kCompareAllowanceTag) {
-        header.compare_allowance = field.ReadFixed<uint32_t>();
-        Expect(field.done() && header.compare_allowance != 0);
+        header.allowance = field.ReadFixed<uint32_t>();
+        Expect(field.done() && header.allowance != 0);
       }
       if (tag == kCompareHintsTag) ReadHints(field, header.compare_hints.emplace());
       last_tag = tag;
@@ -173,6 +173,17 @@ int NestingDepth(const TxnRequest& txn) {
 }
 
 }  // namespace
+
+uint32_t CommandLimits::AllowanceFor(const Request& request, uint32_t scheduled) const {
+  const auto* revocation = std::get_if<LeaseRevokeRequest>(&request);
+  int64_t limit = scheduled;
+  if (revocation != nullptr && max_revoked_keys > 0)
+    limit = revocation->allow_large ? max_revoked_keys : std::min(limit, max_revoked_keys);
+  if (std::holds_alternative<AuthRequest>(request)) limit = max_auth_bytes;
+  if (std::holds_alternative<ExtendLoginRequest>(request)) limit = max_extended_logins;
+  if (std::holds_alternative<AlarmRequest>(request)) limit = max_alarms;
+  return static_cast<uint32_t>(limit);
+}
 
 std::string EncodeCommand(const Request& request, const CommandHeader& header) {
   Encoder encoder(header);

@@ -61,10 +61,14 @@ struct CommandHeader {
   // (dedup/large_responses.h).
   uint8_t client_hash = 0;
 
-  // If nonzero, a transaction whose comparisons cost more keys than this fails with
-  // kAllowanceExceeded. It then has no effect, not even on deduplication, so it can be proposed
-  // again. Ignored before cluster version 4.
-  uint32_t compare_allowance = 0;
+  // If nonzero, the proposer's limit for this command, which replaces the one in
+  // ClusterVersionRules. Members with different flags therefore compute the same result. Ignored
+  // before cluster version 4.
+  //   - A transaction whose comparisons cost more keys fails with kAllowanceExceeded. It then has
+  //     no effect, not even on deduplication, so it can be proposed again.
+  //   - A lease revocation deletes at most this many keys.
+  //   - For other requests, see CommandLimits.
+  uint32_t allowance = 0;
 
   // Reduces the cost of a transaction's comparisons, and makes it defer all of its ranges. Ignored
   // unless the allowance applies.
@@ -81,6 +85,19 @@ struct CommandHeader {
 struct Command {
   Request request{};
   CommandHeader header{};
+};
+
+// A member's limits for the commands that it proposes. Zero selects the cluster version's limit.
+// Every value must fit in CommandHeader::allowance.
+struct CommandLimits {
+  // Returns CommandHeader::allowance. `scheduled` is the allowance from the write scheduler, if
+  // any.
+  uint32_t AllowanceFor(const Request& request, uint32_t scheduled = 0) const;
+
+  int64_t max_auth_bytes = 0;
+  int64_t max_revoked_keys = 0;
+  int64_t max_extended_logins = 0;
+  int64_t max_alarms = 0;
 };
 
 std::string EncodeCommand(const Request& request, const CommandHeader& header = {});

@@ -79,7 +79,7 @@ struct ClusterVersionRules {
   // (DeferredRead in types.h), so `max_result_bytes` does not apply.
   size_t max_inline_result_bytes = 0;
   int64_t max_inline_result_keys = 0;
-  bool honors_compare_allowance = false;  // See CommandHeader::compare_allowance.
+  bool honors_allowance = false;  // See CommandHeader::allowance.
 
   // Keys that a revocation may delete unless LeaseRevokeRequest::allow_large is set.
   int64_t max_small_lease_keys = 64;
@@ -121,7 +121,7 @@ inline constexpr ClusterVersionRules kVersion4Rules = [] {
   rules.max_auth_bytes = 16 << 20;
   rules.max_inline_result_bytes = 64 << 10;
   rules.max_inline_result_keys = 320;
-  rules.honors_compare_allowance = true;
+  rules.honors_allowance = true;
   return rules;
 }();
 

@@ -459,7 +459,7 @@ enum class Error : uint8_t {
   kAuthStoreTooLarge,  // users and roles would exceed `max_auth_bytes`
 
   kClusterVersionTooLow,  // the request type requires a higher cluster version
-  kAllowanceExceeded,     // see CommandHeader::compare_allowance; never stored
+  kAllowanceExceeded,     // see CommandHeader::allowance; never stored
 };
 
 class ReadView;

@@ -285,6 +285,11 @@ void DefineServingFlags(Flags& flags, NodeOptions& options) {
             "calls and any number of streams and lock waiters");
   flags.Add("max-read-duration", &options.max_read_duration,
             "Maximum time for which one read may occupy a thread; 0 means no limit");
+  flags.Add("max-revoked-keys", &options.command_limits.max_revoked_keys,
+            "Maximum number of a lease's keys that are deleted in one revision");
+  flags.Add("max-alarms", &options.command_limits.max_alarms, "Maximum number of active alarms");
+  flags.Add("max-compression-ratio", &options.protocol.max_compression_ratio,
+            "Maximum sustained compression ratio of the requests on a stream");
   flags.Add("max-header-bytes", AsSize{&options.protocol.max_header_bytes},
             "Maximum size of a call's headers");
   flags.Add("header-timeout", &options.protocol.header_timeout,
@@ -312,6 +317,10 @@ void DefineServingFlags(Flags& flags, NodeOptions& options) {
   flags.Add("auth-token=OPTIONS", &options.auth_token,
             "Authentication token type and options: \"simple\", or "
             "\"jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m\"");
+  flags.Add("max-auth-bytes", AsSize{&options.command_limits.max_auth_bytes},
+            "Maximum size of all users and roles");
+  flags.Add("max-logins", &options.command_limits.max_extended_logins,
+            "Maximum number of a user's simple tokens that are extended by use");
   flags.Add("auth-token-ttl=SECONDS", &options.auth_token_ttl,
             "Time in seconds for which an unused simple token stays valid");
   flags.Add("bcrypt-cost", &options.bcrypt_cost,
@@ -381,8 +390,22 @@ absl::Status CheckProtocolLimits(const api::ProtocolLimits& limits) {
     return FlagError("header-timeout", "must be at least 1s");
   for (const auto& [flag, rate] :
        {std::pair("max-reset-rate", limits.max_misuses_per_second),
+        std::pair("max-compression-ratio", limits.max_compression_ratio),
         std::pair("max-ping-rate", limits.max_control_frames_per_second)}) {
     if (rate < 1 || rate > 1'000'000) return FlagError(flag, "must be from 1 to 1000000");
+  }
+  return absl::OkStatus();
+}
+
+absl::Status CheckCommandLimits(const kv::CommandLimits& limits) {
+  constexpr int64_t kMin = 1 << 10;
+  constexpr int64_t kMax = 1 << 30;
+  for (const auto& [flag, limit] : {std::pair("max-auth-bytes", limits.max_auth_bytes),
+                                    std::pair("max-revoked-keys", limits.max_revoked_keys),
+                                    std::pair("max-logins", limits.max_extended_logins),
+                                    std::pair("max-alarms", limits.max_alarms)}) {
+    if (limit < kMin || limit > kMax)
+      return FlagError(flag, absl::StrCat("must be from ", kMin, " to ", kMax));
   }
   return absl::OkStatus();
 }
@@ -396,6 +419,7 @@ absl::Status ParseListenerFlags(const RawOptions& raw, NodeOptions& options) {
   if (options.buffer_memory_bytes < 256 << 20)
     return FlagError("buffer-memory-bytes", "must be at least 256MiB");
   RETURN_IF_ERROR(CheckProtocolLimits(options.protocol));
+  RETURN_IF_ERROR(CheckCommandLimits(options.command_limits));
   // For these flags, zero means no limit.
   for (absl::Duration* limit :
        {&options.keepalive_interval, &options.keepalive_timeout, &options.max_read_duration}) {

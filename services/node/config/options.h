@@ -21,6 +21,7 @@
 #include "services/api/auth/passwords.h"
 #include "services/api/auth/tokens.h"
 #include "services/api/core/server_options.h"
+#include "services/kv/command/command.h"
 
 namespace synod::node {
 
@@ -64,6 +65,8 @@ struct SelfSignedCertificate {
 inline constexpr absl::Duration kDefaultCorruptCheckTime = absl::Hours(12);
 
 struct NodeOptions {
+  api::BufferMemory buffer_memory() const { return {static_cast<size_t>(buffer_memory_bytes)}; }
+
   std::string name = kDefaultMemberName;
   std::string data_dir;
   std::string wal_dir;  // If empty, the log is in the data directory. See disk/wal_dir.h.
@@ -74,6 +77,10 @@ struct NodeOptions {
   int64_t max_concurrent_streams = 0;  // See api::ClientServerOptions.
   absl::Duration max_read_duration = absl::Minutes(1);
   api::ProtocolLimits protocol;
+  kv::CommandLimits command_limits{.max_auth_bytes = kv::kNewestRules.max_auth_bytes,
+                                   .max_revoked_keys = kv::kNewestRules.max_keys_per_command,
+                                   .max_extended_logins = kv::kNewestRules.max_extended_logins,
+                                   .max_alarms = kv::kNewestRules.max_alarms};
   // A client that has been silent for `keepalive_interval` must respond to a ping within
   // `keepalive_timeout`. The flags' value of zero is stored as an infinite duration.
   absl::Duration keepalive_interval = absl::Hours(2);

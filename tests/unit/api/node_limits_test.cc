@@ -9,6 +9,7 @@
 #include "etcd/cluster.pb.h"
 #include "etcd/election.pb.h"
 #include "etcd/kv.pb.h"
+#include "etcd/lease.pb.h"
 #include "etcd/maintenance.pb.h"
 #include "etcd/watch.pb.h"
 #include "tests/unit/api/support/auth_fixture.h"
@@ -197,6 +198,80 @@ TEST_F(NodeLimitsTest, ServesDeeplyNestedTxnFromClusterVersion4) {
   EXPECT_EQ(invoke_with_depth(32), "OK");
   EXPECT_EQ(invoke_with_depth(33), "3 etcdserver: too many operations in txn request");
   EXPECT_EQ(Hits(Limit::kRequestSize), 1u);
+}
+
+TEST_F(NodeLimitsTest, SlowsDownBurstOfTransactionsWithManyOperations) {
+  options_.request_timeout = absl::Minutes(5);
+  Serve();
+  etcdserverpb::TxnRequest txn;
+  for (int i = 0; i < 64; ++i) {
+    etcdserverpb::TxnRequest* nested = txn.add_failure()->mutable_request_txn();
+    for (int j = 0; j < 64; ++j) nested->add_success()->mutable_request_range()->set_key("k");
+  }
+  node_.Stall(true);
+  RawClient client = Connect();
+  std::vector<int32_t> ids;
+  for (int i = 0; i < 100; ++i) {
+    ids.push_back(client.Start(Method::kTxn, GrpcFrame(txn)));
+    ASSERT_TRUE(test::SyncWithServer(client.peer()));
+  }
+  node_.Stall(false);
+  for (const int32_t id : ids) ASSERT_EQ(client.AwaitStatus(id), "OK");
+}
+
+TEST_F(NodeLimitsTest, SlowsDownBurstOfLargeJsonRequests) {
+  options_.memory.total_bytes = 256 << 20;
+  Serve();
+  const std::string json = R"({"key":"aw==","value":")" + std::string(1 << 20, 'A') + "\"}";
+  RawClient client = Connect();
+  std::vector<int32_t> ids;
+  for (int i = 0; i < 60; ++i) ids.push_back(client.StartJson(Method::kPut, json));
+  for (const int32_t id : ids) ASSERT_EQ(client.AwaitStatus(id), "OK");
+}
+
+class LargeListLimitsTest : public NodeLimitsTest {
+ protected:
+  LargeListLimitsTest() {
+    options_.memory.total_bytes = 128 << 20;
+    for (int i = 0; i < 30; ++i)
+      node_.Apply(kv::PutRequest{.key = absl::StrCat(i), .value = std::string(1 << 20, 'v')});
+    Serve();
+  }
+};
+
+TEST_F(LargeListLimitsTest, JsonResponseMayExceedResponseMemory) {
+  RawClient client = Connect();
+  const int32_t id = client.StartJson(Method::kRange, R"({"key":"AA==","range_end":"AA=="})");
+  ASSERT_EQ(client.AwaitStatus(id), "OK");
+  const std::string& json = client.stream(id).data;
+  ASSERT_GT(json.size(), options_.memory.responses());
+  EXPECT_THAT(json.substr(json.size() - 100), ::testing::EndsWith(R"("}],"count":"30"})"));
+}
+
+TEST_F(LargeListLimitsTest, CountsReadThatWaitsForUnreadResponses) {
+  RawClient client(server_->ports().front(), "", {.auto_window_update = false});
+  etcdserverpb::RangeRequest request;
+  request.set_key("0");
+  request.set_range_end("a");
+  for (int i = 0; i < 5 && Hits(Limit::kUnreadResponses) == 0; ++i) {
+    const int32_t id = client.Start(Method::kRange, GrpcFrame(request));
+    ASSERT_TRUE(client.Await([&] {
+      return !client.stream(id).Header(":status").empty() || Hits(Limit::kUnreadResponses) > 0;
+    }));
+  }
+  EXPECT_EQ(Hits(Limit::kUnreadResponses), 1u);
+}
+
+TEST_F(NodeLimitsTest, RevokesLeaseWithHundredsOfKeysInOneWrite) {
+  node_.Apply(kv::RaiseClusterVersionRequest{4});
+  node_.Apply(kv::LeaseGrantRequest{.id = 1, .ttl = 60});
+  for (int i = 0; i < 500; ++i) node_.Apply(kv::PutRequest{.key = absl::StrCat(i), .lease = 1});
+  Serve();
+  const Slot applied = node_.View()->applied();
+  etcdserverpb::LeaseRevokeRequest request;
+  request.set_id(1);
+  EXPECT_EQ(Invoke(Method::kLeaseRevoke, request), "OK");
+  EXPECT_EQ(node_.View()->applied(), applied.next());
 }
 
 TEST_F(NodeLimitsTest, CampaignValueMayFillTheRequest) {

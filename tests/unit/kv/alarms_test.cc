@@ -168,9 +168,10 @@ TEST(AlarmsTest, LimitsNumberOfAlarms) {
   store.Apply(Deactivate(kCorruptOnNode1));
   EXPECT_THAT(ApplyAlarm(store, Activate({NodeId(9999), AlarmType::kCorrupt})),
               ElementsAre(Alarm{NodeId(9999), AlarmType::kCorrupt}));
+  store.Apply(Activate(kCorruptOnNode1), {.allowance = 2000});
   ASSERT_TRUE(store.engine().Flush().ok());
   store.Reopen();
-  EXPECT_EQ(ListAlarms(store).size(), kNewestRules.max_alarms);
+  EXPECT_EQ(ListAlarms(store).size(), kNewestRules.max_alarms + 1);
 }
 
 TEST(AlarmsTest, LoadReturnsDataLossForCorruptRecord) {

@@ -193,6 +193,21 @@ TEST_F(AuthStoreTest, ClusterVersion4RaisesSizeLimit) {
   EXPECT_EQ(ChangeAuth(AddRole{std::string(1 << 20, 'b')}), Error::kAuthStoreTooLarge);
 }
 
+TEST_F(AuthStoreTest, ProposerLimitsOnlyGrowth) {
+  const auto apply = [&](const AuthRequest& request, int64_t max_bytes) {
+    return store
+        .Apply(request,
+               {.allowance = CommandLimits{.max_auth_bytes = max_bytes}.AllowanceFor(request)})
+        .error;
+  };
+  store.SetClusterVersion(3);
+  EXPECT_EQ(apply({AddRole{std::string(2000, 'a')}}, 1024), Error::kNone) << "ignored";
+  store.SetClusterVersion(4);
+  EXPECT_EQ(apply({AddRole{std::string(17 << 20, 'b')}}, 32 << 20), Error::kNone);
+  EXPECT_EQ(apply({AddRole{"c"}}, 1024), Error::kAuthStoreTooLarge);
+  EXPECT_EQ(apply({DeleteRole{std::string(2000, 'a')}}, 1024), Error::kNone);
+}
+
 TEST_F(AuthStoreTest, RestoredStoreAboveInitialLimitAcceptsTokenKey) {
   store.SetClusterVersion(kInitialClusterVersion);
   AuthStore restored;

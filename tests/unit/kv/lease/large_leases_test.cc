@@ -77,6 +77,16 @@ class LargeLeasesTest : public ::testing::Test {
   int seek_count_ = 0;
 };
 
+TEST_F(LargeLeasesTest, AllowanceLimitsRevokedKeys) {
+  const auto revoked_keys = [&](const LeaseRevokeRequest& request, uint32_t allowance) {
+    return std::get<LeaseRevokeResponse>(store_.Apply(request, {.allowance = allowance}).response)
+        .keys;
+  };
+  EXPECT_EQ(revoked_keys({.id = 1}, kKeysPerLease - 1), 0);
+  EXPECT_EQ(revoked_keys({.id = 1}, kKeysPerLease), kKeysPerLease);
+  EXPECT_EQ(revoked_keys({.id = 2, .allow_large = true}, 1024), 1024);
+}
+
 TEST_F(LargeLeasesTest, PermissionCheckSeeksOncePerForbiddenRange) {
   AddUserWithWriteAccess({{"k/", "k0"}});
   EXPECT_TRUE(CanRenew(1));

@@ -29,7 +29,7 @@ class CompareHintsTest : public ::testing::Test {
   static std::string Run(Store& store, const TxnRequest& txn, uint32_t allowance,
                          std::optional<CompareHints> hints) {
     const Result result =
-        store.Apply(txn, {.compare_allowance = allowance, .compare_hints = std::move(hints)});
+        store.Apply(txn, {.allowance = allowance, .compare_hints = std::move(hints)});
     if (result.error == Error::kAllowanceExceeded) return "exceeded";
     return BranchesOf(std::get<TxnResponse>(result.response));
   }
