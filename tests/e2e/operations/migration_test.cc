@@ -206,7 +206,7 @@ TEST_F(MigrationTest, ReportsAllDataThatExceedsLimitsBeforeWriting) {
   EXPECT_EQ(Get("large").size(), 2'000'000u);
 }
 
-TEST_F(MigrationTest, OversizedAuthStoreCannotBeIgnored) {
+TEST_F(MigrationTest, ImportsOversizedAuthStoreOnRequest) {
   ASSERT_NO_FATAL_FAILURE(StartEtcd());
   for (char letter = 'a'; letter < 'a' + 17; ++letter) {
     etcdserverpb::AuthRoleAddRequest request;
@@ -222,8 +222,11 @@ TEST_F(MigrationTest, OversizedAuthStoreCannotBeIgnored) {
   }
   Put("a", "1");
   StopServer();
-  EXPECT_THAT(Rejection(PrintedCommand() + " --ignore-limits"),
-              HasSubstr("users and roles: 17000"));
+  const std::string command = PrintedCommand();
+  EXPECT_THAT(Rejection(command), HasSubstr("users and roles: 17000"));
+  ExpectSuccess(command + " --ignore-limits");
+  ASSERT_NO_FATAL_FAILURE(StartMigratedNode());
+  EXPECT_EQ(Get("a"), "1");
 }
 
 TEST_F(MigrationTest, ReportsOversizedLeaseAndLackOfDiskSpace) {
