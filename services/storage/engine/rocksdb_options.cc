@@ -37,6 +37,8 @@ rocksdb::BlockBasedTableOptions TableOptions(const RocksdbEngineOptions& options
       kMaxCacheShardBits);
   table.block_cache = rocksdb::NewLRUCache(options.block_cache_bytes, shard_bits);
   table.block_size = kBlockBytes;
+  // Share prefixes in the index too. With long keys, it could otherwise be as large as the data.
+  table.index_block_restart_interval = table.block_restart_interval;
   // Keep index and filter blocks in the cache so that memory usage does not grow with the data.
   table.cache_index_and_filter_blocks = true;
   table.cache_index_and_filter_blocks_with_high_priority = true;
