@@ -73,6 +73,12 @@ class EngineReader {
   // Reads from the value log without verifying checksums. Returns fewer bytes than requested only
   // at the end of the file. Returns DataLoss if the file does not exist or is unreadable.
   virtual absl::StatusOr<std::string> ReadValues(ValueExtent extent) const = 0;
+
+  // Restores the damaged record at `address` to its original `value`, for all readers. The write is
+  // not synced, because a repair can be repeated. Returns DataLoss if the record stays unreadable.
+  virtual absl::Status RewriteValue(ValueExtent /*address*/, absl::string_view /*value*/) const {
+    return absl::UnimplementedError("engine: values cannot be rewritten");
+  }
 };
 
 class Engine : public EngineReader {
@@ -128,6 +134,12 @@ class Engine : public EngineReader {
   // Reports that much of `column` has been deleted or replaced with smaller entries. The engine may
   // then rewrite the column in the background. Thread-safe.
   virtual void OnColumnShrunk(Column /*column*/) {}
+
+  // Returns the names of the files that hold the columns. Thread-safe, as is the next method.
+  virtual std::vector<std::string> ListTables() const { return {}; }
+  // Reads one of those files and returns its size, or 0 if it has become obsolete. Returns DataLoss
+  // if it is damaged.
+  virtual absl::StatusOr<uint64_t> VerifyTable(const std::string& /*name*/) const { return 0; }
 
   // Creates a consistent copy in `dir`, which must not exist. The copy shares files with this
   // engine. Only the writer may call this method.

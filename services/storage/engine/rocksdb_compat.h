@@ -21,15 +21,6 @@ rocksdb::Status OpenDatabase(std::unique_ptr<rocksdb::DB>& db, const auto&... ar
   }
 }
 
-// Undoes one call of DB::DisableFileDeletions(). By default, older releases undo all of them.
-rocksdb::Status EnableFileDeletions(auto& db) {
-  if constexpr (requires { db.EnableFileDeletions(/*force=*/false); }) {
-    return db.EnableFileDeletions(/*force=*/false);
-  } else {
-    return db.EnableFileDeletions();
-  }
-}
-
 // Makes RocksDB rewrite its manifest at this size. By default, newer releases treat the size as a
 // minimum, and let the manifest grow to six times its live contents.
 void LimitManifestSize(auto& options, uint64_t bytes) {

@@ -167,6 +167,9 @@ class RocksdbSnapshot final : public EngineReader {
   absl::StatusOr<std::string> ReadValues(ValueExtent extent) const override {
     return ReadValueExtent(*value_files_, extent);
   }
+  absl::Status RewriteValue(ValueExtent address, absl::string_view value) const override {
+    return RewriteValueRecord(*value_files_, address, value);
+  }
 
  private:
   ColumnReader columns_;
@@ -246,6 +249,9 @@ class RocksdbEngine final : public Engine {
   }
   absl::StatusOr<std::string> ReadValues(ValueExtent extent) const override {
     return ReadValueExtent(*value_log_.files(), extent);
+  }
+  absl::Status RewriteValue(ValueExtent address, absl::string_view value) const override {
+    return RewriteValueRecord(*value_log_.files(), address, value);
   }
   std::unique_ptr<EngineBatch> NewBatch() override {
     return std::make_unique<RocksdbBatch>(handles_, last_batch_bytes_ + last_batch_bytes_ / 4);
@@ -330,6 +336,26 @@ class RocksdbEngine final : public Engine {
     compactor_.OnSkipped({column}, RangeCompactor::kTriggerEntries);
   }
 
+  std::vector<std::string> ListTables() const override {
+    std::vector<std::string> names;
+    for (const rocksdb::LiveFileMetaData& table : LiveTables()) names.push_back(table.name);
+    return names;
+  }
+
+  absl::StatusOr<uint64_t> VerifyTable(const std::string& name) const override {
+    const std::vector<rocksdb::LiveFileMetaData> tables = LiveTables();
+    const auto table = std::ranges::find(tables, name, &rocksdb::LiveFileMetaData::name);
+    if (table == tables.end()) return 0;
+    const auto column = std::ranges::find(handles_, table->column_family_name,
+                                          &rocksdb::ColumnFamilyHandle::GetName);
+    const rocksdb::Status status = rocksdb::VerifySstFileChecksum(
+        db_->GetOptions(*column), rocksdb::EnvOptions(), table->db_path + name);
+    if (status.ok()) return table->size;
+    // A compaction may have truncated or deleted the file in the meantime.
+    if (std::ranges::count(ListTables(), name) == 0) return 0;
+    return FromRocksdbRead(status, absl::StrCat("verify ", table->db_path));
+  }
+
   absl::Status Checkpoint(const std::string& dir) override {
     if (std::error_code error; std::filesystem::exists(dir, error)) {
       return absl::AlreadyExistsError(absl::StrCat("engine: checkpoint: ", dir, " exists"));
@@ -353,6 +379,12 @@ class RocksdbEngine final : public Engine {
   }
 
  private:
+  std::vector<rocksdb::LiveFileMetaData> LiveTables() const {
+    std::vector<rocksdb::LiveFileMetaData> tables;
+    db_->GetLiveFilesMetaData(&tables);
+    return tables;
+  }
+
   absl::Status Compact(const RangeCompactor::Range& range, std::atomic<bool>* cancel) {
     RETURN_IF_ERROR(Flush());
     rocksdb::CompactRangeOptions options;
@@ -407,33 +439,13 @@ class RocksdbEngine final : public Engine {
   size_t last_batch_bytes_ = 0;  // Used to reserve memory for the next batch.
 };
 
-// Like DB::VerifyChecksum(), but includes the value log and can be canceled.
-absl::Status VerifyChecksums(rocksdb::DB* db, const ColumnHandles& handles,
-                             const ValueFiles& value_files, const RocksdbEngineOptions& options) {
-  // Prevent compactions from deleting SST files before they have been read.
-  rocksdb::Status status = db->DisableFileDeletions();
-  std::vector<rocksdb::LiveFileMetaData> tables;
-  db->GetLiveFilesMetaData(&tables);
-  bool canceled = false;
-  for (const rocksdb::LiveFileMetaData& table : tables) {
-    canceled = options.is_cancelled();
-    if (canceled || !status.ok()) break;
-    const auto column = std::find_if(handles.begin(), handles.end(),
-                                     [&](const rocksdb::ColumnFamilyHandle* handle) {
-                                       return handle->GetName() == table.column_family_name;
-                                     });
-    status = rocksdb::VerifySstFileChecksum(db->GetOptions(*column), rocksdb::EnvOptions(),
-                                            absl::StrCat(table.db_path, table.name));
+absl::Status VerifyTables(const Engine& engine, const RocksdbEngineOptions& options) {
+  for (const std::string& name : engine.ListTables()) {
+    if (options.is_cancelled())
+      return absl::CancelledError(absl::StrCat("engine: verify ", options.dir, ": canceled"));
+    RETURN_IF_ERROR(engine.VerifyTable(name).status());
   }
-  if (const auto enable_status = EnableFileDeletions(*db); status.ok()) status = enable_status;
-  for (const auto& [number, file] : value_files) {
-    canceled = canceled || options.is_cancelled();
-    if (canceled || !status.ok()) break;
-    RETURN_IF_ERROR(file->VerifyChecksums());
-  }
-  const std::string operation = absl::StrCat("verify ", options.dir);
-  if (canceled) return absl::CancelledError(absl::StrCat("engine: ", operation, ": canceled"));
-  return FromRocksdbRead(status, operation);
+  return absl::OkStatus();
 }
 
 }  // namespace
@@ -464,9 +476,7 @@ absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOpt
   rocksdb::DB* const db = owned_db.get();
   auto engine = std::make_unique<RocksdbEngine>(std::move(deps), std::move(owned_db), handles);
   RETURN_IF_ERROR(RecoverValueLog(*db, value_log));
-  if (options.verify_checksums) {
-    RETURN_IF_ERROR(VerifyChecksums(db, handles, *value_log.files(), options));
-  }
+  if (options.verify_checksums) RETURN_IF_ERROR(VerifyTables(*engine, options));
   if (options.max_preload_bytes > 0) engine->StartPreload(options.max_preload_bytes);
   return engine;
 }

@@ -29,7 +29,7 @@ struct RocksdbEngineOptions {
   // Size of each column family's memtable. When one memtable is full, all of them are flushed.
   // This is also the limit on the values that wait to be written to the value log.
   size_t write_buffer_bytes = 16 << 20;
-  bool verify_checksums = false;  // Whether to verify every block's checksum on open. This is slow.
+  bool verify_checksums = false;  // Whether to verify the tables on open. This is slow.
 
   // Polled between files during verification. If it returns true, OpenRocksdbEngine() fails
   // with a Cancelled error.

@@ -6,7 +6,6 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "common/base/bytes.h"
 #include "common/base/check.h"
 #include "common/base/status_macros.h"
 
@@ -150,21 +149,29 @@ absl::StatusOr<std::shared_ptr<const File>> ValueFile::OpenForReading() const {
   return file;
 }
 
-absl::Status ValueFile::VerifyChecksums() const {
-  std::string buffer;
-  absl::string_view unparsed;
-  for (ValueExtent address{.file = number_}; address.offset < size_;) {
-    address.size = kValueHeaderBytes + ByteReader(unparsed).ReadFixed<uint32_t>();
-    if (unparsed.size() < address.size && address.end() <= size_) {
-      ASSIGN_OR_RETURN(auto bytes, Read(address.offset, std::max(address.size, kBlockBytes)));
-      unparsed = buffer = std::move(bytes);
-      continue;
-    }
-    RETURN_IF_ERROR(ParseValueRecord(address, unparsed).status());
-    unparsed.remove_prefix(address.size);
-    address.offset += address.size;
+// A record is a function of its value and address, so this restores the original bytes. Concurrent
+// readers and the checkpoints that share the file need no synchronization.
+absl::Status ValueFile::Rewrite(ValueExtent address, absl::string_view value) const {
+  std::string record;
+  if (AppendValueRecord({number_, address.offset}, value, record) != address)
+    return absl::InvalidArgumentError("engine: the value does not fit its record");
+  if (const uint32_t written_bytes = written_bytes_; written_bytes > address.offset) {
+    const absl::StatusOr<std::unique_ptr<File>> file = directory_.env->Open(path_);
+    if (!file.ok()) return ToReadError(file.status());
+    const absl::Status status = (*file)->WriteAt(
+        address.offset, absl::string_view(record).substr(0, written_bytes - address.offset));
+    if (!status.ok()) return ToReadError(status);
+    (*file)->StartWriteback(address.offset, address.size);
   }
-  return absl::OkStatus();
+  ASSIGN_OR_RETURN(record, Read(address.offset, address.size));
+  return ParseValueRecord(address, record).status();
+}
+
+absl::Status RewriteValueRecord(const ValueFiles& files, ValueExtent address,
+                                absl::string_view value) {
+  const auto found = files.find(address.file);
+  if (found == files.end()) return absl::NotFoundError("engine: the value has been moved");
+  return found->second->Rewrite(address, value);
 }
 
 absl::StatusOr<std::string> ReadValueExtent(const ValueFiles& files, ValueExtent extent) {

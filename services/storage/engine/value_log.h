@@ -51,7 +51,8 @@ class ValueFile {
   static constexpr uint32_t kBlockBytes = 256 << 10;
 
   // `stored` is the part of the file that is already on disk. If it is empty, the first write
-  // creates the file. Otherwise, the file is never modified. `directory` must outlive this object.
+  // creates the file. Otherwise, nothing is appended to the file. `directory` must outlive this
+  // object.
   ValueFile(ValueDirectory* directory, ValueExtent stored);
   ~ValueFile();
 
@@ -77,8 +78,8 @@ class ValueFile {
   // after a restart cost one disk read per block instead of one per value. Ignores errors.
   void Preload(uint32_t offset) const;
 
-  // Reads the whole file. Returns DataLoss if a record is corrupt.
-  absl::Status VerifyChecksums() const;
+  // See EngineReader::RewriteValue().
+  absl::Status Rewrite(ValueExtent address, absl::string_view value) const;
 
  private:
   absl::StatusOr<std::string> ReadWritten(uint32_t offset, uint32_t size) const;
@@ -104,8 +105,10 @@ class ValueFile {
 // An immutable set of files, by number. A file stays on disk as long as such a set contains it.
 using ValueFiles = absl::btree_map<uint64_t, std::shared_ptr<ValueFile>>;
 
-// See EngineReader::ReadValues().
+// See EngineReader::ReadValues() and RewriteValue().
 absl::StatusOr<std::string> ReadValueExtent(const ValueFiles& files, ValueExtent extent);
+absl::Status RewriteValueRecord(const ValueFiles& files, ValueExtent address,
+                                absl::string_view value);
 
 class ValueLog {
  public:
