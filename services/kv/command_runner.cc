@@ -39,6 +39,7 @@ absl::StatusOr<Result> CommandRunner::Run(absl::string_view command) {
       decoded->header.is_deduplicated() ? ExecuteDeduplicated(*decoded) : Execute(*decoded);
   if (result.ok() && result->error == Error::kAllowanceExceeded)
     result->unexecuted_request = std::make_shared<Request>(std::move(decoded->request));
+  if (result.ok() && result->error == Error::kResponseUnreadable) result->response = {};
   return result;
 }
 
@@ -104,6 +105,7 @@ absl::StatusOr<Result> CommandRunner::FinishMutation(const Mutation& mutation,
                      : rules_.max_result_bytes - budget.remaining_response_bytes();
   state_.revision = mutation.revision();
   Result result = MakeResult(*std::move(response));
+  if (writes_.has_placeholders()) result.error = Error::kResponseUnreadable;
   result.has_deferred_reads = budget.is_deferring();
   result.put_count = mutation.put_count();
   result.delete_count = mutation.delete_count();

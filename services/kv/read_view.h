@@ -20,10 +20,11 @@
 #include "services/kv/model/types.h"
 #include "services/kv/read/changes.h"
 #include "services/kv/read/range_cursor.h"
+#include "services/kv/read/scrub.h"
 
 namespace synod::kv {
 
-// The result of a read. Storage failures are reported as kCorrupt.
+// The result of a read. Storage failures are reported as kUnreadable.
 template <class T>
 struct ReadResult {
   Error error = Error::kNone;
@@ -38,6 +39,7 @@ struct ReadLimits {
   IsCancelled is_cancelled;
   size_t max_response_bytes =
       std::numeric_limits<size_t>::max();  // A larger response fails with kResponseTooLarge.
+  std::string* lost_key = nullptr;         // If not null, receives the key whose value is lost.
 };
 
 // An immutable view of the store as it was after one call to StateMachine::Apply(). A view prevents
@@ -96,9 +98,18 @@ class ReadView {
 
   // Visits all keys that are live at the newest revision, in ascending order, until `visit` returns
   // false. `sub` is the sub-revision, which orders the changes within one revision. Uses constant
-  // memory.
+  // memory. `on_damaged` returns true to skip a key whose value is lost, and false to fail.
   using KeyValueVisitor = absl::FunctionRef<bool(const KeyValue& kv, uint32_t sub)>;
-  virtual Error Walk(KeyValueVisitor visit, IsCancelled is_cancelled) const = 0;
+  using DamageVisitor = absl::FunctionRef<bool(absl::string_view key)>;
+  virtual Error Walk(KeyValueVisitor visit, IsCancelled is_cancelled,
+                     DamageVisitor on_damaged) const = 0;
+  Error Walk(KeyValueVisitor visit, IsCancelled is_cancelled) const {
+    return Walk(visit, is_cancelled, [](absl::string_view) { return false; });
+  }
+
+  // See read/scrub.h.
+  virtual absl::StatusOr<uint64_t> ScrubValues(ScrubCursor& cursor) const = 0;
+  virtual absl::StatusOr<std::string> ReadVersion(const VersionId& id, bool repair) const = 0;
 
   // Runs WalkChanges() (changes.h) up to revision(). History below compact_revision() may remain
   // readable for a while. Once that history has been dropped, this method returns kCompacted.

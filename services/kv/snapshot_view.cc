@@ -26,8 +26,9 @@ constexpr int kKeysPerCancellationCheck = 256;
 // more than the lookup.
 class CancellableVersions final : public Versions {
  public:
-  CancellableVersions(const Versions& versions, IsCancelled is_cancelled)
-      : versions_(versions), is_cancelled_(is_cancelled) {}
+  CancellableVersions(const Versions& versions, IsCancelled is_cancelled,
+                      std::string* lost_key = nullptr)
+      : versions_(versions), is_cancelled_(is_cancelled), lost_key_(lost_key) {}
 
   absl::StatusOr<bool> GetNewest(absl::string_view key, std::string* bytes) const override {
     return versions_.GetNewest(key, bytes);
@@ -60,6 +61,13 @@ class CancellableVersions final : public Versions {
     return versions_.ReadValues(extent);
   }
 
+  absl::StatusOr<std::string> RepairValue(const DamagedValue& value,
+                                          bool must_wait) const override {
+    absl::StatusOr<std::string> copy = versions_.RepairValue(value, must_wait);
+    if (!copy.ok() && lost_key_ != nullptr) *lost_key_ = value.id.key;
+    return copy;
+  }
+
   absl::Status WalkHistory(Position from, Position to, HistoryVisitor visit) const override {
     bool aborted = false;
     absl::Status status = versions_.WalkHistory(
@@ -86,6 +94,7 @@ class CancellableVersions final : public Versions {
  private:
   const Versions& versions_;
   const IsCancelled is_cancelled_;
+  std::string* const lost_key_;
   mutable int64_t visited_key_count_ = 0;  // Keys visited by all walks of this read.
 };
 
@@ -103,7 +112,10 @@ class SnapshotView final : public ReadView {
         cluster_version_(memory.cluster_version),
         dropped_revision_(std::move(dropped_revision)),
         state_(state == nullptr ? State() : *state),
-        is_readable_(state != nullptr) {}
+        is_readable_(state != nullptr) {
+    versions_.set_damage_handler(memory.damage_handler);
+    if (!is_readable_) ToReadError(CorruptRecordError("state", kStateKey));
+  }
 
   Slot applied() const override { return state_.applied; }
   Revision revision() const override { return state_.revision; }
@@ -113,7 +125,7 @@ class SnapshotView final : public ReadView {
   ReadResult<RangeResponse> Range(const RangeRequest& request, ReadLimits limits,
                                   KeyValueSink sink) const override {
     if (const Error error = CheckReadable(request); error != Error::kNone) return {error, {}};
-    const CancellableVersions versions(versions_, limits.is_cancelled);
+    const CancellableVersions versions(versions_, limits.is_cancelled, limits.lost_key);
     RequestBudget budget(limits.max_response_bytes);
     return ToReadResult(ExecuteRange(versions, request, state_.revision, budget, sink), budget);
   }
@@ -122,7 +134,7 @@ class SnapshotView final : public ReadView {
                                        RangeSinks sinks) const override {
     if (const Error error = CheckReadable(cursor.request); error != Error::kNone)
       return {error, {}};
-    const CancellableVersions versions(versions_, limits.is_cancelled);
+    const CancellableVersions versions(versions_, limits.is_cancelled, limits.lost_key);
     RequestBudget budget(limits.max_response_bytes);
     return ToReadResult(kv::BeginRange(versions, state_.revision, budget, sinks, cursor), budget);
   }
@@ -142,8 +154,8 @@ class SnapshotView final : public ReadView {
   }
 
   ReadResult<TxnResponse> Txn(const TxnRequest& request, ReadLimits limits) const override {
-    if (!is_readable_) return {Error::kCorrupt, {}};
-    const CancellableVersions versions(versions_, limits.is_cancelled);
+    if (!is_readable_) return {Error::kUnreadable, {}};
+    const CancellableVersions versions(versions_, limits.is_cancelled, limits.lost_key);
     RequestBudget inline_budget(limits.max_response_bytes);
     RequestBudget budget(/*max_response_bytes=*/0);
     budget.DeferReadsBeyond(&inline_budget);
@@ -159,8 +171,8 @@ class SnapshotView final : public ReadView {
   ReadResult<CompareHints> PrecomputeCompares(const TxnRequest& request,
                                               const std::optional<CompareHints>& previous,
                                               ReadLimits limits) const override {
-    if (!is_readable_) return {Error::kCorrupt, {}};
-    const CancellableVersions versions(versions_, limits.is_cancelled);
+    if (!is_readable_) return {Error::kUnreadable, {}};
+    const CancellableVersions versions(versions_, limits.is_cancelled, limits.lost_key);
     RequestBudget budget(limits.max_response_bytes);
     CompareHints hints{.revision = state_.revision};
     CompareEvaluator evaluator(versions, budget);
@@ -171,7 +183,7 @@ class SnapshotView final : public ReadView {
   }
 
   ReadResult<HashResponse> Hash(Revision revision, IsCancelled is_cancelled) const override {
-    if (!is_readable_) return {Error::kCorrupt, {}};
+    if (!is_readable_) return {Error::kUnreadable, {}};
     if (revision <= 0) revision = state_.revision;
     if (revision < state_.compact_revision) return {Error::kCompacted, {}};
     if (revision > state_.revision) return {Error::kFutureRevision, {}};
@@ -181,19 +193,34 @@ class SnapshotView final : public ReadView {
     return {Error::kNone, {*hash, state_.compact_revision, revision}};
   }
 
-  Error Walk(KeyValueVisitor visit, IsCancelled is_cancelled) const override {
-    if (!is_readable_) return Error::kCorrupt;
+  Error Walk(KeyValueVisitor visit, IsCancelled is_cancelled,
+             DamageVisitor on_damaged) const override {
+    if (!is_readable_) return Error::kUnreadable;
     const CancellableVersions versions(versions_, is_cancelled);
-    const absl::Status status =
-        WalkLiveKeysInSpan(versions, {}, {.fetch_values = true},
-                           [visit](absl::string_view key, const Version& version) {
-                             return visit(ToKeyValue(key, version), version.position.sub);
-                           });
+    ValueReader values(versions);
+    absl::Status fetch_status;
+    absl::Status status =
+        WalkLiveKeysInSpan(versions, {}, {}, [&](absl::string_view key, Version version) {
+          fetch_status = values.Fetch(key, &version);
+          if (fetch_status.ok()) return visit(ToKeyValue(key, version), version.position.sub);
+          if (IsLostValue(fetch_status) && on_damaged(key)) fetch_status = absl::OkStatus();
+          return fetch_status.ok();
+        });
+    status.Update(fetch_status);
     return status.ok() ? Error::kNone : ToReadError(status);
   }
 
+  absl::StatusOr<uint64_t> ScrubValues(ScrubCursor& cursor) const override {
+    if (!is_readable_) return CorruptRecordError("state", kStateKey);
+    return kv::ScrubValues(versions_, bounds(), cursor);
+  }
+
+  absl::StatusOr<std::string> ReadVersion(const VersionId& id, bool repair) const override {
+    return kv::ReadVersion(versions_, bounds(), id, repair);
+  }
+
   ReadResult<ChangeCursor> Changes(const ChangeCursor& from, ChangeReader& reader) const override {
-    if (!is_readable_) return {Error::kCorrupt, {}};
+    if (!is_readable_) return {Error::kUnreadable, {}};
     absl::StatusOr<ChangeCursor> end =
         WalkChanges(versions_, from, state_.revision, state_.compact_revision, reader);
     if (!end.ok()) return {ToReadError(end.status()), {}};
@@ -202,7 +229,7 @@ class SnapshotView final : public ReadView {
 
   ReadResult<AlarmResponse> Alarms(AlarmType type) const override {
     const absl::StatusOr<kv::Alarms> alarms = kv::Alarms::Load(*snapshot_);
-    if (!alarms.ok()) return {Error::kCorrupt, {}};
+    if (!alarms.ok()) return {ToReadError(alarms.status()), {}};
     return {Error::kNone, {alarms->List(type)}};
   }
 
@@ -211,7 +238,7 @@ class SnapshotView final : public ReadView {
     const absl::StatusOr<bool> found = versions_.GetMeta(kLastBackupKey, &bytes);
     BackupRecord backup;
     if (!found.ok() || (*found && !DecodeBackupRecord(bytes, &backup)))
-      return {Error::kCorrupt, {}};
+      return {Error::kUnreadable, {}};
     return {Error::kNone, backup};
   }
 
@@ -231,7 +258,7 @@ class SnapshotView final : public ReadView {
   }
 
   ReadResult<std::optional<Result>> FindRetryResult(const Command& command) const override {
-    if (!is_readable_) return {Error::kCorrupt, {}};
+    if (!is_readable_) return {Error::kUnreadable, {}};
     auto retry = kv::FindRetryResult(versions_, *auth_, state_.revision, command);
     if (!retry.ok()) return {ToReadError(retry.status()), {}};
     if (!retry->has_value()) return {Error::kNone, std::nullopt};
@@ -251,7 +278,7 @@ class SnapshotView final : public ReadView {
   }
 
   ReadResult<std::vector<std::string>> KeysOfLease(int64_t id, ReadLimits limits) const override {
-    const CancellableVersions versions(versions_, limits.is_cancelled);
+    const CancellableVersions versions(versions_, limits.is_cancelled, limits.lost_key);
     RequestBudget budget(limits.max_response_bytes);
     std::vector<std::string> keys;
     const absl::Status status = WalkLeaseKeys(versions, id, [&](absl::string_view key) {
@@ -264,7 +291,7 @@ class SnapshotView final : public ReadView {
 
  private:
   Error CheckReadable(const RangeRequest& request) const {
-    return is_readable_ ? CheckRevision(request, bounds()) : Error::kCorrupt;
+    return is_readable_ ? CheckRevision(request, bounds()) : Error::kUnreadable;
   }
 
   RevisionBounds bounds() const {
@@ -272,15 +299,18 @@ class SnapshotView final : public ReadView {
   }
 
   template <class T>
-  static ReadResult<T> ToReadResult(absl::StatusOr<T> response, const RequestBudget& budget) {
+  ReadResult<T> ToReadResult(absl::StatusOr<T> response, const RequestBudget& budget) const {
     if (budget.error() != Error::kNone) return {budget.error(), {}};
     if (response.ok()) return {Error::kNone, *std::move(response)};
     return {ToReadError(response.status()), {}};
   }
 
-  static Error ToReadError(const absl::Status& status) {
+  // Also reports damage.
+  Error ToReadError(const absl::Status& status) const {
+    if (DamageHandler* handler = versions_.damage_handler(); handler && absl::IsDataLoss(status))
+      handler->OnReadError(status);
     if (absl::IsOutOfRange(status)) return Error::kCompacted;
-    return absl::IsCancelled(status) ? Error::kCancelled : Error::kCorrupt;
+    return absl::IsCancelled(status) ? Error::kCancelled : Error::kUnreadable;
   }
 
   const std::shared_ptr<const storage::EngineReader> snapshot_;
@@ -292,10 +322,10 @@ class SnapshotView final : public ReadView {
   const ClusterVersion cluster_version_;
   const std::shared_ptr<const std::atomic<Revision>> dropped_revision_;  // See EngineVersions.
   const State state_;  // The store's applied slot and revisions, as of the snapshot.
-  const EngineVersions versions_{*snapshot_,
-                                 *buckets_,
-                                 *dropped_revision_,
-                                 {cache_.get(), state_.batch_number, history_cache_.get()}};
+  EngineVersions versions_{*snapshot_,
+                           *buckets_,
+                           *dropped_revision_,
+                           {cache_.get(), state_.batch_number, history_cache_.get()}};
   const bool is_readable_;  // False if the State record is missing or corrupt.
 };
 

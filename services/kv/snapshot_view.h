@@ -25,12 +25,13 @@ struct MemoryState {
   std::shared_ptr<HistoryCache> history_cache;  // shared with other batches
   // The compaction revision. No later history is dropped while a reference exists.
   std::shared_ptr<const Revision> history_pin;
+  DamageHandler* damage_handler = nullptr;
 };
 
 // Takes an engine snapshot and returns a view of it. `newest` is the in-memory state after the last
 // completed batch. `next` is the state after the batch that is being written. The view uses
 // whichever matches the snapshot. If the snapshot cannot be read, all reads through the view return
-// kCorrupt. `dropped_revision` is the highest revision whose history may have been dropped (see
+// kUnreadable. `dropped_revision` is the highest revision whose history may have been dropped (see
 // mvcc/versions.h).
 std::shared_ptr<const ReadView> OpenView(
     storage::Engine& engine, const MemoryState& newest, const MemoryState& next,

@@ -128,6 +128,13 @@ class MvccStateMachine final : public StateMachine {
   bool is_defragmenting() const override { return sweeper_.is_defragmenting(); }
   uint64_t garbage_bytes() const override { return garbage_bytes_.load(std::memory_order_relaxed); }
 
+  void SetDamageHandler(DamageHandler* handler) override {
+    stored_versions_.set_damage_handler(handler);
+    absl::MutexLock lock(&mutex_);
+    newest_state_.damage_handler = next_state_.damage_handler = handler;
+    view_ = nullptr;
+  }
+
   absl::StatusOr<uint32_t> Hash() const override {
     std::shared_ptr<const ReadView> view;
     {
@@ -220,7 +227,8 @@ class MvccStateMachine final : public StateMachine {
                            cache_,
                            state.cluster_version,
                            history_cache_,
-                           PinHistory(state.compact_revision)};
+                           PinHistory(state.compact_revision),
+                           stored_versions_.damage_handler()};
     {
       absl::MutexLock lock(&mutex_);
       next_state_ = next;
@@ -269,7 +277,7 @@ class MvccStateMachine final : public StateMachine {
   std::shared_ptr<const Buckets> frozen_buckets_ = buckets_.Freeze();
   const std::shared_ptr<VersionCache> cache_;
   std::shared_ptr<HistoryCache> history_cache_ = std::make_shared<HistoryCache>();
-  const EngineVersions stored_versions_{engine_, buckets_, *dropped_revision_, {cache_.get()}};
+  EngineVersions stored_versions_{engine_, buckets_, *dropped_revision_, {cache_.get()}};
   Sweeper sweeper_{engine_,
                    {options_.value_file_bytes, options_.spare_disk_bytes, options_.quota_bytes}};
   std::atomic<uint64_t> garbage_bytes_{0};  // mirrors sweeper_.garbage_bytes()

@@ -131,6 +131,9 @@ class StateMachine {
   // Returns the size of the garbage that the last pass of Sweep() left in place. Thread-safe.
   virtual uint64_t garbage_bytes() const = 0;
 
+  // Makes commands and future views use `handler`, which must outlive them. May be null.
+  virtual void SetDamageHandler(DamageHandler* /*handler*/) {}
+
   // Returns ReadView::Hash() of the newest revision. For tests and the simulator.
   virtual absl::StatusOr<uint32_t> Hash() const = 0;
 };

@@ -188,6 +188,13 @@ void WatcherGroup::OnChange(const kv::Change& change) {
   if (revision_bytes_ > kMaxOvershoot * limits_.max_revision_bytes) DropRevision(current_revision_);
 }
 
+// Each stream reads this revision by itself, so only the streams that need the value fail.
+bool WatcherGroup::OnLostValue() {
+  for (Watcher* watcher : matching_watchers_)
+    Evict(watcher, Watcher::Eviction::kTooLarge, current_revision_);
+  return true;
+}
+
 // Marks the watcher as a recipient of the next event appended to events_.
 void WatcherGroup::MarkPending(Watcher* watcher) {
   watcher->last_event_index = events_.size();

@@ -117,9 +117,7 @@ void ScheduledRead::ReauthorizeAfterLinearizableRead(const absl::Status& denial)
 }
 
 void ScheduledRead::FailOrRestart(kv::Error error) {
-  if (Logger* const logger = call_.options().logger; logger && error == kv::Error::kCorrupt) {
-    logger->Error("a read found corrupt or unreadable data; rebuild this member's state");
-  }
+  if (error == kv::Error::kUnreadable) return owner_.Fail(UnreadableError(lost_key_));
   const bool is_too_large = error == kv::Error::kResponseTooLarge;
   const bool was_stopped = error == kv::Error::kCancelled;
   if (is_small() && (is_too_large || was_stopped) && !IsAbandoned()) {
@@ -139,7 +137,8 @@ void ScheduledRead::FailWith(group::Failure failure) {
 }
 
 kv::ReadLimits ScheduledRead::limits() const {
-  return {is_cancelled_, is_small() ? kMaxSmallResponseBytes : call_.options().memory.one_read()};
+  return {is_cancelled_, is_small() ? kMaxSmallResponseBytes : call_.options().memory.one_read(),
+          &lost_key_};
 }
 
 MonotonicTime ScheduledRead::time_limit() const {

@@ -10,6 +10,7 @@
 #include <cstdint>
 #include <memory>
 #include <optional>
+#include <string>
 
 #include "absl/status/status.h"
 #include "common/base/monotonic_time.h"
@@ -111,6 +112,7 @@ class ScheduledRead {
   ReadKind kind_ = ReadKind::kNone;
   NextStep next_step_ = NextStep::kRead;
   bool has_authorized_ = false;
+  mutable std::string lost_key_;  // See kv::ReadLimits.
   bool awaited_linearizable_read_ = false;
   kv::Revision min_revision_ = 0;
   uint64_t round_ = 0;

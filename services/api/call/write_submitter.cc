@@ -35,6 +35,24 @@ constexpr size_t kMaxCountedLeaseBytes = 512 << 10;
 constexpr absl::Duration kMaxLeaseCountTime = absl::Milliseconds(20);
 constexpr int64_t kRevokedKeysPerOperation = 8;
 
+// Appends the ranges whose values the transaction compares or sorts (kv::ValueUse::kDecision).
+void FindDecidingRanges(const kv::TxnRequest& txn, std::vector<kv::RangeRequest>& ranges) {
+  for (const kv::Compare& compare : txn.compare) {
+    if (compare.target == kv::CompareTarget::kValue)
+      ranges.push_back({.key = compare.key, .range_end = compare.range_end});
+  }
+  for (const auto* branch : {&txn.success, &txn.failure}) {
+    for (const kv::Operation& operation : *branch) {
+      if (const auto* nested = std::get_if<kv::TxnRequest>(&operation))
+        FindDecidingRanges(*nested, ranges);
+      const auto* range = std::get_if<kv::RangeRequest>(&operation);
+      if (range != nullptr && range->sort_target == kv::SortTarget::kValue)
+        ranges.push_back(
+            {.key = range->key, .range_end = range->range_end, .revision = range->revision});
+    }
+  }
+}
+
 }  // namespace
 
 absl::Status WriteSubmitter::ParseMetadata() {
@@ -118,6 +136,32 @@ void WriteSubmitter::Schedule(kv::Request request) {
         absl::StrCat("synod: key is too long (", key_bytes, " bytes, limit ", kv::kMaxKeyBytes,
                      "); move the excess data into the value")));
   }
+  if (const auto* txn = std::get_if<kv::TxnRequest>(&request);
+      txn && call_.backend().lacks_redundancy()) {
+    std::vector<kv::RangeRequest> ranges;
+    FindDecidingRanges(*txn, ranges);
+    if (!ranges.empty()) return CheckValues(std::move(request), std::move(ranges));
+  }
+  Enqueue(std::move(request));
+}
+
+void WriteSubmitter::CheckValues(kv::Request request, std::vector<kv::RangeRequest> ranges) {
+  auto check = [this, request = std::move(request), ranges = std::move(ranges)]() mutable {
+    const MonotonicTime end = call_.backend().Now() + kMaxSmallCompareTime;
+    const auto is_late = [&] { return call_.backend().Now() >= end; };
+    std::string lost_key;
+    for (auto range = ranges.begin(); range != ranges.end() && !is_late(); ++range) {
+      const auto result = call_.backend().View()->Range(
+          *range, {.is_cancelled = is_late, .lost_key = &lost_key}, [](const kv::KeyValueView&) {});
+      if (result.error == kv::Error::kUnreadable) return owner_.Fail(UnreadableError(lost_key));
+    }
+    Enqueue(std::move(request));
+  };
+  if (!call_.environment().range_read_pool.Post(call_.client(), std::move(check)))
+    FailWith(group::Failure::kOverloaded);
+}
+
+void WriteSubmitter::Enqueue(kv::Request request) {
   write_ = call_.environment().write_scheduler.Describe(request);
   // The write queue treats all connections of an authenticated user as a single client.
   write_.client =

@@ -11,6 +11,7 @@
 
 #include <optional>
 #include <utility>
+#include <vector>
 
 #include "absl/status/status.h"
 #include "services/api/call/admitted_call.h"
@@ -79,6 +80,9 @@ class WriteSubmitter {
   // fails with the alarm's error. Must be called after a linearizable read.
   void HandleRetryDuringNoSpaceAlarm(kv::Request request);
   void Schedule(kv::Request request);
+  // Rejects a transaction that depends on a lost value, because no replica could apply it.
+  void CheckValues(kv::Request request, std::vector<kv::RangeRequest> ranges);
+  void Enqueue(kv::Request request);
   // Gives a revocation an allowance for the keys that its lease has now, so that it usually needs
   // no unbounded follow-up write.
   void CountLeaseKeys(const kv::LeaseRevokeRequest& request);

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "absl/strings/cord.h"
+#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "common/grpc/outcome.h"
 
@@ -111,6 +112,10 @@ absl::Status ToStatus(kv::Error error) {
       return {kUnknown,
               "synod: write was applied, but its response was dropped because response memory is "
               "exhausted; read the keys to see its effect"};
+    case kv::Error::kUnreadable:
+      return UnreadableError({});
+    case kv::Error::kResponseUnreadable:
+      return {kUnknown, "synod: write was applied, but a value in its response is damaged"};
     case kv::Error::kRequestIdInUse:
       return {kInvalidArgument,
               "synod: synod-request-id is already used by a different write; use a unique ID per "
@@ -137,6 +142,15 @@ absl::Status ToStatus(kv::Error error) {
     default:
       return AuthErrorToStatus(error);
   }
+}
+
+absl::Status UnreadableError(absl::string_view lost_key) {
+  const std::string message =
+      lost_key.empty() ? "synod: this member cannot read its data; use another member"
+                       : absl::StrCat("synod: the value of key \"", absl::CHexEscape(lost_key),
+                                      "\" is damaged, and no reachable member has a good copy; "
+                                      "overwrite or delete the key");
+  return NotExecuted(Reason::kInternal, {kDataLoss, message});
 }
 
 absl::Status SessionWriteError(kv::Error error) {

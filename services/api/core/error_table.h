@@ -65,6 +65,9 @@ absl::Status ResponseTooLargeError(size_t max_bytes);
 // Returns the error for an applied write whose response could not be read because of `cause`.
 absl::Status ResponseDroppedError(absl::string_view cause);
 
+// The error for kv::Error::kUnreadable. `lost_key` is empty if no particular value is the cause.
+absl::Status UnreadableError(absl::string_view lost_key);
+
 }  // namespace synod::api
 
 #endif  // SYNOD_SERVICES_API_CORE_ERROR_TABLE_H_

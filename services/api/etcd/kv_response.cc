@@ -155,7 +155,7 @@ kv::ReadResult<std::string> KvResponse::NextPiece(const kv::ReadView& view, bool
   }
   // Both passes read the same revision, so they can differ only if the store is damaged.
   if (segments_.empty() ? piece.size() != remaining_bytes_ : piece.size() >= remaining_bytes_)
-    return {kv::Error::kCorrupt, {}};
+    return {kv::Error::kUnreadable, {}};
   remaining_bytes_ -= piece.size();
   return {kv::Error::kNone, std::move(piece)};
 }

@@ -33,7 +33,7 @@ kv::ReadResult<std::string> LargeRevision::NextPiece(const kv::ReadView& view) {
   if (is_sized_) {
     const size_t bytes = sent_bytes_ + events.size();
     if (bytes > event_bytes_ || (is_at_end && bytes < event_bytes_))
-      return {kv::Error::kCorrupt, {}};
+      return {kv::Error::kUnreadable, {}};
     return {kv::Error::kNone, Frame(std::move(events))};
   }
   event_bytes_ += events.size();

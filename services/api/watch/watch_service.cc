@@ -274,7 +274,7 @@ void WatchService::OnPieceRead(WatchStream& stream, kv::ReadResult<std::string> 
   StreamState& state = streams_.at(stream.id());
   const LargeRevision& revision = *state.large_revision;
   state.is_reading_piece = false;
-  if (piece.error == kv::Error::kCorrupt) return End(stream, ToStatus(piece.error));
+  if (piece.error == kv::Error::kUnreadable) return End(stream, ToStatus(piece.error));
   if (piece.error == kv::Error::kNone) {
     stream.SendPiece(std::move(piece.response), revision.is_mid_message());
   } else if (revision.has_sent() || stream.has_held_responses()) {
@@ -409,7 +409,7 @@ void WatchService::RunOnce() {
     case watch::Hub::RunResult::kMore:
       return Wake();
     case watch::Hub::RunResult::kUnreadable:
-      return EndAll(ToStatus(kv::Error::kCorrupt));
+      return EndAll(ToStatus(kv::Error::kUnreadable));
   }
 }
 

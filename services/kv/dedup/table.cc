@@ -31,7 +31,8 @@ absl::StatusOr<std::optional<RetryResult>> DedupTable::Find(const AuthStore& aut
 
 absl::Status DedupTable::Record(const Command& command, Result& result) {
   if (command.header.session) return AddToSession(command, result);
-  if (result.error != Error::kNone) return absl::OkStatus();
+  if (result.error != Error::kNone && result.error != Error::kResponseUnreadable)
+    return absl::OkStatus();
   return Update(command.header.principal.user,
                 [&](DedupAccount& account) { AddRequestId(account, command, result); });
 }
@@ -192,7 +193,12 @@ absl::Status DedupTable::AddToSession(const Command& command, const Result& resu
 DedupEntry DedupTable::MakeEntry(int64_t account, const CommandHeader& header,
                                  const Result& result) {
   DedupEntry entry{.error = static_cast<int64_t>(result.error), .revision = result.revision};
-  if (result.error != Error::kNone) return entry;
+  if (result.error == Error::kResponseUnreadable) {
+    // The response is never replayed, but must take the same space as on the other replicas.
+    entry.error = static_cast<int64_t>(Error::kResponseNotStored);
+  } else if (result.error != Error::kNone) {
+    return entry;
+  }
   std::string response = EncodeResponse(result.response);
   if (response.size() <= limits_.max_inline_response_bytes) {
     entry.response = std::move(response);

@@ -430,7 +430,7 @@ enum class Error : uint8_t {
   kLeaderChanged,     // the proposing leader no longer owns the leases
   kUndecodable,       // not proposed, because replicas would be unable to decode it
   kNoSpace,           // a NOSPACE alarm is active (alarms.h)
-  kCorrupt,           // a CORRUPT alarm is active, or an engine read failed (which stops the node)
+  kCorrupt,           // a CORRUPT alarm is active
   kCancelled,         // reads only: the caller canceled the read (IsCancelled, read_view.h)
   kResponseTooLarge,  // the response exceeds `max_result_bytes` or the limit in ReadLimits
   kTooManyKeys,       // the write would examine more than `max_keys_per_command` keys
@@ -460,12 +460,15 @@ enum class Error : uint8_t {
 
   kClusterVersionTooLow,  // the request type requires a higher cluster version
   kAllowanceExceeded,     // see CommandHeader::allowance; never stored
+  kUnreadable,            // reads only: this replica's data is damaged
+  kResponseUnreadable,  // the write was applied, but a value in its response is lost; never stored
 };
 
 class ReadView;
 
 // The outcome of one applied command. It is the same on every replica, except that `apply_time`
-// and the applier's fields vary and a replica may report kResponseDropped instead of the response.
+// and the applier's fields vary and a replica may report kResponseDropped or kResponseUnreadable
+// instead of the response.
 struct Result {
   Error error = Error::kNone;
   Response response;          // meaningful when error is kNone

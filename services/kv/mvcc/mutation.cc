@@ -53,7 +53,7 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudg
 
   PutResponse response;
   if (request.prev_kv && key_exists) {
-    ValueReader values(writes_);
+    ValueReader values(writes_, ValueUse::kResponse);
     ASSIGN_OR_RETURN(response.prev_kv, ReadPair(request.key, old_version, values, budget));
     if (budget.error() != Error::kNone) return response;
     if (budget.is_deferring()) response.deferred = Defer({.key = request.key});
@@ -101,7 +101,7 @@ absl::StatusOr<DeleteRangeResponse> Mutation::DeleteRange(const DeleteRangeReque
   DeleteRangeResponse response;
   const KeyRange range{request.key, request.range_end};
   if (request.prev_kv) {
-    ValueReader values(writes_);
+    ValueReader values(writes_, ValueUse::kResponse);
     absl::StatusOr<std::optional<KeyValue>> pair = std::nullopt;
     const auto add_previous = [&](absl::string_view key, const Version& version) {
       pair = ReadPair(key, version, values, budget);

@@ -116,7 +116,7 @@ absl::StatusOr<bool> ValueCollector::ScanHistory(WriteSet& writes) {
       return false;
     }
     scan_->step_budget -= kRecordCostBytes + static_cast<int64_t>(key.size() + it->value().size());
-    ASSIGN_OR_RETURN(const bool has_changed, VisitHistory(position.revision, record, writes));
+    ASSIGN_OR_RETURN(const bool has_changed, VisitHistory(position, key, record, writes));
     if (has_changed) writes.AppendHistory(position, key, record);
   }
   if (!it->status().ok()) return it->status();
@@ -127,19 +127,20 @@ absl::StatusOr<bool> ValueCollector::VisitNewest(absl::string_view key, Version&
                                                  WriteSet& writes) {
   if (scan_->is_evacuation || !writes.HasOldLayout(version) ||
       version.mod_revision() > compact_revision_ || converted_bytes_ >= max_converted_bytes_) {
-    return Visit(version, Reference::kCurrent, writes);
+    return Visit(key, version, Reference::kCurrent, writes);
   }
-  ValueReader values(writes);
+  ValueReader values(writes, ValueUse::kRead);
   if (!values.Fetch(key, &version).ok()) return false;  // An unreadable value affects only its key.
   writes.MoveToValueLog(key, version);
   converted_bytes_ += version.value_address.size;
   scan_->step_budget -= version.value_address.size;
-  RETURN_IF_ERROR(Visit(version, Reference::kCurrent, writes).status());
+  RETURN_IF_ERROR(Visit(key, version, Reference::kCurrent, writes).status());
   return true;
 }
 
-absl::StatusOr<bool> ValueCollector::VisitHistory(Revision revision, HistoryRecord& record,
-                                                  WriteSet& writes) {
+absl::StatusOr<bool> ValueCollector::VisitHistory(Position position, absl::string_view key,
+                                                  HistoryRecord& record, WriteSet& writes) {
+  const Revision revision = position.revision;
   bool has_changed = false;
   if (mode_ == Mode::kDefragment && record.replaced) {
     // A retained record can hold a replaced version that is no longer readable.
@@ -151,20 +152,21 @@ absl::StatusOr<bool> ValueCollector::VisitHistory(Revision revision, HistoryReco
   const bool is_kept = record.written && record.replaced &&
                        record.written->value_address == record.replaced->version.value_address;
   if (record.written) {
+    record.written->position = position;  // Identifies the value if it needs a repair.
     const Reference reference = is_kept ? Reference::kKept : Reference::kWritten;
-    ASSIGN_OR_RETURN(const bool has_moved, Visit(*record.written, reference, writes));
+    ASSIGN_OR_RETURN(const bool has_moved, Visit(key, *record.written, reference, writes));
     has_changed |= has_moved;
   }
   if (record.replaced) {
     const Reference reference = is_kept ? Reference::kKept : Reference::kReplaced;
-    ASSIGN_OR_RETURN(const bool has_moved, Visit(record.replaced->version, reference, writes));
+    ASSIGN_OR_RETURN(const bool has_moved, Visit(key, record.replaced->version, reference, writes));
     has_changed |= has_moved;
   }
   return has_changed;
 }
 
-absl::StatusOr<bool> ValueCollector::Visit(Version& version, Reference reference,
-                                           WriteSet& writes) {
+absl::StatusOr<bool> ValueCollector::Visit(absl::string_view key, Version& version,
+                                           Reference reference, WriteSet& writes) {
   const storage::ValueExtent address = version.value_address;
   const auto found = files_.find(address.file);
   if (found == files_.end()) return false;
@@ -185,12 +187,11 @@ absl::StatusOr<bool> ValueCollector::Visit(Version& version, Reference reference
     version.value_address = moved->second;
     return true;
   }
-  ValueReader values(writes);
+  ValueReader values(writes, ValueUse::kRead);
   Version with_value = version;
-  const absl::Status status = values.Fetch({}, &with_value);
-  if (absl::IsDataLoss(status) || absl::IsResourceExhausted(status)) {
-    // Leave the file to the next pass. Failing would stop the node and, after DataLoss, discard the
-    // whole state, which may be the only copy of the other values.
+  const absl::Status status = values.Fetch(key, &with_value);
+  if (IsLostValue(status) || absl::IsResourceExhausted(status)) {
+    // Leave the file to the next pass. Failing would stop the node.
     file.is_unreadable = true;
     return false;
   }

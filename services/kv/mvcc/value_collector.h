@@ -108,11 +108,13 @@ class ValueCollector {
   absl::StatusOr<bool> ScanHistory(WriteSet& writes);
 
   // Counts the reference in `version` or moves its value. Returns true if `version` has changed.
-  absl::StatusOr<bool> Visit(Version& version, Reference reference, WriteSet& writes);
+  absl::StatusOr<bool> Visit(absl::string_view key, Version& version, Reference reference,
+                             WriteSet& writes);
   // Likewise for the newest version of `key`, which it first converts if possible.
   absl::StatusOr<bool> VisitNewest(absl::string_view key, Version& version, WriteSet& writes);
-  // Likewise for the versions in a history record of `revision`.
-  absl::StatusOr<bool> VisitHistory(Revision revision, HistoryRecord& record, WriteSet& writes);
+  // Likewise for the versions in a history record of `key`.
+  absl::StatusOr<bool> VisitHistory(Position position, absl::string_view key, HistoryRecord& record,
+                                    WriteSet& writes);
 
   // Deletes the files that are no longer referenced, and starts the next scan if one is needed.
   void FinishScan(WriteSet& writes);

@@ -153,6 +153,18 @@ absl::Status CorruptRecordError(absl::string_view what, absl::string_view key) {
   return absl::DataLossError(absl::StrCat("corrupt ", what, " at key ", absl::CHexEscape(key)));
 }
 
+absl::Status LostValueError(const DamagedValue& value) {
+  return absl::UnavailableError(absl::StrCat("the value of key \"", absl::CHexEscape(value.id.key),
+                                             "\" at revision ", value.id.position.revision,
+                                             " is damaged: ", value.cause.message()));
+}
+
+absl::StatusOr<std::string> EngineVersions::RepairValue(const DamagedValue& value,
+                                                        bool must_wait) const {
+  if (damage_handler_ == nullptr) return LostValueError(value);
+  return damage_handler_->RepairValue(value, reader_, must_wait);
+}
+
 absl::StatusOr<bool> EngineVersions::GetNewest(absl::string_view key, std::string* bytes) const {
   if (cache_ref_.cache != nullptr && cache_ref_.cache->Find(key, cache_ref_.batch, bytes))
     return true;
@@ -240,7 +252,7 @@ absl::StatusOr<size_t> ValueReader::SizeOf(absl::string_view key, Version* versi
   return version->value.size();
 }
 
-absl::Status ValueReader::Fetch(absl::string_view key, Version* version) {
+absl::Status ValueReader::FetchLocal(absl::string_view key, Version* version) {
   if (version->value_position != Position()) {
     buffered_ = {};
     const absl::Status status = versions_.GetValue(version->value_position, key, &buffer_);
@@ -258,6 +270,17 @@ absl::Status ValueReader::Fetch(absl::string_view key, Version* version) {
       address, absl::string_view(buffer_).substr(address.offset - buffered_.offset));
   if (value.ok()) version->value = *value;
   return value.status();
+}
+
+absl::Status ValueReader::Repair(absl::string_view key, Version* version,
+                                 const absl::Status& cause) {
+  if (!absl::IsDataLoss(cause) || version->value_address.empty()) return cause;
+  const DamagedValue damaged{
+      {std::string(key), version->position}, version->value_address, cause, use_};
+  buffered_ = {};
+  ASSIGN_OR_RETURN(buffer_, versions_.RepairValue(damaged, /*must_wait=*/false));
+  version->value = buffer_;
+  return absl::OkStatus();
 }
 
 // The read-ahead is proportional to the part of the previous read that was used, so no order of

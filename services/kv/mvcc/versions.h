@@ -22,6 +22,7 @@
 #include "services/kv/model/key_range.h"
 #include "services/kv/model/request_budget.h"
 #include "services/kv/mvcc/buckets.h"
+#include "services/kv/mvcc/damage.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/mvcc/history_cache.h"
 #include "services/kv/mvcc/version_cache.h"
@@ -55,6 +56,12 @@ class Versions {
 
   // Reads from the value log. See storage::EngineReader::ReadValues().
   virtual absl::StatusOr<std::string> ReadValues(storage::ValueExtent extent) const = 0;
+
+  // Returns a good copy of a damaged value. See DamageHandler::RepairValue().
+  virtual absl::StatusOr<std::string> RepairValue(const DamagedValue& value,
+                                                  bool /*must_wait*/) const {
+    return LostValueError(value);
+  }
 
   // Visits every history record in [from, to), in order.
   using HistoryVisitor = absl::FunctionRef<bool(Position position, absl::string_view key,
@@ -107,6 +114,10 @@ class EngineVersions final : public Versions {
                         BytesVisitor visit) const override;
   const Buckets& buckets() const override { return buckets_; }
   HistoryCache* history_cache() const override { return cache_ref_.history_cache; }
+  absl::StatusOr<std::string> RepairValue(const DamagedValue& value, bool must_wait) const override;
+
+  void set_damage_handler(DamageHandler* handler) { damage_handler_ = handler; }
+  DamageHandler* damage_handler() const { return damage_handler_; }  // May be null.
 
  private:
   absl::Status Walk(storage::Column column, absl::string_view lower, absl::string_view upper,
@@ -116,6 +127,7 @@ class EngineVersions final : public Versions {
   const Buckets& buckets_;
   const std::atomic<Revision>& dropped_revision_;
   const CacheRef cache_ref_;
+  DamageHandler* damage_handler_ = nullptr;
 };
 
 // The range of revisions that can be read.
@@ -137,19 +149,29 @@ constexpr ReadBound ReadBoundAfter(Revision revision) {
 class ValueReader {
  public:
   // The reader must not be used across WriteSet::Undo().
-  explicit ValueReader(const Versions& versions) : versions_(versions) {}
+  explicit ValueReader(const Versions& versions, ValueUse use = ValueUse::kDecision)
+      : versions_(versions), use_(use) {}
 
-  // Sets `version->value` if necessary. The value is valid until the next call.
-  absl::Status Fetch(absl::string_view key, Version* version);
+  // Sets `version->value` if necessary. The value is valid until the next call. Repairs a
+  // damaged value in the value log, or returns LostValueError().
+  absl::Status Fetch(absl::string_view key, Version* version) {
+    absl::Status status = FetchLocal(key, version);
+    if (!status.ok()) status = Repair(key, version, status);
+    return status;
+  }
+  // Like Fetch(), but returns DataLoss instead of repairing the value.
+  absl::Status FetchLocal(absl::string_view key, Version* version);
 
   // Returns the size of the value. Fetches it only if the version does not record the size, and
   // then turns `version` into one with an inline value.
   absl::StatusOr<size_t> SizeOf(absl::string_view key, Version* version);
 
  private:
+  absl::Status Repair(absl::string_view key, Version* version, const absl::Status& cause);
   absl::Status FillBuffer(storage::ValueExtent address);
 
   const Versions& versions_;
+  const ValueUse use_;
   std::string buffer_;
   storage::ValueExtent buffered_;  // the part of the value log that is in `buffer_`
   size_t used_bytes_ = 0;          // total size of the records returned from `buffer_`

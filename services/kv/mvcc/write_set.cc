@@ -165,7 +165,16 @@ absl::Status WriteSet::WalkHistory(Position from, Position to, HistoryVisitor vi
   return absl::OkStatus();
 }
 
+absl::StatusOr<std::string> WriteSet::RepairValue(const DamagedValue& value, bool) const {
+  absl::StatusOr<std::string> copy =
+      stored_.RepairValue(value, /*must_wait=*/value.use == ValueUse::kDecision);
+  if (copy.ok() || value.use != ValueUse::kResponse) return copy;
+  has_placeholders_ = true;
+  return std::string(value.address.size - storage::kValueHeaderBytes, '\0');
+}
+
 void WriteSet::Begin() {
+  has_placeholders_ = false;
   sizes_at_begin_ = {history_.size(), value_records_.size(), values_.size(),
                      replaced_values_.size()};
   newest_.Begin();

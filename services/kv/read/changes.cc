@@ -35,7 +35,7 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
     if (record.kind == HistoryRecord::Kind::kDelete) {
       change = MakeDeletion(position, key);
     } else if (!ReadPut(position, key, record, change)) {
-      return status_.ok();
+      return status_.ok() || SkipLostValue();
     }
     if (interest == Interest::kChangeWithPrevKv && record.replaced &&
         record.replaced->dead_since() == Position()) {  // The key was live until this change.
@@ -113,7 +113,9 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
     if (record.written && position.revision != compact_revision_) {
       Version version = *record.written;
       version.position = position;
-      const absl::Status status = new_values_.Fetch(key, &version);
+      const absl::Status status = position.revision > compact_revision_
+                                      ? new_values_.Fetch(key, &version)
+                                      : new_values_.FetchLocal(key, &version);
       if (status.ok()) {
         change.kv = ViewOf(key, version);
         return true;
@@ -169,6 +171,10 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
 
   bool Emit(const Change& change) {
     if (status_.ok()) reader_.OnChange(change);
+    return status_.ok() || SkipLostValue();
+  }
+  bool SkipLostValue() {
+    if (IsLostValue(status_) && reader_.OnLostValue()) status_ = absl::OkStatus();
     return status_.ok();
   }
   bool StopAt(Position position, absl::string_view key) {

@@ -56,6 +56,10 @@ class ChangeReader {
 
   // The strings of `change` are valid only during the call.
   virtual void OnChange(const Change& change) = 0;
+
+  // Called instead of OnChange() if a value of the change is lost. Returns true to continue the
+  // walk without this change, and false to fail it.
+  virtual bool OnLostValue() { return false; }
 };
 
 // Visits changes in the order in which they were made, starting at `from` and ending after

@@ -274,7 +274,7 @@ Error CheckRevisionInTxn(const RangeRequest& request, RevisionBounds bounds) {
 absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const RangeRequest& request,
                                            Revision current_revision, RequestBudget& budget,
                                            KeyValueSink sink) {
-  ValueReader values(versions);
+  ValueReader values(versions, ValueUse::kResponse);
   const auto emit = [&](absl::string_view key, Version& version) {
     absl::Status status = values.Fetch(key, &version);
     if (status.ok()) sink(ViewOf(key, version));

@@ -31,7 +31,7 @@ void CheckEncodesAndApplies(const kv::Request& request) {
   SYNOD_CHECK(decoded.ok()) << "a valid request encodes to an undecodable command";
   SYNOD_CHECK(kv::EncodeCommand(decoded->request) == bytes);
   kv::Result result = NewStore().Apply(request);
-  SYNOD_CHECK(result.error != kv::Error::kCorrupt);
+  SYNOD_CHECK(result.error != kv::Error::kUnreadable);
   if (auto* txn = std::get_if<kv::TxnResponse>(&result.response)) {
     pb::TxnResponse response;
     api::ToProto(std::move(*txn), result.revision, response);
@@ -42,7 +42,7 @@ void RunRange(const pb::RangeRequest& message) {
   const kv::RangeRequest range = api::FromProto(message);
   if (kv::Validate(range) != kv::Error::kNone) return;
   kv::ReadResult<kv::RangeResponse> result = NewStore().TryRange(range);
-  SYNOD_CHECK(result.error != kv::Error::kCorrupt);
+  SYNOD_CHECK(result.error != kv::Error::kUnreadable);
   if (range.limit > 0) {
     SYNOD_CHECK(result.response.kvs.size() <= static_cast<size_t>(range.limit));
   }
@@ -56,7 +56,7 @@ void RunTxn(const pb::TxnRequest& message) {
   if (kv::Validate(txn, kMaxTxnOps) != kv::Error::kNone) return;
   if (!kv::IsReadOnly(txn)) return CheckEncodesAndApplies(std::move(txn));
   kv::Store store = NewStore();
-  SYNOD_CHECK(store.machine().View()->Txn(txn).error != kv::Error::kCorrupt);
+  SYNOD_CHECK(store.machine().View()->Txn(txn).error != kv::Error::kUnreadable);
 }
 
 template <class Message>

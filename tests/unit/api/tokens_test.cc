@@ -147,7 +147,8 @@ TEST_F(LoginsTest, UnreadableExtensionIsAnErrorOnceTokenDependsOnIt) {
   EXPECT_TRUE(Use(*provider, token));
   EXPECT_EQ(node_.View()->applied(), start);
   clock_.Advance(absl::Minutes(4));
-  EXPECT_EQ(Logins(&*provider, &node_).Authenticate(token, auth_store_).error, kv::Error::kCorrupt);
+  EXPECT_EQ(Logins(&*provider, &node_).Authenticate(token, auth_store_).error,
+            kv::Error::kUnreadable);
 }
 
 TEST_F(LoginsTest, JwtExpiresEvenWhileInUse) {

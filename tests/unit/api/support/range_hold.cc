@@ -71,8 +71,15 @@ class RangeHold::BlockingView final : public kv::ReadView {
     return view_->Hash(revision, is_cancelled);
   }
 
-  kv::Error Walk(KeyValueVisitor visit, kv::IsCancelled is_cancelled) const override {
-    return hold_.BlockWhileHeld(is_cancelled) ? view_->Walk(visit, is_cancelled)
+  absl::StatusOr<uint64_t> ScrubValues(kv::ScrubCursor& cursor) const override {
+    return view_->ScrubValues(cursor);
+  }
+  absl::StatusOr<std::string> ReadVersion(const kv::VersionId& id, bool repair) const override {
+    return view_->ReadVersion(id, repair);
+  }
+  kv::Error Walk(KeyValueVisitor visit, kv::IsCancelled is_cancelled,
+                 DamageVisitor on_damaged) const override {
+    return hold_.BlockWhileHeld(is_cancelled) ? view_->Walk(visit, is_cancelled, on_damaged)
                                               : kv::Error::kCancelled;
   }
 

@@ -164,7 +164,7 @@ TEST(CompactionTest, ReportsMissingHistoryAsCorruption) {
   auto batch = store.engine().NewBatch();
   batch->Delete(storage::Column::kHistory, HistoryKey({7, 0}, "a"));
   ASSERT_TRUE(store.engine().Write(*batch).ok());
-  EXPECT_EQ(store.TryRange({.key = "a", .revision = 6}).error, Error::kCorrupt);
+  EXPECT_EQ(store.TryRange({.key = "a", .revision = 6}).error, Error::kUnreadable);
 }
 
 }  // namespace

@@ -284,7 +284,7 @@ TEST_F(ValueCollectorTest, CorruptValueAffectsOnlyItsKeyAndFile) {
 
   CompactAndSweep(store_.revision());
   EXPECT_EQ(StoredRecords(), kRecordsPerFile + 5u);
-  EXPECT_EQ(store_.TryRange({.key = "k0"}).error, Error::kCorrupt);
+  EXPECT_EQ(store_.TryRange({.key = "k0"}).error, Error::kUnreadable);
   CompactAndSweep(store_.Put("k0", Value(0)).revision);
   EXPECT_EQ(StoredRecords(), 6u);
   ExpectOriginalValues();
