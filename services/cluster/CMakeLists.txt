@@ -6,6 +6,7 @@
 #   lease/           lease renewal and expiry
 #   maintenance/     auto-compaction, defragmentation, the corruption check, the NOSPACE alarm
 #                    and the finalization of upgrades
+#   repair/          the scrubber, and the repair of damaged values and states
 #   snapshot/        snapshot download and installation, and recovery at startup
 #   status/          the cached node status, and forwarding of requests to the leader
 #   interface/       the types and interfaces that the API and the peer transport use
@@ -26,6 +27,7 @@ synod_library(cluster
     maintenance/alarm_cleaner.cc maintenance/upgrade_finalizer.cc
     membership/cluster_identity.cc membership/join_decision.cc membership/member_changes.cc
     membership/membership_rules.cc membership/membership_tracker.cc
+    repair/repairer.cc repair/scrubber.cc
     snapshot/snapshot_receiver.cc snapshot/state_recovery.cc
     status/leader_call.cc status/status_cache.cc
   DEPS synod::group synod::membership)

@@ -63,13 +63,18 @@ LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks cal
     : command_limits_(options.command_limits),
       deps_(deps),
       callbacks_(std::move(callbacks)),
+      repairer_(
+          {options.scrub_interval, options.election_timeout},
+          {deps.state, [this] { return deps_.status_cache->Read(Now()); }, callbacks_.fetch_value,
+           std::bind_front(&LocalMember::RebuildState, this), deps.logger, deps.clock}),
       group_(options.group,
              {deps.workers, deps.log, deps.state, this, deps.metrics, deps.logger, deps.clock},
              std::move(core), recovered),
-      snapshot_receiver_({deps.state_storage, deps.state, &group_.applier(), &group_.log_writer(),
-                          deps.peers, deps.logger, deps.clock},
-                         deps.workers->New(group::WorkerKind::kSnapshot),
-                         {std::bind_front(&LocalMember::OnFetchDone, this), callbacks_.fatal}),
+      snapshot_receiver_(
+          {deps.state_storage, deps.state, &group_.applier(), &group_.log_writer(), deps.peers,
+           deps.logger, deps.clock, callbacks_.fetch_value ? &repairer_ : nullptr},
+          deps.workers->New(group::WorkerKind::kSnapshot),
+          {std::bind_front(&LocalMember::OnFetchDone, this), callbacks_.fatal}),
       member_changes_({options.group.self, options.election_timeout,
                        options.group.driver.ticks.election_ticks(), options.max_learners,
                        options.strict_reconfig_check, options.max_pending_member_changes},
@@ -112,6 +117,11 @@ void LocalMember::Start() {
   // Connect before any log entries are applied. Otherwise, ConnectToMembers() could replace a newer
   // member list with a stale one.
   ConnectToMembers(deps_.membership->members().Get());
+  if (callbacks_.fetch_value) {
+    deps_.state->Get()->machine->SetDamageHandler(&repairer_);
+    repair_worker_ = deps_.workers->New(group::WorkerKind::kMaintenance);
+    repair_worker_->Start([this] { return repairer_.RunOnce(); });
+  }
   snapshot_receiver_.Start();
   defragmenter_.Start();
   group_.Start();
@@ -125,9 +135,12 @@ void LocalMember::RejectClients() {
 
 void LocalMember::Stop() {
   RejectClients();
+  repairer_.Stop();
+  if (repair_worker_ != nullptr) repair_worker_->Stop();
   defragmenter_.Stop();
   snapshot_receiver_.Stop();
   group_.Stop();
+  deps_.state->Get()->machine->SetDamageHandler(nullptr);
 }
 
 // --- client requests ---------------------------------------------------------------------------
@@ -176,6 +189,7 @@ NodeStatus LocalMember::Status() const {
   status.applied = group_.applier().applied();
   status.stall_duration = group_.stalled_for();
   status.load = callbacks_.measure_load();
+  status.damage = repairer_.report();
   return status;
 }
 
@@ -208,6 +222,14 @@ void LocalMember::HandleForwardedQueries(std::vector<LeaseQuery> queries, absl::
   lessor_.Query(std::move(queries), Now() + timeout, std::move(done));
 }
 
+ValueCopy LocalMember::CopyValue(const kv::VersionId& id) const {
+  ValueCopy copy{std::nullopt, group_.applier().applied(), repairer_.report().is_state_damaged};
+  if (id.key.empty()) return copy;
+  if (auto value = View()->ReadVersion(id, /*repair=*/false); value.ok())
+    copy.value = *std::move(value);
+  return copy;
+}
+
 // --- group events ------------------------------------------------------------------------------
 
 void LocalMember::Send(std::vector<paxos::Message> messages) {
@@ -234,7 +256,9 @@ void LocalMember::PublishMembers(const paxos::ConfigurationHistory& configuratio
 }
 
 void LocalMember::ConnectToMembers(const paxos::ConfigurationHistory& configurations) {
-  deps_.peers->SetPeers(deps_.membership->PeersOf(configurations), VersionOf(configurations));
+  PeerUrls peers = deps_.membership->PeersOf(configurations);
+  is_only_member_ = peers.empty();
+  deps_.peers->SetPeers(std::move(peers), VersionOf(configurations));
 }
 
 void LocalMember::FetchSnapshot(const paxos::SnapshotFetch& request) {
@@ -257,6 +281,13 @@ void LocalMember::OnFetchDone(const paxos::SnapshotFetch& request,
     deps_.logger->Warn(warning);
   }
   group_.OnFetchDone({*result, deps_.membership->members().Get()});
+}
+
+void LocalMember::RebuildState(std::shared_ptr<group::State> state, absl::Status cause) {
+  Resign(MonotonicTime::InfiniteFuture(),
+         [this, state = std::move(state), cause = std::move(cause)] {
+           OnStateFailure(*state, "verifying the state", cause);
+         });
 }
 
 void LocalMember::OnLogFailure(absl::string_view operation, const absl::Status& error) {

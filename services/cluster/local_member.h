@@ -29,6 +29,7 @@
 #include "services/cluster/maintenance/upgrade_finalizer.h"
 #include "services/cluster/membership/member_changes.h"
 #include "services/cluster/membership/membership_tracker.h"
+#include "services/cluster/repair/repairer.h"
 #include "services/cluster/snapshot/snapshot_receiver.h"
 #include "services/cluster/snapshot/state_store.h"
 #include "services/cluster/status/status_cache.h"
@@ -43,6 +44,7 @@ class LocalMember final : public Backend, private group::Host {
     absl::Duration election_timeout;
     absl::Duration corruption_check_interval = {};  // Zero disables the corruption check.
     Compactor::Retention retention = {};            // Zero disables auto-compaction.
+    absl::Duration scrub_interval = {};             // Zero disables the scrubber.
     int max_learners = 1;                           // Limit on the members that stay non-voting.
     bool strict_reconfig_check = true;  // Rejects membership changes that risk the quorum.
     // See UpgradeFinalizer. If unset, this member never raises the cluster version by itself.
@@ -70,6 +72,7 @@ class LocalMember final : public Backend, private group::Host {
     group::FatalHandler fatal;
     std::function<LoadReport()> measure_load;
     std::function<uint64_t()> random_member_id;  // Returns the ID for a member that is being added.
+    ValueFetcher fetch_value = nullptr;          // If null, the member repairs nothing.
   };
 
   // `core` and `recovered` must have been created from the same paxos::RecoveredState.
@@ -112,6 +115,9 @@ class LocalMember final : public Backend, private group::Host {
   DatabaseSize Size() const override;
   bool has_leader() const override { return deps_.status_cache->has_leader(); }
   uint64_t ballot_round() const override { return deps_.status_cache->ballot_round(); }
+  bool lacks_redundancy() const override {
+    return is_only_member_ || repairer_.report().lost_values > 0;
+  }
   void SetStatusChangeCallback(std::function<void()> callback) override;
   void SetApplyCallback(std::function<void()> callback) override;
   MonotonicTime Now() const override { return deps_.clock->Monotonic(); }
@@ -125,6 +131,9 @@ class LocalMember final : public Backend, private group::Host {
   // result is kRetry.
   void HandleForwardedQueries(std::vector<LeaseQuery> queries, absl::Duration timeout,
                               LeaseResultsCallback done);
+
+  // Serves the ValueFetcher of a peer. Blocks on disk I/O.
+  ValueCopy CopyValue(const kv::VersionId& id) const;
 
   group::Group& group() { return group_; }
   const SnapshotReceiver& snapshot_receiver() const { return snapshot_receiver_; }
@@ -148,12 +157,16 @@ class LocalMember final : public Backend, private group::Host {
   MemberChanges::Callbacks MakeMemberChangeCallbacks();
   void PublishMembers(const paxos::ConfigurationHistory& configurations);
   void ConnectToMembers(const paxos::ConfigurationHistory& configurations);
+  void RebuildState(std::shared_ptr<group::State> state, absl::Status cause);
   void OnFetchDone(const paxos::SnapshotFetch& request, const absl::StatusOr<Slot>& result);
 
   const kv::CommandLimits command_limits_;
   const Deps deps_;
   const Callbacks callbacks_;
   Hook apply_hook_;  // Holds the callback passed to SetApplyCallback().
+  std::atomic<bool> is_only_member_{false};
+  Repairer repairer_;
+  std::unique_ptr<group::Worker> repair_worker_;  // Null without Callbacks::fetch_value.
   group::Group group_;
   SnapshotReceiver snapshot_receiver_;
   MemberChanges member_changes_;

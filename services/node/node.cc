@@ -289,6 +289,7 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
       .election_timeout = options_.election_timeout,
       .corruption_check_interval = options_.corrupt_check_time,
       .retention = {options_.retention_period, options_.retention_revisions},
+      .scrub_interval = options_.scrub_interval,
       .max_learners = options_.max_learners,
       .strict_reconfig_check = options_.strict_reconfig_check,
       .finalize_delay = options_.auto_finalize_delay > absl::ZeroDuration()
@@ -304,8 +305,9 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
       cluster::LocalMember::Deps{&*threads_, data_dir_->log(), data_dir_->state(),
                                  data_dir_->state_storage(), &membership_, &status_cache_,
                                  peer_endpoint_->client(), &metrics_.group, logger_, clock_},
-      cluster::LocalMember::Callbacks{std::move(fatal), [this] { return MeasureLoad(); },
-                                      RandomNumber},
+      cluster::LocalMember::Callbacks{
+          std::move(fatal), [this] { return MeasureLoad(); }, RandomNumber,
+          std::bind_front(&PeerEndpoint::FetchValue, peer_endpoint_.get())},
       paxos::Replica::New(std::move(replica_options), std::move(recovered)),
       std::move(group_state));
   // Attach the member to the peer endpoint first. If the member started earlier, the first messages

@@ -112,6 +112,11 @@ void PeerEndpoint::SetRequestHandlers(peers::PeerTransportOptions& transport) {
   };
   transport.open_snapshot = std::bind_front(&group::SnapshotStore::Open, &snapshots_);
   transport.hash_store = std::bind_front(&PeerEndpoint::HashStore, this);
+  transport.copy_value = [this](const kv::VersionId& id) -> absl::StatusOr<cluster::ValueCopy> {
+    cluster::LocalMember* const member = member_.load();
+    if (member == nullptr) return NotServingError();
+    return member->CopyValue(id);
+  };
   transport.change_members = [this](cluster::MemberChange change, absl::Duration timeout,
                                     cluster::MemberChangeCallback done) {
     cluster::LocalMember* const member = member_.load();
@@ -157,6 +162,12 @@ absl::StatusOr<group::SlotTimes> PeerEndpoint::FetchSlotTimes(NodeId member, Slo
                                                               absl::Duration timeout) {
   return peers::FetchSlotTimes({transport_.get(), member}, slot, timeout,
                                [this] { return canceled_.load(); });
+}
+
+absl::StatusOr<cluster::ValueCopy> PeerEndpoint::FetchValue(NodeId member, const kv::VersionId& id,
+                                                            absl::Duration timeout) {
+  return peers::FetchValue({transport_.get(), member}, id, timeout,
+                           [this] { return canceled_.load(); });
 }
 
 void PeerEndpoint::CancelCalls() {

@@ -74,6 +74,10 @@ class PeerEndpoint {
   cluster::PeerClient* client() { return client_.get(); }
   EventLoop* loop() { return transport_->loop(); }
 
+  // See cluster::ValueFetcher.
+  absl::StatusOr<cluster::ValueCopy> FetchValue(NodeId member, const kv::VersionId& id,
+                                                absl::Duration timeout);
+
  private:
   PeerEndpoint(const NodeOptions& options, ClusterId cluster_id, const Clock* clock);
 

@@ -188,6 +188,21 @@ absl::StatusOr<kv::HashResponse> FetchHash(Callee callee, kv::Revision revision,
   return kv::HashResponse{hash.hash(), hash.compact_revision(), revision};
 }
 
+absl::StatusOr<cluster::ValueCopy> FetchValue(Callee callee, const kv::VersionId& id,
+                                              absl::Duration timeout,
+                                              kv::IsCancelled is_cancelled) {
+  paxos::v1::Request request = RequestWithTimeout(timeout);
+  request.mutable_copy_value()->set_key(id.key);
+  request.mutable_copy_value()->set_revision(id.position.revision);
+  request.mutable_copy_value()->set_sub_revision(id.position.sub);
+  ASSIGN_OR_RETURN(const auto response,
+                   PendingCall(callee, std::move(request))
+                       .Wait(paxos::v1::Response::kCopyValue, timeout, is_cancelled));
+  const paxos::v1::CopyValueResponse& in = response.copy_value();
+  return cluster::ValueCopy{in.has_value() ? std::optional(in.value()) : std::nullopt,
+                            Slot(in.applied_slot()), in.is_state_damaged()};
+}
+
 absl::StatusOr<group::SlotTimes> FetchSlotTimes(Callee callee, Slot slot, absl::Duration timeout,
                                                 kv::IsCancelled is_cancelled) {
   paxos::v1::Request request = RequestWithTimeout(timeout);

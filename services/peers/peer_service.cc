@@ -17,6 +17,7 @@ namespace {
 // Limits on queued and running requests, across all peers.
 constexpr size_t kMaxSnapshotRequests = 128;
 constexpr size_t kMaxHashRequests = 2;
+constexpr size_t kMaxValueRequests = 64;
 
 // Upper limit on the timeout that a peer may request. A peer that forwards a client request also
 // forwards its timeout, so this limit must exceed the longest possible client timeout.
@@ -40,7 +41,8 @@ paxos::v1::Response MakeProbeResponse(Slot chosen) {
 PeerService::PeerService(const PeerTransportOptions& options)
     : options_(options),
       snapshot_pool_(/*threads=*/1, kMaxSnapshotRequests),
-      hash_pool_(/*threads=*/1, kMaxHashRequests) {}
+      hash_pool_(/*threads=*/1, kMaxHashRequests),
+      value_pool_(/*threads=*/1, kMaxValueRequests) {}
 
 void PeerService::Serve(const std::shared_ptr<IncomingCall>& call) {
   switch (call->request.body_case()) {
@@ -52,6 +54,8 @@ void PeerService::Serve(const std::shared_ptr<IncomingCall>& call) {
       return call->respond(FindSlotTimes(*call));
     case paxos::v1::Request::kHashStore:
       return RunOnPool(hash_pool_, &PeerService::HashStore, call);
+    case paxos::v1::Request::kCopyValue:
+      return RunOnPool(value_pool_, &PeerService::CopyValue, call);
     case paxos::v1::Request::kOpenSnapshot:
       return RunOnPool(snapshot_pool_, &PeerService::OpenSnapshot, call);
     case paxos::v1::Request::kReadSnapshot:
@@ -141,6 +145,20 @@ PeerService::Result PeerService::HashStore(const IncomingCall& call) const {
   paxos::v1::Response response;
   response.mutable_hash_store()->set_hash(hash.hash);
   response.mutable_hash_store()->set_compact_revision(hash.compact_revision);
+  return response;
+}
+
+PeerService::Result PeerService::CopyValue(const IncomingCall& call) const {
+  if (call.canceled.load()) return absl::CancelledError();
+  const paxos::v1::CopyValueRequest& request = call.request.copy_value();
+  ASSIGN_OR_RETURN(
+      cluster::ValueCopy copy,
+      options_.copy_value({request.key(), {request.revision(), request.sub_revision()}}));
+  paxos::v1::Response response;
+  paxos::v1::CopyValueResponse& out = *response.mutable_copy_value();
+  if (copy.value) out.set_value(*std::move(copy.value));
+  out.set_applied_slot(copy.applied.value());
+  out.set_is_state_damaged(copy.is_state_damaged);
   return response;
 }
 

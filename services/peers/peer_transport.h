@@ -31,6 +31,7 @@
 #include "services/cluster/interface/lease_query.h"
 #include "services/cluster/interface/member_change.h"
 #include "services/cluster/interface/peer_info.h"
+#include "services/cluster/interface/value_copy.h"
 #include "services/group/pipeline/snapshot_source.h"
 #include "services/group/requests/timeline.h"
 #include "services/kv/state_machine.h"
@@ -131,6 +132,10 @@ struct PeerTransportOptions {
   std::function<absl::StatusOr<kv::HashResponse>(kv::Revision revision,
                                                  kv::IsCancelled is_cancelled)>
       hash_store;
+
+  // Reads a value for a damaged peer. Runs on a worker thread and may block.
+  std::function<absl::StatusOr<cluster::ValueCopy>(const kv::VersionId& id)> copy_value =
+      [](const kv::VersionId&) { return absl::UnavailableError("this node has no store"); };
 
   // Starts a membership change. If this node is not the leader, returns false without calling
   // `done`.

@@ -21,6 +21,17 @@ struct LoadReport {
   uint32_t requests_in_flight = 0;
 };
 
+// The damage that a member has found in its state since it started.
+struct DamageReport {
+  uint64_t lost_values = 0;       // Damaged values for which no good copy has been found.
+  bool is_state_damaged = false;  // The damage can be repaired only by rebuilding the state.
+  uint64_t recent_repairs = 0;    // Values repaired in the last 24 hours.
+  bool is_disk_failing = false;   // Damage keeps recurring, or a repair could not be written.
+  uint64_t repaired_total = 0;
+  uint64_t scrubbed_bytes_total = 0;
+  uint64_t scrub_passes_total = 0;  // Excludes the passes that could not read everything.
+};
+
 // An approximate snapshot of the node's state. Used for the Status and WatchView RPCs and for
 // response headers.
 struct NodeStatus {
@@ -40,6 +51,7 @@ struct NodeStatus {
   absl::Duration stall_duration;       // How long the current log write or apply has been running.
   uint64_t db_size_quota_bytes = 0;    // 0 means no quota.
   LoadReport load;
+  DamageReport damage = {};
 };
 
 }  // namespace synod::cluster

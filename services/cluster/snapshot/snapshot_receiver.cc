@@ -216,6 +216,12 @@ absl::Status SnapshotReceiver::VerifyAndPauseApplier() {
                                             machine.applied().value()));
   }
   RETURN_IF_ERROR(paxos::ConfigurationHistory::Parse(machine.configurations()).status());
+  // Repair damaged values now, because the old state may have the only good copies.
+  state->machine->SetDamageHandler(deps_.damage_handler);
+  for (kv::ScrubCursor cursor; !cursor.is_done;) {
+    if (cancelled_.load()) return absl::CancelledError("the node is shutting down");
+    RETURN_IF_ERROR(machine.View()->ScrubValues(cursor).status());
+  }
   if (deps_.applier->Pause() >= slot) {
     deps_.applier->Resume();
     return absl::FailedPreconditionError("snapshot no longer needed; the node has caught up");

@@ -121,6 +121,7 @@ class SnapshotReceiver {
     PeerClient* peers;
     Logger* logger;
     const Clock* clock;
+    kv::DamageHandler* damage_handler = nullptr;  // For the new state.
   };
 
   // Both callbacks run on the receiver's worker.

@@ -29,7 +29,7 @@ class StateStore {
   // state is corrupt or was marked with MarkCorrupt().
   virtual absl::StatusOr<std::shared_ptr<group::State>> Open(const std::string& dir) = 0;
 
-  // Like Open(), but also verifies every block of the database. Stops early and returns
+  // Like Open(), but also verifies the tables of the database. Stops early and returns
   // absl::CancelledError if `is_cancelled` returns true.
   virtual absl::StatusOr<std::shared_ptr<group::State>> OpenVerified(
       const std::string& dir, std::function<bool()> is_cancelled) = 0;

@@ -75,6 +75,7 @@ struct NodeOptions {
   bool enable_gateway = true;  // Whether the client URLs serve the JSON gateway.
   int64_t buffer_memory_bytes = api::BufferMemory::kDefaultBytes;
   int64_t max_concurrent_streams = 0;  // See api::ClientServerOptions.
+  absl::Duration scrub_interval = absl::Hours(24);
   absl::Duration max_read_duration = absl::Minutes(1);
   api::ProtocolLimits protocol;
   kv::CommandLimits command_limits{.max_auth_bytes = kv::kNewestRules.max_auth_bytes,

@@ -1,0 +1,29 @@
+// The request with which a damaged member asks a peer for a value and for the state of its store.
+#ifndef SYNOD_SERVICES_CLUSTER_INTERFACE_VALUE_COPY_H_
+#define SYNOD_SERVICES_CLUSTER_INTERFACE_VALUE_COPY_H_
+
+#include <functional>
+#include <optional>
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "absl/time/time.h"
+#include "common/base/ids.h"
+#include "services/kv/mvcc/damage.h"
+
+namespace synod::cluster {
+
+struct ValueCopy {
+  std::optional<std::string> value;  // Unset if the peer lacks the version or cannot read it.
+  Slot applied;
+  bool is_state_damaged = false;  // See DamageReport.
+};
+
+// Blocks for up to `timeout`. An empty key requests no value. Returns Unimplemented if the peer
+// runs an earlier release. Thread-safe.
+using ValueFetcher = std::function<absl::StatusOr<ValueCopy>(NodeId peer, const kv::VersionId& id,
+                                                             absl::Duration timeout)>;
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_CLUSTER_INTERFACE_VALUE_COPY_H_

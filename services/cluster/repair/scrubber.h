@@ -1,0 +1,52 @@
+// Verifies the state in the background, so that damage is found while other members still have good
+// copies. A pass reads every table of the engine and then every value that a client could read.
+//
+// Thread safety: none.
+#ifndef SYNOD_SERVICES_CLUSTER_REPAIR_SCRUBBER_H_
+#define SYNOD_SERVICES_CLUSTER_REPAIR_SCRUBBER_H_
+
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "common/base/clock.h"
+#include "services/group/pipeline/applied_state.h"
+#include "services/kv/read/scrub.h"
+
+namespace synod::cluster {
+
+class Scrubber {
+ public:
+  struct Progress {
+    uint64_t bytes = 0;
+    absl::Status error{};
+    bool has_passed = false;  // The step has ended a pass that had no error.
+  };
+
+  // Passes are `interval` apart. Zero disables them. `clock` must outlive the scrubber.
+  Scrubber(absl::Duration interval, const Clock* clock);
+
+  MonotonicTime next_step_time() const { return next_step_time_; }
+
+  // Reads one table or a few megabytes of values. `state` must be the same in every call.
+  Progress Step(const group::State& state);
+
+ private:
+  struct Pass {
+    std::vector<std::string> remaining_tables;
+    kv::ScrubCursor cursor{};
+    bool has_failed = false;
+  };
+
+  const absl::Duration interval_;
+  const Clock& clock_;
+  MonotonicTime next_step_time_;
+  std::optional<Pass> pass_;
+};
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_CLUSTER_REPAIR_SCRUBBER_H_

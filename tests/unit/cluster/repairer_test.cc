@@ -1,0 +1,203 @@
+#include "services/cluster/repair/repairer.h"
+
+#include <gtest/gtest.h>
+
+#include <filesystem>
+#include <fstream>
+#include <iterator>
+#include <map>
+#include <string>
+
+#include "services/storage/engine/rocksdb_engine.h"
+#include "tests/support/manual_clock.h"
+#include "tests/support/process/temp_dir.h"
+#include "tests/unit/kv/support/store.h"
+
+namespace synod::cluster {
+namespace {
+
+// Member 2 has its state on disk. Members 1 and 3 share an intact store.
+class RepairerTest : public ::testing::Test {
+ protected:
+  RepairerTest() {
+    machine().SetDamageHandler(&repairer_);
+    Apply(kv::RaiseClusterVersionRequest{kv::kNewestClusterVersion});
+    for (const char* key : {"a", "b"}) Apply(kv::PutRequest{.key = key, .value = ValueOf(key)});
+    repairer_.RunOnce();
+  }
+
+  static std::string ValueOf(const std::string& key) { return key + std::string(500, '.'); }
+  static kv::TxnRequest PutIfUnchanged(const std::string& key) {
+    kv::TxnRequest txn;
+    kv::Compare& compare = txn.compare.emplace_back();
+    compare.key = key;
+    compare.target = kv::CompareTarget::kValue;
+    compare.value = ValueOf(key);
+    txn.success.emplace_back(kv::PutRequest{.key = key, .value = "new"});
+    return txn;
+  }
+
+  std::shared_ptr<group::State> OpenState() {
+    auto state = std::make_shared<group::State>();
+    state->engine = storage::OpenRocksdbEngine({.dir = dir_ / "state"}).value();
+    state->machine = kv::StateMachine::Open(state->engine.get()).value();
+    return state;
+  }
+  kv::StateMachine& machine() { return *state_.Get()->machine; }
+
+  absl::StatusOr<std::vector<kv::Result>> ApplyLocally(const kv::Request& request,
+                                                       const kv::CommandHeader& header = {}) {
+    const std::string command = kv::EncodeCommand(request, header);
+    const kv::SlotCommands slot{machine().applied().next(), {command}};
+    return machine().Apply({&slot, 1});
+  }
+  kv::Result Apply(const kv::Request& request, const kv::CommandHeader& header = {}) {
+    peer_store_.Apply(request, header);
+    return ApplyLocally(request, header).value().front();
+  }
+  kv::Error Get(const std::string& key) { return state_.View()->Range({.key = key}).error; }
+
+  // Flips a bit of `text` in the values and tables that contain it.
+  void Damage(const std::string& text) {
+    ASSERT_TRUE(state_.Get()->engine->Flush().ok());
+    for (const auto& entry : std::filesystem::directory_iterator(dir_ / "state")) {
+      if (entry.path().filename().string().starts_with("MANIFEST")) continue;
+      std::fstream file(entry.path());
+      const size_t offset = std::string(std::istreambuf_iterator<char>(file), {}).find(text);
+      if (offset != std::string::npos)
+        file.seekp(static_cast<std::streamoff>(offset)).put(static_cast<char>(text[0] ^ 1));
+    }
+  }
+
+  void RunFor(absl::Duration duration) {
+    for (const MonotonicTime end = clock_.Monotonic() + duration; clock_.Monotonic() < end;)
+      clock_.Advance(repairer_.RunOnce());
+  }
+
+  NodeStatus Status() {
+    NodeStatus status;
+    status.self = NodeId(2);
+    status.chosen = peer_store_.machine().applied();
+    for (const uint64_t id : {1u, 2u, 3u}) {
+      status.members.emplace_back().id = NodeId(id);
+    }
+    return status;
+  }
+
+  absl::StatusOr<ValueCopy> Fetch(NodeId peer, const kv::VersionId& id, absl::Duration) {
+    ++fetch_count_;
+    if (!peers_.contains(peer.value())) return absl::UnavailableError("down");
+    const auto value = peer_store_.machine().View()->ReadVersion(id, /*repair=*/false);
+    return ValueCopy{value.ok() ? std::optional(*value) : std::nullopt,
+                     peer_store_.machine().applied(), peers_[peer.value()] == kDamaged};
+  }
+
+  enum PeerState { kIntact, kDamaged };
+  std::map<uint64_t, PeerState> peers_{{1, kIntact}, {3, kIntact}};  // The reachable ones.
+  int fetch_count_ = 0;
+  int rebuild_count_ = 0;
+  const testing::TempDir dir_;
+  testing::ManualClock clock_;
+  Logger logger_{LogOptions(), &clock_, [](absl::string_view) {}};
+  kv::Store peer_store_;
+  group::AppliedState state_{OpenState()};
+  Repairer repairer_{
+      {absl::Hours(1), absl::Seconds(1)},
+      {&state_, [this] { return Status(); }, std::bind_front(&RepairerTest::Fetch, this),
+       [this](auto, auto) { ++rebuild_count_; }, &logger_, &clock_}};
+};
+
+TEST_F(RepairerTest, ReadRepairsValueInPlace) {
+  Damage(ValueOf("a"));
+  peers_.erase(1);
+  EXPECT_EQ(state_.View()->Range({.key = "a"}).response.kvs.at(0).value, ValueOf("a"));
+  peers_.clear();
+  EXPECT_EQ(machine().Hash(), peer_store_.machine().Hash());
+  EXPECT_EQ(repairer_.report().recent_repairs, 1u);
+}
+
+TEST_F(RepairerTest, RetriesLostValueWithBackoff) {
+  Damage(ValueOf("a"));
+  peers_.clear();
+  for (int i = 0; i < 10; ++i) EXPECT_EQ(Get("a"), kv::Error::kUnreadable);
+  EXPECT_EQ(fetch_count_, 2);
+  EXPECT_EQ(Get("b"), kv::Error::kNone);
+  RunFor(absl::Minutes(2));
+  EXPECT_LT(fetch_count_, 50);
+  EXPECT_EQ(repairer_.report().lost_values, 1u);
+  peers_[3] = kIntact;
+  RunFor(absl::Seconds(11));
+  EXPECT_EQ(repairer_.report().lost_values, 0u);
+  EXPECT_EQ(repairer_.report().repaired_total, 1u);
+}
+
+TEST_F(RepairerTest, LostValueCostsOnlyTheResponseOfWrite) {
+  Damage(ValueOf("a"));
+  peers_.clear();
+  const kv::DeleteRangeRequest request{.key = "a", .prev_kv = true};
+  EXPECT_EQ(Apply(request, {.request_id = "3/x"}).error, kv::Error::kResponseUnreadable);
+  const kv::Revision revision = Apply(kv::PutRequest{.key = "a"}).revision;
+  EXPECT_EQ(Apply(request, {.request_id = "3/x"}).error, kv::Error::kResponseNotStored);
+  Apply(kv::CompactRequest{revision});
+  EXPECT_EQ(machine().Hash(), peer_store_.machine().Hash());
+  RunFor(absl::Minutes(2));
+  EXPECT_EQ(repairer_.report().lost_values, 0u);
+}
+
+TEST_F(RepairerTest, ComparisonUsesValueThatPeerHasReplaced) {
+  Damage(ValueOf("a"));
+  EXPECT_TRUE(std::get<kv::TxnResponse>(Apply(PutIfUnchanged("a")).response).succeeded);
+}
+
+TEST_F(RepairerTest, ComparisonNeedsNewStateIfPeerHasCompactedValue) {
+  Damage(ValueOf("a"));
+  peer_store_.Compact(peer_store_.Apply(PutIfUnchanged("a")).revision);
+  EXPECT_TRUE(absl::IsDataLoss(ApplyLocally(PutIfUnchanged("a")).status()));
+}
+
+TEST_F(RepairerTest, ScrubberRepairsReadableValuesOnly) {
+  Apply(kv::CompactRequest{Apply(kv::DeleteRangeRequest{.key = "a"}).revision});
+  for (int i = 0; i < 2500; ++i) Apply(kv::PutRequest{.key = std::to_string(i), .value = "v"});
+  Apply(kv::PutRequest{.key = "b", .value = ValueOf("newest")});
+  for (const char* name : {"a", "b", "newest"}) Damage(ValueOf(name));
+  RunFor(absl::Minutes(2));
+  EXPECT_EQ(repairer_.report().scrub_passes_total, 1u);
+  EXPECT_EQ(repairer_.report().repaired_total, 2u);
+  EXPECT_EQ(fetch_count_, 2);
+}
+
+TEST_F(RepairerTest, ReportsRecurringDamageForOneDay) {
+  for (int i = 0; i < 3; ++i) {
+    EXPECT_FALSE(repairer_.report().is_disk_failing);
+    Damage(ValueOf("a"));
+    RunFor(absl::Hours(1));
+  }
+  EXPECT_TRUE(repairer_.report().is_disk_failing);
+  RunFor(absl::Hours(24));
+  EXPECT_FALSE(repairer_.report().is_disk_failing);
+}
+
+TEST_F(RepairerTest, UnconfirmedReadErrorKeepsState) {
+  repairer_.OnReadError(absl::DataLossError("transient"));
+  RunFor(absl::Minutes(2));
+  EXPECT_EQ(rebuild_count_, 0);
+}
+
+TEST_F(RepairerTest, RebuildsDamagedTableOnlyIfClusterCanSpareMember) {
+  Apply(kv::PutRequest{.key = "marker"});
+  Damage("marker");
+  for (const auto& peers : std::vector<std::map<uint64_t, PeerState>>{
+           {}, {{1, kIntact}}, {{1, kDamaged}, {3, kDamaged}}, {{1, kDamaged}, {3, kIntact}}}) {
+    peers_ = peers;
+    RunFor(absl::Minutes(2));
+    EXPECT_TRUE(repairer_.report().is_state_damaged);
+    EXPECT_EQ(rebuild_count_, 0);
+  }
+  EXPECT_EQ(repairer_.report().scrub_passes_total, 0u);
+  peers_ = {{1, kIntact}, {3, kDamaged}};
+  RunFor(absl::Seconds(2));
+  EXPECT_EQ(rebuild_count_, 1);
+}
+
+}  // namespace
+}  // namespace synod::cluster
