@@ -34,6 +34,9 @@ class GrpcClientCall : private Http2Stream {
   // Half-closes the call. No more messages may be sent.
   void CloseSend();
 
+  // Returns the received part of an incomplete message, with its prefix.
+  absl::string_view partial_frame() const { return reader_.partial_frame(); }
+
   // Changes the maximum size of a response message for the rest of the call.
   void SetMaxMessageBytes(size_t bytes) { reader_.set_max_message_bytes(bytes); }
 

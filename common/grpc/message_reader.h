@@ -56,6 +56,9 @@ class GrpcMessageReader {
     return partial_message_.empty() ? 0 : partial_message_.capacity();
   }
 
+  // Returns the received part of an incomplete message, with its prefix.
+  absl::string_view partial_frame() const { return partial_message_; }
+
   // Returns the length of the partially received message, or 0 if it is not known.
   size_t announced_bytes() const;
 

@@ -150,6 +150,9 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   // Lets other large requests proceed (see UploadThrottle) although this call has not responded.
   void ReleaseUploadTurn() { upload_.reset(); }
 
+  // Returns the received part of an incomplete message, with its prefix.
+  absl::string_view partial_frame() const { return reader_.partial_frame(); }
+
   // Overrides the server's maximum request message size for the rest of this call.
   void SetMaxMessageBytes(size_t bytes) { reader_.set_max_message_bytes(bytes); }
 

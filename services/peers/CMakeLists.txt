@@ -14,8 +14,8 @@ synod_library(peers
   SOURCES
     dialed_connection.cc hello.cc peer_connection.cc peer_link.cc
     peer_server.cc peer_service.cc peer_transport.cc
-    join_call.cc peer_calls.cc transport_client.cc
+    join_call.cc peer_calls.cc transport_client.cc codec/frame_checksum.cc
   DEPS
     synod::group synod::grpc_service synod::kv synod::paxos synod::protos synod::tls synod::url
     absl::status absl::statusor absl::synchronization absl::time
-  PRIVATE_DEPS synod::member_codec synod::peer_codec)
+  PRIVATE_DEPS synod::member_codec synod::peer_codec PkgConfig::xxhash)

@@ -54,6 +54,7 @@ class DialedConnection final : public PeerConnection, private ClientConnection::
   }
 
   void OnHello(absl::string_view bytes) {  // Handles the peer's handshake message (peer.proto).
+    if (absl::Status status = VerifyChecksum(kExchange, bytes); !status.ok()) return Close(status);
     paxos::v1::Envelope envelope;
     if (!envelope.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
       return Close(absl::InvalidArgumentError("received a malformed hello message"));
@@ -88,6 +89,9 @@ class DialedConnection final : public PeerConnection, private ClientConnection::
   }
   size_t UnsentBytes(Channel channel) const override {
     return (channel == kExchange ? exchange_stream_ : snapshot_stream_).unsent_size();
+  }
+  absl::string_view PartialFrame(Channel channel) const override {
+    return (channel == kExchange ? exchange_stream_ : snapshot_stream_).partial_frame();
   }
   void CloseSocket() override { http_connection_->session().Close("closed by this node"); }
 

@@ -8,9 +8,9 @@
 #include "common/base/clock.h"
 #include "common/base/status_macros.h"
 #include "common/grpc/client_call.h"
-#include "common/grpc/message_reader.h"
 #include "common/net/dialer.h"
 #include "common/net/event_loop.h"
+#include "services/peers/codec/frame_checksum.h"
 #include "services/peers/codec/member_codec.h"
 #include "services/peers/codec/peer_codec.h"
 #include "services/peers/dialed_connection.h"
@@ -64,7 +64,7 @@ class JoinCall final : private GrpcClientCall, private ClientConnection::Observe
     if (!Start(connection_.get(), url_.address.ToString(), path_)) {
       return Stop(absl::UnavailableError("the peer is not accepting new streams"));
     }
-    Send(GrpcFrame(request_));
+    Send(SealFrame(UnsealedFrame(request_)));
     CloseSend();
   }
 
@@ -74,6 +74,7 @@ class JoinCall final : private GrpcClientCall, private ClientConnection::Observe
   }
 
   void OnMessage(absl::string_view bytes) override {
+    if (!ChecksumVerifier().Verify(bytes)) return Stop(DamagedMessageError());
     has_response_ = response_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
   }
   void OnDone(const absl::Status& status) override { Stop(status); }

@@ -15,6 +15,8 @@ namespace {
 constexpr size_t kMaxIncomingCalls = 64;
 constexpr size_t kMaxUnsentResponseBytes = 32 << 20;
 
+constexpr absl::Duration kPartialFrameCheckInterval = absl::Seconds(1);
+
 PeerConnection::Channel ChannelOf(const paxos::v1::Request& request) {
   const bool is_snapshot_request =
       request.has_open_snapshot() || request.has_read_snapshot() || request.has_close_snapshot();
@@ -41,7 +43,23 @@ PeerConnection::PeerConnection(const LinkDeps& deps, NodeId peer, Observer* obse
 void PeerConnection::SendHello() {
   paxos::v1::Envelope envelope;
   *envelope.mutable_hello() = MakeHello(deps_.options, peer_);
-  Write(kExchange, GrpcFrame(envelope));
+  Write(kExchange, SealFrame(UnsealedFrame(envelope), sent_frames_[kExchange]++));
+}
+
+absl::Status PeerConnection::VerifyChecksum(Channel channel, absl::string_view bytes) {
+  return verifier_.Verify(bytes, received_frames_[channel]++) ? absl::OkStatus()
+                                                              : DamagedMessageError();
+}
+
+// A damaged length could make a stream wait for a gigabyte of data while its PINGs succeed.
+void PeerConnection::SchedulePartialFrameCheck() {
+  frame_check_timer_ = deps_.loop->AddTimer(kPartialFrameCheckInterval, [this] {
+    if (state_ == State::kClosed) return;
+    for (const Channel channel : {kExchange, kSnapshots}) {
+      if (!verifier_.VerifyStart(PartialFrame(channel))) return Close(DamagedMessageError());
+    }
+    SchedulePartialFrameCheck();
+  });
 }
 
 void PeerConnection::ReportPeerMetadata(const paxos::v1::Hello& hello) {
@@ -50,6 +68,7 @@ void PeerConnection::ReportPeerMetadata(const paxos::v1::Hello& hello) {
 
 void PeerConnection::Open() {
   state_ = State::kOpen;
+  SchedulePartialFrameCheck();
   observer_->OnOpen(this);
 }
 
@@ -71,13 +90,13 @@ void PeerConnection::Close(const absl::Status& reason) {
 
 void PeerConnection::SendFrame(Channel channel, std::string frame) {
   observer_->OnEnvelopeSent(frame.size() - kGrpcPrefixBytes);
-  Write(channel, std::move(frame));
+  Write(channel, SealFrame(std::move(frame), sent_frames_[channel]++));
 }
 
 void PeerConnection::SendMessages(const std::vector<paxos::Message>& messages) {
-  std::string fields(kGrpcPrefixBytes, '\0');
+  std::string fields(kFrameHeaderBytes, '\0');
   AppendEnvelope(messages, send_envelope_.Reset(), fields);
-  SendFrame(kExchange, GrpcFrame(paxos::v1::Envelope::default_instance(), std::move(fields)));
+  SendFrame(kExchange, std::move(fields));
 }
 
 void PeerConnection::Call(paxos::v1::Request request, PeerTransport::ResponseCallback done) {
@@ -85,7 +104,7 @@ void PeerConnection::Call(paxos::v1::Request request, PeerTransport::ResponseCal
   outgoing_calls_[request.id()] = {channel, std::move(done)};
   paxos::v1::Envelope envelope;
   *envelope.mutable_request() = std::move(request);
-  SendFrame(channel, GrpcFrame(envelope));
+  SendFrame(channel, UnsealedFrame(envelope));
 }
 
 void PeerConnection::CancelCall(uint64_t id) {
@@ -93,7 +112,7 @@ void PeerConnection::CancelCall(uint64_t id) {
   if (call.empty()) return;
   paxos::v1::Envelope envelope;
   envelope.set_canceled_request_id(id);
-  SendFrame(call.mapped().channel, GrpcFrame(envelope));
+  SendFrame(call.mapped().channel, UnsealedFrame(envelope));
 }
 
 void PeerConnection::OnEnvelope(Channel channel, absl::string_view bytes) {
@@ -102,6 +121,7 @@ void PeerConnection::OnEnvelope(Channel channel, absl::string_view bytes) {
     return Close(absl::InvalidArgumentError("received an envelope during the handshake"));
   }
   observer_->OnEnvelopeReceived(bytes.size());
+  if (absl::Status status = VerifyChecksum(channel, bytes); !status.ok()) return Close(status);
   paxos::v1::Envelope& envelope = receive_envelope_.Reset();
   if (!envelope.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
     return Close(absl::InvalidArgumentError("received a malformed envelope"));
@@ -176,7 +196,7 @@ void PeerConnection::Respond(Channel channel, uint64_t id,
     response.set_error_message(std::string(result.status().message()));
   }
   response.set_id(id);
-  std::string frame = GrpcFrame(envelope);
+  std::string frame = UnsealedFrame(envelope);
   unsent_response_bytes_[channel] += frame.size();
   SendFrame(channel, std::move(frame));
 }

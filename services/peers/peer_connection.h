@@ -26,6 +26,7 @@
 #include "common/net/event_loop.h"
 #include "common/net/task_scope.h"
 #include "google/protobuf/arena.h"
+#include "services/peers/codec/frame_checksum.h"
 #include "services/peers/peer_service.h"
 #include "services/peers/peer_transport.h"
 #include "synod/paxos/v1/peer.pb.h"
@@ -84,6 +85,8 @@ class PeerConnection : public EventLoop::Handler {
     virtual void OnClosed(PeerConnection* connection, const absl::Status& reason) = 0;
   };
 
+  ~PeerConnection() override { deps_.loop->CancelTimer(frame_check_timer_); }
+
   // Returns whether the caller should wait for OnDrained() before calling SendMessages().
   bool is_send_buffer_full() const { return UnsentBytes(kExchange) >= kTargetEnvelopeBytes; }
 
@@ -112,6 +115,9 @@ class PeerConnection : public EventLoop::Handler {
 
   // Sends this node's hello message (see hello.h).
   void SendHello();
+  // Returns an error if the next envelope of a stream is damaged. Subclasses call this for the
+  // hello.
+  absl::Status VerifyChecksum(Channel channel, absl::string_view bytes);
   // Reports the peer's name and client URLs to PeerTransportOptions::on_peer_metadata. `hello`
   // must have been validated.
   void ReportPeerMetadata(const paxos::v1::Hello& hello);
@@ -128,6 +134,8 @@ class PeerConnection : public EventLoop::Handler {
   // Queues a framed gRPC message on a stream.
   virtual void Write(Channel channel, std::string frame) = 0;
   virtual size_t UnsentBytes(Channel channel) const = 0;
+  // Returns the received part of an incomplete frame.
+  virtual absl::string_view PartialFrame(Channel channel) const = 0;
   // Stops using the streams and sends `reason` to the peer if possible.
   virtual void EndStreams(const absl::Status& /*reason*/) {}
   // Called after Close(), outside the HTTP/2 session's callbacks.
@@ -153,7 +161,8 @@ class PeerConnection : public EventLoop::Handler {
 
   void OnFlush() final { CloseSocket(); }
 
-  void SendFrame(Channel channel, std::string frame);
+  void SchedulePartialFrameCheck();
+  void SendFrame(Channel channel, std::string frame);  // `frame` is not sealed yet.
   absl::Status Dispatch(Channel channel, paxos::v1::Envelope& envelope);
   absl::Status DeliverMessages(paxos::v1::Envelope& envelope);
   absl::Status Serve(Channel channel, const paxos::v1::Request& request);
@@ -164,6 +173,10 @@ class PeerConnection : public EventLoop::Handler {
   const NodeId peer_;
   Observer* const observer_;
   State state_ = State::kHandshake;
+  ChecksumVerifier verifier_;
+  std::array<uint32_t, 2> sent_frames_{};      // Per channel.
+  std::array<uint32_t, 2> received_frames_{};  // Per channel.
+  EventLoop::TimerId frame_check_timer_{MonotonicTime::InfiniteFuture(), 0};
   ScratchEnvelope send_envelope_;
   ScratchEnvelope receive_envelope_;
   std::map<uint64_t, OutgoingCall> outgoing_calls_;

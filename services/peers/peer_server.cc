@@ -95,11 +95,13 @@ class PreHandshakeCall : public GrpcCall {
 
  private:
   void OnMessage(absl::string_view bytes) final {
+    is_request_damaged_ = !ChecksumVerifier().Verify(bytes);
     is_request_valid_ = request_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
   }
   void OnCancel() final { Reply(absl::CancelledError()); }
 
   void OnHalfClose() final {
+    if (is_request_damaged_) return Reply(DamagedMessageError());
     if (!is_request_valid_) {
       return Reply(absl::InvalidArgumentError("the request cannot be parsed"));
     }
@@ -111,6 +113,7 @@ class PreHandshakeCall : public GrpcCall {
   const PeerTransportOptions& options_;
   Request request_;
   bool is_request_valid_ = false;
+  bool is_request_damaged_ = false;
   bool replied_ = false;
 };
 
@@ -136,7 +139,7 @@ class JoinServerCall final : public PreHandshakeCall<paxos::v1::JoinRequest> {
     paxos::v1::JoinResponse response;
     EncodeClusterFields(*result, response);
     response.set_member_id(result->member.value());
-    Reply(absl::OkStatus(), GrpcFrame(response));
+    Reply(absl::OkStatus(), SealFrame(UnsealedFrame(response)));
   }
 };
 
@@ -153,7 +156,7 @@ class DiscoverServerCall final : public PreHandshakeCall<paxos::v1::JoinRequest>
     EncodeClusterFields(*result, response);
     response.set_member_id(result->seed.value());
     response.set_knows_caller(result->knows_caller);
-    Reply(absl::OkStatus(), GrpcFrame(response));
+    Reply(absl::OkStatus(), SealFrame(UnsealedFrame(response)));
   }
 };
 
@@ -183,7 +186,7 @@ class AutoJoinServerCall final : public PreHandshakeCall<paxos::v1::AutoJoinRequ
       const absl::Status status = AutoJoinStatus(outcome);
       AuditJoin(logger, record, status, IsOutcomeUnknown(outcome.failure));
       poster.Post([this, status] {
-        Reply(status, status.ok() ? GrpcFrame(paxos::v1::AutoJoinResponse()) : "");
+        Reply(status, status.ok() ? SealFrame(UnsealedFrame(paxos::v1::AutoJoinResponse())) : "");
       });
     };
     const absl::Status started =
@@ -244,10 +247,12 @@ class AcceptedConnection final : public PeerConnection {
   using PeerConnection::in_handshake;
   using PeerConnection::OnDrained;
   using PeerConnection::OnEnvelope;
+  using PeerConnection::VerifyChecksum;
 
  private:
   void Write(Channel channel, std::string frame) override;
   size_t UnsentBytes(Channel channel) const override;
+  absl::string_view PartialFrame(Channel channel) const override;
   void EndStreams(const absl::Status& reason) override;
   // Safe to call right after EndStreams(), because the server does not destroy `http_connection_`
   // until the end of the current event loop iteration.
@@ -265,6 +270,7 @@ class AcceptedStream final : public GrpcCall {
   AcceptedStream(const GrpcCallArgs& args, ServerState* server, PeerConnection::Channel channel)
       : GrpcCall(args), server_(server), http_connection_(args.connection), channel_(channel) {}
 
+  using GrpcCall::partial_frame;
   using GrpcCall::unsent_size;
 
   void End(const absl::Status& reason) {
@@ -291,6 +297,7 @@ class AcceptedStream final : public GrpcCall {
   }
 
   absl::Status OnHello(absl::string_view bytes) {
+    if (!ChecksumVerifier().Verify(bytes)) return DamagedMessageError();
     paxos::v1::Envelope envelope;
     if (!envelope.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
       return absl::InvalidArgumentError("the hello cannot be parsed");
@@ -305,6 +312,8 @@ class AcceptedStream final : public GrpcCall {
     }
     auto new_connection =
         std::make_unique<AcceptedConnection>(server_, http_connection_, NodeId(hello.from()), link);
+    // The hello is intact. This call records whether the peer sends checksums.
+    new_connection->VerifyChecksum(channel_, bytes).IgnoreError();
     Attach(new_connection.get());
     new_connection->AttachExchange(this, hello);
     link->Accept(std::move(new_connection));
@@ -356,6 +365,10 @@ void AcceptedConnection::Write(Channel channel, std::string frame) {
 
 size_t AcceptedConnection::UnsentBytes(Channel channel) const {
   return streams_[channel]->unsent_size();
+}
+
+absl::string_view AcceptedConnection::PartialFrame(Channel channel) const {
+  return streams_[channel]->partial_frame();
 }
 
 void AcceptedConnection::EndStreams(const absl::Status& reason) {

@@ -45,7 +45,7 @@ const std::vector<Rule>& Rules() {
        {"common", "services/paxos", "services/storage", "services/kv", "services/group"}},
       {"services/peers",
        {"common", "protos", "services/paxos", "services/kv", "services/group",
-        "services/cluster/interface"}},
+        "services/cluster/interface", "services/storage/xxh3.h"}},
       {"services/backup", {"common", "protos", "services/kv", "services/storage/engine/engine.h"}},
       {"services/api",
        {"common", "protos", "services/kv", "services/watch", "services/group/requests/outcome.h",

@@ -212,5 +212,46 @@ TEST_F(PeerPortTest, CapsCallTimeout) {
   EXPECT_EQ(node_.change_timeout(), absl::Minutes(5));
 }
 
+TEST(FrameChecksumTest, DetectsEveryFlippedBitAndLostMessage) {
+  paxos::v1::Envelope envelope;
+  envelope.mutable_response()->mutable_snapshot_chunk()->set_data("balance=1000");
+  const std::string message = SealFrame(UnsealedFrame(envelope)).substr(kGrpcPrefixBytes);
+  for (size_t bit = 0; bit < 8 * message.size(); ++bit) {
+    std::string damaged = message;
+    damaged[bit / 8] = static_cast<char>(damaged[bit / 8] ^ (1 << bit % 8));
+    EXPECT_FALSE(ChecksumVerifier().Verify(damaged)) << bit;
+  }
+  ChecksumVerifier verifier;
+  EXPECT_TRUE(verifier.Verify(envelope.SerializeAsString()));
+  EXPECT_TRUE(verifier.Verify(message));
+  EXPECT_FALSE(verifier.Verify(message, /*index=*/1));
+  EXPECT_FALSE(verifier.Verify(envelope.SerializeAsString()));
+}
+
+TEST_F(PeerPortTest, RejectsDamagedHelloAndJoinRequest) {
+  std::string frame = SealFrame(UnsealedFrame(Hello()));
+  frame.back() ^= 1;
+  EXPECT_EQ(AwaitStatus(Open(kExchangePath, frame)), DamagedMessageError());
+  EXPECT_EQ(AwaitStatus(Open(kJoinPath, frame, /*end=*/true)), DamagedMessageError());
+}
+
+// The parameter is the offset of the damaged byte in a frame.
+class DamagedFrameTest : public PeerPortTest, public ::testing::WithParamInterface<size_t> {};
+
+TEST_P(DamagedFrameTest, ClosesConnectionWithoutDeliveringCommand) {
+  const int32_t exchange_stream = Handshake();
+  paxos::v1::Envelope envelope;
+  EncodeMessage(Accept(kCaller, node_.id(), 1000), *envelope.add_messages());
+  std::string damaged = SealFrame(UnsealedFrame(envelope), 2);
+  damaged[GetParam()] ^= 8;
+  raw_client_->Send(exchange_stream, SealFrame(UnsealedFrame(envelope), 1) + damaged,
+                    /*end=*/false);
+  EXPECT_EQ(AwaitStatus(exchange_stream), DamagedMessageError());
+  EXPECT_EQ(node_.received().size(), 1u);
+}
+
+INSTANTIATE_TEST_SUITE_P(LengthTagAndValue, DamagedFrameTest,
+                         ::testing::Values(size_t{1}, kGrpcPrefixBytes, size_t{500}));
+
 }  // namespace
 }  // namespace synod::peers
