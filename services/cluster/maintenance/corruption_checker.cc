@@ -64,6 +64,12 @@ std::vector<NodeId> FindDivergentMembers(absl::Span<const MemberHash> hashes, si
   return divergent;
 }
 
+bool CoversAllMembers(absl::Span<const MemberHash> hashes, size_t member_count) {
+  return hashes.size() == member_count && std::ranges::all_of(hashes, [&](const MemberHash& entry) {
+           return entry.hash.compact_revision == hashes.front().hash.compact_revision;
+         });
+}
+
 struct CorruptionChecker::CheckRound {
   paxos::ReplicaStatus leader_status;
   kv::Revision revision = 0;
@@ -112,7 +118,16 @@ void CorruptionChecker::CompareHashes(const CheckRound& round) {
   const std::vector<NodeId> divergent =
       FindDivergentMembers(round.hashes, round.leader_status.configuration->voters().size());
   if (divergent.empty()) {
-    if (round.hashes.size() > 1) {
+    const size_t member_count = round.leader_status.configuration->members().size();
+    if (!CoversAllMembers(round.hashes, member_count)) {
+      deps_.logger->Warn("corruption check is incomplete")
+          .With("reason", round.hashes.size() < member_count
+                              ? "a member provided no hash"
+                              : "the members have different compaction revisions")
+          .With("hashes", round.hashes.size())
+          .With("members", member_count)
+          .With("revision", round.revision);
+    } else {
       deps_.logger->Info("corruption check passed")
           .With("members", round.hashes.size())
           .With("revision", round.revision);

@@ -5,7 +5,7 @@
 // sequentially while the cluster keeps serving. It detects errors that checksums cannot, such as
 // values that were corrupted before being stored, or log entries that two members applied
 // differently. A member that does not respond or cannot read its own store is skipped, because
-// neither failure is evidence of divergence.
+// neither failure is evidence of divergence. The check is then logged as incomplete.
 //
 // The check runs only on the leader and is canceled if this member loses leadership. If a mismatch
 // has already been found, this member still raises the alarm through the new leader.
@@ -41,6 +41,9 @@ struct MemberHash {
 // by a majority of the `voter_count` voters is trusted. If no hash has a majority, all of the
 // compared members are returned.
 std::vector<NodeId> FindDivergentMembers(absl::Span<const MemberHash> hashes, size_t voter_count);
+
+// Returns true if there is a hash from each member and all of the hashes are comparable.
+bool CoversAllMembers(absl::Span<const MemberHash> hashes, size_t member_count);
 
 class CorruptionChecker {
  public:

@@ -104,6 +104,15 @@ TEST_F(CorruptionTest, DetectsAndRepairsCorruptMember) {
   EXPECT_THAT(MembersWithAlarms(), IsEmpty());
 }
 
+TEST_F(CorruptionTest, CheckDoesNotPassWithoutEveryMember) {
+  ASSERT_TRUE(cluster.MoveLeader(1, kTimeout));
+  cluster.KillNode(3);
+  EXPECT_TRUE(testing::Await(kTimeout, [&] {
+    return absl::StrContains(cluster.LogOf(1), "corruption check is incomplete");
+  }));
+  EXPECT_FALSE(absl::StrContains(cluster.LogOf(1), "corruption check passed members=2"));
+}
+
 TEST_F(CorruptionTest, HealthChecksFailWhileAlarmIsActive) {
   for (const bool is_active : {true, false}) {
     using Request = etcdserverpb::AlarmRequest;

@@ -165,5 +165,13 @@ TEST_F(CorruptionCheckerTest, RetriesRejectedAlarmRequest) {
   EXPECT_THAT(ActiveAlarms(), ElementsAre(kMember3CorruptAlarm));
 }
 
+TEST(CoversAllMembersTest, RequiresComparableHashFromEachMember) {
+  std::vector<MemberHash> hashes = {{NodeId(1), {}}, {NodeId(2), {}}};
+  EXPECT_TRUE(CoversAllMembers(hashes, 2));
+  EXPECT_FALSE(CoversAllMembers(hashes, 3));
+  ++hashes[1].hash.compact_revision;
+  EXPECT_FALSE(CoversAllMembers(hashes, 2));
+}
+
 }  // namespace
 }  // namespace synod::cluster
