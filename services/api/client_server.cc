@@ -38,7 +38,8 @@ class StatusFeed {
   // Returns the maximum delay until the next poll.
   using PollCallback = std::function<absl::Duration(bool changed)>;
 
-  // The first poll starts immediately. `backend` must outlive the feed.
+  // The first poll starts immediately. `backend` must outlive the feed. If it is null, the feed
+  // only polls periodically.
   StatusFeed(cluster::Backend* backend, PollCallback poll);
   StatusFeed(const StatusFeed&) = delete;
   StatusFeed& operator=(const StatusFeed&) = delete;
@@ -60,16 +61,18 @@ class StatusFeed {
 
 StatusFeed::StatusFeed(cluster::Backend* backend, PollCallback poll)
     : backend_(backend), poll_(std::move(poll)) {
-  backend_->SetStatusChangeCallback([this] {
-    absl::MutexLock lock(&mutex_);
-    changed_ = true;
-    wake_.Signal();
-  });
+  if (backend_ != nullptr) {
+    backend_->SetStatusChangeCallback([this] {
+      absl::MutexLock lock(&mutex_);
+      changed_ = true;
+      wake_.Signal();
+    });
+  }
   thread_ = std::thread([this] { Run(); });
 }
 
 StatusFeed::~StatusFeed() {
-  backend_->SetStatusChangeCallback(nullptr);
+  if (backend_ != nullptr) backend_->SetStatusChangeCallback(nullptr);
   {
     absl::MutexLock lock(&mutex_);
     stopping_ = true;
@@ -106,6 +109,7 @@ constexpr size_t kMemoryBytesPerConnection = 64 << 10;
 constexpr size_t kDecodingBytesPerTxnOp = 64 << 10;
 
 constexpr absl::Duration kHealthPollInterval = absl::Milliseconds(200);
+constexpr absl::Duration kStallPollInterval = absl::Seconds(1);
 constexpr absl::Duration kStartupPollInterval = absl::Milliseconds(20);
 
 HttpServerOptions ToHttpServerOptions(const ClientServerOptions& options) {
@@ -260,6 +264,14 @@ class GrpcClientServer final : public ClientServer {
       return std::min(is_ready ? kHealthPollInterval : kStartupPollInterval,
                       view_service_.Publish(changed));
     });
+    // Publishing a view reads the store, so a stuck read can block the feed above.
+    stall_feed_.emplace(nullptr, [this](bool) {
+      if (environment_.backend->Status().stall_duration > environment_.options.stall_timeout) {
+        health_service_.SetServing(false);
+        watch_services_.Poll(/*connected=*/false);
+      }
+      return kStallPollInterval;
+    });
     return absl::OkStatus();
   }
 
@@ -273,6 +285,7 @@ class GrpcClientServer final : public ClientServer {
     watch_services_.Shutdown();
     server_->Drain(grace_period);
     status_feed_.reset();
+    stall_feed_.reset();
   }
 
  private:
@@ -304,6 +317,7 @@ class GrpcClientServer final : public ClientServer {
   MonotonicTime last_leader_seen_time_ =
       MonotonicTime::InfinitePast();  // Accessed only by the callback of `status_feed_`.
   std::optional<StatusFeed> status_feed_;
+  std::optional<StatusFeed> stall_feed_;
 };
 
 }  // namespace

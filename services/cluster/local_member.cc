@@ -187,10 +187,14 @@ NodeStatus LocalMember::Status() const {
   NodeStatus status = deps_.status_cache->Read(Now());
   status.cluster_uuid = deps_.membership->identity().uuid();
   status.applied = group_.applier().applied();
-  status.stall_duration = group_.stalled_for();
+  status.stall_duration = std::max(group_.stalled_for(), callbacks_.oldest_read());
   status.load = callbacks_.measure_load();
   status.damage = repairer_.report();
   return status;
+}
+
+absl::Duration LocalMember::StateStall() const {
+  return std::max(group_.applier().stalled_for(), callbacks_.oldest_read());
 }
 
 DatabaseSize LocalMember::Size() const {

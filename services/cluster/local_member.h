@@ -73,6 +73,8 @@ class LocalMember final : public Backend, private group::Host {
     std::function<LoadReport()> measure_load;
     std::function<uint64_t()> random_member_id;  // Returns the ID for a member that is being added.
     ValueFetcher fetch_value = nullptr;          // If null, the member repairs nothing.
+    // Returns the age of the oldest disk read in progress.
+    std::function<absl::Duration()> oldest_read = absl::ZeroDuration;
   };
 
   // `core` and `recovered` must have been created from the same paxos::RecoveredState.
@@ -96,6 +98,9 @@ class LocalMember final : public Backend, private group::Host {
   void Resign(MonotonicTime deadline, std::function<void()> done) {
     member_changes_.Resign(deadline, std::move(done));
   }
+
+  // Returns the age of the oldest apply operation or disk read in progress. Never blocks.
+  absl::Duration StateStall() const;
 
   // Backend implementation.
   void Propose(kv::Command command, MonotonicTime deadline, group::ProposeCallback done) override;

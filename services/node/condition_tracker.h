@@ -31,6 +31,8 @@ struct PeerSample {
   absl::Duration clock_offset = {};
   Slot chosen = {};
   bool runs_other_build = false;
+  bool is_voter = false;
+  absl::Duration state_stall = {};  // See HealthSample.
 };
 
 // The measurements that may block on the disk.
@@ -67,7 +69,8 @@ struct HealthSample {
   bool has_leader = false;
   Slot chosen = {};
   Slot applied = {};
-  absl::Duration log_stall = {};  // How long the current log write has been running.
+  absl::Duration log_stall = {};    // How long the current log write has been running.
+  absl::Duration state_stall = {};  // Age of the oldest apply operation or disk read in progress.
   ActivityTotals totals = {};
   StorageSample storage = {};
   std::map<NodeId, PeerSample> peers = {};
@@ -87,6 +90,7 @@ class ConditionTracker {
     uint64_t quota_bytes = 0;            // 0 disables NEAR_QUOTA.
     absl::Duration max_backup_age = {};  // Zero disables STALE_BACKUP.
     bool has_auto_compaction = false;    // True disables UNCOMPACTED_HISTORY.
+    absl::Duration stall_timeout = absl::Seconds(3);
   };
 
   explicit ConditionTracker(const Limits& limits) : limits_(limits) {}

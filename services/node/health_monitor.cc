@@ -57,6 +57,7 @@ std::map<NodeId, PeerSample> PeerProber::Poll(const cluster::NodeStatus& status)
     sample.is_connected = is_connected;
     peer.clock_offset_seconds->Set(absl::ToDoubleSeconds(sample.clock_offset));
     if (!is_connected) continue;
+    sample.is_voter = !member.non_voting;
     if (peer.send_time) {
       sample.round_trip = std::max(sample.round_trip, now - *peer.send_time);
       continue;
@@ -101,6 +102,7 @@ void PeerProber::OnResponse(NodeId id, const absl::StatusOr<paxos::v1::Response>
   if (!response.ok()) return;
   const paxos::v1::ProbeResponse& probe = response->probe();
   peer.sample.chosen = Slot(probe.chosen_slot());
+  peer.sample.state_stall = absl::Milliseconds(static_cast<double>(probe.stall_ms()));
   peer.sample.runs_other_build = probe.build() != BuildDescription();
   // Cristian's algorithm assumes that the peer read its clock halfway through the round trip.
   peer.sample.clock_offset =
@@ -109,6 +111,8 @@ void PeerProber::OnResponse(NodeId id, const absl::StatusOr<paxos::v1::Response>
 
 HealthMonitor::HealthMonitor(const ConditionTracker::Limits& limits, Deps deps)
     : deps_(std::move(deps)),
+      stall_timeout_(limits.stall_timeout),
+      handover_(limits.stall_timeout),
       tracker_(limits),
       prober_(deps_.transport, *deps_.registry, deps_.clock),
       free_bytes_gauge_(NewGauge(*deps_.registry, "synod_disk_free_bytes",
@@ -131,10 +135,17 @@ absl::Duration HealthMonitor::Poll() {
                       .chosen = status.chosen,
                       .applied = status.applied,
                       .log_stall = deps_.member->group().log_writer().stalled_for(),
+                      .state_stall = deps_.member->StateStall(),
                       .totals = deps_.totals(),
                       .peers = prober_.Poll(status),
                       .certificates = deps_.certificates(),
                       .limit_counts = deps_.logger->limit_counts()};
+  if (const NodeId successor = handover_.Update(sample, status.is_leader)) {
+    deps_.logger->Warn("this member is stalled; transferring leadership")
+        .AsTransition()
+        .With("to", successor);
+    deps_.member->group().TransferLeadership(successor);
+  }
   const absl::MutexLock lock(&mutex_);
   sample.storage = storage_;
   const std::vector<Condition> previous = std::exchange(conditions_, tracker_.Update(sample));

@@ -1,9 +1,9 @@
 // Samples a node's health. Publishes the resulting conditions (condition_tracker.h) for the node's
-// view, exports them as metrics, and logs when they begin and end. The monitor only observes, so
-// the node's behavior does not depend on it.
+// view, exports them as metrics, and logs when they begin and end. Its only action is to transfer
+// the leadership of a stalled node (stall_handover.h).
 //
-// Thread safety: Poll() and SampleStorage() may each be called by one thread. conditions() is
-// thread-safe.
+// Thread safety: Poll() and SampleStorage() may each be called by one thread. The other methods
+// are thread-safe.
 #ifndef SYNOD_SERVICES_NODE_HEALTH_MONITOR_H_
 #define SYNOD_SERVICES_NODE_HEALTH_MONITOR_H_
 
@@ -25,6 +25,7 @@
 #include "services/cluster/interface/node_status.h"
 #include "services/cluster/local_member.h"
 #include "services/node/condition_tracker.h"
+#include "services/node/stall_handover.h"
 #include "services/peers/peer_transport.h"
 #include "services/storage/disk_budget.h"
 
@@ -88,6 +89,10 @@ class HealthMonitor {
   // block on the disk.
   void SampleStorage(absl::FunctionRef<absl::StatusOr<storage::VolumeSpace>()> measure_volume);
 
+  // Returns true while an apply operation or a disk read exceeds the stall timeout. Reading the
+  // store may then block indefinitely.
+  bool IsStalled() const { return deps_.member->StateStall() > stall_timeout_; }
+
   // Returns the conditions as of the last Poll().
   std::vector<Condition> conditions() const;
 
@@ -95,6 +100,8 @@ class HealthMonitor {
   void LogChanges(const std::vector<Condition>& before, const std::vector<Condition>& after) const;
 
   const Deps deps_;
+  const absl::Duration stall_timeout_;
+  StallHandover handover_;
   ConditionTracker tracker_;
   PeerProber prober_;
   std::map<Condition::Kind, prometheus::Gauge*> duration_gauges_;

@@ -34,7 +34,11 @@ std::string CheckLinearizableRead(cluster::Backend& backend) {
   return pending->failure == group::Failure::kNone ? "" : "LINEARIZABLE READ FAILED";
 }
 
-HttpResponse HandleHealth(cluster::Backend& backend, const HttpQuery& query) {
+HttpResponse HandleHealth(const Node& node, const HttpQuery& query) {
+  if (node.health().IsStalled()) {
+    return MakeHealthResponse(query, {}, [](bool) { return std::string("STALLED"); });
+  }
+  cluster::Backend& backend = node.backend();
   const std::vector<std::string> alarms = api::ActiveAlarms(*backend.View());
   return MakeHealthResponse(query, alarms, [&](bool serializable) {
     return serializable ? "" : CheckLinearizableRead(backend);
@@ -98,8 +102,11 @@ std::vector<ProbeCheck> ReadinessChecks(const Node* node) {
       {"non_learner",
        [node] { return node->membership().AwaitsPromotion() ? "AWAITING PROMOTION" : ""; }},
       {"data_corruption", check_alarm}};
-  if (node == nullptr) {
-    for (ProbeCheck& check : checks) check.failure_reason = [] { return "NOT STARTED"; };
+  for (ProbeCheck& check : checks) {
+    check.failure_reason = [node, run = std::move(check.failure_reason)]() -> std::string {
+      if (node == nullptr) return "NOT STARTED";
+      return node->health().IsStalled() ? "STALLED" : run();
+    };
   }
   return checks;
 }
@@ -116,10 +123,9 @@ std::map<std::string, HttpHandler> WithProbes(const Node* node,
 
 std::map<std::string, HttpHandler> NodeEndpoints(Node* node) {
   return WithProbes(
-      node,
-      {{"/metrics", [node](const HttpQuery&) { return HandleMetrics(node->metrics()); }},
-       {"/health", [node](const HttpQuery& query) { return HandleHealth(node->backend(), query); }},
-       {"/version", [](const HttpQuery&) { return MakeVersionResponse(); }}});
+      node, {{"/metrics", [node](const HttpQuery&) { return HandleMetrics(node->metrics()); }},
+             {"/health", [node](const HttpQuery& query) { return HandleHealth(*node, query); }},
+             {"/version", [](const HttpQuery&) { return MakeVersionResponse(); }}});
 }
 
 bool IsActiveMember(const Node& node) {

@@ -17,6 +17,7 @@
 #include "services/datadir/cluster_files.h"
 #include "services/datadir/wal_dir.h"
 #include "services/node/force_new_cluster.h"
+#include "services/storage/read_watch.h"
 
 namespace synod::node {
 namespace {
@@ -45,6 +46,10 @@ absl::Status DuplicateClusterError(NodeId self, NodeId peer, ClusterUuid existin
 
 // How long a client request waits for a leader, as a multiple of the election timeout.
 constexpr int kNoLeaderTimeoutFactor = 3;
+
+// How long an operation may run before the member is stalled, as a multiple of the election
+// timeout.
+constexpr int kStallTimeoutFactor = 3;
 
 int CpuCoreCount() {
   return ResourceLimits::ForProcess().cpus;
@@ -307,7 +312,8 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
                                  peer_endpoint_->client(), &metrics_.group, logger_, clock_},
       cluster::LocalMember::Callbacks{
           std::move(fatal), [this] { return MeasureLoad(); }, RandomNumber,
-          std::bind_front(&PeerEndpoint::FetchValue, peer_endpoint_.get())},
+          std::bind_front(&PeerEndpoint::FetchValue, peer_endpoint_.get()),
+          [this] { return storage::ObserveOldestRead(clock_->Monotonic()); }},
       paxos::Replica::New(std::move(replica_options), std::move(recovered)),
       std::move(group_state));
   // Attach the member to the peer endpoint first. If the member started earlier, the first messages
@@ -322,7 +328,8 @@ void Node::StartHealthMonitor(const Callbacks& callbacks) {
   health_.emplace(
       ConditionTracker::Limits{options_.heartbeat_interval, disk_budget_.reserve_bytes,
                                static_cast<uint64_t>(options_.quota_backend_bytes),
-                               options_.max_backup_age, has_auto_compaction},
+                               options_.max_backup_age, has_auto_compaction,
+                               kStallTimeoutFactor * options_.election_timeout},
       HealthMonitor::Deps{member_.get(), peer_endpoint_->transport(), &metrics_.registry,
                           [this] { return ReadActivityTotals(metrics_); }, callbacks.certificates,
                           logger_, clock_});
@@ -390,14 +397,15 @@ std::vector<prometheus::MetricFamily> Node::metrics() {
   metrics_.log_bytes.Set(static_cast<double>(replica_group.log_writer().size_bytes()));
   metrics_.log_backlog_bytes.Set(static_cast<double>(replica_group.log_writer().backlog_bytes()));
   metrics_.log_lines_dropped.Set(static_cast<double>(logger_->dropped_total()));
-  metrics_.Update(*member_->View());
+  const bool may_read_store = !health_->IsStalled();
+  if (may_read_store) metrics_.Update(*member_->View());
   std::vector<prometheus::MetricFamily> families = metrics_.registry.Collect();
   AppendMemberMetrics(status_cache_.Read(clock_->Monotonic()), member_->Size(), families);
   AppendPeerMetrics(peer_endpoint_->transport()->Traffic(), families);
   families.push_back(
       LimitMetric("synod_limit_hits_total",
                   {logger_->limit_counts().data(), static_cast<size_t>(kFirstBalancerLimit)}));
-  metrics_.store.Append(*member_->View(), *clock_, families);
+  if (may_read_store) metrics_.store.Append(*member_->View(), *clock_, families);
   metrics_.calls.AppendStoreUsage(families);
   metrics_.calls.AppendCounters(families);
   if (options_.extensive_metrics) metrics_.calls.AppendLatencies(families);

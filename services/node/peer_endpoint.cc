@@ -106,6 +106,10 @@ void PeerEndpoint::SetRequestHandlers(peers::PeerTransportOptions& transport) {
     cluster::LocalMember* const member = member_.load();
     if (member != nullptr) member->group().OnPeerDown(peer);
   };
+  transport.state_stall = [this] {
+    cluster::LocalMember* const member = member_.load();
+    return member == nullptr ? absl::ZeroDuration() : member->StateStall();
+  };
   transport.cluster_version = [this] {
     cluster::LocalMember* const member = member_.load();
     return member == nullptr ? kv::kInitialClusterVersion : member->View()->cluster_version();

@@ -73,6 +73,9 @@ struct PeerTransportOptions {
   // Returns this node's cluster version. Peers that do not support it are rejected.
   std::function<kv::ClusterVersion()> cluster_version = [] { return kv::kInitialClusterVersion; };
 
+  // Returns the value of ProbeResponse.stall_ms.
+  std::function<absl::Duration()> state_stall = absl::ZeroDuration;
+
   // Returns the highest slot that this node knows to be chosen, for the responses to probes.
   std::function<Slot()> chosen_slot = [] { return Slot(); };
 

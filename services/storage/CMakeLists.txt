@@ -10,7 +10,7 @@ synod_library(engine
 # The filesystem abstraction, the acceptor log and snapshots.
 synod_library(storage
   SOURCES
-    disk_budget.cc durable_file.cc pacer.cc posix_env.cc sealed.cc
+    disk_budget.cc durable_file.cc pacer.cc posix_env.cc read_watch.cc sealed.cc
     snapshot/snapshot.cc snapshot/snapshot_download.cc snapshot/state_directories.cc
     log/acceptor_log.cc log/log_recovery.cc log/slot_index.cc
     log/identity.cc log/log_files.cc log/manifest.cc log/record_codec.cc

@@ -22,6 +22,7 @@
 #include "common/base/status_macros.h"
 #include "services/storage/env.h"
 #include "services/storage/pacer.h"
+#include "services/storage/read_watch.h"
 
 namespace synod::storage {
 namespace {
@@ -199,6 +200,7 @@ class PosixFile final : public File {
 
   absl::StatusOr<std::string> ReadAt(uint64_t offset, size_t size) const override {
     std::string data(size, '\0');
+    const WatchedRead watched;
     size_t total_read = 0;
     while (total_read < size) {
       const ssize_t bytes_read = ::pread(fd_, data.data() + total_read, size - total_read,

@@ -48,7 +48,7 @@ struct NodeStatus {
   Slot chosen;                         // Like etcd's commit index.
   Slot applied;                        // Like etcd's applied index.
   absl::Duration quorum_contact_age;   // Time since last contact with the leader or a quorum.
-  absl::Duration stall_duration;       // How long the current log write or apply has been running.
+  absl::Duration stall_duration;       // Age of the oldest running log write, apply or disk read.
   uint64_t db_size_quota_bytes = 0;    // 0 means no quota.
   LoadReport load;
   DamageReport damage = {};

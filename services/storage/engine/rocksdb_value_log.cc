@@ -17,6 +17,7 @@
 #include "common/base/bytes.h"
 #include "common/base/status_macros.h"
 #include "services/storage/engine/rocksdb_status.h"
+#include "services/storage/read_watch.h"
 
 namespace synod::storage {
 namespace {
@@ -64,6 +65,30 @@ bool IsUnsharedFile(const std::string& path) {
   return ::lstat(path.c_str(), &info) == 0 && S_ISREG(info.st_mode) && info.st_nlink == 1;
 }
 
+// A table file whose reads are visible to ObserveOldestRead().
+class WatchedFile final : public rocksdb::FSRandomAccessFileOwnerWrapper {
+ public:
+  using FSRandomAccessFileOwnerWrapper::FSRandomAccessFileOwnerWrapper;
+
+  rocksdb::IOStatus Read(uint64_t offset, size_t size, const rocksdb::IOOptions& options,
+                         rocksdb::Slice* result, char* scratch,
+                         rocksdb::IODebugContext* debug) const override {
+    const WatchedRead watched;
+    return target()->Read(offset, size, options, result, scratch, debug);
+  }
+  rocksdb::IOStatus MultiRead(rocksdb::FSReadRequest* requests, size_t count,
+                              const rocksdb::IOOptions& options,
+                              rocksdb::IODebugContext* debug) override {
+    const WatchedRead watched;
+    return target()->MultiRead(requests, count, options, debug);
+  }
+  rocksdb::IOStatus Prefetch(uint64_t offset, size_t size, const rocksdb::IOOptions& options,
+                             rocksdb::IODebugContext* debug) override {
+    const WatchedRead watched;
+    return target()->Prefetch(offset, size, options, debug);
+  }
+};
+
 class ValueLogSyncingFileSystem final : public rocksdb::FileSystemWrapper {
  public:
   explicit ValueLogSyncingFileSystem(ValueLog* log)
@@ -79,6 +104,15 @@ class ValueLogSyncingFileSystem final : public rocksdb::FileSystemWrapper {
     const std::string message(status.message());
     return absl::IsResourceExhausted(status) ? rocksdb::IOStatus::NoSpace(message)
                                              : rocksdb::IOStatus::IOError(message);
+  }
+
+  rocksdb::IOStatus NewRandomAccessFile(const std::string& path,
+                                        const rocksdb::FileOptions& options,
+                                        std::unique_ptr<rocksdb::FSRandomAccessFile>* file,
+                                        rocksdb::IODebugContext* debug) override {
+    rocksdb::IOStatus status = target()->NewRandomAccessFile(path, options, file, debug);
+    if (status.ok()) *file = std::make_unique<WatchedFile>(std::move(*file));
+    return status;
   }
 
   // RocksDB calls this only to decide whether it may truncate an obsolete file before deleting it.

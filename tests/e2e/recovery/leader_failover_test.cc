@@ -118,5 +118,52 @@ TEST(LeaderFailoverTest, UniformlySlowDisksKeepAndElectLeader) {
   for (const int node : cluster.members()) cluster.SetSyncDelay(node, absl::ZeroDuration());
 }
 
+// The parameter selects the files whose reads are stuck.
+class StuckReadTest : public ::testing::TestWithParam<std::string> {};
+
+TEST_P(StuckReadTest, LeaderReportsStallAndTransfersLeadership) {
+  Cluster cluster({.allow_sync_delays = true});
+  Client client(cluster.endpoint());
+  for (int i = 0; i < 500; ++i) {  // Long keys fill many table blocks.
+    ASSERT_TRUE(
+        client
+            .Put("k" + std::to_string(i) + std::string(200, 'k'), std::string(1000, 'v'), kTimeout)
+            .ok());
+  }
+  ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
+  cluster.process(1).Signal(SIGTERM);  // A restart empties the caches.
+  ASSERT_EQ(cluster.process(1).WaitForExit(kTimeout), 0);
+  cluster.StartNode(1);
+  const auto get = [&](const char* path) {
+    return testing::HttpGet(cluster.metrics_address(1), path);
+  };
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return get("/readyz").status == 200; }));
+  ASSERT_TRUE(cluster.AwaitAllReady(kTimeout));
+  ASSERT_TRUE(cluster.MoveLeader(1, kTimeout));
+
+  cluster.BlockReads(1, GetParam());
+  etcdserverpb::RangeResponse response;
+  EXPECT_FALSE(
+      Client(cluster.endpoint(1)).List("k", Read::kSerializable, absl::Seconds(1), &response).ok());
+  EXPECT_TRUE(testing::Await(kTimeout, [&] {
+    EXPECT_EQ(CodeAndMessage(client.Put("other", "value", kTimeout)), "0 ");
+    EXPECT_EQ(CodeAndMessage(client.List("k25", Read::kLinearizable, kTimeout, &response)), "0 ");
+    return absl::StrContains(cluster.LogOf(1), "stalled; transferring leadership");
+  }));
+  EXPECT_TRUE(testing::Await(kTimeout, [&] {
+    return absl::StrContains(get("/metrics").body, "\netcd_server_is_leader 0");
+  }));
+  EXPECT_THAT(get("/health").body, ::testing::HasSubstr("STALLED"));
+  EXPECT_THAT(get("/readyz").body, ::testing::HasSubstr("STALLED"));
+  EXPECT_EQ(CodeAndMessage(client.Put("other", "value", kTimeout)), "0 ");
+
+  cluster.BlockReads(1, "");
+  EXPECT_TRUE(testing::Await(kTimeout, [&] { return get("/readyz").status == 200; }));
+  EXPECT_TRUE(cluster.AwaitAllReady(kTimeout));
+  EXPECT_NE(cluster.Leader(), 1);
+}
+
+INSTANTIATE_TEST_SUITE_P(ValuesAndTables, StuckReadTest, ::testing::Values("values-", ".sst"));
+
 }  // namespace
 }  // namespace synod::e2e

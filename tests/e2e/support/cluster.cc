@@ -237,6 +237,10 @@ void Cluster::SetSyncDelay(int node, absl::Duration delay) const {
                      absl::StrCat(absl::ToInt64Milliseconds(delay)));
 }
 
+void Cluster::BlockReads(int node, const std::string& word) const {
+  testing::WriteFile(data_dir(node) + ".sync-delay.stuck", word);
+}
+
 void Cluster::UpdateInitialClusterIfStale(int node_number) {
   Node& node = nodes_.at(node_number - 1);
   for (const int other_node : members()) {

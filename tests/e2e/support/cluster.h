@@ -92,6 +92,9 @@ class Cluster {
   void SetDnsFailing(bool is_failing) const;
   // Delays every later fdatasync() call of the node by `delay`.
   void SetSyncDelay(int node, absl::Duration delay) const;
+  // Blocks the node's reads of the files whose path contains `word`, until it is called with an
+  // empty word. Requires `allow_sync_delays`.
+  void BlockReads(int node, const std::string& word) const;
   // Returns the log output of the node.
   std::string LogOf(int node) const;
   testing::Process& process(int node) { return *nodes_.at(node - 1).process; }

@@ -7,6 +7,7 @@
 
 #include "services/storage/env.h"
 #include "services/storage/pacer.h"
+#include "services/storage/read_watch.h"
 #include "tests/support/process/temp_dir.h"
 
 namespace synod::storage {
@@ -136,6 +137,17 @@ TEST_F(PosixEnvTest, CreateDirsMakesParentsAndIsIdempotent) {
   ASSERT_TRUE(env_.CreateZeroed(dir_ / "x/y/z/f", 1).ok());
   EXPECT_FALSE(env_.CreateDirs(dir_ / "x/y/z/f").ok());
   EXPECT_FALSE(env_.CreateDirs(dir_ / "x/y/z/f/deeper").ok());
+}
+
+TEST(ReadWatchTest, MeasuresOnlyTheReadInProgress) {
+  MonotonicTime now;
+  for (int i = 0; i < 2; ++i) {
+    const WatchedRead watched;
+    EXPECT_EQ(ObserveOldestRead(now), absl::ZeroDuration());
+    now += absl::Seconds(5);
+    EXPECT_EQ(ObserveOldestRead(now), absl::Seconds(5));
+  }
+  EXPECT_EQ(ObserveOldestRead(now), absl::ZeroDuration());
 }
 
 }  // namespace
