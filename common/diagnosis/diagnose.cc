@@ -29,6 +29,10 @@ std::string FormatSeconds(double seconds) {
   return FormatRounded(absl::Seconds(std::abs(seconds)));
 }
 
+std::string FormatValueCount(double count) {
+  return absl::StrFormat("%.0f %s", count, count == 1 ? "value" : "values");
+}
+
 std::string FormatHeadroom(double bytes) {
   if (!(bytes > 0)) return "the limit has been reached";
   return absl::StrCat("writes stop after another ",
@@ -177,6 +181,20 @@ void CheckLocalCondition(const std::string& name, const Condition& condition,
     case Condition::SLOW_DISK:
       return add(Kind::kSlowDisk, kDegraded, "slow disk on " + name,
                  "a log sync takes " + FormatSeconds(value));
+    case Condition::STALLED:
+      if (value == 0) return;  // See CheckStallOfSilentMember().
+      return add(Kind::kMemberStalled, kDegraded, name + " stalled",
+                 "a disk read or an apply operation has been running for " + FormatSeconds(value));
+    case Condition::DAMAGED:
+      return add(Kind::kMemberDamaged, kDegraded, name + " damaged",
+                 value == 0 ? "its state must be rebuilt from an intact member"
+                            : "no reachable member has a good copy of " + FormatValueCount(value));
+    case Condition::FAILING_DISK:
+      return add(Kind::kFailingDisk, kDegraded, "failing disk on " + name,
+                 "damage keeps appearing, or repairs cannot be written");
+    case Condition::REPAIRED:
+      return add(Kind::kDamageRepaired, kWarning, "damage repaired on " + name,
+                 FormatValueCount(value) + " in the last 24 h");
     case Condition::SLOW_REQUESTS:
       return add(Kind::kSlowRequests, kDegraded, "slow requests on " + name,
                  absl::StrFormat("%.0f%% exceed --slow-request-threshold", 100 * value));
@@ -203,6 +221,19 @@ void CheckLocalCondition(const std::string& name, const Condition& condition,
   }
 }
 
+// A stuck read can keep a member from sending its view. Its peers then report the stall.
+void CheckStallOfSilentMember(const RosterEntry& member, const Roster& roster,
+                              std::vector<Finding>& findings) {
+  for (const RosterEntry& peer : roster.members) {
+    for (const Condition& condition : peer.Conditions(Condition::STALLED)) {
+      if (roster.Find(condition.peer_id()) != &member) continue;
+      return findings.push_back({Kind::kMemberStalled, Severity::kDegraded, member.name,
+                                 member.name + " stalled", DurationOf(condition),
+                                 "reported by " + peer.name});
+    }
+  }
+}
+
 // Reports alarms, mixed versions, stale backups, and the conditions of members and links.
 void CheckConditions(const Roster& roster, std::vector<Finding>& findings) {
   CheckReplicatedState(roster, findings);
@@ -210,6 +241,8 @@ void CheckConditions(const Roster& roster, std::vector<Finding>& findings) {
   for (const auto kind : {Condition::PEER_UNREACHABLE, Condition::SLOW_LINK, Condition::CLOCK_SKEW})
     CheckLinks(roster, kind, findings);
   for (const RosterEntry& member : roster.members) {
+    if (member.Conditions(Condition::STALLED).empty())
+      CheckStallOfSilentMember(member, roster, findings);
     if (member.view() == nullptr) continue;
     for (const Condition& condition : member.view()->conditions()) {
       CheckLocalCondition(member.name, condition, findings);

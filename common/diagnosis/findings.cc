@@ -39,6 +39,12 @@ constexpr KindInfo kKinds[] = {
     {Kind::kMemberIsolated, "member_isolated",
      "Check the member's network, peer URL and peer certificate. Its log shows the connection "
      "errors."},
+    {Kind::kMemberStalled, "member_stalled",
+     "Check the member's disk and the kernel log. The member recovers when the operation ends."},
+    {Kind::kMemberDamaged, "member_damaged",
+     "Start any member that is down, because it may have a good copy. Keep the data directory, and "
+     "see docs/operating/corruption.md."},
+    {Kind::kFailingDisk, "failing_disk", "Take a backup, then replace the member's disk."},
     {Kind::kLinkDown, "link_down",
      "Check that both members are running and can reach each other's peer URL."},
     {Kind::kSlowDisk, "slow_disk",
@@ -57,6 +63,9 @@ constexpr KindInfo kKinds[] = {
     {Kind::kSlowRequests, "slow_requests",
      "Look for 'slow request' in the members' logs, and run 'synodctl paxos trace'. If the members "
      "are fast, check the balancer's CPU and network."},
+    {Kind::kDamageRepaired, "damage_repaired",
+     "Check the kernel log and the disk's SMART data. The warning ends after 24 hours.",
+     /*title_has_own_time=*/true},
     {Kind::kLimitReached, "limit_reached",
      "Search the member's log for the limit to find the client, and see docs/operating/limits.md.",
      /*title_has_own_time=*/true},

@@ -91,6 +91,50 @@ groups:
             The members of {{ $labels.cluster }} have different data.
           runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#corrupt-alarm
 
+      - alert: SynodMemberStalled
+        expr: |
+          max by (cluster) (
+            synod_condition_duration_seconds{job=~"synod-node.*", condition="stalled"}
+          ) > 30
+        labels: { severity: warning }
+        annotations:
+          summary: A member is stalled.
+          description: >-
+            A disk read or an apply operation is stuck on a member of {{ $labels.cluster }}. Run
+            `synodctl doctor` to identify the member.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#member-stalled
+
+      - alert: SynodMemberDamaged
+        expr: |
+          synod_condition_duration_seconds{job=~"synod-node.*", condition="damaged"} > 30
+        labels: { severity: critical }
+        annotations:
+          summary: A member has damage that it cannot repair.
+          description: >-
+            {{ $labels.instance }} in {{ $labels.cluster }} cannot read some of its data.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#member-damaged
+
+      - alert: SynodFailingDisk
+        expr: |
+          synod_condition_duration_seconds{job=~"synod-node.*", condition="failing_disk"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: A member's disk is failing.
+          description: >-
+            {{ $labels.instance }} in {{ $labels.cluster }} keeps finding damage or cannot write
+            its repairs.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#failing-disk
+
+      - alert: SynodDamageRepaired
+        expr: |
+          synod_condition_duration_seconds{job=~"synod-node.*", condition="repaired"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: A member has repaired damaged data.
+          description: >-
+            {{ $labels.instance }} in {{ $labels.cluster }} repaired a value in the last 24 hours.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#damage-repaired
+
       - alert: SynodMemberLagging
         expr: |
           synod_condition_duration_seconds{job=~"synod-node.*", condition="lagging"} > 60

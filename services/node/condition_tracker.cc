@@ -59,6 +59,7 @@ Condition MakeCondition(Condition::Kind kind, absl::Duration duration, double va
 
 std::vector<Condition> ConditionTracker::Update(const HealthSample& sample) {
   Readings readings;
+  ReadFaults(sample, readings);
   ReadActivity(sample, readings);
   ReadReplication(sample, readings);
   ReadStorage(sample.storage, readings);
@@ -117,6 +118,24 @@ void ConditionTracker::ReadHistory(const HealthSample& sample, Readings& reading
   if (revisions >= (is_large ? kMinHistoryRevisions : kLongHistoryRevisions)) {
     readings[{Condition::UNCOMPACTED_HISTORY, {}}] = static_cast<double>(revisions);
   }
+}
+
+void ConditionTracker::ReadFaults(const HealthSample& sample, Readings& readings) const {
+  if (sample.state_stall > limits_.stall_timeout) {
+    readings[{Condition::STALLED, {}}] = absl::ToDoubleSeconds(sample.state_stall);
+  }
+  // A member whose client threads are stuck cannot report its own stall.
+  for (const auto& [id, peer] : sample.peers) {
+    if (peer.state_stall > limits_.stall_timeout) readings[{Condition::STALLED, id}] = 0;
+  }
+  const cluster::DamageReport& damage = sample.damage;
+  if (damage.lost_values > 0 || damage.is_state_damaged) {
+    readings[{Condition::DAMAGED, {}}] = static_cast<double>(damage.lost_values);
+  }
+  if (damage.recent_repairs > 0) {
+    readings[{Condition::REPAIRED, {}}] = static_cast<double>(damage.recent_repairs);
+  }
+  if (damage.is_disk_failing) readings[{Condition::FAILING_DISK, {}}] = 0;
 }
 
 void ConditionTracker::ReadActivity(const HealthSample& sample, Readings& readings) {

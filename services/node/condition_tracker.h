@@ -20,6 +20,7 @@
 #include "common/base/monotonic_time.h"
 #include "common/log/limits.h"
 #include "common/tls/certificates.h"
+#include "services/cluster/interface/node_status.h"
 #include "synod/cluster/v1/cluster.pb.h"
 
 namespace synod::node {
@@ -71,6 +72,7 @@ struct HealthSample {
   Slot applied = {};
   absl::Duration log_stall = {};    // How long the current log write has been running.
   absl::Duration state_stall = {};  // Age of the oldest apply operation or disk read in progress.
+  cluster::DamageReport damage = {};
   ActivityTotals totals = {};
   StorageSample storage = {};
   std::map<NodeId, PeerSample> peers = {};
@@ -129,6 +131,7 @@ class ConditionTracker {
 
   void AppendLimits(const HealthSample& sample, std::vector<Condition>& conditions);
   void ReadHistory(const HealthSample& sample, Readings& readings);
+  void ReadFaults(const HealthSample& sample, Readings& readings) const;
   void ReadActivity(const HealthSample& sample, Readings& readings);
   void ReadReplication(const HealthSample& sample, Readings& readings);
   void ReadStorage(const StorageSample& storage, Readings& readings) const;

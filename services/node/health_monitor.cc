@@ -136,6 +136,7 @@ absl::Duration HealthMonitor::Poll() {
                       .applied = status.applied,
                       .log_stall = deps_.member->group().log_writer().stalled_for(),
                       .state_stall = deps_.member->StateStall(),
+                      .damage = status.damage,
                       .totals = deps_.totals(),
                       .peers = prober_.Poll(status),
                       .certificates = deps_.certificates(),

@@ -230,6 +230,18 @@ void AppendMemberMetrics(const cluster::NodeStatus& status, const cluster::Datab
             }));
   add_gauge("synod_cluster_voters", "Number of voting members in the cluster",
             std::ranges::count(status.members, false, &cluster::Member::non_voting));
+  const auto add_counter = [&](const char* name, const char* help, uint64_t value) {
+    AddSample(families.emplace_back(CounterFamily(name, help)), {}, static_cast<double>(value));
+  };
+  add_gauge("synod_lost_values", "Number of damaged values of which no member had a good copy",
+            status.damage.lost_values);
+  add_counter("synod_repaired_values_total",
+              "Total number of damaged values replaced with a peer's copy",
+              status.damage.repaired_total);
+  add_counter("synod_scrub_passes_total", "Total number of completed passes of the scrubber",
+              status.damage.scrub_passes_total);
+  add_counter("synod_scrubbed_bytes_total", "Total size of the data that the scrubber has verified",
+              status.damage.scrubbed_bytes_total);
   families.push_back(GaugeFamily("etcd_server_id", "Always 1; the label is this member's ID"));
   AddSample(families.back(), {{"server_id", HexId(status.self)}}, 1);
   families.push_back(

@@ -400,7 +400,7 @@ std::vector<prometheus::MetricFamily> Node::metrics() {
   const bool may_read_store = !health_->IsStalled();
   if (may_read_store) metrics_.Update(*member_->View());
   std::vector<prometheus::MetricFamily> families = metrics_.registry.Collect();
-  AppendMemberMetrics(status_cache_.Read(clock_->Monotonic()), member_->Size(), families);
+  AppendMemberMetrics(member_->Status(), member_->Size(), families);
   AppendPeerMetrics(peer_endpoint_->transport()->Traffic(), families);
   families.push_back(
       LimitMetric("synod_limit_hits_total",

@@ -180,6 +180,39 @@ tests:
         expr: *firing
         exp_samples: []
 
+  - name: repairs fire at once, and stalls and damage after 30 seconds
+    interval: 15s
+    input_series:
+      - series: up{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: etcd_server_has_leader{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="stalled"}
+        values: 0+15x60
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="damaged"}
+        values: 0+15x60
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="failing_disk"}
+        values: 0+15x60
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="repaired"}
+        values: 0+15x60
+    promql_expr_test:
+      - eval_time: 30s
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodFailingDisk", cluster="a", instance="n1"}', value: 1 }
+          - { labels: '{alertname="SynodDamageRepaired", cluster="a", instance="n1"}', value: 1 }
+      - eval_time: 45s
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodFailingDisk", cluster="a", instance="n1"}', value: 1 }
+          - { labels: '{alertname="SynodDamageRepaired", cluster="a", instance="n1"}', value: 1 }
+          - { labels: '{alertname="SynodMemberStalled", cluster="a"}', value: 1 }
+          - { labels: '{alertname="SynodMemberDamaged", cluster="a", instance="n1"}', value: 1 }
+
   - name: other conditions must last for a minute
     interval: 15s
     input_series:

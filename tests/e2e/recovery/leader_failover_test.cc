@@ -156,6 +156,10 @@ TEST_P(StuckReadTest, LeaderReportsStallAndTransfersLeadership) {
   EXPECT_THAT(get("/health").body, ::testing::HasSubstr("STALLED"));
   EXPECT_THAT(get("/readyz").body, ::testing::HasSubstr("STALLED"));
   EXPECT_EQ(CodeAndMessage(client.Put("other", "value", kTimeout)), "0 ");
+  EXPECT_TRUE(testing::Await(kTimeout, [&] {
+    return absl::StrContains(testing::HttpGet(cluster.admin_address(), "/state").body,
+                             "n1 stalled");
+  }));
 
   cluster.BlockReads(1, "");
   EXPECT_TRUE(testing::Await(kTimeout, [&] { return get("/readyz").status == 200; }));

@@ -69,6 +69,23 @@ TEST_F(ConditionTrackerTest, KeepsAssessmentBetweenRareWrites) {
   EXPECT_EQ(Sample(61), "");
 }
 
+TEST_F(ConditionTrackerTest, ReportsOwnAndPeerStalls) {
+  sample_.state_stall = peer_.state_stall = absl::Seconds(3);
+  EXPECT_EQ(Sample(1), "");
+  sample_.state_stall = peer_.state_stall = absl::Seconds(4);
+  EXPECT_EQ(Sample(1), "STALLED 0, STALLED 0");
+}
+
+TEST_F(ConditionTrackerTest, ReportsDamageUntilItIsRepaired) {
+  sample_.damage.is_state_damaged = true;
+  EXPECT_EQ(Sample(1), "DAMAGED 0");
+  sample_.damage = {.lost_values = 1};
+  EXPECT_EQ(Sample(1), "DAMAGED 1");
+  sample_.damage = {.recent_repairs = 1};
+  sample_.damage.is_disk_failing = true;
+  EXPECT_EQ(Sample(1), "REPAIRED 0, FAILING_DISK 0");
+}
+
 TEST_F(ConditionTrackerTest, ReportsHungDisk) {
   EXPECT_EQ(Sample(3, [&] { sample_.log_stall += absl::Seconds(1); }), "SLOW_DISK 2");
 }

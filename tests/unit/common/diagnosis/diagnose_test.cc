@@ -227,6 +227,26 @@ TEST_P(DiagnoseTest, ListsProblemsBySeverityWithCausesFirst) {
                                     "mixed versions", "backup overdue for 40 s"));
 }
 
+TEST_P(DiagnoseTest, ReportsDamageAsDegradedAndRepairsAsWarning) {
+  Report(1, Condition::REPAIRED, 2);
+  EXPECT_EQ(Result().summary(), "Warning: damage repaired on n1");
+  Report(2, Condition::DAMAGED, 0);
+  EXPECT_EQ(Result().summary(), "Degraded: n2 damaged for 40 s");
+  Report(3, Condition::DAMAGED, 1);
+  Report(3, Condition::FAILING_DISK, 0);
+  EXPECT_EQ(Result().problems(1).detail(), "no reachable member has a good copy of 1 value");
+  EXPECT_EQ(Result().problems(2).title(), "failing disk on n3 for 40 s");
+}
+
+TEST_P(DiagnoseTest, ReportsStallOnceFromMemberOrPeers) {
+  for (const int id : {1, 2}) Report(id, Condition::STALLED, 0, 3);
+  if (!GetParam()) {
+    EXPECT_THAT(Titles(), ElementsAre("n3 stalled for 40 s"));
+  }
+  Report(3, Condition::STALLED, 43);
+  EXPECT_THAT(Titles(), ElementsAre("n3 stalled for 40 s"));
+}
+
 TEST_P(DiagnoseTest, NamesAlarmOwnerThatIsNotMember) {
   views_[1].add_alarms("CORRUPT");
   Report(1, Condition::CORRUPT_ALARM, 0, 0xabc);
