@@ -47,10 +47,15 @@ inline constexpr char kResumeRevisionKey[] = "synod-resume-revision";
 inline constexpr char kClusterKey[] = "synod-cluster";
 // Set on a Snapshot call to accept the member's local data if a linearizable read fails.
 inline constexpr char kAllowStaleKey[] = "synod-allow-stale";
+// Set on a Snapshot call to omit the keys whose values are damaged and cannot be repaired.
+inline constexpr char kSkipDamagedValuesKey[] = "synod-skip-damaged-values";
 
 // Response metadata: the member that responded, and that member's revision.
 inline constexpr char kMemberKey[] = "synod-member";
 inline constexpr char kRevisionKey[] = "synod-revision";
+// Trailer of a Snapshot call that omitted keys. It names the keys in a form that is meant for
+// users.
+inline constexpr char kSkippedKeysKey[] = "synod-skipped-keys";
 
 // Indexing is safe because revisions are not secret, and because a balancer discards the session
 // and client keys if a client sends them.

@@ -4,6 +4,8 @@
 #include <array>
 #include <utility>
 
+#include "absl/strings/escaping.h"
+#include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
 #include "etcd/mvcc.pb.h"
 #include "etcd/stored_lease.pb.h"
@@ -30,13 +32,15 @@ absl::Status ToStatus(kv::Error error) {
 
 class RecordCopier {
  public:
-  explicit RecordCopier(SortedRecords& records) : records_(records) {}
+  // If `records` is null, the records are discarded.
+  explicit RecordCopier(SortedRecords* records) : records_(records) {}
 
   // Returns false on failure, in which case status() returns the error.
   bool Add(Bucket bucket, absl::string_view key, absl::string_view value) {
+    if (records_ == nullptr) return true;
     key_.assign(1, bucket);
     key_.append(key.data(), key.size());
-    status_ = records_.Add(key_, value);
+    status_ = records_->Add(key_, value);
     return status_.ok();
   }
 
@@ -75,12 +79,83 @@ class RecordCopier {
     return true;
   }
 
-  SortedRecords& records_;
+  SortedRecords* const records_;
   std::string key_;
   absl::Status status_;
 };
 
+// Returns the keys that were skipped. `records` may be null.
+absl::StatusOr<std::vector<std::string>> CopyRecords(const kv::ReadView& view,
+                                                     kv::IsCancelled is_cancelled,
+                                                     DamagedValues damaged_values,
+                                                     SortedRecords* records) {
+  RecordCopier copier(records);
+  std::vector<std::string> damaged_keys;
+  kv::Revision max_mod_revision = 1;
+  const kv::Error error = view.Walk(
+      [&](const kv::KeyValue& kv, uint32_t sub_revision) {
+        max_mod_revision = std::max(max_mod_revision, kv.mod_revision);
+        return copier.Add(kv, sub_revision);
+      },
+      is_cancelled,
+      [&](absl::string_view key) {
+        damaged_keys.emplace_back(key);
+        return true;  // Even a backup that will fail continues, so that its error covers all keys.
+      });
+  if (!copier.status().ok()) return copier.status();
+  if (error != kv::Error::kNone) return ToStatus(error);
+  if (!damaged_keys.empty() && damaged_values == DamagedValues::kFail) {
+    return absl::DataLossError(absl::StrCat("damaged values in keys ", FormatKeyList(damaged_keys),
+                                            "; use --skip-damaged-values to omit these keys"));
+  }
+  // For --bump-revision, etcdutl reads the current revision from the last record in the "key"
+  // bucket. If no live key was modified at the current revision, add a placeholder record with an
+  // empty key at that revision, as etcdutl does.
+  if (max_mod_revision < view.revision() &&
+      !copier.Add(kKeys, EncodeRevisionKey({view.revision()}), "")) {
+    return copier.status();
+  }
+  for (int64_t last_lease_id = 0;;) {
+    const auto leases = view.Leases(last_lease_id, kLeaseBatchSize);
+    if (leases.error != kv::Error::kNone) return ToStatus(leases.error);
+    for (const kv::Lease& lease : leases.response) {
+      if (!copier.Add(lease)) return copier.status();
+    }
+    if (leases.response.size() < kLeaseBatchSize) break;
+    last_lease_id = leases.response.back().id;
+  }
+  const std::string revision = EncodeRevisionKey({view.revision()});
+  if (copier.Add(view.auth()) && copier.Add(kMeta, kFinishedCompactionKey, revision) &&
+      copier.Add(kMeta, kScheduledCompactionKey, revision) &&
+      copier.Add(kMeta, kStorageVersionKey, kBackupVersion)) {
+    return damaged_keys;
+  }
+  return copier.status();
+}
+
 }  // namespace
+
+absl::StatusOr<std::vector<std::string>> VerifyStore(const kv::ReadView& view,
+                                                     kv::IsCancelled is_cancelled,
+                                                     DamagedValues damaged_values) {
+  return CopyRecords(view, is_cancelled, damaged_values, /*records=*/nullptr);
+}
+
+std::string FormatKeyList(const std::vector<std::string>& keys) {
+  constexpr size_t kMaxKeyBytes = 256;  // Escaping can quadruple the size.
+  constexpr size_t kMaxListBytes = 2 << 10;
+  std::string list;
+  for (size_t i = 0; i < keys.size(); ++i) {
+    const std::string item =
+        absl::StrCat(i == 0 ? "\"" : ", \"", absl::CHexEscape(keys[i].substr(0, kMaxKeyBytes)),
+                     keys[i].size() > kMaxKeyBytes ? "\"..." : "\"");
+    if (list.size() + item.size() > kMaxListBytes) {
+      return absl::StrCat(list, " and ", keys.size() - i, " more");
+    }
+    list += item;
+  }
+  return list;
+}
 
 // Converts the sorted records into bbolt pages.
 class BackupStream::PageGenerator {
@@ -121,47 +196,14 @@ BackupStream::~BackupStream() = default;
 
 absl::StatusOr<std::unique_ptr<BackupStream>> BackupStream::Create(const kv::ReadView& view,
                                                                    SortedRecords::Options options,
-                                                                   kv::IsCancelled is_cancelled) {
+                                                                   kv::IsCancelled is_cancelled,
+                                                                   DamagedValues damaged_values) {
   std::unique_ptr<BackupStream> stream(new BackupStream(std::move(options)));
-  RETURN_IF_ERROR(stream->CopyRecords(view, is_cancelled));
+  ASSIGN_OR_RETURN(stream->skipped_keys_,
+                   CopyRecords(view, is_cancelled, damaged_values, &stream->records_));
+  RETURN_IF_ERROR(stream->records_.FinishAdding());
   RETURN_IF_ERROR(stream->ComputeSize(is_cancelled));
   return stream;
-}
-
-absl::Status BackupStream::CopyRecords(const kv::ReadView& view, kv::IsCancelled is_cancelled) {
-  RecordCopier copier(records_);
-  kv::Revision max_mod_revision = 1;
-  const kv::Error error = view.Walk(
-      [&](const kv::KeyValue& kv, uint32_t sub_revision) {
-        max_mod_revision = std::max(max_mod_revision, kv.mod_revision);
-        return copier.Add(kv, sub_revision);
-      },
-      is_cancelled);
-  if (!copier.status().ok()) return copier.status();
-  if (error != kv::Error::kNone) return ToStatus(error);
-  // For --bump-revision, etcdutl reads the current revision from the last record in the "key"
-  // bucket. If no live key was modified at the current revision, add a placeholder record with an
-  // empty key at that revision, as etcdutl does.
-  if (max_mod_revision < view.revision() &&
-      !copier.Add(kKeys, EncodeRevisionKey({view.revision()}), "")) {
-    return copier.status();
-  }
-  for (int64_t last_lease_id = 0;;) {
-    const auto leases = view.Leases(last_lease_id, kLeaseBatchSize);
-    if (leases.error != kv::Error::kNone) return ToStatus(leases.error);
-    for (const kv::Lease& lease : leases.response) {
-      if (!copier.Add(lease)) return copier.status();
-    }
-    if (leases.response.size() < kLeaseBatchSize) break;
-    last_lease_id = leases.response.back().id;
-  }
-  const std::string revision = EncodeRevisionKey({view.revision()});
-  if (copier.Add(view.auth()) && copier.Add(kMeta, kFinishedCompactionKey, revision) &&
-      copier.Add(kMeta, kScheduledCompactionKey, revision) &&
-      copier.Add(kMeta, kStorageVersionKey, kBackupVersion)) {
-    return records_.FinishAdding();
-  }
-  return copier.status();
 }
 
 // The file header contains the page count, so the pages are first generated in a dry run and

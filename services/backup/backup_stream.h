@@ -13,6 +13,7 @@
 #include <cstdint>
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "absl/status/statusor.h"
 #include "common/base/sha256.h"
@@ -25,13 +26,28 @@ namespace synod::backup {
 // a storage version, and newer releases upgrade the file at startup.
 inline constexpr char kBackupVersion[] = "3.6.0";
 
+// What a backup does with the keys whose values are damaged and cannot be repaired.
+enum class DamagedValues : uint8_t {
+  kFail,  // Fails with a DataLoss error that names the keys.
+  kSkip,  // Omits the keys.
+};
+
+// Reads everything that a backup of `view` would contain, without using disk space. Returns the
+// keys that the backup would skip, or the read error of BackupStream::Create().
+absl::StatusOr<std::vector<std::string>> VerifyStore(const kv::ReadView& view,
+                                                     kv::IsCancelled is_cancelled,
+                                                     DamagedValues damaged_values);
+
+// Returns printable text such as `"a", "b" and 7 more` that is short enough for gRPC metadata.
+std::string FormatKeyList(const std::vector<std::string>& keys);
+
 class BackupStream {
  public:
   // Reads the entire store. Returns Cancelled shortly after `is_cancelled` returns true, DataLoss
   // if the store cannot be read, or any error from SortedRecords.
-  static absl::StatusOr<std::unique_ptr<BackupStream>> Create(const kv::ReadView& view,
-                                                              SortedRecords::Options options,
-                                                              kv::IsCancelled is_cancelled);
+  static absl::StatusOr<std::unique_ptr<BackupStream>> Create(
+      const kv::ReadView& view, SortedRecords::Options options, kv::IsCancelled is_cancelled,
+      DamagedValues damaged_values = DamagedValues::kFail);
   ~BackupStream();
 
   // Returns the next chunk of about 64 KiB. The last chunk holds only the SHA-256 of all preceding
@@ -41,14 +57,17 @@ class BackupStream {
   // Returns how many bytes of the bbolt file remain to be streamed.
   uint64_t bytes_left() const { return bytes_left_; }
 
+  // Returns the keys that DamagedValues::kSkip has omitted, in ascending order.
+  const std::vector<std::string>& skipped_keys() const { return skipped_keys_; }
+
  private:
   class PageGenerator;
 
   explicit BackupStream(SortedRecords::Options options);
-  absl::Status CopyRecords(const kv::ReadView& view, kv::IsCancelled is_cancelled);
   absl::Status ComputeSize(kv::IsCancelled is_cancelled);
 
   SortedRecords records_;
+  std::vector<std::string> skipped_keys_;
   std::unique_ptr<PageGenerator> page_generator_;
   uint64_t bytes_left_ = 0;
   std::string header_;  // The file header, which precedes all data pages.

@@ -85,13 +85,17 @@ absl::Status ForceNewCluster(const NodeOptions& options,
   RETURN_IF_ERROR(datadir::CheckNotRemoved(storage::Env::Posix(), dir));
   RETURN_IF_ERROR(CheckLogIsReplaceable(dir));
   logger->Info("recovering a new cluster from the data directory");
-  ASSIGN_OR_RETURN(auto survivor, recovery::Survivor::Open({.data_dir = dir,
-                                                            .work_parent_dir = dir,
-                                                            .stop_requested = stop_requested}));
+  ASSIGN_OR_RETURN(auto survivor,
+                   recovery::Survivor::Open({.data_dir = dir,
+                                             .work_parent_dir = dir,
+                                             .stop_requested = stop_requested,
+                                             .skip_damaged_values = options.skip_damaged_values}));
   const recovery::Report report = survivor->report();
   RETURN_IF_ERROR(CheckOtherVotersStopped(report));
   for (const std::string& line : recovery::FormatSummary(report)) logger->Info(line);
-  for (const std::string& line : recovery::FormatWarnings(report)) logger->Warn(line);
+  for (const std::string& line : recovery::FormatWarnings(report)) {
+    logger->Warn(line).AsTransition();
+  }
   ASSIGN_OR_RETURN(
       const ClusterUuid uuid,
       recovery::CreateNewCluster(std::move(survivor),

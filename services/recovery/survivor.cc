@@ -6,13 +6,14 @@
 #include <system_error>
 #include <utility>
 
+#include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
-#include "services/backup/backup_stream.h"
 #include "services/cluster/membership/member_attributes.h"
 #include "services/cluster/snapshot/state_recovery.h"
 #include "services/datadir/rocksdb_state_store.h"
+#include "services/kv/mvcc/damage.h"
 #include "services/storage/engine/value_record.h"
 #include "services/storage/env.h"
 #include "services/storage/log/identity.h"
@@ -140,6 +141,40 @@ void ReportMembers(const paxos::Configuration& configuration, Report& report) {
   }
 }
 
+// Handles the logged transactions that compare or sort a damaged value. A node would wait for a
+// copy from a peer. A recovery has no replica to agree with, so it may substitute zeros, which are
+// never stored. The handler is installed in `machine` for the lifetime of the object.
+class ReplayDamageHandler final : public kv::DamageHandler {
+ public:
+  ReplayDamageHandler(kv::StateMachine& machine, bool may_substitute, Report& report)
+      : machine_(machine), may_substitute_(may_substitute), report_(report) {
+    machine_.SetDamageHandler(this);
+  }
+  ~ReplayDamageHandler() override { machine_.SetDamageHandler(nullptr); }
+
+  absl::StatusOr<std::string> RepairValue(const kv::DamagedValue& value,
+                                          const storage::EngineReader&, bool must_wait) override {
+    if (!must_wait) return kv::LostValueError(value);
+    std::string problem =
+        absl::StrCat("a logged transaction depends on the damaged value of key ",
+                     backup::FormatKeyList({value.id.key}), " and may take the wrong branch");
+    if (!may_substitute_) {
+      return absl::DataLossError(problem + "; use --skip-damaged-values to accept that");
+    }
+    if (std::ranges::count(report_.problems, problem) == 0) {
+      report_.problems.push_back(std::move(problem));
+    }
+    return std::string(value.address.size - storage::kValueHeaderBytes, '\0');
+  }
+
+  void OnReadError(const absl::Status&) override {}  // The read also fails the recovery.
+
+ private:
+  kv::StateMachine& machine_;
+  const bool may_substitute_;
+  Report& report_;
+};
+
 // Applies `values` and returns the new position. A membership change has no commands, so it is
 // applied like a no-op.
 absl::StatusOr<Report::Position> ApplyValues(absl::Span<const paxos::ChosenValue> values,
@@ -183,6 +218,10 @@ std::vector<std::string> FormatSummary(const Report& report) {
 
 std::vector<std::string> FormatWarnings(const Report& report) {
   std::vector<std::string> warnings = report.problems;
+  for (const std::string& key : report.skipped_keys) {
+    warnings.push_back(
+        absl::StrCat("skipped key \"", absl::CHexEscape(key), "\", whose value is damaged"));
+  }
   warnings.emplace_back("writes that were acknowledged by the other members alone are lost");
   warnings.emplace_back("writes that were never acknowledged may appear");
   return warnings;
@@ -200,6 +239,10 @@ absl::StatusOr<std::unique_ptr<Survivor>> Survivor::Open(Options options) {
 
 Survivor::Survivor(Options options, std::unique_ptr<WorkDirectory> work_dir)
     : options_(std::move(options)), work_dir_(std::move(work_dir)) {}
+
+backup::DamagedValues Survivor::damaged_values() const {
+  return options_.skip_damaged_values ? backup::DamagedValues::kSkip : backup::DamagedValues::kFail;
+}
 
 absl::Status Survivor::Load() {
   if (IsBeingReplaced(options_.data_dir)) {
@@ -235,7 +278,11 @@ absl::Status Survivor::Load() {
   if (const auto configuration = FindNewestConfiguration(*state_->machine, selection)) {
     ReportMembers(*configuration, report_);
   }
-  return Replay(selection);
+  RETURN_IF_ERROR(Replay(selection));
+  ASSIGN_OR_RETURN(
+      report_.skipped_keys,
+      backup::VerifyStore(*state_->machine->View(), options_.stop_requested, damaged_values()));
+  return absl::OkStatus();
 }
 
 absl::Status Survivor::OpenState(storage::AcceptorLog& log) {
@@ -261,6 +308,7 @@ absl::Status Survivor::Replay(const Selection& selection) {
   const auto values = absl::MakeConstSpan(selection.values);
   const auto accepted_values = values.subspan(selection.chosen_count);
   kv::StateMachine& machine = *state_->machine;
+  ReplayDamageHandler damage_handler(machine, options_.skip_damaged_values, report_);
   ASSIGN_OR_RETURN(report_.chosen, ApplyValues(values.first(selection.chosen_count), machine,
                                                options_.stop_requested));
   ASSIGN_OR_RETURN(report_.last, ApplyValues(accepted_values, machine, options_.stop_requested));
@@ -286,9 +334,14 @@ absl::Status Survivor::Replay(const Selection& selection) {
 
 absl::Status Survivor::WriteSnapshot(
     absl::FunctionRef<absl::Status(absl::string_view)> write) const {
-  ASSIGN_OR_RETURN(const auto stream, backup::BackupStream::Create(*state_->machine->View(),
-                                                                   {.dir = work_dir_->path()},
-                                                                   options_.stop_requested));
+  ASSIGN_OR_RETURN(const auto stream, backup::BackupStream::Create(
+                                          *state_->machine->View(), {.dir = work_dir_->path()},
+                                          options_.stop_requested, damaged_values()));
+  if (stream->skipped_keys() != report_.skipped_keys) {
+    return absl::DataLossError(
+        "the set of damaged values changed during the recovery; copy the data directory to another "
+        "disk and recover the copy");
+  }
   while (true) {
     const absl::StatusOr<std::string> chunk = stream->Next();
     if (!chunk.ok() || chunk->empty()) return chunk.status();

@@ -19,6 +19,7 @@
 #include "absl/functional/function_ref.h"
 #include "absl/status/statusor.h"
 #include "common/base/ids.h"
+#include "services/backup/backup_stream.h"
 #include "services/cluster/interface/member_change.h"
 #include "services/kv/model/types.h"
 #include "services/recovery/replacement.h"
@@ -51,13 +52,15 @@ struct Report {
   Gap gap = Gap::kNone;
   size_t dropped_slots = 0;
 
+  std::vector<std::string> skipped_keys;  // The keys that are omitted because of damaged values.
+
   bool auth_enabled = false;
   std::vector<std::string> problems;  // Corruption and other problems that were worked around.
 };
 
 // Returns one line for each fact about the data that was kept.
 std::vector<std::string> FormatSummary(const Report& report);
-// Returns one line for each problem, followed by the risks of every recovery.
+// Returns one line for each problem and skipped key, followed by the risks of every recovery.
 std::vector<std::string> FormatWarnings(const Report& report);
 
 class Survivor {
@@ -66,11 +69,13 @@ class Survivor {
     std::string data_dir;  // The caller must keep it locked (common/process/directory_lock.h).
     std::string work_parent_dir;  // An existing directory in which to create temporary files.
     std::function<bool()> stop_requested = [] { return false; };
+    bool skip_damaged_values = false;
   };
 
-  // Reads the data directory. Errors:
+  // Reads the data directory, including every record that WriteSnapshot() needs. Errors:
   //   - FailedPrecondition: it is not a data directory, holds no data, or has a newer format.
-  //   - DataLoss: the log is unusable, or the database is lost and the log cannot rebuild it.
+  //   - DataLoss: the log is unusable, the database is lost and the log cannot rebuild it, or a
+  //     record is damaged and may not be skipped.
   //   - Cancelled: shutdown was requested.
   static absl::StatusOr<std::unique_ptr<Survivor>> Open(Options options);
 
@@ -82,6 +87,7 @@ class Survivor {
 
  private:
   Survivor(Options options, std::unique_ptr<WorkDirectory> work_dir);
+  backup::DamagedValues damaged_values() const;
   absl::Status Load();
   absl::Status OpenState(storage::AcceptorLog& log);
   absl::Status Replay(const Selection& selection);

@@ -286,6 +286,9 @@ class SnapshotCall final : public AdmittedCall {
       return End(absl::UnimplementedError("synod: this member has no backup directory configured"));
     }
     if (!TryStartWork()) return;
+    if (Metadata(etcd::kSkipDamagedValuesKey) == "true") {
+      damaged_values_ = backup::DamagedValues::kSkip;
+    }
     const bool allow_stale = Metadata(etcd::kAllowStaleKey) == "true";
     const MonotonicTime deadline =
         backend().Now() + (allow_stale ? kStaleBackupReadTimeout : options().request_timeout);
@@ -353,8 +356,9 @@ class SnapshotCall final : public AdmittedCall {
     if (const absl::Status status = AuthorizeBackup(*view); !status.ok()) return End(status);
     revision_ = view->revision();
     const auto& [dir, reserve_bytes] = options().backups;
-    auto stream = backup::BackupStream::Create(*view, {.dir = dir, .reserve_bytes = reserve_bytes},
-                                               [this] { return cancelled(); });
+    auto stream = backup::BackupStream::Create(
+        *view, {.dir = dir, .reserve_bytes = reserve_bytes}, [this] { return cancelled(); },
+        damaged_values_);
     if (!stream.ok()) return Fail(stream.status());
     stream_ = *std::move(stream);
     // Record the call before any data is sent, because a client can keep the call open
@@ -390,6 +394,8 @@ class SnapshotCall final : public AdmittedCall {
     absl::Status error(status.code(), absl::StrCat("synod: backup failed: ", status.message()));
     if (absl::IsResourceExhausted(error)) {  // Another member may have enough disk space.
       error = rpc::WithOutcome(error, rpc::Reason::kUnavailable, rpc::Execution::kNotExecuted);
+    } else if (absl::IsDataLoss(error)) {  // Another member may be intact.
+      error = rpc::WithOutcome(error, rpc::Reason::kInternal, rpc::Execution::kNotExecuted);
     }
     End(error);
   }
@@ -397,14 +403,17 @@ class SnapshotCall final : public AdmittedCall {
   // Finishes the call. The object may be destroyed by the time this returns.
   void End(const absl::Status& status) {
     AuditCall(*this, CallAuditOutcome(status, /*started=*/stream_ != nullptr), status);
+    HeaderList trailers;
+    trailers.Add(etcd::kMemberKey, environment().name);
+    if (stream_ != nullptr && !stream_->skipped_keys().empty()) {
+      trailers.Add(etcd::kSkippedKeysKey, backup::FormatKeyList(stream_->skipped_keys()));
+    }
     stream_.reset();
     backup_permit_.Resize(0);
     {
       absl::MutexLock lock(&mutex_);
       phase_ = Phase::kEnded;
     }
-    HeaderList trailers;
-    trailers.Add(etcd::kMemberKey, environment().name);
     Finish(status, std::move(trailers));
   }
 
@@ -414,6 +423,7 @@ class SnapshotCall final : public AdmittedCall {
   // Accessed only by the active worker.
   MemoryShare backup_permit_{&environment().backup_budget, client()};  // One unit per backup.
   kv::Revision revision_ = 0;
+  backup::DamagedValues damaged_values_ = backup::DamagedValues::kFail;
   std::unique_ptr<backup::BackupStream> stream_;
 
   absl::Mutex mutex_;

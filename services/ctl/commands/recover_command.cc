@@ -9,6 +9,7 @@
 #include <system_error>
 #include <utility>
 
+#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "common/base/status_macros.h"
@@ -28,6 +29,7 @@ struct RecoverArguments {
   std::string source_dir;
   std::string snapshot;
   recovery::NewMember member;
+  bool skip_damaged_values = false;
 };
 
 // Returns an error if `output` is `source_dir` or is inside it.
@@ -44,6 +46,10 @@ absl::Status CheckOutsideSource(const std::string& output, const std::string& so
 }
 
 Json RecoveryReportToJson(const recovery::Report& report) {
+  Json skipped_keys = Json::array();
+  for (const std::string& key : report.skipped_keys) {
+    skipped_keys.push_back(absl::Base64Escape(key));
+  }
   return {{"cluster_id", report.cluster.value()},
           {"member_id", report.self.id.value()},
           {"name", report.self.name},
@@ -54,16 +60,19 @@ Json RecoveryReportToJson(const recovery::Report& report) {
           {"accepted_commands", report.accepted_commands},
           {"skipped_membership_changes", report.skipped_membership_changes},
           {"dropped_slots", report.dropped_slots},
+          {"skipped_keys", skipped_keys},
           {"auth_enabled", report.auth_enabled},
           {"warnings", recovery::FormatWarnings(report)}};
 }
 
 absl::StatusOr<std::unique_ptr<recovery::Survivor>> OpenSurvivorAndPrintReport(
-    const std::string& source_dir, const std::string& work_parent_dir, ResultPrinter& result) {
-  ASSIGN_OR_RETURN(auto survivor, WithProgress("Reading " + source_dir, [&] {
-                     return recovery::Survivor::Open(
-                         {.data_dir = source_dir, .work_parent_dir = work_parent_dir});
-                   }));
+    const RecoverArguments& arguments, const std::string& work_parent_dir, ResultPrinter& result) {
+  ASSIGN_OR_RETURN(
+      auto survivor, WithProgress("Reading " + arguments.source_dir, [&] {
+        return recovery::Survivor::Open({.data_dir = arguments.source_dir,
+                                         .work_parent_dir = work_parent_dir,
+                                         .skip_damaged_values = arguments.skip_damaged_values});
+      }));
   const recovery::Report& report = survivor->report();
   result.Add(RecoveryReportToJson(report),
              absl::StrJoin(recovery::FormatSummary(report), "\n") + "\n");
@@ -79,7 +88,7 @@ absl::Status RecoverToSnapshot(const RecoverArguments& arguments, ResultPrinter&
   AtomicFileWriter file(path);
   RETURN_IF_ERROR(file.Create());
   ASSIGN_OR_RETURN(const auto survivor,
-                   OpenSurvivorAndPrintReport(arguments.source_dir, file.directory(), result));
+                   OpenSurvivorAndPrintReport(arguments, file.directory(), result));
   absl::Status status = WithProgress("Writing " + path, [&] {
     return survivor->WriteSnapshot([&file](absl::string_view chunk) { return file.Write(chunk); });
   });
@@ -97,7 +106,7 @@ absl::Status RecoverToDataDir(const RecoverArguments& arguments, ResultPrinter& 
   ASSIGN_OR_RETURN(const DirectoryLock lock, DirectoryLock::Acquire(dir));
   RETURN_IF_ERROR(recovery::CheckDataDirEmpty(dir));
 
-  ASSIGN_OR_RETURN(auto survivor, OpenSurvivorAndPrintReport(arguments.source_dir, dir, result));
+  ASSIGN_OR_RETURN(auto survivor, OpenSurvivorAndPrintReport(arguments, dir, result));
   const recovery::Report report = survivor->report();
   if (member.name.empty()) member.name = report.self.name;
   if (member.peer_urls.empty()) {
@@ -129,7 +138,7 @@ absl::Status PrintRecoveryReport(const RecoverArguments& arguments, ResultPrinte
   std::error_code error;
   const std::string temp_dir = std::filesystem::temp_directory_path(error);
   if (error) return absl::ErrnoToStatus(error.value(), "cannot use $TMPDIR");
-  return OpenSurvivorAndPrintReport(arguments.source_dir, temp_dir, result).status();
+  return OpenSurvivorAndPrintReport(arguments, temp_dir, result).status();
 }
 
 ExitCode RunRecover(const Session& session, const RecoverArguments& arguments) {
@@ -176,8 +185,10 @@ void AddRecoverCommand(CLI::App& app, Action& action) {
                        ->check(check_path)
                        ->excludes(snapshot);
   auto* dry_run = command->add_flag("--dry-run")
-                      ->description("Only print what would be recovered")
+                      ->description("Only verify the data and print what would be recovered")
                       ->excludes(snapshot, data_dir);
+  command->add_flag("--skip-damaged-values", arguments->skip_damaged_values,
+                    "Omit and list the keys whose values are damaged");
   command->add_option("--name", member.name, "Name of the new member (default: unchanged)")
       ->type_name("NAME")
       ->needs(data_dir);

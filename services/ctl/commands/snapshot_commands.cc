@@ -53,6 +53,7 @@ struct SaveArguments {
   std::string dir;
   int keep = 0;  // Zero keeps all backups.
   bool force = false;
+  bool skip_damaged_values = false;
 };
 
 enum class Consistency { kLinearizable, kAllowStale };
@@ -68,6 +69,7 @@ struct Download {
   Consistency consistency = Consistency::kLinearizable;
   int64_t revision = 0;
   Channel channel;                 // The endpoint that served the snapshot.
+  std::string skipped_keys;        // Text for the user. Empty if the snapshot is complete.
   std::string path = kStdoutPath;  // Where the snapshot was saved.
 };
 
@@ -79,26 +81,33 @@ absl::StatusOr<Channel> ConnectToFollower(const Session& session) {
   return session.Connect();
 }
 
+// Returns an empty string if the finished call has no such trailer.
+std::string FindTrailer(const grpc::ClientContext& context, const char* key) {
+  const auto& trailers = context.GetServerTrailingMetadata();
+  const auto trailer = trailers.find(key);
+  if (trailer == trailers.end()) return "";
+  return {trailer->second.data(), trailer->second.size()};
+}
+
 // Converts the error of a Snapshot call. The code is Unavailable if the member has no quorum.
 absl::Status ToSnapshotError(const grpc::Status& status, const grpc::ClientContext& context) {
-  const auto& trailers = context.GetServerTrailingMetadata();
-  if (const auto trailer = trailers.find(rpc::kOutcomeKey); trailer != trailers.end()) {
-    const auto outcome = rpc::ParseOutcome({trailer->second.data(), trailer->second.size()});
-    if (outcome && outcome->reason == rpc::Reason::kIsolated) {
-      return absl::UnavailableError(status.error_message());
-    }
+  const auto outcome = rpc::ParseOutcome(FindTrailer(context, rpc::kOutcomeKey));
+  if (outcome && outcome->reason == rpc::Reason::kIsolated) {
+    return absl::UnavailableError(status.error_message());
   }
   return ToAbslStatus(status);
 }
 
 // Downloads the snapshot into `sink`, discarding any earlier attempt, and verifies its checksum.
-absl::StatusOr<Download> DownloadSnapshot(const Session& session, const Channel& channel,
-                                          Consistency consistency, const SnapshotSink& sink) {
+absl::StatusOr<Download> DownloadSnapshot(const Session& session, const SaveArguments& arguments,
+                                          const Channel& channel, Consistency consistency,
+                                          const SnapshotSink& sink) {
   absl::Status status = sink.restart();
   if (!status.ok()) return status;
   grpc::ClientContext context;  // No deadline, as in etcdctl.
   session.AddToken(context);
   if (consistency == Consistency::kAllowStale) context.AddMetadata(etcd::kAllowStaleKey, "true");
+  if (arguments.skip_damaged_values) context.AddMetadata(etcd::kSkipDamagedValuesKey, "true");
   const auto stub = Maintenance::NewStub(channel);
   const auto stream = stub->Snapshot(&context, {});
   etcdserverpb::SnapshotResponse response;
@@ -118,23 +127,25 @@ absl::StatusOr<Download> DownloadSnapshot(const Session& session, const Channel&
   if (last_chunk != hash.Finish()) {
     return absl::DataLossError("snapshot SHA-256 checksum mismatch; retry the download");
   }
-  return Download{response.version(), consistency, response.header().revision(), channel};
+  return Download{response.version(), consistency, response.header().revision(), channel,
+                  FindTrailer(context, etcd::kSkippedKeysKey)};
 }
 
-// Downloads a linearizable snapshot. If no member can provide one and `force` is set, downloads the
+// Downloads a linearizable snapshot. If no member can provide one and --force is set, downloads the
 // local data of one member instead.
-absl::StatusOr<Download> DownloadBestSnapshot(const Session& session, bool force,
+absl::StatusOr<Download> DownloadBestSnapshot(const Session& session,
+                                              const SaveArguments& arguments,
                                               const SnapshotSink& sink) {
   ASSIGN_OR_RETURN(const Channel channel, ConnectToFollower(session));
-  auto download = DownloadSnapshot(session, channel, Consistency::kLinearizable, sink);
+  auto download = DownloadSnapshot(session, arguments, channel, Consistency::kLinearizable, sink);
   if (absl::IsUnavailable(download.status()) && session.endpoints().size() > 1) {
     // The follower may be cut off from a working cluster.
     if (const Channel leader = session.ConnectToMemberWithRole(Session::Role::kLeader)) {
-      download = DownloadSnapshot(session, leader, Consistency::kLinearizable, sink);
+      download = DownloadSnapshot(session, arguments, leader, Consistency::kLinearizable, sink);
     }
   }
-  if (!absl::IsUnavailable(download.status()) || !force) return download;
-  return DownloadSnapshot(session, channel, Consistency::kAllowStale, sink);
+  if (!absl::IsUnavailable(download.status()) || !arguments.force) return download;
+  return DownloadSnapshot(session, arguments, channel, Consistency::kAllowStale, sink);
 }
 
 // Reads the file back and parses every record.
@@ -159,7 +170,7 @@ absl::StatusOr<Download> SaveToFile(const Session& session, const SaveArguments&
   AtomicFileWriter file(path);
   const SnapshotSink sink = {.restart = [&] { return file.Create(); },
                              .write = [&](absl::string_view bytes) { return file.Write(bytes); }};
-  auto download = DownloadBestSnapshot(session, arguments.force, sink);
+  auto download = DownloadBestSnapshot(session, arguments, sink);
   if (!download.ok()) return ExplainSaveError(download.status());
   const bool is_scheduled = !arguments.dir.empty();
   const bool is_stale = download->consistency == Consistency::kAllowStale;
@@ -169,7 +180,7 @@ absl::StatusOr<Download> SaveToFile(const Session& session, const SaveArguments&
   return download;
 }
 
-absl::StatusOr<Download> SaveToStdout(const Session& session, bool force) {
+absl::StatusOr<Download> SaveToStdout(const Session& session, const SaveArguments& arguments) {
   std::signal(SIGPIPE, SIG_IGN);  // Report a closed pipe as an error.
   bool has_written = false;
   const auto restart = [&] {
@@ -180,7 +191,7 @@ absl::StatusOr<Download> SaveToStdout(const Session& session, bool force) {
     if (std::cout << bytes << std::flush) return absl::OkStatus();
     return absl::UnknownError(absl::StrCat("cannot write to stdout: ", std::strerror(errno)));
   };
-  auto download = DownloadBestSnapshot(session, force, {restart, write});
+  auto download = DownloadBestSnapshot(session, arguments, {restart, write});
   if (download.ok()) return download;
   const absl::Status& error = download.status();
   if (!has_written) return ExplainSaveError(error);
@@ -204,12 +215,17 @@ void RecordBackup(const Session& session, const Download& download) {
 absl::Status SaveAndRecord(const Session& session, const SaveArguments& arguments,
                            const std::string& path, ResultPrinter& result) {
   const bool to_stdout = path == kStdoutPath;
-  ASSIGN_OR_RETURN(const Download download, to_stdout ? SaveToStdout(session, arguments.force)
+  ASSIGN_OR_RETURN(const Download download, to_stdout ? SaveToStdout(session, arguments)
                                                       : SaveToFile(session, arguments, path));
   const bool is_stale = download.consistency == Consistency::kAllowStale;
   if (is_stale) {
     std::cerr << "Warning: this backup was taken without a quorum and may lack acknowledged "
                  "writes\n";
+  }
+  const bool is_incomplete = !download.skipped_keys.empty();
+  if (is_incomplete) {
+    std::cerr << "Warning: skipped keys with damaged values: " << download.skipped_keys << "\n";
+    result.Add({{"incomplete", true}}, "");
   }
   result.Add(
       {{"path", download.path}, {"revision", download.revision}, {"stale", is_stale}},
@@ -217,7 +233,7 @@ absl::Status SaveAndRecord(const Session& session, const SaveArguments& argument
   if (!download.version.empty()) {
     result.Add({{"version", download.version}}, "Server version " + download.version + "\n");
   }
-  if (!is_stale) RecordBackup(session, download);
+  if (!is_stale && !is_incomplete) RecordBackup(session, download);
   return absl::OkStatus();
 }
 
@@ -483,6 +499,11 @@ void AddSnapshotSaveCommand(CLI::App& snapshot, Action& action) {
       ->needs(dir);
   command->add_flag("--force", arguments->force,
                     "Without a quorum, save a member's local data, which may lack recent writes");
+  // In --dir, incomplete backups would displace the ones that still contain the lost values.
+  command
+      ->add_flag("--skip-damaged-values", arguments->skip_damaged_values,
+                 "Omit and list the keys whose values are damaged and cannot be repaired")
+      ->excludes(dir);
   SetAction(command, action,
             [arguments](const Session& session) { return SaveSnapshot(session, *arguments); });
 }

@@ -226,6 +226,8 @@ void DefineMemberFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
   flags.Add("force-new-cluster", &options.force_new_cluster,
             "Turn the data directory into a new one-member cluster after the quorum is permanently "
             "lost; takes effect once");
+  flags.Add("skip-damaged-values", &options.skip_damaged_values,
+            "With --force-new-cluster, omit and log the keys whose values are damaged");
 
   flags.BeginGroup("Consensus and membership");
   flags.Add("heartbeat-interval", &options.heartbeat_interval,

@@ -103,8 +103,9 @@ struct NodeOptions {
   std::vector<Url> unlisted_peer_urls;
   AutoJoinOptions auto_join;
   std::string initial_cluster_token = kDefaultClusterToken;
-  bool join_existing = false;      // --initial-cluster-state=existing
-  bool force_new_cluster = false;  // See force_new_cluster.h.
+  bool join_existing = false;        // --initial-cluster-state=existing
+  bool force_new_cluster = false;    // See force_new_cluster.h.
+  bool skip_damaged_values = false;  // Has no effect without `force_new_cluster`.
 
   // Limit on the members that stay non-voting (read replicas). The leader's value applies.
   int max_learners = 1;

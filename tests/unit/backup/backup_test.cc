@@ -48,6 +48,13 @@ class BackupTest : public ::testing::Test {
   const testing::TempDir dir_;
 };
 
+TEST(FormatKeyListTest, EscapesKeysAndLimitsLength) {
+  EXPECT_EQ(FormatKeyList({"a", "\n\xff"}), R"("a", "\n\xff")");
+  const std::string list = FormatKeyList(std::vector<std::string>(100, std::string(9000, '\xff')));
+  EXPECT_THAT(list, ::testing::EndsWith("\\xff\"... and 99 more"));
+  EXPECT_LT(list.size(), 2048u);
+}
+
 // A store restored from a backup.
 class RestoredStore {
  public:
