@@ -12,6 +12,7 @@
 #   h2spec        HTTP/2 conformance of a node and of the balancer
 #   etcd          etcd's own end-to-end tests (the package `common`) against a node
 #   seeds         SYNOD_SEEDS simulator seeds (default: 5000) from a random start
+#   damage        200 random corruptions of value files under load, with TLS and authentication
 #   upgrade       a rolling upgrade from 1.0.0 and a rollback, under load
 #   integrations  the tests labeled "release": packages, the archive, and slow third-party clients
 #   kubernetes    the operator's guide on a real Kubernetes, and a control plane on Synod
@@ -22,7 +23,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-steps=(asan tsan fuzz tidy h2spec etcd seeds upgrade integrations kubernetes debian13 conda)
+steps=(asan tsan fuzz tidy h2spec etcd seeds damage upgrade integrations kubernetes debian13 conda)
 release_1_0_0=5c0be81e
 logs=build/release-checks
 export CI=true # Makes tests/run.sh fail if a test is skipped.
@@ -54,6 +55,12 @@ step_etcd() {
 step_seeds() {
   build synod-sim
   build/release/bin/synod-sim --random "${SYNOD_SEEDS:-5000}"
+}
+
+step_damage() {
+  build damaged_files_test
+  SYNOD_E2E_CORRUPTIONS=200 ctest --test-dir build/release -R '^damaged_files_test$' \
+    --no-tests=error --output-on-failure
 }
 
 step_kubernetes() {

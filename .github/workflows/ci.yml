@@ -72,7 +72,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [asan, tsan, fuzz, h2spec, etcd, seeds, upgrade, integrations, debian13, conda]
+        step:
+          [asan, tsan, fuzz, h2spec, etcd, seeds, damage, upgrade, integrations, debian13, conda]
     env:
       SYNOD_FUZZ_SECONDS: 300
       SYNOD_SEEDS: 50000
