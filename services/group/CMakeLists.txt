@@ -10,7 +10,7 @@ synod_library(group
   SOURCES
     group.cc recovery.cc
     pipeline/applied_state.cc pipeline/applier.cc pipeline/catch_up_sender.cc pipeline/driver.cc
-    pipeline/inbox.cc pipeline/leader_tasks.cc pipeline/log_writer.cc
+    pipeline/inbox.cc pipeline/leader_tasks.cc pipeline/log_retention.cc pipeline/log_writer.cc
     requests/completion_pool.cc requests/pending_table.cc requests/read_batcher.cc
     requests/timeline.cc runtime/metrics.cc pipeline/snapshot_store.cc
   DEPS

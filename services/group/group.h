@@ -112,6 +112,7 @@ class Group final {
   const Timeline& timeline() const { return timeline_; }
   LeaderTasks& leader_tasks() { return leader_tasks_; }
   LogWriter& log_writer() { return log_writer_; }
+  LogRetention& log_retention() { return driver_.log_retention(); }
   Applier& applier() { return applier_; }
   const Applier& applier() const { return applier_; }
 

@@ -166,6 +166,17 @@ cluster::MembershipTracker::Options MakeMembershipOptions(const NodeIdentity& id
   return options;
 }
 
+// Reports how large the log may grow without causing the NOSPACE alarm.
+void UpdateLogRetention(cluster::LocalMember& member, const storage::DiskBudget& budget,
+                        const std::string& data_dir) {
+  const auto volume = datadir::MeasureVolumes(data_dir);
+  if (!volume.ok()) return;  // The disk space monitor logs the error.
+  const uint64_t usable_bytes = volume->free_bytes + member.group().log_writer().size_bytes();
+  const uint64_t margin_bytes = budget.backup_reserve_bytes() + 2 * budget.segment_bytes;
+  member.group().log_retention().SetSpace(member.Size().bytes,
+                                          usable_bytes - std::min(usable_bytes, margin_bytes));
+}
+
 ActivityTotals ReadActivityTotals(const NodeMetrics& metrics) {
   const auto syncs = metrics.group.log_sync_seconds.Collect().histogram;
   return {.log_syncs = syncs.sample_count,
@@ -355,6 +366,7 @@ void Node::StartMaintenance() {
   alarm_cleaner_.emplace(member_.get(), logger_);
   maintenance_worker_ = threads_->New(group::WorkerKind::kMaintenance);
   maintenance_worker_->Start([this] {
+    UpdateLogRetention(*member_, disk_budget_, options_.data_dir);
     disk_space_monitor_->Poll();
     health_->SampleStorage([this] { return datadir::MeasureVolumes(options_.data_dir); });
     alarm_cleaner_->Poll(membership_.members().Get());

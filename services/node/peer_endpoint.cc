@@ -1,5 +1,6 @@
 #include "services/node/peer_endpoint.h"
 
+#include <algorithm>
 #include <functional>
 #include <string>
 #include <utility>
@@ -114,7 +115,13 @@ void PeerEndpoint::SetRequestHandlers(peers::PeerTransportOptions& transport) {
     cluster::LocalMember* const member = member_.load();
     return member == nullptr ? kv::kInitialClusterVersion : member->View()->cluster_version();
   };
-  transport.open_snapshot = std::bind_front(&group::SnapshotStore::Open, &snapshots_);
+  transport.open_snapshot = [this](Slot min_slot, uint64_t id) {
+    // Do not reuse a snapshot that the log no longer continues.
+    if (cluster::LocalMember* const member = member_.load()) {
+      min_slot = std::max(min_slot, member->group().log_retention().truncated_through());
+    }
+    return snapshots_.Open(min_slot, id);
+  };
   transport.hash_store = std::bind_front(&PeerEndpoint::HashStore, this);
   transport.copy_value = [this](const kv::VersionId& id) -> absl::StatusOr<cluster::ValueCopy> {
     cluster::LocalMember* const member = member_.load();

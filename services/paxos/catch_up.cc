@@ -3,6 +3,18 @@
 #include <algorithm>
 
 namespace synod::paxos {
+namespace {
+
+// A response of this size can occupy a slow link for longer than the normal timeout. A retry would
+// then send the same values again, so the timeout grows to several transfer times.
+constexpr size_t kLargeResponseBytes = 128 << 10;
+constexpr uint64_t kTransfersPerTimeout = 4;
+constexpr uint64_t kMaxRetryFactor = 64;
+
+// Accepts resume once the lag is this many times smaller than the lag at which they are paused.
+constexpr uint64_t kResumeLagDivisor = 4;
+
+}  // namespace
 
 void CatchUp::AddPeer(NodeId peer) {
   if (std::find(peers_.begin(), peers_.end(), peer) == peers_.end()) peers_.push_back(peer);
@@ -18,12 +30,19 @@ void CatchUp::ObservePeer(NodeId peer, Slot chosen_through) {
 std::optional<NodeId> CatchUp::PeerToQuery(Slot chosen_through, uint64_t now) {
   if (is_fetching_snapshot_) return std::nullopt;
   if (!IsBehind(chosen_through) || peers_.empty()) {
+    is_after_snapshot_ = false;
+    transfer_ticks_ = 0;
     OnResponse();
     return std::nullopt;
   }
   if (request_sent_tick_) {
-    if (now - *request_sent_tick_ < static_cast<uint64_t>(retry_ticks_)) return std::nullopt;
+    const auto min_ticks = static_cast<uint64_t>(retry_ticks_);
+    const uint64_t timeout_ticks =
+        std::clamp(kTransfersPerTimeout * transfer_ticks_, min_ticks, kMaxRetryFactor * min_ticks);
+    if (now - *request_sent_tick_ < timeout_ticks) return std::nullopt;
     ++consecutive_timeouts_;
+  } else {
+    first_request_tick_ = now;
   }
   request_sent_tick_ = now;
   return consecutive_timeouts_ == 0 ? most_advanced_peer_
@@ -39,6 +58,48 @@ std::optional<NodeId> CatchUp::PeerToQueryForSnapshot(uint64_t now) {
 void CatchUp::OnResponse() {
   request_sent_tick_.reset();
   consecutive_timeouts_ = 0;
+}
+
+void CatchUp::OnLearned(const Learned& learned, uint64_t now) {
+  size_t bytes = 0;
+  for (const ChosenValue& chosen : learned.values) bytes += chosen.value.bytes().size();
+  transfer_ticks_ =
+      request_sent_tick_ && bytes >= kLargeResponseBytes ? now - first_request_tick_ : 0;
+  OnResponse();
+}
+
+bool CatchUp::TryStartSnapshotFetch(NodeId peer) {
+  // A retry may reach a peer that has a short log. Ask all peers before starting over.
+  if (is_after_snapshot_ && peer != most_advanced_peer_ && consecutive_timeouts_ <= peers_.size()) {
+    return false;
+  }
+  return !std::exchange(is_fetching_snapshot_, true);
+}
+
+void CatchUp::EndSnapshotFetch(bool is_installed) {
+  is_fetching_snapshot_ = false;
+  is_after_snapshot_ = is_installed;
+  if (is_installed) OnResponse();
+}
+
+std::optional<CatchUpNotice> CatchUp::TakeNotice(const Position& position, uint64_t now) {
+  const uint64_t max_lag =
+      position.max_slots_ahead / (last_notice_.pauses_accepts ? kResumeLagDivisor : 1);
+  const bool is_far_behind =
+      !position.has_state || is_fetching_snapshot_ || IsBehind(position.chosen_through + max_lag);
+  const bool was_behind = static_cast<bool>(last_notice_.first_needed);
+  // A node cannot know that it has caught up before a peer has reported its watermark.
+  const bool is_behind =
+      is_far_behind || IsBehind(position.chosen_through) || (was_behind && !most_advanced_peer_);
+  // A small gap that closes within one period causes no notice.
+  if (is_behind && is_far_behind == last_notice_.pauses_accepts &&
+      now - notice_period_start_tick_ < static_cast<uint64_t>(retry_ticks_)) {
+    return std::nullopt;
+  }
+  notice_period_start_tick_ = now;
+  if (!is_behind && !was_behind) return std::nullopt;
+  last_notice_ = {is_behind ? position.durable_chosen.next() : Slot(), is_far_behind};
+  return last_notice_;
 }
 
 }  // namespace synod::paxos

@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "common/base/ids.h"
+#include "services/paxos/message.h"
 
 namespace synod::paxos {
 
@@ -38,11 +39,24 @@ class CatchUp {
   std::optional<NodeId> PeerToQueryForSnapshot(uint64_t now);
 
   // At most one snapshot is fetched at a time, and no request is due during the fetch.
-  bool TryStartSnapshotFetch() { return !std::exchange(is_fetching_snapshot_, true); }
-  void EndSnapshotFetch() { is_fetching_snapshot_ = false; }
+  // Returns false if the offer of `peer` should be ignored.
+  bool TryStartSnapshotFetch(NodeId peer);
+  void EndSnapshotFetch(bool is_installed);
 
   // Records a response, which allows the next request to be sent immediately.
   void OnResponse();
+  // Like OnResponse(), but also adapts the timeout to the time that `learned` took to arrive.
+  void OnLearned(const Learned& learned, uint64_t now);
+
+  struct Position {
+    bool has_state = false;
+    Slot chosen_through;
+    Slot durable_chosen;           // `chosen_through` after a crash.
+    uint64_t max_slots_ahead = 0;  // How far beyond `chosen_through` the acceptor logs proposals.
+  };
+  // Returns the notice to send to all of peers(), or nullopt if none is due at `now`.
+  std::optional<CatchUpNotice> TakeNotice(const Position& position, uint64_t now);
+  const std::vector<NodeId>& peers() const { return peers_; }
 
  private:
   std::vector<NodeId> peers_;
@@ -53,6 +67,11 @@ class CatchUp {
   size_t consecutive_timeouts_ = 0;
   size_t snapshot_queries_ = 0;
   bool is_fetching_snapshot_ = false;
+  bool is_after_snapshot_ = false;   // From the installation of a snapshot until caught up.
+  uint64_t first_request_tick_ = 0;  // Like `request_sent_tick_`, but not updated by retries.
+  uint64_t transfer_ticks_ = 0;  // Duration of the last request if its response was large, or 0.
+  CatchUpNotice last_notice_;
+  uint64_t notice_period_start_tick_ = 0;
 };
 
 }  // namespace synod::paxos

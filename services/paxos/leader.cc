@@ -46,6 +46,13 @@ void ProgressTracker::OnHeartbeatReply(NodeId from, const HeartbeatReply& reply)
   peer.sync_ticks = reply.sync_ticks;
 }
 
+CatchUpNotice ProgressTracker::NoticeOf(NodeId member) const {
+  const auto entry = notices_.find(member);
+  if (entry == notices_.end()) return {};
+  const auto& [notice, tick] = entry->second;
+  return now_ - tick <= static_cast<uint64_t>(options_.election_ticks) ? notice : CatchUpNotice();
+}
+
 ProgressTracker::Peer ProgressTracker::Get(NodeId member) const {
   const auto peer = peers_.find(member);
   return peer == peers_.end() ? Peer() : peer->second;
@@ -369,7 +376,10 @@ void Leader::Flush() {
     const Accept accept = proposer_.MustRepropose()
                               ? proposer_.Repropose(watermark, now_)
                               : proposer_.Propose(TakeNextValue(), watermark, now_);
-    outbox_.Broadcast(log_.other_members(), accept);
+    for (const NodeId member : log_.other_members()) {
+      // If the quorum needs a paused voter, that voter receives the retransmission in Tick().
+      if (!progress_.NoticeOf(member).pauses_accepts) outbox_.Send(member, accept);
+    }
     log_.OnAccept(accept);
     announced_watermark_ = watermark;
   }

@@ -38,6 +38,11 @@ class ProgressTracker {
   void Tick() { ++now_; }
   void RecordContact(NodeId peer) { peers_[peer].last_contact_tick = now_; }
   void OnHeartbeatReply(NodeId from, const HeartbeatReply& reply);
+  void OnCatchUpNotice(NodeId from, const CatchUpNotice& notice) {
+    notices_[from] = {notice, now_};
+  }
+  // Returns the last notice of `member`, or CatchUpNotice() if there is no recent one.
+  CatchUpNotice NoticeOf(NodeId member) const;
 
   uint64_t now() const { return now_; }                           // In ticks since the election.
   const std::map<NodeId, Peer>& peers() const { return peers_; }  // Only those that have replied.
@@ -64,6 +69,7 @@ class ProgressTracker {
   const ReplicatedLog& log_;
   uint64_t now_ = 0;
   std::map<NodeId, Peer> peers_;
+  std::map<NodeId, std::pair<CatchUpNotice, uint64_t>> notices_;  // With the tick of arrival.
 };
 
 // Decides when and to whom the leader transfers its leadership. As in Ongaro 2014, section 3.10,
@@ -140,6 +146,9 @@ class Leader {
   // Returns the chosen value if this vote completes the slot's quorum.
   std::optional<ChosenValue> OnAccepted(NodeId from, Slot slot);
   void OnHeartbeatReply(NodeId from, const HeartbeatReply& reply);
+  void OnCatchUpNotice(NodeId from, const CatchUpNotice& notice) {
+    progress_.OnCatchUpNotice(from, notice);
+  }
   void OnReadRequest(NodeId from, const ReadRequest& request);
   void OnWatermarkAdvanced();
   // Queues a read of `local_reads` for the next round. Returns false if the queue is full.

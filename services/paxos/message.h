@@ -210,10 +210,19 @@ struct Greeting {
   bool response_wanted = false;
 };
 
+// Sent periodically to all peers by a node that is catching up, and once more when it has caught
+// up. A notice expires unless it is repeated. Safety does not depend on notices.
+struct CatchUpNotice {
+  // Asks the receiver to retain its log from this slot on. Slot() if the sender has caught up.
+  Slot first_needed;
+  // The sender is too far behind to log new proposals, so they would only occupy its link.
+  bool pauses_accepts = false;
+};
+
 using MessageBody =
     std::variant<PreVote, PreVoteReply, Prepare, Promise, BallotRejected, Accept, Accepted,
                  Heartbeat, HeartbeatReply, ReadRequest, ReadReply, Forward, CommandsRejected,
-                 LearnRequest, Learned, SnapshotOffer, TakeOver, Greeting>;
+                 LearnRequest, Learned, SnapshotOffer, TakeOver, Greeting, CatchUpNotice>;
 
 struct Message {
   NodeId from;

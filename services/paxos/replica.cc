@@ -75,9 +75,12 @@ class ReplicaImpl final : public Replica {
 
   void Step(Message message) override {
     if (message.to != options_.self || message.from == options_.self) return;
-    // A joining node ignores all messages except snapshot offers. It still remembers the sender as
+    // A joining node acts only on snapshot offers. It still remembers every sender as
     // a possible snapshot source, because its initial contacts may all have left the cluster.
     if (is_joining() && !std::holds_alternative<SnapshotOffer>(message.body)) {
+      if (const auto* heartbeat = std::get_if<Heartbeat>(&message.body)) {
+        catch_up_.ObservePeer(message.from, heartbeat->chosen_through);
+      }
       return catch_up_.AddPeer(message.from);
     }
     Dispatch(message.from, message.body);
@@ -154,13 +157,13 @@ class ReplicaImpl final : public Replica {
   }
 
   void OnSnapshotInstalled(Slot slot, ConfigurationHistory configurations) override {
-    catch_up_.EndSnapshotFetch();
+    catch_up_.EndSnapshotFetch(/*is_installed=*/true);
     if (!log_.OnSnapshotInstalled(slot, std::move(configurations))) return;
     CollectChosenValues();
     OnConfigurationChanged();
     OnWatermarkAdvanced();
   }
-  void OnSnapshotFetchFailed() override { catch_up_.EndSnapshotFetch(); }
+  void OnSnapshotFetchFailed() override { catch_up_.EndSnapshotFetch(/*is_installed=*/false); }
 
   bool HasReady() const override {
     if (!outbox_.empty() || log_.HasValuesToApply()) return true;
@@ -404,9 +407,18 @@ class ReplicaImpl final : public Replica {
   // Learning and membership.
 
   void MaybeRequestCatchUp() {
+    const CatchUp::Position position{!is_joining(), log_.watermark(), log_.durable_chosen(),
+                                     kMaxVoteWindowsAhead * options_.window};
+    if (const auto notice = catch_up_.TakeNotice(position, now_)) {
+      outbox_.Broadcast(catch_up_.peers(), *notice);
+    }
     const std::optional<NodeId> peer = is_joining() ? catch_up_.PeerToQueryForSnapshot(now_)
                                                     : catch_up_.PeerToQuery(log_.watermark(), now_);
     if (peer) outbox_.Send(*peer, LearnRequest{is_joining() ? Slot() : log_.watermark().next()});
+  }
+
+  void On(NodeId from, const CatchUpNotice& notice) {
+    if (is_leader()) leader_->OnCatchUpNotice(from, notice);
   }
 
   void On(NodeId from, const LearnRequest& request) {
@@ -417,12 +429,12 @@ class ReplicaImpl final : public Replica {
   void On(NodeId from, const Learned& learned) {
     catch_up_.ObservePeer(from, learned.chosen_through);
     // If the response did not advance the watermark, the next request waits for the retry timeout.
-    if (log_.OnLearned(learned)) catch_up_.OnResponse();
+    if (log_.OnLearned(learned)) catch_up_.OnLearned(learned, now_);
     OnWatermarkAdvanced();
   }
 
   void On(NodeId from, const SnapshotOffer& offer) {
-    if (offer.slot <= log_.watermark() || !catch_up_.TryStartSnapshotFetch()) return;
+    if (offer.slot <= log_.watermark() || !catch_up_.TryStartSnapshotFetch(from)) return;
     outbox_.AddSnapshotFetch({from, log_.watermark().next()});
   }
 

@@ -6,13 +6,6 @@
 #include "common/base/check.h"
 
 namespace synod::paxos {
-namespace {
-
-// How far the acceptor may vote beyond its watermark, in multiples of ReplicaOptions::window. A
-// node that lags the leader by up to three windows can still vote on all of the leader's proposals.
-constexpr uint64_t kMaxVoteWindowsAhead = 4;
-
-}  // namespace
 
 ReplicatedLog::ReplicatedLog(const ReplicaOptions* options, const Incarnations* incarnations,
                              Outbox* outbox, RecoveredState recovered)

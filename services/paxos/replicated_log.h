@@ -28,6 +28,10 @@
 
 namespace synod::paxos {
 
+// How far the acceptor may vote beyond its watermark, in multiples of ReplicaOptions::window. A
+// node that lags the leader by up to three windows can still vote on all of the leader's proposals.
+inline constexpr uint64_t kMaxVoteWindowsAhead = 4;
+
 class ReplicatedLog {
  public:
   // The pointers must outlive the log.

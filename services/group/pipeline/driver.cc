@@ -67,6 +67,8 @@ void Driver::ProcessInputs(Inputs& inputs, MonotonicTime now) {
   for (paxos::Message& message : inputs.messages) {
     if (const auto* vote = std::get_if<paxos::Accepted>(&message.body)) {
       deps_.timeline->OnVote(message.from, *vote, now);
+    } else if (const auto* notice = std::get_if<paxos::CatchUpNotice>(&message.body)) {
+      log_retention_.Hold(message.from, notice->first_needed, now);
     }
     if (backlog > BacklogLimit(message)) {
       ++dropped_count;
@@ -173,13 +175,13 @@ void Driver::ProcessStatus(MonotonicTime now) {
   }
   if (!status.leader_ballot) CheckNoLeaderTimeout(now);
 
-  TruncateLog(status);
+  TruncateLog(status, now);
   CheckWipedOrRemoved(status);
   if (ticked_) UpdateGauges(status, time_since_contact);
   last_status_ = status;
 }
 
-void Driver::TruncateLog(const paxos::ReplicaStatus& status) {
+void Driver::TruncateLog(const paxos::ReplicaStatus& status, MonotonicTime now) {
   Slot truncation_slot = std::min(core_->truncated_through(), durable_applied_slot_);
   if (const auto bytes = ticked_ ? deps_.log->size_bytes_if_stable() : std::nullopt) {
     const LogUsage usage{truncated_through_, status.chosen_through, *bytes};
@@ -187,6 +189,8 @@ void Driver::TruncateLog(const paxos::ReplicaStatus& status) {
         truncation_slot,
         std::min(durable_applied_slot_, TruncationSlotForLimit(usage, options_.max_log_bytes)));
   }
+  if (truncation_slot <= truncated_through_) return;
+  truncation_slot = log_retention_.AdvanceToward(truncation_slot, deps_.log->size_bytes(), now);
   if (truncation_slot > truncated_through_) {
     truncated_through_ = truncation_slot;
     deps_.log->TruncateThrough(truncation_slot);

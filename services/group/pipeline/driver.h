@@ -29,6 +29,7 @@
 #include "services/group/pipeline/host.h"
 #include "services/group/pipeline/inbox.h"
 #include "services/group/pipeline/leader_tasks.h"
+#include "services/group/pipeline/log_retention.h"
 #include "services/group/pipeline/log_writer.h"
 #include "services/group/requests/pending_table.h"
 #include "services/group/requests/read_batcher.h"
@@ -120,8 +121,8 @@ class Driver {
   struct Options {
     Ticks ticks;
     absl::Duration no_leader_timeout;  // How long clients wait for a leader.
-    // A log that exceeds this limit is truncated to about half the limit, even if a lagging member
-    // still needs the truncated slots.
+    // A log that exceeds this limit is truncated to about half the limit, even if an offline member
+    // still needs the truncated slots. See LogRetention for members that are catching up.
     uint64_t max_log_bytes = 1 << 30;
     size_t max_waiting_bytes = 16 << 20;  // Size limit for commands that wait for a leader.
 
@@ -152,6 +153,8 @@ class Driver {
 
   absl::Duration RunOnce();  // Runs one iteration. Returns how long the worker may sleep.
 
+  LogRetention& log_retention() { return log_retention_; }  // Thread-safe.
+
  private:
   void ProcessInputs(Inputs& inputs, MonotonicTime now);
   size_t BacklogBytes() const;
@@ -166,7 +169,7 @@ class Driver {
   void StartReads(MonotonicTime now);
   void CheckNoLeaderTimeout(MonotonicTime now);
   void OnNewLeader(const paxos::ReplicaStatus& status, MonotonicTime now);
-  void TruncateLog(const paxos::ReplicaStatus& status);
+  void TruncateLog(const paxos::ReplicaStatus& status, MonotonicTime now);
   void CheckWipedOrRemoved(const paxos::ReplicaStatus& status);  // Wiped: the node lost its log.
   void UpdateGauges(const paxos::ReplicaStatus& status, absl::Duration time_since_contact);
 
@@ -175,6 +178,7 @@ class Driver {
   const std::unique_ptr<paxos::Replica> core_;
   Slot truncated_through_;  // Last slot truncated from the log.
   Inputs inputs_;           // Reused to avoid allocations.
+  LogRetention log_retention_{options_.max_log_bytes, truncated_through_};
 
   MonotonicTime last_tick_time_;
   bool ticked_ = false;            // The core was ticked in the current iteration.

@@ -254,7 +254,7 @@ void DefineStorageFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
             "below this size; 0 disables the check; auto is a quarter of the volume, up to "
             "512 MiB");
   flags.Add("max-log-bytes", AsSizeOrAuto{&options.max_log_bytes},
-            "Maximum log size retained for lagging members; members further behind catch up from a "
+            "Maximum log size retained for offline members; members further behind catch up from a "
             "snapshot; auto is an eighth of the volume, up to 1 GiB");
   flags.Add("storage-memory-bytes", AsSizeOrAuto{&options.storage_memory_bytes},
             "Memory for the database's caches and write buffers; auto is a quarter of the memory "

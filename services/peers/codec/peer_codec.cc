@@ -20,6 +20,9 @@ using paxos::Value;
 
 namespace wire = paxos::v1;
 
+// Slots and ballot rounds must be below this limit, so that arithmetic on them cannot overflow.
+constexpr uint64_t kSlotAndRoundLimit = uint64_t{1} << 62;
+
 void EncodeField(Ballot ballot, wire::Ballot* out) {
   out->set_round(ballot.round);
   out->set_node(ballot.node.value());
@@ -149,6 +152,12 @@ class Encoder {
     out_.mutable_commands_rejected()->mutable_sequences()->Add(body.sequences.begin(),
                                                                body.sequences.end());
   }
+  void operator()(const paxos::CatchUpNotice& body) {
+    auto* out = out_.mutable_learn_request();
+    out->set_first_slot(kSlotAndRoundLimit - 1);
+    out->mutable_notice()->set_first_needed(body.first_needed.value());
+    out->mutable_notice()->set_pauses_accepts(body.pauses_accepts);
+  }
   void operator()(const paxos::LearnRequest& body) {
     out_.mutable_learn_request()->set_first_slot(body.first_slot.value());
   }
@@ -249,9 +258,6 @@ void AppendForward(const paxos::Forward& body, wire::Forward& metadata, std::str
 // The decoding functions treat their input as untrusted.
 
 namespace wire = paxos::v1;
-
-// Slots and ballot rounds must be below this limit, so that arithmetic on them cannot overflow.
-constexpr uint64_t kSlotAndRoundLimit = uint64_t{1} << 62;
 
 // Decodes fields one at a time. If any field is invalid, the whole message is invalid, and `status`
 // holds the first error.
@@ -437,6 +443,12 @@ paxos::MessageBody Decoder::DecodeBody(wire::Message& in) {
       return paxos::CommandsRejected{
           {in.commands_rejected().sequences().begin(), in.commands_rejected().sequences().end()}};
     case wire::Message::kLearnRequest:
+      if (in.learn_request().has_notice()) {
+        const auto& body = in.learn_request().notice();
+        return paxos::CatchUpNotice{
+            DecodeOptionalSlot(body.first_needed(), "learn_request.notice.first_needed"),
+            body.pauses_accepts()};
+      }
       return paxos::LearnRequest{
           DecodeOptionalSlot(in.learn_request().first_slot(), "learn_request.first_slot")};
     case wire::Message::kLearned:

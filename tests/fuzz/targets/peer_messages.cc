@@ -61,6 +61,7 @@ std::vector<std::string> Seeds() {
       paxos::CommandsRejected{{6, 7}},
       paxos::Learned{{{Slot(1), paxos::Value()}, {Slot(2), value}}, Slot(9)},
       paxos::Greeting{1, true, 2, true},
+      paxos::CatchUpNotice{Slot(1), true},
   };
   std::vector<std::string> seeds;
   for (const paxos::MessageBody& body : bodies) {

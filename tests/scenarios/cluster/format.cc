@@ -15,9 +15,10 @@ using paxos::MessageBody;
 
 // Message type names, in the same order as the alternatives of the MessageBody variant.
 constexpr std::array<const char*, std::variant_size_v<MessageBody>> kMessageKindNames = {
-    "PreVote",   "PreVoteReply", "Prepare",        "Promise",       "Reject",    "Accept",
-    "Accepted",  "Heartbeat",    "HeartbeatReply", "ReadRequest",   "ReadReply", "Forward",
-    "Rejection", "LearnRequest", "Learned",        "SnapshotOffer", "TakeOver",  "Greeting"};
+    "PreVote",       "PreVoteReply", "Prepare",   "Promise",        "Reject",
+    "Accept",        "Accepted",     "Heartbeat", "HeartbeatReply", "ReadRequest",
+    "ReadReply",     "Forward",      "Rejection", "LearnRequest",   "Learned",
+    "SnapshotOffer", "TakeOver",     "Greeting",  "CatchUpNotice"};
 
 std::string FormatBallotField(const paxos::Ballot& ballot) {
   return absl::StrCat("ballot ", FormatBallot(ballot));
@@ -114,6 +115,11 @@ struct MessageFormatter {
   std::string operator()(const paxos::LearnRequest& request) const {
     return request.first_slot ? absl::StrCat("from ", FormatSlotField(request.first_slot))
                               : "for a snapshot";
+  }
+  std::string operator()(const paxos::CatchUpNotice& notice) const {
+    if (!notice.first_needed) return "caught up";
+    return absl::StrCat("needs ", FormatSlotField(notice.first_needed),
+                        notice.pauses_accepts ? ", pauses accepts" : "");
   }
   std::string operator()(const paxos::Learned& learned) const {
     std::vector<std::string> values;

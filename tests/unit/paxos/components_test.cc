@@ -79,6 +79,17 @@ TEST(CatchUpTest, SendsOneRequestAtATimeToMostUpToDatePeer) {
   EXPECT_FALSE(catch_up.PeerToQuery(Slot(9), 9));
 }
 
+TEST(CatchUpTest, AsksAllPeersBeforeFetchingSecondSnapshot) {
+  CatchUp catch_up(2, {NodeId(1), NodeId(2)});
+  catch_up.ObservePeer(NodeId(1), Slot(9));
+  ASSERT_TRUE(catch_up.TryStartSnapshotFetch(NodeId(2)));
+  catch_up.EndSnapshotFetch(/*is_installed=*/true);
+  for (uint64_t now = 0; now <= 6; now += 2) {
+    ASSERT_TRUE(catch_up.PeerToQuery(Slot(5), now));
+    EXPECT_EQ(catch_up.TryStartSnapshotFetch(NodeId(2)), now == 6);
+  }
+}
+
 TEST(CatchUpTest, RotatesThroughPeersOnTimeout) {
   CatchUp catch_up(2);
   catch_up.SetPeers({NodeId(1), NodeId(2), NodeId(3)});

@@ -60,6 +60,8 @@ std::vector<MessageBody> AllMessageTypes() {
       paxos::CommandsRejected{{8, ~uint64_t{0}}},
       paxos::LearnRequest{Slot(1)},
       paxos::LearnRequest{Slot()},
+      paxos::CatchUpNotice{Slot(7), true},
+      paxos::CatchUpNotice{},
       paxos::SnapshotOffer{Slot(9)},
       paxos::TakeOver{kBallot},
       paxos::Greeting{~uint64_t{5}, true, 6, true},
@@ -98,6 +100,15 @@ TEST(PeerCodecTest, EveryMessageTypeRoundTrips) {
   }
   EXPECT_EQ(is_type_covered, std::vector<bool>(is_type_covered.size(), true))
       << "AllMessageTypes() is missing a message type";
+}
+
+TEST(PeerCodecTest, EarlierReleaseReadsCatchUpNoticeAsRequestForUnchosenSlot) {
+  paxos::v1::Message encoded;
+  EncodeMessage(MakeMessage(paxos::CatchUpNotice{Slot(7), true}), encoded);
+  encoded.mutable_learn_request()->clear_notice();
+  const auto decoded = Parse(encoded.SerializeAsString());
+  ASSERT_TRUE(decoded.ok()) << decoded.status();
+  EXPECT_GT(std::get<paxos::LearnRequest>(decoded->body).first_slot, Slot(uint64_t{1} << 61));
 }
 
 TEST(PeerCodecTest, AppendEnvelopeIsEquivalentToEncodeMessage) {
