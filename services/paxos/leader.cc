@@ -34,6 +34,12 @@ constexpr uint64_t kMinSlowElectionTimeouts = 8;
 
 }  // namespace
 
+void ProgressTracker::Tick() {
+  ++now_;
+  recent_watermarks_.push_back(log_.watermark());
+  if (std::ssize(recent_watermarks_) > options_.election_ticks) recent_watermarks_.pop_front();
+}
+
 void ProgressTracker::OnHeartbeatReply(NodeId from, const HeartbeatReply& reply) {
   SYNOD_CHECK(from != options_.self);
   Peer& peer = peers_[from];
@@ -60,10 +66,15 @@ ProgressTracker::Peer ProgressTracker::Get(NodeId member) const {
 
 std::vector<MemberProgress> ProgressTracker::Report() const {
   std::vector<MemberProgress> members;
+  // Lag is judged by time, because a slot may hold a few bytes or several megabytes.
+  const Slot min_chosen =
+      recent_watermarks_.empty() ? log_.watermark() : recent_watermarks_.front();
   for (const NodeId member : log_.other_members()) {
     const Peer peer = Get(member);
     members.push_back({member, peer.incarnation, peer.chosen_through,
                        static_cast<int>(TicksSinceContact(member))});
+    members.back().follows_live_log =
+        IsResponsive(member) && !NoticeOf(member).first_needed && peer.chosen_through >= min_chosen;
   }
   return members;
 }

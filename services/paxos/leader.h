@@ -6,6 +6,7 @@
 #define SYNOD_SERVICES_PAXOS_LEADER_H_
 
 #include <cstdint>
+#include <deque>
 #include <map>
 #include <optional>
 #include <set>
@@ -35,7 +36,7 @@ class ProgressTracker {
   ProgressTracker(const ReplicaOptions* options, const ReplicatedLog* log)
       : options_(*options), log_(*log) {}
 
-  void Tick() { ++now_; }
+  void Tick();
   void RecordContact(NodeId peer) { peers_[peer].last_contact_tick = now_; }
   void OnHeartbeatReply(NodeId from, const HeartbeatReply& reply);
   void OnCatchUpNotice(NodeId from, const CatchUpNotice& notice) {
@@ -70,6 +71,7 @@ class ProgressTracker {
   uint64_t now_ = 0;
   std::map<NodeId, Peer> peers_;
   std::map<NodeId, std::pair<CatchUpNotice, uint64_t>> notices_;  // With the tick of arrival.
+  std::deque<Slot> recent_watermarks_;  // One per tick of the last election timeout.
 };
 
 // Decides when and to whom the leader transfers its leadership. As in Ongaro 2014, section 3.10,

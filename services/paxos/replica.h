@@ -91,6 +91,9 @@ struct MemberProgress {
   uint64_t incarnation = 0;  // ID of the member's log, or 0 before its first heartbeat reply.
   Slot chosen_through;
   int ticks_since_contact = 0;
+  // The member is responsive, is not catching up, and has all values that were chosen an election
+  // timeout ago.
+  bool follows_live_log = false;
 };
 
 class Replica {

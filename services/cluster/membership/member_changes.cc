@@ -267,7 +267,8 @@ ObservedMembers MemberChanges::ObserveMembers() const {
     if (member.ticks_since_contact > kAbsentSilenceFactor * options_.max_silent_ticks) {
       observed.absent.insert(member.id);
     }
-    observed.non_voting_progress[member.id] = {member.incarnation, member.chosen_through};
+    observed.non_voting_progress[member.id] = {member.incarnation, member.chosen_through,
+                                               member.follows_live_log};
   }
   return observed;
 }

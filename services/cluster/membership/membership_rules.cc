@@ -16,9 +16,6 @@ using paxos::Configuration;
 constexpr uint64_t kMinProgressNumerator = 9;
 constexpr uint64_t kMinProgressDenominator = 10;
 
-// A member is promoted automatically only if it is at most this many slots behind the leader.
-constexpr uint64_t kMaxAutoPromoteLagSlots = 1024;
-
 // Limit on the members that have joined by themselves and await promotion. It bounds the effect of
 // nodes that join and then disappear.
 constexpr size_t kMaxPendingVoters = 4;
@@ -176,6 +173,7 @@ class ChangeVisitor {
     if (member->voter) return RejectChange(MemberRejection::kIsVoter);
     const auto progress = observed_.non_voting_progress.find(change.id);
     if (progress == observed_.non_voting_progress.end() || progress->second.incarnation == 0 ||
+        !progress->second.follows_live_log ||
         progress->second.chosen_through.value() * kMinProgressDenominator <
             observed_.chosen_through.value() * kMinProgressNumerator) {
       return RejectChange(MemberRejection::kNotReady);
@@ -276,9 +274,7 @@ NextConfiguration ApplyChange(const Configuration& current, const MemberChange& 
 NodeId FindPromotableMember(const Configuration& current, const ObservedMembers& observed) {
   for (const ConfigMember& member : current.members()) {
     if (member.voter || !AttributesOf(member).auto_promote) continue;
-    const auto progress = observed.non_voting_progress.find(member.id);
-    if (progress != observed.non_voting_progress.end() && IsConnected(member.id, observed) &&
-        progress->second.chosen_through + kMaxAutoPromoteLagSlots >= observed.chosen_through &&
+    if (IsConnected(member.id, observed) &&
         ApplyChange(current, PromoteMember{member.id}, observed, 0).configuration) {
       return member.id;
     }

@@ -30,6 +30,7 @@ namespace synod::cluster {
 struct NonVotingProgress {
   uint64_t incarnation = 0;  // Identifies the member's log. 0 until the member has responded.
   Slot chosen_through;
+  bool follows_live_log = false;  // See paxos::MemberProgress.
 };
 
 // The leader's current knowledge of the members. This information is not replicated.

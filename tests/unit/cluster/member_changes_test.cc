@@ -339,6 +339,9 @@ TEST_F(MemberChangesTest, AutoPromotesCaughtUpLearner) {
   status_cache_.SetLinkState(NodeId(4), true, clock_.Monotonic());
   status_cache_.PublishProgress({{NodeId(4), 74, chosen_through_, 0}});
   AdvanceTime(kTestElectionTimeout / 4);
+  EXPECT_THAT(proposals_, IsEmpty());
+  status_cache_.PublishProgress({{NodeId(4), 74, chosen_through_, 0, /*follows_live_log=*/true}});
+  AdvanceTime(kTestElectionTimeout / 4);
   ASSERT_EQ(proposals_.size(), 1u);
   EXPECT_TRUE(proposals_[0].next.IsVoter(NodeId(4)));
   EXPECT_EQ(proposals_[0].next.Find(NodeId(4))->incarnation, 74u);

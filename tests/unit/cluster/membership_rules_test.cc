@@ -37,7 +37,8 @@ ObservedMembers AllHealthy(const Configuration& configuration) {
       observed.connected.insert(member.id);
       observed.stably_connected.insert(member.id);
     }
-    if (!member.voter) observed.non_voting_progress[member.id] = {77, observed.chosen_through};
+    if (!member.voter)
+      observed.non_voting_progress[member.id] = {77, observed.chosen_through, true};
   }
   return observed;
 }
@@ -227,6 +228,11 @@ TEST(MembershipTest, RejectsSameChangesAsEtcd) {
        PromoteMember{NodeId(3)}, MemberRejection::kNotReady,
        [](ObservedMembers& observed) {
          observed.non_voting_progress[NodeId(3)].chosen_through = Slot(8'999);
+       }},
+      {"promote a non-voting member that is still catching up", config_with_learner,
+       PromoteMember{NodeId(3)}, MemberRejection::kNotReady,
+       [](ObservedMembers& observed) {
+         observed.non_voting_progress[NodeId(3)].follows_live_log = false;
        }},
       {"promote a non-voting member with unknown progress", config_with_learner,
        PromoteMember{NodeId(3)}, MemberRejection::kNotReady,

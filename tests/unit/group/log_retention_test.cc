@@ -75,6 +75,7 @@ class SlowJoin {
     }
   }
 
+  bool is_promotable() const { return leader_->progress().at(0).follows_live_log; }
   int snapshot_count() const { return snapshot_count_; }
   uint64_t lag() const {
     return leader_->status().chosen_through - joiner_->status().chosen_through;
@@ -172,6 +173,15 @@ class SlowJoin {
 TEST(SlowJoinTest, OneSnapshotSufficesIfLinkIsFasterThanWrites) {
   SlowJoin join(250, 4, 6);
   join.Run(135);
+  EXPECT_EQ(join.snapshot_count(), 1);
+  EXPECT_LE(join.lag(), 2u);
+}
+
+TEST(SlowJoinTest, MemberIsPromotableOnlyWhenItFollowsLiveLog) {
+  SlowJoin join(490, 15, 30);
+  join.Run(2);
+  for (int second = 0; second < 40 && !join.is_promotable(); ++second) join.Run(1);
+  EXPECT_TRUE(join.is_promotable());
   EXPECT_EQ(join.snapshot_count(), 1);
   EXPECT_LE(join.lag(), 2u);
 }
