@@ -178,6 +178,16 @@ void CheckLocalCondition(const std::string& name, const Condition& condition,
     case Condition::LAGGING:
       return add(Kind::kMemberLagging, kDegraded, name + " lagging",
                  absl::StrFormat("%.0f slots behind", value));
+    case Condition::CATCH_UP_TOO_SLOW:
+      return add(Kind::kCatchUpBlocked, kDegraded, "link of " + name + " too slow to catch up",
+                 absl::StrFormat("data arrives at %.0f%% of the write rate", 100 * value));
+    case Condition::CATCH_UP_DISK_FULL:
+      return add(Kind::kCatchUpBlocked, kDegraded, "disk of " + name + " too full to catch up",
+                 "there is no room for a snapshot or for the missing writes");
+    case Condition::LOG_NOT_RETAINED:
+      return add(Kind::kCatchUpBlocked, kDegraded,
+                 "disk of " + name + " too full to let a peer catch up",
+                 "there is no room to retain the writes that arrive during a snapshot transfer");
     case Condition::SLOW_DISK:
       return add(Kind::kSlowDisk, kDegraded, "slow disk on " + name,
                  "a log sync takes " + FormatSeconds(value));
@@ -434,6 +444,9 @@ void CheckMember(const RosterEntry& member, const Roster& roster, const VoterCen
       return add(Kind::kMemberLagging, " starting", {},
                  absl::StrCat(member.name, " ", kNotCaughtUp));
     case MemberState::kLeaderless:
+      // A node follows no leader while it fetches its first snapshot. It is reported as lagging.
+      if (member.view()->applied_slot() == 0 && !member.Conditions(Condition::LAGGING).empty())
+        return;
       return add(Kind::kMemberIsolated, " isolated", ContactAge(*member.view()),
                  member.name + " is running but has no contact with the leader");
     case MemberState::kHidden:

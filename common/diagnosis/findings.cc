@@ -52,6 +52,9 @@ constexpr KindInfo kKinds[] = {
     {Kind::kSlowLink, "slow_link",
      "Check the network and the CPU load. If the distance is intended, raise --heartbeat-interval "
      "above the round-trip time and --election-timeout with it."},
+    {Kind::kCatchUpBlocked, "catch_up_blocked",
+     "Add the bandwidth or disk space that is lacking, or reduce the writes until the member has "
+     "caught up."},
     {Kind::kMemberLagging, "member_lagging",
      "Wait if the member has just started. Otherwise, check its disk, CPU and network."},
     {Kind::kBackendUnavailable, "backend_unavailable",

@@ -36,6 +36,7 @@ enum class Kind : uint8_t {
   kLinkDown,
   kSlowDisk,
   kSlowLink,
+  kCatchUpBlocked,
   kMemberLagging,
   kBackendUnavailable,
   kHighErrorRate,

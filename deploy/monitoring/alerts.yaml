@@ -146,6 +146,21 @@ groups:
             {{ $value | humanizeDuration }}.
           runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#member-lagging
 
+      - alert: SynodCatchUpBlocked
+        expr: |
+          max by (cluster) (
+            synod_condition_duration_seconds{job=~"synod-node.*", condition="catch_up_too_slow"}
+            or synod_condition_duration_seconds{job=~"synod-node.*", condition="catch_up_disk_full"}
+            or synod_condition_duration_seconds{job=~"synod-node.*", condition="log_not_retained"}
+          ) > 60
+        labels: { severity: warning }
+        annotations:
+          summary: A member cannot catch up.
+          description: >-
+            A member of {{ $labels.cluster }} lacks the bandwidth or the disk space to catch up. Run
+            `synodctl doctor` to find out which.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#catch-up-blocked
+
       - alert: SynodSlowDisk
         expr: |
           synod_condition_duration_seconds{job=~"synod-node.*", condition="slow_disk"} > 60

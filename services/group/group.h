@@ -113,6 +113,7 @@ class Group final {
   LeaderTasks& leader_tasks() { return leader_tasks_; }
   LogWriter& log_writer() { return log_writer_; }
   LogRetention& log_retention() { return driver_.log_retention(); }
+  uint64_t chosen_bytes() const { return driver_.chosen_bytes(); }
   Applier& applier() { return applier_; }
   const Applier& applier() const { return applier_; }
 

@@ -13,6 +13,10 @@ using cluster::v1::Condition;
 constexpr absl::Duration kSlowSyncTime = absl::Milliseconds(50);
 constexpr absl::Duration kMinSlowRoundTrip = absl::Milliseconds(100);
 constexpr absl::Duration kMaxClockOffset = absl::Seconds(1);
+constexpr size_t kCatchUpSamples = 10;
+constexpr double kMinReceivedFraction = 0.95;
+constexpr uint64_t kMinTransferBytes = 1 << 20;  // Less is received while no transfer is running.
+constexpr uint64_t kFullVolumeFreeBytes = 16 << 20;
 constexpr double kMaxSlowFraction = 0.01;
 constexpr double kMaxFailedFraction = 0.05;
 constexpr double kMinVolumeHeadroomFraction = 0.1;
@@ -35,6 +39,8 @@ constexpr absl::Duration kMaxIdleRetention = absl::Minutes(5);
 int ActivationScore(Condition::Kind kind) {
   switch (kind) {
     case Condition::LAGGING:
+    case Condition::CATCH_UP_TOO_SLOW:
+    case Condition::CATCH_UP_DISK_FULL:
     case Condition::SLOW_DISK:
     case Condition::SLOW_LINK:
     case Condition::CLOCK_SKEW:
@@ -62,6 +68,7 @@ std::vector<Condition> ConditionTracker::Update(const HealthSample& sample) {
   ReadFaults(sample, readings);
   ReadActivity(sample, readings);
   ReadReplication(sample, readings);
+  ReadCatchUp(sample, readings);
   ReadStorage(sample.storage, readings);
   ReadHistory(sample, readings);
   Debounce(readings, sample.time);
@@ -191,6 +198,38 @@ void ConditionTracker::ReadReplication(const HealthSample& sample, Readings& rea
         static_cast<double>(chosen.value() - sample.applied.value());
   }
   previous_chosen_ = chosen;
+}
+
+// Determines why a member cannot catch up. Must follow ReadReplication().
+void ConditionTracker::ReadCatchUp(const HealthSample& sample, Readings& readings) {
+  for (const auto& [id, peer] : sample.peers) {
+    if (peer.lacks_log_space) readings[{Condition::LOG_NOT_RETAINED, id}] = 0;
+  }
+  if (!readings.contains({Condition::LAGGING, {}})) return lagging_samples_.clear();
+  if (sample.storage.volume_bytes > 0 && sample.storage.free_bytes < kFullVolumeFreeBytes) {
+    readings[{Condition::CATCH_UP_DISK_FULL, {}}] = 0;
+    return lagging_samples_.clear();
+  }
+  lagging_samples_.push_back(sample.peers);
+  if (lagging_samples_.size() <= kCatchUpSamples) return;
+  uint64_t received_bytes = 0;
+  uint64_t written_bytes = 0;
+  Slot max_chosen;
+  for (const auto& [id, before] : lagging_samples_.front()) {
+    const auto entry = sample.peers.find(id);
+    if (entry == sample.peers.end()) continue;
+    const PeerSample& after = entry->second;
+    received_bytes += after.received_bytes - std::min(after.received_bytes, before.received_bytes);
+    // Only the most advanced peer shows the write rate. The others may be catching up too.
+    if (before.chosen > max_chosen && after.chosen_bytes >= before.chosen_bytes) {
+      max_chosen = before.chosen;
+      written_bytes = after.chosen_bytes - before.chosen_bytes;
+    }
+  }
+  lagging_samples_.pop_front();
+  if (received_bytes < kMinTransferBytes || written_bytes == 0) return;
+  const double fraction = static_cast<double>(received_bytes) / static_cast<double>(written_bytes);
+  if (fraction < kMinReceivedFraction) readings[{Condition::CATCH_UP_TOO_SLOW, {}}] = fraction;
 }
 
 void ConditionTracker::ReadStorage(const StorageSample& storage, Readings& readings) const {

@@ -10,6 +10,7 @@
 
 #include <array>
 #include <cstdint>
+#include <deque>
 #include <map>
 #include <optional>
 #include <utility>
@@ -34,6 +35,9 @@ struct PeerSample {
   bool runs_other_build = false;
   bool is_voter = false;
   absl::Duration state_stall = {};  // See HealthSample.
+  uint64_t chosen_bytes = 0;     // Size of the values chosen since the peer started. 0 if unknown.
+  uint64_t received_bytes = 0;   // Total that this node has received from the peer.
+  bool lacks_log_space = false;  // See group::LogRetention::MembersLackingSpace().
 };
 
 // The measurements that may block on the disk.
@@ -134,12 +138,14 @@ class ConditionTracker {
   void ReadFaults(const HealthSample& sample, Readings& readings) const;
   void ReadActivity(const HealthSample& sample, Readings& readings);
   void ReadReplication(const HealthSample& sample, Readings& readings);
+  void ReadCatchUp(const HealthSample& sample, Readings& readings);
   void ReadStorage(const StorageSample& storage, Readings& readings) const;
   void Debounce(const Readings& readings, MonotonicTime now);
 
   const Limits limits_;
   ActivityTotals previous_totals_;
   Slot previous_chosen_;  // The highest slot that any member had chosen in the previous sample.
+  std::deque<std::map<NodeId, PeerSample>> lagging_samples_;  // The latest ones, while lagging.
   std::map<Key, Entry> entries_;
   std::optional<HistoryBaseline> history_;
   std::array<LimitEntry, std::size(kLimits)> limit_entries_;  // Indexed by Limit.

@@ -1,6 +1,7 @@
 #include "services/node/health_monitor.h"
 
 #include <algorithm>
+#include <set>
 #include <string>
 #include <utility>
 
@@ -45,19 +46,27 @@ PeerProber::PeerProber(peers::PeerTransport* transport, prometheus::Registry& re
                          .Register(registry)) {}
 
 std::map<NodeId, PeerSample> PeerProber::Poll(const cluster::NodeStatus& status) {
+  std::map<NodeId, bool> connected;
+  std::set<NodeId> voters;
+  for (const cluster::Member& member : status.members) {
+    if (member.id != status.self) connected[member.id] = member.supported_versions.is_known();
+    if (!member.non_voting) voters.insert(member.id);
+  }
+  // A node has no member list until its first snapshot is installed, so it tries all of its links.
+  if (status.members.empty()) {
+    for (const auto& [id, traffic] : transport_->Traffic()) connected[id] = true;
+  }
   const absl::MutexLock lock(&mutex_);
   const MonotonicTime now = clock_->Monotonic();
   std::map<NodeId, PeerSample> samples;
-  for (const cluster::Member& member : status.members) {
-    if (member.id == status.self) continue;
-    Peer& peer = FindOrAdd(member.id);
-    const bool is_connected = member.supported_versions.is_known();
+  for (const auto& [id, is_connected] : connected) {
+    Peer& peer = FindOrAdd(id);
     if (!is_connected) peer.sample = {};
-    PeerSample& sample = samples[member.id] = peer.sample;
+    PeerSample& sample = samples[id] = peer.sample;
     sample.is_connected = is_connected;
     peer.clock_offset_seconds->Set(absl::ToDoubleSeconds(sample.clock_offset));
     if (!is_connected) continue;
-    sample.is_voter = !member.non_voting;
+    sample.is_voter = voters.contains(id);
     if (peer.send_time) {
       sample.round_trip = std::max(sample.round_trip, now - *peer.send_time);
       continue;
@@ -65,8 +74,7 @@ std::map<NodeId, PeerSample> PeerProber::Poll(const cluster::NodeStatus& status)
     peer.send_time = now;
     paxos::v1::Request request;
     request.mutable_probe();
-    transport_->Call(member.id, std::move(request),
-                     std::bind_front(&PeerProber::OnResponse, this, member.id));
+    transport_->Call(id, std::move(request), std::bind_front(&PeerProber::OnResponse, this, id));
   }
   std::erase_if(peers_, [&](const auto& entry) {
     if (samples.contains(entry.first)) return false;
@@ -96,13 +104,17 @@ void PeerProber::OnResponse(NodeId id, const absl::StatusOr<paxos::v1::Response>
   Peer& peer = entry->second;
   const absl::Duration round_trip = clock_->Monotonic() - *std::exchange(peer.send_time, {});
   // An earlier release rejects the request, which still measures the round trip.
-  if (!response.ok() && !absl::IsUnimplemented(response.status())) return;
+  if (!response.ok() && !absl::IsUnimplemented(response.status())) {
+    peer.sample = {};
+    return;
+  }
   peer.sample = {.round_trip = round_trip, .runs_other_build = true};
   peer.round_trip_seconds->Observe(absl::ToDoubleSeconds(round_trip));
   if (!response.ok()) return;
   const paxos::v1::ProbeResponse& probe = response->probe();
   peer.sample.chosen = Slot(probe.chosen_slot());
   peer.sample.state_stall = absl::Milliseconds(static_cast<double>(probe.stall_ms()));
+  peer.sample.chosen_bytes = probe.chosen_bytes();
   peer.sample.runs_other_build = probe.build() != BuildDescription();
   // Cristian's algorithm assumes that the peer read its clock halfway through the round trip.
   peer.sample.clock_offset =
@@ -146,6 +158,13 @@ absl::Duration HealthMonitor::Poll() {
         .AsTransition()
         .With("to", successor);
     deps_.member->group().TransferLeadership(successor);
+  }
+  std::map<NodeId, peers::PeerTraffic> traffic = deps_.transport->Traffic();
+  const std::vector<NodeId> lacking_space =
+      deps_.member->group().log_retention().MembersLackingSpace(sample.time);
+  for (auto& [id, peer] : sample.peers) {
+    peer.received_bytes = traffic[id].received_bytes;
+    peer.lacks_log_space = std::ranges::count(lacking_space, id) > 0;
   }
   const absl::MutexLock lock(&mutex_);
   sample.storage = storage_;

@@ -111,6 +111,10 @@ void PeerEndpoint::SetRequestHandlers(peers::PeerTransportOptions& transport) {
     cluster::LocalMember* const member = member_.load();
     return member == nullptr ? absl::ZeroDuration() : member->StateStall();
   };
+  transport.chosen_bytes = [this] {
+    cluster::LocalMember* const member = member_.load();
+    return member == nullptr ? uint64_t{0} : member->group().chosen_bytes();
+  };
   transport.cluster_version = [this] {
     cluster::LocalMember* const member = member_.load();
     return member == nullptr ? kv::kInitialClusterVersion : member->View()->cluster_version();

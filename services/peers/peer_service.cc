@@ -27,12 +27,13 @@ absl::Duration TimeoutOf(const paxos::v1::Request& request) {
   return absl::Milliseconds(std::min(request.timeout_ms(), kMaxTimeoutMs));
 }
 
-paxos::v1::Response MakeProbeResponse(Slot chosen, absl::Duration stall) {
+paxos::v1::Response MakeProbeResponse(const PeerTransportOptions& options) {
   paxos::v1::Response response;
   paxos::v1::ProbeResponse& probe = *response.mutable_probe();
   probe.set_unix_time_us(absl::ToUnixMicros(SystemClock().Wall()));
-  probe.set_chosen_slot(chosen.value());
-  probe.set_stall_ms(static_cast<uint64_t>(absl::ToInt64Milliseconds(stall)));
+  probe.set_chosen_slot(options.chosen_slot().value());
+  probe.set_stall_ms(static_cast<uint64_t>(absl::ToInt64Milliseconds(options.state_stall())));
+  probe.set_chosen_bytes(options.chosen_bytes());
   probe.set_build(BuildDescription());
   return response;
 }
@@ -64,7 +65,7 @@ void PeerService::Serve(const std::shared_ptr<IncomingCall>& call) {
     case paxos::v1::Request::kCloseSnapshot:
       return RunOnPool(snapshot_pool_, &PeerService::CloseSnapshot, call);
     case paxos::v1::Request::kProbe:
-      return call->respond(MakeProbeResponse(options_.chosen_slot(), options_.state_stall()));
+      return call->respond(MakeProbeResponse(options_));
     case paxos::v1::Request::BODY_NOT_SET:
       break;
   }

@@ -78,6 +78,8 @@ struct PeerTransportOptions {
 
   // Returns the highest slot that this node knows to be chosen, for the responses to probes.
   std::function<Slot()> chosen_slot = [] { return Slot(); };
+  // Returns the total size of the values chosen since startup, also for probes.
+  std::function<uint64_t()> chosen_bytes = [] { return uint64_t{0}; };
 
   // Returns the identity to include in the hello message for `peer`.
   std::function<cluster::PeerIdentity(NodeId peer)> identity_for = [](NodeId) {

@@ -224,6 +224,9 @@ tests:
           job="synod-node", cluster="a", instance="n1", condition="lagging"}
         values: 0+15x60
       - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="log_not_retained"}
+        values: 0+15x60
+      - series: synod_condition_duration_seconds{
           job="synod-node", cluster="a", instance="n1", condition="slow_disk"}
         values: 0+15x60
       - series: synod_condition_duration_seconds{
@@ -246,6 +249,7 @@ tests:
         expr: *firing
         exp_samples:
           - { labels: '{alertname="SynodMemberLagging", cluster="a", instance="n1"}', value: 1 }
+          - { labels: '{alertname="SynodCatchUpBlocked", cluster="a"}', value: 1 }
           - { labels: '{alertname="SynodSlowDisk", cluster="a", instance="n1"}', value: 1 }
           - { labels: '{alertname="SynodSlowLink", cluster="a"}', value: 1 }
           - { labels: '{alertname="SynodLowDiskSpace", cluster="a", instance="n1"}', value: 1 }

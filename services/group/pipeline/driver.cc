@@ -130,6 +130,9 @@ void Driver::ProcessReady(MonotonicTime now) {
       deps_.log->Post(std::move(ready.records), {ready.token, std::move(ready.messages_after_sync),
                                                  std::move(ready.learn_replies)});
     }
+    for (const paxos::ChosenValue& chosen : ready.chosen) {
+      chosen_bytes_.fetch_add(chosen.value.bytes().size(), std::memory_order_relaxed);
+    }
     if (!ready.chosen.empty()) deps_.applier->Post(std::move(ready.chosen));
     if (ready.snapshot_fetch) deps_.host->FetchSnapshot(*ready.snapshot_fetch);
     for (const paxos::ConfirmedRead& read : ready.reads) {

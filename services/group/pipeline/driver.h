@@ -15,6 +15,7 @@
 #define SYNOD_SERVICES_GROUP_PIPELINE_DRIVER_H_
 
 #include <algorithm>
+#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <deque>
@@ -154,6 +155,8 @@ class Driver {
   absl::Duration RunOnce();  // Runs one iteration. Returns how long the worker may sleep.
 
   LogRetention& log_retention() { return log_retention_; }  // Thread-safe.
+  // Returns the total size of the values that were chosen since startup. Thread-safe.
+  uint64_t chosen_bytes() const { return chosen_bytes_.load(std::memory_order_relaxed); }
 
  private:
   void ProcessInputs(Inputs& inputs, MonotonicTime now);
@@ -179,6 +182,7 @@ class Driver {
   Slot truncated_through_;  // Last slot truncated from the log.
   Inputs inputs_;           // Reused to avoid allocations.
   LogRetention log_retention_{options_.max_log_bytes, truncated_through_};
+  std::atomic<uint64_t> chosen_bytes_ = 0;
 
   MonotonicTime last_tick_time_;
   bool ticked_ = false;            // The core was ticked in the current iteration.

@@ -52,6 +52,25 @@ TEST_F(ConditionTrackerTest, ReportsExactConditionsImmediately) {
   EXPECT_EQ(Sample(1), "NOSPACE_ALARM 40");
 }
 
+TEST_F(ConditionTrackerTest, ReportsWhyMemberCannotCatchUp) {
+  const auto receive = [&](uint64_t mib_per_second) {
+    return Sample(20, [&] {
+      ++peer_.chosen;
+      peer_.chosen_bytes += 4 << 20;
+      peer_.received_bytes += mib_per_second << 20;
+    });
+  };
+  EXPECT_EQ(receive(2), "LAGGING 18, CATCH_UP_TOO_SLOW 8");
+  EXPECT_EQ(receive(6), "LAGGING 38");
+  sample_.storage = {.volume_bytes = 1000, .free_bytes = 500};
+  EXPECT_EQ(receive(2), "LAGGING 58, CATCH_UP_DISK_FULL 19");
+}
+
+TEST_F(ConditionTrackerTest, ReportsLackOfSpaceForLogOfPeer) {
+  peer_.lacks_log_space = true;
+  EXPECT_EQ(Sample(1), "LOG_NOT_RETAINED 0");
+}
+
 TEST_F(ConditionTrackerTest, DebouncesSlowSyncs) {
   EXPECT_EQ(SampleSyncs(2, 900), "");
   EXPECT_EQ(SampleSyncs(2, 1), "");

@@ -247,6 +247,15 @@ TEST_P(DiagnoseTest, ReportsStallOnceFromMemberOrPeers) {
   EXPECT_THAT(Titles(), ElementsAre("n3 stalled for 40 s"));
 }
 
+TEST_P(DiagnoseTest, SaysWhatIsLackingToCatchUp) {
+  Report(1, Condition::LOG_NOT_RETAINED, 0, 3);
+  Report(2, Condition::CATCH_UP_DISK_FULL, 0);
+  Report(3, Condition::CATCH_UP_TOO_SLOW, 0.5);
+  EXPECT_THAT(Titles(), ElementsAre("disk of n1 too full to let a peer catch up for 40 s",
+                                    "disk of n2 too full to catch up for 40 s",
+                                    "link of n3 too slow to catch up for 40 s"));
+}
+
 TEST_P(DiagnoseTest, NamesAlarmOwnerThatIsNotMember) {
   views_[1].add_alarms("CORRUPT");
   Report(1, Condition::CORRUPT_ALARM, 0, 0xabc);
