@@ -230,12 +230,13 @@ std::vector<cluster::SeedReport> QuerySeeds(const NodeOptions& options,
 // Returns the reason to keep waiting. Even an accepted request leaves the node waiting, until a
 // seed reports a configuration that includes the node. Returns InvalidArgument if the request can
 // never succeed.
-absl::Status SendJoinRequest(const JoinDecision::Request& request, const AutoBootstrapDeps& deps) {
+absl::Status SendJoinRequest(const JoinDecision::Request& request, const std::string& cluster_token,
+                             const AutoBootstrapDeps& deps) {
   std::string errors;
   for (const Url& seed : request.seeds) {
     if (deps.stop_requested()) break;
-    const absl::Status status =
-        peers::RequestAutoJoin(seed, deps.client_tls.get(), request.member, request.cluster_uuid);
+    const absl::Status status = peers::RequestAutoJoin(seed, deps.client_tls.get(), request.member,
+                                                       request.cluster_uuid, cluster_token);
     if (status.ok()) return absl::UnavailableError("the cluster has accepted this node");
     if (absl::IsInvalidArgument(status)) {
       return absl::InvalidArgumentError(
@@ -266,7 +267,7 @@ absl::StatusOr<NodeIdentity> BootstrapOrJoin(const NodeOptions& options,
       return absl::UnavailableError(wait->reason);
     }
     if (const auto* request = std::get_if<JoinDecision::Request>(&step)) {
-      return SendJoinRequest(*request, deps);
+      return SendJoinRequest(*request, options.initial_cluster_token, deps);
     }
     if (const auto* joined = std::get_if<cluster::JoinResult>(&step)) {
       deps.logger->Info("joined the cluster")

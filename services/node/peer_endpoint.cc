@@ -53,6 +53,7 @@ absl::StatusOr<peers::PeerTransportOptions> PeerListenerOptions(const NodeOption
   peers::PeerTransportOptions transport;
   transport.listen = UrlStrings(options.listen.peer);
   transport.logger = logger;
+  transport.cluster_token = options.initial_cluster_token;
   if (AnyUsesTls(options.listen.peer)) {
     ASSIGN_OR_RETURN(transport.server_tls,
                      TlsContext::Load(TlsContext::Side::kServer, options.peer_tls, clock, logger));

@@ -144,11 +144,12 @@ absl::StatusOr<cluster::DiscoveryResult> RequestDiscovery(const Url& url, TlsCon
 }
 
 absl::Status RequestAutoJoin(const Url& url, TlsContext* tls, const cluster::JoinMember& member,
-                             ClusterUuid uuid) {
+                             ClusterUuid uuid, const std::string& cluster_token) {
   paxos::v1::AutoJoinRequest request;
   request.set_protocol_version(kPeerProtocolVersion);
   request.set_max_cluster_version(kv::kNewestClusterVersion);
   request.set_cluster_uuid(uuid.ToString());
+  request.set_cluster_token(cluster_token);
   EncodeJoinMember(member, *request.mutable_member());
   return JoinCall<paxos::v1::AutoJoinResponse>(url, tls, kAutoJoinPath, request)
       .Run(kAutoJoinCallTimeout)

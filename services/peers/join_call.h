@@ -36,9 +36,9 @@ absl::StatusOr<cluster::DiscoveryResult> RequestDiscovery(const Url& url, TlsCon
 
 // Asks the member at `url` to add `member` to the cluster `uuid`. Blocks for at most three seconds.
 // The error message explains a rejection. After Unavailable or DeadlineExceeded, the member may
-// have been added.
+// have been added. `cluster_token` must equal the token of the member at `url`.
 absl::Status RequestAutoJoin(const Url& url, TlsContext* tls, const cluster::JoinMember& member,
-                             ClusterUuid uuid);
+                             ClusterUuid uuid, const std::string& cluster_token);
 
 }  // namespace synod::peers
 

@@ -180,6 +180,12 @@ class AutoJoinServerCall final : public PreHandshakeCall<paxos::v1::AutoJoinRequ
                        {"replaced_id", member->replaced_id ? HexId(member->replaced_id) : ""}};
     const std::optional<ClusterUuid> uuid = ClusterUuid::Parse(request.cluster_uuid());
     if (!uuid || !*uuid) return Reject(absl::InvalidArgumentError("the cluster UUID is invalid"));
+    // The releases that send no token cannot join from cluster version 4 on.
+    if (request.has_cluster_token() && request.cluster_token() != options().cluster_token) {
+      return Reject(
+          absl::PermissionDeniedError("the member has a different --initial-cluster-token; correct "
+                                      "the token or --initial-cluster"));
+    }
     // The change may outlive the call and the transport.
     const auto done = [this, poster = scope_.poster(), logger = options().logger,
                        record = record_](const cluster::MemberOutcome& outcome) {

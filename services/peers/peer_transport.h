@@ -113,6 +113,9 @@ struct PeerTransportOptions {
   std::function<absl::StatusOr<cluster::DiscoveryResult>(const std::vector<std::string>& peer_urls)>
       discover = [](const auto&) { return absl::UnimplementedError("discovery is not supported"); };
 
+  // A request to join that carries another token is rejected before it reaches `auto_join`.
+  std::string cluster_token = {};
+
   // Starts adding a node that has asked to join the cluster `uuid`. If the request is not allowed,
   // returns an error without calling `done`.
   std::function<absl::Status(cluster::JoinMember member, ClusterUuid uuid, absl::Duration timeout,

@@ -213,8 +213,8 @@ void DefineMemberFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
       "What a node without data does: bootstrap a cluster (new), join as a member that was added "
       "(existing), or ask the members of --initial-cluster and bootstrap or join by itself (auto)");
   flags.Add("initial-cluster-token=TOKEN", &options.initial_cluster_token,
-            "Initial cluster token, used to distinguish new clusters that have the same URLs; not "
-            "checked when a node joins");
+            "Initial cluster token, used to distinguish new clusters that have the same URLs; a "
+            "node that joins automatically must have the same token as the members");
   flags.Add("allow-auto-join", &options.auto_join.allow_others,
             "Let nodes that run with --initial-cluster-state=auto add themselves to the cluster "
             "through this member");

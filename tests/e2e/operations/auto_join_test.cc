@@ -221,6 +221,17 @@ TEST_F(AutoJoinTest, RejectsJoinsAndPrunesThatAreNotAllowed) {
   EXPECT_THAT(MemberNames(1), ElementsAre("n1"));
 }
 
+TEST_F(AutoJoinTest, NodeWithAnotherTokenDoesNotReplaceMember) {
+  ASSERT_NO_FATAL_FAILURE(Bootstrap());
+  const uint64_t id = MemberId(3);
+  ASSERT_EQ(Stop(3), 0);
+  Start(3, {{"--data-dir", data_dir(4)}, {"--initial-cluster-token", "other"}});
+  ASSERT_TRUE(AwaitLog(3, "the member has a different --initial-cluster-token"));
+  Start(3);
+  ASSERT_TRUE(AwaitReady({3}));
+  EXPECT_EQ(MemberId(3), id);
+}
+
 TEST_F(AutoJoinTest, PruneWithoutQuorumSucceedsOnlyOnRequest) {
   ASSERT_NO_FATAL_FAILURE(Bootstrap());
   ASSERT_NO_FATAL_FAILURE(StartBalancer());
@@ -306,7 +317,7 @@ TEST_F(AutoJoinTest, BoundsAbandonedAndMalformedJoins) {
     return discovery.ok() && (uuid = discovery->cluster_uuid);
   }));
   const auto join = [&](const cluster::JoinMember& member) {
-    return peers::RequestAutoJoin(seed, nullptr, member, uuid);
+    return peers::RequestAutoJoin(seed, nullptr, member, uuid, "etcd-cluster");
   };
   for (const cluster::JoinMember& member :
        std::vector<cluster::JoinMember>{{NodeId(), "n2", {peer_url(2)}},
@@ -319,7 +330,9 @@ TEST_F(AutoJoinTest, BoundsAbandonedAndMalformedJoins) {
     EXPECT_EQ(join(member).code(), absl::StatusCode::kInvalidArgument);
   }
   EXPECT_FALSE(join({NodeId(2), std::string(1 << 20, 'n'), {peer_url(2)}}).ok());
-  EXPECT_EQ(peers::RequestAutoJoin(seed, nullptr, {NodeId(2), "n2", {peer_url(2)}}, {1, 1}).code(),
+  EXPECT_EQ(peers::RequestAutoJoin(seed, nullptr, {NodeId(2), "n2", {peer_url(2)}}, {1, 1},
+                                   "etcd-cluster")
+                .code(),
             absl::StatusCode::kFailedPrecondition);
 
   Start(2, {{"--name", "a=b"}});
