@@ -42,6 +42,9 @@ inline constexpr char kLockLeaseKey[] = "synod-lock-lease";
 inline constexpr char kResumeWatchKey[] = "synod-resume-watch";
 // Set by a balancer on a resumed Observe stream. The node starts at this revision.
 inline constexpr char kResumeRevisionKey[] = "synod-resume-revision";
+// Set on a MemberRemove call to the comma-separated decimal IDs of the voters that must be in sync
+// and verified.
+inline constexpr char kKeptVotersKey[] = "synod-kept-voters";
 // A balancer sets this to the UUID of its cluster. A node that belongs to a different cluster
 // resets the stream with REFUSED_STREAM.
 inline constexpr char kClusterKey[] = "synod-cluster";

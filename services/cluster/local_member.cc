@@ -110,6 +110,8 @@ MemberChanges::Callbacks LocalMember::MakeMemberChangeCallbacks() {
       .transfer_leadership = std::bind_front(&group::Group::TransferLeadership, &group_),
       .forward_change = std::bind_front(&PeerClient::ForwardMemberChange, deps_.peers),
       .random_member_id = callbacks_.random_member_id,
+      .applied_revision = [this] { return View()->revision(); },
+      .fetch_hash = std::bind_front(&PeerClient::FetchHash, deps_.peers),
   };
 }
 

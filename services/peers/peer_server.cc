@@ -41,6 +41,13 @@ absl::Status JoinRejectionError(cluster::MemberRejection rejection) {
       return absl::AlreadyExistsError(
           "a member with the same name is running or was running recently; stop or remove that "
           "member, or change --name");
+    case kNotInSync:
+      return absl::UnavailableError("too few voters are in sync to replace a member safely");
+    case kVerifying:
+      return absl::UnavailableError("the data of the remaining voters is being verified");
+    case kNotVerified:
+      return absl::UnavailableError(
+          "the data of the remaining voters could not be verified; see the leader's log");
     case kTooManyNonVoting:
       return absl::ResourceExhaustedError(
           "the cluster has too many non-voting members; raise --max-learners on the voters to add "

@@ -171,6 +171,14 @@ absl::Status ToStatus(cluster::MemberRejection rejection) {
     case cluster::MemberRejection::kPeerUrlExists:
     case cluster::MemberRejection::kPredecessorAlive:
       return {kFailedPrecondition, "etcdserver: Peer URLs already exists"};
+    case cluster::MemberRejection::kNotInSync:
+      return absl::AbortedError(
+          "synod: a voter to keep is not in sync with the leader; run 'synodctl doctor'");
+    case cluster::MemberRejection::kVerifying:
+      return absl::AbortedError("synod: the data of the voters is being verified; try again");
+    case cluster::MemberRejection::kNotVerified:
+      return absl::AbortedError(
+          "synod: the data of a voter to keep could not be verified; see the leader's log");
     case cluster::MemberRejection::kIsVoter:
       return {kFailedPrecondition, "etcdserver: can only promote a learner member"};
     case cluster::MemberRejection::kNotReady:

@@ -2,9 +2,11 @@
 #include <string>
 #include <type_traits>
 #include <utility>
+#include <variant>
 
 #include "absl/algorithm/container.h"
 #include "absl/strings/ascii.h"
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_split.h"
 #include "common/etcd/metadata.h"
 #include "common/net/url.h"
@@ -82,6 +84,17 @@ class MemberChangeCall final : public UnaryCall<Request, Response> {
   void Begin() override {
     change_ = ToMemberChange(this->request_);
     if (!change_) return this->Fail(ToStatus(errors::kMemberBadUrls));
+    if (auto* removal = std::get_if<cluster::RemoveMember>(&*change_)) {
+      const absl::string_view list = this->Metadata(etcd::kKeptVotersKey);
+      for (const absl::string_view text : absl::StrSplit(list, ',', absl::SkipEmpty())) {
+        uint64_t id = 0;
+        if (!absl::SimpleAtoi(text, &id)) {
+          return this->Fail(
+              absl::InvalidArgumentError("synod: synod-kept-voters must list decimal member IDs"));
+        }
+        removal->kept_voters.push_back(NodeId(id));
+      }
+    }
     this->reader().Authorize(/*linearizable=*/true);
   }
 

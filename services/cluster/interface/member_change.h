@@ -34,6 +34,8 @@ struct AddMember {
 
 struct RemoveMember {
   NodeId id;
+  // If not empty, the member is removed only if these voters are in sync and verified.
+  std::vector<NodeId> kept_voters = {};
 };
 
 struct UpdateMember {
@@ -72,6 +74,9 @@ enum class MemberRejection : uint8_t {
   kNotEnoughStarted = 6,  // The members that have started would not form a majority.
   kUnhealthy = 7,         // Too few members are connected for the change to be safe.
   kPredecessorAlive = 8,  // The member that a JoinMember would replace may still be running.
+  kNotInSync = 9,         // A voter that must remain is unreachable or lagging.
+  kVerifying = 10,        // The voters' stores are still being verified.
+  kNotVerified = 11,      // The store of a voter that must remain could not be verified.
 };
 
 struct MemberOutcome {

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <map>
 #include <optional>
+#include <set>
 #include <utility>
 #include <variant>
 #include <vector>
@@ -79,6 +80,9 @@ struct MemberChanges::Call final : LeaderCall {
   MemberChangeCallback done;
   bool transfer_attempted = false;  // Set when the leader tries to step down before its removal.
   std::optional<MonotonicTime> removal_valid_since;  // When a voter's removal was first allowed.
+  // A voter is in sync if it learns `sync_slot` by `sync_deadline`.
+  std::optional<Slot> sync_slot;
+  MonotonicTime sync_deadline;
 };
 
 MemberChanges::MemberChanges(Options options, Deps deps, Callbacks callbacks)
@@ -140,6 +144,11 @@ void MemberChanges::ValidateAndPropose(const CallPtr& call) {
       return call->RetryLater(Failure::kTimeout);
     }
   }
+  if (const MemberRejection rejection = CheckRemainingVoters(*call, current, *next.configuration);
+      rejection != MemberRejection::kNone) {
+    if (Now() < call->sync_deadline) return call->RetryLater(Failure::kTimeout);
+    return call->done({Failure::kNone, rejection, {}, {}});
+  }
   if (current.IsVoter(options_.self) && !next.configuration->Contains(options_.self) &&
       !std::exchange(call->transfer_attempted, true)) {
     // The leader itself is being removed. Transfer leadership first, and then retry so that the
@@ -163,6 +172,42 @@ void MemberChanges::ValidateAndPropose(const CallPtr& call) {
         call->done({Failure::kNone, MemberRejection::kNone, new_member_id,
                     deps_.status_cache->Read(Now()).members});
       });
+}
+
+MemberRejection MemberChanges::CheckRemainingVoters(Call& call, const paxos::Configuration& current,
+                                                    const paxos::Configuration& next) {
+  const auto* join = std::get_if<JoinMember>(&call.change);
+  const auto* removal = std::get_if<RemoveMember>(&call.change);
+  const bool replaces_voter = join != nullptr && current.IsVoter(join->replaced_id);
+  if (!replaces_voter && (removal == nullptr || removal->kept_voters.empty())) {
+    return MemberRejection::kNone;
+  }
+  if (!call.sync_slot) {
+    call.sync_slot = deps_.status_cache->Read(Now()).chosen;
+    // Leave time for a rejection to reach the caller.
+    call.sync_deadline =
+        Now() + std::min(options_.election_timeout, (call.deadline() - Now()) * 3 / 4);
+  }
+  const std::set<NodeId> connected = ObserveMembers().connected;
+  std::vector<NodeId> connected_voters = {options_.self};
+  std::set<NodeId> in_sync = {options_.self};
+  for (const paxos::MemberProgress& member : deps_.status_cache->progress()) {
+    if (!current.IsVoter(member.id) || !connected.contains(member.id)) continue;
+    connected_voters.push_back(member.id);
+    if (member.chosen_through >= *call.sync_slot) in_sync.insert(member.id);
+  }
+  std::erase_if(in_sync, [&](NodeId id) { return !next.IsVoter(id); });
+  const auto is_majority = [&](size_t count) { return 2 * count > next.voters().size(); };
+  const auto is_sufficient = [&](const std::set<NodeId>& voters) {
+    const auto is_fit = [&](NodeId id) { return voters.contains(id) && in_sync.contains(id); };
+    return removal != nullptr
+               ? std::ranges::all_of(removal->kept_voters, is_fit)
+               : is_majority(static_cast<size_t>(std::ranges::count_if(next.voters(), is_fit)));
+  };
+  if (!is_sufficient(in_sync)) return MemberRejection::kNotInSync;
+  // A lagging voter that is not kept must be removed first.
+  if (!is_majority(in_sync.size())) return MemberRejection::kUnhealthy;
+  return verifier_.Poll(std::move(connected_voters), current.voters().size(), is_sufficient);
 }
 
 void MemberChanges::ForwardToLeader(NodeId leader, const CallPtr& call) {

@@ -6,6 +6,10 @@
 // the leader retries. If the change removes the leader itself, the leader first transfers
 // leadership.
 //
+// A removal that names the voters to keep requires all of them to be in sync and verified
+// (voter_verifier.h). A join that replaces a voter requires that of a majority of the remaining
+// voters, because several voters may have lost their disks.
+//
 // A periodic task on the leader (leader_tasks.h) promotes non-voting members that are marked for
 // automatic promotion. A stale change from a former leader is harmless, because a change takes
 // effect only if it is based on the latest configuration. A change therefore does not need to carry
@@ -30,6 +34,7 @@
 #include "services/cluster/interface/peer_client.h"
 #include "services/cluster/membership/applied_members.h"
 #include "services/cluster/membership/membership_rules.h"
+#include "services/cluster/membership/voter_verifier.h"
 #include "services/cluster/status/status_cache.h"
 #include "services/group/pipeline/leader_tasks.h"
 
@@ -70,6 +75,9 @@ class MemberChanges {
         forward_change;
     // Returns the random number from which the ID of a new member is derived.
     std::function<uint64_t()> random_member_id;
+    // See VoterVerifier::Deps.
+    std::function<kv::Revision()> applied_revision;
+    std::function<void(HashQuery query, HashCallback done)> fetch_hash;
   };
 
   MemberChanges(Options options, Deps deps, Callbacks callbacks);
@@ -90,6 +98,9 @@ class MemberChanges {
 
   void AttemptAsLeader(const CallPtr& call);
   void ValidateAndPropose(const CallPtr& call);
+  // Returns kNone if the voters of `next` are fit to remain, or if the change needs no such check.
+  MemberRejection CheckRemainingVoters(Call& call, const paxos::Configuration& current,
+                                       const paxos::Configuration& next);
   void ForwardToLeader(NodeId leader, const CallPtr& call);
   void PromoteReadyMember(std::function<void()> done);
 
@@ -106,6 +117,8 @@ class MemberChanges {
   const Options options_;
   const Deps deps_;
   const Callbacks callbacks_;
+  VoterVerifier verifier_{{deps_.status_cache, deps_.logger, deps_.clock,
+                           callbacks_.applied_revision, callbacks_.fetch_hash}};
   std::atomic<int> changes_in_flight_{0};
 };
 

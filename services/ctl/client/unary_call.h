@@ -5,7 +5,9 @@
 #include <grpcpp/grpcpp.h>
 
 #include <iostream>
+#include <map>
 #include <memory>
+#include <string>
 
 #include "absl/status/statusor.h"
 #include "common/base/status_macros.h"
@@ -24,12 +26,14 @@ template <class Service, class Request, class Response>
 absl::StatusOr<Response> Call(const Session& session,
                               const absl::StatusOr<std::shared_ptr<grpc::Channel>>& channel,
                               UnaryMethod<Service, Request, Response> method,
-                              const Request& request) {
+                              const Request& request,
+                              const std::map<std::string, std::string>& metadata = {}) {
   if (!channel.ok()) return channel.status();
   Response response;
   const auto attempt = [&](const std::shared_ptr<grpc::Channel>& connection) {
     const auto stub = Service::NewStub(connection);
     const auto context = session.NewContext();
+    for (const auto& [key, value] : metadata) context->AddMetadata(key, value);
     return ToAbslStatus((stub.get()->*method)(context.get(), request, &response));
   };
   RETURN_IF_ERROR(session.CallWithTokenRefresh(*channel, attempt));

@@ -16,6 +16,7 @@
 #include "absl/time/clock.h"
 #include "common/base/clock.h"
 #include "common/base/status_macros.h"
+#include "common/etcd/metadata.h"
 #include "etcd/cluster.grpc.pb.h"
 #include "etcd/maintenance.grpc.pb.h"
 #include "services/ctl/cli/flag_types.h"
@@ -195,12 +196,19 @@ absl::StatusOr<PruneStep> PruneOneMember(const Session& session, const MemberArg
     return std::tuple(member.id() == status.header().member_id(), member.id() == status.leader(),
                       member.name());
   });
+  std::vector<uint64_t> kept_voters;
+  for (const pb::Member& member : list->members()) {
+    if (!member.islearner()) kept_voters.push_back(member.id());
+  }
+  for (const pb::Member& member : selected) std::erase(kept_voters, member.id());
   // The cluster may reject the removal of a running voter until a failed one has been removed.
   absl::Status error;
   for (const pb::Member& member : selected) {
     pb::MemberRemoveRequest request;
     request.set_id(member.id());
-    error = Call<pb::Cluster>(session, channel, &pb::Cluster::Stub::MemberRemove, request).status();
+    error = Call<pb::Cluster>(session, channel, &pb::Cluster::Stub::MemberRemove, request,
+                              {{etcd::kKeptVotersKey, absl::StrJoin(kept_voters, ",")}})
+                .status();
     if (error.ok()) {
       return PruneStep{.removed = member,
                        .cluster_id = list->header().cluster_id(),
@@ -212,10 +220,11 @@ absl::StatusOr<PruneStep> PruneOneMember(const Session& session, const MemberArg
 }
 
 // etcd's "not enough started members" has the code Unknown. NotFound means that an earlier attempt
-// or another client has removed the member.
+// or another client has removed the member. Aborted means that the voters to keep are not yet in
+// sync and verified.
 bool ShouldRetryPrune(const absl::Status& error) {
   return absl::IsUnavailable(error) || absl::IsDeadlineExceeded(error) || absl::IsUnknown(error) ||
-         absl::IsResourceExhausted(error) || absl::IsNotFound(error);
+         absl::IsResourceExhausted(error) || absl::IsNotFound(error) || absl::IsAborted(error);
 }
 
 ExitCode MemberPrune(const Session& session, const MemberArguments& arguments) {

@@ -27,7 +27,10 @@ class ChangeEncoder {
     out->mutable_peer_urls()->Assign(change.peer_urls.begin(), change.peer_urls.end());
     out->set_non_voting(change.non_voting);
   }
-  void operator()(const cluster::RemoveMember& change) { out_.set_remove_id(change.id.value()); }
+  void operator()(const cluster::RemoveMember& change) {
+    out_.set_remove_id(change.id.value());
+    for (const NodeId id : change.kept_voters) out_.add_kept_voters(id.value());
+  }
   void operator()(const cluster::UpdateMember& change) {
     auto* out = out_.mutable_update();
     out->set_id(change.id.value());
@@ -98,8 +101,11 @@ absl::StatusOr<cluster::MemberChange> DecodeMemberChange(
       ASSIGN_OR_RETURN(auto urls, NormalizePeerUrls(ToVector(in.add().peer_urls())));
       return cluster::AddMember{std::move(urls), in.add().non_voting()};
     }
-    case Request::kRemoveId:
-      return cluster::RemoveMember{NodeId(in.remove_id())};
+    case Request::kRemoveId: {
+      cluster::RemoveMember removal{NodeId(in.remove_id())};
+      for (const uint64_t id : in.kept_voters()) removal.kept_voters.push_back(NodeId(id));
+      return removal;
+    }
     case Request::kUpdate: {
       ASSIGN_OR_RETURN(auto urls, NormalizePeerUrls(ToVector(in.update().peer_urls())));
       return cluster::UpdateMember{NodeId(in.update().id()), std::move(urls)};
@@ -126,7 +132,7 @@ void EncodeMemberOutcome(const cluster::MemberOutcome& outcome,
 
 cluster::MemberOutcome DecodeMemberOutcome(const paxos::v1::ChangeMembersResponse& in) {
   if (in.failure() > static_cast<uint32_t>(group::Failure::kTimeoutNotApplied) ||
-      in.rejection() > static_cast<uint32_t>(cluster::MemberRejection::kPredecessorAlive)) {
+      in.rejection() > static_cast<uint32_t>(cluster::MemberRejection::kNotVerified)) {
     return {group::Failure::kTimeout, cluster::MemberRejection::kNone, {}, {}};  // Outcome unknown.
   }
   cluster::MemberOutcome outcome;

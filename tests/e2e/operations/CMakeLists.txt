@@ -4,7 +4,7 @@ synod_e2e_test(migration_test)
 synod_e2e_test(stop_signal_test)
 synod_e2e_test(auto_join_test
   SOURCES auto_cluster.cc
-  DEPS synod::peers)
+  DEPS synod::kv synod::peers synod::rocksdb_engine)
 synod_e2e_test(disaster_recovery_test)
 synod_e2e_test(etcd_config_test
   SOURCES tracing_test.cc)

@@ -13,6 +13,7 @@
 #include "services/peers/join_call.h"
 #include "tests/e2e/operations/auto_cluster.h"
 #include "tests/support/await.h"
+#include "tests/support/corrupt_value.h"
 #include "tests/support/process/http_get.h"
 
 namespace synod::e2e {
@@ -230,6 +231,31 @@ TEST_F(AutoJoinTest, NodeWithAnotherTokenDoesNotReplaceMember) {
   Start(3);
   ASSERT_TRUE(AwaitReady({3}));
   EXPECT_EQ(MemberId(3), id);
+}
+
+TEST_F(AutoJoinTest, PruneDoesNotKeepCorruptVoter) {
+  ASSERT_NO_FATAL_FAILURE(Bootstrap());
+  ASSERT_EQ(Ctl(3, {"put", "key", "value"}).exit_code, 0);
+  ASSERT_EQ(Stop(3), 0);
+  ASSERT_NO_FATAL_FAILURE(testing::CorruptStoredValue(data_dir(3) + "/state", "key"));
+  Start(3);
+  ASSERT_TRUE(AwaitReady({3}));
+  ASSERT_NO_FATAL_FAILURE(StartBalancer());
+  for (const int via : {3, kBalancer}) {
+    ASSERT_TRUE(testing::Await(kTimeout, [&] {
+      return absl::StrContains(Ctl(via, {"member", "prune", "--keep=n3", "--timeout=1ms"}).error,
+                               "could not be verified");
+    }));
+  }
+  EXPECT_THAT(MemberNames(1), ElementsAre("n1", "n2", "n3"));
+  EXPECT_EQ(Ctl(1, {"member", "prune", "--keep=n1,n2"}).exit_code, 0);
+}
+
+TEST_F(AutoJoinTest, PruneVerifiesFullyCompactedStore) {
+  ASSERT_NO_FATAL_FAILURE(Bootstrap());
+  ASSERT_EQ(Ctl(1, {"put", "key", "value"}).exit_code, 0);
+  ASSERT_EQ(Ctl(1, {"compaction", "2"}).exit_code, 0);
+  EXPECT_EQ(Ctl(1, {"member", "prune", "--keep=n1"}).exit_code, 0);
 }
 
 TEST_F(AutoJoinTest, PruneWithoutQuorumSucceedsOnlyOnRequest) {

@@ -7,6 +7,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -120,6 +121,10 @@ class MemberChangesTest : public ::testing::Test {
   std::vector<ConfigurationChange> proposals_;
   std::vector<NodeId> transfer_targets_;
   std::vector<NodeId> forward_targets_;
+  std::map<NodeId, absl::StatusOr<kv::HashResponse>> hashes_;  // The default is a hash of zero.
+  std::function<void(NodeId, HashCallback)> on_hash_ = [this](NodeId id, HashCallback done) {
+    done(hashes_.try_emplace(id, kv::HashResponse()).first->second);
+  };
   MemberChanges changes_{
       {kSelf, kTestElectionTimeout, 10},  // A member is unresponsive after 10 silent ticks.
       {&tasks_, &members_, &status_cache_, &log_, &clock_},
@@ -136,7 +141,9 @@ class MemberChangesTest : public ::testing::Test {
          forward_targets_.push_back(leader);
          done(on_forward_());
        },
-       [] { return uint64_t{0xf00d}; }}};  // Stands in for the random source of member IDs.
+       [] { return uint64_t{0xf00d}; },  // Stands in for the random source of member IDs.
+       [] { return kv::Revision{7}; },
+       [this](HashQuery query, HashCallback done) { on_hash_(query.member, std::move(done)); }}};
 };
 
 TEST_F(MemberChangesTest, LeaderProposesChangeBasedOnLatestConfiguration) {
@@ -148,6 +155,74 @@ TEST_F(MemberChangesTest, LeaderProposesChangeBasedOnLatestConfiguration) {
   EXPECT_TRUE(proposals_[0].next.Contains(outcome.added_id));
   EXPECT_FALSE(proposals_[0].next.IsVoter(outcome.added_id));
   EXPECT_THAT(forward_targets_, IsEmpty());
+}
+
+class CheckedRemovalTest : public MemberChangesTest {
+ protected:
+  CheckedRemovalTest() { SetProgress(Slot(100), Slot(100)); }
+
+  void SetProgress(Slot second, Slot third) {
+    status_cache_.PublishProgress({{NodeId(2), 72, second, 0}, {NodeId(3), 73, third, 0}});
+  }
+  // Waits for earlier results to expire, and removes member 3.
+  MemberRejection Prune(NodeId kept = NodeId(2)) {
+    AdvanceTime(absl::Minutes(1));
+    return Change(RemoveMember{NodeId(3), {kept}}).rejection;
+  }
+};
+
+TEST_F(CheckedRemovalTest, RejectsLaggingVoterUnlessItIsRemoved) {
+  SetProgress(Slot(99), Slot(100));
+  EXPECT_EQ(Prune(), MemberRejection::kNotInSync);
+  EXPECT_EQ(Prune(kSelf), MemberRejection::kUnhealthy);
+  SetProgress(Slot(100), Slot(1));
+  EXPECT_EQ(Prune(), MemberRejection::kNone);
+  EXPECT_EQ(proposals_.size(), 1u);
+}
+
+TEST_F(CheckedRemovalTest, RejectsDamagedVoterUnlessItIsRemoved) {
+  hashes_[NodeId(2)] = absl::DataLossError("unreadable");
+  EXPECT_EQ(Prune(), MemberRejection::kNotVerified);
+  hashes_[NodeId(2)] = kv::HashResponse{.hash = 1};
+  EXPECT_EQ(Prune(), MemberRejection::kNotVerified);
+  std::swap(hashes_[NodeId(2)], hashes_[NodeId(3)]);
+  EXPECT_EQ(Prune(), MemberRejection::kNone);
+  EXPECT_EQ(proposals_.size(), 1u);
+}
+
+TEST_F(CheckedRemovalTest, CompactionInvalidatesVerification) {
+  hashes_[kSelf] = kv::HashResponse{.compact_revision = 5};
+  EXPECT_EQ(Prune(), MemberRejection::kNotVerified);
+}
+
+TEST_F(CheckedRemovalTest, VerificationOutlastsRequestsAndExpires) {
+  std::vector<HashCallback> pending;
+  on_hash_ = [&](NodeId, HashCallback done) { pending.push_back(std::move(done)); };
+  const auto complete_round = [&] {
+    for (int i = 0; i < 3; ++i) {
+      ASSERT_EQ(Prune(), MemberRejection::kVerifying);
+      ASSERT_EQ(pending.size(), 1u);
+      std::exchange(pending, {}).front()(kv::HashResponse());
+    }
+  };
+  complete_round();
+  complete_round();
+  EXPECT_EQ(Change(RemoveMember{NodeId(3), {kSelf}}).rejection, MemberRejection::kNone);
+}
+
+TEST_F(CheckedRemovalTest, JoinReplacesVoterOnlyIfOthersAreInSyncAndVerified) {
+  status_cache_.SetLinkState(NodeId(3), false, MonotonicTime());
+  members_.Set(ConfigurationHistory(Configuration({Voter(1), Voter(2), Voter(3, "n3")})));
+  const JoinMember join{NodeId(9), "n3", {PeerUrlOf(3)}, false, NodeId(3)};
+  SetProgress(Slot(99), Slot(100));
+  EXPECT_EQ(Change(join).rejection, MemberRejection::kNotInSync);
+  SetProgress(Slot(100), Slot(100));
+  hashes_[NodeId(2)] = kv::HashResponse{.hash = 1};
+  EXPECT_EQ(Change(join).rejection, MemberRejection::kNotVerified);
+  hashes_.clear();
+  AdvanceTime(absl::Minutes(1));
+  EXPECT_EQ(Change(join).rejection, MemberRejection::kNone);
+  EXPECT_EQ(proposals_.size(), 1u);
 }
 
 TEST_F(MemberChangesTest, FloodOfJoinsLeavesRoomForOtherChanges) {

@@ -1,0 +1,109 @@
+#include "services/cluster/membership/voter_verifier.h"
+
+#include <algorithm>
+#include <cstdint>
+#include <map>
+#include <optional>
+
+namespace synod::cluster {
+namespace {
+
+// Long enough for one round to serve all removals of a `member prune`.
+constexpr absl::Duration kResultLifetime = absl::Seconds(30);
+constexpr absl::Duration kMaxPollInterval = absl::Seconds(30);
+
+// A joining node retries forever. The pause between rounds is a multiple of their duration.
+constexpr int kBackoffFactor = 4;
+constexpr absl::Duration kMinBackoff = absl::Seconds(2);
+
+}  // namespace
+
+struct VoterVerifier::Round {
+  std::vector<NodeId> remaining;
+  size_t voter_count;
+  kv::Revision revision;
+  MonotonicTime started_at;
+  std::optional<kv::Revision> compact_revision = {};
+  std::map<uint32_t, std::set<NodeId>> voters_by_hash = {};
+};
+
+MemberRejection VoterVerifier::Poll(
+    std::vector<NodeId> connected_voters, size_t voter_count,
+    absl::FunctionRef<bool(const std::set<NodeId>&)> is_sufficient) {
+  const MonotonicTime now = deps_.clock->Monotonic();
+  {
+    absl::MutexLock lock(&mutex_);
+    polled_at_ = now;
+    if (is_running_) return MemberRejection::kVerifying;
+    if (is_sufficient(verified_)) {
+      if (now < valid_until_) return MemberRejection::kNone;
+    } else if (now < retry_at_) {
+      return MemberRejection::kNotVerified;
+    }
+    is_running_ = true;
+  }
+  FetchNextHash(std::make_shared<Round>(
+      Round{std::move(connected_voters), voter_count, deps_.applied_revision(), now}));
+  return MemberRejection::kVerifying;
+}
+
+void VoterVerifier::FetchNextHash(const std::shared_ptr<Round>& round) {
+  if (IsAbandoned()) return Finish(*round, {});
+  if (round->remaining.empty()) return Finish(*round, CompareHashes(*round));
+  const NodeId voter = round->remaining.back();
+  round->remaining.pop_back();
+  const auto on_hash = [this, round, voter](absl::StatusOr<kv::HashResponse> hash) {
+    if (hash.ok() &&
+        round->compact_revision.value_or(hash->compact_revision) != hash->compact_revision) {
+      hash = absl::OutOfRangeError("the store was compacted during the verification");
+    }
+    if (hash.ok()) {
+      round->compact_revision = hash->compact_revision;
+      round->voters_by_hash[hash->hash].insert(voter);
+      return FetchNextHash(round);
+    }
+    const absl::Status& error = hash.status();
+    deps_.logger->Warn("cannot verify a voter")
+        .With("member", voter)
+        .With("reason", error.message());
+    // After these errors, the voter may have a good copy that contradicts the other hashes.
+    if (absl::IsOutOfRange(error) || absl::IsResourceExhausted(error) || absl::IsCancelled(error)) {
+      return Finish(*round, {});
+    }
+    FetchNextHash(round);
+  };
+  deps_.fetch_hash({voter, round->revision, [this] { return IsAbandoned(); }}, on_hash);
+}
+
+std::set<NodeId> VoterVerifier::CompareHashes(const Round& round) const {
+  std::set<NodeId> verified;
+  for (const auto& [hash, voters] : round.voters_by_hash) {
+    if (round.voters_by_hash.size() == 1 || 2 * voters.size() > round.voter_count) {
+      verified = voters;
+      continue;
+    }
+    for (const NodeId voter : voters) {
+      deps_.logger->Warn("cannot verify a voter")
+          .With("member", voter)
+          .With("reason", "no majority has the same hash");
+    }
+  }
+  return verified;
+}
+
+void VoterVerifier::Finish(const Round& round, std::set<NodeId> verified) {
+  const MonotonicTime now = deps_.clock->Monotonic();
+  absl::MutexLock lock(&mutex_);
+  is_running_ = false;
+  verified_ = std::move(verified);
+  valid_until_ = now + kResultLifetime;
+  retry_at_ = now + std::max(kMinBackoff, kBackoffFactor * (now - round.started_at));
+}
+
+bool VoterVerifier::IsAbandoned() const {
+  if (!deps_.status_cache->leadership().is_leader) return true;
+  absl::MutexLock lock(&mutex_);
+  return deps_.clock->Monotonic() - polled_at_ > kMaxPollInterval;
+}
+
+}  // namespace synod::cluster
