@@ -9,6 +9,7 @@
 #include "common/base/status_macros.h"
 #include "services/cluster/snapshot/state_recovery.h"
 #include "services/datadir/cluster_files.h"
+#include "services/datadir/wal_dir.h"
 #include "services/storage/log/identity.h"
 
 namespace synod::datadir {
@@ -70,6 +71,7 @@ DataDir::~DataDir() {
 
 absl::Status DataDir::Load() {
   RETURN_IF_ERROR(CheckNotDuplicateCluster(options_.env, path()));
+  RETURN_IF_ERROR(ClaimLinkedLog(path()));
   // Load the log first, because opening it verifies that the directory belongs to this member.
   RETURN_IF_ERROR(LoadLog());
   RETURN_IF_ERROR(LoadState());

@@ -1,6 +1,7 @@
 #include "services/datadir/wal_dir.h"
 
 #include <algorithm>
+#include <climits>
 #include <filesystem>
 #include <system_error>
 
@@ -8,6 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
 #include "common/process/directory_lock.h"
+#include "services/storage/durable_file.h"
 #include "services/storage/env.h"
 
 namespace synod::datadir {
@@ -74,6 +76,28 @@ absl::Status LinkWalDir(const std::string& data_dir, const std::string& wal_dir)
   if (error)
     return WalDirError(wal_dir, absl::StrCat("cannot create ", link, ": ", error.message()));
   return env->SyncDir(data_dir);
+}
+
+absl::Status ClaimLinkedLog(const std::string& data_dir) {
+  namespace fs = std::filesystem;
+  const std::string link = data_dir + "/log";
+  std::error_code error;
+  if (!fs::is_symlink(link, error)) return absl::OkStatus();
+  storage::Env* const env = storage::Env::Posix();
+  if (const auto file = env->Open(link + "/owner"); file.ok()) {
+    ASSIGN_OR_RETURN(const std::string owner, (*file)->ReadAt(0, PATH_MAX));
+    if (fs::equivalent(owner, data_dir, error)) return absl::OkStatus();
+    if (fs::equivalent(owner + "/log", link, error)) {
+      return absl::FailedPreconditionError(absl::StrCat(
+          link, " links to the log of the data directory ", owner,
+          "; use that directory, or delete the link ", owner, "/log if this copy replaces it"));
+    }
+  } else if (!absl::IsNotFound(file.status())) {
+    return file.status();
+  }
+  const fs::path path = fs::canonical(data_dir, error);
+  if (error) return absl::ErrnoToStatus(error.value(), data_dir);
+  return storage::WriteDurably(env, link, "owner", path.string());
 }
 
 absl::Status EraseLinkedLog(const std::string& data_dir) {

@@ -20,6 +20,12 @@ namespace synod::datadir {
 // another member, or be left over from before the data directory was emptied.
 absl::Status LinkWalDir(const std::string& data_dir, const std::string& wal_dir);
 
+// If the data directory's log/ is a link, durably records the path of `data_dir` in log/owner.
+// Returns FailedPrecondition if the recorded owner is another directory that still links to the
+// log. A data directory can therefore be moved, but a copy cannot use the log of the original.
+// Precondition: the caller has locked the log directory.
+absl::Status ClaimLinkedLog(const std::string& data_dir);
+
 // If the data directory's log/ is a link, durably deletes the log's files in the directory that it
 // leads to. Other files in that directory are kept. Returns FailedPrecondition if the log is in
 // use.

@@ -40,7 +40,7 @@ TEST_F(WalDirTest, KeepsLogThatIsInDataDirectory) {
   EXPECT_THAT(Link("same", "same"), HasSubstr("is the data directory"));
 }
 
-TEST_F(WalDirTest, CopyOfDataDirCannotOpenLogThatIsInUse) {
+TEST_F(WalDirTest, CopyOfDataDirCannotUseLogOfOriginal) {
   ASSERT_EQ(Link("data", "wal"), "");
   ASSERT_EQ(Link("copy", "wal"), "");
   const auto open = [this](const std::string& name) {
@@ -52,11 +52,17 @@ TEST_F(WalDirTest, CopyOfDataDirCannotOpenLogThatIsInUse) {
     options.new_incarnation = 1;
     return datadir::DataDir::Open(std::move(options));
   };
-  const auto original = open("data");
+  auto original = open("data");
   ASSERT_TRUE(original.ok()) << original.status();
   EXPECT_THAT(std::string(open("copy").status().message()),
               HasSubstr("copy/log: in use by another process"));
   EXPECT_TRUE(absl::IsFailedPrecondition(datadir::EraseLinkedLog(dir_ / "copy")));
+
+  original->reset();
+  EXPECT_THAT(std::string(open("copy").status().message()), HasSubstr("links to the log of"));
+  std::filesystem::rename(dir_ / "data", dir_ / "moved");
+  EXPECT_TRUE(open("moved").ok());
+  EXPECT_FALSE(open("copy").ok());
 }
 
 TEST_F(WalDirTest, RejectsLogOfEtcd) {
