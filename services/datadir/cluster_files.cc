@@ -1,5 +1,8 @@
 #include "services/datadir/cluster_files.h"
 
+#include <sys/stat.h>
+
+#include <cerrno>
 #include <filesystem>
 #include <optional>
 #include <system_error>
@@ -7,6 +10,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
+#include "common/process/directory_lock.h"
 #include "services/datadir/wal_dir.h"
 #include "services/storage/durable_file.h"
 #include "services/storage/sealed.h"
@@ -18,12 +22,32 @@ constexpr absl::string_view kUuidFile = "cluster-uuid";
 constexpr absl::string_view kUuidMagic = "SYNDUID1";
 constexpr absl::string_view kDuplicateClusterFile = "duplicate-cluster";  // See cluster_files.h.
 constexpr absl::string_view kRemovedFile = "removed";
+constexpr char kRemovedDirFormat[] = "removed-%E4Y%m%dT%H%M%SZ";
 constexpr absl::string_view kInstanceIdFile = "instance-id";
 
 absl::StatusOr<std::string> ReadSmallFile(storage::Env* env, const std::string& path) {
   constexpr size_t kMaxBytes = 4096;
   ASSIGN_OR_RETURN(const auto file, env->Open(path));
   return file->ReadAt(0, kMaxBytes);
+}
+
+absl::StatusOr<absl::Time> ModificationTime(const std::string& path) {
+  struct stat info;
+  if (stat(path.c_str(), &info) != 0) return absl::ErrnoToStatus(errno, path);
+  return absl::TimeFromTimespec(info.st_mtim);
+}
+
+// Returns whether a copy of `dir` would leave less than `min_free_bytes` on its volume.
+bool LacksRoomForCopy(const std::string& dir, uint64_t min_free_bytes) {
+  uint64_t needed_bytes = min_free_bytes;
+  std::error_code error;
+  for (std::filesystem::recursive_directory_iterator it(dir, error), end; it != end;
+       it.increment(error)) {
+    const uint64_t bytes = it->file_size(error);
+    if (!error) needed_bytes += bytes;
+  }
+  const auto volume = storage::MeasureVolume(dir);
+  return volume.ok() && volume->free_bytes < needed_bytes;
 }
 
 }  // namespace
@@ -64,31 +88,68 @@ absl::Status CheckNotDuplicateCluster(storage::Env* env, const std::string& data
                    "cluster and delete ", path));
 }
 
-absl::Status EraseRemovedMember(storage::Env* env, const std::string& data_dir) {
+absl::Status RetireMember(storage::Env* env, const std::string& data_dir) {
+  ASSIGN_OR_RETURN(const DirectoryLock lock, DirectoryLock::Acquire(data_dir, "log"));
   if (CheckNotRemoved(env, data_dir).ok()) {
     RETURN_IF_ERROR(storage::WriteDurably(env, data_dir, kRemovedFile,
                                           "This member was removed from its cluster. Delete this "
                                           "file to let the node join again.\n"));
   }
-  RETURN_IF_ERROR(EraseLinkedLog(data_dir));
+  // A repeated call derives the same name.
+  ASSIGN_OR_RETURN(const absl::Time removed_at,
+                   ModificationTime(absl::StrCat(data_dir, "/", kRemovedFile)));
+  const std::string target_name =
+      absl::FormatTime(kRemovedDirFormat, removed_at, absl::UTCTimeZone());
+  const std::string target = absl::StrCat(data_dir, "/", target_name);
+  RETURN_IF_ERROR(MoveLinkedLogAside(data_dir, target_name));
   ASSIGN_OR_RETURN(const auto names, env->List(data_dir));
   for (const std::string& name : names) {
     if (!IsMemberData(name) && name != kPreRecoveryDir) continue;
-    const std::string path = absl::StrCat(data_dir, "/", name);
-    std::error_code error;
-    std::filesystem::remove_all(path, error);
-    if (error) return absl::ErrnoToStatus(error.value(), absl::StrCat("cannot delete ", path));
+    RETURN_IF_ERROR(env->CreateDirs(target));
+    RETURN_IF_ERROR(
+        env->Rename(absl::StrCat(data_dir, "/", name), absl::StrCat(target, "/", name)));
+    RETURN_IF_ERROR(env->SyncDir(target));
   }
   return env->SyncDir(data_dir);
+}
+
+void ExpireRemovedData(const std::string& data_dir, absl::Time cutoff,
+                       std::optional<uint64_t> min_free_bytes, Logger& logger) {
+  const auto names = storage::Env::Posix()->List(data_dir);
+  if (!names.ok()) return;
+  for (const std::string& name : *names) {
+    if (absl::Time time; !absl::ParseTime(kRemovedDirFormat, name, &time, nullptr)) continue;
+    const std::string path = absl::StrCat(data_dir, "/", name);
+    const bool has_expired = ModificationTime(path).value_or(absl::InfiniteFuture()) < cutoff;
+    const bool needs_space = min_free_bytes && (LacksRoomForCopy(path, *min_free_bytes) ||
+                                                LacksRoomForCopy(path + "/log", *min_free_bytes));
+    if (!has_expired && !needs_space) continue;
+    const auto lock = DirectoryLock::Acquire(path, "log");
+    if (absl::IsFailedPrecondition(lock.status())) continue;  // A recovery is reading the data.
+    std::error_code error;
+    const std::filesystem::path linked_log = std::filesystem::read_symlink(path + "/log", error);
+    error.clear();
+    if (linked_log.filename() == name) std::filesystem::remove_all(linked_log, error);
+    if (!error) std::filesystem::remove_all(path, error);
+    if (error) {
+      logger.Warn("cannot delete the data of a removed member")
+          .With("path", path)
+          .With("error", error.message());
+    } else {
+      logger.Info("deleted the data of a removed member")
+          .With("path", path)
+          .With("reason", has_expired ? "expired" : "low on space");
+    }
+  }
 }
 
 absl::Status CheckNotRemoved(storage::Env* env, const std::string& data_dir) {
   const std::string path = absl::StrCat(data_dir, "/", kRemovedFile);
   // DataDir::Open() reports a directory that cannot be read.
   if (!env->Open(path).ok()) return absl::OkStatus();
-  return absl::FailedPreconditionError(absl::StrCat(
-      "this member was removed from its cluster and has erased its data; to join again, delete ",
-      path, " and restart the node"));
+  return absl::FailedPreconditionError(
+      absl::StrCat("this member was removed from its cluster; to join again, delete ", path,
+                   " and restart the node"));
 }
 
 absl::Status ClearRemoved(storage::Env* env, const std::string& data_dir) {

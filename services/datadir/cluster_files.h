@@ -4,19 +4,24 @@
 //                       still identify its cluster before it connects to a peer.
 //   duplicate-cluster   Present if the node stopped because it had accidentally bootstrapped a
 //                       second copy of an existing cluster. Holds the error message.
-//   removed             Present if the member was removed from its cluster and has erased its data.
+//   removed             Present if the member was removed from its cluster.
+//   removed-<time>/     The data of a removed member, in the layout of a data directory.
 //   instance-id         The last --instance-id under which the node joined or served as a member.
 //
 // Thread safety: all functions are stateless. They block on disk I/O.
 #ifndef SYNOD_SERVICES_DATADIR_CLUSTER_FILES_H_
 #define SYNOD_SERVICES_DATADIR_CLUSTER_FILES_H_
 
+#include <cstdint>
+#include <optional>
 #include <string>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
+#include "absl/time/time.h"
 #include "common/base/cluster_uuid.h"
+#include "common/log/logger.h"
 #include "services/storage/env.h"
 
 namespace synod::datadir {
@@ -42,15 +47,22 @@ absl::Status MarkDuplicateCluster(storage::Env* env, const std::string& data_dir
 // Returns FailedPrecondition, with the recorded message, if the duplicate-cluster file exists.
 absl::Status CheckNotDuplicateCluster(storage::Env* env, const std::string& data_dir);
 
-// Durably creates the `removed` file and then deletes the member's log, state and snapshots. Other
-// files are left alone. May be called again to complete an interrupted call. Precondition: the
-// member has been removed from its cluster and has closed the directory.
-absl::Status EraseRemovedMember(storage::Env* env, const std::string& data_dir);
+// Durably creates the `removed` file and then moves the member's log, state and snapshots to
+// removed-<time>/. Other files are left alone. May be called again to complete an interrupted call.
+// Returns FailedPrecondition if the directory is in use or links to the log of another directory.
+// Precondition: the member has been removed from its cluster.
+absl::Status RetireMember(storage::Env* env, const std::string& data_dir);
+
+// Deletes each removed-<time>/ that was last modified before `cutoff`. If `min_free_bytes` is set,
+// also deletes it if the volume has no room for another copy plus that many bytes. Logs each
+// deletion and each failure.
+void ExpireRemovedData(const std::string& data_dir, absl::Time cutoff,
+                       std::optional<uint64_t> min_free_bytes, Logger& logger);
 
 // Returns FailedPrecondition if the `removed` file exists.
 absl::Status CheckNotRemoved(storage::Env* env, const std::string& data_dir);
 
-// Durably deletes the `removed` file. Precondition: EraseRemovedMember() has succeeded.
+// Durably deletes the `removed` file. Precondition: RetireMember() has succeeded.
 absl::Status ClearRemoved(storage::Env* env, const std::string& data_dir);
 
 // Reads the instance-id file. Returns an empty string if the file is missing.

@@ -8,7 +8,6 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
-#include "common/process/directory_lock.h"
 #include "services/storage/durable_file.h"
 #include "services/storage/env.h"
 
@@ -100,18 +99,31 @@ absl::Status ClaimLinkedLog(const std::string& data_dir) {
   return storage::WriteDurably(env, link, "owner", path.string());
 }
 
-absl::Status EraseLinkedLog(const std::string& data_dir) {
+absl::Status MoveLinkedLogAside(const std::string& data_dir, const std::string& name) {
+  namespace fs = std::filesystem;
   const std::string link = data_dir + "/log";
   std::error_code error;
-  if (!std::filesystem::is_symlink(link, error)) return absl::OkStatus();
-  ASSIGN_OR_RETURN(const DirectoryLock lock, DirectoryLock::Acquire(link));
+  if (!fs::is_symlink(link, error)) return absl::OkStatus();
+  RETURN_IF_ERROR(ClaimLinkedLog(data_dir));
+  const fs::path target = fs::canonical(link, error) / name;
+  if (error) return absl::ErrnoToStatus(error.value(), link);
+  const fs::path new_link = fs::path(data_dir) / name / "log";
   storage::Env* const env = storage::Env::Posix();
-  ASSIGN_OR_RETURN(const auto names, env->List(link));
-  for (const std::string& name : names) {
-    if (!IsLogFile(name)) continue;
-    RETURN_IF_ERROR(env->Remove(absl::StrCat(link, "/", name)));
+  RETURN_IF_ERROR(env->CreateDirs(target));
+  RETURN_IF_ERROR(env->CreateDirs(new_link.parent_path()));
+  if (!fs::equivalent(new_link, target, error))
+    fs::create_directory_symlink(target, new_link, error);
+  if (error) return absl::ErrnoToStatus(error.value(), new_link.string());
+  RETURN_IF_ERROR(env->SyncDir(new_link.parent_path()));
+  ASSIGN_OR_RETURN(const auto files, env->List(link));
+  for (const std::string& file : files) {
+    if (!IsLogFile(file)) continue;
+    RETURN_IF_ERROR(env->Rename(absl::StrCat(link, "/", file), target / file));
   }
-  return env->SyncDir(link);
+  RETURN_IF_ERROR(env->SyncDir(target));
+  RETURN_IF_ERROR(env->SyncDir(link));
+  RETURN_IF_ERROR(env->Remove(link));
+  return env->SyncDir(data_dir);
 }
 
 absl::StatusOr<storage::VolumeSpace> MeasureVolumes(const std::string& data_dir) {

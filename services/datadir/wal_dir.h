@@ -26,10 +26,10 @@ absl::Status LinkWalDir(const std::string& data_dir, const std::string& wal_dir)
 // Precondition: the caller has locked the log directory.
 absl::Status ClaimLinkedLog(const std::string& data_dir);
 
-// If the data directory's log/ is a link, durably deletes the log's files in the directory that it
-// leads to. Other files in that directory are kept. Returns FailedPrecondition if the log is in
-// use.
-absl::Status EraseLinkedLog(const std::string& data_dir);
+// If the data directory's log/ is a link, durably moves the log's files to the subdirectory `name`
+// of the log directory, and replaces the link with <data_dir>/<name>/log, which leads to them.
+// Other files stay in place. Has the precondition and errors of ClaimLinkedLog().
+absl::Status MoveLinkedLogAside(const std::string& data_dir, const std::string& name);
 
 // Measures the volume of the data directory. With --wal-dir, the log may be on a second volume, and
 // each result is the smaller of the two.

@@ -313,8 +313,8 @@ absl::Status IdleIfRemoved(storage::Env* env, const NodeOptions& options,
   const std::string& path = options.data_dir;
   const absl::Status removal = datadir::CheckNotRemoved(env, path);
   if (removal.ok()) return removal;
-  // The previous process may have been stopped before it had erased everything.
-  RETURN_IF_ERROR(datadir::EraseRemovedMember(env, path));
+  // The previous process may have been stopped before it had moved everything.
+  RETURN_IF_ERROR(datadir::RetireMember(env, path));
   std::string reason(removal.message());
   if (const std::string& instance_id = options.auto_join.instance_id; !instance_id.empty()) {
     ASSIGN_OR_RETURN(const std::string removed_instance_id, datadir::ReadInstanceId(env, path));
@@ -326,7 +326,10 @@ absl::Status IdleIfRemoved(storage::Env* env, const NodeOptions& options,
   }
   deps.logger->Warn("idle until stopped").With("reason", reason);
   NotifyServiceManager(ServiceState::kReady, "removed from the cluster", *deps.logger);
-  while (!deps.stop_requested()) absl::SleepFor(kMinWaitDelay);
+  for (; !deps.stop_requested(); absl::SleepFor(kMaxWaitDelay)) {
+    datadir::ExpireRemovedData(path, deps.clock->Wall() - options.auto_join.removed_data_retention,
+                               std::nullopt, *deps.logger);
+  }
   return absl::CancelledError("stop requested");
 }
 
@@ -474,9 +477,9 @@ absl::StatusOr<NodeIdentity> AutoBootstrap(const NodeOptions& options,
   return BootstrapOrJoin(options, deps);
 }
 
-absl::StatusOr<bool> EraseIfRemoved(const NodeOptions& options, const AutoBootstrapDeps& deps,
-                                    const cluster::FormerMember& member,
-                                    const std::vector<cluster::Member>& known_members) {
+absl::StatusOr<bool> RetireIfRemoved(const NodeOptions& options, const AutoBootstrapDeps& deps,
+                                     const cluster::FormerMember& member,
+                                     const std::vector<cluster::Member>& known_members) {
   std::vector<ClusterMember> seeds = options.initial_cluster;
   for (const cluster::Member& known : known_members) {
     seeds.push_back({known.name, cluster::ParsePeerUrls(known.peer_urls)});
@@ -489,8 +492,9 @@ absl::StatusOr<bool> EraseIfRemoved(const NodeOptions& options, const AutoBootst
     }
     absl::SleepFor(kMinWaitDelay);
   }
-  RETURN_IF_ERROR(datadir::EraseRemovedMember(storage::Env::Posix(), options.data_dir));
-  deps.logger->Info("erased the data of the removed member").With("data_dir", options.data_dir);
+  RETURN_IF_ERROR(datadir::RetireMember(storage::Env::Posix(), options.data_dir));
+  deps.logger->Info("moved the data of the removed member aside")
+      .With("data_dir", options.data_dir);
   return true;
 }
 

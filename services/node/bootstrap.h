@@ -125,11 +125,11 @@ absl::Status WaitForCluster(const AutoBootstrapDeps& deps,
                             absl::FunctionRef<absl::Status()> attempt);
 
 // Asks the seeds and `known_members` for a few seconds whether `member` was removed
-// (cluster::IsRemovalConfirmed()). If so, erases its data and returns true. Returns only disk
+// (cluster::IsRemovalConfirmed()). If so, moves its data aside and returns true. Returns only disk
 // errors. Precondition: the data directory is closed.
-absl::StatusOr<bool> EraseIfRemoved(const NodeOptions& options, const AutoBootstrapDeps& deps,
-                                    const cluster::FormerMember& member,
-                                    const std::vector<cluster::Member>& known_members);
+absl::StatusOr<bool> RetireIfRemoved(const NodeOptions& options, const AutoBootstrapDeps& deps,
+                                     const cluster::FormerMember& member,
+                                     const std::vector<cluster::Member>& known_members);
 
 }  // namespace synod::node
 

@@ -321,7 +321,7 @@ absl::Status Serve(const Process& process, Node& node) {
   return absl::OkStatus();
 }
 
-// With --initial-cluster-state=auto, also erases the data of a removed member.
+// With --initial-cluster-state=auto, also moves the data of a removed member aside.
 absl::Status StopNode(const Process& process, std::unique_ptr<Node> node) {
   if (!process.options.auto_join.enabled || !node->membership().removed()) return absl::OkStatus();
   const cluster::NodeStatus status = node->backend().Status();
@@ -331,7 +331,7 @@ absl::Status StopNode(const Process& process, std::unique_ptr<Node> node) {
   ASSIGN_OR_RETURN(const auto tls,
                    LoadPeerClientTls(process.options, &process.log, &process.clock));
   const AutoBootstrapDeps deps{tls, [] { return false; }, &process.log, &process.clock};
-  return EraseIfRemoved(process.options, deps, member, status.members).status();
+  return RetireIfRemoved(process.options, deps, member, status.members).status();
 }
 
 int Run(const NodeOptions& options, StopSignals& signals) {

@@ -111,7 +111,8 @@ absl::StatusOr<RunningCluster> RediscoverCluster(const NodeOptions& options,
 }
 
 // Calls RediscoverCluster(). With --initial-cluster-state=auto, waits for the cluster indefinitely.
-// If the member turns out to have been removed, closes and erases `data_dir` and returns Cancelled.
+// If the member turns out to have been removed, closes and retires `data_dir` and returns
+// Cancelled.
 absl::StatusOr<RunningCluster> FetchMembers(const NodeOptions& options,
                                             const AutoBootstrapDeps& deps,
                                             const NodeIdentity& identity,
@@ -128,9 +129,9 @@ absl::StatusOr<RunningCluster> FetchMembers(const NodeOptions& options,
   if (status.ok()) return discovered;
   if (!absl::IsFailedPrecondition(status)) return status;
   data_dir.reset();
-  ASSIGN_OR_RETURN(const bool erased,
-                   EraseIfRemoved(options, deps, {identity.cluster, uuid, identity.self}, {}));
-  return erased ? absl::CancelledError("member removed from cluster") : status;
+  ASSIGN_OR_RETURN(const bool retired,
+                   RetireIfRemoved(options, deps, {identity.cluster, uuid, identity.self}, {}));
+  return retired ? absl::CancelledError("member removed from cluster") : status;
 }
 
 cluster::NodeStatus MakeInitialStatus(const NodeOptions& options, const NodeIdentity& identity) {
@@ -367,6 +368,10 @@ void Node::StartMaintenance() {
   maintenance_worker_ = threads_->New(group::WorkerKind::kMaintenance);
   maintenance_worker_->Start([this] {
     UpdateLogRetention(*member_, disk_budget_, options_.data_dir);
+    // The data of an earlier member must not cause a NOSPACE alarm, which stops all writes.
+    datadir::ExpireRemovedData(options_.data_dir,
+                               clock_->Wall() - options_.auto_join.removed_data_retention,
+                               2 * disk_budget_.reserve_bytes, *logger_);
     disk_space_monitor_->Poll();
     health_->SampleStorage([this] { return datadir::MeasureVolumes(options_.data_dir); });
     alarm_cleaner_->Poll(membership_.members().Get());

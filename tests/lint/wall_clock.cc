@@ -51,6 +51,9 @@ constexpr std::array kAllowedPaths = {
     "common/metrics/metrics_endpoint.cc",  // Also exports the start time of the process.
     "common/tls/certificates.cc",
     "services/node/main.cc",
+    // The data of a removed member expires by its modification time, across restarts.
+    "services/node/bootstrap.cc",
+    "services/node/node.cc",
     // Measure clock skew and the age of backups.
     "services/node/health_monitor.cc",
     "services/peers/peer_service.cc",

@@ -68,7 +68,7 @@ struct FormerMember {
   uint64_t configuration_version = 0;  // The newest version that is known to include the member.
 };
 
-// Returns whether `reports` show that `member` was removed, so that it may erase its data. Two
+// Returns whether `reports` show that `member` was removed, so that it may retire its data. Two
 // voters of its cluster (or the only voter) must report a newer configuration that lacks the
 // member, and the newest reported configuration must lack it too.
 bool IsRemovalConfirmed(const FormerMember& member, const std::vector<SeedReport>& reports);

@@ -223,6 +223,9 @@ void DefineMemberFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
   flags.Add("instance-id=ID", &options.auto_join.instance_id,
             "Identifies this deployment of the node, such as a pod's UID; with "
             "--initial-cluster-state=auto, a removed member joins again once the ID changes");
+  flags.Add("removed-data-retention", &options.auto_join.removed_data_retention,
+            "How long a node with --initial-cluster-state=auto keeps its data after its removal "
+            "from the cluster");
   flags.Add("force-new-cluster", &options.force_new_cluster,
             "Turn the data directory into a new one-member cluster after the quorum is permanently "
             "lost; takes effect once");

@@ -45,6 +45,7 @@ struct AutoJoinOptions {
   bool read_replica = false;  // Join as a member that stays non-voting.
   bool allow_others = false;  // --allow-auto-join
   std::string instance_id;    // Empty if not set.
+  absl::Duration removed_data_retention = absl::Hours(7 * 24);
 };
 
 // A certificate that the node generates. See auto_tls.h.

@@ -23,12 +23,14 @@ using ::testing::Contains;
 using ::testing::ElementsAre;
 using ::testing::HasSubstr;
 using ::testing::IsEmpty;
+using ::testing::StartsWith;
 
 std::vector<std::string> FilesIn(const std::string& directory) {
   std::vector<std::string> names;
   for (const auto& entry : std::filesystem::directory_iterator(directory)) {
     names.push_back(entry.path().filename());
   }
+  std::ranges::sort(names);
   return names;
 }
 
@@ -90,9 +92,9 @@ class SecureAutoJoinTest : public AutoCluster {
            absl::StrContains(testing::HttpGet(balancer_admin_address(), "/metrics").body, address);
   }
 
-  void ExpectErasedAndForgotten(int node) {
+  void ExpectRetiredAndForgotten(int node) {
     EXPECT_EQ(process(node).WaitForExit(kTimeout), 0);
-    EXPECT_THAT(FilesIn(data_dir(node)), ElementsAre("removed"));
+    EXPECT_THAT(FilesIn(data_dir(node)), ElementsAre("removed", StartsWith("removed-")));
     EXPECT_TRUE(testing::Await(kTimeout, [&] { return !BalancerReports(node); }));
   }
 };
@@ -127,7 +129,7 @@ TEST_F(SecureAutoJoinTest, ReplacesLostDiskAndScalesUnderLoad) {
   ASSERT_EQ(pruned.exit_code, 0) << pruned.error;
   EXPECT_THAT(MemberNames(1), ElementsAre("n1", "n2", "n3"));
   Start(5);
-  for (const int node : {4, 5, 6}) ExpectErasedAndForgotten(node);
+  for (const int node : {4, 5, 6}) ExpectRetiredAndForgotten(node);
 
   // A supervisor restarts the removed node. Only a new disk lets it join again.
   Start(4);
@@ -271,7 +273,7 @@ TEST_F(AutoJoinTest, PruneWithoutQuorumSucceedsOnlyOnRequest) {
       Ctl(1, {"member", "prune", "--keep=n1", "--allow-no-quorum", "--timeout=1ms"}).exit_code, 2);
 }
 
-TEST_F(AutoJoinTest, ErasesDataOnlyAfterTwoVotersConfirmRemoval) {
+TEST_F(AutoJoinTest, MovesDataAsideOnlyAfterTwoVotersConfirmRemoval) {
   ASSERT_NO_FATAL_FAILURE(Bootstrap());
   ASSERT_EQ(Stop(3), 0);
   ASSERT_EQ(Ctl(1, {"member", "prune", "--keep=n1,n2"}).exit_code, 0);
@@ -289,7 +291,30 @@ TEST_F(AutoJoinTest, ErasesDataOnlyAfterTwoVotersConfirmRemoval) {
 
   Start(3, {{"--initial-cluster", InitialCluster({1, 2})}});
   EXPECT_EQ(process(3).WaitForExit(kTimeout), 0);
-  EXPECT_THAT(FilesIn(data_dir(3)), ElementsAre("removed"));
+  EXPECT_THAT(FilesIn(data_dir(3)), ElementsAre("removed", StartsWith("removed-")));
+}
+
+TEST_F(AutoJoinTest, DataOfRemovedMemberIsRecoverableUntilItExpires) {
+  initial_members_ = {1};
+  ASSERT_NO_FATAL_FAILURE(Bootstrap());
+  Start(2, {{"--wal-dir", data_dir(2) + "-wal"}});
+  ASSERT_TRUE(AwaitReady({2}));
+  ASSERT_EQ(Ctl(2, {"put", "key", "retained"}).exit_code, 0);
+  ASSERT_EQ(Ctl(1, {"member", "prune", "--keep=n1"}).exit_code, 0);
+  ASSERT_EQ(process(2).WaitForExit(kTimeout), 0);
+  Wipe(1);
+
+  const testing::ProcessResult recovered =
+      Ctl(1, {"recover", data_dir(2) + "/" + FilesIn(data_dir(2)).back(), "--name=n1",
+              "--data-dir=" + data_dir(1), "--initial-advertise-peer-urls=" + peer_url(1)});
+  ASSERT_EQ(recovered.exit_code, 0) << recovered.error;
+  ASSERT_NO_FATAL_FAILURE(Bootstrap());
+  EXPECT_THAT(Ctl(1, {"get", "key"}).output, HasSubstr("retained"));
+
+  Start(2, {{"--removed-data-retention", "1ms"}});
+  ASSERT_TRUE(AwaitLog(2, "deleted the data of a removed member"));
+  EXPECT_THAT(FilesIn(data_dir(2)), ElementsAre("removed"));
+  EXPECT_THAT(FilesIn(data_dir(2) + "-wal"), ElementsAre("owner"));
 }
 
 TEST_F(AutoJoinTest, DoesNotJoinWithStateButNoLog) {

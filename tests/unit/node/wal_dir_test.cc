@@ -5,6 +5,7 @@
 
 #include <filesystem>
 
+#include "common/base/clock.h"
 #include "services/datadir/cluster_files.h"
 #include "services/datadir/data_dir.h"
 #include "tests/support/process/temp_dir.h"
@@ -18,6 +19,9 @@ class WalDirTest : public ::testing::Test {
  protected:
   std::string Link(const std::string& data, const std::string& wal) const {
     return std::string(datadir::LinkWalDir(dir_ / data, dir_ / wal).message());
+  }
+  absl::Status Retire(const std::string& data) const {
+    return datadir::RetireMember(storage::Env::Posix(), dir_ / data);
   }
   bool Exists(const std::string& name) const { return std::filesystem::exists(dir_ / name); }
 
@@ -56,10 +60,11 @@ TEST_F(WalDirTest, CopyOfDataDirCannotUseLogOfOriginal) {
   ASSERT_TRUE(original.ok()) << original.status();
   EXPECT_THAT(std::string(open("copy").status().message()),
               HasSubstr("copy/log: in use by another process"));
-  EXPECT_TRUE(absl::IsFailedPrecondition(datadir::EraseLinkedLog(dir_ / "copy")));
+  EXPECT_TRUE(absl::IsFailedPrecondition(Retire("copy")));
 
   original->reset();
   EXPECT_THAT(std::string(open("copy").status().message()), HasSubstr("links to the log of"));
+  EXPECT_TRUE(absl::IsFailedPrecondition(Retire("copy")));
   std::filesystem::rename(dir_ / "data", dir_ / "moved");
   EXPECT_TRUE(open("moved").ok());
   EXPECT_FALSE(open("copy").ok());
@@ -71,14 +76,41 @@ TEST_F(WalDirTest, RejectsLogOfEtcd) {
   EXPECT_THAT(Link("data", "wal"), HasSubstr("synodctl migrate"));
 }
 
-TEST_F(WalDirTest, RemovedMemberErasesOnlyItsLog) {
+class RemovedDataTest : public WalDirTest {
+ protected:
+  void SetUp() override {
+    ASSERT_EQ(Link("data", "wal"), "");
+    for (const char* name : {"wal/identity", "wal/unrelated", "data/state-control"}) {
+      testing::WriteFile(dir_ / name, "x");
+    }
+    for (int i = 0; i < 2; ++i) ASSERT_EQ(Retire("data"), absl::OkStatus());
+    name_ = storage::Env::Posix()->List(dir_ / "data")->back();
+  }
+  // Returns whether any of the retained data remains.
+  bool Survives(absl::Time cutoff, std::optional<uint64_t> min_free_bytes) {
+    datadir::ExpireRemovedData(dir_ / "data", cutoff, min_free_bytes, logger_);
+    return Exists("data/" + name_) || Exists("wal/" + name_);
+  }
+
+  SystemClock clock_;
+  Logger logger_{{}, &clock_, [](absl::string_view) {}};
+  std::string name_;
+};
+
+TEST_F(RemovedDataTest, IsKeptUntilItExpires) {
+  EXPECT_TRUE(Survives(clock_.Wall() - absl::Hours(1), 0));
+  EXPECT_TRUE(Exists("data/" + name_ + "/log/identity"));
+  EXPECT_TRUE(Exists("data/" + name_ + "/state-control"));
+
   ASSERT_EQ(Link("data", "wal"), "");
-  testing::WriteFile(dir_ / "wal/identity", "x");
-  testing::WriteFile(dir_ / "wal/unrelated", "x");
-  ASSERT_TRUE(datadir::EraseRemovedMember(storage::Env::Posix(), dir_ / "data").ok());
-  EXPECT_FALSE(Exists("wal/identity"));
-  EXPECT_TRUE(Exists("wal/unrelated"));
-  EXPECT_EQ(Link("data", "wal"), "");
+  testing::WriteFile(dir_ / "wal/identity", "new member");
+  testing::WriteFile(dir_ / "data/removed-notes", "x");
+  EXPECT_FALSE(Survives(clock_.Wall() + absl::Hours(1), std::nullopt));
+  EXPECT_TRUE(Exists("wal/identity") && Exists("wal/unrelated") && Exists("data/removed-notes"));
+}
+
+TEST_F(RemovedDataTest, IsDeletedEarlyIfNewMemberNeedsSpace) {
+  EXPECT_FALSE(Survives(absl::InfinitePast(), uint64_t{1} << 60));
 }
 
 }  // namespace
