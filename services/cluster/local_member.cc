@@ -230,7 +230,12 @@ void LocalMember::HandleForwardedQueries(std::vector<LeaseQuery> queries, absl::
 
 ValueCopy LocalMember::CopyValue(const kv::VersionId& id) const {
   ValueCopy copy{std::nullopt, group_.applier().applied(), repairer_.report().is_state_damaged};
-  if (id.key.empty()) return copy;
+  // A member that has diverged must not pass its data on.
+  const bool has_diverged =
+      std::ranges::count(View()->Alarms(kv::AlarmType::kCorrupt).response.alarms,
+                         deps_.status_cache->Read(Now()).self, &kv::Alarm::member) > 0;
+  copy.is_state_damaged |= has_diverged;
+  if (id.key.empty() || has_diverged) return copy;
   if (auto value = View()->ReadVersion(id, /*repair=*/false); value.ok())
     copy.value = *std::move(value);
   return copy;

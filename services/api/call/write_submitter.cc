@@ -145,20 +145,35 @@ void WriteSubmitter::Schedule(kv::Request request) {
   Enqueue(std::move(request));
 }
 
-void WriteSubmitter::CheckValues(kv::Request request, std::vector<kv::RangeRequest> ranges) {
-  auto check = [this, request = std::move(request), ranges = std::move(ranges)]() mutable {
-    const MonotonicTime end = call_.backend().Now() + kMaxSmallCompareTime;
+void WriteSubmitter::CheckValues(kv::Request request, std::vector<kv::RangeRequest> ranges,
+                                 bool is_large_read) {
+  const bool is_point_read = !is_large_read && ranges.size() == 1 && kv::IsPointRead(ranges[0]);
+  auto check = [this, is_large_read, request = std::move(request),
+                ranges = std::move(ranges)]() mutable {
+    const MonotonicTime end =
+        is_large_read ? deadline_.value() : call_.backend().Now() + kMaxSmallCompareTime;
     const auto is_late = [&] { return call_.backend().Now() >= end; };
     std::string lost_key;
-    for (auto range = ranges.begin(); range != ranges.end() && !is_late(); ++range) {
+    for (; !ranges.empty() && !is_late(); ranges.pop_back()) {
       const auto result = call_.backend().View()->Range(
-          *range, {.is_cancelled = is_late, .lost_key = &lost_key}, [](const kv::KeyValueView&) {});
+          ranges.back(), {.is_cancelled = is_late, .lost_key = &lost_key},
+          [](const kv::KeyValueView&) {});
       if (result.error == kv::Error::kUnreadable) return owner_.Fail(UnreadableError(lost_key));
+      if (result.error == kv::Error::kCancelled) break;
     }
-    Enqueue(std::move(request));
+    if (ranges.empty()) return Enqueue(std::move(request));
+    if (is_large_read) return FailWith(group::Failure::kOverloaded);
+    CheckValues(std::move(request), std::move(ranges), /*is_large_read=*/true);
   };
-  if (!call_.environment().range_read_pool.Post(call_.client(), std::move(check)))
-    FailWith(group::Failure::kOverloaded);
+  if (is_point_read) return check();
+  PostRead(std::move(check), is_large_read);
+}
+
+void WriteSubmitter::PostRead(std::function<void()> read, bool is_large_read) {
+  CallEnvironment& env = call_.environment();
+  const bool is_queued = is_large_read ? env.large_reads.Post(call_.client(), std::move(read))
+                                       : env.range_read_pool.Post(call_.client(), std::move(read));
+  if (!is_queued) FailWith(group::Failure::kOverloaded);
 }
 
 void WriteSubmitter::Enqueue(kv::Request request) {
@@ -222,10 +237,7 @@ void WriteSubmitter::PrecomputeCompares(kv::Request request, bool is_large_read)
     header_.compare_hints = std::move(hints);
     AwaitTurn(std::move(request));
   };
-  CallEnvironment& env = call_.environment();
-  const bool posted = is_large_read ? env.large_reads.Post(call_.client(), std::move(read))
-                                    : env.range_read_pool.Post(call_.client(), std::move(read));
-  if (!posted) FailWith(group::Failure::kOverloaded);
+  PostRead(std::move(read), is_large_read);
 }
 
 void WriteSubmitter::AwaitTurn(kv::Request request) {

@@ -9,6 +9,7 @@
 #ifndef SYNOD_SERVICES_API_CALL_WRITE_SUBMITTER_H_
 #define SYNOD_SERVICES_API_CALL_WRITE_SUBMITTER_H_
 
+#include <functional>
 #include <optional>
 #include <utility>
 #include <vector>
@@ -81,8 +82,10 @@ class WriteSubmitter {
   void HandleRetryDuringNoSpaceAlarm(kv::Request request);
   void Schedule(kv::Request request);
   // Rejects a transaction that depends on a lost value, because no replica could apply it.
-  void CheckValues(kv::Request request, std::vector<kv::RangeRequest> ranges);
+  void CheckValues(kv::Request request, std::vector<kv::RangeRequest> ranges,
+                   bool is_large_read = false);
   void Enqueue(kv::Request request);
+  void PostRead(std::function<void()> read, bool is_large_read);
   // Gives a revocation an allowance for the keys that its lease has now, so that it usually needs
   // no unbounded follow-up write.
   void CountLeaseKeys(const kv::LeaseRevokeRequest& request);

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "absl/time/clock.h"
+#include "common/base/status_macros.h"
 
 namespace synod::cluster {
 namespace {
@@ -14,6 +15,7 @@ constexpr absl::Duration kMaxRepairBackoff = absl::Seconds(10);
 // Further lost values are not counted, and are retried only when they are read.
 constexpr size_t kMaxLostValues = 4096;
 
+constexpr double kMinFetchBytesPerSecond = 512 << 10;
 // Readers skip a peer for this long after it has timed out.
 constexpr absl::Duration kSilentPeerPause = absl::Seconds(5);
 // Minimum time between two unpaced verifications of the tables.
@@ -46,17 +48,25 @@ absl::StatusOr<std::string> Repairer::RepairValue(const kv::DamagedValue& value,
                                                   const storage::EngineReader& reader,
                                                   bool must_wait) {
   std::optional<std::string> copy = FindCopy(value);
-  while (!copy && must_wait && !is_stopped_) {
-    const Slot chosen = deps_.status().chosen;  // At least the slot that is being applied.
-    absl::SleepFor(kRepairPollInterval);
-    // A peer that has applied the command may have compacted the value since.
-    const bool can_rebuild = CanRebuild(chosen, /*keep_quorum=*/false);
-    copy = FetchFromAnyPeer(value, options_.fetch_timeout + kMaxRepairBackoff);
-    if (!copy && can_rebuild && !is_stopped_) return value.cause;
+  if (!copy && must_wait) {
+    ASSIGN_OR_RETURN(copy, AwaitCopy(value));
   }
   if (!copy) return kv::LostValueError(value);
   RecordRepair(value, reader.RewriteValue(value.address, *copy));
   return *std::move(copy);
+}
+
+absl::StatusOr<std::string> Repairer::AwaitCopy(const kv::DamagedValue& value) {
+  absl::SleepFor(kMinRepairBackoff);
+  while (!is_stopped_) {
+    const Slot chosen = deps_.status().chosen;  // At least the slot that is being applied.
+    absl::SleepFor(kRepairPollInterval);
+    ValueCopy copy = FetchFromAnyPeer(value);
+    if (copy.value) return *std::move(copy.value);
+    // A peer has applied the command and no longer has the value.
+    if (copy.applied && copy.applied >= chosen) return value.cause;
+  }
+  return kv::LostValueError(value);
 }
 
 std::optional<std::string> Repairer::FindCopy(const kv::DamagedValue& value) {
@@ -72,7 +82,7 @@ std::optional<std::string> Repairer::FindCopy(const kv::DamagedValue& value) {
       backoff = std::min(2 * lost->second.backoff, kMaxRepairBackoff);
     }
   }
-  std::optional<std::string> copy = FetchFromAnyPeer(value, options_.fetch_timeout);
+  std::optional<std::string> copy = FetchFromAnyPeer(value).value;
   if (copy || absl::IsNotFound(local.status())) return copy;
   absl::MutexLock lock(&mutex_);
   if (!lost_values_.contains(value.id)) {
@@ -86,17 +96,22 @@ std::optional<std::string> Repairer::FindCopy(const kv::DamagedValue& value) {
   return std::nullopt;
 }
 
-std::optional<std::string> Repairer::FetchFromAnyPeer(const kv::DamagedValue& value,
-                                                      absl::Duration timeout) {
+ValueCopy Repairer::FetchFromAnyPeer(const kv::DamagedValue& value) {
+  const absl::Duration timeout =
+      options_.fetch_timeout + absl::Seconds(value.address.size / kMinFetchBytesPerSecond);
   const NodeStatus status = deps_.status();
+  ValueCopy result;
   for (const Member& member : status.members) {
     if (member.id == status.self) continue;
     absl::StatusOr<ValueCopy> copy = Fetch(member.id, value.id, timeout);
-    if (copy.ok() && copy->value &&
-        copy->value->size() + storage::kValueHeaderBytes == value.address.size)
-      return std::move(copy->value);
+    // An earlier release can send only a whole state.
+    if (absl::IsUnimplemented(copy.status())) result.applied = status.chosen;
+    if (!copy.ok()) continue;
+    if (copy->value && copy->value->size() + storage::kValueHeaderBytes == value.address.size)
+      return *std::move(copy);
+    if (!copy->is_state_damaged) result.applied = std::max(result.applied, copy->applied);
   }
-  return std::nullopt;
+  return result;
 }
 
 absl::StatusOr<ValueCopy> Repairer::Fetch(NodeId peer, const kv::VersionId& id,
@@ -180,7 +195,7 @@ void Repairer::MarkStateDamaged(const absl::Status& cause) {
       .With("error", cause.message());
 }
 
-bool Repairer::CanRebuild(Slot slot, bool keep_quorum) {
+bool Repairer::CanRebuild(Slot slot) {
   const NodeStatus status = deps_.status();
   bool has_source = false;
   int voters = 0;
@@ -189,15 +204,13 @@ bool Repairer::CanRebuild(Slot slot, bool keep_quorum) {
     voters += !member.non_voting;
     if (member.id == status.self) continue;
     const absl::StatusOr<ValueCopy> peer = Fetch(member.id, {}, options_.fetch_timeout);
-    // An earlier release cannot send values, so a command would wait for it in vain.
-    if (!keep_quorum && absl::IsUnimplemented(peer.status())) return true;
     if (!peer.ok() || peer->applied < slot) continue;
     // Damaged members take turns.
-    if (keep_quorum && peer->is_state_damaged && member.id < status.self) return false;
+    if (peer->is_state_damaged && member.id < status.self) return false;
     other_live_voters += !member.non_voting;
     has_source |= !peer->is_state_damaged;
   }
-  return has_source && (!keep_quorum || other_live_voters > voters / 2);
+  return has_source && other_live_voters > voters / 2;
 }
 
 void Repairer::Scrub(const group::State& state) {
@@ -224,7 +237,7 @@ absl::Duration Repairer::RunOnce() {
     damage = state_damage_;
   }
   if (!damage.ok() && !is_rebuilding_) {
-    is_rebuilding_ = rebuild_slot_ && CanRebuild(*rebuild_slot_, /*keep_quorum=*/true);
+    is_rebuilding_ = rebuild_slot_ && CanRebuild(*rebuild_slot_);
     if (is_rebuilding_) deps_.rebuild(state, damage);
     rebuild_slot_ = deps_.status().chosen;
   }

@@ -34,7 +34,7 @@ class Repairer final : public kv::DamageHandler {
  public:
   struct Options {
     absl::Duration scrub_interval;  // See Scrubber.
-    absl::Duration fetch_timeout;   // How long a reader waits for one peer.
+    absl::Duration fetch_timeout;  // How long a reader waits for one peer, apart from the transfer.
   };
 
   // All dependencies must outlive the repairer.
@@ -75,15 +75,17 @@ class Repairer final : public kv::DamageHandler {
   };
 
   absl::StatusOr<ValueCopy> Fetch(NodeId peer, const kv::VersionId& id, absl::Duration timeout);
-  std::optional<std::string> FetchFromAnyPeer(const kv::DamagedValue& value,
-                                              absl::Duration timeout);
+  // Returns the first response that has the value, or else that of the most advanced intact peer.
+  ValueCopy FetchFromAnyPeer(const kv::DamagedValue& value);
   // Returns a good copy, or records the value as lost.
   std::optional<std::string> FindCopy(const kv::DamagedValue& value);
   void RecordRepair(const kv::DamagedValue& value, const absl::Status& rewrite_status);
   void MarkStateDamaged(const absl::Status& cause);
-  // Returns true if an intact peer has applied `slot`. With `keep_quorum`, the cluster must also
-  // stay available while this member restarts.
-  bool CanRebuild(Slot slot, bool keep_quorum);
+  // Returns true if an intact peer has applied `slot`, and the cluster stays available while this
+  // member restarts.
+  bool CanRebuild(Slot slot);
+  // Waits for a good copy. Returns DataLoss once only a new state can help.
+  absl::StatusOr<std::string> AwaitCopy(const kv::DamagedValue& value);
 
   // The parts of RunOnce().
   void RetryLostValues();

@@ -20,11 +20,26 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenOrReplaceActiveState(
   return state_storage.store->Open(dir);
 }
 
-absl::Status VerifyIncomingSnapshot(const StateStorage& state_storage,
+// Makes a scrub fail with DataLoss at the first damaged value.
+class NoRepair final : public kv::DamageHandler {
+  absl::StatusOr<std::string> RepairValue(const kv::DamagedValue& value,
+                                          const storage::EngineReader&, bool) override {
+    return value.cause;
+  }
+  void OnReadError(const absl::Status&) override {}
+};
+
+absl::Status VerifyIncomingSnapshot(const StateStorage& state_storage, bool verify_values,
                                     std::function<bool()> stop_requested) {
   const storage::StateDirectories& directories = *state_storage.directories;
-  ASSIGN_OR_RETURN(const auto state, state_storage.store->OpenVerified(directories.incoming_dir(),
-                                                                       std::move(stop_requested)));
+  NoRepair no_repair;
+  ASSIGN_OR_RETURN(const auto state,
+                   state_storage.store->OpenVerified(directories.incoming_dir(), stop_requested));
+  state->machine->SetDamageHandler(&no_repair);
+  for (kv::ScrubCursor cursor; verify_values && !cursor.is_done;) {
+    if (stop_requested()) return absl::CancelledError("the node is shutting down");
+    RETURN_IF_ERROR(state->machine->View()->ScrubValues(cursor).status());
+  }
   // A directory that has lost its files opens as an empty state. A state that is ahead of the
   // snapshot's slot is valid, because the member may have applied more slots to the new state
   // before it crashed.
@@ -71,7 +86,12 @@ absl::StatusOr<std::shared_ptr<group::State>> RecoverState(const StateStorage& s
       break;
   }
 
-  absl::Status status = VerifyIncomingSnapshot(state_storage, std::move(stop_requested));
+  // The receiver repairs the snapshot's values before it truncates the log. Until then, the old
+  // state may have the only good copies.
+  const bool verify_values =
+      log.State().truncated_through < directories.incoming()->descriptor.slot;
+  absl::Status status =
+      VerifyIncomingSnapshot(state_storage, verify_values, std::move(stop_requested));
   if (absl::IsDataLoss(status)) {
     warnings.push_back(absl::StrCat("snapshot corrupt: ", status.message(), "; not installed"));
     return discard_incoming();

@@ -288,10 +288,14 @@ absl::Status ValueReader::Repair(absl::string_view key, Version* version,
 absl::Status ValueReader::FillBuffer(storage::ValueExtent address) {
   const bool is_sequential = address.file == buffered_.file && address.offset >= buffered_.offset &&
                              address.offset <= buffered_.end() + kMaxReadAheadGapBytes;
+  storage::ValueExtent extent = address;
   if (is_sequential) {
-    address.size += static_cast<uint32_t>(std::min(2 * used_bytes_, kMaxReadAheadBytes));
+    extent.size += static_cast<uint32_t>(std::min(2 * used_bytes_, kMaxReadAheadBytes));
   }
-  ASSIGN_OR_RETURN(buffer_, versions_.ReadValues(address));
+  absl::StatusOr<std::string> bytes = versions_.ReadValues(extent);
+  // The error may concern only the following values.
+  if (!bytes.ok() && is_sequential) bytes = versions_.ReadValues(address);
+  ASSIGN_OR_RETURN(buffer_, std::move(bytes));
   buffered_ = {address.file, address.offset, static_cast<uint32_t>(buffer_.size())};
   used_bytes_ = 0;
   return absl::OkStatus();

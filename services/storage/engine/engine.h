@@ -74,8 +74,8 @@ class EngineReader {
   // at the end of the file. Returns DataLoss if the file does not exist or is unreadable.
   virtual absl::StatusOr<std::string> ReadValues(ValueExtent extent) const = 0;
 
-  // Restores the damaged record at `address` to its original `value`, for all readers. The write is
-  // not synced, because a repair can be repeated. Returns DataLoss if the record stays unreadable.
+  // Durably restores the damaged record at `address` to its original `value`, for all readers.
+  // Returns DataLoss if the record stays unreadable.
   virtual absl::Status RewriteValue(ValueExtent /*address*/, absl::string_view /*value*/) const {
     return absl::UnimplementedError("engine: values cannot be rewritten");
   }

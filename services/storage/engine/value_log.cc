@@ -158,10 +158,10 @@ absl::Status ValueFile::Rewrite(ValueExtent address, absl::string_view value) co
   if (const uint32_t written_bytes = written_bytes_; written_bytes > address.offset) {
     const absl::StatusOr<std::unique_ptr<File>> file = directory_.env->Open(path_);
     if (!file.ok()) return ToReadError(file.status());
-    const absl::Status status = (*file)->WriteAt(
+    absl::Status status = (*file)->WriteAt(
         address.offset, absl::string_view(record).substr(0, written_bytes - address.offset));
+    if (status.ok()) status = (*file)->Sync();
     if (!status.ok()) return ToReadError(status);
-    (*file)->StartWriteback(address.offset, address.size);
   }
   ASSIGN_OR_RETURN(record, Read(address.offset, address.size));
   return ParseValueRecord(address, record).status();
