@@ -126,6 +126,8 @@ jobs:
   # Runs the Job that removes members before every upgrade, not only if Helm sees that a StatefulSet
   # shrinks. Set it after the installation if you deploy with `helm template`, as Argo CD does.
   alwaysPrune: false
+  # Time for one attempt of that Job, which needs about 4 s per gigabyte and voter.
+  pruneTimeoutSeconds: 120
   resources:
     requests: { cpu: 50m, memory: 64Mi }
     limits: { memory: 512Mi }

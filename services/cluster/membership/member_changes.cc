@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "common/log/audit_record.h"
+#include "services/cluster/membership/member_attributes.h"
 #include "services/cluster/status/leader_call.h"
 
 namespace synod::cluster {
@@ -207,7 +208,19 @@ MemberRejection MemberChanges::CheckRemainingVoters(Call& call, const paxos::Con
   if (!is_sufficient(in_sync)) return MemberRejection::kNotInSync;
   // A lagging voter that is not kept must be removed first.
   if (!is_majority(in_sync.size())) return MemberRejection::kUnhealthy;
-  return verifier_.Poll(std::move(connected_voters), current.voters().size(), is_sufficient);
+  // A stuck voter must not prevent its own removal if its hash cannot change the result.
+  if (removal != nullptr && 2 * removal->kept_voters.size() > current.voters().size()) {
+    std::erase_if(connected_voters,
+                  [&](NodeId id) { return std::ranges::count(removal->kept_voters, id) == 0; });
+  }
+  // An empty node at the same address shows that the replaced copy is gone. One source is then
+  // enough, because a damaged voter may be waiting for this join before it rebuilds its state.
+  const bool is_copy_gone =
+      replaces_voter && AttributesOf(*current.Find(join->replaced_id)).peer_urls == join->peer_urls;
+  return verifier_.Poll(std::move(connected_voters), current.voters().size(),
+                        [&](const std::set<NodeId>& verified) {
+                          return is_copy_gone ? !verified.empty() : is_sufficient(verified);
+                        });
 }
 
 void MemberChanges::ForwardToLeader(NodeId leader, const CallPtr& call) {

@@ -25,6 +25,7 @@ struct VoterVerifier::Round {
   MonotonicTime started_at;
   std::optional<kv::Revision> compact_revision = {};
   std::map<uint32_t, std::set<NodeId>> voters_by_hash = {};
+  bool has_unknown_copy = false;  // A voter that may be intact has provided no hash.
 };
 
 MemberRejection VoterVerifier::Poll(
@@ -66,10 +67,11 @@ void VoterVerifier::FetchNextHash(const std::shared_ptr<Round>& round) {
     deps_.logger->Warn("cannot verify a voter")
         .With("member", voter)
         .With("reason", error.message());
-    // After these errors, the voter may have a good copy that contradicts the other hashes.
-    if (absl::IsOutOfRange(error) || absl::IsResourceExhausted(error) || absl::IsCancelled(error)) {
+    if (absl::IsOutOfRange(error)) {
+      round->started_at = deps_.clock->Monotonic();  // Retry before the next compaction.
       return Finish(*round, {});
     }
+    round->has_unknown_copy |= !absl::IsDataLoss(error);
     FetchNextHash(round);
   };
   deps_.fetch_hash({voter, round->revision, [this] { return IsAbandoned(); }}, on_hash);
@@ -78,7 +80,8 @@ void VoterVerifier::FetchNextHash(const std::shared_ptr<Round>& round) {
 std::set<NodeId> VoterVerifier::CompareHashes(const Round& round) const {
   std::set<NodeId> verified;
   for (const auto& [hash, voters] : round.voters_by_hash) {
-    if (round.voters_by_hash.size() == 1 || 2 * voters.size() > round.voter_count) {
+    if ((round.voters_by_hash.size() == 1 && !round.has_unknown_copy) ||
+        2 * voters.size() > round.voter_count) {
       verified = voters;
       continue;
     }

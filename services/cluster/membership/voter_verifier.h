@@ -1,9 +1,9 @@
 // Verifies the voters' copies of the store before the leader removes another copy.
 //
 // A round hashes the store on each connected voter at one revision, which reads every value. A
-// voter is verified if all hashes are equal, or if a majority of the voters has the same hash as
-// that voter. A round can outlast a request, so it runs in the background and callers poll it. It
-// is canceled when nobody polls or when this member loses leadership.
+// voter is verified if all readable copies have the same hash, or if a majority of the voters has
+// the same hash as that voter. A round can outlast a request, so it runs in the background and
+// callers poll it. It is canceled when the polls stop or when this member loses leadership.
 //
 // Thread safety: thread-safe and non-blocking.
 #ifndef SYNOD_SERVICES_CLUSTER_MEMBERSHIP_VOTER_VERIFIER_H_

@@ -190,6 +190,18 @@ TEST_F(CheckedRemovalTest, RejectsDamagedVoterUnlessItIsRemoved) {
   EXPECT_EQ(proposals_.size(), 1u);
 }
 
+TEST_F(CheckedRemovalTest, UnconfirmedHashDoesNotVerifyVoter) {
+  hashes_[kSelf] = hashes_[NodeId(3)] = absl::UnavailableError("restarting");
+  EXPECT_EQ(Prune(), MemberRejection::kNotVerified);
+}
+
+TEST_F(CheckedRemovalTest, StuckVoterDoesNotPreventItsRemoval) {
+  on_hash_ = [](NodeId id, const HashCallback& done) {
+    if (id != NodeId(3)) done(kv::HashResponse());
+  };
+  EXPECT_EQ(Change(RemoveMember{NodeId(3), {kSelf, NodeId(2)}}).rejection, MemberRejection::kNone);
+}
+
 TEST_F(CheckedRemovalTest, CompactionInvalidatesVerification) {
   hashes_[kSelf] = kv::HashResponse{.compact_revision = 5};
   EXPECT_EQ(Prune(), MemberRejection::kNotVerified);
@@ -219,7 +231,7 @@ TEST_F(CheckedRemovalTest, JoinReplacesVoterOnlyIfOthersAreInSyncAndVerified) {
   SetProgress(Slot(100), Slot(100));
   hashes_[NodeId(2)] = kv::HashResponse{.hash = 1};
   EXPECT_EQ(Change(join).rejection, MemberRejection::kNotVerified);
-  hashes_.clear();
+  hashes_[NodeId(2)] = absl::DataLossError("awaits a rebuild");
   AdvanceTime(absl::Minutes(1));
   EXPECT_EQ(Change(join).rejection, MemberRejection::kNone);
   EXPECT_EQ(proposals_.size(), 1u);

@@ -16,6 +16,8 @@ that it rendered for the old revision.
 {{- end -}}
 {{- end -}}
 {{- $args := list "member" "prune" "--ignore-missing" (printf "--keep=%s" (join "," $keep)) -}}
+{{- $timeout := .Values.jobs.pruneTimeoutSeconds | default 120 | int -}}
+{{- $args = append $args (printf "--timeout=%ds" $timeout) -}}
 {{- /* A rollback may be meant to repair a lost quorum. Deleting claims requires a current list. */ -}}
 {{- if not $remove }}{{ $args = append $args "--allow-no-quorum" }}{{ end -}}
 apiVersion: batch/v1
@@ -27,7 +29,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   backoffLimit: 4
-  activeDeadlineSeconds: 240
+  activeDeadlineSeconds: {{ mul 2 $timeout }}
   template:
     {{- include "synod.jobTemplate" (list $ "prune" $args dict) | nindent 4 }}
 {{- range $remove }}
