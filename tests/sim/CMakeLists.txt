@@ -68,7 +68,7 @@ function(synod_schedule_test bug rule seed)
     PROPERTIES PASS_REGULAR_EXPRESSION "FAILED: (node [0-9]+: )?${rule}: ")
 endfunction()
 synod_schedule_test(durable-early L3 12)
-synod_schedule_test(lowest-vote-wins O1 1128)
+synod_schedule_test(lowest-vote-wins O1 860)
 synod_schedule_test(reuse-ballot O6 155)
 synod_schedule_test(truncate-after-swap S1 3)
 
