@@ -100,6 +100,7 @@ RetryState::Verdict RetryState::OnFailure(const FailedAttempt& attempt, const Ro
       attempt_count_ <= route.view->backends.size()) {
     if (is_free || budget.OnFailure()) return Verdict::kRetry;
     was_throttled_ = true;
+    if (CanWait(now)) return Verdict::kWait;  // Another backend may still succeed.
   }
   return attempt.remedy != FailedAttempt::Remedy::kOtherBackend && CanWait(now) ? Verdict::kWait
                                                                                 : Verdict::kFail;

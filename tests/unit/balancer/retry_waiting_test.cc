@@ -61,6 +61,13 @@ TEST_F(RetryWaitingTest, WaitsAfterImmediateRetriesExceptForInternalErrors) {
   EXPECT_EQ(FailAttempt({Kind::kNotExecuted, Remedy::kOtherBackend}), Verdict::kFail);
 }
 
+TEST_F(RetryWaitingTest, ExhaustedBudgetOnlyDelaysRetryAfterInternalError) {
+  while (budget_.OnFailure()) continue;
+  const FailedAttempt attempt{Kind::kNotExecuted, Remedy::kOtherBackend};
+  for (int i = 0; i < 3; ++i) EXPECT_EQ(FailAttempt(attempt), Verdict::kWait);
+  EXPECT_EQ(FailAttempt(attempt), Verdict::kFail);
+}
+
 TEST_F(RetryWaitingTest, BackoffDoublesUpToLimit) {
   std::vector<int64_t> waits_ms;
   for (int i = 0; i < 8; ++i) waits_ms.push_back(absl::ToInt64Milliseconds(call_.NextWait(now_)));
