@@ -53,7 +53,7 @@ void Transfer(Env& sender_env, const std::string& dir, Env& receiver_env, StateD
   ASSERT_TRUE(download->Finish().ok());
 }
 
-TEST(SnapshotEngineTest, ValueFilesAreVerifiedByTheReceivingEngine) {
+TEST(SnapshotEngineTest, DamagedValueDoesNotInvalidateSnapshot) {
   testing::TempDir dir;
   Env& env = *Env::Posix();
   const auto sender = OpenRocksdbEngine({dir / "sender"}).value();
@@ -72,7 +72,8 @@ TEST(SnapshotEngineTest, ValueFilesAreVerifiedByTheReceivingEngine) {
   const RocksdbEngineOptions options{.dir = dirs->incoming_dir(), .verify_checksums = true};
   EXPECT_EQ(OpenRocksdbEngine(options).value()->ReadValues(address).value(), records);
   ASSERT_TRUE(env.Open(options.dir + "/" + name).value()->WriteAt(address.end() - 1, "x").ok());
-  EXPECT_TRUE(absl::IsDataLoss(OpenRocksdbEngine(options).status()));
+  const std::string damaged = OpenRocksdbEngine(options).value()->ReadValues(address).value();
+  EXPECT_TRUE(absl::IsDataLoss(ParseValueRecord(address, damaged).status()));
 }
 
 TEST(SnapshotEngineTest, RocksdbOpensDownloadedSnapshot) {

@@ -26,7 +26,7 @@ TEST(HubLimitsTest, HubsShareWatcherMemory) {
   EXPECT_EQ(second.Create(&second_stream, request, 1).rejection, Hub::Rejection::kNone);
 }
 
-TEST(HubLimitsTest, DoesNotReadValuesOfFilteredEvents) {
+TEST(HubLimitsTest, LostValueAffectsOnlyWatchersThatNeedIt) {
   kv::Store store;
   store.Put("k", std::string(1000, 'v'));
   store.engine().SealValueLogTail();
@@ -35,10 +35,14 @@ TEST(HubLimitsTest, DoesNotReadValuesOfFilteredEvents) {
   ASSERT_TRUE(store.engine().Write(*batch).ok());
   Hub hub(EncodeText);
   RecordingStream stream;
+  int handed_over = 0;
+  stream.on_large_revision = [&](const Watcher&, kv::Revision) { ++handed_over; };
   hub.Create(&stream, {.key = "k", .include_puts = false}, 1);
   EXPECT_EQ(hub.RunOnce(*store.machine().View()), Hub::RunResult::kIdle);
+  EXPECT_EQ(handed_over, 0);
   hub.Create(&stream, {.key = "k", .start_revision = 2}, 2);
-  EXPECT_EQ(hub.RunOnce(*store.machine().View()), Hub::RunResult::kUnreadable);
+  EXPECT_EQ(hub.RunOnce(*store.machine().View()), Hub::RunResult::kIdle);
+  EXPECT_EQ(handed_over, 1);
 }
 
 TEST(HubLimitsTest, SmallWatchersOfLargeRevisionAreServedInBatches) {
