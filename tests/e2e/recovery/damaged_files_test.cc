@@ -102,11 +102,12 @@ class DamagedFilesTest : public ::testing::Test {
         .backup = *backup_dir_ / "backup",
         .security = security});
     client_.emplace(cluster_->endpoint());
-    // A defragmentation moves restored values to the value log and flushes it.
+    // A defragmentation moves restored values to the value log and flushes it. It misses the first
+    // keys if the cluster version is raised while it runs.
     for (const int node : cluster_->members()) {
       EXPECT_TRUE(testing::Await(kTimeout, [&] {
         return Client(cluster_->endpoint(node)).Defragment(kTimeout).ok() &&
-               FindValue(node, Key(kKeyCount - 1)).has_value();
+               FindValue(node, Key(0)) && FindValue(node, Key(kKeyCount - 1));
       }));
     }
   }
@@ -137,7 +138,9 @@ class DamagedFilesTest : public ::testing::Test {
   std::vector<std::string> Files(int node, const char* name_part) const {
     std::vector<std::string> paths;
     for (const auto& entry : fs::directory_iterator(cluster_->data_dir(node) + "/state")) {
-      if (absl::StrContains(entry.path().filename().string(), name_part) && entry.file_size() > 0) {
+      std::error_code error;  // The node may be deleting the file.
+      if (absl::StrContains(entry.path().filename().string(), name_part) &&
+          entry.file_size(error) > 0 && !error) {
         paths.push_back(entry.path());
       }
     }
