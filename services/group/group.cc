@@ -128,6 +128,12 @@ uint64_t Group::AwaitReadable(MonotonicTime deadline, ReadCallback done,
   return round;
 }
 
+void Group::RepairLog(Slot discard_through) {
+  log_writer_.RequestRepair();
+  applier_.RequestFlushThrough(discard_through);
+  driver_.RequestTruncation(discard_through);
+}
+
 void Group::OnDurable(LogWriter::DeferredWork work) {
   if (!work.messages.empty()) deps_.host->Send(std::move(work.messages));
   catch_up_sender_.Post(std::move(work.learn_replies));

@@ -108,6 +108,10 @@ class Group final {
   // Reports the result of Host::FetchSnapshot().
   void OnFetchDone(FetchResult result) { inbox_.PostFetchResult(std::move(result)); }
 
+  // Advances the repair of the log, which includes making the slots through `discard_through`
+  // durable in the state and truncating them. Does not block. Call it until the log is repaired.
+  void RepairLog(Slot discard_through);
+
   const Deps& deps() const { return deps_; }
   const Timeline& timeline() const { return timeline_; }
   LeaderTasks& leader_tasks() { return leader_tasks_; }

@@ -42,6 +42,30 @@ DamageReport Repairer::report() const {
   return report;
 }
 
+void Repairer::CountRepairs(uint64_t count) {
+  const MonotonicTime now = deps_.clock->Monotonic();
+  if (incidents_.empty() || now - incidents_.back().start_time > kIncidentGap)
+    incidents_.push_back({now});
+  incidents_.back().repairs += count;
+  totals_.repaired_total += count;
+}
+
+void Repairer::RepairLog() {
+  const storage::LogRepairStatus previous = std::exchange(log_status_, deps_.log->repair_status());
+  if (log_status_.found_total > previous.found_total)
+    deps_.logger->Warn("the log is damaged").With("error", log_status_.last_damage);
+  if (const uint64_t count = log_status_.repaired_total - previous.repaired_total; count > 0) {
+    deps_.logger->Warn("repaired the log").With("files", count);
+    absl::MutexLock lock(&mutex_);
+    CountRepairs(count);
+  }
+  if (!log_status_.needs_repair) return;
+  // While the state is damaged too, the log may hold the only good copy of a value.
+  const DamageReport damage = report();
+  const bool is_state_intact = !damage.is_state_damaged && damage.lost_values == 0;
+  deps_.repair_log(is_state_intact ? log_status_.damaged_through : Slot());
+}
+
 // --- values --------------------------------------------------------------------------------------
 
 absl::StatusOr<std::string> Repairer::RepairValue(const kv::DamagedValue& value,
@@ -141,11 +165,7 @@ void Repairer::RecordRepair(const kv::DamagedValue& value, const absl::Status& r
     deps_.logger->Error("cannot rewrite a damaged value").With("error", rewrite_status.message());
     return;
   }
-  const MonotonicTime now = deps_.clock->Monotonic();
-  if (incidents_.empty() || now - incidents_.back().start_time > kIncidentGap)
-    incidents_.push_back({now});
-  ++incidents_.back().repairs;
-  ++totals_.repaired_total;
+  CountRepairs(1);
   deps_.logger->Warn("repaired a damaged value")
       .With("key", value.id.key)
       .With("revision", value.id.position.revision)
@@ -214,7 +234,7 @@ bool Repairer::CanRebuild(Slot slot) {
 }
 
 void Repairer::Scrub(const group::State& state) {
-  const Scrubber::Progress progress = scrubber_->Step(state);
+  const Scrubber::Progress progress = scrubber_->Step(state, deps_.log);
   if (!progress.error.ok()) OnReadError(progress.error);
   absl::MutexLock lock(&mutex_);
   totals_.scrubbed_bytes_total += progress.bytes;
@@ -244,6 +264,7 @@ absl::Duration Repairer::RunOnce() {
   RetryLostValues();
   if (now >= scrubber_->next_step_time()) Scrub(*state);
   ConfirmReadError(*state);
+  if (deps_.log != nullptr) RepairLog();
   return std::clamp(scrubber_->next_step_time() - deps_.clock->Monotonic(), absl::ZeroDuration(),
                     kRepairPollInterval);
 }

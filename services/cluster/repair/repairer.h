@@ -4,6 +4,7 @@
 //     copy, the value is *lost*, and the repair is retried with backoff.
 //   - If a table is damaged or a value cannot be rewritten, the whole state must be rebuilt. The
 //     member keeps serving until the other members can do without it.
+//   - A damaged segment of the log is deleted once the state has made its slots durable.
 //
 // Thread safety: RunOnce() must be called from one thread. The other methods are thread-safe.
 #ifndef SYNOD_SERVICES_CLUSTER_REPAIR_REPAIRER_H_
@@ -46,6 +47,8 @@ class Repairer final : public kv::DamageHandler {
     std::function<void(std::shared_ptr<group::State> state, absl::Status cause)> rebuild;
     Logger* logger;
     const Clock* clock;
+    const storage::AcceptorLog* log = nullptr;  // If null, only the state is repaired.
+    std::function<void(Slot discard_through)> repair_log = nullptr;  // See Group::RepairLog().
   };
 
   Repairer(const Options& options, Deps deps) : options_(options), deps_(std::move(deps)) {}
@@ -80,6 +83,7 @@ class Repairer final : public kv::DamageHandler {
   // Returns a good copy, or records the value as lost.
   std::optional<std::string> FindCopy(const kv::DamagedValue& value);
   void RecordRepair(const kv::DamagedValue& value, const absl::Status& rewrite_status);
+  void CountRepairs(uint64_t count) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void MarkStateDamaged(const absl::Status& cause);
   // Returns true if an intact peer has applied `slot`, and the cluster stays available while this
   // member restarts.
@@ -89,6 +93,7 @@ class Repairer final : public kv::DamageHandler {
 
   // The parts of RunOnce().
   void RetryLostValues();
+  void RepairLog();
   void Scrub(const group::State& state);
   void ConfirmReadError(const group::State& state);
 
@@ -98,6 +103,7 @@ class Repairer final : public kv::DamageHandler {
   // Used only by RunOnce().
   std::weak_ptr<group::State> current_state_;
   std::optional<Scrubber> scrubber_;
+  storage::LogRepairStatus log_status_;
   MonotonicTime next_confirmation_time_ = MonotonicTime::InfinitePast();
   bool is_rebuilding_ = false;
   std::optional<Slot> rebuild_slot_;  // The peers must have applied it by the next call.

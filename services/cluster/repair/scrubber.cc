@@ -20,11 +20,13 @@ Scrubber::Scrubber(absl::Duration interval, const Clock* clock)
                           ? clock->Monotonic() + std::min(interval, kFirstPassDelay)
                           : MonotonicTime::InfiniteFuture()) {}
 
-Scrubber::Progress Scrubber::Step(const group::State& state) {
+Scrubber::Progress Scrubber::Step(const group::State& state, const storage::AcceptorLog* log) {
   const MonotonicTime start = clock_.Monotonic();
   if (!pass_) pass_ = Pass{state.engine->ListTables()};
   absl::StatusOr<uint64_t> bytes;
-  if (pass_->remaining_tables.empty()) {
+  if (pass_->cursor.is_done) {
+    bytes = log->Scrub(pass_->log_cursor);
+  } else if (pass_->remaining_tables.empty()) {
     bytes = state.machine->View()->ScrubValues(pass_->cursor);
     pass_->cursor.is_done |= !bytes.ok();
   } else {
@@ -32,11 +34,11 @@ Scrubber::Progress Scrubber::Step(const group::State& state) {
     pass_->remaining_tables.pop_back();
   }
   pass_->has_failed |= !bytes.ok();
-  const Progress progress{bytes.value_or(0), bytes.status(),
-                          pass_->cursor.is_done && !pass_->has_failed};
+  const bool is_done = pass_->cursor.is_done && (log == nullptr || pass_->log_cursor.is_done);
+  const Progress progress{bytes.value_or(0), bytes.status(), is_done && !pass_->has_failed};
   const MonotonicTime now = clock_.Monotonic();
   next_step_time_ = now + std::min(kScrubPauseFactor * (now - start), kMaxScrubPause);
-  if (pass_->cursor.is_done) {
+  if (is_done) {
     next_step_time_ += progress.has_passed ? interval_ : std::min(interval_, kFirstPassDelay);
     pass_.reset();
   }

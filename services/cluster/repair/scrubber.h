@@ -1,5 +1,6 @@
-// Verifies the state in the background, so that damage is found while other members still have good
-// copies. A pass reads every table of the engine and then every value that a client could read.
+// Verifies the stored data in the background, so that damage is found while other members still
+// have good copies. A pass reads every table of the engine, every value that a client could read,
+// and the acceptor log.
 //
 // Thread safety: none.
 #ifndef SYNOD_SERVICES_CLUSTER_REPAIR_SCRUBBER_H_
@@ -15,6 +16,7 @@
 #include "common/base/clock.h"
 #include "services/group/pipeline/applied_state.h"
 #include "services/kv/read/scrub.h"
+#include "services/storage/log/acceptor_log.h"
 
 namespace synod::cluster {
 
@@ -31,13 +33,15 @@ class Scrubber {
 
   MonotonicTime next_step_time() const { return next_step_time_; }
 
-  // Reads one table or a few megabytes of values. `state` must be the same in every call.
-  Progress Step(const group::State& state);
+  // Reads one table or a few megabytes of values or of the log. The arguments must be the same in
+  // every call. `log` may be null.
+  Progress Step(const group::State& state, const storage::AcceptorLog* log);
 
  private:
   struct Pass {
     std::vector<std::string> remaining_tables;
     kv::ScrubCursor cursor{};
+    storage::LogScrubCursor log_cursor{};
     bool has_failed = false;
   };
 

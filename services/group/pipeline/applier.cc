@@ -332,7 +332,9 @@ void Applier::CheckDurableSlot(MonotonicTime now) {
     deps_.host->OnStateFailure(*state, "reading the durable state", durable_slot.status());
     return;
   }
-  if (*durable_slot != durable_slot_) {
+  const Slot flush_through(flush_through_.exchange(0));
+  // The driver does not know which slot was durable at startup.
+  if (*durable_slot != durable_slot_ || flush_through) {
     durable_slot_ = *durable_slot;
     deps_.inbox->PostDurableSlot(durable_slot_);
   }
@@ -340,7 +342,9 @@ void Applier::CheckDurableSlot(MonotonicTime now) {
       options_.quota_bytes > 0 && state->engine->SizeBytes() > options_.quota_bytes / 8 * 7;
   if (next_sweep_time_ == MonotonicTime::InfiniteFuture()) next_sweep_time_ = now;
   const Slot applied = state->machine->applied();
-  if (applied - std::max(durable_slot_, flush_requested_slot_) >= options_.flush_threshold_slots ||
+  const Slot flushed = std::max(durable_slot_, flush_requested_slot_);
+  if ((flushed < flush_through && flush_through <= applied) ||
+      applied - flushed >= options_.flush_threshold_slots ||
       bytes_since_flush_ >= options_.flush_threshold_bytes) {
     flush_requested_slot_ = applied;
     bytes_since_flush_ = 0;

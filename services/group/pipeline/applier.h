@@ -85,6 +85,9 @@ class Applier {
   // Precondition: the applier is paused.
   absl::Status Replace(std::shared_ptr<State> state);
 
+  // Makes the next durability check flush the state if `slot` is applied but not yet durable.
+  void RequestFlushThrough(Slot slot) { flush_through_.store(slot.value()); }
+
   // Copies the durable state to `dir`, which must not exist. Returns the applied slot of the copy.
   absl::StatusOr<Slot> Checkpoint(const std::string& dir);
 
@@ -129,6 +132,7 @@ class Applier {
   StallMeter stall_meter_;
   std::atomic<uint64_t> applied_;
   std::atomic<bool> flush_due_{false};
+  std::atomic<uint64_t> flush_through_{0};
   std::deque<paxos::ChosenValue> queued_slots_;  // Accessed only by `worker_`.
 
   absl::Mutex mutex_;  // Held while applying slots or replacing the state.

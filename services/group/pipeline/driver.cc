@@ -192,6 +192,9 @@ void Driver::TruncateLog(const paxos::ReplicaStatus& status, MonotonicTime now) 
         truncation_slot,
         std::min(durable_applied_slot_, TruncationSlotForLimit(usage, options_.max_log_bytes)));
   }
+  if (const Slot requested(requested_truncation_.load()); requested <= durable_applied_slot_) {
+    truncation_slot = std::max(truncation_slot, requested);
+  }
   if (truncation_slot <= truncated_through_) return;
   truncation_slot = log_retention_.AdvanceToward(truncation_slot, deps_.log->size_bytes(), now);
   if (truncation_slot > truncated_through_) {

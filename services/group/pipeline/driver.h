@@ -154,6 +154,10 @@ class Driver {
 
   absl::Duration RunOnce();  // Runs one iteration. Returns how long the worker may sleep.
 
+  // Truncates the log through `slot` once the slot is durably applied, even if an offline member
+  // still needs it. Thread-safe.
+  void RequestTruncation(Slot slot) { requested_truncation_.store(slot.value()); }
+
   LogRetention& log_retention() { return log_retention_; }  // Thread-safe.
   // Returns the total size of the values that were chosen since startup. Thread-safe.
   uint64_t chosen_bytes() const { return chosen_bytes_.load(std::memory_order_relaxed); }
@@ -183,6 +187,7 @@ class Driver {
   Inputs inputs_;           // Reused to avoid allocations.
   LogRetention log_retention_{options_.max_log_bytes, truncated_through_};
   std::atomic<uint64_t> chosen_bytes_ = 0;
+  std::atomic<uint64_t> requested_truncation_ = 0;
 
   MonotonicTime last_tick_time_;
   bool ticked_ = false;            // The core was ticked in the current iteration.

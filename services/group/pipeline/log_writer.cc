@@ -60,6 +60,10 @@ void LogWriter::TruncateDurably(Slot slot, std::function<void()> done) {
   mailbox_.Post({{}, {}, {slot, std::move(done)}, 0}, 0);
 }
 
+void LogWriter::RequestRepair() {
+  if (!is_repair_due_.exchange(true)) Post({}, {});
+}
+
 std::optional<uint64_t> LogWriter::size_bytes_if_stable() const {
   if (pending_truncation_count_.load(std::memory_order_acquire) != 0) return std::nullopt;
   return size_bytes();
@@ -76,6 +80,10 @@ absl::Duration LogWriter::RunOnce() {
   if (first_index == 0) stall_meter_.Begin();
   if (absl::Status status = RunPendingTruncations(first_index); !status.ok()) {
     return Fail("truncating the acceptor log", status);
+  }
+  if (is_repair_due_.exchange(false)) {
+    if (absl::Status status = deps_.log->Repair(); !status.ok())
+      return Fail("repairing the acceptor log", status);
   }
   const absl::Duration until_retry = next_retry_time_ - deps_.clock->Monotonic();
   // While the disk is full, new items must not trigger an early retry.

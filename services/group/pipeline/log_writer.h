@@ -75,6 +75,9 @@ class LogWriter {
   // blocked records at or below `slot` become obsolete too.
   void TruncateDurably(Slot slot, std::function<void()> done);
 
+  // Schedules a call of AcceptorLog::Repair(). Thread-safe.
+  void RequestRepair();
+
   // Returns the size of the records that have been posted but are not yet durable.
   size_t backlog_bytes() const { return mailbox_.backlog(); }
   uint64_t size_bytes() const { return size_bytes_.load(std::memory_order_relaxed); }  // Log size.
@@ -126,6 +129,7 @@ class LogWriter {
   MonotonicTime next_retry_time_;
 
   StallMeter stall_meter_;
+  std::atomic<bool> is_repair_due_{false};
   std::atomic<uint64_t> size_bytes_;
   std::atomic<size_t> pending_truncation_count_{0};
 };

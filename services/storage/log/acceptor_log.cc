@@ -3,8 +3,10 @@
 #include "services/storage/log/acceptor_log.h"
 
 #include <algorithm>
+#include <atomic>
 #include <deque>
 #include <optional>
+#include <set>
 #include <utility>
 #include <variant>
 
@@ -23,6 +25,10 @@ namespace {
 
 constexpr uint64_t kMinSegmentBytes = 16 << 10;
 constexpr uint64_t kSegmentAlignmentBytes = 4096;
+
+// The two copies of the manifest, followed by the identity.
+constexpr size_t kMetadataFiles = 3;
+constexpr size_t kIdentityFile = 2;
 
 using Segments = std::deque<std::shared_ptr<Segment>>;
 
@@ -59,7 +65,10 @@ void ApplyRecord(AcceptorManifest& acceptor, const paxos::Record& record) {
 class SegmentedLog final : public AcceptorLog {
  public:
   SegmentedLog(Env* env, const AcceptorLogOptions& options, RecoveredLog recovered)
-      : segment_bytes_(options.segment_bytes),
+      : env_(env),
+        dir_(options.dir),
+        identity_{options.cluster, options.node},
+        segment_bytes_(options.segment_bytes),
         large_segment_bytes_(std::max(options.segment_bytes, options.large_segment_bytes)),
         damage_(std::move(recovered.damage)),
         manifest_(std::move(recovered.manifest)),
@@ -88,6 +97,9 @@ class SegmentedLog final : public AcceptorLog {
     return LatchError(Truncate(slot, kind));
   }
   uint64_t SizeBytes() const override;
+  absl::StatusOr<uint64_t> Scrub(LogScrubCursor& cursor) const override;
+  LogRepairStatus repair_status() const override;
+  absl::Status Repair() override;
 
  private:
   // Returns the first write or sync error, or OK if there has been none. The error is permanent
@@ -113,6 +125,11 @@ class SegmentedLog final : public AcceptorLog {
   absl::Status Truncate(Slot slot, TruncationKind kind);
   ManifestState NextManifest() const;
 
+  absl::Status VerifyMetadata(size_t file) const;
+  absl::Status RepairMetadata();
+  void RecordMetadataRepair(const absl::Status& damage);
+  void RecordSegmentDamage(uint64_t id, absl::string_view description) const;
+
   // A record's descriptor and its segment. The shared_ptr keeps the segment alive even if the log
   // is truncated during the read.
   using PinnedRecord = std::pair<RecordDescriptor, std::shared_ptr<const Segment>>;
@@ -122,6 +139,9 @@ class SegmentedLog final : public AcceptorLog {
   static absl::Status ReadPinnedRecords(const std::vector<PinnedRecord>& records,
                                         std::vector<paxos::AcceptedValue>& values);
 
+  Env* const env_;
+  const std::string dir_;
+  const LogIdentity identity_;
   const uint64_t segment_bytes_;
   const uint64_t large_segment_bytes_;
   const std::vector<std::string> damage_;  // Describes the corruption found during recovery.
@@ -142,12 +162,21 @@ class SegmentedLog final : public AcceptorLog {
   Segments segments_;  // Oldest first. Batches are appended to the last segment.
   SlotIndex index_ ABSL_GUARDED_BY(mutex_);
   absl::Status failure_ ABSL_GUARDED_BY(mutex_);
+
+  // Any thread that reads the log may record damage.
+  mutable std::set<uint64_t> damaged_segments_ ABSL_GUARDED_BY(mutex_);
+  mutable LogRepairStatus repair_totals_ ABSL_GUARDED_BY(mutex_);
+  mutable std::atomic<bool> is_metadata_suspect_ = false;
 };
 
 // If the last segment is corrupt, starts a new segment before the log is used. Doing so records in
 // the manifest how many batches the corrupt segment contains. If one of them is lost later,
 // recovery detects the loss.
 absl::Status SegmentedLog::Start() {
+  if (!manifest_->damage_at_open().ok()) RecordMetadataRepair(manifest_->damage_at_open());
+  for (const auto& segment : segments_) {
+    if (segment->damaged()) RecordSegmentDamage(segment->id(), damage_.front());
+  }
   if (segments_.empty() || segments_.back()->damaged()) return Rotate();
   pool_.Reserve();
   return absl::OkStatus();
@@ -291,6 +320,11 @@ absl::Status SegmentedLog::Truncate(Slot slot, TruncationKind kind) {
   RETURN_IF_ERROR(manifest_->Store(std::move(next_manifest)));
   {
     absl::MutexLock lock(&mutex_);
+    for (const auto& segment : obsolete_segments) {
+      if (damaged_segments_.erase(segment->id()) == 0) continue;
+      segment->MarkDamaged();  // Keeps the pool from reusing the files.
+      ++repair_totals_.repaired_total;
+    }
     segments_.erase(segments_.begin(),
                     segments_.begin() + static_cast<ptrdiff_t>(obsolete_segments.size()));
   }
@@ -315,6 +349,7 @@ absl::StatusOr<std::vector<paxos::AcceptedValue>> SegmentedLog::ReadValues(Slot 
   }
   std::vector<paxos::AcceptedValue> values;
   const absl::Status status = ReadPinnedRecords(records, values);
+  if (!status.ok()) RecordSegmentDamage(records[values.size()].second->id(), status.message());
   if (status.ok() || !values.empty()) return values;
   // The record was corrupted after Open(), or its segment was recycled during this read.
   return unavailable_error(status.message());
@@ -362,6 +397,103 @@ uint64_t SegmentedLog::SizeBytes() const {
     bytes += segment->bytes() + IdentifierFileBytes(segment->bytes());
   }
   return bytes;
+}
+
+absl::StatusOr<uint64_t> SegmentedLog::Scrub(LogScrubCursor& cursor) const {
+  const bool is_first_step = cursor.last_segment == 0;
+  std::shared_ptr<const Segment> segment;
+  {
+    absl::MutexLock lock(&mutex_);
+    if (is_first_step) cursor.last_segment = segments_.back()->id();
+    for (const auto& candidate : segments_) {
+      if (candidate->id() < cursor.segment || damaged_segments_.contains(candidate->id())) continue;
+      if (candidate->id() <= cursor.last_segment) segment = candidate;
+      break;
+    }
+  }
+  for (size_t file = 0; is_first_step && file < kMetadataFiles; ++file) {
+    const absl::Status status = VerifyMetadata(file);
+    if (status.ok()) continue;
+    if (!absl::IsDataLoss(status)) return status;
+    is_metadata_suspect_ = true;  // The read may have overlapped a write, so Repair() repeats it.
+  }
+  cursor.is_done = segment == nullptr;
+  if (cursor.is_done) return uint64_t{0};
+  if (std::exchange(cursor.segment, segment->id()) != segment->id()) cursor.ordinal = 0;
+  const uint64_t num_records = segment->num_records();
+  absl::StatusOr<uint64_t> bytes = segment->Verify(env_, cursor.ordinal);
+  if (!bytes.ok() || cursor.ordinal >= num_records) {
+    ++cursor.segment;
+    cursor.ordinal = 0;
+  }
+  if (!absl::IsDataLoss(bytes.status())) return bytes;
+  RecordSegmentDamage(segment->id(), bytes.status().message());
+  return uint64_t{0};
+}
+
+absl::Status SegmentedLog::VerifyMetadata(size_t file) const {
+  if (file != kIdentityFile) return manifest_->VerifyCopy(env_, dir_, file);
+  const absl::Status status = ReadIdentity(env_, dir_).status();
+  return absl::IsNotFound(status) ? absl::DataLossError(status.message()) : status;
+}
+
+void SegmentedLog::RecordSegmentDamage(uint64_t id, absl::string_view description) const {
+  absl::MutexLock lock(&mutex_);
+  // A segment that was recycled during the read only appears to be damaged.
+  if (id < segments_.front()->id() || !damaged_segments_.insert(id).second) return;
+  ++repair_totals_.found_total;
+  repair_totals_.last_damage = std::string(description);
+}
+
+void SegmentedLog::RecordMetadataRepair(const absl::Status& damage) {
+  absl::MutexLock lock(&mutex_);
+  ++repair_totals_.found_total;
+  ++repair_totals_.repaired_total;
+  repair_totals_.last_damage = std::string(damage.message());
+}
+
+LogRepairStatus SegmentedLog::repair_status() const {
+  absl::MutexLock lock(&mutex_);
+  LogRepairStatus status = repair_totals_;
+  status.needs_repair = is_metadata_suspect_ || !damaged_segments_.empty();
+  Slot highest_slot;
+  for (size_t i = 0; i + 1 < segments_.size(); ++i) {
+    highest_slot = std::max(highest_slot, segments_[i]->highest_slot());
+    if (damaged_segments_.contains(segments_[i]->id())) status.damaged_through = highest_slot;
+  }
+  return status;
+}
+
+absl::Status SegmentedLog::RepairMetadata() {
+  for (size_t file = 0; file < kMetadataFiles; ++file) {
+    const absl::Status damage = VerifyMetadata(file);
+    if (!absl::IsDataLoss(damage)) continue;
+    const absl::Status status = file == kIdentityFile ? WriteIdentity(env_, dir_, identity_)
+                                                      : manifest_->RewriteCopy(env_, dir_, file);
+    if (absl::IsResourceExhausted(status)) {
+      is_metadata_suspect_ = true;
+      continue;
+    }
+    RETURN_IF_ERROR(status);
+    RecordMetadataRepair(damage);
+  }
+  return absl::OkStatus();
+}
+
+absl::Status SegmentedLog::Repair() {
+  RETURN_IF_ERROR(LatchedError());
+  if (is_metadata_suspect_.exchange(false)) RETURN_IF_ERROR(LatchError(RepairMetadata()));
+  bool must_rotate;
+  {
+    absl::MutexLock lock(&mutex_);
+    must_rotate = damaged_segments_.contains(segments_.back()->id());
+  }
+  if (must_rotate && !awaiting_space_) {
+    const absl::Status status = Rotate();
+    if (!std::exchange(awaiting_space_, false)) RETURN_IF_ERROR(LatchError(status));
+  }
+  // Frees the segments whose slots were all truncated earlier.
+  return TruncateThrough(Slot(), TruncationKind::kLazy);
 }
 
 }  // namespace

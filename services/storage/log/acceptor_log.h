@@ -18,8 +18,8 @@
 // on-disk state is then unknown, and the process must stop. A full disk is not fatal, however.
 // Space is allocated in advance, so Sync() detects a full disk before it starts writing a batch.
 //
-// Thread safety: State(), Append(), Sync() and TruncateThrough() must be called from a single
-// thread. The other methods are thread-safe.
+// Thread safety: State(), Append(), Sync(), TruncateThrough() and Repair() must be called from a
+// single thread. The other methods are thread-safe.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_ACCEPTOR_LOG_H_
 #define SYNOD_SERVICES_STORAGE_LOG_ACCEPTOR_LOG_H_
 
@@ -99,6 +99,23 @@ enum class TruncationKind {
   kDurable,  // Durable when TruncateThrough() returns.
 };
 
+// The position of a pass of AcceptorLog::Scrub(). A pass starts with the default value.
+struct LogScrubCursor {
+  uint64_t last_segment = 0;  // Later segments are left to the next pass.
+  uint64_t segment = 0;
+  uint64_t ordinal = 0;  // Index of the next record in the segment.
+  bool is_done = false;
+};
+
+// The damage that Open(), Scrub() and ReadValues() have found.
+struct LogRepairStatus {
+  bool needs_repair = false;  // See AcceptorLog::Repair().
+  Slot damaged_through;       // Truncating through this slot deletes the closed, damaged segments.
+  uint64_t found_total = 0;   // Number of damaged segments and metadata files.
+  uint64_t repaired_total = 0;  // How many of these have been deleted or rewritten.
+  std::string last_damage;
+};
+
 class AcceptorLog {
  public:
   // Opens or creates the log in options.dir. Succeeds even if segments are corrupt, truncated or
@@ -160,6 +177,18 @@ class AcceptorLog {
   virtual absl::Status TruncateThrough(Slot slot, TruncationKind kind = TruncationKind::kLazy) = 0;
 
   virtual uint64_t SizeBytes() const = 0;
+
+  // Verifies the next few megabytes of the log's files, advances `cursor`, and returns the number
+  // of bytes verified. Damage is reported by repair_status(). An error means that a file could not
+  // be checked. The cursor then skips that file.
+  virtual absl::StatusOr<uint64_t> Scrub(LogScrubCursor& cursor) const = 0;
+
+  virtual LogRepairStatus repair_status() const = 0;
+
+  // Rewrites damaged metadata files from memory, and closes the current segment if it is damaged.
+  // The caller completes the repair by truncating the log. Work that needs space on a full disk is
+  // left for the next call. After an error, the process must stop.
+  virtual absl::Status Repair() = 0;
 };
 
 }  // namespace synod::storage

@@ -173,6 +173,7 @@ absl::StatusOr<std::unique_ptr<Manifest>> Manifest::Open(Env* env, const std::st
     auto decoded =
         DecodeManifest(ManifestPath(dir, kCopySuffixes[copy]), bytes.value_or(""), identity, copy);
     if (absl::IsFailedPrecondition(decoded.status())) return decoded.status();
+    manifest->damage_at_open_.Update(decoded.status());
     if (decoded.ok()) copies[copy] = *std::move(decoded);
     manifest->files_[copy] = std::move(file);
   }
@@ -199,6 +200,22 @@ absl::Status Manifest::Store(ManifestState state) {
   state_ = std::move(state);
   for (size_t copy = 0; copy < kCopySuffixes.size(); ++copy) RETURN_IF_ERROR(WriteCopy(copy));
   return absl::OkStatus();
+}
+
+absl::Status Manifest::VerifyCopy(Env* env, const std::string& dir, size_t copy) const {
+  const std::string path = ManifestPath(dir, kCopySuffixes[copy]);
+  const auto file = env->OpenForReading(path);
+  if (absl::IsNotFound(file.status())) return absl::DataLossError(path + ": the file is missing");
+  RETURN_IF_ERROR(file.status());
+  ASSIGN_OR_RETURN(const uint64_t size, (*file)->Size());
+  if (DecodeManifest(path, (*file)->ReadAt(0, size).value_or(""), identity_, copy).ok())
+    return absl::OkStatus();
+  return absl::DataLossError(path + ": corrupt or unreadable");
+}
+
+absl::Status Manifest::RewriteCopy(Env* env, const std::string& dir, size_t copy) {
+  ASSIGN_OR_RETURN(files_[copy], OpenCopy(env, dir, copy));
+  return WriteCopy(copy);
 }
 
 absl::Status Manifest::WriteCopy(size_t copy) {

@@ -7,7 +7,7 @@
 // Each update costs two syncs, but updates are rare (elections, segment rotation and segment
 // recycling). See docs/storage.md for the format.
 //
-// Thread safety: not thread-safe.
+// Thread safety: only VerifyCopy() is thread-safe.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_MANIFEST_H_
 #define SYNOD_SERVICES_STORAGE_LOG_MANIFEST_H_
 
@@ -78,6 +78,16 @@ class Manifest {
   // the new state, and the caller must stop.
   absl::Status Store(ManifestState state);
 
+  // Reads copy 0 or 1. Returns DataLoss if the copy is missing, corrupt or unreadable, which a
+  // concurrent Store() can also cause. Returns another error if the file cannot be opened.
+  absl::Status VerifyCopy(Env* env, const std::string& dir, size_t copy) const;
+
+  // Writes the current state to one copy, and recreates its file if necessary.
+  absl::Status RewriteCopy(Env* env, const std::string& dir, size_t copy);
+
+  // Describes the damaged copy that Open() has rewritten. OK if both copies were intact.
+  const absl::Status& damage_at_open() const { return damage_at_open_; }
+
  private:
   explicit Manifest(const LogIdentity& identity) : identity_(identity) {}
   absl::Status WriteCopy(size_t copy);
@@ -86,6 +96,7 @@ class Manifest {
   std::array<std::unique_ptr<File>, 2> files_;
   uint64_t generation_ = 0;  // Generation of the most recently written copy.
   ManifestState state_;
+  absl::Status damage_at_open_;
 };
 
 }  // namespace synod::storage

@@ -149,7 +149,11 @@ EncodedBatch EncodeBatch(const SegmentIdentity& segment, uint64_t offset, uint64
 std::optional<BatchHeader> DecodeBatchHeader(const SegmentIdentity& segment, uint64_t offset,
                                              absl::string_view segment_data) {
   if (offset >= segment_data.size()) return std::nullopt;
-  const absl::string_view batch = segment_data.substr(offset);
+  return DecodeBatchHeaderAt(segment, offset, segment_data.substr(offset));
+}
+
+std::optional<BatchHeader> DecodeBatchHeaderAt(const SegmentIdentity& segment, uint64_t offset,
+                                               absl::string_view batch) {
   ByteReader reader(batch);
   const auto checksum = reader.ReadFixed<uint64_t>();
   if (reader.ReadFixed<uint32_t>() != kBatchMagic) return std::nullopt;

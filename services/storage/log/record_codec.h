@@ -120,6 +120,10 @@ EncodedBatch EncodeBatchHeader(const SegmentIdentity& segment, uint64_t offset, 
 std::optional<BatchHeader> DecodeBatchHeader(const SegmentIdentity& segment, uint64_t offset,
                                              absl::string_view segment_data);
 
+// Like DecodeBatchHeader(), but `batch` holds only the data from `offset` on.
+std::optional<BatchHeader> DecodeBatchHeaderAt(const SegmentIdentity& segment, uint64_t offset,
+                                               absl::string_view batch);
+
 // Returns whether `value` matches the length and checksum in `record`.
 bool IsValueIntact(const SegmentIdentity& segment, const RecordDescriptor& record,
                    absl::string_view value);

@@ -14,10 +14,29 @@
 namespace synod::storage {
 namespace {
 
+constexpr uint64_t kVerifyStepBytes = 2 << 20;
+
 absl::Status UnreadableRecordError(const std::string& path, const RecordDescriptor& record,
                                    absl::string_view reason) {
   return absl::DataLossError(absl::StrCat(path, ": offset ", record.offset, ": ",
                                           Describe(record.key), ": cannot be read: ", reason));
+}
+
+absl::Status CorruptionError(const std::string& path, uint64_t offset, absl::string_view part) {
+  return absl::DataLossError(
+      absl::StrCat(path, ": offset ", offset, ": corrupt or unreadable ", part));
+}
+
+// Opens the file by name, because an open handle would hide that the file is gone.
+absl::StatusOr<std::unique_ptr<File>> OpenWithSize(Env* env, const std::string& path,
+                                                   uint64_t expected_bytes) {
+  auto file = env->OpenForReading(path);
+  if (absl::IsNotFound(file.status())) return absl::DataLossError(path + ": the file is missing");
+  if (!file.ok()) return file;
+  ASSIGN_OR_RETURN(const uint64_t bytes, (*file)->Size());
+  if (bytes == expected_bytes) return file;
+  return absl::DataLossError(
+      absl::StrCat(path, ": the file has ", bytes, " bytes instead of ", expected_bytes));
 }
 
 }  // namespace
@@ -132,6 +151,47 @@ absl::StatusOr<paxos::Value> Segment::ReadValue(const RecordDescriptor& record) 
   auto value = paxos::Value::Parse(std::move(read.bytes));
   if (!value.ok()) return UnreadableRecordError(path, record, value.status().message());
   return value;
+}
+
+absl::StatusOr<uint64_t> Segment::Verify(Env* env, uint64_t& ordinal) const {
+  const std::string path = RecordsPath(dir_, id());
+  ASSIGN_OR_RETURN(const auto records, OpenWithSize(env, path, bytes_));
+  ASSIGN_OR_RETURN(const auto identifiers,
+                   OpenWithSize(env, IdentifiersPath(dir_, id()), IdentifierFileBytes(bytes_)));
+  if (!DecodeSegmentHeader(path, identity_, records->ReadAt(0, kSectorBytes).value_or("")).ok())
+    return CorruptionError(path, 0, "segment header");
+  uint64_t bytes = 0;
+  while (ordinal < num_records_ && bytes < kVerifyStepBytes) {
+    ASSIGN_OR_RETURN(const BatchHeader batch, VerifyBatch(*records, *identifiers, ordinal));
+    ordinal += batch.records.size();
+    bytes += RoundUpToSector(batch.bytes) + batch.records.size() * kIdentifierBytes;
+  }
+  return bytes;
+}
+
+absl::StatusOr<BatchHeader> Segment::VerifyBatch(const File& records, const File& identifiers,
+                                                 uint64_t ordinal) const {
+  // The identifiers give the extent of the batch.
+  uint64_t start = 0;
+  uint64_t end = 0;
+  for (uint64_t i = 0, count = 1; i < count; ++i) {
+    const uint64_t offset = (ordinal + i) * kIdentifierBytes;
+    const std::optional<RecordIdentifier> identifier = DecodeIdentifier(
+        identity_, ordinal + i, identifiers.ReadAt(offset, kIdentifierBytes).value_or(""));
+    if (!identifier) return CorruptionError(IdentifiersPath(dir_, id()), offset, "identifier");
+    start = identifier->batch_offset;
+    end = uint64_t{identifier->record.offset} + identifier->record.length;
+    if (i == 0) count = (identifier->record.offset - start - kBatchHeaderBytes) / kDescriptorBytes;
+  }
+  const std::string batch = records.ReadAt(start, end - start).value_or("");
+  std::optional<BatchHeader> header = DecodeBatchHeaderAt(identity_, start, batch);
+  if (!header) return CorruptionError(RecordsPath(dir_, id()), start, "batch");
+  for (const RecordDescriptor& record : header->records) {
+    const auto value = absl::string_view(batch).substr(record.offset - start, record.length);
+    if (!IsValueIntact(identity_, record, value))
+      return CorruptionError(RecordsPath(dir_, id()), record.offset, Describe(record.key));
+  }
+  return *std::move(header);
 }
 
 void Segment::TrackRecord(const RecordDescriptor& record) {

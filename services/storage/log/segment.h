@@ -4,11 +4,12 @@
 // The intact parts of a damaged segment remain readable, but the segment is never written to again
 // and its files are never recycled.
 //
-// Thread safety: ReadValue() and the accessors of const fields are thread-safe. All other methods
-// must be called from the log writer thread.
+// Thread safety: ReadValue(), Verify(), num_records() and the accessors of const fields are
+// thread-safe. All other methods must be called from the log writer thread.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_SEGMENT_H_
 #define SYNOD_SERVICES_STORAGE_LOG_SEGMENT_H_
 
+#include <atomic>
 #include <cstdint>
 #include <memory>
 #include <optional>
@@ -41,6 +42,8 @@ class Segment {
   uint64_t id() const { return identity_.id; }
   uint64_t bytes() const { return bytes_; }
   bool damaged() const { return damaged_; }
+  void MarkDamaged() { damaged_ = true; }
+  uint64_t num_records() const { return num_records_; }
 
   // Returns how many records from the front of `records` fit into this segment as one batch.
   // Returns 0 if the segment is damaged.
@@ -61,12 +64,19 @@ class Segment {
   // Reads a record's value. Returns DataLoss if verification fails.
   absl::StatusOr<paxos::Value> ReadValue(const RecordDescriptor& record) const;
 
+  // Verifies a few megabytes of both files, starting with the batch whose first record has the
+  // index `ordinal`, and advances `ordinal`. Returns the number of bytes verified. Returns DataLoss
+  // if a file is missing, corrupt or unreadable, and another error if a file cannot be opened.
+  absl::StatusOr<uint64_t> Verify(Env* env, uint64_t& ordinal) const;
+
   // Returns the highest slot of any record in this segment, including unreadable records.
   Slot highest_slot() const { return highest_slot_; }
 
  private:
   // Writes a batch at `end_offset_` without syncing it.
   absl::StatusOr<BatchHeader> WriteRecords(uint64_t sequence, absl::Span<const LogRecord> records);
+  absl::StatusOr<BatchHeader> VerifyBatch(const File& records, const File& identifiers,
+                                          uint64_t ordinal) const;
   void TrackRecord(const RecordDescriptor& record);
 
   const std::string dir_;
@@ -77,7 +87,7 @@ class Segment {
   // Set by the first write. Holds null if direct I/O is unavailable.
   std::optional<std::unique_ptr<DirectWriter>> direct_writer_;
   uint64_t end_offset_ = kSegmentHeaderBytes;  // Offset of the next batch.
-  uint64_t num_records_ = 0;
+  std::atomic<uint64_t> num_records_ = 0;
   bool damaged_ = false;
   Slot highest_slot_;
 };

@@ -43,6 +43,11 @@ class ObservedLog final : public storage::AcceptorLog {
   storage::LogState State() const override { return log_->State(); }
   bool low_on_space() const override { return log_->low_on_space(); }
   uint64_t SizeBytes() const override { return log_->SizeBytes(); }
+  absl::StatusOr<uint64_t> Scrub(storage::LogScrubCursor& cursor) const override {
+    return log_->Scrub(cursor);
+  }
+  storage::LogRepairStatus repair_status() const override { return log_->repair_status(); }
+  absl::Status Repair() override { return log_->Repair(); }
 
   absl::Status Append(absl::Span<const paxos::Record> records) override {
     appended_records_.insert(appended_records_.end(), records.begin(), records.end());
