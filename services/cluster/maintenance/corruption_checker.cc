@@ -222,7 +222,10 @@ absl::Status RunInitialCheck(Backend& backend, PeerClient& peers, Logger& logger
       logger.Error("initial corruption check: hash mismatch").With("member", peer);
       disagreeing.push_back(peer);
     } else if (2 * ++agreeing > voter_count) {
-      logger.Info("initial corruption check passed").With("revision", local.revision);
+      logger.Info("initial corruption check: this member agrees with a majority")
+          .With("agreeing", agreeing)
+          .With("voters", voter_count)
+          .With("revision", local.revision);
       return absl::OkStatus();
     }
   }
