@@ -14,6 +14,7 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <set>
 #include <utility>
 #include <vector>
 
@@ -98,6 +99,12 @@ class LocalMember final : public Backend, private group::Host {
   void Resign(MonotonicTime deadline, std::function<void()> done) {
     member_changes_.Resign(deadline, std::move(done));
   }
+
+  // See StatusCache::SetImpairedPeers().
+  void SetImpairedPeers(std::set<NodeId> peers) {
+    deps_.status_cache->SetImpairedPeers(std::move(peers));
+  }
+  DamageReport damage() const { return repairer_.report(); }
 
   // Returns the age of the oldest apply operation or disk read in progress. Never blocks.
   absl::Duration StateStall() const;

@@ -38,6 +38,7 @@ struct PeerSample {
   uint64_t chosen_bytes = 0;     // Size of the values chosen since the peer started. 0 if unknown.
   uint64_t received_bytes = 0;   // Total that this node has received from the peer.
   bool lacks_log_space = false;  // See group::LogRetention::MembersLackingSpace().
+  bool is_damaged = false;
 };
 
 // The measurements that may block on the disk.

@@ -114,6 +114,7 @@ void PeerProber::OnResponse(NodeId id, const absl::StatusOr<paxos::v1::Response>
   const paxos::v1::ProbeResponse& probe = response->probe();
   peer.sample.chosen = Slot(probe.chosen_slot());
   peer.sample.state_stall = absl::Milliseconds(static_cast<double>(probe.stall_ms()));
+  peer.sample.is_damaged = probe.is_damaged();
   peer.sample.chosen_bytes = probe.chosen_bytes();
   peer.sample.runs_other_build = probe.build() != BuildDescription();
   // Cristian's algorithm assumes that the peer read its clock halfway through the round trip.
@@ -162,10 +163,14 @@ absl::Duration HealthMonitor::Poll() {
   std::map<NodeId, peers::PeerTraffic> traffic = deps_.transport->Traffic();
   const std::vector<NodeId> lacking_space =
       deps_.member->group().log_retention().MembersLackingSpace(sample.time);
+  std::set<NodeId> impaired_peers;
   for (auto& [id, peer] : sample.peers) {
+    if (peer.is_damaged || peer.state_stall > ConditionTracker::kSampleInterval)
+      impaired_peers.insert(id);
     peer.received_bytes = traffic[id].received_bytes;
     peer.lacks_log_space = std::ranges::count(lacking_space, id) > 0;
   }
+  deps_.member->SetImpairedPeers(std::move(impaired_peers));
   const absl::MutexLock lock(&mutex_);
   sample.storage = storage_;
   const std::vector<Condition> previous = std::exchange(conditions_, tracker_.Update(sample));

@@ -112,6 +112,12 @@ void PeerEndpoint::SetRequestHandlers(peers::PeerTransportOptions& transport) {
     cluster::LocalMember* const member = member_.load();
     return member == nullptr ? absl::ZeroDuration() : member->StateStall();
   };
+  transport.is_damaged = [this] {
+    cluster::LocalMember* const member = member_.load();
+    if (member == nullptr) return false;
+    const cluster::DamageReport damage = member->damage();
+    return damage.is_state_damaged || damage.lost_values > 0;
+  };
   transport.chosen_bytes = [this] {
     cluster::LocalMember* const member = member_.load();
     return member == nullptr ? uint64_t{0} : member->group().chosen_bytes();

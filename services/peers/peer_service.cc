@@ -33,6 +33,7 @@ paxos::v1::Response MakeProbeResponse(const PeerTransportOptions& options) {
   probe.set_unix_time_us(absl::ToUnixMicros(SystemClock().Wall()));
   probe.set_chosen_slot(options.chosen_slot().value());
   probe.set_stall_ms(static_cast<uint64_t>(absl::ToInt64Milliseconds(options.state_stall())));
+  probe.set_is_damaged(options.is_damaged());
   probe.set_chosen_bytes(options.chosen_bytes());
   probe.set_build(BuildDescription());
   return response;

@@ -75,6 +75,7 @@ struct PeerTransportOptions {
 
   // Returns the value of ProbeResponse.stall_ms.
   std::function<absl::Duration()> state_stall = absl::ZeroDuration;
+  std::function<bool()> is_damaged = [] { return false; };  // See ProbeResponse.
 
   // Returns the highest slot that this node knows to be chosen, for the responses to probes.
   std::function<Slot()> chosen_slot = [] { return Slot(); };

@@ -278,11 +278,15 @@ void MemberChanges::Resign(MonotonicTime deadline, std::function<void()> done) {
 }
 
 NodeId MemberChanges::ChooseSuccessor(const paxos::Configuration& configuration) const {
+  const std::set<NodeId> impaired = deps_.status_cache->impaired_peers();
+  const auto rank = [&](const paxos::MemberProgress& member) {
+    return std::pair(!impaired.contains(member.id), member.chosen_through);
+  };
   paxos::MemberProgress best;
   for (const paxos::MemberProgress& member : deps_.status_cache->progress()) {
     if (member.id == options_.self || !configuration.IsVoter(member.id)) continue;
     if (member.ticks_since_contact > options_.max_silent_ticks) continue;
-    if (!best.id || member.chosen_through > best.chosen_through) best = member;
+    if (!best.id || rank(member) > rank(best)) best = member;
   }
   return best.id;
 }

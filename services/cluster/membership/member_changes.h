@@ -104,7 +104,7 @@ class MemberChanges {
   void ForwardToLeader(NodeId leader, const CallPtr& call);
   void PromoteReadyMember(std::function<void()> done);
 
-  // Returns the most up-to-date connected voter, or NodeId() if there is none.
+  // Returns the most up-to-date connected voter, preferably an unimpaired one, or else NodeId().
   NodeId ChooseSuccessor(const paxos::Configuration& configuration) const;
   // Asks the member `to` to become the leader. Runs `done` as soon as leadership has moved to any
   // other member. If it does not move, runs `done` at `deadline` or after one election timeout,

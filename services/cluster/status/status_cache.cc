@@ -42,6 +42,16 @@ void StatusCache::PublishProgress(std::vector<paxos::MemberProgress> progress) {
   progress_ = std::move(progress);
 }
 
+void StatusCache::SetImpairedPeers(std::set<NodeId> peers) {
+  absl::MutexLock lock(&mutex_);
+  impaired_peers_ = std::move(peers);
+}
+
+std::set<NodeId> StatusCache::impaired_peers() const {
+  absl::MutexLock lock(&mutex_);
+  return impaired_peers_;
+}
+
 void StatusCache::SetLinkState(NodeId peer, bool up, MonotonicTime now) {
   absl::MutexLock lock(&mutex_);
   if (up) {

@@ -10,6 +10,7 @@
 #include <cstdint>
 #include <functional>
 #include <map>
+#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -50,6 +51,10 @@ class StatusCache {
   // Records that the connection to `peer` went up or down at time `now`.
   void SetLinkState(NodeId peer, bool up, MonotonicTime now);
 
+  // Sets the peers that are damaged or stalled. They are the last choice for a leader's successor.
+  void SetImpairedPeers(std::set<NodeId> peers);
+  std::set<NodeId> impaired_peers() const;
+
   // Returns, for each connected peer, the time at which the current connection was established.
   std::map<NodeId, MonotonicTime> link_up_times() const;
 
@@ -88,6 +93,7 @@ class StatusCache {
   paxos::ReplicaStatus replica_status_ ABSL_GUARDED_BY(mutex_);
   std::vector<paxos::MemberProgress> progress_ ABSL_GUARDED_BY(mutex_);
   std::map<NodeId, MonotonicTime> link_up_times_ ABSL_GUARDED_BY(mutex_);
+  std::set<NodeId> impaired_peers_ ABSL_GUARDED_BY(mutex_);
   MonotonicTime last_contact_ ABSL_GUARDED_BY(mutex_);
 
   Hook change_hook_;

@@ -401,6 +401,18 @@ TEST_F(MemberChangesTest, DoesNotTransferToUnresponsiveMember) {
   EXPECT_THAT(transfer_targets_, ElementsAre(NodeId(2)));
 }
 
+TEST_F(MemberChangesTest, PrefersUnimpairedSuccessor) {
+  status_cache_.SetImpairedPeers({NodeId(3)});
+  Resign();
+  EXPECT_THAT(transfer_targets_, ElementsAre(NodeId(2)));
+}
+
+TEST_F(MemberChangesTest, TransfersToImpairedMemberIfThereIsNoOther) {
+  status_cache_.SetImpairedPeers({NodeId(2), NodeId(3)});
+  Resign();
+  EXPECT_THAT(transfer_targets_, ElementsAre(NodeId(3)));
+}
+
 TEST_F(MemberChangesTest, ResignSkipsTransferIfNoVoterIsResponsive) {
   status_cache_.PublishProgress({{NodeId(2), 72, Slot(90), 11}, {NodeId(3), 73, Slot(95), 11}});
   Resign();
