@@ -126,6 +126,7 @@ void LocalMember::Start() {
   }
   snapshot_receiver_.Start();
   defragmenter_.Start();
+  MaybeEnableChecksums();
   group_.Start();
 }
 
@@ -253,6 +254,16 @@ void LocalMember::OnStatus(const paxos::ReplicaStatus& status, MonotonicTime las
 
 void LocalMember::OnProgress(std::vector<paxos::MemberProgress> progress) {
   deps_.status_cache->PublishProgress(std::move(progress));
+}
+
+void LocalMember::OnApplied() {
+  MaybeEnableChecksums();
+  apply_hook_.Call();
+}
+
+void LocalMember::MaybeEnableChecksums() {
+  if (!group_.has_checksums() && kv::RulesOf(View()->cluster_version()).checksums_commands)
+    group_.EnableChecksums();
 }
 
 void LocalMember::OnConfigurationChanged(const paxos::ConfigurationHistory& configurations) {

@@ -158,7 +158,7 @@ class LocalMember final : public Backend, private group::Host {
   void OnStatus(const paxos::ReplicaStatus& status, MonotonicTime last_contact) override;
   void OnProgress(std::vector<paxos::MemberProgress> progress) override;
   void OnResults(absl::Span<const kv::Result> results) override { lessor_.OnApplied(results); }
-  void OnApplied() override { apply_hook_.Call(); }
+  void OnApplied() override;
   void OnConfigurationChanged(const paxos::ConfigurationHistory& configurations) override;
   void OnWiped() override { deps_.membership->OnWiped(); }
   void OnRemoved() override { deps_.membership->OnRemoved(); }
@@ -167,6 +167,7 @@ class LocalMember final : public Backend, private group::Host {
                       const absl::Status& error) override;
 
   MemberChanges::Callbacks MakeMemberChangeCallbacks();
+  void MaybeEnableChecksums();
   void PublishMembers(const paxos::ConfigurationHistory& configurations);
   void ConnectToMembers(const paxos::ConfigurationHistory& configurations);
   void RebuildState(std::shared_ptr<group::State> state, absl::Status cause);

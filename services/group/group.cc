@@ -80,21 +80,41 @@ std::optional<paxos::CommandId> Group::Propose(paxos::CommandKind kind, std::str
     done({Failure::kStopped, {}});
     return std::nullopt;
   }
+  std::optional<paxos::CommandChecksum> checksum;
+  if (has_checksums()) checksum.emplace(kind, payload);
   if (kind == paxos::CommandKind::kRequest && !is_decodable_(payload)) {
     done({Failure::kNone, {.error = kv::Error::kUndecodable, .response = {}}});
     return std::nullopt;
   }
   const auto id = pending_.Add(deadline, done, [&](paxos::CommandId command) {
-    return inbox_.PostCommand({command, std::move(payload), kind});
+    return inbox_.PostCommand(
+        {command, std::move(payload), kind, checksum ? checksum->WithId(command) : 0});
   });
   if (!id) done({Failure::kOverloaded, {}});
   return id;
 }
 
+void Group::ReportDamagedCommand(NodeId sender) {
+  deps_.metrics->damaged_commands.Increment();
+  deps_.logger
+      ->Error("dropped a command with a checksum mismatch; check the memory of both members")
+      .With("peer", sender);
+}
+
 void Group::Receive(std::vector<paxos::Message> messages) {
+  std::erase_if(messages, [this](const paxos::Message& message) {
+    if (paxos::HasIntactValues(message)) return false;
+    ReportDamagedCommand(message.from);
+    return true;
+  });
   for (paxos::Message& message : messages) {
     auto* const forward = std::get_if<paxos::Forward>(&message.body);
     if (forward == nullptr) continue;
+    std::erase_if(forward->commands, [&](const paxos::Command& command) {
+      if (paxos::IsIntact(command)) return false;
+      ReportDamagedCommand(message.from);
+      return true;
+    });
     const size_t dropped_count =
         std::erase_if(forward->commands, [this](const paxos::Command& command) {
           return command.kind == paxos::CommandKind::kRequest && !is_decodable_(command.payload);

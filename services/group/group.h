@@ -93,14 +93,18 @@ class Group final {
   std::optional<paxos::CommandId> Propose(paxos::CommandKind kind, std::string payload,
                                           MonotonicTime deadline, ProposeCallback done);
 
+  // Makes Propose() add a checksum to each command. Precondition: all members support checksums.
+  void EnableChecksums() { has_checksums_.store(true); }
+  bool has_checksums() const { return has_checksums_.load(); }
+
   // Runs `done` once the local state reflects all writes that had been acknowledged, by any member,
   // when this method was called. Returns the read round (see Timeline), or 0 if the read is
   // rejected.
   uint64_t AwaitReadable(MonotonicTime deadline, ReadCallback done,
                          ReadBatcher::Dispatch dispatch = ReadBatcher::Dispatch::kCompletionPool);
 
-  // Queues messages from peers. Forwarded requests that cannot be decoded are dropped, so the
-  // clients that sent them time out.
+  // Queues messages from peers. Forwarded requests that are damaged or cannot be decoded are
+  // dropped, so their clients time out. A message with a damaged value is treated as lost.
   void Receive(std::vector<paxos::Message> messages);
   // Reports that the process of `peer` has probably died (see paxos::Replica::OnPeerDown()).
   void OnPeerDown(NodeId peer) { inbox_.PostPeerDown(peer); }
@@ -132,11 +136,13 @@ class Group final {
 
  private:
   void OnDurable(LogWriter::DeferredWork work);
+  void ReportDamagedCommand(NodeId sender);
   void StopWorkers();
 
   const Deps deps_;
   bool (*const is_decodable_)(absl::string_view request);
   std::atomic<bool> rejecting_requests_{false};
+  std::atomic<bool> has_checksums_{false};
   Timeline timeline_;
   LogWriter log_writer_;
   PendingTable pending_;  // Must outlive `completions_`, whose callbacks access it.

@@ -1,5 +1,7 @@
 #include "services/paxos/message.h"
 
+#include <algorithm>
+
 namespace synod::paxos {
 namespace {
 
@@ -26,6 +28,15 @@ size_t SizeOf(const Message& message) {
     size += sizeof(uint64_t) * rejection->sequences.size();
   }
   return size;
+}
+
+bool HasIntactValues(const Message& message) {
+  const auto is_intact = [](const auto& entry) { return Value::IsIntact(entry.value.bytes()); };
+  if (const auto* accept = std::get_if<Accept>(&message.body)) return is_intact(*accept);
+  if (const auto* promise = std::get_if<Promise>(&message.body))
+    return std::ranges::all_of(promise->accepted, is_intact);
+  const auto* learned = std::get_if<Learned>(&message.body);
+  return learned == nullptr || std::ranges::all_of(learned->values, is_intact);
 }
 
 }  // namespace synod::paxos

@@ -234,6 +234,9 @@ struct Message {
 // exceed this, but only slightly.
 size_t SizeOf(const Message& message);
 
+// Returns false if a value in an Accept, Promise or Learned message fails Value::IsIntact().
+bool HasIntactValues(const Message& message);
+
 }  // namespace synod::paxos
 
 #endif  // SYNOD_SERVICES_PAXOS_MESSAGE_H_

@@ -6,6 +6,7 @@
 // The encoding starts with a kind byte. For kCommands, the commands come next, each encoded as
 //   origin u64, sequence u64, length u32 (little-endian), payload
 // For kConfiguration, exactly one such command follows, and its payload is a ConfigurationChange.
+// If the upper four bits of the kind byte are set, each payload is followed by a checksum u32.
 //
 // Values are immutable after construction.
 #ifndef SYNOD_SERVICES_PAXOS_VALUE_H_
@@ -43,7 +44,21 @@ struct Command {
   CommandId id;
   std::string payload;
   CommandKind kind = CommandKind::kRequest;
+  uint32_t checksum = 0;  // Computed by the origin. 0 if the command has none.
 };
+
+// Computes Command::checksum in two steps, so that the payload can be hashed before an ID exists.
+class CommandChecksum {
+ public:
+  CommandChecksum(CommandKind kind, absl::string_view payload);
+  uint32_t WithId(CommandId id) const;  // Never returns 0.
+
+ private:
+  uint64_t hash_;
+};
+
+// Returns false if `command` has a checksum and does not match it.
+bool IsIntact(const Command& command);
 
 // Returns the in-memory size of `command` in bytes. Includes the fixed overhead, which dominates
 // for small payloads.
@@ -65,14 +80,17 @@ class Value {
   Value();
 
   // Precondition: `commands` is either a non-empty list of requests or a single configuration
-  // change.
+  // change. If any command has a checksum, the others are given one too.
   static Value FromCommands(const std::vector<Command>& commands);
 
   // Parses the output of bytes(). Returns InvalidArgument if the encoding is truncated or
   // malformed.
   static absl::StatusOr<Value> Parse(std::string bytes);
 
-  Kind kind() const { return static_cast<Kind>((*bytes_)[0]); }
+  // Returns false if the output of bytes() has checksums and does not match them.
+  static bool IsIntact(absl::string_view bytes);
+
+  Kind kind() const;
   bool is_no_op() const { return kind() == Kind::kNoOp; }
 
   // Returns the full encoding, including the kind byte. Never empty.

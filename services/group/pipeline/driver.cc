@@ -5,6 +5,8 @@
 #include <utility>
 #include <variant>
 
+#include "absl/container/inlined_vector.h"
+
 namespace synod::group {
 namespace {
 
@@ -15,6 +17,26 @@ absl::string_view RoleName(paxos::Role role) {
   constexpr absl::string_view kNames[] = {"follower", "pre-voting", "preparing", "leader"};
   static_assert(std::size(kNames) == static_cast<size_t>(paxos::Role::kLeader) + 1);
   return kNames[static_cast<size_t>(role)];
+}
+
+// Verifies the values that this node proposes, retransmits or reports in a promise. A follower's
+// records were verified on receipt.
+bool HasIntactOwnValues(const paxos::Ready& ready, bool is_leader) {
+  absl::InlinedVector<const char*, 8> verified;  // Copies of a value share their bytes.
+  const auto is_intact = [&](const paxos::Value& value) {
+    if (std::ranges::count(verified, value.bytes().data()) > 0) return true;
+    verified.push_back(value.bytes().data());
+    return paxos::Value::IsIntact(value.bytes());
+  };
+  for (const paxos::Record& record : ready.records) {
+    const auto* vote = std::get_if<paxos::AcceptedRecord>(&record);
+    if (is_leader && vote != nullptr && !is_intact(vote->value)) return false;
+  }
+  for (const paxos::Message& message : ready.messages) {
+    const auto* accept = std::get_if<paxos::Accept>(&message.body);
+    if (accept != nullptr && !is_intact(accept->value)) return false;
+  }
+  return std::ranges::all_of(ready.messages_after_sync, paxos::HasIntactValues);
 }
 
 }  // namespace
@@ -29,6 +51,7 @@ Driver::Driver(Options options, const Deps& deps, std::unique_ptr<paxos::Replica
       leaderless_since_(last_tick_time_) {}
 
 absl::Duration Driver::RunOnce() {
+  if (failed_) return absl::InfiniteDuration();
   deps_.inbox->Take(inputs_);
   const MonotonicTime now = deps_.clock->Monotonic();
   ProcessInputs(inputs_, now);
@@ -121,8 +144,15 @@ void Driver::Tick(MonotonicTime now) {
 }
 
 void Driver::ProcessReady(MonotonicTime now) {
-  while (core_->HasReady()) {
+  while (!failed_ && core_->HasReady()) {
     paxos::Ready ready = core_->TakeReady();
+    if (!HasIntactOwnValues(ready, core_->status().role == paxos::Role::kLeader)) {
+      // The peers would reject the value forever, and a ballot cannot propose another in its slot.
+      failed_ = true;
+      return deps_.host->OnLogFailure(
+          "verifying a command",
+          absl::InternalError("checksum mismatch; check this machine's memory"));
+    }
     deps_.timeline->OnReady(ready, now);
     if (!ready.messages.empty()) deps_.host->Send(std::move(ready.messages));
     if (!ready.records.empty() || !ready.messages_after_sync.empty() ||

@@ -193,6 +193,7 @@ class Driver {
   bool ticked_ = false;            // The core was ticked in the current iteration.
   bool accepts_commands_ = false;  // Cached copy of ReplicaStatus::accepts_commands.
   Slot durable_applied_slot_;      // Last slot whose applied state is on disk.
+  bool failed_ = false;            // A value was damaged in memory.
   bool stop_requested_ = false;    // Host::OnWiped() or Host::OnRemoved() has been called.
 
   paxos::ReplicaStatus last_status_;  // Status in the previous iteration.

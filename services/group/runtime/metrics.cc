@@ -32,6 +32,9 @@ GroupMetrics::GroupMetrics(prometheus::Registry& registry)
           "Seconds since the last contact with the leader or, on the leader, with a quorum")),
       messages_dropped(NewCounter(registry, "synod_peer_messages_dropped_total",
                                   "Total number of peer messages dropped because of overload")),
+      damaged_commands(NewCounter(
+          registry, "synod_peer_damaged_commands_total",
+          "Total number of commands and values from peers dropped because of a checksum mismatch")),
       log_sync_seconds(
           NewLatencyHistogram(registry, "etcd_disk_wal_fsync_duration_seconds",
                               "Latency of writing and syncing one acceptor log batch")),

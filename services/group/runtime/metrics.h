@@ -32,6 +32,7 @@ struct GroupMetrics {
   SampledCounter chosen_slot;
   prometheus::Gauge& quorum_contact_age_seconds;
   SampledCounter messages_dropped;
+  prometheus::Counter& damaged_commands;
 
   // Log.
   prometheus::Histogram& log_sync_seconds;

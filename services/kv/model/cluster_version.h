@@ -79,7 +79,8 @@ struct ClusterVersionRules {
   // (DeferredRead in types.h), so `max_result_bytes` does not apply.
   size_t max_inline_result_bytes = 0;
   int64_t max_inline_result_keys = 0;
-  bool honors_allowance = false;  // See CommandHeader::allowance.
+  bool honors_allowance = false;    // See CommandHeader::allowance.
+  bool checksums_commands = false;  // See paxos::Command::checksum.
 
   // Keys that a revocation may delete unless LeaseRevokeRequest::allow_large is set.
   int64_t max_small_lease_keys = 64;
@@ -122,6 +123,7 @@ inline constexpr ClusterVersionRules kVersion4Rules = [] {
   rules.max_inline_result_bytes = 64 << 10;
   rules.max_inline_result_keys = 320;
   rules.honors_allowance = true;
+  rules.checksums_commands = true;
   return rules;
 }();
 

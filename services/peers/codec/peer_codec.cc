@@ -48,6 +48,7 @@ void EncodeMetadata(const paxos::Forward& body, wire::Forward* out) {
 void EncodeMetadata(const paxos::Command& command, wire::Command* out) {
   out->set_origin(command.id.origin.value());
   out->set_sequence(command.id.sequence);
+  out->set_checksum(command.checksum);
   out->set_is_configuration(command.kind == paxos::CommandKind::kConfiguration);
 }
 
@@ -354,7 +355,8 @@ paxos::Forward Decoder::DecodeForward(wire::Forward& in) {
     out.commands.push_back({{NodeId(command.origin()), command.sequence()},
                             std::move(*command.mutable_payload()),
                             command.is_configuration() ? paxos::CommandKind::kConfiguration
-                                                       : paxos::CommandKind::kRequest});
+                                                       : paxos::CommandKind::kRequest,
+                            command.checksum});
   }
   return out;
 }

@@ -181,7 +181,8 @@ std::optional<BatchHeader> DecodeBatchHeaderAt(const SegmentIdentity& segment, u
 
 bool IsValueIntact(const SegmentIdentity& segment, const RecordDescriptor& record,
                    absl::string_view value) {
-  return value.size() == record.length && record.checksum == ValueChecksum(segment, record, value);
+  return value.size() == record.length &&
+         record.checksum == ValueChecksum(segment, record, value) && paxos::Value::IsIntact(value);
 }
 
 std::string EncodeIdentifier(const SegmentIdentity& segment, uint64_t ordinal,

@@ -124,7 +124,8 @@ std::optional<BatchHeader> DecodeBatchHeader(const SegmentIdentity& segment, uin
 std::optional<BatchHeader> DecodeBatchHeaderAt(const SegmentIdentity& segment, uint64_t offset,
                                                absl::string_view batch);
 
-// Returns whether `value` matches the length and checksum in `record`.
+// Returns whether `value` matches the length and checksum in `record`, and the checksums of its
+// commands. The latter expose a value that was damaged in memory just before it was written.
 bool IsValueIntact(const SegmentIdentity& segment, const RecordDescriptor& record,
                    absl::string_view value);
 

@@ -24,6 +24,7 @@ void ObservedCore::StripBallotFromRevocation(paxos::Command& command) {
   const auto decoded = kv::DecodeCommand(command.payload);
   if (decoded.ok() && std::holds_alternative<kv::LeaseRevokeRequest>(decoded->request)) {
     command.payload = kv::EncodeCommand(decoded->request);
+    command.checksum = 0;
   }
 }
 
@@ -33,6 +34,7 @@ void ObservedCore::StripGrantIdFromRevocation(paxos::Command& command) {
   if (revoke == nullptr) return;
   revoke->grant_id = 0;
   command.payload = kv::EncodeCommand(decoded->request, decoded->header);
+  command.checksum = 0;
 }
 
 void ObservedCore::InjectReadyBugs(paxos::Ready& ready) {

@@ -21,13 +21,14 @@ ClusterVersion RaiseClusterVersion(Store& store, ClusterVersion version) {
 TEST(ClusterVersionTest, RulesOfReleasedVersionsDoNotChange) {
   for (const ClusterVersion version : {1u, 2u, 3u, 4u}) {
     const ClusterVersionRules& rules = RulesOf(version);
-    EXPECT_THAT(rules, ::testing::FieldsAre(
-                           5 + version, version >= 3, 16u << 20, 128u, 1 << 20,
-                           ::testing::FieldsAre(128, 8, 4, 1024, 128u, version >= 3 ? 16 : 0),
-                           version >= 4 ? 64u << 10 : 0, version >= 4 ? 320 : 0, version >= 4, 64,
-                           64u << 20, (version >= 4 ? 16u : 4u) << 20, 4096u, 1024u,
-                           ::testing::FieldsAre(1 << 19, 1 << 13, 256, 1024, 96u, 2u << 20,
-                                                64 << 20, 256)));
+    EXPECT_THAT(
+        rules,
+        ::testing::FieldsAre(
+            5 + version, version >= 3, 16u << 20, 128u, 1 << 20,
+            ::testing::FieldsAre(128, 8, 4, 1024, 128u, version >= 3 ? 16 : 0),
+            version >= 4 ? 64u << 10 : 0, version >= 4 ? 320 : 0, version >= 4, version >= 4, 64,
+            64u << 20, (version >= 4 ? 16u : 4u) << 20, 4096u, 1024u,
+            ::testing::FieldsAre(1 << 19, 1 << 13, 256, 1024, 96u, 2u << 20, 64 << 20, 256)));
   }
 }
 

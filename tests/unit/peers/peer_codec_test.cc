@@ -56,7 +56,7 @@ std::vector<MessageBody> AllMessageTypes() {
       paxos::ReadReply{123, Slot(9)},
       paxos::Forward{kBallot, ~uint64_t{0}, 3, {Command{{NodeId(5), 8}, "payload"}}},
       paxos::Forward{
-          kBallot, 1, 4, {Command{{NodeId(5), 9}, "change", CommandKind::kConfiguration}}},
+          kBallot, 1, 4, {Command{{NodeId(5), 9}, "change", CommandKind::kConfiguration, 77}}},
       paxos::CommandsRejected{{8, ~uint64_t{0}}},
       paxos::LearnRequest{Slot(1)},
       paxos::LearnRequest{Slot()},
