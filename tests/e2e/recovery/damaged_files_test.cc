@@ -269,6 +269,26 @@ TEST_F(DamagedFilesTest, ScrubberRepairsUnreadValue) {
   EXPECT_TRUE(testing::Await(kTimeout, [&] { return damage.IsRepaired(); }));
 }
 
+TEST_F(DamagedFilesTest, ScrubberRepairsLog) {
+  Start(3, kPlain, /*scrub_interval=*/"1s");
+  ASSERT_EQ(CodeAndMessage(client_->Put("unflushed", "value", kTimeout)), kOk);
+  const int node = cluster_->Leader();
+  std::string segment;  // The oldest one.
+  for (const auto& entry : fs::directory_iterator(cluster_->data_dir(node) + "/log")) {
+    if (entry.path().extension() == ".log" && (segment.empty() || entry.path() < segment))
+      segment = entry.path();
+  }
+  const Damage damage(segment, 4100);
+  EXPECT_TRUE(testing::Await(kTimeout, [&] {
+    return absl::StrContains(Synodctl({"doctor"}).out, "amage repaired on");
+  })) << cluster_->LogOf(node);
+  EXPECT_FALSE(fs::exists(segment));
+  Stop(node);
+  ASSERT_NO_FATAL_FAILURE(StartAndAwait(node));
+  EXPECT_THAT(cluster_->LogOf(node), Not(HasSubstr("log corrupt")));
+  ExpectEqualHashes();
+}
+
 TEST_F(DamagedFilesTest, DamagedCompactedValueDoesNotBlockSnapshot) {
   Start(3);
   pb::TxnResponse written;
