@@ -66,15 +66,15 @@ LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks cal
       repairer_({options.scrub_interval, options.election_timeout},
                 {deps.state, [this] { return deps_.status_cache->Read(Now()); },
                  callbacks_.fetch_value, std::bind_front(&LocalMember::RebuildState, this),
-                 deps.logger, deps.clock, deps.log, [this](Slot slot) { group_.RepairLog(slot); }}),
+                 deps.logger, deps.clock, callbacks_.wait, deps.log, [this](Slot slot) { group_.RepairLog(slot); }}),
+      repair_worker_(deps.workers->New(group::WorkerKind::kMaintenance)),
       group_(options.group,
              {deps.workers, deps.log, deps.state, this, deps.metrics, deps.logger, deps.clock},
              std::move(core), recovered),
-      snapshot_receiver_(
-          {deps.state_storage, deps.state, &group_.applier(), &group_.log_writer(), deps.peers,
-           deps.logger, deps.clock, callbacks_.fetch_value ? &repairer_ : nullptr},
-          deps.workers->New(group::WorkerKind::kSnapshot),
-          {std::bind_front(&LocalMember::OnFetchDone, this), callbacks_.fatal}),
+      snapshot_receiver_({deps.state_storage, deps.state, &group_.applier(), &group_.log_writer(),
+                          deps.peers, deps.logger, deps.clock, &repairer_},
+                         deps.workers->New(group::WorkerKind::kSnapshot),
+                         {std::bind_front(&LocalMember::OnFetchDone, this), callbacks_.fatal}),
       member_changes_({options.group.self, options.election_timeout,
                        options.group.driver.ticks.election_ticks(), options.max_learners,
                        options.strict_reconfig_check, options.max_pending_member_changes},
@@ -119,11 +119,8 @@ void LocalMember::Start() {
   // Connect before any log entries are applied. Otherwise, ConnectToMembers() could replace a newer
   // member list with a stale one.
   ConnectToMembers(deps_.membership->members().Get());
-  if (callbacks_.fetch_value) {
-    deps_.state->Get()->machine->SetDamageHandler(&repairer_);
-    repair_worker_ = deps_.workers->New(group::WorkerKind::kMaintenance);
-    repair_worker_->Start([this] { return repairer_.RunOnce(); });
-  }
+  deps_.state->Get()->machine->SetDamageHandler(&repairer_);
+  repair_worker_->Start([this] { return repairer_.RunOnce(); });
   snapshot_receiver_.Start();
   defragmenter_.Start();
   MaybeEnableChecksums();
@@ -139,7 +136,7 @@ void LocalMember::RejectClients() {
 void LocalMember::Stop() {
   RejectClients();
   repairer_.Stop();
-  if (repair_worker_ != nullptr) repair_worker_->Stop();
+  repair_worker_->Stop();
   defragmenter_.Stop();
   snapshot_receiver_.Stop();
   group_.Stop();

@@ -73,9 +73,10 @@ class LocalMember final : public Backend, private group::Host {
     group::FatalHandler fatal;
     std::function<LoadReport()> measure_load;
     std::function<uint64_t()> random_member_id;  // Returns the ID for a member that is being added.
-    ValueFetcher fetch_value = nullptr;          // If null, the member repairs nothing.
+    ValueFetcher fetch_value;
     // Returns the age of the oldest disk read in progress.
-    std::function<absl::Duration()> oldest_read = absl::ZeroDuration;
+    std::function<absl::Duration()> oldest_read;
+    std::function<bool(absl::Duration)> wait;  // See Repairer::Deps.
   };
 
   // `core` and `recovered` must have been created from the same paxos::RecoveredState.
@@ -179,7 +180,7 @@ class LocalMember final : public Backend, private group::Host {
   Hook apply_hook_;  // Holds the callback passed to SetApplyCallback().
   std::atomic<bool> is_only_member_{false};
   Repairer repairer_;
-  std::unique_ptr<group::Worker> repair_worker_;  // Null without Callbacks::fetch_value.
+  std::unique_ptr<group::Worker> repair_worker_;
   group::Group group_;
   SnapshotReceiver snapshot_receiver_;
   MemberChanges member_changes_;

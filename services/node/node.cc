@@ -327,7 +327,11 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
       cluster::LocalMember::Callbacks{
           std::move(fatal), [this] { return MeasureLoad(); }, RandomNumber,
           std::bind_front(&PeerEndpoint::FetchValue, peer_endpoint_.get()),
-          [this] { return storage::ObserveOldestRead(clock_->Monotonic()); }},
+          [this] { return storage::ObserveOldestRead(clock_->Monotonic()); },
+          [](absl::Duration duration) {
+            absl::SleepFor(duration);
+            return true;
+          }},
       paxos::Replica::New(std::move(replica_options), std::move(recovered)),
       std::move(group_state));
   // Attach the member to the peer endpoint first. If the member started earlier, the first messages

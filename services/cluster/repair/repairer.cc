@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "absl/time/clock.h"
 #include "common/base/status_macros.h"
 
 namespace synod::cluster {
@@ -81,10 +80,12 @@ absl::StatusOr<std::string> Repairer::RepairValue(const kv::DamagedValue& value,
 }
 
 absl::StatusOr<std::string> Repairer::AwaitCopy(const kv::DamagedValue& value) {
-  absl::SleepFor(kMinRepairBackoff);
-  while (!is_stopped_) {
+  while (!is_stopped_ && deps_.wait(kMinRepairBackoff)) {
     const Slot chosen = deps_.status().chosen;  // At least the slot that is being applied.
-    absl::SleepFor(kRepairPollInterval);
+    if (!deps_.wait(kRepairPollInterval)) break;
+    // The error may have been transient.
+    if (auto local = deps_.state->View()->ReadVersion(value.id, /*repair=*/false); local.ok())
+      return local;
     ValueCopy copy = FetchFromAnyPeer(value);
     if (copy.value) return *std::move(copy.value);
     // A peer has applied the command and no longer has the value.

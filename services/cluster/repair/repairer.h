@@ -47,6 +47,8 @@ class Repairer final : public kv::DamageHandler {
     std::function<void(std::shared_ptr<group::State> state, absl::Status cause)> rebuild;
     Logger* logger;
     const Clock* clock;
+    // Blocks the thread that waits for a good copy. Returns false to abandon the wait.
+    std::function<bool(absl::Duration)> wait;
     const storage::AcceptorLog* log = nullptr;  // If null, only the state is repaired.
     std::function<void(Slot discard_through)> repair_log = nullptr;  // See Group::RepairLog().
   };

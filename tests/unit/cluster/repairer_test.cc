@@ -94,6 +94,7 @@ class RepairerTest : public ::testing::Test {
 
   enum PeerState { kIntact, kDamaged };
   std::map<uint64_t, PeerState> peers_{{1, kIntact}, {3, kIntact}};  // The reachable ones.
+  std::function<void()> on_wait_;
   int fetch_count_ = 0;
   int rebuild_count_ = 0;
   const testing::TempDir dir_;
@@ -104,7 +105,12 @@ class RepairerTest : public ::testing::Test {
   Repairer repairer_{
       {absl::Hours(1), absl::Seconds(1)},
       {&state_, [this] { return Status(); }, std::bind_front(&RepairerTest::Fetch, this),
-       [this](auto, auto) { ++rebuild_count_; }, &logger_, &clock_}};
+       [this](auto, auto) { ++rebuild_count_; }, &logger_, &clock_,
+       [this](absl::Duration duration) {
+         clock_.Advance(duration);
+         if (on_wait_) std::exchange(on_wait_, nullptr)();
+         return true;
+       }}};
 };
 
 TEST_F(RepairerTest, ReadRepairsValueInPlace) {
@@ -153,6 +159,14 @@ TEST_F(RepairerTest, ComparisonNeedsNewStateIfPeerHasCompactedValue) {
   Damage(ValueOf("a"));
   peer_store_.Compact(peer_store_.Apply(PutIfUnchanged("a")).revision);
   EXPECT_TRUE(absl::IsDataLoss(ApplyLocally(PutIfUnchanged("a")).status()));
+}
+
+TEST_F(RepairerTest, ComparisonOutlastsTransientErrorWithoutPeers) {
+  peers_.clear();
+  Damage(ValueOf("a"));
+  on_wait_ = [this] { Damage(ValueOf(std::string(1, 'a' ^ 1))); };  // Flips the bit back.
+  EXPECT_TRUE(std::get<kv::TxnResponse>(Apply(PutIfUnchanged("a")).response).succeeded);
+  EXPECT_FALSE(on_wait_);
 }
 
 TEST_F(RepairerTest, ScrubberRepairsReadableValuesOnly) {
