@@ -1,3 +1,6 @@
+# The simulator also runs this library.
+synod_library(stall_handover SOURCES stall_handover.cc DEPS synod::cluster synod::protos)
+
 # All of the node's code except main() is in a library, so that tests can run a whole cluster in one
 # process.
 synod_library(node
@@ -6,10 +9,11 @@ synod_library(node
     auto_tls.cc etcd_data_dir.cc force_new_cluster.cc threads.cc
     config/etcd_flags.cc
     config/options.cc
-    condition_tracker.cc health_monitor.cc stall_handover.cc
+    condition_tracker.cc health_monitor.cc
   DEPS
     synod::api synod::cluster synod::config synod::log synod::metrics synod::peers synod::storage
     synod::diagnosis synod::datadir synod::url absl::synchronization prometheus-cpp::core
+    synod::stall_handover
   PRIVATE_DEPS synod::etcd_http synod::recovery synod::rocksdb_engine synod::service_manager
     OpenSSL::SSL)
 

@@ -10,12 +10,13 @@ synod_library(sim
     faults/fault.cc faults/nemesis.cc faults/operator.cc faults/swarm.cc
     node/bug.cc node/core_bugs.cc node/node.cc node/node_bugs.cc node/node_peers.cc
     node/node_requests.cc node/node_snapshot.cc node/node_storage.cc node/node_watch.cc
-    node/observed_core.cc node/snapshot_stream.cc
+    node/faulty_engine.cc node/node_repair.cc node/observed_core.cc node/repair_checks.cc
+    node/snapshot_stream.cc
     world/coverage.cc world/disk.cc world/event_loop.cc world/message_trace.cc world/network.cc
     world/process.cc world/trace.cc world/workers.cc world/world.cc
   DEPS synod::base synod::control_core synod::memory_engine synod::kv synod::paxos synod::cluster
     synod::candidates synod::fault_env synod::reference_model synod::storage synod::watch
-    synod::failover absl::any_invocable absl::synchronization
+    synod::failover synod::stall_handover absl::any_invocable absl::synchronization
   PRIVATE_DEPS PkgConfig::xxhash synod::grpc_service synod::peer_codec synod::protos
     synod::api synod::grpc_text synod::scenario_format)
 # GCC 12 reports the inactive alternative of a moved std::variant as uninitialized.

@@ -76,6 +76,11 @@ class Cluster {
   void HealAll();
   bool HasConverged() const;
   void ExpectConvergence();
+  // Describes damage that a member can still repair, or returns an empty string. Requires
+  // HasConverged().
+  std::string FindPendingRepair() const;
+  // Checks rule R2, and then restores the lost values so that the states can be compared.
+  void ExpectRepairs();
   void CompareStates();
   void VerifyHistory();
 

@@ -5,6 +5,7 @@
 
 #include "tests/sim/checks/witness.h"
 #include "tests/sim/cluster.h"
+#include "tests/sim/node/repair_checks.h"
 #include "tests/sim/world/format.h"
 
 namespace synod::sim {
@@ -21,6 +22,9 @@ constexpr double kMaxTimeoutsUntilLeader = 5;
 // Heartbeats and their replies then arrive before any follower or the leader times out.
 constexpr double kMaxMessageDelayRatio = 0.25;
 
+// Covers the scrub interval and the repairer's pauses between attempts.
+constexpr absl::Duration kRepairTimeout = absl::Seconds(90);
+
 }  // namespace
 
 void Cluster::Simulate() {
@@ -36,6 +40,7 @@ void Cluster::Simulate() {
   if (ExpectProgress(healed_nodes)) {
     HealAll();
     ExpectConvergence();
+    if (options_.node.expects_damage) ExpectRepairs();
     CompareStates();
   }
   VerifyHistory();
@@ -149,7 +154,10 @@ bool Cluster::ExpectLeader(NodeSet healed_nodes) {
   MonotonicTime promise_part_start = quiescent_time;
   const auto has_serving_leader = [&] {
     const MonotonicTime now = world_.loop.now();
-    if (oracle_.IsWaitingForSnapshots(healed_nodes))
+    const bool is_restarting = std::ranges::any_of(nodes_, [&](const auto& node) {
+      return ContainsNode(healed_nodes, node->id()) && node->restart_time() >= now;
+    });
+    if (is_restarting || oracle_.IsWaitingForSnapshots(healed_nodes))
       adjusted_start = promise_part_start = std::max(adjusted_start, now);
     const uint64_t num_promise_parts =
         world_.coverage.Count(CoveragePoint::kPromiseRemainderRequested);
@@ -243,6 +251,44 @@ void Cluster::ExpectConvergence() {
     world_.verdict.Fail(Concat("L2: healed nodes did not converge within ",
                                absl::FormatDuration(ProgressTimeout()), "; chosen through slot ",
                                observer_.chosen_slots(), "; applied slots:", applied_slots));
+  }
+}
+
+std::string Cluster::FindPendingRepair() const {
+  std::vector<const group::State*> states;
+  for (const auto& node : nodes_) {
+    if (oracle_.MustConverge(*node)) states.push_back(&node->state());
+  }
+  for (const auto& node : nodes_) {
+    if (!oracle_.MustConverge(*node)) continue;
+    if (const std::string damage = FindRepairableDamage(node->state(), states); !damage.empty())
+      return Concat("node ", node->id(), " still has ", damage);
+    const cluster::DamageReport report = node->ReportedDamage();
+    if (report.is_state_damaged || report.lost_values != ListDamagedValues(node->state()).size())
+      return Concat("node ", node->id(), " does not report its damage correctly");
+  }
+  return "";
+}
+
+void Cluster::ExpectRepairs() {
+  const MonotonicTime deadline = world_.loop.now() + kRepairTimeout + ProgressTimeout();
+  const uint64_t earlier_repairs = world_.coverage.Count(CoveragePoint::kValueRepaired);
+  while (true) {
+    if (world_.verdict.failed()) return;
+    const std::string pending_repair = FindPendingRepair();
+    if (pending_repair.empty()) break;
+    if (world_.loop.now() > deadline) return world_.verdict.Fail("R2: " + pending_repair);
+    RunFor(absl::Seconds(2));
+    ExpectConvergence();
+  }
+  if (world_.coverage.Count(CoveragePoint::kValueRepaired) > earlier_repairs)
+    world_.coverage.Hit(CoveragePoint::kRepairedWhileIdle);
+  for (const auto& node : nodes_) {
+    if (!oracle_.MustConverge(*node)) continue;
+    for (const auto& [id, address] : ListDamagedValues(node->state())) {
+      world_.coverage.Hit(CoveragePoint::kValueLostEverywhere);
+      FaultyEngine::Of(node->state()).RestoreValue(address);
+    }
   }
 }
 

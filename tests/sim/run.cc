@@ -38,6 +38,7 @@ RunOptions DrawOptions(uint64_t seed, Random random) {
   MaybeAddApplierStalls(seed, options);
   ConfigureFailover(seed, options.node);
   options.node.finalize_delay = DrawFinalizeDelay(seed);
+  if (ShouldInjectDamage(seed)) AddRepairFaults(seed, options);
   return options;
 }
 
@@ -57,6 +58,9 @@ Cluster::Cluster(const RunSpec& spec, std::ostream* trace)
       nemesis_(world_, network_, operator_, nodes_, balancers_),
       watcher_(world_, nodes_, Random(spec.seed ^ kWatcherSalt)) {
   options_.node.bug = spec.bug;
+  if (RequiresDamage(spec.bug) && !options_.node.expects_damage)
+    AddRepairFaults(spec.seed, options_);
+  if (spec.bug == Bug::kCompareLostValue) options_.client.compares_values = true;
   const bool use_leases = ShouldUseLeases(spec.seed) || RequiresLeases(spec.bug);
   if (use_leases) lease_checker_.emplace(world_);
   options_.client.retry_writes = ShouldUseRequestIds(spec.seed) || RequiresRequestIds(spec.bug);

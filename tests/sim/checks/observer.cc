@@ -284,13 +284,14 @@ void Observer::OnInstalled(NodeId node, Slot slot) {
   applied_slots_[node] = slot;
 }
 
-void Observer::OnApplied(NodeId node, Slot slot, uint64_t results_hash) {
+void Observer::OnApplied(NodeId node, Slot slot, std::optional<uint64_t> results_hash) {
   if (slot != applied_slots_[node].next() || slot > delivered_slots_[node]) {
     FailIfError(
         node, Concat("O5: slot ", slot, " was applied directly after slot ", applied_slots_[node]));
   }
   applied_slots_[node] = slot;
-  const auto [it, is_first] = result_hashes_.emplace(slot, results_hash);
+  if (!results_hash) return;
+  const auto [it, is_first] = result_hashes_.emplace(slot, *results_hash);
   if (it->second != results_hash) {
     FailIfError(node,
                 Concat("O7: slot ", slot, " produced different results on different replicas"));

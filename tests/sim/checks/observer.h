@@ -76,7 +76,8 @@ class Observer {
   // Called when the node's applied state is durable up to and including `slot`.
   void OnDurableState(NodeId node, Slot slot) { durable_slots_[node] = slot; }
   void OnDelivered(NodeId node, const paxos::ChosenValue& chosen);
-  void OnApplied(NodeId node, Slot slot, uint64_t results_hash);
+  // `results_hash` is unset if damage has cost a command its response.
+  void OnApplied(NodeId node, Slot slot, std::optional<uint64_t> results_hash);
   void OnAcknowledged(NodeId node, const paxos::CommandId& command);
   void OnLeader(NodeId node, uint64_t boot_id, const paxos::Ballot& ballot);
 

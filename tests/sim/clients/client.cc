@@ -208,6 +208,11 @@ kv::TxnRequest Client::RandomTxn() {
       compare.target == kv::CompareTarget::kVersion
           ? static_cast<int64_t>(random_.Below(4))
           : std::max<int64_t>(0, max_write_revision_ - static_cast<int64_t>(random_.Below(8)));
+  if (options_.compares_values && random_.Chance(0.5)) {
+    compare.target = kv::CompareTarget::kValue;
+    compare.number = 0;
+    compare.value = NextValue();
+  }
   txn.compare.push_back(compare);
   kv::PutRequest put;
   put.key = key;

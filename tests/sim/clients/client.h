@@ -26,7 +26,8 @@ struct ClientOptions {
   double read_fraction = 0.5;          // Fraction of operations that are reads.
   double serializable_fraction = 0.1;  // Fraction of reads that are serializable.
   double switch_probability = 0.1;     // Probability of switching endpoints before an operation.
-  double compaction_fraction = 0;      // Fraction of writes that are compactions.
+  bool compares_values = false;    // If false, transactions compare only revisions and versions.
+  double compaction_fraction = 0;  // Fraction of writes that are compactions.
   size_t max_value_bytes = 64;
   uint64_t max_operations = 0;   // Zero means unlimited.
   bool monotonic_reads = false;  // Reads must not go back to an earlier revision.

@@ -143,9 +143,11 @@ class ProxiedWatch::NodeStream final : public watch::Stream {
     response.set_compact_revision(compact_revision);
     Send(watcher.request.id, /*revision=*/0, std::move(response));
   }
+  // The hub also calls this method for a revision with a lost value.
   bool DeliverLargeRevision(const watch::Watcher&, kv::Revision) override {
-    world_.verdict.Fail("W7: a small event was reported as too large");
-    return true;
+    if (!node_.has_damage()) world_.verdict.Fail("W7: a small event was reported as too large");
+    state_ = State::kRejected;
+    return false;
   }
 
   World& world_;

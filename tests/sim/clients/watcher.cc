@@ -51,9 +51,13 @@ class Watcher::Connection final : public watch::Stream {
     has_ended = true;
     owner_.OnCompacted(compact_revision);
   }
+  // The hub also calls this method for a revision with a lost value.
   bool DeliverLargeRevision(const watch::Watcher&, kv::Revision) override {
-    owner_.world_.verdict.Fail("W7: a small event was reported as too large");
-    return true;
+    if (!owner_.nodes_[owner_.node_index_]->has_damage())
+      owner_.world_.verdict.Fail("W7: a small event was reported as too large");
+    owner_.world_.coverage.Hit(CoveragePoint::kWatchFoundDamage);
+    has_ended = true;
+    return false;
   }
 
   bool is_writable = true;

@@ -14,17 +14,19 @@ namespace {
 
 // Indexed by Fault. See fault.h for what each fault does.
 constexpr std::array<const char*, kNumFaults> kFaultNames = {
-    "kill",           "power-loss",  "blackout",     "pause",         "clock-jump",
-    "slow-disk",      "disk-errors", "disk-full",    "damage",        "wipe",
-    "lose-engine",    "add-member",  "promote",      "remove-member", "transfer",
-    "partition",      "one-way-cut", "partial-cut",  "isolate",       "bridge",
-    "chain",          "clog",        "swizzle",      "storm",         "balancer-crash",
-    "balancer-stall", "stale-views", "damage-state", "crash-install", "damage-snapshot",
-    "stall-apply"};
+    "kill",           "power-loss",    "blackout",     "pause",         "clock-jump",
+    "slow-disk",      "disk-errors",   "disk-full",    "damage",        "wipe",
+    "lose-engine",    "add-member",    "promote",      "remove-member", "transfer",
+    "partition",      "one-way-cut",   "partial-cut",  "isolate",       "bridge",
+    "chain",          "clog",          "swizzle",      "storm",         "balancer-crash",
+    "balancer-stall", "stale-views",   "damage-state", "crash-install", "damage-snapshot",
+    "stall-apply",    "damage-values", "damage-each",  "damage-others", "damage-all",
+    "damage-table"};
 
 bool NeedsFaultyDisk(Fault fault) {
   return (fault >= Fault::kDamageLog && fault <= Fault::kLoseEngine) ||
-         fault == Fault::kDamageState || fault == Fault::kDamageSnapshot;
+         fault == Fault::kDamageState || fault == Fault::kDamageSnapshot ||
+         fault == Fault::kDamageTable;
 }
 
 // Returns a random node with a faulty disk, or NodeId() if there is none.

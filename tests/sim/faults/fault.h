@@ -57,11 +57,18 @@ enum class Fault {
   kDamageSnapshot,  // The next snapshot that the node sends, downloads, or installs is corrupted.
   // Threads.
   kStallApply,  // The thread that applies commands stalls while the node keeps voting.
+  // Damage that a running node must repair.
+  kDamageValues,           // Some values of one node.
+  kDamageDifferentValues,  // Independently selected values on every node.
+  kDamageOtherCopies,      // The same values on all nodes except `node`.
+  kDamageAllCopies,        // The same values on all nodes.
+  kDamageTable,  // A table, or values that cannot be rewritten. The node needs a new state.
 };
-inline constexpr int kNumFaults = static_cast<int>(Fault::kStallApply) + 1;
+inline constexpr int kNumFaults = static_cast<int>(Fault::kDamageTable) + 1;
 inline constexpr int kFirstBalancerFault = static_cast<int>(Fault::kBalancerCrash);
 inline constexpr int kFirstStateFault = static_cast<int>(Fault::kDamageState);
 inline constexpr int kFirstThreadFault = static_cast<int>(Fault::kStallApply);
+inline constexpr int kFirstRepairFault = static_cast<int>(Fault::kDamageValues);
 
 absl::string_view NameOf(Fault fault);
 

@@ -5,6 +5,30 @@
 #include <utility>
 
 namespace synod::sim {
+namespace {
+
+// Selects up to eight of the node's values.
+std::vector<kv::VersionId> DrawValues(const Node& node, Random& random) {
+  if (!node.HasJoined()) return {};
+  const auto values =
+      FaultyEngine::Of(node.state()).ListValues(/*include_history=*/random.Chance(0.4));
+  std::vector<kv::VersionId> ids;
+  for (int count = 1 << random.Below(4); count > 0 && !values.empty(); --count)
+    ids.push_back(
+        std::next(values.begin(), static_cast<ptrdiff_t>(random.Below(values.size())))->first);
+  return ids;
+}
+
+void DamageValues(const Node& node, const std::vector<kv::VersionId>& ids, Random& random) {
+  if (!node.HasJoined()) return;
+  FaultyEngine& engine = FaultyEngine::Of(node.state());
+  const auto values = engine.ListValues(/*include_history=*/true);
+  for (const kv::VersionId& id : ids) {
+    if (values.contains(id)) engine.DamageValue(values.at(id), random);
+  }
+}
+
+}  // namespace
 
 void Nemesis::Start(const Schedule& schedule) {
   active_ = true;
@@ -102,6 +126,13 @@ void Nemesis::Inject(const PlannedFault& fault) {  // fault.h describes each kin
       break;
     case Fault::kStallApply:
       node->StallApply(fault.duration);
+      break;
+    case Fault::kDamageValues:
+    case Fault::kDamageDifferentValues:
+    case Fault::kDamageOtherCopies:
+    case Fault::kDamageAllCopies:
+    case Fault::kDamageTable:
+      if (node->HasJoined()) InjectRepairFault(*node, fault);
       break;
     case Fault::kCrashDuringInstall:
     case Fault::kDamageSnapshot:
@@ -207,6 +238,33 @@ void Nemesis::InjectDiskFault(Node& node, const PlannedFault& fault) {
   }
 }
 
+void Nemesis::InjectRepairFault(Node& node, const PlannedFault& fault) {
+  Random random(fault.seed);
+  const std::vector<kv::VersionId> ids = DrawValues(node, random);
+  switch (fault.fault) {
+    case Fault::kDamageValues:
+      DamageValues(node, ids, random);
+      break;
+    case Fault::kDamageDifferentValues:
+      for (const auto& target : nodes_) DamageValues(*target, DrawValues(*target, random), random);
+      break;
+    case Fault::kDamageTable:
+      if (ids.empty()) break;
+      if (FaultyEngine& engine = FaultyEngine::Of(node.state()); random.Chance(0.25)) {
+        engine.set_rewrite_mode(FaultyEngine::RewriteMode::kFail);
+        DamageValues(node, ids, random);
+      } else {
+        engine.DamageTable(random.Chance(0.5) ? ids.front().key : "");
+      }
+      break;
+    default:
+      for (const auto& target : nodes_) {
+        if (target.get() != &node || fault.fault == Fault::kDamageAllCopies)
+          DamageValues(*target, ids, random);
+      }
+  }
+}
+
 void Nemesis::InjectAdminOperation(const PlannedFault& fault) {
   switch (fault.fault) {
     case Fault::kAddMember:
@@ -289,6 +347,7 @@ void Nemesis::Heal(uint64_t nodes_to_restart) {
   for (const auto& node : nodes_) {
     node->SetDiskSlowdown(1);
     node->SetDiskErrorMode(Disk::ErrorMode::kNone);
+    node->OnFaultsEnded();
     node->Resume();
     if ((nodes_to_restart >> node->id().value() & 1) != 0) node->Restart();
   }

@@ -40,6 +40,7 @@ class Nemesis {
   void Inject(const PlannedFault& fault);
   void ArmSnapshotFault(Node& node, const PlannedFault& fault);  // Fires during a later transfer.
   void InjectDiskFault(Node& node, const PlannedFault& fault);
+  void InjectRepairFault(Node& node, const PlannedFault& fault);
   void InjectLinkFault(const PlannedFault& fault);
   void InjectAdminOperation(const PlannedFault& fault);
   void InjectBalancerFault(const PlannedFault& fault);

@@ -50,12 +50,18 @@ void Operator::RequestChange(cluster::MemberChange change, Random& random,
   Node* node = nodes_[random.Below(nodes_.size())].get();
   if (!node->HasJoined() || node->paused()) node = FindLeader();
   observer_.OnClientChangeStarted();
+  const auto* const removal = std::get_if<cluster::RemoveMember>(&change);
+  const bool is_verified = removal != nullptr && !removal->kept_voters.empty();
   node->ChangeMembers(std::move(change),
-                      [this, on_resolved](const cluster::MemberOutcome& outcome) {
+                      [this, is_verified, on_resolved](const cluster::MemberOutcome& outcome) {
                         if (OutcomeOf(outcome.failure) == Outcome::kAmbiguous) return;
                         if (outcome.rejection != cluster::MemberRejection::kNone) {
                           world_.coverage.Hit(CoveragePoint::kChangeRejected);
+                        } else if (is_verified && outcome.failure == group::Failure::kNone) {
+                          world_.coverage.Hit(CoveragePoint::kVerifiedRemoval);
                         }
+                        if (outcome.rejection == cluster::MemberRejection::kNotVerified)
+                          world_.coverage.Hit(CoveragePoint::kUnverifiedRemovalRejected);
                         observer_.OnClientChangeResolved();
                         on_resolved();
                       });
@@ -131,7 +137,9 @@ void Operator::RemoveMember(Random random) {
   std::vector<NodeId> voters = observer_.latest_epoch().voters;
   std::erase(voters, id);
   if (!IsSafe(voters)) return;
-  RequestChange(cluster::RemoveMember{id}, random, [this, pending = pending_removals_.insert(id)] {
+  cluster::RemoveMember removal{id};
+  if (Random(random).Fork().Chance(0.5)) removal.kept_voters = voters;  // Like `member prune`.
+  RequestChange(std::move(removal), random, [this, pending = pending_removals_.insert(id)] {
     pending_removals_.erase(pending);
   });
 }

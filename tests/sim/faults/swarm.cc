@@ -205,6 +205,31 @@ bool ShouldProposeDirectly(uint64_t seed) {  // Applies to membership changes (s
   return Random(seed ^ kSalt).Chance(0.5);
 }
 
+bool ShouldInjectDamage(uint64_t seed) {
+  constexpr uint64_t kSalt = 0xda3a6e;
+  return Random(seed ^ kSalt).Chance(0.35);
+}
+
+void AddRepairFaults(uint64_t seed, RunOptions& options) {
+  constexpr uint64_t kSalt = 0x5c2ab;
+  Random random(seed ^ kSalt);
+  options.node.expects_damage = true;
+  options.node.scrub_interval = absl::Seconds(OneOf<int>(random, std::array{2, 5, 20}));
+  // The corruption check reads every value, which leaves little for the scrubber to find.
+  if (random.Chance(0.7)) options.node.corruption_check_interval = absl::ZeroDuration();
+  // The initial cluster version has no value log.
+  if (!options.node.finalize_delay) options.node.finalize_delay = absl::Milliseconds(1);
+  options.client.compares_values = random.Chance(0.5);
+  ScheduleOptions faults;
+  faults.length = options.fault_phase_duration;
+  faults.allowed_faults = random.Between(1, (uint64_t{1} << (kNumFaults - kFirstRepairFault)) - 1)
+                          << kFirstRepairFault;
+  faults.mean_interval = DrawBetween(random, absl::Milliseconds(200), absl::Seconds(2));
+  faults.num_nodes = options.num_nodes + options.num_spares;
+  faults.faulty_disks = options.faulty_disks;
+  MergeIntoSchedule(DrawSchedule(faults, random.Fork()), options.schedule);
+}
+
 bool ShouldUseLeases(uint64_t seed) {
   constexpr uint64_t kSalt = 0x1ea5e;
   return Random(seed ^ kSalt).Chance(0.2);

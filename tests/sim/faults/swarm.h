@@ -51,6 +51,12 @@ void ConfigureFailover(uint64_t seed, NodeOptions& node);
 // the leader's Paxos core, bypassing the safety checks that client requests go through.
 bool ShouldProposeDirectly(uint64_t seed);
 
+// Returns true if the run should damage values and tables.
+bool ShouldInjectDamage(uint64_t seed);
+
+// Adds faults that damage values and tables, and enables the scrubber.
+void AddRepairFaults(uint64_t seed, RunOptions& options);
+
 // Returns true if clients should use leases.
 bool ShouldUseLeases(uint64_t seed);
 

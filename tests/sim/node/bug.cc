@@ -142,6 +142,16 @@ const std::vector<BugInfo>& Bugs() {
        "a balancer reports an expired token although an earlier attempt may have been executed"},
       {Bug::kResumeOneRevisionLate, "resume-one-revision-late",
        "a watcher that a balancer restores on another node starts one revision too late"},
+      {Bug::kRepairWithWrongValue, "repair-with-wrong-value",
+       "a peer sends a value with a flipped bit for a repair"},
+      {Bug::kSkipRewrite, "skip-rewrite", "a repair is not written to the disk"},
+      {Bug::kNeverScrub, "never-scrub", "damage that no request reads is never found"},
+      {Bug::kInstallDamagedValues, "install-damaged-values",
+       "a snapshot arrives with damaged values, which are not repaired"},
+      {Bug::kCompareLostValue, "compare-lost-value",
+       "a transaction compares zeros instead of a damaged value"},
+      {Bug::kHideLostValue, "hide-lost-value",
+       "a read of a lost value returns an empty result instead of an error"},
   };
   return *bugs;
 }

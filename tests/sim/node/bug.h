@@ -97,6 +97,13 @@ enum class Bug {
   kRenewEvictedSession,
   kForwardRejectedRetry,
   kResumeOneRevisionLate,
+  // Repair.
+  kRepairWithWrongValue,
+  kSkipRewrite,
+  kNeverScrub,
+  kInstallDamagedValues,
+  kCompareLostValue,
+  kHideLostValue,
 };
 
 struct BugInfo {
@@ -123,6 +130,11 @@ inline bool RequiresRequestIds(Bug bug) {
 // Returns true if the bug can only be detected in a run in which balancers hide node failures.
 inline bool RequiresFailureHiding(Bug bug) {
   return bug >= Bug::kRetryUnderNewId && bug <= Bug::kResumeOneRevisionLate;
+}
+
+// Returns true if the bug can only be detected in a run with damaged values.
+inline bool RequiresDamage(Bug bug) {
+  return bug >= Bug::kRepairWithWrongValue && bug <= Bug::kHideLostValue;
 }
 
 }  // namespace synod::sim

@@ -24,11 +24,13 @@ Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
       process_(world.loop),
       storage_({options_.replica.self, options_.voters, options_.segment_bytes, options_.dedup,
                 options_.bug},
-               random.Fork(), world.coverage,
+               random.Fork(), world,
                {[this](Slot slot, absl::Span<const kv::Result> results) {
                   std::string serialized_results;
+                  bool is_complete = true;
                   for (const kv::Result& result : results) {  // For check E2, see docs/testing.md.
                     serialized_results += SerializeForComparison(result);
+                    is_complete &= !IsResponseLost(result);
                     if (lease_checker_ != nullptr) lease_checker_->OnApplied(result);
                     if (result.error == kv::Error::kLeaderChanged)
                       world_.coverage.Hit(CoveragePoint::kStaleLeaseCommandIgnored);
@@ -39,7 +41,9 @@ Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
                       world_.verdict.Fail("E2: the leader raised a false corruption alarm");
                     }
                   }
-                  observer_.OnApplied(id(), slot, HashBytes(serialized_results));
+                  observer_.OnApplied(
+                      id(), slot,
+                      is_complete ? std::optional(HashBytes(serialized_results)) : std::nullopt);
                 },
                 [this](Slot durable_slot) {
                   observer_.OnDurableState(id(), durable_slot);
@@ -57,6 +61,7 @@ Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
                }),
       snapshot_random_(random.Fork()),
       peer_down_random_(random.Fork()),
+      repair_random_(random.Fork()),
       request_timeout_(options_.request_timeout) {
   network_.Attach(id(), [this](paxos::Message message) {
     if (process_.responsive()) return Receive(std::move(message));
@@ -125,8 +130,10 @@ void Node::Join() {  // The second phase of startup: starts taking part in the c
   world_.Record(id(), "join", {{"applied", applied().value()}});
   volatile_state.member->SetApplyCallback([this] { OnApplied(); });
   volatile_state.member->Start();
+  if (IsInjected(Bug::kCompareLostValue)) CompareZerosForDamagedValues();
   StartSnapshotStore();
   ConnectToPeers();
+  SampleHealth();
 }
 
 void Node::CreateMembershipTracker(uint64_t join_version) {
@@ -173,6 +180,8 @@ void Node::CreateLocalMember(paxos::RecoveredState recovered) {
                 .disk_full_retry_interval = options_.tick_interval},
       .election_timeout = election_timeout(),
       .corruption_check_interval = options_.corruption_check_interval,
+      .scrub_interval =
+          IsInjected(Bug::kNeverScrub) ? absl::ZeroDuration() : options_.scrub_interval,
       .finalize_delay = options_.finalize_delay};
   options.group.applier.self = id();
   options.group.applier.window = options_.replica.window;
@@ -192,7 +201,10 @@ void Node::CreateLocalMember(paxos::RecoveredState recovered) {
                                  this, &telemetry.metrics, &telemetry.logger, &clock_},
       cluster::LocalMember::Callbacks{.fatal = std::bind_front(&Node::OnFatalError, this),
                                       .measure_load = [] { return cluster::LoadReport(); },
-                                      .random_member_id = [this] { return NextUnusedMemberId(); }},
+                                      .random_member_id = [this] { return NextUnusedMemberId(); },
+                                      .fetch_value = std::bind_front(&Node::FetchValue, this),
+                                      .oldest_read = [this] { return InjectedStall(); },
+                                      .wait = [this](absl::Duration) { return WaitForCopy(); }},
       std::move(core), std::move(group_state));
 }
 
@@ -256,8 +268,13 @@ void Node::CleanUpProcess() {
 }
 
 // The state engine is in memory, so disk errors can affect only the log and snapshots. Any other
-// fatal error fails the run.
+// fatal error fails the run, unless damage to the state explains it.
 void Node::OnFatalError(absl::string_view operation, const absl::Status& error) {
+  if (HasJoined() && volatile_state_->is_applier_blocked && kv::IsLostValue(error)) return;
+  if (HasJoined() && absl::IsDataLoss(error) && has_damage()) {
+    world_.coverage.Hit(CoveragePoint::kDamagedStateDiscarded);
+    return ExitAndRestart();
+  }
   if (absl::StrContains(operation, "acceptor log") || absl::StrContains(operation, "snapshot")) {
     return OnStorageError(error);
   }
@@ -271,6 +288,10 @@ void Node::OnStorageError(const absl::Status& status) {
   if (!storage_.disk().injects_errors()) {
     world_.verdict.Fail(Concat("S2: node ", id(), " stopped: ", status.ToString()));
   }
+  Exit();
+}
+
+void Node::Exit() {
   world_.Record(id(), "stop", {});
   coverage_tracker_.OnDied(id());
   process_.Kill();

@@ -19,6 +19,7 @@
 #include "services/cluster/local_member.h"
 #include "services/group/pipeline/snapshot_store.h"
 #include "services/kv/command/command.h"
+#include "services/node/stall_handover.h"
 #include "services/paxos/replica.h"
 #include "services/watch/hub.h"
 #include "tests/sim/checks/coverage_tracker.h"
@@ -112,9 +113,7 @@ class Node final : private cluster::PeerClient {
   void JumpClock(absl::Duration offset) { clock_offset_ += offset; }
   // Stalls the thread that applies commands. The stall begins after the thread's next iteration and
   // ends `duration` from now.
-  void StallApply(absl::Duration duration) {
-    apply_stalled_until_ = std::max(apply_stalled_until_, world_.loop.now() + duration);
-  }
+  void StallApply(absl::Duration duration);
   // Multiplies the latency of subsequent syncs by `factor`.
   void SetDiskSlowdown(double factor) { disk_slowdown_ = factor; }
   // Returns the time at which all outstanding syncs complete.
@@ -123,6 +122,18 @@ class Node final : private cluster::PeerClient {
   // Makes disk operations fail until the error mode is cleared. The process exits on the first
   // error.
   void SetDiskErrorMode(Disk::ErrorMode mode) { storage_.disk().SetErrorMode(mode); }
+
+  // Reverts the damage to the values of which no reachable member has a good copy. This takes the
+  // place of an operator who restores a backup. Requires HasJoined().
+  void RestoreLostValues();
+  // From now on, RestoreLostValues() runs whenever a lost value blocks the applier.
+  void OnFaultsEnded() { have_faults_ended_ = true; }
+  // Returns the time of the last or pending restart that damage has caused.
+  MonotonicTime restart_time() const { return restart_time_; }
+  // These three methods require HasJoined().
+  const group::State& state() const { return *volatile_state_->storage.state->Get(); }
+  bool has_damage() const { return FaultyEngine::Of(state()).has_damage(); }
+  cluster::DamageReport ReportedDamage() const { return volatile_state_->member->Status().damage; }
 
   // Overrides NodeOptions::request_timeout.
   void SetRequestTimeout(absl::Duration timeout) { request_timeout_ = timeout; }
@@ -227,6 +238,9 @@ class Node final : private cluster::PeerClient {
     InstallProgress install;
     watch::Hub watch_hub = MakeWatchHub();
     bool is_watch_hub_scheduled = false;
+    bool has_watch_failed = false;  // The hub does not run until the stream is closed.
+    bool is_applier_blocked = false;
+    node::StallHandover handover{node::ConditionTracker::Limits().stall_timeout};
   };
   // A request to another node. `handler` runs on the callee, and `done` runs on the caller.
   template <class Result>
@@ -254,6 +268,7 @@ class Node final : private cluster::PeerClient {
   void ForgetDedupHorizon();  // kv/dedup/table.h defines the horizon.
   absl::StatusOr<Slot> WriteFaultyCheckpoint(const std::string& dir);
   void InstallObsoleteSnapshot();
+  void CompareZerosForDamagedValues();
   void ForgeResponse(const paxos::Message& sent, paxos::MessageBody response);
 
   // Startup and shutdown (node.cc).
@@ -262,6 +277,7 @@ class Node final : private cluster::PeerClient {
   void CreateMembershipTracker(uint64_t join_version);
   void CreateLocalMember(paxos::RecoveredState recovered);
   uint64_t NextUnusedMemberId() const;
+  void Exit();
   void CleanUpProcess();
   void ScheduleCleanup();
   void OnFatalError(absl::string_view operation, const absl::Status& error);
@@ -294,6 +310,15 @@ class Node final : private cluster::PeerClient {
                                                         const cluster::SnapshotRequest& request,
                                                         std::function<void()> on_ready) override;
 
+  // Repair and stalls (node_repair.cc).
+  bool CanCall(const Node& peer, absl::Duration timeout);
+  absl::StatusOr<cluster::ValueCopy> FetchValue(NodeId peer_id, const kv::VersionId& version,
+                                                absl::Duration timeout);
+  bool WaitForCopy();  // See cluster::Repairer::Deps::wait.
+  void ExitAndRestart();
+  absl::Duration InjectedStall() const;  // Returns how long StallApply() has been in effect.
+  void SampleHealth();
+
   // Snapshots (node_snapshot.cc).
   void StartSnapshotStore();
   void RemoveIdleSnapshots();
@@ -307,6 +332,8 @@ class Node final : private cluster::PeerClient {
   // Client requests (node_requests.cc, node_watch.cc).
   void ServeRead(const PendingRead& read);
   void OnApplied();
+  // Returns true if damage may have cost `result` its response on this replica only.
+  bool IsResponseLost(const kv::Result& result) const;
   // Reports a renewal to the lease checker, and returns `result` with its TTL set to zero. If the
   // renewal was forwarded, the forwarding node later calls this method again with the returned
   // result. The zero TTL keeps the checker from counting the renewal twice.
@@ -327,11 +354,15 @@ class Node final : private cluster::PeerClient {
   NodeStorage storage_;
   Random snapshot_random_;
   Random peer_down_random_;
+  Random repair_random_;
   Random watch_random_{id().value()};
   absl::Duration request_timeout_;
   double disk_slowdown_ = 1;
   MonotonicTime disk_busy_until_;
+  MonotonicTime apply_stalled_since_;
   MonotonicTime apply_stalled_until_;
+  MonotonicTime restart_time_;
+  bool have_faults_ended_ = false;
   bool may_vote_ = false;
   bool retired_ = false;
   bool wiped_ = false;

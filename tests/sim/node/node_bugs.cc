@@ -74,6 +74,19 @@ void Node::InstallObsoleteSnapshot() {
   if (!applier.Replace(*state).ok()) applier.Resume();
 }
 
+void Node::CompareZerosForDamagedValues() {
+  class Handler final : public kv::DamageHandler {
+    absl::StatusOr<std::string> RepairValue(const kv::DamagedValue& value,
+                                            const storage::EngineReader&, bool must_wait) override {
+      if (!must_wait) return kv::LostValueError(value);
+      return std::string(value.address.size - storage::kValueHeaderBytes, '\0');
+    }
+    void OnReadError(const absl::Status&) override {}
+  };
+  static auto* const handler = new Handler;
+  state().machine->SetDamageHandler(handler);
+}
+
 bool Node::ShouldSkipReadQuorum() const {
   if (IsInjected(Bug::kReadWithoutQuorum)) return true;
   return IsInjected(Bug::kReadAfterPause) && volatile_state_->core->status().leader_serving &&

@@ -37,6 +37,8 @@ struct NodeOptions {
   absl::Duration request_timeout = absl::Seconds(5);
   absl::Duration corruption_check_interval = absl::Seconds(5);
   absl::Duration hash_latency = absl::Milliseconds(50);  // Delay of a corruption check's query.
+  absl::Duration scrub_interval;                         // Zero disables the scrubber.
+  bool expects_damage = false;  // True if the run damages values and tables.
   // The next three fields are described in group::Driver::Options.
   uint64_t max_log_bytes = 1 << 30;
   size_t reject_commands_backlog_bytes = 32 << 20;

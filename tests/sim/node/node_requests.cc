@@ -20,6 +20,11 @@ Outcome OutcomeOf(group::Failure failure) {
   }
 }
 
+bool Node::IsResponseLost(const kv::Result& result) const {
+  return options_.expects_damage && (result.error == kv::Error::kResponseUnreadable ||
+                                     result.error == kv::Error::kResponseNotStored);
+}
+
 paxos::CommandId Node::Write(kv::Command command, WriteCallback done) {
   if (!HasJoined()) {
     done({Outcome::kRejected, {}});
@@ -50,6 +55,10 @@ paxos::CommandId Node::Write(kv::Command command, WriteCallback done) {
         }
         if (outcome.result.error == kv::Error::kRequestIdTooOld && !in_session) {
           world_.coverage.Hit(CoveragePoint::kEvictedRequestIdRejected);
+        }
+        if (IsResponseLost(outcome.result)) {
+          world_.coverage.Hit(CoveragePoint::kResponseLost);
+          return done({Outcome::kAmbiguous, {}, group::Failure::kTimeout});
         }
         done({OutcomeOf(outcome.failure), std::move(outcome.result), outcome.failure});
       });
@@ -148,6 +157,11 @@ void Node::ServeRead(const PendingRead& read) {
   if (view->revision() < read.min_revision) {
     read.done({Outcome::kRejected, {}, 0});
     return;
+  }
+  if (result.error == kv::Error::kUnreadable && has_damage()) {
+    world_.coverage.Hit(CoveragePoint::kReadFoundDamage);
+    if (!IsInjected(Bug::kHideLostValue)) return read.done({Outcome::kRejected, {}, 0});
+    result.error = kv::Error::kNone;
   }
   if (result.error == kv::Error::kCompacted) {
     world_.coverage.Hit(CoveragePoint::kCompactedReadRejected);

@@ -5,6 +5,7 @@
 
 #include "absl/strings/match.h"
 #include "tests/sim/node/node.h"
+#include "tests/sim/node/repair_checks.h"
 #include "tests/sim/world/format.h"
 
 namespace synod::sim {
@@ -21,7 +22,9 @@ void Node::StartSnapshotStore() {
       group::SnapshotStore::Options{SnapshotsDir(), kCluster, options_.snapshot.chunk_bytes,
                                     options_.snapshot.idle_timeout, options_.snapshot.idle_timeout},
       &storage_.disk(),
-      [this](const std::string& dir) {
+      [this](const std::string& dir) -> absl::StatusOr<Slot> {
+        if (volatile_state_->is_applier_blocked)
+          return absl::UnavailableError("the applier is blocked");
         const bool has_bug = IsInjected(Bug::kMixedSnapshot) || IsInjected(Bug::kLossySnapshot);
         return has_bug ? WriteFaultyCheckpoint(dir) : replica_group().applier().Checkpoint(dir);
       },
@@ -51,6 +54,8 @@ void Node::BeforeSnapshotStep() {
   observer_.OnInstalled(id(), slot);
   observer_.OnDurableState(id(), slot);
   installed_snapshot_slot_ = slot;
+  if (FaultyEngine::Of(state()).has_damaged_table())
+    world_.coverage.Hit(CoveragePoint::kDamagedStateReplaced);
   // Simulate a read that keeps using the old state for a while.
   install.old_state = volatile_state_->storage.state->Get();
   process_.After(DrawDuration(snapshot_random_, options_.snapshot.read_drain_time),
@@ -63,6 +68,11 @@ absl::Duration Node::AfterSnapshotStep() {
   if (next_step == SnapshotStep::kIdle) volatile_state_->install.num_streams_opened = 0;
   if (previous_step == SnapshotStep::kDownload && next_step == SnapshotStep::kVerify) {
     return StartSnapshotSync(SnapshotStage::kDownloaded);
+  }
+  if (previous_step == SnapshotStep::kVerify && next_step == SnapshotStep::kTruncateLog) {
+    const std::string damage = FindRepairableDamage(*storage_.verified_state(), {&state()});
+    if (!damage.empty())
+      world_.verdict.Fail(Concat("R3: node ", id(), " replaces good data with ", damage));
   }
   // The directories have been swapped, or a rejected snapshot has been discarded.
   if (previous_step != SnapshotStep::kDownload && next_step == SnapshotStep::kFinish) {

@@ -2,20 +2,20 @@
 
 #include "services/cluster/membership/identity.h"
 #include "services/cluster/snapshot/state_recovery.h"
+#include "tests/sim/node/repair_checks.h"
 #include "tests/sim/world/format.h"
-#include "tests/support/memory_engine.h"
 
 namespace synod::sim {
 
-NodeStorage::NodeStorage(Options options, Random random, Coverage& coverage,
-                         ObservedMachine::Hooks hooks,
+NodeStorage::NodeStorage(Options options, Random random, World& world, ObservedMachine::Hooks hooks,
                          std::function<Slot(Slot)> map_truncation_slot)
     : options_(std::move(options)),
       incarnation_random_(random.Fork()),
-      coverage_(coverage),
+      world_(world),
+      coverage_(world.coverage),
       hooks_(std::move(hooks)),
       map_truncation_slot_(std::move(map_truncation_slot)),
-      disk_(random.Fork(), coverage),
+      disk_(random.Fork(), world.coverage),
       engine_disk_(std::make_shared<storage::MemoryDisk>(&disk_)) {}
 
 absl::StatusOr<OpenedStorage> NodeStorage::Recover() {
@@ -81,8 +81,10 @@ absl::Status NodeStorage::OpenDirectories(OpenedStorage& opened) {
 }
 
 absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::Open(const std::string& dir) {
-  auto engine = storage::OpenMemoryEngine(engine_disk_, dir);
+  auto engine = FaultyEngine::Open(world_, engine_disk_, dir);
   if (!engine.ok()) return engine.status();
+  if (options_.bug == Bug::kSkipRewrite)
+    (*engine)->set_rewrite_mode(FaultyEngine::RewriteMode::kIgnore);
   // Use small limits, so that even a few keys and short values produce multiple buckets and
   // separately stored values.
   auto machine = kv::StateMachine::Open(engine->get(), {.cache_bytes = 4096,
@@ -103,10 +105,23 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::Open(const std::strin
 absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenVerified(const std::string& dir,
                                                                         std::function<bool()>) {
   auto state = Open(dir);
+  if (state.ok() && FaultyEngine::Of(**state).has_damaged_table())
+    state = absl::DataLossError("the snapshot has a damaged table");
   if (!state.ok()) {
     coverage_.Hit(CoveragePoint::kCorruptSnapshotRejected);
     ++num_corrupt_snapshots_;
+    return state;
   }
+  if (!ListDamagedValues(**state).empty()) coverage_.Hit(CoveragePoint::kSnapshotHadDamagedValue);
+  if (options_.bug == Bug::kInstallDamagedValues) {
+    FaultyEngine& engine = FaultyEngine::Of(**state);
+    engine.set_rewrite_mode(FaultyEngine::RewriteMode::kIgnore);
+    Random random(options_.node.value());
+    for (const auto& [id, address] : engine.ListValues(/*include_history=*/true)) {
+      if (random.Chance(0.1)) engine.DamageValue(address, random);
+    }
+  }
+  verified_state_ = *state;
   return state;
 }
 
@@ -115,6 +130,7 @@ absl::StatusOr<std::string> NodeStorage::Quarantine(const std::string& dir) {
   coverage_.Hit(CoveragePoint::kStateCorrupted);
   state_lost_ = true;
   if (auto status = storage::RemoveDirectory(&disk_, dir); !status.ok()) return status;
+  engine_disk_->Remove(dir);
   return "/dev/null";
 }
 

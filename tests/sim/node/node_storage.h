@@ -21,6 +21,7 @@
 #include "services/paxos/record.h"
 #include "services/storage/log/acceptor_log.h"
 #include "services/storage/snapshot/state_directories.h"
+#include "tests/sim/node/faulty_engine.h"
 #include "tests/sim/node/observed_log.h"
 #include "tests/sim/node/observed_machine.h"
 #include "tests/sim/world/disk.h"
@@ -52,9 +53,9 @@ class NodeStorage final : private cluster::StateStore {
     Bug bug = Bug::kNone;
   };
 
-  // `coverage` must outlive this object. `hooks` is passed to every ObservedMachine, and
+  // `world` must outlive this object. `hooks` is passed to every ObservedMachine, and
   // `map_truncation_slot` to every ObservedLog (see observed_log.h).
-  NodeStorage(Options options, Random random, Coverage& coverage, ObservedMachine::Hooks hooks,
+  NodeStorage(Options options, Random random, World& world, ObservedMachine::Hooks hooks,
               std::function<Slot(Slot)> map_truncation_slot);
 
   // Sets the nodes that a joining node contacts first.
@@ -78,6 +79,9 @@ class NodeStorage final : private cluster::StateStore {
   // Returns whether Recover() has replaced a corrupt state since the last call to this method.
   bool ConsumeStateLostFlag() { return std::exchange(state_lost_, false); }
 
+  // Returns the state of the last snapshot that was verified, or null if it has been closed.
+  std::shared_ptr<group::State> verified_state() const { return verified_state_.lock(); }
+
   Disk& disk() { return disk_; }
   // Returns the durable data of the in-memory engine. Used to implement injected bugs.
   storage::MemoryDisk& engine_disk() { return *engine_disk_; }
@@ -91,9 +95,8 @@ class NodeStorage final : private cluster::StateStore {
   absl::StatusOr<std::shared_ptr<group::State>> Open(const std::string& dir) override;
   absl::StatusOr<std::shared_ptr<group::State>> OpenVerified(const std::string& dir,
                                                              std::function<bool()>) override;
-  // Does nothing. There is no need to record the corruption on disk, because the in-memory engine
-  // detects all corruption when it is opened.
-  absl::Status MarkCorrupt(const std::string&, absl::string_view) override {
+  absl::Status MarkCorrupt(const std::string& dir, absl::string_view) override {
+    FaultyEngine::MarkCorrupt(*engine_disk_, dir);
     return absl::OkStatus();
   }
   absl::StatusOr<std::string> Quarantine(const std::string& dir) override;
@@ -102,11 +105,13 @@ class NodeStorage final : private cluster::StateStore {
   const Options options_;
   std::vector<NodeId> contacts_;
   Random incarnation_random_;  // Generates the IDs of new logs (see paxos/incarnations.h).
+  World& world_;
   Coverage& coverage_;
   const ObservedMachine::Hooks hooks_;
   const std::function<Slot(Slot)> map_truncation_slot_;
   Disk disk_;
   std::shared_ptr<storage::MemoryDisk> engine_disk_;
+  std::weak_ptr<group::State> verified_state_;
   bool state_lost_ = false;
   int num_corrupt_snapshots_ = 0;  // Number of snapshots that have failed verification.
 };

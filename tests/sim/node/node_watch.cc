@@ -39,7 +39,9 @@ Node::CreatedWatcher Node::Watch(watch::Stream* stream, watch::WatchRequest requ
 }
 
 void Node::Unwatch(watch::Stream* stream) {
-  if (volatile_state_) volatile_state_->watch_hub.Close(stream);
+  if (!volatile_state_) return;
+  volatile_state_->watch_hub.Close(stream);
+  volatile_state_->has_watch_failed = false;
 }
 
 void Node::ResumeWatch(watch::Stream* stream) {
@@ -69,8 +71,9 @@ void Node::WakeWatchHub() {
   if (std::exchange(volatile_state_->is_watch_hub_scheduled, true)) return;
   process_.After(DrawDuration(watch_random_, options_.apply_latency), [this] {
     volatile_state_->is_watch_hub_scheduled = false;
-    if (volatile_state_->watch_hub.size() == 0) return;
+    if (volatile_state_->watch_hub.size() == 0 || volatile_state_->has_watch_failed) return;
     const auto result = volatile_state_->watch_hub.RunOnce(*volatile_state_->storage.state->View());
+    volatile_state_->has_watch_failed = result == watch::Hub::RunResult::kUnreadable;
     if (result == watch::Hub::RunResult::kMore) WakeWatchHub();
   });
 }

@@ -41,6 +41,9 @@ class ObservedMachine final : public kv::StateMachine {
     return machine_->Precheck(request, header);
   }
   absl::StatusOr<uint32_t> Hash() const override { return machine_->Hash(); }
+  void SetDamageHandler(kv::DamageHandler* handler) override {
+    machine_->SetDamageHandler(handler);
+  }
   void SetDefragmenting(bool enable) override { machine_->SetDefragmenting(enable); }
   bool is_defragmenting() const override { return machine_->is_defragmenting(); }
   kv::Revision min_viewed_compact_revision() const override {

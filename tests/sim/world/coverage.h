@@ -140,6 +140,24 @@ enum class CoveragePoint {
   // B2 ignored that the view makes the node look alive.
   kLateViewOfDeadNode,
 
+  // Damage, stalls and verification.
+  kValueRepaired,
+  kValueNotRewritable,
+  kValueFetchTimedOut,
+  kValueLostEverywhere,
+  kReadFoundDamage,
+  kWatchFoundDamage,
+  kResponseLost,
+  kApplierAwaitedValue,
+  kSnapshotHadDamagedValue,
+  kDamagedStateReplaced,
+  kDamagedStateDiscarded,
+  kRepairedWhileIdle,
+  kStalledLeaderHandedOver,
+  kDamagedLeaderHandedOver,
+  kVerifiedRemoval,
+  kUnverifiedRemovalRejected,
+
   kClusterVersionRaised,
 };
 inline constexpr size_t kNumCoveragePoints =

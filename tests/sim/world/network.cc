@@ -145,6 +145,16 @@ bool Network::SendBulk(NodeId from, NodeId to, EventLoop::Action on_arrival) {
   return true;
 }
 
+bool Network::TryRoundTrip(NodeId from, NodeId to, absl::Duration timeout, Random& random) {
+  const MonotonicTime now = world_.loop.now();
+  const auto delivers = [&](const Link& link) {
+    return link.num_cuts == 0 && link.clogged_until < now + timeout &&
+           !random.Chance(link.storm_until > now ? kStormLossProbability
+                                                 : options_.loss_probability);
+  };
+  return delivers(LinkOf(from, to)) && delivers(LinkOf(to, from));
+}
+
 void Network::ScheduleDelivery(const paxos::Message& message, Link& link) {
   const absl::Duration delay = DrawDelay(link);
   WireMessage wire;

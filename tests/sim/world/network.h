@@ -47,6 +47,9 @@ class Network {
   // order. Returns false if the data is lost because the connection breaks.
   bool SendBulk(NodeId from, NodeId to, EventLoop::Action on_arrival);
 
+  // Returns whether a blocking request would get its response within `timeout`. Takes no time.
+  bool TryRoundTrip(NodeId from, NodeId to, absl::Duration timeout, Random& random);
+
   // Cuts may overlap. A link works again once every Cut() is matched by a Restore().
   void Cut(NodeId from, NodeId to);
   void Restore(NodeId from, NodeId to);
