@@ -95,7 +95,7 @@ namespace fs = std::filesystem;
 // The state machine applies this many slots per call, which bounds the memory for the results.
 constexpr size_t kReplayBatchSlots = 64;
 
-// Copies the file or directory `from`, if it exists. The engine never modifies the SST files and
+// Copies the file or directory `from`, if it exists. The engine never modifies the SST, parity and
 // value log files that it finds when it is opened, so symbolic links can stand in for them.
 // Deleting such a file from the copy removes only the link.
 absl::Status CopyState(const fs::path& from, const fs::path& to) {
@@ -108,7 +108,7 @@ absl::Status CopyState(const fs::path& from, const fs::path& to) {
     for (const std::string& name : names) RETURN_IF_ERROR(CopyState(from / name, to / name));
     return absl::OkStatus();
   }
-  if (from.extension() == ".sst" ||
+  if (from.extension() == ".sst" || from.extension() == ".parity" ||
       absl::StartsWith(from.filename().string(), storage::kValueFilePrefix)) {
     const fs::path target = fs::absolute(from, error);
     if (!error) fs::create_symlink(target, to, error);

@@ -12,15 +12,18 @@
 #include <cstring>
 #include <filesystem>
 #include <memory>
+#include <optional>
 #include <string>
 #include <system_error>
 #include <utility>
 #include <vector>
 
+#include "absl/cleanup/cleanup.h"
 #include "absl/status/status.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
 #include "services/storage/env.h"
+#include "services/storage/media.h"
 #include "services/storage/pacer.h"
 #include "services/storage/read_watch.h"
 
@@ -199,8 +202,12 @@ class PosixFile final : public File {
   }
 
   absl::StatusOr<std::string> ReadAt(uint64_t offset, size_t size) const override {
-    std::string data(size, '\0');
     const WatchedRead watched;
+    if (UncachedReads::is_enabled()) {
+      auto bytes = ReadDirect(offset, size);
+      if (bytes) return *std::move(bytes);
+    }
+    std::string data(size, '\0');
     size_t total_read = 0;
     while (total_read < size) {
       const ssize_t bytes_read = ::pread(fd_, data.data() + total_read, size - total_read,
@@ -240,6 +247,26 @@ class PosixFile final : public File {
   }
 
  private:
+  // Returns nothing if direct I/O is unavailable. The kernel first writes back any dirty pages.
+  std::optional<absl::StatusOr<std::string>> ReadDirect(uint64_t offset, size_t size) const {
+    const int fd = ::open(path_.c_str(), O_RDONLY | O_DIRECT | O_CLOEXEC);
+    if (fd < 0) return std::nullopt;
+    const absl::Cleanup close_file = [fd] { ::close(fd); };
+    if (!IsSameFile(fd, fd_)) return std::nullopt;
+    const size_t skipped = offset % kPageBytes;
+    const size_t length = PageCount(skipped + size) * kPageBytes;
+    std::string buffer(length + kPageBytes, '\0');
+    const size_t padding = -reinterpret_cast<uintptr_t>(buffer.data()) % kPageBytes;
+    const ssize_t count = TEMP_FAILURE_RETRY(
+        ::pread(fd, &buffer[padding], length, static_cast<off_t>(offset - skipped)));
+    if (count < 0 && errno == EIO) return ErrnoError("read", path_, EIO);
+    if (count < 0) return std::nullopt;
+    buffer.resize(padding + std::min(static_cast<size_t>(count), skipped + size));
+    buffer.erase(0, padding + skipped);
+    if (buffer.size() < size && offset + buffer.size() < Size().value_or(0)) return std::nullopt;
+    return buffer;
+  }
+
   // Prefetches the pages ahead of the write position. A partial write to an uncached page stalls
   // while the kernel reads that page, and a log segment that was created long ago may not be cached
   // at all.

@@ -138,8 +138,13 @@ class Engine : public EngineReader {
   // Returns the names of the files that hold the columns. Thread-safe, as is the next method.
   virtual std::vector<std::string> ListTables() const { return {}; }
   // Reads one of those files and returns its size, or 0 if it has become obsolete. Returns DataLoss
-  // if it is damaged.
+  // if it has damage that cannot be corrected. Creates the table's parity if necessary.
   virtual absl::StatusOr<uint64_t> VerifyTable(const std::string& /*name*/) const { return 0; }
+  // Corrects small damage in all of those files, as any read does for the part that it covers.
+  // Thread-safe, as is the next method.
+  virtual void CorrectTables() const {}
+  // Returns the number of damaged pages that the engine has corrected, including while opening.
+  virtual uint64_t corrected_pages() const { return 0; }
 
   // Creates a consistent copy in `dir`, which must not exist. The copy shares files with this
   // engine. Only the writer may call this method.

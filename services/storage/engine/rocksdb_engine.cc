@@ -20,10 +20,13 @@
 #include "common/base/status_macros.h"
 #include "services/storage/engine/range_compactor.h"
 #include "services/storage/engine/rocksdb_compat.h"
+#include "services/storage/engine/rocksdb_manifest.h"
 #include "services/storage/engine/rocksdb_options.h"
 #include "services/storage/engine/rocksdb_pacing.h"
 #include "services/storage/engine/rocksdb_status.h"
 #include "services/storage/engine/rocksdb_value_log.h"
+#include "services/storage/engine/table_parity.h"
+#include "services/storage/media.h"
 
 namespace synod::storage {
 namespace {
@@ -90,6 +93,7 @@ class RocksdbIterator final : public EngineIterator {
     rocksdb::SetPerfLevel(rocksdb::PerfLevel::kEnableCount);
     if (!lower_.empty()) options.iterate_lower_bound = &lower_slice_;
     if (!upper_.empty()) options.iterate_upper_bound = &upper_slice_;
+    options.fill_cache = !UncachedReads::is_enabled();
     it_.reset(db->NewIterator(options, handle));
   }
   RocksdbIterator(const RocksdbIterator&) = delete;
@@ -216,7 +220,11 @@ struct DatabaseDeps {
       : value_log(ValueLogOptions(options)), pacing(env.get(), options.write_buffer_bytes) {}
 
   ValueLog value_log;
-  const std::unique_ptr<rocksdb::Env> env = NewValueLogSyncingEnv(&value_log);
+  const std::unique_ptr<rocksdb::Env> syncing_env = NewValueLogSyncingEnv(&value_log);
+  const std::shared_ptr<ParityFileSystem> parity =
+      std::make_shared<ParityFileSystem>(syncing_env->GetFileSystem());
+  const std::unique_ptr<rocksdb::Env> env = rocksdb::NewCompositeEnv(parity);
+  uint64_t manifest_corrections = 0;
   RocksdbPacing pacing;
   std::array<std::shared_ptr<DroppedRange>, kNumColumns> dropped_ranges;
 };
@@ -348,12 +356,20 @@ class RocksdbEngine final : public Engine {
     if (table == tables.end()) return 0;
     const auto column = std::ranges::find(handles_, table->column_family_name,
                                           &rocksdb::ColumnFamilyHandle::GetName);
-    const rocksdb::Status status = rocksdb::VerifySstFileChecksum(
-        db_->GetOptions(*column), rocksdb::EnvOptions(), table->db_path + name);
+    const absl::Status status = VerifyTableFile(table->db_path + name, db_->GetOptions(*column));
     if (status.ok()) return table->size;
     // A compaction may have truncated or deleted the file in the meantime.
     if (std::ranges::count(ListTables(), name) == 0) return 0;
-    return FromRocksdbRead(status, absl::StrCat("verify ", table->db_path));
+    return status;
+  }
+
+  void CorrectTables() const override {
+    for (const rocksdb::LiveFileMetaData& table : LiveTables()) {
+      deps_->parity->Scan(table.db_path + table.name).IgnoreError();
+    }
+  }
+  uint64_t corrected_pages() const override {
+    return deps_->parity->corrected_pages() + deps_->manifest_corrections;
   }
 
   absl::Status Checkpoint(const std::string& dir) override {
@@ -383,6 +399,14 @@ class RocksdbEngine final : public Engine {
     std::vector<rocksdb::LiveFileMetaData> tables;
     db_->GetLiveFilesMetaData(&tables);
     return tables;
+  }
+
+  absl::Status VerifyTableFile(const std::string& path, const rocksdb::Options& options) const {
+    ASSIGN_OR_RETURN(const std::string parity, deps_->parity->Scan(path));
+    const rocksdb::Status status =
+        rocksdb::VerifySstFileChecksum(options, rocksdb::EnvOptions(), path);
+    if (status.ok()) deps_->parity->StoreParity(path, parity);
+    return FromRocksdbRead(status, absl::StrCat("verify ", path));
   }
 
   absl::Status Compact(const RangeCompactor::Range& range, std::atomic<bool>* cancel) {
@@ -458,6 +482,7 @@ absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOpt
                                absl::StrCat("engine: create directory ", options.dir));
   }
   auto deps = std::make_unique<DatabaseDeps>(options);
+  ASSIGN_OR_RETURN(deps->manifest_corrections, CorrectRocksdbManifest(options.dir));
   ValueLog& value_log = deps->value_log;
   rocksdb::DBOptions database_options = DatabaseOptions(options, deps->env.get());
   deps->pacing.Install(database_options);
@@ -471,6 +496,7 @@ absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOpt
   const rocksdb::Status status =
       OpenDatabase(owned_db, database_options, options.dir, columns, &column_handles);
   if (!status.ok()) return FromRocksdbOpen(status, options.dir);
+  deps->parity->RemoveOrphans(options.dir);
   ColumnHandles handles;
   std::copy(column_handles.begin(), column_handles.end(), handles.begin());
   rocksdb::DB* const db = owned_db.get();

@@ -8,6 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
 #include "common/base/status_macros.h"
+#include "services/storage/media.h"
 
 namespace synod::storage {
 namespace {
@@ -113,7 +114,7 @@ absl::StatusOr<std::string> ValueFile::Read(uint32_t offset, uint32_t size) cons
     }
   }
   if (written_end <= offset) return buffered;
-  if (size < kBlockBytes) Preload(offset);
+  if (size < kBlockBytes && !UncachedReads::is_enabled()) Preload(offset);
   auto bytes = ReadWritten(offset, static_cast<uint32_t>(written_end - offset));
   if (bytes.ok()) bytes->append(buffered);
   return bytes;
@@ -158,11 +159,15 @@ absl::Status ValueFile::Rewrite(ValueExtent address, absl::string_view value) co
   if (const uint32_t written_bytes = written_bytes_; written_bytes > address.offset) {
     const absl::StatusOr<std::unique_ptr<File>> file = directory_.env->Open(path_);
     if (!file.ok()) return ToReadError(file.status());
-    absl::Status status = (*file)->WriteAt(
-        address.offset, absl::string_view(record).substr(0, written_bytes - address.offset));
+    absl::ReleasableMutexLock lock(&write_mutex_);  // The write may cover adjacent records.
+    absl::Status status =
+        OverwriteDamage(**file, address.offset,
+                        absl::string_view(record).substr(0, written_bytes - address.offset));
+    lock.Release();
     if (status.ok()) status = (*file)->Sync();
     if (!status.ok()) return ToReadError(status);
   }
+  const UncachedReads uncached;
   ASSIGN_OR_RETURN(record, Read(address.offset, address.size));
   return ParseValueRecord(address, record).status();
 }

@@ -90,7 +90,7 @@ class ValueFile {
   const std::string path_;
   mutable std::vector<std::atomic<bool>> is_preloaded_;  // One per initially stored block.
 
-  absl::Mutex write_mutex_ ABSL_ACQUIRED_BEFORE(mutex_);  // Held during writes.
+  mutable absl::Mutex write_mutex_ ABSL_ACQUIRED_BEFORE(mutex_);  // Held during writes.
   std::shared_ptr<File> writer_ ABSL_GUARDED_BY(write_mutex_);
 
   mutable absl::Mutex mutex_;  // Never held during I/O. Required to modify the next two fields.

@@ -9,6 +9,8 @@
 #include "common/base/bytes.h"
 #include "common/base/status_macros.h"
 #include "services/storage/engine/value_record.h"
+#include "services/storage/log/tolerant_read.h"
+#include "services/storage/media.h"
 #include "services/storage/sealed.h"
 #include "services/storage/xxh3.h"
 
@@ -17,6 +19,7 @@ namespace {
 
 constexpr absl::string_view kSnapshotMagic = "SYNDSNP2";
 constexpr size_t kMaxNameBytes = 255;
+constexpr size_t kMaxUnreadableBytes = 64 << 10;  // Per chunk. Beyond it, the transfer fails.
 
 // File names come from another process and are used in paths, so they must be validated.
 bool IsValidFileName(absl::string_view name) {
@@ -114,6 +117,15 @@ absl::StatusOr<std::string> ReadSnapshotChunk(Env* env, const std::string& dir,
   const std::string path = absl::StrCat(dir, "/", entry.name);
   ASSIGN_OR_RETURN(const auto file, env->Open(path));
   auto chunk = file->ReadAt(offset, size);
+  if (!chunk.ok() && !HasFileChecksum(entry.name)) {
+    // Nothing rewrites a bad sector that holds only dead values. The receiver repairs live ones.
+    const UncachedReads uncached;
+    TolerantReadResult read = ReadTolerantly(*file, offset, size);
+    uint64_t lost_bytes = 0;
+    for (const UnreadableRange& range : read.unreadable_ranges)
+      lost_bytes += range.end - range.first;
+    if (lost_bytes <= kMaxUnreadableBytes) chunk = std::move(read.bytes);
+  }
   if (chunk.ok() && chunk->size() != size) {
     return absl::DataLossError(absl::StrCat(path, ": unexpected end of file"));
   }

@@ -11,13 +11,15 @@
 namespace synod::node {
 
 // Flips a bit in the first data block of each SST file in `dir`. Files smaller than 4 KiB are
-// skipped so that the database can still be opened.
+// skipped so that the database can still be opened. Removes the parity, which would correct the
+// bit.
 inline void CorruptTables(const std::string& dir) {
   constexpr uint64_t kMinTableBytes = 4096;
   constexpr std::streamoff kFirstBlockOffset = 40;
   int corrupted_files = 0;
   for (const auto& entry : std::filesystem::directory_iterator(dir)) {
     if (entry.path().extension() != ".sst" || entry.file_size() < kMinTableBytes) continue;
+    std::filesystem::remove(std::filesystem::path(entry).replace_extension(".parity"));
     std::fstream table(entry.path(), std::ios::in | std::ios::out | std::ios::binary);
     table.seekg(kFirstBlockOffset);
     const char original = static_cast<char>(table.get());

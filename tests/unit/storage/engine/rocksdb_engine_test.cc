@@ -158,7 +158,7 @@ TEST_F(RocksdbEngineTest, CorruptionReturnsDataLoss) {
     if (entry.path().extension() != ".sst") continue;
     std::fstream file(entry.path(), std::ios::in | std::ios::out | std::ios::binary);
     file.seekp(2000);
-    file.put('#');
+    file << std::string(16 << 10, '#');  // More than the parity can correct.
   }
   const auto engine = OpenRocksdbEngine(Options());
   ASSERT_TRUE(engine.ok()) << engine.status();
