@@ -275,9 +275,7 @@ void LocalMember::PublishMembers(const paxos::ConfigurationHistory& configuratio
 }
 
 void LocalMember::ConnectToMembers(const paxos::ConfigurationHistory& configurations) {
-  PeerUrls peers = deps_.membership->PeersOf(configurations);
-  is_only_member_ = peers.empty();
-  deps_.peers->SetPeers(std::move(peers), VersionOf(configurations));
+  deps_.peers->SetPeers(deps_.membership->PeersOf(configurations), VersionOf(configurations));
 }
 
 void LocalMember::FetchSnapshot(const paxos::SnapshotFetch& request) {

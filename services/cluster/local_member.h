@@ -128,9 +128,6 @@ class LocalMember final : public Backend, private group::Host {
   DatabaseSize Size() const override;
   bool has_leader() const override { return deps_.status_cache->has_leader(); }
   uint64_t ballot_round() const override { return deps_.status_cache->ballot_round(); }
-  bool lacks_redundancy() const override {
-    return is_only_member_ || repairer_.report().lost_values > 0;
-  }
   void SetStatusChangeCallback(std::function<void()> callback) override;
   void SetApplyCallback(std::function<void()> callback) override;
   MonotonicTime Now() const override { return deps_.clock->Monotonic(); }
@@ -178,7 +175,6 @@ class LocalMember final : public Backend, private group::Host {
   const Deps deps_;
   const Callbacks callbacks_;
   Hook apply_hook_;  // Holds the callback passed to SetApplyCallback().
-  std::atomic<bool> is_only_member_{false};
   Repairer repairer_;
   std::unique_ptr<group::Worker> repair_worker_;
   group::Group group_;

@@ -136,8 +136,7 @@ void WriteSubmitter::Schedule(kv::Request request) {
         absl::StrCat("synod: key is too long (", key_bytes, " bytes, limit ", kv::kMaxKeyBytes,
                      "); move the excess data into the value")));
   }
-  if (const auto* txn = std::get_if<kv::TxnRequest>(&request);
-      txn && call_.backend().lacks_redundancy()) {
+  if (const auto* txn = std::get_if<kv::TxnRequest>(&request)) {
     std::vector<kv::RangeRequest> ranges;
     FindDecidingRanges(*txn, ranges);
     if (!ranges.empty()) return CheckValues(std::move(request), std::move(ranges));

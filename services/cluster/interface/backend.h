@@ -57,10 +57,6 @@ class Backend {
   // rejected. It must do no more than brief bookkeeping and notifying another thread.
   virtual uint64_t AwaitReadable(MonotonicTime deadline, group::ReadCallback done) = 0;
 
-  // Returns true if a damaged value is unlikely to be repaired, because this is the only member or
-  // because values have already been lost.
-  virtual bool lacks_redundancy() const { return false; }
-
   // Queries or renews a lease on the leader. `done` runs no later than `deadline`, and possibly on
   // the calling thread. A grant ID must come from a linearizable read for the same request.
   virtual void QueryLease(const LeaseQuery& query, MonotonicTime deadline,

@@ -347,6 +347,14 @@ TEST_F(DamagedFilesTest, LostValueCanBeOverwrittenOrDeleted) {
   cluster_->SaveBackup();
 }
 
+TEST_F(DamagedFilesTest, ComparisonOfValueLostOnAllMembersDoesNotBlockWrites) {
+  Start(3);
+  for (const int node : cluster_->members()) DamageValue(node, Key(1));
+  EXPECT_THAT(PutIfIntact(Key(1), "guarded", nullptr).error_message(), HasSubstr(Key(1)));
+  EXPECT_EQ(CodeAndMessage(client_->Put(Key(1), ValueOf(Key(1)), kTimeout)), kOk);
+  ExpectComparisonSucceeds(Key(1));
+}
+
 TEST_F(DamagedFilesTest, BackupAndRecoverySkipLostValuesOnlyOnRequest) {
   Start(1);
   const testing::TempDir dir;
