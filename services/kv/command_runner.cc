@@ -105,7 +105,10 @@ absl::StatusOr<Result> CommandRunner::FinishMutation(const Mutation& mutation,
                      : rules_.max_result_bytes - budget.remaining_response_bytes();
   state_.revision = mutation.revision();
   Result result = MakeResult(*std::move(response));
-  if (writes_.has_placeholders()) result.error = Error::kResponseUnreadable;
+  if (!writes_.lost_key().empty()) {
+    result.error = Error::kResponseUnreadable;
+    result.lost_key = writes_.lost_key();
+  }
   result.has_deferred_reads = budget.is_deferring();
   result.put_count = mutation.put_count();
   result.delete_count = mutation.delete_count();

@@ -94,7 +94,7 @@ class ReadView {
   // compaction revision return the same hash for the same `revision`, regardless of what they have
   // applied since. The hash is not compatible with etcd's. This method reads the whole store but
   // uses constant memory. It returns kCompacted if `revision` has been compacted.
-  virtual ReadResult<HashResponse> Hash(Revision revision, IsCancelled is_cancelled) const = 0;
+  virtual ReadResult<HashResponse> Hash(Revision revision, ReadLimits limits) const = 0;
 
   // Visits all keys that are live at the newest revision, in ascending order, until `visit` returns
   // false. `sub` is the sub-revision, which orders the changes within one revision. Uses constant

@@ -142,7 +142,9 @@ class SnapshotView final : public ReadView {
   Error ContinueRange(RangeCursor& cursor,
                       absl::FunctionRef<bool(const KeyValueView&)> sink) const override {
     if (const Error error = CheckReadable(cursor.request); error != Error::kNone) return error;
-    const absl::Status status = kv::ContinueRange(versions_, state_.revision, sink, cursor);
+    const auto never = [] { return false; };
+    const CancellableVersions versions(versions_, never, &cursor.lost_key);
+    const absl::Status status = kv::ContinueRange(versions, state_.revision, sink, cursor);
     return status.ok() ? Error::kNone : ToReadError(status);
   }
 
@@ -182,12 +184,12 @@ class SnapshotView final : public ReadView {
     return {status.ok() ? budget.error() : ToReadError(status), std::move(hints)};
   }
 
-  ReadResult<HashResponse> Hash(Revision revision, IsCancelled is_cancelled) const override {
+  ReadResult<HashResponse> Hash(Revision revision, ReadLimits limits) const override {
     if (!is_readable_) return {Error::kUnreadable, {}};
     if (revision <= 0) revision = state_.revision;
     if (revision < state_.compact_revision) return {Error::kCompacted, {}};
     if (revision > state_.revision) return {Error::kFutureRevision, {}};
-    const CancellableVersions versions(versions_, is_cancelled);
+    const CancellableVersions versions(versions_, limits.is_cancelled, limits.lost_key);
     const absl::StatusOr<uint32_t> hash = HashStore(versions, {state_.compact_revision, revision});
     if (!hash.ok()) return {ToReadError(hash.status()), {}};
     return {Error::kNone, {*hash, state_.compact_revision, revision}};

@@ -141,7 +141,7 @@ class MvccStateMachine final : public StateMachine {
       absl::MutexLock lock(&mutex_);
       view = OpenView(engine_, newest_state_, next_state_, dropped_revision_);
     }
-    const ReadResult<HashResponse> result = view->Hash(0, [] { return false; });
+    const ReadResult<HashResponse> result = view->Hash(0, {[] { return false; }});
     if (result.error == Error::kNone) return result.response.hash;
     return absl::DataLossError("cannot read the store");
   }

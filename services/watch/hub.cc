@@ -258,7 +258,7 @@ void Hub::Deliver(WatcherGroup& group) {
   for (Watcher* watcher : pending_watchers) {
     const bool was_writable = !watcher->stream->full_;
     DeliverTo(watcher, group);
-    if (watcher->eviction_reason == Watcher::Eviction::kTooLarge) DeliverLargeRevision(watcher);
+    if (watcher->eviction_reason == Watcher::Eviction::kReadsAlone) DeliverLargeRevision(watcher);
     if (was_writable && watcher->stream->full_) full_streams.push_back(watcher->stream);
   }
   group.ClearEvents();

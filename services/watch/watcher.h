@@ -82,9 +82,9 @@ class Watcher final : public IndexedRange {
   // The remaining fields are managed by WatcherGroup and Hub (see hub.h). A group reads history in
   // pages and may evict a watcher, which leaves the group at the end of the current page. The
   // watcher then catches up in an unsynced group (kDeferred), is canceled (kCompacted), or receives
-  // one revision from its stream (kTooLarge).
+  // one revision from its stream (kReadsAlone).
   enum class State : uint8_t { kSynced, kUnsynced, kWaiting, kBlocked };
-  enum class Eviction : uint8_t { kNone, kDeferred, kCompacted, kTooLarge };
+  enum class Eviction : uint8_t { kNone, kDeferred, kCompacted, kReadsAlone };
 
   State state = State::kWaiting;
   bool throttled = false;                      // Catches up in the hub's throttled lane.

@@ -181,7 +181,7 @@ void WatcherGroup::OnChange(const kv::Change& change) {
       watcher->revision_bytes = 0;
     watcher->revision_bytes += bytes;
     if (watcher->revision_bytes > limits_.max_revision_bytes)
-      Evict(watcher, Watcher::Eviction::kTooLarge, current_revision_);
+      Evict(watcher, Watcher::Eviction::kReadsAlone, current_revision_);
   }
   // Watchers with interleaved events can each stay below the limit.
   constexpr size_t kMaxOvershoot = 4;
@@ -189,9 +189,9 @@ void WatcherGroup::OnChange(const kv::Change& change) {
 }
 
 // Each stream reads this revision by itself, so only the streams that need the value fail.
-bool WatcherGroup::OnLostValue() {
+bool WatcherGroup::OnLostValue(absl::string_view /*key*/) {
   for (Watcher* watcher : matching_watchers_)
-    Evict(watcher, Watcher::Eviction::kTooLarge, current_revision_);
+    Evict(watcher, Watcher::Eviction::kReadsAlone, current_revision_);
   return true;
 }
 
@@ -215,7 +215,7 @@ void WatcherGroup::DropRevision(kv::Revision revision) {
   for (Watcher* watcher : pending_watchers_) {
     if (watcher == nullptr || watcher->eviction_reason != kNone) continue;
     if (events_[watcher->last_event_index].revision == revision)
-      Evict(watcher, kTooLarge, revision);
+      Evict(watcher, kReadsAlone, revision);
   }
   while (!events_.empty() && events_.back().revision == revision) {
     event_bytes_ -= SizeOf(events_.back());

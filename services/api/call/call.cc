@@ -128,6 +128,7 @@ void Call::CompleteInPieces(std::unique_ptr<PiecewiseResponse> response,
                             std::shared_ptr<const kv::ReadView> view, kv::Revision revision) {
   const size_t total_bytes = response->remaining_bytes();
   auto [error, piece] = response->NextPiece(*view, /*is_original_view=*/true);
+  if (error == kv::Error::kUnreadable) return Fail(UnreadableError(response->lost_key()));
   if (error != kv::Error::kNone) return reader_.FailOrRestart(error);
   if (response->remaining_bytes() == 0) return CompleteWith(std::move(piece), revision);
   // The remaining time depends on the client.
@@ -153,6 +154,7 @@ void Call::SendNextPiece() {
   if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
   const std::shared_ptr<const kv::ReadView> view = pinned_view();
   auto [error, piece] = pieces_->NextPiece(view ? *view : *backend().View(), view != nullptr);
+  if (error == kv::Error::kUnreadable) return Fail(UnreadableError(pieces_->lost_key()));
   if (error == kv::Error::kCompacted) RecordLimit(Limit::kSlowReader);
   if (error != kv::Error::kNone) return reader_.FailOrRestart(error);
   if (piece.empty()) return PostToLoop([this] { ScheduleNextPiece(); });

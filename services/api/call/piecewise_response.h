@@ -30,6 +30,9 @@ class PiecewiseResponse {
   // which the response was sized.
   virtual kv::ReadResult<std::string> NextPiece(const kv::ReadView& view,
                                                 bool is_original_view) = 0;
+
+  // Returns the key whose lost value made NextPiece() fail, if any.
+  virtual absl::string_view lost_key() const = 0;
 };
 
 }  // namespace synod::api

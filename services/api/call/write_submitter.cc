@@ -107,7 +107,7 @@ void WriteSubmitter::HandleRetryDuringNoSpaceAlarm(kv::Request request) {
   auto [error, result] = view->FindRetryResult({std::move(request), header_});
   if (error == kv::Error::kNone) error = result ? result->error : kv::Error::kNoSpace;
   if (error != kv::Error::kNone)
-    return owner_.Fail(result && header_.session ? SessionWriteError(error) : ToStatus(error));
+    return owner_.Fail(result ? WriteError(*result, header_.session.has_value()) : ToStatus(error));
   has_written_ = true;
   owner_.OnApplied(*std::move(result));
 }
@@ -287,8 +287,7 @@ void WriteSubmitter::OnOutcome(group::ProposeOutcome outcome) {
   if (error == kv::Error::kResponseTooLarge) call_.RecordLimit(Limit::kResponseSize);
   if (error == kv::Error::kResponseDropped) call_.RecordLimit(Limit::kResponseDropped);
   if (error == kv::Error::kAuthStoreTooLarge) call_.RecordLimit(Limit::kAuthSize);
-  if (error != kv::Error::kNone)
-    return owner_.Fail(is_in_session ? SessionWriteError(error) : ToStatus(error));
+  if (error != kv::Error::kNone) return owner_.Fail(WriteError(outcome.result, is_in_session));
   has_written_ = true;
   owner_.OnApplied(std::move(outcome.result));
 }

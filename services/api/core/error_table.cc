@@ -24,6 +24,13 @@ absl::Status MaybeExecuted(Reason reason, absl::Status status) {
 }
 
 // Converts auth errors. Any other error is reported as corruption.
+absl::Status UnreadableResponseError(absl::string_view lost_key) {
+  return {
+      kUnknown,
+      absl::StrCat("synod: write was applied, but its response needs the damaged value of key \"",
+                   absl::CHexEscape(lost_key), "\"")};
+}
+
 absl::Status AuthErrorToStatus(kv::Error error) {
   switch (error) {
     case kv::Error::kRootUserNotFound:
@@ -115,7 +122,7 @@ absl::Status ToStatus(kv::Error error) {
     case kv::Error::kUnreadable:
       return UnreadableError({});
     case kv::Error::kResponseUnreadable:
-      return {kUnknown, "synod: write was applied, but a value in its response is damaged"};
+      return UnreadableResponseError({});
     case kv::Error::kRequestIdInUse:
       return {kInvalidArgument,
               "synod: synod-request-id is already used by a different write; use a unique ID per "
@@ -153,8 +160,12 @@ absl::Status UnreadableError(absl::string_view lost_key) {
   return NotExecuted(Reason::kInternal, {kDataLoss, message});
 }
 
-absl::Status SessionWriteError(kv::Error error) {
-  absl::Status status = ToStatus(error);
+absl::Status WriteError(const kv::Result& result, bool is_in_session) {
+  const kv::Error error = result.error;
+  absl::Status status = error == kv::Error::kResponseUnreadable
+                            ? UnreadableResponseError(result.lost_key)
+                            : ToStatus(error);
+  if (!is_in_session) return status;
   rpc::Outcome outcome = rpc::OutcomeOf(status);
   outcome.is_stored = error != kv::Error::kSessionNotFound &&
                       error != kv::Error::kRequestIdTooOld && error != kv::Error::kRequestIdInUse;

@@ -21,9 +21,9 @@ absl::Status ToStatus(kv::Error error);
 absl::Status ToStatus(cluster::MemberRejection rejection);
 absl::Status ToStatus(group::Failure failure);
 
-// Like ToStatus(), for an error that the state machine returned for a write in a session. Sets
-// Outcome::is_stored if the session has recorded the error as the result of the write.
-absl::Status SessionWriteError(kv::Error error);
+// Like ToStatus(), for the result of a write. Sets Outcome::is_stored if a session has recorded the
+// error as the result.
+absl::Status WriteError(const kv::Result& result, bool is_in_session);
 
 // An etcd error that has no counterpart in the enums above.
 struct EtcdError {

@@ -160,4 +160,8 @@ kv::ReadResult<std::string> KvResponse::NextPiece(const kv::ReadView& view, bool
   return {kv::Error::kNone, std::move(piece)};
 }
 
+absl::string_view KvResponse::lost_key() const {
+  return segments_.empty() ? absl::string_view() : segments_.front().cursor.lost_key;
+}
+
 }  // namespace synod::api

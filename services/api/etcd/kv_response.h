@@ -38,6 +38,7 @@ class KvResponse final : public PiecewiseResponse {
   size_t remaining_bytes() const override { return remaining_bytes_; }
   size_t memory_bytes() const override;
   kv::ReadResult<std::string> NextPiece(const kv::ReadView& view, bool is_original_view) override;
+  absl::string_view lost_key() const override;
 
  private:
   // Encoded bytes, followed by the cursor's remaining pairs as field number `field`.

@@ -168,7 +168,7 @@ class HashCall final : public UnaryCall<Request, Response> {
     constexpr bool kIsHashKv = std::is_same_v<Request, pb::HashKVRequest>;
     kv::Revision revision = 0;  // Last revision to hash. 0 means the latest.
     if constexpr (kIsHashKv) revision = this->request_.revision();
-    const auto result = view.Hash(revision, this->reader().limits().is_cancelled);
+    const auto result = view.Hash(revision, this->reader().limits());
     if (result.error != kv::Error::kNone) return this->reader().FailOrRestart(result.error);
     this->response_.set_hash(result.response.hash);
     if constexpr (kIsHashKv) {

@@ -76,4 +76,9 @@ void LargeRevision::OnChange(const kv::Change& change) {
   events_ += EncodeEvent(change, request_.prev_kv);
 }
 
+bool LargeRevision::OnLostValue(absl::string_view key) {
+  lost_key_ = std::string(key);
+  return false;
+}
+
 }  // namespace synod::api

@@ -30,6 +30,8 @@ class LargeRevision final : private kv::ChangeReader {
   bool is_mid_message() const { return has_sent() && !is_done() && !request_.fragment; }
   int64_t watch_id() const { return request_.id; }
   kv::Revision revision() const { return envelope_.header().revision(); }
+  // The key whose lost value made NextPiece() fail, if any.
+  const std::string& lost_key() const { return lost_key_; }
 
  private:
   Interest InterestIn(kv::Revision change_revision, absl::string_view key, bool is_delete) override;
@@ -37,6 +39,7 @@ class LargeRevision final : private kv::ChangeReader {
   bool WantsBulkDelete(kv::Revision change_revision, absl::string_view lower,
                        absl::string_view upper) override;
   void OnChange(const kv::Change& change) override;
+  bool OnLostValue(absl::string_view key) override;
 
   // Adds the gRPC prefix and the envelope to `events` if they start a message.
   std::string Frame(std::string events);
@@ -54,6 +57,7 @@ class LargeRevision final : private kv::ChangeReader {
   // The state of the current step.
   std::string events_;
   int change_count_ = 0;
+  std::string lost_key_;
 };
 
 }  // namespace synod::api

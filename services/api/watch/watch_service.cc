@@ -274,7 +274,8 @@ void WatchService::OnPieceRead(WatchStream& stream, kv::ReadResult<std::string> 
   StreamState& state = streams_.at(stream.id());
   const LargeRevision& revision = *state.large_revision;
   state.is_reading_piece = false;
-  if (piece.error == kv::Error::kUnreadable) return End(stream, ToStatus(piece.error));
+  if (piece.error == kv::Error::kUnreadable)
+    return End(stream, UnreadableError(revision.lost_key()));
   if (piece.error == kv::Error::kNone) {
     stream.SendPiece(std::move(piece.response), revision.is_mid_message());
   } else if (revision.has_sent() || stream.has_held_responses()) {

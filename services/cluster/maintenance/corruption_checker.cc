@@ -33,7 +33,7 @@ constexpr kv::Revision kEmptyStoreRevision = 1;
 absl::StatusOr<kv::HashResponse> HashLatestRevision(Backend& backend,
                                                     const std::function<bool()>& is_cancelled) {
   const auto view = backend.View();
-  const kv::ReadResult<kv::HashResponse> result = view->Hash(view->revision(), is_cancelled);
+  const kv::ReadResult<kv::HashResponse> result = view->Hash(view->revision(), {is_cancelled});
   if (result.error == kv::Error::kNone) return result.response;
   if (result.error == kv::Error::kCancelled) return absl::CancelledError("shutdown requested");
   return absl::DataLossError("the initial corruption check cannot read the local store");
@@ -171,7 +171,7 @@ absl::StatusOr<kv::HashResponse> HashStore(Backend& backend, kv::Revision revisi
   if (read_failure != group::Failure::kNone) {
     return absl::UnavailableError("linearizable read failed on this member");
   }
-  const kv::ReadResult<kv::HashResponse> result = backend.View()->Hash(revision, is_cancelled);
+  const kv::ReadResult<kv::HashResponse> result = backend.View()->Hash(revision, {is_cancelled});
   switch (result.error) {
     case kv::Error::kNone:
       return result.response;

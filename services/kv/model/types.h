@@ -480,6 +480,7 @@ struct Result {
   int64_t remote_commands = 0;
   // Returns the request to its proposer if `error` is kAllowanceExceeded.
   std::shared_ptr<Request> unexecuted_request{};
+  std::string lost_key{};           // set if `error` is kResponseUnreadable
   bool has_deferred_reads = false;  // not set for a duplicate
   // A view for those reads that precedes any compaction in a later slot. Set by group::Applier.
   std::shared_ptr<const ReadView> view{};

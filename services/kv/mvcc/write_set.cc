@@ -169,12 +169,12 @@ absl::StatusOr<std::string> WriteSet::RepairValue(const DamagedValue& value, boo
   absl::StatusOr<std::string> copy =
       stored_.RepairValue(value, /*must_wait=*/value.use == ValueUse::kDecision);
   if (copy.ok() || value.use != ValueUse::kResponse) return copy;
-  has_placeholders_ = true;
+  lost_key_ = value.id.key;
   return std::string(value.address.size - storage::kValueHeaderBytes, '\0');
 }
 
 void WriteSet::Begin() {
-  has_placeholders_ = false;
+  lost_key_.clear();
   sizes_at_begin_ = {history_.size(), value_records_.size(), values_.size(),
                      replaced_values_.size()};
   newest_.Begin();

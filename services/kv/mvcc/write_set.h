@@ -91,9 +91,9 @@ class WriteSet final : public Versions {
 
   // If a value that only the response needs is lost, returns zeros of the same size, so that the
   // command is charged and deduplicated as on the other replicas. The caller must then discard the
-  // response, as has_placeholders() indicates until the next Begin().
+  // response, and lost_key() returns its key until the next Begin().
   absl::StatusOr<std::string> RepairValue(const DamagedValue& value, bool) const override;
-  bool has_placeholders() const { return has_placeholders_; }
+  const std::string& lost_key() const { return lost_key_; }
 
   // Begin() marks the start of a command. Undo() reverts the changes of that command.
   void Begin();
@@ -193,7 +193,7 @@ class WriteSet final : public Versions {
   Buckets& buckets_;
   const Layout layout_;
   size_t buffered_bytes_ = 0;
-  mutable bool has_placeholders_ = false;
+  mutable std::string lost_key_;
   PendingRecords newest_;  // records for the kCurrent column
   PendingRecords meta_;
   Records history_;

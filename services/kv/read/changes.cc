@@ -35,7 +35,7 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
     if (record.kind == HistoryRecord::Kind::kDelete) {
       change = MakeDeletion(position, key);
     } else if (!ReadPut(position, key, record, change)) {
-      return status_.ok() || SkipLostValue();
+      return status_.ok() || SkipLostValue(key);
     }
     if (interest == Interest::kChangeWithPrevKv && record.replaced &&
         record.replaced->dead_since() == Position()) {  // The key was live until this change.
@@ -171,10 +171,10 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
 
   bool Emit(const Change& change) {
     if (status_.ok()) reader_.OnChange(change);
-    return status_.ok() || SkipLostValue();
+    return status_.ok() || SkipLostValue(change.kv.key);
   }
-  bool SkipLostValue() {
-    if (IsLostValue(status_) && reader_.OnLostValue()) status_ = absl::OkStatus();
+  bool SkipLostValue(absl::string_view key) {
+    if (IsLostValue(status_) && reader_.OnLostValue(key)) status_ = absl::OkStatus();
     return status_.ok();
   }
   bool StopAt(Position position, absl::string_view key) {

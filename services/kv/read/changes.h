@@ -59,7 +59,7 @@ class ChangeReader {
 
   // Called instead of OnChange() if a value of the change is lost. Returns true to continue the
   // walk without this change, and false to fail it.
-  virtual bool OnLostValue() { return false; }
+  virtual bool OnLostValue(absl::string_view /*key*/) { return false; }
 };
 
 // Visits changes in the order in which they were made, starting at `from` and ending after

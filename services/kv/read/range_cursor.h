@@ -25,6 +25,7 @@ struct RangeCursor {
   size_t index_offset = 0;
   // Must be set to continue on a newer view, in which garbage collection may have moved values.
   bool has_changed_view = false;
+  std::string lost_key{};  // See ReadLimits.
 };
 
 // Receives the pairs of a range in order. The arguments are valid only during the call.

@@ -355,6 +355,26 @@ TEST_F(DamagedFilesTest, ComparisonOfValueLostOnAllMembersDoesNotBlockWrites) {
   ExpectComparisonSucceeds(Key(1));
 }
 
+TEST_F(DamagedFilesTest, EveryErrorNamesKeyOfLostValue) {
+  Start(1);
+  const std::string key = Key(kKeyCount - 1);  // A list has begun its response by then.
+  DamageValue(1, key);
+  EXPECT_THAT(client_->List("key/", Read::kLinearizable, kTimeout, nullptr).error_message(),
+              HasSubstr(key));
+  EXPECT_THAT(Synodctl({"endpoint", "hashkv"}).error, HasSubstr(key));
+  EXPECT_THAT(Synodctl({"put", key, "new", "--prev-kv"}).error, HasSubstr(key));
+
+  pb::TxnResponse written;
+  ASSERT_EQ(CodeAndMessage(PutIfIntact(Key(0), "watched", &written)), kOk);
+  Stop(1);  // Removes the event from memory.
+  DamageValue(1, "watched");
+  ASSERT_NO_FATAL_FAILURE(StartAndAwait(1));
+  ASSERT_TRUE(cluster_->AwaitServing(kTimeout));
+  const grpc::Status status = client_->Watch("watched", written.header().revision(), kTimeout,
+                                             [](const auto&) { return true; });
+  EXPECT_THAT(status.error_message(), HasSubstr("watched"));
+}
+
 TEST_F(DamagedFilesTest, BackupAndRecoverySkipLostValuesOnlyOnRequest) {
   Start(1);
   const testing::TempDir dir;

@@ -61,7 +61,7 @@ struct StateSummary {
       : revision(view.revision()),
         auth_enabled(view.auth().enabled()),
         encoded_auth(view.auth().Encode()),
-        other_state(absl::StrCat(view.Hash(0, [] { return false; }).response.hash, " ",
+        other_state(absl::StrCat(view.Hash(0, {[] { return false; }}).response.hash, " ",
                                  view.compact_revision(), " ",
                                  view.Alarms(kv::AlarmType::kNone).response.alarms.size())) {
     for (const kv::Lease& lease : view.Leases(0, 1000).response) {

@@ -36,8 +36,7 @@ absl::Status StatusOfReply(const Reply& reply, bool is_in_session) {
                             rpc::Execution::kNotExecuted);
   }
   if (const auto* read = std::get_if<ReadReply>(&reply)) return api::ToStatus(read->error);
-  const kv::Error error = std::get<WriteReply>(reply).result.error;
-  return is_in_session ? api::SessionWriteError(error) : api::ToStatus(error);
+  return api::WriteError(std::get<WriteReply>(reply).result, is_in_session);
 }
 
 }  // namespace

@@ -118,7 +118,7 @@ void Node::FetchHash(cluster::HashQuery query, cluster::HashCallback done) {
 
 absl::StatusOr<kv::HashResponse> Node::HashStore(kv::Revision revision) const {
   if (!HasJoined()) return absl::UnavailableError("member is down");
-  const auto hash = volatile_state_->member->View()->Hash(revision, [] { return false; });
+  const auto hash = volatile_state_->member->View()->Hash(revision, {[] { return false; }});
   if (hash.error == kv::Error::kUnreadable) return absl::DataLossError("the store is damaged");
   if (hash.error != kv::Error::kNone) return absl::OutOfRangeError("revision is not available");
   world_.coverage.Hit(CoveragePoint::kStoreHashed);

@@ -86,7 +86,7 @@ class CorruptionCheckerTest : public ::testing::Test {
   }
 
   absl::StatusOr<kv::HashResponse> MatchingHash(kv::Revision revision = 2) {
-    return state_.View()->Hash(revision, [] { return false; }).response;
+    return state_.View()->Hash(revision, {[] { return false; }}).response;
   }
   absl::StatusOr<kv::HashResponse> MismatchedHash() {
     kv::HashResponse hash = *MatchingHash();

@@ -66,9 +66,9 @@ class RangeHold::BlockingView final : public kv::ReadView {
   }
 
   kv::ReadResult<kv::HashResponse> Hash(kv::Revision revision,
-                                        kv::IsCancelled is_cancelled) const override {
-    if (!hold_.BlockWhileHeld(is_cancelled)) return {kv::Error::kCancelled, {}};
-    return view_->Hash(revision, is_cancelled);
+                                        kv::ReadLimits limits) const override {
+    if (!hold_.BlockWhileHeld(limits.is_cancelled)) return {kv::Error::kCancelled, {}};
+    return view_->Hash(revision, limits);
   }
 
   absl::StatusOr<uint64_t> ScrubValues(kv::ScrubCursor& cursor) const override {
