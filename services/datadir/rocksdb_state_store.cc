@@ -2,6 +2,7 @@
 
 #include <map>
 
+#include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
@@ -70,13 +71,21 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenStateWithOptions(
   options.block_cache_bytes = sizes.block_cache_bytes;
   options.write_buffer_bytes = sizes.write_buffer_bytes;
   options.max_preload_bytes = sizes.max_preload_bytes;
-  RETURN_IF_ERROR(CheckNotMarkedCorrupt(options.dir));
+  // RocksDB's I/O errors can be transient, and shared storage reports them to all members at once.
+  const absl::Status mark = CheckNotMarkedCorrupt(options.dir);
+  if (!mark.ok() && !absl::StrContains(mark.message(), "IO error: ")) return mark;
+  options.verify_checksums |= !mark.ok();
   auto state = std::make_shared<group::State>();
   state->dir = options.dir;
   // Create the directory durably. Once the log is truncated, the state in this directory is the
   // only local copy of the truncated data.
   RETURN_IF_ERROR(storage::Env::Posix()->CreateDirs(options.dir));
-  ASSIGN_OR_RETURN(state->engine, storage::OpenRocksdbEngine(options));
+  auto engine = storage::OpenRocksdbEngine(options);
+  if (!engine.ok()) return mark.ok() ? engine.status() : mark;
+  state->engine = *std::move(engine);
+  if (!mark.ok())
+    RETURN_IF_ERROR(
+        storage::Env::Posix()->Remove(absl::StrCat(options.dir, "/", kCorruptMarkerFile)));
   static const SystemClock kClock;
   ASSIGN_OR_RETURN(state->machine, kv::StateMachine::Open(
                                        state->engine.get(),

@@ -77,6 +77,16 @@ class DataDirTest : public ::testing::Test {
   const testing::TempDir dir_;
 };
 
+TEST_F(DataDirTest, KeepsStateAfterTransientReadError) {
+  {
+    const auto data_dir = Open().value();
+    Fill(*data_dir->state()->Get());
+    ASSERT_TRUE(MarkStateCorrupt(*data_dir, "engine: IO error: Input/output error").ok());
+  }
+  EXPECT_EQ(AppliedSlotOf(*Open().value()), Slot(10));
+  EXPECT_FALSE(fs::exists(dir_ / "state/DAMAGED"));
+}
+
 TEST_F(DataDirTest, QuarantinesCorruptStateOnce) {
   {
     const auto data_dir = Open();
