@@ -28,7 +28,9 @@ constexpr absl::string_view kInstanceIdFile = "instance-id";
 absl::StatusOr<std::string> ReadSmallFile(storage::Env* env, const std::string& path) {
   constexpr size_t kMaxBytes = 4096;
   ASSIGN_OR_RETURN(const auto file, env->Open(path));
-  return file->ReadAt(0, kMaxBytes);
+  auto bytes = file->ReadAt(0, kMaxBytes);
+  if (!bytes.ok()) return absl::DataLossError(bytes.status().message());
+  return bytes;
 }
 
 absl::StatusOr<absl::Time> ModificationTime(const std::string& path) {

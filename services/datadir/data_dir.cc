@@ -98,11 +98,21 @@ absl::Status DataDir::LoadLog() {
   ASSIGN_OR_RETURN(log_, storage::AcceptorLog::Open(options_.env, log_options));
   for (const std::string& location : log_->damage())
     warnings_.push_back("log corrupt: " + location);
+  const absl::StatusOr<bool> was_damaged =
+      storage::RepairIdentity(options_.env, log_options.dir, {options_.cluster, options_.self});
+  if (!was_damaged.ok()) {  // A node must be able to start on a full disk.
+    warnings_.push_back(
+        absl::StrCat("log/identity has only one intact copy: ", was_damaged.status().message()));
+  } else if (*was_damaged) {
+    warnings_.push_back("a copy of log/identity was corrupt and has been rewritten");
+  }
   return absl::OkStatus();
 }
 
 absl::Status DataDir::LoadState() {
   ASSIGN_OR_RETURN(directories_, storage::StateDirectories::Open(options_.env, options_.path));
+  if (directories_->was_repaired())
+    warnings_.push_back("state-control was corrupt and has been rewritten");
   ASSIGN_OR_RETURN(auto state, cluster::RecoverState(state_storage(), *log_,
                                                      options_.stop_requested, warnings_));
   state_ = std::make_unique<group::AppliedState>(std::move(state));

@@ -20,6 +20,7 @@ namespace synod::storage {
 namespace {
 
 constexpr size_t kMaxIdentityBytes = 4096;
+constexpr absl::string_view kIdentityCopyFileName = "identity-copy";
 
 // The format version is on a line of its own. Future versions may change only what follows that
 // line. The last line of the file holds the checksum of all preceding lines.
@@ -41,14 +42,7 @@ bool ParseHexLine(absl::string_view line, absl::string_view name, uint64_t& valu
   return parts.first == name && absl::SimpleHexAtoi(parts.second, &value);
 }
 
-}  // namespace
-
-absl::Status WriteIdentity(Env* env, const std::string& dir, const LogIdentity& identity) {
-  return WriteDurably(env, dir, kIdentityFileName, Encode(identity));
-}
-
-absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir) {
-  const std::string path = IdentityPath(dir);
+absl::StatusOr<LogIdentity> ReadIdentityFile(Env* env, const std::string& path) {
   ASSIGN_OR_RETURN(const auto file, env->Open(path));
   ASSIGN_OR_RETURN(const std::string text, file->ReadAt(0, kMaxIdentityBytes));
   const std::vector<absl::string_view> lines = absl::StrSplit(text, '\n');
@@ -69,6 +63,34 @@ absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir) {
     if (text == Encode(actual)) return actual;
   }
   return absl::DataLossError(absl::StrCat(path, ": damaged"));
+}
+
+}  // namespace
+
+absl::Status WriteIdentity(Env* env, const std::string& dir, const LogIdentity& identity) {
+  return WriteDurably(env, dir, kIdentityFileName, Encode(identity));
+}
+
+absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir) {
+  auto identity = ReadIdentityFile(env, IdentityPath(dir));
+  if (identity.ok() || absl::IsNotFound(identity.status()) ||
+      absl::IsFailedPrecondition(identity.status())) {
+    return identity;
+  }
+  // A copy from another log is harmless, because the manifest's checksums depend on the identity.
+  auto copy = ReadIdentityFile(env, absl::StrCat(dir, "/", kIdentityCopyFileName));
+  return copy.ok() ? copy : identity;
+}
+
+absl::StatusOr<bool> RepairIdentity(Env* env, const std::string& dir, const LogIdentity& identity) {
+  bool was_damaged = false;
+  for (const absl::string_view name : {kIdentityFileName, kIdentityCopyFileName}) {
+    const auto stored = ReadIdentityFile(env, absl::StrCat(dir, "/", name));
+    if (stored.ok() && *stored == identity) continue;
+    was_damaged |= !absl::IsNotFound(stored.status());
+    RETURN_IF_ERROR(WriteDurably(env, dir, name, Encode(identity)));
+  }
+  return was_damaged;
 }
 
 absl::Status CheckIdentity(Env* env, const std::string& dir, const LogIdentity& expected) {

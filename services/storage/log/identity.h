@@ -1,5 +1,5 @@
 // The identity file records which cluster and node an acceptor log directory belongs to. The file
-// is human-readable text and is written once.
+// is human-readable text and never changes. A second file holds a copy.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_IDENTITY_H_
 #define SYNOD_SERVICES_STORAGE_LOG_IDENTITY_H_
 
@@ -33,12 +33,17 @@ struct LogIdentity {
 absl::Status WriteIdentity(Env* env, const std::string& dir, const LogIdentity& identity);
 
 // Returns the identity of the directory. Returns NotFound if there is no identity file,
-// FailedPrecondition if the file has a different format version, and DataLoss if it is corrupt.
+// FailedPrecondition if the file has a different format version, and DataLoss if both the file and
+// its copy are corrupt.
 absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir);
 
 // Returns OK if the directory belongs to `expected`, and FailedPrecondition if it belongs to
 // another cluster or node. Other errors are the same as for ReadIdentity().
 absl::Status CheckIdentity(Env* env, const std::string& dir, const LogIdentity& expected);
+
+// Rewrites the identity file and its copy unless they are intact. CheckIdentity() must have
+// succeeded. Returns whether either was damaged. A missing copy is not damage.
+absl::StatusOr<bool> RepairIdentity(Env* env, const std::string& dir, const LogIdentity& identity);
 
 }  // namespace synod::storage
 

@@ -18,7 +18,8 @@ constexpr absl::string_view kControlFileMagic = "SYNDTAT2";
 
 // Encodes the control file. It contains the index of the active directory (u8) and whether there is
 // an incoming snapshot (u8). If there is one, its `complete` flag (u8) and its descriptor follow.
-// Seal() adds the magic string, a length and a checksum.
+// Seal() adds the magic string, a length and a checksum. The file holds two copies, so that one
+// rename replaces both.
 std::string Encode(size_t active_index, const std::optional<IncomingSnapshot>& incoming) {
   std::string body;
   AppendFixed(body, static_cast<uint8_t>(active_index));
@@ -27,7 +28,8 @@ std::string Encode(size_t active_index, const std::optional<IncomingSnapshot>& i
     AppendFixed<uint8_t>(body, incoming->complete);
     AppendBytes(body, incoming->descriptor.Encode());
   }
-  return Seal(kControlFileMagic, body);
+  const std::string copy = Seal(kControlFileMagic, body);
+  return copy + copy;
 }
 
 bool Decode(absl::string_view body, size_t& active_index,
@@ -67,12 +69,34 @@ absl::Status StateDirectories::LoadControlFile() {
     const std::string bytes = (*file)->ReadAt(0, size).value_or("");
     const auto body = Unseal(path, kControlFileMagic, bytes);
     if (absl::IsFailedPrecondition(body.status())) return body.status();
-    if (!body.ok() || !Decode(*body, active_index_, incoming_)) return ControlFileError("damaged");
+    if (!body.ok()) {
+      RETURN_IF_ERROR(RepairControlFile(bytes.substr(bytes.size() / 2)));
+    } else if (!Decode(*body, active_index_, incoming_)) {
+      return ControlFileError("damaged");
+    }
   }
   // Clean up after an interrupted installation. A failure here is harmless: the leftover files only
   // waste disk space until BeginDownload() deletes them.
   if (!incoming_) RemoveDirectory(env_, incoming_dir()).IgnoreError();
   return absl::OkStatus();
+}
+
+bool StateDirectories::IsEmpty(size_t index) const {
+  const auto names = env_->List(Path(index));
+  return names.ok() ? names->empty() : absl::IsNotFound(names.status());
+}
+
+absl::Status StateDirectories::RepairControlFile(absl::string_view second_copy) {
+  const auto body = Unseal(kControlFileName, kControlFileMagic, second_copy);
+  if (!body.ok() || !Decode(*body, active_index_, incoming_)) {
+    // A snapshot is only ever received next to an open state, so a sole directory is the active
+    // one.
+    if (!IsEmpty(0) && !IsEmpty(1)) return ControlFileError("damaged");
+    active_index_ = IsEmpty(1) ? 0 : 1;
+    incoming_.reset();
+  }
+  was_repaired_ = true;
+  return WriteControlFile(active_index_, incoming_);
 }
 
 absl::Status StateDirectories::ControlFileError(absl::string_view problem) const {

@@ -43,6 +43,8 @@ class StateDirectories {
   std::string active_dir() const;    // The engine's directory.
   std::string incoming_dir() const;  // The directory that receives snapshots.
   const std::optional<IncomingSnapshot>& incoming() const { return incoming_; }
+  // Whether Open() has rewritten a corrupt control file.
+  bool was_repaired() const { return was_repaired_; }
 
   // Records that `snapshot` is being downloaded into incoming_dir(). Clears that directory unless
   // it already holds files of the same snapshot.
@@ -62,13 +64,16 @@ class StateDirectories {
  private:
   StateDirectories(Env* env, std::string root) : env_(env), root_(std::move(root)) {}
   std::string Path(size_t index) const;
+  bool IsEmpty(size_t index) const;
   absl::Status LoadControlFile();
+  absl::Status RepairControlFile(absl::string_view second_copy);
   absl::Status ControlFileError(absl::string_view problem) const;
   absl::Status WriteControlFile(size_t active_index, std::optional<IncomingSnapshot> incoming);
 
   Env* const env_;
   const std::string root_;
   size_t active_index_ = 0;
+  bool was_repaired_ = false;
   std::optional<IncomingSnapshot> incoming_;
 };
 

@@ -313,16 +313,29 @@ TEST_F(SnapshotTest, ChoosesStartupActionForIncomingSnapshot) {
   EXPECT_EQ(action(true, 5, ClusterId(8)), IncomingAction::kDiscard);
 }
 
-TEST_F(SnapshotTest, RejectsCorruptOrMissingControlFile) {
-  ASSERT_TRUE(StartNodeAndInstall(env_).ok());
-  std::string& control = env_.Contents("data/state-control");
-  for (size_t offset = 0; offset < control.size(); ++offset) {
-    control[offset] ^= 1;
-    const absl::Status status = StateDirectories::Open(&env_, "data").status();
-    EXPECT_TRUE(absl::IsDataLoss(status)) << offset << ": " << status;
-    control[offset] ^= 1;
+TEST_F(SnapshotTest, ControlFileSurvivesFlippedBitDuringDownload) {
+  auto dirs = StateDirectories::Open(&env_, "data").value();
+  ASSERT_TRUE(Fetch(*SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value()).ok());
+  const std::string intact = env_.Contents("data/state-control");
+  for (size_t offset = 0; offset < intact.size(); ++offset) {
+    env_.Contents("data/state-control")[offset] ^= 1;
+    dirs = StateDirectories::Open(&env_, "data").value();
+    EXPECT_EQ(dirs->active_dir(), "data/state");
+    EXPECT_TRUE(dirs->incoming().has_value());
   }
-  EXPECT_TRUE(StateDirectories::Open(&env_, "data").ok());
+  env_.Contents("data/state-control") = "destroyed";
+  EXPECT_TRUE(absl::IsDataLoss(StateDirectories::Open(&env_, "data").status()));
+}
+
+TEST_F(SnapshotTest, RewritesDestroyedControlFileIfOnlyOneStateExists) {
+  ASSERT_TRUE(StartNodeAndInstall(env_).ok());
+  const std::string intact = std::exchange(env_.Contents("data/state-control"), "destroyed");
+  EXPECT_TRUE(StateDirectories::Open(&env_, "data").value()->was_repaired());
+  EXPECT_EQ(env_.Contents("data/state-control"), intact);
+}
+
+TEST_F(SnapshotTest, RejectsMissingControlFile) {
+  ASSERT_TRUE(StartNodeAndInstall(env_).ok());
   ASSERT_TRUE(env_.Remove("data/state-control").ok());
   EXPECT_TRUE(absl::IsDataLoss(StateDirectories::Open(&env_, "data").status()));
   EXPECT_EQ(ReadFiles(env_, "data/state-2"), snapshot_files_) << "no files may be removed";
