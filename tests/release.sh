@@ -12,7 +12,8 @@
 #   h2spec        HTTP/2 conformance of a node and of the balancer
 #   etcd          etcd's own end-to-end tests (the package `common`) against a node
 #   seeds         SYNOD_SEEDS simulator seeds (default: 5000) from a random start
-#   damage        200 random corruptions of value files under load, with TLS and authentication
+#   damage        200 random corruptions of any file under load, with TLS and authentication
+#   robustness    random actions and partial failures for SYNOD_E2E_SECONDS (default: 1800)
 #   upgrade       a rolling upgrade from 1.0.0 and a rollback, under load
 #   integrations  the tests labeled "release": packages, the archive, and slow third-party clients
 #   kubernetes    the operator's guide on a real Kubernetes, and a control plane on Synod
@@ -23,7 +24,8 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-steps=(asan tsan fuzz tidy h2spec etcd seeds damage upgrade integrations kubernetes debian13 conda)
+steps=(asan tsan fuzz tidy h2spec etcd seeds damage robustness upgrade integrations kubernetes
+  debian13 conda)
 release_1_0_0=5c0be81e
 logs=build/release-checks
 export CI=true # Makes tests/run.sh fail if a test is skipped.
@@ -59,8 +61,12 @@ step_seeds() {
 
 step_damage() {
   build damaged_files_test
-  SYNOD_E2E_CORRUPTIONS=200 ctest --test-dir build/release -R '^damaged_files_test$' \
-    --no-tests=error --output-on-failure
+  SYNOD_E2E_CORRUPTIONS=200 build/release/tests/e2e_tests damaged_files_test.cc
+}
+
+step_robustness() {
+  build robustness_test
+  SYNOD_E2E_SECONDS=${SYNOD_E2E_SECONDS:-1800} build/release/tests/e2e_tests robustness_test.cc
 }
 
 step_kubernetes() {

@@ -73,7 +73,8 @@ jobs:
       fail-fast: false
       matrix:
         step:
-          [asan, tsan, fuzz, h2spec, etcd, seeds, damage, upgrade, integrations, debian13, conda]
+          [asan, tsan, fuzz, h2spec, etcd, seeds, damage, robustness, upgrade, integrations,
+           debian13, conda]
     env:
       SYNOD_FUZZ_SECONDS: 300
       SYNOD_SEEDS: 50000

@@ -8,7 +8,7 @@ synod_test_library(e2e_support
   SOURCES
     support/client.cc support/cluster.cc support/cluster_members.cc support/etcd.cc
     support/etcdctl.cc support/local_cluster.cc support/read_load.cc support/security.cc
-    support/write_load.cc
+    support/random_damage.cc support/write_load.cc
   DEPS synod::base synod::stubs synod::test_support absl::synchronization GTest::gtest)
 target_compile_definitions(synod_e2e_support PUBLIC
   SYNOD_LOG_DIR="${CMAKE_BINARY_DIR}/e2e-logs"

@@ -9,7 +9,6 @@
 #include <fstream>
 #include <functional>
 #include <optional>
-#include <random>
 #include <stop_token>
 #include <string>
 #include <thread>
@@ -25,6 +24,7 @@
 #include "gtest/gtest.h"
 #include "tests/e2e/support/client.h"
 #include "tests/e2e/support/cluster.h"
+#include "tests/e2e/support/random_damage.h"
 #include "tests/support/await.h"
 
 namespace synod::e2e {
@@ -100,7 +100,9 @@ class DamagedFilesTest : public ::testing::Test {
         .node_flags = {"--corrupt-check-time=0", "--scrub-interval=" + scrub_interval},
         .balancer_flags = {"--policy=round_robin"},
         .backup = *backup_dir_ / "backup",
-        .security = security});
+        .security = security,
+        .allow_sync_delays = true,
+        .relay_peers = true});
     client_.emplace(cluster_->endpoint());
     // A defragmentation moves restored values to the value log and flushes it. It misses the first
     // keys if the cluster version is raised while it runs.
@@ -125,6 +127,13 @@ class DamagedFilesTest : public ::testing::Test {
              client.Get("absent", Read::kLinearizable, absl::Seconds(1), nullptr).ok();
     }));
     ASSERT_TRUE(cluster_->process(node).IsRunning()) << cluster_->LogOf(node);
+  }
+
+  int64_t CurrentRevision() {
+    pb::RangeResponse response;
+    EXPECT_EQ(CodeAndMessage(client_->Get("absent", Read::kLinearizable, kTimeout, &response)),
+              kOk);
+    return response.header().revision();
   }
 
   int Follower() const { return cluster_->Leader() % cluster_->size() + 1; }
@@ -441,34 +450,123 @@ TEST_F(DamagedFilesTest, FailedBackupIsNodeFault) {
                                           grpc::string_ref("unknown;reason=internal;fault=node"))));
 }
 
+TEST_F(DamagedFilesTest, RepairsSmallFilesAtStartup) {
+  Start(3);
+  // The first rebuild creates the control file.
+  for (const char* name : {"state/CURRENT", "state-control", "log/identity", "log/identity-copy",
+                           "log/cluster-uuid"}) {
+    SCOPED_TRACE(name);
+    Stop(3);
+    const Damage damage(cluster_->data_dir(3) + "/" + name, /*offset=*/10);
+    ASSERT_NO_FATAL_FAILURE(StartAndAwait(3));
+    EXPECT_TRUE(absl::StartsWith(name, "state/") || damage.IsRepaired());
+  }
+  ExpectEqualHashes();
+}
+
+TEST_F(DamagedFilesTest, HidesUnreadableValueFiles) {
+  Start(3, kPlain, /*scrub_interval=*/"1s");
+  const int node = Follower();
+  std::vector<std::jthread> unrelated_watches;
+  for (int i = 0; i < cluster_->size(); ++i) {
+    unrelated_watches.emplace_back([&, revision = CurrentRevision()] {
+      bool has_event = false;
+      client_->Watch("last", revision + 1, kTimeout, [&](const auto& response) {
+        has_event = !response.events().empty();
+        return !has_event && !response.canceled();
+      });
+      EXPECT_TRUE(has_event);
+    });
+  }
+  cluster_->SetDiskFault(node, "fail read values-");
+  EXPECT_TRUE(testing::Await(kTimeout, [&] {
+    for (int i = 0; i < cluster_->size(); ++i) ExpectGet(Key(i));
+    ExpectComparisonSucceeds(Key(1));
+    cluster_->SaveBackup();
+    return HasFailure() || !cluster_->process(node).IsRunning();
+  }));
+  EXPECT_THAT(cluster_->LogOf(node), HasSubstr("Input/output error"));
+  EXPECT_EQ(CodeAndMessage(client_->Put("last", "value", kTimeout)), kOk);
+  cluster_->SetDiskFault(node, "");
+  ASSERT_NO_FATAL_FAILURE(StartAndAwait(node));
+  ExpectEqualHashes();
+}
+
+TEST_F(DamagedFilesTest, CorruptedPeerTrafficIsNeverStored) {
+  Start(3);
+  const std::string value(20'000, '1');  // Most flipped bits are in a value.
+  for (const int node : {1, 2, 3}) cluster_->peer_relay(node).SetCorruptionProbability(0.05);
+  int puts = 0;
+  EXPECT_TRUE(testing::Await(kTimeout, [&] {
+    ++puts;  // A put may fail, because the members keep closing their connections.
+    Client(cluster_->endpoint(puts % 3 + 1))
+        .Put(absl::StrCat("balance/", puts), value, absl::Milliseconds(200));
+    return puts >= 30 &&
+           absl::StrContains(cluster_->LogOf(1) + cluster_->LogOf(2) + cluster_->LogOf(3),
+                             "checksum mismatch in a peer message");
+  }));
+  for (const int node : {1, 2, 3}) cluster_->peer_relay(node).SetCorruptionProbability(0);
+  ExpectMembersAgree(*cluster_);
+  pb::RangeResponse response;
+  ASSERT_EQ(CodeAndMessage(client_->List("balance/", Read::kLinearizable, kTimeout, &response)),
+            kOk);
+  for (const auto& kv : response.kvs()) EXPECT_TRUE(kv.value() == value) << kv.key();
+}
+
 TEST_F(DamagedFilesTest, HidesRandomCorruptionsUnderLoad) {
-  int corruptions = 10;
+  int corruptions = 4;
   const char* const text = std::getenv("SYNOD_E2E_CORRUPTIONS");
   ASSERT_TRUE(text == nullptr || absl::SimpleAtoi(text, &corruptions));
-  Start(3, kTlsAndAuth);
-  std::jthread load([&](const std::stop_token& stop) {
-    for (int i = 0; !stop.stop_requested(); i = (i + 7) % kKeyCount) {
-      ExpectComparisonSucceeds(Key(i));
-      ExpectGet("compared/" + Key(i));
-      ExpectGet(Key(kKeyCount - 1 - i));
-    }
+  Start(3, kTlsAndExpiringTokens, /*scrub_interval=*/"1s");
+  for (const int node : {1, 2, 3}) cluster_->peer_relay(node).SetDelay(absl::Milliseconds(2));
+  ActionCounts counts;
+
+  // One watch lasts for the whole test. Every revision has exactly one event.
+  const int64_t start_revision = CurrentRevision();
+  int events = 0;
+  std::jthread watcher([&] {
+    bool is_done = false;
+    const grpc::Status status =
+        Client(cluster_->endpoint())
+            .Watch("compared/", start_revision + 1, (corruptions + 1) * kTimeout,
+                   [&](const auto& response) {
+                     for (const auto& event : response.events()) {
+                       EXPECT_EQ(event.kv().mod_revision(), start_revision + ++events);
+                       EXPECT_EQ(event.kv().value(), ValueOf(event.kv().key()));
+                       is_done = event.kv().key() == "compared/last";
+                     }
+                     EXPECT_FALSE(response.canceled()) << response.cancel_reason();
+                     return !is_done && !response.canceled();
+                   });
+    EXPECT_TRUE(is_done) << CodeAndMessage(status);
   });
-  std::mt19937 random(std::random_device{}());
+  std::vector<std::jthread> load;
+  const auto repeat = [&](const char* name, int pause_ms, const std::function<void(int)>& call) {
+    load.emplace_back([=, count = &counts[name]](const std::stop_token& stop) {
+      for (; !stop.stop_requested() && !HasFailure();
+           absl::SleepFor(absl::Milliseconds(pause_ms))) {
+        call(++*count * 7 % kKeyCount);
+      }
+    });
+  };
+  repeat("load: gets", 10, [&](int i) { ExpectGet(Key(i)); });
+  repeat("load: transactions", 100, [&](int i) {
+    ExpectComparisonSucceeds(Key(i));
+    ExpectGet("compared/" + Key(i));
+  });
+  repeat("load: lists", 700, [&](int) { ExpectList(); });
+  repeat("load: backups", 3000, [&](int) { fs::remove(cluster_->SaveBackup()); });
+
+  Random random(RandomNumber());
   for (int i = 0; i < corruptions && !HasFailure(); ++i) {
-    const int node = static_cast<int>(random() % 3) + 1;
-    const std::vector<std::string> files = Files(node, "values-");
-    const std::string& file = files[random() % files.size()];
-    const size_t offset = random() % fs::file_size(file);
-    const size_t size = random() % 4 == 0 ? 4096 : 1;  // A sector also covers record headers.
-    SCOPED_TRACE(absl::StrCat("corruption ", i, ": ", size, " bytes at ", offset, " of ", file));
-    const Damage damage(file, offset, size, static_cast<char>(1 << random() % 8));
-    for (int list = 0; list < cluster_->size() && !damage.IsRepaired(); ++list) ExpectList();
-    // The hash also reads the values that no client has requested from this member.
-    if (!damage.IsRepaired()) ExpectRepairedBy(damage, [&] { HashOf(node); });
+    DamageRandomFile(*cluster_, static_cast<int>(random.Between(1, 3)), SIGTERM, random, counts);
   }
-  load.request_stop();
-  load.join();
-  ExpectEqualHashes();
+  load.clear();
+  EXPECT_EQ(CodeAndMessage(client_->Put("compared/last", ValueOf("compared/last"), kTimeout)), kOk);
+  watcher.join();
+  EXPECT_EQ(events, counts["load: transactions"] + 1);
+  PrintCounts(counts);
+  if (!HasFailure()) ExpectEqualHashes();
 }
 
 }  // namespace

@@ -1,8 +1,8 @@
 // A randomized test of real processes. It performs administrative actions, such as killing or
-// replacing a member, while clients record a history of their operations. A seed determines the
-// cluster configuration, the order of the actions, and which members they affect. After each
-// action, every endpoint must serve writes, reads and lease renewals. The history is checked at the
-// end.
+// replacing a member, and injects partial failures of disks and links, while clients record a
+// history of their operations. A seed determines the cluster configuration, the order of the
+// actions, and which members they affect. After each action, every endpoint must serve writes,
+// reads and lease renewals, and all hashes must be equal. The history is checked at the end.
 //
 //   robustness_test                            runs one fixed seed
 //   SYNOD_E2E_SEED=7 robustness_test           runs the given seed
@@ -12,6 +12,7 @@
 #include <csignal>
 #include <cstdlib>
 #include <filesystem>
+#include <functional>
 #include <iostream>
 #include <map>
 #include <memory>
@@ -30,6 +31,7 @@
 #include "tests/e2e/robustness/checks.h"
 #include "tests/e2e/robustness/workload.h"
 #include "tests/e2e/support/cluster.h"
+#include "tests/e2e/support/random_damage.h"
 #include "tests/support/await.h"
 #include "tests/support/process/tcp_ports.h"
 
@@ -39,7 +41,7 @@ namespace {
 using ::testing::IsEmpty;
 
 // This seed enables TLS, authentication and request IDs. The run bootstraps the cluster with one
-// member, adds more members, and later erases the first member's data directory.
+// member and adds more members.
 constexpr uint64_t kDefaultSeed = 23;
 constexpr size_t kMaxMembers = 5;
 constexpr int64_t kProbeLeaseId = 1;
@@ -66,29 +68,43 @@ Configuration RandomConfiguration(Random& random) {
 
 class Scenario {
  public:
-  Scenario(const Configuration& configuration, Random random)
+  Scenario(const Configuration& configuration, Random random, ActionCounts& counts)
       : configuration_(configuration),
         random_(random),
+        counts_(counts),
         cluster_({.nodes = configuration.bootstrap_member_count,
-                  .node_flags = {"--heartbeat-interval=50", "--election-timeout=500"},
+                  .node_flags = {"--heartbeat-interval=50", "--election-timeout=500",
+                                 "--scrub-interval=1s"},
                   .security = configuration.security,
-                  .use_peer_hostnames = true}) {}
+                  .use_peer_hostnames = true,
+                  .allow_sync_delays = true,
+                  .relay_peers = true}) {}
 
-  // Performs every action once, in random order.
+  // Performs the actions in random order, except those that the size of the cluster rules out.
   void Run() {
-    std::vector<std::pair<const char*, void (Scenario::*)()>> actions = {
+    std::vector<Action> actions = {
         {"kill one", &Scenario::KillAndRestartOneMember},
         {"kill all", &Scenario::KillAndRestartAllMembers},
         {"pause", &Scenario::PauseMember},
-        {"delete state", &Scenario::DeleteMemberState},
-        {"wipe", &Scenario::WipeMember},
-        {"add", &Scenario::AddMember},
-        {"remove", &Scenario::RemoveMember},
-        {"replace", &Scenario::ReplaceMember},
+        {"delete state", &Scenario::DeleteMemberState, 2},
+        {"wipe", &Scenario::WipeMember, 3},
+        {"add", &Scenario::AddMember, 1, kMaxMembers - 1},
+        {"remove", &Scenario::RemoveMember, 2},
+        {"replace", &Scenario::ReplaceMember, 3},
         {"restore", &Scenario::RestoreFromBackup},
-        {"rotate certificates", &Scenario::RotateCertificates},
         {"fail DNS", &Scenario::FailDns},
-        {"kill balancer", &Scenario::KillBalancer}};
+        {"kill balancer", &Scenario::KillBalancer},
+        {"fail reads", DiskFault("fail read", {"values-", ".sst", "/"}), 3},
+        {"fail writes", DiskFault("fail write", {"/log/", "values-", ".sst", "MANIFEST"})},
+        {"fail syncs", DiskFault("fail sync", {"/log/", "values-", ".sst", "MANIFEST"})},
+        {"stall reads", DiskFault("block read", {"values-", ".sst", "/"})},
+        {"stall syncs", DiskFault("block sync", {"/log/", "/state", "/"})},
+        {"slow links", &Scenario::SlowDownLinks, 2},
+        {"drop flows", &Scenario::DropFlows, 2},
+        {"corrupt packets", &Scenario::CorruptPackets, 2}};
+    actions.insert(actions.end(), 4, {"damage file", &Scenario::DamageFile, 3});
+    if (configuration_.security.tls)
+      actions.push_back({"rotate certificates", &Scenario::RotateCertificates});
     for (size_t i = actions.size(); i > 1; --i)
       std::swap(actions[i - 1], actions[random_.Below(i)]);
     actions.insert(actions.begin(),
@@ -96,19 +112,30 @@ class Scenario {
                    {"add", &Scenario::AddMember});
     ASSERT_TRUE(Client(cluster_.endpoint()).LeaseGrant(kProbeLeaseId, 3600, kTimeout).ok());
     StartWorkload();
-    for (const auto& [name, action] : actions) {
+    for (const auto& [name, action, min_members, max_members] : actions) {
       if (::testing::Test::HasFailure()) break;
+      if (cluster_.members().size() < min_members || cluster_.members().size() > max_members)
+        continue;
+      ++counts_[absl::StrCat("action: ", name)];
       std::cout << "  " << absl::FormatTime("%T", absl::Now(), absl::UTCTimeZone()) << " " << name
                 << " (" << cluster_.members().size() << " members)" << std::endl;
       SCOPED_TRACE(name);
       AwaitWorkloadProgress();
-      (this->*action)();
+      action(*this);
       if (!::testing::Test::HasFailure()) AwaitAllEndpointsHealthy();
+      if (!::testing::Test::HasFailure()) ExpectMembersAgree(cluster_);
     }
     if (workload_ != nullptr) FinishWorkload();
   }
 
  private:
+  struct Action {
+    const char* name;
+    std::function<void(Scenario&)> run;
+    size_t min_members = 1;
+    size_t max_members = kMaxMembers;
+  };
+
   void KillAndRestartOneMember() {
     const int node = PickMember();
     cluster_.KillNode(node);
@@ -130,14 +157,13 @@ class Scenario {
   void PauseMember() {
     testing::Process& process = cluster_.process(PickMember());
     process.Signal(SIGSTOP);
-    absl::SleepFor(absl::Milliseconds(random_.Between(100, 2500)));
+    absl::SleepFor(RandomFaultDuration());
     process.Signal(SIGCONT);
   }
 
   // Deletes a member's key-value state but keeps its Paxos log. The member must rebuild the state
   // from that log or from a peer's snapshot.
   void DeleteMemberState() {
-    if (cluster_.members().size() == 1) return;  // No peer could supply a snapshot.
     const int node = PickMember();
     cluster_.KillNode(node);
     std::filesystem::remove_all(cluster_.data_dir(node) + "/state");
@@ -152,7 +178,6 @@ class Scenario {
   // must not route to it in the meantime. Clients that connect to the member directly have no such
   // protection, so the test first removes it from the workload's endpoints.
   void WipeMember() {
-    if (!CanTolerateOneFailure()) return;
     const int node = cluster_.members().front();
     UseEndpointsExcept(node);
     cluster_.KillNode(node);
@@ -174,7 +199,6 @@ class Scenario {
   }
 
   void AddMember() {
-    if (cluster_.members().size() == kMaxMembers) return;
     const int node = cluster_.AddMember(kTimeout);
     ASSERT_NE(node, 0);
     StartAndCheckAuth(node);
@@ -183,13 +207,11 @@ class Scenario {
   }
 
   void RemoveMember() {
-    if (cluster_.members().size() == 1) return;
     ASSERT_TRUE(cluster_.RemoveMember(PickMember(), kTimeout));
     UseEndpointsExcept(0);
   }
 
   void ReplaceMember() {
-    if (!CanTolerateOneFailure()) return;
     const int node = PickMember();
     cluster_.KillNode(node);
     ASSERT_TRUE(cluster_.RemoveMember(node, kTimeout));
@@ -231,7 +253,6 @@ class Scenario {
   // Replaces the certificates. Then restarts one member, so that its peer connections are
   // reestablished with the new certificates.
   void RotateCertificates() {
-    if (!configuration_.security.tls) return;
     cluster_.RotateCertificates();
     KillAndRestartOneMember();
   }
@@ -246,6 +267,96 @@ class Scenario {
       ASSERT_NO_FATAL_FAILURE(AwaitAllEndpointsHealthy());
     }
     cluster_.SetDnsFailing(false);
+  }
+
+  void DamageFile() {
+    const int node = PickMember();
+    ExerciseDisk(node);
+    DamageRandomFile(cluster_, node, SIGKILL, random_, counts_);
+  }
+
+  // Returns an action that applies `fault` to the files that match one of `words`.
+  static std::function<void(Scenario&)> DiskFault(const char* fault,
+                                                  const std::vector<const char*>& words) {
+    return [=](Scenario& scenario) {
+      scenario.InjectDiskFault(
+          absl::StrCat(fault, " ", words[scenario.random_.Below(words.size())]));
+    };
+  }
+
+  void InjectDiskFault(const std::string& fault) {
+    const int node = PickMember();
+    std::cout << "    n" << node << ": " << fault << std::endl;
+    cluster_.SetDiskFault(node, fault);
+    EXPECT_TRUE(testing::Await(kTimeout, [&] {
+      ExerciseDisk(node);
+      return cluster_.WasDiskFaultHit(node);
+    }));
+    ++counts_["disk fault: " + fault];
+    cluster_.process(node).WaitForExit(RandomFaultDuration());
+    if (CanTolerateOneFailure()) AwaitWriteThroughBalancer();
+    cluster_.SetDiskFault(node, "");
+    ExerciseDisk(node);  // The node may notice a failed background write only at the next flush.
+    AwaitRepair(cluster_, node, counts_);
+  }
+
+  // Makes the node write and read tables and value files. The calls may fail.
+  void ExerciseDisk(int node) {
+    Client client(cluster_.endpoint(node));
+    const std::string prefix = absl::StrCat(kKeyPrefix, "large/");
+    const std::string key = absl::StrCat(prefix, random_.Next());
+    if (client.Put(key, key + std::string(5000, 'v'), kProbeTimeout).ok())
+      client.Defragment(kProbeTimeout);
+    etcdserverpb::RangeResponse response;
+    if (!cluster_.process(node).IsRunning() ||
+        !client.List(prefix, Read::kSerializable, kProbeTimeout, &response).ok())
+      return;
+    for (const auto& stored : response.kvs())
+      EXPECT_EQ(stored.value(), stored.key() + std::string(5000, 'v'));
+  }
+
+  void SlowDownLinks() {
+    for (const int node : cluster_.members()) {
+      cluster_.peer_relay(node).SetDelay(absl::Milliseconds(random_.Between(5, 400)));
+      cluster_.peer_relay(node).SetBytesPerSecond(int64_t{4096} << random_.Below(8));
+    }
+    absl::SleepFor(RandomFaultDuration());
+    for (const int node : cluster_.members()) {
+      cluster_.peer_relay(node).SetDelay(absl::ZeroDuration());
+      cluster_.peer_relay(node).SetBytesPerSecond(0);
+    }
+  }
+
+  // The connections never recover, so the members must replace them.
+  void DropFlows() {
+    const int spared_node = CanTolerateOneFailure() && random_.Chance(0.7) ? PickMember() : 0;
+    for (const int node : cluster_.members()) {
+      if (node != spared_node) cluster_.peer_relay(node).Freeze();
+    }
+  }
+
+  void CorruptPackets() {
+    const auto flipped_bits = [&] {
+      int sum = 0;
+      for (const int node : cluster_.members()) sum += cluster_.peer_relay(node).flipped_bits();
+      return sum;
+    };
+    const int before = flipped_bits();
+    for (const int node : cluster_.members())
+      cluster_.peer_relay(node).SetCorruptionProbability(0.05);
+    EXPECT_TRUE(testing::Await(kTimeout, [&] { return flipped_bits() > before; }));
+    absl::SleepFor(RandomFaultDuration());
+    for (const int node : cluster_.members()) cluster_.peer_relay(node).SetCorruptionProbability(0);
+    counts_["corrupted packets"] += flipped_bits() - before;
+  }
+
+  absl::Duration RandomFaultDuration() { return absl::Milliseconds(random_.Between(100, 2500)); }
+
+  void AwaitWriteThroughBalancer() {
+    Client client(cluster_.endpoint());
+    EXPECT_TRUE(testing::Await(kTimeout, [&] {
+      return client.Put(absl::StrCat(kKeyPrefix, "probe"), "probe", kProbeTimeout).ok();
+    }));
   }
 
   bool CanTolerateOneFailure() const { return cluster_.members().size() >= 3; }
@@ -331,19 +442,21 @@ class Scenario {
 
   const Configuration configuration_;
   Random random_;
+  ActionCounts& counts_;
   Cluster cluster_;
   std::unique_ptr<Workload> workload_;
   int highest_restored_node_ = 0;  // Nodes with higher numbers were added after the restore.
 };
 
-void RunSeed(uint64_t seed) {
+void RunSeed(uint64_t seed, ActionCounts& counts) {
   Random random(seed);
   const Configuration configuration = RandomConfiguration(random);
   std::cout << "seed " << seed << ": " << ::testing::PrintToString(configuration.security) << ", "
             << (configuration.use_request_ids ? "request IDs, " : "") << configuration.member_count
             << " members, " << configuration.bootstrap_member_count << " at bootstrap" << std::endl;
   SCOPED_TRACE(absl::StrCat("to reproduce: SYNOD_E2E_SEED=", seed, " robustness_test"));
-  Scenario(configuration, random.Fork()).Run();
+  Scenario(configuration, random.Fork(), counts).Run();
+  ++counts["seeds"];
 }
 
 std::optional<uint64_t> NumberFromEnvironment(const char* name) {
@@ -357,10 +470,13 @@ std::optional<uint64_t> NumberFromEnvironment(const char* name) {
 TEST(RobustnessTest, GuaranteesHoldUnderOperatorActions) {
   const std::optional<uint64_t> seed = NumberFromEnvironment("SYNOD_E2E_SEED");
   const std::optional<uint64_t> seconds = NumberFromEnvironment("SYNOD_E2E_SECONDS");
-  if (!seconds.has_value()) return RunSeed(seed.value_or(kDefaultSeed));
-  const absl::Time deadline = absl::Now() + absl::Seconds(*seconds);
-  uint64_t next_seed = seed.value_or(RandomNumber() % 1'000'000'000'000);
-  while (absl::Now() < deadline && !HasFailure()) RunSeed(next_seed++);
+  const absl::Time deadline = absl::Now() + absl::Seconds(seconds.value_or(0));
+  uint64_t next_seed = seed.value_or(seconds ? RandomNumber() % 1'000'000'000'000 : kDefaultSeed);
+  ActionCounts counts;
+  do {
+    RunSeed(next_seed++, counts);
+  } while (absl::Now() < deadline && !HasFailure());
+  PrintCounts(counts);
 }
 
 }  // namespace

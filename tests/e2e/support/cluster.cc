@@ -62,6 +62,7 @@ Cluster::Cluster(ClusterOptions options)
     const std::vector<int> ports = testing::FreePorts(4);
     const bool is_delayed = node == options_.delayed_node;  // Behind a proxy that adds latency.
     nodes_.push_back({ports[0], ports[1], ports[2], is_delayed ? ports[3] : ports[0]});
+    MaybeStartPeerRelay(nodes_.back());
     if (is_delayed) delay_proxy_ = std::make_unique<testing::DelayProxy>(ports[3], ports[0]);
   }
   const std::vector<int> ports = testing::FreePorts(3);
@@ -78,6 +79,12 @@ Cluster::Cluster(ClusterOptions options)
   EXPECT_TRUE(AwaitServing(kStartTimeout)) << "the cluster did not start serving";
   EXPECT_TRUE(AwaitAllReady(kStartTimeout)) << "the balancer did not discover all nodes";
   if (options_.security.auth) EnableAuth();
+}
+
+void Cluster::MaybeStartPeerRelay(Node& node) const {
+  if (!options_.relay_peers) return;
+  node.relay_port = testing::FreePorts(1)[0];
+  node.peer_relay = std::make_unique<testing::DelayProxy>(node.relay_port, node.peer_port);
 }
 
 void Cluster::EnableAuth() {
@@ -163,7 +170,8 @@ std::string Cluster::Url(int port) const {
 }
 
 std::string Cluster::peer_url(int node) const {
-  const std::string url = Url(nodes_.at(node - 1).peer_port);
+  const Node& ports = nodes_.at(node - 1);
+  const std::string url = Url(options_.relay_peers ? ports.relay_port : ports.peer_port);
   return options_.use_peer_hostnames ? absl::StrReplaceAll(url, {{"127.0.0.1", "localhost"}}) : url;
 }
 
@@ -238,7 +246,18 @@ void Cluster::SetSyncDelay(int node, absl::Duration delay) const {
 }
 
 void Cluster::BlockReads(int node, const std::string& word) const {
-  testing::WriteFile(data_dir(node) + ".sync-delay.stuck", word);
+  SetDiskFault(node, word.empty() ? "" : "block read " + word);
+}
+
+void Cluster::SetDiskFault(int node, const std::string& fault) const {
+  std::filesystem::remove(data_dir(node) + ".sync-delay.fault");
+  if (fault.empty()) return;
+  std::filesystem::remove(data_dir(node) + ".sync-delay.hit");
+  testing::WriteFile(data_dir(node) + ".sync-delay.fault", fault);
+}
+
+bool Cluster::WasDiskFaultHit(int node) const {
+  return std::filesystem::exists(data_dir(node) + ".sync-delay.hit");
 }
 
 void Cluster::UpdateInitialClusterIfStale(int node_number) {
@@ -281,9 +300,10 @@ void Cluster::StartNode(int node_number, const std::vector<std::string>& extra_f
   if (options_.use_peer_hostnames) {  // Lets SetDnsFailing() break DNS; see faulty_resolver.cc.
     command.environment = {{"LD_PRELOAD", SYNOD_FAULTY_RESOLVER},
                            {"FAULTY_RESOLVER_FILE", TempPath("dns-fails")}};
-  } else if (options_.allow_sync_delays) {  // See slow_disk.cc.
-    command.environment = {{"LD_PRELOAD", SYNOD_SLOW_DISK},
-                           {"SLOW_DISK_FILE", data_dir(node_number) + ".sync-delay"}};
+  }
+  if (options_.allow_sync_delays) {  // See slow_disk.cc.
+    command.environment["LD_PRELOAD"] += " " SYNOD_SLOW_DISK;
+    command.environment["SLOW_DISK_FILE"] = data_dir(node_number) + ".sync-delay";
   }
   node.process =
       std::make_unique<testing::Process>(command, TempPath(NodeName(node_number) + ".log"));

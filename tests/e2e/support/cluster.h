@@ -35,8 +35,10 @@ struct ClusterOptions {
   Security security = {};
   // If true, peer URLs use a host name instead of an IP address. Required for SetDnsFailing().
   bool use_peer_hostnames = false;
-  // Required for SetSyncDelay(). Cannot be combined with `use_peer_hostnames`.
+  // Required for SetSyncDelay() and SetDiskFault().
   bool allow_sync_delays = false;
+  // If true, each node advertises the address of its peer_relay() as its peer address.
+  bool relay_peers = false;
   // Directory of the node and balancer programs. If empty, Program() locates them.
   std::string bin_dir = {};
 };
@@ -95,6 +97,12 @@ class Cluster {
   // Blocks the node's reads of the files whose path contains `word`, until it is called with an
   // empty word. Requires `allow_sync_delays`.
   void BlockReads(int node, const std::string& word) const;
+  // Sets a fault such as "fail read values-" (see slow_disk.cc). An empty string removes it.
+  void SetDiskFault(int node, const std::string& fault) const;
+  // Returns whether the node's latest disk fault has affected a system call.
+  bool WasDiskFaultHit(int node) const;
+  // Returns the relay of the connections that other members open to the node.
+  testing::DelayProxy& peer_relay(int node) { return *nodes_.at(node - 1).peer_relay; }
   // Returns the log output of the node.
   std::string LogOf(int node) const;
   testing::Process& process(int node) { return *nodes_.at(node - 1).process; }
@@ -142,8 +150,11 @@ class Cluster {
     bool is_removed = false;
     std::string initial_cluster = {};
     std::unique_ptr<testing::Process> process = nullptr;
+    int relay_port = 0;
+    std::unique_ptr<testing::DelayProxy> peer_relay = nullptr;
   };
 
+  void MaybeStartPeerRelay(Node& node) const;
   std::string TempPath(const std::string& name) const;
   std::string Url(int port) const;
   // Returns an --initial-cluster value that lists the current members.

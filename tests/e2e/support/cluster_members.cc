@@ -30,6 +30,7 @@ std::optional<etcdserverpb::Member> Cluster::FindMember(int node) const {
 int Cluster::AddMember(absl::Duration timeout) {
   const std::vector<int> ports = testing::FreePorts(3);
   nodes_.push_back({ports[0], ports[1], ports[2], ports[0], /*join_existing=*/true});
+  MaybeStartPeerRelay(nodes_.back());
   nodes_.back().initial_cluster = InitialClusterFlagValue();
   Client client(endpoint());
   // Retry, because the cluster rejects membership changes for a while after an election. Also check

@@ -1,42 +1,81 @@
-// An LD_PRELOAD library that simulates a slow disk. The file named by the environment variable
-// SLOW_DISK_FILE holds a number of milliseconds, by which every call of fdatasync() is delayed.
-// While a file with that name and the suffix ".stuck" exists, pread() blocks on each file whose
-// path contains the word in it.
+// An LD_PRELOAD library that simulates a slow or failing disk. It is controlled by the file that
+// the environment variable SLOW_DISK_FILE names, and by files with that name and a suffix:
+//
+//   (none)   A number of milliseconds, by which every call of fdatasync() is delayed.
+//   .fault   "EFFECT OPERATION WORD". The operation (read, write or sync) is affected on each file
+//            whose path contains the word. The effect "fail" returns EIO, and "block" waits until
+//            the fault is removed.
+//   .hit     Created by this library when the fault affects a call.
 #include <dlfcn.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
+#include <cerrno>
 #include <filesystem>
 #include <fstream>
 #include <string>
 #include <system_error>
 
-extern "C" int fdatasync(int fd) {
-  static const auto real_fdatasync =
-      reinterpret_cast<decltype(&fdatasync)>(dlsym(RTLD_NEXT, "fdatasync"));
-  const char* const file = getenv("SLOW_DISK_FILE");
-  useconds_t delay_ms = 0;
-  if (file != nullptr && std::ifstream(file) >> delay_ms) usleep(1000 * delay_ms);
-  return real_fdatasync(fd);
-}
-
 namespace {
 
-bool IsStuck(int fd) {
-  const char* const file = getenv("SLOW_DISK_FILE");
-  std::string word;
-  if (file == nullptr || !(std::ifstream(std::string(file) + ".stuck") >> word)) return false;
+// Returns the effect of the current fault on an operation, or an empty string.
+std::string EffectOn(const char* operation, int fd) {
+  static const char* const file = getenv("SLOW_DISK_FILE");
+  // Signal handlers write to descriptors that are not regular files, and must not allocate.
+  struct stat info;
+  if (file == nullptr || fstat(fd, &info) != 0 || !S_ISREG(info.st_mode) || fd <= STDERR_FILENO)
+    return "";
+  const std::string fault_file = std::string(file) + ".fault";
+  if (access(fault_file.c_str(), F_OK) != 0) return "";
+  std::string effect, faulty_operation, word;
+  if (!(std::ifstream(fault_file) >> effect >> faulty_operation >> word)) return "";
   std::error_code error;
   const auto path = std::filesystem::read_symlink("/proc/self/fd/" + std::to_string(fd), error);
-  return path.string().find(word) != std::string::npos;
+  if (faulty_operation != operation || path.string().find(word) == std::string::npos) return "";
+  const std::ofstream hit(std::string(file) + ".hit");
+  return effect;
+}
+
+// Calls the C library's function `symbol`, which `kHook` replaces, subject to the current fault.
+template <auto kHook, class... Arguments>
+auto CallWithFault(const char* symbol, const char* operation, int fd, Arguments... arguments) {
+  static const auto real = reinterpret_cast<decltype(kHook)>(dlsym(RTLD_NEXT, symbol));
+  const int saved_errno = errno;
+  std::string effect;
+  while ((effect = EffectOn(operation, fd)) == "block") usleep(20'000);
+  errno = effect == "fail" ? EIO : saved_errno;
+  return effect == "fail" ? -1 : real(fd, arguments...);
 }
 
 }  // namespace
 
-// The C++ name differs from the symbol, because _FORTIFY_SOURCE defines pread() inline.
-ssize_t StuckRead(int fd, void* buffer, size_t size, off_t offset) __asm__("pread");
-ssize_t StuckRead(int fd, void* buffer, size_t size, off_t offset) {
-  static const auto real_pread = reinterpret_cast<decltype(&StuckRead)>(dlsym(RTLD_NEXT, "pread"));
-  while (IsStuck(fd)) usleep(20'000);
-  return real_pread(fd, buffer, size, offset);
+// The C++ names differ from the symbols, because _FORTIFY_SOURCE defines some of them inline.
+ssize_t Pread(int fd, void* buffer, size_t size, off_t offset) __asm__("pread");
+ssize_t Pwrite(int fd, const void* buffer, size_t size, off_t offset) __asm__("pwrite");
+ssize_t Write(int fd, const void* buffer, size_t size) __asm__("write");
+int Fsync(int fd) __asm__("fsync");
+int Fdatasync(int fd) __asm__("fdatasync");
+
+ssize_t Pread(int fd, void* buffer, size_t size, off_t offset) {
+  return CallWithFault<Pread>("pread", "read", fd, buffer, size, offset);
+}
+
+ssize_t Pwrite(int fd, const void* buffer, size_t size, off_t offset) {
+  return CallWithFault<Pwrite>("pwrite", "write", fd, buffer, size, offset);
+}
+
+ssize_t Write(int fd, const void* buffer, size_t size) {
+  return CallWithFault<Write>("write", "write", fd, buffer, size);
+}
+
+int Fsync(int fd) {
+  return CallWithFault<Fsync>("fsync", "sync", fd);
+}
+
+int Fdatasync(int fd) {
+  const char* const file = getenv("SLOW_DISK_FILE");
+  useconds_t delay_ms = 0;
+  if (file != nullptr && std::ifstream(file) >> delay_ms) usleep(1000 * delay_ms);
+  return CallWithFault<Fdatasync>("fdatasync", "sync", fd);
 }

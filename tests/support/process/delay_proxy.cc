@@ -15,6 +15,7 @@
 
 #include "absl/time/clock.h"
 #include "common/base/check.h"
+#include "common/base/random.h"
 #include "tests/support/process/tcp_ports.h"
 
 namespace synod::testing {
@@ -151,6 +152,22 @@ void DelayProxy::SetDelay(absl::Duration delay) {
 
 void DelayProxy::Run() {
   std::list<Relay> relays;
+  Random random(RandomNumber());
+  const auto receive = [&](int source_fd, absl::Time due_time, RelayBuffer& buffer) {
+    const size_t index = buffer.chunks.size();
+    const bool is_alive = Receive(source_fd, due_time, buffer);
+    if (buffer.chunks.size() == index) return is_alive;
+    Chunk& chunk = buffer.chunks.back();
+    if (const int64_t rate = bytes_per_second_; rate > 0) {
+      if (index > 0) chunk.due_time = std::max(due_time, buffer.chunks[index - 1].due_time);
+      chunk.due_time += absl::Seconds(chunk.bytes.size()) / rate;
+    }
+    if (random.Chance(corruption_probability_)) {
+      chunk.bytes[random.Below(chunk.bytes.size())] ^= static_cast<char>(1 << random.Below(8));
+      ++flipped_bits_;
+    }
+    return is_alive;
+  };
   while (true) {
     absl::Time now = absl::Now();
     std::vector<pollfd> fds = {{stop_event_fd_, POLLIN, 0}, {listener_fd_, POLLIN, 0}};
@@ -176,9 +193,9 @@ void DelayProxy::Run() {
       constexpr short kReadable = POLLIN | POLLHUP | POLLERR;
       bool is_alive = true;
       if (fds[fd_index].revents & kReadable)
-        is_alive &= Receive(relay->client_fd, due_time, relay->to_server);
+        is_alive &= receive(relay->client_fd, due_time, relay->to_server);
       if (fds[fd_index + 1].revents & kReadable)
-        is_alive &= Receive(relay->server_fd, now, relay->to_client);
+        is_alive &= receive(relay->server_fd, now, relay->to_client);
       is_alive = is_alive && SendDueChunks(relay->server_fd, now, relay->to_server) &&
                  SendDueChunks(relay->client_fd, now, relay->to_client);
       fd_index += 2;

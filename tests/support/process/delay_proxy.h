@@ -1,7 +1,7 @@
-// A TCP relay that adds latency to simulate a slow network or a slow machine.
+// A TCP relay that simulates a slow or faulty network, or a slow machine.
 //
 // A single thread relays all connections. Data sent to the server is forwarded in order after the
-// configured delay. Data sent to the client is forwarded immediately. Throughput is not limited.
+// configured delay. Data sent to the client is forwarded immediately.
 #ifndef SYNOD_TESTS_SUPPORT_PROCESS_DELAY_PROXY_H_
 #define SYNOD_TESTS_SUPPORT_PROCESS_DELAY_PROXY_H_
 
@@ -24,6 +24,14 @@ class DelayProxy {
   // Sets the delay for data that arrives after this call. Thread-safe.
   void SetDelay(absl::Duration delay);
 
+  // Limits each direction of each connection. Zero removes the limit. Thread-safe.
+  void SetBytesPerSecond(int64_t rate) { bytes_per_second_ = rate; }
+
+  // Sets the probability that a chunk of data, in either direction, has a random bit flipped.
+  // Thread-safe.
+  void SetCorruptionProbability(double probability) { corruption_probability_ = probability; }
+  int flipped_bits() const { return flipped_bits_; }
+
   // Stops forwarding on all existing connections without closing them, as if their packets were
   // being dropped. New connections are not affected. Takes effect when data next arrives.
   // Thread-safe.
@@ -36,6 +44,9 @@ class DelayProxy {
   int listener_fd_ = -1;
   int stop_event_fd_ = -1;
   std::atomic<int64_t> delay_us_{0};
+  std::atomic<int64_t> bytes_per_second_{0};
+  std::atomic<double> corruption_probability_{0};
+  std::atomic<int> flipped_bits_{0};
   std::atomic<bool> freeze_requested_{false};
   std::thread thread_;
 };
