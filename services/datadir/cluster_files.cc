@@ -9,6 +9,8 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "absl/strings/str_split.h"
 #include "common/base/status_macros.h"
 #include "common/process/directory_lock.h"
 #include "services/datadir/wal_dir.h"
@@ -20,13 +22,15 @@ namespace {
 
 constexpr absl::string_view kUuidFile = "cluster-uuid";
 constexpr absl::string_view kUuidMagic = "SYNDUID1";
+constexpr absl::string_view kPeerUrlsFile = "peer-urls";
+constexpr absl::string_view kPeerUrlsMagic = "SYNDURL1";
 constexpr absl::string_view kDuplicateClusterFile = "duplicate-cluster";  // See cluster_files.h.
 constexpr absl::string_view kRemovedFile = "removed";
 constexpr char kRemovedDirFormat[] = "removed-%E4Y%m%dT%H%M%SZ";
 constexpr absl::string_view kInstanceIdFile = "instance-id";
 
 absl::StatusOr<std::string> ReadSmallFile(storage::Env* env, const std::string& path) {
-  constexpr size_t kMaxBytes = 4096;
+  constexpr size_t kMaxBytes = 64 << 10;
   ASSIGN_OR_RETURN(const auto file, env->Open(path));
   auto bytes = file->ReadAt(0, kMaxBytes);
   if (!bytes.ok()) return absl::DataLossError(bytes.status().message());
@@ -73,6 +77,20 @@ absl::StatusOr<ClusterUuid> ReadClusterUuid(storage::Env* env, const std::string
 absl::Status WriteClusterUuid(storage::Env* env, const std::string& data_dir, ClusterUuid uuid) {
   return storage::WriteDurably(env, data_dir + "/log", kUuidFile,
                                storage::Seal(kUuidMagic, uuid.ToString()));
+}
+
+std::vector<std::string> ReadPeerUrls(storage::Env* env, const std::string& data_dir) {
+  const std::string path = absl::StrCat(data_dir, "/log/", kPeerUrlsFile);
+  const std::string bytes = ReadSmallFile(env, path).value_or("");
+  return absl::StrSplit(storage::Unseal(path, kPeerUrlsMagic, bytes).value_or(""), '\n',
+                        absl::SkipEmpty());
+}
+
+absl::Status RecordPeerUrls(storage::Env* env, const std::string& data_dir,
+                            const std::vector<std::string>& urls) {
+  if (ReadPeerUrls(env, data_dir) == urls) return absl::OkStatus();
+  return storage::WriteDurably(env, data_dir + "/log", kPeerUrlsFile,
+                               storage::Seal(kPeerUrlsMagic, absl::StrJoin(urls, "\n")));
 }
 
 absl::Status MarkDuplicateCluster(storage::Env* env, const std::string& data_dir,

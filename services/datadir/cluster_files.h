@@ -2,6 +2,8 @@
 //
 //   log/cluster-uuid    A copy of the cluster UUID, so that a member that loses its state can
 //                       still identify its cluster before it connects to a peer.
+//   log/peer-urls       The last known peer URLs of the other members, so that a member that loses
+//                       its state can find them even if --initial-cluster is out of date.
 //   duplicate-cluster   Present if the node stopped because it had accidentally bootstrapped a
 //                       second copy of an existing cluster. Holds the error message.
 //   removed             Present if the member was removed from its cluster.
@@ -15,6 +17,7 @@
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
@@ -38,6 +41,13 @@ absl::StatusOr<ClusterUuid> ReadClusterUuid(storage::Env* env, const std::string
 
 // Writes log/cluster-uuid atomically and durably. Precondition: log/ exists.
 absl::Status WriteClusterUuid(storage::Env* env, const std::string& data_dir, ClusterUuid uuid);
+
+// Reads log/peer-urls. Returns no URLs if the file is missing, unreadable or corrupt.
+std::vector<std::string> ReadPeerUrls(storage::Env* env, const std::string& data_dir);
+
+// Writes log/peer-urls atomically and durably, unless it already holds `urls`.
+absl::Status RecordPeerUrls(storage::Env* env, const std::string& data_dir,
+                            const std::vector<std::string>& urls);
 
 // Durably creates the duplicate-cluster file, which prevents the node from restarting with this
 // data directory.

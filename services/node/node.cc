@@ -14,6 +14,7 @@
 #include "common/limits/resource_limits.h"
 #include "common/metrics/metrics_endpoint.h"
 #include "services/cluster/maintenance/corruption_checker.h"
+#include "services/cluster/membership/member_attributes.h"
 #include "services/datadir/cluster_files.h"
 #include "services/datadir/wal_dir.h"
 #include "services/node/force_new_cluster.h"
@@ -93,7 +94,12 @@ datadir::DataDir::Options MakeDataDirOptions(const NodeOptions& options,
 absl::StatusOr<RunningCluster> RediscoverCluster(const NodeOptions& options,
                                                  const JoinCallbacks& callbacks,
                                                  const NodeIdentity& identity, ClusterUuid uuid) {
-  auto discovered = DiscoverCluster(options, callbacks, uuid);
+  NodeOptions with_known_peers = options;
+  for (const Url& url :
+       cluster::ParsePeerUrls(datadir::ReadPeerUrls(storage::Env::Posix(), options.data_dir))) {
+    with_known_peers.initial_cluster.push_back({"the member", {url}});
+  }
+  auto discovered = DiscoverCluster(with_known_peers, callbacks, uuid);
   if (absl::IsUnavailable(discovered.status())) {
     return absl::UnavailableError(absl::StrCat(
         "this member has no database and must fetch one from a peer, but ",
@@ -383,6 +389,7 @@ void Node::StartMaintenance() {
     alarm_cleaner_->Poll(membership_.members().Get());
     peer_endpoint_->RemoveIdleSnapshots();
     RecordClusterUuid();
+    RecordPeerUrls();
     return disk_budget_.check_interval;
   });
 }
@@ -395,6 +402,7 @@ Node::~Node() {
     disk_space_monitor_.reset();
     health_worker_->Stop();
     member_->Stop();
+    RecordPeerUrls();
   }
   peer_endpoint_.reset();  // Destroy it now, because its threads may still be using `member_`.
   RecordClusterUuid();
@@ -448,6 +456,24 @@ cluster::LoadReport Node::MeasureLoad() {
 void Node::RecordClusterUuid() {
   if (auto status = data_dir_->RecordClusterUuid(membership_.identity().uuid()); !status.ok()) {
     logger_->Warn("cannot record the cluster UUID").With("error", status.message());
+  }
+}
+
+void Node::RecordPeerUrls() {
+  const cluster::NodeStatus status = status_cache_.Read(clock_->Monotonic());
+  std::vector<std::string> urls;
+  for (const cluster::Member& member : status.members) {
+    if (member.id != status.self)
+      urls.insert(urls.end(), member.peer_urls.begin(), member.peer_urls.end());
+  }
+  // The list is also empty while the member waits for a new state.
+  if (urls.empty() || urls == recorded_peer_urls_) return;
+  const absl::Status written =
+      datadir::RecordPeerUrls(storage::Env::Posix(), options_.data_dir, urls);
+  if (written.ok()) {
+    recorded_peer_urls_ = std::move(urls);
+  } else {
+    logger_->Warn("cannot record the peer URLs").With("error", written.message());
   }
 }
 

@@ -86,6 +86,7 @@ class Node {
   void StartMaintenance();  // Starts periodic housekeeping, such as disk space checks.
   cluster::LoadReport MeasureLoad();
   void RecordClusterUuid();  // Stores the UUID in the data directory.
+  void RecordPeerUrls();     // Stores the URLs of the other members in the data directory.
 
   const NodeOptions options_;
   const storage::DiskBudget disk_budget_;
@@ -95,6 +96,7 @@ class Node {
   // The order matters, because later fields use earlier ones.
   const std::unique_ptr<datadir::DataDir> data_dir_;
   NodeMetrics metrics_;
+  std::vector<std::string> recorded_peer_urls_;  // Used by RecordPeerUrls().
   LoadMeter load_meter_;
   cluster::StatusCache status_cache_;
   cluster::MembershipTracker membership_;

@@ -289,7 +289,7 @@ TEST_F(DamagedFilesTest, ScrubberRepairsLog) {
   }
   const Damage damage(segment, 4100);
   EXPECT_TRUE(testing::Await(kTimeout, [&] {
-    return absl::StrContains(Synodctl({"doctor"}).out, "amage repaired on");
+    return absl::StrContains(Synodctl({"doctor"}).output, "amage repaired on");
   })) << cluster_->LogOf(node);
   EXPECT_FALSE(fs::exists(segment));
   Stop(node);
@@ -461,6 +461,15 @@ TEST_F(DamagedFilesTest, RepairsSmallFilesAtStartup) {
     ASSERT_NO_FATAL_FAILURE(StartAndAwait(3));
     EXPECT_TRUE(absl::StartsWith(name, "state/") || damage.IsRepaired());
   }
+  ExpectEqualHashes();
+}
+
+TEST_F(DamagedFilesTest, RebuildsStateWithOutdatedInitialCluster) {
+  Start(1);
+  for (const int node : {2, 3}) ASSERT_EQ(cluster_->AddVoter(kTimeout), node);
+  Stop(1);
+  const Damage damage(cluster_->data_dir(1) + "/state/CURRENT", /*offset=*/0);
+  ASSERT_NO_FATAL_FAILURE(StartAndAwait(1));
   ExpectEqualHashes();
 }
 

@@ -168,7 +168,6 @@ class Scenario {
     cluster_.KillNode(node);
     std::filesystem::remove_all(cluster_.data_dir(node) + "/state");
     std::filesystem::remove_all(cluster_.data_dir(node) + "/state-2");
-    cluster_.UpdateInitialClusterIfStale(node);
     StartAndCheckAuth(node);
   }
 

@@ -260,16 +260,6 @@ bool Cluster::WasDiskFaultHit(int node) const {
   return std::filesystem::exists(data_dir(node) + ".sync-delay.hit");
 }
 
-void Cluster::UpdateInitialClusterIfStale(int node_number) {
-  Node& node = nodes_.at(node_number - 1);
-  for (const int other_node : members()) {
-    if (other_node != node_number && absl::StrContains(node.initial_cluster, peer_url(other_node)))
-      return;
-  }
-  node.initial_cluster = InitialClusterFlagValue();
-  node.join_existing = true;
-}
-
 std::string Cluster::ServerProgram(const std::string& name) const {
   return options_.bin_dir.empty() ? Program(name) : absl::StrCat(options_.bin_dir, "/", name);
 }

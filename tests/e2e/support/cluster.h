@@ -107,10 +107,6 @@ class Cluster {
   std::string LogOf(int node) const;
   testing::Process& process(int node) { return *nodes_.at(node - 1).process; }
 
-  // Updates the node's --initial-cluster flag if it no longer lists any other current member. A
-  // node that has lost its state needs the address of at least one current member to find its
-  // cluster.
-  void UpdateInitialClusterIfStale(int node);
   void StartNode(int node, const std::vector<std::string>& extra_flags = {});
   // Stops counting the node as a member, after a recovery has created a cluster without it.
   void ForgetMember(int node) { nodes_.at(node - 1).is_removed = true; }
