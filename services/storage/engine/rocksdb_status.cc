@@ -59,7 +59,14 @@ absl::Status FromRocksdbOpen(const rocksdb::Status& status, absl::string_view di
         "engine: ", dir, " has an unsupported layout; use the Synod version that created it (",
         text, ")"));
   }
-  return FromRocksdb(status, absl::StrCat("open ", dir));
+  const absl::Status converted = FromRocksdb(status, absl::StrCat("open ", dir));
+  // CURRENT has no checksum, so damage can make it name a manifest that does not exist.
+  const bool is_missing = status.IsPathNotFound() || status.IsNotFound();
+  // A failed write says nothing about the stored data.
+  const bool is_unreadable =
+      absl::StrContains(text, std::strerror(EIO)) &&
+      (absl::StrContains(text, "While pread") || absl::StrContains(text, "While reading"));
+  return is_missing || is_unreadable ? absl::DataLossError(converted.message()) : converted;
 }
 
 }  // namespace synod::storage
