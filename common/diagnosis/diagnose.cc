@@ -204,7 +204,7 @@ void CheckLocalCondition(const std::string& name, const Condition& condition,
                  "damage keeps appearing, or repairs cannot be written");
     case Condition::REPAIRED:
       return add(Kind::kDamageRepaired, kWarning, "damage repaired on " + name,
-                 FormatValueCount(value) + " in the last 24 h");
+                 absl::StrCat(value, value == 1 ? " repair" : " repairs", " in the last 24 h"));
     case Condition::SLOW_REQUESTS:
       return add(Kind::kSlowRequests, kDegraded, "slow requests on " + name,
                  absl::StrFormat("%.0f%% exceed --slow-request-threshold", 100 * value));

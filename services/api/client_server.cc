@@ -254,7 +254,7 @@ class GrpcClientServer final : public ClientServer {
           status.stall_duration <= server_options.stall_timeout;
       environment_.startup_gate.Probe(*environment_.backend, server_options.request_timeout);
       const bool is_ready = ready();
-      health_service_.SetServing(is_ready && is_responsive &&
+      health_service_.SetServing(is_ready && is_responsive && !status.damage.is_draining &&
                                  now - last_leader_seen_time_ <= server_options.leaderless_timeout);
       watch_services_.Poll(is_responsive &&
                            now - last_leader_seen_time_ <= server_options.quorum_contact_timeout);

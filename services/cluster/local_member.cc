@@ -63,18 +63,20 @@ LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks cal
     : command_limits_(options.command_limits),
       deps_(deps),
       callbacks_(std::move(callbacks)),
-      repairer_({options.scrub_interval, options.election_timeout},
-                {deps.state, [this] { return deps_.status_cache->Read(Now()); },
-                 callbacks_.fetch_value, std::bind_front(&LocalMember::RebuildState, this),
-                 deps.logger, deps.clock, callbacks_.wait, deps.log, [this](Slot slot) { group_.RepairLog(slot); }}),
+      repairer_(
+          {options.scrub_interval, options.election_timeout, options.recent_rebuilds},
+          {deps.state, [this] { return deps_.status_cache->Read(Now()); }, callbacks_.fetch_value,
+           std::bind_front(&LocalMember::RebuildState, this), deps.logger, deps.clock,
+           callbacks_.wait, deps.log, [this](Slot slot) { group_.RepairLog(slot); }}),
       repair_worker_(deps.workers->New(group::WorkerKind::kMaintenance)),
       group_(options.group,
              {deps.workers, deps.log, deps.state, this, deps.metrics, deps.logger, deps.clock},
              std::move(core), recovered),
-      snapshot_receiver_({deps.state_storage, deps.state, &group_.applier(), &group_.log_writer(),
-                          deps.peers, deps.logger, deps.clock, &repairer_},
-                         deps.workers->New(group::WorkerKind::kSnapshot),
-                         {std::bind_front(&LocalMember::OnFetchDone, this), callbacks_.fatal}),
+      snapshot_receiver_(
+          {deps.state_storage, deps.state, &group_.applier(), &group_.log_writer(), deps.peers,
+           deps.logger, deps.clock, &repairer_, &repairer_.snapshot_handler()},
+          deps.workers->New(group::WorkerKind::kSnapshot),
+          {std::bind_front(&LocalMember::OnFetchDone, this), callbacks_.fatal}),
       member_changes_({options.group.self, options.election_timeout,
                        options.group.driver.ticks.election_ticks(), options.max_learners,
                        options.strict_reconfig_check, options.max_pending_member_changes},
@@ -226,13 +228,14 @@ void LocalMember::HandleForwardedQueries(std::vector<LeaseQuery> queries, absl::
   lessor_.Query(std::move(queries), Now() + timeout, std::move(done));
 }
 
-ValueCopy LocalMember::CopyValue(const kv::VersionId& id) const {
+ValueCopy LocalMember::CopyValue(const kv::VersionId& id) {
   ValueCopy copy{std::nullopt, group_.applier().applied(), repairer_.report().is_state_damaged};
   // A member that has diverged must not pass its data on.
   const bool has_diverged =
       std::ranges::count(View()->Alarms(kv::AlarmType::kCorrupt).response.alarms,
                          deps_.status_cache->Read(Now()).self, &kv::Alarm::member) > 0;
   copy.is_state_damaged |= has_diverged;
+  copy.is_verified = id.key.empty() && repairer_.RequestVerification();
   if (id.key.empty() || has_diverged) return copy;
   if (auto value = View()->ReadVersion(id, /*repair=*/false); value.ok())
     copy.value = *std::move(value);
@@ -292,6 +295,7 @@ void LocalMember::OnFetchDone(const paxos::SnapshotFetch& request,
     deps_.logger->Warn("failed to fetch a snapshot; will retry")
         .With("peer", request.from)
         .With("error", result.status().message());
+    if (absl::IsDataLoss(result.status())) repairer_.SuspectPeer(request.from);
     return group_.OnFetchDone({});
   }
   for (const std::string& warning : deps_.state_storage.store->PruneQuarantine()) {

@@ -46,6 +46,7 @@ class LocalMember final : public Backend, private group::Host {
     absl::Duration corruption_check_interval = {};  // Zero disables the corruption check.
     Compactor::Retention retention = {};            // Zero disables auto-compaction.
     absl::Duration scrub_interval = {};             // Zero disables the scrubber.
+    int recent_rebuilds = 0;                        // See Repairer.
     int max_learners = 1;                           // Limit on the members that stay non-voting.
     bool strict_reconfig_check = true;  // Rejects membership changes that risk the quorum.
     // See UpgradeFinalizer. If unset, this member never raises the cluster version by itself.
@@ -143,7 +144,7 @@ class LocalMember final : public Backend, private group::Host {
                               LeaseResultsCallback done);
 
   // Serves the ValueFetcher of a peer. Blocks on disk I/O.
-  ValueCopy CopyValue(const kv::VersionId& id) const;
+  ValueCopy CopyValue(const kv::VersionId& id);
 
   group::Group& group() { return group_; }
   const SnapshotReceiver& snapshot_receiver() const { return snapshot_receiver_; }

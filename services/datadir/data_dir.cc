@@ -76,6 +76,7 @@ absl::Status DataDir::Load() {
   RETURN_IF_ERROR(LoadLog());
   RETURN_IF_ERROR(LoadState());
   const Slot applied = state_->Get()->machine->applied();
+  recent_rebuilds_ = state_store_.CountRecentQuarantines();
   // Delete old quarantined copies of the state (corrupt copies that were set aside) only if they
   // cannot be needed for recovery: the log is intact, and the current state includes every slot
   // that was truncated from the log.

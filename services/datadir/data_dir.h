@@ -97,6 +97,9 @@ class DataDir {
   // Returns one line for each problem that was found and handled during recovery.
   const std::vector<std::string>& warnings() const { return warnings_; }
 
+  // How often the state has been rebuilt in the last 24 hours. High counts are underreported.
+  int recent_rebuilds() const { return recent_rebuilds_; }
+
  private:
   DataDir(Options options, DirectoryLock lock)
       : options_(std::move(options)),
@@ -110,6 +113,7 @@ class DataDir {
   const Options options_;
   const DirectoryLock lock_;
   RocksdbStateStore state_store_;
+  int recent_rebuilds_ = 0;
   std::unique_ptr<storage::AcceptorLog> log_;
   std::unique_ptr<storage::StateDirectories> directories_;
   std::unique_ptr<group::AppliedState> state_;

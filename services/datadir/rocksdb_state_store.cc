@@ -1,5 +1,7 @@
 #include "services/datadir/rocksdb_state_store.h"
 
+#include <sys/stat.h>
+
 #include <map>
 
 #include "absl/strings/match.h"
@@ -122,6 +124,18 @@ absl::StatusOr<std::string> RocksdbStateStore::Quarantine(const std::string& dir
   RETURN_IF_ERROR(env_->Rename(dir, quarantine_dir));
   RETURN_IF_ERROR(env_->SyncDir(data_dir_));
   return quarantine_dir;
+}
+
+int RocksdbStateStore::CountRecentQuarantines() const {
+  const auto states = ListQuarantinedStates(env_, data_dir_);
+  if (!states.ok()) return 0;
+  const time_t since = absl::ToTimeT(SystemClock().Wall() - absl::Hours(24));
+  int count = 0;
+  for (const auto& [number, dir] : *states) {
+    struct stat attributes{};
+    count += stat(dir.c_str(), &attributes) == 0 && attributes.st_ctime >= since;
+  }
+  return count;
 }
 
 // Keeps only the newest quarantined states, so that recurring corruption does not fill the disk

@@ -67,6 +67,9 @@ class RocksdbStateStore final : public cluster::StateStore {
   absl::StatusOr<std::string> Quarantine(const std::string& dir) override;
   std::vector<std::string> PruneQuarantine() override;
 
+  // Returns the number of remaining states that were quarantined in the last 24 hours.
+  int CountRecentQuarantines() const;
+
  private:
   storage::Env* const env_;
   const std::string data_dir_;

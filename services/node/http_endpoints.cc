@@ -40,7 +40,8 @@ HttpResponse HandleHealth(const Node& node, const HttpQuery& query) {
   }
   cluster::Backend& backend = node.backend();
   const std::vector<std::string> alarms = api::ActiveAlarms(*backend.View());
-  return MakeHealthResponse(query, alarms, [&](bool serializable) {
+  return MakeHealthResponse(query, alarms, [&](bool serializable) -> std::string {
+    if (backend.Status().damage.is_draining) return "DAMAGED";
     return serializable ? "" : CheckLinearizableRead(backend);
   });
 }

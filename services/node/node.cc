@@ -315,6 +315,7 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
       .corruption_check_interval = options_.corrupt_check_time,
       .retention = {options_.retention_period, options_.retention_revisions},
       .scrub_interval = options_.scrub_interval,
+      .recent_rebuilds = data_dir_->recent_rebuilds(),
       .max_learners = options_.max_learners,
       .strict_reconfig_check = options_.strict_reconfig_check,
       .finalize_delay = options_.auto_finalize_delay > absl::ZeroDuration()

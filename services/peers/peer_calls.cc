@@ -200,7 +200,7 @@ absl::StatusOr<cluster::ValueCopy> FetchValue(Callee callee, const kv::VersionId
                        .Wait(paxos::v1::Response::kCopyValue, timeout, is_cancelled));
   const paxos::v1::CopyValueResponse& in = response.copy_value();
   return cluster::ValueCopy{in.has_value() ? std::optional(in.value()) : std::nullopt,
-                            Slot(in.applied_slot()), in.is_state_damaged()};
+                            Slot(in.applied_slot()), in.is_state_damaged(), in.is_verified()};
 }
 
 absl::StatusOr<group::SlotTimes> FetchSlotTimes(Callee callee, Slot slot, absl::Duration timeout,

@@ -162,6 +162,7 @@ PeerService::Result PeerService::CopyValue(const IncomingCall& call) const {
   if (copy.value) out.set_value(*std::move(copy.value));
   out.set_applied_slot(copy.applied.value());
   out.set_is_state_damaged(copy.is_state_damaged);
+  out.set_is_verified(copy.is_verified);
   return response;
 }
 

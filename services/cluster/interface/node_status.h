@@ -24,12 +24,16 @@ struct LoadReport {
 // The damage that a member has found in its state since it started.
 struct DamageReport {
   uint64_t lost_values = 0;       // Damaged values for which no good copy has been found.
-  bool is_state_damaged = false;  // The damage can be repaired only by rebuilding the state.
-  uint64_t recent_repairs = 0;    // Values repaired in the last 24 hours.
+  bool is_state_damaged = false;  // The state is due to be rebuilt.
+  uint64_t recent_repairs = 0;    // Values, pages, log files and states, in the last 24 hours.
   bool is_disk_failing = false;   // Damage keeps recurring, or a repair could not be written.
   uint64_t repaired_total = 0;
   uint64_t scrubbed_bytes_total = 0;
   uint64_t scrub_passes_total = 0;  // Excludes the passes that could not read everything.
+  bool is_draining = false;  // The state is damaged, and clients can use an intact member instead.
+
+  // Returns true if another member would be a better leader.
+  bool is_impaired() const { return is_state_damaged || lost_values > 0 || is_disk_failing; }
 };
 
 // An approximate snapshot of the node's state. Used for the Status and WatchView RPCs and for

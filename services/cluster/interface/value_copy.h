@@ -17,10 +17,11 @@ struct ValueCopy {
   std::optional<std::string> value;  // Unset if the peer lacks the version or cannot read it.
   Slot applied;
   bool is_state_damaged = false;  // See DamageReport.
+  bool is_verified = false;       // The peer has just read its whole state without an error.
 };
 
-// Blocks for up to `timeout`. An empty key requests no value. Returns Unimplemented if the peer
-// runs an earlier release. Thread-safe.
+// Blocks for up to `timeout`. An empty key requests a verification instead of a value. Returns
+// Unimplemented if the peer runs an earlier release. Thread-safe.
 using ValueFetcher = std::function<absl::StatusOr<ValueCopy>(NodeId peer, const kv::VersionId& id,
                                                              absl::Duration timeout)>;
 

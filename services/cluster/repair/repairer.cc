@@ -17,14 +17,34 @@ constexpr size_t kMaxLostValues = 4096;
 constexpr double kMinFetchBytesPerSecond = 512 << 10;
 // Readers skip a peer for this long after it has timed out.
 constexpr absl::Duration kSilentPeerPause = absl::Seconds(5);
-// Minimum time between two unpaced verifications of the tables.
-constexpr absl::Duration kConfirmationPause = absl::Seconds(30);
+
+// The pause after a verification is a multiple of its duration. The result is valid for as long.
+constexpr int kVerificationPauseFactor = 10;
+constexpr absl::Duration kMinVerificationPause = absl::Seconds(5);
+constexpr absl::Duration kMaxVerificationPause = absl::Minutes(5);
+
+// Damage is widespread if one burst has this many repairs and delays readers for this long.
+constexpr absl::Duration kBurstDuration = absl::Seconds(20);
+constexpr int kWidespreadRepairs = 64;
+constexpr absl::Duration kWidespreadDelay = absl::Seconds(3);
+
+constexpr absl::Duration kRebuildBackoffUnit = absl::Seconds(2);
+constexpr absl::Duration kMaxRebuildBackoff = absl::Minutes(1);
 
 constexpr absl::Duration kIncidentGap = absl::Minutes(10);
 constexpr absl::Duration kIncidentRetention = absl::Hours(24);
 constexpr size_t kIncidentsOfFailingDisk = 3;
 
 }  // namespace
+
+Repairer::Repairer(const Options& options, Deps deps)
+    : options_(options),
+      deps_(std::move(deps)),
+      min_rebuild_time_(
+          deps_.clock->Monotonic() +
+          std::min(kRebuildBackoffUnit * options.recent_rebuilds * options.recent_rebuilds,
+                   kMaxRebuildBackoff)),
+      incidents_(static_cast<size_t>(options.recent_rebuilds), {deps_.clock->Monotonic(), 1}) {}
 
 void Repairer::Stop() {
   is_stopped_ = true;
@@ -36,6 +56,7 @@ DamageReport Repairer::report() const {
   DamageReport report = totals_;
   report.lost_values = lost_values_.size();
   report.is_state_damaged = !state_damage_.ok();
+  report.is_draining &= report.is_state_damaged;
   report.is_disk_failing |= incidents_.size() >= kIncidentsOfFailingDisk;
   for (const Incident& incident : incidents_) report.recent_repairs += incident.repairs;
   return report;
@@ -70,13 +91,32 @@ void Repairer::RepairLog() {
 absl::StatusOr<std::string> Repairer::RepairValue(const kv::DamagedValue& value,
                                                   const storage::EngineReader& reader,
                                                   bool must_wait) {
+  const MonotonicTime start = deps_.clock->Monotonic();
   std::optional<std::string> copy = FindCopy(value);
   if (!copy && must_wait) {
     ASSIGN_OR_RETURN(copy, AwaitCopy(value));
   }
   if (!copy) return kv::LostValueError(value);
   RecordRepair(value, reader.RewriteValue(value.address, *copy));
+  if (IsWidespread(deps_.clock->Monotonic() - start))
+    MarkStateDamaged(absl::DataLossError("too many values are damaged"));
   return *std::move(copy);
+}
+
+absl::StatusOr<std::string> Repairer::SnapshotHandler::RepairValue(
+    const kv::DamagedValue& value, const storage::EngineReader& reader, bool /*must_wait*/) {
+  std::optional<std::string> copy = repairer_.FindCopy(value);
+  if (!copy) return kv::LostValueError(value);
+  RETURN_IF_ERROR(reader.RewriteValue(value.address, *copy));
+  return *std::move(copy);
+}
+
+bool Repairer::IsWidespread(absl::Duration delay) {
+  const MonotonicTime now = deps_.clock->Monotonic();
+  absl::MutexLock lock(&mutex_);
+  if (now - burst_.start_time > kBurstDuration) burst_ = {now};
+  burst_.delay += delay;
+  return ++burst_.repairs >= kWidespreadRepairs && burst_.delay >= kWidespreadDelay;
 }
 
 absl::StatusOr<std::string> Repairer::AwaitCopy(const kv::DamagedValue& value) {
@@ -158,6 +198,7 @@ absl::StatusOr<ValueCopy> Repairer::Fetch(NodeId peer, const kv::VersionId& id,
 }
 
 void Repairer::RecordRepair(const kv::DamagedValue& value, const absl::Status& rewrite_status) {
+  has_rewritten_value_ = true;
   if (absl::IsDataLoss(rewrite_status)) MarkStateDamaged(rewrite_status);
   absl::MutexLock lock(&mutex_);
   lost_values_.erase(value.id);
@@ -193,19 +234,38 @@ void Repairer::RetryLostValues() {
 
 void Repairer::OnReadError(const absl::Status& error) {
   deps_.logger->Error("a read found corrupt or unreadable data").With("error", error.message());
-  has_read_error_ = true;
+  // A transient error, or one that a request can provoke, must not cost the state.
+  needs_verification_ = true;
 }
 
-// A transient error, or one that a request can provoke, must not cost the state.
-void Repairer::ConfirmReadError(const group::State& state) {
-  if (deps_.clock->Monotonic() < next_confirmation_time_ || !has_read_error_.exchange(false))
-    return;
-  for (const std::string& table : state.engine->ListTables()) {
-    if (is_stopped_ || report().is_state_damaged) break;
-    const absl::Status status = state.engine->VerifyTable(table).status();
-    if (absl::IsDataLoss(status)) MarkStateDamaged(status);
+bool Repairer::RequestVerification() {
+  absl::MutexLock lock(&mutex_);
+  if (deps_.clock->Monotonic() < verified_until_) return true;
+  needs_verification_ = true;
+  return false;
+}
+
+void Repairer::Verify(const group::State& state) {
+  if (!verification_) {
+    const MonotonicTime now = deps_.clock->Monotonic();
+    if (now < next_verification_time_) return;
+    if (!needs_verification_.exchange(false) && !report().is_state_damaged) return;
+    verification_ = Verification{ScrubPass(state), now};
+    has_rewritten_value_ = false;
   }
-  next_confirmation_time_ = deps_.clock->Monotonic() + kConfirmationPause;
+  const absl::Status status = verification_->pass.Step(state, /*log=*/nullptr).status();
+  if (absl::IsDataLoss(status)) MarkStateDamaged(status);
+  if (!verification_->pass.is_done()) return;
+
+  const MonotonicTime now = deps_.clock->Monotonic();
+  next_verification_time_ =
+      now + std::clamp(kVerificationPauseFactor * (now - verification_->start_time),
+                       kMinVerificationPause, kMaxVerificationPause);
+  if (!std::exchange(verification_, std::nullopt)->pass.has_passed()) return;
+  absl::MutexLock lock(&mutex_);
+  verified_until_ = next_verification_time_;
+  if (!has_rewritten_value_ && !std::exchange(state_damage_, absl::OkStatus()).ok())
+    deps_.logger->Info("the state is no longer damaged");
 }
 
 void Repairer::MarkStateDamaged(const absl::Status& cause) {
@@ -216,22 +276,51 @@ void Repairer::MarkStateDamaged(const absl::Status& cause) {
       .With("error", cause.message());
 }
 
-bool Repairer::CanRebuild(Slot slot) {
+void Repairer::MaybeRebuild(const std::shared_ptr<group::State>& state) {
   const NodeStatus status = deps_.status();
+  const Slot slot = rebuild_slot_ ? rebuild_slot_ : status.chosen;
+  rebuild_slot_ = status.chosen;
+  bool has_intact_peer = false;
   bool has_source = false;
+  bool is_next = true;  // Damaged members take turns.
   int voters = 0;
+  int other_voters = 0;
   int other_live_voters = 0;
   for (const Member& member : status.members) {
     voters += !member.non_voting;
     if (member.id == status.self) continue;
+    other_voters += !member.non_voting;
     const absl::StatusOr<ValueCopy> peer = Fetch(member.id, {}, options_.fetch_timeout);
     if (!peer.ok() || peer->applied < slot) continue;
-    // Damaged members take turns.
-    if (peer->is_state_damaged && member.id < status.self) return false;
-    other_live_voters += !member.non_voting;
-    has_source |= !peer->is_state_damaged;
+    is_next &= !peer->is_state_damaged || member.id > status.self;
+    if (member.non_voting) continue;
+    ++other_live_voters;
+    has_intact_peer |= !peer->is_state_damaged;
+    has_source |= !peer->is_state_damaged && peer->is_verified;
   }
-  return has_source && other_live_voters > voters / 2;
+  const MonotonicTime now = deps_.clock->Monotonic();
+  next_rebuild_poll_time_ = now + kRepairPollInterval;
+  absl::Status cause;
+  {
+    absl::MutexLock lock(&mutex_);
+    // Balancers get one interval to move their calls.
+    if (!std::exchange(totals_.is_draining, has_intact_peer)) return;
+    cause = state_damage_;
+  }
+  // With two voters, waiting would never avoid the outage.
+  const bool can_restart = other_live_voters >= std::min(voters / 2 + 1, other_voters);
+  if (!has_source || !is_next || !can_restart || now < min_rebuild_time_) return;
+  next_rebuild_poll_time_ = MonotonicTime::InfiniteFuture();
+  deps_.rebuild(state, cause);
+}
+
+void Repairer::CountCorrections(const group::State& state) {
+  const uint64_t count = state.engine->corrected_pages() - corrected_pages_;
+  if (count == 0) return;
+  corrected_pages_ += count;
+  deps_.logger->Warn("repaired a damaged database file").With("pages", count);
+  absl::MutexLock lock(&mutex_);
+  CountRepairs(count);
 }
 
 void Repairer::Scrub(const group::State& state) {
@@ -245,27 +334,28 @@ void Repairer::Scrub(const group::State& state) {
 absl::Duration Repairer::RunOnce() {
   const std::shared_ptr<group::State> state = deps_.state->Get();
   const MonotonicTime now = deps_.clock->Monotonic();
-  absl::Status damage;
   {
     absl::MutexLock lock(&mutex_);
     if (std::exchange(current_state_, state).lock() != state) {
       if (scrubber_) state_damage_ = absl::OkStatus();  // A snapshot has been installed.
       scrubber_.emplace(options_.scrub_interval, deps_.clock);
-      rebuild_slot_.reset();
+      verification_.reset();
+      corrected_pages_ = 0;
     }
     while (!incidents_.empty() && now - incidents_.front().start_time > kIncidentRetention)
       incidents_.pop_front();
-    damage = state_damage_;
   }
-  if (!damage.ok() && !is_rebuilding_) {
-    is_rebuilding_ = rebuild_slot_ && CanRebuild(*rebuild_slot_);
-    if (is_rebuilding_) deps_.rebuild(state, damage);
-    rebuild_slot_ = deps_.status().chosen;
+  if (!report().is_state_damaged) {
+    rebuild_slot_ = Slot();
+  } else if (now >= next_rebuild_poll_time_) {
+    MaybeRebuild(state);
   }
   RetryLostValues();
   if (now >= scrubber_->next_step_time()) Scrub(*state);
-  ConfirmReadError(*state);
+  Verify(*state);
+  CountCorrections(*state);
   if (deps_.log != nullptr) RepairLog();
+  if (verification_) return absl::ZeroDuration();
   return std::clamp(scrubber_->next_step_time() - deps_.clock->Monotonic(), absl::ZeroDuration(),
                     kRepairPollInterval);
 }

@@ -1,9 +1,10 @@
-// Repairs the damage that reads, commands and the scrubber find in a member's state:
+// Repairs the damage that reads, commands and the scrubber find in a member's data:
 //
 //   - A value is fetched from a peer and rewritten in place while the reader waits. Without a good
 //     copy, the value is *lost*, and the repair is retried with backoff.
-//   - If a table is damaged or a value cannot be rewritten, the whole state must be rebuilt. The
-//     member keeps serving until the other members can do without it.
+//   - The *state* is damaged if a table cannot be corrected, a value cannot be rewritten, or the
+//     repairs delay readers for too long. It is rebuilt once a peer has verified its own state and
+//     the cluster can do without this member, unless a later verification finds no damage.
 //   - A damaged segment of the log is deleted once the state has made its slots durable.
 //
 // Thread safety: RunOnce() must be called from one thread. The other methods are thread-safe.
@@ -36,6 +37,7 @@ class Repairer final : public kv::DamageHandler {
   struct Options {
     absl::Duration scrub_interval;  // See Scrubber.
     absl::Duration fetch_timeout;  // How long a reader waits for one peer, apart from the transfer.
+    int recent_rebuilds = 0;  // By earlier processes. Each one delays the next rebuild further.
   };
 
   // All dependencies must outlive the repairer.
@@ -53,7 +55,7 @@ class Repairer final : public kv::DamageHandler {
     std::function<void(Slot discard_through)> repair_log = nullptr;  // See Group::RepairLog().
   };
 
-  Repairer(const Options& options, Deps deps) : options_(options), deps_(std::move(deps)) {}
+  Repairer(const Options& options, Deps deps);
 
   // Does the background work that is due, and returns the time until the next call. May block.
   absl::Duration RunOnce();
@@ -62,6 +64,14 @@ class Repairer final : public kv::DamageHandler {
 
   DamageReport report() const;
 
+  // Returns true if the state has just passed a verification. Otherwise, schedules one.
+  bool RequestVerification();
+  // Asks `peer` to do the same. Blocks for up to the fetch timeout.
+  void SuspectPeer(NodeId peer) { Fetch(peer, {}, options_.fetch_timeout).IgnoreError(); }
+
+  // Repairs the values of an incoming snapshot, whose damage is not caused by the local disk.
+  kv::DamageHandler& snapshot_handler() { return snapshot_handler_; }
+
   // kv::DamageHandler implementation.
   absl::StatusOr<std::string> RepairValue(const kv::DamagedValue& value,
                                           const storage::EngineReader& reader,
@@ -69,6 +79,28 @@ class Repairer final : public kv::DamageHandler {
   void OnReadError(const absl::Status& error) override;
 
  private:
+  class SnapshotHandler final : public kv::DamageHandler {
+   public:
+    explicit SnapshotHandler(Repairer* repairer) : repairer_(*repairer) {}
+    absl::StatusOr<std::string> RepairValue(const kv::DamagedValue& value,
+                                            const storage::EngineReader& reader,
+                                            bool must_wait) override;
+    void OnReadError(const absl::Status&) override {}
+
+   private:
+    Repairer& repairer_;
+  };
+  // An unpaced pass over the state.
+  struct Verification {
+    ScrubPass pass;
+    MonotonicTime start_time;
+  };
+  // The value repairs since `start_time`.
+  struct Burst {
+    MonotonicTime start_time = MonotonicTime::InfinitePast();
+    int repairs = 0;
+    absl::Duration delay = {};
+  };
   struct LostValue {
     absl::Duration backoff;
     MonotonicTime retry_time;
@@ -87,9 +119,8 @@ class Repairer final : public kv::DamageHandler {
   void RecordRepair(const kv::DamagedValue& value, const absl::Status& rewrite_status);
   void CountRepairs(uint64_t count) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void MarkStateDamaged(const absl::Status& cause);
-  // Returns true if an intact peer has applied `slot`, and the cluster stays available while this
-  // member restarts.
-  bool CanRebuild(Slot slot);
+  // Records how long a repair took. Returns true if a rebuild would be faster than such repairs.
+  bool IsWidespread(absl::Duration delay);
   // Waits for a good copy. Returns DataLoss once only a new state can help.
   absl::StatusOr<std::string> AwaitCopy(const kv::DamagedValue& value);
 
@@ -97,28 +128,37 @@ class Repairer final : public kv::DamageHandler {
   void RetryLostValues();
   void RepairLog();
   void Scrub(const group::State& state);
-  void ConfirmReadError(const group::State& state);
+  void Verify(const group::State& state);
+  void CountCorrections(const group::State& state);
+  void MaybeRebuild(const std::shared_ptr<group::State>& state);
 
   const Options options_;
   const Deps deps_;
+  const MonotonicTime min_rebuild_time_;
+  SnapshotHandler snapshot_handler_{this};
 
   // Used only by RunOnce().
   std::weak_ptr<group::State> current_state_;
   std::optional<Scrubber> scrubber_;
   storage::LogRepairStatus log_status_;
-  MonotonicTime next_confirmation_time_ = MonotonicTime::InfinitePast();
-  bool is_rebuilding_ = false;
-  std::optional<Slot> rebuild_slot_;  // The peers must have applied it by the next call.
+  uint64_t corrected_pages_ = 0;
+  std::optional<Verification> verification_;
+  MonotonicTime next_verification_time_ = MonotonicTime::InfinitePast();
+  MonotonicTime next_rebuild_poll_time_ = MonotonicTime::InfinitePast();
+  Slot rebuild_slot_;  // The peers must have applied it by the next poll.
 
   absl::Mutex fetch_mutex_;  // Shared by the fetches in progress.
   std::atomic<bool> is_stopped_{false};
-  std::atomic<bool> has_read_error_{false};
+  std::atomic<bool> needs_verification_{false};
+  std::atomic<bool> has_rewritten_value_{false};  // Since the last verification began.
 
   mutable absl::Mutex mutex_;  // Never held during I/O.
   std::map<kv::VersionId, LostValue> lost_values_ ABSL_GUARDED_BY(mutex_);
   std::map<NodeId, MonotonicTime> skip_peer_until_ ABSL_GUARDED_BY(mutex_);
   std::deque<Incident> incidents_ ABSL_GUARDED_BY(mutex_);  // Oldest first.
   absl::Status state_damage_ ABSL_GUARDED_BY(mutex_);
+  Burst burst_ ABSL_GUARDED_BY(mutex_);
+  MonotonicTime verified_until_ ABSL_GUARDED_BY(mutex_) = MonotonicTime::InfinitePast();
   DamageReport totals_ ABSL_GUARDED_BY(mutex_);  // report() adds the derived fields.
 };
 

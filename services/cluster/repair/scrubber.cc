@@ -13,6 +13,23 @@ constexpr absl::Duration kFirstPassDelay = absl::Minutes(1);
 
 }  // namespace
 
+absl::StatusOr<uint64_t> ScrubPass::Step(const group::State& state,
+                                         const storage::AcceptorLog* log) {
+  log_cursor_.is_done |= log == nullptr;
+  absl::StatusOr<uint64_t> bytes = 0;
+  if (!remaining_tables_.empty()) {
+    bytes = state.engine->VerifyTable(remaining_tables_.back());
+    remaining_tables_.pop_back();
+  } else if (!cursor_.is_done) {
+    bytes = state.machine->View()->ScrubValues(cursor_);
+    cursor_.is_done |= !bytes.ok();
+  } else if (log != nullptr) {
+    bytes = log->Scrub(log_cursor_);
+  }
+  has_failed_ |= !bytes.ok();
+  return bytes;
+}
+
 Scrubber::Scrubber(absl::Duration interval, const Clock* clock)
     : interval_(interval),
       clock_(*clock),
@@ -22,23 +39,12 @@ Scrubber::Scrubber(absl::Duration interval, const Clock* clock)
 
 Scrubber::Progress Scrubber::Step(const group::State& state, const storage::AcceptorLog* log) {
   const MonotonicTime start = clock_.Monotonic();
-  if (!pass_) pass_ = Pass{state.engine->ListTables()};
-  absl::StatusOr<uint64_t> bytes;
-  if (pass_->cursor.is_done) {
-    bytes = log->Scrub(pass_->log_cursor);
-  } else if (pass_->remaining_tables.empty()) {
-    bytes = state.machine->View()->ScrubValues(pass_->cursor);
-    pass_->cursor.is_done |= !bytes.ok();
-  } else {
-    bytes = state.engine->VerifyTable(pass_->remaining_tables.back());
-    pass_->remaining_tables.pop_back();
-  }
-  pass_->has_failed |= !bytes.ok();
-  const bool is_done = pass_->cursor.is_done && (log == nullptr || pass_->log_cursor.is_done);
-  const Progress progress{bytes.value_or(0), bytes.status(), is_done && !pass_->has_failed};
+  if (!pass_) pass_.emplace(state);
+  const absl::StatusOr<uint64_t> bytes = pass_->Step(state, log);
+  const Progress progress{bytes.value_or(0), bytes.status(), pass_->has_passed()};
   const MonotonicTime now = clock_.Monotonic();
   next_step_time_ = now + std::min(kScrubPauseFactor * (now - start), kMaxScrubPause);
-  if (is_done) {
+  if (pass_->is_done()) {
     next_step_time_ += progress.has_passed ? interval_ : std::min(interval_, kFirstPassDelay);
     pass_.reset();
   }

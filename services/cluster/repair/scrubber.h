@@ -20,6 +20,26 @@
 
 namespace synod::cluster {
 
+// One pass, without pacing.
+class ScrubPass {
+ public:
+  explicit ScrubPass(const group::State& state) : remaining_tables_(state.engine->ListTables()) {}
+
+  // Reads one table or a few megabytes of values or of the log, and returns the number of bytes.
+  // The arguments must be the same in every call. `log` may be null. A pass continues after an
+  // error.
+  absl::StatusOr<uint64_t> Step(const group::State& state, const storage::AcceptorLog* log);
+
+  bool is_done() const { return cursor_.is_done && log_cursor_.is_done; }
+  bool has_passed() const { return is_done() && !has_failed_; }
+
+ private:
+  std::vector<std::string> remaining_tables_;
+  kv::ScrubCursor cursor_;
+  storage::LogScrubCursor log_cursor_;
+  bool has_failed_ = false;
+};
+
 class Scrubber {
  public:
   struct Progress {
@@ -33,22 +53,14 @@ class Scrubber {
 
   MonotonicTime next_step_time() const { return next_step_time_; }
 
-  // Reads one table or a few megabytes of values or of the log. The arguments must be the same in
-  // every call. `log` may be null.
+  // See ScrubPass::Step().
   Progress Step(const group::State& state, const storage::AcceptorLog* log);
 
  private:
-  struct Pass {
-    std::vector<std::string> remaining_tables;
-    kv::ScrubCursor cursor{};
-    storage::LogScrubCursor log_cursor{};
-    bool has_failed = false;
-  };
-
   const absl::Duration interval_;
   const Clock& clock_;
   MonotonicTime next_step_time_;
-  std::optional<Pass> pass_;
+  std::optional<ScrubPass> pass_;
 };
 
 }  // namespace synod::cluster

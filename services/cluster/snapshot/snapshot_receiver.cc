@@ -1,5 +1,6 @@
 #include "services/cluster/snapshot/snapshot_receiver.h"
 
+#include <algorithm>
 #include <utility>
 #include <variant>
 
@@ -13,6 +14,8 @@ namespace {
 // Maximum number of attempts to download a snapshot from one member. After that, the fetch fails
 // and the replica tries another member.
 constexpr int kMaxDownloadAttempts = 5;
+constexpr absl::Duration kMinDownloadBackoff = absl::Seconds(1);
+constexpr absl::Duration kMaxDownloadBackoff = absl::Minutes(1);
 
 // Maximum time to wait for reads of the old state to finish.
 constexpr absl::Duration kReaderDrainTimeout = absl::Seconds(60);
@@ -179,6 +182,8 @@ absl::Duration SnapshotReceiver::Download() {
     SetResult(absl::CancelledError("the node is shutting down"));
     return absl::ZeroDuration();
   }
+  if (const MonotonicTime now = deps_.clock->Monotonic(); now < next_download_time_)
+    return next_download_time_ - now;
   // The download would reuse the directory of the old state, whose engine accesses files by path.
   if (!old_state_.expired()) {
     SetResult(absl::FailedPreconditionError(
@@ -217,11 +222,12 @@ absl::Status SnapshotReceiver::VerifyAndPauseApplier() {
   }
   RETURN_IF_ERROR(paxos::ConfigurationHistory::Parse(machine.configurations()).status());
   // Repair damaged values now, because the old state may have the only good copies.
-  state->machine->SetDamageHandler(deps_.damage_handler);
+  state->machine->SetDamageHandler(deps_.verification_handler);
   for (kv::ScrubCursor cursor; !cursor.is_done;) {
     if (cancelled_.load()) return absl::CancelledError("the node is shutting down");
     RETURN_IF_ERROR(machine.View()->ScrubValues(cursor).status());
   }
+  state->machine->SetDamageHandler(deps_.damage_handler);
   if (deps_.applier->Pause() >= slot) {
     deps_.applier->Resume();
     return absl::FailedPreconditionError("snapshot no longer needed; the node has caught up");
@@ -263,6 +269,11 @@ void SnapshotReceiver::RejectSnapshot(const absl::Status& error) {
 }
 
 void SnapshotReceiver::SetResult(absl::StatusOr<Slot> result) {
+  if (result.ok()) backoff_ = absl::ZeroDuration();
+  if (absl::IsDataLoss(result.status())) {
+    next_download_time_ = deps_.clock->Monotonic() + backoff_;
+    backoff_ = std::clamp(2 * backoff_, kMinDownloadBackoff, kMaxDownloadBackoff);
+  }
   result_ = std::move(result);
   fetcher_.reset();
   step_.store(Step::kFinish);

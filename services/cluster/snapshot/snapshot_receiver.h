@@ -121,7 +121,8 @@ class SnapshotReceiver {
     PeerClient* peers;
     Logger* logger;
     const Clock* clock;
-    kv::DamageHandler* damage_handler = nullptr;  // For the new state.
+    kv::DamageHandler* damage_handler = nullptr;        // For the new state.
+    kv::DamageHandler* verification_handler = nullptr;  // Likewise, until it has been verified.
   };
 
   // Both callbacks run on the receiver's worker.
@@ -173,6 +174,8 @@ class SnapshotReceiver {
   std::weak_ptr<group::State> old_state_;
   MonotonicTime drain_deadline_;  // When to stop waiting for the readers of `old_state_`.
   absl::StatusOr<Slot> result_;
+  absl::Duration backoff_;  // Grows with each consecutive snapshot that is damaged.
+  MonotonicTime next_download_time_ = MonotonicTime::InfinitePast();
 
   const std::unique_ptr<group::Worker> worker_;
 };

@@ -78,7 +78,7 @@ class RepairerTest : public ::testing::Test {
     NodeStatus status;
     status.self = NodeId(2);
     status.chosen = peer_store_.machine().applied();
-    for (const uint64_t id : {1u, 2u, 3u}) {
+    for (const uint64_t id : members_) {
       status.members.emplace_back().id = NodeId(id);
     }
     return status;
@@ -86,15 +86,19 @@ class RepairerTest : public ::testing::Test {
 
   absl::StatusOr<ValueCopy> Fetch(NodeId peer, const kv::VersionId& id, absl::Duration) {
     ++fetch_count_;
+    clock_.Advance(round_trip_);
     if (!peers_.contains(peer.value())) return absl::UnavailableError("down");
     const auto value = peer_store_.machine().View()->ReadVersion(id, /*repair=*/false);
     return ValueCopy{value.ok() ? std::optional(*value) : std::nullopt,
-                     peer_store_.machine().applied(), peers_[peer.value()] == kDamaged};
+                     peer_store_.machine().applied(), peers_[peer.value()] == kDamaged,
+                     peers_[peer.value()] == kIntact};
   }
 
-  enum PeerState { kIntact, kDamaged };
+  enum PeerState { kIntact, kUnverified, kDamaged };
   std::map<uint64_t, PeerState> peers_{{1, kIntact}, {3, kIntact}};  // The reachable ones.
   std::function<void()> on_wait_;
+  std::vector<uint64_t> members_{1, 2, 3};
+  absl::Duration round_trip_;
   int fetch_count_ = 0;
   int rebuild_count_ = 0;
   const testing::TempDir dir_;
@@ -200,8 +204,12 @@ TEST_F(RepairerTest, UnconfirmedReadErrorKeepsState) {
 TEST_F(RepairerTest, RebuildsDamagedTableOnlyIfClusterCanSpareMember) {
   Apply(kv::PutRequest{.key = "marker"});
   Damage("marker");
-  for (const auto& peers : std::vector<std::map<uint64_t, PeerState>>{
-           {}, {{1, kIntact}}, {{1, kDamaged}, {3, kDamaged}}, {{1, kDamaged}, {3, kIntact}}}) {
+  for (const auto& peers :
+       std::vector<std::map<uint64_t, PeerState>>{{},
+                                                  {{1, kIntact}},
+                                                  {{1, kUnverified}, {3, kUnverified}},
+                                                  {{1, kDamaged}, {3, kDamaged}},
+                                                  {{1, kDamaged}, {3, kIntact}}}) {
     peers_ = peers;
     RunFor(absl::Minutes(2));
     EXPECT_TRUE(repairer_.report().is_state_damaged);
@@ -210,6 +218,45 @@ TEST_F(RepairerTest, RebuildsDamagedTableOnlyIfClusterCanSpareMember) {
   EXPECT_EQ(repairer_.report().scrub_passes_total, 0u);
   peers_ = {{1, kIntact}, {3, kDamaged}};
   RunFor(absl::Seconds(2));
+  EXPECT_EQ(rebuild_count_, 1);
+}
+
+TEST_F(RepairerTest, VerificationForPeerRepairsValuesFirst) {
+  Damage(ValueOf("a"));
+  EXPECT_FALSE(repairer_.RequestVerification());
+  RunFor(absl::Seconds(1));
+  EXPECT_TRUE(repairer_.RequestVerification());
+  EXPECT_EQ(repairer_.report().repaired_total, 1u);
+  RunFor(absl::Minutes(1));
+  EXPECT_FALSE(repairer_.RequestVerification());
+}
+
+class WidespreadDamageTest : public RepairerTest {
+ protected:
+  WidespreadDamageTest() {
+    round_trip_ = absl::Milliseconds(100);
+    for (int i = 0; i < 100; ++i)
+      Apply(kv::PutRequest{.key = KeyOf(i), .value = ValueOf(KeyOf(i))});
+    for (int i = 0; i < 100; ++i) Damage(ValueOf(KeyOf(i)));
+    for (int i = 0; i < 70; ++i) EXPECT_EQ(Get(KeyOf(i)), kv::Error::kNone);
+    EXPECT_TRUE(repairer_.report().is_state_damaged);
+  }
+  static std::string KeyOf(int index) { return "key" + std::to_string(index); }
+};
+
+TEST_F(WidespreadDamageTest, IsRepairedInPlaceIfClusterCannotSpareMember) {
+  peers_.erase(3);
+  repairer_.RunOnce();
+  EXPECT_TRUE(repairer_.report().is_draining);
+  RunFor(absl::Minutes(2));
+  EXPECT_FALSE(repairer_.report().is_state_damaged || repairer_.report().is_draining);
+  EXPECT_EQ(repairer_.report().repaired_total, 100u);
+  EXPECT_EQ(rebuild_count_, 0);
+}
+
+TEST_F(WidespreadDamageTest, RebuildsOneOfTwoMembers) {
+  members_ = {1, 2};
+  RunFor(absl::Seconds(10));
   EXPECT_EQ(rebuild_count_, 1);
 }
 
