@@ -155,7 +155,9 @@ absl::Duration HealthMonitor::Poll() {
                       .certificates = deps_.certificates(),
                       .limit_counts = deps_.logger->limit_counts()};
   if (const NodeId successor = handover_.Update(sample, status.is_leader)) {
-    deps_.logger->Warn("this member is stalled; transferring leadership")
+    deps_.logger
+        ->Warn(status.damage.is_impaired() ? "this member is damaged; transferring leadership"
+                                           : "this member is stalled; transferring leadership")
         .AsTransition()
         .With("to", successor);
     deps_.member->group().TransferLeadership(successor);

@@ -114,9 +114,7 @@ void PeerEndpoint::SetRequestHandlers(peers::PeerTransportOptions& transport) {
   };
   transport.is_damaged = [this] {
     cluster::LocalMember* const member = member_.load();
-    if (member == nullptr) return false;
-    const cluster::DamageReport damage = member->damage();
-    return damage.is_state_damaged || damage.lost_values > 0;
+    return member != nullptr && member->damage().is_impaired();
   };
   transport.chosen_bytes = [this] {
     cluster::LocalMember* const member = member_.load();

@@ -24,14 +24,17 @@ NodeId StallHandover::Update(const HealthSample& sample, bool is_leader) {
   for (const auto& [id, peer] : sample.peers) {
     if (peer.state_stall > timeout_ / kSlowPeerDivisor) ineligible_until_[id] = eligible_time;
   }
-  if (!is_leader || sample.state_stall <= timeout_ || sample.time < next_attempt_time_) return {};
+  const bool is_stalled = sample.state_stall > timeout_;
+  if (!is_leader || !(is_stalled || sample.damage.is_impaired()) ||
+      sample.time < next_attempt_time_)
+    return {};
   NodeId successor;
   for (const auto& [id, peer] : sample.peers) {
     // A peer that runs a release without probes reports no slot.
     const bool is_in_sync = peer.chosen >= min_chosen || (peer.runs_other_build && !peer.chosen);
     const bool is_responsive = peer.is_connected && peer.round_trip < timeout_ / kSlowPeerDivisor;
     if (!peer.is_voter || !is_in_sync || !is_responsive || ineligible_until_.contains(id)) continue;
-    successor = id;
+    if (is_stalled || !peer.is_damaged) successor = id;
     if (!peer.is_damaged) break;
   }
   if (!successor) return {};

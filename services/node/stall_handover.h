@@ -1,5 +1,5 @@
-// Decides when a leader whose applier or disk reads are stuck transfers its leadership, and to
-// which voter. The consensus core handles a stuck log.
+// Decides when a leader that is damaged, or whose applier or disk reads are stuck, transfers its
+// leadership, and to which voter. The consensus core handles a stuck log.
 //
 // A voter that has recently been slow is not eligible, so a load or a fault that slows all members
 // does not pass the leadership around.

@@ -37,6 +37,13 @@ TEST_F(StallHandoverTest, KeepsLeadershipIfAllMembersWereRecentlySlow) {
   EXPECT_EQ(Stall(30), std::string(29, '0') + "3");
 }
 
+TEST_F(StallHandoverTest, DamagedLeaderYieldsOnlyToIntactVoter) {
+  sample_.damage.is_state_damaged = second_.is_damaged = third_.is_damaged = true;
+  EXPECT_EQ(handover_.Update(sample_, /*is_leader=*/true), NodeId());
+  third_.is_damaged = false;
+  EXPECT_EQ(handover_.Update(sample_, /*is_leader=*/true), NodeId(3));
+}
+
 TEST_F(StallHandoverTest, SkipsLearnersAndLaggingVoters) {
   sample_.chosen = second_.chosen = Slot(9);
   second_.is_voter = false;
