@@ -183,6 +183,9 @@ struct CommandsRejected {
 // yet sets `first_slot` to Slot() to request a SnapshotOffer.
 struct LearnRequest {
   Slot first_slot;
+  // If not 0, the request acknowledges the slots below `first_slot`. The peer continues after the
+  // values that it has already sent, until about this many bytes are unacknowledged.
+  uint64_t window_bytes = 0;
 };
 
 struct Learned {

@@ -38,11 +38,12 @@ struct ConfirmedRead {
 };
 
 // Instructs the driver to send chosen values to the node `to`. The driver sends the slots
-// [first_slot, last_slot], or as many of them as fit in one message.
+// [first_slot, last_slot], or as many of them as fit in the window (see CatchUpWindow).
 struct LearnReply {
   NodeId to;
   Slot first_slot;
   Slot last_slot;
+  uint64_t window_bytes = 0;  // See LearnRequest.
 };
 
 // Instructs the driver to fetch a snapshot from the node `from` and install it. The snapshot's slot

@@ -414,7 +414,10 @@ class ReplicaImpl final : public Replica {
     }
     const std::optional<NodeId> peer = is_joining() ? catch_up_.PeerToQueryForSnapshot(now_)
                                                     : catch_up_.PeerToQuery(log_.watermark(), now_);
-    if (peer) outbox_.Send(*peer, LearnRequest{is_joining() ? Slot() : log_.watermark().next()});
+    if (!peer) return;
+    outbox_.Send(*peer, is_joining()
+                            ? LearnRequest()
+                            : LearnRequest{log_.watermark().next(), catch_up_.window_bytes()});
   }
 
   void On(NodeId from, const CatchUpNotice& notice) {
@@ -423,7 +426,7 @@ class ReplicaImpl final : public Replica {
 
   void On(NodeId from, const LearnRequest& request) {
     if (request.first_slot > log_.watermark()) return;
-    outbox_.AddLearnReply({from, request.first_slot, log_.watermark()});
+    outbox_.AddLearnReply({from, request.first_slot, log_.watermark(), request.window_bytes});
   }
 
   void On(NodeId from, const Learned& learned) {

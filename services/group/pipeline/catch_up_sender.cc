@@ -6,7 +6,6 @@ namespace synod::group {
 namespace {
 
 constexpr size_t kMaxQueuedReplies = 64;
-constexpr size_t kMaxValueBytesPerReply = 1 << 20;  // Limit per reply.
 
 size_t ReplyCost(const paxos::LearnReply&) {  // The mailbox's backlog counts replies, not bytes.
   return 1;
@@ -28,16 +27,23 @@ void CatchUpSender::Post(std::vector<paxos::LearnReply> replies) {
 
 absl::Duration CatchUpSender::RunOnce() {
   for (const paxos::LearnReply& reply : mailbox_.Take()) {
-    SendReply(reply);
+    paxos::CatchUpWindow& window = windows_[reply.to];
+    window.OnRequest(reply.first_slot, reply.window_bytes);
+    while (SendReply(reply, window)) {
+    }
     mailbox_.MarkDone(1);
   }
   return absl::InfiniteDuration();
 }
 
-void CatchUpSender::SendReply(const paxos::LearnReply& reply) {
+bool CatchUpSender::SendReply(const paxos::LearnReply& reply, paxos::CatchUpWindow& window) {
+  const size_t max_bytes = window.NextResponseBytes();
+  if (max_bytes == 0 || window.next_slot() > reply.last_slot) return false;
   absl::StatusOr<std::vector<paxos::AcceptedValue>> values = std::vector<paxos::AcceptedValue>();
   if (reply.first_slot) {
-    values = deps_.log->ReadValues(reply.first_slot, reply.last_slot, kMaxValueBytesPerReply);
+    values = deps_.log->ReadValues(window.next_slot(), reply.last_slot, max_bytes);
+    // An error is handled once the member has received the preceding values.
+    if (!values.ok() && window.next_slot() != reply.first_slot) return false;
   }
   if (!reply.first_slot || absl::IsOutOfRange(values.status())) {
     // The log no longer has the requested values, so offer a snapshot. If this node has applied
@@ -58,8 +64,11 @@ void CatchUpSender::SendReply(const paxos::LearnReply& reply) {
     for (paxos::AcceptedValue& value : *values) {
       learned.values.push_back({value.slot, std::move(value.value)});
     }
+    window.OnSent(learned);
     deps_.host->Send({{self_, reply.to, std::move(learned)}});
+    return true;
   }
+  return false;
 }
 
 }  // namespace synod::group

@@ -10,6 +10,7 @@
 #ifndef SYNOD_SERVICES_GROUP_PIPELINE_CATCH_UP_SENDER_H_
 #define SYNOD_SERVICES_GROUP_PIPELINE_CATCH_UP_SENDER_H_
 
+#include <map>
 #include <memory>
 #include <vector>
 
@@ -20,6 +21,7 @@
 #include "services/group/runtime/mailbox.h"
 #include "services/group/runtime/metrics.h"
 #include "services/group/runtime/worker.h"
+#include "services/paxos/catch_up.h"
 #include "services/paxos/ready.h"
 #include "services/storage/log/acceptor_log.h"
 
@@ -45,12 +47,14 @@ class CatchUpSender {
 
  private:
   absl::Duration RunOnce();
-  void SendReply(const paxos::LearnReply& reply);
+  // Sends the next response that `window` allows. Returns whether it contained values.
+  bool SendReply(const paxos::LearnReply& reply, paxos::CatchUpWindow& window);
 
   const NodeId self_;
   const Deps deps_;
   const std::unique_ptr<Worker> worker_;
   Mailbox<paxos::LearnReply> mailbox_;
+  std::map<NodeId, paxos::CatchUpWindow> windows_;  // Used only by the worker.
 };
 
 }  // namespace synod::group

@@ -161,6 +161,7 @@ class Encoder {
   }
   void operator()(const paxos::LearnRequest& body) {
     out_.mutable_learn_request()->set_first_slot(body.first_slot.value());
+    out_.mutable_learn_request()->set_window_bytes(body.window_bytes);
   }
   void operator()(const paxos::Learned& body) {
     auto* out = out_.mutable_learned();
@@ -356,7 +357,7 @@ paxos::Forward Decoder::DecodeForward(wire::Forward& in) {
                             std::move(*command.mutable_payload()),
                             command.is_configuration() ? paxos::CommandKind::kConfiguration
                                                        : paxos::CommandKind::kRequest,
-                            command.checksum});
+                            command.checksum()});
   }
   return out;
 }
@@ -452,7 +453,8 @@ paxos::MessageBody Decoder::DecodeBody(wire::Message& in) {
             body.pauses_accepts()};
       }
       return paxos::LearnRequest{
-          DecodeOptionalSlot(in.learn_request().first_slot(), "learn_request.first_slot")};
+          DecodeOptionalSlot(in.learn_request().first_slot(), "learn_request.first_slot"),
+          in.learn_request().window_bytes()};
     case wire::Message::kLearned:
       return DecodeLearned(*in.mutable_learned());
     case wire::Message::kSnapshotOffer:

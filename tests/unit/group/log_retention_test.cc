@@ -5,8 +5,10 @@
 
 #include <deque>
 #include <string>
+#include <utility>
 
 #include "services/group/pipeline/driver.h"
+#include "services/paxos/catch_up.h"
 
 namespace synod::group {
 namespace {
@@ -75,6 +77,10 @@ class SlowJoin {
     }
   }
 
+  void SetRoundTrip(absl::Duration round_trip) { round_trip_ = round_trip; }
+  void DropQueuedMessages() { link_.clear(); }
+
+  uint64_t TakeMaxQueuedBytes() { return std::exchange(max_queued_bytes_, 0); }
   bool is_promotable() const { return leader_->progress().at(0).follows_live_log; }
   int snapshot_count() const { return snapshot_count_; }
   uint64_t lag() const {
@@ -117,6 +123,11 @@ class SlowJoin {
 
   void Send(const paxos::Message& message) {
     if (message.to == kJoiner) return link_.push_back(message);
+    if (round_trip_ == absl::ZeroDuration()) return Deliver(message);
+    delayed_.emplace_back(now_ + round_trip_, message);
+  }
+
+  void Deliver(const paxos::Message& message) {
     if (const auto* notice = std::get_if<paxos::CatchUpNotice>(&message.body)) {
       retention_.Hold(kJoiner, notice->first_needed, now_);
     }
@@ -127,14 +138,26 @@ class SlowJoin {
     if (reply.first_slot <= retention_.truncated_through()) {
       return Send({kSender, kJoiner, paxos::SnapshotOffer{reply.last_slot}});
     }
-    paxos::Learned learned{{}, reply.last_slot};
-    const Slot last = std::min(reply.last_slot, reply.first_slot + kMB / write_bytes_per_tick_);
-    for (Slot slot = reply.first_slot; slot <= last; ++slot)
-      learned.values.push_back({slot, value_});
-    Send({kSender, kJoiner, std::move(learned)});
+    window_.OnRequest(reply.first_slot, reply.window_bytes);
+    while (window_.NextResponseBytes() > 0 && window_.next_slot() <= reply.last_slot) {
+      paxos::Learned learned{{}, reply.last_slot};
+      const Slot first = window_.next_slot();
+      const Slot last =
+          std::min(reply.last_slot, first + window_.NextResponseBytes() / write_bytes_per_tick_);
+      for (Slot slot = first; slot <= last; ++slot) learned.values.push_back({slot, value_});
+      window_.OnSent(learned);
+      Send({kSender, kJoiner, std::move(learned)});
+    }
   }
 
   void Transmit() {
+    for (; !delayed_.empty() && delayed_.front().first <= now_; delayed_.pop_front()) {
+      Deliver(delayed_.front().second);
+      Process(*leader_);
+    }
+    uint64_t queued_bytes = 0;
+    for (const paxos::Message& message : link_) queued_bytes += SizeOf(message);
+    max_queued_bytes_ = std::max(max_queued_bytes_, queued_bytes);
     credit_bytes_ += link_bytes_per_tick_;
     Process(*joiner_);
     while (!link_.empty()) {
@@ -163,6 +186,10 @@ class SlowJoin {
   LogRetention retention_{kMaxLogBytes, Slot()};
   MonotonicTime now_;
   std::deque<paxos::Message> link_;
+  absl::Duration round_trip_;
+  std::deque<std::pair<MonotonicTime, paxos::Message>> delayed_;  // On the way to the leader.
+  paxos::CatchUpWindow window_;
+  uint64_t max_queued_bytes_ = 0;
   uint64_t credit_bytes_ = 0;
   Slot snapshot_slot_;
   uint64_t snapshot_bytes_left_ = 0;
@@ -191,6 +218,36 @@ TEST(SlowJoinTest, SlowResponsesAreNotRequestedAgain) {
   join.Run(115);
   EXPECT_EQ(join.snapshot_count(), 1);
   EXPECT_LE(join.lag(), 2u);
+}
+
+TEST(SlowJoinTest, FillsFastDistantLinkWithBoundedMemory) {
+  SlowJoin join(2000, 20, 100);
+  join.SetRoundTrip(absl::Milliseconds(100));
+  join.Run(29);
+  EXPECT_TRUE(join.is_promotable());
+  EXPECT_EQ(join.snapshot_count(), 1);
+  EXPECT_LE(join.TakeMaxQueuedBytes(), 40u << 20);
+}
+
+TEST(SlowJoinTest, FillsSlowDistantLinkWithShortQueue) {
+  SlowJoin join(100, 2, 3);
+  join.SetRoundTrip(absl::Milliseconds(150));
+  join.Run(45);
+  join.TakeMaxQueuedBytes();  // The first request is repeated before the timeout has adapted.
+  join.Run(35);
+  EXPECT_LE(join.TakeMaxQueuedBytes(), 2u << 20);
+  join.Run(30);
+  EXPECT_TRUE(join.is_promotable());
+}
+
+TEST(SlowJoinTest, ResumesAfterPipelinedResponsesAreLost) {
+  SlowJoin join(490, 15, 30);
+  join.SetRoundTrip(absl::Milliseconds(100));
+  join.Run(22);
+  join.DropQueuedMessages();
+  join.Run(20);
+  EXPECT_TRUE(join.is_promotable());
+  EXPECT_EQ(join.snapshot_count(), 1);
 }
 
 }  // namespace

@@ -58,7 +58,7 @@ std::vector<MessageBody> AllMessageTypes() {
       paxos::Forward{
           kBallot, 1, 4, {Command{{NodeId(5), 9}, "change", CommandKind::kConfiguration, 77}}},
       paxos::CommandsRejected{{8, ~uint64_t{0}}},
-      paxos::LearnRequest{Slot(1)},
+      paxos::LearnRequest{Slot(1), 1 << 20},
       paxos::LearnRequest{Slot()},
       paxos::CatchUpNotice{Slot(7), true},
       paxos::CatchUpNotice{},
