@@ -17,8 +17,12 @@ namespace {
 
 constexpr absl::Duration kCancellationPollInterval = absl::Milliseconds(20);
 
-// Number of chunks (at most 1 MiB each) that the snapshot receiver requests in advance.
-constexpr size_t kSnapshotReadAheadChunks = 4;
+// Number of chunks (at most 1 MiB each) that the snapshot receiver requests in advance. Within
+// these limits, it is the number that arrived in the last period. A distant link is thus kept full,
+// and a canceled transfer does not occupy a slow link for long.
+constexpr size_t kMinReadAheadChunks = 4;
+constexpr size_t kMaxReadAheadChunks = 24;
+constexpr absl::Duration kReadAheadPeriod = absl::Milliseconds(500);
 
 // An RPC in progress. The destructor cancels the RPC.
 class PendingCall {
@@ -124,9 +128,14 @@ class RemoteSnapshotStream final : public cluster::SnapshotStream {
 
  private:
   void RequestMoreChunks() {
+    const MonotonicTime now = SystemClock().Monotonic();
+    arrivals_.push_back(now);
+    while (arrivals_.size() > kMaxReadAheadChunks || now - arrivals_.front() > kReadAheadPeriod) {
+      arrivals_.pop_front();
+    }
     paxos::v1::Request read_request;
     read_request.mutable_read_snapshot();
-    while (calls_.size() < kSnapshotReadAheadChunks) {
+    while (calls_.size() < std::max(kMinReadAheadChunks, arrivals_.size())) {
       calls_.emplace_back(sender_, read_request, on_ready_);
     }
   }
@@ -134,6 +143,7 @@ class RemoteSnapshotStream final : public cluster::SnapshotStream {
   const Callee sender_;
   const std::function<void()> on_ready_;
   std::deque<PendingCall> calls_;
+  std::deque<MonotonicTime> arrivals_;
   bool opened_ = false;
 };
 

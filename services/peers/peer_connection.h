@@ -47,9 +47,10 @@ inline constexpr size_t kTargetEnvelopeBytes = 64 << 10;
 // very large.
 inline constexpr size_t kMaxEnvelopeBytes = std::numeric_limits<int>::max();
 
-// HTTP/2 flow-control windows, sized for high-latency links.
-inline constexpr uint32_t kStreamWindowBytes = 8 << 20;
-inline constexpr uint32_t kConnectionWindowBytes = 16 << 20;
+// HTTP/2 flow-control windows, sized for high-latency links. A window is replenished when half of
+// it is used, so only that half is certain to be available in each round trip.
+inline constexpr uint32_t kStreamWindowBytes = 32 << 20;
+inline constexpr uint32_t kConnectionWindowBytes = 64 << 20;
 
 // A PING is sent when the connection has been idle for this long. The peer then has the same amount
 // of time to respond.
