@@ -121,7 +121,7 @@ absl::Status RetireMember(storage::Env* env, const std::string& data_dir) {
   const std::string target_name =
       absl::FormatTime(kRemovedDirFormat, removed_at, absl::UTCTimeZone());
   const std::string target = absl::StrCat(data_dir, "/", target_name);
-  RETURN_IF_ERROR(MoveLinkedLogAside(data_dir, target_name));
+  RETURN_IF_ERROR(MoveLinkedLogAside(env, data_dir, target_name));
   ASSIGN_OR_RETURN(const auto names, env->List(data_dir));
   for (const std::string& name : names) {
     if (!IsMemberData(name) && name != kPreRecoveryDir) continue;

@@ -36,7 +36,7 @@ absl::Status CheckWalDirIsUnused(const std::string& wal_dir, const std::string& 
           "contains the log of an etcd member; pass it to 'synodctl migrate "
           "--wal-dir' (see docs/operating/migrate.md), and use another directory here");
     }
-    if (IsLogFile(name)) {
+    if (IsLogFile(name) || name == kStagedLogDir) {
       return WalDirError(
           wal_dir, absl::StrCat("contains a log, but ", link,
                                 " does not link to it; empty the directory to start a new member, "
@@ -86,7 +86,9 @@ absl::Status ClaimLinkedLog(const std::string& data_dir) {
   if (const auto file = env->Open(link + "/owner"); file.ok()) {
     ASSIGN_OR_RETURN(const std::string owner, (*file)->ReadAt(0, PATH_MAX));
     if (fs::equivalent(owner, data_dir, error)) return absl::OkStatus();
-    if (fs::equivalent(owner + "/log", link, error)) {
+    // The second link replaces the first while --force-new-cluster moves the files.
+    if (fs::equivalent(owner + "/log", link, error) ||
+        fs::equivalent(fs::path(owner) / kCommittedRecoveryDir / "log", link, error)) {
       return absl::FailedPreconditionError(absl::StrCat(
           link, " links to the log of the data directory ", owner,
           "; use that directory, or delete the link ", owner, "/log if this copy replaces it"));
@@ -99,7 +101,8 @@ absl::Status ClaimLinkedLog(const std::string& data_dir) {
   return storage::WriteDurably(env, link, "owner", path.string());
 }
 
-absl::Status MoveLinkedLogAside(const std::string& data_dir, const std::string& name) {
+absl::Status MoveLinkedLogAside(storage::Env* env, const std::string& data_dir,
+                                const std::string& name) {
   namespace fs = std::filesystem;
   const std::string link = data_dir + "/log";
   std::error_code error;
@@ -108,7 +111,6 @@ absl::Status MoveLinkedLogAside(const std::string& data_dir, const std::string& 
   const fs::path target = fs::canonical(link, error) / name;
   if (error) return absl::ErrnoToStatus(error.value(), link);
   const fs::path new_link = fs::path(data_dir) / name / "log";
-  storage::Env* const env = storage::Env::Posix();
   RETURN_IF_ERROR(env->CreateDirs(target));
   RETURN_IF_ERROR(env->CreateDirs(new_link.parent_path()));
   if (!fs::equivalent(new_link, target, error))
@@ -124,6 +126,22 @@ absl::Status MoveLinkedLogAside(const std::string& data_dir, const std::string& 
   RETURN_IF_ERROR(env->SyncDir(link));
   RETURN_IF_ERROR(env->Remove(link));
   return env->SyncDir(data_dir);
+}
+
+std::string FindMovedLog(const std::string& data_dir, const std::string& name) {
+  namespace fs = std::filesystem;
+  std::error_code error;
+  const fs::path holder = fs::path(data_dir) / name;
+  const fs::path log = fs::read_symlink(holder / "log", error);
+  if (!log.is_absolute() || log.filename() != name || fs::is_symlink(holder, error)) return "";
+  if (const auto file = storage::Env::Posix()->Open(log.parent_path() / "owner"); file.ok()) {
+    const fs::path owner = (*file)->ReadAt(0, PATH_MAX).value_or("");
+    if (!fs::equivalent(owner, data_dir, error) &&
+        fs::equivalent(owner / name / "log", log, error)) {
+      return "";
+    }
+  }
+  return log;
 }
 
 absl::StatusOr<storage::VolumeSpace> MeasureVolumes(const std::string& data_dir) {

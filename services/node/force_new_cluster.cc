@@ -1,7 +1,6 @@
 #include "services/node/force_new_cluster.h"
 
 #include <poll.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -28,20 +27,6 @@ constexpr int kConnectTimeoutMs = 3000;
 
 bool HasRecoveredMarker(const std::string& data_dir) {
   return access(recovery::RecoveredMarkerPath(data_dir).c_str(), F_OK) == 0;
-}
-
-// The new log is moved into place with a rename, which cannot replace a mount point and would
-// silently undo a symbolic link to another disk.
-absl::Status CheckLogIsReplaceable(const std::string& data_dir) {
-  const std::string log_dir = data_dir + "/log";
-  struct stat root{};
-  struct stat log{};
-  if (stat(data_dir.c_str(), &root) != 0 || lstat(log_dir.c_str(), &log) != 0 ||
-      (!S_ISLNK(log.st_mode) && log.st_dev == root.st_dev)) {
-    return absl::OkStatus();  // Survivor::Open() reports a missing log.
-  }
-  return absl::FailedPreconditionError(absl::StrCat(
-      log_dir, " is a mount point or a symbolic link; use `synodctl recover` instead"));
 }
 
 // Returns whether any of the URL's addresses accepts a connection. Skips the handshake, because a
@@ -83,7 +68,7 @@ absl::Status ForceNewCluster(const NodeOptions& options,
   const std::string& dir = options.data_dir;
   RETURN_IF_ERROR(datadir::CheckNotDuplicateCluster(storage::Env::Posix(), dir));
   RETURN_IF_ERROR(datadir::CheckNotRemoved(storage::Env::Posix(), dir));
-  RETURN_IF_ERROR(CheckLogIsReplaceable(dir));
+  RETURN_IF_ERROR(recovery::CheckReplaceable(dir));
   logger->Info("recovering a new cluster from the data directory");
   ASSIGN_OR_RETURN(auto survivor,
                    recovery::Survivor::Open({.data_dir = dir,

@@ -1,7 +1,8 @@
 // Replaces the log and the state of a data directory atomically. A data directory may be a mount
 // point, so it cannot be renamed itself. The new files are instead prepared in a work directory and
 // then renamed to <data-dir>/committed-recovery. That rename is the commit point. The remaining
-// steps move the files into place, and they can be repeated after a crash.
+// steps move the files into place, and they can be repeated after a crash. A linked log
+// (datadir/wal_dir.h) stays on its device, where the new files are staged before the commit.
 //
 // Thread safety: stateless. The caller must hold the lock on the data directory, except for the
 // two predicates.
@@ -43,6 +44,10 @@ class WorkDirectory {
 // Removes a file, or a directory with all of its contents. Does not follow symbolic links. Returns
 // OK if `path` does not exist.
 absl::Status RemoveTree(storage::Env* env, const std::string& path);
+
+// Returns FailedPrecondition if log/ is a mount point, or if it links to a directory in which a
+// replacement would overwrite the files of another data directory. Claims a linked log.
+absl::Status CheckReplaceable(const std::string& data_dir);
 
 // Replaces the contents of `data_dir` with log/ and state/ from `new_dir`, which must be durable
 // and on the same file system. The old contents, if any, move to pre-recovery/, replacing those of

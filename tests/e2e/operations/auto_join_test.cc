@@ -260,6 +260,21 @@ TEST_F(AutoJoinTest, PruneVerifiesFullyCompactedStore) {
   EXPECT_EQ(Ctl(1, {"member", "prune", "--keep=n1"}).exit_code, 0);
 }
 
+TEST_F(AutoJoinTest, ForceNewClusterKeepsLogInWalDir) {
+  initial_members_ = {1};
+  const std::string wal_dir = data_dir(1) + "-wal";
+  ASSERT_NO_FATAL_FAILURE(Bootstrap({{"--wal-dir", wal_dir}}));
+  ASSERT_EQ(Ctl(1, {"put", "key", "value"}).exit_code, 0);
+  const uint64_t old_id = MemberId(1);
+  process(1).Kill();
+  ASSERT_NO_FATAL_FAILURE(Bootstrap({{"--wal-dir", wal_dir}, {"--force-new-cluster", "true"}}));
+  EXPECT_NE(MemberId(1), old_id);
+  EXPECT_EQ(Ctl(1, {"get", "key"}).output, "key\nvalue\n");
+  EXPECT_TRUE(std::filesystem::equivalent(data_dir(1) + "/log", wal_dir));
+  EXPECT_THAT(Ctl(1, {"recover", data_dir(1) + "/pre-recovery", "--dry-run"}).output,
+              HasSubstr("revision 2"));
+}
+
 TEST_F(AutoJoinTest, PruneWithoutQuorumSucceedsOnlyOnRequest) {
   ASSERT_NO_FATAL_FAILURE(Bootstrap());
   ASSERT_NO_FATAL_FAILURE(StartBalancer());

@@ -31,8 +31,8 @@ class InterruptedEnv final : public storage::Env {
   absl::Status CreateDirs(const std::string& dir) override {
     return remaining_-- > 0 ? Posix()->CreateDirs(dir) : Killed();
   }
-  absl::StatusOr<std::unique_ptr<storage::File>> Open(const std::string&) override {
-    return Killed();
+  absl::StatusOr<std::unique_ptr<storage::File>> Open(const std::string& path) override {
+    return Posix()->Open(path);
   }
   absl::StatusOr<std::unique_ptr<storage::File>> CreateZeroed(const std::string&,
                                                               uint64_t) override {
@@ -94,6 +94,65 @@ TEST(ReplaceDataDirTest, LeavesOldOrNewContentsAfterCrashAtAnyStep) {
     EXPECT_FALSE(HasUnfinishedReplacement(dir.path()));
     if (is_complete) break;
   }
+}
+
+class LinkedLogTest : public ::testing::Test {
+ protected:
+  LinkedLogTest() { Reset(); }
+
+  void Reset() const {
+    for (const std::string& dir : {data_, wal_}) std::filesystem::remove_all(dir);
+    WriteFiles(wal_, {{"identity", "old"}, {"segment-1", "old"}, {"owner", data_}});
+    WriteFiles(data_, {{"state/CURRENT", "old"}});
+    std::filesystem::create_directory_symlink(wal_, data_ + "/log");
+  }
+  static absl::Status Replace(const std::string& dir, int limit = 1000) {
+    const std::string new_dir = dir + "/synod-recovery-1/new";
+    WriteFiles(new_dir,
+               {{"log/identity", "new"}, {"log/segment-2", "new"}, {"state/CURRENT", "new"}});
+    InterruptedEnv env(limit);
+    return ReplaceDataDir(&env, new_dir, dir);
+  }
+
+  const testing::TempDir dir_;
+  const std::string data_ = dir_ / "data";
+  const std::string wal_ = dir_ / "wal";
+};
+
+TEST_F(LinkedLogTest, MatchesStateAfterCrashAtAnyStep) {
+  const Files old_log = ReadFiles(wal_);
+  const Files new_log = {{"identity", "new"},
+                         {"segment-2", "new"},
+                         {"owner", data_},
+                         {"pre-recovery/identity", "old"},
+                         {"pre-recovery/segment-1", "old"}};
+  for (int limit = 0;; ++limit) {
+    SCOPED_TRACE(limit);
+    ASSERT_LT(limit, 100);
+    Reset();
+    const bool is_complete = Replace(data_, limit).ok();
+    const bool is_committed = is_complete || IsBeingReplaced(data_);
+    InterruptedEnv env(1000);
+    ASSERT_EQ(FinishReplacement(&env, data_), absl::OkStatus());
+    EXPECT_TRUE(std::filesystem::equivalent(data_ + "/log", wal_));
+    EXPECT_EQ(ReadFiles(wal_), is_committed ? new_log : old_log);
+    EXPECT_EQ(testing::ReadFile(data_ + "/state/CURRENT"), is_committed ? "new" : "old");
+    if (is_complete) break;
+  }
+}
+
+TEST_F(LinkedLogTest, IsNotReplacedThroughCopyOfDataDir) {
+  std::filesystem::create_directory(dir_ / "copy");
+  std::filesystem::create_directory_symlink(wal_, dir_ / "copy/log");
+  EXPECT_TRUE(absl::IsFailedPrecondition(Replace(dir_ / "copy")));
+  EXPECT_EQ(testing::ReadFile(wal_ + "/identity"), "old");
+}
+
+TEST_F(LinkedLogTest, KeepsEarlierLogWhoseStateWasMovedAway) {
+  for (int i = 0; i < 2; ++i) ASSERT_EQ(Replace(data_), absl::OkStatus());
+  std::filesystem::rename(data_ + "/pre-recovery", dir_ / "saved");
+  EXPECT_TRUE(absl::IsFailedPrecondition(Replace(data_)));
+  EXPECT_EQ(testing::ReadFile(dir_ / "saved/log/identity"), "new");
 }
 
 }  // namespace
