@@ -1,5 +1,8 @@
 #include "services/recovery/restore.h"
 
+#include <filesystem>
+#include <system_error>
+
 #include "absl/strings/str_cat.h"
 #include "common/base/random.h"
 #include "common/base/status_macros.h"
@@ -84,11 +87,23 @@ absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
 }
 
 absl::Status CheckDataDirEmpty(const std::string& dir) {
-  auto entries = storage::Env::Posix()->List(dir).value_or(std::vector<std::string>());
-  std::erase(entries, "lost+found");  // The directory may be the root of a new file system.
-  if (entries.empty()) return absl::OkStatus();
+  auto entries = storage::Env::Posix()->List(dir);
+  if (absl::IsNotFound(entries.status())) return absl::OkStatus();
+  if (!entries.ok()) return entries.status();
+  std::erase(*entries, "lost+found");  // The directory may be the root of a new file system.
+  if (entries->empty()) return absl::OkStatus();
   return absl::FailedPreconditionError(
       absl::StrCat("--data-dir ", dir, " is not empty; specify a new directory"));
+}
+
+absl::StatusOr<std::unique_ptr<WorkDirectory>> CreateTrialDataDir(const std::string& dir) {
+  RETURN_IF_ERROR(CheckDataDirEmpty(dir));
+  std::error_code ignored;
+  std::filesystem::path parent = dir;
+  while (parent.has_relative_path() && !exists(symlink_status(parent, ignored))) {
+    parent = parent.parent_path();
+  }
+  return WorkDirectory::Create(parent.empty() ? "." : parent.string());
 }
 
 }  // namespace synod::recovery

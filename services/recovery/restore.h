@@ -10,12 +10,14 @@
 #define SYNOD_SERVICES_RECOVERY_RESTORE_H_
 
 #include <cstdint>
+#include <memory>
 #include <optional>
 #include <string>
 
 #include "absl/status/statusor.h"
 #include "common/base/cluster_uuid.h"
 #include "services/backup/bolt_file.h"
+#include "services/recovery/replacement.h"
 
 namespace synod::recovery {
 
@@ -48,8 +50,12 @@ struct RestoreOptions {
 absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
                                            const RestoreOptions& options);
 
-// Returns FailedPrecondition if `dir` exists and is not empty.
+// Returns FailedPrecondition if `dir` exists and is not empty, or the error from listing it.
 absl::Status CheckDataDirEmpty(const std::string& dir);
+
+// For dry runs. Checks that `dir` is empty, and creates a temporary directory in `dir` or in its
+// closest existing ancestor. This needs the same volume and permissions as filling `dir`.
+absl::StatusOr<std::unique_ptr<WorkDirectory>> CreateTrialDataDir(const std::string& dir);
 
 }  // namespace synod::recovery
 

@@ -30,6 +30,7 @@ struct RecoverArguments {
   std::string snapshot;
   recovery::NewMember member;
   bool skip_damaged_values = false;
+  bool dry_run = false;
 };
 
 // Returns an error if `output` is `source_dir` or is inside it.
@@ -82,6 +83,11 @@ absl::StatusOr<std::unique_ptr<recovery::Survivor>> OpenSurvivorAndPrintReport(
   return survivor;
 }
 
+absl::Status FinishDryRun(const std::string& target, ResultPrinter& result) {
+  result.Add({{"verified_target", target}}, "Dry run: " + target + " can be written\n");
+  return absl::OkStatus();
+}
+
 absl::Status RecoverToSnapshot(const RecoverArguments& arguments, ResultPrinter& result) {
   const std::string& path = arguments.snapshot;
   RETURN_IF_ERROR(CheckOutsideSource(path, arguments.source_dir));
@@ -92,6 +98,7 @@ absl::Status RecoverToSnapshot(const RecoverArguments& arguments, ResultPrinter&
   absl::Status status = WithProgress("Writing " + path, [&] {
     return survivor->WriteSnapshot([&file](absl::string_view chunk) { return file.Write(chunk); });
   });
+  if (status.ok() && arguments.dry_run) return FinishDryRun(path, result);
   if (status.ok()) status = file.Finish();
   if (status.ok()) result.Add({{"snapshot", path}}, "Snapshot saved at " + path + "\n");
   return status;
@@ -102,6 +109,11 @@ absl::Status RecoverToDataDir(const RecoverArguments& arguments, ResultPrinter& 
   recovery::NewMember member = arguments.member;
   const std::string& dir = member.data_dir;
   RETURN_IF_ERROR(CheckOutsideSource(dir, arguments.source_dir));
+  std::unique_ptr<recovery::WorkDirectory> trial_dir;
+  if (arguments.dry_run) {
+    ASSIGN_OR_RETURN(trial_dir, recovery::CreateTrialDataDir(dir));
+    member.data_dir = trial_dir->path();
+  }
   RETURN_IF_ERROR(env->CreateDirs(dir));
   ASSIGN_OR_RETURN(const DirectoryLock lock, DirectoryLock::Acquire(dir));
   RETURN_IF_ERROR(recovery::CheckDataDirEmpty(dir));
@@ -120,6 +132,7 @@ absl::Status RecoverToDataDir(const RecoverArguments& arguments, ResultPrinter& 
   ASSIGN_OR_RETURN(const auto uuid, WithProgress("Writing " + dir, [&] {
                      return recovery::CreateNewCluster(std::move(survivor), member);
                    }));
+  if (arguments.dry_run) return FinishDryRun(arguments.member.data_dir, result);
   const int64_t revision = report.last.revision + member.bump_revision;
   const Json new_cluster = {{"uuid", uuid.ToString()},
                             {"revision", revision},
@@ -138,7 +151,9 @@ absl::Status PrintRecoveryReport(const RecoverArguments& arguments, ResultPrinte
   std::error_code error;
   const std::string temp_dir = std::filesystem::temp_directory_path(error);
   if (error) return absl::ErrnoToStatus(error.value(), "cannot use $TMPDIR");
-  return OpenSurvivorAndPrintReport(arguments, temp_dir, result).status();
+  RETURN_IF_ERROR(OpenSurvivorAndPrintReport(arguments, temp_dir, result).status());
+  std::cerr << "Warning: add --data-dir or --snapshot to also check free space and permissions\n";
+  return absl::OkStatus();
 }
 
 ExitCode RunRecover(const Session& session, const RecoverArguments& arguments) {
@@ -184,9 +199,8 @@ void AddRecoverCommand(CLI::App& app, Action& action) {
                        ->type_name("DIR")
                        ->check(check_path)
                        ->excludes(snapshot);
-  auto* dry_run = command->add_flag("--dry-run")
-                      ->description("Only verify the data and print what would be recovered")
-                      ->excludes(snapshot, data_dir);
+  auto* dry_run = command->add_flag("--dry-run", arguments->dry_run,
+                                    "Verify the data and the target, but keep no result");
   command->add_flag("--skip-damaged-values", arguments->skip_damaged_values,
                     "Omit and list the keys whose values are damaged");
   command->add_option("--name", member.name, "Name of the new member (default: unchanged)")

@@ -418,6 +418,7 @@ ExitCode Migrate(const Session& session, MigrateArguments arguments) {
                            .initial_cluster = restore.initial_cluster,
                            .initial_advertise_peer_urls = restore.initial_advertise_peer_urls});
   if (!members.ok()) return Session::FailInput(members.status());
+  const bool has_target = !restore.data_dir.empty() || !restore.initial_cluster.empty();
   if (restore.data_dir.empty()) restore.data_dir = DefaultDataDir(restore.name);
   // A dry run can check the data before the new cluster has been planned.
   if (!arguments.dry_run || !restore.initial_cluster.empty()) {
@@ -438,7 +439,11 @@ ExitCode Migrate(const Session& session, MigrateArguments arguments) {
   const std::string hex = absl::StrCat(absl::Hex(*fingerprint, absl::kZeroPad16));
   result.Add({{"fingerprint", hex}},
              "Fingerprint: " + hex + " (must be the same on all members)\n");
-  if (arguments.dry_run) return kOk;
+  if (arguments.dry_run) {
+    if (!has_target) return kOk;
+    const absl::Status status = recovery::CreateTrialDataDir(restore.data_dir).status();
+    return status.ok() ? kOk : Session::Fail(status);
+  }
 
   restore.fingerprint = *fingerprint;
   SetPrivateUmask();

@@ -173,6 +173,15 @@ TEST(DisasterRecoveryTest, RecoverKeepsAuthEnableAsLastWrite) {
               HasSubstr("never modified"));
   EXPECT_THAT(Synodctl(cluster, 0, {"recover", source, "--data-dir", cluster.data_dir(2)}).error,
               HasSubstr("is not empty"));
+  for (const char* target : {"--data-dir", "--snapshot"}) {
+    for (const std::string& unusable : {cluster.data_dir(2), std::string("/proc/synod")}) {
+      EXPECT_EQ(Synodctl(cluster, 0, {"recover", source, "--dry-run", target, unusable}).exit_code,
+                1);
+    }
+    EXPECT_THAT(MustRun(cluster, 0, {"recover", source, "--dry-run", target, dir / "new"}),
+                HasSubstr("can be written"));
+    EXPECT_TRUE(fs::is_empty(dir.path()));
+  }
   // The leader's log holds the write too.
   EXPECT_THAT(MustRun(cluster, 0, {"recover", cluster.data_dir(2), "--snapshot", dir / "a.db"}),
               HasSubstr("Authentication: enabled"));

@@ -141,6 +141,8 @@ TEST_F(MigrationTest, NodeRejectsEtcdDirectoryAndPrintedCommandMigratesIt) {
   const auto etcd_files = ListTree(etcd_dir_ + "/member");
   ExpectSuccess(PrintedCommand() + " --dry-run");
   EXPECT_FALSE(fs::exists(new_dir_));
+  EXPECT_THAT(Rejection("synodctl migrate etcd*data --dry-run --data-dir=."),
+              HasSubstr("is not empty"));
   ExpectSuccess(PrintedCommand());
   EXPECT_EQ(ListTree(etcd_dir_ + "/member"), etcd_files);
   EXPECT_THAT(NodeError(), HasSubstr("already been migrated, so set --data-dir=" + new_dir_));
