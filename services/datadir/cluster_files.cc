@@ -24,6 +24,8 @@ constexpr absl::string_view kUuidFile = "cluster-uuid";
 constexpr absl::string_view kUuidMagic = "SYNDUID1";
 constexpr absl::string_view kPeerUrlsFile = "peer-urls";
 constexpr absl::string_view kPeerUrlsMagic = "SYNDURL1";
+constexpr absl::string_view kTokenFile = "cluster-token";
+constexpr absl::string_view kTokenMagic = "SYNDTOK1";
 constexpr absl::string_view kDuplicateClusterFile = "duplicate-cluster";  // See cluster_files.h.
 constexpr absl::string_view kRemovedFile = "removed";
 constexpr char kRemovedDirFormat[] = "removed-%E4Y%m%dT%H%M%SZ";
@@ -93,6 +95,20 @@ absl::Status RecordPeerUrls(storage::Env* env, const std::string& data_dir,
                                storage::Seal(kPeerUrlsMagic, absl::StrJoin(urls, "\n")));
 }
 
+absl::StatusOr<std::string> ReadClusterToken(storage::Env* env, const std::string& data_dir) {
+  const std::string path = absl::StrCat(data_dir, "/", kTokenFile);
+  const auto bytes = ReadSmallFile(env, path);
+  if (absl::IsNotFound(bytes.status())) return std::string();
+  if (!bytes.ok()) return bytes.status();
+  ASSIGN_OR_RETURN(const auto token, storage::Unseal(path, kTokenMagic, *bytes));
+  return std::string(token);
+}
+
+absl::Status WriteClusterToken(storage::Env* env, const std::string& data_dir,
+                               absl::string_view token) {
+  return storage::WriteDurably(env, data_dir, kTokenFile, storage::Seal(kTokenMagic, token));
+}
+
 absl::Status MarkDuplicateCluster(storage::Env* env, const std::string& data_dir,
                                   absl::string_view message) {
   return storage::WriteDurably(env, data_dir, kDuplicateClusterFile, message);
@@ -124,7 +140,7 @@ absl::Status RetireMember(storage::Env* env, const std::string& data_dir) {
   RETURN_IF_ERROR(MoveLinkedLogAside(env, data_dir, target_name));
   ASSIGN_OR_RETURN(const auto names, env->List(data_dir));
   for (const std::string& name : names) {
-    if (!IsMemberData(name) && name != kPreRecoveryDir) continue;
+    if (!IsMemberData(name) && name != kPreRecoveryDir && name != kTokenFile) continue;
     RETURN_IF_ERROR(env->CreateDirs(target));
     RETURN_IF_ERROR(
         env->Rename(absl::StrCat(data_dir, "/", name), absl::StrCat(target, "/", name)));

@@ -4,6 +4,7 @@
 //                       still identify its cluster before it connects to a peer.
 //   log/peer-urls       The last known peer URLs of the other members, so that a member that loses
 //                       its state can find them even if --initial-cluster is out of date.
+//   cluster-token       The token that automatic joins must present, unless it is the default.
 //   duplicate-cluster   Present if the node stopped because it had accidentally bootstrapped a
 //                       second copy of an existing cluster. Holds the error message.
 //   removed             Present if the member was removed from its cluster.
@@ -48,6 +49,14 @@ std::vector<std::string> ReadPeerUrls(storage::Env* env, const std::string& data
 // Writes log/peer-urls atomically and durably, unless it already holds `urls`.
 absl::Status RecordPeerUrls(storage::Env* env, const std::string& data_dir,
                             const std::vector<std::string>& urls);
+
+// Reads the cluster-token file. Returns an empty string if the file is missing, and DataLoss if it
+// is corrupt.
+absl::StatusOr<std::string> ReadClusterToken(storage::Env* env, const std::string& data_dir);
+
+// Writes the cluster-token file atomically and durably.
+absl::Status WriteClusterToken(storage::Env* env, const std::string& data_dir,
+                               absl::string_view token);
 
 // Durably creates the duplicate-cluster file, which prevents the node from restarting with this
 // data directory.

@@ -45,6 +45,7 @@ RunningCluster ToRunningCluster(const cluster::JoinResult& result) {
       running_cluster.peers[member.id] = std::move(urls);
   }
   running_cluster.cluster_uuid = result.cluster_uuid;
+  running_cluster.cluster_token = result.cluster_token;
   return running_cluster;
 }
 

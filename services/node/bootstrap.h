@@ -46,6 +46,7 @@ struct RunningCluster {
   uint64_t configuration_version = 0;
   cluster::PeerUrls peers;  // Excludes this node.
   ClusterUuid cluster_uuid = {};
+  std::string cluster_token = {};  // Empty if unknown.
 };
 
 // Returns this node's advertised peer URLs, sorted.

@@ -69,6 +69,30 @@ absl::StatusOr<storage::DiskBudget> MakeDiskBudget(const NodeOptions& options) {
   return budget;
 }
 
+// Returns the token that automatic joins must present, and records it. A joining node tries every
+// member, so one member that fell back to the default token would admit nodes of other clusters.
+std::string ResolveClusterToken(const NodeOptions& options, const NodeIdentity& identity,
+                                Logger& logger) {
+  storage::Env* const env = storage::Env::Posix();
+  const auto recorded = datadir::ReadClusterToken(env, options.data_dir);
+  if (!recorded.ok()) {
+    logger.Warn("cannot read the cluster token").With("error", recorded.status().message());
+  }
+  const std::string inherited =
+      identity.running_cluster ? identity.running_cluster->cluster_token : "";
+  for (const std::string& token :
+       {options.initial_cluster_token, recorded.value_or(""), inherited}) {
+    if (token.empty() || token == kDefaultClusterToken) continue;
+    if (token == recorded.value_or("")) return token;
+    if (const auto status = datadir::WriteClusterToken(env, options.data_dir, token);
+        !status.ok()) {
+      logger.Warn("cannot record the cluster token").With("error", status.message());
+    }
+    return token;
+  }
+  return options.initial_cluster_token;
+}
+
 datadir::DataDir::Options MakeDataDirOptions(const NodeOptions& options,
                                              const NodeIdentity& identity,
                                              const storage::DiskBudget& budget,
@@ -251,9 +275,11 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
 
   std::unique_ptr<Node> node(
       new Node(options, identity, std::move(data_dir), disk_budget, logger, clock, callbacks));
+  NodeOptions peer_options = options;
+  peer_options.initial_cluster_token = ResolveClusterToken(options, identity, *logger);
   ASSIGN_OR_RETURN(node->peer_endpoint_,
-                   PeerEndpoint::Listen(options, {&node->membership_, &node->status_cache_,
-                                                  client_tls, logger, clock}));
+                   PeerEndpoint::Listen(peer_options, {&node->membership_, &node->status_cache_,
+                                                       client_tls, logger, clock}));
   node->StartMember(std::move(recovered), callbacks.fatal);
   node->StartHealthMonitor(callbacks);
   node->StartMaintenance();

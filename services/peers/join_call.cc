@@ -121,6 +121,7 @@ absl::StatusOr<cluster::JoinResult> RequestJoin(const Url& url, TlsContext* tls,
     join_result.members.push_back(DecodeMember(member));
   }
   join_result.cluster_uuid = ClusterUuid::Parse(response.cluster_uuid()).value_or(ClusterUuid());
+  join_result.cluster_token = response.cluster_token();
   return join_result;
 }
 

@@ -146,6 +146,7 @@ class JoinServerCall final : public PreHandshakeCall<paxos::v1::JoinRequest> {
     paxos::v1::JoinResponse response;
     EncodeClusterFields(*result, response);
     response.set_member_id(result->member.value());
+    response.set_cluster_token(options().cluster_token);
     Reply(absl::OkStatus(), SealFrame(UnsealedFrame(response)));
   }
 };

@@ -31,6 +31,7 @@ absl::StatusOr<ClusterUuid> CreateNewCluster(std::unique_ptr<Survivor> survivor,
   ASSIGN_OR_RETURN(const auto work_dir, WorkDirectory::Create(member.data_dir));
   const std::string snapshot_path = work_dir->path() + "/snapshot.db";
   RETURN_IF_ERROR(SaveSnapshot(*survivor, snapshot_path));
+  const std::string token = survivor->report().cluster_token;
   survivor.reset();  // Frees its disk space and closes the files that may be replaced.
 
   ASSIGN_OR_RETURN(
@@ -48,6 +49,7 @@ absl::StatusOr<ClusterUuid> CreateNewCluster(std::unique_ptr<Survivor> survivor,
                       .status());
   RETURN_IF_ERROR(datadir::WriteClusterUuid(env, new_dir, uuid));
   RETURN_IF_ERROR(storage::WriteDurably(env, new_dir + "/log", kRecoveredMarker, ""));
+  if (!token.empty()) RETURN_IF_ERROR(datadir::WriteClusterToken(env, member.data_dir, token));
   RETURN_IF_ERROR(ReplaceDataDir(env, new_dir, member.data_dir));
   return uuid;
 }

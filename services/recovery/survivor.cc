@@ -12,6 +12,7 @@
 #include "common/base/status_macros.h"
 #include "services/cluster/membership/member_attributes.h"
 #include "services/cluster/snapshot/state_recovery.h"
+#include "services/datadir/cluster_files.h"
 #include "services/datadir/rocksdb_state_store.h"
 #include "services/kv/mvcc/damage.h"
 #include "services/storage/engine/value_record.h"
@@ -257,6 +258,9 @@ absl::Status Survivor::Load() {
   }
   if (!identity.ok()) return identity.status();
   report_.cluster = identity->cluster;
+  const auto token = datadir::ReadClusterToken(ReadOnlyEnv(), options_.data_dir);
+  if (!token.ok()) report_.problems.emplace_back(token.status().message());
+  report_.cluster_token = token.value_or("");
   report_.self.id = identity->node;
   ASSIGN_OR_RETURN(const auto log,
                    storage::AcceptorLog::Open(ReadOnlyEnv(), {.dir = log_dir,

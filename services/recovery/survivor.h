@@ -40,6 +40,7 @@ struct Report {
   };
 
   ClusterId cluster;
+  std::string cluster_token;                  // Empty if none is recorded.
   cluster::Member self;                       // Only the ID is set if the membership is unknown.
   std::vector<cluster::Member> other_voters;  // In the newest membership that the member knows.
 

@@ -45,6 +45,7 @@ struct JoinResult {
   uint64_t configuration_version = 0;
   std::vector<Member> members;  // All members of the cluster.
   ClusterUuid cluster_uuid = {};
+  std::string cluster_token = {};  // Empty if unknown.
 };
 
 // What a seed reports to a node that has no data. If the seed has no data either, `members` is

@@ -275,6 +275,26 @@ TEST_F(AutoJoinTest, ForceNewClusterKeepsLogInWalDir) {
               HasSubstr("revision 2"));
 }
 
+TEST_F(AutoJoinTest, MembersWithoutTokenFlagStillRequireClusterToken) {
+  initial_members_ = {1};
+  ASSERT_NO_FATAL_FAILURE(Bootstrap({{"--initial-cluster-token", "ours"}}));
+  ASSERT_EQ(Stop(1), 0);
+  ASSERT_EQ(Ctl(1, {"recover", data_dir(1), "--data-dir", data_dir(4)}).exit_code, 0);
+  ASSERT_NO_FATAL_FAILURE(Bootstrap({{"--data-dir", data_dir(4)}}));
+  ASSERT_TRUE(testing::Await(kTimeout, [&] {
+    return Ctl(1, {"member", "add", "n2", "--peer-urls=" + peer_url(2)}).exit_code == 0;
+  }));
+  Start(2,
+        {{"--initial-cluster", InitialCluster({1, 2})}, {"--initial-cluster-state", "existing"}});
+  ASSERT_TRUE(AwaitReady({2}));
+
+  initial_members_ = {2};
+  Start(3);
+  ASSERT_TRUE(AwaitLog(3, "the member has a different --initial-cluster-token"));
+  Start(3, {{"--initial-cluster-token", "ours"}});
+  EXPECT_TRUE(AwaitReady({3}));
+}
+
 TEST_F(AutoJoinTest, PruneWithoutQuorumSucceedsOnlyOnRequest) {
   ASSERT_NO_FATAL_FAILURE(Bootstrap());
   ASSERT_NO_FATAL_FAILURE(StartBalancer());
