@@ -163,9 +163,8 @@ void ExpireRemovedData(const std::string& data_dir, absl::Time cutoff,
     const auto lock = DirectoryLock::Acquire(path, "log");
     if (absl::IsFailedPrecondition(lock.status())) continue;  // A recovery is reading the data.
     std::error_code error;
-    const std::filesystem::path linked_log = std::filesystem::read_symlink(path + "/log", error);
-    error.clear();
-    if (linked_log.filename() == name) std::filesystem::remove_all(linked_log, error);
+    const std::string linked_log = FindMovedLog(data_dir, name);
+    if (!linked_log.empty()) std::filesystem::remove_all(linked_log, error);
     if (!error) std::filesystem::remove_all(path, error);
     if (error) {
       logger.Warn("cannot delete the data of a removed member")

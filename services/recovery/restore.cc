@@ -7,6 +7,7 @@
 #include "common/base/random.h"
 #include "common/base/status_macros.h"
 #include "common/net/initial_cluster.h"
+#include "common/process/directory_lock.h"
 #include "services/backup/backup_file.h"
 #include "services/cluster/membership/identity.h"
 #include "services/paxos/configuration.h"
@@ -72,6 +73,10 @@ absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
       absl::StrCat(options.fingerprint.value_or(*hash), " ", options.bump_revision));
   const paxos::ConfigurationHistory configurations(paxos::Configuration(
       cluster::InitialConfiguration(identity).members(), options.cluster_uuid));
+  // Without the lock, the cleanup below could delete the state of another restore or of a node.
+  RETURN_IF_ERROR(env->CreateDirs(dir));
+  ASSIGN_OR_RETURN(const DirectoryLock lock, DirectoryLock::Acquire(dir));
+  RETURN_IF_ERROR(CheckDataDirEmpty(dir));
   // Create the log last. A node does not start without a log, so a partial restore is never used.
   const std::string state_dir = dir + "/state";
   absl::Status status = ImportState(backup, state_dir,

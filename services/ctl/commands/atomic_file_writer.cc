@@ -1,6 +1,7 @@
 #include "services/ctl/commands/atomic_file_writer.h"
 
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -12,14 +13,25 @@
 #include "services/storage/env.h"
 
 namespace synod::ctl {
+namespace {
+
+// Returns false if another writer has replaced the file that `fd` was opened as.
+bool IsSameFile(int fd, const std::string& path) {
+  struct stat opened{};
+  struct stat named{};
+  return fstat(fd, &opened) == 0 && stat(path.c_str(), &named) == 0 &&
+         opened.st_ino == named.st_ino;
+}
+
+}  // namespace
 
 AtomicFileWriter::AtomicFileWriter(std::string path)
     : path_(std::move(path)), temp_path_(path_ + ".part") {}
 
 AtomicFileWriter::~AtomicFileWriter() {
   if (fd_ < 0) return;
+  if (IsSameFile(fd_, temp_path_)) unlink(temp_path_.c_str());
   close(fd_);
-  unlink(temp_path_.c_str());
 }
 
 absl::Status AtomicFileWriter::Create() {
@@ -46,8 +58,12 @@ absl::Status AtomicFileWriter::Write(absl::string_view bytes) {
 }
 
 absl::Status AtomicFileWriter::FinishAs(const std::string& path) {
-  if (fsync(fd_) != 0 || std::rename(temp_path_.c_str(), path.c_str()) != 0)
-    return IoError("sync and rename");
+  if (fsync(fd_) != 0) return IoError("sync");
+  if (!IsSameFile(fd_, temp_path_)) {
+    return absl::AbortedError(
+        temp_path_ + " was replaced by another process; run one command per file at a time");
+  }
+  if (std::rename(temp_path_.c_str(), path.c_str()) != 0) return IoError("rename");
   close(std::exchange(fd_, -1));
   // The rename is not durable until the directory is synced.
   return storage::Env::Posix()->SyncDir(directory());

@@ -24,7 +24,8 @@ class AtomicFileWriter {
   // destination exists and is not a regular file.
   absl::Status Create();
   absl::Status Write(absl::string_view bytes);
-  // Durably replaces the destination with the bytes that were written.
+  // Durably replaces the destination with the bytes that were written. Returns Aborted if another
+  // writer has replaced the temporary file.
   absl::Status Finish() { return FinishAs(path_); }
   // Like Finish(), but with another destination in the same directory.
   absl::Status FinishAs(const std::string& path);

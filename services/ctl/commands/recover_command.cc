@@ -91,6 +91,7 @@ absl::Status FinishDryRun(const std::string& target, ResultPrinter& result) {
 absl::Status RecoverToSnapshot(const RecoverArguments& arguments, ResultPrinter& result) {
   const std::string& path = arguments.snapshot;
   RETURN_IF_ERROR(CheckOutsideSource(path, arguments.source_dir));
+  RETURN_IF_ERROR(CheckOutsideSource(path, arguments.source_dir + "/log"));  // May be a link.
   AtomicFileWriter file(path);
   RETURN_IF_ERROR(file.Create());
   ASSIGN_OR_RETURN(const auto survivor,

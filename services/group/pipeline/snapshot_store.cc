@@ -55,6 +55,8 @@ SnapshotStore::SnapshotStore(Options options, storage::Env* env, CheckpointFn ch
   const auto leftovers = env_->List(options_.dir);
   if (!leftovers.ok()) return;
   for (const std::string& name : *leftovers) {
+    // An operator may have mistaken the directory for a place to keep backups.
+    if (name.find_first_not_of("0123456789") != std::string::npos) continue;
     storage::RemoveDirectory(env_, absl::StrCat(options_.dir, "/", name)).IgnoreError();
   }
 }

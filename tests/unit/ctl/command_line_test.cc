@@ -9,8 +9,10 @@
 
 #include "absl/strings/str_split.h"
 #include "services/ctl/client/member_lookup.h"
+#include "services/ctl/commands/atomic_file_writer.h"
 #include "services/ctl/output/json.h"
 #include "services/ctl/output/progress_meter.h"
+#include "tests/support/process/temp_dir.h"
 #include "tests/unit/ctl/run_synodctl.h"
 
 namespace synod::ctl {
@@ -127,6 +129,17 @@ TEST(ProgressTest, OmitsUnknownSizes) {
   EXPECT_EQ(FormatProgress("Saving", 50'000, 0, elapsed), "Saving: 50 kB, 10 kB/s, 5s");
   EXPECT_EQ(FormatProgress("Saving", 50'000, 200'000, elapsed),
             "Saving: 50 kB of 200 kB (25%), 10 kB/s, 5s");
+}
+
+TEST(AtomicFileWriterTest, OverlappingWriterDoesNotReplaceBackupWithPartialFile) {
+  const testing::TempDir dir;
+  testing::WriteFile(dir / "backup", "good");
+  ctl::AtomicFileWriter first(dir / "backup");
+  ctl::AtomicFileWriter second(dir / "backup");
+  ASSERT_TRUE(first.Create().ok() && second.Create().ok());
+  EXPECT_TRUE(absl::IsAborted(first.Finish()));
+  EXPECT_EQ(testing::ReadFile(dir / "backup"), "good");
+  EXPECT_TRUE(second.Finish().ok());
 }
 
 }  // namespace

@@ -87,5 +87,13 @@ TEST_F(SnapshotStoreTest, RemovesUsedSnapshotAfterIdleTimeout) {
   EXPECT_TRUE(IsEmptyOnDisk());
 }
 
+TEST_F(SnapshotStoreTest, RemovesOnlyItsOwnLeftovers) {
+  for (const char* name : {"7", "daily"}) std::filesystem::create_directory(directory_ / name);
+  const SnapshotStore store({directory_.path(), ClusterId(1)}, storage::Env::Posix(), nullptr,
+                            &clock_);
+  EXPECT_FALSE(std::filesystem::exists(directory_ / "7"));
+  EXPECT_TRUE(std::filesystem::exists(directory_ / "daily"));
+}
+
 }  // namespace
 }  // namespace synod::group

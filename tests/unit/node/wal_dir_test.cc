@@ -113,5 +113,14 @@ TEST_F(RemovedDataTest, IsDeletedEarlyIfNewMemberNeedsSpace) {
   EXPECT_FALSE(Survives(absl::InfinitePast(), uint64_t{1} << 60));
 }
 
+TEST_F(RemovedDataTest, ExpiryOfCopyKeepsLogOfOriginal) {
+  using std::filesystem::copy_options;
+  std::filesystem::copy(dir_ / "data", dir_ / "copy",
+                        copy_options::recursive | copy_options::copy_symlinks);
+  datadir::ExpireRemovedData(dir_ / "copy", absl::InfiniteFuture(), std::nullopt, logger_);
+  EXPECT_FALSE(Exists("copy/" + name_));
+  EXPECT_TRUE(Exists("data/" + name_ + "/log/identity"));
+}
+
 }  // namespace
 }  // namespace synod::node
