@@ -14,6 +14,7 @@
 #   seeds         SYNOD_SEEDS simulator seeds (default: 5000) from a random start
 #   damage        200 random corruptions of any file under load, with TLS and authentication
 #   robustness    random actions and partial failures for SYNOD_E2E_SECONDS (default: 1800)
+#   joins         joins under load over slow and distant links, with up to 490 MB of data
 #   upgrade       a rolling upgrade from 1.0.0 and a rollback, under load
 #   integrations  the tests labeled "release": packages, the archive, and slow third-party clients
 #   kubernetes    the operator's guide on a real Kubernetes, and a control plane on Synod
@@ -24,7 +25,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-steps=(asan tsan fuzz tidy h2spec etcd seeds damage robustness upgrade integrations kubernetes
+steps=(asan tsan fuzz tidy h2spec etcd seeds damage robustness joins upgrade integrations kubernetes
   debian13 conda)
 release_1_0_0=5c0be81e
 logs=build/release-checks
@@ -67,6 +68,11 @@ step_damage() {
 step_robustness() {
   build robustness_test
   SYNOD_E2E_SECONDS=${SYNOD_E2E_SECONDS:-1800} build/release/tests/e2e_tests robustness_test.cc
+}
+
+step_joins() {
+  build slow_join_test
+  SYNOD_E2E_FULL_SIZE=1 build/release/tests/e2e_tests slow_join_test.cc
 }
 
 step_kubernetes() {

@@ -43,12 +43,18 @@ std::string AutoCluster::InitialCluster(const std::vector<int>& nodes) const {
   });
 }
 
+void AutoCluster::AddPeerRelay(int node) {
+  relays_.try_emplace(node, ports_.at(node * kPortKinds + kPeerPort),
+                      ports_.at(node * kPortKinds + kRelayedPort));
+}
+
 void AutoCluster::Start(int node, const std::map<std::string, std::string>& flags) {
   std::map<std::string, std::string> all_flags = flags;
+  const PortKind peer_port = relays_.contains(node) ? kRelayedPort : kPeerPort;
   all_flags.insert({{"--name", Name(node)},
                     {"--data-dir", data_dir(node)},
                     {"--listen-client-urls", scheme_ + Address(node, kClientPort)},
-                    {"--listen-peer-urls", peer_url(node)},
+                    {"--listen-peer-urls", scheme_ + Address(node, peer_port)},
                     {"--listen-metrics-urls", "http://" + Address(node, kMetricsPort)},
                     {"--initial-advertise-peer-urls", peer_url(node)},
                     {"--initial-cluster", InitialCluster(initial_members_)},

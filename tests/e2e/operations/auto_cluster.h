@@ -16,6 +16,7 @@
 #include "gtest/gtest.h"
 #include "tests/e2e/support/client.h"
 #include "tests/e2e/support/security.h"
+#include "tests/support/process/delay_proxy.h"
 #include "tests/support/process/process.h"
 #include "tests/support/process/temp_dir.h"
 
@@ -42,6 +43,10 @@ class AutoCluster : public ::testing::Test {
   std::optional<int> Stop(int node);
   testing::Process& process(int node) { return *processes_.at(node); }
 
+  // Puts a relay in front of the node's peer port. Must precede Start().
+  void AddPeerRelay(int node);
+  testing::DelayProxy& peer_relay(int node) { return relays_.at(node); }
+
   // Runs synodctl as root against the node or the balancer.
   testing::ProcessResult Ctl(int node, const std::vector<std::string>& arguments) const;
   // Returns the HTTP status of `path` on the node's metrics port, or 0 if there is no response.
@@ -57,23 +62,24 @@ class AutoCluster : public ::testing::Test {
   std::string balancer_admin_address() const { return Address(kBalancer, kMetricsPort); }
   std::string peer_url(int node) const { return scheme_ + Address(node, kPeerPort); }
   std::string data_dir(int node) const { return directory_ / Name(node); }
+  std::string LogPath(int node) const { return data_dir(node) + ".log"; }
   std::string tls_dir() const { return directory_ / "tls"; }
   std::string InitialCluster(const std::vector<int>& nodes) const;
 
   std::vector<int> initial_members_ = {1, 2, 3};  // The default --initial-cluster.
 
  private:
-  enum PortKind { kClientPort, kPeerPort, kMetricsPort, kPortKinds };
+  enum PortKind { kClientPort, kPeerPort, kMetricsPort, kRelayedPort, kPortKinds };
 
   static std::string Name(int node);
   std::string Address(int node, PortKind kind) const;
-  std::string LogPath(int node) const { return data_dir(node) + ".log"; }
 
   const testing::TempDir directory_;
   const std::string scheme_;
   const Certificates certificates_;
   const std::vector<int> ports_;
   Credentials credentials_;
+  std::map<int, testing::DelayProxy> relays_;
   std::map<int, std::unique_ptr<testing::Process>> processes_;
 };
 

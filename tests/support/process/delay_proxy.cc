@@ -25,6 +25,8 @@ constexpr size_t kReadBufferBytes = 64 * 1024;
 // Maximum number of bytes buffered in each direction. When the buffer is full, the relay stops
 // reading to apply backpressure to the sender.
 constexpr size_t kMaxBufferedBytes = 8 * 1024 * 1024;
+// With a rate limit, the buffer holds the data in transit plus a queue of this length.
+constexpr int64_t kMaxQueueMicroseconds = 50'000;
 
 struct Chunk {
   absl::Time due_time;
@@ -36,7 +38,6 @@ struct RelayBuffer {
   std::deque<Chunk> chunks;
   size_t buffered_bytes = 0;
 
-  bool HasCapacity() const { return buffered_bytes < kMaxBufferedBytes; }
   bool IsDue(absl::Time now) const { return !chunks.empty() && chunks.front().due_time <= now; }
 };
 
@@ -73,8 +74,9 @@ bool SendDueChunks(int target_fd, absl::Time now, RelayBuffer& buffer) {
   return true;
 }
 
-short PollEvents(const RelayBuffer& in, const RelayBuffer& out, absl::Time now) {
-  return static_cast<short>((in.HasCapacity() ? POLLIN : 0) | (out.IsDue(now) ? POLLOUT : 0));
+short PollEvents(const RelayBuffer& in, const RelayBuffer& out, absl::Time now, size_t capacity) {
+  return static_cast<short>((in.buffered_bytes < capacity ? POLLIN : 0) |
+                            (out.IsDue(now) ? POLLOUT : 0));
 }
 
 int Connect(int port) {
@@ -170,11 +172,17 @@ void DelayProxy::Run() {
   };
   while (true) {
     absl::Time now = absl::Now();
+    size_t capacity = kMaxBufferedBytes;
+    if (const int64_t rate = bytes_per_second_; rate > 0) {
+      capacity = static_cast<size_t>(1 + rate * (delay_us_ + kMaxQueueMicroseconds) / 1'000'000);
+    }
     std::vector<pollfd> fds = {{stop_event_fd_, POLLIN, 0}, {listener_fd_, POLLIN, 0}};
     for (const Relay& relay : relays) {
       if (relay.frozen) continue;
-      fds.push_back({relay.client_fd, PollEvents(relay.to_server, relay.to_client, now), 0});
-      fds.push_back({relay.server_fd, PollEvents(relay.to_client, relay.to_server, now), 0});
+      fds.push_back(
+          {relay.client_fd, PollEvents(relay.to_server, relay.to_client, now, capacity), 0});
+      fds.push_back(
+          {relay.server_fd, PollEvents(relay.to_client, relay.to_server, now, capacity), 0});
     }
     poll(fds.data(), fds.size(), PollTimeoutMs(relays, now));
     if (fds[0].revents != 0) break;
