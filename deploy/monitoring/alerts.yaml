@@ -132,7 +132,7 @@ groups:
         annotations:
           summary: A member has repaired damaged data.
           description: >-
-            {{ $labels.instance }} in {{ $labels.cluster }} repaired a value in the last 24 hours.
+            {{ $labels.instance }} in {{ $labels.cluster }} repaired data in the last 24 hours.
           runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#damage-repaired
 
       - alert: SynodMemberLagging

@@ -275,7 +275,7 @@ void DefineStorageFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
   flags.Add("corrupt-check-time", &options.corrupt_check_time,
             "Interval between cluster corruption checks; 0 disables them");
   flags.Add("scrub-interval", &options.scrub_interval,
-            "Interval between background verifications of this member's state; 0 disables them");
+            "Interval between background verifications of this member's data; 0 disables them");
   flags.Add("feature-gates=LIST", &raw.feature_gates,
             "Comma-separated list of etcd's feature gates, such as InitialCorruptCheck=true");
 }
