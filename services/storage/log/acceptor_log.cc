@@ -433,8 +433,7 @@ absl::StatusOr<uint64_t> SegmentedLog::Scrub(LogScrubCursor& cursor) const {
 
 absl::Status SegmentedLog::VerifyMetadata(size_t file) const {
   if (file != kIdentityFile) return manifest_->VerifyCopy(env_, dir_, file);
-  const absl::Status status = ReadIdentity(env_, dir_).status();
-  return absl::IsNotFound(status) ? absl::DataLossError(status.message()) : status;
+  return VerifyIdentity(env_, dir_, identity_);
 }
 
 void SegmentedLog::RecordSegmentDamage(uint64_t id, absl::string_view description) const {
@@ -468,8 +467,9 @@ absl::Status SegmentedLog::RepairMetadata() {
   for (size_t file = 0; file < kMetadataFiles; ++file) {
     const absl::Status damage = VerifyMetadata(file);
     if (!absl::IsDataLoss(damage)) continue;
-    const absl::Status status = file == kIdentityFile ? WriteIdentity(env_, dir_, identity_)
-                                                      : manifest_->RewriteCopy(env_, dir_, file);
+    const absl::Status status = file == kIdentityFile
+                                    ? RepairIdentity(env_, dir_, identity_).status()
+                                    : manifest_->RewriteCopy(env_, dir_, file);
     if (absl::IsResourceExhausted(status)) {
       is_metadata_suspect_ = true;
       continue;
