@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "services/storage/media.h"
+
 namespace synod::cluster {
 namespace {
 
@@ -24,6 +26,7 @@ absl::StatusOr<uint64_t> ScrubPass::Step(const group::State& state,
     bytes = state.machine->View()->ScrubValues(cursor_);
     cursor_.is_done |= !bytes.ok();
   } else if (log != nullptr) {
+    const storage::UncachedReads cached(/*enable=*/false);  // The log needs many tiny reads.
     bytes = log->Scrub(log_cursor_);
   }
   has_failed_ |= !bytes.ok();
@@ -40,10 +43,11 @@ Scrubber::Scrubber(absl::Duration interval, const Clock* clock)
 Scrubber::Progress Scrubber::Step(const group::State& state, const storage::AcceptorLog* log) {
   const MonotonicTime start = clock_.Monotonic();
   if (!pass_) pass_.emplace(state);
+  const storage::UncachedReads uncached;
   const absl::StatusOr<uint64_t> bytes = pass_->Step(state, log);
   const Progress progress{bytes.value_or(0), bytes.status(), pass_->has_passed()};
   const MonotonicTime now = clock_.Monotonic();
-  next_step_time_ = now + std::min(kScrubPauseFactor * (now - start), kMaxScrubPause);
+  next_step_time_ = now + std::min({kScrubPauseFactor * (now - start), kMaxScrubPause, interval_});
   if (pass_->is_done()) {
     next_step_time_ += progress.has_passed ? interval_ : std::min(interval_, kFirstPassDelay);
     pass_.reset();
