@@ -298,6 +298,16 @@ TEST_F(DamagedFilesTest, ScrubberRepairsLog) {
   ExpectEqualHashes();
 }
 
+TEST_F(DamagedFilesTest, ReportsRepairAtStartup) {
+  Start(1);
+  Stop(1);
+  const Damage damage(cluster_->data_dir(1) + "/log/identity", 40);
+  ASSERT_NO_FATAL_FAILURE(StartAndAwait(1));
+  EXPECT_TRUE(testing::Await(kTimeout, [&] {
+    return absl::StrContains(Synodctl({"doctor"}).output, "amage repaired on");
+  }));
+}
+
 TEST_F(DamagedFilesTest, DamagedCompactedValueDoesNotBlockSnapshot) {
   Start(3);
   pb::TxnResponse written;
@@ -321,7 +331,7 @@ TEST_F(DamagedFilesTest, LeaderWithDamagedTableResignsAndRebuildsState) {
   const int node = cluster_->Leader();
   const std::string table = std::ranges::max(
       Files(node, ".sst"), {}, [](const std::string& path) { return fs::file_size(path); });
-  const Damage damage(table, fs::file_size(table) / 3);
+  const Damage damage(table, 0, fs::file_size(table) / 2);  // Too much for the parity.
   ASSERT_TRUE(testing::Await(kTimeout, [&] {
     for (int list = 0; list < cluster_->size(); ++list) ExpectList();
     EXPECT_EQ(CodeAndMessage(client_->Put("written", "value", kTimeout)), kOk);
@@ -452,14 +462,16 @@ TEST_F(DamagedFilesTest, FailedBackupIsNodeFault) {
 
 TEST_F(DamagedFilesTest, RepairsSmallFilesAtStartup) {
   Start(3);
-  // The first rebuild creates the control file.
-  for (const char* name : {"state/CURRENT", "state-control", "log/identity", "log/identity-copy",
-                           "log/cluster-uuid"}) {
+  Stop(3);
+  fs::remove_all(cluster_->data_dir(3) + "/state");  // The rebuild creates the control file.
+  ASSERT_NO_FATAL_FAILURE(StartAndAwait(3));
+  for (const char* name :
+       {"state-control", "log/identity", "log/identity-copy", "log/cluster-uuid"}) {
     SCOPED_TRACE(name);
     Stop(3);
     const Damage damage(cluster_->data_dir(3) + "/" + name, /*offset=*/10);
     ASSERT_NO_FATAL_FAILURE(StartAndAwait(3));
-    EXPECT_TRUE(absl::StartsWith(name, "state/") || damage.IsRepaired());
+    EXPECT_TRUE(damage.IsRepaired());
   }
   ExpectEqualHashes();
 }
@@ -468,13 +480,13 @@ TEST_F(DamagedFilesTest, RebuildsStateWithOutdatedInitialCluster) {
   Start(1);
   for (const int node : {2, 3}) ASSERT_EQ(cluster_->AddVoter(kTimeout), node);
   Stop(1);
-  const Damage damage(cluster_->data_dir(1) + "/state/CURRENT", /*offset=*/0);
+  fs::remove_all(cluster_->data_dir(1) + "/state");
   ASSERT_NO_FATAL_FAILURE(StartAndAwait(1));
   ExpectEqualHashes();
 }
 
 TEST_F(DamagedFilesTest, HidesUnreadableValueFiles) {
-  Start(3, kPlain, /*scrub_interval=*/"1s");
+  Start(3);
   const int node = Follower();
   std::vector<std::jthread> unrelated_watches;
   for (int i = 0; i < cluster_->size(); ++i) {
@@ -488,14 +500,12 @@ TEST_F(DamagedFilesTest, HidesUnreadableValueFiles) {
     });
   }
   cluster_->SetDiskFault(node, "fail read values-");
-  EXPECT_TRUE(testing::Await(kTimeout, [&] {
-    for (int i = 0; i < cluster_->size(); ++i) ExpectGet(Key(i));
-    ExpectComparisonSucceeds(Key(1));
-    cluster_->SaveBackup();
-    return HasFailure() || !cluster_->process(node).IsRunning();
-  }));
-  EXPECT_THAT(cluster_->LogOf(node), HasSubstr("Input/output error"));
+  for (int i = 0; i < 30; ++i) ExpectGet(Key(i));
+  ExpectComparisonSucceeds(Key(1));
+  for (int i = 0; i < cluster_->size(); ++i) cluster_->SaveBackup();
   EXPECT_EQ(CodeAndMessage(client_->Put("last", "value", kTimeout)), kOk);
+  ASSERT_EQ(cluster_->process(node).WaitForExit(kTimeout), 1);
+  EXPECT_THAT(cluster_->LogOf(node), HasSubstr("Input/output error"));
   cluster_->SetDiskFault(node, "");
   ASSERT_NO_FATAL_FAILURE(StartAndAwait(node));
   ExpectEqualHashes();
@@ -526,28 +536,37 @@ TEST_F(DamagedFilesTest, HidesRandomCorruptionsUnderLoad) {
   int corruptions = 4;
   const char* const text = std::getenv("SYNOD_E2E_CORRUPTIONS");
   ASSERT_TRUE(text == nullptr || absl::SimpleAtoi(text, &corruptions));
-  Start(3, kTlsAndExpiringTokens, /*scrub_interval=*/"1s");
+  Start(3, kTlsAndExpiringTokens, /*scrub_interval=*/"50ms");
   for (const int node : {1, 2, 3}) cluster_->peer_relay(node).SetDelay(absl::Milliseconds(2));
   ActionCounts counts;
 
-  // One watch lasts for the whole test. Every revision has exactly one event.
   const int64_t start_revision = CurrentRevision();
-  int events = 0;
-  std::jthread watcher([&] {
-    bool is_done = false;
-    const grpc::Status status =
-        Client(cluster_->endpoint())
-            .Watch("compared/", start_revision + 1, (corruptions + 1) * kTimeout,
-                   [&](const auto& response) {
-                     for (const auto& event : response.events()) {
-                       EXPECT_EQ(event.kv().mod_revision(), start_revision + ++events);
-                       EXPECT_EQ(event.kv().value(), ValueOf(event.kv().key()));
-                       is_done = event.kv().key() == "compared/last";
-                     }
-                     EXPECT_FALSE(response.canceled()) << response.cancel_reason();
-                     return !is_done && !response.canceled();
-                   });
-    EXPECT_TRUE(is_done) << CodeAndMessage(status);
+  int events = 0;  // Every revision has exactly one event.
+  bool is_done = false;
+  const auto check_events = [&](const pb::WatchResponse& response) {
+    for (const auto& event : response.events()) {
+      EXPECT_EQ(event.kv().mod_revision(), start_revision + ++events);
+      EXPECT_EQ(event.kv().value(), ValueOf(event.kv().key()));
+      is_done = event.kv().key() == "compared/last";
+    }
+    return !is_done && !response.canceled();
+  };
+  std::jthread watcher([&, logins = &counts["load: logins of the watcher"]] {
+    // The balancer cannot move a watch whose token has expired. Like etcd's clients, the watcher
+    // then logs in again. It tolerates no other interruption.
+    std::string reason;
+    do {
+      ++*logins;
+      const grpc::Status status =
+          Client(cluster_->endpoint())
+              .Watch("compared/", start_revision + events + 1, (corruptions + 10) * kTimeout,
+                     [&](const auto& response) {
+                       reason = response.cancel_reason();
+                       return check_events(response);
+                     });
+      if (status.error_code() != grpc::StatusCode::CANCELLED) reason = CodeAndMessage(status);
+    } while (!is_done && absl::StrContains(reason, "invalid auth token"));
+    EXPECT_TRUE(is_done) << reason;
   });
   std::vector<std::jthread> load;
   const auto repeat = [&](const char* name, int pause_ms, const std::function<void(int)>& call) {

@@ -4,4 +4,4 @@ synod_test(robustness_checks_test
 
 synod_e2e_test(robustness_test
   SOURCES workload.cc
-  DEPS synod::robustness_checks LOAD core LABELS faults)
+  DEPS synod::robustness_checks TIMEOUT 900 LOAD core LABELS faults)

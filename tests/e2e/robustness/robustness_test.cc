@@ -74,7 +74,7 @@ class Scenario {
         counts_(counts),
         cluster_({.nodes = configuration.bootstrap_member_count,
                   .node_flags = {"--heartbeat-interval=50", "--election-timeout=500",
-                                 "--scrub-interval=1s"},
+                                 "--scrub-interval=100ms"},
                   .security = configuration.security,
                   .use_peer_hostnames = true,
                   .allow_sync_delays = true,
@@ -296,7 +296,7 @@ class Scenario {
     if (CanTolerateOneFailure()) AwaitWriteThroughBalancer();
     cluster_.SetDiskFault(node, "");
     ExerciseDisk(node);  // The node may notice a failed background write only at the next flush.
-    AwaitRepair(cluster_, node, counts_);
+    AwaitRepair(cluster_, node, /*await_scrub=*/fault.starts_with("fail"), counts_);
   }
 
   // Makes the node write and read tables and value files. The calls may fail.

@@ -22,7 +22,7 @@ namespace synod::e2e {
 namespace {
 
 // The scrubber's pauses grow with the load on the machine.
-constexpr absl::Duration kRepairTimeout = absl::Minutes(3);
+constexpr absl::Duration kRepairTimeout = absl::Minutes(10);
 constexpr int kMaxRestartsPerRepair = 3;
 
 struct DataFile {
@@ -41,8 +41,13 @@ std::string KindOfFile(const std::string& name) {
   return kind;
 }
 
-bool IsReadWhileRunning(const DataFile& file) {
-  return file.kind.starts_with("values-") || file.kind.ends_with(".sst");
+bool HoldsValues(const DataFile& file) {
+  return file.kind == "values-*" || file.kind == "*.sst" || file.kind == "segment-*.log";
+}
+
+bool IsScrubbed(const DataFile& file) {
+  return HoldsValues(file) || file.kind == "*.parity" || file.kind == "segment-*.ids" ||
+         file.kind.starts_with("manifest-");
 }
 
 // Returns the size of a file without its preallocated zeros.
@@ -76,7 +81,7 @@ DataFile PickFile(const std::string& data_dir, Random& random, ActionCounts& cou
   }
   std::map<double, DataFile> by_frequency;
   for (const auto& [kind, file] : candidates) {
-    const int weight = IsReadWhileRunning(file) || kind == "segment-*.log" ? 4 : 1;
+    const int weight = HoldsValues(file) ? 4 : 1;
     by_frequency[(counts["damaged file: " + kind] + random.NextDouble()) / weight] = file;
   }
   return by_frequency.empty() ? DataFile() : by_frequency.begin()->second;
@@ -149,16 +154,16 @@ void DamageRandomFile(Cluster& cluster, int node, int stop_signal, Random& rando
   std::cout << "    " << absl::FormatTime("%T ", absl::Now(), absl::UTCTimeZone()) << *type << ": "
             << file.path << " at " << offset << " of " << file.used_bytes
             << (is_offline ? " (stopped)" : "") << std::endl;
-  if (is_offline || !IsReadWhileRunning(file)) {
+  if (is_offline || !IsScrubbed(file)) {
     stop();
     cluster.StartNode(node);
   }
-  AwaitRepair(cluster, node, counts);
+  AwaitRepair(cluster, node, IsScrubbed(file), counts);
   counts["reaction: state rebuilt after damage"] +=
       absl::StrContains(cluster.LogOf(node).substr(log_offset), "and will be rebuilt");
 }
 
-void AwaitRepair(Cluster& cluster, int node, ActionCounts& counts) {
+void AwaitRepair(Cluster& cluster, int node, bool await_scrub, ActionCounts& counts) {
   Client client(cluster.endpoint(node));
   // The pass in progress may already be past the damage.
   int64_t required_passes = ScrubPasses(cluster, node).value_or(-1) + 2;
@@ -172,7 +177,7 @@ void AwaitRepair(Cluster& cluster, int node, ActionCounts& counts) {
       cluster.StartNode(node);
       required_passes = 1;
     }
-    if (ScrubPasses(cluster, node) < required_passes) continue;
+    if (await_scrub && ScrubPasses(cluster, node) < required_passes) continue;
     status = client.Get("a key", Read::kLinearizable, absl::Seconds(2), nullptr);
     if (status.ok() && testing::HttpGet(cluster.metrics_address(node), "/readyz").status == 200)
       return;

@@ -23,9 +23,10 @@ void PrintCounts(const ActionCounts& counts);
 void DamageRandomFile(Cluster& cluster, int node, int stop_signal, Random& random,
                       ActionCounts& counts);
 
-// Waits until the node serves reads and its scrubber has made a whole pass without an error, which
-// requires a short --scrub-interval. Restarts the node whenever it exits, as a supervisor would.
-void AwaitRepair(Cluster& cluster, int node, ActionCounts& counts);
+// Waits until the node serves reads. If `await_scrub` is true, also waits for a whole pass of its
+// scrubber without an error, which requires a short --scrub-interval. Restarts the node whenever it
+// exits, as a supervisor would.
+void AwaitRepair(Cluster& cluster, int node, bool await_scrub, ActionCounts& counts);
 
 // Expects that all members have the same hash at the current revision. Writes may continue.
 void ExpectMembersAgree(const Cluster& cluster);
