@@ -64,7 +64,8 @@ LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks cal
       deps_(deps),
       callbacks_(std::move(callbacks)),
       repairer_(
-          {options.scrub_interval, options.election_timeout, options.recent_rebuilds},
+          {options.scrub_interval, options.election_timeout, options.recent_rebuilds,
+           options.startup_repairs},
           {deps.state, [this] { return deps_.status_cache->Read(Now()); }, callbacks_.fetch_value,
            std::bind_front(&LocalMember::RebuildState, this), deps.logger, deps.clock,
            callbacks_.wait, deps.log, [this](Slot slot) { group_.RepairLog(slot); }}),

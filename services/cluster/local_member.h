@@ -47,6 +47,7 @@ class LocalMember final : public Backend, private group::Host {
     Compactor::Retention retention = {};            // Zero disables auto-compaction.
     absl::Duration scrub_interval = {};             // Zero disables the scrubber.
     int recent_rebuilds = 0;                        // See Repairer.
+    uint64_t startup_repairs = 0;                   // See Repairer.
     int max_learners = 1;                           // Limit on the members that stay non-voting.
     bool strict_reconfig_check = true;  // Rejects membership changes that risk the quorum.
     // See UpgradeFinalizer. If unset, this member never raises the cluster version by itself.

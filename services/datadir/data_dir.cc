@@ -105,6 +105,7 @@ absl::Status DataDir::LoadLog() {
     warnings_.push_back(
         absl::StrCat("log/identity has only one intact copy: ", was_damaged.status().message()));
   } else if (*was_damaged) {
+    ++repaired_files_;
     warnings_.push_back("a copy of log/identity was corrupt and has been rewritten");
   }
   return absl::OkStatus();
@@ -112,8 +113,10 @@ absl::Status DataDir::LoadLog() {
 
 absl::Status DataDir::LoadState() {
   ASSIGN_OR_RETURN(directories_, storage::StateDirectories::Open(options_.env, options_.path));
-  if (directories_->was_repaired())
+  if (directories_->was_repaired()) {
+    ++repaired_files_;
     warnings_.push_back("state-control was corrupt and has been rewritten");
+  }
   ASSIGN_OR_RETURN(auto state, cluster::RecoverState(state_storage(), *log_,
                                                      options_.stop_requested, warnings_));
   state_ = std::make_unique<group::AppliedState>(std::move(state));
@@ -125,6 +128,7 @@ absl::Status DataDir::LoadClusterUuid(const paxos::ConfigurationHistory& configu
   if (recorded_uuid.ok()) {
     cluster_uuid_ = *recorded_uuid;
   } else if (absl::IsDataLoss(recorded_uuid.status())) {
+    ++repaired_files_;
     warnings_.push_back(absl::StrCat(recorded_uuid.status().message(), "; it will be rewritten"));
   } else {
     return recorded_uuid.status();

@@ -99,6 +99,8 @@ class DataDir {
 
   // How often the state has been rebuilt in the last 24 hours. High counts are underreported.
   int recent_rebuilds() const { return recent_rebuilds_; }
+  // The number of corrupt identity and control files that Open() has found and replaced.
+  uint64_t repaired_files() const { return repaired_files_; }
 
  private:
   DataDir(Options options, DirectoryLock lock)
@@ -114,6 +116,7 @@ class DataDir {
   const DirectoryLock lock_;
   RocksdbStateStore state_store_;
   int recent_rebuilds_ = 0;
+  uint64_t repaired_files_ = 0;
   std::unique_ptr<storage::AcceptorLog> log_;
   std::unique_ptr<storage::StateDirectories> directories_;
   std::unique_ptr<group::AppliedState> state_;

@@ -342,6 +342,7 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
       .retention = {options_.retention_period, options_.retention_revisions},
       .scrub_interval = options_.scrub_interval,
       .recent_rebuilds = data_dir_->recent_rebuilds(),
+      .startup_repairs = data_dir_->repaired_files(),
       .max_learners = options_.max_learners,
       .strict_reconfig_check = options_.strict_reconfig_check,
       .finalize_delay = options_.auto_finalize_delay > absl::ZeroDuration()

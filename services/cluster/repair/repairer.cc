@@ -44,7 +44,10 @@ Repairer::Repairer(const Options& options, Deps deps)
           deps_.clock->Monotonic() +
           std::min(kRebuildBackoffUnit * options.recent_rebuilds * options.recent_rebuilds,
                    kMaxRebuildBackoff)),
-      incidents_(static_cast<size_t>(options.recent_rebuilds), {deps_.clock->Monotonic(), 1}) {}
+      incidents_(static_cast<size_t>(options.recent_rebuilds), {deps_.clock->Monotonic(), 1}) {
+  absl::MutexLock lock(&mutex_);
+  if (options.startup_repairs > 0) CountRepairs(options.startup_repairs);
+}
 
 void Repairer::Stop() {
   is_stopped_ = true;

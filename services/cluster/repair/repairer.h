@@ -38,6 +38,7 @@ class Repairer final : public kv::DamageHandler {
     absl::Duration scrub_interval;  // See Scrubber.
     absl::Duration fetch_timeout;  // How long a reader waits for one peer, apart from the transfer.
     int recent_rebuilds = 0;  // By earlier processes. Each one delays the next rebuild further.
+    uint64_t startup_repairs = 0;  // Files that were repaired before the member started.
   };
 
   // All dependencies must outlive the repairer.
