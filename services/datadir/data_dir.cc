@@ -1,9 +1,13 @@
 #include "services/datadir/data_dir.h"
 
+#include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstring>
+#include <filesystem>
+#include <system_error>
 
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
@@ -11,6 +15,7 @@
 #include "services/datadir/cluster_files.h"
 #include "services/datadir/wal_dir.h"
 #include "services/storage/log/identity.h"
+#include "services/storage/snapshot/snapshot.h"
 
 namespace synod::datadir {
 namespace {
@@ -28,6 +33,45 @@ absl::StatusOr<DirectoryLock> LockDirectory(const std::string& path) {
   if (lock.ok()) return lock;
   return absl::Status(lock.status().code(), absl::StrCat("--data-dir ", lock.status().message()));
 }
+
+// RocksDB takes a truncated MANIFEST for an interrupted write, and deletes the tables that it no
+// longer lists. This class holds hard links to the files of a state while the state is opened. It
+// ignores errors, because a node must also start on a full disk.
+class PinnedState {
+ public:
+  PinnedState(std::string state_dir, const std::string& data_dir)
+      : state_dir_(std::move(state_dir)),
+        path_(data_dir + "/state.damaged-pinned"),
+        inode_(InodeOf(state_dir_)) {
+    using std::filesystem::copy_options;
+    std::error_code ignored;
+    std::filesystem::copy(state_dir_, path_,
+                          copy_options::recursive | copy_options::create_hard_links, ignored);
+  }
+  ~PinnedState() { storage::RemoveDirectory(storage::Env::Posix(), path_).IgnoreError(); }
+  PinnedState(const PinnedState&) = delete;
+  PinnedState& operator=(const PinnedState&) = delete;
+
+  const std::string& path() const { return path_; }
+
+  bool WereTablesDeleted() const {
+    if (InodeOf(state_dir_) != inode_) return false;  // The whole state was quarantined.
+    const auto names = storage::Env::Posix()->List(path_);
+    return names.ok() && std::ranges::any_of(*names, [this](const std::string& name) {
+             return name.ends_with(".sst") && InodeOf(absl::StrCat(state_dir_, "/", name)) == 0;
+           });
+  }
+
+ private:
+  static ino_t InodeOf(const std::string& path) {
+    struct stat info{};
+    return stat(path.c_str(), &info) == 0 ? info.st_ino : 0;
+  }
+
+  const std::string state_dir_;
+  const std::string path_;
+  const ino_t inode_;
+};
 
 }  // namespace
 
@@ -117,8 +161,14 @@ absl::Status DataDir::LoadState() {
     ++repaired_files_;
     warnings_.push_back("state-control was corrupt and has been rewritten");
   }
+  const PinnedState pinned(directories_->active_dir(), path());
   ASSIGN_OR_RETURN(auto state, cluster::RecoverState(state_storage(), *log_,
                                                      options_.stop_requested, warnings_));
+  if (state->machine->applied() < log_->State().truncated_through && pinned.WereTablesDeleted()) {
+    ASSIGN_OR_RETURN(const std::string kept_dir, state_store_.Quarantine(pinned.path()));
+    warnings_.push_back("the state has lost writes and will be rebuilt; its files are kept in " +
+                        kept_dir);
+  }
   state_ = std::make_unique<group::AppliedState>(std::move(state));
   return absl::OkStatus();
 }

@@ -99,9 +99,14 @@ absl::StatusOr<std::string> ReadWholeFile(const std::string& path) {
 absl::StatusOr<uint64_t> CorrectRocksdbManifest(const std::string& dir) {
   std::string current = ReadWholeFile(dir + "/CURRENT").value_or("");
   ASSIGN_OR_RETURN(auto names, Env::Posix()->List(dir));
+  // Without CURRENT, RocksDB would create an empty database in place of this one.
+  const bool is_current_lost = current.empty() && std::ranges::any_of(names, [](const auto& name) {
+                                 return name.ends_with(".sst");
+                               });
   std::erase_if(names, [](const std::string& name) { return !name.starts_with("MANIFEST-"); });
-  const bool is_current_damaged =
-      names.size() == 1 && current.size() == names[0].size() + 1 && current != names[0] + "\n";
+  const bool is_current_damaged = names.size() == 1 &&
+                                  (is_current_lost || current.size() == names[0].size() + 1) &&
+                                  current != names[0] + "\n";
   if (is_current_damaged) {
     current = names[0] + "\n";
     RETURN_IF_ERROR(WriteDurably(Env::Posix(), dir, "CURRENT", current));

@@ -87,6 +87,28 @@ TEST_F(DataDirTest, KeepsStateAfterTransientReadError) {
   EXPECT_FALSE(fs::exists(dir_ / "state/DAMAGED"));
 }
 
+TEST_F(DataDirTest, KeepsStateWhoseCurrentFileIsMissing) {
+  Fill(*Open().value()->state()->Get());
+  ASSERT_TRUE(fs::remove(dir_ / "state/CURRENT"));
+  EXPECT_EQ(AppliedSlotOf(*Open().value()), Slot(10));
+}
+
+TEST_F(DataDirTest, KeepsTablesThatTruncatedManifestOmits) {
+  {
+    const auto data_dir = Open().value();
+    Fill(*data_dir->state()->Get());
+    ASSERT_TRUE(data_dir->log()->TruncateThrough(Slot(10), storage::TruncationKind::kDurable).ok());
+  }
+  const auto names = storage::Env::Posix()->List(dir_ / "state").value();
+  for (const std::string& name : names) {
+    const std::string path = dir_ / ("state/" + name);
+    if (name.starts_with("MANIFEST")) fs::resize_file(path, fs::file_size(path) - 20);
+  }
+  EXPECT_THAT(Open().value()->warnings(), ElementsAre(HasSubstr("has lost writes")));
+  EXPECT_THAT(Open().value()->warnings(), IsEmpty());
+  EXPECT_EQ(storage::Env::Posix()->List(dir_ / "state.damaged-1").value(), names);
+}
+
 TEST_F(DataDirTest, QuarantinesCorruptStateOnce) {
   {
     const auto data_dir = Open();
