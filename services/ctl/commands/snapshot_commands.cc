@@ -138,6 +138,11 @@ absl::StatusOr<Download> DownloadBestSnapshot(const Session& session,
                                               const SnapshotSink& sink) {
   ASSIGN_OR_RETURN(const Channel channel, ConnectToFollower(session));
   auto download = DownloadSnapshot(session, arguments, channel, Consistency::kLinearizable, sink);
+  // The token can expire while the call waits, or before a balancer retries it on another member.
+  if (absl::IsUnauthenticated(download.status()) && session.has_user()) {
+    RETURN_IF_ERROR(session.Authenticate(channel));
+    download = DownloadSnapshot(session, arguments, channel, Consistency::kLinearizable, sink);
+  }
   if (absl::IsUnavailable(download.status()) && session.endpoints().size() > 1) {
     // The follower may be cut off from a working cluster.
     if (const Channel leader = session.ConnectToMemberWithRole(Session::Role::kLeader)) {
