@@ -113,9 +113,7 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
     if (record.written && position.revision != compact_revision_) {
       Version version = *record.written;
       version.position = position;
-      const absl::Status status = position.revision > compact_revision_
-                                      ? new_values_.Fetch(key, &version)
-                                      : new_values_.FetchLocal(key, &version);
+      const absl::Status status = FetchNewValue(key, version);
       if (status.ok()) {
         change.kv = ViewOf(key, version);
         return true;
@@ -126,19 +124,26 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
     return LookUpPut(position, key, change);
   }
 
+  // A value in compacted history may have been garbage-collected, which is not damage.
+  absl::Status FetchNewValue(absl::string_view key, Version& version) {
+    return version.mod_revision() < compact_revision_ ? new_values_.FetchLocal(key, &version)
+                                                      : new_values_.Fetch(key, &version);
+  }
+
   // Like ReadPut(), but finds the version through the key's newer versions.
   bool LookUpPut(Position position, absl::string_view key, Change& change) {
     const ReadBound read_bound = position.revision == compact_revision_
                                      ? ReadBoundAfter(position.revision)
                                      : ReadBound{position.revision, position.sub + 1};
     bool found = false;
-    const absl::Status status =
-        WalkLiveKeys(versions_, {key, {}}, {.read_bound = read_bound, .fetch_values = true},
-                     [&](absl::string_view, const Version& version) {
-                       found = version.position == position;
-                       if (found) change.kv = Retain(key, version, value_);
-                       return true;
-                     });
+    absl::Status status;
+    const auto read = [&](absl::string_view, Version version) {
+      found = version.position == position;
+      if (found) status = FetchNewValue(key, version);
+      if (found && status.ok()) change.kv = Retain(key, version, value_);
+      return true;
+    };
+    status.Update(WalkLiveKeys(versions_, {key, {}}, {.read_bound = read_bound}, read));
     if (status.ok() && (found || position.revision == compact_revision_)) return found;
     // The version has been garbage-collected.
     if (position.revision < compact_revision_) return Fail(CompactedError(position.revision));

@@ -308,6 +308,22 @@ TEST_F(ValueCollectorTest, CollectedChangesAreReportedAsCompacted) {
   EXPECT_THAT(list.changes, ::testing::SizeIs(1)) << "the moved value of k0 is still readable";
 }
 
+TEST_F(ValueCollectorTest, CollectedChangesAreNotReportedAsDamage) {
+  class FailingHandler final : public DamageHandler {
+    absl::StatusOr<std::string> RepairValue(const DamagedValue& value, const storage::EngineReader&,
+                                            bool) override {
+      ADD_FAILURE() << value.cause;
+      return LostValueError(value);
+    }
+    void OnReadError(const absl::Status& error) override { ADD_FAILURE() << error; }
+  } handler;
+  store_.machine().SetDamageHandler(&handler);
+  for (int i = 0; i < 3 * kRecordsPerFile; ++i) store_.Put("k", Value(i));
+  CompactAndSweep(store_.revision());
+  ChangeList list;
+  EXPECT_EQ(store_.machine().View()->Changes({{2, 0}, {}}, list).error, Error::kCompacted);
+}
+
 TEST_F(ValueCollectorTest, RandomHistoriesNeitherLoseNorLeakValues) {
   for (uint64_t seed = 1; seed <= 100; ++seed) {
     Store store({.cache_bytes = 500,
