@@ -54,6 +54,8 @@ constexpr std::array kAllowedPaths = {
     // The data of a removed member expires by its modification time, across restarts.
     "services/node/bootstrap.cc",
     "services/node/node.cc",
+    // Counts recent rebuilds by the age of their directories.
+    "services/datadir/rocksdb_state_store.cc",
     // Measure clock skew and the age of backups.
     "services/node/health_monitor.cc",
     "services/peers/peer_service.cc",
