@@ -11,6 +11,7 @@ namespace {
 constexpr absl::Duration kRepairPollInterval = absl::Milliseconds(500);
 constexpr absl::Duration kMinRepairBackoff = absl::Milliseconds(100);
 constexpr absl::Duration kMaxRepairBackoff = absl::Seconds(10);
+constexpr absl::Duration kLostValueGracePeriod = absl::Seconds(30);  // Spans several retries.
 // Further lost values are not counted, and are retried only when they are read.
 constexpr size_t kMaxLostValues = 4096;
 
@@ -243,7 +244,13 @@ void Repairer::OnReadError(const absl::Status& error) {
 
 bool Repairer::RequestVerification() {
   absl::MutexLock lock(&mutex_);
-  if (deps_.clock->Monotonic() < verified_until_) return true;
+  const MonotonicTime now = deps_.clock->Monotonic();
+  if (!lost_values_.empty()) {
+    // The caller may have the only good copies, and may have been unreachable until now.
+    if (std::exchange(last_request_time_, now) < now - kMaxRepairBackoff) first_request_time_ = now;
+    if (now - first_request_time_ < kLostValueGracePeriod) return false;
+  }
+  if (now < verified_until_) return true;
   needs_verification_ = true;
   return false;
 }

@@ -65,7 +65,8 @@ class Repairer final : public kv::DamageHandler {
 
   DamageReport report() const;
 
-  // Returns true if the state has just passed a verification. Otherwise, schedules one.
+  // Returns true if the state has just passed a verification. Otherwise, schedules one. The caller
+  // is about to discard its state, so lost values delay the result until they have been retried.
   bool RequestVerification();
   // Asks `peer` to do the same. Blocks for up to the fetch timeout.
   void SuspectPeer(NodeId peer) { Fetch(peer, {}, options_.fetch_timeout).IgnoreError(); }
@@ -159,6 +160,9 @@ class Repairer final : public kv::DamageHandler {
   std::deque<Incident> incidents_ ABSL_GUARDED_BY(mutex_);  // Oldest first.
   absl::Status state_damage_ ABSL_GUARDED_BY(mutex_);
   Burst burst_ ABSL_GUARDED_BY(mutex_);
+  // The current series of calls to RequestVerification() during which values were lost.
+  MonotonicTime first_request_time_ ABSL_GUARDED_BY(mutex_);
+  MonotonicTime last_request_time_ ABSL_GUARDED_BY(mutex_) = MonotonicTime::InfinitePast();
   MonotonicTime verified_until_ ABSL_GUARDED_BY(mutex_) = MonotonicTime::InfinitePast();
   DamageReport totals_ ABSL_GUARDED_BY(mutex_);  // report() adds the derived fields.
 };

@@ -231,6 +231,25 @@ TEST_F(RepairerTest, VerificationForPeerRepairsValuesFirst) {
   EXPECT_FALSE(repairer_.RequestVerification());
 }
 
+TEST_F(RepairerTest, VerificationWaitsForOnlyCopyOnReturningPeer) {
+  peers_.clear();
+  Damage(ValueOf("a"));
+  EXPECT_EQ(Get("a"), kv::Error::kUnreadable);
+  RunFor(absl::Seconds(30));
+  for (const int count = fetch_count_; fetch_count_ == count;) RunFor(absl::Seconds(1));
+  peers_[1] = kDamaged;  // The next retry is a whole backoff away.
+  while (!repairer_.RequestVerification()) RunFor(absl::Seconds(1));
+  EXPECT_EQ(repairer_.report().lost_values, 0u);
+}
+
+TEST_F(RepairerTest, ValueWithoutAnyCopyOnlyDelaysVerification) {
+  peers_.clear();
+  Damage(ValueOf("a"));
+  for (int i = 0; i < 40 && !repairer_.RequestVerification(); ++i) RunFor(absl::Seconds(1));
+  EXPECT_TRUE(repairer_.RequestVerification());
+  EXPECT_EQ(repairer_.report().lost_values, 1u);
+}
+
 class WidespreadDamageTest : public RepairerTest {
  protected:
   WidespreadDamageTest() {
