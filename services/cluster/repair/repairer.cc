@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "common/base/status_macros.h"
+#include "services/storage/media.h"
 
 namespace synod::cluster {
 namespace {
@@ -35,6 +36,17 @@ constexpr absl::Duration kMaxRebuildBackoff = absl::Minutes(1);
 constexpr absl::Duration kIncidentGap = absl::Minutes(10);
 constexpr absl::Duration kIncidentRetention = absl::Hours(24);
 constexpr size_t kIncidentsOfFailingDisk = 3;
+
+// The page cache may still have a value that the scrubber has found damaged on the disk.
+std::optional<std::string> FindCachedCopy(storage::ValueExtent address,
+                                          const storage::EngineReader& reader) {
+  if (!storage::UncachedReads::is_enabled()) return std::nullopt;
+  const storage::UncachedReads cached(/*enable=*/false);
+  const std::string record = reader.ReadValues(address).value_or("");
+  const absl::StatusOr<absl::string_view> value = storage::ParseValueRecord(address, record);
+  if (!value.ok()) return std::nullopt;
+  return std::string(*value);
+}
 
 }  // namespace
 
@@ -96,7 +108,8 @@ absl::StatusOr<std::string> Repairer::RepairValue(const kv::DamagedValue& value,
                                                   const storage::EngineReader& reader,
                                                   bool must_wait) {
   const MonotonicTime start = deps_.clock->Monotonic();
-  std::optional<std::string> copy = FindCopy(value);
+  std::optional<std::string> copy = FindCachedCopy(value.address, reader);
+  if (!copy) copy = FindCopy(value);
   if (!copy && must_wait) {
     ASSIGN_OR_RETURN(copy, AwaitCopy(value));
   }

@@ -57,7 +57,7 @@ class RepairerTest : public ::testing::Test {
   }
   kv::Error Get(const std::string& key) { return state_.View()->Range({.key = key}).error; }
 
-  // Flips a bit of `text` in the values and tables that contain it.
+  // Flips a bit of `text` in the values, tables and parity files that contain it.
   void Damage(const std::string& text) {
     ASSERT_TRUE(state_.Get()->engine->Flush().ok());
     for (const auto& entry : std::filesystem::directory_iterator(dir_ / "state")) {
