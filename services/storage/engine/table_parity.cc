@@ -226,8 +226,12 @@ class ParityFileSystem::Table {
 // MultiRead() and ReadAsync() are not corrected. The engine uses neither MultiGet() nor async_io.
 class ParityFileSystem::Reader final : public rocksdb::FSRandomAccessFileOwnerWrapper {
  public:
-  Reader(std::unique_ptr<FSRandomAccessFile> file, ParityFileSystem* owner, std::string path)
-      : FSRandomAccessFileOwnerWrapper(std::move(file)), owner_(*owner), path_(std::move(path)) {}
+  Reader(std::unique_ptr<FSRandomAccessFile> file, ParityFileSystem* owner, std::string path,
+         uint64_t file_size)
+      : FSRandomAccessFileOwnerWrapper(std::move(file)),
+        owner_(*owner),
+        path_(std::move(path)),
+        file_size_(file_size) {}
 
   IOStatus Read(uint64_t offset, size_t size, const IOOptions& options, rocksdb::Slice* result,
                 char* scratch, IODebugContext*) const override {
@@ -256,7 +260,17 @@ class ParityFileSystem::Reader final : public rocksdb::FSRandomAccessFileOwnerWr
   }
 
  private:
+  // RocksDB's readahead fails an assertion if a table ends early. Apart from damage, this happens
+  // when an obsolete table is deleted in steps while it is being verified.
   IOStatus ReadUnchanged(uint64_t offset, size_t size, const IOOptions& options,
+                         rocksdb::Slice* result, char* scratch) const {
+    IOStatus status = ReadAvailable(offset, size, options, result, scratch);
+    if (status.ok() && result->size() < size && offset + result->size() < file_size_)
+      return IOStatus::Corruption("truncated table", path_);
+    return status;
+  }
+
+  IOStatus ReadAvailable(uint64_t offset, size_t size, const IOOptions& options,
                          rocksdb::Slice* result, char* scratch) const {
     std::unique_ptr<File> file;
     if (UncachedReads::is_enabled()) file = owner_.env_.OpenForReading(path_).value_or(nullptr);
@@ -268,6 +282,7 @@ class ParityFileSystem::Reader final : public rocksdb::FSRandomAccessFileOwnerWr
 
   ParityFileSystem& owner_;
   const std::string path_;
+  const uint64_t file_size_;  // When the table was opened.
 };
 
 absl::StatusOr<std::string> ParityFileSystem::Scan(const std::string& path) {
@@ -347,7 +362,9 @@ IOStatus ParityFileSystem::NewRandomAccessFile(const std::string& path,
   IOStatus status = target()->NewRandomAccessFile(path, options, file, debug);
   if (!status.ok() || !IsTable(path)) return status;
   if (Find(path) == nullptr) LoadParity(path);
-  *file = std::make_unique<Reader>(std::move(*file), this, path);
+  uint64_t size = 0;
+  status = target()->GetFileSize(path, options.io_options, &size, debug);
+  if (status.ok()) *file = std::make_unique<Reader>(std::move(*file), this, path, size);
   return status;
 }
 

@@ -293,6 +293,15 @@ TEST_F(CorrectionTest, UncachedReadsReachDeviceAndLeaveCacheUnchanged) {
         [&] { return ParseValueRecord(address, engine_->ReadValues(address).value()).status(); });
 }
 
+TEST_F(CorrectionTest, ReadaheadSurvivesTruncationOfOpenTable) {
+  Create(1000);
+  fs::resize_file(table_, original_.size() / 2 | 1);
+  const UncachedReads scope(true);  // Makes RocksDB use its own readahead buffer.
+  const auto it = engine_->NewIterator(Column::kCurrent, "", "");
+  for (it->SeekToFirst(); it->Valid();) it->Next();
+  EXPECT_TRUE(absl::IsDataLoss(it->status())) << it->status();
+}
+
 TEST_F(CorrectionTest, CorrectsFlippedBitInEveryByteOfMetadata) {
   Create(1);
   engine_.reset();
