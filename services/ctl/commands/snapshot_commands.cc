@@ -131,18 +131,35 @@ absl::StatusOr<Download> DownloadSnapshot(const Session& session, const SaveArgu
                   FindTrailer(context, etcd::kSkippedKeysKey)};
 }
 
+// Repeats the download after the two effects of a member's failure that a balancer cannot hide: the
+// stream ends midway, or the token expires before the call reaches another member.
+absl::StatusOr<Download> DownloadWithRetries(const Session& session, const SaveArguments& arguments,
+                                             const Channel& channel, const SnapshotSink& sink) {
+  constexpr int kMaxDownloadAttempts = 4;
+  for (int attempt = 1;; ++attempt) {
+    bool has_data = false;
+    const auto write = [&](absl::string_view bytes) {
+      has_data = true;
+      return sink.write(bytes);
+    };
+    auto download = DownloadSnapshot(session, arguments, channel, Consistency::kLinearizable,
+                                     {sink.restart, write});
+    if (attempt == kMaxDownloadAttempts) return download;
+    if (absl::IsUnauthenticated(download.status()) && session.has_user()) {
+      RETURN_IF_ERROR(session.Authenticate(channel));
+    } else if (!absl::IsUnavailable(download.status()) || !has_data || !sink.restart().ok()) {
+      return download;
+    }
+  }
+}
+
 // Downloads a linearizable snapshot. If no member can provide one and --force is set, downloads the
 // local data of one member instead.
 absl::StatusOr<Download> DownloadBestSnapshot(const Session& session,
                                               const SaveArguments& arguments,
                                               const SnapshotSink& sink) {
   ASSIGN_OR_RETURN(const Channel channel, ConnectToFollower(session));
-  auto download = DownloadSnapshot(session, arguments, channel, Consistency::kLinearizable, sink);
-  // The token can expire while the call waits, or before a balancer retries it on another member.
-  if (absl::IsUnauthenticated(download.status()) && session.has_user()) {
-    RETURN_IF_ERROR(session.Authenticate(channel));
-    download = DownloadSnapshot(session, arguments, channel, Consistency::kLinearizable, sink);
-  }
+  auto download = DownloadWithRetries(session, arguments, channel, sink);
   if (absl::IsUnavailable(download.status()) && session.endpoints().size() > 1) {
     // The follower may be cut off from a working cluster.
     if (const Channel leader = session.ConnectToMemberWithRole(Session::Role::kLeader)) {

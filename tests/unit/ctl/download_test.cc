@@ -3,6 +3,7 @@
 #include <grpcpp/grpcpp.h>
 #include <gtest/gtest.h>
 
+#include <atomic>
 #include <chrono>
 #include <filesystem>
 #include <memory>
@@ -36,6 +37,8 @@ class FakeChunkServer final : public pb::KV::Service, public pb::Maintenance::Se
 
   std::string address() const { return absl::StrCat("127.0.0.1:", port_); }
 
+  void InterruptNextSnapshot() { must_interrupt_ = true; }
+
  private:
   // Sends two chunks. If the key is "stall", the stream then hangs. Rejects any RPC that has a
   // deadline.
@@ -57,6 +60,7 @@ class FakeChunkServer final : public pb::KV::Service, public pb::Maintenance::Se
     pb::SnapshotResponse chunk;
     chunk.set_blob("contents");
     writer->Write(chunk);
+    if (must_interrupt_.exchange(false)) return {grpc::StatusCode::UNAVAILABLE, "member lost"};
     Sha256 hash;
     hash.Add(chunk.blob());
     chunk.set_blob(hash.Finish());
@@ -65,6 +69,7 @@ class FakeChunkServer final : public pb::KV::Service, public pb::Maintenance::Se
   }
 
   absl::Notification stopping_;
+  std::atomic<bool> must_interrupt_ = false;
   int port_ = 0;
   std::unique_ptr<grpc::Server> server_;
 };
@@ -98,6 +103,19 @@ TEST(DownloadTest, SnapshotSaveAcceptsPathWithOrWithoutDirectory) {
     EXPECT_THAT(testing::ReadFile(path), StartsWith("contents"));
   }
   std::filesystem::current_path(original_dir);
+}
+
+TEST(DownloadTest, SnapshotSaveRepeatsInterruptedDownloadOnlyToFile) {
+  FakeChunkServer server;
+  const testing::TempDir dir;
+  Sha256 hash;
+  hash.Add("contents");
+  server.InterruptNextSnapshot();
+  EXPECT_EQ(RunWithEndpoints(server.address(), {"snapshot", "save", dir / "db"}).code, kOk);
+  EXPECT_EQ(testing::ReadFile(dir / "db"), "contents" + hash.Finish());
+  server.InterruptNextSnapshot();
+  EXPECT_THAT(RunWithEndpoints(server.address(), {"snapshot", "save", "-"}).output,
+              HasSubstr("member lost; discard the output"));
 }
 
 TEST(DownloadTest, SnapshotSaveWritesToStdout) {
