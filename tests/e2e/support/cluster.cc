@@ -215,7 +215,7 @@ void Cluster::RestoreNode(int node_number, const std::string& backup) const {
 std::string Cluster::SaveBackup() {
   const std::string path = TempPath(absl::StrCat("backup-", ++backup_count_));
   const auto result = testing::RunToCompletion(
-      CtlCommand(Program("synodctl"), 0, {"snapshot", "save", path}), kStartTimeout);
+      CtlCommand(Program("synodctl"), 0, {"snapshot", "save", path}), 2 * kTimeout);
   EXPECT_EQ(result.exit_code, 0) << result.error;
   return path;
 }

@@ -45,9 +45,10 @@ bool HoldsValues(const DataFile& file) {
   return file.kind == "values-*" || file.kind == "*.sst" || file.kind == "segment-*.log";
 }
 
+// The large files of an outgoing snapshot are links to those of the state.
 bool IsScrubbed(const DataFile& file) {
-  return HoldsValues(file) || file.kind == "*.parity" || file.kind == "segment-*.ids" ||
-         file.kind.starts_with("manifest-");
+  return HoldsValues(file) || file.kind == "*.parity" || file.kind == "snapshots/*" ||
+         file.kind == "segment-*.ids" || file.kind.starts_with("manifest-");
 }
 
 // Returns the size of a file without its preallocated zeros.
