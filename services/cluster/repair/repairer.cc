@@ -10,15 +10,6 @@ namespace synod::cluster {
 namespace {
 
 constexpr absl::Duration kRepairPollInterval = absl::Milliseconds(500);
-constexpr absl::Duration kMinRepairBackoff = absl::Milliseconds(100);
-constexpr absl::Duration kMaxRepairBackoff = absl::Seconds(10);
-constexpr absl::Duration kLostValueGracePeriod = absl::Seconds(30);  // Spans several retries.
-// Further lost values are not counted, and are retried only when they are read.
-constexpr size_t kMaxLostValues = 4096;
-
-constexpr double kMinFetchBytesPerSecond = 512 << 10;
-// Readers skip a peer for this long after it has timed out.
-constexpr absl::Duration kSilentPeerPause = absl::Seconds(5);
 
 // The pause after a verification is a multiple of its duration. The result is valid for as long.
 constexpr int kVerificationPauseFactor = 10;
@@ -57,20 +48,17 @@ Repairer::Repairer(const Options& options, Deps deps)
           deps_.clock->Monotonic() +
           std::min(kRebuildBackoffUnit * options.recent_rebuilds * options.recent_rebuilds,
                    kMaxRebuildBackoff)),
+      copies_(options.fetch_timeout, {deps_.state, deps_.status, deps_.fetch_value, deps_.logger,
+                                      deps_.clock, deps_.wait}),
       incidents_(static_cast<size_t>(options.recent_rebuilds), {deps_.clock->Monotonic(), 1}) {
   absl::MutexLock lock(&mutex_);
   if (options.startup_repairs > 0) CountRepairs(options.startup_repairs);
 }
 
-void Repairer::Stop() {
-  is_stopped_ = true;
-  absl::MutexLock lock(&fetch_mutex_);
-}
-
 DamageReport Repairer::report() const {
   absl::MutexLock lock(&mutex_);
   DamageReport report = totals_;
-  report.lost_values = lost_values_.size();
+  report.lost_values = copies_.lost_count();
   report.is_state_damaged = !state_damage_.ok();
   report.is_draining &= report.is_state_damaged;
   report.is_disk_failing |= incidents_.size() >= kIncidentsOfFailingDisk;
@@ -109,9 +97,9 @@ absl::StatusOr<std::string> Repairer::RepairValue(const kv::DamagedValue& value,
                                                   bool must_wait) {
   const MonotonicTime start = deps_.clock->Monotonic();
   std::optional<std::string> copy = FindCachedCopy(value.address, reader);
-  if (!copy) copy = FindCopy(value);
+  if (!copy) copy = copies_.Find(value);
   if (!copy && must_wait) {
-    ASSIGN_OR_RETURN(copy, AwaitCopy(value));
+    ASSIGN_OR_RETURN(copy, copies_.Await(value));
   }
   if (!copy) return kv::LostValueError(value);
   RecordRepair(value, reader.RewriteValue(value.address, *copy));
@@ -122,7 +110,7 @@ absl::StatusOr<std::string> Repairer::RepairValue(const kv::DamagedValue& value,
 
 absl::StatusOr<std::string> Repairer::SnapshotHandler::RepairValue(
     const kv::DamagedValue& value, const storage::EngineReader& reader, bool /*must_wait*/) {
-  std::optional<std::string> copy = repairer_.FindCopy(value);
+  std::optional<std::string> copy = copies_.Find(value);
   if (!copy) return kv::LostValueError(value);
   RETURN_IF_ERROR(reader.RewriteValue(value.address, *copy));
   return *std::move(copy);
@@ -136,89 +124,11 @@ bool Repairer::IsWidespread(absl::Duration delay) {
   return ++burst_.repairs >= kWidespreadRepairs && burst_.delay >= kWidespreadDelay;
 }
 
-absl::StatusOr<std::string> Repairer::AwaitCopy(const kv::DamagedValue& value) {
-  while (!is_stopped_ && deps_.wait(kMinRepairBackoff)) {
-    const Slot chosen = deps_.status().chosen;  // At least the slot that is being applied.
-    if (!deps_.wait(kRepairPollInterval)) break;
-    // The error may have been transient.
-    if (auto local = deps_.state->View()->ReadVersion(value.id, /*repair=*/false); local.ok())
-      return local;
-    ValueCopy copy = FetchFromAnyPeer(value);
-    if (copy.value) return *std::move(copy.value);
-    // A peer has applied the command and no longer has the value.
-    if (copy.applied && copy.applied >= chosen) return value.cause;
-  }
-  return kv::LostValueError(value);
-}
-
-std::optional<std::string> Repairer::FindCopy(const kv::DamagedValue& value) {
-  // The error may be transient, a small value has a second copy, and `value` may belong to an
-  // incoming snapshot.
-  absl::StatusOr<std::string> local = deps_.state->View()->ReadVersion(value.id, /*repair=*/false);
-  if (local.ok()) return *std::move(local);
-  absl::Duration backoff = kMinRepairBackoff;
-  {
-    absl::MutexLock lock(&mutex_);
-    if (const auto lost = lost_values_.find(value.id); lost != lost_values_.end()) {
-      if (deps_.clock->Monotonic() < lost->second.retry_time) return std::nullopt;
-      backoff = std::min(2 * lost->second.backoff, kMaxRepairBackoff);
-    }
-  }
-  std::optional<std::string> copy = FetchFromAnyPeer(value).value;
-  if (copy || absl::IsNotFound(local.status())) return copy;
-  absl::MutexLock lock(&mutex_);
-  if (!lost_values_.contains(value.id)) {
-    deps_.logger->Error("a value is damaged and no member has a good copy")
-        .With("key", value.id.key)
-        .With("revision", value.id.position.revision)
-        .With("error", value.cause.message());
-    if (lost_values_.size() == kMaxLostValues) return std::nullopt;
-  }
-  lost_values_[value.id] = {backoff, deps_.clock->Monotonic() + backoff};
-  return std::nullopt;
-}
-
-ValueCopy Repairer::FetchFromAnyPeer(const kv::DamagedValue& value) {
-  const absl::Duration timeout =
-      options_.fetch_timeout + absl::Seconds(value.address.size / kMinFetchBytesPerSecond);
-  const NodeStatus status = deps_.status();
-  ValueCopy result;
-  for (const Member& member : status.members) {
-    if (member.id == status.self) continue;
-    absl::StatusOr<ValueCopy> copy = Fetch(member.id, value.id, timeout);
-    // An earlier release can send only a whole state.
-    if (absl::IsUnimplemented(copy.status())) result.applied = status.chosen;
-    if (!copy.ok()) continue;
-    if (copy->value && copy->value->size() + storage::kValueHeaderBytes == value.address.size)
-      return *std::move(copy);
-    if (!copy->is_state_damaged) result.applied = std::max(result.applied, copy->applied);
-  }
-  return result;
-}
-
-absl::StatusOr<ValueCopy> Repairer::Fetch(NodeId peer, const kv::VersionId& id,
-                                          absl::Duration timeout) {
-  absl::ReaderMutexLock fetch_lock(&fetch_mutex_);
-  if (is_stopped_) return absl::CancelledError();
-  {
-    absl::MutexLock lock(&mutex_);
-    const MonotonicTime now = deps_.clock->Monotonic();
-    std::erase_if(skip_peer_until_, [now](const auto& entry) { return entry.second <= now; });
-    if (skip_peer_until_.contains(peer)) return absl::UnavailableError("the peer is unresponsive");
-  }
-  absl::StatusOr<ValueCopy> copy = deps_.fetch_value(peer, id, timeout);
-  if (absl::IsDeadlineExceeded(copy.status())) {
-    absl::MutexLock lock(&mutex_);
-    skip_peer_until_[peer] = deps_.clock->Monotonic() + kSilentPeerPause;
-  }
-  return copy;
-}
-
 void Repairer::RecordRepair(const kv::DamagedValue& value, const absl::Status& rewrite_status) {
+  copies_.OnFound(value.id);
   has_rewritten_value_ = true;
   if (absl::IsDataLoss(rewrite_status)) MarkStateDamaged(rewrite_status);
   absl::MutexLock lock(&mutex_);
-  lost_values_.erase(value.id);
   if (!rewrite_status.ok()) {
     totals_.is_disk_failing |= absl::IsDataLoss(rewrite_status);
     deps_.logger->Error("cannot rewrite a damaged value").With("error", rewrite_status.message());
@@ -231,22 +141,6 @@ void Repairer::RecordRepair(const kv::DamagedValue& value, const absl::Status& r
       .With("error", value.cause.message());
 }
 
-void Repairer::RetryLostValues() {
-  std::vector<kv::VersionId> due;
-  {
-    absl::MutexLock lock(&mutex_);
-    const MonotonicTime now = deps_.clock->Monotonic();
-    for (const auto& [id, lost] : lost_values_) {
-      if (lost.retry_time <= now) due.push_back(id);
-    }
-  }
-  for (const kv::VersionId& id : due) {
-    const absl::Status status = deps_.state->View()->ReadVersion(id, /*repair=*/true).status();
-    absl::MutexLock lock(&mutex_);
-    if (status.ok() || absl::IsNotFound(status)) lost_values_.erase(id);
-  }
-}
-
 // --- the whole state -----------------------------------------------------------------------------
 
 void Repairer::OnReadError(const absl::Status& error) {
@@ -256,14 +150,9 @@ void Repairer::OnReadError(const absl::Status& error) {
 }
 
 bool Repairer::RequestVerification() {
+  if (copies_.MayNeedPeer()) return false;
   absl::MutexLock lock(&mutex_);
-  const MonotonicTime now = deps_.clock->Monotonic();
-  if (!lost_values_.empty()) {
-    // The caller may have the only good copies, and may have been unreachable until now.
-    if (std::exchange(last_request_time_, now) < now - kMaxRepairBackoff) first_request_time_ = now;
-    if (now - first_request_time_ < kLostValueGracePeriod) return false;
-  }
-  if (now < verified_until_) return true;
+  if (deps_.clock->Monotonic() < verified_until_) return true;
   needs_verification_ = true;
   return false;
 }
@@ -313,7 +202,7 @@ void Repairer::MaybeRebuild(const std::shared_ptr<group::State>& state) {
     voters += !member.non_voting;
     if (member.id == status.self) continue;
     other_voters += !member.non_voting;
-    const absl::StatusOr<ValueCopy> peer = Fetch(member.id, {}, options_.fetch_timeout);
+    const absl::StatusOr<ValueCopy> peer = copies_.Probe(member.id);
     if (!peer.ok() || peer->applied < slot) continue;
     is_next &= !peer->is_state_damaged || member.id > status.self;
     if (member.non_voting) continue;
@@ -373,7 +262,7 @@ absl::Duration Repairer::RunOnce() {
   } else if (now >= next_rebuild_poll_time_) {
     MaybeRebuild(state);
   }
-  RetryLostValues();
+  copies_.RetryLostValues();
   if (now >= scrubber_->next_step_time()) Scrub(*state);
   Verify(*state);
   CountCorrections(*state);

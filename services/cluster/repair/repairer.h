@@ -14,18 +14,17 @@
 #include <atomic>
 #include <deque>
 #include <functional>
-#include <map>
 #include <memory>
 #include <optional>
 #include <string>
 #include <utility>
-#include <vector>
 
 #include "absl/synchronization/mutex.h"
 #include "common/base/clock.h"
 #include "common/log/logger.h"
 #include "services/cluster/interface/node_status.h"
 #include "services/cluster/interface/value_copy.h"
+#include "services/cluster/repair/copy_finder.h"
 #include "services/cluster/repair/scrubber.h"
 #include "services/group/pipeline/applied_state.h"
 #include "services/kv/mvcc/damage.h"
@@ -61,7 +60,7 @@ class Repairer final : public kv::DamageHandler {
   // Does the background work that is due, and returns the time until the next call. May block.
   absl::Duration RunOnce();
   // Waits for the fetches in progress, and makes later ones fail.
-  void Stop();
+  void Stop() { copies_.Stop(); }
 
   DamageReport report() const;
 
@@ -69,7 +68,7 @@ class Repairer final : public kv::DamageHandler {
   // is about to discard its state, so lost values delay the result until they have been retried.
   bool RequestVerification();
   // Asks `peer` to do the same. Blocks for up to the fetch timeout.
-  void SuspectPeer(NodeId peer) { Fetch(peer, {}, options_.fetch_timeout).IgnoreError(); }
+  void SuspectPeer(NodeId peer) { copies_.Probe(peer).IgnoreError(); }
 
   // Repairs the values of an incoming snapshot, whose damage is not caused by the local disk.
   kv::DamageHandler& snapshot_handler() { return snapshot_handler_; }
@@ -83,14 +82,14 @@ class Repairer final : public kv::DamageHandler {
  private:
   class SnapshotHandler final : public kv::DamageHandler {
    public:
-    explicit SnapshotHandler(Repairer* repairer) : repairer_(*repairer) {}
+    explicit SnapshotHandler(CopyFinder* copies) : copies_(*copies) {}
     absl::StatusOr<std::string> RepairValue(const kv::DamagedValue& value,
                                             const storage::EngineReader& reader,
                                             bool must_wait) override;
     void OnReadError(const absl::Status&) override {}
 
    private:
-    Repairer& repairer_;
+    CopyFinder& copies_;
   };
   // An unpaced pass over the state.
   struct Verification {
@@ -103,31 +102,19 @@ class Repairer final : public kv::DamageHandler {
     int repairs = 0;
     absl::Duration delay = {};
   };
-  struct LostValue {
-    absl::Duration backoff;
-    MonotonicTime retry_time;
-  };
   // Repairs that are close in time probably have the same cause.
   struct Incident {
     MonotonicTime start_time;
     uint64_t repairs = 0;
   };
 
-  absl::StatusOr<ValueCopy> Fetch(NodeId peer, const kv::VersionId& id, absl::Duration timeout);
-  // Returns the first response that has the value, or else that of the most advanced intact peer.
-  ValueCopy FetchFromAnyPeer(const kv::DamagedValue& value);
-  // Returns a good copy, or records the value as lost.
-  std::optional<std::string> FindCopy(const kv::DamagedValue& value);
   void RecordRepair(const kv::DamagedValue& value, const absl::Status& rewrite_status);
   void CountRepairs(uint64_t count) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void MarkStateDamaged(const absl::Status& cause);
   // Records how long a repair took. Returns true if a rebuild would be faster than such repairs.
   bool IsWidespread(absl::Duration delay);
-  // Waits for a good copy. Returns DataLoss once only a new state can help.
-  absl::StatusOr<std::string> AwaitCopy(const kv::DamagedValue& value);
 
   // The parts of RunOnce().
-  void RetryLostValues();
   void RepairLog();
   void Scrub(const group::State& state);
   void Verify(const group::State& state);
@@ -137,7 +124,8 @@ class Repairer final : public kv::DamageHandler {
   const Options options_;
   const Deps deps_;
   const MonotonicTime min_rebuild_time_;
-  SnapshotHandler snapshot_handler_{this};
+  CopyFinder copies_;
+  SnapshotHandler snapshot_handler_{&copies_};
 
   // Used only by RunOnce().
   std::weak_ptr<group::State> current_state_;
@@ -149,20 +137,13 @@ class Repairer final : public kv::DamageHandler {
   MonotonicTime next_rebuild_poll_time_ = MonotonicTime::InfinitePast();
   Slot rebuild_slot_;  // The peers must have applied it by the next poll.
 
-  absl::Mutex fetch_mutex_;  // Shared by the fetches in progress.
-  std::atomic<bool> is_stopped_{false};
   std::atomic<bool> needs_verification_{false};
   std::atomic<bool> has_rewritten_value_{false};  // Since the last verification began.
 
-  mutable absl::Mutex mutex_;  // Never held during I/O.
-  std::map<kv::VersionId, LostValue> lost_values_ ABSL_GUARDED_BY(mutex_);
-  std::map<NodeId, MonotonicTime> skip_peer_until_ ABSL_GUARDED_BY(mutex_);
+  mutable absl::Mutex mutex_;                               // Never held during I/O.
   std::deque<Incident> incidents_ ABSL_GUARDED_BY(mutex_);  // Oldest first.
   absl::Status state_damage_ ABSL_GUARDED_BY(mutex_);
   Burst burst_ ABSL_GUARDED_BY(mutex_);
-  // The current series of calls to RequestVerification() during which values were lost.
-  MonotonicTime first_request_time_ ABSL_GUARDED_BY(mutex_);
-  MonotonicTime last_request_time_ ABSL_GUARDED_BY(mutex_) = MonotonicTime::InfinitePast();
   MonotonicTime verified_until_ ABSL_GUARDED_BY(mutex_) = MonotonicTime::InfinitePast();
   DamageReport totals_ ABSL_GUARDED_BY(mutex_);  // report() adds the derived fields.
 };
