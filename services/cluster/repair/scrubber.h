@@ -1,6 +1,5 @@
 // Verifies the stored data in the background, so that damage is found while other members still
-// have good copies. A pass reads every table of the engine, every value that a client could read,
-// and the acceptor log.
+// have good copies. A pass reads the tables, the value log and the acceptor log sequentially.
 //
 // Thread safety: none.
 #ifndef SYNOD_SERVICES_CLUSTER_REPAIR_SCRUBBER_H_
@@ -23,19 +22,28 @@ namespace synod::cluster {
 // One pass, without pacing.
 class ScrubPass {
  public:
-  explicit ScrubPass(const group::State& state) : remaining_tables_(state.engine->ListTables()) {}
+  explicit ScrubPass(const group::State& state)
+      : remaining_tables_(state.engine->ListTables()),
+        remaining_values_(state.engine->ListValueFiles()) {}
 
   // Reads one table or a few megabytes of values or of the log, and returns the number of bytes.
   // The arguments must be the same in every call. `log` may be null. A pass continues after an
   // error.
   absl::StatusOr<uint64_t> Step(const group::State& state, const storage::AcceptorLog* log);
 
-  bool is_done() const { return cursor_.is_done && log_cursor_.is_done; }
+  bool is_done() const {
+    return remaining_tables_.empty() && remaining_values_.empty() && cursor_.is_done &&
+           log_cursor_.is_done;
+  }
   bool has_passed() const { return is_done() && !has_failed_; }
 
  private:
+  uint64_t ScanValueFile(const storage::Engine& engine);
+
   std::vector<std::string> remaining_tables_;
-  kv::ScrubCursor cursor_;
+  std::vector<storage::ValueExtent> remaining_values_;
+  // Only the keys tell whether a damaged record is in use. They are read if there is such a record.
+  kv::ScrubCursor cursor_{.is_done = true};
   storage::LogScrubCursor log_cursor_;
   bool has_failed_ = false;
 };

@@ -90,13 +90,13 @@ class Engine : public EngineReader {
   virtual absl::Status Write(EngineBatch& batch) = 0;
 
   // Returns the whole extent of the file to which the next batch appends. The extent is empty if
-  // the file does not exist yet. Only the writer may call this method and the next two.
+  // the file does not exist yet. Only the writer may call this method and the next one.
   virtual ValueExtent value_log_tail() const = 0;
 
   // Makes the next batch start a new file. Opening the engine and Checkpoint() also seal the tail.
   virtual void SealValueLogTail() = 0;
 
-  // Returns the whole extent of every file of the value log, oldest first.
+  // Returns the whole extent of every file of the value log, oldest first. Thread-safe.
   virtual std::vector<ValueExtent> ListValueFiles() const = 0;
 
   // Returns a point-in-time view of all columns. The view must not outlive the engine.

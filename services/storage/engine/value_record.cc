@@ -33,6 +33,10 @@ absl::StatusOr<absl::string_view> ParseValueRecord(ValueExtent address, absl::st
       "engine: checksum mismatch in ", ValueFileName(address.file), " at offset ", address.offset));
 }
 
+uint64_t ValueRecordSize(absl::string_view bytes) {
+  return uint64_t{kValueHeaderBytes} + ByteReader(bytes).ReadFixed<uint32_t>();
+}
+
 std::string ValueFileName(uint64_t file) {
   return absl::StrCat(kValueFilePrefix, absl::Dec(file, absl::kZeroPad8));
 }

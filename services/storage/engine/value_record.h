@@ -39,6 +39,9 @@ ValueExtent AppendValueRecord(ValueExtent tail, absl::string_view value, std::st
 // points into it. Returns DataLoss if the record is truncated or corrupt.
 absl::StatusOr<absl::string_view> ParseValueRecord(ValueExtent address, absl::string_view bytes);
 
+// Returns the unverified size, including the header, of the record with which `bytes` starts.
+uint64_t ValueRecordSize(absl::string_view bytes);
+
 inline constexpr absl::string_view kValueFilePrefix = "values-";
 std::string ValueFileName(uint64_t file);
 

@@ -184,6 +184,17 @@ TEST_F(RepairerTest, ScrubberRepairsReadableValuesOnly) {
   EXPECT_EQ(fetch_count_, 2);
 }
 
+TEST_F(RepairerTest, ScrubberFindsDamageAfterLargeValues) {
+  for (const size_t size : {1500u << 10, 1500u << 10, 3000u << 10, 0u})
+    Apply(kv::PutRequest{.key = "large", .value = std::string(size, 'x')});
+  Apply(kv::PutRequest{.key = "c", .value = ValueOf("c")});
+  RunFor(absl::Minutes(2));
+  EXPECT_EQ(repairer_.report().scrubbed_bytes_total >> 20, 5u);  // Each value is read once.
+  Damage(ValueOf("c"));
+  RunFor(absl::Hours(1));
+  EXPECT_EQ(repairer_.report().repaired_total, 1u);
+}
+
 TEST_F(RepairerTest, ReportsRecurringDamageForOneDay) {
   for (int i = 0; i < 3; ++i) {
     EXPECT_FALSE(repairer_.report().is_disk_failing);
