@@ -122,6 +122,17 @@ std::optional<int64_t> ScrubPasses(const Cluster& cluster, int node) {
   return std::strtoll(page.c_str() + offset + prefix.size(), nullptr, 10);
 }
 
+// A node with many damaged values can pass a scrub, which repairs them, and still exit afterward.
+// The log shows this at once, whereas the metrics are sampled.
+bool IsRebuildPending(const std::string& log) {
+  const size_t offset = log.rfind("the state is damaged");
+  if (offset == std::string::npos) return false;
+  for (const char* resolution : {"starting name=", "no longer damaged", "snapshot installed"}) {
+    if (log.find(resolution, offset) != std::string::npos) return false;
+  }
+  return true;
+}
+
 }  // namespace
 
 void PrintCounts(const ActionCounts& counts) {
@@ -179,6 +190,7 @@ void AwaitRepair(Cluster& cluster, int node, bool await_scrub, ActionCounts& cou
       required_passes = 1;
     }
     if (await_scrub && ScrubPasses(cluster, node) < required_passes) continue;
+    if (IsRebuildPending(cluster.LogOf(node))) continue;
     status = client.Get("a key", Read::kLinearizable, absl::Seconds(2), nullptr);
     if (status.ok() && testing::HttpGet(cluster.metrics_address(node), "/readyz").status == 200)
       return;
