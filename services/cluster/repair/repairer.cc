@@ -259,6 +259,8 @@ absl::Duration Repairer::RunOnce() {
   }
   if (!report().is_state_damaged) {
     rebuild_slot_ = Slot();
+    absl::MutexLock lock(&mutex_);
+    totals_.is_draining = false;
   } else if (now >= next_rebuild_poll_time_) {
     MaybeRebuild(state);
   }
