@@ -34,7 +34,7 @@ absl::StatusOr<DirectoryLock> LockDirectory(const std::string& path) {
   return absl::Status(lock.status().code(), absl::StrCat("--data-dir ", lock.status().message()));
 }
 
-// RocksDB takes a truncated MANIFEST for an interrupted write, and deletes the tables that it no
+// RocksDB mistakes a truncated MANIFEST for an interrupted write, and deletes the tables that it no
 // longer lists. This class holds hard links to the files of a state while the state is opened. It
 // ignores errors, because a node must also start on a full disk.
 class PinnedState {

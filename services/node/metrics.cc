@@ -235,8 +235,7 @@ void AppendMemberMetrics(const cluster::NodeStatus& status, const cluster::Datab
   };
   add_gauge("synod_lost_values", "Number of damaged values of which no member had a good copy",
             status.damage.lost_values);
-  add_counter("synod_repairs_total",
-              "Total number of damaged values and files that were repaired",
+  add_counter("synod_repairs_total", "Total number of damaged values and files that were repaired",
               status.damage.repaired_total);
   add_counter("synod_scrub_passes_total", "Total number of completed passes of the scrubber",
               status.damage.scrub_passes_total);

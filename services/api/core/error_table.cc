@@ -23,7 +23,6 @@ absl::Status MaybeExecuted(Reason reason, absl::Status status) {
   return rpc::WithOutcome(std::move(status), reason, rpc::Execution::kUnknown);
 }
 
-// Converts auth errors. Any other error is reported as corruption.
 absl::Status UnreadableResponseError(absl::string_view lost_key) {
   return {
       kUnknown,
@@ -31,6 +30,7 @@ absl::Status UnreadableResponseError(absl::string_view lost_key) {
                    absl::CHexEscape(lost_key), "\"")};
 }
 
+// Converts auth errors. Any other error is reported as corruption.
 absl::Status AuthErrorToStatus(kv::Error error) {
   switch (error) {
     case kv::Error::kRootUserNotFound:

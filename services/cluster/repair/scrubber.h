@@ -42,7 +42,7 @@ class ScrubPass {
 
   std::vector<std::string> remaining_tables_;
   std::vector<storage::ValueExtent> remaining_values_;
-  // Only the keys tell whether a damaged record is in use. They are read if there is such a record.
+  // The scan of the keys, which runs only to determine whether a damaged record is in use.
   kv::ScrubCursor cursor_{.is_done = true};
   storage::LogScrubCursor log_cursor_;
   bool has_failed_ = false;

@@ -28,8 +28,8 @@ class SlowLinkTest : public AutoCluster {
  protected:
   static constexpr int64_t kMB = 1'000'000;
   static constexpr int64_t kValueBytes = 100'000;
-  static constexpr int kMoreThanLogLimitMb =
-      280;  // Includes a flush, which must precede a truncation.
+  // Includes a flush, which must precede a truncation.
+  static constexpr int kMoreThanLogLimitMb = 280;
 
   SlowLinkTest() {
     initial_members_ = {1};

@@ -16,7 +16,7 @@ synod_test(storage_env_test
 
 synod_test(storage_log_test
   SOURCES acceptor_log_test.cc acceptor_log_open_test.cc acceptor_log_crash_test.cc
-    acceptor_log_scrub_test.cc
+          acceptor_log_scrub_test.cc
           acceptor_log_order_test.cc acceptor_log_reopened_test.cc log_format_test.cc
   DEPS synod::fault_env synod::storage PkgConfig::xxhash synod::test_support
   SLOW AcceptorLogCrashTest.*)
