@@ -23,15 +23,11 @@ absl::Status MissingFileError(absl::string_view name) {
   return absl::DataLossError(absl::StrCat("engine: value log file ", name, " is missing"));
 }
 
-// After a crash, the file may be longer than the manifest says. The excess is never read.
-absl::Status CheckSize(Env& env, const ValueFile& file) {
-  const auto opened = env.OpenForReading(file.path());
-  if (absl::IsNotFound(opened.status())) return MissingFileError(file.path());
-  if (!opened.ok()) return opened.status();
-  const absl::StatusOr<uint64_t> size = (*opened)->Size();
-  if (!size.ok() || *size >= file.extent().size) return size.status();
-  return absl::DataLossError(absl::StrCat("engine: ", file.path(), " is truncated to ", *size,
-                                          " of ", file.extent().size, " bytes"));
+// A missing or truncated file costs only its values, which are repaired like any others. After a
+// crash, a file may also be longer than the manifest says. The excess is never read.
+absl::Status CreateIfMissing(Env& env, const std::string& path) {
+  const absl::Status status = env.OpenForReading(path).status();
+  return absl::IsNotFound(status) ? env.Allocate(path, 0).status() : status;
 }
 
 }  // namespace
@@ -194,7 +190,7 @@ absl::Status ValueLog::Recover(const Manifest& manifest) {
   std::set<std::string> listed_names;
   for (const ValueExtent& extent : manifest.files) {
     auto file = std::make_shared<ValueFile>(&directory_, extent);
-    RETURN_IF_ERROR(CheckSize(*directory_.env, *file));
+    RETURN_IF_ERROR(CreateIfMissing(*directory_.env, file->path()));
     files->emplace(extent.file, std::move(file));
     listed_names.insert(ValueFileName(extent.file));
   }

@@ -125,8 +125,8 @@ class ValueLog {
 
   explicit ValueLog(const Options& options);
 
-  // Loads the files in `manifest` and removes all others, which a crash has left behind. Returns
-  // DataLoss if a file is missing or too short. Must be called before any method other than Sync().
+  // Loads the files in `manifest` and removes all others, which a crash has left behind. Must
+  // be called before any method other than Sync().
   absl::Status Recover(const Manifest& manifest);
 
   // The result must not outlive the log.

@@ -374,6 +374,20 @@ TEST_F(DamagedFilesTest, ComparisonOfValueLostOnAllMembersDoesNotBlockWrites) {
   ExpectComparisonSucceeds(Key(1));
 }
 
+TEST_F(DamagedFilesTest, TruncatedFileCostsOnlyItsLastValue) {
+  Start(1);
+  ASSERT_EQ(CodeAndMessage(client_->Put("last", ValueOf("last"), kTimeout)), kOk);
+  Stop(1);
+  const auto [path, offset] = FindValue(1, "last").value();
+  fs::resize_file(path, offset);
+  const ProcessResult dry_run =
+      Synodctl({"recover", cluster_->data_dir(1), "--dry-run", kSkipFlag});
+  EXPECT_EQ(dry_run.exit_code, 0) << dry_run.error;
+  ASSERT_NO_FATAL_FAILURE(StartAndAwait(1));
+  ASSERT_TRUE(cluster_->AwaitServing(kTimeout));
+  ExpectList();
+}
+
 TEST_F(DamagedFilesTest, EveryErrorNamesKeyOfLostValue) {
   Start(1);
   const std::string key = Key(kKeyCount - 1);  // A list has begun its response by then.

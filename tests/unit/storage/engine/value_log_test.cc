@@ -125,12 +125,14 @@ TEST_F(ValueLogTest, DetectsMisplacedZeroedAndUnreadableRecords) {
   EXPECT_TRUE(absl::IsDataLoss(ReadAllValues()));
 }
 
-TEST_F(ValueLogTest, RecoveryRejectsTruncatedOrMissingFile) {
+TEST_F(ValueLogTest, TruncatedOrMissingFileCostsOnlyItsValues) {
   ASSERT_TRUE(Append("value").ok() && Flush().ok());
   env_.Contents(kFirstFile).pop_back();
-  EXPECT_TRUE(absl::IsDataLoss(Reopen()));
+  ASSERT_TRUE(Reopen().ok());
+  EXPECT_TRUE(absl::IsDataLoss(ReadAllValues()));
   ASSERT_TRUE(env_.Remove(kFirstFile).ok());
-  EXPECT_TRUE(absl::IsDataLoss(Reopen()));
+  ASSERT_TRUE(Reopen().ok());
+  EXPECT_TRUE(absl::IsDataLoss(ReadAllValues()));
 }
 
 TEST_F(ValueLogTest, BuffersUpToItsLimitWhileDiskIsFull) {
