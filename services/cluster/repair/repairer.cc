@@ -16,7 +16,7 @@ constexpr int kVerificationPauseFactor = 10;
 constexpr absl::Duration kMinVerificationPause = absl::Seconds(5);
 constexpr absl::Duration kMaxVerificationPause = absl::Minutes(5);
 
-// Damage is widespread if one burst has this many repairs and delays readers for this long.
+// Damage is widespread if one burst has this many repairs and they take this long.
 constexpr absl::Duration kBurstDuration = absl::Seconds(20);
 constexpr int kWidespreadRepairs = 64;
 constexpr absl::Duration kWidespreadDelay = absl::Seconds(3);
@@ -165,6 +165,7 @@ void Repairer::Verify(const group::State& state) {
     verification_ = Verification{ScrubPass(state), now};
     has_rewritten_value_ = false;
   }
+  const storage::UncachedReads uncached;
   const absl::Status status = verification_->pass.Step(state, /*log=*/nullptr).status();
   if (absl::IsDataLoss(status)) MarkStateDamaged(status);
   if (!verification_->pass.is_done()) return;
