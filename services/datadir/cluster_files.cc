@@ -100,13 +100,19 @@ absl::StatusOr<std::string> ReadClusterToken(storage::Env* env, const std::strin
   const auto bytes = ReadSmallFile(env, path);
   if (absl::IsNotFound(bytes.status())) return std::string();
   if (!bytes.ok()) return bytes.status();
-  ASSIGN_OR_RETURN(const auto token, storage::Unseal(path, kTokenMagic, *bytes));
+  const absl::string_view first = absl::string_view(*bytes).substr(0, bytes->size() / 2);
+  const absl::string_view second = absl::string_view(*bytes).substr(first.size());
+  const bool is_first_intact = storage::Unseal(path, kTokenMagic, first).ok();
+  ASSIGN_OR_RETURN(const auto token,
+                   storage::Unseal(path, kTokenMagic, is_first_intact ? first : second));
+  if (first != second) WriteClusterToken(env, data_dir, token).IgnoreError();
   return std::string(token);
 }
 
 absl::Status WriteClusterToken(storage::Env* env, const std::string& data_dir,
                                absl::string_view token) {
-  return storage::WriteDurably(env, data_dir, kTokenFile, storage::Seal(kTokenMagic, token));
+  const std::string copy = storage::Seal(kTokenMagic, token);
+  return storage::WriteDurably(env, data_dir, kTokenFile, copy + copy);
 }
 
 absl::Status MarkDuplicateCluster(storage::Env* env, const std::string& data_dir,

@@ -50,8 +50,8 @@ std::vector<std::string> ReadPeerUrls(storage::Env* env, const std::string& data
 absl::Status RecordPeerUrls(storage::Env* env, const std::string& data_dir,
                             const std::vector<std::string>& urls);
 
-// Reads the cluster-token file. Returns an empty string if the file is missing, and DataLoss if it
-// is corrupt.
+// Reads the cluster-token file, which holds two copies, and repairs a corrupt one. Returns an empty
+// string if the file is missing, and DataLoss if both copies are corrupt.
 absl::StatusOr<std::string> ReadClusterToken(storage::Env* env, const std::string& data_dir);
 
 // Writes the cluster-token file atomically and durably.

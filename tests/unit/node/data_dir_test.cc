@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "services/datadir/cluster_files.h"
 #include "services/datadir/rocksdb_state_store.h"
 #include "services/kv/command/command.h"
 #include "services/storage/snapshot/snapshot.h"
@@ -85,6 +86,15 @@ TEST_F(DataDirTest, KeepsStateAfterTransientReadError) {
   }
   EXPECT_EQ(AppliedSlotOf(*Open().value()), Slot(10));
   EXPECT_FALSE(fs::exists(dir_ / "state/DAMAGED"));
+}
+
+TEST_F(DataDirTest, ClusterTokenSurvivesAnyDamagedByte) {
+  storage::Env* const env = storage::Env::Posix();
+  ASSERT_TRUE(datadir::WriteClusterToken(env, dir_.path(), "token").ok());
+  for (uint64_t offset = 0; offset < fs::file_size(dir_ / "cluster-token"); ++offset) {
+    ASSERT_TRUE(env->Open(dir_ / "cluster-token").value()->WriteAt(offset, "?").ok());
+    EXPECT_EQ(datadir::ReadClusterToken(env, dir_.path()).value_or(""), "token");
+  }
 }
 
 TEST_F(DataDirTest, KeepsStateWhoseCurrentFileIsMissing) {
