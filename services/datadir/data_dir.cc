@@ -1,6 +1,5 @@
 #include "services/datadir/data_dir.h"
 
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -39,13 +38,11 @@ absl::StatusOr<DirectoryLock> LockDirectory(const std::string& path) {
 // ignores errors, because a node must also start on a full disk.
 class PinnedState {
  public:
-  PinnedState(std::string state_dir, const std::string& data_dir)
-      : state_dir_(std::move(state_dir)),
-        path_(data_dir + "/state.damaged-pinned"),
-        inode_(InodeOf(state_dir_)) {
+  PinnedState(const std::string& state_dir, const std::string& data_dir)
+      : path_(data_dir + "/state.damaged-pinned") {
     using std::filesystem::copy_options;
     std::error_code ignored;
-    std::filesystem::copy(state_dir_, path_,
+    std::filesystem::copy(state_dir, path_,
                           copy_options::recursive | copy_options::create_hard_links, ignored);
   }
   ~PinnedState() { storage::RemoveDirectory(storage::Env::Posix(), path_).IgnoreError(); }
@@ -55,22 +52,16 @@ class PinnedState {
   const std::string& path() const { return path_; }
 
   bool WereTablesDeleted() const {
-    if (InodeOf(state_dir_) != inode_) return false;  // The whole state was quarantined.
     const auto names = storage::Env::Posix()->List(path_);
     return names.ok() && std::ranges::any_of(*names, [this](const std::string& name) {
-             return name.ends_with(".sst") && InodeOf(absl::StrCat(state_dir_, "/", name)) == 0;
+             std::error_code ignored;
+             return name.ends_with(".sst") &&
+                    std::filesystem::hard_link_count(absl::StrCat(path_, "/", name), ignored) == 1;
            });
   }
 
  private:
-  static ino_t InodeOf(const std::string& path) {
-    struct stat info{};
-    return stat(path.c_str(), &info) == 0 ? info.st_ino : 0;
-  }
-
-  const std::string state_dir_;
   const std::string path_;
-  const ino_t inode_;
 };
 
 }  // namespace
@@ -161,15 +152,36 @@ absl::Status DataDir::LoadState() {
     ++repaired_files_;
     warnings_.push_back("state-control was corrupt and has been rewritten");
   }
+  const std::optional<std::string> unreadable_dir = state_store_.FindUnreadableState();
+  RETURN_IF_ERROR(OpenState());
+  if (!unreadable_dir || !LacksState()) return absl::OkStatus();
+  warnings_.push_back("the state has not been rebuilt; retrying " + *unreadable_dir);
+  state_.reset();
+  RETURN_IF_ERROR(storage::RemoveDirectory(options_.env, directories_->active_dir()));
+  RETURN_IF_ERROR(options_.env->Rename(*unreadable_dir, directories_->active_dir()));
+  RETURN_IF_ERROR(options_.env->SyncDir(path()));
+  return OpenState();
+}
+
+bool DataDir::LacksState() const {
+  return !state_->View()->applied();
+}
+
+bool DataDir::MayRegainStateByRestart() const {
+  return LacksState() && state_store_.FindUnreadableState();
+}
+
+absl::Status DataDir::OpenState() {
   const PinnedState pinned(directories_->active_dir(), path());
-  ASSIGN_OR_RETURN(auto state, cluster::RecoverState(state_storage(), *log_,
-                                                     options_.stop_requested, warnings_));
-  if (state->machine->applied() < log_->State().truncated_through && pinned.WereTablesDeleted()) {
+  auto state = cluster::RecoverState(state_storage(), *log_, options_.stop_requested, warnings_);
+  if ((!state.ok() || (*state)->machine->applied() < log_->State().truncated_through) &&
+      pinned.WereTablesDeleted()) {
     ASSIGN_OR_RETURN(const std::string kept_dir, state_store_.Quarantine(pinned.path()));
     warnings_.push_back("the state has lost writes and will be rebuilt; its files are kept in " +
                         kept_dir);
   }
-  state_ = std::make_unique<group::AppliedState>(std::move(state));
+  RETURN_IF_ERROR(state.status());
+  state_ = std::make_unique<group::AppliedState>(*std::move(state));
   return absl::OkStatus();
 }
 

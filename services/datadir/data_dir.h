@@ -99,6 +99,10 @@ class DataDir {
 
   // How often the state has been rebuilt in the last 24 hours. High counts are underreported.
   int recent_rebuilds() const { return recent_rebuilds_; }
+
+  // Returns true if the state is empty because an I/O error has caused its quarantine. Open() tries
+  // such a state again. Thread-safe.
+  bool MayRegainStateByRestart() const;
   // The number of corrupt identity and control files that Open() has found and replaced.
   uint64_t repaired_files() const { return repaired_files_; }
 
@@ -110,6 +114,8 @@ class DataDir {
   absl::Status Load();
   absl::Status LoadLog();
   absl::Status LoadState();
+  absl::Status OpenState();
+  bool LacksState() const;
   absl::Status LoadClusterUuid(const paxos::ConfigurationHistory& configurations);
 
   const Options options_;

@@ -31,6 +31,11 @@ absl::Status CheckNotMarkedCorrupt(const std::string& dir) {
   return absl::DataLossError(reason.ok() ? *reason : "the state is marked as corrupt");
 }
 
+// RocksDB's I/O errors can be transient, and shared storage reports them to all members at once.
+bool IsReadError(const absl::Status& status) {
+  return absl::IsDataLoss(status) && absl::StrContains(status.message(), "IO error: ");
+}
+
 // Corrupt state directories are moved to <data-dir>/state.damaged-<n> for inspection. Higher
 // numbers are newer.
 constexpr absl::string_view kQuarantinePrefix = "state.damaged-";
@@ -73,18 +78,15 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenStateWithOptions(
   options.block_cache_bytes = sizes.block_cache_bytes;
   options.write_buffer_bytes = sizes.write_buffer_bytes;
   options.max_preload_bytes = sizes.max_preload_bytes;
-  // RocksDB's I/O errors can be transient, and shared storage reports them to all members at once.
   const absl::Status mark = CheckNotMarkedCorrupt(options.dir);
-  if (!mark.ok() && !absl::StrContains(mark.message(), "IO error: ")) return mark;
+  if (!mark.ok() && !IsReadError(mark)) return mark;
   options.verify_checksums |= !mark.ok();
   auto state = std::make_shared<group::State>();
   state->dir = options.dir;
   // Create the directory durably. Once the log is truncated, the state in this directory is the
   // only local copy of the truncated data.
   RETURN_IF_ERROR(storage::Env::Posix()->CreateDirs(options.dir));
-  auto engine = storage::OpenRocksdbEngine(options);
-  if (!engine.ok()) return mark.ok() ? engine.status() : mark;
-  state->engine = *std::move(engine);
+  ASSIGN_OR_RETURN(state->engine, storage::OpenRocksdbEngine(options));
   if (!mark.ok())
     RETURN_IF_ERROR(
         storage::Env::Posix()->Remove(absl::StrCat(options.dir, "/", kCorruptMarkerFile)));
@@ -103,7 +105,9 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenStateWithOptions(
 }  // namespace
 
 absl::StatusOr<std::shared_ptr<group::State>> RocksdbStateStore::Open(const std::string& dir) {
-  return OpenStateWithOptions({.dir = dir}, sizes_);
+  auto state = OpenStateWithOptions({.dir = dir}, sizes_);
+  if (IsReadError(state.status())) RETURN_IF_ERROR(MarkCorrupt(dir, state.status().message()));
+  return state;
 }
 
 absl::StatusOr<std::shared_ptr<group::State>> RocksdbStateStore::OpenVerified(
@@ -124,6 +128,14 @@ absl::StatusOr<std::string> RocksdbStateStore::Quarantine(const std::string& dir
   RETURN_IF_ERROR(env_->Rename(dir, quarantine_dir));
   RETURN_IF_ERROR(env_->SyncDir(data_dir_));
   return quarantine_dir;
+}
+
+std::optional<std::string> RocksdbStateStore::FindUnreadableState() const {
+  const auto states = ListQuarantinedStates(env_, data_dir_);
+  if (!states.ok() || states->empty()) return std::nullopt;
+  const std::string& newest = states->rbegin()->second;
+  if (!IsReadError(CheckNotMarkedCorrupt(newest))) return std::nullopt;
+  return newest;
 }
 
 int RocksdbStateStore::CountRecentQuarantines() const {

@@ -9,6 +9,7 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -69,6 +70,9 @@ class RocksdbStateStore final : public cluster::StateStore {
 
   // Returns the number of remaining states that were quarantined in the last 24 hours.
   int CountRecentQuarantines() const;
+
+  // Returns the newest quarantined directory if the reason was an I/O error, which may have ended.
+  std::optional<std::string> FindUnreadableState() const;
 
  private:
   storage::Env* const env_;

@@ -282,7 +282,7 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
                                                        client_tls, logger, clock}));
   node->StartMember(std::move(recovered), callbacks.fatal);
   node->StartHealthMonitor(callbacks);
-  node->StartMaintenance();
+  node->StartMaintenance(callbacks.fatal);
   if (options.initial_corrupt_check) {
     RETURN_IF_ERROR(cluster::RunInitialCheck(*node->member_, *node->peer_endpoint_->client(),
                                              *logger, callbacks.stop_requested));
@@ -389,7 +389,17 @@ void Node::StartHealthMonitor(const Callbacks& callbacks) {
   health_worker_->Start([this] { return health_->Poll(); });
 }
 
-void Node::StartMaintenance() {
+// Without a leader, the other members may have lost their states to the same I/O error.
+bool Node::ShouldRetryState() {
+  constexpr int kElectionTimeouts = 30;
+  if (member_->has_leader() ||
+      member_->snapshot_receiver().step() != cluster::SnapshotReceiver::Step::kIdle)
+    last_leader_time_ = clock_->Monotonic();
+  return clock_->Monotonic() - last_leader_time_ > kElectionTimeouts * options_.election_timeout &&
+         data_dir_->MayRegainStateByRestart();
+}
+
+void Node::StartMaintenance(group::FatalHandler fatal) {
   logger_->Info("disk budget")
       .With("reserve_bytes", disk_budget_.reserve_bytes)
       .With("max_log_bytes", disk_budget_.max_log_bytes)
@@ -406,7 +416,10 @@ void Node::StartMaintenance() {
       member_.get(), logger_);
   alarm_cleaner_.emplace(member_.get(), logger_);
   maintenance_worker_ = threads_->New(group::WorkerKind::kMaintenance);
-  maintenance_worker_->Start([this] {
+  maintenance_worker_->Start([this, fatal = std::move(fatal)] {
+    if (ShouldRetryState())
+      fatal("rebuilding the state",
+            absl::UnavailableError("no leader; restart the node to retry its unreadable state"));
     UpdateLogRetention(*member_, disk_budget_, options_.data_dir);
     // The data of an earlier member must not cause a NOSPACE alarm, which stops all writes.
     datadir::ExpireRemovedData(options_.data_dir,

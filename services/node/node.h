@@ -83,7 +83,10 @@ class Node {
 
   void StartMember(paxos::RecoveredState recovered, group::FatalHandler fatal);
   void StartHealthMonitor(const Callbacks& callbacks);
-  void StartMaintenance();  // Starts periodic housekeeping, such as disk space checks.
+  // Starts periodic housekeeping, such as disk space checks.
+  void StartMaintenance(group::FatalHandler fatal);
+  // Returns true if a state that was unreadable at startup should be tried again.
+  bool ShouldRetryState();
   cluster::LoadReport MeasureLoad();
   void RecordClusterUuid();  // Stores the UUID in the data directory.
   void RecordPeerUrls();     // Stores the URLs of the other members in the data directory.
@@ -96,7 +99,8 @@ class Node {
   // The order matters, because later fields use earlier ones.
   const std::unique_ptr<datadir::DataDir> data_dir_;
   NodeMetrics metrics_;
-  std::vector<std::string> recorded_peer_urls_;  // Used by RecordPeerUrls().
+  std::vector<std::string> recorded_peer_urls_;           // Used by RecordPeerUrls().
+  MonotonicTime last_leader_time_ = clock_->Monotonic();  // Used by ShouldRetryState().
   LoadMeter load_meter_;
   cluster::StatusCache status_cache_;
   cluster::MembershipTracker membership_;

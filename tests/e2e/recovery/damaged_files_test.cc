@@ -474,6 +474,24 @@ TEST_F(DamagedFilesTest, FailedBackupIsNodeFault) {
                                           grpc::string_ref("unknown;reason=internal;fault=node"))));
 }
 
+TEST_F(DamagedFilesTest, SurvivesReadErrorsOnAllMembersAtStartup) {
+  Start(3);
+  const std::vector<std::string> flags = {"--election-timeout=200", "--heartbeat-interval=20"};
+  for (const int node : cluster_->members()) Stop(node);
+  for (const int node : cluster_->members()) {
+    cluster_->SetDiskFault(node, "fail read .sst");
+    cluster_->StartNode(node, flags);
+  }
+  for (const int node : cluster_->members())
+    ASSERT_EQ(cluster_->process(node).WaitForExit(kTimeout), 1);
+  for (const int node : cluster_->members()) {
+    cluster_->SetDiskFault(node, "");
+    cluster_->StartNode(node);
+  }
+  ASSERT_TRUE(cluster_->AwaitAllReady(kTimeout));
+  ExpectList();
+}
+
 TEST_F(DamagedFilesTest, RepairsSmallFilesAtStartup) {
   Start(3);
   Stop(3);

@@ -97,6 +97,16 @@ TEST_F(DataDirTest, ClusterTokenSurvivesAnyDamagedByte) {
   }
 }
 
+TEST_F(DataDirTest, RetriesStateThatWasQuarantinedForReadError) {
+  {
+    const auto data_dir = Open().value();
+    Fill(*data_dir->state()->Get());
+    ASSERT_TRUE(MarkStateCorrupt(*data_dir, "engine: IO error: Input/output error").ok());
+  }
+  fs::rename(dir_ / "state", dir_ / "state.damaged-1");
+  EXPECT_EQ(AppliedSlotOf(*Open().value()), Slot(10));
+}
+
 TEST_F(DataDirTest, KeepsStateWhoseCurrentFileIsMissing) {
   Fill(*Open().value()->state()->Get());
   ASSERT_TRUE(fs::remove(dir_ / "state/CURRENT"));
