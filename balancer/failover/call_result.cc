@@ -18,6 +18,9 @@ CallResult ClassifyResult(const HeaderList& headers) {
       case rpc::Fault::kClient:
         return CallResult::kClientError;
       case rpc::Fault::kNode:
+        // One lost value must not eject a backend. A node with larger damage reports itself.
+        if (ParseGrpcStatus(grpc_status) == absl::StatusCode::kDataLoss)
+          return CallResult::kCancelled;
         return CallResult::kFailed;
       case rpc::Fault::kCluster:  // Not this backend's fault. See CallResult in backend_stats.h.
         return CallResult::kCancelled;

@@ -76,7 +76,8 @@ void ResumableCall::OnResponseData(absl::string_view bytes) {
 void ResumableCall::OnResponseEnd(HeaderList&& trailers) {
   using enum absl::StatusCode;
   const std::optional<absl::StatusCode> code = ParseGrpcStatus(trailers.Get("grpc-status"));
-  if (is_resuming_ && code != kOk && code != kUnavailable && code != kDeadlineExceeded) {
+  if (is_resuming_ && code != kOk && code != kUnavailable && code != kDeadlineExceeded &&
+      code != kDataLoss) {
     return FailToResume(PercentDecode(trailers.Get("grpc-message")));
   }
   EndResponse(std::move(trailers));

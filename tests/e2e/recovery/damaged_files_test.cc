@@ -388,6 +388,23 @@ TEST_F(DamagedFilesTest, TruncatedFileCostsOnlyItsLastValue) {
   ExpectList();
 }
 
+TEST_F(DamagedFilesTest, LostValueEndsWatchAndEjectsNoBackend) {
+  Start(3);
+  pb::TxnResponse written;
+  ASSERT_EQ(CodeAndMessage(PutIfIntact(Key(0), "watched", &written)), kOk);
+  ASSERT_TRUE(cluster_->AwaitEqualRevisions(kTimeout));
+  for (const int node : cluster_->members()) Stop(node);
+  for (const int node : cluster_->members()) DamageValue(node, "watched");
+  for (const int node : cluster_->members()) cluster_->StartNode(node);
+  ASSERT_TRUE(cluster_->AwaitAllReady(kTimeout));
+  for (int i = 0; i < 20; ++i) {
+    const grpc::Status status = client_->Watch("watched", written.header().revision(), kTimeout,
+                                               [](const auto&) { return true; });
+    ASSERT_EQ(status.error_code(), grpc::StatusCode::DATA_LOSS) << status.error_message();
+  }
+  EXPECT_THAT(cluster_->LogOf(0), Not(HasSubstr("state=ejected")));
+}
+
 TEST_F(DamagedFilesTest, EveryErrorNamesKeyOfLostValue) {
   Start(1);
   const std::string key = Key(kKeyCount - 1);  // A list has begun its response by then.

@@ -300,7 +300,7 @@ void Cluster::StartNode(int node_number, const std::vector<std::string>& extra_f
 }
 
 std::string Cluster::LogOf(int node) const {
-  return testing::ReadFile(TempPath(NodeName(node) + ".log"));
+  return testing::ReadFile(TempPath(node == 0 ? "balancer.log" : NodeName(node) + ".log"));
 }
 
 void Cluster::KillNode(int node) {

@@ -103,7 +103,7 @@ class Cluster {
   bool WasDiskFaultHit(int node) const;
   // Returns the relay of the connections that other members open to the node.
   testing::DelayProxy& peer_relay(int node) { return *nodes_.at(node - 1).peer_relay; }
-  // Returns the log output of the node.
+  // Returns the log output of the node, or of the balancer if `node` is 0.
   std::string LogOf(int node) const;
   testing::Process& process(int node) { return *nodes_.at(node - 1).process; }
 
