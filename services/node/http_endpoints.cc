@@ -92,6 +92,7 @@ ProbeCheck LivenessCheck(const Node* node) {
 
 std::vector<ProbeCheck> ReadinessChecks(const Node* node) {
   const auto check_alarm = [node] {
+    if (node->backend().Status().damage.is_draining) return "DAMAGED";
     const auto result = node->backend().View()->Alarms(kv::AlarmType::kCorrupt);
     return result.response.alarms.empty() ? "" : "alarm activated: CORRUPT";
   };
