@@ -42,8 +42,8 @@ constexpr KindInfo kKinds[] = {
     {Kind::kMemberStalled, "member_stalled",
      "Check the member's disk and the kernel log. The member recovers when the operation ends."},
     {Kind::kMemberDamaged, "member_damaged",
-     "Start any member that is down, because it may have a good copy. Keep the data directory, and "
-     "see docs/operating/corruption.md."},
+     "Keep the data directory, and start any member that is down. The log names the keys of lost "
+     "values. See docs/operating/corruption.md."},
     {Kind::kFailingDisk, "failing_disk", "Take a backup, then replace the member's disk."},
     {Kind::kLinkDown, "link_down",
      "Check that both members are running and can reach each other's peer URL."},
@@ -67,7 +67,7 @@ constexpr KindInfo kKinds[] = {
      "Look for 'slow request' in the members' logs, and run 'synodctl paxos trace'. If the members "
      "are fast, check the balancer's CPU and network."},
     {Kind::kDamageRepaired, "damage_repaired",
-     "Check the kernel log and the disk's SMART data. The warning ends after 24 hours.",
+     "Check the kernel log and the disk's SMART data. The warning ends within 24 hours.",
      /*title_has_own_time=*/true},
     {Kind::kLimitReached, "limit_reached",
      "Search the member's log for the limit to find the client, and see docs/operating/limits.md.",

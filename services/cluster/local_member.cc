@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <string>
 
+#include "absl/strings/str_cat.h"
 #include "services/cluster/status/leader_call.h"
 #include "services/kv/command/command.h"
 
@@ -308,7 +309,9 @@ void LocalMember::OnFetchDone(const paxos::SnapshotFetch& request,
 void LocalMember::RebuildState(std::shared_ptr<group::State> state, absl::Status cause) {
   Resign(MonotonicTime::InfiniteFuture(),
          [this, state = std::move(state), cause = std::move(cause)] {
-           OnStateFailure(*state, "verifying the state", cause);
+           OnStateFailure(*state, "verifying the state",
+                          absl::DataLossError(absl::StrCat(
+                              cause.message(), "; restart the node to rebuild the state")));
          });
 }
 

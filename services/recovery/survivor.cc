@@ -254,7 +254,8 @@ absl::Status Survivor::Load() {
   const auto identity = storage::ReadIdentity(ReadOnlyEnv(), log_dir);
   if (absl::IsNotFound(identity.status())) {
     return absl::FailedPreconditionError(
-        "log/identity does not exist; specify the data directory of a surviving Synod member");
+        "log/identity does not exist; specify the data directory of a surviving Synod member, or "
+        "the removed-* directory of a removed one");
   }
   if (!identity.ok()) return identity.status();
   report_.cluster = identity->cluster;

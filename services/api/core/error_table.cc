@@ -153,10 +153,12 @@ absl::Status ToStatus(kv::Error error) {
 
 absl::Status UnreadableError(absl::string_view lost_key) {
   const std::string message =
-      lost_key.empty() ? "synod: this member cannot read its data; use another member"
-                       : absl::StrCat("synod: the value of key \"", absl::CHexEscape(lost_key),
-                                      "\" is damaged, and no reachable member has a good copy; "
-                                      "overwrite or delete the key");
+      lost_key.empty()
+          ? "synod: this member cannot read its data; use another member"
+          : absl::StrCat(
+                "synod: a value of key \"", absl::CHexEscape(lost_key),
+                "\" is damaged, and no reachable member has a good copy; "
+                "overwrite or delete the key if it cannot be read, and compact its history");
   return NotExecuted(Reason::kInternal, {kDataLoss, message});
 }
 

@@ -5,6 +5,7 @@
 #include <map>
 #include <utility>
 
+#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/await_result.h"
 #include "common/base/status_macros.h"
@@ -171,7 +172,12 @@ absl::StatusOr<kv::HashResponse> HashStore(Backend& backend, kv::Revision revisi
   if (read_failure != group::Failure::kNone) {
     return absl::UnavailableError("linearizable read failed on this member");
   }
-  const kv::ReadResult<kv::HashResponse> result = backend.View()->Hash(revision, {is_cancelled});
+  std::string lost_key;
+  const kv::ReadResult<kv::HashResponse> result =
+      backend.View()->Hash(revision, {.is_cancelled = is_cancelled, .lost_key = &lost_key});
+  if (!lost_key.empty())
+    return absl::DataLossError(
+        absl::StrCat("a value of key \"", absl::CHexEscape(lost_key), "\" is lost"));
   switch (result.error) {
     case kv::Error::kNone:
       return result.response;

@@ -316,9 +316,9 @@ void AddMemberCommands(CLI::App& app, CLI::App& member, Action& action) {
              MemberPromote)
       ->add_option("member", arguments->name_or_id, member_description)
       ->required();
-  CLI::App* prune = AddCommand(member, action, "prune",
-                               "Removes all members except the named ones, one at a time",
-                               arguments, MemberPrune);
+  CLI::App* prune =
+      AddCommand(member, action, "prune", "Verifies the named members and removes all others",
+                 arguments, MemberPrune);
   prune->add_option("--keep", arguments->keep, "Comma-separated names of the members to keep")
       ->type_name("NAMES")
       ->required();
