@@ -22,6 +22,7 @@ class ScrubStep {
 
  private:
   static constexpr int kMaxRecords = 1024;
+  static constexpr int kRecordsPerRepair = 128;  // A repair takes a round trip and a sync.
   static constexpr uint64_t kMaxBytes = 4 << 20;
 
   bool CountRecord() { return ++record_count_ <= kMaxRecords && bytes_ < kMaxBytes; }
@@ -69,6 +70,8 @@ class ScrubStep {
       return;
     stored.version.value = {};  // Watches do not use the inline copy of a small value.
     bytes_ += stored.version.value_address.size;
+    if (values_.FetchLocal(key, &stored.version).ok()) return;
+    record_count_ += kRecordsPerRepair;
     if (absl::Status status = values_.Fetch(key, &stored.version); !IsLostValue(status))
       status_ = std::move(status);
   }
