@@ -154,9 +154,12 @@ void WriteSubmitter::CheckValues(kv::Request request, std::vector<kv::RangeReque
     const auto is_late = [&] { return call_.backend().Now() >= end; };
     std::string lost_key;
     for (; !ranges.empty() && !is_late(); ranges.pop_back()) {
-      const auto result = call_.backend().View()->Range(
-          ranges.back(), {.is_cancelled = is_late, .lost_key = &lost_key},
-          [](const kv::KeyValueView&) {});
+      const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
+      // A future revision may exist by the time the command is applied.
+      ranges.back().revision = std::min(ranges.back().revision, view->revision());
+      const auto result =
+          view->Range(ranges.back(), {.is_cancelled = is_late, .lost_key = &lost_key},
+                      [](const kv::KeyValueView&) {});
       if (result.error == kv::Error::kUnreadable) return owner_.Fail(UnreadableError(lost_key));
       if (result.error == kv::Error::kCancelled) break;
     }

@@ -370,6 +370,14 @@ TEST_F(DamagedFilesTest, ComparisonOfValueLostOnAllMembersDoesNotBlockWrites) {
   Start(3);
   for (const int node : cluster_->members()) DamageValue(node, Key(1));
   EXPECT_THAT(PutIfIntact(Key(1), "guarded", nullptr).error_message(), HasSubstr(Key(1)));
+  pb::TxnRequest sorted;
+  sorted.add_success()->mutable_request_put()->set_key("guarded");
+  pb::RangeRequest& range = *sorted.add_success()->mutable_request_range();
+  range.set_key(Key(0));
+  range.set_range_end(Key(3));
+  range.set_sort_target(pb::RangeRequest::VALUE);
+  range.set_revision(CurrentRevision() + 1);
+  EXPECT_THAT(client_->Txn(sorted, kTimeout, nullptr).error_message(), HasSubstr(Key(1)));
   EXPECT_EQ(CodeAndMessage(client_->Put(Key(1), ValueOf(Key(1)), kTimeout)), kOk);
   ExpectComparisonSucceeds(Key(1));
 }
