@@ -134,6 +134,8 @@ absl::StatusOr<std::string> ValueFile::ReadWritten(uint32_t offset, uint32_t siz
 }
 
 absl::StatusOr<std::shared_ptr<const File>> ValueFile::OpenForReading() const {
+  // An open descriptor would hide that the file has been deleted.
+  if (UncachedReads::is_enabled()) return directory_.env->OpenForReading(path_);
   if (absl::ReaderMutexLock lock(&mutex_); reader_ != nullptr) return reader_;
   absl::StatusOr<std::shared_ptr<const File>> file = directory_.env->OpenForReading(path_);
   absl::MutexLock lock(&mutex_);

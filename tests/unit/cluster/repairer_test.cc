@@ -232,6 +232,21 @@ TEST_F(RepairerTest, RebuildsDamagedTableOnlyIfClusterCanSpareMember) {
   EXPECT_EQ(rebuild_count_, 1);
 }
 
+TEST_F(RepairerTest, ScrubberNoticesMissingFilesThatAreStillOpen) {
+  ASSERT_TRUE(state_.Get()->engine->Flush().ok());
+  ASSERT_EQ(Get("a"), kv::Error::kNone);
+  peers_.clear();
+  for (const std::string& name :
+       {state_.Get()->engine->ListTables().at(0), storage::ValueFileName(1)}) {
+    std::filesystem::rename(dir_ / ("state/" + name), dir_ / "moved");
+    RunFor(absl::Minutes(62));
+    EXPECT_TRUE(repairer_.report().is_state_damaged) << name;
+    std::filesystem::rename(dir_ / "moved", dir_ / ("state/" + name));
+    RunFor(absl::Minutes(2));
+    EXPECT_FALSE(repairer_.report().is_state_damaged) << name;
+  }
+}
+
 TEST_F(RepairerTest, VerificationForPeerRepairsValuesFirst) {
   Damage(ValueOf("a"));
   EXPECT_FALSE(repairer_.RequestVerification());
