@@ -177,6 +177,8 @@ void Repairer::Verify(const group::State& state) {
   if (!std::exchange(verification_, std::nullopt)->pass.has_passed()) return;
   absl::MutexLock lock(&mutex_);
   verified_until_ = next_verification_time_;
+  // Only a pass without repairs shows that the damage is gone.
+  if (has_rewritten_value_ && !totals_.is_disk_failing) next_verification_time_ = now;
   if (!has_rewritten_value_ && !std::exchange(state_damage_, absl::OkStatus()).ok())
     deps_.logger->Info("the state is no longer damaged");
 }
