@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <limits>
+#include <numeric>
 #include <string>
 #include <utility>
 
@@ -151,6 +152,17 @@ void CallMetrics::OnCallFinished(api::Method method, const absl::Status& status,
       write_errors_total_.fetch_add(1, std::memory_order_relaxed);
     }
   }
+}
+
+bool CallMetrics::HasReaders() const {
+  for (const auto method : {api::Method::kRange, api::Method::kRangeStream, api::Method::kTxn,
+                            api::Method::kSnapshot}) {
+    const GrpcMethodStats& stats = stats_[static_cast<size_t>(method)];
+    const uint64_t started = stats.started;
+    if (started > std::accumulate(stats.handled.begin(), stats.handled.end(), uint64_t{0}))
+      return true;
+  }
+  return false;
 }
 
 uint32_t CallMetrics::in_flight() const {

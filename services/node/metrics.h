@@ -49,6 +49,8 @@ class CallMetrics final : public api::CallObserver {
     return write_errors_total_.load(std::memory_order_relaxed);
   }
   uint32_t in_flight() const;
+  // Returns true if a call that can have a large response is still running or sending it.
+  bool HasReaders() const;
 
  private:
   // Both are indexed by method.

@@ -53,6 +53,8 @@ class Repairer final : public kv::DamageHandler {
     std::function<bool(absl::Duration)> wait;
     const storage::AcceptorLog* log = nullptr;  // If null, only the state is repaired.
     std::function<void(Slot discard_through)> repair_log = nullptr;  // See Group::RepairLog().
+    // Returns true if clients are reading. A balancer cannot move a response that has begun.
+    std::function<bool()> has_readers = [] { return false; };
   };
 
   Repairer(const Options& options, Deps deps);
@@ -135,6 +137,7 @@ class Repairer final : public kv::DamageHandler {
   std::optional<Verification> verification_;
   MonotonicTime next_verification_time_ = MonotonicTime::InfinitePast();
   MonotonicTime next_rebuild_poll_time_ = MonotonicTime::InfinitePast();
+  MonotonicTime drain_deadline_;
   Slot rebuild_slot_;  // The peers must have applied it by the next poll.
 
   std::atomic<bool> needs_verification_{false};

@@ -99,6 +99,7 @@ class RepairerTest : public ::testing::Test {
   std::function<void()> on_wait_;
   std::vector<uint64_t> members_{1, 2, 3};
   absl::Duration round_trip_;
+  bool has_readers_ = false;
   int fetch_count_ = 0;
   int rebuild_count_ = 0;
   const testing::TempDir dir_;
@@ -114,7 +115,8 @@ class RepairerTest : public ::testing::Test {
          clock_.Advance(duration);
          if (on_wait_) std::exchange(on_wait_, nullptr)();
          return true;
-       }}};
+       },
+       nullptr, nullptr, [this] { return has_readers_; }}};
 };
 
 TEST_F(RepairerTest, ReadRepairsValueInPlace) {
@@ -245,6 +247,17 @@ TEST_F(RepairerTest, ScrubberNoticesMissingFilesThatAreStillOpen) {
     RunFor(absl::Minutes(2));
     EXPECT_FALSE(repairer_.report().is_state_damaged) << name;
   }
+}
+
+TEST_F(RepairerTest, ReadersDelayRebuildForLimitedTime) {
+  has_readers_ = true;
+  Apply(kv::PutRequest{.key = "marker"});
+  Damage("marker");
+  repairer_.OnReadError(absl::DataLossError("corrupt block"));
+  RunFor(absl::Seconds(50));
+  EXPECT_EQ(rebuild_count_, 0);
+  RunFor(absl::Seconds(20));
+  EXPECT_EQ(rebuild_count_, 1);
 }
 
 TEST_F(RepairerTest, VerificationForPeerRepairsValuesFirst) {
