@@ -259,13 +259,17 @@ class Scenario {
   // Checks that the cluster stays healthy through leader changes while DNS lookups fail.
   // Established peer connections do not need DNS.
   void FailDns() {
-    ASSERT_TRUE(cluster_.MoveLeader(PickMember(), kTimeout));
+    ASSERT_NO_FATAL_FAILURE(UseEveryLink());  // An earlier fault may have broken an idle link.
     cluster_.SetDnsFailing(true);
+    UseEveryLink();
+    cluster_.SetDnsFailing(false);
+  }
+
+  void UseEveryLink() {
     for (const int node : cluster_.members()) {
       ASSERT_TRUE(cluster_.MoveLeader(node, kTimeout));
       ASSERT_NO_FATAL_FAILURE(AwaitAllEndpointsHealthy());
     }
-    cluster_.SetDnsFailing(false);
   }
 
   void DamageFile() {
@@ -332,6 +336,7 @@ class Scenario {
     for (const int node : cluster_.members()) {
       if (node != spared_node) cluster_.peer_relay(node).Freeze();
     }
+    UseEveryLink();
   }
 
   void CorruptPackets() {
