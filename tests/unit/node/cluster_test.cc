@@ -246,7 +246,7 @@ TEST_F(ClusterTest, RestartRepairsCorruptionFoundDuringApply) {
   EXPECT_TRUE(std::filesystem::exists(options_[2].data_dir + "/state.damaged-1"));
 }
 
-TEST_F(ClusterTest, StartupRepairsTruncatedValueLog) {
+TEST_F(ClusterTest, ReadRepairsTruncatedValueLog) {
   DefineCluster(3);
   StartAll();
   ASSERT_TRUE(testing::Await(kLongTimeout, [&] {
@@ -258,7 +258,7 @@ TEST_F(ClusterTest, StartupRepairsTruncatedValueLog) {
   std::filesystem::resize_file(options_[2].data_dir + "/state/" + storage::ValueFileName(1), 1000);
   Start(2);
   EXPECT_EQ(Get(2, "key"), value);
-  EXPECT_TRUE(std::filesystem::exists(options_[2].data_dir + "/state.damaged-1"));
+  EXPECT_FALSE(std::filesystem::exists(options_[2].data_dir + "/state.damaged-1"));
 }
 
 TEST_F(ClusterTest, RejectsDataDirOfAnotherMember) {
