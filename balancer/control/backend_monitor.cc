@@ -6,6 +6,7 @@
 #include <grpcpp/support/channel_arguments.h>
 #include <grpcpp/support/client_callback.h>
 
+#include <algorithm>
 #include <atomic>
 #include <optional>
 #include <utility>
@@ -172,6 +173,9 @@ class GrpcBackendMonitor final : public BackendMonitor {
       needs_login_ = false;
       next_view_watch_time_ = now;
     }
+    // The long interval is meant for credentials that do not work.
+    if (may_repeat_login_.exchange(false))
+      next_login_time_ = std::min(next_login_time_, now + options_.retry_interval);
     if (!needs_login_ ||
         !ScheduleIfDue(login_call_, now, options_.login_interval, next_login_time_))
       return;
@@ -182,7 +186,10 @@ class GrpcBackendMonitor final : public BackendMonitor {
           auth_stub_->async()->Authenticate(context, &login_request_, response, std::move(on_end));
         },
         options_.login_interval,
-        [this](const grpc::Status&, const auto& response) { new_token_ = response.token(); });
+        [this](const grpc::Status& status, const auto& response) {
+          new_token_ = response.token();
+          may_repeat_login_ = status.error_code() == grpc::StatusCode::UNAVAILABLE;
+        });
   }
 
   void WatchView() {
@@ -196,6 +203,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
         [this](const cluster::v1::View& message) {
           received_since_tick_ = true;
           needs_login_ = message.has_restriction() && !message.restriction().starting();
+          if (!message.has_restriction()) may_repeat_login_ = true;
           const MonotonicTime now = clock_->Monotonic();
           on_update_([&](ObservedBackend& observed) {
             observed.connected = true;
@@ -334,6 +342,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
   etcdserverpb::AuthenticateRequest login_request_;
   std::string token_;
   std::string new_token_;  // Set by login_call_. Must not be read until that call ends.
+  std::atomic<bool> may_repeat_login_{false};
   std::atomic<bool> needs_login_{false};
   std::atomic<bool> restarting_view_stream_{false};
   MonotonicTime next_login_time_ = MonotonicTime::InfinitePast();
