@@ -18,6 +18,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_replace.h"
 #include "absl/time/clock.h"
 #include "common/base/check.h"
 #include "gmock/gmock.h"
@@ -104,12 +105,17 @@ class DamagedFilesTest : public ::testing::Test {
         .allow_sync_delays = true,
         .relay_peers = true});
     client_.emplace(cluster_->endpoint());
-    // A defragmentation moves restored values to the value log and flushes it. It misses the first
+    // A defragmentation moves restored values to the value log and flushes it. It misses some
     // keys if the cluster version is raised while it runs.
     for (const int node : cluster_->members()) {
       EXPECT_TRUE(testing::Await(kTimeout, [&] {
-        return Client(cluster_->endpoint(node)).Defragment(kTimeout).ok() &&
-               FindValue(node, Key(0)) && FindValue(node, Key(kKeyCount - 1));
+        if (!Client(cluster_->endpoint(node)).Defragment(kTimeout).ok()) return false;
+        int count = 0;
+        for (const std::string& path : Files(node, "values-")) {
+          std::string contents = testing::ReadFile(path);
+          count += absl::StrReplaceAll({{"<key/", ""}}, &contents);
+        }
+        return count >= kKeyCount;
       }));
     }
   }
