@@ -277,6 +277,7 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
       new Node(options, identity, std::move(data_dir), disk_budget, logger, clock, callbacks));
   NodeOptions peer_options = options;
   peer_options.initial_cluster_token = ResolveClusterToken(options, identity, *logger);
+  node->data_dir_->MirrorStartupFiles();
   ASSIGN_OR_RETURN(node->peer_endpoint_,
                    PeerEndpoint::Listen(peer_options, {&node->membership_, &node->status_cache_,
                                                        client_tls, logger, clock}));
@@ -510,8 +511,7 @@ void Node::RecordPeerUrls() {
   }
   // The list is also empty while the member waits for a new state.
   if (urls.empty() || urls == recorded_peer_urls_) return;
-  const absl::Status written =
-      datadir::RecordPeerUrls(storage::Env::Posix(), options_.data_dir, urls);
+  const absl::Status written = data_dir_->RecordPeerUrls(urls);
   if (written.ok()) {
     recorded_peer_urls_ = std::move(urls);
   } else {

@@ -19,4 +19,10 @@ absl::Status WriteDurably(Env* env, const std::string& dir, absl::string_view na
   return env->SyncDir(dir);
 }
 
+absl::StatusOr<std::string> ReadWholeFile(Env* env, const std::string& path) {
+  ASSIGN_OR_RETURN(const auto file, env->OpenForReading(path));
+  ASSIGN_OR_RETURN(const uint64_t size, file->Size());
+  return file->ReadAt(0, size);
+}
+
 }  // namespace synod::storage

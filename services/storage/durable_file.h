@@ -1,4 +1,4 @@
-// Atomic replacement of small files.
+// Reading and atomic replacement of small files.
 #ifndef SYNOD_SERVICES_STORAGE_DURABLE_FILE_H_
 #define SYNOD_SERVICES_STORAGE_DURABLE_FILE_H_
 
@@ -14,6 +14,9 @@ namespace synod::storage {
 // `contents` or its previous contents.
 absl::Status WriteDurably(Env* env, const std::string& dir, absl::string_view name,
                           absl::string_view contents);
+
+// Returns the contents of a file, or NotFound if it does not exist.
+absl::StatusOr<std::string> ReadWholeFile(Env* env, const std::string& path);
 
 }  // namespace synod::storage
 

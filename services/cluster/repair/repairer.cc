@@ -10,6 +10,7 @@ namespace synod::cluster {
 namespace {
 
 constexpr absl::Duration kRepairPollInterval = absl::Milliseconds(500);
+constexpr absl::Duration kSmallFilesRetryInterval = absl::Seconds(10);
 
 // The pause after a verification is a multiple of its duration. The result is valid for as long.
 constexpr int kVerificationPauseFactor = 10;
@@ -243,12 +244,31 @@ void Repairer::CountCorrections(const group::State& state) {
   CountRepairs(count);
 }
 
+void Repairer::ScrubSmallFiles() {
+  // The files of a state that a snapshot has just replaced must not be restored.
+  const std::shared_ptr<group::State> state = deps_.state->Get();
+  small_files_status_ = absl::OkStatus();
+  for (storage::FileMirror* files : {deps_.files, state->engine->file_mirror()}) {
+    if (files == nullptr) continue;
+    small_files_status_.Update(files->Scrub());
+    for (const std::string& path : files->TakeRepairs()) {
+      deps_.logger->Warn("repaired a damaged file").With("path", path);
+      absl::MutexLock lock(&mutex_);
+      CountRepairs(1);
+    }
+  }
+  if (small_files_status_.ok()) return;
+  deps_.logger->Error("cannot verify a file").With("error", small_files_status_.message());
+  small_files_retry_time_ = deps_.clock->Monotonic() + kSmallFilesRetryInterval;
+}
+
 void Repairer::Scrub(const group::State& state) {
+  if (!scrubber_->is_in_pass() && small_files_status_.ok()) ScrubSmallFiles();
   const Scrubber::Progress progress = scrubber_->Step(state, deps_.log);
   if (!progress.error.ok()) OnReadError(progress.error);
   absl::MutexLock lock(&mutex_);
   totals_.scrubbed_bytes_total += progress.bytes;
-  totals_.scrub_passes_total += progress.has_passed;
+  totals_.scrub_passes_total += progress.has_passed && small_files_status_.ok();
 }
 
 absl::Duration Repairer::RunOnce() {
@@ -276,6 +296,7 @@ absl::Duration Repairer::RunOnce() {
   if (now >= scrubber_->next_step_time()) Scrub(*state);
   Verify(*state);
   CountCorrections(*state);
+  if (!small_files_status_.ok() && now >= small_files_retry_time_) ScrubSmallFiles();
   if (deps_.log != nullptr) RepairLog();
   if (verification_) return absl::ZeroDuration();
   return std::clamp(scrubber_->next_step_time() - deps_.clock->Monotonic(), absl::ZeroDuration(),

@@ -6,6 +6,7 @@
 //     repairs delay readers for too long. It is rebuilt once a peer has verified its own state and
 //     the cluster can do without this member, unless a later verification finds no damage.
 //   - A damaged segment of the log is deleted once the state has made its slots durable.
+//   - A small file is restored from its copy in memory (storage/file_mirror.h).
 //
 // Thread safety: RunOnce() must be called from one thread. The other methods are thread-safe.
 #ifndef SYNOD_SERVICES_CLUSTER_REPAIR_REPAIRER_H_
@@ -28,6 +29,7 @@
 #include "services/cluster/repair/scrubber.h"
 #include "services/group/pipeline/applied_state.h"
 #include "services/kv/mvcc/damage.h"
+#include "services/storage/file_mirror.h"
 
 namespace synod::cluster {
 
@@ -55,6 +57,7 @@ class Repairer final : public kv::DamageHandler {
     std::function<void(Slot discard_through)> repair_log = nullptr;  // See Group::RepairLog().
     // Returns true if clients are reading. A balancer cannot move a response that has begun.
     std::function<bool()> has_readers = [] { return false; };
+    storage::FileMirror* files = nullptr;  // The small files outside of the state.
   };
 
   Repairer(const Options& options, Deps deps);
@@ -118,6 +121,7 @@ class Repairer final : public kv::DamageHandler {
 
   // The parts of RunOnce().
   void RepairLog();
+  void ScrubSmallFiles();
   void Scrub(const group::State& state);
   void Verify(const group::State& state);
   void CountCorrections(const group::State& state);
@@ -133,6 +137,8 @@ class Repairer final : public kv::DamageHandler {
   std::weak_ptr<group::State> current_state_;
   std::optional<Scrubber> scrubber_;
   storage::LogRepairStatus log_status_;
+  absl::Status small_files_status_;
+  MonotonicTime small_files_retry_time_;
   uint64_t corrected_pages_ = 0;
   std::optional<Verification> verification_;
   MonotonicTime next_verification_time_ = MonotonicTime::InfinitePast();

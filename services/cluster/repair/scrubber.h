@@ -60,6 +60,7 @@ class Scrubber {
   Scrubber(absl::Duration interval, const Clock* clock);
 
   MonotonicTime next_step_time() const { return next_step_time_; }
+  bool is_in_pass() const { return pass_.has_value(); }
 
   // See ScrubPass::Step().
   Progress Step(const group::State& state, const storage::AcceptorLog* log);

@@ -54,6 +54,7 @@ struct StateStorage {
   storage::Env* env;
   storage::StateDirectories* directories;
   StateStore* store;
+  storage::FileMirror* files = nullptr;  // The small files of the data directory.
 };
 
 }  // namespace synod::cluster

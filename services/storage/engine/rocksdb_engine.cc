@@ -21,6 +21,7 @@
 #include "services/storage/engine/range_compactor.h"
 #include "services/storage/engine/rocksdb_compat.h"
 #include "services/storage/engine/rocksdb_manifest.h"
+#include "services/storage/engine/rocksdb_mirror.h"
 #include "services/storage/engine/rocksdb_options.h"
 #include "services/storage/engine/rocksdb_pacing.h"
 #include "services/storage/engine/rocksdb_status.h"
@@ -217,13 +218,16 @@ class DroppedRange final : public rocksdb::CompactionFilterFactory {
 // The objects that must outlive the database.
 struct DatabaseDeps {
   explicit DatabaseDeps(const RocksdbEngineOptions& options)
-      : value_log(ValueLogOptions(options)), pacing(env.get(), options.write_buffer_bytes) {}
+      : value_log(ValueLogOptions(options)),
+        env(rocksdb::NewCompositeEnv(NewMirroringFileSystem(parity, options.dir, &mirror))),
+        pacing(env.get(), options.write_buffer_bytes) {}
 
   ValueLog value_log;
   const std::unique_ptr<rocksdb::Env> syncing_env = NewValueLogSyncingEnv(&value_log);
   const std::shared_ptr<ParityFileSystem> parity =
       std::make_shared<ParityFileSystem>(syncing_env->GetFileSystem());
-  const std::unique_ptr<rocksdb::Env> env = rocksdb::NewCompositeEnv(parity);
+  FileMirror mirror{Env::Posix()};
+  const std::unique_ptr<rocksdb::Env> env;
   uint64_t manifest_corrections = 0;
   RocksdbPacing pacing;
   std::array<std::shared_ptr<DroppedRange>, kNumColumns> dropped_ranges;
@@ -374,11 +378,14 @@ class RocksdbEngine final : public Engine {
     return deps_->parity->corrected_pages() + deps_->manifest_corrections;
   }
 
+  FileMirror* file_mirror() override { return &deps_->mirror; }
+
   absl::Status Checkpoint(const std::string& dir) override {
     if (std::error_code error; std::filesystem::exists(dir, error)) {
       return absl::AlreadyExistsError(absl::StrCat("engine: checkpoint: ", dir, " exists"));
     }
     const Pacer::Bypass bypass = deps_->pacing.BypassFlushLimit();
+    deps_->mirror.Scrub().IgnoreError();  // RocksDB copies these files without verifying them.
     rocksdb::Checkpoint* raw_checkpoint = nullptr;
     rocksdb::Status status = rocksdb::Checkpoint::Create(db_.get(), &raw_checkpoint);
     const std::unique_ptr<rocksdb::Checkpoint> checkpoint(raw_checkpoint);
@@ -483,8 +490,9 @@ absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOpt
     return absl::ErrnoToStatus(error.value(),
                                absl::StrCat("engine: create directory ", options.dir));
   }
+  ASSIGN_OR_RETURN(const uint64_t corrections, CorrectRocksdbManifest(options.dir));
   auto deps = std::make_unique<DatabaseDeps>(options);
-  ASSIGN_OR_RETURN(deps->manifest_corrections, CorrectRocksdbManifest(options.dir));
+  deps->manifest_corrections = corrections;
   ValueLog& value_log = deps->value_log;
   rocksdb::DBOptions database_options = DatabaseOptions(options, deps->env.get());
   deps->pacing.Install(database_options);

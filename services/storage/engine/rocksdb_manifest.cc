@@ -87,23 +87,19 @@ std::optional<uint64_t> CorrectRecords(std::string& file) {
   return count;
 }
 
-absl::StatusOr<std::string> ReadWholeFile(const std::string& path) {
-  ASSIGN_OR_RETURN(const auto file, Env::Posix()->OpenForReading(path));
-  ASSIGN_OR_RETURN(const uint64_t size, file->Size());
-  return file->ReadAt(0, size);
-}
-
 }  // namespace
 
 // RocksDB reports the files that are missing or unreadable.
 absl::StatusOr<uint64_t> CorrectRocksdbManifest(const std::string& dir) {
-  std::string current = ReadWholeFile(dir + "/CURRENT").value_or("");
+  std::string current = ReadWholeFile(Env::Posix(), dir + "/CURRENT").value_or("");
   ASSIGN_OR_RETURN(auto names, Env::Posix()->List(dir));
   // Without CURRENT, RocksDB would create an empty database in place of this one.
   const bool is_current_lost = current.empty() && std::ranges::any_of(names, [](const auto& name) {
                                  return name.ends_with(".sst");
                                });
-  std::erase_if(names, [](const std::string& name) { return !name.starts_with("MANIFEST-"); });
+  std::erase_if(names, [](const std::string& name) {
+    return !name.starts_with("MANIFEST-") || name.ends_with(".tmp");
+  });
   const bool is_current_damaged = names.size() == 1 &&
                                   (is_current_lost || current.size() == names[0].size() + 1) &&
                                   current != names[0] + "\n";
@@ -114,7 +110,7 @@ absl::StatusOr<uint64_t> CorrectRocksdbManifest(const std::string& dir) {
   const std::string name = current.substr(0, current.find('\n'));
   if (std::ranges::count(names, name) == 0) return 0;
   const std::string path = absl::StrCat(dir, "/", name);
-  std::string file = ReadWholeFile(path).value_or("");
+  std::string file = ReadWholeFile(Env::Posix(), path).value_or("");
   const std::optional<uint64_t> count = CorrectRecords(file);
   if (!count) return absl::DataLossError(absl::StrCat("engine: ", path, " is corrupt"));
   if (*count > 0) {  // Writes in place, because another process may have the database open.

@@ -26,9 +26,7 @@ namespace {
 constexpr uint64_t kMinSegmentBytes = 16 << 10;
 constexpr uint64_t kSegmentAlignmentBytes = 4096;
 
-// The two copies of the manifest, followed by the identity.
-constexpr size_t kMetadataFiles = 3;
-constexpr size_t kIdentityFile = 2;
+constexpr size_t kManifestCopies = 2;
 
 using Segments = std::deque<std::shared_ptr<Segment>>;
 
@@ -67,7 +65,6 @@ class SegmentedLog final : public AcceptorLog {
   SegmentedLog(Env* env, const AcceptorLogOptions& options, RecoveredLog recovered)
       : env_(env),
         dir_(options.dir),
-        identity_{options.cluster, options.node},
         segment_bytes_(options.segment_bytes),
         large_segment_bytes_(std::max(options.segment_bytes, options.large_segment_bytes)),
         damage_(std::move(recovered.damage)),
@@ -125,7 +122,6 @@ class SegmentedLog final : public AcceptorLog {
   absl::Status Truncate(Slot slot, TruncationKind kind);
   ManifestState NextManifest() const;
 
-  absl::Status VerifyMetadata(size_t file) const;
   absl::Status RepairMetadata();
   void RecordMetadataRepair(const absl::Status& damage);
   void RecordSegmentDamage(uint64_t id, absl::string_view description) const;
@@ -141,7 +137,6 @@ class SegmentedLog final : public AcceptorLog {
 
   Env* const env_;
   const std::string dir_;
-  const LogIdentity identity_;
   const uint64_t segment_bytes_;
   const uint64_t large_segment_bytes_;
   const std::vector<std::string> damage_;  // Describes the corruption found during recovery.
@@ -411,8 +406,8 @@ absl::StatusOr<uint64_t> SegmentedLog::Scrub(LogScrubCursor& cursor) const {
       break;
     }
   }
-  for (size_t file = 0; is_first_step && file < kMetadataFiles; ++file) {
-    const absl::Status status = VerifyMetadata(file);
+  for (size_t file = 0; is_first_step && file < kManifestCopies; ++file) {
+    const absl::Status status = manifest_->VerifyCopy(env_, dir_, file);
     if (status.ok()) continue;
     if (!absl::IsDataLoss(status)) return status;
     is_metadata_suspect_ = true;  // The read may have overlapped a write, so Repair() repeats it.
@@ -429,11 +424,6 @@ absl::StatusOr<uint64_t> SegmentedLog::Scrub(LogScrubCursor& cursor) const {
   if (!absl::IsDataLoss(bytes.status())) return bytes;
   RecordSegmentDamage(segment->id(), bytes.status().message());
   return uint64_t{0};
-}
-
-absl::Status SegmentedLog::VerifyMetadata(size_t file) const {
-  if (file != kIdentityFile) return manifest_->VerifyCopy(env_, dir_, file);
-  return VerifyIdentity(env_, dir_, identity_);
 }
 
 void SegmentedLog::RecordSegmentDamage(uint64_t id, absl::string_view description) const {
@@ -464,12 +454,10 @@ LogRepairStatus SegmentedLog::repair_status() const {
 }
 
 absl::Status SegmentedLog::RepairMetadata() {
-  for (size_t file = 0; file < kMetadataFiles; ++file) {
-    const absl::Status damage = VerifyMetadata(file);
+  for (size_t file = 0; file < kManifestCopies; ++file) {
+    const absl::Status damage = manifest_->VerifyCopy(env_, dir_, file);
     if (!absl::IsDataLoss(damage)) continue;
-    const absl::Status status = file == kIdentityFile
-                                    ? RepairIdentity(env_, dir_, identity_).status()
-                                    : manifest_->RewriteCopy(env_, dir_, file);
+    const absl::Status status = manifest_->RewriteCopy(env_, dir_, file);
     if (absl::IsResourceExhausted(status)) {
       is_metadata_suspect_ = true;
       continue;

@@ -82,21 +82,6 @@ absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir) {
   return copy.ok() ? copy : identity;
 }
 
-absl::Status VerifyIdentity(Env* env, const std::string& dir, const LogIdentity& identity) {
-  for (const absl::string_view name : {kIdentityFileName, kIdentityCopyFileName}) {
-    const std::string path = absl::StrCat(dir, "/", name);
-    const auto file = env->OpenForReading(path);
-    if (absl::IsNotFound(file.status())) {
-      if (name == kIdentityCopyFileName) continue;
-      return absl::DataLossError(path + ": the file is missing");
-    }
-    RETURN_IF_ERROR(file.status());
-    if ((*file)->ReadAt(0, kMaxIdentityBytes).value_or("") != Encode(identity))
-      return absl::DataLossError(path + ": corrupt or unreadable");
-  }
-  return absl::OkStatus();
-}
-
 absl::StatusOr<bool> RepairIdentity(Env* env, const std::string& dir, const LogIdentity& identity) {
   bool was_damaged = false;
   for (const absl::string_view name : {kIdentityFileName, kIdentityCopyFileName}) {

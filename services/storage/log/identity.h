@@ -41,10 +41,6 @@ absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir);
 // another cluster or node. Other errors are the same as for ReadIdentity().
 absl::Status CheckIdentity(Env* env, const std::string& dir, const LogIdentity& expected);
 
-// Returns DataLoss if the identity file is missing, or if it or its copy is corrupt or unreadable.
-// Returns another error if a file cannot be opened.
-absl::Status VerifyIdentity(Env* env, const std::string& dir, const LogIdentity& identity);
-
 // Rewrites the identity file and its copy unless they are intact. CheckIdentity() must have
 // succeeded. Returns whether either was damaged. A missing copy is not damage.
 absl::StatusOr<bool> RepairIdentity(Env* env, const std::string& dir, const LogIdentity& identity);

@@ -650,7 +650,8 @@ TEST_F(DamagedFilesTest, HidesRandomCorruptionsUnderLoad) {
 
   Random random(RandomNumber());
   for (int i = 0; i < corruptions && !HasFailure(); ++i) {
-    DamageRandomFile(*cluster_, static_cast<int>(random.Between(1, 3)), SIGTERM, random, counts);
+    DamageRandomFile(*cluster_, static_cast<int>(random.Between(1, 3)),
+                     /*stop_signal=*/std::nullopt, random, counts);
   }
   load.clear();
   EXPECT_EQ(CodeAndMessage(client_->Put("compared/last", ValueOf("compared/last"), kTimeout)), kOk);

@@ -45,12 +45,6 @@ bool HoldsValues(const DataFile& file) {
   return file.kind == "values-*" || file.kind == "*.sst" || file.kind == "segment-*.log";
 }
 
-// The large files of an outgoing snapshot are links to those of the state.
-bool IsScrubbed(const DataFile& file) {
-  return HoldsValues(file) || file.kind == "*.parity" || file.kind == "snapshots/*" ||
-         file.kind == "segment-*.ids" || file.kind.starts_with("manifest-");
-}
-
 // Returns the size of a file without its preallocated zeros.
 size_t UsedBytes(const std::string& path) {
   std::ifstream file(path, std::ios::binary);
@@ -141,15 +135,15 @@ void PrintCounts(const ActionCounts& counts) {
   }
 }
 
-void DamageRandomFile(Cluster& cluster, int node, int stop_signal, Random& random,
+void DamageRandomFile(Cluster& cluster, int node, std::optional<int> stop_signal, Random& random,
                       ActionCounts& counts) {
   const size_t log_offset = cluster.LogOf(node).size();
   testing::Process& process = cluster.process(node);
   const auto stop = [&] {
-    if (process.IsRunning()) process.Signal(stop_signal);
+    if (process.IsRunning()) process.Signal(*stop_signal);
     EXPECT_TRUE(process.WaitForExit(kTimeout).has_value());
   };
-  const bool is_offline = random.Chance(0.25);
+  const bool is_offline = stop_signal && random.Chance(0.25);
   if (is_offline) stop();
   DataFile file;
   size_t offset = 0;
@@ -166,11 +160,11 @@ void DamageRandomFile(Cluster& cluster, int node, int stop_signal, Random& rando
   std::cout << "    " << absl::FormatTime("%T ", absl::Now(), absl::UTCTimeZone()) << *type << ": "
             << file.path << " at " << offset << " of " << file.used_bytes
             << (is_offline ? " (stopped)" : "") << std::endl;
-  if (is_offline || !IsScrubbed(file)) {
+  if (is_offline || (stop_signal && random.Chance(0.25))) {
     stop();
     cluster.StartNode(node);
   }
-  AwaitRepair(cluster, node, IsScrubbed(file), counts);
+  AwaitRepair(cluster, node, /*await_scrub=*/true, counts);
   counts["reaction: state rebuilt after damage"] +=
       absl::StrContains(cluster.LogOf(node).substr(log_offset), "and will be rebuilt");
 }

@@ -5,6 +5,7 @@
 #define SYNOD_TESTS_E2E_SUPPORT_RANDOM_DAMAGE_H_
 
 #include <map>
+#include <optional>
 #include <string>
 
 #include "common/base/random.h"
@@ -18,9 +19,9 @@ using ActionCounts = std::map<std::string, int>;
 void PrintCounts(const ActionCounts& counts);
 
 // Flips a bit of a file in the node's data directory, or sometimes overwrites or truncates the
-// file. Prefers the kinds of files that are rare in `counts`. If the file may be read only at
-// startup, restarts the node with `stop_signal`. Then calls AwaitRepair().
-void DamageRandomFile(Cluster& cluster, int node, int stop_signal, Random& random,
+// file. Prefers the kinds of files that are rare in `counts`. Then calls AwaitRepair(). If
+// `stop_signal` is set, sometimes stops the node with it before or after the damage.
+void DamageRandomFile(Cluster& cluster, int node, std::optional<int> stop_signal, Random& random,
                       ActionCounts& counts);
 
 // Waits until the node serves reads. If `await_scrub` is true, also waits for a whole pass of its

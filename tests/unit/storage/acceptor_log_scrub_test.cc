@@ -48,8 +48,7 @@ TEST_F(LogScrubTest, RepairsEveryKindOfFile) {
       {IdentifiersPath("log", 1), kIdentifierBytes},
       {IdentifiersPath("log", 2), 0},
       {ManifestPath("log", 'a'), 40},
-      {ManifestPath("log", 'b'), 40},
-      {IdentityPath("log"), 40}};
+      {ManifestPath("log", 'b'), 40}};
   for (const auto& [path, offset] : places) {
     for (const std::string fault : {"flip", "truncate", "remove", "unreadable"}) {
       SCOPED_TRACE(::testing::Message() << fault << " " << path << " " << offset);
