@@ -52,7 +52,6 @@ absl::StatusOr<uint64_t> ScrubPass::Step(const group::State& state,
     bytes = state.machine->View()->ScrubValues(cursor_);
     cursor_.is_done |= !bytes.ok();
   } else if (log != nullptr) {
-    const storage::UncachedReads cached(/*enable=*/false);  // The log needs many tiny reads.
     bytes = log->Scrub(log_cursor_);
   }
   has_failed_ |= !bytes.ok();

@@ -19,6 +19,7 @@
 #include "services/storage/log/segment.h"
 #include "services/storage/log/segment_pool.h"
 #include "services/storage/log/slot_index.h"
+#include "services/storage/media.h"
 
 namespace synod::storage {
 namespace {
@@ -454,6 +455,7 @@ LogRepairStatus SegmentedLog::repair_status() const {
 }
 
 absl::Status SegmentedLog::RepairMetadata() {
+  const UncachedReads uncached;
   for (size_t file = 0; file < kManifestCopies; ++file) {
     const absl::Status damage = manifest_->VerifyCopy(env_, dir_, file);
     if (!absl::IsDataLoss(damage)) continue;

@@ -15,6 +15,7 @@ namespace synod::storage {
 namespace {
 
 constexpr uint64_t kVerifyStepBytes = 2 << 20;
+constexpr size_t kVerifyReadBytes = 256 << 10;
 
 absl::Status UnreadableRecordError(const std::string& path, const RecordDescriptor& record,
                                    absl::string_view reason) {
@@ -153,6 +154,31 @@ absl::StatusOr<paxos::Value> Segment::ReadValue(const RecordDescriptor& record) 
   return value;
 }
 
+// Combines small reads, each of which would go to the device when the page cache is bypassed.
+class Segment::BufferedReader {
+ public:
+  explicit BufferedReader(const File* file) : file_(*file) {}
+
+  // Returns no bytes after an error. The result is valid until the next call.
+  absl::string_view Read(uint64_t offset, size_t size) {
+    if (offset < start_ || offset + size > start_ + buffer_.size()) {
+      absl::StatusOr<std::string> bytes = file_.ReadAt(offset, std::max(size, min_read_bytes_));
+      // The unreadable sector may be unused.
+      if (!bytes.ok() && std::exchange(min_read_bytes_, 0) > size)
+        bytes = file_.ReadAt(offset, size);
+      buffer_ = std::move(bytes).value_or("");
+      start_ = offset;
+    }
+    return absl::string_view(buffer_).substr(offset - start_, size);
+  }
+
+ private:
+  const File& file_;
+  size_t min_read_bytes_ = kVerifyReadBytes;
+  uint64_t start_ = 0;
+  std::string buffer_;
+};
+
 absl::StatusOr<uint64_t> Segment::Verify(Env* env, uint64_t& ordinal) const {
   const std::string path = RecordsPath(dir_, id());
   ASSIGN_OR_RETURN(const auto records, OpenWithSize(env, path, bytes_));
@@ -161,33 +187,38 @@ absl::StatusOr<uint64_t> Segment::Verify(Env* env, uint64_t& ordinal) const {
   if (!DecodeSegmentHeader(path, identity_, records->ReadAt(0, kSectorBytes).value_or("")).ok())
     return CorruptionError(path, 0, "segment header");
   uint64_t bytes = 0;
-  while (ordinal < num_records_ && bytes < kVerifyStepBytes) {
-    ASSIGN_OR_RETURN(const BatchHeader batch, VerifyBatch(*records, *identifiers, ordinal));
+  const uint64_t end_ordinal = num_records_;  // The buffers may predate later records.
+  BufferedReader record_reader(records.get());
+  BufferedReader identifier_reader(identifiers.get());
+  while (ordinal < end_ordinal && bytes < kVerifyStepBytes) {
+    ASSIGN_OR_RETURN(const BatchHeader batch,
+                     VerifyBatch(record_reader, identifier_reader, ordinal));
     ordinal += batch.records.size();
     bytes += RoundUpToSector(batch.bytes) + batch.records.size() * kIdentifierBytes;
   }
   return bytes;
 }
 
-absl::StatusOr<BatchHeader> Segment::VerifyBatch(const File& records, const File& identifiers,
+absl::StatusOr<BatchHeader> Segment::VerifyBatch(BufferedReader& records,
+                                                 BufferedReader& identifiers,
                                                  uint64_t ordinal) const {
   // The identifiers give the extent of the batch.
   uint64_t start = 0;
   uint64_t end = 0;
   for (uint64_t i = 0, count = 1; i < count; ++i) {
     const uint64_t offset = (ordinal + i) * kIdentifierBytes;
-    const std::optional<RecordIdentifier> identifier = DecodeIdentifier(
-        identity_, ordinal + i, identifiers.ReadAt(offset, kIdentifierBytes).value_or(""));
+    const std::optional<RecordIdentifier> identifier =
+        DecodeIdentifier(identity_, ordinal + i, identifiers.Read(offset, kIdentifierBytes));
     if (!identifier) return CorruptionError(IdentifiersPath(dir_, id()), offset, "identifier");
     start = identifier->batch_offset;
     end = uint64_t{identifier->record.offset} + identifier->record.length;
     if (i == 0) count = (identifier->record.offset - start - kBatchHeaderBytes) / kDescriptorBytes;
   }
-  const std::string batch = records.ReadAt(start, end - start).value_or("");
+  const absl::string_view batch = records.Read(start, end - start);
   std::optional<BatchHeader> header = DecodeBatchHeaderAt(identity_, start, batch);
   if (!header) return CorruptionError(RecordsPath(dir_, id()), start, "batch");
   for (const RecordDescriptor& record : header->records) {
-    const auto value = absl::string_view(batch).substr(record.offset - start, record.length);
+    const auto value = batch.substr(record.offset - start, record.length);
     if (!IsValueIntact(identity_, record, value))
       return CorruptionError(RecordsPath(dir_, id()), record.offset, Describe(record.key));
   }

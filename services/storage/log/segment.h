@@ -73,9 +73,11 @@ class Segment {
   Slot highest_slot() const { return highest_slot_; }
 
  private:
+  class BufferedReader;
+
   // Writes a batch at `end_offset_` without syncing it.
   absl::StatusOr<BatchHeader> WriteRecords(uint64_t sequence, absl::Span<const LogRecord> records);
-  absl::StatusOr<BatchHeader> VerifyBatch(const File& records, const File& identifiers,
+  absl::StatusOr<BatchHeader> VerifyBatch(BufferedReader& records, BufferedReader& identifiers,
                                           uint64_t ordinal) const;
   void TrackRecord(const RecordDescriptor& record);
 
