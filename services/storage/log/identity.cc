@@ -65,6 +65,14 @@ absl::StatusOr<LogIdentity> ReadIdentityFile(Env* env, const std::string& path) 
   return absl::DataLossError(absl::StrCat(path, ": damaged"));
 }
 
+bool HasManifestAndSegment(Env* env, const std::string& dir) {
+  const std::vector<std::string> names = env->List(dir).value_or(std::vector<std::string>());
+  return std::ranges::any_of(names,
+                             [](const auto& name) { return name.starts_with("manifest-"); }) &&
+         std::ranges::any_of(names,
+                             [](const auto& name) { return ParseSegmentId(name).has_value(); });
+}
+
 }  // namespace
 
 absl::Status WriteIdentity(Env* env, const std::string& dir, const LogIdentity& identity) {
@@ -73,10 +81,9 @@ absl::Status WriteIdentity(Env* env, const std::string& dir, const LogIdentity& 
 
 absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir) {
   auto identity = ReadIdentityFile(env, IdentityPath(dir));
-  if (identity.ok() || absl::IsNotFound(identity.status()) ||
-      absl::IsFailedPrecondition(identity.status())) {
-    return identity;
-  }
+  if (identity.ok() || absl::IsFailedPrecondition(identity.status())) return identity;
+  // A program or an operator that does not know the copy may leave it behind when erasing a log.
+  if (absl::IsNotFound(identity.status()) && !HasManifestAndSegment(env, dir)) return identity;
   // A copy from another log is harmless, because the manifest's checksums depend on the identity.
   auto copy = ReadIdentityFile(env, absl::StrCat(dir, "/", kIdentityCopyFileName));
   return copy.ok() ? copy : identity;
@@ -87,7 +94,7 @@ absl::StatusOr<bool> RepairIdentity(Env* env, const std::string& dir, const LogI
   for (const absl::string_view name : {kIdentityFileName, kIdentityCopyFileName}) {
     const auto stored = ReadIdentityFile(env, absl::StrCat(dir, "/", name));
     if (stored.ok() && *stored == identity) continue;
-    was_damaged |= !absl::IsNotFound(stored.status());
+    was_damaged |= name == kIdentityFileName || !absl::IsNotFound(stored.status());
     RETURN_IF_ERROR(WriteDurably(env, dir, name, Encode(identity)));
   }
   return was_damaged;

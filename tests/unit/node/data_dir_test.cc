@@ -119,6 +119,23 @@ TEST_F(DataDirTest, RetriesStateThatWasQuarantinedForReadError) {
   EXPECT_EQ(AppliedSlotOf(*Open().value()), Slot(10));
 }
 
+TEST_F(DataDirTest, RestoresDeletedIdentityFromCopy) {
+  Fill(*Open().value()->state()->Get());
+  ASSERT_TRUE(fs::remove(dir_ / "log/identity"));
+  EXPECT_EQ(Open().value()->repaired_files(), 1u);
+  EXPECT_TRUE(fs::exists(dir_ / "log/identity"));
+}
+
+TEST_F(DataDirTest, IgnoresIdentityCopyOfErasedLog) {
+  ASSERT_TRUE(Open().ok());
+  for (const auto& entry : fs::directory_iterator(dir_ / "log")) {
+    if (entry.path().filename() != "identity-copy") fs::remove(entry.path());
+  }
+  EXPECT_THAT(std::string(Open().status().message()), HasSubstr("has lost its Paxos promises"));
+  fs::remove_all(dir_ / "state");
+  EXPECT_TRUE(datadir::DataDir::Open({dir_.path(), kOwnCluster, NodeId(2), std::nullopt, 8}).ok());
+}
+
 TEST_F(DataDirTest, KeepsStateWhoseCurrentFileIsMissing) {
   Fill(*Open().value()->state()->Get());
   ASSERT_TRUE(fs::remove(dir_ / "state/CURRENT"));
