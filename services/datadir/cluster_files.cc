@@ -96,23 +96,28 @@ absl::Status RecordPeerUrls(storage::Env* env, const std::string& data_dir,
 }
 
 absl::StatusOr<std::string> ReadClusterToken(storage::Env* env, const std::string& data_dir) {
-  const std::string path = absl::StrCat(data_dir, "/", kTokenFile);
-  const auto bytes = ReadSmallFile(env, path);
-  if (absl::IsNotFound(bytes.status())) return std::string();
-  if (!bytes.ok()) return bytes.status();
-  const absl::string_view first = absl::string_view(*bytes).substr(0, bytes->size() / 2);
-  const absl::string_view second = absl::string_view(*bytes).substr(first.size());
-  const bool is_first_intact = storage::Unseal(path, kTokenMagic, first).ok();
-  ASSIGN_OR_RETURN(const auto token,
-                   storage::Unseal(path, kTokenMagic, is_first_intact ? first : second));
-  if (first != second) WriteClusterToken(env, data_dir, token).IgnoreError();
-  return std::string(token);
+  absl::Status error;
+  for (const std::string& dir : {data_dir, data_dir + "/log"}) {
+    const std::string path = absl::StrCat(dir, "/", kTokenFile);
+    const auto bytes = ReadSmallFile(env, path);
+    if (absl::IsNotFound(bytes.status())) continue;
+    const auto token = bytes.ok() ? storage::Unseal(path, kTokenMagic, *bytes) : bytes.status();
+    if (token.ok()) return std::string(*token);
+    error.Update(token.status());
+  }
+  RETURN_IF_ERROR(error);
+  return std::string();
 }
 
 absl::Status WriteClusterToken(storage::Env* env, const std::string& data_dir,
                                absl::string_view token) {
-  const std::string copy = storage::Seal(kTokenMagic, token);
-  return storage::WriteDurably(env, data_dir, kTokenFile, copy + copy);
+  const std::string bytes = storage::Seal(kTokenMagic, token);
+  for (const std::string& dir : {data_dir, data_dir + "/log"}) {
+    if (dir != data_dir && absl::IsNotFound(env->List(dir).status())) continue;
+    if (ReadSmallFile(env, absl::StrCat(dir, "/", kTokenFile)).value_or("") == bytes) continue;
+    RETURN_IF_ERROR(storage::WriteDurably(env, dir, kTokenFile, bytes));
+  }
+  return absl::OkStatus();
 }
 
 absl::Status MarkDuplicateCluster(storage::Env* env, const std::string& data_dir,

@@ -5,6 +5,7 @@
 //   log/peer-urls       The last known peer URLs of the other members, so that a member that loses
 //                       its state can find them even if --initial-cluster is out of date.
 //   cluster-token       The token that automatic joins must present, unless it is the default.
+//   log/cluster-token   A copy of that file.
 //   duplicate-cluster   Present if the node stopped because it had accidentally bootstrapped a
 //                       second copy of an existing cluster. Holds the error message.
 //   removed             Present if the member was removed from its cluster.
@@ -50,11 +51,12 @@ std::vector<std::string> ReadPeerUrls(storage::Env* env, const std::string& data
 absl::Status RecordPeerUrls(storage::Env* env, const std::string& data_dir,
                             const std::vector<std::string>& urls);
 
-// Reads the cluster-token file, which holds two copies, and repairs a corrupt one. Returns an empty
-// string if the file is missing, and DataLoss if both copies are corrupt.
+// Reads the cluster-token file or its copy. Returns an empty string if both are missing, and
+// otherwise an error if neither is intact.
 absl::StatusOr<std::string> ReadClusterToken(storage::Env* env, const std::string& data_dir);
 
-// Writes the cluster-token file atomically and durably.
+// Writes the cluster-token file and its copy, each atomically and durably, unless they already hold
+// `token`. Omits the copy if log/ does not exist.
 absl::Status WriteClusterToken(storage::Env* env, const std::string& data_dir,
                                absl::string_view token);
 

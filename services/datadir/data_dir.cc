@@ -231,8 +231,8 @@ absl::Status DataDir::RecordInstanceId(absl::string_view id) {
 }
 
 void DataDir::MirrorStartupFiles() {
-  for (const char* name : {"/cluster-token", "/log/cluster-uuid", "/log/identity",
-                           "/log/identity-copy", "/log/owner", "/log/recovered"}) {
+  for (const char* name : {"/cluster-token", "/log/cluster-token", "/log/cluster-uuid",
+                           "/log/identity", "/log/identity-copy", "/log/owner", "/log/recovered"}) {
     files_.Add(path() + name);
   }
 }

@@ -20,7 +20,8 @@ absl::Status WalDirError(const std::string& wal_dir, absl::string_view problem) 
 
 // Also matches the temporary files from which these files are renamed.
 bool IsLogFile(absl::string_view name) {
-  for (const char* prefix : {"identity", "manifest-", "segment-", "cluster-uuid", "peer-urls"}) {
+  for (const char* prefix :
+       {"identity", "manifest-", "segment-", "cluster-uuid", "cluster-token", "peer-urls"}) {
     if (absl::StartsWith(name, prefix)) return true;
   }
   return false;

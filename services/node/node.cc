@@ -80,17 +80,24 @@ std::string ResolveClusterToken(const NodeOptions& options, const NodeIdentity& 
   }
   const std::string inherited =
       identity.running_cluster ? identity.running_cluster->cluster_token : "";
-  for (const std::string& token :
+  std::string token;
+  for (const std::string& candidate :
        {options.initial_cluster_token, recorded.value_or(""), inherited}) {
-    if (token.empty() || token == kDefaultClusterToken) continue;
-    if (token == recorded.value_or("")) return token;
-    if (const auto status = datadir::WriteClusterToken(env, options.data_dir, token);
-        !status.ok()) {
-      logger.Warn("cannot record the cluster token").With("error", status.message());
-    }
-    return token;
+    if (candidate.empty() || candidate == kDefaultClusterToken) continue;
+    token = candidate;
+    if (token != cluster::kLostClusterToken) break;
   }
-  return options.initial_cluster_token;
+  if (token.empty()) {
+    if (recorded.ok()) return options.initial_cluster_token;
+    token = std::string(cluster::kLostClusterToken);  // Keep the files, which may become readable.
+  } else if (const auto status = datadir::WriteClusterToken(env, options.data_dir, token);
+             !status.ok()) {
+    logger.Warn("cannot record the cluster token").With("error", status.message());
+  }
+  if (token == cluster::kLostClusterToken)
+    logger.Error(
+        "the cluster token is lost; set --initial-cluster-token to accept automatic joins");
+  return token;
 }
 
 datadir::DataDir::Options MakeDataDirOptions(const NodeOptions& options,

@@ -188,6 +188,10 @@ class AutoJoinServerCall final : public PreHandshakeCall<paxos::v1::AutoJoinRequ
                        {"replaced_id", member->replaced_id ? HexId(member->replaced_id) : ""}};
     const std::optional<ClusterUuid> uuid = ClusterUuid::Parse(request.cluster_uuid());
     if (!uuid || !*uuid) return Reject(absl::InvalidArgumentError("the cluster UUID is invalid"));
+    if (options().cluster_token == cluster::kLostClusterToken) {
+      return Reject(absl::PermissionDeniedError(
+          "the member has lost its cluster token; restart it with --initial-cluster-token"));
+    }
     // The releases that send no token cannot join from cluster version 4 on.
     if (request.has_cluster_token() && request.cluster_token() != options().cluster_token) {
       return Reject(

@@ -10,6 +10,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
+#include "services/cluster/interface/peer_info.h"
 #include "services/cluster/membership/member_attributes.h"
 #include "services/cluster/snapshot/state_recovery.h"
 #include "services/datadir/cluster_files.h"
@@ -261,7 +262,7 @@ absl::Status Survivor::Load() {
   report_.cluster = identity->cluster;
   const auto token = datadir::ReadClusterToken(ReadOnlyEnv(), options_.data_dir);
   if (!token.ok()) report_.problems.emplace_back(token.status().message());
-  report_.cluster_token = token.value_or("");
+  report_.cluster_token = token.value_or(std::string(cluster::kLostClusterToken));
   report_.self.id = identity->node;
   ASSIGN_OR_RETURN(const auto log,
                    storage::AcceptorLog::Open(ReadOnlyEnv(), {.dir = log_dir,

@@ -7,12 +7,17 @@
 #include <string>
 #include <vector>
 
+#include "absl/strings/string_view.h"
 #include "common/base/cluster_uuid.h"
 #include "common/base/ids.h"
 #include "common/net/url.h"
 #include "services/cluster/interface/member_change.h"
 
 namespace synod::cluster {
+
+// Takes the place of a cluster token that has been destroyed. A member with this token rejects all
+// automatic joins. No flag can contain the null character.
+inline constexpr absl::string_view kLostClusterToken("\0lost", 5);
 
 // The peer URLs of each member. A former member has no URLs, because it is no longer dialed.
 using PeerUrls = std::map<NodeId, std::vector<Url>>;

@@ -295,6 +295,24 @@ TEST_F(AutoJoinTest, MembersWithoutTokenFlagStillRequireClusterToken) {
   EXPECT_TRUE(AwaitReady({3}));
 }
 
+TEST_F(AutoJoinTest, MemberWithDestroyedTokenRejectsJoins) {
+  initial_members_ = {1};
+  ASSERT_NO_FATAL_FAILURE(Bootstrap({{"--initial-cluster-token", "ours"}}));
+  ASSERT_EQ(Stop(1), 0);
+  for (const char* name : {"/cluster-token", "/log/cluster-token"})
+    testing::WriteFile(data_dir(1) + name, "destroyed");
+  ASSERT_EQ(Ctl(1, {"recover", data_dir(1), "--data-dir", data_dir(4)}).exit_code, 0);
+  for (const auto& [dir, joiner] : {std::pair(1, 2), std::pair(4, 3)}) {
+    ASSERT_NO_FATAL_FAILURE(Bootstrap({{"--data-dir", data_dir(dir)}}));
+    Start(joiner);
+    ASSERT_TRUE(AwaitLog(joiner, "the member has lost its cluster token"));
+    ASSERT_EQ(Stop(1), 0);
+  }
+  ASSERT_NO_FATAL_FAILURE(Bootstrap({{"--initial-cluster-token", "ours"}}));
+  Start(2, {{"--initial-cluster-token", "ours"}});
+  EXPECT_TRUE(AwaitReady({2}));
+}
+
 TEST_F(AutoJoinTest, PruneWithoutQuorumSucceedsOnlyOnRequest) {
   ASSERT_NO_FATAL_FAILURE(Bootstrap());
   ASSERT_NO_FATAL_FAILURE(StartBalancer());

@@ -100,13 +100,16 @@ TEST_F(DataDirTest, KeepsStateAfterTransientReadError) {
   EXPECT_FALSE(fs::exists(dir_ / "state/DAMAGED"));
 }
 
-TEST_F(DataDirTest, ClusterTokenSurvivesAnyDamagedByte) {
+TEST_F(DataDirTest, ClusterTokenSurvivesLossOfOneFile) {
+  ASSERT_TRUE(Open().ok());
   storage::Env* const env = storage::Env::Posix();
   ASSERT_TRUE(datadir::WriteClusterToken(env, dir_.path(), "token").ok());
   for (uint64_t offset = 0; offset < fs::file_size(dir_ / "cluster-token"); ++offset) {
     ASSERT_TRUE(env->Open(dir_ / "cluster-token").value()->WriteAt(offset, "?").ok());
     EXPECT_EQ(datadir::ReadClusterToken(env, dir_.path()).value_or(""), "token");
   }
+  fs::remove(dir_ / "cluster-token");
+  EXPECT_EQ(datadir::ReadClusterToken(env, dir_.path()).value_or(""), "token");
 }
 
 TEST_F(DataDirTest, RetriesStateThatWasQuarantinedForReadError) {
