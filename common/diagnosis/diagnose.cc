@@ -199,6 +199,9 @@ void CheckLocalCondition(const std::string& name, const Condition& condition,
       return add(Kind::kMemberDamaged, kDegraded, name + " damaged",
                  value == 0 ? "its state must be rebuilt from an intact member"
                             : "no reachable member has a good copy of " + FormatValueCount(value));
+    case Condition::DAMAGED_FILES:
+      return add(Kind::kMemberDamaged, kDegraded, "damaged files on " + name,
+                 "its Paxos log or a metadata file has not been repaired yet");
     case Condition::FAILING_DISK:
       return add(Kind::kFailingDisk, kDegraded, "failing disk on " + name,
                  "damage keeps appearing, or repairs cannot be written");

@@ -107,6 +107,7 @@ groups:
       - alert: SynodMemberDamaged
         expr: |
           synod_condition_duration_seconds{job=~"synod-node.*", condition="damaged"} > 30
+            or synod_condition_duration_seconds{job=~"synod-node.*", condition="damaged_files"} > 30
         labels: { severity: critical }
         annotations:
           summary: A member has damage that it cannot repair.

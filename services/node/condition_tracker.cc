@@ -142,6 +142,7 @@ void ConditionTracker::ReadFaults(const HealthSample& sample, Readings& readings
   if (damage.recent_repairs > 0) {
     readings[{Condition::REPAIRED, {}}] = static_cast<double>(damage.recent_repairs);
   }
+  if (damage.has_damaged_files) readings[{Condition::DAMAGED_FILES, {}}] = 0;
   if (damage.is_disk_failing) readings[{Condition::FAILING_DISK, {}}] = 0;
 }
 

@@ -194,6 +194,9 @@ tests:
           job="synod-node", cluster="a", instance="n1", condition="damaged"}
         values: 0+15x60
       - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n2", condition="damaged_files"}
+        values: 0+15x60
+      - series: synod_condition_duration_seconds{
           job="synod-node", cluster="a", instance="n1", condition="failing_disk"}
         values: 0+15x60
       - series: synod_condition_duration_seconds{
@@ -212,6 +215,7 @@ tests:
           - { labels: '{alertname="SynodDamageRepaired", cluster="a", instance="n1"}', value: 1 }
           - { labels: '{alertname="SynodMemberStalled", cluster="a"}', value: 1 }
           - { labels: '{alertname="SynodMemberDamaged", cluster="a", instance="n1"}', value: 1 }
+          - { labels: '{alertname="SynodMemberDamaged", cluster="a", instance="n2"}', value: 1 }
 
   - name: other conditions must last for a minute
     interval: 15s

@@ -71,6 +71,10 @@ class StatusCall final : public UnaryCall<pb::StatusRequest, pb::StatusResponse>
     for (const kv::Alarm& alarm : view.Alarms(kv::AlarmType::kNone).response.alarms) {
       response_.add_errors(FormatAlarm(alarm));
     }
+    if (status.damage.is_state_damaged || status.damage.lost_values > 0 ||
+        status.damage.has_damaged_files) {
+      response_.add_errors("synod: member is damaged; run synodctl doctor");
+    }
     response_.mutable_downgradeinfo();  // Always empty because downgrades are not supported.
     FillHeader(view.revision(), response_.mutable_header());
     Complete(view.revision());

@@ -31,6 +31,7 @@ struct DamageReport {
   uint64_t scrubbed_bytes_total = 0;
   uint64_t scrub_passes_total = 0;  // Excludes the passes that could not read everything.
   bool is_draining = false;  // The state is damaged, and clients can use an intact member instead.
+  bool has_damaged_files = false;  // The log or a small file awaits repair. Reads are unaffected.
 
   // Returns true if another member would be a better leader.
   bool is_impaired() const { return is_state_damaged || lost_values > 0 || is_disk_failing; }

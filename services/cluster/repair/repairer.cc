@@ -85,6 +85,12 @@ void Repairer::RepairLog() {
     absl::MutexLock lock(&mutex_);
     CountRepairs(count);
   }
+  {
+    absl::MutexLock lock(&mutex_);
+    // The log writer gets one round to dismiss a suspicion.
+    totals_.has_damaged_files = (log_status_.needs_repair && previous.needs_repair) ||
+                                absl::IsDataLoss(small_files_status_);
+  }
   if (!log_status_.needs_repair) return;
   // While the state is damaged too, the log may hold the only good copy of a value.
   const DamageReport damage = report();

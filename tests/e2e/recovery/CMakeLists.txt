@@ -5,6 +5,7 @@ synod_e2e_test(corruption_test
 synod_e2e_test(damaged_files_test TIMEOUT 900 LOAD core LABELS faults)
 synod_e2e_test(failover_test LOAD core LABELS faults)
 synod_e2e_test(full_disk_test LOAD core LABELS faults)
+synod_e2e_test(scrubbed_files_test LOAD core LABELS faults)
 synod_e2e_test(hidden_failures_test
   SOURCES balancer_endpoint_test.cc bare_connection.cc checked_load.cc LOAD core LABELS faults)
 synod_e2e_test(leader_failover_test LOAD core LABELS faults)
