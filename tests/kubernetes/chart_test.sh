@@ -127,6 +127,32 @@ expect "$everything,$issuers" certificates 0 "kind: Issuer" 3 '"name":"one"' 1 '
 expect 'ipFamilies={IPv6},ipFamilyPolicy=SingleStack' node 4 'ipFamilies: ["IPv6"]' 4 SingleStack
 expect 'ipFamilies={IPv6}' balancer 1 'ipFamilies: ["IPv6"]'
 
+# In this copy of the chart, the hooks look up the cluster's objects in the values.
+cp -rL $chart "$work/chart"
+rm "$work/chart/values.schema.json"
+sed -Ei 's/lookup "[^"]+" "(\w+)" \S+ (\S+)/dig "\1" (\2 | default "all") dict $.Values.live/' \
+  "$work/chart/templates/prune.yaml"
+cat >> "$work/chart/values.yaml" << EOF
+live:
+  StatefulSet: { synod-node: { spec: { replicas: 3 }, status: { readyReplicas: 3 } } }
+  ConfigMap:
+    synod-unused-claims: { data: { revision: "0", a: "1", b: "1", c: "$(date +%s)", d: "1" } }
+  PersistentVolumeClaim:
+    all:
+      items:
+        - metadata: { name: data-synod-node-2, uid: a }
+        - metadata: { name: data-synod-node-3, uid: b }
+        - metadata: { name: data-synod-replica-0, uid: c }
+        - metadata: { name: data-other-synod-node-3, uid: d }
+EOF
+expect_hooks() { chart=$work/chart expect "$1" prune "${@:2}"; }
+expect_hooks nodes.replicas=3 1 "name: data-" 1 data-synod-node-3 1 ' c: "' \
+  1 pre-upgrade 0 no-quorum
+expect_hooks nodes.replicas=5 0 "name: data-" 0 ' b: "' 0 pre-upgrade
+expect_hooks nodes.replicas=1,jobs.claimRetentionHours=0 2 "name: data-" 1 ' a: "' 0 ' a: "1"'
+expect_hooks live.StatefulSet.synod-node.status.readyReplicas=2 0 "name: data-" 1 ' b: "1"'
+expect_hooks live.ConfigMap.synod-unused-claims.data.revision=7 0 "name: data-" 0 ' b: "1"'
+
 alerts=$(grep -c 'alert: ' deploy/monitoring/alerts.yaml)
 expect "$everything" monitoring "$alerts" "alert: " 2 'replacement: "synod/synod"' \
   1 "port: http-metrics" 1 "port: http-admin" 1 'grafana_dashboard: "1"'

@@ -114,9 +114,12 @@ expect_members() {
   echo "the cluster has $1 voter(s) and $2 read replica(s)"
 }
 
-expect_no_unused_claims() {
-  kubectl get pvc -o name | sed -n 's|.*/data-||p' | diff <(pods node,replica) - ||
-    fail "the claim of a removed member still exists"
+# has_unused_claims [POD...]: exactly these former pods still have a claim.
+has_unused_claims() {
+  local unused
+  unused=$(kubectl get pvc -o name | sed -n 's|.*/data-||p' | sort |
+    comm -23 - <(pods node,replica | sort) | xargs)
+  [ "$unused" = "$*" ]
 }
 
 # start_clients tls|password

@@ -91,12 +91,16 @@ step_lose_volume() {
 step_scale() {
   local before
   before=$(running_containers)
-  guide "Change the number of voters" 1
-  expect_members 5 0
-  move_leader synod-node-4
-  guide "Change the number of voters" 2
-  expect_members 3 0
-  expect_no_unused_claims
+  for _ in 1 2; do # The second round uses the claims of the removed members.
+    guide "Change the number of voters" 1
+    expect_members 5 0
+    move_leader synod-node-4
+    guide "Change the number of voters" 2
+    expect_members 3 0
+    await 120 has_unused_claims synod-node-3 synod-node-4
+  done
+  [ "$(find "$SYNOD_LAB_DIR/run/volumes" -path '*/removed-*/log/identity' | wc -l)" -ge 2 ] ||
+    fail "the data of the removed members is gone"
   expect_no_restart "$before"
   check_clients
 }
@@ -108,7 +112,10 @@ step_read_replicas() {
   expect_members 3 2
   set_values readReplicas.replicas=1
   expect_members 3 1
-  expect_no_unused_claims
+  await 120 has_unused_claims synod-node-3 synod-node-4 synod-replica-1
+  set_values jobs.claimRetentionHours=0
+  await 120 has_unused_claims
+  set_values jobs.claimRetentionHours=168
   expect_no_restart "$before"
   check_clients
 }

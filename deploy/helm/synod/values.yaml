@@ -128,6 +128,8 @@ jobs:
   alwaysPrune: false
   # Time for one attempt of that Job, which needs about 4 s per gigabyte and voter.
   pruneTimeoutSeconds: 120
+  # How long the claim of a removed member is kept. The first upgrade after that time deletes it.
+  claimRetentionHours: 168
   resources:
     requests: { cpu: 50m, memory: 64Mi }
     limits: { memory: 512Mi }
