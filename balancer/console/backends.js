@@ -2,7 +2,7 @@
 
 import { drainButton } from "./controls.js";
 import { badge, byId, html, note, render, strong } from "./dom.js";
-import { compareNames, formatCount, formatLatency, formatRate } from "./format.js";
+import { compareNames, displayState, formatCount, formatLatency, formatRate } from "./format.js";
 
 function identity({ name, address, zone, release }) {
   const details = [address !== name && address, zone && `zone ${zone}`, release];
@@ -48,7 +48,9 @@ export function renderBackends(state) {
     state.console_controls && ["Action", null, drainButton],
   ].filter(Boolean);
   const [, field] = columns.find(([label]) => label === order.label) ?? columns[0];
-  const backends = state.backends.filter(matchesFilter)
+  const backends = state.backends
+    .map(backend => ({ ...backend, state: displayState(state, backend) }))
+    .filter(matchesFilter)
     .sort((a, b) => order.direction * compare(a[field], b[field]));
   render(byId("backends"),
     html("thead", {}, html("tr", {}, columns.map(header))),

@@ -38,3 +38,11 @@ export function backendTone(state, name) {
   const index = state.backends.findIndex(backend => backend.name === name);
   return index < 0 ? "unknown" : `series-${index % SERIES_COLORS}`;
 }
+
+// Returns the state to display. A damaged member still receives calls, so the balancer regards it
+// as ready.
+export function displayState(state, backend) {
+  const isDamaged = state.diagnosis.problems.some(({ kind, member }) =>
+    member === backend.name && ["member_damaged", "failing_disk"].includes(kind));
+  return isDamaged && backend.state === "ready" ? "damaged" : backend.state;
+}

@@ -2,7 +2,7 @@
 
 import { badge, byId, html, note, render, strong } from "./dom.js";
 import {
-  formatCount, formatDateTime, formatLatency, formatPercent, formatRate, pluralize,
+  displayState, formatCount, formatDateTime, formatLatency, formatPercent, formatRate, pluralize,
 } from "./format.js";
 
 export function renderDiagnosis({ verdict, summary, problems }) {
@@ -31,7 +31,7 @@ function latencyFigure(label, p50, p99) {
 
 export function renderSummary(state) {
   const { backends, generic, leader, proxy } = state;
-  const ready = backends.filter(backend => backend.state === "ready").length;
+  const ready = backends.filter(backend => displayState(state, backend) === "ready").length;
   const down = backends.filter(backend => backend.state === "down").length;
   const errorShare = proxy.errors_per_second / proxy.calls_per_second || 0;
   render(byId("summary"),

@@ -2,7 +2,9 @@
 // arcs on the right connect the leader to the other members.
 
 import { badge, byId, html, note, render, strong, svg } from "./dom.js";
-import { backendTone, formatCount, formatPercent, formatRate, pluralize } from "./format.js";
+import {
+  backendTone, displayState, formatCount, formatPercent, formatRate, pluralize,
+} from "./format.js";
 
 const MAX_FLOW_WIDTH = 0.7;  // In rows.
 
@@ -38,7 +40,7 @@ function node(backend, share, state) {
         strong(backend.name),
         backend.leader && badge("leader", "info"),
         !state.generic && backend.role !== "voter" && badge(backend.role, "unknown"),
-        badge(backend.state)),
+        badge(displayState(state, backend))),
       note(describeProgress(backend, state))));
 }
 

@@ -98,6 +98,20 @@ class ConsoleTest(unittest.TestCase):
         is_dark = max(map(int, re.findall(r"\d+", background))) < 64
         self.assertEqual(is_dark, color_scheme == "dark")
 
+    def test_damaged_member_is_not_shown_as_ready(self):
+        self.start(["n1", "n2"])
+        node = self.nodes["n2"]
+        node.kill()
+        node.flags.append("--scrub-interval=100ms")
+        node.start()
+        node.wait_until_ready()
+        (node.data_dir / "log/identity-copy.tmp/obstacle").mkdir(parents=True)  # Blocks the repair.
+        (node.data_dir / "log/identity-copy").unlink()
+        self.expect("#topology", "n2 (leader )?damaged")
+        self.expect("#backends", "n1 .* ready .* n2 .* damaged")
+        self.expect("#summary", "1 of 2")
+        self.check_page("damaged")
+
     def test_follows_cluster_from_healthy_to_no_quorum(self):
         names = ["n1", "n2", _HOSTILE_NAME]
         self.start(names, "--retry-max-wait=1s")
