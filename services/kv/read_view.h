@@ -40,6 +40,8 @@ struct ReadLimits {
   size_t max_response_bytes =
       std::numeric_limits<size_t>::max();  // A larger response fails with kResponseTooLarge.
   std::string* lost_key = nullptr;         // If not null, receives the key whose value is lost.
+  // If false, a damaged value fails the read with kCancelled, because a repair waits for peers.
+  bool may_repair = true;
 };
 
 // An immutable view of the store as it was after one call to StateMachine::Apply(). A view prevents

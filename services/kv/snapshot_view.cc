@@ -29,6 +29,11 @@ class CancellableVersions final : public Versions {
   CancellableVersions(const Versions& versions, IsCancelled is_cancelled,
                       std::string* lost_key = nullptr)
       : versions_(versions), is_cancelled_(is_cancelled), lost_key_(lost_key) {}
+  CancellableVersions(const Versions& versions, const ReadLimits& limits)
+      : versions_(versions),
+        is_cancelled_(limits.is_cancelled),
+        lost_key_(limits.lost_key),
+        may_repair_(limits.may_repair) {}
 
   absl::StatusOr<bool> GetNewest(absl::string_view key, std::string* bytes) const override {
     return versions_.GetNewest(key, bytes);
@@ -63,6 +68,7 @@ class CancellableVersions final : public Versions {
 
   absl::StatusOr<std::string> RepairValue(const DamagedValue& value,
                                           bool must_wait) const override {
+    if (!may_repair_) return absl::CancelledError("the read needs a repair");
     absl::StatusOr<std::string> copy = versions_.RepairValue(value, must_wait);
     if (!copy.ok() && lost_key_ != nullptr) *lost_key_ = value.id.key;
     return copy;
@@ -95,6 +101,7 @@ class CancellableVersions final : public Versions {
   const Versions& versions_;
   const IsCancelled is_cancelled_;
   std::string* const lost_key_;
+  const bool may_repair_ = true;
   mutable int64_t visited_key_count_ = 0;  // Keys visited by all walks of this read.
 };
 
@@ -125,7 +132,7 @@ class SnapshotView final : public ReadView {
   ReadResult<RangeResponse> Range(const RangeRequest& request, ReadLimits limits,
                                   KeyValueSink sink) const override {
     if (const Error error = CheckReadable(request); error != Error::kNone) return {error, {}};
-    const CancellableVersions versions(versions_, limits.is_cancelled, limits.lost_key);
+    const CancellableVersions versions(versions_, limits);
     RequestBudget budget(limits.max_response_bytes);
     return ToReadResult(ExecuteRange(versions, request, state_.revision, budget, sink), budget);
   }
@@ -134,7 +141,7 @@ class SnapshotView final : public ReadView {
                                        RangeSinks sinks) const override {
     if (const Error error = CheckReadable(cursor.request); error != Error::kNone)
       return {error, {}};
-    const CancellableVersions versions(versions_, limits.is_cancelled, limits.lost_key);
+    const CancellableVersions versions(versions_, limits);
     RequestBudget budget(limits.max_response_bytes);
     return ToReadResult(kv::BeginRange(versions, state_.revision, budget, sinks, cursor), budget);
   }
@@ -157,7 +164,7 @@ class SnapshotView final : public ReadView {
 
   ReadResult<TxnResponse> Txn(const TxnRequest& request, ReadLimits limits) const override {
     if (!is_readable_) return {Error::kUnreadable, {}};
-    const CancellableVersions versions(versions_, limits.is_cancelled, limits.lost_key);
+    const CancellableVersions versions(versions_, limits);
     RequestBudget inline_budget(limits.max_response_bytes);
     RequestBudget budget(/*max_response_bytes=*/0);
     budget.DeferReadsBeyond(&inline_budget);
@@ -174,7 +181,7 @@ class SnapshotView final : public ReadView {
                                               const std::optional<CompareHints>& previous,
                                               ReadLimits limits) const override {
     if (!is_readable_) return {Error::kUnreadable, {}};
-    const CancellableVersions versions(versions_, limits.is_cancelled, limits.lost_key);
+    const CancellableVersions versions(versions_, limits);
     RequestBudget budget(limits.max_response_bytes);
     CompareHints hints{.revision = state_.revision};
     CompareEvaluator evaluator(versions, budget);
@@ -189,7 +196,7 @@ class SnapshotView final : public ReadView {
     if (revision <= 0) revision = state_.revision;
     if (revision < state_.compact_revision) return {Error::kCompacted, {}};
     if (revision > state_.revision) return {Error::kFutureRevision, {}};
-    const CancellableVersions versions(versions_, limits.is_cancelled, limits.lost_key);
+    const CancellableVersions versions(versions_, limits);
     const absl::StatusOr<uint32_t> hash = HashStore(versions, {state_.compact_revision, revision});
     if (!hash.ok()) return {ToReadError(hash.status()), {}};
     return {Error::kNone, {*hash, state_.compact_revision, revision}};
@@ -280,7 +287,7 @@ class SnapshotView final : public ReadView {
   }
 
   ReadResult<std::vector<std::string>> KeysOfLease(int64_t id, ReadLimits limits) const override {
-    const CancellableVersions versions(versions_, limits.is_cancelled, limits.lost_key);
+    const CancellableVersions versions(versions_, limits);
     RequestBudget budget(limits.max_response_bytes);
     std::vector<std::string> keys;
     const absl::Status status = WalkLeaseKeys(versions, id, [&](absl::string_view key) {

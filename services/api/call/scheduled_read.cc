@@ -121,7 +121,8 @@ void ScheduledRead::FailOrRestart(kv::Error error) {
   const bool is_too_large = error == kv::Error::kResponseTooLarge;
   const bool was_stopped = error == kv::Error::kCancelled;
   if (is_small() && (is_too_large || was_stopped) && !IsAbandoned()) {
-    kind_ = kind_ == ReadKind::kShortRange ? ReadKind::kRange : ReadKind::kLarge;
+    const bool needs_only_thread = kind_ == ReadKind::kShortRange || (is_on_loop() && was_stopped);
+    kind_ = needs_only_thread ? ReadKind::kRange : ReadKind::kLarge;
     return Dispatch();
   }
   if (was_stopped && call_.backend().Now() >= time_limit()) call_.RecordLimit(Limit::kReadDuration);
@@ -138,7 +139,7 @@ void ScheduledRead::FailWith(group::Failure failure) {
 
 kv::ReadLimits ScheduledRead::limits() const {
   return {is_cancelled_, is_small() ? kMaxSmallResponseBytes : call_.options().memory.one_read(),
-          &lost_key_};
+          &lost_key_, /*may_repair=*/!is_on_loop()};
 }
 
 MonotonicTime ScheduledRead::time_limit() const {

@@ -2,6 +2,7 @@
 // thread for the kind of read, and authorizes the client. A read starts as a "small" read with
 // tight limits on its duration and response size, so that it cannot delay other clients. A read
 // that exceeds those limits is restarted as a "large" read (see core/large_reads.h).
+// A read that finds a damaged value on the event loop is restarted on a thread pool.
 //
 // Thread safety: used by one thread at a time.
 #ifndef SYNOD_SERVICES_API_CALL_SCHEDULED_READ_H_
@@ -95,6 +96,7 @@ class ScheduledRead {
     const ScheduledRead& read;
   };
 
+  bool is_on_loop() const { return kind_ == ReadKind::kPoint || kind_ == ReadKind::kShortRange; }
   void AwaitView(bool linearizable, ReadKind kind, NextStep next_step);
   void Dispatch();
   void RunShortRange();

@@ -327,8 +327,9 @@ class TxnCall final : public MutationCall<pb::TxnRequest, pb::TxnResponse> {
  private:
   void Read(const kv::ReadView& view) override {
     if (is_applied()) return MutationCall::Read(view);
-    auto [error, result] =
-        view.Txn(txn_, {reader().limits().is_cancelled, kMinChargedResponseBytes});
+    kv::ReadLimits limits = reader().limits();
+    limits.max_response_bytes = kMinChargedResponseBytes;
+    auto [error, result] = view.Txn(txn_, limits);
     if (error != kv::Error::kNone) return reader().FailOrRestart(error);
     const std::vector<kv::DeferredRead> reads = DeferredReadsOf(result);
     ToProto(std::move(result), view.revision(), response_);

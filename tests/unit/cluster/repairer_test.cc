@@ -128,6 +128,14 @@ TEST_F(RepairerTest, ReadRepairsValueInPlace) {
   EXPECT_EQ(repairer_.report().recent_repairs, 1u);
 }
 
+TEST_F(RepairerTest, ReadThatMustNotBlockContactsNoPeer) {
+  Damage(ValueOf("a"));
+  const auto never = [] { return false; };
+  EXPECT_EQ(state_.View()->Range({.key = "a"}, {.is_cancelled = never, .may_repair = false}).error,
+            kv::Error::kCancelled);
+  EXPECT_EQ(fetch_count_, 0);
+}
+
 TEST_F(RepairerTest, RetriesLostValueWithBackoff) {
   Damage(ValueOf("a"));
   peers_.clear();
