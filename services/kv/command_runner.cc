@@ -137,6 +137,12 @@ absl::StatusOr<Result> CommandRunner::Handle(const TxnRequest& request) {
     RETURN_IF_ERROR(evaluator.UseHints(*header_->compare_hints, bounds()));
     budget.for_reads().ChargeKeys(rules_.max_inline_result_keys);
   }
+  if (header_->value_checks && rules_.honors_allowance) {
+    const ValueDependencies dependencies = FindValueDependencies(request);
+    evaluator.UseValueChecks(*header_->value_checks, dependencies, bounds());
+    if (!dependencies.sorts.empty())
+      budget.for_reads().ChargeKeys(rules_.max_inline_result_keys + 1);
+  }
   ASSIGN_OR_RETURN(const TxnPath path, ChooseBranches(request, evaluator));
   if (allowance.error() != Error::kNone) return Reject(Error::kAllowanceExceeded);
   if (budget.error() != Error::kNone) return Reject(budget.error());

@@ -14,6 +14,7 @@
 #include "common/etcd/metadata.h"
 #include "services/api/core/error_table.h"
 #include "services/kv/auth/access.h"
+#include "services/kv/check_values.h"
 #include "services/kv/command/validate.h"
 #include "services/kv/dedup/request_id.h"
 
@@ -34,24 +35,6 @@ constexpr int kMaxAllowanceDoublings = 3;
 constexpr size_t kMaxCountedLeaseBytes = 512 << 10;
 constexpr absl::Duration kMaxLeaseCountTime = absl::Milliseconds(20);
 constexpr int64_t kRevokedKeysPerOperation = 8;
-
-// Appends the ranges whose values the transaction compares or sorts (kv::ValueUse::kDecision).
-void FindDecidingRanges(const kv::TxnRequest& txn, std::vector<kv::RangeRequest>& ranges) {
-  for (const kv::Compare& compare : txn.compare) {
-    if (compare.target == kv::CompareTarget::kValue)
-      ranges.push_back({.key = compare.key, .range_end = compare.range_end});
-  }
-  for (const auto* branch : {&txn.success, &txn.failure}) {
-    for (const kv::Operation& operation : *branch) {
-      if (const auto* nested = std::get_if<kv::TxnRequest>(&operation))
-        FindDecidingRanges(*nested, ranges);
-      const auto* range = std::get_if<kv::RangeRequest>(&operation);
-      if (range != nullptr && range->sort_target == kv::SortTarget::kValue)
-        ranges.push_back(
-            {.key = range->key, .range_end = range->range_end, .revision = range->revision});
-    }
-  }
-}
 
 }  // namespace
 
@@ -136,39 +119,33 @@ void WriteSubmitter::Schedule(kv::Request request) {
         absl::StrCat("synod: key is too long (", key_bytes, " bytes, limit ", kv::kMaxKeyBytes,
                      "); move the excess data into the value")));
   }
-  if (const auto* txn = std::get_if<kv::TxnRequest>(&request)) {
-    std::vector<kv::RangeRequest> ranges;
-    FindDecidingRanges(*txn, ranges);
-    if (!ranges.empty()) return CheckValues(std::move(request), std::move(ranges));
-  }
-  Enqueue(std::move(request));
+  header_.value_checks.reset();
+  const auto* txn = std::get_if<kv::TxnRequest>(&request);
+  if (txn == nullptr) return Enqueue(std::move(request));
+  const kv::ValueDependencies values = kv::FindValueDependencies(*txn);
+  if (values.empty()) return Enqueue(std::move(request));
+  const bool is_point_read =
+      values.sorts.empty() && values.compares.size() == 1 && values.compares[0]->range_end.empty();
+  CheckValues(std::move(request), is_point_read ? ReadKind::kPoint : ReadKind::kRange);
 }
 
-void WriteSubmitter::CheckValues(kv::Request request, std::vector<kv::RangeRequest> ranges,
-                                 bool is_large_read) {
-  const bool is_point_read = !is_large_read && ranges.size() == 1 && kv::IsPointRead(ranges[0]);
-  auto check = [this, is_large_read, request = std::move(request),
-                ranges = std::move(ranges)]() mutable {
+void WriteSubmitter::CheckValues(kv::Request request, ReadKind kind) {
+  auto check = [this, kind, request = std::move(request)]() mutable {
     const MonotonicTime end =
-        is_large_read ? deadline_.value() : call_.backend().Now() + kMaxSmallCompareTime;
+        kind == ReadKind::kLarge ? deadline_.value() : call_.backend().Now() + kMaxSmallCompareTime;
     const auto is_late = [&] { return call_.backend().Now() >= end; };
     std::string lost_key;
-    for (; !ranges.empty() && !is_late(); ranges.pop_back()) {
-      const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
-      // A future revision may exist by the time the command is applied.
-      ranges.back().revision = std::min(ranges.back().revision, view->revision());
-      const auto result =
-          view->Range(ranges.back(), {.is_cancelled = is_late, .lost_key = &lost_key},
-                      [](const kv::KeyValueView&) {});
-      if (result.error == kv::Error::kUnreadable) return owner_.Fail(UnreadableError(lost_key));
-      if (result.error == kv::Error::kCancelled) break;
-    }
-    if (ranges.empty()) return Enqueue(std::move(request));
-    if (is_large_read) return FailWith(group::Failure::kOverloaded);
-    CheckValues(std::move(request), std::move(ranges), /*is_large_read=*/true);
+    auto [error, checks] = kv::CheckValues(
+        *call_.backend().View(), kv::FindValueDependencies(std::get<kv::TxnRequest>(request)),
+        {.is_cancelled = is_late, .lost_key = &lost_key, .may_repair = kind != ReadKind::kPoint});
+    header_.value_checks = std::move(checks);
+    if (error == kv::Error::kNone) return Enqueue(std::move(request));
+    if (error != kv::Error::kCancelled) return owner_.Fail(UnreadableError(lost_key));
+    if (kind == ReadKind::kLarge) return FailWith(group::Failure::kOverloaded);
+    CheckValues(std::move(request), kind == ReadKind::kPoint ? ReadKind::kRange : ReadKind::kLarge);
   };
-  if (is_point_read) return check();
-  PostRead(std::move(check), is_large_read);
+  if (kind == ReadKind::kPoint) return check();
+  PostRead(std::move(check), kind == ReadKind::kLarge);
 }
 
 void WriteSubmitter::PostRead(std::function<void()> read, bool is_large_read) {

@@ -12,11 +12,11 @@
 #include <functional>
 #include <optional>
 #include <utility>
-#include <vector>
 
 #include "absl/status/status.h"
 #include "services/api/call/admitted_call.h"
 #include "services/api/call/call_deadline.h"
+#include "services/api/call/scheduled_read.h"
 #include "services/api/core/phases.h"
 #include "services/group/requests/outcome.h"
 #include "services/kv/command/command.h"
@@ -81,9 +81,8 @@ class WriteSubmitter {
   // fails with the alarm's error. Must be called after a linearizable read.
   void HandleRetryDuringNoSpaceAlarm(kv::Request request);
   void Schedule(kv::Request request);
-  // Rejects a transaction that depends on a lost value, because no replica could apply it.
-  void CheckValues(kv::Request request, std::vector<kv::RangeRequest> ranges,
-                   bool is_large_read = false);
+  // Runs kv::CheckValues() as a read of `kind`, which is kPoint, kRange or kLarge.
+  void CheckValues(kv::Request request, ReadKind kind);
   void Enqueue(kv::Request request);
   void PostRead(std::function<void()> read, bool is_large_read);
   // Gives a revocation an allowance for the keys that its lease has now, so that it usually needs

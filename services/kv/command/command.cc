@@ -25,6 +25,7 @@ constexpr uint8_t kSessionTag = kHeaderTagBit | 5;
 constexpr uint8_t kClientHashTag = kHeaderTagBit | 6;
 constexpr uint8_t kCompareAllowanceTag = kHeaderTagBit | 7;
 constexpr uint8_t kCompareHintsTag = kHeaderTagBit | 8;
+constexpr uint8_t kValueChecksTag = kHeaderTagBit | 9;
 
 constexpr size_t kTypicalCommandBytes = 255;
 
@@ -80,6 +81,16 @@ class Encoder final : public FieldWriter<RequestKinds> {
         AppendBytes(hints, failure.key);
       }
       WriteField(kCompareHintsTag, hints);
+    }
+    if (header.value_checks) {
+      std::string checks;
+      AppendFixed(checks, static_cast<uint64_t>(header.value_checks->revision));
+      for (const ValueChecks::Run& run : header.value_checks->runs) {
+        AppendFixed(checks, run.index);
+        AppendBytes(checks, run.first_key);
+        AppendFixed(checks, static_cast<uint8_t>(run.outcome));
+      }
+      WriteField(kValueChecksTag, checks);
     }
   }
 
@@ -142,6 +153,7 @@ class Decoder final : public FieldReader<RequestKinds> {
         Expect(field.done() && header.allowance != 0);
       }
       if (tag == kCompareHintsTag) ReadHints(field, header.compare_hints.emplace());
+      if (tag == kValueChecksTag) ReadValueChecks(field, header.value_checks.emplace());
       last_tag = tag;
     }
   }
@@ -154,6 +166,18 @@ class Decoder final : public FieldReader<RequestKinds> {
       hints.failures.push_back({index, std::string(field.ReadBytes())});
     }
     Expect(field.ok() && hints.revision > 0);
+  }
+
+  void ReadValueChecks(ByteReader field, ValueChecks& checks) {
+    checks.revision = static_cast<Revision>(field.ReadFixed<uint64_t>());
+    while (field.ok() && !field.done()) {
+      ValueChecks::Run& run = checks.runs.emplace_back();
+      run.index = field.ReadFixed<uint32_t>();
+      run.first_key = std::string(field.ReadBytes());
+      run.outcome = static_cast<ValueChecks::Outcome>(field.ReadFixed<uint8_t>());
+      Expect(run.outcome <= ValueChecks::Outcome::kUnknown);
+    }
+    Expect(field.ok() && checks.revision > 0 && std::ranges::is_sorted(checks.runs));
   }
 
   uint8_t PeekByte() const { return ByteReader(reader_.remaining()).ReadFixed<uint8_t>(); }

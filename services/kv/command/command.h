@@ -74,6 +74,10 @@ struct CommandHeader {
   // unless the allowance applies.
   std::optional<CompareHints> compare_hints{};
 
+  // Set if a transaction compares or sorts values. One that sorts them then defers all of its
+  // ranges. Ignored before cluster version 4.
+  std::optional<ValueChecks> value_checks{};
+
   bool is_deduplicated() const { return session || !request_id.empty(); }
 
   // Returns true if the cluster itself issued the command. Such commands bypass authorization.

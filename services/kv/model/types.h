@@ -137,6 +137,25 @@ struct CompareHints {
   friend bool operator==(const CompareHints&, const CompareHints&) = default;
 };
 
+// The outcomes that the value comparisons of a transaction had at `revision`, for each key and in
+// all branches. Replicas use them instead of reading the values, which may be lost by then.
+struct ValueChecks {
+  enum class Outcome : uint8_t { kHolds, kFails, kUnknown };
+  // Applies up to the start of the next run, even if that is in a later comparison.
+  struct Run {
+    uint32_t index = 0;  // position in ValueDependencies::compares (read/compares.h)
+    std::string first_key{};
+    Outcome outcome = Outcome::kHolds;
+
+    friend auto operator<=>(const Run&, const Run&) = default;
+  };
+
+  Revision revision = 0;
+  std::vector<Run> runs{};  // sorted; everything before the first run holds
+
+  friend bool operator==(const ValueChecks&, const ValueChecks&) = default;
+};
+
 struct TxnRequest;
 using Operation = std::variant<RangeRequest, PutRequest, DeleteRangeRequest, TxnRequest>;
 

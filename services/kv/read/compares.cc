@@ -1,7 +1,9 @@
 #include "services/kv/read/compares.h"
 
 #include <algorithm>
+#include <iterator>
 #include <utility>
+#include <variant>
 
 #include "common/base/status_macros.h"
 
@@ -32,14 +34,57 @@ bool CompareHolds(const Compare& compare, const Version& version) {
     case CompareTarget::kMod:
       return CompareHolds(compare.result, version.mod_revision(), compare.number);
     case CompareTarget::kValue:
-      return CompareHolds(compare.result, version.value, absl::string_view(compare.value));
+      return HoldsForValue(compare, version.value);
     case CompareTarget::kLease:
       return CompareHolds(compare.result, version.lease, compare.number);
   }
   return false;
 }
 
+void AddValueDependencies(const TxnRequest& txn, ValueDependencies& dependencies) {
+  for (const Compare& compare : txn.compare) {
+    if (compare.target == CompareTarget::kValue) dependencies.compares.push_back(&compare);
+  }
+  for (const auto* branch : {&txn.success, &txn.failure}) {
+    for (const Operation& operation : *branch) {
+      if (const auto* nested = std::get_if<TxnRequest>(&operation))
+        AddValueDependencies(*nested, dependencies);
+      const auto* range = std::get_if<RangeRequest>(&operation);
+      if (range != nullptr && range->sort_target == SortTarget::kValue)
+        dependencies.sorts.push_back(range);
+    }
+  }
+}
+
+ValueChecks::Outcome RecordedOutcome(const ValueChecks& checks, uint32_t index,
+                                     absl::string_view key) {
+  const auto next = std::ranges::partition_point(checks.runs, [&](const ValueChecks::Run& run) {
+    return run.index < index || (run.index == index && run.first_key <= key);
+  });
+  return next == checks.runs.begin() ? ValueChecks::Outcome::kHolds : std::prev(next)->outcome;
+}
+
 }  // namespace
+
+ValueDependencies FindValueDependencies(const TxnRequest& txn) {
+  ValueDependencies dependencies;
+  AddValueDependencies(txn, dependencies);
+  return dependencies;
+}
+
+bool HoldsForValue(const Compare& compare, absl::string_view value) {
+  return CompareHolds(compare.result, value, absl::string_view(compare.value));
+}
+
+void CompareEvaluator::UseValueChecks(const ValueChecks& checks,
+                                      const ValueDependencies& dependencies,
+                                      RevisionBounds bounds) {
+  if (checks.revision > bounds.revision) return;
+  checks_ = &checks;
+  compact_revision_ = bounds.compact_revision;
+  uint32_t index = 0;
+  for (const Compare* compare : dependencies.compares) check_indexes_[compare] = index++;
+}
 
 // Only puts are charged, because replicas may record the same delete in different ways.
 absl::Status CompareEvaluator::UseHints(const CompareHints& hints, RevisionBounds bounds) {
@@ -98,9 +143,9 @@ absl::StatusOr<CompareEvaluator::Scan> CompareEvaluator::ScanKeys(
       return key != old_failed_key;
     if (compare.target != CompareTarget::kValue)
       return budget_.ChargeKeys(1) && CompareHolds(compare, version);
-    status = values.Fetch(key, &version);
-    return status.ok() && budget_.ChargeRead(version.value.size()) &&
-           CompareHolds(compare, version);
+    const absl::StatusOr<bool> holds = CompareValue(compare, key, version, values);
+    status = holds.status();
+    return holds.value_or(false);
   };
   const auto walk = [&](KeyRange range) -> absl::Status {
     RETURN_IF_ERROR(
@@ -126,6 +171,37 @@ absl::StatusOr<CompareEvaluator::Scan> CompareEvaluator::ScanKeys(
   if (scan.has_keys) return scan;
   ASSIGN_OR_RETURN(scan.has_keys, HasLiveKey(SpanOf(range)));
   return scan;
+}
+
+absl::StatusOr<bool> CompareEvaluator::CompareValue(const Compare& compare, absl::string_view key,
+                                                    Version version, ValueReader& values) {
+  using Outcome = ValueChecks::Outcome;
+  const Outcome outcome = HasCheckedValue(key, version, values)
+                              ? RecordedOutcome(*checks_, check_indexes_.at(&compare), key)
+                              : Outcome::kUnknown;
+  ASSIGN_OR_RETURN(const size_t value_bytes, values.SizeOf(key, &version));
+  if (!budget_.ChargeRead(value_bytes)) return false;
+  if (outcome != Outcome::kUnknown) return outcome == Outcome::kHolds;
+  RETURN_IF_ERROR(values.Fetch(key, &version));
+  return CompareHolds(compare, version);
+}
+
+bool CompareEvaluator::HasCheckedValue(absl::string_view key, Version version,
+                                       ValueReader& values) const {
+  if (checks_ == nullptr) return false;
+  if (version.mod_revision() <= checks_->revision) return true;
+  // A put with `ignore_value` keeps the address. Only a damaged value is worth the search.
+  if (version.value_address.empty() || checks_->revision < compact_revision_ ||
+      values.FetchLocal(key, &version).ok()) {
+    return false;
+  }
+  bool is_same = false;
+  const absl::Status status =
+      WalkLiveKeys(versions_, {key, {}}, {.read_bound = ReadBoundAfter(checks_->revision)},
+                   [&](absl::string_view, const Version& checked) {
+                     return is_same = checked.value_address == version.value_address;
+                   });
+  return status.ok() && is_same;
 }
 
 absl::StatusOr<bool> CompareEvaluator::HasLiveKey(Span span) {

@@ -15,12 +15,26 @@
 #include <vector>
 
 #include "absl/container/btree_set.h"
+#include "absl/container/flat_hash_map.h"
 #include "absl/status/statusor.h"
 #include "services/kv/model/request_budget.h"
 #include "services/kv/model/types.h"
 #include "services/kv/mvcc/versions.h"
 
 namespace synod::kv {
+
+// The parts of a transaction that depend on the contents of values, in all branches. The order is
+// part of the command format. The pointers point into the transaction.
+struct ValueDependencies {
+  std::vector<const Compare*> compares;
+  std::vector<const RangeRequest*> sorts;
+
+  bool empty() const { return compares.empty() && sorts.empty(); }
+};
+ValueDependencies FindValueDependencies(const TxnRequest& txn);
+
+// Returns whether a comparison of values holds for a key that has `value`.
+bool HoldsForValue(const Compare& compare, absl::string_view value);
 
 // Used for one transaction, including its nested transactions.
 class CompareEvaluator {
@@ -32,6 +46,11 @@ class CompareEvaluator {
   // Reuses an earlier evaluation of the same transaction, unless the history since then is
   // compacted or very long. Must precede Evaluate(). `hints` must outlive the evaluator.
   absl::Status UseHints(const CompareHints& hints, RevisionBounds bounds);
+
+  // Avoids reading the values that `checks` covers, without changing any result or charge. Must
+  // precede Evaluate(). `checks` must outlive the evaluator.
+  void UseValueChecks(const ValueChecks& checks, const ValueDependencies& dependencies,
+                      RevisionBounds bounds);
 
   // Appends the failed comparisons to `*failures`, and charges them to the budget as a response.
   void RecordFailures(std::vector<CompareHints::Failure>* failures) { failures_ = failures; }
@@ -49,6 +68,10 @@ class CompareEvaluator {
   // `old_failed_key` is the key that the hints name for this comparison, or empty.
   absl::StatusOr<Scan> ScanKeys(const Compare& compare, absl::string_view old_failed_key);
   absl::StatusOr<bool> HasLiveKey(Span span);
+  absl::StatusOr<bool> CompareValue(const Compare& compare, absl::string_view key, Version version,
+                                    ValueReader& values);
+  // Returns true if `version` is known to have the value that `key` had when it was checked.
+  bool HasCheckedValue(absl::string_view key, Version version, ValueReader& values) const;
 
   const Versions& versions_;
   RequestBudget& budget_;
@@ -58,6 +81,10 @@ class CompareEvaluator {
   const CompareHints* hints_ = nullptr;
   absl::btree_set<std::string> written_keys_;  // the keys put after the revision of the hints
   KeySet empty_keys_;                          // where HasLiveKey() has found none
+
+  const ValueChecks* checks_ = nullptr;
+  absl::flat_hash_map<const Compare*, uint32_t> check_indexes_;
+  Revision compact_revision_ = 0;
 };
 
 }  // namespace synod::kv

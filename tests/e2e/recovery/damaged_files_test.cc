@@ -265,8 +265,10 @@ TEST_F(DamagedFilesTest, EveryKindOfReadRepairsValueWithoutClientError) {
   ExpectRepairedBy(DamageValue(node, Key(1)), [&] { ExpectGet(Key(1)); });
   ExpectRepairedBy(DamageValue(node, Key(kKeyCount - 1)), [&] { ExpectList(); });
   ExpectRepairedBy(DamageValue(node, Key(2)), [&] { cluster_->SaveBackup(); });
-  ExpectRepairedBy(DamageValue(node, Key(3)), [&] { ExpectComparisonSucceeds(Key(3)); });
   EXPECT_EQ(CodeAndMessage(client_->Put("last", ValueOf("last"), kTimeout)), kOk);
+  unrelated_watches.clear();
+  client_.emplace(cluster_->endpoint(node));  // Only the proposer reads a compared value.
+  ExpectRepairedBy(DamageValue(node, Key(3)), [&] { ExpectComparisonSucceeds(Key(3)); });
   ExpectEqualHashes();
 }
 
@@ -485,8 +487,8 @@ TEST_F(DamagedFilesTest, RecoveryContinuesAfterLoggedComparisonOfLostValue) {
   EXPECT_THAT(Synodctl({"recover", cluster_->data_dir(1), "--dry-run"}).error,
               AllOf(HasSubstr(Key(1)), HasSubstr(kSkipFlag)));
   ASSERT_NO_FATAL_FAILURE(StartAndAwait(1, {"--force-new-cluster", kSkipFlag}));
-  EXPECT_THAT(cluster_->LogOf(1), HasSubstr("may take the wrong branch"));
   client_.emplace(cluster_->endpoint(1));
+  ExpectGet("compared/" + Key(1));
   ExpectGet("later");
   ExpectList(kKeyCount - 1);
 }

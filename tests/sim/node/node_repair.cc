@@ -2,6 +2,10 @@
 //
 // A simulated thread cannot block. A request for a value therefore completes at once, and an
 // applier that has to keep waiting for a value stays blocked until its process is restarted.
+#include <algorithm>
+#include <limits>
+
+#include "services/kv/read/compares.h"
 #include "tests/sim/node/node.h"
 #include "tests/sim/node/repair_checks.h"
 
@@ -10,6 +14,23 @@ namespace {
 
 constexpr absl::Duration kMeanRestartDelay = absl::Milliseconds(200);
 const absl::Duration kMeanBlockedTime = absl::Seconds(1.5);
+
+// Returns the revision through which the commands after `applied` need no value.
+kv::Revision CheckedRevision(const storage::AcceptorLog& log, Slot applied) {
+  const auto slots = log.ReadAbove(applied);
+  if (!slots.ok()) return 0;
+  kv::Revision revision = std::numeric_limits<kv::Revision>::max();
+  for (const paxos::AcceptedValue& slot : *slots) {
+    for (const paxos::CommandView& view : slot.value.Commands()) {
+      const kv::Command command = kv::DecodeCommand(view.payload).value_or(kv::Command());
+      const auto* txn = std::get_if<kv::TxnRequest>(&command.request);
+      if (txn == nullptr || kv::FindValueDependencies(*txn).empty()) continue;
+      revision =
+          std::min(revision, command.header.value_checks.value_or(kv::ValueChecks()).revision);
+    }
+  }
+  return revision;
+}
 
 }  // namespace
 
@@ -56,7 +77,10 @@ void Node::RestoreLostValues() {
     const Node& peer = NodeOf(member.id);
     if (&peer == this || CanCall(peer, election_timeout())) sources.push_back(&peer.state());
   }
+  const kv::Revision checked =
+      CheckedRevision(*replica_group().deps().log, state().machine->applied());
   for (const auto& [version, address] : damaged_values) {
+    if (version.position.revision <= checked) continue;  // Must not block the applier.
     if (!HasGoodCopy(sources, version)) FaultyEngine::Of(state()).RestoreValue(address);
   }
 }

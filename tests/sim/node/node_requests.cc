@@ -2,6 +2,7 @@
 // that verify that the simulator's checks catch them (see "Injected bugs" in docs/testing.md).
 #include <utility>
 
+#include "services/kv/check_values.h"
 #include "services/kv/command/command.h"
 #include "tests/sim/node/node.h"
 
@@ -31,6 +32,18 @@ paxos::CommandId Node::Write(kv::Command command, WriteCallback done) {
     return {};
   }
   if (IsInjected(Bug::kForgetRequestIds)) command.header.request_id.clear();
+  // Mirrors api::WriteSubmitter.
+  const auto* txn = std::get_if<kv::TxnRequest>(&command.request);
+  const auto values = txn != nullptr ? kv::FindValueDependencies(*txn) : kv::ValueDependencies();
+  if (!values.empty() && options_.bug != Bug::kCompareLostValue) {
+    auto [error, checks] =
+        kv::CheckValues(*state().machine->View(), values, {[] { return false; }});
+    if (error != kv::Error::kNone) {
+      done({Outcome::kRejected, {}, group::Failure::kOverloaded});
+      return {};
+    }
+    command.header.value_checks = std::move(checks);
+  }
   const std::string bytes = kv::EncodeCommand(command.request, command.header);
   if (IsInjected(Bug::kAcknowledgeEarly)) {
     const auto early_command_id = replica_group().Propose(paxos::CommandKind::kRequest, bytes,

@@ -8,6 +8,7 @@
 #include <map>
 #include <string>
 
+#include "services/kv/check_values.h"
 #include "services/storage/engine/rocksdb_engine.h"
 #include "tests/support/manual_clock.h"
 #include "tests/support/process/temp_dir.h"
@@ -162,6 +163,24 @@ TEST_F(RepairerTest, LostValueCostsOnlyTheResponseOfWrite) {
   EXPECT_EQ(machine().Hash(), peer_store_.machine().Hash());
   RunFor(absl::Minutes(2));
   EXPECT_EQ(repairer_.report().lost_values, 0u);
+}
+
+TEST_F(RepairerTest, CheckedTransactionNeedsNoLostValue) {
+  kv::TxnRequest txn = PutIfUnchanged("a");
+  txn.compare[0].range_end = "c";  // Fails for "b".
+  txn.failure.emplace_back(
+      kv::RangeRequest{.key = "a", .range_end = "c", .sort_target = kv::SortTarget::kValue});
+  txn.failure.emplace_back(PutIfUnchanged("b"));
+  const auto checks =
+      kv::CheckValues(*state_.View(), kv::FindValueDependencies(txn), {[] { return false; }});
+  Apply(kv::PutRequest{.key = "b", .ignore_value = true});
+  for (const char* key : {"a", "b"}) Damage(ValueOf(key));
+  const auto response = std::get<kv::TxnResponse>(
+      Apply(txn, {.request_id = "3/x", .value_checks = checks.response}).response);
+  EXPECT_EQ(fetch_count_, 0);
+  ASSERT_FALSE(response.succeeded);
+  EXPECT_TRUE(std::get<kv::TxnResponse>(response.responses.at(1)).succeeded);
+  EXPECT_TRUE(Apply(txn, {.request_id = "3/x"}).is_duplicate);
 }
 
 TEST_F(RepairerTest, ComparisonUsesValueThatPeerHasReplaced) {

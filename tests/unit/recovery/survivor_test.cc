@@ -5,6 +5,7 @@
 #include <gtest/gtest.h>
 
 #include <filesystem>
+#include <fstream>
 #include <map>
 #include <string>
 
@@ -81,11 +82,13 @@ class SurvivorTest : public ::testing::Test {
 
   // Recovers the directory into `snapshot_`, and checks that the directory is not modified and that
   // no temporary files remain.
-  absl::StatusOr<Report> Recover() {
+  absl::StatusOr<Report> Recover(bool skip_damaged_values = false) {
     log_.reset();
     const auto files_before = ReadDataDir();
     const testing::TempDir work_dir;
-    auto survivor = Survivor::Open({.data_dir = dir_.path(), .work_parent_dir = work_dir.path()});
+    auto survivor = Survivor::Open({.data_dir = dir_.path(),
+                                    .work_parent_dir = work_dir.path(),
+                                    .skip_damaged_values = skip_damaged_values});
     absl::StatusOr<Report> report;
     if (!survivor.ok()) {
       report = survivor.status();
@@ -135,6 +138,28 @@ TEST_F(SurvivorTest, CombinesStateWithChosenAndAcceptedValues) {
                   "Not kept: from slot 5, because this member never received it (values: 1)",
                   "Authentication: disabled"));
   EXPECT_THAT(report.problems, IsEmpty());
+}
+
+TEST_F(SurvivorTest, GuessesComparisonWithoutOutcomeOnlyOnRequest) {
+  const std::string value(500, 'v');
+  const std::string commands[] = {
+      kv::EncodeCommand(kv::RaiseClusterVersionRequest{kv::kNewestClusterVersion}),
+      kv::EncodeCommand(kv::PutRequest{.key = "a", .value = value}),
+      kv::EncodeCommand(kv::TxnRequest{
+          .compare = {{.target = kv::CompareTarget::kValue, .key = "a", .value = value}}})};
+  auto state = datadir::RocksdbStateStore(env_, dir_.path()).Open(dir_ / "state").value();
+  for (uint64_t slot = 1; slot <= 3; ++slot) {
+    const std::string& command = commands[slot - 1];
+    Vote(slot, kOldBallot, paxos::Value::FromCommands({{{kSelf, slot}, command}}), slot - 1);
+    ASSERT_TRUE(slot == 3 ||
+                state->machine->Apply({{kv::SlotCommands{Slot(slot), {command}}}}).ok());
+  }
+  ASSERT_TRUE(state->engine->Flush().ok());
+  state.reset();
+  std::fstream(dir_ / ("state/" + storage::ValueFileName(1))) << "damaged record";
+  EXPECT_THAT(Recover().status().ToString(), HasSubstr("wrong branch"));
+  EXPECT_THAT(Recover(/*skip_damaged_values=*/true).value().problems,
+              Contains(HasSubstr("wrong branch")));
 }
 
 TEST_F(SurvivorTest, SkipsMembershipChangeOfLearner) {

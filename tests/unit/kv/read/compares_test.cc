@@ -6,6 +6,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/random.h"
+#include "services/kv/check_values.h"
 #include "tests/unit/kv/support/store.h"
 
 namespace synod::kv {
@@ -27,11 +28,18 @@ class CompareHintsTest : public ::testing::Test {
     return text;
   }
   static std::string Run(Store& store, const TxnRequest& txn, uint32_t allowance,
-                         std::optional<CompareHints> hints) {
-    const Result result =
-        store.Apply(txn, {.allowance = allowance, .compare_hints = std::move(hints)});
+                         std::optional<CompareHints> hints,
+                         std::optional<ValueChecks> checks = {}) {
+    const Result result = store.Apply(txn, {.allowance = allowance,
+                                            .compare_hints = std::move(hints),
+                                            .value_checks = std::move(checks)});
     if (result.error == Error::kAllowanceExceeded) return "exceeded";
     return BranchesOf(std::get<TxnResponse>(result.response));
+  }
+
+  ValueChecks Check(const TxnRequest& txn) {
+    return CheckValues(*store_.machine().View(), FindValueDependencies(txn), {[] { return false; }})
+        .response.value();
   }
 
   std::string Key() { return absl::StrCat(10 + random_.Below(30)); }
@@ -100,6 +108,34 @@ TEST_F(CompareHintsTest, HintsChangeNoResultOnAnyReplica) {
     const auto allowance = static_cast<uint32_t>(1 + random_.Below(20));
     ASSERT_EQ(Run(replica, txn, allowance, hints), Run(store_, txn, allowance, hints)) << round;
   }
+}
+
+TEST_F(CompareHintsTest, ValueChecksChangeNoResultAndNoCharge) {
+  for (int round = 0; round < 3000; ++round) {
+    const TxnRequest txn = RandomTxn(2, store_.revision());
+    const ValueChecks checks = Check(txn);
+    std::optional<CompareHints> hints;
+    for (uint64_t i = random_.Below(6); i > 0; --i) {
+      store_.Apply(RandomWrite(store_.revision()));
+      if (random_.Chance(0.2)) hints = Precompute(store_, txn);
+    }
+    for (const uint32_t allowance : {1u << 20, static_cast<uint32_t>(random_.Below(300))})
+      ASSERT_EQ(Run(store_, txn, allowance, hints, checks), Run(store_, txn, allowance, hints))
+          << round;
+  }
+}
+
+TEST_F(CompareHintsTest, ValueChecksOfAlternatingOutcomesAreBounded) {
+  for (int i = 100; i < 200; ++i) store_.Put(absl::StrCat(i), i % 2 == 0 ? "other" : "v");
+  const TxnRequest txn{
+      .compare = {{.target = CompareTarget::kValue, .key = "1", .range_end = "2", .value = "v"}}};
+  const ValueChecks checks = Check(txn);
+  EXPECT_LT(checks.runs.size(), 20u);
+  for (int i = 100; i < 200; i += 2) {
+    ASSERT_EQ(Run(store_, txn, 0, std::nullopt, checks), "0");
+    store_.Delete(absl::StrCat(i));
+  }
+  EXPECT_EQ(Run(store_, txn, 0, std::nullopt, checks), "1");
 }
 
 }  // namespace
