@@ -240,8 +240,9 @@ ValueCopy LocalMember::CopyValue(const kv::VersionId& id) {
   copy.is_state_damaged |= has_diverged;
   copy.is_verified = id.key.empty() && repairer_.RequestVerification();
   if (id.key.empty() || has_diverged) return copy;
-  if (auto value = View()->ReadVersion(id, /*repair=*/false); value.ok())
-    copy.value = *std::move(value);
+  absl::StatusOr<std::string> value = View()->ReadVersion(id, /*repair=*/false);
+  if (absl::IsDataLoss(value.status())) repairer_.SuspectValue(id);
+  if (value.ok()) copy.value = *std::move(value);
   return copy;
 }
 

@@ -51,7 +51,7 @@ Repairer::Repairer(const Options& options, Deps deps)
           std::min(kRebuildBackoffUnit * options.recent_rebuilds * options.recent_rebuilds,
                    kMaxRebuildBackoff)),
       copies_(options.fetch_timeout, {deps_.state, deps_.status, deps_.fetch_value, deps_.logger,
-                                      deps_.clock, deps_.wait}),
+                                      deps_.clock, deps_.wait, deps_.log}),
       incidents_(static_cast<size_t>(options.recent_rebuilds), {deps_.clock->Monotonic(), 1}) {
   absl::MutexLock lock(&mutex_);
   if (options.startup_repairs > 0) CountRepairs(options.startup_repairs);
@@ -105,9 +105,9 @@ absl::StatusOr<std::string> Repairer::RepairValue(const kv::DamagedValue& value,
                                                   bool must_wait) {
   const MonotonicTime start = deps_.clock->Monotonic();
   std::optional<std::string> copy = FindCachedCopy(value.address, reader);
-  if (!copy) copy = copies_.Find(value);
+  if (!copy) copy = copies_.Find(value, reader);
   if (!copy && must_wait) {
-    ASSIGN_OR_RETURN(copy, copies_.Await(value));
+    ASSIGN_OR_RETURN(copy, copies_.Await(value, reader));
   }
   if (!copy) return kv::LostValueError(value);
   RecordRepair(value, reader.RewriteValue(value.address, *copy));
@@ -118,7 +118,7 @@ absl::StatusOr<std::string> Repairer::RepairValue(const kv::DamagedValue& value,
 
 absl::StatusOr<std::string> Repairer::SnapshotHandler::RepairValue(
     const kv::DamagedValue& value, const storage::EngineReader& reader, bool /*must_wait*/) {
-  std::optional<std::string> copy = copies_.Find(value);
+  std::optional<std::string> copy = copies_.Find(value, reader);
   if (!copy) return kv::LostValueError(value);
   RETURN_IF_ERROR(reader.RewriteValue(value.address, *copy));
   return *std::move(copy);

@@ -75,6 +75,10 @@ class Repairer final : public kv::DamageHandler {
   // Asks `peer` to do the same. Blocks for up to the fetch timeout.
   void SuspectPeer(NodeId peer) { copies_.Probe(peer).IgnoreError(); }
 
+  // See CopyFinder.
+  void SuspectValue(const kv::VersionId& id) { copies_.Suspect(id); }
+  void RepairFromLog() { copies_.RepairFromLog(); }
+
   // Repairs the values of an incoming snapshot, whose damage is not caused by the local disk.
   kv::DamageHandler& snapshot_handler() { return snapshot_handler_; }
 

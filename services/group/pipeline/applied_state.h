@@ -13,6 +13,7 @@
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
+#include "services/group/pipeline/recent_puts.h"
 #include "services/kv/state_machine.h"
 #include "services/storage/engine/engine.h"
 
@@ -41,7 +42,11 @@ class AppliedState {
     state_.swap(state);
   }
 
+  RecentPuts& recent_puts() { return recent_puts_; }
+  const RecentPuts& recent_puts() const { return recent_puts_; }
+
  private:
+  RecentPuts recent_puts_;
   mutable absl::Mutex mutex_;
   std::shared_ptr<State> state_ ABSL_GUARDED_BY(mutex_);
 };

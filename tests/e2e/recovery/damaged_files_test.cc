@@ -171,11 +171,11 @@ class DamagedFilesTest : public ::testing::Test {
     return std::nullopt;
   }
 
-  // Flips a bit of ValueOf(key).
+  // Damages ValueOf(key) and its checksum, so that a restarted node cannot find it in the log.
   Damage DamageValue(int node, const std::string& key) const {
     const auto location = FindValue(node, key);
     SYNOD_CHECK(location.has_value()) << "no value file contains " << key;
-    return Damage(location->first, location->second + 100);
+    return Damage(location->first, location->second - 4, /*size=*/8);
   }
 
   void ExpectGet(const std::string& key) {
