@@ -42,6 +42,7 @@ struct ReadLimits {
   std::string* lost_key = nullptr;         // If not null, receives the key whose value is lost.
   // If false, a damaged value fails the read with kCancelled, because a repair waits for peers.
   bool may_repair = true;
+  bool omits_lost_values = false;  // Applies only to Hash(). See HashResponse::omitted.
 };
 
 // An immutable view of the store as it was after one call to StateMachine::Apply(). A view prevents

@@ -197,9 +197,11 @@ class SnapshotView final : public ReadView {
     if (revision < state_.compact_revision) return {Error::kCompacted, {}};
     if (revision > state_.revision) return {Error::kFutureRevision, {}};
     const CancellableVersions versions(versions_, limits);
-    const absl::StatusOr<uint32_t> hash = HashStore(versions, {state_.compact_revision, revision});
+    OmittedValues omitted;
+    const absl::StatusOr<uint32_t> hash = HashStore(versions, {state_.compact_revision, revision},
+                                                    limits.omits_lost_values ? &omitted : nullptr);
     if (!hash.ok()) return {ToReadError(hash.status()), {}};
-    return {Error::kNone, {*hash, state_.compact_revision, revision}};
+    return {Error::kNone, {*hash, state_.compact_revision, revision, std::move(omitted)}};
   }
 
   Error Walk(KeyValueVisitor visit, IsCancelled is_cancelled,

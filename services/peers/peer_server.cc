@@ -72,6 +72,7 @@ absl::Status AutoJoinStatus(const cluster::MemberOutcome& outcome) {
         "release that does not support automatic joins");
   }
   if (outcome.rejection == cluster::MemberRejection::kNone) return absl::OkStatus();
+  if (!outcome.detail.empty()) return absl::UnavailableError(outcome.detail);
   return JoinRejectionError(outcome.rejection);
 }
 

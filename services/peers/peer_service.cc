@@ -145,9 +145,16 @@ PeerService::Result PeerService::HashStore(const IncomingCall& call) const {
   }
   ASSIGN_OR_RETURN(const auto hash,
                    options_.hash_store(request.revision(), [&] { return call.canceled.load(); }));
+  // An earlier release would take the hash for evidence of divergence.
+  if (hash.omitted.count > 0 && !request.may_omit_values())
+    return absl::DataLossError("a value is lost");
   paxos::v1::Response response;
-  response.mutable_hash_store()->set_hash(hash.hash);
-  response.mutable_hash_store()->set_compact_revision(hash.compact_revision);
+  paxos::v1::HashStoreResponse& out = *response.mutable_hash_store();
+  out.set_hash(hash.hash);
+  out.set_compact_revision(hash.compact_revision);
+  out.set_omitted_count(hash.omitted.count);
+  out.set_omitted_digest(hash.omitted.digest);
+  out.set_first_omitted_key(hash.omitted.first_key);
   return response;
 }
 

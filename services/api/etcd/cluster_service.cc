@@ -109,6 +109,8 @@ class MemberChangeCall final : public UnaryCall<Request, Response> {
     if (outcome.rejection == cluster::MemberRejection::kTooManyNonVoting)
       this->RecordLimit(Limit::kMembers);
     if (outcome.rejection != cluster::MemberRejection::kNone) {
+      if (!outcome.detail.empty())
+        return this->Fail(absl::AbortedError("synod: " + outcome.detail));
       return this->Fail(ToStatus(outcome.rejection));
     }
     const absl::string_view balancer_urls = this->Metadata(etcd::kClientUrlsKey);

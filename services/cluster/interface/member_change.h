@@ -86,6 +86,8 @@ struct MemberOutcome {
   // Valid only if the change succeeded.
   NodeId added_id;
   std::vector<Member> members;  // Membership after the change.
+
+  std::string detail{};  // If not empty, replaces the message of kNotVerified.
 };
 
 using MemberChangeCallback = std::function<void(MemberOutcome)>;

@@ -30,11 +30,18 @@ constexpr absl::Duration kInitialCatchUpTimeout = absl::Seconds(3);
 // The revision of a store that has never been written to.
 constexpr kv::Revision kEmptyStoreRevision = 1;
 
+// Hashes are comparable if they have the same scope.
+using HashScope = std::pair<kv::Revision, kv::OmittedValues>;
+HashScope ScopeOf(const kv::HashResponse& hash) {
+  return {hash.compact_revision, hash.omitted};
+}
+
 // Hashes the local store at its latest revision.
 absl::StatusOr<kv::HashResponse> HashLatestRevision(Backend& backend,
                                                     const std::function<bool()>& is_cancelled) {
   const auto view = backend.View();
-  const kv::ReadResult<kv::HashResponse> result = view->Hash(view->revision(), {is_cancelled});
+  const kv::ReadResult<kv::HashResponse> result =
+      view->Hash(view->revision(), {.is_cancelled = is_cancelled, .omits_lost_values = true});
   if (result.error == kv::Error::kNone) return result.response;
   if (result.error == kv::Error::kCancelled) return absl::CancelledError("shutdown requested");
   return absl::DataLossError("the initial corruption check cannot read the local store");
@@ -47,14 +54,14 @@ std::vector<NodeId> FindDivergentMembers(absl::Span<const MemberHash> hashes, si
     std::vector<NodeId> members;
     size_t num_voters = 0;
   };
-  std::map<kv::Revision, std::map<uint32_t, HashGroup>> by_compact_revision;
+  std::map<HashScope, std::map<uint32_t, HashGroup>> by_scope;
   for (const MemberHash& entry : hashes) {
-    HashGroup& hash_group = by_compact_revision[entry.hash.compact_revision][entry.hash.hash];
+    HashGroup& hash_group = by_scope[ScopeOf(entry.hash)][entry.hash.hash];
     hash_group.members.push_back(entry.member);
     if (entry.is_voter) ++hash_group.num_voters;
   }
   std::vector<NodeId> divergent;
-  for (const auto& [compact_revision, by_hash] : by_compact_revision) {
+  for (const auto& [scope, by_hash] : by_scope) {
     if (by_hash.size() == 1) continue;
     for (const auto& [hash, hash_group] : by_hash) {
       if (2 * hash_group.num_voters > voter_count) continue;
@@ -67,7 +74,7 @@ std::vector<NodeId> FindDivergentMembers(absl::Span<const MemberHash> hashes, si
 
 bool CoversAllMembers(absl::Span<const MemberHash> hashes, size_t member_count) {
   return hashes.size() == member_count && std::ranges::all_of(hashes, [&](const MemberHash& entry) {
-           return entry.hash.compact_revision == hashes.front().hash.compact_revision;
+           return ScopeOf(entry.hash) == ScopeOf(hashes.front().hash);
          });
 }
 
@@ -124,9 +131,15 @@ void CorruptionChecker::CompareHashes(const CheckRound& round) {
       deps_.logger->Warn("corruption check is incomplete")
           .With("reason", round.hashes.size() < member_count
                               ? "a member provided no hash"
-                              : "the members have different compaction revisions")
+                              : "the members have different compaction revisions or lost values")
           .With("hashes", round.hashes.size())
           .With("members", member_count)
+          .With("revision", round.revision);
+    } else if (const kv::OmittedValues& omitted = round.hashes[0].hash.omitted; omitted.count > 0) {
+      deps_.logger->Warn("corruption check is incomplete")
+          .With("reason", "values are lost; all other data is equal")
+          .With("lost_values", omitted.count)
+          .With("key", omitted.first_key)
           .With("revision", round.revision);
     } else {
       deps_.logger->Info("corruption check passed")
@@ -173,9 +186,9 @@ absl::StatusOr<kv::HashResponse> HashStore(Backend& backend, kv::Revision revisi
     return absl::UnavailableError("linearizable read failed on this member");
   }
   std::string lost_key;
-  const kv::ReadResult<kv::HashResponse> result =
-      backend.View()->Hash(revision, {.is_cancelled = is_cancelled, .lost_key = &lost_key});
-  if (!lost_key.empty())
+  const kv::ReadResult<kv::HashResponse> result = backend.View()->Hash(
+      revision, {.is_cancelled = is_cancelled, .lost_key = &lost_key, .omits_lost_values = true});
+  if (result.error == kv::Error::kUnreadable && !lost_key.empty())
     return absl::DataLossError(
         absl::StrCat("a value of key \"", absl::CHexEscape(lost_key), "\" is lost"));
   switch (result.error) {
@@ -214,16 +227,22 @@ absl::Status RunInitialCheck(Backend& backend, PeerClient& peers, Logger& logger
   const size_t voter_count = other_voters.size() + (is_voter ? 1 : 0);
 
   ASSIGN_OR_RETURN(const kv::HashResponse local, HashLatestRevision(backend, is_cancelled));
+  if (local.omitted.count > 0) {
+    logger.Warn("initial corruption check: skipping lost values")
+        .With("lost_values", local.omitted.count)
+        .With("key", local.omitted.first_key);
+  }
   size_t agreeing = is_voter ? 1 : 0;
   std::vector<NodeId> disagreeing;
   for (const NodeId peer : other_voters) {
     const auto hash = AwaitResult<absl::StatusOr<kv::HashResponse>>(
         [&](auto done) { peers.FetchHash({peer, local.revision, is_cancelled}, done); });
     if (is_cancelled()) return absl::CancelledError("shutdown requested");
-    if (!hash.ok() || hash->compact_revision != local.compact_revision) {
+    if (!hash.ok() || ScopeOf(*hash) != ScopeOf(local)) {
       logger.Warn("initial corruption check: skipping member")
           .With("member", peer)
-          .With("reason", hash.ok() ? "different compaction revision" : hash.status().message());
+          .With("reason", hash.ok() ? "different compaction revision or lost values"
+                                    : hash.status().message());
     } else if (hash->hash != local.hash) {
       logger.Error("initial corruption check: hash mismatch").With("member", peer);
       disagreeing.push_back(peer);

@@ -6,6 +6,7 @@
 // values that were corrupted before being stored, or log entries that two members applied
 // differently. A member that does not respond or cannot read its own store is skipped, because
 // neither failure is evidence of divergence. The check is then logged as incomplete.
+// That also applies if values are lost, although all other data is compared.
 //
 // The check runs only on the leader and is canceled if this member loses leadership. If a mismatch
 // has already been found, this member still raises the alarm through the new leader.
@@ -37,9 +38,9 @@ struct MemberHash {
 };
 
 // Returns the members whose data cannot be trusted, in ascending order. Hashes are comparable only
-// if they have the same compaction revision. When comparable hashes differ, only the hash reported
-// by a majority of the `voter_count` voters is trusted. If no hash has a majority, all of the
-// compared members are returned.
+// if they have the same compaction revision and omit the same values. When comparable hashes
+// differ, only the hash reported by a majority of the `voter_count` voters is trusted. If no hash
+// has a majority, all of the compared members are returned.
 std::vector<NodeId> FindDivergentMembers(absl::Span<const MemberHash> hashes, size_t voter_count);
 
 // Returns true if there is a hash from each member and all of the hashes are comparable.
@@ -70,7 +71,7 @@ class CorruptionChecker {
 };
 
 // Returns the hash of the store at `revision`. If this member is lagging, it catches up first.
-// Thread-safe. Blocks, possibly for minutes. Errors:
+// Lost values are omitted. Thread-safe. Blocks, possibly for minutes. Errors:
 //   Unavailable  This member cannot complete a linearizable read.
 //   OutOfRange   The revision has been compacted or has not been applied by any member.
 //   Cancelled    `is_cancelled` returned true.

@@ -145,10 +145,12 @@ void MemberChanges::ValidateAndPropose(const CallPtr& call) {
       return call->RetryLater(Failure::kTimeout);
     }
   }
-  if (const MemberRejection rejection = CheckRemainingVoters(*call, current, *next.configuration);
+  std::string detail;
+  if (const MemberRejection rejection =
+          CheckRemainingVoters(*call, current, *next.configuration, detail);
       rejection != MemberRejection::kNone) {
     if (Now() < call->sync_deadline) return call->RetryLater(Failure::kTimeout);
-    return call->done({Failure::kNone, rejection, {}, {}});
+    return call->done({Failure::kNone, rejection, {}, {}, std::move(detail)});
   }
   if (current.IsVoter(options_.self) && !next.configuration->Contains(options_.self) &&
       !std::exchange(call->transfer_attempted, true)) {
@@ -176,7 +178,8 @@ void MemberChanges::ValidateAndPropose(const CallPtr& call) {
 }
 
 MemberRejection MemberChanges::CheckRemainingVoters(Call& call, const paxos::Configuration& current,
-                                                    const paxos::Configuration& next) {
+                                                    const paxos::Configuration& next,
+                                                    std::string& detail) {
   const auto* join = std::get_if<JoinMember>(&call.change);
   const auto* removal = std::get_if<RemoveMember>(&call.change);
   const bool replaces_voter = join != nullptr && current.IsVoter(join->replaced_id);
@@ -189,7 +192,7 @@ MemberRejection MemberChanges::CheckRemainingVoters(Call& call, const paxos::Con
     call.sync_deadline =
         Now() + std::min(options_.election_timeout, (call.deadline() - Now()) * 3 / 4);
   }
-  const std::set<NodeId> connected = ObserveMembers().connected;
+  std::set<NodeId> connected = ObserveMembers().connected;
   std::vector<NodeId> connected_voters = {options_.self};
   std::set<NodeId> in_sync = {options_.self};
   for (const paxos::MemberProgress& member : deps_.status_cache->progress()) {
@@ -217,10 +220,15 @@ MemberRejection MemberChanges::CheckRemainingVoters(Call& call, const paxos::Con
   // enough, because a damaged voter may be waiting for this join before it rebuilds its state.
   const bool is_copy_gone =
       replaces_voter && AttributesOf(*current.Find(join->replaced_id)).peer_urls == join->peer_urls;
-  return verifier_.Poll(std::move(connected_voters), current.voters().size(),
-                        [&](const std::set<NodeId>& verified) {
-                          return is_copy_gone ? !verified.empty() : is_sufficient(verified);
-                        });
+  const NodeId removed = removal != nullptr ? removal->id : join->replaced_id;
+  connected.insert(options_.self);
+  return verifier_.Poll(
+      {std::move(connected_voters), current.voters().size(), std::move(connected),
+       is_copy_gone ? NodeId() : removed},
+      [&](const std::set<NodeId>& verified) {
+        return is_copy_gone ? !verified.empty() : is_sufficient(verified);
+      },
+      detail);
 }
 
 void MemberChanges::ForwardToLeader(NodeId leader, const CallPtr& call) {

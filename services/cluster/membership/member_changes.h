@@ -100,7 +100,7 @@ class MemberChanges {
   void ValidateAndPropose(const CallPtr& call);
   // Returns kNone if the voters of `next` are fit to remain, or if the change needs no such check.
   MemberRejection CheckRemainingVoters(Call& call, const paxos::Configuration& current,
-                                       const paxos::Configuration& next);
+                                       const paxos::Configuration& next, std::string& detail);
   void ForwardToLeader(NodeId leader, const CallPtr& call);
   void PromoteReadyMember(std::function<void()> done);
 

@@ -5,6 +5,9 @@
 #include <map>
 #include <optional>
 
+#include "absl/strings/escaping.h"
+#include "absl/strings/str_cat.h"
+
 namespace synod::cluster {
 namespace {
 
@@ -16,6 +19,15 @@ constexpr absl::Duration kMaxPollInterval = absl::Seconds(30);
 constexpr int kBackoffFactor = 4;
 constexpr absl::Duration kMinBackoff = absl::Seconds(2);
 
+std::string DescribeLastCopy(const kv::OmittedValues& lost) {
+  constexpr size_t kMaxShownKeyBytes = 256;
+  return absl::StrCat(
+      "the member to remove may have the last copy of a value of key \"",
+      absl::CHexEscape(lost.first_key.substr(0, kMaxShownKeyBytes)),
+      "\" (lost values: ", lost.count,
+      "); start that member, or overwrite the key and compact, or use synodctl member remove");
+}
+
 }  // namespace
 
 struct VoterVerifier::Round {
@@ -23,36 +35,45 @@ struct VoterVerifier::Round {
   size_t voter_count;
   kv::Revision revision;
   MonotonicTime started_at;
+  std::set<NodeId> other_members;  // Connected, and not hashed yet.
+  kv::OmittedValues lost = {};     // What the hashes in `voters_by_hash` omit.
+  std::set<NodeId> members_without_copy = {};
   std::optional<kv::Revision> compact_revision = {};
   std::map<uint32_t, std::set<NodeId>> voters_by_hash = {};
   bool has_unknown_copy = false;  // A voter that may be intact has provided no hash.
 };
 
-MemberRejection VoterVerifier::Poll(
-    std::vector<NodeId> connected_voters, size_t voter_count,
-    absl::FunctionRef<bool(const std::set<NodeId>&)> is_sufficient) {
+MemberRejection VoterVerifier::Poll(Query query,
+                                    absl::FunctionRef<bool(const std::set<NodeId>&)> is_sufficient,
+                                    std::string& detail) {
   const MonotonicTime now = deps_.clock->Monotonic();
   {
     absl::MutexLock lock(&mutex_);
     polled_at_ = now;
     if (is_running_) return MemberRejection::kVerifying;
-    if (is_sufficient(verified_)) {
+    const bool has_voters = is_sufficient(verified_);
+    const bool may_lose_copy =
+        lost_.count > 0 && query.removed && !members_without_copy_.contains(query.removed);
+    if (has_voters && !may_lose_copy) {
       if (now < valid_until_) return MemberRejection::kNone;
     } else if (now < retry_at_) {
+      if (has_voters) detail = DescribeLastCopy(lost_);
       return MemberRejection::kNotVerified;
     }
     is_running_ = true;
   }
-  FetchNextHash(std::make_shared<Round>(
-      Round{std::move(connected_voters), voter_count, deps_.applied_revision(), now}));
+  FetchNextHash(
+      std::make_shared<Round>(Round{std::move(query.voters), query.voter_count,
+                                    deps_.applied_revision(), now, std::move(query.connected)}));
   return MemberRejection::kVerifying;
 }
 
 void VoterVerifier::FetchNextHash(const std::shared_ptr<Round>& round) {
   if (IsAbandoned()) return Finish(*round, {});
-  if (round->remaining.empty()) return Finish(*round, CompareHashes(*round));
+  if (round->remaining.empty()) return FetchNextOmissions(round, CompareHashes(*round));
   const NodeId voter = round->remaining.back();
   round->remaining.pop_back();
+  round->other_members.erase(voter);
   const auto on_hash = [this, round, voter](absl::StatusOr<kv::HashResponse> hash) {
     if (hash.ok() &&
         round->compact_revision.value_or(hash->compact_revision) != hash->compact_revision) {
@@ -60,7 +81,20 @@ void VoterVerifier::FetchNextHash(const std::shared_ptr<Round>& round) {
     }
     if (hash.ok()) {
       round->compact_revision = hash->compact_revision;
-      round->voters_by_hash[hash->hash].insert(voter);
+      if (hash->omitted.count > 0) {
+        deps_.logger->Warn("a voter has lost values")
+            .With("member", voter)
+            .With("key", hash->omitted.first_key);
+      }
+      if (round->voters_by_hash.empty() || hash->omitted < round->lost) {
+        round->lost = hash->omitted;
+        round->voters_by_hash.clear();
+        round->members_without_copy.clear();
+      }
+      if (hash->omitted == round->lost) {
+        round->voters_by_hash[hash->hash].insert(voter);
+        round->members_without_copy.insert(voter);
+      }
       return FetchNextHash(round);
     }
     const absl::Status& error = hash.status();
@@ -75,6 +109,19 @@ void VoterVerifier::FetchNextHash(const std::shared_ptr<Round>& round) {
     FetchNextHash(round);
   };
   deps_.fetch_hash({voter, round->revision, [this] { return IsAbandoned(); }}, on_hash);
+}
+
+void VoterVerifier::FetchNextOmissions(const std::shared_ptr<Round>& round,
+                                       const std::set<NodeId>& verified) {
+  if (round->lost.count == 0 || round->other_members.empty() || IsAbandoned())
+    return Finish(*round, verified);
+  const NodeId member = *round->other_members.begin();
+  round->other_members.erase(member);
+  const auto on_hash = [this, round, verified, member](absl::StatusOr<kv::HashResponse> hash) {
+    if (hash.ok() && hash->omitted == round->lost) round->members_without_copy.insert(member);
+    FetchNextOmissions(round, verified);
+  };
+  deps_.fetch_hash({member, round->revision, [this] { return IsAbandoned(); }}, on_hash);
 }
 
 std::set<NodeId> VoterVerifier::CompareHashes(const Round& round) const {
@@ -99,6 +146,8 @@ void VoterVerifier::Finish(const Round& round, std::set<NodeId> verified) {
   absl::MutexLock lock(&mutex_);
   is_running_ = false;
   verified_ = std::move(verified);
+  lost_ = round.lost;
+  members_without_copy_ = round.members_without_copy;
   valid_until_ = now + kResultLifetime;
   retry_at_ = now + std::max(kMinBackoff, kBackoffFactor * (now - round.started_at));
 }

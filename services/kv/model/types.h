@@ -410,11 +410,21 @@ struct RecordBackupResponse {};
 // different versions are not comparable.
 inline constexpr uint32_t kHashVersion = 2;
 
+// The lost values that a hash leaves out. Hashes are comparable only if they omit the same values.
+struct OmittedValues {
+  uint32_t count = 0;
+  uint64_t digest = 0;  // of their keys and positions
+  std::string first_key{};
+
+  friend auto operator<=>(const OmittedValues&, const OmittedValues&) = default;
+};
+
 // The hash of all key-value versions that are visible between `compact_revision` and `revision`.
 struct HashResponse {
   uint32_t hash = 0;
   Revision compact_revision = 0;
   Revision revision = 0;
+  OmittedValues omitted{};
 };
 
 // The requests that are replicated through the log. Range requests and read-only transactions do

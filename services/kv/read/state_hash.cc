@@ -18,8 +18,8 @@ namespace {
 
 class Hasher {
  public:
-  Hasher(const Versions& versions, Revision digest_revision)
-      : values_(versions), digest_revision_(digest_revision) {
+  Hasher(const Versions& versions, Revision digest_revision, OmittedValues* omitted)
+      : values_(versions), digest_revision_(digest_revision), omitted_(omitted) {
     XXH3_64bits_reset(state_.get());
   }
 
@@ -41,7 +41,8 @@ class Hasher {
       Add(cached->second);
       return absl::OkStatus();
     }
-    RETURN_IF_ERROR(values_.Fetch(key, &version));
+    if (absl::Status status = values_.Fetch(key, &version); !status.ok())
+      return IsLostValue(status) && Omit(key, version.position) ? absl::OkStatus() : status;
     if (!may_use_digest || version.value.size() < kMinDigestedBytes) {
       Add(version.value);
       return absl::OkStatus();
@@ -56,6 +57,15 @@ class Hasher {
   uint32_t Finish() const { return static_cast<uint32_t>(XXH3_64bits_digest(state_.get())); }
 
  private:
+  bool Omit(absl::string_view key, Position position) {
+    if (omitted_ == nullptr || omitted_->count == kMaxOmittedValues) return false;
+    if (omitted_->count++ == 0) omitted_->first_key = std::string(key);
+    const std::string id = HistoryKey(position, key);
+    omitted_->digest += XXH3_64bits(id.data(), id.size());
+    return true;
+  }
+
+  static constexpr uint32_t kMaxOmittedValues = 1000;
   static constexpr size_t kMinDigestedBytes = 16 << 10;
   static constexpr size_t kMaxCachedDigests = 100'000;
 
@@ -67,6 +77,7 @@ class Hasher {
   const std::unique_ptr<XXH3_state_t, StateDeleter> state_{XXH3_createState()};
   ValueReader values_;
   const Revision digest_revision_;
+  OmittedValues* const omitted_;
   absl::flat_hash_map<ValueLocation, int64_t> digests_;
 };
 
@@ -151,12 +162,14 @@ absl::Status HashHistory(const Versions& versions, HashedRange range, Hasher& ha
 
 }  // namespace
 
-absl::StatusOr<uint32_t> HashStore(const Versions& versions, HashedRange range) {
+absl::StatusOr<uint32_t> HashStore(const Versions& versions, HashedRange range,
+                                   OmittedValues* omitted) {
   std::string bytes;
   ASSIGN_OR_RETURN(const bool uses_digests, versions.GetMeta(kDigestRevisionKey, &bytes));
-  Hasher hasher(versions, uses_digests
-                              ? static_cast<Revision>(ByteReader(bytes).ReadFixed<uint64_t>())
-                              : std::numeric_limits<Revision>::max());
+  Hasher hasher(versions,
+                uses_digests ? static_cast<Revision>(ByteReader(bytes).ReadFixed<uint64_t>())
+                             : std::numeric_limits<Revision>::max(),
+                omitted);
   hasher.Add(range.revision);
   hasher.Add(range.compact_revision);
   RETURN_IF_ERROR(HashLiveKeys(versions, range.revision, hasher));

@@ -125,6 +125,7 @@ absl::StatusOr<cluster::MemberChange> DecodeMemberChange(
 void EncodeMemberOutcome(const cluster::MemberOutcome& outcome,
                          paxos::v1::ChangeMembersResponse& out) {
   out.set_failure(static_cast<uint32_t>(outcome.failure));
+  out.set_detail(outcome.detail);
   out.set_rejection(static_cast<uint32_t>(outcome.rejection));
   out.set_added_id(outcome.added_id.value());
   for (const cluster::Member& member : outcome.members) EncodeMember(member, *out.add_members());
@@ -137,6 +138,7 @@ cluster::MemberOutcome DecodeMemberOutcome(const paxos::v1::ChangeMembersRespons
   }
   cluster::MemberOutcome outcome;
   outcome.failure = static_cast<group::Failure>(in.failure());
+  outcome.detail = in.detail();
   outcome.rejection = static_cast<cluster::MemberRejection>(in.rejection());
   outcome.added_id = NodeId(in.added_id());
   for (const cluster::v1::Member& member : in.members()) {

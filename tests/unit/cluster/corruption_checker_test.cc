@@ -49,6 +49,15 @@ TEST(FindDivergentMembersTest, ReturnsAllMembersIfNoMajorityAgrees) {
               ElementsAre(node1, node2, node3, NodeId(4)));
 }
 
+TEST(FindDivergentMembersTest, ComparesOnlyHashesThatOmitSameValues) {
+  std::vector<MemberHash> hashes = {Hash(1, 7), Hash(2, 7), Hash(3, 8)};
+  hashes[2].hash.omitted = {1, 77, "key"};
+  EXPECT_THAT(FindDivergentMembers(hashes, 3), IsEmpty());
+  EXPECT_FALSE(CoversAllMembers(hashes, 3));
+  hashes[0].hash.omitted = hashes[1].hash.omitted = hashes[2].hash.omitted;
+  EXPECT_THAT(FindDivergentMembers(hashes, 3), ElementsAre(NodeId(3)));
+}
+
 TEST(FindDivergentMembersTest, ChecksNonVotersButExcludesThemFromMajority) {
   MemberHash non_voter = Hash(4, 8);
   non_voter.is_voter = false;

@@ -190,6 +190,29 @@ TEST_F(CheckedRemovalTest, RejectsDamagedVoterUnlessItIsRemoved) {
   EXPECT_EQ(proposals_.size(), 1u);
 }
 
+TEST_F(CheckedRemovalTest, LostValueBlocksRemovalOnlyIfMemberMayHaveCopy) {
+  const kv::HashResponse partial{.hash = 1, .omitted = {1, 77, "lost-key"}};
+  hashes_[kSelf] = hashes_[NodeId(2)] = partial;
+  EXPECT_EQ(Prune(), MemberRejection::kNotVerified);
+  const auto prune_with = [&](absl::StatusOr<kv::HashResponse> hash) {
+    hashes_[NodeId(3)] = std::move(hash);
+    AdvanceTime(absl::Minutes(1));
+    return Change(RemoveMember{NodeId(3), {kSelf, NodeId(2)}});
+  };
+  EXPECT_THAT(prune_with(kv::HashResponse()).detail, ::testing::HasSubstr("lost-key"));
+  EXPECT_THAT(prune_with(absl::UnavailableError("down")).detail, ::testing::HasSubstr("lost-key"));
+  EXPECT_THAT(proposals_, IsEmpty());
+  EXPECT_EQ(prune_with(partial).rejection, MemberRejection::kNone);
+}
+
+TEST_F(CheckedRemovalTest, LostValueDoesNotBlockReplacementOfEmptyDisk) {
+  status_cache_.SetLinkState(NodeId(3), false, MonotonicTime());
+  members_.Set(ConfigurationHistory(Configuration({Voter(1), Voter(2), Voter(3, "n3")})));
+  hashes_[kSelf] = hashes_[NodeId(2)] = kv::HashResponse{.omitted = {1, 77, "lost-key"}};
+  EXPECT_EQ(Change(JoinMember{NodeId(9), "n3", {PeerUrlOf(3)}, false, NodeId(3)}).rejection,
+            MemberRejection::kNone);
+}
+
 TEST_F(CheckedRemovalTest, UnconfirmedHashDoesNotVerifyVoter) {
   hashes_[kSelf] = hashes_[NodeId(3)] = absl::UnavailableError("restarting");
   EXPECT_EQ(Prune(), MemberRejection::kNotVerified);

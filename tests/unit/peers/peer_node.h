@@ -50,7 +50,7 @@ class HugeSnapshot final : public group::SnapshotSource {
 
 // The result of hashing a PeerNode's store at revision 10. Older revisions are reported as
 // compacted. Hashing a newer revision blocks until the call is canceled.
-inline constexpr kv::HashResponse kStoreHash{.hash = 123, .compact_revision = 4, .revision = 10};
+inline const kv::HashResponse kStoreHash{.hash = 123, .compact_revision = 4, .revision = 10};
 
 // A peer with fake call handlers. It accepts join requests for the peer URL http://known:1, serves
 // the default snapshot and responds to hash requests. After BecomeLeader(), it also accepts
