@@ -13,5 +13,6 @@ synod_e2e_test(log_bound_test LOAD core LABELS faults)
 synod_e2e_test(peer_links_test LABELS faults)
 synod_e2e_test(reconfiguration_test
   DEPS synod::test_stubs LABELS faults)
+synod_e2e_test(lost_values_test LABELS faults)
 synod_e2e_test(restore_test LABELS faults)
 synod_e2e_test(table_parity_test LABELS faults)
