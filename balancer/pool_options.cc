@@ -231,7 +231,8 @@ void AddPoolFlags(Flags& flags, PoolFlagValues* values) {
   flags.Add("backend-user=NAME:PASSWORD", &values->backend_user,
             "Credentials (NAME:PASSWORD) for member discovery when authentication is enabled. "
             "The user needs no permissions, except to read a registry. "
-            "Not required if the nodes accept the certificate in --backend-cert-file");
+            "With the role synod-balancer, calls can move after their tokens have expired. "
+            "Not required if the nodes list the balancer in --trusted-balancer-cn");
 
   AddRoutingFlags(flags, values);
   AddHealthCheckFlags(flags, values);

@@ -15,6 +15,7 @@
 #include "absl/time/clock.h"
 #include "balancer/control/from_proto.h"
 #include "common/base/monotonic_time.h"
+#include "common/etcd/continuation.h"
 #include "common/etcd/metadata.h"
 #include "common/net/socket.h"
 #include "etcd/auth.grpc.pb.h"
@@ -163,7 +164,8 @@ class GrpcBackendMonitor final : public BackendMonitor {
   }
 
   // Logs in if the node omits the member list from its view because the balancer has no valid
-  // credentials. Once the login succeeds, restarts the view stream with the new token.
+  // credentials, or to obtain a voucher. Once the login succeeds, restarts the view stream with the
+  // new token.
   void MaybeRenewToken(MonotonicTime now) {
     if (login_call_ != nullptr && login_call_->ended() && !new_token_.empty()) {
       token_ = std::exchange(new_token_, {});
@@ -183,13 +185,29 @@ class GrpcBackendMonitor final : public BackendMonitor {
     login_request_.set_password(options_.access.password);
     login_call_ = std::make_unique<PendingCall<etcdserverpb::AuthenticateResponse>>(
         [this](grpc::ClientContext* context, auto* response, auto on_end) {
-          auth_stub_->async()->Authenticate(context, &login_request_, response, std::move(on_end));
+          context->AddMetadata(etcd::kVoucherKey, "request");
+          auth_stub_->async()->Authenticate(context, &login_request_, response,
+                                            [this, context, on_end](const grpc::Status& status) {
+                                              if (status.ok()) ReportVoucher(*context);
+                                              on_end(status);
+                                            });
         },
         options_.login_interval,
         [this](const grpc::Status& status, const auto& response) {
           new_token_ = response.token();
           may_repeat_login_ = status.error_code() == grpc::StatusCode::UNAVAILABLE;
         });
+  }
+
+  void ReportVoucher(const grpc::ClientContext& login) {
+    has_current_voucher_ = true;
+    const auto& headers = login.GetServerInitialMetadata();
+    const auto found = headers.find(etcd::kVoucherKey);
+    if (found == headers.end()) return;
+    on_update_([&](ObservedBackend& observed) {
+      observed.voucher.assign(found->second.data(), found->second.size());
+      observed.voucher_receive_time = clock_->Monotonic();
+    });
   }
 
   void WatchView() {
@@ -202,8 +220,11 @@ class GrpcBackendMonitor final : public BackendMonitor {
         },
         [this](const cluster::v1::View& message) {
           received_since_tick_ = true;
-          needs_login_ = message.has_restriction() && !message.restriction().starting();
-          if (!message.has_restriction()) may_repeat_login_ = true;
+          if (!message.issues_vouchers()) has_current_voucher_ = false;
+          needs_login_ = message.has_restriction()
+                             ? !message.restriction().starting()
+                             : message.issues_vouchers() && !has_current_voucher_;
+          if (!message.has_restriction() && !needs_login_) may_repeat_login_ = true;
           const MonotonicTime now = clock_->Monotonic();
           on_update_([&](ObservedBackend& observed) {
             observed.connected = true;
@@ -216,6 +237,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
         },
         [this](const grpc::Status& status) {
           if (restarting_view_stream_) return;
+          has_current_voucher_ = false;  // The node may return with another signing key.
           received_since_tick_ = true;
           on_update_([&](ObservedBackend& observed) {
             observed.has_cluster_service = status.error_code() != grpc::StatusCode::UNIMPLEMENTED;
@@ -344,6 +366,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
   std::string new_token_;  // Set by login_call_. Must not be read until that call ends.
   std::atomic<bool> may_repeat_login_{false};
   std::atomic<bool> needs_login_{false};
+  std::atomic<bool> has_current_voucher_{false};
   std::atomic<bool> restarting_view_stream_{false};
   MonotonicTime next_login_time_ = MonotonicTime::InfinitePast();
 

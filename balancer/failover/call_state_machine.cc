@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "balancer/failover/call_result.h"
 #include "balancer/failover/resumable_stream.h"
+#include "common/etcd/continuation.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/grpc_headers.h"
 #include "common/grpc/message_reader.h"
@@ -163,9 +164,25 @@ void CallStateMachine::OnConnected() {
     }
     headers_.Set("grpc-timeout", FormatGrpcTimeout(timeout - elapsed));
   }
+  if (attempt_count_ > 1 || was_admitted_) VouchForContinuation();
   has_connected_ = true;
   if (!SendRequest()) return OnConnectFailed(/*unreachable=*/false, "not accepting new streams");
   state_ = State::kOpen;
+}
+
+void CallStateMachine::VouchForContinuation() {
+  const std::string& voucher = route_.view->voucher;
+  const bool has_certificate = headers_.Get(etcd::kForwardedKey).data() != nullptr;
+  if (method_ == nullptr || (voucher.empty() && !has_certificate)) return;
+  if (has_certificate && headers_.Get(etcd::kContinuationKey).empty()) {
+    headers_.RemoveIf([](absl::string_view name) { return name == etcd::kForwardedKey; });
+    headers_.Add(etcd::kForwardedKey, etcd::kForwardedContinuation);
+  }
+  if (headers_.Get(etcd::kVoucherKey) != voucher)
+    headers_.SetOrAdd(etcd::kVoucherKey, voucher, /*never_index=*/true);
+  headers_.SetOrAdd(etcd::kContinuationKey,
+                    etcd::FormatContinuation({Now() - client_start_time_, was_admitted_}),
+                    /*never_index=*/true);
 }
 
 void CallStateMachine::OnConnectFailed(bool unreachable, absl::string_view reason) {
@@ -227,6 +244,9 @@ void CallStateMachine::OnHeaders(HeaderList&& headers, bool end_stream) {
   const CallResult result = ClassifyResult(headers);
   if (InterceptFailure(headers, result)) return;
   const bool succeeded = result == CallResult::kCompleted;
+  // A node rejects the credentials of a gRPC call with a trailers-only response.
+  if (succeeded && !end_stream && IsGrpcContentType(headers.Get("content-type")))
+    was_admitted_ = true;
   if (end_stream && succeeded) context_.retry_budget.OnSuccess();
   if (end_stream || !succeeded) stats_.Finish(result, Now());
   response_ = end_stream  ? Response::kComplete

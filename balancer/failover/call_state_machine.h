@@ -149,6 +149,12 @@ class CallStateMachine : protected Http2Stream {
   void ScheduleRebalance(const std::shared_ptr<const View>& before, absl::Duration delay);
   void EnableRebalancing() { is_rebalanced_ = true; }
 
+  // Makes this call, which cleans up after `original`, outlive its token as `original` does.
+  void ContinueFrom(const CallStateMachine& original) {
+    client_start_time_ = original.client_start_time_;
+    was_admitted_ = original.was_admitted_;
+  }
+
   RetryState& retry_state() { return retry_state_; }
   const RetryState& retry_state() const { return retry_state_; }
   const Route& route() const { return route_; }  // Route of the latest attempt.
@@ -215,6 +221,7 @@ class CallStateMachine : protected Http2Stream {
   enum class Stall : uint8_t { kNone, kMovePending, kHandled };
 
   void StartAttempt(Route route);
+  void VouchForContinuation();
   void RenewSession();
   // Handles the headers or trailers that carry the status. Returns true if the attempt failed and
   // the owner must not see the response.
@@ -235,6 +242,7 @@ class CallStateMachine : protected Http2Stream {
   CallContext& context_;
   const etcd::MethodInfo* const method_;
   const MonotonicTime start_time_;
+  MonotonicTime client_start_time_ = start_time_;  // When the client presented its token.
   MethodId method_id_ =
       method_ != nullptr ? static_cast<MethodId>(method_->method) : MethodId::kOther;
   HeaderList headers_;
@@ -246,6 +254,7 @@ class CallStateMachine : protected Http2Stream {
   Stall stall_ = Stall::kNone;
   bool has_timer_ = false;
   bool is_rebalanced_ = false;
+  bool was_admitted_ = false;                          // See etcd::Continuation.
   std::shared_ptr<const View> view_before_rebalance_;  // Set while a rebalance is scheduled.
 
   // The current attempt.

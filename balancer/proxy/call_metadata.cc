@@ -10,6 +10,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "balancer/proxy/worker.h"
+#include "common/etcd/continuation.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/queue_entry.h"
 #include "common/grpc/grpc_headers.h"
@@ -27,7 +28,8 @@ bool IsReservedForBalancer(absl::string_view name) {
   return name == etcd::kSessionKey || name == etcd::kLockLeaseKey ||
          name == etcd::kForwardedNameKey || name == etcd::kClientUrlsKey ||
          name == etcd::kResumeWatchKey || name == etcd::kResumeRevisionKey ||
-         name == etcd::kAlreadyQueuedKey;
+         name == etcd::kAlreadyQueuedKey || name == etcd::kContinuationKey ||
+         name == etcd::kVoucherKey;
 }
 
 // The certificate of a proxy does not identify the proxy's clients.

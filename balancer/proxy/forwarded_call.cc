@@ -38,7 +38,7 @@ ForwardedCall::~ForwardedCall() {
   pool_.sessions.Cancel(this);
   if (queued_key_ != nullptr && !is_draining() &&
       backend_->route().view->cluster_uuid == pool_.view->cluster_uuid) {
-    pool_.sessions.SendWithdrawal(request_headers(), GrpcFrame(queued_key_->BuildWithdrawal()));
+    pool_.sessions.SendWithdrawal(*backend_, GrpcFrame(queued_key_->BuildWithdrawal()));
   }
 }
 

@@ -13,8 +13,8 @@ namespace synod::balancer {
 
 void ResumableCall::Begin() {
   const HeaderList& headers = backend_->request_headers();
-  // A token may expire while its stream stays valid, and the next node would reject that token.
-  // Such a stream therefore moves only if it has to.
+  // A token may expire while its stream stays valid, and the next node accepts that token only if
+  // it trusts this balancer. Such a stream therefore moves only if it has to.
   if (headers.Get(etcd::kTokenKey).empty() && headers.Get(etcd::kAuthorizationKey).empty())
     backend_->EnableRebalancing();
   backend_->retry_state().set_idempotent(true);

@@ -1,8 +1,8 @@
 // A gRPC Watch, LeaseKeepAlive or Observe call that continues on another node if its node fails or
 // is drained. failover/resumable_stream.h has the protocol logic.
 //
-// If the new node rejects the resumed stream, for example because the client's token has
-// expired, the call ends with UNAVAILABLE. etcd's clients then reopen the stream.
+// If the new node rejects the resumed stream, for example because the client's password has
+// changed, the call ends with UNAVAILABLE. etcd's clients then reopen the stream.
 //
 // Not thread-safe. Each call belongs to one worker.
 #ifndef SYNOD_BALANCER_PROXY_RESUMABLE_CALL_H_

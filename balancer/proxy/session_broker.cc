@@ -133,16 +133,18 @@ void SessionBroker::ForgetUser(const HeaderList& headers) {
   users_.erase(CredentialsOf(headers));
 }
 
-void SessionBroker::SendWithdrawal(const HeaderList& headers, std::string txn) {
+void SessionBroker::SendWithdrawal(const CallStateMachine& call, std::string txn) {
   const ProxyOptions& options = context_.worker.options;
   if (requests_.size() >= options.buffer_memory_bytes / kBufferBytesPerWithdrawal) {
     Logger::LimitReached(options.log, Limit::kLockWithdrawals);
     return;
   }
-  auto owned = std::make_unique<Request>(this, etcd::Method::kTxn, headers, std::move(txn));
+  auto owned =
+      std::make_unique<Request>(this, etcd::Method::kTxn, call.request_headers(), std::move(txn));
   Request& request = *owned;
   request.key = absl::StrCat("withdrawal ", ++withdrawals_sent_);
   requests_[request.key] = std::move(owned);
+  request.call.ContinueFrom(call);
   request.call.Start();
 }
 

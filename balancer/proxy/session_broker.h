@@ -28,6 +28,7 @@
 
 namespace synod::balancer {
 
+class CallStateMachine;
 struct PoolContext;
 
 class SessionBroker {
@@ -58,9 +59,9 @@ class SessionBroker {
   // is enabled or disabled.
   void ForgetUser(const HeaderList& headers);
 
-  // Sends `txn`, an idempotent TxnRequest with gRPC framing, with the credentials in `headers`, and
+  // Sends `txn`, an idempotent TxnRequest with gRPC framing, with the credentials of `call`, and
   // ignores the result. Retries for a limited time. Does nothing if too many calls are pending.
-  void SendWithdrawal(const HeaderList& headers, std::string txn);
+  void SendWithdrawal(const CallStateMachine& call, std::string txn);
   // Cancels the withdrawals and other requests without waiters. Must be called when the balancer
   // switches to another cluster, whose revisions are unrelated.
   void CancelUnawaitedRequests();

@@ -98,6 +98,8 @@ struct View {
   // UUID of the cluster that the balancer serves. Empty in generic mode and while no cluster is
   // selected.
   std::string cluster_uuid = {};
+  // The secret with which the balancer vouches for calls (common/etcd/continuation.h), or empty.
+  std::string voucher = {};
   // Active alarms, such as "NOSPACE", as reported by the most up-to-date node.
   std::vector<std::string> alarms;
   std::string policy;  // One of PolicyNames().

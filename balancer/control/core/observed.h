@@ -80,6 +80,8 @@ struct ObservedBackend {
   MonotonicTime view_receive_time;  // Time at which `view` arrived.
   // The message that `view` was read from. Only the diagnosis uses it.
   std::shared_ptr<const cluster::v1::View> view_message = {};
+  std::string voucher = {};  // From the latest login. Kept after the connection is lost.
+  MonotonicTime voucher_receive_time = {};
 };
 
 using ObservedBackends = std::map<std::string, ObservedBackend>;

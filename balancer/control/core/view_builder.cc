@@ -39,6 +39,7 @@ class ViewBuilder {
     if (inputs_.generic) return view;
     SetLeader(view);
     SetAlarms(view);
+    SetVoucher(view);
     return view;
   }
 
@@ -239,6 +240,17 @@ class ViewBuilder {
     if (newest_view != nullptr) view.alarms = newest_view->alarms;
   }
 
+  // A voucher is valid on every member. The newest one is the least likely to have been revoked.
+  void SetVoucher(View& view) const {
+    MonotonicTime newest = MonotonicTime::InfinitePast();
+    for (const auto& [address, observed] : inputs_.observed) {
+      if (observed.voucher.empty() || !IsMember(observed) || observed.voucher_receive_time < newest)
+        continue;
+      newest = observed.voucher_receive_time;
+      view.voucher = observed.voucher;
+    }
+  }
+
   // Returns the time since the node last had contact with a quorum. Requires `observed.view`, the
   // node's own view of the cluster (see observed.h), to be set.
   absl::Duration QuorumContactAge(const ObservedBackend& observed) const {
@@ -270,7 +282,7 @@ bool HasSameRouting(const View& a, const View& b) {
   const auto fields = [](const View& v) {
     return std::tie(v.leader_index, v.leader_confirmed, v.leader_ballot_round, v.cluster_id,
                     v.cluster_uuid, v.policy, v.hash_metadata_key, v.write_routing, v.zone,
-                    v.slow_start, v.generic, v.long_lived_methods);
+                    v.slow_start, v.generic, v.long_lived_methods, v.voucher);
   };
   return fields(a) == fields(b) &&
          std::equal(a.backends.begin(), a.backends.end(), b.backends.begin(), b.backends.end(),

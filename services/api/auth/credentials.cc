@@ -23,7 +23,7 @@ PrincipalResult ResolvePrincipal(const Credentials& credentials, const Logins& l
                 kv::Principal{std::string(credentials.certificate_name), auth_store.revision()}};
   }
   absl::ConsumePrefix(&token, "Bearer ");
-  return logins.Authenticate(token, auth_store);
+  return logins.Authenticate(token, auth_store, credentials.continuation);
 }
 
 bool HasCurrentCredentials(const kv::Principal& principal, const kv::AuthStore& auth_store) {

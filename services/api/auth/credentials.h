@@ -24,6 +24,8 @@ struct Credentials {
   // Common name of the client certificate. Empty if there is no certificate, or if authentication
   // by common name is disabled.
   absl::string_view certificate_name{};
+  // Set only if a trusted balancer vouches for the call.
+  std::optional<etcd::Continuation> continuation{};
 };
 
 // Returns the principal that `credentials` identify. The principal is empty if there are no

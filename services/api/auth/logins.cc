@@ -5,20 +5,39 @@ namespace {
 
 constexpr absl::Duration kLoginExtensionTimeout = absl::Seconds(5);
 
+// By how much this member's clock may be ahead of the clock of the member that admitted a call.
+constexpr absl::Duration kMaxAdmissionClockSkew = absl::Minutes(1);
+
 }  // namespace
 
-PrincipalResult Logins::Authenticate(absl::string_view token,
-                                     const kv::AuthStore& auth_store) const {
+PrincipalResult Logins::Authenticate(absl::string_view token, const kv::AuthStore& auth_store,
+                                     const std::optional<etcd::Continuation>& continuation) const {
   std::optional<TokenProvider::Claims> claims = tokens_.Authenticate(token, auth_store);
   if (!claims) return {};
   const absl::Time now = tokens_.Now();
-  const auto [error, is_valid] =
+  kv::ReadResult<bool> is_valid =
       tokens_.has_simple_tokens() && claims->expiry - now < tokens_.ttl()
           ? Extend(claims->principal.user, absl::ToUnixSeconds(claims->expiry),
                    absl::ToUnixSeconds(now))
           : kv::ReadResult<bool>{.response = now < claims->expiry};
-  if (!is_valid) return {error, std::nullopt};
+  if (!is_valid.response && continuation) is_valid = WasValidAtStart(*claims, *continuation);
+  if (!is_valid.response) return {is_valid.error, std::nullopt};
   return {.response = std::move(claims->principal)};
+}
+
+kv::ReadResult<bool> Logins::WasValidAtStart(const TokenProvider::Claims& claims,
+                                             const etcd::Continuation& continuation) const {
+  absl::Time start = tokens_.Now() - continuation.age;
+  if (!tokens_.has_simple_tokens()) {
+    // Admission alone proves nothing about a JWT, because authentication may have been disabled.
+    if (continuation.was_admitted) start -= kMaxAdmissionClockSkew;
+    return {.response = start < claims.expiry};
+  }
+  // The extensions of an expired token may have been discarded.
+  if (continuation.was_admitted) return {.response = true};
+  const auto [error, expiry] =
+      backend_.View()->LoginExpiry(claims.principal.user, absl::ToUnixSeconds(claims.expiry));
+  return {error, start < absl::FromUnixSeconds(expiry)};
 }
 
 kv::ReadResult<bool> Logins::Extend(const std::string& user, int64_t signed_expiry,

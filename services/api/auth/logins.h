@@ -13,6 +13,7 @@
 
 #include "absl/container/flat_hash_set.h"
 #include "absl/synchronization/mutex.h"
+#include "common/etcd/continuation.h"
 #include "common/log/logger.h"
 #include "services/api/auth/tokens.h"
 #include "services/cluster/interface/backend.h"
@@ -30,9 +31,15 @@ class Logins {
 
   // Returns the principal that `token` identifies, and counts as a use of the token. Returns
   // nullopt if the token is invalid, expired or revoked according to the local state.
-  PrincipalResult Authenticate(absl::string_view token, const kv::AuthStore& auth_store) const;
+  // With a `continuation`, which must come from a trusted balancer, a token that has expired since
+  // the start of the call is accepted but not extended.
+  PrincipalResult Authenticate(
+      absl::string_view token, const kv::AuthStore& auth_store,
+      const std::optional<etcd::Continuation>& continuation = std::nullopt) const;
 
  private:
+  kv::ReadResult<bool> WasValidAtStart(const TokenProvider::Claims& claims,
+                                       const etcd::Continuation& continuation) const;
   // Returns false if the login has expired. Times are Unix seconds.
   kv::ReadResult<bool> Extend(const std::string& user, int64_t signed_expiry, int64_t now) const;
 

@@ -210,6 +210,12 @@ bool IsNonNegativeInt64(const json& claim) {
   return claim.is_number() && claim.get<double>() >= 0 && claim.get<double>() < 0x1p63;
 }
 
+// The result contains no period, so it differs from the signing input of every token.
+std::string VoucherSigningInput(absl::string_view name, const kv::User& user) {
+  return absl::StrCat("synod voucher/", absl::WebSafeBase64Escape(name), "/",
+                      user.credential_revision, "/", absl::WebSafeBase64Escape(user.password_hash));
+}
+
 absl::Status OptionError(absl::string_view reason) {
   return absl::InvalidArgumentError(absl::StrCat("--auth-token: ", reason));
 }
@@ -316,6 +322,31 @@ std::string TokenProvider::Sign(const std::string& user, const kv::AuthStore& au
       EncodeJwtSegment(
           {{"username", user}, {"revision", auth_store.revision()}, {"exp", NewExpiry()}}));
   return absl::StrCat(signing_input, ".", absl::WebSafeBase64Escape(key->Sign(signing_input)));
+}
+
+std::string TokenProvider::SignVoucher(const std::string& user,
+                                       const kv::AuthStore& auth_store) const {
+  const std::string signature =
+      KeyFor(auth_store)->Sign(VoucherSigningInput(user, *auth_store.FindUser(user)));
+  return absl::StrCat(absl::WebSafeBase64Escape(user), "/", absl::WebSafeBase64Escape(signature));
+}
+
+bool TokenProvider::IsTrustedVoucher(absl::string_view voucher,
+                                     const kv::AuthStore& auth_store) const {
+  const std::pair<absl::string_view, absl::string_view> parts =
+      absl::StrSplit(voucher, absl::MaxSplits('/', 1));
+  std::string name;
+  std::string signature;
+  if (!HasKey(auth_store) || !absl::WebSafeBase64Unescape(parts.first, &name) ||
+      !absl::WebSafeBase64Unescape(parts.second, &signature)) {
+    return false;
+  }
+  const auto may_vouch = [](const std::string& role) {
+    return role == kBalancerRole || role == kv::AuthStore::kRoot;
+  };
+  const kv::User* const user = auth_store.FindUser(name);
+  return user != nullptr && std::ranges::any_of(user->roles, may_vouch) &&
+         KeyFor(auth_store)->Verify(VoucherSigningInput(name, *user), signature);
 }
 
 std::optional<TokenProvider::Claims> TokenProvider::Verify(const std::string& token,

@@ -58,6 +58,9 @@ class SigningKey {
 // A longer time needs fewer writes to extend the tokens.
 inline constexpr absl::Duration kDefaultTokenTtl = absl::Hours(24);
 
+// The users with this role may vouch for the calls of other users.
+inline constexpr char kBalancerRole[] = "synod-balancer";
+
 // Generates a 256-bit key for signing simple tokens, using OpenSSL's secure random number
 // generator.
 std::string NewTokenKey();
@@ -87,6 +90,12 @@ class TokenProvider {
   // Issues a token for `user`. The caller must have verified the password against `auth_store`.
   // Preconditions: can_sign() and HasKey(auth_store).
   std::string Sign(const std::string& user, const kv::AuthStore& auth_store) const;
+
+  // Issues a voucher (common/etcd/continuation.h), under the same conditions as Sign(). A voucher
+  // is revoked like a token but does not expire. Neither is accepted in place of the other.
+  std::string SignVoucher(const std::string& user, const kv::AuthStore& auth_store) const;
+  // Returns whether `voucher` is valid and its user has the root role or kBalancerRole.
+  bool IsTrustedVoucher(absl::string_view voucher, const kv::AuthStore& auth_store) const;
 
   struct Claims {
     kv::Principal principal;

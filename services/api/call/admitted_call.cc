@@ -4,8 +4,11 @@
 #include <memory>
 #include <utility>
 
+#include "absl/algorithm/container.h"
 #include "absl/hash/hash.h"
+#include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
+#include "common/etcd/continuation.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/decoded_size.h"
 #include "common/grpc/outcome.h"
@@ -40,6 +43,15 @@ bool RequiresUser(Method method) {
 
 bool IsLongLived(Method method) {
   return etcd::GetMethodInfo(method).kind == etcd::MethodKind::kStream;
+}
+
+// Returns whether the balancer that sent `headers` has removed its client's continuation.
+bool HasOwnContinuation(const HeaderList& headers) {
+  for (size_t i = 0; i < headers.size(); ++i) {
+    if (headers.name(i) == etcd::kForwardedKey && headers.value(i) != etcd::kForwardedContinuation)
+      return false;
+  }
+  return !headers.Get(etcd::kForwardedKey).empty();
 }
 
 }  // namespace
@@ -91,6 +103,7 @@ void AdmittedCall::TryAdmit(std::optional<group::Failure> read_result) {
   }
   if (!view->auth().enabled()) return Accept(/*anonymous=*/false);
 
+  authorizer_.set_continuation(TrustedContinuation(view->auth()));
   absl::StatusOr<kv::Principal> principal = authorizer_.Authenticate(view->auth());
   if (principal.ok()) {
     ClientId user_client_id = client();
@@ -113,6 +126,22 @@ void AdmittedCall::TryAdmit(std::optional<group::Failure> read_result) {
   // caller without valid credentials could make this member appear unhealthy.
   Reject(rpc::WithOutcome(ToStatus(*read_result), rpc::Reason::kDeadline,
                           rpc::Execution::kNotExecuted));
+}
+
+std::optional<etcd::Continuation> AdmittedCall::TrustedContinuation(
+    const kv::AuthStore& auth_store) const {
+  const absl::string_view text = Metadata(etcd::kContinuationKey);
+  if (text.empty()) return std::nullopt;
+  const bool is_trusted =
+      (absl::c_linear_search(options().trusted_balancer_names, connection().peer_name()) &&
+       HasOwnContinuation(request_headers())) ||
+      environment().tokens->IsTrustedVoucher(Metadata(etcd::kVoucherKey), auth_store);
+  std::optional<etcd::Continuation> continuation = etcd::ParseContinuation(text);
+  if (!is_trusted || !continuation) return std::nullopt;
+  continuation->age += loop().now() - arrival_time_;
+  // A Watch stream is admitted with any token. Only a watcher shows that the token was valid.
+  if (absl::StartsWith(Metadata(etcd::kResumeWatchKey), "0/")) continuation->was_admitted = false;
+  return continuation;
 }
 
 bool AdmittedCall::IsBehindClient(const kv::ReadView& view) const {

@@ -73,6 +73,8 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   // Admits or rejects the call, or schedules another attempt. `read_result` is nullopt on the first
   // attempt. On a retry, it is the result of the linearizable read that the call waited for.
   void TryAdmit(std::optional<group::Failure> read_result);
+  // Returns the call's continuation if it comes from a trusted balancer.
+  std::optional<etcd::Continuation> TrustedContinuation(const kv::AuthStore& auth_store) const;
   // Returns true if `view` is older than the client's synod-min-revision. A Watch stream is not
   // admitted until the member has caught up, so that its responses never report an older revision.
   bool IsBehindClient(const kv::ReadView& view) const;
@@ -86,6 +88,7 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
 
   const LoopEnvironment& loop_environment_;
   const etcd::Method method_;
+  const MonotonicTime arrival_time_ = loop().now();
   Authorizer authorizer_;
   std::optional<MemoryShare> stream_reservation_;  // Held by long-lived calls only.
   bool anonymous_ = false;

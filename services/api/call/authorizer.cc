@@ -16,7 +16,9 @@ Credentials Authorizer::credentials() const {
 
 absl::StatusOr<kv::Principal> Authorizer::Identify(const kv::AuthStore& auth_store) const {
   if (HasCurrentCredentials(admitted_principal_, auth_store)) return admitted_principal_;
-  auto [error, principal] = ResolvePrincipal(credentials(), logins_, auth_store);
+  Credentials vouched = credentials();
+  vouched.continuation = continuation_;
+  auto [error, principal] = ResolvePrincipal(vouched, logins_, auth_store);
   if (error != kv::Error::kNone) return ToStatus(error);
   if (!principal.has_value()) return ToStatus(errors::kInvalidAuthToken);
   return *std::move(principal);

@@ -11,6 +11,7 @@
 #ifndef SYNOD_SERVICES_API_CALL_AUTHORIZER_H_
 #define SYNOD_SERVICES_API_CALL_AUTHORIZER_H_
 
+#include <optional>
 #include <string>
 #include <utility>
 
@@ -33,6 +34,12 @@ class Authorizer {
 
   // Returns the credentials that the client presented. The result must not outlive this object.
   Credentials credentials() const;
+
+  // Records that a trusted balancer vouches for the call. Must precede admission.
+  void set_continuation(std::optional<etcd::Continuation> continuation) {
+    continuation_ = continuation;
+  }
+  bool is_continuation() const { return continuation_.has_value(); }
 
   // The principal that was authenticated when the call was admitted (see admitted_call.h). Empty if
   // the call was admitted without authentication.
@@ -60,6 +67,7 @@ class Authorizer {
   const std::string certificate_name_;
   const Logins& logins_;
   kv::Principal admitted_principal_;
+  std::optional<etcd::Continuation> continuation_;
 };
 
 }  // namespace synod::api

@@ -6,6 +6,7 @@
 #include "absl/hash/hash.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/escaping.h"
+#include "common/etcd/continuation.h"
 #include "etcd/auth.pb.h"
 #include "services/api/auth/passwords.h"
 #include "services/api/call/call.h"
@@ -91,7 +92,14 @@ class AuthenticateCall final
       return Fail(ToStatus(errors::kAuthFailed));
     }
     response_.set_token(tokens().Sign(request_.name(), auth_store));
-    Reply(view->revision());
+    if (Metadata(etcd::kVoucherKey).empty()) return Reply(view->revision());
+    HeaderList headers;
+    headers.Add(etcd::kVoucherKey, tokens().SignVoucher(request_.name(), auth_store),
+                /*never_index=*/true);
+    PostToLoop([this, headers, revision = view->revision()] {
+      if (wants_messages()) SendHeaders(headers);
+      Reply(revision);
+    });
   }
 
   kv::RequiredAccess RequiredAccess() const override {

@@ -48,6 +48,7 @@ wire::View BuildFullView(const CallEnvironment& environment, bool starting) {
   view.mutable_load()->set_errors_per_second(status.load.errors_per_second);
   view.mutable_load()->set_requests_in_flight(status.load.requests_in_flight);
   view.set_starting(starting);
+  view.set_issues_vouchers(!starting && state->auth().enabled() && environment.tokens->can_sign());
   if (environment.options.conditions) {
     for (const wire::Condition& condition : environment.options.conditions())
       *view.add_conditions() = condition;

@@ -207,7 +207,11 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, watch::WatchRequest req
   StreamState& state = streams_[stream.id()];
   const AuthVersion version = VersionOf(view->auth());
   std::optional<kv::Principal> principal;
-  if (state.token_rejected_at_version != version) {
+  if (request.is_resumed && stream.authorizer().is_continuation()) {
+    // Only the watchers that existed on the previous node outlive the token.
+    if (auto caller = stream.authorizer().Identify(view->auth()); caller.ok())
+      principal = *std::move(caller);
+  } else if (state.token_rejected_at_version != version) {
     PrincipalResult caller =
         ResolvePrincipal(stream.authorizer().credentials(), environment_.logins, view->auth());
     if (caller.error != kv::Error::kNone) {

@@ -79,9 +79,7 @@ class PoolsTest : public ::testing::Test {
 
   test::EchoServer first_;
   test::EchoServer second_;
-  Cluster cluster_{{.nodes = 1,
-                    .balancer_flags = {"--backend-user=root:secret"},
-                    .security = kTlsAndExpiringTokens}};
+  Cluster cluster_{{.nodes = 1, .security = kTlsAndExpiringTokens}};
   Client client_{cluster_.endpoint()};
 };
 

@@ -3,6 +3,7 @@ synod_e2e_test(cluster_identity_test)
 synod_e2e_test(corruption_test
   DEPS synod::kv synod::rocksdb_engine LABELS faults)
 synod_e2e_test(damaged_files_test TIMEOUT 900 LOAD core LABELS faults)
+synod_e2e_test(expired_tokens_test SOURCES bare_connection.cc LABELS faults)
 synod_e2e_test(failover_test LOAD core LABELS faults)
 synod_e2e_test(full_disk_test LOAD core LABELS faults)
 synod_e2e_test(scrubbed_files_test LOAD core LABELS faults)

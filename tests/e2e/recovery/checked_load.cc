@@ -196,29 +196,17 @@ void CheckedLoad::RunReader(Worker& worker, Read mode) {
 }
 
 void CheckedLoad::RunWatcher(Worker& worker, int64_t start_revision) {
-  const bool fragment = start_revision == 0;
-  std::string end;
-  do {
-    end.clear();
-    Watch(worker, start_revision, fragment, &end);
-    if (worker.progress > 0) start_revision = worker.progress + 1;
-  } while (RenewExpiredToken(worker, end));
-  EXPECT_TRUE(stopping_.HasBeenNotified()) << "the stream ended: " << end;
-}
-
-void CheckedLoad::Watch(Worker& worker, int64_t start_revision, bool fragment, std::string* end) {
+  if (do_tokens_expire_) worker.connection.LogIn();
   etcdserverpb::Watch::Stub watch(worker.connection.channel());
   const auto stream = watch.Watch(NewStreamContext(worker));
   etcdserverpb::WatchRequest request;
   request.mutable_create_request()->set_key("load/");
   request.mutable_create_request()->set_range_end("load0");
   request.mutable_create_request()->set_start_revision(start_revision);
-  request.mutable_create_request()->set_fragment(fragment);
+  request.mutable_create_request()->set_fragment(start_revision == 0);
   etcdserverpb::WatchResponse response;
-  if (!stream->Write(request) || !stream->Read(&response) || response.canceled()) {
-    *end = response.canceled() ? response.cancel_reason() : StatusText(stream->Finish());
-    return;
-  }
+  ASSERT_TRUE(stream->Write(request) && stream->Read(&response)) << StatusText(stream->Finish());
+  ASSERT_FALSE(response.canceled()) << response.cancel_reason();
   ASSERT_TRUE(response.created());
   worker.progress = start_revision == 0 ? response.header().revision() : start_revision - 1;
   while (stream->Read(&response)) {
@@ -229,7 +217,8 @@ void CheckedLoad::Watch(Worker& worker, int64_t start_revision, bool fragment, s
       ++worker.progress;
     }
   }
-  *end = StatusText(stream->Finish());
+  const std::string end = StatusText(stream->Finish());
+  EXPECT_TRUE(stopping_.HasBeenNotified()) << "the stream ended: " << end;
 }
 
 void CheckedLoad::RunKeepAlive(Worker& worker) {
@@ -239,28 +228,19 @@ void CheckedLoad::RunKeepAlive(Worker& worker) {
   etcdserverpb::LeaseGrantResponse granted;
   ASSERT_EQ(Call(worker, [&](auto* context) { return lease.LeaseGrant(context, grant, &granted); }),
             "OK");
-  std::string end;
-  do {
-    end.clear();
-    KeepAlive(worker, granted.id(), &end);
-  } while (RenewExpiredToken(worker, end));
-  EXPECT_EQ(end, "OK");
-}
-
-void CheckedLoad::KeepAlive(Worker& worker, int64_t lease_id, std::string* end) {
-  etcdserverpb::Lease::Stub lease(worker.connection.channel());
+  if (do_tokens_expire_) worker.connection.LogIn();
   const auto stream = lease.LeaseKeepAlive(NewStreamContext(worker));
   etcdserverpb::LeaseKeepAliveRequest request;
-  request.set_id(lease_id);
+  request.set_id(granted.id());
   etcdserverpb::LeaseKeepAliveResponse response;
   for (; Pace(kSlowPace); ++worker.progress) {
     if (!stream->Write(request) || !stream->Read(&response)) break;
-    ASSERT_EQ(response.id(), lease_id);
+    ASSERT_EQ(response.id(), granted.id());
     ASSERT_GT(response.ttl(), 0) << "the lease has expired";
   }
   stream->WritesDone();
   ASSERT_FALSE(stream->Read(&response)) << "a renewal received two responses";
-  *end = StatusText(stream->Finish());
+  EXPECT_EQ(StatusText(stream->Finish()), "OK");
 }
 
 }  // namespace synod::e2e

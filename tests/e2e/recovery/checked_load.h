@@ -2,8 +2,8 @@
 // failures. Each worker has its own connection and thread. A worker that sees an error or an
 // inconsistency fails the current test and stops.
 //
-// If tokens expire, a worker logs in again and repeats its call, as etcd's clients do. Only errors
-// that an expired token has caused are tolerated.
+// If tokens expire, a worker logs in again and repeats its call, as etcd's clients do. Streams
+// outlive their tokens and are never reopened.
 //
 // The load must be the only writer of keys, because its watchers expect to see every revision.
 // Not thread-safe.
@@ -78,9 +78,6 @@ class CheckedLoad {
   void RunReader(Worker& worker, Read mode);
   void RunWatcher(Worker& worker, int64_t start_revision);
   void RunKeepAlive(Worker& worker);
-  // These methods run one stream and set `end` to the reason why it ended.
-  void Watch(Worker& worker, int64_t start_revision, bool fragment, std::string* end);
-  void KeepAlive(Worker& worker, int64_t lease_id, std::string* end);
 
   const Endpoint endpoint_;
   const bool do_tokens_expire_;

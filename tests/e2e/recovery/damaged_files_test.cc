@@ -616,22 +616,11 @@ TEST_F(DamagedFilesTest, HidesRandomCorruptionsUnderLoad) {
     }
     return !is_done && !response.canceled();
   };
-  std::jthread watcher([&, logins = &counts["load: logins of the watcher"]] {
-    // The balancer cannot move a watch whose token has expired. Like etcd's clients, the watcher
-    // then logs in again. It tolerates no other interruption.
-    std::string reason;
-    do {
-      ++*logins;
-      const grpc::Status status =
-          Client(cluster_->endpoint())
-              .Watch("compared/", start_revision + events + 1, (corruptions + 10) * kTimeout,
-                     [&](const auto& response) {
-                       reason = response.cancel_reason();
-                       return check_events(response);
-                     });
-      if (status.error_code() != grpc::StatusCode::CANCELLED) reason = CodeAndMessage(status);
-    } while (!is_done && absl::StrContains(reason, "invalid auth token"));
-    EXPECT_TRUE(is_done) << reason;
+  std::jthread watcher([&] {
+    const grpc::Status status =
+        Client(cluster_->endpoint())
+            .Watch("compared/", start_revision + 1, (corruptions + 10) * kTimeout, check_events);
+    EXPECT_TRUE(is_done) << CodeAndMessage(status);
   });
   std::vector<std::jthread> load;
   const auto repeat = [&](const char* name, int pause_ms, const std::function<void(int)>& call) {

@@ -196,16 +196,15 @@ grpc::Status WriteAcrossOutage(Cluster& cluster,
   return status.get();
 }
 
-TEST(FailoverTest, WriteIsNotRepeatedIfItsTokenExpiresBetweenAttempts) {
+TEST(FailoverTest, WriteSucceedsOnceIfItsTokenExpiresBetweenAttempts) {
   Cluster cluster({.security = kExpiringTokens});
   const grpc::Status status = WriteAcrossOutage(
       cluster, [](Client& client) { return client.Put("k", "v", kFailoverTimeout); });
-  EXPECT_THAT(status.error_code(), AnyOf(grpc::StatusCode::UNAVAILABLE, grpc::StatusCode::OK))
-      << status.error_message();
+  EXPECT_TRUE(status.ok()) << status.error_message();
   etcdserverpb::RangeResponse response;
   ASSERT_TRUE(
       Client(cluster.endpoint()).Get("k", Read::kLinearizable, kFailoverTimeout, &response).ok());
-  EXPECT_LE(response.kvs().empty() ? 0 : response.kvs(0).version(), 1);
+  EXPECT_EQ(response.kvs().empty() ? 0 : response.kvs(0).version(), 1);
 }
 
 TEST(FailoverTest, RetriedWriteReturnsItsStoredError) {

@@ -330,8 +330,9 @@ void Cluster::StartBalancer() {
                                "--config-file=" + balancer_config_path(),
                            }};
   Append(command.argv, certificates_.BalancerFlags());
-  if (options_.security.auth && !options_.security.tls) {
-    command.argv.push_back("--backend-user=root:secret");  // Needed to discover new members.
+  if (options_.security.auth && (!options_.security.tls || options_.security.expiring_tokens)) {
+    // Needed to discover new members, and to move calls whose tokens have expired.
+    command.argv.push_back("--backend-user=root:secret");
   }
   Append(command.argv, options_.balancer_flags);
   balancer_ = std::make_unique<testing::Process>(command, TempPath("balancer.log"));
