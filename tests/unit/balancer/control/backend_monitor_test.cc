@@ -7,6 +7,7 @@
 #include <string>
 #include <utility>
 
+#include "etcd/auth.grpc.pb.h"
 #include "gmock/gmock.h"
 #include "grpc/health/v1/health.grpc.pb.h"
 #include "gtest/gtest.h"
@@ -148,6 +149,82 @@ TEST_F(ControlTest, GenericModeReconnectsToUnresponsiveBackend) {
   EXPECT_TRUE(AwaitState(Loopback(port), BackendState::kReady));
   node.SetServing(false);
   EXPECT_TRUE(AwaitState(Loopback(port), BackendState::kUnhealthy));
+}
+
+class CountingAuthService final : public etcdserverpb::Auth::Service {
+ public:
+  std::atomic<int> logins = 0;
+  std::atomic<grpc::StatusCode> code = grpc::StatusCode::OK;
+
+ private:
+  grpc::Status Authenticate(grpc::ServerContext* context, const etcdserverpb::AuthenticateRequest*,
+                            etcdserverpb::AuthenticateResponse* response) override {
+    context->AddInitialMetadata("synod-voucher", std::to_string(++logins));
+    response->set_token("token");
+    return {code.load(), ""};
+  }
+};
+
+class BalancerLoginTest : public ControlTest {
+ protected:
+  BalancerLoginTest() {
+    nodes_.push_back(std::make_unique<FakeNode>(FakeNode::Services{.extra = &auth_}));
+    view_ = FakeView(nodes_, 0, 0, 0);
+    nodes_[0]->SetView(view_);
+    ControlOptions options;
+    options.monitor.access.user = "balancer";
+    options.monitor.login_interval = absl::Hours(1);
+    StartWithNodes(nodes_, std::move(options));
+  }
+  ~BalancerLoginTest() override { control_.reset(); }
+
+  // Sends a view and waits until the balancer has received it.
+  void SendView(bool is_restricted) {
+    view_.clear_restriction();
+    if (is_restricted) view_.mutable_restriction()->set_member_count(1);
+    view_.set_applied_slot(view_.applied_slot() + 1);
+    nodes_[0]->SetView(view_);
+    ASSERT_TRUE(
+        Await(kTimeout, [&] { return GetBackend("n1").applied_slot == view_.applied_slot(); }));
+  }
+  bool AwaitLogins(int count) {
+    return Await(kTimeout, [&] { return auth_.logins >= count; });
+  }
+
+  CountingAuthService auth_;
+  std::vector<std::unique_ptr<FakeNode>> nodes_;
+  cluster::v1::View view_;
+};
+
+TEST_F(BalancerLoginTest, LogsInAgainAtOnceIfTokenStopsWorking) {
+  for (int i = 1; i <= 3; ++i) {
+    SendView(/*is_restricted=*/true);
+    ASSERT_TRUE(AwaitLogins(i));
+    SendView(/*is_restricted=*/false);
+  }
+}
+
+TEST_F(BalancerLoginTest, RepeatsLoginAtOnceIfNodeIsUnavailable) {
+  auth_.code = grpc::StatusCode::UNAVAILABLE;
+  SendView(/*is_restricted=*/true);
+  EXPECT_TRUE(AwaitLogins(3));
+}
+
+TEST_F(BalancerLoginTest, ObtainsVoucherFromUpgradedNode) {
+  SendView(/*is_restricted=*/false);
+  EXPECT_EQ(auth_.logins, 0);
+  view_.set_issues_vouchers(true);
+  SendView(/*is_restricted=*/false);
+  EXPECT_TRUE(Await(kTimeout, [&] { return control_->view()->voucher == "1"; }));
+}
+
+TEST_F(BalancerLoginTest, PausesAfterWrongPassword) {
+  auth_.code = grpc::StatusCode::INVALID_ARGUMENT;
+  view_.set_issues_vouchers(true);
+  SendView(/*is_restricted=*/false);
+  ASSERT_TRUE(AwaitLogins(1));
+  for (int i = 0; i < 20; ++i) SendView(/*is_restricted=*/i % 2 == 0);
+  EXPECT_LE(auth_.logins, 2);  // The first view may have shortened one pause.
 }
 
 // A server that requires a token for health checks, and whose only service is not serving.

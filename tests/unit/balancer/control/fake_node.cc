@@ -22,6 +22,7 @@ FakeNode::FakeNode(Services services, int port) {
   if (services.cluster) builder.RegisterService(&cluster_service_);
   if (!services.cluster)
     builder.RegisterService(&placeholder_service_);  // gRPC requires at least one service.
+  if (services.extra != nullptr) builder.RegisterService(services.extra);
   server_ = builder.BuildAndStart();
   SYNOD_CHECK(server_ != nullptr && port_ != 0) << "fake node failed to bind a port";
 }

@@ -24,6 +24,7 @@ class FakeNode {
   struct Services {
     bool cluster = true;
     bool health = true;
+    grpc::Service* extra = nullptr;  // Must outlive the node.
   };
 
   // Listens on 127.0.0.1:`port`, or on a free port if `port` is 0.
