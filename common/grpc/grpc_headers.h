@@ -14,6 +14,9 @@ namespace synod {
 
 // Set by a proxy so that the server can distinguish clients that share the proxy's connection.
 inline constexpr char kClientKey[] = "synod-client";
+// In response headers, marks a response that other servers can reproduce. A proxy requests such a
+// replay by repeating the request with the same value.
+inline constexpr char kOriginKey[] = "synod-origin";
 
 // Parses a `grpc-timeout` value, which is one to eight digits followed by a unit (H, M, S, m, u, or
 // n). Returns nullopt if the value is malformed.

@@ -185,6 +185,11 @@ void GrpcCall::Respond(std::string messages, std::optional<HeaderList> trailers)
   if (trailers_sent_ && stalled_reader_budget_ == nullptr &&
       unsent_bytes_at_wait_start_ >= kMinChargedResponseBytes)
     slow_client_timer_.Monitor(limits_.response_budget);
+  if (!headers_sent_ && !messages.empty() && !origin_.empty()) {
+    HeaderList metadata;
+    metadata.Add(kOriginKey, origin_, /*never_index=*/true);
+    SendHeaders(metadata);
+  }
   if (headers_sent_) {
     body.Append(std::move(messages));
     if (trailers.has_value()) body.End(*std::move(trailers));

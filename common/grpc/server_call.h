@@ -144,6 +144,10 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   // its stream is reset, because clients would ignore the status. May be called from any thread.
   void set_mid_message(bool mid_message) { mid_message_.store(mid_message); }
 
+  // Sends `origin` as kOriginKey with the first message. May be called from any thread, but not
+  // after Send().
+  void set_origin(std::string origin) { origin_ = std::move(origin); }
+
   // Runs `task` on the loop. May be called from any thread until Finish() is called.
   void PostToLoop(std::function<void()> task) { connection_->loop().Post(std::move(task)); }
 
@@ -256,6 +260,7 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   const MonotonicTime deadline_;
   HeaderList headers_;
   GrpcMessageReader reader_;
+  std::string origin_;
   std::string paused_input_;    // Bytes that arrived while paused.
   size_t retained_bytes_ = 0;   // Total size of the messages that the handler keeps.
   MemoryShare request_memory_;  // Charged to limits_.request_budget.

@@ -81,7 +81,12 @@ class ReadView {
 
   // The ranges that exceed the limit on bytes are returned as deferred reads.
   // Precondition: Validate() returns kNone and IsReadOnly(request) is true.
-  virtual ReadResult<TxnResponse> Txn(const TxnRequest& request, ReadLimits limits) const = 0;
+  // TxnAt() returns the result that the transaction had at `revision`, which must be positive.
+  virtual ReadResult<TxnResponse> TxnAt(Revision revision, const TxnRequest& request,
+                                        ReadLimits limits) const = 0;
+  ReadResult<TxnResponse> Txn(const TxnRequest& request, ReadLimits limits) const {
+    return TxnAt(revision(), request, limits);
+  }
   ReadResult<TxnResponse> Txn(const TxnRequest& request) const {
     return Txn(request, {[] { return false; }});
   }

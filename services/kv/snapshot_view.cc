@@ -105,6 +105,17 @@ class CancellableVersions final : public Versions {
   mutable int64_t visited_key_count_ = 0;  // Keys visited by all walks of this read.
 };
 
+// Sets the revision of each range in `txn` that would read the newest state.
+void SetDefaultRevision(Revision revision, TxnRequest& txn) {
+  for (auto* branch : {&txn.success, &txn.failure}) {
+    for (Operation& operation : *branch) {
+      if (auto* nested = std::get_if<TxnRequest>(&operation)) SetDefaultRevision(revision, *nested);
+      auto* range = std::get_if<RangeRequest>(&operation);
+      if (range != nullptr && range->revision <= 0) range->revision = revision;
+    }
+  }
+}
+
 class SnapshotView final : public ReadView {
  public:
   SnapshotView(std::shared_ptr<const storage::EngineReader> snapshot, const State* state,
@@ -162,19 +173,26 @@ class SnapshotView final : public ReadView {
     return is_historical ? covered.dead_keys : covered.unskippable_dead_keys;
   }
 
-  ReadResult<TxnResponse> Txn(const TxnRequest& request, ReadLimits limits) const override {
+  ReadResult<TxnResponse> TxnAt(Revision revision, const TxnRequest& request,
+                                ReadLimits limits) const override {
     if (!is_readable_) return {Error::kUnreadable, {}};
+    if (revision < state_.compact_revision) return {Error::kCompacted, {}};
+    if (revision > state_.revision) return {Error::kFutureRevision, {}};
     const CancellableVersions versions(versions_, limits);
     RequestBudget inline_budget(limits.max_response_bytes);
     RequestBudget budget(/*max_response_bytes=*/0);
     budget.DeferReadsBeyond(&inline_budget);
     CompareEvaluator evaluator(versions, budget);
+    if (revision < state_.revision) evaluator.set_read_bound(ReadBoundAfter(revision));
     const absl::StatusOr<TxnPath> path = ChooseBranches(request, evaluator);
     if (!path.ok()) return {ToReadError(path.status()), {}};
     const absl::StatusOr<Error> error = CheckTxn(versions, request, *path, bounds());
     if (!error.ok()) return {ToReadError(error.status()), {}};
     if (*error != Error::kNone) return {*error, {}};
-    return ToReadResult(RunReadOnlyTxn(versions, request, *path, bounds(), budget), budget);
+    std::optional<TxnRequest> pinned;
+    if (revision < state_.revision) SetDefaultRevision(revision, pinned.emplace(request));
+    return ToReadResult(
+        RunReadOnlyTxn(versions, pinned ? *pinned : request, *path, bounds(), budget), budget);
   }
 
   ReadResult<CompareHints> PrecomputeCompares(const TxnRequest& request,

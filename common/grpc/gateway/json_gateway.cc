@@ -444,6 +444,8 @@ void JsonCall::Respond(int http_status, const HeaderList& extra_headers) {
   HeaderList headers;
   headers.Add(":status", absl::StrCat(http_status));
   headers.Add("content-type", "application/json");
+  if (const absl::string_view value = inner_response_headers_.Get(kOriginKey); !value.empty())
+    headers.Add(kOriginKey, value, /*never_index=*/true);
   if (!origin_.empty()) headers.Add("access-control-allow-origin", origin_);
   headers.Append(extra_headers);
   connection_->session().SubmitResponse(headers, this);

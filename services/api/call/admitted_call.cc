@@ -66,6 +66,7 @@ AdmittedCall::AdmittedCall(const LoopEnvironment& environment, Method method,
     : GrpcCall(args),
       loop_environment_(environment),
       method_(method),
+      replayed_origin_(etcd::ParseResponseOrigin(args.headers.Get(kOriginKey))),
       authorizer_(&request_headers(), environment.server.CertificateName(args),
                   &environment.server.logins) {}
 
@@ -77,9 +78,21 @@ AdmittedCall::~AdmittedCall() {
 
 void AdmittedCall::FillHeader(kv::Revision revision, etcdserverpb::ResponseHeader* header) const {
   header->set_cluster_id(environment().cluster.value());
-  header->set_member_id(environment().self.value());
+  header->set_member_id(replayed_origin_ ? replayed_origin_->member_id
+                                         : environment().self.value());
   header->set_revision(revision);
-  header->set_raft_term(backend().ballot_round());
+  header->set_raft_term(replayed_origin_ ? replayed_origin_->term : backend().ballot_round());
+}
+
+void AdmittedCall::AnnounceOrigin(const etcdserverpb::ResponseHeader& header) {
+  if (method_ > Method::kTxn) return;  // Only keys have a history.
+  set_origin(
+      etcd::FormatResponseOrigin({header.revision(), header.member_id(), header.raft_term()}));
+}
+
+kv::Revision AdmittedCall::ReadRevision(const kv::ReadView& view) const {
+  const bool is_older = replayed_origin_ && replayed_origin_->revision < view.revision();
+  return is_older ? replayed_origin_->revision : view.revision();
 }
 
 size_t AdmittedCall::MaxDecodingOverhead() const {

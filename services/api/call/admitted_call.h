@@ -18,6 +18,7 @@
 #include "absl/status/status.h"
 #include "absl/time/time.h"
 #include "common/etcd/methods.h"
+#include "common/etcd/response_origin.h"
 #include "common/grpc/server_call.h"
 #include "common/grpc/service.h"
 #include "common/limits/memory_budget.h"
@@ -58,6 +59,10 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   bool is_anonymous() const { return anonymous_; }
 
   void FillHeader(kv::Revision revision, etcdserverpb::ResponseHeader* header) const;
+  // Lets a balancer continue the response on another member. Must precede the first message.
+  void AnnounceOrigin(const etcdserverpb::ResponseHeader& header);
+  // Returns the revision that a read treats as current, which is older than `view` in a replay.
+  kv::Revision ReadRevision(const kv::ReadView& view) const;
 
   // Runs before the first message, unless the call is rejected or canceled first.
   virtual void OnAdmitted() {}
@@ -89,6 +94,7 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   const LoopEnvironment& loop_environment_;
   const etcd::Method method_;
   const MonotonicTime arrival_time_ = loop().now();
+  const std::optional<etcd::ResponseOrigin> replayed_origin_;  // From the request metadata.
   Authorizer authorizer_;
   std::optional<MemoryShare> stream_reservation_;  // Held by long-lived calls only.
   bool anonymous_ = false;

@@ -45,6 +45,9 @@
 
 namespace synod::api {
 
+// A balancer holds a smaller response until it is complete, even in the form of JSON.
+inline constexpr size_t kMinReplayableBytes = 8 << 10;
+
 class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSubmitter::Owner {
  public:
   // `environment` must outlive the call.
@@ -166,7 +169,9 @@ class UnaryCall : public Base {
   // Fills in the response header and sends the response.
   void Reply(kv::Revision revision) {
     this->FillHeader(revision, response_.mutable_header());
-    if (this->ReserveResponseMemory(encoded_fields_.size() + response_.ByteSizeLong())) {
+    const size_t bytes = encoded_fields_.size() + response_.ByteSizeLong();
+    if (this->ReserveResponseMemory(bytes)) {
+      if (bytes >= kMinReplayableBytes) this->AnnounceOrigin(response_.header());
       return this->Complete(revision);
     }
     DropResponse();

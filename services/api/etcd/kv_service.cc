@@ -94,6 +94,7 @@ class KvCall : public UnaryCall<Request, Response> {
     }
     if (error != kv::Error::kNone) return this->reader().FailOrRestart(error);
     if (!this->ReserveResponseMemory(response->memory_bytes())) return this->OnResponseDropped();
+    if (response->remaining_bytes() >= kMinReplayableBytes) this->AnnounceOrigin(message.header());
     this->CompleteInPieces(std::move(response), std::move(view), revision);
   }
 
@@ -117,13 +118,15 @@ class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse> {
   static constexpr size_t kOtherFieldsBytes = 128;  // Room for the numbers and the header.
 
   void Read(const kv::ReadView& view) override {
-    if (kv::IsPointRead(range_)) return ReadOneKey(view);
+    const kv::Revision revision = ReadRevision(view);
+    if (range_.revision <= 0 && revision < view.revision()) range_.revision = revision;
+    if (kv::IsPointRead(range_)) return ReadOneKey(view, revision);
     auto read = std::make_shared<kv::RangeRequest>(range_);
-    if (read->revision <= 0) read->revision = view.revision();
-    ReplyWithReads({}, {std::move(read)}, reader().view(), view.revision());
+    if (read->revision <= 0) read->revision = revision;
+    ReplyWithReads({}, {std::move(read)}, reader().view(), revision);
   }
 
-  void ReadOneKey(const kv::ReadView& view) {
+  void ReadOneKey(const kv::ReadView& view, kv::Revision revision) {
     const kv::ReadResult<kv::RangeResponse> result =
         view.Range(range_, reader().limits(), [&](const kv::KeyValueView& pair) {
           encoded_fields_.reserve(pair.key.size() + pair.value.size() + kOtherFieldsBytes);
@@ -134,7 +137,7 @@ class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse> {
       return reader().FailOrRestart(result.error);
     }
     response_.set_count(result.response.count);
-    Reply(view.revision());
+    Reply(revision);
   }
   kv::RequiredAccess RequiredAccess() const override { return kv::RequiredAccessFor(range_); }
 
@@ -172,14 +175,25 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
 
  private:
   static constexpr int64_t kInitialChunkKeys = 10;
+  static constexpr size_t kMaxChunkBytes = 4 << 20;  // A single pair may be larger.
 
   kv::RequiredAccess RequiredAccess() const override { return kv::RequiredAccessFor(range_); }
 
+  // A replay must produce the same chunks, so their size cannot depend on how the read is
+  // scheduled.
+  kv::ReadLimits ChunkLimits() {
+    kv::ReadLimits limits = reader().limits();
+    if (range_.limit > 1) limits.max_response_bytes = kMaxChunkBytes;
+    return limits;
+  }
+
   void Read(const kv::ReadView& view) override {
-    auto chunk = view.Range(range_, reader().limits());
+    const kv::Revision revision = ReadRevision(view);
+    if (range_.revision <= 0 && revision < view.revision()) range_.revision = revision;
+    auto chunk = view.Range(range_, ChunkLimits());
     while (chunk.error == kv::Error::kResponseTooLarge && range_.limit > 1) {
       range_.limit /= 2;
-      chunk = view.Range(range_, reader().limits());
+      chunk = view.Range(range_, ChunkLimits());
     }
     // A sort target applies only if the first chunk holds the whole range.
     if (chunk.error == kv::Error::kNone && !range_.skip_count && !chunk.response.more &&
@@ -191,9 +205,10 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
     }
     if (chunk.error != kv::Error::kNone) return reader().FailOrRestart(chunk.error);
     if (!range_.skip_count) {  // This is the first chunk.
-      revision_ = view.revision();
+      FillHeader(revision, &header_);
+      AnnounceOrigin(header_);
       total_key_count_ = chunk.response.count;
-      if (range_.revision <= 0) range_.revision = revision_;
+      if (range_.revision <= 0) range_.revision = revision;
       range_.skip_count = true;
     }
     const bool has_more = chunk.response.more;
@@ -204,10 +219,10 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
     ToProto(std::move(chunk.response), response);
     response.set_more(is_last_chunk && has_more);
     response.set_count(is_last_chunk ? total_key_count_ : 0);
-    if (is_last_chunk) FillHeader(revision_, response.mutable_header());
+    if (is_last_chunk) *response.mutable_header() = header_;
     const size_t bytes = response_.ByteSizeLong();
     const bool is_memory_reserved = ReserveResponseMemory(bytes);
-    if (is_memory_reserved && is_last_chunk) return Complete(revision_);
+    if (is_memory_reserved && is_last_chunk) return Complete(header_.revision());
     std::string message = is_memory_reserved ? GrpcFrame(response_) : "";
     pb::RangeStreamResponse().Swap(&response_);
     if (!is_memory_reserved) return OnResponseDropped();
@@ -230,7 +245,7 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
 
   kv::RangeRequest range_;  // Request for the next chunk.
   int64_t remaining_keys_ = std::numeric_limits<int64_t>::max();
-  kv::Revision revision_ = 0;    // Store revision when the first chunk was read.
+  pb::ResponseHeader header_;    // As of the time when the first chunk was read.
   int64_t total_key_count_ = 0;  // Number of keys in the entire range.
 };
 
@@ -329,12 +344,13 @@ class TxnCall final : public MutationCall<pb::TxnRequest, pb::TxnResponse> {
     if (is_applied()) return MutationCall::Read(view);
     kv::ReadLimits limits = reader().limits();
     limits.max_response_bytes = kMinChargedResponseBytes;
-    auto [error, result] = view.Txn(txn_, limits);
+    const kv::Revision revision = ReadRevision(view);
+    auto [error, result] = view.TxnAt(revision, txn_, limits);
     if (error != kv::Error::kNone) return reader().FailOrRestart(error);
     const std::vector<kv::DeferredRead> reads = DeferredReadsOf(result);
-    ToProto(std::move(result), view.revision(), response_);
-    if (reads.empty()) return Reply(view.revision());
-    ReplyWithReads(std::exchange(response_, {}), reads, reader().view(), view.revision());
+    ToProto(std::move(result), revision, response_);
+    if (reads.empty()) return Reply(revision);
+    ReplyWithReads(std::exchange(response_, {}), reads, reader().view(), revision);
   }
   kv::RequiredAccess RequiredAccess() const override {
     return is_applied() ? MutationCall::RequiredAccess() : kv::RequiredAccessFor(txn_);

@@ -148,12 +148,12 @@ absl::StatusOr<CompareEvaluator::Scan> CompareEvaluator::ScanKeys(
     return holds.value_or(false);
   };
   const auto walk = [&](KeyRange range) -> absl::Status {
-    RETURN_IF_ERROR(
-        WalkLiveKeys(versions_, range, {}, [&](absl::string_view key, const Version& version) {
-          scan.has_keys = true;
-          if (!holds_for(key, version)) scan.failed_key.emplace(key);
-          return !scan.failed_key;
-        }));
+    RETURN_IF_ERROR(WalkLiveKeys(versions_, range, {.read_bound = read_bound_},
+                                 [&](absl::string_view key, const Version& version) {
+                                   scan.has_keys = true;
+                                   if (!holds_for(key, version)) scan.failed_key.emplace(key);
+                                   return !scan.failed_key;
+                                 }));
     return status;
   };
 

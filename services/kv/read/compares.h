@@ -52,6 +52,9 @@ class CompareEvaluator {
   void UseValueChecks(const ValueChecks& checks, const ValueDependencies& dependencies,
                       RevisionBounds bounds);
 
+  // Makes Evaluate() use an older state instead of the newest. Cannot be combined with hints.
+  void set_read_bound(ReadBound bound) { read_bound_ = bound; }
+
   // Appends the failed comparisons to `*failures`, and charges them to the budget as a response.
   void RecordFailures(std::vector<CompareHints::Failure>* failures) { failures_ = failures; }
 
@@ -77,6 +80,7 @@ class CompareEvaluator {
   RequestBudget& budget_;
   std::vector<CompareHints::Failure>* failures_ = nullptr;
   uint32_t index_ = 0;
+  ReadBound read_bound_ = kNewest;
   // Reset when a result differs from the hints, because different comparisons then follow.
   const CompareHints* hints_ = nullptr;
   absl::btree_set<std::string> written_keys_;  // the keys put after the revision of the hints

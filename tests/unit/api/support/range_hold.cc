@@ -51,11 +51,11 @@ class RangeHold::BlockingView final : public kv::ReadView {
     return view_->DeadKeysIn(range, is_historical);
   }
 
-  kv::ReadResult<kv::TxnResponse> Txn(const kv::TxnRequest& request,
-                                      kv::ReadLimits limits) const override {
+  kv::ReadResult<kv::TxnResponse> TxnAt(kv::Revision revision, const kv::TxnRequest& request,
+                                        kv::ReadLimits limits) const override {
     if (!kv::IsPointRead(request) && !hold_.BlockWhileHeld(limits.is_cancelled))
       return {kv::Error::kCancelled, {}};
-    return view_->Txn(request, limits);
+    return view_->TxnAt(revision, request, limits);
   }
 
   kv::ReadResult<kv::CompareHints> PrecomputeCompares(
