@@ -3,7 +3,7 @@
 synod_library(failover
   SOURCES
     call_result.cc call_state_machine.cc message_splitter.cc resumable_stream.cc resumers.cc
-    session_pool.cc watch_resumer.cc
+    delivered_prefix.cc session_pool.cc watch_resumer.cc
   DEPS synod::etcd synod::grpc_text synod::http synod::policies synod::view
     absl::function_ref absl::strings
-  PRIVATE_DEPS synod::grpc_service synod::grpc_text synod::protos)
+  PRIVATE_DEPS synod::grpc_service synod::grpc_text synod::protos PkgConfig::xxhash)

@@ -26,6 +26,9 @@ constexpr absl::Duration kMinHealthyDurationWithoutQuorum = absl::Seconds(10);
 // If a call should move but cannot be retried at the moment, it checks again after this delay.
 constexpr absl::Duration kMoveRecheckInterval = absl::Seconds(1);
 
+// Each replay of a response starts at its first byte, so a client must not cause too many.
+constexpr uint64_t kMaxReplays = 32;
+
 // A client that requires a leader wants to learn of an outage. Like etcd, the balancer tolerates
 // three election timeouts without a leader.
 constexpr absl::Duration kMaxWaitIfLeaderRequired = absl::Seconds(3);
@@ -245,7 +248,8 @@ void CallStateMachine::OnHeaders(HeaderList&& headers, bool end_stream) {
   if (InterceptFailure(headers, result)) return;
   const bool succeeded = result == CallResult::kCompleted;
   // A node rejects the credentials of a gRPC call with a trailers-only response.
-  if (succeeded && !end_stream && IsGrpcContentType(headers.Get("content-type")))
+  if (succeeded && !end_stream &&
+      (IsGrpcContentType(headers.Get("content-type")) || !headers.Get(kOriginKey).empty()))
     was_admitted_ = true;
   if (end_stream && succeeded) context_.retry_budget.OnSuccess();
   if (end_stream || !succeeded) stats_.Finish(result, Now());
@@ -271,6 +275,10 @@ void CallStateMachine::OnClose(const StreamEnd& end) {
   Cancel(ClassifyResult(end));
   if (response_ == Response::kComplete) return owner_->OnBackendDone(nullptr);
   const bool is_unprocessed = end.unprocessed && response_ == Response::kNone;
+  if (!end.connection_lost && response_ == Response::kStarted && owner_->ContinueAfterReset())
+    return AbandonResponse(end.code);
+  // A replay does not advance while its client is paused, which may outlast several nodes.
+  has_advanced_ |= response_ == Response::kStarted && !headers_.Get(kOriginKey).empty();
   // A client may take a reset for a rejection, so a write fails with UNAVAILABLE instead.
   if (!end.connection_lost && !is_unprocessed && !is_write()) {
     retry_state_.OnMoved(route_, /*is_sent=*/true);
@@ -295,6 +303,17 @@ void CallStateMachine::OnClose(const StreamEnd& end) {
 
 // --- Failures ------------------------------------------------------------------------------------
 
+void CallStateMachine::AbandonResponse(uint32_t reset_code) {
+  Cancel(CallResult::kCancelled);
+  const FailedAttempt attempt{.kind = FailedAttempt::Kind::kConnectionLost,
+                              .remedy = FailedAttempt::Remedy::kOtherBackend};
+  const Verdict verdict = Decide(attempt);
+  if (verdict == Verdict::kFail && !is_write()) return Fail({.reset_code = reset_code});
+  Proceed(
+      verdict, attempt,
+      absl::StrCat("backend ", route_.backend->NameAndAddress(), " cannot complete the response"));
+}
+
 bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result) {
   const bool may_have_written = retry_state_.maybe_executed() && is_write();
   if (result == CallResult::kCompleted && !may_have_written) return false;
@@ -306,6 +325,7 @@ bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result)
     return true;
   }
   if (std::optional<FailedAttempt> attempt = FindRetryableFailure(response, result)) {
+    if (has_advanced_) ResetLimitsIfStreamWasHealthy();
     // Late in a call that cannot wait, the error is more useful to the client than another attempt.
     const MonotonicTime now = Now();
     attempt->request_buffered =
@@ -376,6 +396,8 @@ void CallStateMachine::Proceed(Verdict verdict, const FailedAttempt& attempt, st
 }
 
 void CallStateMachine::ResetLimitsIfStreamWasHealthy() {
+  if (std::exchange(has_advanced_, false) && attempt_count_ < kMaxReplays)
+    retry_state_.ResetLimits(Now());
   if (route_.method_class != MethodClass::kStream || !has_connected_) return;
   if (method_->retry_policy == etcd::RetryPolicy::kAlways) return;  // The call is finite.
   const MonotonicTime now = Now();
@@ -484,7 +506,7 @@ void CallStateMachine::MoveOrRebalance() {
     }
   }
   if (response_ == Response::kComplete) return;
-  if (!owner_->CanRetry()) return SetTimer(kMoveRecheckInterval);
+  if (!owner_->CanMove()) return SetTimer(kMoveRecheckInterval);
 
   ++context_.counters.moves_total;
   last_failure_ =

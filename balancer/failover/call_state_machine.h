@@ -91,6 +91,11 @@ class CallStateMachine : protected Http2Stream {
 
     // Returns true if the request can be sent again and the client can accept another response.
     virtual bool CanRetry() const = 0;
+    // Like CanRetry(), but for an attempt that has not failed.
+    virtual bool CanMove() const { return CanRetry(); }
+    // Called when a node resets the stream during its response, as it must if it fails within a
+    // message. Returns true to try another node.
+    virtual bool ContinueAfterReset() { return false; }
     // Called when an attempt has been abandoned and another will follow. The owner must restore
     // request_body() and discard any response that it is holding.
     virtual void PrepareRetry() = 0;
@@ -137,6 +142,13 @@ class CallStateMachine : protected Http2Stream {
   // Ends the current attempt or wait without notifying the owner. `reset_code` is sent to the
   // backend. CANCEL tells a node that the client is gone, and NO_ERROR that it may try again.
   void Cancel(CallResult result, uint32_t reset_code = NGHTTP2_CANCEL);
+
+  // Abandons the current response and tries another backend. If none is left, the call fails with
+  // `reset_code`. May call OnBackendDone() before returning.
+  void AbandonResponse(uint32_t reset_code = NGHTTP2_REFUSED_STREAM);
+  // Reports that the attempt has extended the client's response, so its failure counts as the
+  // first.
+  void OnResponseAdvanced() { has_advanced_ = true; }
 
   HeaderList& request_headers() { return headers_; }
   const HeaderList& request_headers() const { return headers_; }
@@ -261,6 +273,7 @@ class CallStateMachine : protected Http2Stream {
   Route route_;
   ActiveCall stats_;
   bool has_connected_ = false;
+  bool has_advanced_ = false;
   MonotonicTime attempt_start_time_;
   Response response_ = Response::kNone;
 };

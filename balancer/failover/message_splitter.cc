@@ -35,6 +35,7 @@ void MessageSplitter::Add(absl::string_view bytes, Visitor visit, std::string& o
       const absl::string_view chunk = TakePrefix(bytes, unheld_bytes_);
       unheld_bytes_ -= chunk.size();
       output.append(chunk.data(), chunk.size());
+      TrackOutput(chunk);
     } else if (partial_frame_.empty() && FrameSize(bytes) <= bytes.size()) {
       HandleFrame(TakePrefix(bytes, FrameSize(bytes)), visit, output);
     } else {
@@ -59,12 +60,26 @@ void MessageSplitter::HandleFrame(absl::string_view frame, Visitor visit, std::s
     return;
   }
   is_run_released_ = action == MessageAction::kHold;
+  TrackOutput(run_);
+  TrackOutput(frame);
   MoveBytes(run_, output);
   output.append(frame.data(), frame.size());
 }
 
+void MessageSplitter::TrackOutput(absl::string_view bytes) {
+  if (is_at_boundary()) return released_.reset();
+  if (released_ == nullptr) released_ = std::make_unique<DeliveredPrefix>();
+  if (!bytes.empty()) released_->Add(bytes);
+}
+
+void MessageSplitter::BeginReplay() {
+  partial_frame_.clear();
+  released_->BeginReplay();
+}
+
 void MessageSplitter::Release(Visitor visit, std::string& output) {
   is_run_released_ = is_run_released_ || !run_.empty();
+  TrackOutput(run_);
   MoveBytes(run_, output);
   if (partial_frame_.size() >= kMinReleasedBytes)
     HandleFrame(std::exchange(partial_frame_, {}), visit, output);

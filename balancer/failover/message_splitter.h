@@ -12,10 +12,12 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <memory>
 #include <string>
 
 #include "absl/functional/function_ref.h"
 #include "absl/strings/string_view.h"
+#include "balancer/failover/delivered_prefix.h"
 
 namespace synod::balancer {
 
@@ -47,12 +49,22 @@ class MessageSplitter {
   // Returns true if the output so far consists of whole messages and whole runs.
   bool is_at_boundary() const { return unheld_bytes_ == 0 && !is_run_released_; }
 
+  // Returns the output since the last boundary. Precondition: !is_at_boundary().
+  DeliveredPrefix& released() { return *released_; }
+  // Discards the held bytes, so that a replay can continue where the output ends. Precondition:
+  // !is_at_boundary().
+  void BeginReplay();
+
   size_t held_bytes() const { return run_.size() + partial_frame_.size(); }
 
  private:
   // `frame` starts with the length prefix and may be incomplete.
   void HandleFrame(absl::string_view frame, Visitor visit, std::string& output);
 
+  // Records `bytes`, the latest output, unless they end at a boundary.
+  void TrackOutput(absl::string_view bytes);
+
+  std::unique_ptr<DeliveredPrefix> released_;
   std::string run_;            // Frames for which the visitor returned kHold.
   std::string partial_frame_;  // The beginning of the next frame.
   size_t unheld_bytes_ = 0;    // Remaining bytes of a frame whose beginning has been forwarded.

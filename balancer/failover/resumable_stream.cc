@@ -1,6 +1,7 @@
 #include "balancer/failover/resumable_stream.h"
 
 #include "absl/functional/bind_front.h"
+#include "common/base/status_macros.h"
 
 namespace synod::balancer {
 namespace {
@@ -20,6 +21,12 @@ bool ResumableStream::Supports(etcd::Method method) {
 ResumableStream::ResumableStream(etcd::Method method) : resumer_(MakeResumer(method)) {}
 
 std::string ResumableStream::Restart(HeaderList& headers) {
+  is_replaying_ = !responses_.is_at_boundary();
+  if (is_replaying_) {
+    confirmation_.emplace();
+    responses_.BeginReplay();
+    return resumer_->Replay(headers);
+  }
   responses_ = MessageSplitter();
   return resumer_->Restart(headers);
 }
@@ -36,7 +43,24 @@ void ResumableStream::OnRequestEnd(std::string& to_node) {
   requests_.Finish(to_node);
 }
 
+absl::Status ResumableStream::SkipReplayed(absl::string_view& bytes) {
+  std::string unexpected;
+  for (; confirmation_ && !bytes.empty(); bytes.remove_prefix(1)) {
+    confirmation_->Add(bytes.substr(0, 1), absl::bind_front(&ResumableStream::OnResponse, this),
+                       unexpected);
+    if (confirmation_->held_bytes() == 0) confirmation_.reset();
+  }
+  if (!resumer_->is_tracking())
+    return absl::UnavailableError("cannot record the client's requests");
+  if (unexpected.empty() && (responses_.is_at_boundary() || responses_.released().Skip(bytes)))
+    return absl::OkStatus();
+  return absl::UnavailableError("the events differ from the interrupted response");
+}
+
 absl::Status ResumableStream::OnResponseBytes(absl::string_view bytes, std::string& to_client) {
+  if (is_replaying_) {
+    RETURN_IF_ERROR(SkipReplayed(bytes));
+  }
   responses_.Add(bytes, absl::bind_front(&ResumableStream::OnResponse, this), to_client);
   return resumer_->error().empty() ? absl::OkStatus() : absl::UnavailableError(resumer_->error());
 }

@@ -11,6 +11,7 @@
 
 #include <cstddef>
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "absl/status/status.h"
@@ -33,7 +34,7 @@ class ResumableStream {
 
   // Prepares a stream to a node, including the first one. Updates the request `headers` and returns
   // the first bytes of the request. Any held part of the previous node's response is discarded.
-  // Precondition: can_resume().
+  // Precondition: can_resume() or can_replay().
   std::string Restart(HeaderList& headers);
 
   // Each of the following methods appends the bytes to forward to its last argument.
@@ -49,16 +50,25 @@ class ResumableStream {
   void StopTracking() { resumer_->StopTracking(); }
 
   bool can_resume() const { return resumer_->is_tracking() && responses_.is_at_boundary(); }
+  // Returns true if the client has a part of a response that another node can replay. Restart()
+  // then prepares a stream for that response alone, and must be called again once it is complete.
+  bool can_replay() const { return !responses_.is_at_boundary() && resumer_->can_replay(); }
+  bool is_replaying() const { return is_replaying_; }
   size_t state_bytes() const { return resumer_->state_bytes() + requests_.held_bytes(); }
   size_t held_response_bytes() const { return responses_.held_bytes(); }
 
  private:
+  // Removes from `bytes` what precedes the new part of a replay.
+  absl::Status SkipReplayed(absl::string_view& bytes);
   MessageAction OnRequest(absl::string_view message, bool is_complete);
   MessageAction OnResponse(absl::string_view message, bool is_complete);
 
   const std::unique_ptr<Resumer> resumer_;
   MessageSplitter requests_;
   MessageSplitter responses_;
+  bool is_replaying_ = false;
+  std::optional<MessageSplitter>
+      confirmation_;  // Set until the message before a replay is complete.
 };
 
 }  // namespace synod::balancer

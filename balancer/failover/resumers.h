@@ -29,6 +29,11 @@ class Resumer {
   // first. Precondition: is_tracking().
   virtual std::string Restart(HeaderList& headers) = 0;
 
+  // Like Restart(), but prepares a stream that only replays the partly forwarded response. The node
+  // sends one other message first. Precondition: can_replay().
+  virtual std::string Replay(HeaderList& /*headers*/) { return {}; }
+  virtual bool can_replay() const { return false; }
+
   // Returns the approximate size of the recorded state.
   virtual size_t state_bytes() const = 0;
 

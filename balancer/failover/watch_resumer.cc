@@ -7,11 +7,13 @@
 #include <cstdint>
 #include <deque>
 #include <map>
+#include <optional>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "balancer/failover/resumers.h"
 #include "common/etcd/metadata.h"
+#include "common/etcd/response_origin.h"
 #include "etcd/watch.pb.h"
 #include "google/protobuf/io/coded_stream.h"
 #include "google/protobuf/wire_format_lite.h"
@@ -56,7 +58,7 @@ class WatchResumer final : public Resumer {
     DiscardFinishedCancels();
   }
 
-  MessageAction OnResponse(absl::string_view message, bool) override {
+  MessageAction OnResponse(absl::string_view message, bool is_complete) override {
     bool has_events = false;
     if (!ParseEnvelope(message, response_, has_events)) {
       StopTracking();
@@ -68,6 +70,7 @@ class WatchResumer final : public Resumer {
         error_ = absl::StrCat("watcher rejected: ", response_.cancel_reason());
       return MessageAction::kDrop;
     }
+    if (!is_complete || response_.fragment()) RecordPartialResponse(has_events);
     if (response_.fragment() && has_events) return MessageAction::kHold;
     if (is_tracking()) RecordResponse();
     const bool is_checkpoint = response_.fragment();
@@ -76,17 +79,12 @@ class WatchResumer final : public Resumer {
 
   std::string Restart(HeaderList& headers) override {
     unconfirmed_restores_ = watchers_.size();
+    headers.RemoveIf([](absl::string_view name) { return name == kOriginKey; });
     headers.SetOrAdd(etcd::kResumeWatchKey, absl::StrCat(watchers_.size(), "/", next_watch_id_));
     if (max_revision_ != 0)
       headers.SetOrAdd(etcd::kMinRevisionKey, absl::StrCat(max_revision_), /*never_index=*/true);
     std::string frames;
-    for (const auto& [id, watcher] : watchers_) {
-      // When two protobuf encodings are concatenated, the fields of the second take precedence.
-      etcdserverpb::WatchRequest position;
-      position.mutable_create_request()->set_watch_id(id);
-      position.mutable_create_request()->set_start_revision(watcher.next_revision);
-      AppendFrame(watcher.create_message + position.SerializeAsString(), frames);
-    }
+    for (const auto& [id, watcher] : watchers_) AppendRestore(id, watcher.next_revision, frames);
     for (const Request& request : pending_requests_) AppendFrame(request.message, frames);
     if (awaits_progress_) {
       etcdserverpb::WatchRequest request;
@@ -95,6 +93,18 @@ class WatchResumer final : public Resumer {
     }
     return frames;
   }
+
+  // The other watchers stay unconfirmed, so that no notification advances them.
+  std::string Replay(HeaderList& headers) override {
+    Restart(headers);
+    headers.Add(kOriginKey, etcd::FormatResponseOrigin(partial_->origin), /*never_index=*/true);
+    headers.SetOrAdd(etcd::kMinRevisionKey, absl::StrCat(partial_->origin.revision),
+                     /*never_index=*/true);
+    std::string frame;
+    AppendRestore(partial_->watch_id, partial_->start_revision, frame);
+    return frame;
+  }
+  bool can_replay() const override { return partial_ && watchers_.contains(partial_->watch_id); }
 
   size_t state_bytes() const override { return state_bytes_; }
 
@@ -109,6 +119,28 @@ class WatchResumer final : public Resumer {
     std::string create_message;
     int64_t next_revision = 0;  // The client has received all matching events below this revision.
   };
+  struct PartialResponse {
+    int64_t watch_id = 0;
+    int64_t start_revision = 0;
+    etcd::ResponseOrigin origin;
+  };
+
+  void AppendRestore(int64_t id, int64_t start_revision, std::string& frames) const {
+    // When two protobuf encodings are concatenated, the fields of the second take precedence.
+    etcdserverpb::WatchRequest position;
+    position.mutable_create_request()->set_watch_id(id);
+    position.mutable_create_request()->set_start_revision(start_revision);
+    AppendFrame(watchers_.at(id).create_message + position.SerializeAsString(), frames);
+  }
+
+  void RecordPartialResponse(bool has_events) {
+    const auto found = watchers_.find(response_.watch_id());
+    if (!has_events || found == watchers_.end()) return partial_.reset();
+    const etcdserverpb::ResponseHeader& header = response_.header();
+    partial_ = PartialResponse{found->first,
+                               found->second.next_revision,
+                               {header.revision(), header.member_id(), header.raft_term()}};
+  }
 
   void RecordResponse() {
     const int64_t revision = std::clamp<int64_t>(response_.header().revision(), 0, INT64_MAX - 1);
@@ -172,7 +204,8 @@ class WatchResumer final : public Resumer {
   int64_t max_revision_ = 0;      // The highest revision in any response.
   // The number of recreated watchers that the node has not confirmed yet.
   size_t unconfirmed_restores_ = 0;
-  etcdserverpb::WatchResponse response_;  // The current response, without its events.
+  std::optional<PartialResponse> partial_;  // The latest response that may be partly forwarded.
+  etcdserverpb::WatchResponse response_;    // The current response, without its events.
 };
 
 }  // namespace

@@ -188,7 +188,13 @@ void Call::OnResponseBodyChanged() {
   if (response_started()) client_session_->Resume(this);
 }
 
+bool Call::IsStarved() const {
+  constexpr absl::Duration kMaxSilence = absl::Seconds(2);
+  return body.unsent_size() == 0 && worker_.loop.now() - last_send_time_ >= kMaxSilence;
+}
+
 void Call::OnSent(size_t bytes) {
+  last_send_time_ = worker_.loop.now();
   sent_bytes_ += bytes;
   // The stream may now stall. The credit does not reflect these bytes yet.
   if (body.unsent_size() > 0 && body.unsent_size() < kInitialWindowBytes &&

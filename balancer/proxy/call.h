@@ -2,7 +2,7 @@
 // memory accounting, the timeout, and the errors that the balancer itself generates. A BackendCall
 // handles the attempts on the backends. A subclass moves the data between the two:
 //
-//   ForwardedCall   Forwards bytes, and can be retried until the client has seen a response.
+//   ForwardedCall   Forwards bytes, and can be retried unless the client would notice.
 //   RepeatableCall  A ForwardedCall under the retry or hedging policy of its route.
 //   ResumableCall   Forwards messages, and can continue on another node at any time.
 //
@@ -80,6 +80,10 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   // A write that may have been executed always fails with UNAVAILABLE.
   void Fail(CallFailure failure);
 
+  // Returns true if the client has been waiting for the rest of a response. A replay can fail, so a
+  // response that has begun stays on its node until then.
+  bool IsStarved() const;
+
   bool request_ended() const { return request_end_time_.has_value(); }
   bool response_started() const { return phase_ != Phase::kAwaitingResponse; }
   bool is_draining() const { return is_draining_; }  // The balancer is shutting down.
@@ -143,6 +147,7 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   bool is_draining_ = false;
   uint64_t received_bytes_ = 0;
   uint64_t sent_bytes_ = 0;
+  MonotonicTime last_send_time_;
   size_t unreleased_request_bytes_ = 0;  // Request bytes that occupy the flow-control window.
   // Null until enough data has passed for the size of the window to matter.
   std::unique_ptr<FlowWindow> request_window_;

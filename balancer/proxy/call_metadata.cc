@@ -26,7 +26,7 @@ bool IsReservedForBalancer(absl::string_view name) {
   absl::ConsumePrefix(&name, "grpc-metadata-");  // The JSON gateway removes this prefix.
   if (!absl::StartsWith(name, "synod-")) return false;
   return name == etcd::kSessionKey || name == etcd::kLockLeaseKey ||
-         name == etcd::kForwardedNameKey || name == etcd::kClientUrlsKey ||
+         name == etcd::kForwardedNameKey || name == etcd::kClientUrlsKey || name == kOriginKey ||
          name == etcd::kResumeWatchKey || name == etcd::kResumeRevisionKey ||
          name == etcd::kAlreadyQueuedKey || name == etcd::kContinuationKey ||
          name == etcd::kVoucherKey;

@@ -8,6 +8,7 @@
 #include "common/base/random.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/queue_entry.h"
+#include "common/etcd/response_origin.h"
 #include "common/grpc/message_reader.h"
 #include "xds/orca_load_report.pb.h"
 
@@ -79,11 +80,20 @@ void ForwardedCall::OnRequestEnd(HeaderList&& trailers) {
 }
 
 bool ForwardedCall::CanRetry() const {
-  return !response_started() && backend_->request_body().can_rewind() && is_client_connected();
+  return (!response_started() || delivered_ != nullptr) && backend_->request_body().can_rewind() &&
+         is_client_connected();
 }
 
 void ForwardedCall::PrepareRetry() {
   backend_->request_body().Rewind();
+  if (delivered_ != nullptr) {
+    HeaderList& headers = backend_->request_headers();
+    headers.SetOrAdd(kOriginKey, origin_, /*never_index=*/true);
+    if (const auto origin = etcd::ParseResponseOrigin(origin_))
+      headers.SetOrAdd(etcd::kMinRevisionKey, absl::StrCat(origin->revision), /*never_index=*/true);
+    return delivered_->BeginReplay();
+  }
+  origin_.clear();
   response_body() = OutgoingBody();
   if (queued_key_ != nullptr) backend_->request_headers().SetOrAdd(etcd::kAlreadyQueuedKey, "1");
 }
@@ -99,7 +109,7 @@ void ForwardedCall::OnFinished() {
 
 // --- The response --------------------------------------------------------------------------------
 
-// A client can repeat a read by itself, so a large read is streamed instead of being delayed.
+// A large read is streamed instead of being delayed.
 std::optional<size_t> ForwardedCall::MaxHeldResponseBytes() const {
   const RetryRules& rules = backend_->retry_state().rules();
   if (!rules.idempotent || rules.max_wait == absl::ZeroDuration()) return std::nullopt;
@@ -107,6 +117,14 @@ std::optional<size_t> ForwardedCall::MaxHeldResponseBytes() const {
 }
 
 void ForwardedCall::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
+  if (delivered_ != nullptr) {
+    if (end_stream || headers.Get(kOriginKey) != origin_) backend_->AbandonResponse();
+    return;
+  }
+  if (method_ != nullptr && !headers.Get(kOriginKey).empty()) {
+    if (!end_stream && MaxHeldResponseBytes()) origin_ = std::string(headers.Get(kOriginKey));
+    headers.RemoveIf([](absl::string_view name) { return name == kOriginKey; });
+  }
   if (end_stream && method_ == nullptr)
     TakeLoadReport(headers, backend_->route().backend->stats->load_report);
   if (end_stream || !MaxHeldResponseBytes()) return Commit(headers, end_stream);
@@ -136,6 +154,13 @@ void ForwardedCall::ReserveHeldResponse(absl::string_view first_bytes) {
 }
 
 void ForwardedCall::OnResponseData(absl::string_view bytes) {
+  if (delivered_ != nullptr) {
+    if (!delivered_->Skip(bytes)) return backend_->AbandonResponse();
+    if (!bytes.empty()) {
+      delivered_->Add(bytes);
+      backend_->OnResponseAdvanced();
+    }
+  }
   if (response_started()) queued_key_.reset();  // See Commit().
   if (method_ == nullptr) response_messages_.Add(bytes);
   if (!response_started() && response_body().unsent_size() == 0) ReserveHeldResponse(bytes);
@@ -143,6 +168,11 @@ void ForwardedCall::OnResponseData(absl::string_view bytes) {
   const bool can_keep = UpdateBuffers();
   if (!response_started() &&
       (!can_keep || response_body().unsent_size() > MaxHeldResponseBytes())) {
+    if (!origin_.empty()) {
+      delivered_ = std::make_unique<DeliveredPrefix>();
+      delivered_->Add(response_body().unsent_bytes());
+      backend_->OnResponseAdvanced();
+    }
     Commit(held_headers_, /*end_stream=*/false);
     UpdateBuffers();
   }
@@ -150,6 +180,7 @@ void ForwardedCall::OnResponseData(absl::string_view bytes) {
 }
 
 void ForwardedCall::OnResponseEnd(HeaderList&& trailers) {
+  if (delivered_ != nullptr && delivered_->is_skipping()) return backend_->AbandonResponse();
   if (method_ != nullptr) {
     client_state_.RecordRevision(backend_->route().view->cluster_uuid, trailers);
   } else {
@@ -165,7 +196,7 @@ void ForwardedCall::OnResponseEnd(HeaderList&& trailers) {
 void ForwardedCall::Commit(const HeaderList& headers, bool end_stream) {
   // A response message grants a Lock or Campaign call, so the client may now rely on the key.
   if (response_body().unsent_size() > 0) queued_key_.reset();
-  backend_->request_body().StopRetaining();
+  if (delivered_ == nullptr) backend_->request_body().StopRetaining();
   StartResponse(headers, end_stream);
 }
 

@@ -5,6 +5,9 @@
 // it is too large. If a Lock or Campaign call ends without success, its key is withdrawn from the
 // queue (queued_key.h).
 //
+// A large response that names its origin (kOriginKey) can be retried even after it has begun. The
+// next node replays it, and the part that the client already has is skipped.
+//
 // Not thread-safe. Each call belongs to one worker.
 #ifndef SYNOD_BALANCER_PROXY_FORWARDED_CALL_H_
 #define SYNOD_BALANCER_PROXY_FORWARDED_CALL_H_
@@ -12,8 +15,10 @@
 #include <cstddef>
 #include <memory>
 #include <optional>
+#include <string>
 
 #include "absl/strings/string_view.h"
+#include "balancer/failover/delivered_prefix.h"
 #include "balancer/failover/session_pool.h"
 #include "balancer/proxy/call.h"
 #include "balancer/proxy/queued_key.h"
@@ -34,6 +39,8 @@ class ForwardedCall : public Call, private SessionBroker::Waiter {
   void OnFinished() override;
 
   bool CanRetry() const override;
+  bool CanMove() const override { return CanRetry() && (!response_started() || IsStarved()); }
+  bool ContinueAfterReset() override { return !origin_.empty() && CanRetry(); }
   void PrepareRetry() override;
   void RequestSessionSlot() override { pool_.sessions.Acquire(this); }
   void OnSessionExpired() override { pool_.sessions.ForgetUser(request_headers()); }
@@ -53,11 +60,13 @@ class ForwardedCall : public Call, private SessionBroker::Waiter {
   // Returns how much of the response may be held, or nullopt if even the headers are sent at once.
   std::optional<size_t> MaxHeldResponseBytes() const;
   void ReserveHeldResponse(absl::string_view first_bytes);
-  // Starts the response, which rules out further attempts.
+  // Starts the response, which rules out further attempts unless it can be replayed.
   void Commit(const HeaderList& headers, bool end_stream);
 
-  HeaderList held_headers_;                // The headers of a response that is being held.
-  std::unique_ptr<QueuedKey> queued_key_;  // Null unless the call has a key to withdraw.
+  HeaderList held_headers_;                     // The headers of a response that is being held.
+  std::unique_ptr<QueuedKey> queued_key_;       // Null unless the call has a key to withdraw.
+  std::string origin_;                          // Empty unless the response can be replayed.
+  std::unique_ptr<DeliveredPrefix> delivered_;  // Set once such a response has begun.
 };
 
 }  // namespace synod::balancer

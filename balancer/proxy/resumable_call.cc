@@ -26,7 +26,8 @@ void ResumableCall::OnRequestData(absl::string_view bytes) {
   const bool was_resumable = stream_.can_resume();
   std::string to_node;
   stream_.OnRequestBytes(bytes, to_node);
-  backend_->request_body().Append(std::move(to_node));
+  // The stream that follows a replay receives the recorded requests.
+  if (!stream_.is_replaying()) backend_->request_body().Append(std::move(to_node));
   if (!UpdateBuffers() && stream_.state_bytes() > kInitialWindowBytes) stream_.StopTracking();
   if (was_resumable && !stream_.can_resume()) backend_->OnLimit(Limit::kRetryBuffer);
   backend_->OnRequestBodyChanged();
@@ -38,6 +39,12 @@ void ResumableCall::OnRequestEnd(HeaderList&&) {
   backend_->request_body().Append(std::move(to_node));
   backend_->request_body().End(HeaderList());
   backend_->OnRequestBodyChanged();
+}
+
+// A node also resets the stream of a client that has stopped reading, which must eventually end.
+bool ResumableCall::ContinueAfterReset() {
+  constexpr int kMaxResets = 3;
+  return method_->method == etcd::Method::kWatch && ++reset_count_ <= kMaxResets;
 }
 
 void ResumableCall::PrepareRetry() {
@@ -61,8 +68,17 @@ void ResumableCall::OnResponseData(absl::string_view bytes) {
   std::string to_client;
   const absl::Status status = stream_.OnResponseBytes(bytes, to_client);
   if (!to_client.empty()) is_resuming_ = false;
+  if (!to_client.empty() && response_body().unsent_size() == 0 && stream_.can_resume())
+    reset_count_ = 0;
   response_body().Append(std::move(to_client));
   if (!status.ok()) return FailToResume(status.message());
+  if (stream_.is_replaying() && stream_.can_resume()) {
+    OnResponseBodyChanged();
+    backend_->Cancel(CallResult::kCancelled, NGHTTP2_NO_ERROR);
+    backend_->retry_state().ResetLimits(worker_.loop.now());
+    PrepareRetry();
+    return backend_->Start();
+  }
   if (!UpdateBuffers() || !stream_.can_resume() ||
       stream_.held_response_bytes() > worker_.options.replay_buffer_bytes) {
     std::string released;

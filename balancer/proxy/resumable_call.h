@@ -30,7 +30,11 @@ class ResumableCall final : public Call {
     return stream_.state_bytes() + stream_.held_response_bytes();
   }
 
-  bool CanRetry() const override { return stream_.can_resume() && is_client_connected(); }
+  bool CanRetry() const override {
+    return (stream_.can_resume() || stream_.can_replay()) && is_client_connected();
+  }
+  bool CanMove() const override { return CanRetry() && (stream_.can_resume() || IsStarved()); }
+  bool ContinueAfterReset() override;
   void PrepareRetry() override;
   void OnResponseHeaders(HeaderList&& headers, bool end_stream) override;
   void OnResponseData(absl::string_view bytes) override;
@@ -39,6 +43,7 @@ class ResumableCall final : public Call {
   void FailToResume(absl::string_view reason);
 
   ResumableStream stream_;
+  int reset_count_ = 0;  // Since the client last kept up with the stream.
   // True from the loss of an established stream until the client receives another message.
   bool is_resuming_ = false;
 };

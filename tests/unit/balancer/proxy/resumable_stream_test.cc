@@ -64,7 +64,7 @@ class ResumableStreamTest : public ::testing::TestWithParam<size_t> {
 
   // Moves the stream to another node, and checks the requests that the node receives first.
   void ExpectRestart(const std::vector<std::string>& expected_texts) {
-    ASSERT_TRUE(stream_.can_resume());
+    ASSERT_TRUE(stream_.can_resume() || stream_.can_replay());
     std::vector<std::string> actual;
     GrpcMessageReader reader(/*max_message_bytes=*/1 << 20);
     const absl::Status status =
@@ -174,6 +174,48 @@ TEST_P(WatchResumeTest, CannotResumeInsideReleasedResponse) {
   EXPECT_FALSE(stream_.can_resume());
   EXPECT_EQ(to_client + ReceiveBytes(frame.substr(2000)), frame);
   ExpectRestart({"create_request { start_revision: 12 }"});
+}
+
+TEST_P(WatchResumeTest, ReplaysReleasedResponseBeforeResuming) {
+  Send("create_request { key: 'a' }");
+  Send("create_request { key: 'b' }");
+  ExpectForwarded(10, "created: true");
+  ExpectForwarded(10, "created: true watch_id: 1");
+  const std::string events =
+      "watch_id: 1 events { kv { value: '" + std::string(4000, 'v') + "' } }";
+  const std::string frames =
+      ResponseFrame(15, "fragment: true " + events) + ResponseFrame(15, events);
+  std::string to_client;
+  // The nodes fail within a fragment, during the skipped part, and twice within the last fragment.
+  for (const size_t size : {2000u, 100u, 4100u, 6000u}) {
+    to_client += ReceiveBytes(frames.substr(0, size));
+    stream_.ReleaseResponse(to_client);
+    ExpectRestart({"create_request { key: 'b' watch_id: 1 start_revision: 11 }"});
+    EXPECT_EQ(headers_.Get(kOriginKey), "15/0/0");
+    ExpectWithheld(20, "created: true watch_id: 1");
+  }
+  EXPECT_EQ(to_client + ReceiveBytes(frames), frames);
+  ExpectWithheld(20, "watch_id: -1 fragment: true");
+  ExpectRestart({"create_request { key: 'a' start_revision: 11 }",
+                 "create_request { key: 'b' watch_id: 1 start_revision: 16 }"});
+  EXPECT_EQ(headers_.Get(kOriginKey), "");
+}
+
+TEST_P(WatchResumeTest, RejectsReplayThatDiffers) {
+  Send("create_request {}");
+  ExpectForwarded(10, "created: true");
+  const std::string frame =
+      ResponseFrame(11, "events { kv { value: '" + std::string(4000, 'v') + "' } }");
+  std::string to_client = ReceiveBytes(frame.substr(0, 2000));
+  stream_.ReleaseResponse(to_client);
+  for (const size_t offset : {3u, 1000u, 1999u}) {
+    ExpectRestart({"create_request { start_revision: 11 }"});
+    ExpectWithheld(20, "created: true");
+    std::string replay = frame;
+    replay[offset] ^= 1;
+    EXPECT_FALSE(stream_.OnResponseBytes(replay, to_client).ok());
+    EXPECT_EQ(to_client, frame.substr(0, 2000));
+  }
 }
 
 TEST_P(WatchResumeTest, DiscardsIncompleteResponseAndKeepsIncompleteRequest) {
