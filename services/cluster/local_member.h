@@ -78,8 +78,8 @@ class LocalMember final : public Backend, private group::Host {
     ValueFetcher fetch_value;
     // Returns the age of the oldest disk read in progress.
     std::function<absl::Duration()> oldest_read;
-    std::function<bool(absl::Duration)> wait;                  // See Repairer::Deps.
-    std::function<bool()> has_readers = [] { return false; };  // Likewise.
+    std::function<bool(absl::Duration)> wait;                     // See Repairer::Deps.
+    std::function<Readers()> readers = [] { return Readers(); };  // Likewise.
   };
 
   // `core` and `recovered` must have been created from the same paxos::RecoveredState.

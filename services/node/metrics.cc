@@ -154,15 +154,18 @@ void CallMetrics::OnCallFinished(api::Method method, const absl::Status& status,
   }
 }
 
-bool CallMetrics::HasReaders() const {
-  for (const auto method : {api::Method::kRange, api::Method::kRangeStream, api::Method::kTxn,
-                            api::Method::kSnapshot}) {
+cluster::Readers CallMetrics::readers() const {
+  using api::Method;
+  const auto is_running = [this](Method method) {
     const GrpcMethodStats& stats = stats_[static_cast<size_t>(method)];
-    const uint64_t started = stats.started;
-    if (started > std::accumulate(stats.handled.begin(), stats.handled.end(), uint64_t{0}))
-      return true;
-  }
-  return false;
+    const uint64_t handled =
+        std::accumulate(stats.handled.begin(), stats.handled.end(), uint64_t{0});
+    return stats.started > handled;
+  };
+  return {.has_reads = is_running(Method::kRange) || is_running(Method::kRangeStream) ||
+                       is_running(Method::kTxn),
+          .has_backups = is_running(Method::kSnapshot),
+          .backup_bytes = stats_[static_cast<size_t>(Method::kSnapshot)].sent_bytes.load()};
 }
 
 uint32_t CallMetrics::in_flight() const {

@@ -20,6 +20,7 @@
 #include "common/metrics/instruments.h"
 #include "services/api/core/call_observer.h"
 #include "services/cluster/interface/backend.h"
+#include "services/cluster/repair/drain.h"
 #include "services/group/runtime/metrics.h"
 #include "services/kv/read_view.h"
 #include "services/peers/peer_transport.h"
@@ -49,8 +50,7 @@ class CallMetrics final : public api::CallObserver {
     return write_errors_total_.load(std::memory_order_relaxed);
   }
   uint32_t in_flight() const;
-  // Returns true if a call that can have a large response is still running or sending it.
-  bool HasReaders() const;
+  cluster::Readers readers() const;
 
  private:
   // Both are indexed by method.

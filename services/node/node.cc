@@ -374,7 +374,7 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
             absl::SleepFor(duration);
             return true;
           },
-          [this] { return metrics_.calls.HasReaders(); }},
+          [this] { return metrics_.calls.readers(); }},
       paxos::Replica::New(std::move(replica_options), std::move(recovered)),
       std::move(group_state));
   // Attach the member to the peer endpoint first. If the member started earlier, the first messages

@@ -358,6 +358,12 @@ class SnapshotCall final : public AdmittedCall {
   void CopyStore() {
     const std::shared_ptr<const kv::ReadView> view = backend().View();
     if (const absl::Status status = AuthorizeBackup(*view); !status.ok()) return End(status);
+    // A rebuild waits for the backups in progress, so new ones could postpone it.
+    if (backend().Status().damage.is_draining) {
+      return End(rpc::WithOutcome(
+          absl::UnavailableError("synod: this member is damaged; back up another member"),
+          rpc::Reason::kUnavailable, rpc::Execution::kNotExecuted));
+    }
     revision_ = view->revision();
     const auto& [dir, reserve_bytes] = options().backups;
     auto stream = backup::BackupStream::Create(

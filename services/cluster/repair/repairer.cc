@@ -22,7 +22,6 @@ constexpr absl::Duration kBurstDuration = absl::Seconds(20);
 constexpr int kWidespreadRepairs = 64;
 constexpr absl::Duration kWidespreadDelay = absl::Seconds(3);
 
-constexpr absl::Duration kMaxDrainTime = absl::Minutes(1);
 constexpr absl::Duration kRebuildBackoffUnit = absl::Seconds(2);
 constexpr absl::Duration kMaxRebuildBackoff = absl::Minutes(1);
 
@@ -228,15 +227,15 @@ void Repairer::MaybeRebuild(const std::shared_ptr<group::State>& state) {
     absl::MutexLock lock(&mutex_);
     // Balancers get one interval to move their calls.
     if (!std::exchange(totals_.is_draining, has_intact_peer)) {
-      drain_deadline_ = now + kMaxDrainTime;
+      drain_.Begin(deps_.readers(), now);
       return;
     }
     cause = state_damage_;
   }
+  if (!drain_.IsComplete(deps_.readers(), now)) return;
   // With two voters, waiting would never avoid the outage.
   const bool can_restart = other_live_voters >= std::min(voters / 2 + 1, other_voters);
   if (!has_source || !is_next || !can_restart || now < min_rebuild_time_) return;
-  if (now < drain_deadline_ && deps_.has_readers()) return;
   next_rebuild_poll_time_ = MonotonicTime::InfiniteFuture();
   deps_.rebuild(state, cause);
 }

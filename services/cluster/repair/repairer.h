@@ -26,6 +26,7 @@
 #include "services/cluster/interface/node_status.h"
 #include "services/cluster/interface/value_copy.h"
 #include "services/cluster/repair/copy_finder.h"
+#include "services/cluster/repair/drain.h"
 #include "services/cluster/repair/scrubber.h"
 #include "services/group/pipeline/applied_state.h"
 #include "services/kv/mvcc/damage.h"
@@ -55,8 +56,7 @@ class Repairer final : public kv::DamageHandler {
     std::function<bool(absl::Duration)> wait;
     const storage::AcceptorLog* log = nullptr;  // If null, only the state is repaired.
     std::function<void(Slot discard_through)> repair_log = nullptr;  // See Group::RepairLog().
-    // Returns true if clients are reading. A balancer cannot move a response that has begun.
-    std::function<bool()> has_readers = [] { return false; };
+    std::function<Readers()> readers = [] { return Readers(); };     // Must not block.
     storage::FileMirror* files = nullptr;  // The small files outside of the state.
   };
 
@@ -147,7 +147,7 @@ class Repairer final : public kv::DamageHandler {
   std::optional<Verification> verification_;
   MonotonicTime next_verification_time_ = MonotonicTime::InfinitePast();
   MonotonicTime next_rebuild_poll_time_ = MonotonicTime::InfinitePast();
-  MonotonicTime drain_deadline_;
+  Drain drain_;
   Slot rebuild_slot_;  // The peers must have applied it by the next poll.
 
   std::atomic<bool> needs_verification_{false};

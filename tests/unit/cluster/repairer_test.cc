@@ -100,7 +100,7 @@ class RepairerTest : public ::testing::Test {
   std::function<void()> on_wait_;
   std::vector<uint64_t> members_{1, 2, 3};
   absl::Duration round_trip_;
-  bool has_readers_ = false;
+  Readers readers_;
   int fetch_count_ = 0;
   int rebuild_count_ = 0;
   const testing::TempDir dir_;
@@ -117,7 +117,7 @@ class RepairerTest : public ::testing::Test {
          if (on_wait_) std::exchange(on_wait_, nullptr)();
          return true;
        },
-       nullptr, nullptr, [this] { return has_readers_; }}};
+       nullptr, nullptr, [this] { return readers_; }}};
 };
 
 TEST_F(RepairerTest, ReadRepairsValueInPlace) {
@@ -277,7 +277,7 @@ TEST_F(RepairerTest, ScrubberNoticesMissingFilesThatAreStillOpen) {
 }
 
 TEST_F(RepairerTest, ReadersDelayRebuildForLimitedTime) {
-  has_readers_ = true;
+  readers_.has_reads = true;
   Apply(kv::PutRequest{.key = "marker"});
   Damage("marker");
   repairer_.OnReadError(absl::DataLossError("corrupt block"));
@@ -285,6 +285,37 @@ TEST_F(RepairerTest, ReadersDelayRebuildForLimitedTime) {
   EXPECT_EQ(rebuild_count_, 0);
   RunFor(absl::Seconds(20));
   EXPECT_EQ(rebuild_count_, 1);
+}
+
+TEST_F(RepairerTest, BackupDelaysRebuildUntilItStalls) {
+  readers_.has_backups = true;
+  Apply(kv::PutRequest{.key = "marker"});
+  Damage("marker");
+  repairer_.OnReadError(absl::DataLossError("corrupt block"));
+  for (int step = 0; step < 2; ++step) {
+    ++readers_.backup_bytes;
+    RunFor(Drain::kMaxBackupPause - absl::Minutes(1));
+  }
+  EXPECT_EQ(rebuild_count_, 0);
+  RunFor(absl::Minutes(2));
+  EXPECT_EQ(rebuild_count_, 1);
+}
+
+TEST(DrainTest, EndsAlthoughBackupKeepsAdvancing) {
+  Drain drain;
+  const MonotonicTime start{};
+  const MonotonicTime end = start + Drain::kMaxBackupTime;
+  drain.Begin({}, start);
+  EXPECT_FALSE(drain.IsComplete({.has_backups = true, .backup_bytes = 1}, end - absl::Seconds(1)));
+  EXPECT_TRUE(drain.IsComplete({.has_backups = true, .backup_bytes = 2}, end));
+}
+
+TEST(DrainTest, LetsEndOfBackupReachClient) {
+  Drain drain;
+  const MonotonicTime start{};
+  drain.Begin({.has_backups = true}, start);
+  EXPECT_FALSE(drain.IsComplete({.backup_bytes = 1}, start + absl::Seconds(5)));
+  EXPECT_TRUE(drain.IsComplete({.backup_bytes = 1}, start + absl::Seconds(10)));
 }
 
 TEST_F(RepairerTest, VerificationForPeerRepairsValuesFirst) {
