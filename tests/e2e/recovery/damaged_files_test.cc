@@ -21,12 +21,14 @@
 #include "absl/strings/str_replace.h"
 #include "absl/time/clock.h"
 #include "common/base/check.h"
+#include "common/base/sha256.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "tests/e2e/support/client.h"
 #include "tests/e2e/support/cluster.h"
 #include "tests/e2e/support/random_damage.h"
 #include "tests/support/await.h"
+#include "tests/support/process/tcp_ports.h"
 
 namespace synod::e2e {
 namespace {
@@ -597,6 +599,35 @@ TEST_F(DamagedFilesTest, CorruptedPeerTrafficIsNeverStored) {
   for (const auto& kv : response.kvs()) EXPECT_TRUE(kv.value() == value) << kv.key();
 }
 
+void ExpectValidBackup(Client& client) {
+  std::string backup;
+  ASSERT_EQ(CodeAndMessage(client.Snapshot(kTimeout, &backup)), kOk);
+  Sha256 hash;
+  hash.Add(backup.substr(0, backup.size() - Sha256::kDigestBytes));
+  EXPECT_TRUE(backup.ends_with(hash.Finish()));
+}
+
+// Lists the keys several times in one response, which exceeds all buffers, through a slow link.
+void ExpectSlowList(const Endpoint& endpoint, int link_port) {
+  testing::DelayProxy link(link_port,
+                           std::stoi(endpoint.address.substr(endpoint.address.find(':') + 1)));
+  link.SetBytesPerSecond(4 << 20);
+  pb::TxnRequest request;
+  while (request.success_size() < 8) {
+    pb::RangeRequest& range = *request.add_success()->mutable_request_range();
+    range.set_key("key/");
+    range.set_range_end("key0");
+  }
+  pb::TxnResponse response;
+  Client client(Endpoint(testing::Loopback(link_port), endpoint.credentials));
+  ASSERT_EQ(CodeAndMessage(client.Txn(request, kTimeout, &response)), kOk);
+  ASSERT_EQ(response.responses_size(), request.success_size());
+  for (const auto& list : response.responses()) {
+    ASSERT_EQ(list.response_range().kvs_size(), kKeyCount);
+    for (const auto& kv : list.response_range().kvs()) ASSERT_EQ(kv.value(), ValueOf(kv.key()));
+  }
+}
+
 TEST_F(DamagedFilesTest, HidesRandomCorruptionsUnderLoad) {
   int corruptions = 4;
   const char* const text = std::getenv("SYNOD_E2E_CORRUPTIONS");
@@ -631,13 +662,15 @@ TEST_F(DamagedFilesTest, HidesRandomCorruptionsUnderLoad) {
       }
     });
   };
+  const int slow_port = testing::FreePorts(1).front();
   repeat("load: gets", 10, [&](int i) { ExpectGet(Key(i)); });
   repeat("load: transactions", 100, [&](int i) {
     ExpectComparisonSucceeds(Key(i));
     ExpectGet("compared/" + Key(i));
   });
   repeat("load: lists", 700, [&](int) { ExpectList(); });
-  repeat("load: backups", 3000, [&](int) { fs::remove(cluster_->SaveBackup()); });
+  repeat("load: backups", 3000, [&](int) { ExpectValidBackup(*client_); });
+  repeat("load: slow lists", 100, [&](int) { ExpectSlowList(cluster_->endpoint(), slow_port); });
 
   Random random(RandomNumber());
   for (int i = 0; i < corruptions && !HasFailure(); ++i) {

@@ -213,6 +213,16 @@ grpc::Status Client::Compact(int64_t revision, absl::Duration timeout) {
   return Call(&etcdserverpb::KV::Stub::Compact, request, {timeout});
 }
 
+grpc::Status Client::Snapshot(absl::Duration timeout, std::string* bytes) {
+  return RunWithContext({timeout}, [&](grpc::ClientContext& context) {
+    const auto stream = std::get<etcdserverpb::Maintenance::Stub>(stubs_).Snapshot(
+        &context, etcdserverpb::SnapshotRequest());
+    for (etcdserverpb::SnapshotResponse response; stream->Read(&response);)
+      *bytes += response.blob();
+    return stream->Finish();
+  });
+}
+
 grpc::Status Client::Defragment(absl::Duration timeout) {
   return Call(&etcdserverpb::Maintenance::Stub::Defragment, etcdserverpb::DefragmentRequest(),
               {timeout});

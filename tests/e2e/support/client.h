@@ -110,6 +110,8 @@ class Client {
   grpc::Status MemberList(absl::Duration timeout, etcdserverpb::MemberListResponse* response);
   grpc::Status MemberStatus(absl::Duration timeout, etcdserverpb::StatusResponse* response);
   grpc::Status Compact(int64_t revision, absl::Duration timeout);
+  // Appends a backup, which ends with its SHA-256, to `bytes`.
+  grpc::Status Snapshot(absl::Duration timeout, std::string* bytes);
   grpc::Status Defragment(absl::Duration timeout);
   // Lists, activates or deactivates alarms. The server does not check that `member` exists.
   grpc::Status Alarm(etcdserverpb::AlarmRequest::AlarmAction action, uint64_t member,
