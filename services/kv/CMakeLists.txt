@@ -8,7 +8,8 @@ synod_library(kv
     mvcc/skip_path.cc mvcc/version_cache.cc mvcc/versions.cc
     mvcc/write_set.cc
     mvcc/sweeper.cc mvcc/value_collector.cc
-    read/changes.cc read/compares.cc read/range.cc read/scrub.cc read/state_hash.cc
+    read/changes.cc read/compares.cc read/range.cc read/record_pages.cc read/scrub.cc
+    read/state_hash.cc
     lease/leases.cc
     auth/access.cc auth/auth_store.cc auth/logins.cc
     dedup/large_responses.cc dedup/lookup.cc dedup/records.cc dedup/request_id.cc

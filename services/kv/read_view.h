@@ -20,6 +20,7 @@
 #include "services/kv/model/types.h"
 #include "services/kv/read/changes.h"
 #include "services/kv/read/range_cursor.h"
+#include "services/kv/read/record_pages.h"
 #include "services/kv/read/scrub.h"
 
 namespace synod::kv {
@@ -118,6 +119,9 @@ class ReadView {
   // See read/scrub.h.
   virtual absl::StatusOr<uint64_t> ScrubValues(ScrubCursor& cursor) const = 0;
   virtual absl::StatusOr<std::string> ReadVersion(const VersionId& id, bool repair) const = 0;
+
+  // See ReadRecordPage() in read/record_pages.h.
+  virtual RecordPage ReadRecords(const RecordCursor& cursor, size_t max_bytes) const = 0;
 
   // Runs WalkChanges() (changes.h) up to revision(). History below compact_revision() may remain
   // readable for a while. Once that history has been dropped, this method returns kCompacted.

@@ -248,6 +248,10 @@ class SnapshotView final : public ReadView {
     return kv::ReadVersion(versions_, bounds(), id, repair);
   }
 
+  RecordPage ReadRecords(const RecordCursor& cursor, size_t max_bytes) const override {
+    return is_readable_ ? ReadRecordPage(versions_, state_, cursor, max_bytes) : RecordPage();
+  }
+
   ReadResult<ChangeCursor> Changes(const ChangeCursor& from, ChangeReader& reader) const override {
     if (!is_readable_) return {Error::kUnreadable, {}};
     absl::StatusOr<ChangeCursor> end =

@@ -239,6 +239,16 @@ std::string BucketKeysEnd() {
   return end;
 }
 
+std::vector<Span> PrimaryMetaSpans() {
+  std::vector<Span> spans = {{"kv.", {}}};
+  for (const absl::string_view derived : {kLeaseIndexPrefix, kBucketPrefix, kReplacedPrefix}) {
+    spans.back().upper = std::string(derived);
+    spans.push_back({std::string(derived), {}});
+    ++spans.back().lower.back();
+  }
+  return spans;
+}
+
 std::string EncodeLease(const LeaseRecord& lease) {
   std::string out;
   AppendNumber(out, lease.grant_id);

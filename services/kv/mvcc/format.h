@@ -43,6 +43,7 @@
 
 #include "absl/strings/string_view.h"
 #include "common/base/ids.h"
+#include "services/kv/model/key_range.h"
 #include "services/kv/model/types.h"
 #include "services/storage/engine/value_record.h"
 
@@ -175,6 +176,10 @@ std::string EncodeLeaseIndexValue(Position position);
 bool DecodeLeaseIndexValue(absl::string_view bytes, Position* position);
 // Extracts the user key from a result of LeaseIndexKey().
 absl::string_view UserKeyOfLeaseIndexKey(absl::string_view index_key);
+
+// Returns, in order, the parts of kMeta that depend neither on the keys nor on the replica's
+// layout.
+std::vector<Span> PrimaryMetaSpans();
 
 // The Paxos ballot of a leader, which consists of a round number and the leader's node ID.
 struct LeaderBallot {

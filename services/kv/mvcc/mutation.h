@@ -35,6 +35,11 @@ class Mutation {
   absl::Status DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys,
                                absl::string_view upper);
 
+  // Makes `new_version` the newest version of `key`. `current` is the existing record, or null if
+  // there is none. Does not count as a change of this command.
+  absl::Status Write(absl::string_view key, const NewestRecord* current,
+                     const Version& new_version);
+
   const Versions& versions() const { return writes_; }
 
   // Returns the current revision, including this command's changes. Later operations of the command
@@ -53,11 +58,6 @@ class Mutation {
   static absl::StatusOr<std::optional<KeyValue>> ReadPair(absl::string_view key, Version version,
                                                           ValueReader& values,
                                                           RequestBudget& budget);
-
-  // Makes `new_version` the newest version of `key`. `current` is the existing record, or null if
-  // there is none.
-  absl::Status Write(absl::string_view key, const NewestRecord* current,
-                     const Version& new_version);
 
   // Updates the record of `lease` when `key` is attached to it, and returns the lease's grant ID.
   // The lease must exist.

@@ -71,6 +71,9 @@ class RangeHold::BlockingView final : public kv::ReadView {
     return view_->Hash(revision, limits);
   }
 
+  kv::RecordPage ReadRecords(const kv::RecordCursor& cursor, size_t max_bytes) const override {
+    return view_->ReadRecords(cursor, max_bytes);
+  }
   absl::StatusOr<uint64_t> ScrubValues(kv::ScrubCursor& cursor) const override {
     return view_->ScrubValues(cursor);
   }

@@ -1,0 +1,56 @@
+// Reads a state as a sequence of records that does not depend on the replica's layout. Damaged
+// replicas can therefore take turns to supply it. StoreImporter (store_import.h) rebuilds the
+// state.
+//
+// The first byte of a record's key is its section. All values are inline. See mvcc/format.h.
+//
+//   kMetaSection     key           -> a record of kMeta that cannot be derived from the keys
+//   kKeySection      key           -> a NewestRecord with the version at the compaction revision;
+//                                     may be omitted if the key has changed since
+//   kChangeSection   position, key -> a HistoryRecord for one key, from the compaction revision on;
+//                                     `replaced` is set only for a version of the key section
+//
+// Keys are thus read from kCurrent and changes from kHistory, even if the other column is damaged.
+// Only a bulk delete needs both.
+//
+// Thread safety: all functions are stateless.
+#ifndef SYNOD_SERVICES_KV_READ_RECORD_PAGES_H_
+#define SYNOD_SERVICES_KV_READ_RECORD_PAGES_H_
+
+#include <cstddef>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "common/base/ids.h"
+#include "services/kv/mvcc/format.h"
+
+namespace synod::kv {
+
+class Versions;
+
+enum RecordSection : char { kMetaSection = '1', kKeySection, kChangeSection, kEndOfRecords };
+
+// A point in the records of the state that has the given slot and revisions.
+struct RecordCursor {
+  Slot applied;
+  Revision revision = 0;
+  Revision compact_revision = 0;
+  std::string next_key = {kMetaSection};
+
+  bool is_done() const { return next_key.starts_with(kEndOfRecords); }
+};
+
+struct RecordPage {
+  std::vector<std::pair<std::string, std::string>> records;  // Sorted by key.
+  std::string next_key;  // Not greater than the cursor's if the replica cannot contribute.
+};
+
+// Returns about `max_bytes` of records. `versions` is at `state`, which may be before or after the
+// state of `cursor`. The page ends before the first record that is damaged or that `state` lacks.
+RecordPage ReadRecordPage(const Versions& versions, const State& state, const RecordCursor& cursor,
+                          size_t max_bytes);
+
+}  // namespace synod::kv
+
+#endif  // SYNOD_SERVICES_KV_READ_RECORD_PAGES_H_
