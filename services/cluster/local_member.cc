@@ -309,12 +309,14 @@ void LocalMember::OnFetchDone(const paxos::SnapshotFetch& request,
 }
 
 void LocalMember::RebuildState(std::shared_ptr<group::State> state, absl::Status cause) {
-  Resign(MonotonicTime::InfiniteFuture(),
-         [this, state = std::move(state), cause = std::move(cause)] {
-           OnStateFailure(*state, "verifying the state",
-                          absl::DataLossError(absl::StrCat(
-                              cause.message(), "; restart the node to rebuild the state")));
-         });
+  const auto exit = [this, state = std::move(state), cause = std::move(cause)] {
+    MarkCorrupt(*state, cause);
+    callbacks_.fatal("verifying the state",
+                     absl::DataLossError(
+                         absl::StrCat(cause.message(), "; restart the node to rebuild the state")));
+  };
+  if (repairer_.has_state_failed()) return exit();
+  Resign(MonotonicTime::InfiniteFuture(), exit);
 }
 
 void LocalMember::OnLogFailure(absl::string_view operation, const absl::Status& error) {
@@ -323,16 +325,19 @@ void LocalMember::OnLogFailure(absl::string_view operation, const absl::Status& 
 
 void LocalMember::OnStateFailure(const group::State& state, absl::string_view operation,
                                  const absl::Status& error) {
-  // Mark the state (the key-value database) as corrupt, so that the next startup rebuilds it
-  // instead of failing on the same corrupt block again.
-  if (absl::IsDataLoss(error)) {
-    const absl::Status mark_status =
-        deps_.state_storage.store->MarkCorrupt(state.dir, error.message());
-    if (!mark_status.ok()) {
-      deps_.logger->Error("cannot mark the state as corrupt").With("error", mark_status.message());
-    }
-  }
-  callbacks_.fatal(operation, error);
+  if (absl::IsDataLoss(error)) MarkCorrupt(state, error);
+  if (!absl::IsDataLoss(error) || !callbacks_.readers().has_backups)
+    return callbacks_.fatal(operation, error);
+  // A backup that has begun no longer needs the state, and cannot move to another member.
+  repairer_.OnStateFailed(error);
+  Resign(MonotonicTime::InfiniteFuture(), [this] { RejectClients(); });
+}
+
+// Makes the next startup rebuild the state instead of failing on the same block again.
+void LocalMember::MarkCorrupt(const group::State& state, const absl::Status& cause) {
+  const absl::Status status = deps_.state_storage.store->MarkCorrupt(state.dir, cause.message());
+  if (!status.ok())
+    deps_.logger->Error("cannot mark the state as corrupt").With("error", status.message());
 }
 
 }  // namespace synod::cluster

@@ -174,6 +174,7 @@ class LocalMember final : public Backend, private group::Host {
   void PublishMembers(const paxos::ConfigurationHistory& configurations);
   void ConnectToMembers(const paxos::ConfigurationHistory& configurations);
   void RebuildState(std::shared_ptr<group::State> state, absl::Status cause);
+  void MarkCorrupt(const group::State& state, const absl::Status& cause);
   void OnFetchDone(const paxos::SnapshotFetch& request, const absl::StatusOr<Slot>& result);
 
   const kv::CommandLimits command_limits_;

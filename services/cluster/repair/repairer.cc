@@ -156,6 +156,11 @@ void Repairer::OnReadError(const absl::Status& error) {
   needs_verification_ = true;
 }
 
+void Repairer::OnStateFailed(const absl::Status& cause) {
+  has_state_failed_ = true;
+  MarkStateDamaged(cause);
+}
+
 bool Repairer::RequestVerification() {
   if (copies_.MayNeedPeer()) return false;
   absl::MutexLock lock(&mutex_);
@@ -186,7 +191,8 @@ void Repairer::Verify(const group::State& state) {
   verified_until_ = next_verification_time_;
   // Only a pass without repairs shows that the damage is gone.
   if (has_rewritten_value_ && !totals_.is_disk_failing) next_verification_time_ = now;
-  if (!has_rewritten_value_ && !std::exchange(state_damage_, absl::OkStatus()).ok())
+  if (!has_rewritten_value_ && !has_state_failed_ &&
+      !std::exchange(state_damage_, absl::OkStatus()).ok())
     deps_.logger->Info("the state is no longer damaged");
 }
 
@@ -226,16 +232,20 @@ void Repairer::MaybeRebuild(const std::shared_ptr<group::State>& state) {
   {
     absl::MutexLock lock(&mutex_);
     // Balancers get one interval to move their calls.
-    if (!std::exchange(totals_.is_draining, has_intact_peer)) {
+    if (!std::exchange(totals_.is_draining, has_intact_peer || has_state_failed_)) {
       drain_.Begin(deps_.readers(), now);
       return;
     }
     cause = state_damage_;
   }
-  if (!drain_.IsComplete(deps_.readers(), now)) return;
+  const bool is_drained = drain_.IsComplete(deps_.readers(), now);
   // With two voters, waiting would never avoid the outage.
   const bool can_restart = other_live_voters >= std::min(voters / 2 + 1, other_voters);
-  if (!has_source || !is_next || !can_restart || now < min_rebuild_time_) return;
+  // A member whose state has failed must hurry if the cluster needs it.
+  const bool is_due = has_state_failed_ ? is_drained || other_live_voters <= voters / 2
+                                        : is_drained && has_source && is_next && can_restart &&
+                                              now >= min_rebuild_time_;
+  if (!is_due) return;
   next_rebuild_poll_time_ = MonotonicTime::InfiniteFuture();
   deps_.rebuild(state, cause);
 }

@@ -69,6 +69,10 @@ class Repairer final : public kv::DamageHandler {
 
   DamageReport report() const;
 
+  // Reports that nothing more can be applied to the state. The rebuild then waits only for clients.
+  void OnStateFailed(const absl::Status& cause);
+  bool has_state_failed() const { return has_state_failed_; }
+
   // Returns true if the state has just passed a verification. Otherwise, schedules one. The caller
   // is about to discard its state, so lost values delay the result until they have been retried.
   bool RequestVerification();
@@ -150,6 +154,7 @@ class Repairer final : public kv::DamageHandler {
   Drain drain_;
   Slot rebuild_slot_;  // The peers must have applied it by the next poll.
 
+  std::atomic<bool> has_state_failed_{false};
   std::atomic<bool> needs_verification_{false};
   std::atomic<bool> has_rewritten_value_{false};  // Since the last verification began.
 
