@@ -75,6 +75,9 @@ LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks cal
       group_(options.group,
              {deps.workers, deps.log, deps.state, this, deps.metrics, deps.logger, deps.clock},
              std::move(core), recovered),
+      merger_({deps.state, deps.state_storage, [this] { return Status(); },
+               callbacks_.fetch_records, &group_.log_retention(), [this] { InstallMergedState(); },
+               deps.logger, deps.clock}),
       snapshot_receiver_(
           {deps.state_storage, deps.state, &group_.applier(), &group_.log_writer(), deps.peers,
            deps.logger, deps.clock, &repairer_, &repairer_.snapshot_handler()},
@@ -125,7 +128,10 @@ void LocalMember::Start() {
   // member list with a stale one.
   ConnectToMembers(deps_.membership->members().Get());
   deps_.state->Get()->machine->SetDamageHandler(&repairer_);
-  repair_worker_->Start([this] { return repairer_.RunOnce(); });
+  repair_worker_->Start([this] {
+    const absl::Duration pause = repairer_.RunOnce();
+    return callbacks_.fetch_records ? std::min(pause, merger_.RunOnce()) : pause;
+  });
   snapshot_receiver_.Start();
   defragmenter_.Start();
   MaybeEnableChecksums();
@@ -233,17 +239,24 @@ void LocalMember::HandleForwardedQueries(std::vector<LeaseQuery> queries, absl::
 
 ValueCopy LocalMember::CopyValue(const kv::VersionId& id) {
   ValueCopy copy{std::nullopt, group_.applier().applied(), repairer_.report().is_state_damaged};
-  // A member that has diverged must not pass its data on.
-  const bool has_diverged =
-      std::ranges::count(View()->Alarms(kv::AlarmType::kCorrupt).response.alarms,
-                         deps_.status_cache->Read(Now()).self, &kv::Alarm::member) > 0;
+  const bool has_diverged = HasDiverged();
   copy.is_state_damaged |= has_diverged;
   copy.is_verified = id.key.empty() && repairer_.RequestVerification();
   if (id.key.empty() || has_diverged) return copy;
-  absl::StatusOr<std::string> value = View()->ReadVersion(id, /*repair=*/false);
+  absl::StatusOr<std::string> value = deps_.state->NewestView()->ReadVersion(id, /*repair=*/false);
   if (absl::IsDataLoss(value.status())) repairer_.SuspectValue(id);
   if (value.ok()) copy.value = *std::move(value);
   return copy;
+}
+
+RecordCopy LocalMember::CopyRecords(const kv::RecordCursor& cursor) {
+  return HasDiverged() ? RecordCopy() : merger_.Serve(cursor);
+}
+
+bool LocalMember::HasDiverged() const {
+  return std::ranges::count(
+             deps_.state->NewestView()->Alarms(kv::AlarmType::kCorrupt).response.alarms,
+             deps_.status_cache->Read(Now()).self, &kv::Alarm::member) > 0;
 }
 
 // --- group events ------------------------------------------------------------------------------
@@ -319,15 +332,24 @@ void LocalMember::RebuildState(std::shared_ptr<group::State> state, absl::Status
   Resign(MonotonicTime::InfiniteFuture(), exit);
 }
 
+void LocalMember::InstallMergedState() {
+  const absl::Status cause = absl::DataLossError("a merged state is ready");
+  if (group_.applier().applied()) return RebuildState(deps_.state->Get(), cause);
+  callbacks_.fatal("merging the damaged states",
+                   absl::DataLossError("restart the node to install the merged state"));
+}
+
 void LocalMember::OnLogFailure(absl::string_view operation, const absl::Status& error) {
   callbacks_.fatal(operation, error);
 }
 
 void LocalMember::OnStateFailure(const group::State& state, absl::string_view operation,
                                  const absl::Status& error) {
-  if (absl::IsDataLoss(error)) MarkCorrupt(state, error);
-  if (!absl::IsDataLoss(error) || !callbacks_.readers().has_backups)
-    return callbacks_.fatal(operation, error);
+  if (!absl::IsDataLoss(error)) return callbacks_.fatal(operation, error);
+  MarkCorrupt(state, error);
+  // A merge cannot use a state that is older than the last compaction.
+  state.engine->Flush().IgnoreError();
+  if (!callbacks_.readers().has_backups) return callbacks_.fatal(operation, error);
   // A backup that has begun no longer needs the state, and cannot move to another member.
   repairer_.OnStateFailed(error);
   Resign(MonotonicTime::InfiniteFuture(), [this] { RejectClients(); });

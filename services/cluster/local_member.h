@@ -31,6 +31,7 @@
 #include "services/cluster/membership/member_changes.h"
 #include "services/cluster/membership/membership_tracker.h"
 #include "services/cluster/repair/repairer.h"
+#include "services/cluster/repair/state_merger.h"
 #include "services/cluster/snapshot/snapshot_receiver.h"
 #include "services/cluster/snapshot/state_store.h"
 #include "services/cluster/status/status_cache.h"
@@ -80,6 +81,7 @@ class LocalMember final : public Backend, private group::Host {
     std::function<absl::Duration()> oldest_read;
     std::function<bool(absl::Duration)> wait;                     // See Repairer::Deps.
     std::function<Readers()> readers = [] { return Readers(); };  // Likewise.
+    RecordFetcher fetch_records = nullptr;  // If null, damaged states are not merged.
   };
 
   // `core` and `recovered` must have been created from the same paxos::RecoveredState.
@@ -147,6 +149,9 @@ class LocalMember final : public Backend, private group::Host {
 
   // Serves the ValueFetcher of a peer. Blocks on disk I/O.
   ValueCopy CopyValue(const kv::VersionId& id);
+  // Likewise for its RecordFetcher.
+  RecordCopy CopyRecords(const kv::RecordCursor& cursor);
+  bool is_merging() const { return merger_.is_merging(); }
   // See CopyFinder::RepairFromLog(). Blocks on disk I/O.
   void RepairFromLog() { repairer_.RepairFromLog(); }
 
@@ -174,6 +179,9 @@ class LocalMember final : public Backend, private group::Host {
   void PublishMembers(const paxos::ConfigurationHistory& configurations);
   void ConnectToMembers(const paxos::ConfigurationHistory& configurations);
   void RebuildState(std::shared_ptr<group::State> state, absl::Status cause);
+  void InstallMergedState();
+  // Returns true if this member has diverged. It must then not pass its data on.
+  bool HasDiverged() const;
   void MarkCorrupt(const group::State& state, const absl::Status& cause);
   void OnFetchDone(const paxos::SnapshotFetch& request, const absl::StatusOr<Slot>& result);
 
@@ -184,6 +192,7 @@ class LocalMember final : public Backend, private group::Host {
   Repairer repairer_;
   std::unique_ptr<group::Worker> repair_worker_;
   group::Group group_;
+  StateMerger merger_;
   SnapshotReceiver snapshot_receiver_;
   MemberChanges member_changes_;
   Lessor lessor_;

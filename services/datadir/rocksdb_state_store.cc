@@ -11,6 +11,7 @@
 #include "common/base/clock.h"
 #include "common/base/status_macros.h"
 #include "services/kv/state_machine.h"
+#include "services/paxos/configuration.h"
 #include "services/storage/durable_file.h"
 #include "services/storage/engine/rocksdb_engine.h"
 #include "services/storage/snapshot/snapshot.h"
@@ -136,6 +137,24 @@ std::optional<std::string> RocksdbStateStore::FindUnreadableState() const {
   const std::string& newest = states->rbegin()->second;
   if (!IsReadError(CheckNotMarkedCorrupt(newest))) return std::nullopt;
   return newest;
+}
+
+std::shared_ptr<group::State> RocksdbStateStore::OpenQuarantined(ClusterUuid uuid) const {
+  const auto states = ListQuarantinedStates(env_, data_dir_);
+  if (!states.ok()) return nullptr;
+  for (auto it = states->rbegin(); it != states->rend(); ++it) {
+    auto engine = storage::OpenRocksdbEngine({.dir = it->second,
+                                              .block_cache_bytes = sizes_.block_cache_bytes / 4,
+                                              .is_read_only = true});
+    if (!engine.ok()) continue;
+    auto machine = kv::StateMachine::Open(engine->get(), {.cache_bytes = 0, .is_read_only = true});
+    if (!machine.ok()) continue;
+    const auto history = paxos::ConfigurationHistory::Parse((*machine)->configurations());
+    if (!history.ok() || history->latest().configuration->cluster_uuid() != uuid) continue;
+    return std::make_shared<group::State>(
+        group::State{it->second, *std::move(engine), *std::move(machine)});
+  }
+  return nullptr;
 }
 
 int RocksdbStateStore::CountRecentQuarantines() const {

@@ -14,6 +14,7 @@
 #include <utility>
 #include <vector>
 
+#include "common/base/cluster_uuid.h"
 #include "services/cluster/snapshot/state_store.h"
 #include "services/storage/disk_budget.h"
 #include "services/storage/env.h"
@@ -67,6 +68,9 @@ class RocksdbStateStore final : public cluster::StateStore {
   absl::Status MarkCorrupt(const std::string& dir, absl::string_view reason) override;
   absl::StatusOr<std::string> Quarantine(const std::string& dir) override;
   std::vector<std::string> PruneQuarantine() override;
+
+  // Opens the newest usable quarantined state of cluster `uuid` for reading. May return null.
+  std::shared_ptr<group::State> OpenQuarantined(ClusterUuid uuid) const;
 
   // Returns the number of remaining states that were quarantined in the last 24 hours.
   int CountRecentQuarantines() const;

@@ -147,6 +147,23 @@ absl::StatusOr<RunningCluster> RediscoverCluster(const NodeOptions& options,
   return discovered;
 }
 
+// Returns the membership in the quarantined state, if there is one.
+std::optional<RunningCluster> LastKnownCluster(const NodeIdentity& identity,
+                                               const datadir::DataDir& data_dir) {
+  const std::shared_ptr<group::State> state = data_dir.state()->quarantined();
+  if (state == nullptr) return std::nullopt;
+  const auto history = paxos::ConfigurationHistory::Parse(state->machine->configurations());
+  if (!history.ok()) return std::nullopt;
+  RunningCluster known;
+  known.cluster = identity.cluster;
+  known.self = identity.self;
+  known.cluster_uuid = data_dir.cluster_uuid();
+  known.configuration_version = cluster::VersionOf(*history);
+  known.peers = cluster::PeerUrlsOf(*history);
+  known.peers.erase(identity.self);
+  return known;
+}
+
 // Calls RediscoverCluster(). With --initial-cluster-state=auto, waits for the cluster indefinitely.
 // If the member turns out to have been removed, closes and retires `data_dir` and returns
 // Cancelled.
@@ -156,15 +173,21 @@ absl::StatusOr<RunningCluster> FetchMembers(const NodeOptions& options,
                                             std::unique_ptr<datadir::DataDir>& data_dir) {
   const ClusterUuid uuid = data_dir->cluster_uuid();
   JoinCallbacks callbacks = NetworkJoinCallbacks(deps.clock, deps.stop_requested, deps.client_tls);
-  if (!options.auto_join.enabled) return RediscoverCluster(options, callbacks, identity, uuid);
+  std::optional<RunningCluster> last_known = LastKnownCluster(identity, *data_dir);
+  if (!options.auto_join.enabled && !last_known)
+    return RediscoverCluster(options, callbacks, identity, uuid);
   callbacks.wait_for_retry = [] { return false; };  // WaitForCluster() retries instead.
   absl::StatusOr<RunningCluster> discovered;
   const absl::Status status = WaitForCluster(deps, [&] {
     discovered = RediscoverCluster(options, callbacks, identity, uuid);
+    // The other members may also have lost their states, and need this one for a merge.
+    if (last_known && !discovered.ok() &&
+        (absl::IsUnavailable(discovered.status()) || last_known->peers.empty()))
+      discovered = *last_known;
     return discovered.status();
   });
   if (status.ok()) return discovered;
-  if (!absl::IsFailedPrecondition(status)) return status;
+  if (!absl::IsFailedPrecondition(status) || !options.auto_join.enabled) return status;
   data_dir.reset();
   ASSIGN_OR_RETURN(const bool retired,
                    RetireIfRemoved(options, deps, {identity.cluster, uuid, identity.self}, {}));
@@ -374,7 +397,8 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
             absl::SleepFor(duration);
             return true;
           },
-          [this] { return metrics_.calls.readers(); }},
+          [this] { return metrics_.calls.readers(); },
+          std::bind_front(&PeerEndpoint::FetchRecords, peer_endpoint_.get())},
       paxos::Replica::New(std::move(replica_options), std::move(recovered)),
       std::move(group_state));
   // Attach the member to the peer endpoint first. If the member started earlier, the first messages
@@ -405,7 +429,7 @@ bool Node::ShouldRetryState() {
       member_->snapshot_receiver().step() != cluster::SnapshotReceiver::Step::kIdle)
     last_leader_time_ = clock_->Monotonic();
   return clock_->Monotonic() - last_leader_time_ > kElectionTimeouts * options_.election_timeout &&
-         data_dir_->MayRegainStateByRestart();
+         !member_->is_merging() && data_dir_->MayRegainStateByRestart();
 }
 
 void Node::StartMaintenance(group::FatalHandler fatal) {

@@ -50,6 +50,7 @@ class PeerService final {
   void RunOnPool(WorkPool& pool, BlockingMethod method, const std::shared_ptr<IncomingCall>& call);
   Result HashStore(const IncomingCall& call) const;
   Result CopyValue(const IncomingCall& call) const;
+  Result CopyRecords(const IncomingCall& call) const;
   Result OpenSnapshot(const IncomingCall& call) const;
   Result ReadSnapshot(const IncomingCall& call) const;
   Result CloseSnapshot(const IncomingCall& call) const;

@@ -1,4 +1,4 @@
-// The request with which a damaged member asks a peer for a value and for the state of its store.
+// The requests with which a damaged member asks a peer for good copies and for its condition.
 #ifndef SYNOD_SERVICES_CLUSTER_INTERFACE_VALUE_COPY_H_
 #define SYNOD_SERVICES_CLUSTER_INTERFACE_VALUE_COPY_H_
 
@@ -10,6 +10,7 @@
 #include "absl/time/time.h"
 #include "common/base/ids.h"
 #include "services/kv/mvcc/damage.h"
+#include "services/kv/read/record_pages.h"
 
 namespace synod::cluster {
 
@@ -24,6 +25,16 @@ struct ValueCopy {
 // Unimplemented if the peer runs an earlier release. Thread-safe.
 using ValueFetcher = std::function<absl::StatusOr<ValueCopy>(NodeId peer, const kv::VersionId& id,
                                                              absl::Duration timeout)>;
+
+struct RecordCopy {
+  kv::RecordPage page{};
+  Slot intact_slot{};       // The peer's applied slot, or zero if its state is damaged or missing.
+  bool is_merging = false;  // See StateMerger.
+};
+
+// Like ValueFetcher. A cursor with an empty key requests no records.
+using RecordFetcher = std::function<absl::StatusOr<RecordCopy>(
+    NodeId peer, const kv::RecordCursor& cursor, absl::Duration timeout)>;
 
 }  // namespace synod::cluster
 

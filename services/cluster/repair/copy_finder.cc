@@ -53,7 +53,8 @@ std::optional<std::string> CopyFinder::Find(const kv::DamagedValue& value,
                                             const storage::EngineReader& reader) {
   // The error may be transient, a small value has a second copy, and `value` may belong to an
   // incoming snapshot.
-  absl::StatusOr<std::string> local = deps_.state->View()->ReadVersion(value.id, /*repair=*/false);
+  absl::StatusOr<std::string> local =
+      deps_.state->NewestView()->ReadVersion(value.id, /*repair=*/false);
   if (local.ok()) return *std::move(local);
   absl::Duration backoff = kMinRepairBackoff;
   {

@@ -55,6 +55,9 @@ struct StateStorage {
   storage::StateDirectories* directories;
   StateStore* store;
   storage::FileMirror* files = nullptr;  // The small files of the data directory.
+  // Holds the result of a StateMerger until the next startup. The suffix ".tmp" marks an
+  // incomplete result.
+  std::string merged_dir{};
 };
 
 }  // namespace synod::cluster

@@ -45,10 +45,18 @@ class AppliedState {
   RecentPuts& recent_puts() { return recent_puts_; }
   const RecentPuts& recent_puts() const { return recent_puts_; }
 
+  // While a damaged state is being rebuilt, it may have the only good copies of some records.
+  void SetQuarantined(std::shared_ptr<State> state);
+  // Returns that state, or null once the current state has overtaken it.
+  std::shared_ptr<State> quarantined() const;
+  // Like View(), but prefers quarantined(). Only repairs may use the result.
+  std::shared_ptr<const kv::ReadView> NewestView() const;
+
  private:
   RecentPuts recent_puts_;
   mutable absl::Mutex mutex_;
   std::shared_ptr<State> state_ ABSL_GUARDED_BY(mutex_);
+  mutable std::shared_ptr<State> quarantined_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace synod::group

@@ -21,6 +21,18 @@ rocksdb::Status OpenDatabase(std::unique_ptr<rocksdb::DB>& db, const auto&... ar
   }
 }
 
+// Likewise for DB::OpenForReadOnly().
+rocksdb::Status OpenDatabaseReadOnly(std::unique_ptr<rocksdb::DB>& db, const auto&... arguments) {
+  if constexpr (requires { rocksdb::DB::OpenForReadOnly(arguments..., &db); }) {
+    return rocksdb::DB::OpenForReadOnly(arguments..., &db);
+  } else {
+    rocksdb::DB* opened = nullptr;
+    rocksdb::Status status = rocksdb::DB::OpenForReadOnly(arguments..., &opened);
+    db.reset(opened);
+    return status;
+  }
+}
+
 // Makes RocksDB rewrite its manifest at this size. By default, newer releases treat the size as a
 // minimum, and let the manifest grow to six times its live contents.
 void LimitManifestSize(auto& options, uint64_t bytes) {

@@ -504,7 +504,9 @@ absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOpt
   std::vector<rocksdb::ColumnFamilyHandle*> column_handles;
   std::unique_ptr<rocksdb::DB> owned_db;
   const rocksdb::Status status =
-      OpenDatabase(owned_db, database_options, options.dir, columns, &column_handles);
+      options.is_read_only
+          ? OpenDatabaseReadOnly(owned_db, database_options, options.dir, columns, &column_handles)
+          : OpenDatabase(owned_db, database_options, options.dir, columns, &column_handles);
   if (!status.ok()) return FromRocksdbOpen(status, options.dir);
   deps->parity->RemoveOrphans(options.dir);
   ColumnHandles handles;

@@ -39,6 +39,9 @@ struct RocksdbEngineOptions {
 
   // A value log of up to this size is read into the page cache in the background after opening.
   uint64_t max_preload_bytes = 0;
+
+  // Deletes no data, and opens the engine even if tables are destroyed. Reads of those tables fail.
+  bool is_read_only = false;
 };
 
 // Opens the engine. Returns FailedPrecondition if the directory is in use by another process or was

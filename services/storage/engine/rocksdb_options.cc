@@ -80,13 +80,15 @@ ValueLog::Options ValueLogOptions(const RocksdbEngineOptions& options) {
   return {.env = options.value_log_env,
           .dir = options.dir,
           .max_buffered_bytes = options.write_buffer_bytes,
-          .max_open_files = MaxOpenFiles()};
+          .max_open_files = MaxOpenFiles(),
+          .is_read_only = options.is_read_only};
 }
 
 rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options, rocksdb::Env* env) {
   rocksdb::DBOptions database;
   database.env = env;
-  database.create_if_missing = true;
+  database.create_if_missing = !options.is_read_only;
+  database.paranoid_checks = !options.is_read_only;
   database.create_missing_column_families = true;
   database.atomic_flush = true;
   database.avoid_flush_during_shutdown = true;

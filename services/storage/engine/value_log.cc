@@ -185,7 +185,8 @@ absl::StatusOr<std::string> ReadValueExtent(const ValueFiles& files, ValueExtent
 
 ValueLog::ValueLog(const Options& options)
     : directory_{options.env, options.dir, static_cast<int64_t>(options.max_open_files)},
-      max_buffered_bytes_(options.max_buffered_bytes) {}
+      max_buffered_bytes_(options.max_buffered_bytes),
+      is_read_only_(options.is_read_only) {}
 
 absl::Status ValueLog::Recover(const Manifest& manifest) {
   auto files = std::make_shared<ValueFiles>();
@@ -198,7 +199,8 @@ absl::Status ValueLog::Recover(const Manifest& manifest) {
   }
   ASSIGN_OR_RETURN(const auto names, directory_.env->List(directory_.path));
   for (const std::string& name : names) {
-    if (!absl::StartsWith(name, kValueFilePrefix) || listed_names.contains(name)) continue;
+    if (is_read_only_ || !absl::StartsWith(name, kValueFilePrefix) || listed_names.contains(name))
+      continue;
     RETURN_IF_ERROR(directory_.env->Remove(absl::StrCat(directory_.path, "/", name)));
   }
   tail_ = {.file = manifest.last_file + 1};

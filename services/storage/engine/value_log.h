@@ -117,6 +117,7 @@ class ValueLog {
     std::string dir;
     size_t max_buffered_bytes;  // Above this limit, Append() writes to the file system.
     size_t max_open_files;      // Limit on the descriptors that stay open for reading.
+    bool is_read_only = false;  // Makes Recover() keep all files.
   };
   struct Manifest {
     std::vector<ValueExtent> files;
@@ -167,6 +168,7 @@ class ValueLog {
 
   ValueDirectory directory_;
   const size_t max_buffered_bytes_;
+  const bool is_read_only_;
   ValueExtent tail_;
 
   mutable absl::Mutex mutex_;  // Never held during I/O.
