@@ -10,6 +10,9 @@
 
 #include "services/kv/check_values.h"
 #include "services/storage/engine/rocksdb_engine.h"
+#include "services/storage/log/log_files.h"
+#include "services/storage/media.h"
+#include "tests/support/disk/fault_env.h"
 #include "tests/support/manual_clock.h"
 #include "tests/support/process/temp_dir.h"
 #include "tests/unit/kv/support/store.h"
@@ -135,6 +138,25 @@ TEST_F(RepairerTest, ReadThatMustNotBlockContactsNoPeer) {
   EXPECT_EQ(state_.View()->Range({.key = "a"}, {.is_cancelled = never, .may_repair = false}).error,
             kv::Error::kCancelled);
   EXPECT_EQ(fetch_count_, 0);
+}
+
+TEST_F(RepairerTest, ScrubsLogOnDeviceAndReportsDamageUntilRepaired) {
+  storage::FaultEnv env;
+  storage::AcceptorLogOptions options{.dir = "log", .cluster = ClusterId(1), .node = NodeId(2)};
+  options.segment_bytes = 16 << 10;
+  options.spare_segments = 0;
+  const auto log = storage::AcceptorLog::Open(&env, options).value();
+  Repairer repairer({absl::Seconds(1), absl::Seconds(1)},
+                    {&state_, [this] { return Status(); }, nullptr, nullptr, &logger_, &clock_,
+                     nullptr, log.get(), [](Slot) {}});
+  env.Contents(storage::RecordsPath("log", 1))[10] ^= 1;
+  env.on_next_read = [] { EXPECT_TRUE(storage::UncachedReads::is_enabled()); };
+  while (repairer.report().scrub_passes_total < 2) clock_.Advance(repairer.RunOnce());
+  EXPECT_TRUE(repairer.report().has_damaged_files);
+  ASSERT_TRUE(log->Repair().ok());
+  repairer.RunOnce();
+  EXPECT_FALSE(repairer.report().has_damaged_files);
+  EXPECT_EQ(repairer.report().repaired_total, 1u);
 }
 
 TEST_F(RepairerTest, RetriesLostValueWithBackoff) {
