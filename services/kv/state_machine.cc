@@ -111,10 +111,21 @@ class MvccStateMachine final : public StateMachine {
   Revision min_viewed_compact_revision() const override { return history_pins_.begin()->first; }
 
   absl::StatusOr<bool> Sweep() override {
+    if (failed_sweep_revision_ == state_.compact_revision && !is_defragmenting()) return false;
     WriteSet writes = NewWriteSet();
+    writes.Begin();
     const absl::StatusOr<bool> has_more =
-        sweeper_.Sweep({state_.revision, state_.compact_revision}, writes);
-    garbage_bytes_.store(sweeper_.garbage_bytes(), std::memory_order_relaxed);
+        sweeper_->Sweep({state_.revision, state_.compact_revision}, writes);
+    // No command needs the damaged records yet, so the state remains usable until its repair.
+    if (DamageHandler* handler = stored_versions_.damage_handler();
+        handler != nullptr && absl::IsDataLoss(has_more.status())) {
+      handler->OnReadError(has_more.status());
+      writes.Undo();
+      sweeper_ = NewSweeper();
+      failed_sweep_revision_ = state_.compact_revision;
+      return false;
+    }
+    garbage_bytes_.store(sweeper_->garbage_bytes(), std::memory_order_relaxed);
     if (!has_more.ok() || writes.empty()) return has_more;
     if (writes.has_history()) history_cache_ = std::make_shared<HistoryCache>();
     RETURN_IF_ERROR(Write(writes, state_));
@@ -122,10 +133,10 @@ class MvccStateMachine final : public StateMachine {
   }
 
   void SetDefragmenting(bool enable) override {
-    if (!enable) return sweeper_.CancelDefragmentation();
-    sweeper_.RequestDefragmentation(state_.compact_revision);
+    if (!enable) return sweeper_->CancelDefragmentation();
+    sweeper_->RequestDefragmentation(state_.compact_revision);
   }
-  bool is_defragmenting() const override { return sweeper_.is_defragmenting(); }
+  bool is_defragmenting() const override { return sweeper_->is_defragmenting(); }
   uint64_t garbage_bytes() const override { return garbage_bytes_.load(std::memory_order_relaxed); }
 
   void SetDamageHandler(DamageHandler* handler) override {
@@ -149,6 +160,12 @@ class MvccStateMachine final : public StateMachine {
  private:
   MonotonicTime Now() const {
     return options_.clock != nullptr ? options_.clock->Monotonic() : MonotonicTime();
+  }
+
+  std::unique_ptr<Sweeper> NewSweeper() const {
+    return std::make_unique<Sweeper>(
+        engine_, ValueCollector::Options{options_.value_file_bytes, options_.spare_disk_bytes,
+                                         options_.quota_bytes});
   }
 
   // A new cluster version changes the layout from the next batch on, when its format is durable.
@@ -278,9 +295,9 @@ class MvccStateMachine final : public StateMachine {
   const std::shared_ptr<VersionCache> cache_;
   std::shared_ptr<HistoryCache> history_cache_ = std::make_shared<HistoryCache>();
   EngineVersions stored_versions_{engine_, buckets_, *dropped_revision_, {cache_.get()}};
-  Sweeper sweeper_{engine_,
-                   {options_.value_file_bytes, options_.spare_disk_bytes, options_.quota_bytes}};
-  std::atomic<uint64_t> garbage_bytes_{0};  // mirrors sweeper_.garbage_bytes()
+  std::unique_ptr<Sweeper> sweeper_ = NewSweeper();
+  std::optional<Revision> failed_sweep_revision_;  // Only another compaction repeats that sweep.
+  std::atomic<uint64_t> garbage_bytes_{0};         // mirrors sweeper_->garbage_bytes()
   // See MemoryState::history_pin. Never empty, because `newest_state_` holds a pin.
   std::map<Revision, std::weak_ptr<const Revision>> history_pins_;
   DedupCache dedup_cache_;
