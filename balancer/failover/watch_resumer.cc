@@ -97,6 +97,8 @@ class WatchResumer final : public Resumer {
   // The other watchers stay unconfirmed, so that no notification advances them.
   std::string Replay(HeaderList& headers) override {
     Restart(headers);
+    // The count must be exact, because restored watchers are exempt from the expiry of the token.
+    headers.Set(etcd::kResumeWatchKey, absl::StrCat("1/", next_watch_id_));
     headers.Add(kOriginKey, etcd::FormatResponseOrigin(partial_->origin), /*never_index=*/true);
     headers.SetOrAdd(etcd::kMinRevisionKey, absl::StrCat(partial_->origin.revision),
                      /*never_index=*/true);
