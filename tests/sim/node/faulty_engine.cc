@@ -203,7 +203,9 @@ std::shared_ptr<const storage::EngineReader> FaultyEngine::Snapshot() {
 }
 
 absl::Status FaultyEngine::Flush() {
+  const bool is_marked = disk_->Load(dir_)[kMetaTree].Find(kCorruptMarkKey) != nullptr;
   RETURN_IF_ERROR(base_->Flush());
+  if (is_marked) MarkCorrupt(*disk_, dir_);  // A real mark is a separate file.
   SaveDamage();
   return absl::OkStatus();
 }
