@@ -159,7 +159,11 @@ std::map<kv::VersionId, storage::ValueExtent> FaultyEngine::ListValues(bool incl
 }
 
 void FaultyEngine::DamageValue(ValueExtent address, Random& random) {
-  flipped_bytes_.emplace(address.file, address.offset + random.Below(address.size));
+  const uint64_t offset = random.Below(address.size);
+  flipped_bytes_.emplace(address.file, address.offset + offset);
+  // Without its checksum, the value is harder to find in the log.
+  if (offset % 2 == 0)
+    flipped_bytes_.emplace(address.file, address.offset + storage::kValueHeaderBytes - 1);
   SaveDamage();
 }
 
