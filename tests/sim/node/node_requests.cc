@@ -125,10 +125,10 @@ void Node::RequestLock(const api::CandidateRange& candidates, const kv::KeyValue
   if (!HasJoined() || paused()) return;
   const auto check_lock = [this, candidates, own_key, on_granted](group::Failure failure) {
     if (failure != group::Failure::kNone) return;
-    auto [exists, predecessor] =
-        api::FindQueuePosition(*volatile_state_->storage.state->View(), candidates, own_key, {[] {
-          return false;
-        }}).response;
+    auto position = api::FindQueuePosition(*volatile_state_->storage.state->View(), candidates,
+                                           own_key, {[] { return false; }});
+    if (position.error != kv::Error::kNone) return;
+    auto& [exists, predecessor] = position.response;
     if (IsInjected(Bug::kLockWithoutSession)) exists = true;
     if (IsInjected(Bug::kLockOutOfOrder) && predecessor &&
         predecessor->create_revision + 1 == own_key.create_revision)
