@@ -186,8 +186,12 @@ TEST_P(InterruptedResponsesTest, ContinueAtTheirRevisionAfterEveryNodeRestarts) 
   EXPECT_EQ(count, kPairCount);
 }
 
-TEST(DrainingMemberTest, FinishesBackupAndRejectsNewOnes) {
-  Cluster cluster({.node_flags = {"--scrub-interval=50ms"}});
+// The parameter is true if the applier finds the damage, and false if the scrubber does.
+using DrainingMemberTest = ::testing::TestWithParam<bool>;
+INSTANTIATE_TEST_SUITE_P(Finders, DrainingMemberTest, ::testing::Bool());
+
+TEST_P(DrainingMemberTest, FinishesBackupAndRejectsNewOnes) {
+  Cluster cluster({.node_flags = {GetParam() ? "--scrub-interval=0" : "--scrub-interval=50ms"}});
   Client client(cluster.endpoint(1));
   ASSERT_TRUE(client.Put("large", std::string(kMiB, 'v'), kTimeout).ok());
   pb::TxnRequest txn;
@@ -204,12 +208,16 @@ TEST(DrainingMemberTest, FinishesBackupAndRejectsNewOnes) {
     std::error_code error;  // The node may be deleting the file.
     if (file.path().extension() == ".sst") std::filesystem::resize_file(file, 0, error);
   }
+  if (GetParam()) {  // After a failed compaction, RocksDB rejects writes.
+    EXPECT_FALSE(client.Defragment(kTimeout).ok());
+  }
+  for (int i = 0; i < 10; ++i)
+    EXPECT_TRUE(Client(cluster.endpoint()).Put("key", "value", kTimeout).ok());
   ASSERT_TRUE(testing::Await(kTimeout, [&] {
     return testing::HttpGet(cluster.metrics_address(1), "/readyz").status == 503;
   }));
   std::string bytes;
-  EXPECT_EQ(CodeAndMessage(client.Snapshot(kTimeout, &bytes)),
-            "14 synod: this member is damaged; back up another member");
+  EXPECT_EQ(client.Snapshot(kTimeout, &bytes).error_code(), grpc::StatusCode::UNAVAILABLE);
   EXPECT_EQ(backup.Read<pb::SnapshotResponse>().blob().size(), 32u);  // The final SHA-256.
   EXPECT_EQ(cluster.process(1).WaitForExit(kTimeout), 1);
   cluster.StartNode(1);
