@@ -130,6 +130,7 @@ void LocalMember::Start() {
   deps_.state->Get()->machine->SetDamageHandler(&repairer_);
   repair_worker_->Start([this] {
     const absl::Duration pause = repairer_.RunOnce();
+    awaits_new_state_ = deps_.state->quarantined() != nullptr;
     return callbacks_.fetch_records ? std::min(pause, merger_.RunOnce()) : pause;
   });
   snapshot_receiver_.Start();
@@ -201,6 +202,7 @@ NodeStatus LocalMember::Status() const {
   status.stall_duration = std::max(group_.stalled_for(), callbacks_.oldest_read());
   status.load = callbacks_.measure_load();
   status.damage = repairer_.report();
+  status.damage.is_state_damaged |= awaits_new_state_;
   return status;
 }
 
@@ -333,7 +335,8 @@ void LocalMember::RebuildState(std::shared_ptr<group::State> state, absl::Status
 }
 
 void LocalMember::InstallMergedState() {
-  const absl::Status cause = absl::DataLossError("a merged state is ready");
+  const absl::Status cause =
+      absl::DataLossError("the state is damaged, and a merged state will replace it");
   if (group_.applier().applied()) return RebuildState(deps_.state->Get(), cause);
   callbacks_.fatal("merging the damaged states",
                    absl::DataLossError("restart the node to install the merged state"));

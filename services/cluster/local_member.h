@@ -189,6 +189,7 @@ class LocalMember final : public Backend, private group::Host {
   const Deps deps_;
   const Callbacks callbacks_;
   Hook apply_hook_;  // Holds the callback passed to SetApplyCallback().
+  std::atomic<bool> awaits_new_state_{false};
   Repairer repairer_;
   std::unique_ptr<group::Worker> repair_worker_;
   group::Group group_;

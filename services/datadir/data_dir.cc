@@ -167,6 +167,7 @@ absl::Status DataDir::LoadState() {
     }
     // The rename keeps a partly deleted state from being installed later.
     RETURN_IF_ERROR(options_.env->Rename(merged_dir, merged_dir + ".tmp"));
+    RETURN_IF_ERROR(options_.env->SyncDir(path()));
     RETURN_IF_ERROR(storage::RemoveDirectory(options_.env, merged_dir + ".tmp"));
   }
   if (!unreadable_dir || !LacksState()) return absl::OkStatus();

@@ -157,6 +157,11 @@ std::shared_ptr<group::State> RocksdbStateStore::OpenQuarantined(ClusterUuid uui
   return nullptr;
 }
 
+bool RocksdbStateStore::HasSpareSpace() const {
+  return storage::MeasureVolume(data_dir_).value_or(storage::VolumeSpace()).free_bytes >
+         sizes_.disk_reserve_bytes + 4 * sizes_.write_buffer_bytes;
+}
+
 int RocksdbStateStore::CountRecentQuarantines() const {
   const auto states = ListQuarantinedStates(env_, data_dir_);
   if (!states.ok()) return 0;

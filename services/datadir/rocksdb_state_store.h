@@ -68,6 +68,7 @@ class RocksdbStateStore final : public cluster::StateStore {
   absl::Status MarkCorrupt(const std::string& dir, absl::string_view reason) override;
   absl::StatusOr<std::string> Quarantine(const std::string& dir) override;
   std::vector<std::string> PruneQuarantine() override;
+  bool HasSpareSpace() const override;
 
   // Opens the newest usable quarantined state of cluster `uuid` for reading. May return null.
   std::shared_ptr<group::State> OpenQuarantined(ClusterUuid uuid) const;

@@ -27,6 +27,7 @@ namespace {
 using storage::Column;
 
 constexpr size_t kMaxBatchBytes = 8 << 20;
+constexpr int kSweepsSkippedAfterDamage = 60;  // An idle applier calls Sweep() once per second.
 
 size_t TotalCommandBytes(absl::Span<const SlotCommands> slots) {
   size_t bytes = 0;
@@ -111,7 +112,7 @@ class MvccStateMachine final : public StateMachine {
   Revision min_viewed_compact_revision() const override { return history_pins_.begin()->first; }
 
   absl::StatusOr<bool> Sweep() override {
-    if (failed_sweep_revision_ == state_.compact_revision && !is_defragmenting()) return false;
+    if (sweeps_to_skip_ > 0 && !is_defragmenting() && --sweeps_to_skip_ > 0) return false;
     WriteSet writes = NewWriteSet();
     writes.Begin();
     const absl::StatusOr<bool> has_more =
@@ -122,7 +123,7 @@ class MvccStateMachine final : public StateMachine {
       handler->OnReadError(has_more.status());
       writes.Undo();
       sweeper_ = NewSweeper();
-      failed_sweep_revision_ = state_.compact_revision;
+      sweeps_to_skip_ = kSweepsSkippedAfterDamage;
       return false;
     }
     garbage_bytes_.store(sweeper_->garbage_bytes(), std::memory_order_relaxed);
@@ -296,8 +297,8 @@ class MvccStateMachine final : public StateMachine {
   std::shared_ptr<HistoryCache> history_cache_ = std::make_shared<HistoryCache>();
   EngineVersions stored_versions_{engine_, buckets_, *dropped_revision_, {cache_.get()}};
   std::unique_ptr<Sweeper> sweeper_ = NewSweeper();
-  std::optional<Revision> failed_sweep_revision_;  // Only another compaction repeats that sweep.
-  std::atomic<uint64_t> garbage_bytes_{0};         // mirrors sweeper_->garbage_bytes()
+  int sweeps_to_skip_ = 0;
+  std::atomic<uint64_t> garbage_bytes_{0};  // mirrors sweeper_->garbage_bytes()
   // See MemoryState::history_pin. Never empty, because `newest_state_` holds a pin.
   std::map<Revision, std::weak_ptr<const Revision>> history_pins_;
   DedupCache dedup_cache_;

@@ -100,13 +100,18 @@ absl::Status StoreImporter::AddChange(Position position, absl::string_view key,
   const bool is_successor = version.is_live() ? version.version == current.version.version + 1
                                               : current.version.is_live();
   if (!is_successor) return CorruptRecordError("copied history", key);
-  writes().StoreValue(key, version);
+  StoreValue(key, version);
   return Mutation(writes(), {position.revision - 1, replica_state_.compact_revision})
       .Write(key, found ? &current : nullptr, version);
 }
 
+void StoreImporter::StoreValue(absl::string_view key, Version& version) {
+  if (version.value_address.empty()) return writes().StoreValue(key, version);
+  version.value_address = writes().AppendLostValue(version.value_address.size);
+}
+
 void StoreImporter::AddFirstVersion(absl::string_view key, Version version) {
-  writes().StoreValue(key, version);
+  StoreValue(key, version);
   writes().PutNewest(key, nullptr, {version, {}});
 }
 

@@ -64,6 +64,7 @@ class StoreImporter {
   WriteSet& writes();
   absl::Status AddRecord(char section, absl::string_view key, const std::string& bytes);
   absl::Status AddChange(Position position, absl::string_view key, const HistoryRecord& record);
+  void StoreValue(absl::string_view key, Version& version);
   void AddFirstVersion(absl::string_view key, Version version);
   // Erases the current version of `key`, if there is one.
   absl::Status EraseIfPresent(absl::string_view key);

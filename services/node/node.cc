@@ -151,7 +151,9 @@ absl::StatusOr<RunningCluster> RediscoverCluster(const NodeOptions& options,
 std::optional<RunningCluster> LastKnownCluster(const NodeIdentity& identity,
                                                const datadir::DataDir& data_dir) {
   const std::shared_ptr<group::State> state = data_dir.state()->quarantined();
-  if (state == nullptr) return std::nullopt;
+  // An older state may list members that have since been replaced.
+  if (state == nullptr || state->machine->applied() < data_dir.log()->State().truncated_through)
+    return std::nullopt;
   const auto history = paxos::ConfigurationHistory::Parse(state->machine->configurations());
   if (!history.ok()) return std::nullopt;
   RunningCluster known;

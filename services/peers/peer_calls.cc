@@ -226,6 +226,7 @@ absl::StatusOr<cluster::RecordCopy> FetchRecords(Callee callee, const kv::Record
   out.set_revision(cursor.revision);
   out.set_compact_revision(cursor.compact_revision);
   out.set_next_key(cursor.next_key);
+  out.set_accepts_lost_value(cursor.accepts_lost_value);
   ASSIGN_OR_RETURN(const auto response,
                    PendingCall(callee, std::move(request))
                        .Wait(paxos::v1::Response::kCopyRecords, timeout, is_cancelled));

@@ -178,9 +178,10 @@ PeerService::Result PeerService::CopyValue(const IncomingCall& call) const {
 PeerService::Result PeerService::CopyRecords(const IncomingCall& call) const {
   if (call.canceled.load()) return absl::CancelledError();
   const paxos::v1::CopyRecordsRequest& in = call.request.copy_records();
-  ASSIGN_OR_RETURN(cluster::RecordCopy copy,
-                   options_.copy_records({Slot(in.applied_slot()), in.revision(),
-                                          in.compact_revision(), in.next_key()}));
+  ASSIGN_OR_RETURN(
+      cluster::RecordCopy copy,
+      options_.copy_records({Slot(in.applied_slot()), in.revision(), in.compact_revision(),
+                             in.next_key(), in.accepts_lost_value()}));
   paxos::v1::Response response;
   paxos::v1::CopyRecordsResponse& out = *response.mutable_copy_records();
   for (auto& [key, value] : copy.page.records) {

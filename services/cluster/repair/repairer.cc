@@ -292,7 +292,8 @@ absl::Duration Repairer::RunOnce() {
   {
     absl::MutexLock lock(&mutex_);
     if (std::exchange(current_state_, state).lock() != state) {
-      if (scrubber_) state_damage_ = absl::OkStatus();  // A snapshot has been installed.
+      // A snapshot has been installed.
+      if (scrubber_ && !has_state_failed_) state_damage_ = absl::OkStatus();
       scrubber_.emplace(options_.scrub_interval, deps_.clock);
       verification_.reset();
       corrected_pages_ = 0;

@@ -53,7 +53,7 @@ absl::Duration StateMerger::RunOnce() {
     }
   } else if (merge_) {
     status = HoldLog(merge_->cursor.applied);
-    if (status.ok()) status = merge_->cursor.is_done() ? Finish() : CopyPage();
+    if (status.ok()) status = merge_->cursor.is_done() ? VerifyStep() : CopyPage();
   }
   if (!status.ok()) {
     Abandon();
@@ -113,12 +113,23 @@ absl::Status StateMerger::Begin() {
   return absl::OkStatus();
 }
 
-absl::Status StateMerger::CopyPage() {
-  kv::RecordCursor& cursor = merge_->cursor;
+kv::RecordPage StateMerger::ReadPage(const kv::RecordCursor& cursor) const {
   kv::RecordPage page = merge_->view->ReadRecords(cursor, kMergePageBytes);
   for (const NodeId peer : sources_) {
     if (page.next_key > cursor.next_key) break;
     page = deps_.fetch_records(peer, cursor, kMergePageTimeout).value_or(RecordCopy()).page;
+  }
+  return page;
+}
+
+absl::Status StateMerger::CopyPage() {
+  if (!deps_.storage.store->HasSpareSpace())
+    return absl::ResourceExhaustedError("the disk has no room for a second state");
+  kv::RecordCursor& cursor = merge_->cursor;
+  kv::RecordPage page;
+  for (const bool accepts_lost_value : {false, true}) {
+    cursor.accepts_lost_value = accepts_lost_value;
+    if (page.next_key <= cursor.next_key) page = ReadPage(cursor);
   }
   if (page.next_key <= cursor.next_key)
     return absl::DataLossError("no reachable member can read " + DescribeNextRecord(cursor));
@@ -126,10 +137,18 @@ absl::Status StateMerger::CopyPage() {
   return merge_->importer.AddPage(page);
 }
 
+absl::Status StateMerger::VerifyStep() {
+  group::State& result = *merge_->result;
+  if (!merge_->verification) {
+    ASSIGN_OR_RETURN(result.machine, kv::StateMachine::Open(result.engine.get()));
+    merge_->verification.emplace(result);
+  }
+  if (merge_->verification->is_done()) return Finish();
+  return merge_->verification->Step(result, /*log=*/nullptr).status();
+}
+
 absl::Status StateMerger::Finish() {
   merge_.reset();
-  RETURN_IF_ERROR(
-      deps_.storage.store->OpenVerified(temporary_dir(), [] { return false; }).status());
   const std::string& dir = deps_.storage.merged_dir;
   RETURN_IF_ERROR(deps_.storage.env->Rename(temporary_dir(), dir));
   RETURN_IF_ERROR(deps_.storage.env->SyncDir(dir.substr(0, dir.rfind('/'))));

@@ -22,6 +22,7 @@
 #include "common/log/logger.h"
 #include "services/cluster/interface/node_status.h"
 #include "services/cluster/interface/value_copy.h"
+#include "services/cluster/repair/scrubber.h"
 #include "services/cluster/snapshot/state_store.h"
 #include "services/group/pipeline/log_retention.h"
 #include "services/kv/store_import.h"
@@ -57,6 +58,7 @@ class StateMerger {
     std::shared_ptr<const kv::ReadView> view;
     std::shared_ptr<group::State> result;
     kv::RecordCursor cursor{view->applied(), view->revision(), view->compact_revision()};
+    std::optional<ScrubPass> verification{};
     kv::StoreImporter importer{result->engine.get(), view->cluster_version()};
   };
   enum class Need { kNone, kUnlessPeerReturns, kNow };
@@ -64,7 +66,9 @@ class StateMerger {
   // Also updates `sources_`.
   Need PollPeers();
   absl::Status Begin();
+  kv::RecordPage ReadPage(const kv::RecordCursor& cursor) const;
   absl::Status CopyPage();
+  absl::Status VerifyStep();
   absl::Status Finish();
   // Keeps the slots after `applied` in the log for a while. Fails if they are gone.
   absl::Status HoldLog(Slot applied);

@@ -46,6 +46,9 @@ class StateStore {
   // only if the current state and log are intact. If they are damaged, a quarantined state may be
   // the only copy of the data.
   virtual std::vector<std::string> PruneQuarantine() = 0;
+
+  // Returns false if more data would soon raise the NOSPACE alarm.
+  virtual bool HasSpareSpace() const { return true; }
 };
 
 // Everything that is needed to replace a member's state. The pointers are not owned.

@@ -121,6 +121,9 @@ class RecordPageReader {
 
   bool Inline(absl::string_view key, Version& version, ValueReader& values) {
     const absl::Status status = values.FetchLocal(key, &version);
+    if (absl::IsDataLoss(status) && cursor_.accepts_lost_value && page_.records.empty() &&
+        !version.value_address.empty())
+      return true;
     version.value_address = {};
     version.value_position = {};
     return Check(status);

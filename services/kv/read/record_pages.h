@@ -37,6 +37,8 @@ struct RecordCursor {
   Revision revision = 0;
   Revision compact_revision = 0;
   std::string next_key = {kMetaSection};
+  // Lets the first record have a damaged value. Its version then keeps its address, for the size.
+  bool accepts_lost_value = false;
 
   bool is_done() const { return next_key.starts_with(kEndOfRecords); }
 };

@@ -29,6 +29,7 @@ class StateMergeTest : public ::testing::Test {
   void Start(Security security) {
     Cluster source({.nodes = 1});
     Write(source, /*stride=*/1);
+    ASSERT_TRUE(Client(source.endpoint()).Put("large", large_value_, kTimeout).ok());
     cluster_.emplace(ClusterOptions{.node_flags = {"--scrub-interval=1s"},
                                     .backup = source.SaveBackup(),
                                     .security = security,
@@ -82,7 +83,7 @@ class StateMergeTest : public ::testing::Test {
   }
 
   // Acts as the supervisor, and writes, until every member has a new state.
-  void ExpectRepair() {
+  void AwaitNewStates() {
     Client client(cluster_->endpoint());
     ASSERT_TRUE(testing::Await(2 * kTimeout, [&] {
       for (const int node : cluster_->members()) {
@@ -92,6 +93,10 @@ class StateMergeTest : public ::testing::Test {
       if (client.Put(key, "new", absl::Milliseconds(300)).ok()) values_[key] = "new";
       return CountLogsWith("installing the merged") + CountLogsWith("snapshot installed") >= 3;
     }));
+  }
+
+  void ExpectRepair() {
+    ASSERT_NO_FATAL_FAILURE(AwaitNewStates());
     ExpectMembersAgree(*cluster_);
     pb::RangeResponse response;
     ASSERT_TRUE(
@@ -101,6 +106,7 @@ class StateMergeTest : public ::testing::Test {
     for (const auto& [key, value] : values_) ASSERT_EQ(stored[key], value) << key;
   }
 
+  const std::string large_value_ = std::string(1000, 'v');
   Random random_{1};
   std::map<std::string, std::string> values_;
   std::optional<Cluster> cluster_;
@@ -122,6 +128,24 @@ TEST_F(StateMergeTest, QuarantinedStatesSupplyDifferentColumns) {
   Destroy(2, "current", 0, 100);
   Destroy(3, "history", 0, 100);
   ExpectRepair();
+}
+
+TEST_F(StateMergeTest, LostValueCostsOnlyThatValue) {
+  Start(kPlain);
+  for (const int node : cluster_->members()) cluster_->KillNode(node);
+  for (const int node : cluster_->members()) {
+    for (const auto& entry : fs::directory_iterator(cluster_->data_dir(node) + "/state")) {
+      const size_t offset = testing::ReadFile(entry.path()).find(large_value_);
+      if (offset != std::string::npos)
+        std::fstream(entry.path()).seekp(static_cast<std::streamoff>(offset)) << '?';
+    }
+    Destroy(node, node == 1 ? "current" : "history", 0, 100);
+  }
+  ASSERT_NO_FATAL_FAILURE(AwaitNewStates());
+  Client client(cluster_->endpoint());
+  EXPECT_EQ(client.Get("large", Read::kLinearizable, kTimeout, nullptr).error_code(),
+            grpc::StatusCode::DATA_LOSS);
+  EXPECT_TRUE(client.List("key/", Read::kLinearizable, kTimeout, nullptr).ok());
 }
 
 TEST_F(StateMergeTest, FailedMergeKeepsStates) {
