@@ -45,6 +45,12 @@ bool IsLongLived(Method method) {
   return etcd::GetMethodInfo(method).kind == etcd::MethodKind::kStream;
 }
 
+// Returns whether another member can reproduce a response of `method`. Only keys have a history.
+bool IsReplayable(Method method) {
+  return method == Method::kRange || method == Method::kRangeStream || method == Method::kPut ||
+         method == Method::kDeleteRange || method == Method::kTxn;
+}
+
 // Returns whether the balancer that sent `headers` has removed its client's continuation.
 bool HasOwnContinuation(const HeaderList& headers) {
   for (size_t i = 0; i < headers.size(); ++i) {
@@ -85,7 +91,7 @@ void AdmittedCall::FillHeader(kv::Revision revision, etcdserverpb::ResponseHeade
 }
 
 void AdmittedCall::AnnounceOrigin(const etcdserverpb::ResponseHeader& header) {
-  if (method_ > Method::kTxn) return;  // Only keys have a history.
+  if (!IsReplayable(method_)) return;
   set_origin(
       etcd::FormatResponseOrigin({header.revision(), header.member_id(), header.raft_term()}));
 }
