@@ -1,7 +1,7 @@
 // Resumes Watch streams. Events are never parsed. The resumer relies on these properties of a node:
 //   - Requests are handled in order, and every request to create a watcher gets a response.
 //   - The events are the last field of a response, and the header has the last event's revision.
-//   - The fragments of a response are consecutive.
+//   - The fragments of a response are consecutive and have the same header.
 // See etcd::kResumeWatchKey for how a node recreates watchers.
 #include <algorithm>
 #include <cstdint>

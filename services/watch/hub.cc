@@ -296,7 +296,9 @@ void Hub::DeliverLargeRevision(Watcher* watcher) {
   const bool was_full = std::exchange(stream.full_, true);
   if (was_full || !stream.DeliverLargeRevision(*watcher, watcher->eviction_revision)) return;
   watcher->sent_events_since_timer = true;
-  ++watcher->eviction_revision;
+  watcher->next_revision =
+      std::max(watcher->eviction_revision, watcher->request.replayed_revision) + 1;
+  watcher->eviction_revision = watcher->next_revision;
 }
 
 void Hub::HandleEviction(Watcher* watcher) {

@@ -37,6 +37,9 @@ struct WatchRequest {
   // The watcher continues one that existed on another node. It keeps `id` even if that is 0, and it
   // has already received all events below `start_revision`.
   bool is_resumed = false;
+  // All events through this revision form one response, which another node has begun to send. Must
+  // not exceed the current revision.
+  kv::Revision replayed_revision = 0;
 
   bool Includes(bool is_delete) const { return is_delete ? include_deletes : include_puts; }
 };
@@ -130,7 +133,8 @@ class Stream {
 
   // Asks the stream to read and deliver the watcher's events of `revision`, which is too large for
   // the hub to buffer. Returns false if the stream cannot start yet. In both cases, all watchers of
-  // the stream are blocked until Hub::Resume().
+  // the stream are blocked until Hub::Resume(). If the watcher's `replayed_revision` is higher than
+  // `revision`, the response must extend through that revision.
   virtual bool DeliverLargeRevision(const Watcher& watcher, kv::Revision revision) = 0;
 
   // Makes automatically assigned watcher IDs start at `id`. Precondition: 0 <= id <= 2^62.

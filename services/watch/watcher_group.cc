@@ -130,6 +130,8 @@ WatcherGroup::Interest WatcherGroup::InterestIn(kv::Revision revision, absl::str
     ++visits;
     if (!watcher->request.Includes(is_delete)) return;
     if (revision < watcher->next_revision || revision >= watcher->eviction_revision) return;
+    if (revision <= watcher->request.replayed_revision)
+      return Evict(watcher, Watcher::Eviction::kReadsAlone, revision);
     if (revision_bytes_ > limits_.max_revision_bytes && watcher->last_event_revision != revision)
       return Evict(watcher, Watcher::Eviction::kDeferred, revision);
     wants_prev_kv = wants_prev_kv || watcher->request.prev_kv;

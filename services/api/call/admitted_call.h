@@ -50,6 +50,10 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   ReadGate& read_gate() const { return loop_environment_.read_gate; }
   const LoopEnvironment& loop_environment() const { return loop_environment_; }
   const Authorizer& authorizer() const { return authorizer_; }
+  // Returns the revision of the response that this call replays, or 0 if it is not a replay.
+  kv::Revision replayed_revision() const {
+    return replayed_origin_ ? replayed_origin_->revision : 0;
+  }
   using GrpcCall::cancelled;
   using GrpcCall::connection;
   using GrpcCall::Metadata;

@@ -14,22 +14,28 @@ constexpr int kMaxChangesPerPiece = 8 << 10;
 
 }  // namespace
 
-LargeRevision::LargeRevision(const watch::Watcher& watcher, etcdserverpb::WatchResponse envelope)
+LargeRevision::LargeRevision(const watch::Watcher& watcher, kv::Revision first_revision,
+                             etcdserverpb::WatchResponse envelope, size_t max_fragment_bytes)
     : request_(watcher.request),
       keys_{watcher.lower(), watcher.upper()},
+      first_revision_(first_revision),
+      max_fragment_bytes_(max_fragment_bytes),
       envelope_(std::move(envelope)),
-      cursor_{{revision(), 0}, {}} {}
+      cursor_{{first_revision, 0}, {}} {}
 
 kv::ReadResult<std::string> LargeRevision::NextPiece(const kv::ReadView& view) {
   if (!max_compact_revision_)
-    max_compact_revision_ = std::max(view.compact_revision(), revision() - 1);
+    max_compact_revision_ = std::max(view.compact_revision(), first_revision_ - 1);
   if (view.compact_revision() > *max_compact_revision_) return {kv::Error::kCompacted, {}};
   change_count_ = 0;
-  auto [error, end] = view.Changes(cursor_, *this);
-  if (error != kv::Error::kNone) return {error, {}};
-  cursor_ = std::move(end);
-  const bool is_at_end = cursor_.position.revision > revision();
-  std::string events = std::exchange(events_, {});
+  if (cursor_.position.revision <= revision()) {
+    auto [error, end] = view.Changes(cursor_, *this);
+    if (error != kv::Error::kNone) return {error, {}};
+    cursor_ = std::move(end);
+  }
+  const bool is_at_end = cursor_.position.revision > revision() && next_event_.empty();
+  if (is_filling_fragment() && !is_at_end && !IsPieceFull()) return {kv::Error::kNone, {}};
+  std::string events = std::exchange(events_, std::exchange(next_event_, {}));
   if (is_sized_) {
     const size_t bytes = sent_bytes_ + events.size();
     if (bytes > event_bytes_ || (is_at_end && bytes < event_bytes_))
@@ -39,9 +45,13 @@ kv::ReadResult<std::string> LargeRevision::NextPiece(const kv::ReadView& view) {
   event_bytes_ += events.size();
   if (!request_.fragment && event_bytes_ + envelope_.ByteSizeLong() > kMaxGrpcMessageBytes)
     return {kv::Error::kResponseTooLarge, {}};
-  if (is_at_end) cursor_ = {{revision(), 0}, {}};
+  if (is_at_end) cursor_ = {{first_revision_, 0}, {}};
   is_sized_ = is_at_end;
   return {kv::Error::kNone, {}};
+}
+
+bool LargeRevision::IsPieceFull() const {
+  return is_filling_fragment() ? !next_event_.empty() : events_.size() >= kResponsePieceBytes;
 }
 
 std::string LargeRevision::Frame(std::string events) {
@@ -57,8 +67,7 @@ std::string LargeRevision::Frame(std::string events) {
 
 LargeRevision::Interest LargeRevision::InterestIn(kv::Revision change_revision,
                                                   absl::string_view key, bool is_delete) {
-  if (change_revision > revision() || events_.size() >= kResponsePieceBytes ||
-      ++change_count_ > kMaxChangesPerPiece) {
+  if (change_revision > revision() || IsPieceFull() || ++change_count_ > kMaxChangesPerPiece) {
     return Interest::kStop;
   }
   const bool is_watched = key >= keys_.lower && (keys_.upper.empty() || key < keys_.upper);
@@ -68,12 +77,18 @@ LargeRevision::Interest LargeRevision::InterestIn(kv::Revision change_revision,
 
 bool LargeRevision::WantsBulkDelete(kv::Revision change_revision, absl::string_view lower,
                                     absl::string_view upper) {
-  return change_revision == revision() && request_.include_deletes &&
+  return change_revision <= revision() && request_.include_deletes &&
          !kv::Intersect(keys_, {std::string(lower), std::string(upper)}).empty();
 }
 
 void LargeRevision::OnChange(const kv::Change& change) {
-  events_ += EncodeEvent(change, request_.prev_kv);
+  std::string event = EncodeEvent(change, request_.prev_kv);
+  if (is_filling_fragment() && !events_.empty() &&
+      events_.size() + event.size() >= max_fragment_bytes_) {
+    next_event_ = std::move(event);
+  } else {
+    events_ += event;
+  }
 }
 
 bool LargeRevision::OnLostValue(absl::string_view key) {

@@ -225,6 +225,7 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, watch::WatchRequest req
       principal.has_value() ? AuthorizeWatch(*view, *principal, request.key, request.range_end)
                             : ToStatus(errors::kInvalidAuthToken);
   if (!rejection.ok()) return caught_up && reject(FormatAsGoRpcError(rejection));
+  request.replayed_revision = std::min(stream.replayed_revision(), current_revision);
   const watch::Hub::CreateResult create_result =
       hub_.Create(&stream, std::move(request), current_revision);
   switch (create_result.rejection) {
@@ -305,7 +306,7 @@ void WatchService::CancelLargeRevision(WatchStream& stream, const LargeRevision&
   response.set_canceled(true);
   if (error == kv::Error::kCompacted) {
     response.set_compact_revision(
-        std::max(revision.revision() + 1, environment_.backend->View()->compact_revision()));
+        std::max(revision.first_revision() + 1, environment_.backend->View()->compact_revision()));
   } else {
     stream.RecordLimit(Limit::kResponseSize);
     response.set_cancel_reason(absl::StrCat("synod: events of revision ", revision.revision(),

@@ -1,5 +1,6 @@
 #include "services/api/watch/watch_stream.h"
 
+#include <algorithm>
 #include <atomic>
 #include <utility>
 
@@ -32,10 +33,27 @@ constexpr size_t kPerRequestOverheadBytes = 128;  // Memory overhead of each que
 // As in etcd (embed/config.go), the maximum size of a response fragment is --max-request-bytes plus
 // this overhead.
 constexpr size_t kFragmentOverheadBytes = 512 << 10;
+// Raising that flag does not enlarge fragments, which must be buffered and be equal on all nodes.
+constexpr size_t kMaxFragmentBytes = 2 << 20;
 
 uint64_t NextStreamId() {
   static std::atomic<uint64_t> last_id{0};
   return ++last_id;
+}
+
+void AppendEventResponse(const pb::WatchResponse& envelope, const watch::Watcher& watcher,
+                         absl::Span<const watch::Event* const> events, std::string& frames) {
+  const std::string encoded_prefix = envelope.SerializeAsString();
+  size_t size = encoded_prefix.size();
+  for (const watch::Event* event : events) size += watcher.BytesOf(*event).size();
+  frames.reserve(frames.size() + size + 8);
+  AddGrpcPrefix(size, frames);
+  frames.append(encoded_prefix);
+  // Concatenated protobuf encodings are parsed as a single merged message.
+  for (const watch::Event* event : events) {
+    const absl::string_view bytes = watcher.BytesOf(*event);
+    frames.append(bytes.data(), bytes.size());
+  }
 }
 
 }  // namespace
@@ -182,26 +200,19 @@ void WatchStream::SendResponse(kv::Revision revision, pb::WatchResponse response
                                         "read them before sending more requests"));
 }
 
-void WatchStream::AppendEventResponse(const watch::Watcher& watcher,
-                                      absl::Span<const watch::Event* const> events,
-                                      bool has_more_fragments, std::string& frames) const {
-  pb::WatchResponse response;
-  FillHeader(events.back()->revision, response.mutable_header());
-  response.set_watch_id(watcher.request.id);
-  response.set_fragment(has_more_fragments);
-  const std::string encoded_prefix = response.SerializeAsString();
-  size_t size = encoded_prefix.size();
-  for (const watch::Event* event : events) size += watcher.BytesOf(*event).size();
-  frames.reserve(frames.size() + size + 8);
-  AddGrpcPrefix(size, frames);
-  frames.append(encoded_prefix);
-  // Concatenated protobuf encodings are parsed as a single merged message.
-  for (const watch::Event* event : events) {
-    const absl::string_view bytes = watcher.BytesOf(*event);
-    frames.append(bytes.data(), bytes.size());
-  }
+pb::WatchResponse WatchStream::MakeEnvelope(const watch::Watcher& watcher,
+                                            kv::Revision revision) const {
+  pb::WatchResponse envelope;
+  FillHeader(revision, envelope.mutable_header());
+  envelope.set_watch_id(watcher.request.id);
+  return envelope;
 }
 
+size_t WatchStream::max_fragment_bytes() const {
+  return std::min<size_t>(options().max_request_bytes + kFragmentOverheadBytes, kMaxFragmentBytes);
+}
+
+// LargeRevision must produce the same bytes, because it replays the response on another node.
 bool WatchStream::Deliver(const watch::Watcher& watcher,
                           absl::Span<const watch::Event* const> events) {
   {
@@ -210,7 +221,7 @@ bool WatchStream::Deliver(const watch::Watcher& watcher,
     backpressured_ = buffered_frames_.bytes.size() >= kMaxBufferedEventBytes;
     if (backpressured_) return false;
   }
-  const size_t max_fragment_bytes = options().max_request_bytes + kFragmentOverheadBytes;
+  pb::WatchResponse envelope = MakeEnvelope(watcher, events.back()->revision);
   std::string frames;
   while (!events.empty()) {
     size_t count = events.size();
@@ -218,10 +229,11 @@ bool WatchStream::Deliver(const watch::Watcher& watcher,
       size_t size = watcher.BytesOf(*events[0]).size();
       for (count = 1; count < events.size(); ++count) {
         size += watcher.BytesOf(*events[count]).size();
-        if (size >= max_fragment_bytes) break;
+        if (size >= max_fragment_bytes()) break;
       }
     }
-    AppendEventResponse(watcher, events.first(count), count < events.size(), frames);
+    envelope.set_fragment(count < events.size());
+    AppendEventResponse(envelope, watcher, events.first(count), frames);
     events.remove_prefix(count);
   }
   const size_t large_event_bytes = frames.size() >= kMinChargedResponseBytes ? frames.size() : 0;
@@ -249,19 +261,21 @@ void WatchStream::BufferAndSend(std::string bytes) {
 }
 
 bool WatchStream::DeliverLargeRevision(const watch::Watcher& watcher, kv::Revision revision) {
-  // One piece is buffered while another is sent. An event has up to two values.
-  const size_t bytes = std::min(
-      options().memory.one_read(),
-      2 * (kResponsePieceBytes + (watcher.request.prev_kv ? 2 : 1) * options().max_request_bytes));
+  // One piece is buffered while another is sent. An event has up to two values. The first event
+  // of the next fragment is read ahead.
+  const size_t event_bytes = (watcher.request.prev_kv ? 2 : 1) * options().max_request_bytes;
+  const size_t bytes =
+      std::min(options().memory.one_read(), 2 * (kResponsePieceBytes + event_bytes) +
+                                                (watcher.request.fragment ? event_bytes : 0));
   {
     absl::MutexLock lock(&mutex_);
     if (ended_ || !ReserveEventMemory(bytes)) return false;
     held_frames_ = Frames{.large_event_bytes = bytes};
   }
-  pb::WatchResponse envelope;
-  FillHeader(revision, envelope.mutable_header());
-  envelope.set_watch_id(watcher.request.id);
-  owner_->OnLargeRevision(id_, std::make_unique<LargeRevision>(watcher, std::move(envelope)));
+  pb::WatchResponse envelope =
+      MakeEnvelope(watcher, std::max(revision, watcher.request.replayed_revision));
+  owner_->OnLargeRevision(id_, std::make_unique<LargeRevision>(
+                                   watcher, revision, std::move(envelope), max_fragment_bytes()));
   return true;
 }
 

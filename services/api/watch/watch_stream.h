@@ -117,9 +117,10 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   void OnCancel() override;
 
   bool QueueRequest(Request request);  // Returns false if a memory limit is reached.
-  void AppendEventResponse(const watch::Watcher& watcher,
-                           absl::Span<const watch::Event* const> events, bool has_more_fragments,
-                           std::string& frames) const;
+  // Returns a response for `watcher` without its events. `revision` is that of the last event.
+  etcdserverpb::WatchResponse MakeEnvelope(const watch::Watcher& watcher,
+                                           kv::Revision revision) const;
+  size_t max_fragment_bytes() const;
   // Reserves additional memory for events. If that fails, marks the stream as full.
   bool ReserveEventMemory(size_t bytes) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void BufferAndSend(std::string bytes) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);

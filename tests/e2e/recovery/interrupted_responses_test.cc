@@ -26,6 +26,7 @@ namespace pb = etcdserverpb;
 using Pairs = google::protobuf::RepeatedPtrField<mvccpb::KeyValue>;
 
 constexpr int kPairCount = 80;
+constexpr size_t kBegunBytes = 10'000;  // Enough to be within a large response.
 
 std::string LargeValue(int index) {
   return std::string(100'000, static_cast<char>(index));
@@ -48,7 +49,7 @@ void ExpectAllPairs(const Pairs& pairs) {
 class PausedCall {
  public:
   PausedCall(const std::string& address, const std::string& token, const std::string& path,
-             const std::string& body) {
+             const std::string& body, size_t min_bytes = kBegunBytes) {
     peer_ = test::RawPeer::Connect(
         static_cast<uint16_t>(std::stoi(address.substr(address.find(':') + 1))));
     id_ = peer_->Request(
@@ -59,7 +60,7 @@ class PausedCall {
          {"content-type", path.starts_with("/v3/") ? "application/json" : "application/grpc"},
          {"authorization", token}},
         body);
-    ReadUntil([&] { return data().size() > 10'000; });
+    ReadUntil([&] { return data().size() >= min_bytes; });
   }
 
   const std::string& data() { return peer_->stream(id_).data; }
@@ -93,14 +94,22 @@ class PausedCall {
 // The parameter is a signal. SIGKILL closes the connection, and SIGTERM resets the stream.
 class InterruptedResponsesTest : public ::testing::TestWithParam<int> {
  protected:
-  PausedCall Begin(const std::string& path, const std::string& body) {
+  PausedCall Begin(const std::string& path, const std::string& body,
+                   size_t min_bytes = kBegunBytes) {
     pb::AuthenticateRequest request;
     request.set_name(cluster_.endpoint().credentials.user);
     request.set_password(cluster_.endpoint().credentials.password);
     pb::AuthenticateResponse response;
     EXPECT_TRUE(client_.Call(&pb::Auth::Stub::Authenticate, request, {kTimeout}, &response).ok());
     token_ = response.token();
-    return {cluster_.balancer_address(), token_, path, body};
+    return {cluster_.balancer_address(), token_, path, body, min_bytes};
+  }
+
+  void Restart(int node) {
+    cluster_.process(node).Signal(GetParam());
+    ASSERT_TRUE(cluster_.process(node).WaitForExit(kTimeout).has_value());
+    cluster_.StartNode(node);
+    ASSERT_TRUE(cluster_.AwaitEqualRevisions(kTimeout) && cluster_.AwaitAllReady(kTimeout));
   }
 
   void AwaitTokenExpiry() {
@@ -156,12 +165,7 @@ TEST_P(InterruptedResponsesTest, ContinueAtTheirRevisionAfterEveryNodeRestarts) 
 
   ASSERT_TRUE(client_.Put("k", "last value", kTimeout).ok());
   AwaitTokenExpiry();
-  for (const int node : cluster_.members()) {
-    cluster_.process(node).Signal(GetParam());
-    ASSERT_TRUE(cluster_.process(node).WaitForExit(kTimeout).has_value());
-    cluster_.StartNode(node);
-    ASSERT_TRUE(cluster_.AwaitEqualRevisions(kTimeout) && cluster_.AwaitAllReady(kTimeout));
-  }
+  for (const int node : cluster_.members()) ASSERT_NO_FATAL_FAILURE(Restart(node));
 
   ExpectAllPairs(range.Read<pb::RangeResponse>().kvs());
   ExpectAllPairs(stream.Read<pb::RangeStreamResponse>().range_response().kvs());
@@ -184,6 +188,36 @@ TEST_P(InterruptedResponsesTest, ContinueAtTheirRevisionAfterEveryNodeRestarts) 
   for (const auto& pair : object.at("kvs"))
     EXPECT_TRUE(pair.at("value") == absl::Base64Escape(LargeValue(count++)));
   EXPECT_EQ(count, kPairCount);
+}
+
+TEST_P(InterruptedResponsesTest, SlowWatchersMissNothingWhileWritesContinue) {
+  ASSERT_TRUE(cluster_.AwaitAllReady(kTimeout));
+  std::vector<PausedCall> watches;
+  for (int options = 0; options < 4; ++options) {
+    pb::WatchRequest request;
+    pb::WatchCreateRequest& create = *request.mutable_create_request();
+    create = ForAllPairs<pb::WatchCreateRequest>();
+    create.set_fragment((options & 1) != 0);
+    create.set_prev_kv((options & 2) != 0);
+    watches.push_back(Begin("/etcdserverpb.Watch/Watch", GrpcFrame(request), /*min_bytes=*/1));
+  }
+  // The first restart interrupts live events, and the others interrupt the catch-up.
+  int count = 0;
+  for (const int node : cluster_.members()) {
+    for (int i = 0; i < 30; ++i) ASSERT_TRUE(client_.Put("k1", LargeValue(count++), kTimeout).ok());
+    ASSERT_NO_FATAL_FAILURE(Restart(node));
+    for (PausedCall& watch : watches) {
+      const size_t target_bytes = watch.data().size() + 300'000;
+      watch.ReadUntil([&] { return watch.data().size() >= target_bytes; });
+    }
+  }
+  ASSERT_TRUE(client_.Put("k", "last value", kTimeout).ok());
+  for (PausedCall& watch : watches) {
+    const auto response = watch.Read<pb::WatchResponse>("last value");
+    ASSERT_EQ(response.events_size(), count + 1);
+    for (int i = 0; i < count; ++i)
+      EXPECT_TRUE(response.events(i).kv().value() == LargeValue(i)) << i;
+  }
 }
 
 // The parameter is true if the applier finds the damage, and false if the scrubber does.

@@ -6,8 +6,10 @@
 #include <list>
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "common/grpc/grpc_headers.h"
 #include "etcd/watch.grpc.pb.h"
 #include "tests/unit/api/support/raw_client.h"
 #include "tests/unit/api/support/served_kv.h"
@@ -43,9 +45,11 @@ std::string FormatWatched(const pb::WatchResponse& response) {
 
 class WatchClient {
  public:
-  explicit WatchClient(const std::shared_ptr<grpc::Channel>& channel, bool require_leader = false)
+  explicit WatchClient(const std::shared_ptr<grpc::Channel>& channel, bool require_leader = false,
+                       const std::string& origin = "")
       : stub_(pb::Watch::NewStub(channel)) {
     if (require_leader) context_.AddMetadata("hasleader", "true");
+    if (!origin.empty()) context_.AddMetadata(kOriginKey, origin);
     stream_ = stub_->Watch(&context_);
   }
   ~WatchClient() {
@@ -74,6 +78,16 @@ class WatchClient {
     return stream_->Read(&response) ? FormatWatched(response) : "end";
   }
   bool Read(pb::WatchResponse* response) { return stream_->Read(response); }
+  // Returns the encoded fragments of the next response, and stores the header of the first.
+  std::vector<std::string> ReadFragments(pb::ResponseHeader& header) {
+    std::vector<std::string> fragments;
+    for (pb::WatchResponse response; Read(&response);) {
+      if (fragments.empty()) header = response.header();
+      fragments.push_back(response.SerializeAsString());
+      if (!response.fragment()) break;
+    }
+    return fragments;
+  }
   // Returns the final status of the stream, or "still open: ..." if another response arrives.
   std::string AwaitFinalStatus() {
     if (const std::string next_response = Read(); next_response != "end")
@@ -122,6 +136,55 @@ TEST_F(WatchServiceTest, DeliversNewEvents) {
   EXPECT_EQ(client.Read(), "0@3 PUT a=1");
   Apply(kv::DeleteRangeRequest{.key = "a"});
   EXPECT_EQ(client.Read(), "0@4 DELETE a");
+}
+
+TEST_F(WatchServiceTest, ReplayedResponseEndsAtItsOrigin) {
+  Set("a", "1");
+  for (int i = 0; i < 1100; ++i) Set("other", "");  // More than one page of the hub.
+  Set("a", "2");
+  Set("a", "3");
+  WatchClient replay(harness.channel, /*require_leader=*/false, "1103/7/8");
+  replay.Create(CreateRequestFromRevision(2, "a"));
+  EXPECT_EQ(replay.Read(), "0@1104 created");
+  EXPECT_EQ(replay.Read(), "0@1103 PUT a=1 PUT a=2");
+  EXPECT_EQ(replay.Read(), "0@1104 PUT a=3");
+}
+
+TEST_F(WatchServiceTest, ReplayedResponsesEqualTheOriginals) {
+  // With prev_kv, the overwrite starts a fragment. Only the last deletion is a large revision.
+  for (const int key_count : {2, 4}) {
+    for (int i = 0; i < key_count; ++i) Set(absl::StrCat("k", i), std::string(1'100'000, 'v'));
+    Set("k", "small");
+    Set("k0", std::string(1'100'000, 'w'));
+    Set("k", "small");
+    Apply(kv::DeleteRangeRequest{.key = "k", .range_end = "l"});
+  }
+  constexpr kv::Revision kLastRevision = 15;
+  grpc::ChannelArguments arguments;
+  arguments.SetMaxReceiveMessageSize(-1);
+  const auto channel =
+      grpc::CreateCustomChannel(harness.address(), grpc::InsecureChannelCredentials(), arguments);
+  for (int options = 0; options < 8; ++options) {
+    pb::WatchCreateRequest create = CreateRequestFromRevision(2, "k");
+    create.set_range_end("l");
+    create.set_fragment((options & 1) != 0);
+    create.set_prev_kv((options & 2) != 0);
+    if ((options & 4) != 0) create.add_filters(pb::WatchCreateRequest::NOPUT);
+    WatchClient original(channel);
+    original.Create(create);
+    ASSERT_EQ(original.Read(), "0@15 created");
+    for (pb::ResponseHeader header; header.revision() < kLastRevision;) {
+      const std::vector<std::string> fragments = original.ReadFragments(header);
+      ASSERT_FALSE(fragments.empty());
+      WatchClient replay(
+          channel, /*require_leader=*/false,
+          etcd::FormatResponseOrigin({header.revision(), header.member_id(), header.raft_term()}));
+      replay.Create(create);
+      ASSERT_EQ(replay.Read(), "0@15 created");
+      ASSERT_TRUE(replay.ReadFragments(header) == fragments) << create.ShortDebugString();
+      create.set_start_revision(header.revision() + 1);
+    }
+  }
 }
 
 TEST_F(WatchServiceTest, ReplaysFromStartRevision) {
