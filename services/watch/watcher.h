@@ -137,6 +137,10 @@ class Stream {
   // `revision`, the response must extend through that revision.
   virtual bool DeliverLargeRevision(const Watcher& watcher, kv::Revision revision) = 0;
 
+  // Returns true if DeliverLargeRevision() reads the events on another thread. The hub then uses it
+  // for a revision with a damaged value, instead of waiting for the repair.
+  virtual bool reads_in_background() const { return false; }
+
   // Makes automatically assigned watcher IDs start at `id`. Precondition: 0 <= id <= 2^62.
   void set_next_watcher_id(int64_t id) { next_id_ = id; }
 

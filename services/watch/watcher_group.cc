@@ -1,5 +1,6 @@
 #include "services/watch/watcher_group.h"
 
+#include <algorithm>
 #include <map>
 #include <utility>
 
@@ -190,7 +191,13 @@ void WatcherGroup::OnChange(const kv::Change& change) {
   if (revision_bytes_ > kMaxOvershoot * limits_.max_revision_bytes) DropRevision(current_revision_);
 }
 
-// Each stream reads this revision by itself, so only the streams that need the value fail.
+bool WatcherGroup::WaitsForRepair() const {
+  return std::ranges::any_of(matching_watchers_, [](const Watcher* watcher) {
+    return !watcher->stream->reads_in_background();
+  });
+}
+
+// Each stream reads this revision by itself, so only the streams that need the value wait or fail.
 bool WatcherGroup::OnLostValue(absl::string_view /*key*/) {
   for (Watcher* watcher : matching_watchers_)
     Evict(watcher, Watcher::Eviction::kReadsAlone, current_revision_);

@@ -101,6 +101,7 @@ class WatcherGroup final : private kv::ChangeReader {
   Interest InterestIn(kv::Revision revision, absl::string_view key, bool is_delete) override;
   bool WantsBulkDelete(kv::Revision revision, absl::string_view lower,
                        absl::string_view upper) override;
+  bool WaitsForRepair() const override;
   bool OnLostValue(absl::string_view key) override;
   void OnChange(const kv::Change& change) override;
 

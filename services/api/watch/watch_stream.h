@@ -99,6 +99,7 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   void OnCheckpoint(kv::Revision revision) override;
   void OnCompacted(const watch::Watcher& watcher, kv::Revision compact_revision) override;
   bool DeliverLargeRevision(const watch::Watcher& watcher, kv::Revision revision) override;
+  bool reads_in_background() const override { return true; }
 
  private:
   // Buffered gRPC frames, with the number of bytes that are charged to the memory budget.

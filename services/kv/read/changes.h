@@ -57,6 +57,10 @@ class ChangeReader {
   // The strings of `change` are valid only during the call.
   virtual void OnChange(const Change& change) = 0;
 
+  // Called if a value of the current change is damaged. Returns true to wait for a good copy from
+  // the peers, and false to treat the value as lost.
+  virtual bool WaitsForRepair() const { return true; }
+
   // Called instead of OnChange() if a value of the change is lost. Returns true to continue the
   // walk without this change, and false to fail it.
   virtual bool OnLostValue(absl::string_view /*key*/) { return false; }

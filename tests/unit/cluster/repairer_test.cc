@@ -12,10 +12,12 @@
 #include "services/storage/engine/rocksdb_engine.h"
 #include "services/storage/log/log_files.h"
 #include "services/storage/media.h"
+#include "services/watch/hub.h"
 #include "tests/support/disk/fault_env.h"
 #include "tests/support/manual_clock.h"
 #include "tests/support/process/temp_dir.h"
 #include "tests/unit/kv/support/store.h"
+#include "tests/unit/watch/recording_stream.h"
 
 namespace synod::cluster {
 namespace {
@@ -139,6 +141,19 @@ TEST_F(RepairerTest, ReadRepairsValueInPlace) {
   peers_.clear();
   EXPECT_EQ(machine().Hash(), peer_store_.machine().Hash());
   EXPECT_EQ(repairer_.report().recent_repairs, 1u);
+}
+
+TEST_F(RepairerTest, WatchThreadLeavesDamagedValueToAffectedStream) {
+  Damage(ValueOf("a"));
+  watch::RecordingStream affected;
+  watch::RecordingStream other;
+  watch::Hub hub([](const kv::Change& change, bool) { return std::string(change.kv.key); });
+  hub.Create(&affected, {.key = "a", .start_revision = 2}, 3);
+  hub.Create(&other, {.key = "b", .start_revision = 2}, 3);
+  hub.RunOnce(*state_.View());
+  EXPECT_EQ(affected.TakeResponses(), std::vector<std::string>{"0: large 2"});
+  EXPECT_EQ(other.TakeResponses(), std::vector<std::string>{"0: b"});
+  EXPECT_EQ(fetch_count_, 0);
 }
 
 TEST_F(RepairerTest, ReadThatMustNotBlockContactsNoPeer) {

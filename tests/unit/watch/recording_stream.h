@@ -55,6 +55,8 @@ class RecordingStream final : public Stream {
     return true;
   }
 
+  bool reads_in_background() const override { return true; }
+
   // Returns the responses received since the last call.
   std::vector<std::string> TakeResponses() { return std::exchange(responses, {}); }
 
