@@ -158,28 +158,10 @@ absl::Status DataDir::LoadState() {
   }
   const std::optional<std::string> unreadable_dir = state_store_.FindUnreadableState();
   RETURN_IF_ERROR(OpenState());
-  const std::string merged_dir = state_storage().merged_dir;
-  RETURN_IF_ERROR(storage::RemoveDirectory(options_.env, merged_dir + ".tmp"));
-  if (options_.env->List(merged_dir).ok()) {
-    if (LacksState()) {
-      warnings_.push_back("installing the merged state");
-      return ReplaceEmptyState(merged_dir);
-    }
-    // The rename keeps a partly deleted state from being installed later.
-    RETURN_IF_ERROR(options_.env->Rename(merged_dir, merged_dir + ".tmp"));
-    RETURN_IF_ERROR(options_.env->SyncDir(path()));
-    RETURN_IF_ERROR(storage::RemoveDirectory(options_.env, merged_dir + ".tmp"));
-  }
   if (!unreadable_dir || !LacksState()) return absl::OkStatus();
   warnings_.push_back("the state has not been rebuilt; retrying " + *unreadable_dir);
-  return ReplaceEmptyState(*unreadable_dir);
-}
-
-absl::Status DataDir::ReplaceEmptyState(const std::string& dir) {
   state_.reset();
-  RETURN_IF_ERROR(storage::RemoveDirectory(options_.env, directories_->active_dir()));
-  RETURN_IF_ERROR(options_.env->Rename(dir, directories_->active_dir()));
-  RETURN_IF_ERROR(options_.env->SyncDir(path()));
+  RETURN_IF_ERROR(cluster::ReplaceEmptyState(state_storage(), *unreadable_dir));
   return OpenState();
 }
 

@@ -126,7 +126,6 @@ class DataDir {
   absl::Status LoadLog();
   absl::Status LoadState();
   absl::Status OpenState();
-  absl::Status ReplaceEmptyState(const std::string& dir);
   bool LacksState() const;
   absl::Status LoadClusterUuid(const paxos::ConfigurationHistory& configurations);
 

@@ -22,7 +22,8 @@ namespace synod::cluster {
 // Opens the member's key-value state. If the state is corrupt, moves it aside and starts with an
 // empty state. The member later rebuilds the state from its log or from a peer. If a fully
 // downloaded snapshot is newer than the state, this function verifies the snapshot, truncates `log`
-// and then installs the snapshot.
+// and then installs the snapshot. The result of a StateMerger replaces an empty state, and is
+// otherwise deleted.
 //
 // Appends one line to `warnings` for each problem that was handled. Returns absl::CancelledError if
 // `stop_requested` returns true while a snapshot is being verified.
@@ -30,6 +31,9 @@ absl::StatusOr<std::shared_ptr<group::State>> RecoverState(const StateStorage& s
                                                            storage::AcceptorLog& log,
                                                            std::function<bool()> stop_requested,
                                                            std::vector<std::string>& warnings);
+
+// Durably moves the state in `dir` to the active directory, whose state must be empty and closed.
+absl::Status ReplaceEmptyState(const StateStorage& state_storage, const std::string& dir);
 
 // Returns the Paxos state that the consensus core needs in order to restart.
 // `initial_configuration` is the first configuration of the cluster, if known. The resulting
