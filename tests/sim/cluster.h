@@ -73,6 +73,8 @@ class Cluster {
   // every balancer (L4). Returns false if the cluster failed to bootstrap and therefore cannot make
   // progress.
   bool ExpectProgress(NodeSet healed_nodes);
+  // Waits until no member needs a new state (rule R5). Returns false if that is impossible.
+  bool ExpectNewStates();
   void HealAll();
   bool HasConverged() const;
   void ExpectConvergence();

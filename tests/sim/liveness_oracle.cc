@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "tests/sim/node/repair_checks.h"
+
 namespace synod::sim {
 
 bool LivenessOracle::IsHealthyVoter(NodeId node) const {
@@ -70,6 +72,20 @@ bool LivenessOracle::IsWaitingForSnapshots(NodeSet healed_nodes) const {
     if (!node.IsFetchingSnapshot()) ++num_ready_voters;
   }
   return is_any_voter_fetching && num_ready_voters < voters.size() / 2 + 1;
+}
+
+bool LivenessOracle::CanRegainState(const Node& node) const {
+  std::vector<const group::State*> sources;
+  for (const auto& peer : nodes_) {
+    if (!MustConverge(*peer) || !peer->HasJoined()) continue;
+    if (IsHealthyVoter(peer->id()) && !peer->NeedsNewState() &&
+        peer->applied() >= std::max(node.applied(), node.truncated_through()))
+      return true;
+    sources.push_back(peer->NewestState().get());
+  }
+  const group::State& state = *node.NewestState();
+  return state.machine->applied() >= std::max(Slot(1), node.truncated_through()) &&
+         HasCopyOfEveryRecord(sources, state);
 }
 
 }  // namespace synod::sim

@@ -61,6 +61,10 @@ class LivenessOracle {
   // limited window above its last known chosen slot (paxos/configuration.h).
   bool IsWaitingForSnapshots(NodeSet healed_nodes) const;
 
+  // Returns true if the members have the data for a new state of `node`, either as a snapshot or as
+  // the records for a merge. Requires node.HasJoined().
+  bool CanRegainState(const Node& node) const;
+
  private:
   const Observer& observer_;
   const std::vector<std::unique_ptr<Node>>& nodes_;

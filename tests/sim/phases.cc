@@ -25,6 +25,10 @@ constexpr double kMaxMessageDelayRatio = 0.25;
 // Covers the scrub interval and the repairer's pauses between attempts.
 constexpr absl::Duration kRepairTimeout = absl::Seconds(90);
 
+// Covers the merger's backoff, and its wait for an unreachable voter after each injected crash.
+// A lagging member may also wait a minute after the rejected snapshot of each damaged peer.
+constexpr absl::Duration kMergeTimeout = absl::Minutes(10);
+
 }  // namespace
 
 void Cluster::Simulate() {
@@ -35,9 +39,11 @@ void Cluster::Simulate() {
   watcher_.Start();
   nemesis_.Start(options_.schedule);
   RunFor(options_.fault_phase_duration);
-  const NodeSet healed_nodes = oracle_.DrawHealthyMajority(random_);
+  // A merge may need the records of every member.
+  const NodeSet healed_nodes =
+      options_.expects_merges ? kAllNodes : oracle_.DrawHealthyMajority(random_);
   HealMajority(healed_nodes);
-  if (ExpectProgress(healed_nodes)) {
+  if ((!options_.expects_merges || ExpectNewStates()) && ExpectProgress(healed_nodes)) {
     HealAll();
     ExpectConvergence();
     if (options_.node.expects_damage) ExpectRepairs();
@@ -216,6 +222,32 @@ bool Cluster::ExpectProgress(NodeSet healed_nodes) {
   result_.timeouts_until_recovery =
       absl::FDivDuration(world_.loop.now() - start, ElectionTimeout());
   return true;
+}
+
+bool Cluster::ExpectNewStates() {
+  const auto is_waiting = [this](const auto& node) {
+    return oracle_.MustConverge(*node) && (!node->HasJoined() || node->NeedsNewState());
+  };
+  const MonotonicTime deadline = world_.loop.now() + kMergeTimeout;
+  while (world_.loop.now() < deadline) {
+    if (std::ranges::none_of(nodes_, is_waiting)) return true;
+    RunFor(absl::Seconds(1));
+    if (world_.verdict.failed()) return false;
+  }
+  for (const auto& node : nodes_) {
+    if (node->HasJoined()) {
+      const auto view = node->NewestState()->machine->View();
+      world_.Record(
+          node->id(), "newest-state", {},
+          Concat("slot ", view->applied(), ", revisions ", view->compact_revision(), " to ",
+                 view->revision(), ", log after slot ", node->truncated_through()));
+    }
+    if (is_waiting(node) && (!node->HasJoined() || oracle_.CanRegainState(*node)))
+      world_.verdict.Fail(
+          Concat("R5: node ", node->id(), " has no intact state despite good copies"));
+  }
+  world_.coverage.Hit(CoveragePoint::kRecordLostEverywhere);
+  return false;
 }
 
 void Cluster::HealAll() {

@@ -176,6 +176,18 @@ class MemoryEngine final : public Engine {
     return ReadValueLog(Image(), extent);
   }
 
+  void OverwriteValue(ValueExtent address, absl::string_view value) {
+    MemoryImage image = Image();
+    MemoryTree::Cursor cursor(image.back());
+    cursor.SeekAtLeast(ValueLogKey(address.file, address.offset + 1));
+    std::string record;
+    AppendValueRecord({address.file, 0, address.offset}, value, record);
+    std::string records(cursor.value());
+    records.replace(address.offset - ExtentAt(cursor).offset, address.size, record);
+    image.back().Put(cursor.key(), records);
+    Publish(std::move(image));
+  }
+
   ValueExtent value_log_tail() const override { return tail_; }
 
   void SealValueLogTail() override {
@@ -272,6 +284,10 @@ absl::StatusOr<std::unique_ptr<Engine>> OpenMemoryEngine(std::shared_ptr<MemoryD
   auto image = disk->Open(dir);
   if (!image.ok()) return image.status();
   return std::make_unique<MemoryEngine>(std::move(disk), dir, *std::move(image));
+}
+
+void OverwriteValue(Engine& engine, ValueExtent address, absl::string_view value) {
+  static_cast<MemoryEngine&>(engine).OverwriteValue(address, value);
 }
 
 uint64_t AppliedLogBytes(const Engine& engine) {

@@ -23,6 +23,9 @@ namespace synod::storage {
 absl::StatusOr<std::unique_ptr<Engine>> OpenMemoryEngine(std::shared_ptr<MemoryDisk> disk,
                                                          const std::string& dir = "engine");
 
+// Replaces the record at `address` with one of the same size. `engine` must be a memory engine.
+void OverwriteValue(Engine& engine, ValueExtent address, absl::string_view value);
+
 // Returns the sum of the sizes passed to OnLogApplied(). `engine` must be a memory engine.
 uint64_t AppliedLogBytes(const Engine& engine);
 

@@ -63,12 +63,16 @@ enum class Fault {
   kDamageOtherCopies,      // The same values on all nodes except `node`.
   kDamageAllCopies,        // The same values on all nodes.
   kDamageTable,  // A table, or values that cannot be rewritten. The node needs a new state.
+  // Damage that requires a merge.
+  kDamageEveryTable,  // A different key or history record on every node.
+  kCrashDuringMerge,  // Every node crashes when it next reaches a certain MergeStep.
 };
-inline constexpr int kNumFaults = static_cast<int>(Fault::kDamageTable) + 1;
+inline constexpr int kNumFaults = static_cast<int>(Fault::kCrashDuringMerge) + 1;
 inline constexpr int kFirstBalancerFault = static_cast<int>(Fault::kBalancerCrash);
 inline constexpr int kFirstStateFault = static_cast<int>(Fault::kDamageState);
 inline constexpr int kFirstThreadFault = static_cast<int>(Fault::kStallApply);
 inline constexpr int kFirstRepairFault = static_cast<int>(Fault::kDamageValues);
+inline constexpr int kFirstMergeFault = static_cast<int>(Fault::kDamageEveryTable);
 
 absl::string_view NameOf(Fault fault);
 

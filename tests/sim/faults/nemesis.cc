@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <array>
+#include <set>
 #include <utility>
 
 namespace synod::sim {
@@ -25,6 +26,24 @@ void DamageValues(const Node& node, const std::vector<kv::VersionId>& ids, Rando
   const auto values = engine.ListValues(/*include_history=*/true);
   for (const kv::VersionId& id : ids) {
     if (values.contains(id)) engine.DamageValue(values.at(id), random);
+  }
+}
+
+void DamageEveryTable(const std::vector<std::unique_ptr<Node>>& nodes, Random random) {
+  std::set<std::string> damaged_keys;
+  for (const auto& node : nodes) {
+    if (!node->HasJoined()) continue;
+    FaultyEngine& engine = FaultyEngine::Of(node->state());
+    if (engine.has_damaged_table()) continue;
+    const auto column = random.Chance(0.5) ? storage::Column::kCurrent : storage::Column::kHistory;
+    std::vector<std::string> keys;
+    const auto it = engine.NewIterator(column, {}, {});
+    for (it->SeekToFirst(); it->Valid(); it->Next()) {
+      if (!damaged_keys.contains(std::string(it->key()))) keys.emplace_back(it->key());
+    }
+    const std::string key = keys.empty() ? "" : keys[random.Below(keys.size())];
+    damaged_keys.insert(key);
+    engine.DamageTable(column, key);
   }
 }
 
@@ -133,6 +152,13 @@ void Nemesis::Inject(const PlannedFault& fault) {  // fault.h describes each kin
     case Fault::kDamageAllCopies:
     case Fault::kDamageTable:
       if (node->HasJoined()) InjectRepairFault(*node, fault);
+      break;
+    case Fault::kDamageEveryTable:
+      DamageEveryTable(nodes_, Random(fault.seed));
+      break;
+    case Fault::kCrashDuringMerge:
+      for (const auto& target : nodes_)
+        target->CrashAt(static_cast<MergeStep>(fault.seed % kNumMergeSteps));
       break;
     case Fault::kCrashDuringInstall:
     case Fault::kDamageSnapshot:
@@ -254,7 +280,7 @@ void Nemesis::InjectRepairFault(Node& node, const PlannedFault& fault) {
         engine.set_rewrite_mode(FaultyEngine::RewriteMode::kFail);
         DamageValues(node, ids, random);
       } else {
-        engine.DamageTable(random.Chance(0.5) ? ids.front().key : "");
+        engine.DamageTable(storage::Column::kCurrent, random.Chance(0.5) ? ids.front().key : "");
       }
       break;
     default:

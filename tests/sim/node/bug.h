@@ -104,6 +104,7 @@ enum class Bug {
   kInstallDamagedValues,
   kCompareLostValue,
   kHideLostValue,
+  kMergeSkipsRecord,
 };
 
 struct BugInfo {
@@ -134,7 +135,7 @@ inline bool RequiresFailureHiding(Bug bug) {
 
 // Returns true if the bug can only be detected in a run with damaged values.
 inline bool RequiresDamage(Bug bug) {
-  return bug >= Bug::kRepairWithWrongValue && bug <= Bug::kHideLostValue;
+  return bug >= Bug::kRepairWithWrongValue && bug <= Bug::kMergeSkipsRecord;
 }
 
 }  // namespace synod::sim

@@ -8,9 +8,10 @@
 namespace synod::sim {
 namespace {
 
-constexpr char kFlippedBytesKey[] = "~flipped-bytes";
-constexpr char kDamagedTableKey[] = "~damaged-table";
-constexpr char kCorruptMarkKey[] = "~corrupt";
+// These keys sort before those of the state machine, so a merge does not copy them.
+constexpr char kFlippedBytesKey[] = "!flipped-bytes";
+constexpr char kDamagedTableKey[] = "!damaged-table";
+constexpr char kCorruptMarkKey[] = "!corrupt";
 constexpr auto kMetaTree = static_cast<size_t>(storage::Column::kMeta);
 
 absl::Status DamagedTableError() {
@@ -48,19 +49,20 @@ class FaultyEngine::Reader final : public storage::EngineReader {
 
   absl::StatusOr<bool> Get(Column column, absl::string_view key,
                            std::string* value) const override {
-    if (column == Column::kCurrent && engine_.damaged_key_ == key) return DamagedTableError();
+    if (engine_.HasDamageIn(column) && engine_.damaged_key_ == key) return DamagedTableError();
     return base_->Get(column, key, value);
   }
 
   std::unique_ptr<storage::EngineIterator> NewIterator(Column column, absl::string_view lower,
                                                        absl::string_view upper) const override {
     auto iterator = base_->NewIterator(column, lower, upper);
-    if (column != Column::kCurrent || !engine_.damaged_key_) return iterator;
+    if (!engine_.HasDamageIn(column)) return iterator;
     return std::make_unique<DamagedIterator>(std::move(iterator), *engine_.damaged_key_);
   }
 
   absl::StatusOr<std::string> ReadValues(ValueExtent extent) const override {
     ASSIGN_OR_RETURN(std::string bytes, base_->ReadValues(extent));
+    if (engine_.hides_damage_) return bytes;
     const auto& flipped = engine_.flipped_bytes_;
     const auto end = flipped.lower_bound({extent.file, extent.offset + bytes.size()});
     for (auto it = flipped.lower_bound({extent.file, extent.offset}); it != end; ++it)
@@ -107,9 +109,19 @@ void FaultyEngine::MarkCorrupt(storage::MemoryDisk& disk, const std::string& dir
   disk.Store(dir, std::move(image));
 }
 
+void FaultyEngine::CopyUnmarked(storage::MemoryDisk& disk, const std::string& from,
+                                const std::string& to) {
+  storage::MemoryImage image = disk.Load(from);
+  image[kMetaTree].Erase(kCorruptMarkKey);
+  disk.Store(to, std::move(image));
+}
+
 void FaultyEngine::LoadDamage() {
   const storage::MemoryTree meta = disk_->Load(dir_)[kMetaTree];
-  if (const std::string* key = meta.Find(kDamagedTableKey)) damaged_key_ = *key;
+  if (const std::string* key = meta.Find(kDamagedTableKey)) {
+    damaged_column_ = static_cast<Column>(key->front());
+    damaged_key_ = key->substr(1);
+  }
   const std::string* const bytes = meta.Find(kFlippedBytesKey);
   if (bytes == nullptr) return;
   for (ByteReader reader(*bytes); !reader.done();) {
@@ -129,7 +141,7 @@ void FaultyEngine::SaveDamage() const {
     AppendFixed(bytes, offset);
   }
   if (!bytes.empty() || meta.Find(kFlippedBytesKey) != nullptr) meta.Put(kFlippedBytesKey, bytes);
-  if (damaged_key_) meta.Put(kDamagedTableKey, *damaged_key_);
+  if (damaged_key_) meta.Put(kDamagedTableKey, static_cast<char>(damaged_column_) + *damaged_key_);
   disk_->Store(dir_, std::move(image));
 }
 
@@ -167,9 +179,17 @@ void FaultyEngine::DamageValue(ValueExtent address, Random& random) {
   SaveDamage();
 }
 
-void FaultyEngine::DamageTable(std::string key) {
+void FaultyEngine::DamageTable(Column column, std::string key) {
+  damaged_column_ = column;
   damaged_key_ = std::move(key);
   SaveDamage();
+}
+
+void FaultyEngine::AdoptLostValue(ValueExtent address, absl::string_view original) {
+  storage::OverwriteValue(*base_, address, original);
+  flipped_bytes_.emplace(address.file, address.offset + storage::kValueHeaderBytes - 1);
+  flipped_bytes_.emplace(address.file, address.end() - 1);
+  Flush().IgnoreError();
 }
 
 void FaultyEngine::RestoreValue(ValueExtent address) const {

@@ -33,6 +33,9 @@ class FaultyEngine final : public storage::Engine {
   static absl::StatusOr<std::unique_ptr<FaultyEngine>> Open(
       World& world, std::shared_ptr<storage::MemoryDisk> disk, const std::string& dir);
   static void MarkCorrupt(storage::MemoryDisk& disk, const std::string& dir);
+  // Copies the state in `from`, with its damage but without the mark.
+  static void CopyUnmarked(storage::MemoryDisk& disk, const std::string& from,
+                           const std::string& to);
   // `state` must belong to a simulated node.
   static FaultyEngine& Of(const group::State& state) {
     return static_cast<FaultyEngine&>(*state.engine);
@@ -44,10 +47,14 @@ class FaultyEngine final : public storage::Engine {
   // Flips a bit of the record at `address`.
   void DamageValue(ValueExtent address, Random& random);
   // Makes the verification of the table fail, as well as reads of `key` unless it is empty.
-  void DamageTable(std::string key);
+  void DamageTable(Column column, std::string key);
+  // Turns the invalid record at `address` into a damaged copy of `original`.
+  void AdoptLostValue(ValueExtent address, absl::string_view original);
   // Reverts DamageValue().
   void RestoreValue(ValueExtent address) const;
   void set_rewrite_mode(RewriteMode mode) { rewrite_mode_ = mode; }  // Lasts until a restart.
+  // Lets a check read the original data.
+  void set_hides_damage(bool hides) { hides_damage_ = hides; }
 
   bool IsDamaged(ValueExtent address) const;
   bool has_damaged_table() const { return damaged_key_.has_value(); }
@@ -88,6 +95,10 @@ class FaultyEngine final : public storage::Engine {
                std::shared_ptr<Engine> base)
       : world_(world), disk_(std::move(disk)), dir_(std::move(dir)), base_(std::move(base)) {}
 
+  bool HasDamageIn(Column column) const {
+    return damaged_key_ && column == damaged_column_ && !hides_damage_;
+  }
+
   // The damage is recorded in the durable image, under keys that the state machine does not use.
   void LoadDamage();
   void SaveDamage() const;
@@ -98,6 +109,8 @@ class FaultyEngine final : public storage::Engine {
   const std::shared_ptr<Engine> base_;
   mutable std::set<std::pair<uint64_t, uint64_t>> flipped_bytes_;  // File and offset.
   std::optional<std::string> damaged_key_;
+  Column damaged_column_ = Column::kCurrent;
+  bool hides_damage_ = false;
   RewriteMode rewrite_mode_ = RewriteMode::kSucceed;
 };
 

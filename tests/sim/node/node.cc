@@ -68,6 +68,7 @@ Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
     process_.After(absl::ZeroDuration(),
                    [this, message = std::move(message)]() mutable { Receive(std::move(message)); });
   });
+  storage_.SetMergeHook(std::bind_front(&Node::OnMergeStep, this));
   if (IsInjected(Bug::kIgnoreSyncs)) storage_.disk().IgnoreFileSyncs();
   if (IsInjected(Bug::kIgnoreDirectorySyncs)) storage_.disk().IgnoreDirectorySyncs();
 }
@@ -89,6 +90,7 @@ void Node::Recover() {
   state_corrupted_before_open_ =
       std::exchange(state_corrupted_since_open_, false) || state_corrupted_before_open_;
   auto opened_storage = storage_.Recover();
+  if (!running()) return;  // See CrashAt().
   if (!opened_storage.ok()) {
     OnStorageError(opened_storage.status());
     return;
@@ -204,7 +206,8 @@ void Node::CreateLocalMember(paxos::RecoveredState recovered) {
                                       .random_member_id = [this] { return NextUnusedMemberId(); },
                                       .fetch_value = std::bind_front(&Node::FetchValue, this),
                                       .oldest_read = [this] { return InjectedStall(); },
-                                      .wait = [this](absl::Duration) { return WaitForCopy(); }},
+                                      .wait = [this](absl::Duration) { return WaitForCopy(); },
+                                      .fetch_records = std::bind_front(&Node::FetchRecords, this)},
       std::move(core), std::move(group_state));
 }
 
@@ -271,7 +274,8 @@ void Node::CleanUpProcess() {
 // fatal error fails the run, unless damage to the state explains it.
 void Node::OnFatalError(absl::string_view operation, const absl::Status& error) {
   if (HasJoined() && volatile_state_->is_applier_blocked && kv::IsLostValue(error)) return;
-  if (HasJoined() && absl::IsDataLoss(error) && has_damage()) {
+  if (HasJoined() && absl::IsDataLoss(error) &&
+      (has_damage() || volatile_state_->member->is_merging())) {
     world_.coverage.Hit(CoveragePoint::kDamagedStateDiscarded);
     return ExitAndRestart();
   }
@@ -349,6 +353,7 @@ absl::Duration Node::WakeUpDelay(group::WorkerKind worker_kind) {
 // the applier waits for an injected stall to end.
 absl::Duration Node::BusyTime(group::WorkerKind worker_kind) {
   if (worker_kind == group::WorkerKind::kSnapshot) return AfterSnapshotStep();
+  if (worker_kind == group::WorkerKind::kMaintenance) return AfterMaintenanceStep();
   if (worker_kind == group::WorkerKind::kApply && apply_stalled_until_ > world_.loop.now()) {
     world_.coverage.Hit(CoveragePoint::kApplyStalled);
     return apply_stalled_until_ - world_.loop.now();

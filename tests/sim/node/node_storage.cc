@@ -1,5 +1,6 @@
 #include "tests/sim/node/node_storage.h"
 
+#include "common/base/status_macros.h"
 #include "services/cluster/membership/identity.h"
 #include "services/cluster/snapshot/state_recovery.h"
 #include "tests/sim/node/repair_checks.h"
@@ -16,7 +17,9 @@ NodeStorage::NodeStorage(Options options, Random random, World& world, ObservedM
       hooks_(std::move(hooks)),
       map_truncation_slot_(std::move(map_truncation_slot)),
       disk_(random.Fork(), world.coverage),
-      engine_disk_(std::make_shared<storage::MemoryDisk>(&disk_)) {}
+      engine_disk_(std::make_shared<storage::MemoryDisk>(&disk_)) {
+  disk_.rename_directory = std::bind_front(&NodeStorage::RenameState, this);
+}
 
 absl::StatusOr<OpenedStorage> NodeStorage::Recover() {
   disk_.StartProcess();
@@ -64,6 +67,8 @@ absl::Status NodeStorage::LoadState(OpenedStorage& opened) {
   // switched to that snapshot before the crash.
   if (num_corrupt_snapshots_ > num_corrupt_before) state_lost_ = true;
   opened.state = std::make_unique<group::AppliedState>(*std::move(state));
+  if (opened.state->Get()->machine->applied() < opened.log->State().truncated_through)
+    opened.state->SetQuarantined(OpenQuarantined());
   return absl::OkStatus();
 }
 
@@ -81,6 +86,16 @@ absl::Status NodeStorage::OpenDirectories(OpenedStorage& opened) {
 }
 
 absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::Open(const std::string& dir) {
+  if (dir == kIncompleteMergeDir && !disk_.List(dir).ok()) {
+    engine_disk_->Remove(dir);
+    RETURN_IF_ERROR(disk_.CreateDirs(dir));
+    merge_hook_(MergeStep::kStart);
+  }
+  return OpenState(dir, /*is_read_only=*/false);
+}
+
+absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenState(const std::string& dir,
+                                                                     bool is_read_only) {
   auto engine = FaultyEngine::Open(world_, engine_disk_, dir);
   if (!engine.ok()) return engine.status();
   if (options_.bug == Bug::kSkipRewrite)
@@ -92,7 +107,8 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::Open(const std::strin
                                                         .large_value_threshold = 8,
                                                         .small_value_threshold = 4,
                                                         .value_file_bytes = 256,
-                                                        .dedup = options_.dedup});
+                                                        .dedup = options_.dedup,
+                                                        .is_read_only = is_read_only});
   if (!machine.ok()) return machine.status();
   auto state = std::make_shared<group::State>();
   state->dir = dir;
@@ -125,13 +141,42 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenVerified(const st
   return state;
 }
 
-// Deletes the corrupt state instead of keeping it, because nobody will inspect it in the simulator.
 absl::StatusOr<std::string> NodeStorage::Quarantine(const std::string& dir) {
   coverage_.Hit(CoveragePoint::kStateCorrupted);
   state_lost_ = true;
   if (auto status = storage::RemoveDirectory(&disk_, dir); !status.ok()) return status;
+  quarantine_dirs_.insert(quarantine_dirs_.begin(), Concat("quarantine-", quarantine_dirs_.size()));
+  FaultyEngine::CopyUnmarked(*engine_disk_, dir, quarantine_dirs_.front());
   engine_disk_->Remove(dir);
-  return "/dev/null";
+  return quarantine_dirs_.front();
+}
+
+std::shared_ptr<group::State> NodeStorage::OpenQuarantined() {
+  for (const std::string& dir : quarantine_dirs_) {
+    const auto state = OpenState(dir, /*is_read_only=*/true);
+    if (state.ok() && !(*state)->machine->configurations().empty()) return *state;
+  }
+  return nullptr;
+}
+
+// A merged state has an image but no files. The rename is atomic and immediately durable.
+absl::Status NodeStorage::RenameState(const std::string& from, const std::string& to) {
+  const bool is_commit = to == kMergedDir;
+  const bool is_discard = to == kIncompleteMergeDir;
+  if (!is_discard) merge_hook_(is_commit ? MergeStep::kBeforeCommit : MergeStep::kBeforeInstall);
+  if (disk_.List(to).ok()) return absl::AlreadyExistsError(to + ": not empty");
+  RETURN_IF_ERROR(disk_.Remove(from));
+  disk_.WipeUnder(to);
+  RETURN_IF_ERROR(disk_.CreateDirs(to));
+  engine_disk_->Remove(to);
+  engine_disk_->Store(to, engine_disk_->Load(from));
+  engine_disk_->Remove(from);
+  if (is_discard) {
+    coverage_.Hit(CoveragePoint::kMergedStateDiscarded);
+  } else {
+    merge_hook_(is_commit ? MergeStep::kAfterCommit : MergeStep::kAfterInstall);
+  }
+  return absl::OkStatus();
 }
 
 std::optional<paxos::Configuration> NodeStorage::InitialConfiguration() const {

@@ -30,6 +30,22 @@ bool HasGoodCopy(const std::vector<const group::State*>& sources, const kv::Vers
       sources, [&](const group::State* source) { return ReadWithoutRepair(*source, id).ok(); });
 }
 
+bool HasCopyOfEveryRecord(const std::vector<const group::State*>& sources,
+                          const group::State& state) {
+  const auto view = state.machine->View();
+  kv::RecordCursor cursor{view->applied(), view->revision(), view->compact_revision()};
+  cursor.accepts_lost_value = true;
+  while (!cursor.is_done()) {
+    std::string next_key;
+    for (const group::State* source : sources)
+      next_key = std::max(
+          next_key, source->machine->View()->ReadRecords(cursor, /*max_bytes=*/1 << 20).next_key);
+    if (next_key <= cursor.next_key) return false;
+    cursor.next_key = next_key;
+  }
+  return true;
+}
+
 std::string FindRepairableDamage(const group::State& state,
                                  const std::vector<const group::State*>& sources) {
   if (FaultyEngine::Of(state).has_damaged_table()) return "a damaged table";

@@ -158,6 +158,25 @@ enum class CoveragePoint {
   kVerifiedRemoval,
   kUnverifiedRemovalRejected,
 
+  // Merges of damaged states. The crashes are in the order of MergeStep.
+  kMergeUsedPeer,
+  kMergeUsedQuarantinedPeer,
+  kQuarantinedStateMerged,
+  kActiveStateMerged,
+  kMergeKeptLostValue,
+  kMergeAbandoned,
+  kMergedStateInstalled,
+  kMergedStateDiscarded,
+  kMergeSourceReplaced,
+  kStateBehindQuarantineReplaced,
+  kRecordLostEverywhere,
+  kCrashAtMergeStart,
+  kCrashDuringMerge,
+  kCrashBeforeMergeCommit,
+  kCrashAfterMergeCommit,
+  kCrashBeforeMergeInstall,
+  kCrashAfterMergeInstall,
+
   kClusterVersionRaised,
 };
 inline constexpr size_t kNumCoveragePoints =
