@@ -131,7 +131,7 @@ void LocalMember::Start() {
   repair_worker_->Start([this] {
     const absl::Duration pause = repairer_.RunOnce();
     awaits_new_state_ = deps_.state->quarantined() != nullptr;
-    return callbacks_.fetch_records ? std::min(pause, merger_.RunOnce()) : pause;
+    return std::min(pause, merger_.RunOnce());
   });
   snapshot_receiver_.Start();
   defragmenter_.Start();

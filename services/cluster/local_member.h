@@ -81,7 +81,7 @@ class LocalMember final : public Backend, private group::Host {
     std::function<absl::Duration()> oldest_read;
     std::function<bool(absl::Duration)> wait;                     // See Repairer::Deps.
     std::function<Readers()> readers = [] { return Readers(); };  // Likewise.
-    RecordFetcher fetch_records = nullptr;  // If null, damaged states are not merged.
+    RecordFetcher fetch_records;
   };
 
   // `core` and `recovered` must have been created from the same paxos::RecoveredState.
