@@ -42,12 +42,12 @@ class RecordPageReader {
   bool ReadKeys(absl::string_view from) {
     if (cursor_.compact_revision <= 0) return true;
     if (last_revision_ < std::max(cursor_.compact_revision, state_.compact_revision)) return false;
-    return Check(WalkLiveKeysInSpan(
-        versions_, {std::string(from), {}}, {.read_bound = ReadBoundAfter(last_revision_)},
-        [this](absl::string_view key, Version version) {
-          if (version.mod_revision() > cursor_.compact_revision) return Pass(key);
-          return Inline(key, version, old_values_) && Add(key, EncodeNewest({version, {}}));
-        }));
+    return WalkKeys({std::string(from), {}}, ReadBoundAfter(last_revision_), /*key_prefix=*/"",
+                    [this](absl::string_view key, Version version) {
+                      if (version.mod_revision() > cursor_.compact_revision) return true;
+                      return Inline(key, version, old_values_) &&
+                             Add(key, EncodeNewest({version, {}}));
+                    });
   }
 
   bool ReadChanges(absl::string_view from) {
@@ -68,6 +68,18 @@ class RecordPageReader {
 
   // The remaining methods return false once the page has ended.
 
+  // Visits the live keys. The cursor also passes the dead ones, so that the next replica does not
+  // have to read them.
+  bool WalkKeys(const Span& span, ReadBound bound, const std::string& key_prefix,
+                VersionVisitor visit) {
+    return span.empty() ||
+           Check(versions_.WalkNewest(
+               span.lower, span.upper, [&](absl::string_view key, absl::string_view) {
+                 return Check(WalkLiveKeys(versions_, {key, {}}, {.read_bound = bound}, visit)) &&
+                        Pass(key_prefix + std::string(key));
+               }));
+  }
+
   // Adds the changes that `record` has made to the keys from `min_key` on.
   bool AddChanges(Position position, absl::string_view key, const HistoryRecord& record,
                   absl::string_view min_key) {
@@ -77,8 +89,7 @@ class RecordPageReader {
     };
     if (record.kind == Kind::kDeleteRange) {
       const Span span{std::string(std::max(key, min_key)), std::string(record.upper)};
-      if (!is_compacted)
-        return Check(WalkLiveKeysInSpan(versions_, span, {.read_bound = position}, add_delete));
+      if (!is_compacted) return WalkKeys(span, position, HistoryKey(position), add_delete);
       // The deleted keys are unknown, so the record only makes watches fail as compacted.
       if (span.empty()) return true;
       Add(HistoryKey(position, span.lower), EncodeHistory(record));

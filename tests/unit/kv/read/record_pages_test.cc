@@ -98,6 +98,7 @@ TEST(RecordPagesTest, MergeNeedsOneGoodCopyOfEachRecord) {
   Store replicas[2];
   for (Store* store : {&intact, &replicas[0], &replicas[1]}) {
     for (const char* key : {"a", "b", "c"}) store->Put(key, "old");
+    store->Delete("a");  // The cursor must also pass dead keys.
     store->Compact(store->revision());
     store->Put("c", "new");
   }
@@ -116,7 +117,7 @@ TEST(RecordPagesTest, MergeNeedsOneGoodCopyOfEachRecord) {
     return true;
   };
   damage(replicas[0], storage::Column::kCurrent, "a");
-  damage(replicas[0], storage::Column::kHistory, HistoryKey({5, 0}, "c"));
+  damage(replicas[0], storage::Column::kHistory, HistoryKey({6, 0}, "c"));
   damage(replicas[1], storage::Column::kCurrent, "b");
   damage(replicas[1], storage::Column::kCurrent, "c");
   EXPECT_TRUE(can_merge());
