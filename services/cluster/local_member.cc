@@ -77,7 +77,7 @@ LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks cal
              std::move(core), recovered),
       merger_({deps.state, deps.state_storage, [this] { return Status(); },
                callbacks_.fetch_records, &group_.log_retention(), [this] { InstallMergedState(); },
-               deps.logger, deps.clock}),
+               callbacks_.readers, deps.logger, deps.clock}),
       snapshot_receiver_(
           {deps.state_storage, deps.state, &group_.applier(), &group_.log_writer(), deps.peers,
            deps.logger, deps.clock, &repairer_, &repairer_.snapshot_handler()},

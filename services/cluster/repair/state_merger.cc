@@ -63,7 +63,7 @@ absl::Duration StateMerger::RunOnce() {
     deps_.logger->Error("cannot merge the damaged states; will retry")
         .With("error", status.message());
   }
-  return merge_ ? absl::ZeroDuration() : kMergePollInterval;
+  return merge_ && !merge_->drain ? absl::ZeroDuration() : kMergePollInterval / 2;
 }
 
 StateMerger::Need StateMerger::PollPeers() {
@@ -148,6 +148,11 @@ absl::Status StateMerger::VerifyStep() {
 }
 
 absl::Status StateMerger::Finish() {
+  Readers backups = deps_.readers();
+  backups.has_reads = false;  // This member still receives new reads.
+  const MonotonicTime now = deps_.clock->Monotonic();
+  if (!merge_->drain) merge_->drain.emplace().Begin(backups, now);
+  if (!merge_->drain->IsComplete(backups, now) && deps_.status().leader) return absl::OkStatus();
   merge_.reset();
   const std::string& dir = deps_.storage.merged_dir;
   RETURN_IF_ERROR(deps_.storage.env->Rename(temporary_dir(), dir));

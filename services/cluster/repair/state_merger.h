@@ -22,6 +22,7 @@
 #include "common/log/logger.h"
 #include "services/cluster/interface/node_status.h"
 #include "services/cluster/interface/value_copy.h"
+#include "services/cluster/repair/drain.h"
 #include "services/cluster/repair/scrubber.h"
 #include "services/cluster/snapshot/state_store.h"
 #include "services/group/pipeline/log_retention.h"
@@ -35,10 +36,11 @@ class StateMerger {
   struct Deps {
     const group::AppliedState* state;
     StateStorage storage;
-    std::function<NodeStatus()> status;  // Must supply `self`, `members` and `damage`.
+    std::function<NodeStatus()> status;  // Must supply `self`, `leader`, `members` and `damage`.
     RecordFetcher fetch_records;
     group::LogRetention* log;
     std::function<void()> on_merged;  // Must restart the member.
+    std::function<Readers()> readers;
     Logger* logger;
     const Clock* clock;
   };
@@ -59,6 +61,7 @@ class StateMerger {
     std::shared_ptr<group::State> result;
     kv::RecordCursor cursor{view->applied(), view->revision(), view->compact_revision()};
     std::optional<ScrubPass> verification{};
+    std::optional<Drain> drain{};  // Set after the verification.
     kv::StoreImporter importer{result->engine.get(), view->cluster_version()};
   };
   enum class Need { kNone, kUnlessPeerReturns, kNow };
