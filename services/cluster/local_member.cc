@@ -89,7 +89,9 @@ LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks cal
                       {&group_.leader_tasks(), &deps.membership->members(), deps.status_cache,
                        deps.logger, deps.clock},
                       MakeMemberChangeCallbacks()),
-      lessor_({.election_timeout = options.election_timeout, .command_limits = command_limits_},
+      lessor_({.election_timeout = options.election_timeout,
+               .command_limits = command_limits_,
+               .may_be_damaged = [this] { return may_be_damaged(); }},
               &group_),
       defragmenter_(&group_) {
   if (options.corruption_check_interval > absl::ZeroDuration()) {

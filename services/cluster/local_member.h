@@ -132,6 +132,7 @@ class LocalMember final : public Backend, private group::Host {
   const group::Timeline& timeline() const override { return group_.timeline(); }
   DatabaseSize Size() const override;
   bool has_leader() const override { return deps_.status_cache->has_leader(); }
+  bool may_be_damaged() const override { return repairer_.may_be_damaged(); }
   uint64_t ballot_round() const override { return deps_.status_cache->ballot_round(); }
   void SetStatusChangeCallback(std::function<void()> callback) override;
   void SetApplyCallback(std::function<void()> callback) override;

@@ -116,6 +116,10 @@ class ReadView {
     return Walk(visit, is_cancelled, [](absl::string_view) { return false; });
   }
 
+  // See probe_write.h. If the error is kUnreadable, the response is the affected key or empty.
+  virtual ReadResult<std::string> ProbeWrite(const Request& request,
+                                             IsCancelled is_cancelled) const = 0;
+
   // See read/scrub.h.
   virtual absl::StatusOr<uint64_t> ScrubValues(ScrubCursor& cursor) const = 0;
   virtual absl::StatusOr<std::string> ReadVersion(const VersionId& id, bool repair) const = 0;

@@ -11,6 +11,7 @@
 #include "services/kv/lease/leases.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/mvcc/versions.h"
+#include "services/kv/probe_write.h"
 #include "services/kv/read/range.h"
 #include "services/kv/read/state_hash.h"
 #include "services/kv/txn.h"
@@ -243,6 +244,15 @@ class SnapshotView final : public ReadView {
         });
     status.Update(fetch_status);
     return status.ok() ? Error::kNone : ToReadError(status);
+  }
+
+  ReadResult<std::string> ProbeWrite(const Request& request,
+                                     IsCancelled is_cancelled) const override {
+    if (!is_readable_) return {Error::kUnreadable, {}};
+    const CancellableVersions versions(versions_, is_cancelled);
+    std::string key;
+    const absl::Status status = kv::ProbeWrite(versions, bounds(), request, &key);
+    return {status.ok() ? Error::kNone : ToReadError(status), std::move(key)};
   }
 
   absl::StatusOr<uint64_t> ScrubValues(ScrubCursor& cursor) const override {

@@ -119,6 +119,33 @@ void WriteSubmitter::Schedule(kv::Request request) {
         absl::StrCat("synod: key is too long (", key_bytes, " bytes, limit ", kv::kMaxKeyBytes,
                      "); move the excess data into the value")));
   }
+  if (call_.backend().may_be_damaged()) return Probe(std::move(request), /*is_large_read=*/false);
+  CheckValuesIfNeeded(std::move(request));
+}
+
+void WriteSubmitter::Probe(kv::Request request, bool is_large_read) {
+  auto probe = [this, is_large_read, request = std::move(request)]() mutable {
+    const MonotonicTime end =
+        is_large_read ? deadline_.value() : call_.backend().Now() + kMaxSmallCompareTime;
+    const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
+    if (header_.is_deduplicated()) {
+      const auto [error, result] = view->FindRetryResult({request, header_});
+      if (error != kv::Error::kNone) return owner_.Fail(ToStatus(error));
+      // The retry of an applied write is not executed again.
+      if (result && result->error == kv::Error::kNone) return Enqueue(std::move(request));
+    }
+    const auto [error, key] =
+        view->ProbeWrite(request, [&] { return call_.backend().Now() >= end; });
+    if (error == kv::Error::kNone) return CheckValuesIfNeeded(std::move(request));
+    // An earlier attempt may still be in flight, so the error must not be marked as stored.
+    if (error != kv::Error::kCancelled) return owner_.Fail(UnwritableError(key));
+    if (is_large_read) return FailWith(group::Failure::kOverloaded);
+    Probe(std::move(request), /*is_large_read=*/true);
+  };
+  PostRead(std::move(probe), is_large_read);
+}
+
+void WriteSubmitter::CheckValuesIfNeeded(kv::Request request) {
   header_.value_checks.reset();
   const auto* txn = std::get_if<kv::TxnRequest>(&request);
   if (txn == nullptr) return Enqueue(std::move(request));

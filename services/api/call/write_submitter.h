@@ -81,6 +81,9 @@ class WriteSubmitter {
   // fails with the alarm's error. Must be called after a linearizable read.
   void HandleRetryDuringNoSpaceAlarm(kv::Request request);
   void Schedule(kv::Request request);
+  // Rejects a write that this member could not apply, because all members may share the damage.
+  void Probe(kv::Request request, bool is_large_read);
+  void CheckValuesIfNeeded(kv::Request request);
   // Runs kv::CheckValues() as a read of `kind`, which is kPoint, kRange or kLarge.
   void CheckValues(kv::Request request, ReadKind kind);
   void Enqueue(kv::Request request);

@@ -162,6 +162,15 @@ absl::Status UnreadableError(absl::string_view lost_key) {
   return NotExecuted(Reason::kInternal, {kDataLoss, message});
 }
 
+absl::Status UnwritableError(absl::string_view key) {
+  constexpr size_t kMaxNamedKeyBytes = 512;  // Clients limit the size of trailers.
+  if (key.empty()) return UnreadableError({});
+  return NotExecuted(Reason::kInternal,
+                     {kDataLoss, absl::StrCat("synod: the write needs damaged records at key \"",
+                                              absl::CHexEscape(key.substr(0, kMaxNamedKeyBytes)),
+                                              "\"; use another member, or run 'synodctl doctor'")});
+}
+
 absl::Status WriteError(const kv::Result& result, bool is_in_session) {
   const kv::Error error = result.error;
   absl::Status status = error == kv::Error::kResponseUnreadable

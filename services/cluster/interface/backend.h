@@ -91,6 +91,10 @@ class Backend {
   // Returns whether a leader is known. Unlike Status(), cheap enough to call for every request.
   virtual bool has_leader() const = 0;
 
+  // Returns whether the state is damaged, or has not been verified since a read failed. Cheap
+  // enough to call for every request.
+  virtual bool may_be_damaged() const { return false; }
+
   // Returns the timing of recent requests.
   virtual const group::Timeline& timeline() const = 0;
 

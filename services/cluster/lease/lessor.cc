@@ -157,6 +157,14 @@ void Lessor::RevokeExpired() {
     }
   }
   for (const kv::LeaseRevokeRequest& request : requests) {
+    if (options_.may_be_damaged()) {
+      group::ProposeOutcome probe;
+      probe.result.error = deps_.state->View()->ProbeWrite(request, [] { return false; }).error;
+      if (probe.result.error != kv::Error::kNone) {
+        OnRevoked(ballot, request, probe);
+        continue;
+      }
+    }
     Propose(ballot, request, [this, ballot, request](const group::ProposeOutcome& outcome) {
       OnRevoked(ballot, request, outcome);
     });

@@ -48,6 +48,8 @@ class Lessor {
   struct Options {
     absl::Duration election_timeout;
     kv::CommandLimits command_limits = {};
+    // While this returns true, a lease expires only if its keys are readable.
+    std::function<bool()> may_be_damaged = [] { return false; };
   };
 
   // The lessor must remain alive until the group has stopped.

@@ -153,6 +153,8 @@ void Repairer::RecordRepair(const kv::DamagedValue& value, const absl::Status& r
 void Repairer::OnReadError(const absl::Status& error) {
   deps_.logger->Error("a read found corrupt or unreadable data").With("error", error.message());
   // A transient error, or one that a request can provoke, must not cost the state.
+  absl::MutexLock lock(&mutex_);
+  may_be_damaged_ = true;
   needs_verification_ = true;
 }
 
@@ -200,6 +202,7 @@ void Repairer::MarkStateDamaged(const absl::Status& cause) {
   absl::MutexLock lock(&mutex_);
   if (!state_damage_.ok()) return;
   state_damage_ = cause;
+  may_be_damaged_ = true;
   deps_.logger->Error("the state is damaged; it will be rebuilt once the other members are healthy")
       .With("error", cause.message());
 }
@@ -301,6 +304,7 @@ absl::Duration Repairer::RunOnce() {
       verification_.reset();
       corrected_pages_ = 0;
     }
+    if (state_damage_.ok() && !needs_verification_ && !verification_) may_be_damaged_ = false;
     while (!incidents_.empty() && now - incidents_.front().start_time > kIncidentRetention)
       incidents_.pop_front();
   }

@@ -79,6 +79,9 @@ class Repairer final : public kv::DamageHandler {
   // Asks `peer` to do the same. Blocks for up to the fetch timeout.
   void SuspectPeer(NodeId peer) { copies_.Probe(peer).IgnoreError(); }
 
+  // See Backend::may_be_damaged().
+  bool may_be_damaged() const { return may_be_damaged_; }
+
   // See CopyFinder.
   void SuspectValue(const kv::VersionId& id) { copies_.Suspect(id); }
   void RepairFromLog() { copies_.RepairFromLog(); }
@@ -159,6 +162,7 @@ class Repairer final : public kv::DamageHandler {
   Slot rebuild_slot_;  // The peers must have applied it by the next poll.
 
   std::atomic<bool> has_state_failed_{false};
+  std::atomic<bool> may_be_damaged_{false};  // Modified only under `mutex_`.
   std::atomic<bool> needs_verification_{false};
   std::atomic<bool> has_rewritten_value_{false};  // Since the last verification began.
 

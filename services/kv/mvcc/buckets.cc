@@ -116,6 +116,11 @@ absl::string_view Buckets::UpperBoundOf(Location location) const {
   return AtEnd(next) ? absl::string_view() : absl::string_view(*At(next).lower);
 }
 
+Span Buckets::SpanAt(absl::string_view key) const {
+  const Location location = Locate(key);
+  return {*At(location).lower, std::string(UpperBoundOf(location))};
+}
+
 const Deletions* Buckets::DeletionsAt(absl::string_view key) const {
   return totals_.deletions == 0 ? nullptr : At(Locate(key)).deletions.get();
 }
@@ -345,6 +350,8 @@ absl::Status Buckets::RebalanceBuckets(const Versions& versions, uint32_t max_ke
 // Splits `bucket` at `points` and appends the resulting buckets to `parts`.
 absl::Status Buckets::Split(const Versions& versions, SplitPoints points, const Bucket& bucket,
                             absl::string_view upper, std::vector<Bucket>& parts) {
+  const bool is_optional = points.split_key.empty();
+  const size_t first_part = parts.size();
   Totals part_totals;
   Deletions part_deletions;
   const auto finish_part = [&] {
@@ -383,6 +390,12 @@ absl::Status Buckets::Split(const Versions& versions, SplitPoints points, const 
       });
   if (!points.split_key.empty()) split(points.split_key);
   finish_part();
+  // A write must not fail because the neighbors of its key are damaged.
+  if (is_optional && absl::IsDataLoss(status)) {
+    parts.resize(first_part);
+    parts.push_back(bucket);
+    return absl::OkStatus();
+  }
   if (!status.ok()) return status;
   if (!decode_status.ok()) return decode_status;
   if (part_totals.total_keys != bucket.total_keys || part_totals.live_keys != bucket.live_keys) {

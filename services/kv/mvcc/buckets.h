@@ -52,6 +52,9 @@ class Buckets {
   // Returns the deletions of the bucket that contains `key`, or null if it has none.
   const Deletions* DeletionsAt(absl::string_view key) const;
 
+  // Returns the bounds of the bucket that contains `key`.
+  Span SpanAt(absl::string_view key) const;
+
   // A range of adjacent keys to which the same deletions apply.
   struct Segment {
     absl::string_view lower;
@@ -102,7 +105,8 @@ class Buckets {
   bool has_changes() const { return has_changes_; }
 
   // Splits buckets that have more than `max_keys` keys and merges small buckets. Then adds every
-  // bucket that has changed since the previous Write() to `batch`.
+  // bucket that has changed since the previous Write() to `batch`. An unreadable bucket is not
+  // split.
   absl::Status Write(const Versions& versions, uint32_t max_keys, storage::EngineBatch& batch);
 
   // Returns an immutable copy.

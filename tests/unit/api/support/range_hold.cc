@@ -80,6 +80,10 @@ class RangeHold::BlockingView final : public kv::ReadView {
   absl::StatusOr<std::string> ReadVersion(const kv::VersionId& id, bool repair) const override {
     return view_->ReadVersion(id, repair);
   }
+  kv::ReadResult<std::string> ProbeWrite(const kv::Request& request,
+                                         kv::IsCancelled is_cancelled) const override {
+    return view_->ProbeWrite(request, is_cancelled);
+  }
   kv::Error Walk(KeyValueVisitor visit, kv::IsCancelled is_cancelled,
                  DamageVisitor on_damaged) const override {
     return hold_.BlockWhileHeld(is_cancelled) ? view_->Walk(visit, is_cancelled, on_damaged)
