@@ -85,28 +85,24 @@ class RecordCopier {
 };
 
 // Returns the keys that were skipped. `records` may be null.
-absl::StatusOr<std::vector<std::string>> CopyRecords(const kv::ReadView& view,
-                                                     kv::IsCancelled is_cancelled,
-                                                     DamagedValues damaged_values,
-                                                     SortedRecords* records) {
+absl::StatusOr<kv::SkippedKeys> CopyRecords(const kv::ReadView& view, kv::IsCancelled is_cancelled,
+                                            DamagedValues damaged_values, SortedRecords* records) {
   RecordCopier copier(records);
-  std::vector<std::string> damaged_keys;
+  kv::SkippedKeys damaged_keys;
   kv::Revision max_mod_revision = 1;
   const kv::Error error = view.Walk(
       [&](const kv::KeyValue& kv, uint32_t sub_revision) {
         max_mod_revision = std::max(max_mod_revision, kv.mod_revision);
         return copier.Add(kv, sub_revision);
       },
-      is_cancelled,
-      [&](absl::string_view key) {
-        damaged_keys.emplace_back(key);
-        return true;  // Even a backup that will fail continues, so that its error covers all keys.
-      });
+      is_cancelled, &damaged_keys);
   if (!copier.status().ok()) return copier.status();
   if (error != kv::Error::kNone) return ToStatus(error);
   if (!damaged_keys.empty() && damaged_values == DamagedValues::kFail) {
-    return absl::DataLossError(absl::StrCat("damaged values in keys ", FormatKeyList(damaged_keys),
-                                            "; use --skip-damaged-values to omit these keys"));
+    return absl::DataLossError(
+        absl::StrCat("damaged keys ", FormatKeyList(damaged_keys),
+                     "; to omit them, add --skip-damaged-values to ",
+                     records == nullptr ? "the command" : "'synodctl snapshot save'"));
   }
   // For --bump-revision, etcdutl reads the current revision from the last record in the "key"
   // bucket. If no live key was modified at the current revision, add a placeholder record with an
@@ -135,22 +131,31 @@ absl::StatusOr<std::vector<std::string>> CopyRecords(const kv::ReadView& view,
 
 }  // namespace
 
-absl::StatusOr<std::vector<std::string>> VerifyStore(const kv::ReadView& view,
-                                                     kv::IsCancelled is_cancelled,
-                                                     DamagedValues damaged_values) {
+absl::StatusOr<kv::SkippedKeys> VerifyStore(const kv::ReadView& view, kv::IsCancelled is_cancelled,
+                                            DamagedValues damaged_values) {
   return CopyRecords(view, is_cancelled, damaged_values, /*records=*/nullptr);
 }
 
-std::string FormatKeyList(const std::vector<std::string>& keys) {
+std::string FormatKeyList(const kv::SkippedKeys& skipped) {
   constexpr size_t kMaxKeyBytes = 256;  // Escaping can quadruple the size.
   constexpr size_t kMaxListBytes = 2 << 10;
+  const auto quote = [&](const std::string& key) {
+    return absl::StrCat("\"", absl::CHexEscape(key.substr(0, kMaxKeyBytes)),
+                        key.size() > kMaxKeyBytes ? "\"..." : "\"");
+  };
+  const auto& [keys, ranges] = skipped;
+  const size_t count = ranges.size() + keys.size();
   std::string list;
-  for (size_t i = 0; i < keys.size(); ++i) {
-    const std::string item =
-        absl::StrCat(i == 0 ? "\"" : ", \"", absl::CHexEscape(keys[i].substr(0, kMaxKeyBytes)),
-                     keys[i].size() > kMaxKeyBytes ? "\"..." : "\"");
-    if (list.size() + item.size() > kMaxListBytes) {
-      return absl::StrCat(list, " and ", keys.size() - i, " more");
+  for (size_t i = 0; i < count; ++i) {
+    std::string item = i == 0 ? "" : ", ";
+    if (i < ranges.size()) {
+      absl::StrAppend(&item, "[", quote(ranges[i].lower), ", ",
+                      ranges[i].upper.empty() ? "end" : quote(ranges[i].upper), ")");
+    } else {
+      item += quote(keys[i - ranges.size()]);
+    }
+    if (i > 0 && list.size() + item.size() > kMaxListBytes) {
+      return absl::StrCat(list, " and ", count - i, " more");
     }
     list += item;
   }

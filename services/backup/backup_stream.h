@@ -26,7 +26,7 @@ namespace synod::backup {
 // a storage version, and newer releases upgrade the file at startup.
 inline constexpr char kBackupVersion[] = "3.6.0";
 
-// What a backup does with the keys whose values are damaged and cannot be repaired.
+// What a backup does with the values and key ranges that are damaged and cannot be repaired.
 enum class DamagedValues : uint8_t {
   kFail,  // Fails with a DataLoss error that names the keys.
   kSkip,  // Omits the keys.
@@ -34,12 +34,12 @@ enum class DamagedValues : uint8_t {
 
 // Reads everything that a backup of `view` would contain, without using disk space. Returns the
 // keys that the backup would skip, or the read error of BackupStream::Create().
-absl::StatusOr<std::vector<std::string>> VerifyStore(const kv::ReadView& view,
-                                                     kv::IsCancelled is_cancelled,
-                                                     DamagedValues damaged_values);
+absl::StatusOr<kv::SkippedKeys> VerifyStore(const kv::ReadView& view, kv::IsCancelled is_cancelled,
+                                            DamagedValues damaged_values);
 
-// Returns printable text such as `"a", "b" and 7 more` that is short enough for gRPC metadata.
-std::string FormatKeyList(const std::vector<std::string>& keys);
+// Returns printable text such as `["a", "c"), "d" and 7 more` that is short enough for gRPC
+// metadata.
+std::string FormatKeyList(const kv::SkippedKeys& skipped);
 
 class BackupStream {
  public:
@@ -58,7 +58,7 @@ class BackupStream {
   uint64_t bytes_left() const { return bytes_left_; }
 
   // Returns the keys that DamagedValues::kSkip has omitted, in ascending order.
-  const std::vector<std::string>& skipped_keys() const { return skipped_keys_; }
+  const kv::SkippedKeys& skipped_keys() const { return skipped_keys_; }
 
  private:
   class PageGenerator;
@@ -67,7 +67,7 @@ class BackupStream {
   absl::Status ComputeSize(kv::IsCancelled is_cancelled);
 
   SortedRecords records_;
-  std::vector<std::string> skipped_keys_;
+  kv::SkippedKeys skipped_keys_;
   std::unique_ptr<PageGenerator> page_generator_;
   uint64_t bytes_left_ = 0;
   std::string header_;  // The file header, which precedes all data pages.

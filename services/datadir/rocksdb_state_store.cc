@@ -37,9 +37,6 @@ bool IsReadError(const absl::Status& status) {
   return absl::IsDataLoss(status) && absl::StrContains(status.message(), "IO error: ");
 }
 
-// Corrupt state directories are moved to <data-dir>/state.damaged-<n> for inspection. Higher
-// numbers are newer.
-constexpr absl::string_view kQuarantinePrefix = "state.damaged-";
 constexpr size_t kMaxQuarantinedStates = 2;
 
 // Returns the paths of the quarantined states, keyed by number.
@@ -147,7 +144,8 @@ std::shared_ptr<group::State> RocksdbStateStore::OpenQuarantined(ClusterUuid uui
                                               .block_cache_bytes = sizes_.block_cache_bytes / 4,
                                               .is_read_only = true});
     if (!engine.ok()) continue;
-    auto machine = kv::StateMachine::Open(engine->get(), {.cache_bytes = 0, .is_read_only = true});
+    auto machine =
+        kv::StateMachine::Open(engine->get(), {.cache_bytes = 0, .tolerates_lost_history = true});
     if (!machine.ok()) continue;
     const auto history = paxos::ConfigurationHistory::Parse((*machine)->configurations());
     if (!history.ok() || history->latest().configuration->cluster_uuid() != uuid) continue;
@@ -155,6 +153,14 @@ std::shared_ptr<group::State> RocksdbStateStore::OpenQuarantined(ClusterUuid uui
         group::State{it->second, *std::move(engine), *std::move(machine)});
   }
   return nullptr;
+}
+
+absl::StatusOr<std::shared_ptr<group::State>> RocksdbStateStore::OpenForSalvage(
+    const std::string& dir) {
+  ASSIGN_OR_RETURN(auto engine, storage::OpenRocksdbEngine({.dir = dir, .is_salvaging = true}));
+  ASSIGN_OR_RETURN(auto machine,
+                   kv::StateMachine::Open(engine.get(), {.tolerates_lost_history = true}));
+  return std::make_shared<group::State>(group::State{dir, std::move(engine), std::move(machine)});
 }
 
 bool RocksdbStateStore::HasSpareSpace() const {

@@ -55,6 +55,9 @@ constexpr StateSizes StateSizesFor(uint64_t memory_bytes, const storage::DiskBud
           .disk_reserve_bytes = disk.reserve_bytes};
 }
 
+// Corrupt state directories are moved to <data-dir>/state.damaged-<n>. Higher numbers are newer.
+inline constexpr absl::string_view kQuarantinePrefix = "state.damaged-";
+
 class RocksdbStateStore final : public cluster::StateStore {
  public:
   // `env` must outlive the store. The store uses `env` only for file management, such as moving and
@@ -72,6 +75,9 @@ class RocksdbStateStore final : public cluster::StateStore {
 
   // Opens the newest usable quarantined state of cluster `uuid` for reading. May return null.
   std::shared_ptr<group::State> OpenQuarantined(ClusterUuid uuid) const;
+
+  // Opens a temporary copy of a state for writing, even if it is damaged or marked as corrupt.
+  static absl::StatusOr<std::shared_ptr<group::State>> OpenForSalvage(const std::string& dir);
 
   // Returns the number of remaining states that were quarantined in the last 24 hours.
   int CountRecentQuarantines() const;

@@ -14,9 +14,8 @@ synod_library(kv
     auth/access.cc auth/auth_store.cc auth/logins.cc
     dedup/large_responses.cc dedup/lookup.cc dedup/records.cc dedup/request_id.cc
     dedup/response_codec.cc dedup/table.cc
-    alarms.cc check_values.cc
-    probe_write.cc command_runner.cc read_view.cc snapshot_view.cc state_machine.cc
-    store_import.cc txn.cc
+    alarms.cc check_values.cc command_runner.cc probe_write.cc read_view.cc snapshot_view.cc
+    state_machine.cc store_import.cc txn.cc
   DEPS
     synod::base synod::engine synod::etcd absl::btree absl::flat_hash_map absl::function_ref
     absl::inlined_vector absl::synchronization

@@ -46,6 +46,15 @@ struct ReadLimits {
   bool omits_lost_values = false;  // Applies only to Hash(). See HashResponse::omitted.
 };
 
+// The damaged data that ReadView::Walk() has omitted, in ascending order.
+struct SkippedKeys {
+  std::vector<std::string> keys{};  // The keys whose values are lost.
+  std::vector<Span> ranges{};       // Each extends from unreadable records to the end of a bucket.
+
+  bool empty() const { return keys.empty() && ranges.empty(); }
+  friend bool operator==(const SkippedKeys&, const SkippedKeys&) = default;
+};
+
 // An immutable view of the store as it was after one call to StateMachine::Apply(). A view prevents
 // the engine from deleting obsolete files and history, so hold it only during a request.
 class ReadView {
@@ -107,14 +116,10 @@ class ReadView {
 
   // Visits all keys that are live at the newest revision, in ascending order, until `visit` returns
   // false. `sub` is the sub-revision, which orders the changes within one revision. Uses constant
-  // memory. `on_damaged` returns true to skip a key whose value is lost, and false to fail.
+  // memory. Skips damaged data, and adds it to `*skipped`.
   using KeyValueVisitor = absl::FunctionRef<bool(const KeyValue& kv, uint32_t sub)>;
-  using DamageVisitor = absl::FunctionRef<bool(absl::string_view key)>;
   virtual Error Walk(KeyValueVisitor visit, IsCancelled is_cancelled,
-                     DamageVisitor on_damaged) const = 0;
-  Error Walk(KeyValueVisitor visit, IsCancelled is_cancelled) const {
-    return Walk(visit, is_cancelled, [](absl::string_view) { return false; });
-  }
+                     SkippedKeys* skipped) const = 0;
 
   // See probe_write.h. If the error is kUnreadable, the response is the affected key or empty.
   virtual ReadResult<std::string> ProbeWrite(const Request& request,

@@ -229,21 +229,35 @@ class SnapshotView final : public ReadView {
     return {Error::kNone, {*hash, state_.compact_revision, revision, std::move(omitted)}};
   }
 
-  Error Walk(KeyValueVisitor visit, IsCancelled is_cancelled,
-             DamageVisitor on_damaged) const override {
+  Error Walk(KeyValueVisitor visit, IsCancelled is_cancelled, SkippedKeys* skipped) const override {
     if (!is_readable_) return Error::kUnreadable;
     const CancellableVersions versions(versions_, is_cancelled);
     ValueReader values(versions);
     absl::Status fetch_status;
-    absl::Status status =
-        WalkLiveKeysInSpan(versions, {}, {}, [&](absl::string_view key, Version version) {
-          fetch_status = values.Fetch(key, &version);
-          if (fetch_status.ok()) return visit(ToKeyValue(key, version), version.position.sub);
-          if (IsLostValue(fetch_status) && on_damaged(key)) fetch_status = absl::OkStatus();
-          return fetch_status.ok();
-        });
-    status.Update(fetch_status);
-    return status.ok() ? Error::kNone : ToReadError(status);
+    std::string next_key;
+    const auto visit_version = [&](absl::string_view key, Version version) {
+      next_key.assign(key.data(), key.size()).push_back('\0');
+      const absl::Status status = values.Fetch(key, &version);
+      if (status.ok()) return visit(ToKeyValue(key, version), version.position.sub);
+      if (!IsLostValue(status) && !absl::IsDataLoss(status)) {
+        fetch_status = status;
+        return false;
+      }
+      ToReadError(status);
+      skipped->keys.emplace_back(key);
+      return true;
+    };
+    do {
+      absl::Status status = WalkLiveKeysInSpan(versions, {next_key, ""}, {}, visit_version);
+      status.Update(fetch_status);
+      if (status.ok()) break;
+      if (const Error error = ToReadError(status); !absl::IsDataLoss(status)) return error;
+      if (is_cancelled()) return Error::kCancelled;
+      std::vector<Span>& ranges = skipped->ranges;
+      if (ranges.empty() || ranges.back().upper != next_key) ranges.push_back({next_key, ""});
+      next_key = ranges.back().upper = buckets_->SpanAt(next_key).upper;
+    } while (!next_key.empty());
+    return Error::kNone;
   }
 
   ReadResult<std::string> ProbeWrite(const Request& request,

@@ -349,10 +349,11 @@ absl::StatusOr<State> LoadState(storage::Engine* engine) {
 
 // Checks that the newest history record matches the revision in `state`. Records at or below the
 // compaction revision may have been dropped, and a revision that changed no key has no record.
-absl::Status CheckHistoryEnd(const storage::Engine& engine, const State& state, bool is_read_only) {
+absl::Status CheckHistoryEnd(const storage::Engine& engine, const State& state,
+                             bool tolerates_lost_history) {
   const auto it = engine.NewIterator(Column::kHistory, "", "");
   it->SeekToLast();
-  if (!it->status().ok()) return is_read_only ? absl::OkStatus() : it->status();
+  if (!it->status().ok()) return tolerates_lost_history ? absl::OkStatus() : it->status();
   Position last_position{.revision = State().revision};
   absl::string_view key;
   if (it->Valid() && !DecodeHistoryKey(it->key(), &last_position, &key)) {
@@ -374,7 +375,7 @@ absl::Status CheckHistoryEnd(const storage::Engine& engine, const State& state, 
 absl::StatusOr<std::unique_ptr<StateMachine>> StateMachine::Open(storage::Engine* engine,
                                                                  const Options& options) {
   ASSIGN_OR_RETURN(State state, LoadState(engine));
-  RETURN_IF_ERROR(CheckHistoryEnd(*engine, state, options.is_read_only));
+  RETURN_IF_ERROR(CheckHistoryEnd(*engine, state, options.tolerates_lost_history));
   ASSIGN_OR_RETURN(Buckets buckets, Buckets::Load(*engine));
   ASSIGN_OR_RETURN(Alarms alarms, Alarms::Load(*engine));
   ASSIGN_OR_RETURN(AuthStore auth, AuthStore::Load(*engine));

@@ -70,8 +70,8 @@ class StateMachine {
     // Used only to measure Result::apply_time; it never affects the state. May be null.
     const Clock* clock = nullptr;
 
-    // Lets Open() succeed if the end of the history is unreadable. Nothing may then be applied.
-    bool is_read_only = false;
+    // Lets Open() succeed if the end of the history is unreadable. A replica must not set this.
+    bool tolerates_lost_history = false;
   };
 
   // Loads the state from `engine`, which must outlive the state machine. Returns DataLoss if the

@@ -20,11 +20,12 @@ namespace synod::recovery {
 
 // Why the slot after the last selected slot cannot be used.
 enum class Gap {
-  kNone,         // The log ends there.
-  kMissing,      // The member never received the slot's value.
-  kCorrupt,      // The slot's newest record was lost or may have been lost.
-  kNewerLeader,  // A newer leader proposed the slot and may have replaced the preceding votes.
-  kOverruled,    // A deposed leader proposed the slot, and a newer leader discarded its proposals.
+  kNone,          // The log ends there.
+  kMissing,       // The member never received the slot's value.
+  kCorrupt,       // The slot's newest record was lost or may have been lost.
+  kNewerLeader,   // A newer leader proposed the slot and may have replaced the preceding votes.
+  kOverruled,     // A deposed leader proposed the slot, and a newer leader discarded its proposals.
+  kDamagedState,  // The slot cannot be applied. SelectValues() never returns this.
 };
 
 struct Selection {

@@ -9,6 +9,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_replace.h"
 #include "common/base/status_macros.h"
 #include "services/cluster/interface/peer_info.h"
 #include "services/cluster/membership/member_attributes.h"
@@ -82,6 +83,8 @@ absl::string_view DescribeGap(Gap gap) {
       return "this member missed values from a newer leader";
     case Gap::kOverruled:
       return "it was proposed by a deposed leader";
+    case Gap::kDamagedState:
+      return "the database is damaged";
     case Gap::kNone:
       break;
   }
@@ -93,9 +96,6 @@ std::string FormatPosition(const Report::Position& position) {
 }
 
 namespace fs = std::filesystem;
-
-// The state machine applies this many slots per call, which bounds the memory for the results.
-constexpr size_t kReplayBatchSlots = 64;
 
 // Copies the file or directory `from`, if it exists. The engine never modifies the SST, parity and
 // value log files that it finds when it is opened, so symbolic links can stand in for them.
@@ -157,19 +157,17 @@ class ReplayDamageHandler final : public kv::DamageHandler {
   absl::StatusOr<std::string> RepairValue(const kv::DamagedValue& value,
                                           const storage::EngineReader&, bool must_wait) override {
     if (!must_wait) return kv::LostValueError(value);
-    std::string problem =
-        absl::StrCat("a logged transaction depends on the damaged value of key ",
-                     backup::FormatKeyList({value.id.key}), " and may take the wrong branch");
-    if (!may_substitute_) {
-      return absl::DataLossError(problem + "; use --skip-damaged-values to accept that");
-    }
+    std::string problem = absl::StrCat("a logged transaction depends on the damaged value of key ",
+                                       backup::FormatKeyList({.keys = {value.id.key}}),
+                                       " and may take the wrong branch");
+    if (!may_substitute_) return absl::DataLossError(problem);
     if (std::ranges::count(report_.problems, problem) == 0) {
       report_.problems.push_back(std::move(problem));
     }
     return std::string(value.address.size - storage::kValueHeaderBytes, '\0');
   }
 
-  void OnReadError(const absl::Status&) override {}  // The read also fails the recovery.
+  void OnReadError(const absl::Status&) override {}  // The reader handles the error.
 
  private:
   kv::StateMachine& machine_;
@@ -177,23 +175,15 @@ class ReplayDamageHandler final : public kv::DamageHandler {
   Report& report_;
 };
 
-// Applies `values` and returns the new position. A membership change has no commands, so it is
-// applied like a no-op.
-absl::StatusOr<Report::Position> ApplyValues(absl::Span<const paxos::ChosenValue> values,
-                                             kv::StateMachine& machine,
-                                             const std::function<bool()>& stop_requested) {
-  for (size_t first = 0; first < values.size(); first += kReplayBatchSlots) {
-    if (stop_requested()) return absl::CancelledError("stop requested during the recovery");
-    std::vector<kv::SlotCommands> batch;
-    for (const paxos::ChosenValue& value : values.subspan(first, kReplayBatchSlots)) {
-      kv::SlotCommands& slot = batch.emplace_back(kv::SlotCommands{value.slot, {}});
-      for (const paxos::CommandView& command : value.value.Commands()) {
-        slot.commands.push_back(command.payload);
-      }
-    }
-    RETURN_IF_ERROR(machine.Apply(batch, [](size_t, size_t) { return false; }).status());
+// A membership change has no commands, so it is applied like a no-op. After an error, the views of
+// `machine` still show the previous slot.
+absl::Status ApplyValue(const paxos::ChosenValue& value, kv::StateMachine& machine) {
+  kv::SlotCommands slot{value.slot, {}};
+  for (const paxos::CommandView& command : value.value.Commands()) {
+    slot.commands.push_back(command.payload);
   }
-  return Report::Position{machine.applied(), machine.View()->revision()};
+  return machine.Apply(absl::MakeConstSpan(&slot, 1), [](size_t, size_t) { return false; })
+      .status();
 }
 
 }  // namespace
@@ -220,7 +210,11 @@ std::vector<std::string> FormatSummary(const Report& report) {
 
 std::vector<std::string> FormatWarnings(const Report& report) {
   std::vector<std::string> warnings = report.problems;
-  for (const std::string& key : report.skipped_keys) {
+  for (const kv::Span& range : report.skipped.ranges) {
+    warnings.push_back("skipped the damaged key range " +
+                       backup::FormatKeyList({.ranges = {range}}));
+  }
+  for (const std::string& key : report.skipped.keys) {
     warnings.push_back(
         absl::StrCat("skipped key \"", absl::CHexEscape(key), "\", whose value is damaged"));
   }
@@ -274,7 +268,8 @@ absl::Status Survivor::Load() {
   }
   RETURN_IF_ERROR(OpenState(*log));
 
-  const Slot applied = state_->machine->applied();
+  const Slot truncated_through = log->State().truncated_through;
+  const Slot applied = std::max(state_->machine->applied(), truncated_through);
   ASSIGN_OR_RETURN(auto values, log->ReadAbove(applied));
   const Selection selection = SelectValues(log->State(), applied, std::move(values));
   if (!applied && selection.values.empty()) {
@@ -284,10 +279,18 @@ absl::Status Survivor::Load() {
   if (const auto configuration = FindNewestConfiguration(*state_->machine, selection)) {
     ReportMembers(*configuration, report_);
   }
-  RETURN_IF_ERROR(Replay(selection));
-  ASSIGN_OR_RETURN(
-      report_.skipped_keys,
-      backup::VerifyStore(*state_->machine->View(), options_.stop_requested, damaged_values()));
+  ASSIGN_OR_RETURN(const std::string lost_slots, Replay(selection, truncated_through));
+  auto skipped =
+      backup::VerifyStore(*state_->machine->View(), options_.stop_requested, damaged_values());
+  if (!lost_slots.empty()) {
+    if (!options_.skip_damaged_values) {
+      return absl::DataLossError(absl::StrCat(
+          lost_slots, "; ",
+          skipped.ok() ? "use --skip-damaged-values to accept that" : skipped.status().message()));
+    }
+    report_.problems.push_back(lost_slots);
+  }
+  ASSIGN_OR_RETURN(report_.skipped, std::move(skipped));
   return absl::OkStatus();
 }
 
@@ -297,36 +300,67 @@ absl::Status Survivor::OpenState(storage::AcceptorLog& log) {
   for (const char* name : {"state", "state-2", "state-control"}) {  // See StateDirectories.
     RETURN_IF_ERROR(CopyState(fs::path(options_.data_dir) / name, fs::path(copy_dir) / name));
   }
+  ASSIGN_OR_RETURN(const auto names, env->List(options_.data_dir));
+  for (const std::string& name : names) {
+    if (!absl::StartsWith(name, datadir::kQuarantinePrefix)) continue;
+    const fs::path copy = fs::path(copy_dir) / name;
+    const absl::Status status = CopyState(fs::path(options_.data_dir) / name, copy);
+    if (!status.ok()) report_.problems.emplace_back(status.message());
+  }
   ASSIGN_OR_RETURN(const auto directories, storage::StateDirectories::Open(env, copy_dir));
   datadir::RocksdbStateStore store(env, copy_dir);
   ASSIGN_OR_RETURN(state_, cluster::RecoverState({report_.cluster, env, directories.get(), &store},
                                                  log, options_.stop_requested, report_.problems));
   const Slot applied = state_->machine->applied();
   const Slot truncated_through = log.State().truncated_through;
-  if (applied >= truncated_through) return absl::OkStatus();
-  return absl::DataLossError(absl::StrCat("the database is missing or corrupt (it ends at slot ",
-                                          applied.value(), ", and the log starts after slot ",
-                                          truncated_through.value(),
-                                          "); use another member or a backup"));
+  if (applied < truncated_through) {
+    ASSIGN_OR_RETURN(const ClusterUuid uuid,
+                     datadir::ReadClusterUuid(ReadOnlyEnv(), options_.data_dir));
+    state_ = store.OpenQuarantined(uuid);
+    if (state_ == nullptr || state_->machine->applied() <= applied) {
+      return absl::DataLossError(
+          absl::StrCat("the database is missing or corrupt (it ends at slot ", applied.value(),
+                       ", and the log starts after slot ", truncated_through.value(),
+                       "); use another member or a backup"));
+    }
+    report_.problems.push_back(absl::StrCat(
+        "the log cannot rebuild the database; using ", fs::path(state_->dir).filename().string(),
+        ", which ends at slot ", state_->machine->applied().value()));
+  }
+  // A compaction that found damage would end the replay at an arbitrary slot.
+  const std::string dir = std::exchange(state_, nullptr)->dir;
+  ASSIGN_OR_RETURN(state_, datadir::RocksdbStateStore::OpenForSalvage(dir));
+  return absl::OkStatus();
 }
 
-absl::Status Survivor::Replay(const Selection& selection) {
-  const auto values = absl::MakeConstSpan(selection.values);
-  const auto accepted_values = values.subspan(selection.chosen_count);
+absl::StatusOr<std::string> Survivor::Replay(const Selection& selection, Slot truncated_through) {
   kv::StateMachine& machine = *state_->machine;
   ReplayDamageHandler damage_handler(machine, options_.skip_damaged_values, report_);
-  ASSIGN_OR_RETURN(report_.chosen, ApplyValues(values.first(selection.chosen_count), machine,
-                                               options_.stop_requested));
-  ASSIGN_OR_RETURN(report_.last, ApplyValues(accepted_values, machine, options_.stop_requested));
-
-  for (const paxos::ChosenValue& accepted : accepted_values) {
-    report_.accepted_commands += accepted.value.Commands().size();
-    if (accepted.value.kind() == paxos::Value::Kind::kConfiguration) {
+  absl::Status damage;
+  if (machine.applied() < truncated_through) {
+    damage =
+        absl::DataLossError(absl::StrCat("the log starts after slot ", truncated_through.value()));
+  }
+  report_.chosen = report_.last = {machine.applied(), machine.View()->revision()};
+  size_t count = 0;
+  for (const paxos::ChosenValue& value : selection.values) {
+    if (options_.stop_requested())
+      return absl::CancelledError("stop requested during the recovery");
+    if (damage.ok()) damage = ApplyValue(value, machine);
+    if (absl::IsDataLoss(damage)) break;  // A later write must not survive without an earlier one.
+    RETURN_IF_ERROR(damage);
+    report_.last = {value.slot, machine.View()->revision()};
+    if (++count <= selection.chosen_count) {
+      report_.chosen = report_.last;
+      continue;
+    }
+    report_.accepted_commands += value.value.Commands().size();
+    if (value.value.kind() == paxos::Value::Kind::kConfiguration) {
       ++report_.skipped_membership_changes;
     }
   }
-  report_.gap = selection.gap;
-  report_.dropped_slots = selection.dropped_count;
+  report_.gap = damage.ok() ? selection.gap : Gap::kDamagedState;
+  report_.dropped_slots = selection.dropped_count + selection.values.size() - count;
   const std::shared_ptr<const kv::ReadView> view = machine.View();
   report_.auth_enabled = view->auth().enabled();
   const auto alarms = view->Alarms(kv::AlarmType::kCorrupt);
@@ -335,7 +369,12 @@ absl::Status Survivor::Replay(const Selection& selection) {
     report_.problems.emplace_back(
         "this member has a CORRUPT alarm, so its data may be wrong; prefer another member");
   }
-  return absl::OkStatus();
+  if (damage.ok()) return std::string();
+  const Slot end = selection.values.empty() ? truncated_through : selection.values.back().slot;
+  return absl::StrCat("cannot replay slots ", report_.last.slot.next().value(), " through ",
+                      end.value(), ", which hold all writes after revision ", report_.last.revision,
+                      " (", absl::StrReplaceAll(damage.message(), {{work_dir_->path() + "/", ""}}),
+                      ")");
 }
 
 absl::Status Survivor::WriteSnapshot(
@@ -343,7 +382,7 @@ absl::Status Survivor::WriteSnapshot(
   ASSIGN_OR_RETURN(const auto stream, backup::BackupStream::Create(
                                           *state_->machine->View(), {.dir = work_dir_->path()},
                                           options_.stop_requested, damaged_values()));
-  if (stream->skipped_keys() != report_.skipped_keys) {
+  if (stream->skipped_keys() != report_.skipped) {
     return absl::DataLossError(
         "the set of damaged values changed during the recovery; copy the data directory to another "
         "disk and recover the copy");

@@ -4,7 +4,8 @@
 // The data directory is never modified. Its log is opened through ReadOnlyEnv(). Its database is
 // opened in a work directory, as a copy that shares the immutable table files with the original.
 // The copy is recovered by the code that a starting node uses, and the ordinary state machine then
-// applies the values that SelectValues() picks.
+// applies the values that SelectValues() picks. If the log cannot rebuild a lost database, the
+// newest quarantined one is used.
 //
 // Not thread-safe. All methods block on disk I/O.
 #ifndef SYNOD_SERVICES_RECOVERY_SURVIVOR_H_
@@ -53,7 +54,7 @@ struct Report {
   Gap gap = Gap::kNone;
   size_t dropped_slots = 0;
 
-  std::vector<std::string> skipped_keys;  // The keys that are omitted because of damaged values.
+  kv::SkippedKeys skipped;  // The keys that are omitted because of damage.
 
   bool auth_enabled = false;
   std::vector<std::string> problems;  // Corruption and other problems that were worked around.
@@ -91,7 +92,8 @@ class Survivor {
   backup::DamagedValues damaged_values() const;
   absl::Status Load();
   absl::Status OpenState(storage::AcceptorLog& log);
-  absl::Status Replay(const Selection& selection);
+  // Returns a description of the slots that damage kept from being applied, or an empty string.
+  absl::StatusOr<std::string> Replay(const Selection& selection, Slot truncated_through);
 
   const Options options_;
   const std::unique_ptr<WorkDirectory> work_dir_;

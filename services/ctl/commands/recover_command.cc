@@ -48,8 +48,13 @@ absl::Status CheckOutsideSource(const std::string& output, const std::string& so
 
 Json RecoveryReportToJson(const recovery::Report& report) {
   Json skipped_keys = Json::array();
-  for (const std::string& key : report.skipped_keys) {
+  for (const std::string& key : report.skipped.keys) {
     skipped_keys.push_back(absl::Base64Escape(key));
+  }
+  Json skipped_ranges = Json::array();
+  for (const auto& [lower, upper] : report.skipped.ranges) {
+    skipped_ranges.push_back(
+        Json{{"from", absl::Base64Escape(lower)}, {"to", absl::Base64Escape(upper)}});
   }
   return {{"cluster_id", report.cluster.value()},
           {"member_id", report.self.id.value()},
@@ -62,6 +67,7 @@ Json RecoveryReportToJson(const recovery::Report& report) {
           {"skipped_membership_changes", report.skipped_membership_changes},
           {"dropped_slots", report.dropped_slots},
           {"skipped_keys", skipped_keys},
+          {"skipped_ranges", skipped_ranges},
           {"auth_enabled", report.auth_enabled},
           {"warnings", recovery::FormatWarnings(report)}};
 }
@@ -203,7 +209,7 @@ void AddRecoverCommand(CLI::App& app, Action& action) {
   auto* dry_run = command->add_flag("--dry-run", arguments->dry_run,
                                     "Verify the data and the target, but keep no result");
   command->add_flag("--skip-damaged-values", arguments->skip_damaged_values,
-                    "Omit and list the keys whose values are damaged");
+                    "Omit and list damaged keys, and the log slots that depend on them");
   command->add_option("--name", member.name, "Name of the new member (default: unchanged)")
       ->type_name("NAME")
       ->needs(data_dir);

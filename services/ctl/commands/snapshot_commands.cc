@@ -158,6 +158,13 @@ absl::StatusOr<Download> DownloadWithRetries(const Session& session, const SaveA
 absl::StatusOr<Download> DownloadBestSnapshot(const Session& session,
                                               const SaveArguments& arguments,
                                               const SnapshotSink& sink) {
+  if (arguments.skip_damaged_values) {
+    // Only a failure makes a balancer try the other members, which may be intact.
+    SaveArguments strict = arguments;
+    strict.skip_damaged_values = false;
+    auto complete = DownloadBestSnapshot(session, strict, sink);
+    if (!absl::IsDataLoss(complete.status())) return complete;
+  }
   ASSIGN_OR_RETURN(const Channel channel, ConnectToFollower(session));
   auto download = DownloadWithRetries(session, arguments, channel, sink);
   if (absl::IsUnavailable(download.status()) && session.endpoints().size() > 1) {
@@ -246,7 +253,7 @@ absl::Status SaveAndRecord(const Session& session, const SaveArguments& argument
   }
   const bool is_incomplete = !download.skipped_keys.empty();
   if (is_incomplete) {
-    std::cerr << "Warning: skipped keys with damaged values: " << download.skipped_keys << "\n";
+    std::cerr << "Warning: skipped damaged keys: " << download.skipped_keys << "\n";
     result.Add({{"incomplete", true}}, "");
   }
   result.Add(
@@ -529,7 +536,7 @@ void AddSnapshotSaveCommand(CLI::App& snapshot, Action& action) {
   // In --dir, incomplete backups would displace the ones that still contain the lost values.
   command
       ->add_flag("--skip-damaged-values", arguments->skip_damaged_values,
-                 "Omit and list the keys whose values are damaged and cannot be repaired")
+                 "Omit and list the keys and key ranges that are damaged and cannot be repaired")
       ->excludes(dir);
   SetAction(command, action,
             [arguments](const Session& session) { return SaveSnapshot(session, *arguments); });

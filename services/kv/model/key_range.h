@@ -30,6 +30,7 @@ struct Span {
   std::string upper;
 
   bool empty() const { return !upper.empty() && upper <= lower; }
+  friend bool operator==(const Span&, const Span&) = default;
 };
 Span SpanOf(const KeyRange& range);
 Span Intersect(const Span& a, const Span& b);

@@ -230,7 +230,7 @@ void DefineMemberFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
             "Turn the data directory into a new one-member cluster after the quorum is permanently "
             "lost; takes effect once");
   flags.Add("skip-damaged-values", &options.skip_damaged_values,
-            "With --force-new-cluster, omit and log the keys whose values are damaged");
+            "With --force-new-cluster, omit and log damaged keys and the slots that need them");
 
   flags.BeginGroup("Consensus and membership");
   flags.Add("heartbeat-interval", &options.heartbeat_interval,

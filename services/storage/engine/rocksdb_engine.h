@@ -42,6 +42,8 @@ struct RocksdbEngineOptions {
 
   // Deletes no data, and opens the engine even if tables are destroyed. Reads of those tables fail.
   bool is_read_only = false;
+  // Keeps a temporary copy writable despite damaged tables. Disables automatic compactions.
+  bool is_salvaging = false;
 };
 
 // Opens the engine. Returns FailedPrecondition if the directory is in use by another process or was

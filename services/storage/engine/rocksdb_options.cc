@@ -57,6 +57,7 @@ rocksdb::ColumnFamilyOptions ColumnOptions(
   column.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
   column.write_buffer_size = options.write_buffer_bytes;
   column.max_write_buffer_number = 2;
+  column.disable_auto_compactions = options.is_salvaging;
   column.level0_file_num_compaction_trigger = kLevel0CompactionTrigger;
   column.target_file_size_base = options.write_buffer_bytes;
   column.max_bytes_for_level_base = 4 * options.write_buffer_bytes;
@@ -88,7 +89,7 @@ rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options, rocksdb:
   rocksdb::DBOptions database;
   database.env = env;
   database.create_if_missing = !options.is_read_only;
-  database.paranoid_checks = !options.is_read_only;
+  database.paranoid_checks = !options.is_read_only && !options.is_salvaging;
   database.create_missing_column_families = true;
   database.atomic_flush = true;
   database.avoid_flush_during_shutdown = true;

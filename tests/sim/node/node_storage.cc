@@ -108,7 +108,7 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenState(const std::
                                                         .small_value_threshold = 4,
                                                         .value_file_bytes = 256,
                                                         .dedup = options_.dedup,
-                                                        .is_read_only = is_read_only});
+                                                        .tolerates_lost_history = is_read_only});
   if (!machine.ok()) return machine.status();
   auto state = std::make_shared<group::State>();
   state->dir = dir;

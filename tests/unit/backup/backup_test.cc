@@ -49,8 +49,11 @@ class BackupTest : public ::testing::Test {
 };
 
 TEST(FormatKeyListTest, EscapesKeysAndLimitsLength) {
-  EXPECT_EQ(FormatKeyList({"a", "\n\xff"}), R"("a", "\n\xff")");
-  const std::string list = FormatKeyList(std::vector<std::string>(100, std::string(9000, '\xff')));
+  EXPECT_EQ(FormatKeyList({.keys = {"a", "\n\xff"}}), R"("a", "\n\xff")");
+  EXPECT_EQ(FormatKeyList({{"d"}, {kv::Span{"a", "c"}, kv::Span{"x", ""}}}),
+            R"(["a", "c"), ["x", end), "d")");
+  const std::string list =
+      FormatKeyList({std::vector<std::string>(100, std::string(9000, '\xff'))});
   EXPECT_THAT(list, ::testing::EndsWith("\\xff\"... and 99 more"));
   EXPECT_LT(list.size(), 2048u);
 }

@@ -85,8 +85,8 @@ class RangeHold::BlockingView final : public kv::ReadView {
     return view_->ProbeWrite(request, is_cancelled);
   }
   kv::Error Walk(KeyValueVisitor visit, kv::IsCancelled is_cancelled,
-                 DamageVisitor on_damaged) const override {
-    return hold_.BlockWhileHeld(is_cancelled) ? view_->Walk(visit, is_cancelled, on_damaged)
+                 kv::SkippedKeys* skipped) const override {
+    return hold_.BlockWhileHeld(is_cancelled) ? view_->Walk(visit, is_cancelled, skipped)
                                               : kv::Error::kCancelled;
   }
 
