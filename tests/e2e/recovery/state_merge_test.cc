@@ -9,6 +9,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/random.h"
+#include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "tests/e2e/support/client.h"
 #include "tests/e2e/support/cluster.h"
@@ -20,25 +21,27 @@ namespace {
 
 namespace fs = std::filesystem;
 namespace pb = etcdserverpb;
+using ::testing::AllOf;
+using ::testing::HasSubstr;
 
 class StateMergeTest : public ::testing::Test {
  protected:
   static constexpr int kKeys = 10'000;
 
   // Starts from a backup, so that the log cannot rebuild the state.
-  void Start(Security security) {
+  void Start(Security security, bool delay_peers = true) {
     Cluster source({.nodes = 1});
     Write(source, /*stride=*/1);
     ASSERT_TRUE(Client(source.endpoint()).Put("large", large_value_, kTimeout).ok());
     cluster_.emplace(ClusterOptions{.node_flags = {"--scrub-interval=1s"},
                                     .backup = source.SaveBackup(),
                                     .security = security,
-                                    .relay_peers = true});
+                                    .relay_peers = delay_peers});
     Write(*cluster_, /*stride=*/10);
     ASSERT_TRUE(cluster_->AwaitEqualRevisions(kTimeout));
     for (const int node : cluster_->members()) {
       EXPECT_TRUE(Client(cluster_->endpoint(node)).Defragment(kTimeout).ok());
-      cluster_->peer_relay(node).SetDelay(absl::Milliseconds(10));
+      if (delay_peers) cluster_->peer_relay(node).SetDelay(absl::Milliseconds(10));
     }
   }
 
@@ -148,18 +151,129 @@ TEST_F(StateMergeTest, LostValueCostsOnlyThatValue) {
   EXPECT_TRUE(client.List("key/", Read::kLinearizable, kTimeout, nullptr).ok());
 }
 
-TEST_F(StateMergeTest, FailedMergeKeepsStates) {
-  Start(kPlain);
-  for (const int node : cluster_->members()) cluster_->KillNode(node);
-  for (const int node : cluster_->members()) {
-    Destroy(node, "current", 30, 60);
-    cluster_->StartNode(node);
+// Every member has lost the same keys, so the merge fails.
+class SharedDamageTest : public StateMergeTest {
+ protected:
+  static constexpr int kLostIndex = kKeys * 45 / 100;
+  static constexpr char kSkip[] = "--skip-damaged-values";
+  static constexpr char kRangeStart[] = "[\"key/1";
+
+  void SetUp() override { Start(kPlain, /*delay_peers=*/false); }
+
+  void KillAndDestroy() {
+    for (const int node : cluster_->members()) cluster_->KillNode(node);
+    for (const int node : cluster_->members()) Destroy(node, "current", 30, 60);
   }
-  ASSERT_TRUE(testing::Await(
-      kTimeout, [&] { return CountLogsWith("no reachable member can read the keys") == 3; }));
+
+  void RestartDamaged() {
+    KillAndDestroy();
+    for (const int node : cluster_->members()) cluster_->StartNode(node);
+    ASSERT_TRUE(testing::Await(
+        kTimeout, [&] { return CountLogsWith("no reachable member can read the keys") == 3; }));
+  }
+
+  testing::ProcessResult Synodctl(const std::vector<std::string>& arguments) const {
+    return testing::RunToCompletion(cluster_->CtlCommand(Program("synodctl"), 0, arguments),
+                                    kTimeout);
+  }
+
+  // Expects exactly the keys outside the range that `warnings` names.
+  void ExpectSalvaged(const Endpoint& endpoint, const std::string& warnings) {
+    ASSERT_THAT(warnings, HasSubstr(kRangeStart));
+    const size_t lower = warnings.find(kRangeStart) + 2;
+    const size_t upper = warnings.find("key/", lower + 1);
+    values_.erase(values_.upper_bound(warnings.substr(lower, KeyAt(0).size())),
+                  values_.lower_bound(warnings.substr(upper, KeyAt(0).size())));
+    EXPECT_GT(std::ssize(values_), kKeys * 6 / 10);
+    pb::RangeResponse response;
+    ASSERT_TRUE(testing::Await(kTimeout, [&] {
+      return Client(endpoint).List("key/", Read::kLinearizable, kTimeout, &response).ok();
+    }));
+    std::map<std::string, std::string> stored;
+    for (const auto& kv : response.kvs()) stored[kv.key()] = kv.value();
+    EXPECT_TRUE(stored == values_) << warnings;
+  }
+};
+
+TEST_F(SharedDamageTest, RejectsOnlyWritesThatNeedLostKeys) {
   Client client(cluster_->endpoint());
-  EXPECT_TRUE(client.Get(KeyAt(1), Read::kLinearizable, kTimeout, nullptr).ok());
+  const std::string key = KeyAt(kLostIndex);
+  pb::TxnRequest put, deletion, comparison;
+  put.add_success()->mutable_request_put()->set_key(key);
+  put.mutable_success(0)->mutable_request_put()->set_lease(1);
+  deletion.add_success()->mutable_request_delete_range()->set_key(key);
+  comparison.add_compare()->set_key(key);
+  comparison.add_success()->mutable_request_put()->set_key("other");
+  pb::RangeResponse response;
+  ASSERT_TRUE(client.Get(key, Read::kLinearizable, kTimeout, &response).ok());
+  const std::string request_id = absl::StrCat(response.header().revision(), "/applied");
+  ASSERT_TRUE(client.Put(key, "old", kTimeout, request_id).ok());
+  ASSERT_TRUE(client.LeaseGrant(1, /*ttl=*/4, kTimeout).ok());
+  ASSERT_TRUE(client.Txn(put, kTimeout, nullptr).ok());
+  ASSERT_TRUE(cluster_->AwaitEqualRevisions(kTimeout));
+  for (const int node : cluster_->members()) {
+    int64_t ttl = 0;
+    ASSERT_TRUE(client.LeaseKeepAlive(1, kTimeout, &ttl).ok());
+    ASSERT_TRUE(Client(cluster_->endpoint(node)).Defragment(kTimeout).ok());
+  }
+  ASSERT_NO_FATAL_FAILURE(RestartDamaged());
+  ASSERT_TRUE(client.LeaseGrant(2, /*ttl=*/6, kTimeout).ok());
+
+  for (const pb::TxnRequest& request : {put, deletion, comparison})
+    EXPECT_THAT(client.Txn(request, kTimeout, nullptr).error_message(), HasSubstr(key));
+  EXPECT_THAT(client.LeaseRevoke(1, kTimeout).error_message(), HasSubstr(key));
+  EXPECT_EQ(client.Put(key, "new", kTimeout).error_code(), grpc::StatusCode::DATA_LOSS);
+  EXPECT_EQ(CodeAndMessage(client.Put(key, "old", kTimeout, request_id)), "0 ");
+
+  // Overfill the bucket in which the damage begins.
+  int last_readable = 0;
+  Client member(cluster_->endpoint(1));
+  while (member.Get(KeyAt(last_readable + 10), Read::kSerializable, kTimeout, nullptr).ok())
+    last_readable += 10;
+  for (int index = 0; index < 600;) {
+    pb::TxnRequest request;
+    while (request.success_size() < 100)
+      request.add_success()->mutable_request_put()->set_key(
+          absl::StrCat(KeyAt(last_readable - 1), "/", index++));
+    ASSERT_EQ(CodeAndMessage(client.Txn(request, kTimeout, nullptr)), "0 ");
+  }
+
+  // The ID becomes free when the second lease expires, which is after the first one is due.
+  EXPECT_TRUE(testing::Await(kTimeout, [&] { return client.LeaseGrant(2, 60, kTimeout).ok(); }));
   EXPECT_TRUE(client.Put(KeyAt(1), "new", kTimeout).ok());
+  EXPECT_EQ(CountLogsWith("applying chosen commands failed"), 0);
+}
+
+TEST_F(SharedDamageTest, BackupSkipsUnreadableRangeOnRequest) {
+  ASSERT_NO_FATAL_FAILURE(RestartDamaged());
+  const testing::TempDir dir;
+  EXPECT_THAT(Synodctl({"snapshot", "save", dir / "backup"}).error,
+              AllOf(HasSubstr(kRangeStart), HasSubstr(kSkip), HasSubstr("synodctl")));
+  const std::string warnings = Synodctl({"snapshot", "save", dir / "backup", kSkip}).error;
+  ASSERT_TRUE(fs::exists(dir / "backup")) << warnings;
+  ExpectSalvaged(Cluster({.nodes = 1, .backup = dir / "backup"}).endpoint(), warnings);
+}
+
+TEST_F(SharedDamageTest, RecoveryUsesQuarantinedStateAndReportsLostSlots) {
+  Client client(cluster_->endpoint(1));
+  ASSERT_TRUE(client.Put(KeyAt(1), values_[KeyAt(1)] = "replayed", kTimeout).ok());
+  ASSERT_TRUE(client.Put(KeyAt(kLostIndex), "lost", kTimeout).ok());
+  ASSERT_TRUE(client.Put(KeyAt(2), "lost", kTimeout).ok());
+  KillAndDestroy();
+  const std::string source = cluster_->data_dir(1);
+  testing::WriteFile(source + "/state/DAMAGED", "checksum mismatch");
+  const auto names_losses = AllOf(HasSubstr(kRangeStart), HasSubstr("cannot replay slots"));
+  EXPECT_THAT(Synodctl({"recover", source, "--dry-run"}).error,
+              AllOf(names_losses, HasSubstr(kSkip)));
+
+  fs::rename(source + "/state", source + "/state.damaged-1");
+  const testing::TempDir dir;
+  const std::string warnings =
+      Synodctl({"recover", source, kSkip, "--snapshot", dir / "backup"}).error;
+  EXPECT_THAT(warnings, AllOf(names_losses, HasSubstr("using state.damaged-1")));
+  EXPECT_THAT(Synodctl({"recover", source, kSkip, "--dry-run"}).error, HasSubstr(warnings));
+  cluster_->StartNode(1, {"--force-new-cluster", kSkip});
+  ExpectSalvaged(cluster_->endpoint(1), warnings);
 }
 
 }  // namespace
