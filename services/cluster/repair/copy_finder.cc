@@ -53,9 +53,12 @@ std::optional<std::string> CopyFinder::Find(const kv::DamagedValue& value,
                                             const storage::EngineReader& reader) {
   // The error may be transient, a small value has a second copy, and `value` may belong to an
   // incoming snapshot.
-  absl::StatusOr<std::string> local =
-      deps_.state->NewestView()->ReadVersion(value.id, /*repair=*/false);
+  absl::StatusOr<std::string> local = deps_.state->View()->ReadVersion(value.id, /*repair=*/false);
   if (local.ok()) return *std::move(local);
+  if (deps_.state->quarantined() != nullptr) {
+    auto kept = deps_.state->NewestView()->ReadVersion(value.id, /*repair=*/false);
+    if (kept.ok()) return *std::move(kept);
+  }
   absl::Duration backoff = kMinRepairBackoff;
   {
     absl::MutexLock lock(&mutex_);
