@@ -37,7 +37,9 @@ std::string DescribeNextRecord(const kv::RecordCursor& cursor) {
 
 absl::Duration StateMerger::RunOnce() {
   const MonotonicTime now = deps_.clock->Monotonic();
-  if (absl::MutexLock lock(&mutex_); now >= pinned_until_) pinned_view_.reset();
+  if (absl::MutexLock lock(&mutex_);
+      now >= pinned_until_ || pinned_state_.lock() != deps_.state->Get())
+    pinned_view_.reset();
   absl::Status status;
   if (now >= next_poll_time_) {
     const Need need = PollPeers();
@@ -182,12 +184,15 @@ RecordCopy StateMerger::Serve(const kv::RecordCursor& cursor) {
   if (!deps_.status().damage.is_state_damaged && deps_.state->quarantined() == nullptr)
     copy.intact_slot = deps_.state->View()->applied();
   if (!cursor.applied) return copy;
+  const std::shared_ptr<group::State> state = deps_.state->Get();
   const std::shared_ptr<const kv::ReadView> newest_view = deps_.state->NewestView();
   std::shared_ptr<const kv::ReadView> view;
   {
     absl::MutexLock lock(&mutex_);
-    if (std::exchange(pinned_for_, cursor.applied) != cursor.applied || pinned_view_ == nullptr)
+    if (std::exchange(pinned_for_, cursor.applied) != cursor.applied || pinned_view_ == nullptr) {
       pinned_view_ = newest_view;
+      pinned_state_ = state;
+    }
     pinned_until_ = deps_.clock->Monotonic() + kViewPinTime;
     view = pinned_view_;
   }

@@ -90,6 +90,8 @@ class StateMerger {
   // The view that a peer's merge reads. A compaction could remove its records from newer views.
   absl::Mutex mutex_;
   std::shared_ptr<const kv::ReadView> pinned_view_ ABSL_GUARDED_BY(mutex_);
+  // The active state when the view was pinned. A snapshot that replaces it waits for its views.
+  std::weak_ptr<group::State> pinned_state_ ABSL_GUARDED_BY(mutex_);
   Slot pinned_for_ ABSL_GUARDED_BY(mutex_);
   MonotonicTime pinned_until_ ABSL_GUARDED_BY(mutex_);
 };
