@@ -59,7 +59,11 @@ class RecordPageReader {
         state_.compact_revision > std::max(cursor_.compact_revision, start.revision - 1);
     if (start >= end || is_compacted) return false;
     const auto add = [&](Position position, absl::string_view key, const HistoryRecord& record) {
-      return AddChanges(position, key, record, position == start ? start_key : "");
+      if (!AddChanges(position, key, record, position == start ? start_key : "")) return false;
+      // Only deletes share a position, so the next replica does not have to read a put again.
+      if (record.kind == Kind::kPut)
+        page_.next_key = section_ + HistoryKey({position.revision, position.sub + 1});
+      return true;
     };
     if (!Check(versions_.WalkHistory(start, end, add))) return false;
     page_.next_key = section_ + HistoryKey(end);
