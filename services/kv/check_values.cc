@@ -40,7 +40,7 @@ class OutcomeRecorder {
 
   std::vector<ValueChecks::Run>& runs_;
   int64_t index_ = -1;
-  int change_count_ = 0;  // Of the current comparison.
+  int change_count_ = 0;  // Changes in the current comparison.
   size_t key_bytes_ = 0;
 };
 

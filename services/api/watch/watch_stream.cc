@@ -261,8 +261,8 @@ void WatchStream::BufferAndSend(std::string bytes) {
 }
 
 bool WatchStream::DeliverLargeRevision(const watch::Watcher& watcher, kv::Revision revision) {
-  // One piece is buffered while another is sent. An event has up to two values. The first event
-  // of the next fragment is read ahead.
+  // One piece is buffered while another is sent. An event has up to two values. The next
+  // fragment's first event is read ahead.
   const size_t event_bytes = (watcher.request.prev_kv ? 2 : 1) * options().max_request_bytes;
   const size_t bytes =
       std::min(options().memory.one_read(), 2 * (kResponsePieceBytes + event_bytes) +

@@ -1,4 +1,4 @@
-// The requests with which a damaged member asks a peer for good copies and for its condition.
+// The requests with which a damaged member fetches good copies and a peer's condition.
 #ifndef SYNOD_SERVICES_CLUSTER_INTERFACE_VALUE_COPY_H_
 #define SYNOD_SERVICES_CLUSTER_INTERFACE_VALUE_COPY_H_
 

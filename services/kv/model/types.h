@@ -413,7 +413,7 @@ inline constexpr uint32_t kHashVersion = 2;
 // The lost values that a hash leaves out. Hashes are comparable only if they omit the same values.
 struct OmittedValues {
   uint32_t count = 0;
-  uint64_t digest = 0;  // of their keys and positions
+  uint64_t digest = 0;  // hash of their keys and positions
   std::string first_key{};
 
   friend auto operator<=>(const OmittedValues&, const OmittedValues&) = default;
