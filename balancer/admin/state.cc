@@ -140,7 +140,8 @@ nlohmann::json DiagnosisJson(const cluster::v1::Diagnosis& diagnosis) {
 }
 
 void RemoveClusterFields(nlohmann::json& state) {
-  for (const char* key : {"cluster_id", "cluster_uuid", "leader", "leader_ballot_round", "alarms"})
+  for (const char* key :
+       {"cluster_id", "cluster_uuid", "leader", "leader_ballot_round", "alarms", "has_voucher"})
     state.erase(key);
   for (nlohmann::json& backend : state["backends"]) {
     for (const char* key : {"role", "cluster_uuid", "leader", "lag_slots", "applied_slot",
@@ -252,6 +253,7 @@ std::string StateJson(const StateSource& source, const std::vector<StateSource>&
       {"leader", leader == nullptr ? "" : leader->name},
       {"leader_ballot_round", view.leader_ballot_round},
       {"alarms", view.alarms},
+      {"has_voucher", !view.voucher.empty()},
       {"min_active_backends", MinActiveBackends(view)},
       {"proxy",
        {{"client_connections", counters.connections.open},

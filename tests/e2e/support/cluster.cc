@@ -12,7 +12,9 @@
 #include "absl/strings/str_replace.h"
 #include "common/base/check.h"
 #include "gtest/gtest.h"
+#include "nlohmann/json.hpp"
 #include "tests/support/await.h"
+#include "tests/support/process/http_get.h"
 #include "tests/support/process/tcp_ports.h"
 
 namespace synod::e2e {
@@ -105,6 +107,13 @@ void Cluster::EnableAuth() {
     EXPECT_TRUE(
         Client(endpoint(node)).Get("a key", Read::kLinearizable, kStartTimeout, &response).ok());
   }
+  if (!options_.security.expiring_tokens) return;
+  // The balancer's login needs a quorum, so it must precede the test's faults.
+  EXPECT_TRUE(testing::Await(kStartTimeout, [this] {
+    const auto state = nlohmann::json::parse(testing::HttpGet(admin_address(), "/state").body,
+                                             /*cb=*/nullptr, /*allow_exceptions=*/false);
+    return state.is_object() && state.value("has_voucher", false);
+  })) << "the balancer did not log in";
 }
 
 Cluster::~Cluster() {
