@@ -182,8 +182,9 @@ absl::Duration SnapshotReceiver::Download() {
     SetResult(absl::CancelledError("the node is shutting down"));
     return absl::ZeroDuration();
   }
-  if (const MonotonicTime now = deps_.clock->Monotonic(); now < next_download_time_)
-    return next_download_time_ - now;
+  const MonotonicTime backoff_end = backoffs_[fetch_.from].end;
+  if (const MonotonicTime now = deps_.clock->Monotonic(); now < backoff_end)
+    return backoff_end - now;
   // The download would reuse the directory of the old state, whose engine accesses files by path.
   if (!old_state_.expired()) {
     SetResult(absl::FailedPreconditionError(
@@ -269,10 +270,11 @@ void SnapshotReceiver::RejectSnapshot(const absl::Status& error) {
 }
 
 void SnapshotReceiver::SetResult(absl::StatusOr<Slot> result) {
-  if (result.ok()) backoff_ = absl::ZeroDuration();
+  if (result.ok()) backoffs_.clear();
   if (absl::IsDataLoss(result.status())) {
-    next_download_time_ = deps_.clock->Monotonic() + backoff_;
-    backoff_ = std::clamp(2 * backoff_, kMinDownloadBackoff, kMaxDownloadBackoff);
+    auto& [delay, end] = backoffs_[fetch_.from];
+    end = deps_.clock->Monotonic() + delay;
+    delay = std::clamp(2 * delay, kMinDownloadBackoff, kMaxDownloadBackoff);
   }
   result_ = std::move(result);
   fetcher_.reset();

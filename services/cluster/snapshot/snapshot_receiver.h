@@ -14,6 +14,7 @@
 #include <atomic>
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 
@@ -174,8 +175,11 @@ class SnapshotReceiver {
   std::weak_ptr<group::State> old_state_;
   MonotonicTime drain_deadline_;  // When to stop waiting for the readers of `old_state_`.
   absl::StatusOr<Slot> result_;
-  absl::Duration backoff_;  // Grows with each consecutive snapshot that is damaged.
-  MonotonicTime next_download_time_ = MonotonicTime::InfinitePast();
+  struct Backoff {
+    absl::Duration delay;  // Grows with each consecutive snapshot that is damaged.
+    MonotonicTime end = MonotonicTime::InfinitePast();
+  };
+  std::map<NodeId, Backoff> backoffs_;  // By sender.
 
   const std::unique_ptr<group::Worker> worker_;
 };
