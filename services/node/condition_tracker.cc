@@ -139,7 +139,8 @@ void ConditionTracker::ReadFaults(const HealthSample& sample, Readings& readings
   if (damage.lost_values > 0 || damage.is_state_damaged) {
     readings[{Condition::DAMAGED, {}}] = static_cast<double>(damage.lost_values);
   }
-  if (damage.recent_repairs > 0) {
+  // A rebuild is counted when it begins.
+  if (damage.recent_repairs > 0 && !damage.is_state_damaged) {
     readings[{Condition::REPAIRED, {}}] = static_cast<double>(damage.recent_repairs);
   }
   if (damage.has_damaged_files) readings[{Condition::DAMAGED_FILES, {}}] = 0;
