@@ -27,7 +27,7 @@ synod_library(cluster
     maintenance/alarm_cleaner.cc maintenance/upgrade_finalizer.cc
     membership/cluster_identity.cc membership/join_decision.cc membership/member_changes.cc
     repair/copy_finder.cc repair/log_search.cc repair/repairer.cc repair/scrubber.cc
-    repair/state_merger.cc
+    repair/merge_source.cc repair/record_collector.cc repair/state_merger.cc
     membership/membership_rules.cc membership/membership_tracker.cc membership/voter_verifier.cc
     snapshot/snapshot_receiver.cc snapshot/state_recovery.cc
     status/leader_call.cc status/status_cache.cc

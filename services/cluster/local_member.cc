@@ -76,7 +76,8 @@ LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks cal
              {deps.workers, deps.log, deps.state, this, deps.metrics, deps.logger, deps.clock},
              std::move(core), recovered),
       merger_({deps.state, deps.state_storage, [this] { return Status(); },
-               callbacks_.fetch_records, &group_.log_retention(), [this] { InstallMergedState(); },
+               callbacks_.fetch_records, deps.log, &group_.log_retention(),
+               std::bind_front(&LocalMember::Compact, this), [this] { InstallMergedState(); },
                callbacks_.readers, deps.logger, deps.clock}),
       snapshot_receiver_(
           {deps.state_storage, deps.state, &group_.applier(), &group_.log_writer(), deps.peers,
@@ -338,6 +339,12 @@ void LocalMember::RebuildState(std::shared_ptr<group::State> state, absl::Status
   Resign(MonotonicTime::InfiniteFuture(), exit);
 }
 
+void LocalMember::Compact(kv::Revision revision, group::ProposeCallback done) {
+  constexpr absl::Duration kTimeout = absl::Seconds(10);
+  Propose({kv::CompactRequest{revision}, {.member = deps_.status_cache->Read(Now()).self}},
+          Now() + kTimeout, std::move(done));
+}
+
 void LocalMember::InstallMergedState() {
   const absl::Status cause =
       absl::DataLossError("the state is damaged, and a merged state will replace it");
@@ -354,7 +361,7 @@ void LocalMember::OnStateFailure(const group::State& state, absl::string_view op
                                  const absl::Status& error) {
   if (!absl::IsDataLoss(error)) return callbacks_.fatal(operation, error);
   MarkCorrupt(state, error);
-  // A merge cannot use a state that is older than the last compaction.
+  // The newer the state, the more of its records a merge can use.
   state.engine->Flush().IgnoreError();
   if (!callbacks_.readers().has_backups) return callbacks_.fatal(operation, error);
   // A backup that has begun no longer needs the state, and cannot move to another member.

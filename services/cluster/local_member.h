@@ -181,6 +181,7 @@ class LocalMember final : public Backend, private group::Host {
   void ConnectToMembers(const paxos::ConfigurationHistory& configurations);
   void RebuildState(std::shared_ptr<group::State> state, absl::Status cause);
   void InstallMergedState();
+  void Compact(kv::Revision revision, group::ProposeCallback done);
   // Returns true if this member has diverged. It must then not pass its data on.
   bool HasDiverged() const;
   void MarkCorrupt(const group::State& state, const absl::Status& cause);

@@ -158,6 +158,7 @@ absl::StatusOr<Result> CommandRunner::Handle(const CompactRequest& request) {
   if (request.revision <= state_.compact_revision) return Reject(Error::kCompacted);
   if (request.revision > state_.revision) return Reject(Error::kFutureRevision);
   state_.compact_revision = request.revision;
+  if (request.revision > state_.lost_revision) state_.lost_revision = 0;
   return MakeResult(CompactResponse());
 }
 

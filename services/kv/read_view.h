@@ -62,7 +62,8 @@ class ReadView {
   virtual ~ReadView() = default;
   virtual Slot applied() const = 0;  // The last log slot that this view reflects.
   virtual Revision revision() const = 0;
-  virtual Revision compact_revision() const = 0;
+  virtual Revision compact_revision() const = 0;  // Lost history counts as compacted.
+  virtual Revision lost_revision() const = 0;     // See State in mvcc/format.h.
   virtual ClusterVersion cluster_version() const = 0;
 
   // Executes `request`. The key-value pairs are passed to `sink` instead of being stored in the
@@ -129,8 +130,13 @@ class ReadView {
   virtual absl::StatusOr<uint64_t> ScrubValues(ScrubCursor& cursor) const = 0;
   virtual absl::StatusOr<std::string> ReadVersion(const VersionId& id, bool repair) const = 0;
 
-  // See ReadRecordPage() in read/record_pages.h.
+  // See ReadRecordPage() and UpdateMetadataPage() in read/record_pages.h.
   virtual RecordPage ReadRecords(const RecordCursor& cursor, size_t max_bytes) const = 0;
+  virtual RecordPage UpdateMetadata(const RecordCursor& cursor, RecordPage older,
+                                    size_t max_bytes) const = 0;
+  RecordCursor FirstRecord() const {
+    return {applied(), revision(), compact_revision(), lost_revision()};
+  }
 
   // Runs WalkChanges() (changes.h) up to revision(). History below compact_revision() may remain
   // readable for a while. Once that history has been dropped, this method returns kCompacted.

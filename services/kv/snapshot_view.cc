@@ -123,6 +123,11 @@ void SetDefaultRevision(Revision revision, TxnRequest& txn) {
   }
 }
 
+State WithLostHistoryCompacted(State state) {
+  if (state.lost_revision > 0) state.compact_revision = state.lost_revision;
+  return state;
+}
+
 class SnapshotView final : public ReadView {
  public:
   SnapshotView(std::shared_ptr<const storage::EngineReader> snapshot, const State* state,
@@ -136,7 +141,7 @@ class SnapshotView final : public ReadView {
         history_pin_(memory.history_pin),
         cluster_version_(memory.cluster_version),
         dropped_revision_(std::move(dropped_revision)),
-        state_(state == nullptr ? State() : *state),
+        state_(state == nullptr ? State() : WithLostHistoryCompacted(*state)),
         is_readable_(state != nullptr) {
     versions_.set_damage_handler(memory.damage_handler);
     if (!is_readable_) ToReadError(CorruptRecordError("state", kStateKey));
@@ -145,6 +150,7 @@ class SnapshotView final : public ReadView {
   Slot applied() const override { return state_.applied; }
   Revision revision() const override { return state_.revision; }
   Revision compact_revision() const override { return state_.compact_revision; }
+  Revision lost_revision() const override { return state_.lost_revision; }
   ClusterVersion cluster_version() const override { return cluster_version_; }
 
   ReadResult<RangeResponse> Range(const RangeRequest& request, ReadLimits limits,
@@ -280,6 +286,11 @@ class SnapshotView final : public ReadView {
 
   RecordPage ReadRecords(const RecordCursor& cursor, size_t max_bytes) const override {
     return is_readable_ ? ReadRecordPage(versions_, state_, cursor, max_bytes) : RecordPage();
+  }
+
+  RecordPage UpdateMetadata(const RecordCursor& cursor, RecordPage older,
+                            size_t max_bytes) const override {
+    return UpdateMetadataPage(*snapshot_, cursor, std::move(older), max_bytes);
   }
 
   ReadResult<ChangeCursor> Changes(const ChangeCursor& from, ChangeReader& reader) const override {

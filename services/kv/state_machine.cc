@@ -49,7 +49,8 @@ class MvccStateMachine final : public StateMachine {
   MvccStateMachine(storage::Engine* engine, const Options& options, State state, Buckets buckets,
                    Metadata metadata)
       : engine_(*engine),
-        dropped_revision_(std::make_shared<std::atomic<Revision>>(state.compact_revision - 1)),
+        dropped_revision_(std::make_shared<std::atomic<Revision>>(
+            state.lost_revision > 0 ? state.lost_revision : state.compact_revision - 1)),
         options_(options),
         buckets_(std::move(buckets)),
         cache_(std::make_shared<VersionCache>(options.cache_bytes)),
@@ -252,6 +253,7 @@ class MvccStateMachine final : public StateMachine {
       next_state_ = next;
     }
     writes.UpdateCache(*cache_, state.batch_number);
+    engine_.SetSlot(state.applied);
     RETURN_IF_ERROR(engine_.Write(*batch));
     if (engine_.value_log_tail().size >= options_.value_file_bytes) engine_.SealValueLogTail();
     state_ = state;
@@ -279,7 +281,7 @@ class MvccStateMachine final : public StateMachine {
     std::erase_if(history_pins_, [](const auto& entry) { return entry.second.expired(); });
     const Revision first_kept = std::min(durable_compact_revision, min_viewed_compact_revision());
     if (first_kept < 0) return absl::OkStatus();
-    dropped_revision_->store(first_kept - 1);
+    dropped_revision_->store(std::max(dropped_revision_->load(), first_kept - 1));
     // Repeat the drop even if the compaction revision is unchanged. An earlier call may have
     // skipped files that the engine was rewriting at the time.
     return engine_.DropRange(Column::kHistory, "", HistoryKey({first_kept, 0}));
@@ -359,8 +361,9 @@ absl::Status CheckHistoryEnd(const storage::Engine& engine, const State& state,
   if (it->Valid() && !DecodeHistoryKey(it->key(), &last_position, &key)) {
     return CorruptRecordError("history key", it->key());
   }
-  const bool may_be_missing =
-      state.revision == state.compact_revision || state.revision == state.last_empty_revision;
+  const bool may_be_missing = state.revision == state.compact_revision ||
+                              state.revision == state.last_empty_revision ||
+                              state.revision == state.lost_revision;
   if (last_position.revision == state.revision ||
       (may_be_missing && last_position.revision < state.revision)) {
     return absl::OkStatus();
@@ -375,6 +378,7 @@ absl::Status CheckHistoryEnd(const storage::Engine& engine, const State& state,
 absl::StatusOr<std::unique_ptr<StateMachine>> StateMachine::Open(storage::Engine* engine,
                                                                  const Options& options) {
   ASSIGN_OR_RETURN(State state, LoadState(engine));
+  engine->SetSlot(state.applied);
   RETURN_IF_ERROR(CheckHistoryEnd(*engine, state, options.tolerates_lost_history));
   ASSIGN_OR_RETURN(Buckets buckets, Buckets::Load(*engine));
   ASSIGN_OR_RETURN(Alarms alarms, Alarms::Load(*engine));

@@ -52,11 +52,13 @@ absl::Status StoreImporter::SetAuthStore(const AuthStore& auth) {
   return MaybeWriteBatch(0);
 }
 
-absl::Status StoreImporter::AddPage(const RecordPage& page) {
+absl::Status StoreImporter::AddPage(const RecordCursor& cursor, const RecordPage& page) {
+  engine_.SetSlot(cursor.applied);
   writes().Begin();
   for (const auto& [key, bytes] : page.records)
     RETURN_IF_ERROR(AddRecord(key[0], absl::ClippedSubstr(key, 1), bytes));
   if (!page.next_key.starts_with(kEndOfRecords)) return Write(State());
+  replica_state_.lost_revision = cursor.lost_revision;
   RETURN_IF_ERROR(Write(replica_state_));
   return engine_.Flush();
 }
@@ -157,6 +159,7 @@ absl::Status StoreImporter::Finish(const InitialState& initial_state) {
   const State state{.applied = initial_state.applied,
                     .revision = initial_state.revision,
                     .compact_revision = initial_state.revision};
+  engine_.SetSlot(state.applied);
   RETURN_IF_ERROR(Write(state));
   return engine_.Flush();
 }

@@ -36,10 +36,10 @@ class StoreImporter {
   explicit StoreImporter(storage::Engine* engine, ClusterVersion version = kInitialClusterVersion)
       : engine_(*engine), version_(version) {}
 
-  // Adds the next page of a state that has the importer's cluster version. The store is durable
-  // after the last page. Returns DataLoss if the records contradict each other. Must not be
+  // Adds the page at `cursor` of a state that has the importer's cluster version. The store is
+  // durable after the last page. Returns DataLoss if the records contradict each other. Must not be
   // combined with the other methods.
-  absl::Status AddPage(const RecordPage& page);
+  absl::Status AddPage(const RecordCursor& cursor, const RecordPage& page);
 
   // The versions of a key must be added in the order in which they were written, and the last one
   // wins. `sub` is the index of the change within its revision. Precondition: `kv` is not a

@@ -227,11 +227,14 @@ absl::StatusOr<cluster::RecordCopy> FetchRecords(Callee callee, const kv::Record
   out.set_compact_revision(cursor.compact_revision);
   out.set_next_key(cursor.next_key);
   out.set_accepts_lost_value(cursor.accepts_lost_value);
+  out.set_lost_revision(cursor.lost_revision);
+  out.set_scope(static_cast<int32_t>(cursor.scope));
   ASSIGN_OR_RETURN(const auto response,
                    PendingCall(callee, std::move(request))
                        .Wait(paxos::v1::Response::kCopyRecords, timeout, is_cancelled));
   const paxos::v1::CopyRecordsResponse& in = response.copy_records();
-  cluster::RecordCopy copy{{{}, in.next_key()}, Slot(in.intact_slot()), in.is_merging()};
+  cluster::RecordCopy copy{
+      {{}, in.next_key(), Slot(in.applied_slot())}, Slot(in.intact_slot()), in.is_merging()};
   for (const auto& record : in.records())
     copy.page.records.emplace_back(record.key(), record.value());
   return copy;

@@ -181,7 +181,8 @@ PeerService::Result PeerService::CopyRecords(const IncomingCall& call) const {
   ASSIGN_OR_RETURN(
       cluster::RecordCopy copy,
       options_.copy_records({Slot(in.applied_slot()), in.revision(), in.compact_revision(),
-                             in.next_key(), in.accepts_lost_value()}));
+                             in.lost_revision(), in.next_key(), in.accepts_lost_value(),
+                             static_cast<kv::RecordCursor::Scope>(in.scope())}));
   paxos::v1::Response response;
   paxos::v1::CopyRecordsResponse& out = *response.mutable_copy_records();
   for (auto& [key, value] : copy.page.records) {
@@ -190,6 +191,7 @@ PeerService::Result PeerService::CopyRecords(const IncomingCall& call) const {
     record.set_value(std::move(value));
   }
   out.set_next_key(copy.page.next_key);
+  out.set_applied_slot(copy.page.applied.value());
   out.set_intact_slot(copy.intact_slot.value());
   out.set_is_merging(copy.is_merging);
   return response;

@@ -26,7 +26,7 @@ constexpr double kMaxMessageDelayRatio = 0.25;
 constexpr absl::Duration kRepairTimeout = absl::Seconds(90);
 
 // Covers the merger's backoff, and its wait for an unreachable voter after each injected crash.
-// A lagging member may also wait a minute after the rejected snapshot of each damaged peer.
+// A lagging member may also wait a minute after the rejected snapshot of a damaged peer.
 constexpr absl::Duration kMergeTimeout = absl::Minutes(10);
 
 }  // namespace

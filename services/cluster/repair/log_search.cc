@@ -2,11 +2,9 @@
 
 #include <bit>
 #include <set>
-#include <variant>
 
 #include "absl/hash/hash.h"
 #include "common/base/bytes.h"
-#include "services/kv/command/command.h"
 
 namespace synod::cluster {
 namespace {
@@ -20,25 +18,11 @@ uint32_t ChecksumInRecord(absl::string_view record) {
   return static_cast<uint32_t>(ByteReader(record).ReadFixed<uint64_t>() >> 32);
 }
 
-// `request` is a kv::Request or a kv::Operation.
-template <class Variant>
-void VisitPuts(paxos::CommandId id, const Variant& request, PutVisitor visit) {
-  if (const auto* put = std::get_if<kv::PutRequest>(&request)) visit(id, *put);
-  if (const auto* txn = std::get_if<kv::TxnRequest>(&request)) {
-    for (const kv::Operation& operation : txn->success) VisitPuts(id, operation, visit);
-    for (const kv::Operation& operation : txn->failure) VisitPuts(id, operation, visit);
-  }
-}
-
 // Returns false if the slot is unavailable.
 bool VisitPutsInSlot(const storage::AcceptorLog& log, Slot slot, PutVisitor visit) {
-  const auto values = log.ReadValues(slot, slot, /*max_bytes=*/1);
-  if (!values.ok()) return false;
-  for (const paxos::CommandView& view : values->front().value.Commands()) {
-    if (const auto command = kv::DecodeCommand(view.payload); command.ok())
-      VisitPuts(view.id, command->request, visit);
-  }
-  return true;
+  return VisitCommands(log, slot, [&](paxos::CommandId id, const kv::Command& command) {
+    VisitOperations<kv::PutRequest>(command.request, [&](const auto& put) { visit(id, put); });
+  });
 }
 
 std::optional<std::string> ReadRecentPut(const storage::AcceptorLog& log,
@@ -58,6 +42,17 @@ std::optional<std::string> ReadRecentPut(const storage::AcceptorLog& log,
 }
 
 }  // namespace
+
+bool VisitCommands(const storage::AcceptorLog& log, Slot slot,
+                   absl::FunctionRef<void(paxos::CommandId, const kv::Command&)> visit) {
+  const auto values = log.ReadValues(slot, slot, /*max_bytes=*/1);
+  if (!values.ok()) return false;
+  for (const paxos::CommandView& view : values->front().value.Commands()) {
+    if (const auto command = kv::DecodeCommand(view.payload); command.ok())
+      visit(view.id, *command);
+  }
+  return true;
+}
 
 DamagedRecord::DamagedRecord(storage::ValueExtent address, const storage::EngineReader& reader)
     : address_(address) {

@@ -13,13 +13,29 @@
 #include <map>
 #include <optional>
 #include <string>
+#include <variant>
 
 #include "absl/functional/function_ref.h"
 #include "services/group/pipeline/applied_state.h"
+#include "services/kv/command/command.h"
 #include "services/kv/mvcc/damage.h"
 #include "services/storage/log/acceptor_log.h"
 
 namespace synod::cluster {
+
+// Visits the commands that `log` holds for `slot`. Returns false if the slot is unavailable.
+bool VisitCommands(const storage::AcceptorLog& log, Slot slot,
+                   absl::FunctionRef<void(paxos::CommandId, const kv::Command&)> visit);
+
+// Visits the operations of type T in all branches of a kv::Request or a kv::Operation.
+template <class T, class Variant>
+void VisitOperations(const Variant& request, const auto& visit) {
+  if (const auto* match = std::get_if<T>(&request)) visit(*match);
+  if (const auto* txn = std::get_if<kv::TxnRequest>(&request)) {
+    for (const kv::Operation& operation : txn->success) VisitOperations<T>(operation, visit);
+    for (const kv::Operation& operation : txn->failure) VisitOperations<T>(operation, visit);
+  }
+}
 
 // What is still readable of a record in the value log.
 class DamagedRecord {

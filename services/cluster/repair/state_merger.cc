@@ -2,9 +2,9 @@
 
 #include <algorithm>
 
-#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
+#include "services/cluster/repair/log_search.h"
 #include "services/paxos/configuration.h"
 
 namespace synod::cluster {
@@ -18,32 +18,43 @@ constexpr absl::Duration kMinMergeBackoff = absl::Seconds(4);
 constexpr absl::Duration kMaxMergeBackoff = absl::Minutes(5);
 constexpr int kMergePauseFactor = 10;  // The backoff is at least this multiple of the duration.
 
-constexpr size_t kMergePageBytes = 512 << 10;
-constexpr absl::Duration kMergePageTimeout = absl::Seconds(20);
-constexpr absl::Duration kViewPinTime = absl::Seconds(30);
+// Dropping history is irreversible, so transient errors and absent voters get more time.
+constexpr absl::Duration kHistoryRetryTime = absl::Seconds(10);
+constexpr absl::Duration kAbsentVoterHistoryDelay = absl::Minutes(5);
+constexpr kv::Revision kGapGrowthDivisor = 8;  // Each step skips this fraction of the gap so far.
 
-std::string DescribeNextRecord(const kv::RecordCursor& cursor) {
-  absl::string_view key = absl::ClippedSubstr(cursor.next_key, 1, /*n=*/256);
-  if (cursor.next_key[0] == kv::kMetaSection)
-    return absl::StrCat("the metadata of slot ", cursor.applied.value());
-  if (cursor.next_key[0] == kv::kKeySection)
-    return absl::StrCat("the keys from \"", absl::CHexEscape(key), "\" on");
-  kv::Position position{std::max<kv::Revision>(cursor.compact_revision, 1)};
-  kv::DecodeHistoryKey(key, &position, &key);
-  return absl::StrCat("the history from revision ", position.revision, " on");
+// Fails if a state without its lost history could not apply the rest of the log.
+absl::Status CheckLogNeedsNoLostHistory(const storage::AcceptorLog& log,
+                                        const kv::RecordCursor& cursor) {
+  bool needs_history = false;
+  const auto check = [&](paxos::CommandId, const kv::Command& command) {
+    const auto& hints = command.header.compare_hints;
+    needs_history |= hints && hints->revision < cursor.lost_revision;
+  };
+  for (Slot slot = cursor.applied.next(); VisitCommands(log, slot, check); slot = slot.next()) {
+    if (needs_history) {
+      return absl::DataLossError(absl::StrCat("a comparison in slot ", slot.value(),
+                                              " needs history that no reachable member can read"));
+    }
+  }
+  return absl::OkStatus();
 }
 
 }  // namespace
 
 absl::Duration StateMerger::RunOnce() {
   const MonotonicTime now = deps_.clock->Monotonic();
-  if (absl::MutexLock lock(&mutex_);
-      now >= pinned_until_ || pinned_state_.lock() != deps_.state->Get())
-    pinned_view_.reset();
+  source_.Tick(deps_.status().damage.is_state_damaged);
+  CompactLostHistory();
   absl::Status status;
   if (now >= next_poll_time_) {
     const Need need = PollPeers();
     next_poll_time_ = deps_.clock->Monotonic() + kMergePollInterval;
+    if (need != Need::kUnlessPeerReturns) {
+      voter_absent_since_.reset();
+    } else if (!voter_absent_since_) {
+      voter_absent_since_ = now;
+    }
     if (need == Need::kNone) {
       if (merge_) deps_.logger->Info("canceled the merge, which is no longer needed");
       Abandon();
@@ -65,7 +76,7 @@ absl::Duration StateMerger::RunOnce() {
     deps_.logger->Error("cannot merge the damaged states; will retry")
         .With("error", status.message());
   }
-  return merge_ && !merge_->drain ? absl::ZeroDuration() : kMergePollInterval / 2;
+  return merge_ && !merge_->is_waiting() ? absl::ZeroDuration() : kMergePollInterval / 2;
 }
 
 StateMerger::Need StateMerger::PollPeers() {
@@ -93,7 +104,7 @@ StateMerger::Need StateMerger::PollPeers() {
       continue;
     }
     // An intact voter helps only if it can catch up without a snapshot from this member.
-    if (is_voter && peer->intact_slot && peer->intact_slot >= deps_.log->truncated_through())
+    if (is_voter && peer->intact_slot && peer->intact_slot >= deps_.retention->truncated_through())
       return Need::kNone;
     if (peer->is_merging && (!merge_ || id < status.self)) return Need::kNone;
     sources_.push_back(id);
@@ -105,38 +116,66 @@ absl::Status StateMerger::Begin() {
   start_time_ = deps_.clock->Monotonic();
   next_poll_time_ = start_time_;  // Makes the peers pin their views.
   is_merging_ = true;
-  std::shared_ptr<const kv::ReadView> view = deps_.state->NewestView();
+  const std::shared_ptr<const kv::ReadView> view = deps_.state->NewestView();
   RETURN_IF_ERROR(HoldLog(view->applied()));
-  RETURN_IF_ERROR(storage::RemoveDirectory(deps_.storage.env, temporary_dir()));
-  ASSIGN_OR_RETURN(auto result, deps_.storage.store->Open(temporary_dir()));
   deps_.logger->Warn("no voter is known to have an intact state; merging the damaged states")
       .With("slot", view->applied());
-  merge_.reset(new Merge{std::move(view), std::move(result)});
-  return absl::OkStatus();
+  return StartCopy(view, view->FirstRecord());
 }
 
-kv::RecordPage StateMerger::ReadPage(const kv::RecordCursor& cursor) const {
-  kv::RecordPage page = merge_->view->ReadRecords(cursor, kMergePageBytes);
-  for (const NodeId peer : sources_) {
-    if (page.next_key > cursor.next_key) break;
-    page = deps_.fetch_records(peer, cursor, kMergePageTimeout).value_or(RecordCopy()).page;
-  }
-  return page;
+absl::Status StateMerger::StartCopy(std::shared_ptr<const kv::ReadView> view,
+                                    kv::RecordCursor cursor) {
+  merge_.reset();
+  if (cursor.lost_revision > 0) RETURN_IF_ERROR(CheckLogNeedsNoLostHistory(*deps_.log, cursor));
+  RETURN_IF_ERROR(storage::RemoveDirectory(deps_.storage.env, temporary_dir()));
+  ASSIGN_OR_RETURN(auto result, deps_.storage.store->Open(temporary_dir()));
+  RecordCollector collector(view, deps_.log, &sources_, deps_.fetch_records);
+  merge_.reset(
+      new Merge{std::move(view), std::move(cursor), std::move(collector), std::move(result)});
+  return absl::OkStatus();
 }
 
 absl::Status StateMerger::CopyPage() {
   if (!deps_.storage.store->HasSpareSpace())
     return absl::ResourceExhaustedError("the disk has no room for a second state");
   kv::RecordCursor& cursor = merge_->cursor;
-  kv::RecordPage page;
-  for (const bool accepts_lost_value : {false, true}) {
-    cursor.accepts_lost_value = accepts_lost_value;
-    if (page.next_key <= cursor.next_key) page = ReadPage(cursor);
+  const absl::StatusOr<kv::RecordPage> page = merge_->collector.Read(cursor);
+  if (absl::IsDataLoss(page.status()) && MayDropHistory()) {
+    SkipHistory();
+    return absl::OkStatus();
   }
-  if (page.next_key <= cursor.next_key)
-    return absl::DataLossError("no reachable member can read " + DescribeNextRecord(cursor));
-  cursor.next_key = page.next_key;
-  return merge_->importer.AddPage(page);
+  RETURN_IF_ERROR(page.status());
+  if (!merge_->has_skipped_history) RETURN_IF_ERROR(merge_->importer.AddPage(cursor, *page));
+  merge_->gap.reset();
+  cursor.next_key = page->next_key;
+  if (!merge_->has_skipped_history || !cursor.is_done()) return absl::OkStatus();
+  deps_.logger->Error("no member has the whole history; the merge will compact it")
+      .With("revision", cursor.lost_revision);
+  cursor.next_key = {kv::kMetaSection};
+  return StartCopy(merge_->view, cursor);
+}
+
+bool StateMerger::MayDropHistory() const {
+  return merge_->cursor.next_key[0] == kv::kChangeSection &&
+         kv::RulesOf(merge_->view->cluster_version()).may_drop_history() &&
+         (!voter_absent_since_ ||
+          deps_.clock->Monotonic() - *voter_absent_since_ >= kAbsentVoterHistoryDelay);
+}
+
+void StateMerger::SkipHistory() {
+  kv::RecordCursor& cursor = merge_->cursor;
+  const kv::Revision revision = cursor.next_change().revision;
+  const MonotonicTime now = deps_.clock->Monotonic();
+  // A rebuild from the log restores the history, so wait as long as it advances.
+  const Slot replayed_slot =
+      deps_.state->quarantined() != nullptr ? deps_.state->View()->applied() : Slot();
+  std::optional<Gap>& gap = merge_->gap;
+  if (!gap || gap->replayed_slot != replayed_slot) gap = {revision, now, replayed_slot};
+  merge_->has_skipped_history |= now - gap->start_time >= kHistoryRetryTime;
+  if (!merge_->has_skipped_history) return;
+  cursor.DropHistory(
+      std::min(cursor.revision, revision + (revision - gap->first_revision) / kGapGrowthDivisor));
+  cursor.next_key = {kv::kChangeSection};
 }
 
 absl::Status StateMerger::VerifyStep() {
@@ -166,8 +205,8 @@ absl::Status StateMerger::Finish() {
 }
 
 absl::Status StateMerger::HoldLog(Slot applied) {
-  deps_.log->Hold(deps_.status().self, applied.next(), deps_.clock->Monotonic());
-  if (applied && applied >= deps_.log->truncated_through()) return absl::OkStatus();
+  deps_.retention->Hold(deps_.status().self, applied.next(), deps_.clock->Monotonic());
+  if (applied && applied >= deps_.retention->truncated_through()) return absl::OkStatus();
   return absl::DataLossError(
       absl::StrCat("the log does not continue the state of slot ", applied.value()));
 }
@@ -175,30 +214,25 @@ absl::Status StateMerger::HoldLog(Slot applied) {
 void StateMerger::Abandon() {
   if (!is_merging_.exchange(false)) return;
   merge_.reset();
-  deps_.log->Hold(deps_.status().self, Slot(), deps_.clock->Monotonic());
+  deps_.retention->Hold(deps_.status().self, Slot(), deps_.clock->Monotonic());
   storage::RemoveDirectory(deps_.storage.env, temporary_dir()).IgnoreError();
+}
+
+// Makes the compaction revision, and thus the hash, equal on all members.
+void StateMerger::CompactLostHistory() {
+  const kv::Revision revision = deps_.state->View()->lost_revision();
+  if (revision == 0 || proposed_compaction_.exchange(revision) == revision) return;
+  deps_.compact(revision, [this](const group::ProposeOutcome& outcome) {
+    if (outcome.failure != group::Failure::kNone || outcome.result.error == kv::Error::kCorrupt)
+      proposed_compaction_ = 0;
+  });
 }
 
 RecordCopy StateMerger::Serve(const kv::RecordCursor& cursor) {
   RecordCopy copy{.is_merging = is_merging_};
   if (!deps_.status().damage.is_state_damaged && deps_.state->quarantined() == nullptr)
     copy.intact_slot = deps_.state->View()->applied();
-  if (!cursor.applied) return copy;
-  const std::shared_ptr<group::State> state = deps_.state->Get();
-  const std::shared_ptr<const kv::ReadView> newest_view = deps_.state->NewestView();
-  std::shared_ptr<const kv::ReadView> view;
-  {
-    absl::MutexLock lock(&mutex_);
-    if (std::exchange(pinned_for_, cursor.applied) != cursor.applied || pinned_view_ == nullptr) {
-      pinned_view_ = newest_view;
-      pinned_state_ = state;
-    }
-    pinned_until_ = deps_.clock->Monotonic() + kViewPinTime;
-    view = pinned_view_;
-  }
-  copy.page = view->ReadRecords(cursor, kMergePageBytes);
-  if (copy.page.next_key <= cursor.next_key)
-    copy.page = newest_view->ReadRecords(cursor, kMergePageBytes);
+  if (cursor.applied) copy.page = source_.Read(cursor);
   return copy;
 }
 

@@ -2,6 +2,9 @@
 // snapshot. The result equals this member's own state, so its log continues it. The next startup
 // installs the result, and the other members then rebuild their states in the usual way.
 //
+// If no member has a part of the history, the result omits the history through that part. Clients
+// see it as compacted, and a member with such a state proposes the matching compaction.
+//
 // A merge modifies no existing state. Members take turns, because one may succeed where another
 // cannot.
 //
@@ -17,12 +20,14 @@
 #include <utility>
 #include <vector>
 
-#include "absl/synchronization/mutex.h"
 #include "common/base/clock.h"
 #include "common/log/logger.h"
+#include "services/cluster/interface/backend.h"
 #include "services/cluster/interface/node_status.h"
 #include "services/cluster/interface/value_copy.h"
 #include "services/cluster/repair/drain.h"
+#include "services/cluster/repair/merge_source.h"
+#include "services/cluster/repair/record_collector.h"
 #include "services/cluster/repair/scrubber.h"
 #include "services/cluster/snapshot/state_store.h"
 #include "services/group/pipeline/log_retention.h"
@@ -38,7 +43,9 @@ class StateMerger {
     StateStorage storage;
     std::function<NodeStatus()> status;  // Must supply `self`, `leader`, `members` and `damage`.
     RecordFetcher fetch_records;
-    group::LogRetention* log;
+    const storage::AcceptorLog* log;
+    group::LogRetention* retention;
+    std::function<void(kv::Revision, group::ProposeCallback)> compact;
     std::function<void()> on_merged;  // Must restart the member.
     std::function<Readers()> readers;
     Logger* logger;
@@ -56,44 +63,54 @@ class StateMerger {
   RecordCopy Serve(const kv::RecordCursor& cursor);
 
  private:
+  // A part of the history that no member can read.
+  struct Gap {
+    kv::Revision first_revision;
+    MonotonicTime start_time;
+    Slot replayed_slot;  // The progress of a rebuild from the log.
+  };
   struct Merge {
     std::shared_ptr<const kv::ReadView> view;
+    kv::RecordCursor cursor;
+    RecordCollector collector;
     std::shared_ptr<group::State> result;
-    kv::RecordCursor cursor{view->applied(), view->revision(), view->compact_revision()};
+    std::optional<Gap> gap{};  // Set while the cursor is in a gap.
+    // Once set, the merge only searches for the last gap. It then starts again after that gap.
+    bool has_skipped_history = false;
     std::optional<ScrubPass> verification{};
     std::optional<Drain> drain{};  // Set after the verification.
     kv::StoreImporter importer{result->engine.get(), view->cluster_version()};
+
+    bool is_waiting() const { return drain || (gap && !has_skipped_history); }
   };
   enum class Need { kNone, kUnlessPeerReturns, kNow };
 
   // Also updates `sources_`.
   Need PollPeers();
   absl::Status Begin();
-  kv::RecordPage ReadPage(const kv::RecordCursor& cursor) const;
+  absl::Status StartCopy(std::shared_ptr<const kv::ReadView> view, kv::RecordCursor cursor);
   absl::Status CopyPage();
+  bool MayDropHistory() const;
+  void SkipHistory();
   absl::Status VerifyStep();
   absl::Status Finish();
   // Keeps the slots after `applied` in the log for a while. Fails if they are gone.
   absl::Status HoldLog(Slot applied);
   void Abandon();
+  void CompactLostHistory();
   std::string temporary_dir() const { return deps_.storage.merged_dir + ".tmp"; }
 
   const Deps deps_;
   MonotonicTime next_poll_time_ = MonotonicTime::InfinitePast();
   std::optional<MonotonicTime> needed_since_;
+  std::optional<MonotonicTime> voter_absent_since_;
   MonotonicTime start_time_;
   absl::Duration backoff_;
   std::vector<NodeId> sources_;
   std::unique_ptr<Merge> merge_;
-  std::atomic<bool> is_merging_{false};  // Stays set after a success.
-
-  // The view that a peer's merge reads. A compaction could remove its records from newer views.
-  absl::Mutex mutex_;
-  std::shared_ptr<const kv::ReadView> pinned_view_ ABSL_GUARDED_BY(mutex_);
-  // The active state when the view was pinned. A snapshot that replaces it waits for its views.
-  std::weak_ptr<group::State> pinned_state_ ABSL_GUARDED_BY(mutex_);
-  Slot pinned_for_ ABSL_GUARDED_BY(mutex_);
-  MonotonicTime pinned_until_ ABSL_GUARDED_BY(mutex_);
+  std::atomic<bool> is_merging_{false};               // Stays set after a success.
+  std::atomic<kv::Revision> proposed_compaction_{0};  // Reset if the proposal fails.
+  MergeSource source_{deps_.state, deps_.clock};
 };
 
 }  // namespace synod::cluster

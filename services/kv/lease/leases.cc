@@ -48,19 +48,6 @@ Lease ToLease(const LeaseRecord& record, int64_t time_ms) {
   return lease;
 }
 
-// Advances `span.lower` past the buckets (key ranges; see mvcc/buckets.h) that have no live key.
-// Returns false if no bucket in the span has a live key.
-bool SkipDeadBuckets(const Buckets& buckets, Span& span) {
-  std::optional<std::string> lower;
-  buckets.Visit(span.lower, span.upper, /*skip_dead_buckets=*/true,
-                [&](const Buckets::Segment& segment) {
-                  lower.emplace(segment.lower);
-                  return false;
-                });
-  if (lower.has_value()) span.lower = *std::move(lower);
-  return lower.has_value();  // NOLINT(bugprone-use-after-move): only the string was moved.
-}
-
 // Visits the live keys of `lease` in `span` until `visit` returns false.
 absl::Status WalkLeaseIndex(const Versions& versions, const LeaseRecord& lease, Span span,
                             absl::FunctionRef<bool(absl::string_view key)> visit) {
@@ -86,7 +73,7 @@ absl::Status WalkLeaseIndex(const Versions& versions, const LeaseRecord& lease, 
     };
     const std::string begin = LeaseIndexKey(lease.id, lease.grant_id, span.lower);
     RETURN_IF_ERROR(versions.WalkMeta(begin, end, visit_record));
-    if (record_count <= kIndexRecordsPerSeek || !SkipDeadBuckets(buckets, span))
+    if (record_count <= kIndexRecordsPerSeek || !buckets.SkipDeadBuckets(span))
       return corruption_status;
   }
   return absl::OkStatus();

@@ -1,6 +1,7 @@
 #include "services/kv/mvcc/buckets.h"
 
 #include <algorithm>
+#include <optional>
 #include <utility>
 
 #include "common/base/status_macros.h"
@@ -151,6 +152,17 @@ void Buckets::Visit(absl::string_view lower, absl::string_view upper, bool skip_
     segment.upper = upper.empty() || (!end.empty() && end < upper) ? end : upper;
   }
   if (has_segment) visit(segment);
+}
+
+bool Buckets::SkipDeadBuckets(Span& span) const {
+  std::optional<std::string> lower;
+  Visit(span.lower, span.upper, /*skip_dead_buckets=*/true, [&](const Segment& segment) {
+    lower.emplace(segment.lower);
+    return false;
+  });
+  if (!lower) return false;
+  span.lower = *std::move(lower);
+  return true;
 }
 
 Buckets::CoveredRange Buckets::FindCoveredRange(absl::string_view lower,

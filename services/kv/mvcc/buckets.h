@@ -66,6 +66,10 @@ class Buckets {
   void Visit(absl::string_view lower, absl::string_view upper, bool skip_dead_buckets,
              absl::FunctionRef<bool(const Segment&)> visit) const;
 
+  // Advances `span.lower` past the buckets that have no live key. Returns false if no bucket in the
+  // span has a live key.
+  bool SkipDeadBuckets(Span& span) const;
+
   // The buckets that are fully contained in a range, and the number of live keys in them. If there
   // is no such bucket, `lower` equals `upper`.
   struct CoveredRange {

@@ -330,6 +330,7 @@ std::string EncodeState(const State& state) {
   AppendNumber(out, state.revision);
   AppendNumber(out, state.compact_revision);
   AppendNumber(out, state.last_empty_revision);
+  if (state.lost_revision > 0) AppendNumber(out, state.lost_revision);
   return out;
 }
 
@@ -340,6 +341,7 @@ bool DecodeState(absl::string_view bytes, State* state) {
   state->revision = ReadNumber(reader);
   state->compact_revision = ReadNumber(reader);
   state->last_empty_revision = ReadNumber(reader);
+  state->lost_revision = reader.done() ? 0 : ReadNumber(reader);
   return reader.done();
 }
 

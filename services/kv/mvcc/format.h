@@ -205,6 +205,9 @@ struct State {
   Revision revision = 1;
   Revision compact_revision = -1;    // -1 before the first compaction
   Revision last_empty_revision = 0;  // newest revision that changed no key (dedup/table.h)
+  // If nonzero, a merge has dropped the history through this revision. Replicas may differ in this
+  // field, so it affects no write. Requires ClusterVersionRules::may_drop_history().
+  Revision lost_revision = 0;
   // Not encoded in the state record, because the format record determines it.
   ClusterVersion cluster_version = kInitialClusterVersion;
 };

@@ -45,6 +45,7 @@ class Mutation {
   // Returns the current revision, including this command's changes. Later operations of the command
   // read at this revision. It is also the revision in the response header.
   Revision revision() const { return bounds_.revision + (change_count_ > 0 ? 1 : 0); }
+  Revision lost_revision() const { return bounds_.lost_revision; }
 
   // Returns a read that later gives the result that `request` has at this point of the command.
   DeferredRead Defer(RangeRequest request) const;

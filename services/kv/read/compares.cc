@@ -90,6 +90,9 @@ void CompareEvaluator::UseValueChecks(const ValueChecks& checks,
 absl::Status CompareEvaluator::UseHints(const CompareHints& hints, RevisionBounds bounds) {
   if (hints.revision < bounds.compact_revision || hints.revision > bounds.revision)
     return absl::OkStatus();
+  // The charges decide whether the command exceeds its allowance.
+  if (hints.revision < bounds.lost_revision)
+    return absl::DataLossError("a logged comparison needs history that has been lost");
   RequestBudget memory(budget_.rules(), budget_.rules().max_result_bytes,
                        RequestBudget::kUnlimitedKeys);
   RETURN_IF_ERROR(versions_.WalkHistory(

@@ -1,6 +1,8 @@
 #include "services/kv/read/record_pages.h"
 
 #include <algorithm>
+#include <map>
+#include <optional>
 
 #include "services/kv/mvcc/versions.h"
 
@@ -20,16 +22,19 @@ class RecordPageReader {
         (section_ == kChangeSection && ReadChanges(from))) {
       page_.next_key = {static_cast<char>(section_ + 1)};
     }
+    page_.applied = state_.applied;
     return std::move(page_);
   }
 
  private:
   using Kind = HistoryRecord::Kind;
+  using Scope = RecordCursor::Scope;
 
   // These methods return true if they have reached the end of their section.
 
   bool ReadMeta(absl::string_view from) {
-    if (state_.applied != cursor_.applied) return false;
+    if (state_.applied > cursor_.applied) return false;
+    if (state_.applied < cursor_.applied && cursor_.scope != Scope::kUnprovenPage) return false;
     const auto add = [this](absl::string_view key, absl::string_view bytes) {
       return Add(key, std::string(bytes));
     };
@@ -41,23 +46,34 @@ class RecordPageReader {
 
   bool ReadKeys(absl::string_view from) {
     if (cursor_.compact_revision <= 0) return true;
-    if (last_revision_ < std::max(cursor_.compact_revision, state_.compact_revision)) return false;
-    return WalkKeys({std::string(from), {}}, ReadBoundAfter(last_revision_), /*key_prefix=*/"",
-                    [this](absl::string_view key, Version version) {
-                      if (version.mod_revision() > cursor_.compact_revision) return true;
-                      return Inline(key, version, old_values_) &&
-                             Add(key, EncodeNewest({version, {}}));
-                    });
+    const bool is_stale =
+        last_revision_ < cursor_.compact_revision && cursor_.scope != Scope::kUnprovenPage;
+    if (is_stale || last_revision_ < state_.compact_revision) return false;
+    Span span{std::string(from), {}};
+    if (state_.revision == last_revision_ && !versions_.buckets().SkipDeadBuckets(span))
+      return true;
+    page_.next_key = section_ + span.lower;
+    const auto add = [this](absl::string_view key, Version version) {
+      if (version.mod_revision() > cursor_.compact_revision) return true;
+      return Inline(key, version, old_values_) && Add(key, EncodeNewest({version, {}}));
+    };
+    const ReadBound bound = ReadBoundAfter(last_revision_);
+    if (cursor_.scope != Scope::kOneKey) return WalkKeys(span, bound, /*key_prefix=*/"", add);
+    if (span.lower == from &&
+        Check(WalkLiveKeys(versions_, {from, {}}, {.read_bound = bound}, add)))
+      Pass(from);
+    return false;
   }
 
   bool ReadChanges(absl::string_view from) {
-    Position start{std::max<Revision>(cursor_.compact_revision, 1), 0};
+    Position start = cursor_.next_change();
     absl::string_view start_key;
     if (!from.empty() && !DecodeHistoryKey(from, &start, &start_key)) return false;
+    if (start.revision > cursor_.revision) return true;
     const Position end = ReadBoundAfter(last_revision_);
     const bool is_compacted =
         state_.compact_revision > std::max(cursor_.compact_revision, start.revision - 1);
-    if (start >= end || is_compacted) return false;
+    if (start >= end || is_compacted || start.revision <= state_.lost_revision) return false;
     const auto add = [&](Position position, absl::string_view key, const HistoryRecord& record) {
       if (!AddChanges(position, key, record, position == start ? start_key : "")) return false;
       // Only deletes share a position, so the next replica does not have to read a put again.
@@ -177,9 +193,53 @@ class RecordPageReader {
 
 }  // namespace
 
+Position RecordCursor::next_change() const {
+  Position position;
+  absl::string_view key;
+  if (DecodeHistoryKey(absl::ClippedSubstr(next_key, 1), &position, &key)) return position;
+  return {std::max(compact_revision, lost_revision + 1), 0};
+}
+
 RecordPage ReadRecordPage(const Versions& versions, const State& state, const RecordCursor& cursor,
                           size_t max_bytes) {
   return RecordPageReader(versions, state, cursor, max_bytes).Run();
+}
+
+RecordPage UpdateMetadataPage(const storage::EngineReader& reader, const RecordCursor& cursor,
+                              RecordPage older, size_t max_bytes) {
+  RecordPage page{.records = {}, .next_key = older.next_key, .applied = cursor.applied};
+  // The old record of each key that may exist, unless the key may have been put since.
+  std::map<std::string, std::optional<std::string>> candidates;
+  for (auto& [key, bytes] : older.records) candidates[key] = std::move(bytes);
+  size_t added_bytes = 0;
+  for (const Span& whole : PrimaryMetaSpans()) {
+    const Span span = Intersect(whole, {cursor.next_key.substr(1), page.next_key.substr(1)});
+    if (span.empty()) continue;
+    std::string next_key = char{kMetaSection} + span.lower;
+    const auto it =
+        reader.NewIteratorAfter(older.applied, storage::Column::kMeta, span.lower, span.upper);
+    for (it->SeekToFirst(); it->Valid() && added_bytes <= max_bytes; it->Next()) {
+      next_key = char{kMetaSection} + std::string(it->key());
+      candidates[next_key].reset();
+      next_key.push_back('\0');
+      added_bytes += next_key.size() + it->value().size();
+    }
+    if (it->Valid() || !it->status().ok()) page.next_key = next_key;
+  }
+  for (auto& [key, old_bytes] : candidates) {
+    if (key >= page.next_key) break;
+    std::string bytes;
+    const absl::StatusOr<bool> found = reader.Get(storage::Column::kMeta, key.substr(1), &bytes);
+    if (found.ok()) {
+      if (*found) page.records.emplace_back(key, std::move(bytes));
+    } else if (old_bytes && absl::IsDataLoss(found.status())) {
+      // The newer files are readable, so the lookup would have stopped at a delete.
+      page.records.emplace_back(key, *std::move(old_bytes));
+    } else {
+      page.next_key = key;
+    }
+  }
+  return page;
 }
 
 }  // namespace synod::kv

@@ -24,6 +24,7 @@
 
 #include "common/base/ids.h"
 #include "services/kv/mvcc/format.h"
+#include "services/storage/engine/engine.h"
 
 namespace synod::kv {
 
@@ -33,25 +34,44 @@ enum RecordSection : char { kMetaSection = '1', kKeySection, kChangeSection, kEn
 
 // A point in the records of the state that has the given slot and revisions.
 struct RecordCursor {
+  enum class Scope {
+    kPage,
+    kOneKey,  // Looks up one key of the key section, which avoids the tables with older versions.
+    kUnprovenPage,  // Also accepts the keys and metadata of any older state.
+  };
+
   Slot applied;
   Revision revision = 0;
   Revision compact_revision = 0;
+  Revision lost_revision = 0;  // Zero, or `compact_revision` if its changes are omitted too.
   std::string next_key = {kMetaSection};
   // Lets the first record have a damaged value. Its version then keeps its address, for the size.
   bool accepts_lost_value = false;
+  Scope scope = Scope::kPage;
 
   bool is_done() const { return next_key.starts_with(kEndOfRecords); }
+  // Returns the position of the next record of the change section.
+  Position next_change() const;
+  // Omits the history through `last_revision`. The records that have been read become invalid.
+  void DropHistory(Revision last_revision) { compact_revision = lost_revision = last_revision; }
 };
 
 struct RecordPage {
   std::vector<std::pair<std::string, std::string>> records;  // Sorted by key.
   std::string next_key;  // Not greater than the cursor's if the replica cannot contribute.
+  Slot applied{};        // The slot of the replica that supplied the page.
 };
 
 // Returns about `max_bytes` of records. `versions` is at `state`, which may be before or after the
 // state of `cursor`. The page ends before the first record that is damaged or that `state` lacks.
 RecordPage ReadRecordPage(const Versions& versions, const State& state, const RecordCursor& cursor,
                           size_t max_bytes);
+
+// Updates `older`, a page of metadata at `cursor` from an earlier slot, to the state of `reader`.
+// This succeeds despite damage in the files that `reader` had already written at that slot. Adds
+// about `max_bytes` at most, and ends the page before a record that is uncertain.
+RecordPage UpdateMetadataPage(const storage::EngineReader& reader, const RecordCursor& cursor,
+                              RecordPage older, size_t max_bytes);
 
 }  // namespace synod::kv
 

@@ -2,6 +2,7 @@
 #include <csignal>
 #include <filesystem>
 #include <fstream>
+#include <functional>
 #include <map>
 #include <optional>
 #include <string>
@@ -14,6 +15,7 @@
 #include "tests/e2e/support/client.h"
 #include "tests/e2e/support/cluster.h"
 #include "tests/e2e/support/random_damage.h"
+#include "tests/e2e/support/write_load.h"
 #include "tests/support/await.h"
 
 namespace synod::e2e {
@@ -36,7 +38,7 @@ class StateMergeTest : public ::testing::Test {
     cluster_.emplace(ClusterOptions{.node_flags = {"--scrub-interval=1s"},
                                     .backup = source.SaveBackup(),
                                     .security = security,
-                                    .relay_peers = delay_peers});
+                                    .relay_peers = true});
     Write(*cluster_, /*stride=*/10);
     ASSERT_TRUE(cluster_->AwaitEqualRevisions(kTimeout));
     for (const int node : cluster_->members()) {
@@ -64,12 +66,12 @@ class StateMergeTest : public ::testing::Test {
   }
 
   // Overwrites every table of a column family from one percentage of its size to another.
-  void Destroy(int node, const std::string& column, size_t from, size_t to) {
+  void Destroy(int node, const std::string& column, size_t from, size_t to, size_t min_bytes = 0) {
     int count = 0;
     for (const auto& entry : fs::directory_iterator(cluster_->data_dir(node) + "/state")) {
       if (entry.path().extension() != ".sst") continue;
       const std::string contents = testing::ReadFile(entry.path());
-      if (!absl::StrContains(contents, "name" + column)) continue;
+      if (!absl::StrContains(contents, "name" + column) || contents.size() < min_bytes) continue;
       fs::remove(fs::path(entry.path()).replace_extension(".parity"));
       std::fstream file(entry.path());
       file.seekp(static_cast<std::streamoff>(contents.size() * from / 100));
@@ -107,6 +109,35 @@ class StateMergeTest : public ::testing::Test {
     std::map<std::string, std::string> stored;
     for (const auto& kv : response.kvs()) stored[kv.key()] = kv.value();
     for (const auto& [key, value] : values_) ASSERT_EQ(stored[key], value) << key;
+  }
+
+  int64_t Revision() {
+    pb::RangeResponse response;
+    EXPECT_TRUE(
+        Client(cluster_->endpoint()).Get("large", Read::kLinearizable, kTimeout, &response).ok());
+    return response.header().revision();
+  }
+
+  grpc::Status ReadAt(int64_t revision) {
+    pb::TxnRequest request;
+    pb::RangeRequest& range = *request.add_success()->mutable_request_range();
+    range.set_key(KeyAt(0));
+    range.set_revision(revision);
+    return Client(cluster_->endpoint()).Txn(request, kTimeout, nullptr);
+  }
+
+  // Stops all members after node 1 has missed a compaction. The writes of `change` are in a table
+  // of their own.
+  void StopWithLaggingMember(const std::function<void(Client&)>& change) {
+    cluster_->KillNode(1);
+    Client client(cluster_->endpoint());
+    change(client);
+    ASSERT_TRUE(client.Compact(Revision(), kTimeout).ok());
+    for (const int node : {2, 3})
+      ASSERT_TRUE(Client(cluster_->endpoint(node))
+                      .Get("large", Read::kLinearizable, kTimeout, nullptr)
+                      .ok());
+    cluster_->StopNodes();
   }
 
   const std::string large_value_ = std::string(1000, 'v');
@@ -149,6 +180,62 @@ TEST_F(StateMergeTest, LostValueCostsOnlyThatValue) {
   EXPECT_EQ(client.Get("large", Read::kLinearizable, kTimeout, nullptr).error_code(),
             grpc::StatusCode::DATA_LOSS);
   EXPECT_TRUE(client.List("key/", Read::kLinearizable, kTimeout, nullptr).ok());
+}
+
+TEST_F(StateMergeTest, HistoryThatEveryMemberHasLostIsCompacted) {
+  Start(kTlsAndExpiringTokens);
+  const int64_t revision = Revision();
+  for (const int node : cluster_->members()) cluster_->KillNode(node);
+  for (const int node : cluster_->members()) Destroy(node, "history", 0, 100);
+  ASSERT_NO_FATAL_FAILURE(ExpectRepair());
+  EXPECT_THAT(ReadAt(revision - 1).error_message(), HasSubstr("compacted"));
+  EXPECT_TRUE(ReadAt(revision).ok());
+}
+
+TEST_F(StateMergeTest, HistoryAfterLastGapIsKept) {
+  Start(kPlain);
+  const int64_t revision = Revision();
+  for (const int node : cluster_->members()) Destroy(node, "history", 10, 30);
+  ASSERT_NO_FATAL_FAILURE(ExpectRepair());
+  EXPECT_TRUE(ReadAt(revision - 2).ok());
+}
+
+// Node 1 can neither catch up nor merge its own state.
+TEST_F(StateMergeTest, MemberThatMissedCompactionSuppliesUnchangedKeys) {
+  Start(kPlain);
+  const int index = kKeys * 45 / 100;
+  StopWithLaggingMember([&](Client& client) {
+    for (const std::string& key : {KeyAt(index), KeyAt(index) + "/new"})
+      EXPECT_TRUE(client.Put(key, values_[key] = "changed", kTimeout).ok());
+    pb::TxnRequest deletion;
+    deletion.add_success()->mutable_request_delete_range()->set_key(KeyAt(index + 1));
+    EXPECT_TRUE(client.Txn(deletion, kTimeout, nullptr).ok());
+    values_[KeyAt(index + 1)] = "";
+  });
+  Destroy(1, "history", 0, 100);
+  Destroy(1, "current", 5, 20);
+  for (const int node : {2, 3}) Destroy(node, "current", 30, 60, /*min_bytes=*/100'000);
+  ExpectRepair();
+}
+
+TEST_F(StateMergeTest, MetadataIsMergedUnderLoad) {
+  Start(kPlain, /*delay_peers=*/false);
+  Client client(cluster_->endpoint());
+  for (int i = 0; i < 6000; ++i) {
+    const auto id = static_cast<int64_t>(1 + random_.Below(uint64_t{1} << 62));
+    ASSERT_TRUE(client.LeaseGrant(id, /*ttl=*/3600, kTimeout).ok());
+  }
+  for (const int node : cluster_->members()) {
+    ASSERT_TRUE(Client(cluster_->endpoint(node)).Defragment(kTimeout).ok());
+    cluster_->peer_relay(node).SetDelay(absl::Milliseconds(10));
+  }
+  WriteLoad load(cluster_->endpoint(), /*writers=*/8);
+  Destroy(1, "default", 20, 25, /*min_bytes=*/50'000);
+  Destroy(2, "default", 40, 45, /*min_bytes=*/50'000);
+  Destroy(3, "default", 60, 65, /*min_bytes=*/50'000);
+  ASSERT_NO_FATAL_FAILURE(AwaitNewStates());
+  load.Stop();
+  EXPECT_THAT(load.Verify(cluster_->endpoint()), ::testing::IsEmpty());
 }
 
 // Every member has lost the same keys, so the merge fails.

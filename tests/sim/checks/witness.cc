@@ -105,35 +105,42 @@ class WitnessChecker {
     last_position_ = position + 1;
   }
 
-  // Replays a leader's lease or cluster version command, or a balancer's command to open a session.
-  // Returns false for any other command.
+  // Replays a leader's lease or cluster version command, a merge's compaction, or a balancer's
+  // command to open a session. Returns false for any other command.
   bool ReplayInternalCommand(absl::string_view payload, Position position) {
     const auto command = kv::DecodeCommand(payload);
     const bool is_internal =
-        command.ok() && (std::holds_alternative<kv::LeaseRevokeRequest>(command->request) ||
-                         std::holds_alternative<kv::LeaseCheckpointRequest>(command->request) ||
-                         std::holds_alternative<kv::RaiseClusterVersionRequest>(command->request) ||
-                         std::holds_alternative<kv::OpenSessionRequest>(command->request));
+        command.ok() &&
+        (std::holds_alternative<kv::LeaseRevokeRequest>(command->request) ||
+         std::holds_alternative<kv::LeaseCheckpointRequest>(command->request) ||
+         std::holds_alternative<kv::RaiseClusterVersionRequest>(command->request) ||
+         std::holds_alternative<kv::OpenSessionRequest>(command->request) ||
+         (std::holds_alternative<kv::CompactRequest>(command->request) && command->header.member));
     if (!is_internal) return false;
-    first_position_by_revision_.emplace(model_.Apply(command->request, command->header).revision,
+    first_position_by_revision_.emplace(Apply(command->request, command->header, position).revision,
                                         position + 1);
     return true;
+  }
+
+  kv::Result Apply(const kv::Request& request, const kv::CommandHeader& header, Position position) {
+    const kv::Revision previous_compact_revision = model_.compact_revision();
+    kv::Result result = model_.Apply(request, header);
+    if (model_.compact_revision() != previous_compact_revision)
+      compactions_.push_back({position, model_.compact_revision()});
+    return result;
   }
 
   void ReplayWrite(const Operation& operation, const std::optional<kv::SessionWrite>& session,
                    Position position) {
     const auto& write = std::get<WriteOperation>(operation.body);
-    const kv::Revision previous_compact_revision = model_.compact_revision();
     const kv::Result result =
-        model_.Apply(write.request, {.request_id = write.request_id, .session = session});
+        Apply(write.request, {.request_id = write.request_id, .session = session}, position);
     if (result.is_duplicate || result.error == kv::Error::kSessionNotFound) return;
     if (result.error == kv::Error::kRequestIdTooOld) {
       // In a session, only abandoned attempts are too old, so no client may see this error.
       if (!session) too_old_writes_.insert(&operation);
       return;
     }
-    if (model_.compact_revision() != previous_compact_revision)
-      compactions_.push_back({position, model_.compact_revision()});
     first_position_by_revision_.emplace(result.revision, position + 1);
     if (!applied_writes_.insert({write.command, position}).second) {
       // Report the cause instead of its symptom, the differing result of the first execution.

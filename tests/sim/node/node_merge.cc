@@ -1,5 +1,7 @@
 // The environment of the production StateMerger on a simulated node, and rule R4 (docs/testing.md).
 #include <limits>
+#include <map>
+#include <string>
 
 #include "tests/sim/node/node.h"
 #include "tests/sim/world/format.h"
@@ -10,15 +12,31 @@ namespace {
 // Long enough for other faults, compactions and other merges to overlap with a merge.
 constexpr absl::Duration kMeanMergeStepTime = absl::Milliseconds(100);
 
-bool HaveSameContents(const kv::ReadView& a, const kv::ReadView& b) {
-  const auto hash_a = a.Hash(0, {[] { return false; }});
-  const auto hash_b = b.Hash(0, {[] { return false; }});
-  const auto read_metadata = [](const kv::ReadView& view) {
-    return view.ReadRecords({.applied = view.applied()}, std::numeric_limits<size_t>::max())
-        .records;
-  };
-  return hash_a.error == kv::Error::kNone && hash_b.error == kv::Error::kNone &&
-         hash_a.response.hash == hash_b.response.hash && read_metadata(a) == read_metadata(b);
+// Returns all records except for the state record, which is local to a replica.
+auto ListRecords(const kv::ReadView& view, kv::RecordCursor cursor) {
+  std::map<std::string, std::string> records;
+  while (!cursor.is_done()) {
+    const kv::RecordPage page = view.ReadRecords(cursor, std::numeric_limits<size_t>::max());
+    if (page.next_key <= cursor.next_key) break;
+    records.insert(page.records.begin(), page.records.end());
+    cursor.next_key = page.next_key;
+  }
+  records.erase(char{kv::kMetaSection} + std::string(kv::kStateKey));
+  return records;
+}
+
+bool HaveSameContents(const kv::ReadView& original, const kv::ReadView& merged) {
+  kv::RecordCursor cursor = merged.FirstRecord();
+  // The records of deletes at the compaction revision depend on the replica's buckets.
+  if (cursor.compact_revision > 0) cursor.DropHistory(cursor.compact_revision);
+  if (original.applied() != merged.applied() || original.revision() != merged.revision() ||
+      ListRecords(original, cursor) != ListRecords(merged, cursor))
+    return false;
+  if (merged.lost_revision() > original.lost_revision()) return true;
+  const auto expected = original.Hash(0, {[] { return false; }});
+  const auto actual = merged.Hash(0, {[] { return false; }});
+  return expected.error == kv::Error::kNone && actual.error == kv::Error::kNone &&
+         expected.response.hash == actual.response.hash;
 }
 
 }  // namespace
@@ -43,6 +61,8 @@ absl::StatusOr<cluster::RecordCopy> Node::FetchRecords(NodeId peer_id,
   auto& records = copy.page.records;
   world_.Record(id(), "fetch-records", {{"peer", peer_id.value()}, {"count", records.size()}});
   if (records.empty()) return copy;
+  if (cursor.scope == kv::RecordCursor::Scope::kUnprovenPage)
+    world_.coverage.Hit(CoveragePoint::kMergeUsedLaggingPeer);
   world_.coverage.Hit(peer.NewestState().get() == &peer.state()
                           ? CoveragePoint::kMergeUsedPeer
                           : CoveragePoint::kMergeUsedQuarantinedPeer);
@@ -53,7 +73,8 @@ absl::StatusOr<cluster::RecordCopy> Node::FetchRecords(NodeId peer_id,
 void Node::OnMergeStep(MergeStep step) {
   if (!running()) return;
   world_.Record(id(), "merge", {{"step", static_cast<uint64_t>(step)}});
-  if (step == MergeStep::kStart) {
+  // A merge that drops history starts again from the same view.
+  if (step == MergeStep::kStart && volatile_state_->merge_view == nullptr) {
     volatile_state_->merge_view = volatile_state_->storage.state->NewestView();
     volatile_state_->merge_source = NewestState();
   }
@@ -106,6 +127,8 @@ void Node::CheckMergedState() {
   }
   merged = open();
   FaultyEngine::Of(*merged).set_hides_damage(true);
+  if (merged->machine->View()->lost_revision() > expected->lost_revision())
+    world_.coverage.Hit(CoveragePoint::kMergeDroppedHistory);
   if (!HaveSameContents(*expected, *merged->machine->View()))
     world_.verdict.Fail(Concat("R4: node ", id(), " merged a state that differs from its own"));
   FaultyEngine::Of(*source).set_hides_damage(false);

@@ -129,6 +129,8 @@ constexpr std::array<const char*, kNumCoveragePoints> kNames = {
     "quarantined state merged",
     "active state merged",
     "merged state contained a lost value",
+    "merge dropped history",
+    "merge read the records of a lagging peer",
     "merge failed or was canceled",
     "merged state installed",
     "merged state discarded at startup",

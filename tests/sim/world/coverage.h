@@ -164,6 +164,8 @@ enum class CoveragePoint {
   kQuarantinedStateMerged,
   kActiveStateMerged,
   kMergeKeptLostValue,
+  kMergeDroppedHistory,
+  kMergeUsedLaggingPeer,
   kMergeAbandoned,
   kMergedStateInstalled,
   kMergedStateDiscarded,

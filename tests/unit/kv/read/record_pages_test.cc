@@ -3,12 +3,16 @@
 #include <gtest/gtest.h>
 
 #include <deque>
+#include <filesystem>
+#include <fstream>
 #include <memory>
 #include <string>
 #include <vector>
 
 #include "common/base/random.h"
 #include "services/kv/store_import.h"
+#include "services/storage/engine/rocksdb_engine.h"
+#include "tests/support/process/temp_dir.h"
 #include "tests/unit/kv/support/change_list.h"
 #include "tests/unit/kv/support/random_requests.h"
 #include "tests/unit/kv/support/store.h"
@@ -21,8 +25,10 @@ using Views = std::vector<std::shared_ptr<const ReadView>>;
 
 // Copies the state of `target` to `result`. Each page comes from a random source. Returns false if
 // no source can continue.
-bool MergeInto(Store& result, const ReadView& target, const Views& sources, Random& random) {
-  RecordCursor cursor{target.applied(), target.revision(), target.compact_revision()};
+bool MergeInto(Store& result, const ReadView& target, const Views& sources, Random& random,
+               Revision lost_revision = 0) {
+  RecordCursor cursor = target.FirstRecord();
+  if (lost_revision > 0) cursor.DropHistory(lost_revision);
   for (StoreImporter importer(&result.engine(), target.cluster_version()); !cursor.is_done();) {
     RecordPage page;
     const size_t first = random.Below(sources.size());
@@ -30,7 +36,7 @@ bool MergeInto(Store& result, const ReadView& target, const Views& sources, Rand
       if (i == sources.size()) return false;
       page = sources[(first + i) % sources.size()]->ReadRecords(cursor, random.Below(200));
     }
-    EXPECT_EQ(importer.AddPage(page), absl::OkStatus());
+    EXPECT_EQ(importer.AddPage(cursor, page), absl::OkStatus());
     cursor.next_key = page.next_key;
   }
   result.Reopen();
@@ -93,6 +99,38 @@ TEST(RecordPagesTest, MergedStateBehavesLikeOriginal) {
   }
 }
 
+TEST(RecordPagesTest, LostHistoryChangesNoWrite) {
+  for (uint64_t seed = 1; seed <= 400 && !HasFailure(); ++seed) {
+    SCOPED_TRACE(seed);
+    Random random(seed);
+    RandomRequests requests{Random(seed)};
+    Store original({.max_bucket_keys = 4}, kNewestClusterVersion);
+    for (int i = 0; i < 60; ++i) original.Apply(requests.Command(original.revision()));
+    const auto view = original.machine().View();
+    const Revision lost_revision = std::max<Revision>(
+        {1, view->compact_revision(), view->revision() - static_cast<Revision>(random.Below(5))});
+    Store merged;
+    ASSERT_TRUE(MergeInto(merged, *view, {view}, random, lost_revision));
+    EXPECT_EQ(merged.machine().View()->compact_revision(), lost_revision);
+    ChangeList changes;
+    EXPECT_EQ(merged.machine().View()->Changes({{lost_revision, 0}}, changes).error,
+              Error::kCompacted);
+    ExpectSameChanges(*merged.machine().View(), *view, lost_revision + 1);
+
+    for (int i = 0; i < 60; ++i) {
+      const Request request = requests.Command(original.revision());
+      const Result expected = original.Apply(request);
+      const Result actual = merged.Apply(request);
+      ASSERT_EQ(actual.error, expected.error);
+      ASSERT_EQ(actual.revision, expected.revision);
+      ASSERT_TRUE(actual.has_deferred_reads || Text(actual) == Text(expected));
+      if (random.Chance(0.2)) merged.SweepAll();
+    }
+    if (original.Compact(lost_revision) == Error::kCorrupt) continue;  // Blocked by an alarm.
+    EXPECT_EQ(merged.machine().Hash(), original.machine().Hash());
+  }
+}
+
 TEST(RecordPagesTest, MergeNeedsOneGoodCopyOfEachRecord) {
   Store intact;
   Store replicas[2];
@@ -123,6 +161,45 @@ TEST(RecordPagesTest, MergeNeedsOneGoodCopyOfEachRecord) {
   EXPECT_TRUE(can_merge());
   damage(replicas[0], storage::Column::kCurrent, "b");
   EXPECT_FALSE(can_merge());
+}
+
+TEST(RecordPagesTest, OlderMetadataReplacesOnlyTablesThatPrecedeIt) {
+  const testing::TempDir dir;
+  auto engine = storage::OpenRocksdbEngine({.dir = dir.path()}).value();
+  auto machine = StateMachine::Open(engine.get()).value();
+  const auto apply = [&](const Request& request) {
+    ASSERT_TRUE(machine->Apply({{machine->applied().next(), {EncodeCommand(request, {})}}}).ok());
+  };
+  const auto read = [&] {
+    return machine->View()->ReadRecords(machine->View()->FirstRecord(), /*max_bytes=*/1 << 20);
+  };
+  for (int64_t id = 2; id < 10'000; id += 2) apply(LeaseGrantRequest{.id = id, .ttl = 60});
+  const RecordPage before_table = read();
+  apply(LeaseRevokeRequest{.id = 5000});
+  ASSERT_TRUE(engine->Flush().ok());
+  ASSERT_EQ(engine->ListTables().size(), 1);
+  std::filesystem::path table = dir.path() + engine->ListTables()[0];
+  const RecordPage after_table = read();
+  for (int64_t id = 10; id < 10'000; id += 100) {
+    apply(LeaseRevokeRequest{.id = id});
+    apply(LeaseGrantRequest{.id = id + 1, .ttl = 60});
+  }
+  const RecordPage expected = read();
+  ASSERT_TRUE(engine->Flush().ok());
+  machine.reset();
+  engine.reset();
+  const size_t size = std::filesystem::file_size(table);
+  std::fstream(table).seekp(static_cast<std::streamoff>(size / 3)) << std::string(size / 3, '?');
+  std::filesystem::remove(table.replace_extension(".parity"));
+
+  engine = storage::OpenRocksdbEngine({.dir = dir.path(), .is_read_only = true}).value();
+  const auto update = [&](const RecordPage& older, size_t max_bytes) {
+    return UpdateMetadataPage(*engine->Snapshot(), {.applied = expected.applied}, older, max_bytes);
+  };
+  EXPECT_TRUE(update(after_table, 1 << 20).records == expected.records);
+  EXPECT_EQ(update(after_table, 1 << 20).next_key, expected.next_key);
+  EXPECT_LT(update(after_table, 100).next_key, expected.next_key);
+  EXPECT_LT(update(before_table, 1 << 20).next_key, char{kMetaSection} + LeaseKey(5000));
 }
 
 }  // namespace
