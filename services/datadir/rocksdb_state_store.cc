@@ -136,7 +136,8 @@ std::optional<std::string> RocksdbStateStore::FindUnreadableState() const {
   return newest;
 }
 
-std::shared_ptr<group::State> RocksdbStateStore::OpenQuarantined(ClusterUuid uuid) const {
+std::shared_ptr<group::State> RocksdbStateStore::OpenQuarantined(
+    ClusterUuid uuid, bool tolerates_lost_metadata) const {
   const auto states = ListQuarantinedStates(env_, data_dir_);
   if (!states.ok()) return nullptr;
   for (auto it = states->rbegin(); it != states->rend(); ++it) {
@@ -145,7 +146,9 @@ std::shared_ptr<group::State> RocksdbStateStore::OpenQuarantined(ClusterUuid uui
                                               .is_read_only = true});
     if (!engine.ok()) continue;
     auto machine =
-        kv::StateMachine::Open(engine->get(), {.cache_bytes = 0, .tolerates_lost_history = true});
+        kv::StateMachine::Open(engine->get(), {.cache_bytes = 0,
+                                               .tolerates_lost_history = true,
+                                               .tolerates_lost_metadata = tolerates_lost_metadata});
     if (!machine.ok()) continue;
     const auto history = paxos::ConfigurationHistory::Parse((*machine)->configurations());
     if (!history.ok() || history->latest().configuration->cluster_uuid() != uuid) continue;

@@ -74,7 +74,9 @@ class RocksdbStateStore final : public cluster::StateStore {
   bool HasSpareSpace() const override;
 
   // Opens the newest usable quarantined state of cluster `uuid` for reading. May return null.
-  std::shared_ptr<group::State> OpenQuarantined(ClusterUuid uuid) const;
+  // See kv::StateMachine::Options for `tolerates_lost_metadata`.
+  std::shared_ptr<group::State> OpenQuarantined(ClusterUuid uuid,
+                                                bool tolerates_lost_metadata = false) const;
 
   // Opens a temporary copy of a state for writing, even if it is damaged or marked as corrupt.
   static absl::StatusOr<std::shared_ptr<group::State>> OpenForSalvage(const std::string& dir);

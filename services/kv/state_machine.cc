@@ -380,14 +380,16 @@ absl::StatusOr<std::unique_ptr<StateMachine>> StateMachine::Open(storage::Engine
   ASSIGN_OR_RETURN(State state, LoadState(engine));
   engine->SetSlot(state.applied);
   RETURN_IF_ERROR(CheckHistoryEnd(*engine, state, options.tolerates_lost_history));
-  ASSIGN_OR_RETURN(Buckets buckets, Buckets::Load(*engine));
+  ASSIGN_OR_RETURN(Buckets buckets, Buckets::Load(*engine, options.tolerates_lost_metadata));
   ASSIGN_OR_RETURN(Alarms alarms, Alarms::Load(*engine));
-  ASSIGN_OR_RETURN(AuthStore auth, AuthStore::Load(*engine));
+  absl::StatusOr<AuthStore> auth = AuthStore::Load(*engine);
+  if (!auth.ok() && !options.tolerates_lost_metadata) return auth.status();
   std::string configurations;
   RETURN_IF_ERROR(engine->Get(Column::kMeta, kConfigurationsKey, &configurations).status());
   return std::make_unique<MvccStateMachine>(
       engine, options, state, std::move(buckets),
-      MvccStateMachine::Metadata{std::move(alarms), std::move(auth), std::move(configurations)});
+      MvccStateMachine::Metadata{std::move(alarms), std::move(auth).value_or(AuthStore()),
+                                 std::move(configurations)});
 }
 
 }  // namespace synod::kv

@@ -59,9 +59,7 @@ class RecordPageReader {
     };
     const ReadBound bound = ReadBoundAfter(last_revision_);
     if (cursor_.scope != Scope::kOneKey) return WalkKeys(span, bound, /*key_prefix=*/"", add);
-    if (span.lower == from &&
-        Check(WalkLiveKeys(versions_, {from, {}}, {.read_bound = bound}, add)))
-      Pass(from);
+    if (span.lower == from && VisitKey(from, bound, add)) Pass(from);
     return false;
   }
 
@@ -88,6 +86,11 @@ class RecordPageReader {
 
   // The remaining methods return false once the page has ended.
 
+  bool VisitKey(absl::string_view key, ReadBound bound, VersionVisitor visit) {
+    has_ended_ |= versions_.buckets().IsUnknown(key);
+    return !has_ended_ && Check(WalkLiveKeys(versions_, {key, {}}, {.read_bound = bound}, visit));
+  }
+
   // Visits the live keys. The cursor also passes the dead ones, so that the next replica does not
   // have to read them.
   bool WalkKeys(const Span& span, ReadBound bound, const std::string& key_prefix,
@@ -95,8 +98,7 @@ class RecordPageReader {
     return span.empty() ||
            Check(versions_.WalkNewest(
                span.lower, span.upper, [&](absl::string_view key, absl::string_view) {
-                 return Check(WalkLiveKeys(versions_, {key, {}}, {.read_bound = bound}, visit)) &&
-                        Pass(key_prefix + std::string(key));
+                 return VisitKey(key, bound, visit) && Pass(key_prefix + std::string(key));
                }));
   }
 
@@ -122,18 +124,16 @@ class RecordPageReader {
       return Check(WalkDeletedKeys(record, [&](absl::string_view deleted_key) {
         if (deleted_key < min_key) return true;
         if (is_compacted) return add_delete(deleted_key, {});
-        return Check(
-            WalkLiveKeys(versions_, {deleted_key, {}}, {.read_bound = position}, add_delete));
+        return VisitKey(deleted_key, position, add_delete);
       }));
     }
     if (key < min_key) return true;
     if (record.kind == Kind::kDelete || record.written || is_compacted)
       return AddChange(position, key, record);
-    return Check(WalkLiveKeys(
-        versions_, {key, {}}, {.read_bound = {position.revision, position.sub + 1}},
-        [&](absl::string_view, const Version& version) {
+    return VisitKey(
+        key, {position.revision, position.sub + 1}, [&](absl::string_view, const Version& version) {
           return AddChange(position, key, {.replaced = record.replaced, .written = version});
-        }));
+        });
   }
 
   bool AddChange(Position position, absl::string_view key, const HistoryRecord& stored) {

@@ -9,6 +9,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/strings/str_cat.h"
 #include "common/base/random.h"
 #include "services/kv/store_import.h"
 #include "services/storage/engine/rocksdb_engine.h"
@@ -161,6 +162,30 @@ TEST(RecordPagesTest, MergeNeedsOneGoodCopyOfEachRecord) {
   EXPECT_TRUE(can_merge());
   damage(replicas[0], storage::Column::kCurrent, "b");
   EXPECT_FALSE(can_merge());
+}
+
+TEST(RecordPagesTest, KeysOfUnreadableBucketComeFromAnotherReplica) {
+  std::deque<Store> replicas;
+  Views views;
+  uint32_t hash = 0;
+  for (const char* key : {"130", "170"}) {
+    Store& store = replicas.emplace_back(
+        StateMachine::Options{.max_bucket_keys = 4, .tolerates_lost_metadata = true});
+    for (int i = 100; i < 200; ++i) store.Put(absl::StrCat(i), "value");
+    store.Delete("120", "140");  // Only the buckets record this.
+    store.Compact(store.Put("last", "").revision);
+    hash = *store.machine().Hash();
+    const auto batch = store.engine().NewBatch();
+    batch->Put(storage::Column::kMeta, BucketKey(key), "?");
+    ASSERT_TRUE(store.engine().Write(*batch).ok() && store.engine().Flush().ok());
+    store.Reopen();
+    views.push_back(store.machine().View());
+  }
+  Random random(1);
+  Store incomplete, merged;
+  EXPECT_FALSE(MergeInto(incomplete, *views[0], {views[0]}, random));
+  ASSERT_TRUE(MergeInto(merged, *views[0], views, random));
+  EXPECT_EQ(*merged.machine().Hash(), hash);
 }
 
 TEST(RecordPagesTest, OlderMetadataReplacesOnlyTablesThatPrecedeIt) {
