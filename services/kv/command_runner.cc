@@ -104,6 +104,7 @@ absl::StatusOr<Result> CommandRunner::FinishMutation(const Mutation& mutation,
       inline_budget_ ? rules_.max_inline_result_bytes - inline_budget_->remaining_response_bytes()
                      : rules_.max_result_bytes - budget.remaining_response_bytes();
   state_.revision = mutation.revision();
+  if (state_.put_cost > 0) state_.put_cost += mutation.put_cost();
   Result result = MakeResult(*std::move(response));
   if (!writes_.lost_key().empty()) {
     result.error = Error::kResponseUnreadable;
@@ -140,8 +141,7 @@ absl::StatusOr<Result> CommandRunner::Handle(const TxnRequest& request) {
   if (header_->value_checks && rules_.honors_allowance) {
     const ValueDependencies dependencies = FindValueDependencies(request);
     evaluator.UseValueChecks(*header_->value_checks, dependencies, bounds());
-    if (!dependencies.sorts.empty())
-      budget.for_reads().ChargeKeys(rules_.max_inline_result_keys + 1);
+    if (!dependencies.sorts.empty()) budget.DeferReads();
   }
   ASSIGN_OR_RETURN(const TxnPath path, ChooseBranches(request, evaluator));
   if (allowance.error() != Error::kNone) return Reject(Error::kAllowanceExceeded);
@@ -238,6 +238,7 @@ absl::StatusOr<Result> CommandRunner::Handle(const RaiseClusterVersionRequest& r
   }
   if (request.version > state_.cluster_version) {
     state_.cluster_version = request.version;
+    if (RulesOf(request.version).honors_allowance) ++state_.put_cost;
     writes_.PutMeta(kFormatKey, EncodeFormat(request.version));
   }
   return MakeResult(RaiseClusterVersionResponse{state_.cluster_version});

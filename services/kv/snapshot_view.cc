@@ -214,7 +214,7 @@ class SnapshotView final : public ReadView {
     if (!is_readable_) return {Error::kUnreadable, {}};
     const CancellableVersions versions(versions_, limits);
     RequestBudget budget(limits.max_response_bytes);
-    CompareHints hints{.revision = state_.revision};
+    CompareHints hints{.revision = state_.revision, .put_cost = state_.put_cost};
     CompareEvaluator evaluator(versions, budget);
     evaluator.RecordFailures(&hints.failures);
     absl::Status status = previous ? evaluator.UseHints(*previous, bounds()) : absl::OkStatus();
@@ -372,7 +372,7 @@ class SnapshotView final : public ReadView {
   }
 
   RevisionBounds bounds() const {
-    return {.revision = state_.revision, .compact_revision = state_.compact_revision};
+    return {state_.revision, state_.compact_revision, state_.lost_revision, state_.put_cost};
   }
 
   template <class T>

@@ -114,10 +114,9 @@ class TxnRunner {
   absl::StatusOr<OperationResponse> operator()(const TxnRequest& request) { return Run(request); }
 
   absl::StatusOr<OperationResponse> operator()(const RangeRequest& request) {
-    // Other replicas may have the history, so only the deferred read may fail.
-    if (mutation_ != nullptr && request.revision > 0 &&
-        request.revision < mutation_->lost_revision())
-      budget_.for_reads().ChargeKeys(budget_.rules().max_inline_result_keys + 1);
+    // A replica may have lost the history, and the stored response must not depend on that.
+    if (mutation_ != nullptr && request.revision > 0 && request.revision < revision_)
+      budget_.DeferReads();
     if (!budget_.is_deferring()) {
       const Revision revision = mutation_ != nullptr ? mutation_->revision() : revision_;
       ASSIGN_OR_RETURN(RangeResponse response,

@@ -23,23 +23,6 @@ constexpr absl::Duration kHistoryRetryTime = absl::Seconds(10);
 constexpr absl::Duration kAbsentVoterHistoryDelay = absl::Minutes(5);
 constexpr kv::Revision kGapGrowthDivisor = 8;  // Each step skips this fraction of the gap so far.
 
-// Fails if a state without its lost history could not apply the rest of the log.
-absl::Status CheckLogNeedsNoLostHistory(const storage::AcceptorLog& log,
-                                        const kv::RecordCursor& cursor) {
-  bool needs_history = false;
-  const auto check = [&](paxos::CommandId, const kv::Command& command) {
-    const auto& hints = command.header.compare_hints;
-    needs_history |= hints && hints->revision < cursor.lost_revision;
-  };
-  for (Slot slot = cursor.applied.next(); VisitCommands(log, slot, check); slot = slot.next()) {
-    if (needs_history) {
-      return absl::DataLossError(absl::StrCat("a comparison in slot ", slot.value(),
-                                              " needs history that no reachable member can read"));
-    }
-  }
-  return absl::OkStatus();
-}
-
 }  // namespace
 
 absl::Duration StateMerger::RunOnce() {
@@ -126,7 +109,6 @@ absl::Status StateMerger::Begin() {
 absl::Status StateMerger::StartCopy(std::shared_ptr<const kv::ReadView> view,
                                     kv::RecordCursor cursor) {
   merge_.reset();
-  if (cursor.lost_revision > 0) RETURN_IF_ERROR(CheckLogNeedsNoLostHistory(*deps_.log, cursor));
   RETURN_IF_ERROR(storage::RemoveDirectory(deps_.storage.env, temporary_dir()));
   ASSIGN_OR_RETURN(auto result, deps_.storage.store->Open(temporary_dir()));
   RecordCollector collector(view, deps_.log, &sources_, deps_.fetch_records);

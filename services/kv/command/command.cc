@@ -76,6 +76,7 @@ class Encoder final : public FieldWriter<RequestKinds> {
     if (header.compare_hints) {
       std::string hints;
       AppendFixed(hints, static_cast<uint64_t>(header.compare_hints->revision));
+      AppendFixed(hints, static_cast<uint64_t>(header.compare_hints->put_cost));
       for (const CompareHints::Failure& failure : header.compare_hints->failures) {
         AppendFixed(hints, failure.index);
         AppendBytes(hints, failure.key);
@@ -160,12 +161,13 @@ class Decoder final : public FieldReader<RequestKinds> {
 
   void ReadHints(ByteReader field, CompareHints& hints) {
     hints.revision = static_cast<Revision>(field.ReadFixed<uint64_t>());
+    hints.put_cost = static_cast<int64_t>(field.ReadFixed<uint64_t>());
     while (field.ok() && !field.done()) {
       const auto index = field.ReadFixed<uint32_t>();
       Expect(hints.failures.empty() || hints.failures.back().index < index);
       hints.failures.push_back({index, std::string(field.ReadBytes())});
     }
-    Expect(field.ok() && hints.revision > 0);
+    Expect(field.ok() && hints.revision > 0 && hints.put_cost >= 0);
   }
 
   void ReadValueChecks(ByteReader field, ValueChecks& checks) {

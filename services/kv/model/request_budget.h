@@ -33,6 +33,10 @@ class RequestBudget {
   // Charges the reads for the response to `inline_budget`, which must outlive this object. Once
   // that budget is exceeded, the request continues and defers its reads (DeferredRead in types.h).
   void DeferReadsBeyond(RequestBudget* inline_budget) { inline_budget_ = inline_budget; }
+  // Defers all further reads, if DeferReadsBeyond() has been called.
+  void DeferReads() {
+    if (inline_budget_ != nullptr) inline_budget_->SetError(Error::kTooManyKeys);
+  }
   // Returns the budget that the reads for the response are charged to.
   RequestBudget& for_reads() { return inline_budget_ != nullptr ? *inline_budget_ : *this; }
   bool is_deferring() const {

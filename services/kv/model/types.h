@@ -133,6 +133,7 @@ struct CompareHints {
 
   Revision revision = 0;
   std::vector<Failure> failures{};  // sorted by index; all other evaluated comparisons held
+  int64_t put_cost = 0;             // State::put_cost (mvcc/format.h) at `revision`
 
   friend bool operator==(const CompareHints&, const CompareHints&) = default;
 };

@@ -330,7 +330,10 @@ std::string EncodeState(const State& state) {
   AppendNumber(out, state.revision);
   AppendNumber(out, state.compact_revision);
   AppendNumber(out, state.last_empty_revision);
-  if (state.lost_revision > 0) AppendNumber(out, state.lost_revision);
+  if (state.lost_revision > 0 || state.put_cost > 0) {
+    AppendNumber(out, state.lost_revision);
+    AppendNumber(out, state.put_cost);
+  }
   return out;
 }
 
@@ -342,6 +345,7 @@ bool DecodeState(absl::string_view bytes, State* state) {
   state->compact_revision = ReadNumber(reader);
   state->last_empty_revision = ReadNumber(reader);
   state->lost_revision = reader.done() ? 0 : ReadNumber(reader);
+  state->put_cost = reader.done() ? 0 : ReadNumber(reader);
   return reader.done();
 }
 

@@ -208,6 +208,9 @@ struct State {
   // If nonzero, a merge has dropped the history through this revision. Replicas may differ in this
   // field, so it affects no write. Requires ClusterVersionRules::may_drop_history().
   Revision lost_revision = 0;
+  // The total cost (see OperationCosts) of reading the keys of all puts. Counting starts at 1 with
+  // cluster version 4. CompareEvaluator charges differences, so that it needs no history.
+  int64_t put_cost = 0;
   // Not encoded in the state record, because the format record determines it.
   ClusterVersion cluster_version = kInitialClusterVersion;
 };

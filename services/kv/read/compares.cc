@@ -86,24 +86,31 @@ void CompareEvaluator::UseValueChecks(const ValueChecks& checks,
   for (const Compare* compare : dependencies.compares) check_indexes_[compare] = index++;
 }
 
-// Only puts are charged, because replicas may record the same delete in different ways.
+// The charges decide whether the command exceeds its allowance. They must not depend on the
+// history, because replicas record deletes in different ways and may have lost records.
 absl::Status CompareEvaluator::UseHints(const CompareHints& hints, RevisionBounds bounds) {
-  if (hints.revision < bounds.compact_revision || hints.revision > bounds.revision)
+  const int64_t cost = bounds.put_cost - hints.put_cost;
+  // The limit bounds the memory of `written_keys_`.
+  const auto max_cost =
+      static_cast<int64_t>(budget_.rules().max_result_bytes / budget_.costs().value_bytes_per_key);
+  if (hints.revision < bounds.compact_revision || hints.revision > bounds.revision || cost < 0 ||
+      cost > max_cost || !budget_.ChargeKeys(cost))
     return absl::OkStatus();
-  // The charges decide whether the command exceeds its allowance.
-  if (hints.revision < bounds.lost_revision)
-    return absl::DataLossError("a logged comparison needs history that has been lost");
-  RequestBudget memory(budget_.rules(), budget_.rules().max_result_bytes,
-                       RequestBudget::kUnlimitedKeys);
-  RETURN_IF_ERROR(versions_.WalkHistory(
-      ReadBoundAfter(hints.revision), kNewest,
-      [&](Position, absl::string_view key, const HistoryRecord& record) {
-        if (record.kind != HistoryRecord::Kind::kPut) return true;
-        const bool is_new = written_keys_.emplace(key).second;
-        return budget_.ChargeKeys(1) && (!is_new || memory.ChargeResponse(key, /*value_bytes=*/0));
-      }));
-  if (memory.error() == Error::kNone) hints_ = &hints;
-  return absl::OkStatus();
+  hints_ = &hints;
+  if (hints.revision < bounds.lost_revision) {
+    return WalkLiveKeysInSpan(versions_, {}, {},
+                              [&](absl::string_view key, const Version& version) {
+                                if (version.mod_revision() > hints.revision)
+                                  written_keys_.emplace(key);
+                                return true;
+                              });
+  }
+  return versions_.WalkHistory(ReadBoundAfter(hints.revision), kNewest,
+                               [&](Position, absl::string_view key, const HistoryRecord& record) {
+                                 if (record.kind == HistoryRecord::Kind::kPut)
+                                   written_keys_.emplace(key);
+                                 return true;
+                               });
 }
 
 absl::StatusOr<bool> CompareEvaluator::Evaluate(const Compare& compare) {
@@ -166,9 +173,13 @@ absl::StatusOr<CompareEvaluator::Scan> CompareEvaluator::ScanKeys(
     return scan;
   }
   for (auto key = written_keys_.lower_bound(compare.key);
-       key != written_keys_.end() && Contains(range, *key) && was_scanned(*key); ++key) {
+       key != written_keys_.end() && Contains(range, *key) && was_scanned(*key);) {
+    const bool had_keys = std::exchange(scan.has_keys, false);
     RETURN_IF_ERROR(walk({*key, {}}));
-    if (scan.failed_key || !budget_.ChargeKeys(1)) return scan;
+    if (scan.failed_key) return scan;
+    // A deleted key is not charged, so it must be read only once.
+    key = scan.has_keys ? std::next(key) : written_keys_.erase(key);
+    scan.has_keys |= had_keys;
   }
   if (!old_failed_key.empty()) RETURN_IF_ERROR(walk({old_failed_key, compare.range_end}));
   if (scan.has_keys) return scan;

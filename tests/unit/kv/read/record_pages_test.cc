@@ -120,11 +120,7 @@ TEST(RecordPagesTest, LostHistoryChangesNoWrite) {
 
     for (int i = 0; i < 60; ++i) {
       const Request request = requests.Command(original.revision());
-      const Result expected = original.Apply(request);
-      const Result actual = merged.Apply(request);
-      ASSERT_EQ(actual.error, expected.error);
-      ASSERT_EQ(actual.revision, expected.revision);
-      ASSERT_TRUE(actual.has_deferred_reads || Text(actual) == Text(expected));
+      ASSERT_EQ(Text(merged.Apply(request)), Text(original.Apply(request)));
       if (random.Chance(0.2)) merged.SweepAll();
     }
     if (original.Compact(lost_revision) == Error::kCorrupt) continue;  // Blocked by an alarm.
