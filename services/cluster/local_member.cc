@@ -346,11 +346,11 @@ void LocalMember::Compact(kv::Revision revision, group::ProposeCallback done) {
 }
 
 void LocalMember::InstallMergedState() {
-  const absl::Status cause =
-      absl::DataLossError("the state is damaged, and a merged state will replace it");
-  if (group_.applier().applied()) return RebuildState(deps_.state->Get(), cause);
-  callbacks_.fatal("merging the damaged states",
-                   absl::DataLossError("restart the node to install the merged state"));
+  if (group_.applier().applied())
+    return RebuildState(deps_.state->Get(), absl::DataLossError("the state is damaged"));
+  callbacks_.fatal(
+      "verifying the state",
+      absl::DataLossError("the state is damaged; restart the node to install the merged state"));
 }
 
 void LocalMember::OnLogFailure(absl::string_view operation, const absl::Status& error) {

@@ -2,8 +2,9 @@
 // snapshot. The result equals this member's own state, so its log continues it. The next startup
 // installs the result, and the other members then rebuild their states in the usual way.
 //
-// If no member has a part of the history, the result omits the history through that part. Clients
-// see it as compacted, and a member with such a state proposes the matching compaction.
+// If a record is missing but the log is complete, the member rebuilds its state from the log.
+// Otherwise, if every member lacks a part of the history, the result omits the history through that
+// part. Clients see it as compacted, and the member proposes the matching compaction.
 //
 // A merge modifies no existing state. Members take turns, because one may succeed where another
 // cannot.
@@ -63,35 +64,34 @@ class StateMerger {
   RecordCopy Serve(const kv::RecordCursor& cursor);
 
  private:
-  // A part of the history that no member can read.
+  enum class Phase { kCopying, kConfirmingGap, kVerifying, kDraining };
+  // A history record that no member can read.
   struct Gap {
-    kv::Revision first_revision;
+    kv::RecordCursor cursor;
     MonotonicTime start_time;
-    Slot replayed_slot;  // The progress of a rebuild from the log.
   };
   struct Merge {
     std::shared_ptr<const kv::ReadView> view;
     kv::RecordCursor cursor;
     RecordCollector collector;
     std::shared_ptr<group::State> result;
-    std::optional<Gap> gap{};  // Set while the cursor is in a gap.
+    Phase phase = Phase::kCopying;
     // Once set, the merge only searches for the last gap. It then starts again after that gap.
-    bool has_skipped_history = false;
+    std::optional<Gap> gap{};
+    bool replays_log = false;  // The member restarts with an empty state instead of `result`.
     std::optional<ScrubPass> verification{};
-    std::optional<Drain> drain{};  // Set after the verification.
+    std::optional<Drain> drain{};
     kv::StoreImporter importer{result->engine.get(), view->cluster_version()};
-
-    bool is_waiting() const { return drain || (gap && !has_skipped_history); }
   };
-  enum class Need { kNone, kUnlessPeerReturns, kNow };
 
-  // Also updates `sources_`.
-  Need PollPeers();
+  // Returns true if this member should merge. Also updates `sources_` and `absent_voter_`.
+  bool PollPeers();
   absl::Status Begin();
   absl::Status StartCopy(std::shared_ptr<const kv::ReadView> view, kv::RecordCursor cursor);
+  absl::Status Step();
   absl::Status CopyPage();
-  bool MayDropHistory() const;
-  void SkipHistory();
+  absl::Status HandleMissingRecord(const absl::Status& error);
+  absl::Status ConfirmGap();
   absl::Status VerifyStep();
   absl::Status Finish();
   // Keeps the slots after `applied` in the log for a while. Fails if they are gone.
@@ -103,7 +103,7 @@ class StateMerger {
   const Deps deps_;
   MonotonicTime next_poll_time_ = MonotonicTime::InfinitePast();
   std::optional<MonotonicTime> needed_since_;
-  std::optional<MonotonicTime> voter_absent_since_;
+  NodeId absent_voter_;
   MonotonicTime start_time_;
   absl::Duration backoff_;
   std::vector<NodeId> sources_;

@@ -200,6 +200,16 @@ TEST_F(StateMergeTest, HistoryAfterLastGapIsKept) {
   EXPECT_TRUE(ReadAt(revision - 2).ok());
 }
 
+TEST_F(StateMergeTest, CompleteLogRestoresLostHistory) {
+  cluster_.emplace(ClusterOptions{.nodes = 1, .node_flags = {"--scrub-interval=1s"}});
+  Write(*cluster_, /*stride=*/10);
+  ASSERT_TRUE(Client(cluster_->endpoint(1)).Defragment(kTimeout).ok());
+  Destroy(1, "history", 10, 30);
+  ASSERT_TRUE(cluster_->process(1).WaitForExit(kTimeout).has_value());
+  cluster_->StartNode(1);
+  EXPECT_TRUE(testing::Await(kTimeout, [&] { return ReadAt(1).ok(); }));
+}
+
 // Node 1 can neither catch up nor merge its own state.
 TEST_F(StateMergeTest, MemberThatMissedCompactionSuppliesUnchangedKeys) {
   Start(kPlain);
