@@ -195,6 +195,10 @@ kv::Error LocalMember::CheckAdmission(const kv::Request& request,
 
 void LocalMember::Defragment(std::shared_ptr<std::atomic<bool>> cancel,
                              std::function<void(absl::Status)> done) {
+  // Rewriting a damaged table would stop the member.
+  if (repairer_.report().is_state_damaged)
+    return done(
+        absl::FailedPreconditionError("the state is damaged; defragment it after its repair"));
   defragmenter_.Defragment(std::move(cancel), std::move(done));
 }
 

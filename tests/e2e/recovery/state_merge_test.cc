@@ -343,6 +343,8 @@ TEST_F(SharedDamageTest, RejectsOnlyWritesThatNeedLostKeys) {
 
 TEST_F(SharedDamageTest, BackupSkipsUnreadableRangeOnRequest) {
   ASSERT_NO_FATAL_FAILURE(RestartDamaged());
+  EXPECT_THAT(Client(cluster_->endpoint(1)).Defragment(kTimeout).error_message(),
+              HasSubstr("after its repair"));
   const testing::TempDir dir;
   EXPECT_THAT(Synodctl({"snapshot", "save", dir / "backup"}).error,
               AllOf(HasSubstr(kRangeStart), HasSubstr(kSkip), HasSubstr("synodctl")));
