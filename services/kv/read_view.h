@@ -134,7 +134,7 @@ class ReadView {
   virtual RecordPage ReadRecords(const RecordCursor& cursor, size_t max_bytes) const = 0;
   virtual RecordPage UpdateMetadata(const RecordCursor& cursor, RecordPage older,
                                     size_t max_bytes) const = 0;
-  RecordCursor FirstRecord() const {
+  RecordCursor NewRecordCursor() const {
     return {applied(), revision(), compact_revision(), lost_revision()};
   }
 

@@ -109,7 +109,7 @@ absl::Status StateMerger::Begin() {
   RETURN_IF_ERROR(HoldLog(view->applied()));
   deps_.logger->Warn("no voter is known to have an intact state; merging the damaged states")
       .With("slot", view->applied());
-  return StartCopy(view, view->FirstRecord());
+  return StartCopy(view, view->NewRecordCursor());
 }
 
 absl::Status StateMerger::StartCopy(std::shared_ptr<const kv::ReadView> view,
@@ -191,7 +191,7 @@ absl::Status StateMerger::HandleMissingRecord(const absl::Status& error) {
 absl::Status StateMerger::ConfirmGap() {
   const Gap& gap = *merge_->gap;
   const absl::Status status = merge_->collector.Read(gap.cursor).status();
-  if (status.ok()) return StartCopy(merge_->view, merge_->view->FirstRecord());
+  if (status.ok()) return StartCopy(merge_->view, merge_->view->NewRecordCursor());
   const MonotonicTime now = deps_.clock->Monotonic();
   if (now - gap.start_time < (absent_voter_ ? kAbsentVoterHistoryDelay : kHistoryRetryTime))
     return absl::OkStatus();

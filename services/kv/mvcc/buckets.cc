@@ -84,7 +84,7 @@ absl::StatusOr<Buckets> Buckets::Load(const storage::EngineReader& reader, bool 
   if (it->Valid() || !it->status().ok()) {
     if (!tolerates_damage)
       return it->Valid() ? CorruptRecordError("bucket", it->key()) : it->status();
-    // The last readable bucket is unknown too, because its end is.
+    // The last readable bucket is unknown too, because its upper bound is unreadable.
     if (loaded_buckets.empty()) loaded_buckets.push_back({std::make_shared<std::string>(kMinKey)});
     Bucket& unknown = loaded_buckets.back();
     unknown = {.lower = unknown.lower, .total_keys = 1, .live_keys = 1, .is_unknown = true};

@@ -99,7 +99,7 @@ class Engine : public EngineReader {
   // changes.
   virtual absl::Status Write(EngineBatch& batch) = 0;
 
-  // Declares that the stored data, and all batches until the next call, stem from log slots up to
+  // Declares that the stored data, and all batches until the next call, belong to log slots up to
   // `slot`. Only the writer may call this method.
   virtual void SetSlot(Slot /*slot*/) {}
 

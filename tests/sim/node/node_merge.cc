@@ -26,7 +26,7 @@ auto ListRecords(const kv::ReadView& view, kv::RecordCursor cursor) {
 }
 
 bool HaveSameContents(const kv::ReadView& original, const kv::ReadView& merged) {
-  kv::RecordCursor cursor = merged.FirstRecord();
+  kv::RecordCursor cursor = merged.NewRecordCursor();
   // The records of deletes at the compaction revision depend on the replica's buckets.
   if (cursor.compact_revision > 0) cursor.DropHistory(cursor.compact_revision);
   if (original.applied() != merged.applied() || original.revision() != merged.revision() ||

@@ -46,7 +46,7 @@ bool HasGoodCopy(const std::vector<const group::State*>& sources, const kv::Vers
 bool HasCopyOfEveryRecord(const std::vector<const group::State*>& sources,
                           const group::State& state) {
   const auto view = state.machine->View();
-  kv::RecordCursor cursor = view->FirstRecord();
+  kv::RecordCursor cursor = view->NewRecordCursor();
   if (CanReadRecords(sources, cursor)) return true;
   cursor.DropHistory(cursor.revision);
   return kv::RulesOf(view->cluster_version()).may_drop_history() && CanReadRecords(sources, cursor);

@@ -120,7 +120,7 @@ TEST_F(CompareHintsTest, LostHistoryChangesNoResultAndNoCharge) {
     const CompareHints hints = Precompute(store_, txn);
     for (uint64_t i = random_.Below(8); i > 0; --i) store_.Apply(RandomWrite(store_.revision()));
     const auto view = store_.machine().View();
-    RecordCursor cursor = view->FirstRecord();
+    RecordCursor cursor = view->NewRecordCursor();
     cursor.DropHistory(view->revision());
     Store merged;
     for (StoreImporter importer(&merged.engine(), kNewestClusterVersion); !cursor.is_done();) {

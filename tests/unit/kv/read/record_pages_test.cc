@@ -28,7 +28,7 @@ using Views = std::vector<std::shared_ptr<const ReadView>>;
 // no source can continue.
 bool MergeInto(Store& result, const ReadView& target, const Views& sources, Random& random,
                Revision lost_revision = 0) {
-  RecordCursor cursor = target.FirstRecord();
+  RecordCursor cursor = target.NewRecordCursor();
   if (lost_revision > 0) cursor.DropHistory(lost_revision);
   for (StoreImporter importer(&result.engine(), target.cluster_version()); !cursor.is_done();) {
     RecordPage page;
@@ -192,7 +192,7 @@ TEST(RecordPagesTest, OlderMetadataReplacesOnlyTablesThatPrecedeIt) {
     ASSERT_TRUE(machine->Apply({{machine->applied().next(), {EncodeCommand(request, {})}}}).ok());
   };
   const auto read = [&] {
-    return machine->View()->ReadRecords(machine->View()->FirstRecord(), /*max_bytes=*/1 << 20);
+    return machine->View()->ReadRecords(machine->View()->NewRecordCursor(), /*max_bytes=*/1 << 20);
   };
   for (int64_t id = 2; id < 10'000; id += 2) apply(LeaseGrantRequest{.id = id, .ttl = 60});
   const RecordPage before_table = read();
