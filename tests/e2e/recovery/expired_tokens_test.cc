@@ -29,7 +29,7 @@ class ExpiredTokensTest : public ::testing::TestWithParam<bool> {
   static ClusterOptions Options() {
     if (!GetParam()) return {.nodes = 1, .security = kExpiringTokens};
     return {.nodes = 1,
-            .node_flags = {"--trusted-balancer-cn=balancer", "--auth-token-ttl=2"},
+            .node_flags = {"--trusted-balancer-cn=balancer", "--auth-token-ttl=4"},
             .security = kTlsAndAuth};
   }
 
@@ -39,7 +39,7 @@ class ExpiredTokensTest : public ::testing::TestWithParam<bool> {
 
   // Polling would extend a simple token.
   void AwaitExpiry() {
-    absl::SleepFor(kShortTokenTtl * 1.5);
+    absl::SleepFor(kShortTokenTtl + absl::Seconds(2));
     ASSERT_THAT(Get(connection_), HasSubstr("invalid auth token"));
   }
 
@@ -99,6 +99,7 @@ TEST_P(ExpiredTokensTest, OpenCallsMoveButCannotAddWatchers) {
   pb::WatchResponse watched;
   ASSERT_TRUE(watch->Write(create) && watch->Read(&watched) && !watched.canceled());
 
+  connection_.LogIn();
   pb::Lease::Stub leases(connection_.channel());
   const auto keep_alive = leases.LeaseKeepAlive(NewContext());
   pb::LeaseKeepAliveRequest renewal;
@@ -106,6 +107,7 @@ TEST_P(ExpiredTokensTest, OpenCallsMoveButCannotAddWatchers) {
   pb::LeaseKeepAliveResponse renewed;
   ASSERT_TRUE(keep_alive->Write(renewal) && keep_alive->Read(&renewed));
 
+  connection_.LogIn();
   v3electionpb::Election::Stub elections(connection_.channel());
   v3electionpb::LeaderRequest election;
   election.set_name("lock");

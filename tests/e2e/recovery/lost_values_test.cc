@@ -103,8 +103,9 @@ class LostValuesTest : public ::testing::Test {
     return response.kvs().empty() ? "" : response.kvs(0).value();
   }
   void ExpectValue(const std::string& key, const std::string& value) {
-    EXPECT_TRUE(testing::Await(kTimeout, [&] { return !Get(key).empty(); }));
-    EXPECT_EQ(Get(key), value);
+    std::string actual;
+    EXPECT_TRUE(testing::Await(kTimeout, [&] { return !(actual = Get(key)).empty(); }));
+    EXPECT_EQ(actual, value);
   }
 
   std::optional<Cluster> cluster_;

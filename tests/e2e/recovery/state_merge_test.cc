@@ -1,4 +1,5 @@
 // Destroys parts of the tables of every member, so that no voter can send a snapshot.
+#include <algorithm>
 #include <csignal>
 #include <filesystem>
 #include <fstream>
@@ -80,6 +81,10 @@ class StateMergeTest : public ::testing::Test {
     EXPECT_GT(count, 0);
   }
 
+  void SignalAll(int signal) {
+    for (const int node : cluster_->members()) cluster_->process(node).Signal(signal);
+  }
+
   int CountLogsWith(const char* text) const {
     int count = 0;
     for (const int node : cluster_->members())
@@ -96,7 +101,11 @@ class StateMergeTest : public ::testing::Test {
       }
       const std::string key = absl::StrCat("key/new/", values_.size());
       if (client.Put(key, "new", absl::Milliseconds(300)).ok()) values_[key] = "new";
-      return CountLogsWith("installing the merged") + CountLogsWith("snapshot installed") >= 3;
+      return std::ranges::all_of(cluster_->members(), [&](int node) {
+        const std::string log = cluster_->LogOf(node);
+        return absl::StrContains(log, "installing the merged") ||
+               absl::StrContains(log, "snapshot installed");
+      });
     }));
   }
 
@@ -148,10 +157,12 @@ class StateMergeTest : public ::testing::Test {
 
 TEST_F(StateMergeTest, RunningMembersSupplyDifferentKeys) {
   Start(kTlsAndExpiringTokens);
+  SignalAll(SIGSTOP);
   Destroy(1, "current", 5, 55);
   Destroy(2, "current", 35, 85);
   Destroy(3, "current", 5, 25);
   Destroy(3, "current", 65, 85);
+  SignalAll(SIGCONT);
   ExpectRepair();
 }
 
@@ -195,7 +206,9 @@ TEST_F(StateMergeTest, HistoryThatEveryMemberHasLostIsCompacted) {
 TEST_F(StateMergeTest, HistoryAfterLastGapIsKept) {
   Start(kPlain);
   const int64_t revision = Revision();
+  SignalAll(SIGSTOP);
   for (const int node : cluster_->members()) Destroy(node, "history", 10, 30);
+  SignalAll(SIGCONT);
   ASSERT_NO_FATAL_FAILURE(ExpectRepair());
   EXPECT_TRUE(ReadAt(revision - 2).ok());
 }
@@ -236,13 +249,17 @@ TEST_F(StateMergeTest, MetadataIsMergedUnderLoad) {
     ASSERT_TRUE(client.LeaseGrant(id, /*ttl=*/3600, kTimeout).ok());
   }
   for (const int node : cluster_->members()) {
+    ASSERT_TRUE(
+        Client(cluster_->endpoint(node)).Get("large", Read::kLinearizable, kTimeout, nullptr).ok());
     ASSERT_TRUE(Client(cluster_->endpoint(node)).Defragment(kTimeout).ok());
     cluster_->peer_relay(node).SetDelay(absl::Milliseconds(10));
   }
   WriteLoad load(cluster_->endpoint(), /*writers=*/8);
+  SignalAll(SIGSTOP);
   Destroy(1, "default", 20, 25, /*min_bytes=*/50'000);
   Destroy(2, "default", 40, 45, /*min_bytes=*/50'000);
   Destroy(3, "default", 60, 65, /*min_bytes=*/50'000);
+  SignalAll(SIGCONT);
   ASSERT_NO_FATAL_FAILURE(AwaitNewStates());
   load.Stop();
   EXPECT_THAT(load.Verify(cluster_->endpoint()), ::testing::IsEmpty());
@@ -305,7 +322,7 @@ TEST_F(SharedDamageTest, RejectsOnlyWritesThatNeedLostKeys) {
   ASSERT_TRUE(client.Get(key, Read::kLinearizable, kTimeout, &response).ok());
   const std::string request_id = absl::StrCat(response.header().revision(), "/applied");
   ASSERT_TRUE(client.Put(key, "old", kTimeout, request_id).ok());
-  ASSERT_TRUE(client.LeaseGrant(1, /*ttl=*/4, kTimeout).ok());
+  ASSERT_TRUE(client.LeaseGrant(1, /*ttl=*/15, kTimeout).ok());
   ASSERT_TRUE(client.Txn(put, kTimeout, nullptr).ok());
   ASSERT_TRUE(cluster_->AwaitEqualRevisions(kTimeout));
   for (const int node : cluster_->members()) {
@@ -314,7 +331,7 @@ TEST_F(SharedDamageTest, RejectsOnlyWritesThatNeedLostKeys) {
     ASSERT_TRUE(Client(cluster_->endpoint(node)).Defragment(kTimeout).ok());
   }
   ASSERT_NO_FATAL_FAILURE(RestartDamaged());
-  ASSERT_TRUE(client.LeaseGrant(2, /*ttl=*/6, kTimeout).ok());
+  ASSERT_TRUE(client.LeaseGrant(2, /*ttl=*/17, kTimeout).ok());
 
   for (const pb::TxnRequest& request : {put, deletion, comparison})
     EXPECT_THAT(client.Txn(request, kTimeout, nullptr).error_message(), HasSubstr(key));

@@ -21,7 +21,7 @@ struct Security {
 };
 
 // Expiry times are rounded down to a second, so a token may expire up to a second earlier.
-inline constexpr absl::Duration kShortTokenTtl = absl::Seconds(2);
+inline constexpr absl::Duration kShortTokenTtl = absl::Seconds(4);
 
 inline constexpr Security kPlain = {};
 inline constexpr Security kTlsAndAuth = {.tls = true, .auth = true};
