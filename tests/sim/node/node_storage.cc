@@ -1,5 +1,7 @@
 #include "tests/sim/node/node_storage.h"
 
+#include <algorithm>
+
 #include "common/base/status_macros.h"
 #include "services/cluster/membership/identity.h"
 #include "services/cluster/snapshot/state_recovery.h"
@@ -32,6 +34,14 @@ absl::StatusOr<OpenedStorage> NodeStorage::Recover() {
   if (!recovered.ok()) return recovered.status();
   opened.recovered = *std::move(recovered);
   opened.recovered.contacts = contacts_;  // See SetContacts().
+  // A real node also discovers the members that have joined since, or finds them in this state.
+  if (const auto quarantined = opened.state->quarantined()) {
+    const auto history = paxos::ConfigurationHistory::Parse(quarantined->machine->configurations());
+    for (const NodeId id : history.value_or(paxos::ConfigurationHistory()).Members()) {
+      if (id != options_.node && std::ranges::count(contacts_, id) == 0)
+        opened.recovered.contacts.push_back(id);
+    }
+  }
   return opened;
 }
 
