@@ -15,7 +15,7 @@ synod_library(kv
     dedup/large_responses.cc dedup/lookup.cc dedup/records.cc dedup/request_id.cc
     dedup/response_codec.cc dedup/table.cc
     alarms.cc check_values.cc command_runner.cc probe_write.cc read_view.cc snapshot_view.cc
-    state_machine.cc store_import.cc txn.cc
+    state_machine.cc store_import.cc txn.cc update_metadata.cc
   DEPS
     synod::base synod::engine synod::etcd absl::btree absl::flat_hash_map absl::function_ref
     absl::inlined_vector absl::synchronization

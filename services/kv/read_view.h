@@ -130,7 +130,7 @@ class ReadView {
   virtual absl::StatusOr<uint64_t> ScrubValues(ScrubCursor& cursor) const = 0;
   virtual absl::StatusOr<std::string> ReadVersion(const VersionId& id, bool repair) const = 0;
 
-  // See ReadRecordPage() and UpdateMetadataPage() in read/record_pages.h.
+  // See read/record_pages.h and update_metadata.h.
   virtual RecordPage ReadRecords(const RecordCursor& cursor, size_t max_bytes) const = 0;
   virtual RecordPage UpdateMetadata(const RecordCursor& cursor, RecordPage older,
                                     size_t max_bytes) const = 0;

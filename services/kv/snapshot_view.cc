@@ -15,6 +15,7 @@
 #include "services/kv/read/range.h"
 #include "services/kv/read/state_hash.h"
 #include "services/kv/txn.h"
+#include "services/kv/update_metadata.h"
 
 namespace synod::kv {
 namespace {

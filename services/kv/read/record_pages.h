@@ -24,7 +24,6 @@
 
 #include "common/base/ids.h"
 #include "services/kv/mvcc/format.h"
-#include "services/storage/engine/engine.h"
 
 namespace synod::kv {
 
@@ -66,12 +65,6 @@ struct RecordPage {
 // state of `cursor`. The page ends before the first record that is damaged or that `state` lacks.
 RecordPage ReadRecordPage(const Versions& versions, const State& state, const RecordCursor& cursor,
                           size_t max_bytes);
-
-// Updates `older`, a page of metadata at `cursor` from an earlier slot, to the state of `reader`.
-// This succeeds despite damage in the files that `reader` had already written at that slot. Adds
-// about `max_bytes` at most, and ends the page before a record that is uncertain.
-RecordPage UpdateMetadataPage(const storage::EngineReader& reader, const RecordCursor& cursor,
-                              RecordPage older, size_t max_bytes);
 
 }  // namespace synod::kv
 

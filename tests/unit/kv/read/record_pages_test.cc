@@ -12,6 +12,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/random.h"
 #include "services/kv/store_import.h"
+#include "services/kv/update_metadata.h"
 #include "services/storage/engine/rocksdb_engine.h"
 #include "tests/support/process/temp_dir.h"
 #include "tests/unit/kv/support/change_list.h"
