@@ -181,6 +181,7 @@ TEST_F(TxnTest, NestedTxnsChooseBranchesIndependently) {
 }
 
 TEST_F(TxnTest, ReadsHistoricalRevisions) {
+  store_.SetClusterVersion(3);
   RangeRequest old_read = Get("a");
   old_read.revision = 2;
   RangeRequest latest_read = Get("a");
@@ -188,6 +189,14 @@ TEST_F(TxnTest, ReadsHistoricalRevisions) {
   EXPECT_EQ(Run(Then({Put("a", "z"), old_read, latest_read, Get("a")})),
             "then {put prev none; range [a=x@2/c2/v1/l0] count 1; range [a=y@4/c2/v2/l0] count 1; "
             "range [a=z@5/c2/v3/l0] count 1} at 5");
+}
+
+TEST_F(TxnTest, DefersHistoricalReadsFromVersion4) {
+  const Result result =
+      store_.Apply(Then({Put("a", "z"), RangeRequest{.key = "a", .revision = 2}}));
+  ASSERT_TRUE(result.has_deferred_reads);
+  const auto& range = std::get<RangeResponse>(std::get<TxnResponse>(result.response).responses[1]);
+  EXPECT_EQ(store_.Range(*range.deferred).kvs.at(0).value, "x");
 }
 
 TEST_F(TxnTest, RejectedOperationAbortsWholeTxn) {
