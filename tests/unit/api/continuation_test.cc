@@ -5,6 +5,7 @@
 #include <gtest/gtest.h>
 
 #include <string>
+#include <vector>
 
 #include "etcd/auth.pb.h"
 #include "etcd/kv.pb.h"
@@ -70,7 +71,13 @@ class ContinuationTest : public AuthFixture, public ::testing::WithParamInterfac
     RawClient client = Connect();
     const int32_t id = client.Start(etcd::Method::kWatch, GrpcFrame(request) + GrpcFrame(request),
                                     /*end_stream=*/false, headers);
-    const auto responses = client.AwaitMessages<etcdserverpb::WatchResponse>(id, 2);
+    std::vector<etcdserverpb::WatchResponse> responses;
+    for (size_t count = 2; responses.size() < 2; ++count) {
+      responses = client.AwaitMessages<etcdserverpb::WatchResponse>(id, count);
+      if (responses.size() < count) break;
+      // A checkpoint can arrive at any time.
+      std::erase_if(responses, [](const auto& response) { return !response.created(); });
+    }
     EXPECT_THAT(responses.at(1).cancel_reason(), ::testing::HasSubstr("invalid auth token"));
     return !responses.at(0).canceled();
   }
