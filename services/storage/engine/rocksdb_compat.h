@@ -6,7 +6,6 @@
 
 #include <cstdint>
 #include <memory>
-#include <type_traits>
 
 namespace synod::storage {
 
@@ -40,15 +39,6 @@ void LimitManifestSize(auto& options, uint64_t bytes) {
   options.max_manifest_file_size = bytes;
   if constexpr (requires { options.max_manifest_space_amp_pct; }) {
     options.max_manifest_space_amp_pct = 10;
-  }
-}
-
-// Newer releases store a pointer, so `filter` must outlive the reads.
-void SetTableFilter(auto& options, const auto& filter) {
-  if constexpr (std::is_pointer_v<decltype(options.table_filter)>) {
-    options.table_filter = &filter;
-  } else {
-    options.table_filter = filter;
   }
 }
 

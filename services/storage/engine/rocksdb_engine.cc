@@ -97,10 +97,7 @@ class RocksdbIterator final : public EngineIterator {
     if (!lower_.empty()) options.iterate_lower_bound = &lower_slice_;
     if (!upper_.empty()) options.iterate_upper_bound = &upper_slice_;
     options.fill_cache = !UncachedReads::is_enabled();
-    if (after) {
-      table_filter_ = std::bind_front(&TableSlots::MayHaveWritesAfter, after);
-      SetTableFilter(options, table_filter_);
-    }
+    if (after) options.table_filter = std::bind_front(&TableSlots::MayHaveWritesAfter, after);
     it_.reset(db->NewIterator(options, handle));
   }
   RocksdbIterator(const RocksdbIterator&) = delete;
@@ -131,7 +128,6 @@ class RocksdbIterator final : public EngineIterator {
   const std::string upper_;
   const rocksdb::Slice lower_slice_;
   const rocksdb::Slice upper_slice_;
-  std::function<bool(const rocksdb::TableProperties&)> table_filter_;
   std::unique_ptr<rocksdb::Iterator> it_;
 };
 
