@@ -72,10 +72,10 @@ absl::Status NodeStorage::LoadState(OpenedStorage& opened) {
   std::vector<std::string> warnings;
   auto state =
       cluster::RecoverState(StateStorageOf(opened), *opened.log, [] { return false; }, warnings);
-  if (!state.ok()) return state.status();
   // If recovery rejected a snapshot as corrupt, report the state as lost. The node may already have
   // switched to that snapshot before the crash.
   if (num_corrupt_snapshots_ > num_corrupt_before) state_lost_ = true;
+  if (!state.ok()) return state.status();
   opened.state = std::make_unique<group::AppliedState>(*std::move(state));
   if (opened.state->Get()->machine->applied() < opened.log->State().truncated_through)
     opened.state->SetQuarantined(OpenQuarantined());
