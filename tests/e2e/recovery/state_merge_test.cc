@@ -39,7 +39,7 @@ class StateMergeTest : public ::testing::Test {
     cluster_.emplace(ClusterOptions{.node_flags = {"--scrub-interval=1s"},
                                     .backup = source.SaveBackup(),
                                     .security = security,
-                                    .relay_peers = true});
+                                    .relay_peers = delay_peers});
     Write(*cluster_, /*stride=*/10);
     ASSERT_TRUE(cluster_->AwaitEqualRevisions(kTimeout));
     for (const int node : cluster_->members()) {
@@ -216,8 +216,9 @@ TEST_F(StateMergeTest, HistoryAfterLastGapIsKept) {
 TEST_F(StateMergeTest, CompleteLogRestoresLostHistory) {
   cluster_.emplace(ClusterOptions{.nodes = 1, .node_flags = {"--scrub-interval=1s"}});
   Write(*cluster_, /*stride=*/10);
-  ASSERT_TRUE(Client(cluster_->endpoint(1)).Defragment(kTimeout).ok());
+  cluster_->StopNodes();  // Flushes the state. A defragmentation would truncate the log.
   Destroy(1, "history", 10, 30);
+  cluster_->StartNode(1);
   ASSERT_TRUE(cluster_->process(1).WaitForExit(kTimeout).has_value());
   cluster_->StartNode(1);
   EXPECT_TRUE(testing::Await(kTimeout, [&] { return ReadAt(1).ok(); }));
@@ -242,7 +243,9 @@ TEST_F(StateMergeTest, MemberThatMissedCompactionSuppliesUnchangedKeys) {
 }
 
 TEST_F(StateMergeTest, MetadataIsMergedUnderLoad) {
-  Start(kPlain, /*delay_peers=*/false);
+  Start(kPlain);
+  for (const int node : cluster_->members())
+    cluster_->peer_relay(node).SetDelay(absl::ZeroDuration());
   Client client(cluster_->endpoint());
   for (int i = 0; i < 6000; ++i) {
     const auto id = static_cast<int64_t>(1 + random_.Below(uint64_t{1} << 62));
