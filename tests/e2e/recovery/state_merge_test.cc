@@ -92,7 +92,8 @@ class StateMergeTest : public ::testing::Test {
     return count;
   }
 
-  // Acts as the supervisor, and writes, until every member has a new state.
+  // Acts as the supervisor, and writes, until every member has a new state. RocksDB may instead
+  // rewrite a damaged table from its block cache.
   void AwaitNewStates() {
     Client client(cluster_->endpoint());
     ASSERT_TRUE(testing::Await(2 * kTimeout, [&] {
@@ -104,7 +105,8 @@ class StateMergeTest : public ::testing::Test {
       return std::ranges::all_of(cluster_->members(), [&](int node) {
         const std::string log = cluster_->LogOf(node);
         return absl::StrContains(log, "installing the merged") ||
-               absl::StrContains(log, "snapshot installed");
+               absl::StrContains(log, "snapshot installed") ||
+               absl::StrContains(log, "no longer damaged");
       });
     }));
   }
