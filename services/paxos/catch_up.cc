@@ -53,6 +53,8 @@ std::optional<NodeId> CatchUp::PeerToQuery(Slot chosen_through, uint64_t now) {
   if (request_sent_tick_) {
     if (now - *request_sent_tick_ < TimeoutTicks()) return std::nullopt;
     ++consecutive_timeouts_;
+    // The only peer with an intact state may have joined after this node's last configuration.
+    if (consecutive_timeouts_ > peers_.size()) AddPeer(most_advanced_peer_);
   } else {
     first_request_tick_ = now;
   }

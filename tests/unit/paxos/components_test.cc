@@ -90,6 +90,15 @@ TEST(CatchUpTest, AsksAllPeersBeforeFetchingSecondSnapshot) {
   }
 }
 
+TEST(CatchUpTest, RetriesPeerThatIsMissingFromOutdatedConfiguration) {
+  CatchUp catch_up(2, {NodeId(1), NodeId(2)});
+  catch_up.ObservePeer(NodeId(6), Slot(9));
+  int count = 0;
+  for (uint64_t now = 0; now <= 12; now += 2)
+    count += catch_up.PeerToQuery(Slot(), now) == NodeId(6);
+  EXPECT_GT(count, 1);
+}
+
 TEST(CatchUpTest, RotatesThroughPeersOnTimeout) {
   CatchUp catch_up(2);
   catch_up.SetPeers({NodeId(1), NodeId(2), NodeId(3)});
