@@ -196,7 +196,7 @@ absl::Status StateMerger::ConfirmGap() {
   if (now - gap.start_time < (absent_voter_ ? kAbsentVoterHistoryDelay : kHistoryRetryTime))
     return absl::OkStatus();
   if (!absl::IsDataLoss(status)) return status;
-  deps_.logger->Error("no member has the whole history; the merge will compact it")
+  deps_.logger->Error("part of the history is lost; the merge will compact it")
       .With("revision", merge_->cursor.lost_revision);
   merge_->cursor.next_key = {kv::kMetaSection};
   return StartCopy(merge_->view, merge_->cursor);

@@ -65,7 +65,7 @@ class StateMerger {
 
  private:
   enum class Phase { kCopying, kConfirmingGap, kVerifying, kDraining };
-  // A history record that no member can read.
+  // A history record that is unreadable on every member.
   struct Gap {
     kv::RecordCursor cursor;
     MonotonicTime start_time;

@@ -137,8 +137,8 @@ class StateMergeTest : public ::testing::Test {
     return Client(cluster_->endpoint()).Txn(request, kTimeout, nullptr);
   }
 
-  // Stops all members after node 1 has missed a compaction. The writes of `change` are in a table
-  // of their own.
+  // Stops all members after node 1 has missed a compaction. The writes of `change` are in a
+  // separate table.
   void StopWithLaggingMember(const std::function<void(Client&)>& change) {
     cluster_->KillNode(1);
     Client client(cluster_->endpoint());
