@@ -13,7 +13,8 @@ set(client_services
   etcd/maintenance
   etcd/watch
   synod/balancer/v1/admin
-  synod/cluster/v1/cluster)
+  synod/cluster/v1/cluster
+  synod/sharding/v1/admin)
 # Services whose gRPC client stubs are used only by tests.
 set(test_services
   grpc/reflection/v1/reflection
@@ -27,7 +28,10 @@ set(messages_only
   xds/orca_load_report
   synod/balancer/v1/reflection_fields
   synod/cluster/v1/diagnosis
-  synod/paxos/v1/peer)
+  synod/paxos/v1/peer
+  synod/sharding/v1/map
+  synod/sharding/v1/shard
+  synod/sharding/v1/state)
 
 # Defines the library synod::NAME by running protoc with GENERATOR (cpp or grpc) on the given .proto
 # files. The names of the generated files end in SUFFIX.h and SUFFIX.cc.

@@ -4,4 +4,6 @@ synod_library(etcd
   DEPS absl::span absl::status absl::strings
   PRIVATE_DEPS absl::flat_hash_map)
 
+synod_library(shard_map SOURCES shard_map.cc DEPS synod::protos absl::strings)
+
 synod_library(etcd_http SOURCES http_responses.cc DEPS synod::http)

@@ -40,6 +40,8 @@ inline constexpr char kLockLeaseKey[] = "synod-lock-lease";
 // The node also sends checkpoints on such a stream. A checkpoint is a progress notification for the
 // whole stream that has `fragment` set. The balancer does not forward checkpoints.
 inline constexpr char kResumeWatchKey[] = "synod-resume-watch";
+// Set by a balancer on a Watch stream whose watchers can follow a move (see watch_redirect.h).
+inline constexpr char kWatchRedirectsKey[] = "synod-watch-redirects";
 // Set by a balancer on a resumed Observe stream. The node starts at this revision.
 inline constexpr char kResumeRevisionKey[] = "synod-resume-revision";
 // Set on a MemberRemove call to the comma-separated decimal IDs of the voters that must be in sync
@@ -53,6 +55,17 @@ inline constexpr char kAllowStaleKey[] = "synod-allow-stale";
 // Set on a Snapshot call to omit the keys whose values are damaged and cannot be repaired.
 inline constexpr char kSkipDamagedValuesKey[] = "synod-skip-damaged-values";
 
+// The version of the shard map by which a balancer routed the call. Absent if it has no map.
+inline constexpr char kMapVersionKey[] = "synod-map-version";
+// Makes a balancer send a membership or maintenance call to the shard with this name.
+inline constexpr char kShardKey[] = "synod-shard";
+// The credentials of a call between shards (cluster::ShardCredentials). kClusterKey names the
+// target.
+inline constexpr char kShardCallerKey[] = "synod-shard-caller";
+inline constexpr char kShardSecretKey[] = "synod-shard-secret";
+// Accompanies the error of a call that reached the wrong shard or a frozen range (shard_map.h).
+inline constexpr char kRedirectKey[] = "synod-redirect";
+
 // Response metadata: the member that responded, and that member's revision.
 inline constexpr char kMemberKey[] = "synod-member";
 inline constexpr char kRevisionKey[] = "synod-revision";
@@ -65,6 +78,7 @@ inline constexpr char kSkippedKeysKey[] = "synod-skipped-keys";
 inline constexpr HeaderHints kHeaderHints = kGrpcHeaderHints.With({
     {kClusterKey},
     {kMemberKey},
+    {kMapVersionKey},
     {.name = kClientKey, .may_index = true},
     {.name = kRequestIdKey, .is_per_call = true},
     {.name = kMinRevisionKey, .is_per_call = true, .may_index = true},

@@ -68,6 +68,13 @@ enum class Method : uint8_t {
   kFinalizeUpgrade,  // Not part of etcd.
   kRecordBackup,     // Not part of etcd.
   kTraceWrite,       // Not part of etcd.
+  kAddShard,         // Not part of etcd. This method and the next five administer shards.
+  kRemoveShard,
+  kStartMove,
+  kCheckMove,
+  kAbortMove,
+  kListShards,
+  kShardPeerCall,  // Not part of etcd. Only for other shards, so balancers do not forward it.
   kHealthCheck,
   kHealthWatch,
   kReflection,

@@ -17,7 +17,7 @@ absl::Status StatusFromTrailers(const HeaderList& trailers) {
 }  // namespace
 
 bool GrpcClientCall::Start(ClientConnection* connection, absl::string_view authority,
-                           absl::string_view path) {
+                           absl::string_view path, const HeaderList& metadata) {
   connection_ = connection;
   HeaderList headers;
   headers.Add(":method", "POST");
@@ -26,6 +26,7 @@ bool GrpcClientCall::Start(ClientConnection* connection, absl::string_view autho
   headers.Add(":authority", authority);
   headers.Add("te", "trailers");
   headers.Add("content-type", "application/grpc");
+  headers.Append(metadata);
   return connection->Submit(headers, this);
 }
 
@@ -38,6 +39,18 @@ void GrpcClientCall::Send(std::string message) {
 void GrpcClientCall::CloseSend() {
   body.End(HeaderList());
   connection_->session().Resume(this);
+}
+
+void GrpcClientCall::Abandon() {
+  if (connection_ == nullptr) return;
+  End(absl::CancelledError());
+  connection_->session().Detach(this);
+}
+
+void GrpcClientCall::EndWithTrailers(const HeaderList& trailers) {
+  if (!is_request_sent_) return End(StatusFromTrailers(trailers));
+  // The stream closes by itself, and a reset would count against the connection's limit.
+  if (!status_) status_ = StatusFromTrailers(trailers);
 }
 
 void GrpcClientCall::End(absl::Status status) {
@@ -54,7 +67,7 @@ void GrpcClientCall::OnHeaders(HeaderList&& headers, bool end_stream) {
     return End(absl::UnavailableError(absl::StrCat("unexpected HTTP status ", http_status,
                                                    " from server; expected a gRPC response")));
   }
-  if (end_stream) return End(StatusFromTrailers(headers));
+  if (end_stream) return EndWithTrailers(headers);
   if (!reader_.SetEncoding(headers.Get("grpc-encoding"))) {
     End(absl::InternalError("response uses an unsupported grpc-encoding"));
   }
@@ -70,7 +83,7 @@ void GrpcClientCall::OnData(absl::string_view bytes) {
 }
 
 void GrpcClientCall::OnEnd(HeaderList&& trailers) {
-  End(StatusFromTrailers(trailers));
+  EndWithTrailers(trailers);
 }
 
 void GrpcClientCall::OnHeadersTooLarge() {
@@ -79,6 +92,7 @@ void GrpcClientCall::OnHeadersTooLarge() {
 
 void GrpcClientCall::OnClose(const StreamEnd& end) {
   if (!status_) {
+    was_refused_ = end.code == NGHTTP2_REFUSED_STREAM;
     status_ = absl::UnavailableError(
         end.connection_lost ? absl::StrCat("connection lost: ", end.reason)
                             : absl::StrCat("stream reset by server with error code ", end.code));

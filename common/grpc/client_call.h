@@ -26,13 +26,21 @@ class GrpcClientCall : private Http2Stream {
   // Starts a call to `path` ("/package.Service/Method") on the server named by `authority`. Returns
   // false if the connection is not accepting new calls. Otherwise, OnDone() eventually runs. Each
   // object may be started only once. Precondition: `connection` is ready and outlives the call.
-  bool Start(ClientConnection* connection, absl::string_view authority, absl::string_view path);
+  bool Start(ClientConnection* connection, absl::string_view authority, absl::string_view path,
+             const HeaderList& metadata = {});
 
   // Sends a message framed by GrpcFrame(). Does nothing once the call is done.
   void Send(std::string message);
 
   // Half-closes the call. No more messages may be sent.
   void CloseSend();
+
+  // Resets the stream and allows this object to be deleted. OnDone() is not called. Does nothing
+  // unless the call is running.
+  void Abandon();
+
+  // Returns whether the server reset the stream without processing the call.
+  bool was_refused() const { return was_refused_; }
 
   // Returns the received part of an incomplete message, with its prefix.
   absl::string_view partial_frame() const { return reader_.partial_frame(); }
@@ -58,15 +66,18 @@ class GrpcClientCall : private Http2Stream {
   void OnEnd(HeaderList&& trailers) final;
   void OnHeadersTooLarge() final;
   void OnSent(size_t) final { OnWritable(); }
-  void OnSendComplete() final {}
+  void OnSendComplete() final { is_request_sent_ = true; }
   void OnClose(const StreamEnd& end) final;
 
   // Sets the final status and resets the stream. Does nothing if the status is already set.
   void End(absl::Status status);
+  void EndWithTrailers(const HeaderList& trailers);
 
   GrpcMessageReader reader_;
   ClientConnection* connection_ = nullptr;
   std::optional<absl::Status> status_;
+  bool is_request_sent_ = false;
+  bool was_refused_ = false;
 };
 
 }  // namespace synod

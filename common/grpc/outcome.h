@@ -66,6 +66,9 @@ inline constexpr char kOutcomeKey[] = "synod-outcome";  // The metadata key.
 // The type URL under which an outcome is attached to a status. The payload is plain text rather
 // than a protobuf message, so it is never sent as a gRPC error detail.
 inline constexpr char kOutcomePayload[] = "synod/outcome";
+// A payload whose type URL is this prefix plus a metadata key is sent as a trailer, unless it is
+// empty.
+inline constexpr char kTrailerPayloadPrefix[] = "synod/trailer/";
 
 // Returns `status` with an outcome attached. The fault is derived from `reason`. An OK status is
 // returned unchanged.

@@ -1,5 +1,6 @@
 #include "common/grpc/server_call.h"
 
+#include <arpa/inet.h>
 #include <google/protobuf/message.h>
 #include <google/protobuf/unknown_field_set.h>
 
@@ -8,7 +9,9 @@
 #include "absl/hash/hash.h"
 #include "absl/strings/cord.h"
 #include "absl/strings/escaping.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
 #include "common/base/check.h"
 #include "common/grpc/decoded_size.h"
 #include "common/grpc/grpc_headers.h"
@@ -54,7 +57,8 @@ absl::Status DeadlineExceededStatus() {
 std::string EncodeDetails(const absl::Status& status, absl::string_view text) {
   google::protobuf::UnknownFieldSet fields;
   status.ForEachPayload([&](absl::string_view type_url, const absl::Cord& payload) {
-    if (type_url == rpc::kOutcomePayload) return;
+    if (type_url == rpc::kOutcomePayload || absl::StartsWith(type_url, rpc::kTrailerPayloadPrefix))
+      return;
     google::protobuf::UnknownFieldSet any;
     any.AddLengthDelimited(1, std::string(type_url));
     any.AddLengthDelimited(2, std::string(payload));
@@ -74,6 +78,10 @@ void AddStatus(const absl::Status& status, HeaderList& trailers) {
   trailers.Add("grpc-status", absl::StrCat(status.raw_code()));
   if (status.ok()) return;
   trailers.Add(rpc::kOutcomeKey, rpc::FormatOutcome(rpc::OutcomeOf(status)));
+  status.ForEachPayload([&](absl::string_view key, const absl::Cord& value) {
+    if (absl::ConsumePrefix(&key, rpc::kTrailerPayloadPrefix) && !value.empty())
+      trailers.Add(key, std::string(value));
+  });
   const absl::string_view text = status.message().substr(0, kMaxStatusMessageBytes);
   if (!text.empty()) trailers.Add("grpc-message", PercentEncode(text));
   const std::string details = EncodeDetails(status, text);
@@ -91,6 +99,15 @@ ClientId IdentifyClient(const HeaderList& headers, const ServerConnection* conne
     client.proxied_connection = absl::HashOf(proxied_client);
   }
   return client;
+}
+
+std::string ProxiedAddress(absl::string_view client) {
+  const std::string host(client.substr(0, client.find('/')));
+  const std::string ipv6(absl::StripSuffix(absl::StripPrefix(host, "["), "]"));
+  in6_addr address;
+  const bool is_address = inet_pton(AF_INET, host.c_str(), &address) == 1 ||
+                          inet_pton(AF_INET6, ipv6.c_str(), &address) == 1;
+  return is_address ? host : "";
 }
 
 GrpcCall::GrpcCall(const GrpcCallArgs& args)

@@ -12,6 +12,10 @@ inline constexpr int64_t kDefaultMaxRequestBytes = 1'572'864;
 // a value.
 inline constexpr int64_t kRequestBytesLimit = 10 << 20;
 
+// Limit on a message between shards, which may hold all users and roles, or a page of keys that
+// ends with the largest key and value.
+inline constexpr int64_t kMaxShardMessageBytes = 64 << 20;
+
 }  // namespace synod
 
 #endif  // SYNOD_COMMON_LIMITS_REQUEST_SIZE_H_

@@ -41,6 +41,7 @@ enum class Limit : uint8_t {
   kLogins,
   kAlarms,
   kUnreadResponses,
+  kSpanningReads,
   // Limits of the balancer.
   kWindowMemory,
   kBackendStreams,
@@ -52,6 +53,7 @@ enum class Limit : uint8_t {
   kRetryBudget,
   kRetryWait,
   kSuspectedCrash,
+  kShardBacklog,
   kLockWithdrawals,
 };
 
@@ -90,6 +92,7 @@ inline constexpr LimitInfo kLimits[] = {
     {Limit::kLogins, "logins", "user has too many active logins; not extending a token"},
     {Limit::kAlarms, "alarms", "too many alarms; ignoring a new one"},
     {Limit::kUnreadResponses, "unread_responses", "too many unread responses; delaying a read"},
+    {Limit::kSpanningReads, "spanning_reads", "too many reads across shards; delaying a read"},
     {Limit::kWindowMemory, "window_memory", "buffer memory is low; slowing a transfer"},
     {Limit::kBackendStreams, "backend_streams", "backend stream limit reached"},
     {Limit::kBackendConnectTimeout, "backend_connect_timeout", "timed out connecting to backend"},
@@ -100,6 +103,8 @@ inline constexpr LimitInfo kLimits[] = {
     {Limit::kRetryBudget, "retry_budget", "retry budget exhausted"},
     {Limit::kRetryWait, "retry_wait", "call timed out waiting for the cluster"},
     {Limit::kSuspectedCrash, "suspected_crash", "not retrying a read that may have crashed a node"},
+    {Limit::kShardBacklog, "shard_backlog",
+     "too many calls are waiting for an unavailable shard; rejecting a call"},
     {Limit::kLockWithdrawals, "lock_withdrawals",
      "too many abandoned locks; leaving a key to expire"},
 };

@@ -143,6 +143,7 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
     SetCharge(exchange->buffer_charge_bytes_, bytes);
     if (free_memory_bytes() == 0) owner_->ReclaimMemory();
   }
+  size_t exchange_count() const { return exchanges_.size(); }
   size_t charged_bytes() const { return charged_bytes_; }
   size_t free_memory_bytes() const { return owner_->free_memory_bytes(); }
 
