@@ -90,6 +90,7 @@ bool Alarms::Decode(absl::string_view bytes) {
 
 Error CheckAlarms(ActiveAlarms active, const Request& request) {
   if (std::holds_alternative<AlarmRequest>(request)) return Error::kNone;
+  if (std::holds_alternative<ShardRequest>(request)) return Error::kNone;
   // Always allow InitTokenKey. Without a key for signing auth tokens, the root user could not
   // authenticate and therefore could not disarm the alarm.
   const auto* const auth = std::get_if<AuthRequest>(&request);

@@ -54,7 +54,8 @@ class Alarms {
 // NOSPACE rejects puts, lease grants, and transactions with a put in either branch at any depth
 // (etcd does not check nested transactions). It allows reads, as well as requests that free up
 // space. CORRUPT rejects all writes. Alarm requests are always allowed, and so is InitTokenKey,
-// which sets the key for signing auth tokens.
+// which sets the key for signing auth tokens. A ShardRequest is also allowed, because a range must
+// be able to leave a full shard. Only an import then fails when it is applied.
 Error CheckAlarms(ActiveAlarms active, const Request& request);
 
 }  // namespace synod::kv

@@ -12,6 +12,7 @@
 #include "services/kv/auth/logins.h"
 #include "services/kv/lease/leases.h"
 #include "services/kv/read/state_hash.h"
+#include "services/kv/shard/command_placement.h"
 #include "services/kv/txn.h"
 
 namespace synod::kv {
@@ -35,8 +36,10 @@ absl::StatusOr<Result> CommandRunner::Run(absl::string_view command) {
         state_.applied.next().value(), "; if a newer release wrote it, upgrade this member"));
   }
   response_bytes_ = 0;
+  if (shard_ != nullptr) writes_.set_lease_grants(std::move(decoded->header.lease_grants));
   absl::StatusOr<Result> result =
       decoded->header.is_deduplicated() ? ExecuteDeduplicated(*decoded) : Execute(*decoded);
+  if (shard_ != nullptr && result.ok()) AddPlacement(shard_->state(), decoded->request, *result);
   if (result.ok() && result->error == Error::kAllowanceExceeded)
     result->unexecuted_request = std::make_shared<Request>(std::move(decoded->request));
   if (result.ok() && result->error == Error::kResponseUnreadable) result->response = {};
@@ -51,6 +54,10 @@ absl::StatusOr<Error> CommandRunner::Authorize(const Command& command) const {
 absl::StatusOr<Result> CommandRunner::Execute(const Command& command) {
   ASSIGN_OR_RETURN(const Error auth_error, Authorize(command));
   if (auth_error != Error::kNone) return Reject(auth_error);
+  if (shard_ != nullptr) {  // Precedes the alarms, so that a full shard still redirects.
+    const Error placement_error = CheckPlacement(shard_->state(), command);
+    if (placement_error != Error::kNone) return Reject(placement_error);
+  }
   const Error error = CheckAlarms(alarms_.active(), command.request);
   if (error != Error::kNone) return Reject(error);
   if (MinClusterVersion(command.request) > cluster_version_) {
@@ -81,6 +88,18 @@ RequestBudget CommandRunner::NewBudget(int64_t max_keys) {
                                                     rules_.max_inline_result_keys));
   }
   return budget;
+}
+
+ClusterVersionRules CommandRunner::RevocationRules() const {
+  ClusterVersionRules rules = rules_;
+  if (has_allowance()) {
+    const size_t bytes_per_key =
+        rules.max_revoked_key_bytes / static_cast<size_t>(rules.max_keys_per_command);
+    rules.max_revoked_key_bytes =
+        std::max(rules.max_revoked_key_bytes, bytes_per_key * header_->allowance);
+    rules.max_keys_per_command = rules.max_small_lease_keys = header_->allowance;
+  }
+  return rules;
 }
 
 Result CommandRunner::MakeResult(Response response) const {
@@ -157,8 +176,7 @@ absl::StatusOr<Result> CommandRunner::Handle(const TxnRequest& request) {
 absl::StatusOr<Result> CommandRunner::Handle(const CompactRequest& request) {
   if (request.revision <= state_.compact_revision) return Reject(Error::kCompacted);
   if (request.revision > state_.revision) return Reject(Error::kFutureRevision);
-  state_.compact_revision = request.revision;
-  if (request.revision > state_.lost_revision) state_.lost_revision = 0;
+  state_.Compact(request.revision);
   return MakeResult(CompactResponse());
 }
 
@@ -186,6 +204,7 @@ absl::StatusOr<Result> CommandRunner::Handle(const AuthRequest& request) {
   }
   writes_.PutMeta(kAuthKey, std::move(bytes));
   auth_ = updated_auth;
+  if (shard_ != nullptr) shard_commands().IncrementAuthVersion();
   if (const auto* delete_user = std::get_if<DeleteUser>(&request.change)) {
     RETURN_IF_ERROR(dedup_table_.RemoveUser(delete_user->name));
     EraseLogins(writes_, delete_user->name);
@@ -210,15 +229,8 @@ absl::StatusOr<Result> CommandRunner::Handle(const LeaseRevokeRequest& request) 
   ASSIGN_OR_RETURN(const bool is_from_lease_leader, IsFromLeaseLeader(writes_, *header_));
   if (!is_from_lease_leader) return Reject(Error::kLeaderChanged);  // Sent by a stale leader.
   Mutation mutation(writes_, bounds());
-  ClusterVersionRules rules = rules_;
-  if (has_allowance()) {
-    const size_t bytes_per_key =
-        rules.max_revoked_key_bytes / static_cast<size_t>(rules.max_keys_per_command);
-    rules.max_revoked_key_bytes =
-        std::max(rules.max_revoked_key_bytes, bytes_per_key * header_->allowance);
-    rules.max_keys_per_command = rules.max_small_lease_keys = header_->allowance;
-  }
-  ASSIGN_OR_RETURN(const auto revoke_response, RevokeLease(writes_, mutation, request, rules));
+  ASSIGN_OR_RETURN(const auto revoke_response,
+                   RevokeLease(writes_, mutation, request, RevocationRules()));
   if (!revoke_response.has_value()) return Reject(Error::kLeaseNotFound);
   state_.revision = mutation.revision();
   return MakeResult(*revoke_response);
@@ -256,6 +268,18 @@ absl::StatusOr<Result> CommandRunner::Handle(const ExtendLoginRequest& request) 
   if (auth_->FindUser(request.user) == nullptr) return Reject(Error::kUserNotFound);
   RETURN_IF_ERROR(ExtendLogin(writes_, request, AllowanceOr(rules_.max_extended_logins)));
   return MakeResult(ExtendLoginResponse());
+}
+
+absl::StatusOr<Result> CommandRunner::Handle(const ShardRequest& request) {
+  if (!header_->is_internal()) return Reject(Error::kPermissionDenied);
+  shardpb::Command command;
+  if (!command.ParseFromString(request.command)) return MakeResult(ShardResponse());
+  if (command.has_import_page()) {
+    const Error error = CheckAlarms(alarms_.active(), PutRequest());
+    if (error != Error::kNone) return Reject(error);
+  }
+  ASSIGN_OR_RETURN(const bool is_accepted, shard_commands().Apply(command, RevocationRules()));
+  return MakeResult(ShardResponse{is_accepted});
 }
 
 }  // namespace synod::kv

@@ -21,6 +21,7 @@
 #include "services/kv/mvcc/mutation.h"
 #include "services/kv/mvcc/versions.h"
 #include "services/kv/mvcc/write_set.h"
+#include "services/kv/shard/shard_commands.h"
 
 namespace synod::kv {
 
@@ -31,7 +32,8 @@ class CommandRunner {
     WriteSet& writes;
     State& state;  // the runner updates the revisions and the cluster version
     Alarms& alarms;
-    std::shared_ptr<const AuthStore>& auth;  // copy-on-write, so older views are unaffected
+    std::shared_ptr<const AuthStore>& auth;     // copy-on-write, so older views are unaffected
+    std::shared_ptr<const ShardRecord>& shard;  // likewise; null if the cluster was never sharded
     const DedupLimits& dedup_limits;
     DedupCache& dedup_cache;
   };
@@ -43,6 +45,7 @@ class CommandRunner {
         state_(deps.state),
         alarms_(deps.alarms),
         auth_(deps.auth),
+        shard_(deps.shard),
         dedup_table_(deps.writes, deps.state, deps.dedup_limits, deps.dedup_cache) {}
 
   // Returns FailedPrecondition if the command cannot be decoded. Engine errors are returned
@@ -70,6 +73,10 @@ class CommandRunner {
   bool has_allowance() const { return rules_.honors_allowance && header_->allowance > 0; }
   size_t AllowanceOr(size_t limit) const { return has_allowance() ? header_->allowance : limit; }
   RequestBudget NewBudget(int64_t max_keys = RequestBudget::kUnlimitedKeys);
+  ClusterVersionRules RevocationRules() const;  // Applies the allowance to the limits.
+  ShardCommands shard_commands() {
+    return ShardCommands({writes_, state_, shard_, auth_, dedup_table_});
+  }
   Result MakeResult(Response response) const;
   Result Reject(Error error) const;
   template <class T>
@@ -90,6 +97,7 @@ class CommandRunner {
   absl::StatusOr<Result> Handle(const RaiseClusterVersionRequest& request);
   absl::StatusOr<Result> Handle(const RecordBackupRequest& request);
   absl::StatusOr<Result> Handle(const ExtendLoginRequest& request);
+  absl::StatusOr<Result> Handle(const ShardRequest& request);
 
   const ClusterVersion cluster_version_;  // at the start of the slot; governs all of its commands
   const ClusterVersionRules& rules_;
@@ -97,6 +105,7 @@ class CommandRunner {
   State& state_;
   Alarms& alarms_;
   std::shared_ptr<const AuthStore>& auth_;
+  std::shared_ptr<const ShardRecord>& shard_;
   DedupTable dedup_table_;
   const CommandHeader* header_ = nullptr;  // header of the command that is being executed
   size_t response_bytes_ = 0;

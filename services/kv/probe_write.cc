@@ -4,6 +4,7 @@
 
 #include "common/base/status_macros.h"
 #include "services/kv/lease/leases.h"
+#include "services/kv/shard/shard_record.h"
 
 namespace synod::kv {
 namespace {
@@ -57,6 +58,28 @@ class WriteProbe {
       read_status = Read({key, {}}, /*needs_values=*/false);
       return read_status.ok();
     }));
+    return read_status;
+  }
+
+  absl::Status operator()(const ShardRequest& request) const {
+    shardpb::Command command;
+    if (!command.ParseFromString(request.command)) return absl::OkStatus();
+    for (const shardpb::Import::Key& imported : command.import_page().keys())
+      RETURN_IF_ERROR(Read({imported.key(), {}}, /*needs_values=*/false));
+    if (command.has_purge()) {
+      key_ = command.purge().prefix();
+      const Span span = Intersect(SpanOfPrefix(key_), {"", command.purge().end_key()});
+      if (!span.empty()) return Scan(span);
+    }
+    if (!command.has_end_lease()) return absl::OkStatus();
+    absl::Status read_status;
+    const auto read = [&](absl::string_view key) {
+      read_status = Read({key, {}}, /*needs_values=*/false);
+      return read_status.ok();
+    };
+    const shardpb::Grant& grant = command.end_lease().grant();
+    RETURN_IF_ERROR(WalkGrantIndex(versions_, {grant.lease(), grant.grant_id()}, {},
+                                   KeyAccess::kWritable, read));
     return read_status;
   }
 

@@ -18,10 +18,15 @@
 #include "services/kv/auth/auth_store.h"
 #include "services/kv/command/command.h"
 #include "services/kv/model/types.h"
+#include "services/kv/mvcc/versions.h"
 #include "services/kv/read/changes.h"
 #include "services/kv/read/range_cursor.h"
 #include "services/kv/read/record_pages.h"
 #include "services/kv/read/scrub.h"
+
+namespace synod::sharding::v1 {
+class ShardState;
+}  // namespace synod::sharding::v1
 
 namespace synod::kv {
 
@@ -65,6 +70,13 @@ class ReadView {
   virtual Revision compact_revision() const = 0;  // Lost history counts as compacted.
   virtual Revision lost_revision() const = 0;     // See State in mvcc/format.h.
   virtual ClusterVersion cluster_version() const = 0;
+
+  // Returns null if the cluster has never been sharded. Otherwise, the store may hold keys that it
+  // must not serve, so the caller must check a request with shard/placement.h before reading.
+  virtual const sharding::v1::ShardState* shard_state() const = 0;
+  // Runs `read` on the stored versions and translates its status. See shard_reads.h.
+  virtual Error ReadVersions(ReadLimits limits,
+                             absl::FunctionRef<absl::Status(const Versions&)> read) const = 0;
 
   // Executes `request`. The key-value pairs are passed to `sink` instead of being stored in the
   // response. On error, the caller must discard both the pairs and the response. Precondition:
@@ -112,15 +124,15 @@ class ReadView {
   // revision up to `revision`. A `revision` <= 0 means the newest revision. Replicas with the same
   // compaction revision return the same hash for the same `revision`, regardless of what they have
   // applied since. The hash is not compatible with etcd's. This method reads the whole store but
-  // uses constant memory. It returns kCompacted if `revision` has been compacted.
+  // uses constant memory. It returns kCompacted if `revision` has been compacted. Shards must
+  // also have the same HashResponse::map_version.
   virtual ReadResult<HashResponse> Hash(Revision revision, ReadLimits limits) const = 0;
 
-  // Visits all keys that are live at the newest revision, in ascending order, until `visit` returns
-  // false. `sub` is the sub-revision, which orders the changes within one revision. Uses constant
-  // memory. Skips damaged data, and adds it to `*skipped`.
-  using KeyValueVisitor = absl::FunctionRef<bool(const KeyValue& kv, uint32_t sub)>;
-  virtual Error Walk(KeyValueVisitor visit, IsCancelled is_cancelled,
-                     SkippedKeys* skipped) const = 0;
+  // Visits the keys of `span` that are live at `revision`, with their values and in ascending
+  // order, until `visit` returns false. Uses constant memory. Skips damaged data, and adds it to
+  // `*skipped`.
+  virtual Error Walk(const Span& span, Revision revision, VersionVisitor visit,
+                     IsCancelled is_cancelled, SkippedKeys* skipped) const = 0;
 
   // See probe_write.h. If the error is kUnreadable, the response is the affected key or empty.
   virtual ReadResult<std::string> ProbeWrite(const Request& request,
@@ -134,9 +146,7 @@ class ReadView {
   virtual RecordPage ReadRecords(const RecordCursor& cursor, size_t max_bytes) const = 0;
   virtual RecordPage UpdateMetadata(const RecordCursor& cursor, RecordPage older,
                                     size_t max_bytes) const = 0;
-  RecordCursor NewRecordCursor() const {
-    return {applied(), revision(), compact_revision(), lost_revision()};
-  }
+  RecordCursor NewRecordCursor() const;
 
   // Runs WalkChanges() (changes.h) up to revision(). History below compact_revision() may remain
   // readable for a while. Once that history has been dropped, this method returns kCompacted.
@@ -168,7 +178,7 @@ class ReadView {
   // are never 0.
   virtual ReadResult<std::vector<Lease>> Leases(int64_t after_id, size_t limit) const = 0;
   virtual ReadResult<std::optional<Lease>> FindLease(int64_t id) const = 0;
-  // Returns the keys attached to the lease, in ascending order.
+  // Returns the keys attached to the lease, in ascending order. Omits the keys of other shards.
   virtual ReadResult<std::vector<std::string>> KeysOfLease(int64_t id, ReadLimits limits) const = 0;
 };
 

@@ -14,6 +14,7 @@
 #include "services/kv/probe_write.h"
 #include "services/kv/read/range.h"
 #include "services/kv/read/state_hash.h"
+#include "services/kv/shard/command_placement.h"
 #include "services/kv/txn.h"
 #include "services/kv/update_metadata.h"
 
@@ -103,6 +104,7 @@ class CancellableVersions final : public Versions {
 
   const Buckets& buckets() const override { return versions_.buckets(); }
   HistoryCache* history_cache() const override { return versions_.history_cache(); }
+  const KeyOwnership* ownership() const override { return versions_.ownership(); }
 
  private:
   const Versions& versions_;
@@ -137,6 +139,7 @@ class SnapshotView final : public ReadView {
       : snapshot_(std::move(snapshot)),
         buckets_(memory.buckets),
         auth_(memory.auth),
+        shard_(memory.shard),
         cache_(memory.cache),
         history_cache_(memory.history_cache),
         history_pin_(memory.history_pin),
@@ -145,6 +148,7 @@ class SnapshotView final : public ReadView {
         state_(state == nullptr ? State() : WithLostHistoryCompacted(*state)),
         is_readable_(state != nullptr) {
     versions_.set_damage_handler(memory.damage_handler);
+    if (shard_ != nullptr) versions_.set_ownership(&shard_->ownership());
     if (!is_readable_) ToReadError(CorruptRecordError("state", kStateKey));
   }
 
@@ -153,6 +157,17 @@ class SnapshotView final : public ReadView {
   Revision compact_revision() const override { return state_.compact_revision; }
   Revision lost_revision() const override { return state_.lost_revision; }
   ClusterVersion cluster_version() const override { return cluster_version_; }
+
+  const shardpb::ShardState* shard_state() const override {
+    return shard_ == nullptr ? nullptr : &shard_->state();
+  }
+
+  Error ReadVersions(ReadLimits limits,
+                     absl::FunctionRef<absl::Status(const Versions&)> read) const override {
+    if (!is_readable_) return Error::kUnreadable;
+    const absl::Status status = read(CancellableVersions(versions_, limits));
+    return status.ok() ? Error::kNone : ToReadError(status);
+  }
 
   ReadResult<RangeResponse> Range(const RangeRequest& request, ReadLimits limits,
                                   KeyValueSink sink) const override {
@@ -233,19 +248,24 @@ class SnapshotView final : public ReadView {
     const absl::StatusOr<uint32_t> hash = HashStore(versions, {state_.compact_revision, revision},
                                                     limits.omits_lost_values ? &omitted : nullptr);
     if (!hash.ok()) return {ToReadError(hash.status()), {}};
-    return {Error::kNone, {*hash, state_.compact_revision, revision, std::move(omitted)}};
+    return {Error::kNone,
+            {*hash, state_.compact_revision, revision, std::move(omitted),
+             MapVersionOf(versions_.ownership())}};
   }
 
-  Error Walk(KeyValueVisitor visit, IsCancelled is_cancelled, SkippedKeys* skipped) const override {
-    if (!is_readable_) return Error::kUnreadable;
+  Error Walk(const Span& span, Revision revision, VersionVisitor visit, IsCancelled is_cancelled,
+             SkippedKeys* skipped) const override {
+    if (const Error error = CheckReadable({.revision = revision}); error != Error::kNone)
+      return error;
+    const ReadOptions options{revision < state_.revision ? ReadBoundAfter(revision) : kNewest};
     const CancellableVersions versions(versions_, is_cancelled);
     ValueReader values(versions);
     absl::Status fetch_status;
-    std::string next_key;
+    std::string next_key = span.lower;
     const auto visit_version = [&](absl::string_view key, Version version) {
       next_key.assign(key.data(), key.size()).push_back('\0');
       const absl::Status status = values.Fetch(key, &version);
-      if (status.ok()) return visit(ToKeyValue(key, version), version.position.sub);
+      if (status.ok()) return visit(key, version);
       if (!IsLostValue(status) && !absl::IsDataLoss(status)) {
         fetch_status = status;
         return false;
@@ -255,15 +275,16 @@ class SnapshotView final : public ReadView {
       return true;
     };
     do {
-      absl::Status status = WalkLiveKeysInSpan(versions, {next_key, ""}, {}, visit_version);
+      absl::Status status =
+          WalkLiveKeysInSpan(versions, {next_key, span.upper}, options, visit_version);
       status.Update(fetch_status);
       if (status.ok()) break;
       if (const Error error = ToReadError(status); !absl::IsDataLoss(status)) return error;
       if (is_cancelled()) return Error::kCancelled;
       std::vector<Span>& ranges = skipped->ranges;
       if (ranges.empty() || ranges.back().upper != next_key) ranges.push_back({next_key, ""});
-      next_key = ranges.back().upper = buckets_->SpanAt(next_key).upper;
-    } while (!next_key.empty());
+      next_key = ranges.back().upper = Intersect(span, buckets_->SpanAt(next_key)).upper;
+    } while (next_key != span.upper);
     return Error::kNone;
   }
 
@@ -339,7 +360,13 @@ class SnapshotView final : public ReadView {
     if (!is_readable_) return {Error::kUnreadable, {}};
     auto retry = kv::FindRetryResult(versions_, *auth_, state_.revision, command);
     if (!retry.ok()) return {ToReadError(retry.status()), {}};
-    if (!retry->has_value()) return {Error::kNone, std::nullopt};
+    if (!retry->has_value()) {
+      if (shard_ == nullptr || CheckPlacement(shard_->state(), command) != Error::kRequestIdTooOld)
+        return {Error::kNone, std::nullopt};
+      return {Error::kNone,
+              Result{.error = Error::kRequestIdTooOld, .response = {}, .revision = revision()}};
+    }
+    if (shard_ != nullptr) AddPlacement(shard_->state(), command.request, (*retry)->result);
     return {Error::kNone, std::move((*retry)->result)};
   }
 
@@ -394,6 +421,7 @@ class SnapshotView final : public ReadView {
   const std::shared_ptr<const storage::EngineReader> snapshot_;
   const std::shared_ptr<const Buckets> buckets_;
   const std::shared_ptr<const AuthStore> auth_;
+  const std::shared_ptr<const ShardRecord> shard_;
   const std::shared_ptr<const VersionCache> cache_;
   const std::shared_ptr<HistoryCache> history_cache_;
   const std::shared_ptr<const Revision> history_pin_;

@@ -11,6 +11,7 @@
 #include "services/kv/mvcc/history_cache.h"
 #include "services/kv/mvcc/version_cache.h"
 #include "services/kv/read_view.h"
+#include "services/kv/shard/shard_record.h"
 #include "services/storage/engine/engine.h"
 
 namespace synod::kv {
@@ -20,6 +21,7 @@ struct MemoryState {
   uint64_t batch = 0;                      // The number of that batch (State::batch_number).
   std::shared_ptr<const Buckets> buckets;  // See mvcc/buckets.h.
   std::shared_ptr<const AuthStore> auth;
+  std::shared_ptr<const ShardRecord> shard;   // null if the cluster has never been sharded
   std::shared_ptr<const VersionCache> cache;  // may also contain entries of later batches
   ClusterVersion cluster_version = kInitialClusterVersion;
   std::shared_ptr<HistoryCache> history_cache;  // shared with other batches

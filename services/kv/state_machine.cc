@@ -43,6 +43,7 @@ class MvccStateMachine final : public StateMachine {
   struct Metadata {
     Alarms alarms;
     AuthStore auth;
+    std::shared_ptr<const ShardRecord> shard;
     std::string configurations;
   };
 
@@ -60,15 +61,19 @@ class MvccStateMachine final : public StateMachine {
         active_alarms_(alarms_.active()),
         auth_(std::make_shared<const AuthStore>(std::move(metadata.auth))),
         auth_enabled_(auth_->enabled()),
+        shard_(std::move(metadata.shard)),
         configurations_(std::move(metadata.configurations)),
         newest_state_{state.batch_number,
                       frozen_buckets_,
                       auth_,
+                      shard_,
                       cache_,
                       state.cluster_version,
                       history_cache_,
                       PinHistory(state.compact_revision)},
-        next_state_(newest_state_) {}
+        next_state_(newest_state_) {
+    if (CompletedPurges() > 0) sweeper_->RequestCollection();  // A restart may have interrupted it.
+  }
 
   Slot applied() const override { return state_.applied; }
   const std::string& configurations() const override { return configurations_; }
@@ -90,7 +95,7 @@ class MvccStateMachine final : public StateMachine {
 
   Error Precheck(const Request& request, const CommandHeader& header) const override {
     const Error error = CheckAlarms(active_alarms_.load(std::memory_order_relaxed), request);
-    if (error != Error::kNone) return error;
+    if (error != Error::kNone && IsLocal(request)) return error;
     if (auth_enabled_.load(std::memory_order_relaxed) && !header.is_internal() &&
         header.principal.user.empty()) {
       return Error::kUserEmpty;
@@ -164,6 +169,21 @@ class MvccStateMachine final : public StateMachine {
     return options_.clock != nullptr ? options_.clock->Monotonic() : MonotonicTime();
   }
 
+  bool IsLocal(const Request& request) const {
+    const std::shared_ptr<const ReadView> view = View();
+    return view->shard_state() == nullptr || Locate(*view->shard_state(), request).is_local();
+  }
+
+  int64_t CompletedPurges() const {
+    return shard_ == nullptr ? 0 : shard_->state().completed_purges();
+  }
+
+  void ReclaimPurgedSpace() {
+    sweeper_->RequestCollection();
+    for (const Column column : {Column::kMeta, Column::kCurrent, Column::kValues})
+      engine_.OnColumnShrunk(column);
+  }
+
   std::unique_ptr<Sweeper> NewSweeper() const {
     return std::make_unique<Sweeper>(
         engine_, ValueCollector::Options{options_.value_file_bytes, options_.spare_disk_bytes,
@@ -186,7 +206,9 @@ class MvccStateMachine final : public StateMachine {
     State state = state_;
     Alarms alarms = alarms_;
     std::shared_ptr<const AuthStore> auth = auth_;
+    std::shared_ptr<const ShardRecord> shard = shard_;
     WriteSet writes = NewWriteSet();
+    if (shard != nullptr) writes.set_ownership(&shard->ownership());
     writes.ReserveValueBytes(std::min(TotalCommandBytes(slots), kMaxBatchBytes));
     absl::string_view configurations;
     for (; !slots.empty() && writes.bytes() < kMaxBatchBytes; slots.remove_prefix(1)) {
@@ -197,7 +219,7 @@ class MvccStateMachine final : public StateMachine {
           << state.applied.value();
       const DedupLimits& dedup =
           options_.dedup ? *options_.dedup : RulesOf(state.cluster_version).dedup;
-      CommandRunner runner({writes, state, alarms, auth, dedup, dedup_cache_});
+      CommandRunner runner({writes, state, alarms, auth, shard, dedup, dedup_cache_});
       MonotonicTime start = Now();
       for (const absl::string_view command : slot.commands) {
         absl::StatusOr<Result> result = runner.Run(command);
@@ -219,7 +241,10 @@ class MvccStateMachine final : public StateMachine {
 
     if (!configurations.empty()) writes.PutMeta(kConfigurationsKey, std::string(configurations));
     auth_ = std::move(auth);
+    const int64_t previous_purges = CompletedPurges();
+    shard_ = std::move(shard);
     RETURN_IF_ERROR(Write(writes, state));
+    if (CompletedPurges() > previous_purges) ReclaimPurgedSpace();
     alarms_ = std::move(alarms);
     active_alarms_.store(alarms_.active(), std::memory_order_relaxed);
     auth_enabled_.store(auth_->enabled(), std::memory_order_relaxed);
@@ -243,6 +268,7 @@ class MvccStateMachine final : public StateMachine {
     const MemoryState next{state.batch_number,
                            frozen_buckets_,
                            auth_,
+                           shard_,
                            cache_,
                            state.cluster_version,
                            history_cache_,
@@ -310,7 +336,8 @@ class MvccStateMachine final : public StateMachine {
   std::atomic<ActiveAlarms> active_alarms_;  // mirrors alarms_.active()
   std::shared_ptr<const AuthStore> auth_;
   std::atomic<bool> auth_enabled_;  // mirrors auth_->enabled()
-  std::string configurations_;      // encoded paxos::ConfigurationHistory
+  std::shared_ptr<const ShardRecord> shard_;
+  std::string configurations_;  // encoded paxos::ConfigurationHistory
 
   mutable absl::Mutex mutex_;
   MemoryState newest_state_ ABSL_GUARDED_BY(mutex_);                      // the last batch written
@@ -384,12 +411,13 @@ absl::StatusOr<std::unique_ptr<StateMachine>> StateMachine::Open(storage::Engine
   ASSIGN_OR_RETURN(Alarms alarms, Alarms::Load(*engine));
   absl::StatusOr<AuthStore> auth = AuthStore::Load(*engine);
   if (!auth.ok() && !options.tolerates_lost_metadata) return auth.status();
+  ASSIGN_OR_RETURN(std::shared_ptr<const ShardRecord> shard, ShardRecord::Load(*engine));
   std::string configurations;
   RETURN_IF_ERROR(engine->Get(Column::kMeta, kConfigurationsKey, &configurations).status());
   return std::make_unique<MvccStateMachine>(
       engine, options, state, std::move(buckets),
       MvccStateMachine::Metadata{std::move(alarms), std::move(auth).value_or(AuthStore()),
-                                 std::move(configurations)});
+                                 std::move(shard), std::move(configurations)});
 }
 
 }  // namespace synod::kv

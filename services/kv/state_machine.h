@@ -113,6 +113,7 @@ class StateMachine {
   // or if the cluster version does not permit the request. Otherwise returns kNone. This check is
   // cheap, and lets the caller reject such writes before they are added to the log. A request that
   // fails with kClusterVersionTooLow must not be proposed, because it would stop older members.
+  // Alarms do not block a request that this shard does not serve, so that it can be redirected.
   virtual Error Precheck(const Request& request, const CommandHeader& header) const = 0;
 
   // Returns the last applied slot that would survive a crash. As a side effect, drops the history

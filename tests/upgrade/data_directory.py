@@ -152,17 +152,24 @@ def _run_balancer(programs, node):
         yield balancer
 
 
+def _request_id(node, name):
+    """Returns a constant ID whose revision follows the last move of a range, if there was one."""
+    keys = node.call("kv/range", {"key": _encode("shard/owner")}).get("kvs")
+    return f"{keys[0]['mod_revision'] if keys else 1}/{name}"
+
+
 def _deduplicated_put(node, prefix):
     """Overwrites a key on the first call. Later calls return the stored response of the first."""
     request = {"key": _encode(prefix + "once"), "value": _encode("new"), "prev_kv": True}
-    return node.call("kv/put", request, request_id="1/" + prefix)
+    return node.call("kv/put", request, request_id=_request_id(node, prefix))
 
 
 def _deferred_txn(node):
     """Like _deduplicated_put(), but the stored response refers to the history."""
     read = {"request_range": {"key": _encode("log/h"), "range_end": _encode("log/i")}}
     return node.call("kv/txn", {"success": [{"request_put": {"key": _encode("log/deferred")}},
-                                            *[read] * 9]}, request_id="1/deferred")
+                                            *[read] * 9]},
+                     request_id=_request_id(node, "deferred"))
 
 
 def _write_data(programs, node, prefix, lease):
@@ -200,6 +207,22 @@ def _save_backup(programs, node, path):
     subprocess.run([programs / "synodctl", f"--endpoints={node.address}",
                     f"--user=root:{_PASSWORDS['root']}", "snapshot", "save", path],
                    check=True, stdout=subprocess.DEVNULL, timeout=_TIMEOUT_SECONDS)
+
+
+def _add_and_remove_shard(programs, node, work):
+    """Moves a range out and back. The node is left with imported keys and a shard map."""
+    def run(*arguments):
+        subprocess.run([programs / "synodctl", f"--endpoints={node.address}",
+                        f"--user=root:{_PASSWORDS['root']}", "shard", *arguments],
+                       check=True, stdout=subprocess.DEVNULL, timeout=_TIMEOUT_SECONDS)
+    node.put("shard/moved", "value")
+    with _run_node(programs, work / "shard") as shard:
+        run("add", "s1", f"--shard-endpoints=http://{shard.address}")
+        for destination in ("s1", "root"):
+            run("move", "shard/moved", f"--to={destination}", "--force")
+            revision = node.put("shard/owner", destination)["header"]["revision"]
+            node.call("kv/compaction", {"revision": revision})
+        run("remove", "s1")
 
 
 def _read_contents(node):
@@ -251,6 +274,7 @@ def create(programs, work):
             raise CheckError(f"{archive} exists; a released format must not change")
         _await_newest_version(node)
         _enable_auth(node)
+        _add_and_remove_shard(programs, node, work)
         _write_data(programs, node, "state/", lease=10)
         _save_backup(programs, node, work / "backup.db")
         node.stop()

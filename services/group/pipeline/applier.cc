@@ -36,7 +36,7 @@ size_t SizeInBytes(const paxos::ChosenValue& chosen) {
 }
 
 bool HasCompaction(const paxos::ChosenValue& chosen) {
-  return std::ranges::any_of(chosen.value.Commands(), kv::IsCompaction,
+  return std::ranges::any_of(chosen.value.Commands(), kv::MayDiscardHistory,
                              &paxos::CommandView::payload);
 }
 

@@ -74,12 +74,12 @@ class AuthStore {
   // mvcc/versions.h for the status codes that Load() returns.
   std::string Encode() const;
   static absl::StatusOr<AuthStore> Load(const storage::EngineReader& reader);
+  // Fills an empty store from a result of Encode(). Returns false if `bytes` is malformed.
+  bool Decode(absl::string_view bytes);
 
  private:
   struct ChangeApplier;
 
-  // Returns false if `bytes` is malformed.
-  bool Decode(absl::string_view bytes);
   void RebuildKeySets(User& user) const;
 
   bool enabled_ = false;

@@ -26,6 +26,7 @@ constexpr uint8_t kClientHashTag = kHeaderTagBit | 6;
 constexpr uint8_t kCompareAllowanceTag = kHeaderTagBit | 7;
 constexpr uint8_t kCompareHintsTag = kHeaderTagBit | 8;
 constexpr uint8_t kValueChecksTag = kHeaderTagBit | 9;
+constexpr uint8_t kLeaseGrantsTag = kHeaderTagBit | 10;
 
 constexpr size_t kTypicalCommandBytes = 255;
 
@@ -93,6 +94,14 @@ class Encoder final : public FieldWriter<RequestKinds> {
       }
       WriteField(kValueChecksTag, checks);
     }
+    if (!header.lease_grants.empty()) {
+      std::string grants;
+      for (const LeaseGrantId& grant : header.lease_grants) {
+        AppendFixed(grants, static_cast<uint64_t>(grant.lease));
+        AppendFixed(grants, static_cast<uint64_t>(grant.grant_id));
+      }
+      WriteField(kLeaseGrantsTag, grants);
+    }
   }
 
  private:
@@ -155,6 +164,7 @@ class Decoder final : public FieldReader<RequestKinds> {
       }
       if (tag == kCompareHintsTag) ReadHints(field, header.compare_hints.emplace());
       if (tag == kValueChecksTag) ReadValueChecks(field, header.value_checks.emplace());
+      if (tag == kLeaseGrantsTag) ReadLeaseGrants(field, header.lease_grants);
       last_tag = tag;
     }
   }
@@ -182,6 +192,14 @@ class Decoder final : public FieldReader<RequestKinds> {
     Expect(field.ok() && checks.revision > 0 && std::ranges::is_sorted(checks.runs));
   }
 
+  void ReadLeaseGrants(ByteReader field, std::vector<LeaseGrantId>& grants) {
+    while (field.ok() && !field.done()) {
+      grants.push_back({static_cast<int64_t>(field.ReadFixed<uint64_t>()),
+                        static_cast<int64_t>(field.ReadFixed<uint64_t>())});
+    }
+    Expect(field.ok());
+  }
+
   uint8_t PeekByte() const { return ByteReader(reader_.remaining()).ReadFixed<uint8_t>(); }
 };
 
@@ -205,6 +223,7 @@ uint32_t CommandLimits::AllowanceFor(const Request& request, uint32_t scheduled)
   int64_t limit = scheduled;
   if (revocation != nullptr && max_revoked_keys > 0)
     limit = revocation->allow_large ? max_revoked_keys : std::min(limit, max_revoked_keys);
+  if (std::holds_alternative<ShardRequest>(request)) limit = max_revoked_keys;
   if (std::holds_alternative<AuthRequest>(request)) limit = max_auth_bytes;
   if (std::holds_alternative<ExtendLoginRequest>(request)) limit = max_extended_logins;
   if (std::holds_alternative<AlarmRequest>(request)) limit = max_alarms;
@@ -232,11 +251,12 @@ bool IsDecodable(absl::string_view bytes) {
   return decoder.Read(unused);
 }
 
-bool IsCompaction(absl::string_view bytes) {
+bool MayDiscardHistory(absl::string_view bytes) {
   for (ByteReader reader(absl::ClippedSubstr(bytes, sizeof kCommandFormatVersion)); reader.ok();
        reader.ReadBytes()) {
     const auto tag = reader.ReadFixed<uint8_t>();
-    if ((tag & kHeaderTagBit) == 0) return tag == RequestKinds::Of<CompactRequest>();
+    if ((tag & kHeaderTagBit) == 0)
+      return tag == RequestKinds::Of<CompactRequest>() || tag == RequestKinds::Of<ShardRequest>();
   }
   return false;
 }
@@ -246,6 +266,7 @@ bool IsCompaction(absl::string_view bytes) {
 ClusterVersion MinClusterVersion(const Request& request) {
   if (std::holds_alternative<RecordBackupRequest>(request)) return 2;
   if (std::holds_alternative<ExtendLoginRequest>(request)) return 4;
+  if (std::holds_alternative<ShardRequest>(request)) return kShardingClusterVersion;
   const auto* txn = std::get_if<TxnRequest>(&request);
   if (txn != nullptr && NestingDepth(*txn) > kMaxTxnDepthBeforeVersion4) return 4;
   return kInitialClusterVersion;

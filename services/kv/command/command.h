@@ -15,6 +15,7 @@
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
@@ -78,6 +79,10 @@ struct CommandHeader {
   // ranges. Ignored before cluster version 4.
   std::optional<ValueChecks> value_checks{};
 
+  // The root's grant IDs for the leases that the request's puts name. Used only by other shards,
+  // which store no leases. A lease that is not listed does not exist.
+  std::vector<LeaseGrantId> lease_grants{};
+
   bool is_deduplicated() const { return session || !request_id.empty(); }
 
   // Returns true if the cluster itself issued the command. Such commands bypass authorization.
@@ -114,8 +119,9 @@ absl::StatusOr<Command> DecodeCommand(absl::string_view bytes);
 // values.
 bool IsDecodable(absl::string_view bytes);
 
-// Returns whether the encoded command is a CompactRequest, without decoding it.
-bool IsCompaction(absl::string_view bytes);
+// Returns whether the encoded command may make past revisions unreadable, without decoding it.
+// That applies to a CompactRequest, and to a ShardRequest, which may compact or purge.
+bool MayDiscardHistory(absl::string_view bytes);
 
 // Returns the lowest cluster version at which `request` may be proposed.
 ClusterVersion MinClusterVersion(const Request& request);

@@ -44,6 +44,8 @@ enum class Kind : uint8_t {
   kRecordBackup = 25,
   // Added with cluster version 4.
   kExtendLogin = 26,
+  // Added with cluster version 5.
+  kShard = 27,
 };
 
 template <class T>
@@ -62,6 +64,7 @@ constexpr Kind KindOf() {
   if constexpr (std::is_same_v<T, RaiseClusterVersionRequest>) return Kind::kRaiseClusterVersion;
   if constexpr (std::is_same_v<T, RecordBackupRequest>) return Kind::kRecordBackup;
   if constexpr (std::is_same_v<T, ExtendLoginRequest>) return Kind::kExtendLogin;
+  if constexpr (std::is_same_v<T, ShardRequest>) return Kind::kShard;
   if constexpr (std::is_same_v<T, EnableAuth>) return Kind::kEnableAuth;
   if constexpr (std::is_same_v<T, DisableAuth>) return Kind::kDisableAuth;
   if constexpr (std::is_same_v<T, AddUser>) return Kind::kAddUser;
@@ -270,6 +273,11 @@ void Fields(Codec& codec, Of<Codec, ExtendLoginRequest>& request) {
   codec.Number(request.signed_expiry);
   codec.Number(request.new_expiry);
   codec.Number(request.now);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, ShardRequest>& request) {
+  codec.Bytes(request.command);
 }
 
 }  // namespace synod::kv

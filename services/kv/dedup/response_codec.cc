@@ -31,6 +31,7 @@ struct ResponseKinds {
     if constexpr (std::is_same_v<T, RaiseClusterVersionResponse>) return 12;
     if constexpr (std::is_same_v<T, RecordBackupResponse>) return 13;
     if constexpr (std::is_same_v<T, ExtendLoginResponse>) return 14;
+    if constexpr (std::is_same_v<T, ShardResponse>) return 15;
   }
 };
 
@@ -138,6 +139,11 @@ void Fields(Codec&, Of<Codec, RecordBackupResponse>&) {}
 
 template <class Codec>
 void Fields(Codec&, Of<Codec, ExtendLoginResponse>&) {}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, ShardResponse>& response) {
+  codec.Bool(response.is_accepted);
+}
 
 }  // namespace
 

@@ -48,38 +48,91 @@ Lease ToLease(const LeaseRecord& record, int64_t time_ms) {
   return lease;
 }
 
-// Visits the live keys of `lease` in `span` until `visit` returns false.
+// Like WalkGrantIndex(), but skips the keys that a revocation has already passed.
 absl::Status WalkLeaseIndex(const Versions& versions, const LeaseRecord& lease, Span span,
+                            KeyAccess min_access,
+                            absl::FunctionRef<bool(absl::string_view key)> visit) {
+  if (lease.map_version == MapVersionOf(versions.ownership()))
+    span.lower = std::max(span.lower, lease.first_key);
+  return WalkGrantIndex(versions, {lease.id, lease.grant_id}, std::move(span), min_access, visit);
+}
+
+// The keys that one command deletes.
+struct RevokedKeys {
+  std::vector<std::string> keys;
+  std::string next_key;  // the first key that does not fit, or empty
+};
+
+absl::StatusOr<RevokedKeys> SelectRevokedKeys(const Versions& versions, const LeaseRecord& lease,
+                                              int64_t max_keys, const ClusterVersionRules& rules) {
+  RevokedKeys batch;
+  size_t key_bytes = 0;
+  const auto add = [&](absl::string_view key) {
+    if (std::ssize(batch.keys) == max_keys || key_bytes >= rules.max_revoked_key_bytes) {
+      batch.next_key = std::string(key);
+      return false;
+    }
+    batch.keys.emplace_back(key);
+    key_bytes += key.size();
+    return true;
+  };
+  RETURN_IF_ERROR(WalkLeaseIndex(versions, lease, {}, KeyAccess::kWritable, add));
+  return batch;
+}
+
+}  // namespace
+
+absl::Status WalkGrantIndex(const Versions& versions, LeaseGrantId grant, Span span,
+                            KeyAccess min_access,
                             absl::FunctionRef<bool(absl::string_view key)> visit) {
   const Buckets& buckets = versions.buckets();
-  const std::string end = span.upper.empty() ? LeaseIndexKey(lease.id, lease.grant_id + 1)
-                                             : LeaseIndexKey(lease.id, lease.grant_id, span.upper);
-  span.lower = std::max(span.lower, lease.first_key);
+  const KeyOwnership* const ownership = versions.ownership();
+  const std::string end = span.upper.empty()
+                              ? LeaseIndexEnd(grant)
+                              : LeaseIndexKey(grant.lease, grant.grant_id, span.upper);
   while (!span.empty()) {
     size_t record_count = 0;
+    std::string next_key;  // where the next seek starts; empty if the walk is complete
     absl::Status corruption_status;
     const auto visit_record = [&](absl::string_view index_key, absl::string_view bytes) {
       const absl::string_view key = UserKeyOfLeaseIndexKey(index_key);
-      if (++record_count > kIndexRecordsPerSeek) {
-        span.lower = std::string(key);
+      if (ownership != nullptr && ownership->PartAt(key).access < min_access) {
+        next_key = ownership->PartAt(key).span.upper;
         return false;
       }
-      Version version{.position = {}, .lease = lease.id};
+      if (++record_count > kIndexRecordsPerSeek) {
+        next_key = std::string(key);
+        return false;
+      }
+      Version version{.position = {}, .lease = grant.lease, .grant_id = grant.grant_id};
       if (!DecodeLeaseIndexValue(bytes, &version.position)) {
         corruption_status = CorruptRecordError("lease index record", index_key);
         return false;
       }
       return FindDeletionPosition(buckets.DeletionsAt(key), version) != Position() || visit(key);
     };
-    const std::string begin = LeaseIndexKey(lease.id, lease.grant_id, span.lower);
+    const std::string begin = LeaseIndexKey(grant.lease, grant.grant_id, span.lower);
     RETURN_IF_ERROR(versions.WalkMeta(begin, end, visit_record));
-    if (record_count <= kIndexRecordsPerSeek || !buckets.SkipDeadBuckets(span))
-      return corruption_status;
+    span.lower = std::move(next_key);
+    if (span.lower.empty() || !buckets.SkipDeadBuckets(span)) return corruption_status;
   }
   return absl::OkStatus();
 }
 
-}  // namespace
+absl::StatusOr<bool> IsEndedGrant(const Versions& versions, LeaseGrantId grant) {
+  ASSIGN_OR_RETURN(const LeaseState state, ReadLeaseState(versions));
+  ASSIGN_OR_RETURN(const std::optional<LeaseRecord> lease,
+                   ReadLeaseIfGrantMatches(versions, grant.lease, grant.grant_id));
+  return grant.grant_id <= state.last_grant_id && !lease.has_value();
+}
+
+absl::Status DeleteGrantKeys(Mutation& mutation, LeaseGrantId grant,
+                             const ClusterVersionRules& rules) {
+  const LeaseRecord lease{.id = grant.lease, .grant_id = grant.grant_id};
+  ASSIGN_OR_RETURN(const RevokedKeys batch, SelectRevokedKeys(mutation.versions(), lease,
+                                                              rules.max_keys_per_command, rules));
+  return mutation.DeleteLeaseKeys(grant, batch.keys, batch.next_key);
+}
 
 absl::StatusOr<std::optional<Lease>> FindLease(const Versions& versions, int64_t id) {
   ASSIGN_OR_RETURN(const std::optional<LeaseRecord> record, ReadLease(versions, id));
@@ -111,23 +164,27 @@ absl::Status WalkLeaseKeys(const Versions& versions, int64_t id,
                            absl::FunctionRef<bool(absl::string_view key)> visit) {
   const absl::StatusOr<std::optional<LeaseRecord>> lease = ReadLease(versions, id);
   if (!lease.ok() || !lease->has_value()) return lease.status();
-  return WalkLeaseIndex(versions, **lease, {}, visit);
+  return WalkLeaseIndex(versions, **lease, {}, KeyAccess::kOwned, visit);
 }
 
 absl::StatusOr<bool> ContainsAllLeaseKeys(const KeySet& allowed_keys, const Versions& versions,
                                           int64_t id, int64_t grant_id) {
-  ASSIGN_OR_RETURN(const std::optional<LeaseRecord> lease,
+  ASSIGN_OR_RETURN(std::optional<LeaseRecord> lease,
                    ReadLeaseIfGrantMatches(versions, id, grant_id));
+  // With shards, a grant can have keys where its lease is not stored.
+  if (!lease.has_value() && grant_id != 0 && versions.ownership() != nullptr)
+    lease = LeaseRecord{.id = id, .grant_id = grant_id};
   if (!lease.has_value()) return true;
   // Look for the lease's keys only in the gaps between the allowed ranges. Scanning the allowed
   // ranges could be slow, because they may contain the records of many deleted keys.
   for (auto gap = allowed_keys.NextGap(""); gap.has_value();
        gap = allowed_keys.NextGap(gap->upper)) {
     bool found = false;
-    RETURN_IF_ERROR(WalkLeaseIndex(versions, *lease, *gap, [&](absl::string_view) {
-      found = true;
-      return false;
-    }));
+    RETURN_IF_ERROR(
+        WalkLeaseIndex(versions, *lease, *gap, KeyAccess::kOwned, [&](absl::string_view) {
+          found = true;
+          return false;
+        }));
     if (found || gap->upper.empty()) return !found;
   }
   return true;
@@ -154,26 +211,16 @@ absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes,
   const int64_t max_keys =
       request.allow_large ? rules.max_keys_per_command : rules.max_small_lease_keys;
 
-  std::vector<std::string> keys;
-  size_t key_bytes = 0;
-  std::string first_remaining_key;  // the first key that does not fit in this batch
-  RETURN_IF_ERROR(WalkLeaseIndex(writes, lease, {}, [&](absl::string_view key) {
-    if (std::ssize(keys) == max_keys || key_bytes >= rules.max_revoked_key_bytes) {
-      first_remaining_key = std::string(key);
-      return false;
-    }
-    keys.emplace_back(key);
-    key_bytes += key.size();
-    return true;
-  }));
+  ASSIGN_OR_RETURN(RevokedKeys batch, SelectRevokedKeys(writes, lease, max_keys, rules));
   LeaseRevokeResponse response{
-      .id = lease.id, .more = !first_remaining_key.empty(), .grant_id = lease.grant_id};
+      .id = lease.id, .more = !batch.next_key.empty(), .grant_id = lease.grant_id};
   if (response.more && !request.allow_large) return response;
 
-  RETURN_IF_ERROR(mutation.DeleteLeaseKeys(lease.id, keys, first_remaining_key));
-  response.keys = std::ssize(keys);
+  RETURN_IF_ERROR(mutation.DeleteLeaseKeys({lease.id, lease.grant_id}, batch.keys, batch.next_key));
+  response.keys = std::ssize(batch.keys);
   if (response.more) {
-    lease.first_key = std::move(first_remaining_key);
+    lease.first_key = std::move(batch.next_key);
+    lease.map_version = MapVersionOf(writes.ownership());
     writes.PutMeta(LeaseKey(lease.id), EncodeLease(lease));
   } else {
     writes.EraseMeta(LeaseKey(lease.id));

@@ -15,6 +15,10 @@
 // the key is garbage-collected or overwritten. Such stale records may differ between replicas, so
 // results must never depend on them.
 //
+// Shards. Only the root stores leases, but every shard has an index. The functions below ignore the
+// keys that the shard does not own, and do not delete frozen keys. Keys can thus outlive their
+// grant.
+//
 // Thread safety: all functions are stateless. See versions.h for status codes.
 #ifndef SYNOD_SERVICES_KV_LEASE_LEASES_H_
 #define SYNOD_SERVICES_KV_LEASE_LEASES_H_
@@ -47,6 +51,19 @@ absl::StatusOr<std::vector<Lease>> ListLeases(const Versions& versions, int64_t 
 // Visits the live keys of a lease in ascending order until `visit` returns false.
 absl::Status WalkLeaseKeys(const Versions& versions, int64_t id,
                            absl::FunctionRef<bool(absl::string_view key)> visit);
+
+// Likewise for the keys of `grant` in `span` to which the shard has at least `min_access`. The
+// lease does not have to exist.
+absl::Status WalkGrantIndex(const Versions& versions, LeaseGrantId grant, Span span,
+                            KeyAccess min_access,
+                            absl::FunctionRef<bool(absl::string_view key)> visit);
+
+// Returns true if this store has issued `grant` and no longer holds it.
+absl::StatusOr<bool> IsEndedGrant(const Versions& versions, LeaseGrantId grant);
+
+// Deletes as many keys of an ended grant as a large revocation would.
+absl::Status DeleteGrantKeys(Mutation& mutation, LeaseGrantId grant,
+                             const ClusterVersionRules& rules);
 
 // Returns true if `allowed_keys` contains every live key of the lease, or if the lease does not
 // exist. A `grant_id` of zero matches any lease with this `id`. Only the gaps between the ranges of

@@ -130,8 +130,16 @@ inline constexpr ClusterVersionRules kVersion4Rules = [] {
   return rules;
 }();
 
-inline constexpr ClusterVersionRules kRulesByVersion[] = {kVersion1Rules, kVersion2Rules,
-                                                          kVersion3Rules, kVersion4Rules};
+// Version 5 adds ShardRequest and its record.
+inline constexpr ClusterVersion kShardingClusterVersion = 5;
+inline constexpr ClusterVersionRules kVersion5Rules = [] {
+  ClusterVersionRules rules = kVersion4Rules;
+  rules.state_format = 10;
+  return rules;
+}();
+
+inline constexpr ClusterVersionRules kRulesByVersion[] = {
+    kVersion1Rules, kVersion2Rules, kVersion3Rules, kVersion4Rules, kVersion5Rules};
 
 inline constexpr ClusterVersion kInitialClusterVersion = 1;
 inline constexpr ClusterVersion kNewestClusterVersion = std::size(kRulesByVersion);

@@ -407,6 +407,23 @@ struct RecordBackupRequest {
 
 struct RecordBackupResponse {};
 
+// A step of the sharding protocol (shard/). Requires cluster version 5.
+struct ShardRequest {
+  std::string command{};  // a serialized synod.sharding.v1.Command
+};
+
+struct ShardResponse {
+  bool is_accepted = false;  // false if the command's precondition did not hold
+};
+
+// See CommandHeader::lease_grants.
+struct LeaseGrantId {
+  int64_t lease = 0;
+  int64_t grant_id = 0;  // zero if the lease does not exist
+
+  friend auto operator<=>(const LeaseGrantId&, const LeaseGrantId&) = default;
+};
+
 // Version of the store's hash algorithm. Increment it whenever state_hash.cc changes. Hashes with
 // different versions are not comparable.
 inline constexpr uint32_t kHashVersion = 2;
@@ -426,19 +443,21 @@ struct HashResponse {
   Revision compact_revision = 0;
   Revision revision = 0;
   OmittedValues omitted{};
+  int64_t map_version = 0;  // Hashes are comparable only at the same version of the shard map.
 };
 
 // The requests that are replicated through the log. Range requests and read-only transactions do
 // not go through the log.
-using Request = std::variant<PutRequest, DeleteRangeRequest, TxnRequest, CompactRequest,
-                             AlarmRequest, LeaseGrantRequest, LeaseRevokeRequest,
-                             LeaseCheckpointRequest, AuthRequest, OpenSessionRequest,
-                             RaiseClusterVersionRequest, RecordBackupRequest, ExtendLoginRequest>;
+using Request =
+    std::variant<PutRequest, DeleteRangeRequest, TxnRequest, CompactRequest, AlarmRequest,
+                 LeaseGrantRequest, LeaseRevokeRequest, LeaseCheckpointRequest, AuthRequest,
+                 OpenSessionRequest, RaiseClusterVersionRequest, RecordBackupRequest,
+                 ExtendLoginRequest, ShardRequest>;
 using Response =
     std::variant<PutResponse, DeleteRangeResponse, TxnResponse, CompactResponse, AlarmResponse,
                  LeaseGrantResponse, LeaseRevokeResponse, LeaseCheckpointResponse, AuthResponse,
                  OpenSessionResponse, RaiseClusterVersionResponse, RecordBackupResponse,
-                 ExtendLoginResponse>;
+                 ExtendLoginResponse, ShardResponse>;
 
 // Reasons why the state machine rejects a request. api/core/error_table.h maps each to etcd's
 // status code and message. The numeric values are persisted in deduplication sessions, so
@@ -492,9 +511,11 @@ enum class Error : uint8_t {
   kAllowanceExceeded,     // see CommandHeader::allowance; never stored
   kUnreadable,            // reads only: this replica's data is damaged
   kResponseUnreadable,  // the write was applied, but a value in its response is lost; never stored
+  kWrongShard,          // this shard does not serve the request now (shard/placement.h)
 };
 
 class ReadView;
+struct Placement;
 
 // The outcome of one applied command. It is the same on every replica, except that `apply_time`
 // and the applier's fields vary and a replica may report kResponseDropped or kResponseUnreadable
@@ -510,6 +531,9 @@ struct Result {
   int64_t remote_commands = 0;
   // Returns the request to its proposer if `error` is kAllowanceExceeded.
   std::shared_ptr<Request> unexecuted_request{};
+  // Set if `error` is kWrongShard. For a duplicate it reflects the current map, so it can be
+  // kLocal.
+  std::shared_ptr<const Placement> placement{};
   std::string lost_key{};           // set if `error` is kResponseUnreadable
   bool has_deferred_reads = false;  // not set for a duplicate
   // A view for those reads that precedes any compaction in a later slot. Set by group::Applier.

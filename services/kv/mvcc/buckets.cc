@@ -22,7 +22,7 @@ std::shared_ptr<const Deletions> DecrementDeletion(const Deletions& deletions, P
   Deletions remaining;
   for (const Deletion& deletion : deletions) {
     const uint32_t keys = deletion.key_count - (deletion.position == position ? 1 : 0);
-    if (keys > 0) remaining.push_back({deletion.position, keys, deletion.lease});
+    if (keys > 0) remaining.push_back({deletion.position, keys, deletion.lease, deletion.grant_id});
   }
   return remaining.empty() ? nullptr : std::make_shared<const Deletions>(std::move(remaining));
 }
@@ -38,7 +38,9 @@ Position FindDeletionPosition(const Deletions* deletions, const Version& version
                        });
   const auto deletion =
       std::find_if(first_later_deletion, deletions->end(), [&](const Deletion& candidate) {
-        return candidate.lease == 0 || candidate.lease == version.lease;
+        return candidate.lease == 0 ||
+               (candidate.lease == version.lease &&
+                (candidate.grant_id == 0 || candidate.grant_id == version.grant_id));
       });
   return deletion == deletions->end() ? Position() : deletion->position;
 }
@@ -292,14 +294,14 @@ void Buckets::Delete(const CoveredRange& covered, Position position) {
   }
 }
 
-void Buckets::DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys,
+void Buckets::DeleteLeaseKeys(LeaseGrantId grant, absl::Span<const std::string> keys,
                               Position position) {
   while (!keys.empty()) {
     const Location location = Locate(keys.front());
     const absl::string_view upper = UpperBoundOf(location);
     const auto end = upper.empty() ? keys.end() : std::lower_bound(keys.begin(), keys.end(), upper);
     const auto count = static_cast<uint32_t>(end - keys.begin());
-    AddDeletion(location, {position, count, lease});
+    AddDeletion(location, {position, count, grant.lease, grant.grant_id});
     keys.remove_prefix(count);
   }
 }

@@ -38,7 +38,7 @@ namespace synod::kv {
 class Versions;
 
 // Returns the position at which one of `deletions` deleted `version`, or Position() if none did.
-// Uses only the version's position and lease. See format.h for Position. `deletions` may be null.
+// Uses only the version's position, lease and grant ID. `deletions` may be null.
 Position FindDeletionPosition(const Deletions* deletions, const Version& version);
 
 class Buckets {
@@ -103,9 +103,10 @@ class Buckets {
   // Deletes every live key in `covered`.
   void Delete(const CoveredRange& covered, Position position);
 
-  // Deletes the keys of `lease` with one update per bucket. Precondition: `keys` is sorted. For
-  // each bucket, `keys` includes either all or none of the lease's live keys.
-  void DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys, Position position);
+  // Deletes the keys of `grant` with one update per bucket. Precondition: `keys` is sorted. For
+  // each bucket, `keys` includes either all or none of its live keys. A grant ID of zero matches
+  // every grant of the lease.
+  void DeleteLeaseKeys(LeaseGrantId grant, absl::Span<const std::string> keys, Position position);
 
   // Undo() reverts all changes made since the last Begin().
   void Begin() { undo_log_.clear(); }

@@ -3,6 +3,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/byte_buffer.h"
 #include "common/base/bytes.h"
+#include "common/etcd/shard_map.h"
 
 namespace synod::kv {
 namespace {
@@ -34,6 +35,7 @@ constexpr absl::string_view kReplacedPrefix = "kv.replaced.";
 constexpr absl::string_view kLeasePrefix = "kv.lease.";
 constexpr absl::string_view kLeaseIndexPrefix = "kv.attached.";
 constexpr size_t kPositionBytes = 12;
+constexpr uint32_t kHasGrantIdBit = uint32_t{1} << 31;  // in the key count of a Deletion
 
 // NewestRecord and HistoryRecord have two encodings. All cluster versions can read the fixed-width
 // encoding. The compact encoding uses varints and is chosen only for contents that require cluster
@@ -207,8 +209,9 @@ std::string EncodeBucket(uint32_t total_keys, uint32_t live_keys, const Deletion
   if (deletions == nullptr) return out;
   for (const Deletion& deletion : *deletions) {
     AppendPosition(out, deletion.position);
-    AppendFixed(out, deletion.key_count);
+    AppendFixed(out, deletion.key_count | (deletion.grant_id != 0 ? kHasGrantIdBit : 0));
     AppendNumber(out, deletion.lease);
+    if (deletion.grant_id != 0) AppendNumber(out, deletion.grant_id);
   }
   return out;
 }
@@ -220,7 +223,9 @@ bool DecodeBucket(absl::string_view bytes, BucketRecord* record) {
              .deletions = {}};
   while (reader.ok() && !reader.done()) {
     const Position position = ReadPosition(reader);
-    record->deletions.push_back({position, reader.ReadFixed<uint32_t>(), ReadNumber(reader)});
+    const auto count = reader.ReadFixed<uint32_t>();
+    record->deletions.push_back({position, count & ~kHasGrantIdBit, ReadNumber(reader)});
+    if (count & kHasGrantIdBit) record->deletions.back().grant_id = ReadNumber(reader);
   }
   return reader.ok();
 }
@@ -255,6 +260,7 @@ std::string EncodeLease(const LeaseRecord& lease) {
   AppendNumber(out, lease.ttl);
   AppendNumber(out, lease.deadline_ms);
   AppendBytes(out, lease.first_key);
+  if (lease.map_version != 0) AppendNumber(out, lease.map_version);
   return out;
 }
 
@@ -266,6 +272,7 @@ bool DecodeLease(absl::string_view key, absl::string_view bytes, LeaseRecord* le
   lease->ttl = ReadNumber(reader);
   lease->deadline_ms = ReadNumber(reader);
   lease->first_key = std::string(reader.ReadBytes());
+  lease->map_version = reader.done() ? 0 : ReadNumber(reader);
   return reader.done();
 }
 
@@ -299,6 +306,16 @@ bool DecodeLeaseIndexValue(absl::string_view bytes, Position* position) {
   ByteReader reader(bytes);
   *position = ReadPosition(reader);
   return reader.done();
+}
+
+std::string LeaseIndexEnd(LeaseGrantId grant) {
+  return etcd::PrefixEnd(LeaseIndexKey(grant.lease, grant.grant_id));
+}
+
+LeaseGrantId GrantOfLeaseIndexKey(absl::string_view index_key) {
+  const absl::string_view ids = index_key.substr(kLeaseIndexPrefix.size());
+  return {static_cast<int64_t>(ReadBigEndian<uint64_t>(ids)),
+          static_cast<int64_t>(ReadBigEndian<uint64_t>(ids.substr(sizeof(int64_t))))};
 }
 
 absl::string_view UserKeyOfLeaseIndexKey(absl::string_view index_key) {

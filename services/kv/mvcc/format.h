@@ -24,6 +24,7 @@
 //             "kv.configurations"      -> cluster membership (StateMachine::configurations)
 //             "kv.last_backup"         -> time and revision of the last backup (cluster version 2)
 //             "kv.logins." user        -> extended logins (auth/logins.h; cluster version 4)
+//             "kv.shard"               -> sharding state (shard/shard_record.h; cluster version 5)
 //
 // Since cluster version 3, values are stored in the engine's value log, and versions hold their
 // addresses. Earlier cluster versions stored a value inline, or in kValues if it was large. Those
@@ -66,6 +67,7 @@ inline constexpr char kAuthKey[] = "kv.rights";
 inline constexpr char kLeaseStateKey[] = "kv.lease_state";
 inline constexpr char kConfigurationsKey[] = "kv.configurations";
 inline constexpr char kLastBackupKey[] = "kv.last_backup";
+inline constexpr char kShardStateKey[] = "kv.shard";
 
 // One version of a key: either the value written by a put or the tombstone left by a delete.
 struct Version {
@@ -139,6 +141,7 @@ struct Deletion {
   Position position;
   uint32_t key_count = 0;  // number of keys whose newest version was removed by this deletion
   int64_t lease = 0;       // if nonzero, only keys attached to this lease were deleted
+  int64_t grant_id = 0;    // if nonzero, only those of this grant; requires cluster version 5
 };
 using Deletions = std::vector<Deletion>;  // sorted by position
 
@@ -163,6 +166,9 @@ struct LeaseRecord {
   // Lower bound of the keys that are still attached. A revocation deletes keys in batches and
   // raises this bound after each batch.
   std::string first_key{};
+  // The version of the shard map for which `first_key` holds. A revocation skips the keys that are
+  // frozen or being imported, and a later map can make them writable.
+  int64_t map_version = 0;
 };
 std::string EncodeLease(const LeaseRecord& lease);
 bool DecodeLease(absl::string_view key, absl::string_view bytes, LeaseRecord* lease);
@@ -174,7 +180,10 @@ std::string LeaseKeysEnd();
 std::string LeaseIndexKey(int64_t lease, int64_t grant_id, absl::string_view key = {});
 std::string EncodeLeaseIndexValue(Position position);
 bool DecodeLeaseIndexValue(absl::string_view bytes, Position* position);
-// Extracts the user key from a result of LeaseIndexKey().
+// Returns the first key after the index records of `grant`. The IDs sort as unsigned numbers.
+std::string LeaseIndexEnd(LeaseGrantId grant);
+// These functions extract the parts of a result of LeaseIndexKey().
+LeaseGrantId GrantOfLeaseIndexKey(absl::string_view index_key);
 absl::string_view UserKeyOfLeaseIndexKey(absl::string_view index_key);
 
 // Returns, in order, the parts of kMeta that depend neither on the keys nor on the replica's
@@ -204,7 +213,7 @@ struct State {
   uint64_t batch_number = 0;  // number of batches written
   Revision revision = 1;
   Revision compact_revision = -1;    // -1 before the first compaction
-  Revision last_empty_revision = 0;  // newest revision that changed no key (dedup/table.h)
+  Revision last_empty_revision = 0;  // newest revision that changed no key
   // If nonzero, a merge has dropped the history through this revision. Replicas may differ in this
   // field, so it affects no write. Requires ClusterVersionRules::may_drop_history().
   Revision lost_revision = 0;
@@ -213,6 +222,11 @@ struct State {
   int64_t put_cost = 0;
   // Not encoded in the state record, because the format record determines it.
   ClusterVersion cluster_version = kInitialClusterVersion;
+
+  void Compact(Revision new_compact_revision) {
+    compact_revision = new_compact_revision;
+    if (compact_revision > lost_revision) lost_revision = 0;
+  }
 };
 std::string EncodeState(const State& state);
 bool DecodeState(absl::string_view bytes, State* state);

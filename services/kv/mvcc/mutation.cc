@@ -64,7 +64,9 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudg
       key_exists ? old_version.create_revision : new_version.position.revision;
   new_version.version = key_exists ? old_version.version + 1 : 1;
   new_version.lease = request.ignore_lease ? old_version.lease : request.lease;
-  if (key_exists && new_version.lease == old_version.lease) {
+  // With shards, a key can outlive its grant, and the lease ID may have been granted again.
+  if (key_exists && new_version.lease == old_version.lease &&
+      (writes_.ownership() == nullptr || request.ignore_lease)) {
     new_version.grant_id = old_version.grant_id;
   } else if (new_version.lease != 0) {
     ASSIGN_OR_RETURN(new_version.grant_id, AttachToLease(new_version.lease, request.key));
@@ -158,13 +160,13 @@ absl::StatusOr<int64_t> Mutation::DeleteRangeEdge(const Span& span, Position pos
   return static_cast<int64_t>(keys.size());
 }
 
-absl::Status Mutation::DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys,
+absl::Status Mutation::DeleteLeaseKeys(LeaseGrantId grant, absl::Span<const std::string> keys,
                                        absl::string_view upper) {
   if (keys.empty()) return absl::OkStatus();
   const Position position = next_position();
   ++change_count_;
   if (!writes_.CanDeleteIndividually(keys.size() * kAssumedVersionBytes)) {
-    return writes_.DeleteLeaseKeys(lease, keys, upper, position);
+    return writes_.DeleteLeaseKeys(grant, keys, upper, position);
   }
   for (const std::string& key : keys) RETURN_IF_ERROR(Delete(key, position));
   return absl::OkStatus();

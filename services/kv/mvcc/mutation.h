@@ -30,9 +30,9 @@ class Mutation {
   absl::StatusOr<DeleteRangeResponse> DeleteRange(const DeleteRangeRequest& request,
                                                   RequestBudget& budget);
 
-  // Deletes `keys`. The list must be sorted in ascending order and must contain exactly the live
-  // keys of `lease` that are less than `upper`. An empty `upper` means no bound.
-  absl::Status DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys,
+  // Deletes `keys`. The list must be sorted in ascending order and must contain exactly the live,
+  // writable keys of `grant` that are less than `upper`. An empty `upper` means no bound.
+  absl::Status DeleteLeaseKeys(LeaseGrantId grant, absl::Span<const std::string> keys,
                                absl::string_view upper);
 
   // Makes `new_version` the newest version of `key`. `current` is the existing record, or null if

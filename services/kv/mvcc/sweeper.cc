@@ -26,7 +26,9 @@ absl::StatusOr<bool> Sweeper::Sweep(RevisionBounds bounds, WriteSet& writes) {
     collected_revision_ = -1;
   // The collector starts after the keys have been swept, because dead keys can refer to values.
   if (!key_pass_.in_progress && !large_value_pass_.in_progress && !value_collector_.in_progress() &&
-      (defragment_revision_ || collected_revision_ < key_pass_.compact_revision)) {
+      (defragment_revision_ || is_collection_requested_ ||
+       collected_revision_ < key_pass_.compact_revision)) {
+    is_collection_requested_ = false;
     collected_revision_ = key_pass_.compact_revision;
     const bool should_defragment =
         defragment_revision_ && *defragment_revision_ <= collected_revision_;
@@ -43,7 +45,8 @@ absl::StatusOr<bool> Sweeper::Sweep(RevisionBounds bounds, WriteSet& writes) {
   if (status.ok() && value_collector_.in_progress()) status = value_collector_.Step(bounds, writes);
   if (!status.ok()) return status;
   return key_pass_.in_progress || large_value_pass_.in_progress || value_collector_.in_progress() ||
-         defragment_revision_ || collected_revision_ < bounds.compact_revision;
+         defragment_revision_ || is_collection_requested_ ||
+         collected_revision_ < bounds.compact_revision;
 }
 
 void Sweeper::CancelDefragmentation() {

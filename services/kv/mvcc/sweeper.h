@@ -33,6 +33,9 @@ class Sweeper {
   // committed before the next call. Returns false if no work is left for this compaction revision.
   absl::StatusOr<bool> Sweep(RevisionBounds bounds, WriteSet& writes);
 
+  // Schedules a pass over the value log, for values that became garbage without a compaction.
+  void RequestCollection() { is_collection_requested_ = true; }
+
   // See the corresponding methods of StateMachine.
   void RequestDefragmentation(Revision compact_revision) {
     defragment_revision_ = compact_revision;
@@ -65,6 +68,7 @@ class Sweeper {
   ValueCollector value_collector_;
   Revision collected_revision_ = -1;  // the compaction that started the collector's latest pass
   bool uses_value_log_ = false;
+  bool is_collection_requested_ = false;
   std::optional<Revision> defragment_revision_;  // the compaction that a pending request must cover
 };
 

@@ -116,6 +116,8 @@ class LiveKeyVisitor {
   // Replaces `visible` with the newest version before the read bound. Returns false if there is
   // none.
   absl::StatusOr<bool> RollBack(absl::string_view key, VersionLifetime& visible) {
+    if (options_.read_bound < HistoryStartOf(versions_.ownership(), key))
+      return absl::OutOfRangeError("the revision belongs to another shard");
     if (HistoryCache* const cache = versions_.history_cache()) {
       const auto changes = cache->ChangesSince(options_.read_bound, /*will_extend=*/false);
       if (HistoryRecord record; changes != nullptr && changes->Find(key, &history_buffer_) &&
@@ -302,6 +304,12 @@ absl::Status ValueReader::FillBuffer(storage::ValueExtent address) {
 }
 
 absl::StatusOr<std::optional<LeaseRecord>> ReadLease(const Versions& versions, int64_t id) {
+  if (const KeyOwnership* ownership = versions.ownership(); ownership && !ownership->is_root) {
+    const absl::Span<const LeaseGrantId> grants = versions.lease_grants();
+    const auto grant = std::ranges::lower_bound(grants, LeaseGrantId{.lease = id, .grant_id = 1});
+    if (grant == grants.end() || grant->lease != id) return std::nullopt;
+    return LeaseRecord{.id = id, .grant_id = grant->grant_id};
+  }
   const std::string key = LeaseKey(id);
   std::string bytes;
   ASSIGN_OR_RETURN(const bool found, versions.GetMeta(key, &bytes));
@@ -381,13 +389,16 @@ absl::StatusOr<int64_t> CountByWalking(const Versions& versions, const Span& spa
 // records.
 absl::StatusOr<std::optional<int64_t>> CountDeltaSince(const Versions& versions, const Span& span,
                                                        ReadBound read_bound, int64_t max_records) {
-  // Nearly every revision has a record, so one seek detects most histories that are too long.
+  // Nearly every revision has a record, so one seek detects most histories that are too long. With
+  // shards, revisions have gaps, so only the walk below can tell.
   bool is_too_long = false;
-  RETURN_IF_ERROR(versions.WalkHistory({read_bound.revision + max_records, 0}, kNewest,
-                                       [&](Position, absl::string_view, const HistoryRecord&) {
-                                         is_too_long = true;
-                                         return false;
-                                       }));
+  if (versions.ownership() == nullptr) {
+    RETURN_IF_ERROR(versions.WalkHistory({read_bound.revision + max_records, 0}, kNewest,
+                                         [&](Position, absl::string_view, const HistoryRecord&) {
+                                           is_too_long = true;
+                                           return false;
+                                         }));
+  }
   if (is_too_long) return std::nullopt;
   int64_t examined_records = 0;
   int64_t delta = 0;

@@ -25,6 +25,7 @@
 #include "services/kv/mvcc/damage.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/mvcc/history_cache.h"
+#include "services/kv/mvcc/key_ownership.h"
 #include "services/kv/mvcc/version_cache.h"
 #include "services/storage/engine/engine.h"
 
@@ -78,6 +79,11 @@ class Versions {
 
   // Returns the cache that historical reads may use, or null.
   virtual HistoryCache* history_cache() const { return nullptr; }
+
+  // Returns null if the store has never been sharded.
+  virtual const KeyOwnership* ownership() const { return nullptr; }
+  // Returns the sorted CommandHeader::lease_grants of the command that is being applied, if any.
+  virtual absl::Span<const LeaseGrantId> lease_grants() const { return {}; }
 };
 
 // Reads versions from an engine or an engine snapshot.
@@ -116,6 +122,9 @@ class EngineVersions final : public Versions {
   HistoryCache* history_cache() const override { return cache_ref_.history_cache; }
   absl::StatusOr<std::string> RepairValue(const DamagedValue& value, bool must_wait) const override;
 
+  const KeyOwnership* ownership() const override { return ownership_; }
+  void set_ownership(const KeyOwnership* ownership) { ownership_ = ownership; }
+
   void set_damage_handler(DamageHandler* handler) { damage_handler_ = handler; }
   DamageHandler* damage_handler() const { return damage_handler_; }  // May be null.
 
@@ -128,6 +137,7 @@ class EngineVersions final : public Versions {
   const std::atomic<Revision>& dropped_revision_;
   const CacheRef cache_ref_;
   DamageHandler* damage_handler_ = nullptr;
+  const KeyOwnership* ownership_ = nullptr;
 };
 
 // The range of revisions that can be read.
@@ -179,7 +189,8 @@ class ValueReader {
   size_t used_bytes_ = 0;          // total size of the records returned from `buffer_`
 };
 
-// Returns the lease with this ID, or nullopt if there is none.
+// Returns the lease with this ID, or nullopt if there is none. A shard other than the root stores
+// no leases, so its result has only the IDs from Versions::lease_grants().
 absl::StatusOr<std::optional<LeaseRecord>> ReadLease(const Versions& versions, int64_t id);
 
 // Visits the keys of a kDeleteKeys record in ascending order until `visit` returns false.

@@ -173,6 +173,16 @@ absl::StatusOr<std::string> WriteSet::RepairValue(const DamagedValue& value, boo
   return std::string(value.address.size - storage::kValueHeaderBytes, '\0');
 }
 
+void WriteSet::set_lease_grants(std::vector<LeaseGrantId> grants) {
+  lease_grants_ = std::move(grants);
+  std::ranges::sort(lease_grants_);
+}
+
+absl::Status WriteSet::SplitBucketsAround(const Span& span) {
+  if (!span.lower.empty()) RETURN_IF_ERROR(buckets_.SplitAt(*this, span.lower));
+  return span.upper.empty() ? absl::OkStatus() : buckets_.SplitAt(*this, span.upper);
+}
+
 void WriteSet::Begin() {
   lost_key_.clear();
   sizes_at_begin_ = {history_.size(), value_records_.size(), values_.size(),
@@ -247,6 +257,7 @@ void WriteSet::PutNewest(absl::string_view key, const Version* old_version,
 
 void WriteSet::EraseNewest(absl::string_view key, const Version& old_version) {
   buckets_.Update(key, &old_version, nullptr);
+  buffered_bytes_ += key.size();
   if (old_version.value_position != Position())
     erased_values_.push_back(HistoryKey(old_version.value_position, key));
   if (old_version.lease != 0)
@@ -278,10 +289,20 @@ absl::Status WriteSet::BulkDelete(absl::string_view lower, absl::string_view upp
   return absl::OkStatus();
 }
 
-absl::Status WriteSet::DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys,
+absl::Status WriteSet::DeleteLeaseKeys(LeaseGrantId grant, absl::Span<const std::string> keys,
                                        absl::string_view upper, Position position) {
   if (!upper.empty()) RETURN_IF_ERROR(buckets_.SplitAt(*this, upper));
-  buckets_.DeleteLeaseKeys(lease, keys, position);
+  if (ownership_ == nullptr) {
+    grant.grant_id = 0;  // Without shards, only one grant of a lease can have live keys.
+  } else {
+    // A bucket's deletion must not extend to frozen or unowned keys, including future imports.
+    const KeyOwnership::Part* previous = nullptr;
+    for (const std::string& key : keys) {
+      const KeyOwnership::Part* part = &ownership_->PartAt(key);
+      if (std::exchange(previous, part) != part) RETURN_IF_ERROR(SplitBucketsAround(part->span));
+    }
+  }
+  buckets_.DeleteLeaseKeys(grant, keys, position);
   while (!keys.empty()) {
     std::string page;
     size_t count = 0;

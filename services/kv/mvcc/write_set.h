@@ -89,6 +89,12 @@ class WriteSet final : public Versions {
                         BytesVisitor visit) const override;
   const Buckets& buckets() const override { return buckets_; }
 
+  // `ownership` must remain valid until it is replaced.
+  const KeyOwnership* ownership() const override { return ownership_; }
+  void set_ownership(const KeyOwnership* ownership) { ownership_ = ownership; }
+  absl::Span<const LeaseGrantId> lease_grants() const override { return lease_grants_; }
+  void set_lease_grants(std::vector<LeaseGrantId> grants);
+
   // If a value that only the response needs is lost, returns zeros of the same size, so that the
   // command is charged and deduplicated as on the other replicas. The caller must then discard the
   // response, and lost_key() returns its key until the next Begin().
@@ -138,9 +144,9 @@ class WriteSet final : public Versions {
   absl::Status BulkDelete(absl::string_view lower, absl::string_view upper, Position position);
 
   // Deletes `keys` without reading or rewriting their versions, and appends history records.
-  // Precondition: `keys` is sorted and contains all of the lease's live keys below `upper`. An
-  // empty `upper` means no bound.
-  absl::Status DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys,
+  // Precondition: `keys` is sorted and contains all of the grant's live, writable keys below
+  // `upper`. An empty `upper` means no bound.
+  absl::Status DeleteLeaseKeys(LeaseGrantId grant, absl::Span<const std::string> keys,
                                absl::string_view upper, Position position);
 
   // Also replaces a stored record with the same position and key.
@@ -190,11 +196,14 @@ class WriteSet final : public Versions {
   using Records = std::vector<Record>;  // sorted by key
 
   static const Record* Find(const Records& records, const std::string& key);
+  absl::Status SplitBucketsAround(const Span& span);
 
   storage::Engine& engine_;
   const Versions& stored_;
   Buckets& buckets_;
   const Layout layout_;
+  const KeyOwnership* ownership_ = nullptr;
+  std::vector<LeaseGrantId> lease_grants_;
   size_t buffered_bytes_ = 0;
   mutable std::string lost_key_;
   PendingRecords newest_;  // records for the kCurrent column

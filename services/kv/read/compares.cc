@@ -64,6 +64,11 @@ ValueChecks::Outcome RecordedOutcome(const ValueChecks& checks, uint32_t index,
   return next == checks.runs.begin() ? ValueChecks::Outcome::kHolds : std::prev(next)->outcome;
 }
 
+// Imports and purges leave no history, so nothing shows which results they have invalidated.
+bool HasAcquiredKeysSince(const Versions& versions, Revision revision) {
+  return versions.ownership() != nullptr && revision < versions.ownership()->acquired_revision;
+}
+
 }  // namespace
 
 ValueDependencies FindValueDependencies(const TxnRequest& txn) {
@@ -79,7 +84,7 @@ bool HoldsForValue(const Compare& compare, absl::string_view value) {
 void CompareEvaluator::UseValueChecks(const ValueChecks& checks,
                                       const ValueDependencies& dependencies,
                                       RevisionBounds bounds) {
-  if (checks.revision > bounds.revision) return;
+  if (checks.revision > bounds.revision || HasAcquiredKeysSince(versions_, checks.revision)) return;
   checks_ = &checks;
   compact_revision_ = bounds.compact_revision;
   uint32_t index = 0;
@@ -94,7 +99,8 @@ absl::Status CompareEvaluator::UseHints(const CompareHints& hints, RevisionBound
   const auto max_cost =
       static_cast<int64_t>(budget_.rules().max_result_bytes / budget_.costs().value_bytes_per_key);
   if (hints.revision < bounds.compact_revision || hints.revision > bounds.revision || cost < 0 ||
-      cost > max_cost || !budget_.ChargeKeys(cost))
+      cost > max_cost || HasAcquiredKeysSince(versions_, hints.revision) ||
+      !budget_.ChargeKeys(cost))
     return absl::OkStatus();
   hints_ = &hints;
   if (hints.revision < bounds.lost_revision) {

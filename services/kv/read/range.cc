@@ -15,20 +15,6 @@ namespace {
 // Bounds the time of one ContinueRange() call, even if the filters reject every key.
 constexpr int kMaxKeysPerPiece = 16 << 10;
 
-bool HasRevisionFilters(const RangeRequest& request) {
-  return request.min_mod_revision != 0 || request.max_mod_revision != 0 ||
-         request.min_create_revision != 0 || request.max_create_revision != 0;
-}
-
-bool PassesFilters(const RangeRequest& request, const Version& version) {
-  const auto is_within = [](Revision revision, Revision min, Revision max) {
-    return (min == 0 || revision >= min) && (max == 0 || revision <= max);
-  };
-  return is_within(version.mod_revision(), request.min_mod_revision, request.max_mod_revision) &&
-         is_within(version.create_revision, request.min_create_revision,
-                   request.max_create_revision);
-}
-
 // Returns true if the request asks for the storage order, which is ascending by key. A request
 // without a sort order also qualifies, even if it has a sort target. For such a request, the limit
 // is applied before sorting. etcd has the same quirk.
@@ -43,12 +29,6 @@ bool IsInKeyOrder(const RangeRequest& request) {
 ReadBound ReadBoundOf(const RangeRequest& request, Revision current_revision) {
   if (request.revision <= 0 || request.revision >= current_revision) return kNewest;
   return {request.revision + 1, static_cast<uint32_t>(request.sub_revision)};
-}
-
-void DropValue(Version& version) {
-  version.value = {};
-  version.value_address = {};
-  version.value_position = {};
 }
 
 // A pair that is being sorted. A value in the value log is read only if it is the sort target.
@@ -257,6 +237,26 @@ absl::Status WalkIndex(const Versions& versions, ReadBound read_bound, RangeCurs
 }
 
 }  // namespace
+
+bool HasRevisionFilters(const RangeRequest& request) {
+  return request.min_mod_revision != 0 || request.max_mod_revision != 0 ||
+         request.min_create_revision != 0 || request.max_create_revision != 0;
+}
+
+bool PassesFilters(const RangeRequest& request, const Version& version) {
+  const auto is_within = [](Revision revision, Revision min, Revision max) {
+    return (min == 0 || revision >= min) && (max == 0 || revision <= max);
+  };
+  return is_within(version.mod_revision(), request.min_mod_revision, request.max_mod_revision) &&
+         is_within(version.create_revision, request.min_create_revision,
+                   request.max_create_revision);
+}
+
+void DropValue(Version& version) {
+  version.value = {};
+  version.value_address = {};
+  version.value_position = {};
+}
 
 Error CheckRevision(const RangeRequest& request, RevisionBounds bounds) {
   if (request.revision > bounds.revision) return Error::kFutureRevision;

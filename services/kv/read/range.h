@@ -12,6 +12,13 @@
 
 namespace synod::kv {
 
+// The filters are the request's limits on the mod revision and the create revision.
+bool HasRevisionFilters(const RangeRequest& request);
+bool PassesFilters(const RangeRequest& request, const Version& version);
+
+// Gives `version` an empty value, as `keys_only` requires.
+void DropValue(Version& version);
+
 // Checks that the revision of a Range request outside a transaction is within `bounds`. Zero and
 // negative values mean the newest revision. (etcd: mvcc/kvstore_txn.go, rangeKeys.)
 Error CheckRevision(const RangeRequest& request, RevisionBounds bounds);

@@ -15,9 +15,11 @@ class RecordPageReader {
 
   RecordPage Run() {
     const absl::string_view from = absl::ClippedSubstr(cursor_.next_key, 1);
+    const bool has_same_keys =
+        cursor_.shard_change_count == (ownership_ == nullptr ? 0 : ownership_->change_count);
     if ((section_ == kMetaSection && ReadMeta(from)) ||
-        (section_ == kKeySection && ReadKeys(from)) ||
-        (section_ == kChangeSection && ReadChanges(from))) {
+        (section_ == kKeySection && has_same_keys && ReadKeys(from)) ||
+        (section_ == kChangeSection && has_same_keys && ReadChanges(from))) {
       page_.next_key = {static_cast<char>(section_ + 1)};
     }
     page_.applied = state_.applied;
@@ -27,6 +29,11 @@ class RecordPageReader {
  private:
   using Kind = HistoryRecord::Kind;
   using Scope = RecordCursor::Scope;
+
+  bool IsInKeySection(absl::string_view key, const Version& version) const {
+    return version.mod_revision() <= cursor_.compact_revision ||
+           version.position < HistoryStartOf(ownership_, key);
+  }
 
   // These methods return true if they have reached the end of their section.
 
@@ -43,7 +50,7 @@ class RecordPageReader {
   }
 
   bool ReadKeys(absl::string_view from) {
-    if (cursor_.compact_revision <= 0) return true;
+    if (cursor_.compact_revision <= 0 && ownership_ == nullptr) return true;
     const bool is_stale =
         last_revision_ < cursor_.compact_revision && cursor_.scope != Scope::kUnprovenPage;
     if (is_stale || last_revision_ < state_.compact_revision) return false;
@@ -52,7 +59,7 @@ class RecordPageReader {
       return true;
     page_.next_key = section_ + span.lower;
     const auto add = [this](absl::string_view key, Version version) {
-      if (version.mod_revision() > cursor_.compact_revision) return true;
+      if (!IsInKeySection(key, version)) return true;
       return Inline(key, version, old_values_) && Add(key, EncodeNewest({version, {}}));
     };
     const ReadBound bound = ReadBoundAfter(last_revision_);
@@ -85,6 +92,7 @@ class RecordPageReader {
   // The remaining methods return false once the page has ended.
 
   bool VisitKey(absl::string_view key, ReadBound bound, VersionVisitor visit) {
+    if (section_ == kChangeSection && bound < HistoryStartOf(ownership_, key)) return true;
     has_ended_ |= versions_.buckets().IsUnknown(key);
     return !has_ended_ && Check(WalkLiveKeys(versions_, {key, {}}, {.read_bound = bound}, visit));
   }
@@ -135,11 +143,12 @@ class RecordPageReader {
   }
 
   bool AddChange(Position position, absl::string_view key, const HistoryRecord& stored) {
+    if (position < HistoryStartOf(ownership_, key)) return Pass(HistoryKey(position, key));
     HistoryRecord record{.kind = stored.kind};
     if (position.revision > cursor_.compact_revision) {
       record.written = stored.written;
       if (stored.replaced && stored.replaced->dead_since() == Position() &&
-          stored.replaced->version.mod_revision() <= cursor_.compact_revision) {
+          IsInKeySection(key, stored.replaced->version)) {
         record.replaced = stored.replaced;
       }
     }
@@ -177,6 +186,7 @@ class RecordPageReader {
   }
 
   const Versions& versions_;
+  const KeyOwnership* const ownership_ = versions_.ownership();
   const State& state_;
   const RecordCursor& cursor_;
   const size_t max_bytes_;

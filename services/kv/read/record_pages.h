@@ -13,6 +13,10 @@
 // Keys are thus read from kCurrent and changes from kHistory, even if the other column is damaged.
 // Only a bulk delete needs both.
 //
+// In a shard, the key section also holds the imported versions, whatever their revision. Imports
+// and purges cannot be rolled back, so only a replica that has applied the same ones supplies keys
+// and changes.
+//
 // Thread safety: all functions are stateless.
 #ifndef SYNOD_SERVICES_KV_READ_RECORD_PAGES_H_
 #define SYNOD_SERVICES_KV_READ_RECORD_PAGES_H_
@@ -47,6 +51,7 @@ struct RecordCursor {
   // Lets the first record have a damaged value. Its version then keeps its address, for the size.
   bool accepts_lost_value = false;
   Scope scope = Scope::kPage;
+  int64_t shard_change_count = 0;  // See KeyOwnership::change_count.
 
   bool is_done() const { return next_key.starts_with(kEndOfRecords); }
   // Returns the position of the next record of the change section.

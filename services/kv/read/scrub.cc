@@ -94,8 +94,9 @@ absl::StatusOr<uint64_t> ScrubValues(const Versions& versions, RevisionBounds bo
 absl::StatusOr<std::string> ReadVersion(const Versions& versions, RevisionBounds bounds,
                                         const VersionId& id, bool repair) {
   absl::StatusOr<std::string> value = absl::NotFoundError("the version does not exist");
-  const ReadBound read_bound = std::max(ReadBound{id.position.revision, id.position.sub + 1},
-                                        ReadBoundAfter(bounds.compact_revision));
+  const ReadBound read_bound = std::max({ReadBound{id.position.revision, id.position.sub + 1},
+                                         ReadBoundAfter(bounds.compact_revision),
+                                         HistoryStartOf(versions.ownership(), id.key)});
   RETURN_IF_ERROR(WalkLiveKeys(
       versions, {id.key, {}}, {.read_bound = read_bound},
       [&](absl::string_view key, Version version) {

@@ -81,7 +81,19 @@ class Hasher {
   absl::flat_hash_map<ValueLocation, int64_t> digests_;
 };
 
-constexpr absl::string_view kAllKeys("\0", 1);  // As both key and range_end, selects all keys.
+// Like WalkLiveKeysInSpan(), but skips the keys that imports and purges may change.
+absl::Status WalkHashedKeys(const Versions& versions, const Span& span, ReadBound read_bound,
+                            VersionVisitor visit) {
+  bool wants_more = true;
+  const auto forward = [&](absl::string_view key, const Version& version) {
+    return wants_more = visit(key, version);
+  };
+  for (const Span& part : SpansWithHistory(versions.ownership(), span, read_bound)) {
+    RETURN_IF_ERROR(WalkLiveKeysInSpan(versions, part, {.read_bound = read_bound}, forward));
+    if (!wants_more) break;
+  }
+  return absl::OkStatus();
+}
 
 absl::Status HashLiveKeys(const Versions& versions, Revision revision, Hasher& hasher) {
   absl::Status status;
@@ -90,8 +102,7 @@ absl::Status HashLiveKeys(const Versions& versions, Revision revision, Hasher& h
     status = hasher.Add(key, version);
     return status.ok();
   };
-  RETURN_IF_ERROR(
-      WalkLiveKeys(versions, {kAllKeys, kAllKeys}, {.read_bound = ReadBoundAfter(revision)}, add));
+  RETURN_IF_ERROR(WalkHashedKeys(versions, {}, ReadBoundAfter(revision), add));
   return status;
 }
 
@@ -105,6 +116,7 @@ class HistoryHasher {
   absl::Status Add(Position position, absl::string_view key, const HistoryRecord& record) {
     using Kind = HistoryRecord::Kind;
     if (record.kind == Kind::kPut || record.kind == Kind::kDelete) {
+      if (position < HistoryStartOf(versions_.ownership(), key)) return absl::OkStatus();
       return AddChange(position, key, record.kind, record.replaced);
     }
     const ReadOptions read_options{.read_bound = position};
@@ -116,10 +128,11 @@ class HistoryHasher {
     };
     if (record.kind == Kind::kDeleteRange) {
       const Span span{std::string(key), std::string(record.upper)};
-      RETURN_IF_ERROR(WalkLiveKeysInSpan(versions_, span, read_options, add_deleted_key));
+      RETURN_IF_ERROR(WalkHashedKeys(versions_, span, position, add_deleted_key));
       return status;
     }
     RETURN_IF_ERROR(WalkDeletedKeys(record, [&](absl::string_view deleted_key) {
+      if (position < HistoryStartOf(versions_.ownership(), deleted_key)) return true;
       status.Update(WalkLiveKeys(versions_, {deleted_key, {}}, read_options, add_deleted_key));
       return status.ok();
     }));

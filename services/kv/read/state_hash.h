@@ -26,6 +26,7 @@ struct HashedRange {
 // are live at `revision`, and every change in (compact_revision, revision]. The hash does not
 // depend on log slot numbers, the progress of garbage collection, changes after `revision`, or
 // whether keys were deleted individually or in bulk. See mvcc/versions.h for the possible errors.
+// A shard omits the keys and revisions whose history it does not have (mvcc/key_ownership.h).
 // If `omitted` is not null, up to 1,000 lost values are recorded there instead of causing an error.
 absl::StatusOr<uint32_t> HashStore(const Versions& versions, HashedRange range,
                                    OmittedValues* omitted = nullptr);

@@ -57,6 +57,10 @@ class ReferenceModel {
     return keys_.ChangesAt(change_revision);
   }
 
+  // Lets one model hold the keys of several shards. The following commands must not access a key
+  // that has changed after `revision`.
+  void set_revision(Revision revision) { revision_ = revision; }
+
   Revision revision() const { return revision_; }
   Revision compact_revision() const { return compact_revision_; }
 

@@ -19,3 +19,10 @@ synod_test(kv_test
 
 synod_test(kv_concurrent_test
   SOURCES concurrent_reads_test.cc DEPS synod::kv synod::memory_engine synod::reference_model Threads::Threads)
+
+synod_test(kv_shard_test
+  SOURCES
+    shard/placement_test.cc shard/random_moves_test.cc shard/shard_commands_test.cc
+    support/random_requests.cc support/text.cc
+  DEPS synod::kv synod::memory_engine synod::reference_model
+  SLOW Seeds/RandomMovesTest.*)

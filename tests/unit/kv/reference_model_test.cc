@@ -15,6 +15,7 @@
 #include "services/kv/command/command.h"
 #include "services/kv/state_machine.h"
 #include "tests/unit/kv/support/change_list.h"
+#include "tests/unit/kv/support/deferred_reader.h"
 #include "tests/unit/kv/support/random_requests.h"
 #include "tests/unit/kv/support/store.h"
 #include "tests/unit/kv/support/text.h"
@@ -26,27 +27,6 @@ namespace {
 struct Log {
   std::vector<std::vector<std::string>> slots;  // slots[i]: the commands of slot i + 1
   std::vector<std::vector<std::string>> results;
-};
-
-// Executes the deferred reads of a transaction. Returns false if one of them is compacted.
-struct DeferredReader {
-  bool operator()(TxnResponse& txn) const {
-    return std::ranges::all_of(txn.responses,
-                               [this](auto& nested) { return std::visit(*this, nested); });
-  }
-  bool operator()(auto& response) const {
-    if (response.deferred == nullptr) return true;
-    const auto [error, range] = view.Range(*response.deferred);
-    if (error == Error::kNone) Fill(range, response);
-    return error != Error::kCompacted;
-  }
-  static void Fill(const RangeResponse& range, RangeResponse& out) { out = range; }
-  static void Fill(const RangeResponse& range, PutResponse& out) { out.prev_kv = range.kvs.at(0); }
-  static void Fill(const RangeResponse& range, DeleteRangeResponse& out) {
-    out.prev_kvs = range.kvs;
-  }
-
-  const ReadView& view;
 };
 
 // A replica that applies the log at its own pace.

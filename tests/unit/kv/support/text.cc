@@ -89,6 +89,10 @@ std::string Text(const RecordBackupResponse&) {
   return "backup recorded";
 }
 
+std::string Text(const ShardResponse& response) {
+  return response.is_accepted ? "accepted" : "not accepted";
+}
+
 std::string Text(const Change& change) {
   return absl::StrCat(change.deleted ? "delete " : "put ", Text(ToKeyValue(change.kv)),
                       change.prev_kv ? " was " : "",
