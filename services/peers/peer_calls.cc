@@ -199,7 +199,8 @@ absl::StatusOr<kv::HashResponse> FetchHash(Callee callee, kv::Revision revision,
   return kv::HashResponse{hash.hash(),
                           hash.compact_revision(),
                           revision,
-                          {hash.omitted_count(), hash.omitted_digest(), hash.first_omitted_key()}};
+                          {hash.omitted_count(), hash.omitted_digest(), hash.first_omitted_key()},
+                          hash.map_version()};
 }
 
 absl::StatusOr<cluster::ValueCopy> FetchValue(Callee callee, const kv::VersionId& id,
@@ -228,6 +229,7 @@ absl::StatusOr<cluster::RecordCopy> FetchRecords(Callee callee, const kv::Record
   out.set_next_key(cursor.next_key);
   out.set_accepts_lost_value(cursor.accepts_lost_value);
   out.set_lost_revision(cursor.lost_revision);
+  out.set_shard_change_count(cursor.shard_change_count);
   out.set_scope(static_cast<int32_t>(cursor.scope));
   ASSIGN_OR_RETURN(const auto response,
                    PendingCall(callee, std::move(request))

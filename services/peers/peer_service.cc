@@ -153,6 +153,7 @@ PeerService::Result PeerService::HashStore(const IncomingCall& call) const {
   paxos::v1::Response response;
   paxos::v1::HashStoreResponse& out = *response.mutable_hash_store();
   out.set_hash(hash.hash);
+  out.set_map_version(hash.map_version);
   out.set_compact_revision(hash.compact_revision);
   out.set_omitted_count(hash.omitted.count);
   out.set_omitted_digest(hash.omitted.digest);
@@ -182,7 +183,8 @@ PeerService::Result PeerService::CopyRecords(const IncomingCall& call) const {
       cluster::RecordCopy copy,
       options_.copy_records({Slot(in.applied_slot()), in.revision(), in.compact_revision(),
                              in.lost_revision(), in.next_key(), in.accepts_lost_value(),
-                             static_cast<kv::RecordCursor::Scope>(in.scope())}));
+                             static_cast<kv::RecordCursor::Scope>(in.scope()),
+                             in.shard_change_count()}));
   paxos::v1::Response response;
   paxos::v1::CopyRecordsResponse& out = *response.mutable_copy_records();
   for (auto& [key, value] : copy.page.records) {

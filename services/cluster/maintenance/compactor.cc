@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "services/kv/command/command.h"
+#include "services/kv/shard/placement.h"
 
 namespace synod::cluster {
 namespace {
@@ -48,6 +49,7 @@ void Compactor::SampleRevision() {
 }
 
 kv::Revision Compactor::NextCompactRevision() const {
+  if (!kv::IsRoot(deps_.state->View()->shard_state())) return 0;
   if (retention_.revisions > 0) return deps_.state->View()->revision() - retention_.revisions;
   return deps_.clock->Monotonic() - last_compaction_time_ < compaction_delay_
              ? 0

@@ -2,6 +2,9 @@
 // compactions, but every member samples the current revision so that a new leader can continue the
 // schedule.
 //
+// In a sharded cluster, only the root compacts, and the other shards follow. The root's revision
+// keeps up with the busiest shard, so a retention in revisions refers to that shard's writes.
+//
 // Source: etcd, server/etcdserver/api/v3compactor.
 // Thread safety: runs on the group's workers.
 #ifndef SYNOD_SERVICES_CLUSTER_MAINTENANCE_COMPACTOR_H_

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <limits>
 #include <map>
+#include <tuple>
 #include <utility>
 
 #include "absl/strings/escaping.h"
@@ -31,9 +32,9 @@ constexpr absl::Duration kInitialCatchUpTimeout = absl::Seconds(3);
 constexpr kv::Revision kEmptyStoreRevision = 1;
 
 // Hashes are comparable if they have the same scope.
-using HashScope = std::pair<kv::Revision, kv::OmittedValues>;
+using HashScope = std::tuple<kv::Revision, int64_t, kv::OmittedValues>;
 HashScope ScopeOf(const kv::HashResponse& hash) {
-  return {hash.compact_revision, hash.omitted};
+  return {hash.compact_revision, hash.map_version, hash.omitted};
 }
 
 // Hashes the local store at its latest revision.
@@ -129,9 +130,10 @@ void CorruptionChecker::CompareHashes(const CheckRound& round) {
     const size_t member_count = round.leader_status.configuration->members().size();
     if (!CoversAllMembers(round.hashes, member_count)) {
       deps_.logger->Warn("corruption check is incomplete")
-          .With("reason", round.hashes.size() < member_count
-                              ? "a member provided no hash"
-                              : "the members have different compaction revisions or lost values")
+          .With("reason",
+                round.hashes.size() < member_count
+                    ? "a member provided no hash"
+                    : "the members have different compaction revisions, shard maps or lost values")
           .With("hashes", round.hashes.size())
           .With("members", member_count)
           .With("revision", round.revision);
@@ -241,7 +243,7 @@ absl::Status RunInitialCheck(Backend& backend, PeerClient& peers, Logger& logger
     if (!hash.ok() || ScopeOf(*hash) != ScopeOf(local)) {
       logger.Warn("initial corruption check: skipping member")
           .With("member", peer)
-          .With("reason", hash.ok() ? "different compaction revision or lost values"
+          .With("reason", hash.ok() ? "different compaction revision, shard map or lost values"
                                     : hash.status().message());
     } else if (hash->hash != local.hash) {
       logger.Error("initial corruption check: hash mismatch").With("member", peer);

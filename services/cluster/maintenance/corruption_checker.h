@@ -38,9 +38,9 @@ struct MemberHash {
 };
 
 // Returns the members whose data cannot be trusted, in ascending order. Hashes are comparable only
-// if they have the same compaction revision and omit the same values. When comparable hashes
-// differ, only the hash reported by a majority of the `voter_count` voters is trusted. If no hash
-// has a majority, all of the compared members are returned.
+// if they have the same compaction revision and shard map, and omit the same values. When
+// comparable hashes differ, only the hash reported by a majority of the `voter_count` voters is
+// trusted. If no hash has a majority, all of the compared members are returned.
 std::vector<NodeId> FindDivergentMembers(absl::Span<const MemberHash> hashes, size_t voter_count);
 
 // Returns true if there is a hash from each member and all of the hashes are comparable.

@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/await_result.h"
 #include "services/cluster/maintenance/automatic_changes.h"
+#include "synod/sharding/v1/state.pb.h"
 
 namespace synod::cluster {
 namespace {
@@ -64,18 +65,22 @@ bool DiskSpaceMonitor::IsQuotaExhausted() {
         .With("error", defragmentation_->status.message());
     defragmentation_ = nullptr;
     defragmented_revision_ = -1;
+    defragmented_purges_ = 0;
   }
   const uint64_t size = backend_->Size().bytes;
   if (size >= limits_.quota_bytes + limits_.quota_bytes / 4) return true;
   if (size < limits_.quota_bytes) attempt_count_ = 0;
   if (size < limits_.quota_bytes || is_running) return false;
-  const kv::Revision compact_revision = backend_->View()->compact_revision();
-  if (attempt_count_ == kMaxDefragmentationAttempts || compact_revision <= defragmented_revision_) {
-    return true;
-  }
+  const std::shared_ptr<const kv::ReadView> view = backend_->View();
+  const kv::Revision compact_revision = view->compact_revision();
+  const int64_t purges = view->shard_state() ? view->shard_state()->completed_purges() : 0;
+  const bool has_new_garbage =
+      compact_revision > defragmented_revision_ || purges > defragmented_purges_;
+  if (attempt_count_ == kMaxDefragmentationAttempts || !has_new_garbage) return true;
   ++attempt_count_;
   logger_->Info("database has reached its quota; defragmenting").With("bytes", size);
   defragmented_revision_ = compact_revision;
+  defragmented_purges_ = purges;
   defragmentation_ = std::make_shared<Defragmentation>();
   backend_->Defragment({defragmentation_, &defragmentation_->cancel},
                        [started = defragmentation_](const absl::Status& status) {

@@ -71,6 +71,7 @@ class DiskSpaceMonitor {
   std::shared_ptr<Defragmentation> defragmentation_;  // The latest one, or null.
   int attempt_count_ = 0;  // Defragmentations since the database was last below the quota.
   kv::Revision defragmented_revision_ = -1;  // The compaction revision when the latest one started.
+  int64_t defragmented_purges_ = 0;          // The number of purged ranges at that time.
 };
 
 }  // namespace synod::cluster

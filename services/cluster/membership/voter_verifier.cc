@@ -39,6 +39,7 @@ struct VoterVerifier::Round {
   kv::OmittedValues lost = {};     // What the hashes in `voters_by_hash` omit.
   std::set<NodeId> members_without_copy = {};
   std::optional<kv::Revision> compact_revision = {};
+  std::optional<int64_t> map_version = {};
   std::map<uint32_t, std::set<NodeId>> voters_by_hash = {};
   bool has_unknown_copy = false;  // A voter that may be intact has provided no hash.
 };
@@ -79,8 +80,11 @@ void VoterVerifier::FetchNextHash(const std::shared_ptr<Round>& round) {
         round->compact_revision.value_or(hash->compact_revision) != hash->compact_revision) {
       hash = absl::OutOfRangeError("the store was compacted during the verification");
     }
+    if (hash.ok() && round->map_version.value_or(hash->map_version) != hash->map_version)
+      hash = absl::OutOfRangeError("the shard map changed during the verification");
     if (hash.ok()) {
       round->compact_revision = hash->compact_revision;
+      round->map_version = hash->map_version;
       if (hash->omitted.count > 0) {
         deps_.logger->Warn("a voter has lost values")
             .With("member", voter)

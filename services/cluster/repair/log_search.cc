@@ -22,6 +22,9 @@ uint32_t ChecksumInRecord(absl::string_view record) {
 bool VisitPutsInSlot(const storage::AcceptorLog& log, Slot slot, PutVisitor visit) {
   return VisitCommands(log, slot, [&](paxos::CommandId id, const kv::Command& command) {
     VisitOperations<kv::PutRequest>(command.request, [&](const auto& put) { visit(id, put); });
+    const shardpb::Command shard_command = ShardCommandOf(command.request);
+    for (const shardpb::Import::Key& imported : shard_command.import_page().keys())
+      visit(id, {.key = imported.key(), .value = imported.value()});
   });
 }
 
@@ -52,6 +55,13 @@ bool VisitCommands(const storage::AcceptorLog& log, Slot slot,
       visit(view.id, *command);
   }
   return true;
+}
+
+shardpb::Command ShardCommandOf(const kv::Request& request) {
+  shardpb::Command command;
+  const auto* shard_request = std::get_if<kv::ShardRequest>(&request);
+  if (shard_request != nullptr && !command.ParseFromString(shard_request->command)) command.Clear();
+  return command;
 }
 
 DamagedRecord::DamagedRecord(storage::ValueExtent address, const storage::EngineReader& reader)

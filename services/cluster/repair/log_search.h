@@ -2,7 +2,7 @@
 // whether a put took effect, so the search requires one of two proofs:
 //
 //   - group::RecentPuts names the command, and that command has only one such value for the key.
-//   - The put has the key, the size and the checksum of the damaged record.
+//   - A put or an import has the key, the size and the checksum of the damaged record.
 //
 // Thread safety: stateless.
 #ifndef SYNOD_SERVICES_CLUSTER_REPAIR_LOG_SEARCH_H_
@@ -19,6 +19,7 @@
 #include "services/group/pipeline/applied_state.h"
 #include "services/kv/command/command.h"
 #include "services/kv/mvcc/damage.h"
+#include "services/kv/shard/placement.h"
 #include "services/storage/log/acceptor_log.h"
 
 namespace synod::cluster {
@@ -26,6 +27,9 @@ namespace synod::cluster {
 // Visits the commands that `log` holds for `slot`. Returns false if the slot is unavailable.
 bool VisitCommands(const storage::AcceptorLog& log, Slot slot,
                    absl::FunctionRef<void(paxos::CommandId, const kv::Command&)> visit);
+
+// Returns the sharding command in `request`, or an empty command if there is none.
+shardpb::Command ShardCommandOf(const kv::Request& request);
 
 // Visits the operations of type T in all branches of a kv::Request or a kv::Operation.
 template <class T, class Variant>

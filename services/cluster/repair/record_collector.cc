@@ -112,7 +112,7 @@ void RecordCollector::UpdateKeys(const kv::RecordCursor& cursor, const LoggedWri
 }
 
 std::optional<RecordCollector::LoggedWrites> RecordCollector::ReadWritesAfter(Slot slot) const {
-  static_assert(std::variant_size_v<kv::Request> == 13, "handle a new request if it changes keys");
+  static_assert(std::variant_size_v<kv::Request> == 14, "handle a new request if it changes keys");
   LoggedWrites writes;
   size_t bytes = 0;
   const auto add_put = [&](const kv::PutRequest& put) {
@@ -127,6 +127,9 @@ std::optional<RecordCollector::LoggedWrites> RecordCollector::ReadWritesAfter(Sl
     VisitOperations<kv::DeleteRangeRequest>(command.request, add_delete);
     const auto* revocation = std::get_if<kv::LeaseRevokeRequest>(&command.request);
     if (revocation != nullptr && revocation->id != 0) writes.revoked_leases.insert(revocation->id);
+    // Imports and purges need no entry, because a peer that lacks one of them supplies no keys.
+    const int64_t ended_lease = ShardCommandOf(command.request).end_lease().grant().lease();
+    if (ended_lease != 0) writes.revoked_leases.insert(ended_lease);
   };
   // As for catch-up requests, the log holds the chosen value of an applied slot or none.
   for (slot = slot.next(); slot <= view_->applied(); slot = slot.next()) {
