@@ -7,6 +7,7 @@
 #   maintenance/     auto-compaction, defragmentation, the corruption check, the NOSPACE alarm
 #                    and the finalization of upgrades
 #   repair/          the scrubber, and the repair of damaged values and states
+#   shard/           the calls between shards, and the coordinator of moves
 #   snapshot/        snapshot download and installation, and recovery at startup
 #   status/          the cached node status, and forwarding of requests to the leader
 #   interface/       the types and interfaces that the API and the peer transport use
@@ -17,6 +18,14 @@ synod_library(membership
   SOURCES membership/identity.cc membership/member_attributes.cc
   DEPS synod::base synod::paxos synod::url
   PRIVATE_DEPS OpenSSL::Crypto)
+
+synod_library(sharding
+  SOURCES
+    shard/conflicts.cc shard/coordinator.cc shard/local_shard.cc shard/map_rules.cc
+    shard/range_copy.cc shard/shard_admin.cc shard/shard_caller.cc shard/shard_leases.cc
+    shard/shard_member.cc shard/shard_server.cc shard/shard_syncer.cc shard/task_queue.cc
+  DEPS synod::group
+  PRIVATE_DEPS synod::sha256 synod::url)
 
 synod_library(cluster
   SOURCES
@@ -31,4 +40,4 @@ synod_library(cluster
     membership/membership_rules.cc membership/membership_tracker.cc membership/voter_verifier.cc
     snapshot/snapshot_receiver.cc snapshot/state_recovery.cc
     status/leader_call.cc status/status_cache.cc
-  DEPS synod::group synod::membership)
+  DEPS synod::group synod::membership synod::sharding)

@@ -4,6 +4,7 @@
 #include <string>
 
 #include "absl/strings/str_cat.h"
+#include "services/cluster/shard/shard_member.h"
 #include "services/cluster/status/leader_call.h"
 #include "services/kv/command/command.h"
 
@@ -107,8 +108,16 @@ LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks cal
         UpgradeFinalizer::Options{*options.finalize_delay, options.election_timeout / 10},
         UpgradeFinalizer::Deps{&group_, deps.status_cache, &deps.membership->identity()});
   }
+  if (deps.shards != nullptr) {
+    shard_member_ =
+        std::make_unique<ShardMember>(options.sharding, options.group.self,
+                                      LocalShard::Deps{this, deps.workers, deps.logger, deps.clock},
+                                      deps.shards, [this] { deps_.status_cache->NotifyChange(); });
+  }
   if (!recovered.configurations.empty()) PublishMembers(recovered.configurations);
 }
+
+LocalMember::~LocalMember() = default;
 
 MemberChanges::Callbacks LocalMember::MakeMemberChangeCallbacks() {
   return {
@@ -139,6 +148,7 @@ void LocalMember::Start() {
   snapshot_receiver_.Start();
   defragmenter_.Start();
   MaybeEnableChecksums();
+  if (shard_member_) shard_member_->Start();
   group_.Start();
 }
 
@@ -146,12 +156,14 @@ void LocalMember::RejectClients() {
   deps_.membership->IgnoreRemoval();
   snapshot_receiver_.Cancel();
   group_.RejectRequests();
+  if (shard_member_) shard_member_->RejectCalls();
 }
 
 void LocalMember::Stop() {
   RejectClients();
   repairer_.Stop();
   repair_worker_->Stop();
+  if (shard_member_) shard_member_->Stop();
   defragmenter_.Stop();
   snapshot_receiver_.Stop();
   group_.Stop();
@@ -200,6 +212,10 @@ void LocalMember::Defragment(std::shared_ptr<std::atomic<bool>> cancel,
     return done(
         absl::FailedPreconditionError("the state is damaged; defragment it after its repair"));
   defragmenter_.Defragment(std::move(cancel), std::move(done));
+}
+
+Sharding* LocalMember::sharding() {
+  return shard_member_.get();
 }
 
 NodeStatus LocalMember::Status() const {
@@ -278,10 +294,16 @@ void LocalMember::Send(std::vector<paxos::Message> messages) {
 
 void LocalMember::OnStatus(const paxos::ReplicaStatus& status, MonotonicTime last_contact) {
   deps_.status_cache->Publish(status, last_contact);
+  if (shard_member_) shard_member_->OnLeadership(status.leader_serving);
 }
 
 void LocalMember::OnProgress(std::vector<paxos::MemberProgress> progress) {
   deps_.status_cache->PublishProgress(std::move(progress));
+}
+
+void LocalMember::OnResults(absl::Span<const kv::Result> results) {
+  lessor_.OnApplied(results);
+  if (shard_member_) shard_member_->OnResults(results);
 }
 
 void LocalMember::OnApplied() {
@@ -330,6 +352,7 @@ void LocalMember::OnFetchDone(const paxos::SnapshotFetch& request,
     deps_.logger->Warn(warning);
   }
   group_.OnFetchDone({*result, deps_.membership->members().Get()});
+  if (shard_member_) shard_member_->Wake();
 }
 
 void LocalMember::RebuildState(std::shared_ptr<group::State> state, absl::Status cause) {

@@ -32,12 +32,16 @@
 #include "services/cluster/membership/membership_tracker.h"
 #include "services/cluster/repair/repairer.h"
 #include "services/cluster/repair/state_merger.h"
+#include "services/cluster/shard/shard_options.h"
 #include "services/cluster/snapshot/snapshot_receiver.h"
 #include "services/cluster/snapshot/state_store.h"
 #include "services/cluster/status/status_cache.h"
 #include "services/group/group.h"
 
 namespace synod::cluster {
+
+class ShardClient;
+class ShardMember;
 
 class LocalMember final : public Backend, private group::Host {
  public:
@@ -55,6 +59,7 @@ class LocalMember final : public Backend, private group::Host {
     std::optional<absl::Duration> finalize_delay = {};
     kv::CommandLimits command_limits = {};
     int max_pending_member_changes = MemberChanges::Options().max_changes_in_flight;
+    ShardOptions sharding = {};
   };
 
   // All dependencies must outlive the member.
@@ -69,6 +74,7 @@ class LocalMember final : public Backend, private group::Host {
     group::GroupMetrics* metrics;
     Logger* logger;
     const Clock* clock;
+    ShardClient* shards = nullptr;  // Null disables sharding.
   };
 
   // The callbacks may run on any thread.
@@ -87,6 +93,8 @@ class LocalMember final : public Backend, private group::Host {
   // `core` and `recovered` must have been created from the same paxos::RecoveredState.
   LocalMember(const Options& options, const Deps& deps, Callbacks callbacks,
               std::unique_ptr<paxos::Replica> core, group::Group::Recovered recovered);
+
+  ~LocalMember() override;
 
   // Starts the workers and connects to the other members.
   void Start();
@@ -128,6 +136,7 @@ class LocalMember final : public Backend, private group::Host {
                            const kv::CommandHeader& header) const override;
   void Defragment(std::shared_ptr<std::atomic<bool>> cancel,
                   std::function<void(absl::Status)> done) override;
+  Sharding* sharding() override;
   NodeStatus Status() const override;
   const group::Timeline& timeline() const override { return group_.timeline(); }
   DatabaseSize Size() const override;
@@ -166,7 +175,7 @@ class LocalMember final : public Backend, private group::Host {
   void FetchSnapshot(const paxos::SnapshotFetch& request) override;
   void OnStatus(const paxos::ReplicaStatus& status, MonotonicTime last_contact) override;
   void OnProgress(std::vector<paxos::MemberProgress> progress) override;
-  void OnResults(absl::Span<const kv::Result> results) override { lessor_.OnApplied(results); }
+  void OnResults(absl::Span<const kv::Result> results) override;
   void OnApplied() override;
   void OnConfigurationChanged(const paxos::ConfigurationHistory& configurations) override;
   void OnWiped() override { deps_.membership->OnWiped(); }
@@ -203,6 +212,7 @@ class LocalMember final : public Backend, private group::Host {
   std::optional<CorruptionChecker> corruption_checker_;
   std::optional<Compactor> compactor_;
   std::optional<UpgradeFinalizer> upgrade_finalizer_;
+  std::unique_ptr<ShardMember> shard_member_;
 };
 
 }  // namespace synod::cluster

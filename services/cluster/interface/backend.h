@@ -39,6 +39,8 @@ enum class TransferOutcome : uint8_t {
   kTimeout,        // The transferee did not take over in time.
 };
 
+class Sharding;
+
 class Backend {
  public:
   using TransferCallback = std::function<void(TransferOutcome)>;
@@ -85,6 +87,9 @@ class Backend {
   // one run.
   virtual void Defragment(std::shared_ptr<std::atomic<bool>> cancel,
                           std::function<void(absl::Status)> done) = 0;
+
+  // Returns null if this member cannot reach other shards, which happens only in tests.
+  virtual Sharding* sharding() { return nullptr; }
 
   virtual NodeStatus Status() const = 0;
 

@@ -82,6 +82,8 @@ class StatusCache {
   // Sets the callback that runs whenever the membership, the leader or this node's role may have
   // changed. See Backend::SetStatusChangeCallback().
   void SetChangeCallback(std::function<void()> callback) { change_hook_.Set(std::move(callback)); }
+  // Runs that callback for a change that this class does not track.
+  void NotifyChange() { change_hook_.Call(); }
 
  private:
   std::atomic<bool> has_leader_{false};

@@ -36,6 +36,12 @@ TEST(FindDivergentMembersTest, ReturnsMembersThatDifferFromMajority) {
               ElementsAre(node3, NodeId(4)));
 }
 
+TEST(FindDivergentMembersTest, DoesNotCompareHashesOfDifferentShardMaps) {
+  MemberHash later = Hash(3, 8);
+  later.hash.map_version = 2;
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 7), later}, 3), IsEmpty());
+}
+
 TEST(FindDivergentMembersTest, ReturnsAllMembersIfNoMajorityAgrees) {
   const NodeId node1(1), node2(2), node3(3);
   EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 8)}, 2), ElementsAre(node1, node2));

@@ -230,6 +230,11 @@ TEST_F(CheckedRemovalTest, CompactionInvalidatesVerification) {
   EXPECT_EQ(Prune(), MemberRejection::kNotVerified);
 }
 
+TEST_F(CheckedRemovalTest, NewShardMapInvalidatesVerification) {
+  hashes_[kSelf] = kv::HashResponse{.map_version = 5};
+  EXPECT_EQ(Prune(), MemberRejection::kNotVerified);
+}
+
 TEST_F(CheckedRemovalTest, VerificationOutlastsRequestsAndExpires) {
   std::vector<HashCallback> pending;
   on_hash_ = [&](NodeId, HashCallback done) { pending.push_back(std::move(done)); };
