@@ -5,6 +5,8 @@
 #include <string>
 #include <utility>
 
+#include "services/kv/shard/placement.h"
+
 namespace synod::watch {
 namespace {
 
@@ -25,7 +27,8 @@ const std::string& NulKey() {
 
 // Client requests.
 
-Hub::CreateResult Hub::Create(Stream* stream, WatchRequest request, kv::Revision current_revision) {
+Hub::CreateResult Hub::Create(Stream* stream, WatchRequest request, kv::Revision current_revision,
+                              const shardpb::ShardState* shard_state) {
   // This follows etcd's recvLoop() in v3rpc/watch.go and Watch() in mvcc/watcher.go.
   std::string lower = request.key.empty() ? NulKey() : request.key;
   std::string upper = request.range_end;
@@ -38,8 +41,17 @@ Hub::CreateResult Hub::Create(Stream* stream, WatchRequest request, kv::Revision
   }
   auto& watchers = stream->watchers_;
   int64_t id = request.id;
-  const bool needs_id = id == 0 && !request.is_resumed;
+  const bool needs_id = id == 0 && !request.is_resumed && !request.keeps_id;
   if (!needs_id && watchers.contains(id)) return {Rejection::kDuplicateId};
+  WatcherPlacement placement;
+  if (shard_state != nullptr) {
+    using enum WatcherPlacement::Kind;
+    placement = PlaceWatcher(*shard_state, lower, upper, request.start_revision);
+    // In the other cases, the client expects a cancellation, which RunOnce() sends.
+    if (placement.kind == kElsewhere || (placement.kind == kSpansShards && !request.is_resumed))
+      return {.rejection = Rejection::kWrongShard, .placement = std::move(placement)};
+    has_leaving_watchers_ |= placement.limit.is_final;
+  }
   if (watcher_memory_ != nullptr &&
       !watcher_memory_->Resize(stream->memory_owner(), 0, MemoryUsageOf(request)))
     return {Rejection::kMemoryLimit};
@@ -51,12 +63,18 @@ Hub::CreateResult Hub::Create(Stream* stream, WatchRequest request, kv::Revision
   current_revision_ = std::max(current_revision_, current_revision);
   auto watcher =
       std::make_unique<Watcher>(stream, std::move(request), std::move(lower), std::move(upper));
-  if (watcher->request.start_revision == 0) watcher->next_revision = current_revision + 1;
+  const RevisionLimit& limit = watcher->limit = placement.limit;
+  if (watcher->request.start_revision == 0)
+    watcher->next_revision = std::min(current_revision, limit.max_revision) + 1;
+  if (limit.is_idle_above && watcher->next_revision > limit.max_revision)
+    watcher->next_revision = std::max(watcher->next_revision, current_revision + 1);
+  watcher->hub_index = all_watchers_.size();
+  all_watchers_.push_back(watcher.get());
   ++stream->unsynced_watcher_count_;
   ++watcher_count_;
   AssignToGroup(watcher.get());
   watchers.emplace(id, std::move(watcher));
-  return {Rejection::kNone, id};
+  return {Rejection::kNone, id, std::move(placement)};
 }
 
 bool Hub::Cancel(Stream* stream, int64_t id) {
@@ -84,6 +102,7 @@ void Hub::Resume(Stream* stream) {
   for (const auto& [id, watcher] : stream->watchers_)
     any_unsynced = any_unsynced || watcher->next_revision <= current_revision_;
   for (const auto& [id, watcher] : stream->watchers_) {
+    has_leaving_watchers_ |= watcher->limit.is_final;
     if (watcher->state == State::kBlocked)
       any_unsynced ? AddUnsynced(watcher.get()) : AddSynced(watcher.get(), current_revision_ + 1);
   }
@@ -136,14 +155,21 @@ void Hub::AddSynced(Watcher* watcher, kv::Revision next_revision) {
   SetState(watcher, State::kSynced);
 }
 
+kv::Revision Hub::NextRevisionOf(const Watcher& watcher) const {
+  if (watcher.state == State::kWaiting || watcher.state == State::kBlocked)
+    return watcher.next_revision;
+  const Lane& lane = watcher.throttled ? throttled_lane_ : normal_lane_;
+  const WatcherGroup& group = watcher.state == State::kSynced ? synced_group_ : lane.unsynced;
+  return std::min(watcher.eviction_revision,
+                  std::max(watcher.next_revision, group.first_undelivered_revision()));
+}
+
 void Hub::RemoveFromGroup(Watcher* watcher) {
   Lane& lane = LaneOf(*watcher);
   if (watcher->state == State::kWaiting) return lane.waiting.Remove(watcher);
   if (watcher->state == State::kBlocked) return;
   WatcherGroup& group = watcher->state == State::kSynced ? synced_group_ : lane.unsynced;
-  watcher->next_revision =
-      std::min(watcher->eviction_revision,
-               std::max(watcher->next_revision, group.first_undelivered_revision()));
+  watcher->next_revision = NextRevisionOf(*watcher);
   group.Remove(watcher);
 }
 
@@ -158,6 +184,9 @@ void Hub::Destroy(Watcher* watcher) {
   RemoveFromGroup(watcher);
   if (watcher->state != State::kSynced) --watcher->stream->unsynced_watcher_count_;
   --watcher_count_;
+  all_watchers_.back()->hub_index = watcher->hub_index;
+  all_watchers_[watcher->hub_index] = all_watchers_.back();
+  all_watchers_.pop_back();
   if (watcher_memory_ != nullptr) {
     watcher_memory_->Resize(watcher->stream->memory_owner(), MemoryUsageOf(watcher->request), 0);
   }
@@ -208,6 +237,8 @@ void Hub::PromoteCaughtUpWatchers(Lane& lane) {
 
 Hub::RunResult Hub::RunOnce(const kv::ReadView& view) {
   current_revision_ = std::max(current_revision_, view.revision());
+  const bool has_shard_state = view.shard_state() != nullptr;
+  if (has_shard_state) UpdatePlacements(view);
   if (synced_group_.size() == 0) synced_group_.SkipTo(current_revision_ + 1);
   bool is_readable = ReadPage(synced_group_, view);
   ThrottleMostExpensiveWatchers(synced_group_);
@@ -219,6 +250,7 @@ Hub::RunResult Hub::RunOnce(const kv::ReadView& view) {
     PromoteCaughtUpWatchers(*lane);
   }
   if (!is_readable) return RunResult::kUnreadable;
+  if (has_shard_state) UpdatePlacements(view);
   if (synced_group_.next_revision() > current_revision_) SendPendingProgress();
   const bool has_more = synced_group_.next_revision() <= current_revision_ ||
                         normal_lane_.can_advance() || throttled_lane_.can_advance();
@@ -307,15 +339,20 @@ void Hub::HandleEviction(Watcher* watcher) {
     watcher->stream->OnCompacted(*watcher, watcher->eviction_revision + 1);
     return Destroy(watcher);
   }
+  // The limit may have been raised while the group was reading a long revision.
+  const bool is_at_limit = watcher->eviction_reason == Watcher::Eviction::kAtLimit &&
+                           watcher->eviction_revision > watcher->limit.max_revision;
   RemoveFromGroup(watcher);
+  if (is_at_limit) return SetState(watcher, State::kBlocked);
   AssignToGroup(watcher);
 }
 
 void Hub::CancelCompactedWatchers(WatcherGroup& group, kv::Revision compact_revision) {
   std::vector<Watcher*> compacted_watchers;
   group.VisitAll([&](Watcher* watcher) {
-    if (std::max(watcher->next_revision, group.first_undelivered_revision()) < compact_revision)
-      compacted_watchers.push_back(watcher);
+    const kv::Revision next_revision = NextRevisionOf(*watcher);
+    if (watcher->limit.is_idle_above && next_revision > watcher->limit.max_revision) return;
+    if (next_revision < compact_revision) compacted_watchers.push_back(watcher);
   });
   for (Watcher* watcher : compacted_watchers) {
     watcher->stream->OnCompacted(*watcher, compact_revision);
@@ -333,26 +370,116 @@ void Hub::SendPendingProgress() {
   }
 }
 
+bool Hub::HasStarted(const Watcher& watcher) const {
+  return watcher.request.start_revision <=
+         ProgressOf(watcher) + (watcher.request.is_resumed ? 1 : 0);
+}
+
+kv::Revision Hub::ProgressOf(const Watcher& watcher) const {
+  return std::min(current_revision_, watcher.limit.max_revision);
+}
+
 bool Hub::TrySendProgress(Stream* stream) {
-  bool all_watchers_started = true;  // No watcher starts at a future revision.
+  kv::Revision min_progress = current_revision_;
   for (const auto& [id, watcher] : stream->watchers_) {
-    const bool has_started = watcher->request.start_revision <=
-                             current_revision_ + (watcher->request.is_resumed ? 1 : 0);
-    all_watchers_started = all_watchers_started && has_started;
+    min_progress = std::min(min_progress, ProgressOf(*watcher));
+    const bool has_started = HasStarted(*watcher);
+    // In a sharded cluster, a future start revision may just have come from another shard.
+    if (!has_started && !is_sharded_) stream->progress_requested_ = false;
     if (!stream->progress_due_ || !watcher->request.progress_notify) continue;
     const bool sent_events_since_timer = std::exchange(watcher->sent_events_since_timer, false);
     if (!sent_events_since_timer && has_started && watcher->state == State::kSynced) {
-      stream->OnProgress(watcher.get(), current_revision_);
+      stream->OnProgress(watcher.get(), ProgressOf(*watcher));
     }
   }
   stream->progress_due_ = false;
-  if (!all_watchers_started) stream->progress_requested_ = false;
   if (stream->unsynced_watcher_count_ > 0) return !stream->is_in_progress_queue();
-  if (std::exchange(stream->checkpoint_requested_, false)) stream->OnCheckpoint(current_revision_);
-  if (std::exchange(stream->progress_requested_, false) && !stream->watchers_.empty()) {
-    stream->OnProgress(nullptr, current_revision_);
-  }
+  if (std::exchange(stream->checkpoint_requested_, false)) stream->OnCheckpoint(min_progress);
+  if (std::exchange(stream->progress_requested_, false))
+    SendRequestedProgress(stream, min_progress);
   return true;
+}
+
+// The Go client applies a notification for the stream to every watcher, even backward.
+void Hub::SendRequestedProgress(Stream* stream, kv::Revision min_progress) {
+  const auto is_covered = [&](const auto& entry) {
+    return HasStarted(*entry.second) && ProgressOf(*entry.second) == min_progress;
+  };
+  if (!is_sharded_ || std::ranges::all_of(stream->watchers_, is_covered))
+    return stream->OnProgress(nullptr, min_progress);
+  for (const auto& [id, watcher] : stream->watchers_) {
+    if (HasStarted(*watcher)) stream->OnProgress(watcher.get(), ProgressOf(*watcher));
+  }
+}
+
+// Sharding.
+
+kv::Revision Hub::RevisionFor(const Stream& stream, int64_t id, const kv::ReadView& view) const {
+  const auto found = stream.watchers_.find(id);
+  if (view.shard_state() == nullptr || found == stream.watchers_.end()) return view.revision();
+  return std::min(view.revision(), PlacementOf(*found->second, view).limit.max_revision);
+}
+
+WatcherPlacement Hub::PlacementOf(const Watcher& watcher, const kv::ReadView& view) const {
+  // The watcher passes its limit with its group, but another shard may have events up there.
+  kv::Revision next_revision = NextRevisionOf(watcher);
+  if (next_revision > watcher.limit.max_revision)
+    next_revision = std::max(watcher.limit.max_revision + 1, watcher.request.start_revision);
+  return PlaceWatcher(*view.shard_state(), watcher.lower(), watcher.upper(), next_revision);
+}
+
+void Hub::UpdatePlacements(const kv::ReadView& view) {
+  const int64_t version = view.shard_state()->map().version();
+  const bool is_new_map = std::exchange(map_version_, version) != version;
+  if (!std::exchange(has_leaving_watchers_, false) && !is_new_map) return;
+  is_sharded_ = kv::IsSharded(view.shard_state());
+  std::set<const Stream*> checkpointed_streams;
+  // Destroy() fills the gap with the last watcher, which has then been visited.
+  for (size_t i = all_watchers_.size(); i-- > 0;) {
+    Watcher* const watcher = all_watchers_[i];
+    const RevisionLimit& limit = watcher->limit;
+    if (is_new_map || (limit.is_final && NextRevisionOf(*watcher) > limit.max_revision)) {
+      UpdatePlacement(watcher, view, checkpointed_streams);
+    } else if (limit.is_final && watcher->state != State::kBlocked) {
+      has_leaving_watchers_ = true;
+    }
+  }
+}
+
+// A balancer may reopen the stream at the first redirect. It would otherwise restore the stream's
+// idle watchers at old revisions, which the compaction that follows a move may have removed.
+void Hub::SendCheckpointBeforeMove(Stream* stream) {
+  kv::Revision revision = current_revision_;
+  for (const auto& [id, watcher] : stream->watchers_)
+    revision = std::min({revision, NextRevisionOf(*watcher) - 1, watcher->limit.max_revision});
+  stream->OnCheckpoint(revision);
+}
+
+void Hub::UpdatePlacement(Watcher* watcher, const kv::ReadView& view,
+                          std::set<const Stream*>& checkpointed_streams) {
+  using enum WatcherPlacement::Kind;
+  const WatcherPlacement placement = PlacementOf(*watcher, view);
+  const kv::Revision next_revision = NextRevisionOf(*watcher);
+  // The synced group reads below the compaction revision, but the keys may have been in another
+  // shard at such a revision. The map records only a range's latest move.
+  const bool may_miss_events = placement.kind == kLocal && placement.limit.is_final &&
+                               next_revision <= placement.limit.max_revision &&
+                               next_revision < view.compact_revision();
+  if (placement.kind == kCompacted || may_miss_events) {
+    watcher->stream->OnCompacted(*watcher,
+                                 std::max(placement.redirect.revision, view.compact_revision()));
+    return Destroy(watcher);
+  }
+  if (placement.kind != kLocal) {
+    if (checkpointed_streams.insert(watcher->stream).second)
+      SendCheckpointBeforeMove(watcher->stream);
+    watcher->stream->OnMoved(*watcher, placement);
+    return Destroy(watcher);
+  }
+  watcher->limit = placement.limit;
+  has_leaving_watchers_ |= placement.limit.is_final;
+  if (watcher->state == State::kBlocked && next_revision <= placement.limit.max_revision)
+    AssignToGroup(watcher);
 }
 
 }  // namespace synod::watch

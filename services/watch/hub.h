@@ -4,7 +4,7 @@
 //   synced    follows new revisions as they are applied
 //   unsynced  reads history in a group, starting at the lowest revision that the group needs
 //   waiting   needs a revision that the unsynced group has already read; joins the next group
-//   blocked   belongs to a stream whose buffer is full
+//   blocked   belongs to a stream whose buffer is full, or has an event above its RevisionLimit
 //
 // A watcher that is slow or starts at an old revision does not delay other watchers. Instead of
 // buffering events for such a watcher, the hub remembers the next revision to send. The cost of a
@@ -20,6 +20,9 @@
 // with a reason. A watcher's events for one revision are delivered together. A progress
 // notification is sent only after all events up to and including its revision have been delivered.
 //
+// In a sharded cluster, the hub reports no revision above a watcher's RevisionLimit. It places all
+// watchers again whenever the shard map has changed (see watcher_placement.h).
+//
 // Not thread-safe. The hub uses no clocks, threads or sockets.
 #ifndef SYNOD_SERVICES_WATCH_HUB_H_
 #define SYNOD_SERVICES_WATCH_HUB_H_
@@ -27,6 +30,7 @@
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
+#include <set>
 #include <vector>
 
 #include "common/limits/memory_budget.h"
@@ -47,14 +51,20 @@ class Hub {
         watcher_memory_(watcher_memory) {}
 
   // kMemoryLimit means that the client has exhausted its share of the watcher memory.
-  enum class Rejection : uint8_t { kNone, kEmptyRange, kDuplicateId, kMemoryLimit };
+  enum class Rejection : uint8_t { kNone, kEmptyRange, kDuplicateId, kMemoryLimit, kWrongShard };
   struct CreateResult {
     Rejection rejection = Rejection::kNone;
     int64_t id = -1;
+    WatcherPlacement placement{};  // Explains kWrongShard, and limits the revision of the response.
   };
   // Creates a watcher. Events are delivered to `stream` starting with the next RunOnce() call. The
-  // stream must stay alive until the watcher is canceled or Close() is called.
-  CreateResult Create(Stream* stream, WatchRequest request, kv::Revision current_revision);
+  // stream must stay alive until the watcher is canceled or Close() is called. The last two
+  // arguments must come from one view that is not older than any view passed to RunOnce().
+  CreateResult Create(Stream* stream, WatchRequest request, kv::Revision current_revision,
+                      const shardpb::ShardState* shard_state = nullptr);
+
+  // Returns the highest revision of `view` that a response for the watcher may report.
+  kv::Revision RevisionFor(const Stream& stream, int64_t id, const kv::ReadView& view) const;
 
   // Cancels a watcher. Returns false if the stream has no watcher with this ID.
   bool Cancel(Stream* stream, int64_t id);
@@ -76,6 +86,9 @@ class Hub {
   // notifies each synced watcher that has asked for progress notifications and has received no
   // events since the timer last fired. RequestCheckpoint() is like RequestProgress(), but
   // calls Stream::OnCheckpoint() and is never dropped.
+  //
+  // In a sharded cluster, if no notification for the whole stream would be true, RequestProgress()
+  // notifies each watcher that has started.
   void RequestProgress(Stream* stream);
   void OnProgressTimer(Stream* stream);
   void RequestCheckpoint(Stream* stream);
@@ -135,6 +148,18 @@ class Hub {
   void SendPendingProgress();
   // Returns false if the notification must wait for unsynced watchers.
   bool TrySendProgress(Stream* stream);
+  void SendRequestedProgress(Stream* stream, kv::Revision min_progress);
+  bool HasStarted(const Watcher& watcher) const;  // False if it starts at a future revision.
+  kv::Revision ProgressOf(const Watcher& watcher) const;  // What it reports once it is synced.
+  kv::Revision NextRevisionOf(const Watcher& watcher) const;
+
+  // These methods require that `view` has a shard state. UpdatePlacements() applies a new map, and
+  // cancels the watchers that have reached their final limit.
+  void UpdatePlacements(const kv::ReadView& view);
+  void UpdatePlacement(Watcher* watcher, const kv::ReadView& view,
+                       std::set<const Stream*>& checkpointed_streams);
+  void SendCheckpointBeforeMove(Stream* stream);
+  WatcherPlacement PlacementOf(const Watcher& watcher, const kv::ReadView& view) const;
 
   kv::Revision current_revision_ = 0;  // Latest known store revision.
   WatcherGroup synced_group_;
@@ -144,6 +169,11 @@ class Hub {
   std::vector<const Event*> events_;     // Scratch buffer for one watcher's events.
   std::atomic<size_t> watcher_count_ = 0;
   MemoryBudget* const watcher_memory_;
+
+  std::vector<Watcher*> all_watchers_;
+  int64_t map_version_ = -1;           // The latest map by which all watchers have been placed.
+  bool is_sharded_ = false;            // According to that map.
+  bool has_leaving_watchers_ = false;  // An unblocked watcher may have a final limit.
 };
 
 }  // namespace synod::watch

@@ -18,6 +18,7 @@
 #include "common/limits/client_id.h"
 #include "services/kv/model/types.h"
 #include "services/watch/range_index.h"
+#include "services/watch/watcher_placement.h"
 
 namespace synod::watch {
 
@@ -40,6 +41,7 @@ struct WatchRequest {
   // All events through this revision form one response, which another node has begun to send. Must
   // not exceed the current revision.
   kv::Revision replayed_revision = 0;
+  bool keeps_id = false;  // A balancer has assigned `id`, which may be 0.
 
   bool Includes(bool is_delete) const { return is_delete ? include_deletes : include_puts; }
 };
@@ -84,11 +86,13 @@ class Watcher final : public IndexedRange {
 
   // The remaining fields are managed by WatcherGroup and Hub (see hub.h). A group reads history in
   // pages and may evict a watcher, which leaves the group at the end of the current page. The
-  // watcher then catches up in an unsynced group (kDeferred), is canceled (kCompacted), or receives
-  // one revision from its stream (kReadsAlone).
+  // watcher then catches up in an unsynced group (kDeferred), is canceled (kCompacted), receives
+  // one revision from its stream (kReadsAlone), or is blocked at its `limit` (kAtLimit).
   enum class State : uint8_t { kSynced, kUnsynced, kWaiting, kBlocked };
-  enum class Eviction : uint8_t { kNone, kDeferred, kCompacted, kReadsAlone };
+  enum class Eviction : uint8_t { kNone, kDeferred, kCompacted, kReadsAlone, kAtLimit };
 
+  RevisionLimit limit;   // Finite if this shard has frozen or moved any of the keys.
+  size_t hub_index = 0;  // Index in the hub's list of all watchers.
   State state = State::kWaiting;
   bool throttled = false;                      // Catches up in the hub's throttled lane.
   Eviction eviction_reason = Eviction::kNone;  // Why the watcher must leave its group.
@@ -124,12 +128,17 @@ class Stream {
   // report applies to all watchers of the stream.
   virtual void OnProgress(const Watcher* watcher, kv::Revision revision) = 0;
 
-  // Responds to Hub::RequestCheckpoint(). All watchers have received all events through `revision`.
+  // Responds to Hub::RequestCheckpoint(), and also precedes OnMoved(). All watchers have received
+  // all events through `revision`.
   virtual void OnCheckpoint(kv::Revision /*revision*/) {}
 
   // Reports that the watcher was canceled because its next revision has been compacted.
   // `compact_revision` is the oldest revision that can still be watched.
   virtual void OnCompacted(const Watcher& watcher, kv::Revision compact_revision) = 0;
+
+  // Reports that the watcher was canceled because its keys are in another shard or in several. It
+  // has received all events through placement.limit.max_revision. Called only in a sharded cluster.
+  virtual void OnMoved(const Watcher& /*watcher*/, const WatcherPlacement& /*placement*/) {}
 
   // Asks the stream to read and deliver the watcher's events of `revision`, which is too large for
   // the hub to buffer. Returns false if the stream cannot start yet. In both cases, all watchers of

@@ -131,6 +131,8 @@ WatcherGroup::Interest WatcherGroup::InterestIn(kv::Revision revision, absl::str
     ++visits;
     if (!watcher->request.Includes(is_delete)) return;
     if (revision < watcher->next_revision || revision >= watcher->eviction_revision) return;
+    if (revision > watcher->limit.max_revision)
+      return Evict(watcher, Watcher::Eviction::kAtLimit, revision);
     if (revision <= watcher->request.replayed_revision)
       return Evict(watcher, Watcher::Eviction::kReadsAlone, revision);
     if (revision_bytes_ > limits_.max_revision_bytes && watcher->last_event_revision != revision)

@@ -34,6 +34,7 @@ class ChangeWaitRegistry::Wait final : public watch::Stream {  // One RPC's wait
   }
   void OnProgress(const watch::Watcher*, kv::Revision) override {}
   void OnCompacted(const watch::Watcher&, kv::Revision) override { MarkTriggered(); }
+  void OnMoved(const watch::Watcher&, const watch::WatcherPlacement&) override { MarkTriggered(); }
   bool DeliverLargeRevision(const watch::Watcher&, kv::Revision) override {
     MarkTriggered();
     return true;
@@ -57,13 +58,16 @@ ChangeWaitRegistry::ChangeWaitRegistry(watch::Hub* hub, MemoryBudget* event_memo
 
 ChangeWaitRegistry::~ChangeWaitRegistry() = default;
 
-void ChangeWaitRegistry::Begin(uint64_t id, Request request, kv::Revision current_revision,
+void ChangeWaitRegistry::Begin(uint64_t id, Request request, const kv::ReadView& view,
                                Callback callback) {
   auto& wait = waits_[id];
   wait = std::make_unique<Wait>(id, request.client, std::move(callback), this);
   for (watch::WatchRequest& watch : request.watch_requests) {
-    if (hub_.Create(wait.get(), std::move(watch), current_revision).id >= 0) continue;
-    return End(id, ToStatus(group::Failure::kOverloaded));
+    const watch::Hub::Rejection rejection =
+        hub_.Create(wait.get(), std::move(watch), view.revision(), view.shard_state()).rejection;
+    if (rejection == watch::Hub::Rejection::kWrongShard) return End(id, absl::OkStatus());
+    if (rejection != watch::Hub::Rejection::kNone)
+      return End(id, ToStatus(group::Failure::kOverloaded));
   }
 }
 

@@ -25,8 +25,9 @@ class ChangeWaitRegistry {
  public:
   // Called exactly once, when the wait ends. Must return quickly. An OK status means that a key
   // changed, and `events` holds the first batch of matching events, encoded as a WatchResponse.
-  // `events` is empty if the events were compacted or did not fit in memory. The caller must then
-  // read the keys again. Any other status means that the wait ended without a change.
+  // `events` is empty if the events were compacted or did not fit in memory, or if the keys are in
+  // another shard. The caller must then read the keys again. Any other status means that the wait
+  // ended without a change.
   using Callback = std::function<void(const absl::Status&, std::string events)>;
 
   // Large events are charged to `event_memory`. Both arguments must outlive this object.
@@ -39,9 +40,9 @@ class ChangeWaitRegistry {
     ClientId client{};
     std::vector<watch::WatchRequest> watch_requests{};
   };
-  void Begin(uint64_t id, Request request, kv::Revision current_revision, Callback callback);
+  void Begin(uint64_t id, Request request, const kv::ReadView& view, Callback callback);
 
-  // Ends a wait with `status`, which must not be OK. Does nothing if the wait has already ended.
+  // Ends a wait with `status`. Does nothing if the wait has already ended.
   void End(uint64_t id, const absl::Status& status);
   void EndAll(const absl::Status& status);
 

@@ -3,11 +3,12 @@
 #include <algorithm>
 #include <limits>
 #include <utility>
+#include <vector>
 
 #include "absl/strings/str_cat.h"
 #include "services/api/call/piecewise_response.h"
 #include "services/api/core/error_table.h"
-#include "services/api/etcd/etcd_codec.h"
+#include "services/api/core/etcd_codec.h"
 
 namespace synod::api {
 namespace {
@@ -48,6 +49,15 @@ absl::Status AuthorizeWatch(const kv::ReadView& view, const kv::Principal& princ
   return ToStatus(view.Authorize(principal, access, [] { return false; }));
 }
 
+// Returns the keys that must be in one shard for a stream with `shard_key` to serve `request`.
+std::vector<kv::KeyRange> ColocatedKeys(const std::optional<std::string>& shard_key,
+                                        const watch::WatchRequest& request) {
+  std::vector<kv::KeyRange> ranges;
+  if (shard_key) ranges.push_back({*shard_key, ""});
+  ranges.push_back({request.key, request.range_end});
+  return ranges;
+}
+
 // Formats `status` the way gRPC-Go formats its errors, so that the text matches etcd's.
 std::string FormatAsGoRpcError(const absl::Status& status) {
   absl::string_view code = "InvalidArgument";
@@ -61,12 +71,15 @@ constexpr int kMaxWatchThreads = 4;
 
 }  // namespace
 
-WatchService::WatchService(const CallEnvironment* environment, WatchMemory* memory)
+WatchService::WatchService(CallEnvironment* environment, WatchMemory* memory)
     : environment_(*environment),
       memory_(*memory),
       hub_(EncodeEvent, {}, &memory->watchers),
       random_(environment->self.value()),
-      thread_(1, std::numeric_limits<size_t>::max()) {}
+      thread_(1, std::numeric_limits<size_t>::max()),
+      usage_source_(&environment->usage_observer, [this](const auto& scan) {
+        thread_.Post([this, scan] { ReportWatchers(*scan); });
+      }) {}
 
 WatchService::~WatchService() {
   lifetime_.End();
@@ -87,8 +100,7 @@ uint64_t WatchService::AwaitChange(ChangeWaitRegistry::Request request,
     callback(status, std::move(events));
   };
   thread_.Post([this, id, request = std::move(request), on_done = std::move(on_done)]() mutable {
-    change_waits_.Begin(id, std::move(request), environment_.backend->View()->revision(),
-                        std::move(on_done));
+    change_waits_.Begin(id, std::move(request), *environment_.backend->View(), std::move(on_done));
     if (shut_down_) change_waits_.End(id, ToStatus(group::Failure::kStopped));
     Wake();
   });
@@ -180,9 +192,11 @@ bool WatchService::TryHandleRequest(WatchStream& stream, const WatchStream::Requ
     pb::WatchResponse response;
     response.set_watch_id(message.cancel_request().watch_id());
     response.set_canceled(true);
+    const kv::Revision revision =
+        hub_.RevisionFor(stream, response.watch_id(), *environment_.backend->View());
     // As in etcd, no response is sent if the watcher does not exist.
     if (!hub_.Cancel(&stream, response.watch_id())) return true;
-    stream.SendResponse(environment_.backend->View()->revision(), std::move(response));
+    stream.SendResponse(revision, std::move(response));
   } else if (message.has_progress_request()) {
     hub_.RequestProgress(&stream);
     Wake();
@@ -226,8 +240,13 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, watch::WatchRequest req
                             : ToStatus(errors::kInvalidAuthToken);
   if (!rejection.ok()) return caught_up && reject(FormatAsGoRpcError(rejection));
   request.replayed_revision = std::min(stream.replayed_revision(), current_revision);
+  request.keeps_id = stream.is_multiplexed();
+  if (UsageObserver& observer = stream.environment().usage_observer; observer.is_active())
+    observer.RecordTogether(stream.usage_caller(), ColocatedKeys(state.shard_key, request));
+  if (stream.is_json() && !state.shard_key)
+    state.shard_key = request.key.substr(0, etcd::kMaxShardPrefixBytes);
   const watch::Hub::CreateResult create_result =
-      hub_.Create(&stream, std::move(request), current_revision);
+      hub_.Create(&stream, std::move(request), current_revision, view->shard_state());
   switch (create_result.rejection) {
     case watch::Hub::Rejection::kNone:
       break;
@@ -235,6 +254,9 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, watch::WatchRequest req
       return reject("mvcc: watcher range is empty");
     case watch::Hub::Rejection::kDuplicateId:
       return reject("mvcc: duplicate watch ID provided on the WatchStream");
+    case watch::Hub::Rejection::kWrongShard:
+      if (caught_up) stream.RejectMisplacedWatcher(create_result.placement);
+      return caught_up;
     case watch::Hub::Rejection::kMemoryLimit:
       stream.RecordLimit(Limit::kWatchMemory);
       return reject(absl::StrCat("synod: this client's share of the watcher memory (",
@@ -243,7 +265,8 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, watch::WatchRequest req
   }
   if (state.creator.user.empty()) state.creator = *principal;
   response.set_watch_id(create_result.id);
-  stream.SendResponse(current_revision, std::move(response));
+  stream.SendResponse(std::min(current_revision, create_result.placement.limit.max_revision),
+                      std::move(response));
   Wake();
   return true;
 }
@@ -335,9 +358,18 @@ void WatchService::RecheckPermissions(const kv::ReadView& view) {
       response.set_watch_id(request.id);
       response.set_canceled(true);
       response.set_cancel_reason(FormatAsGoRpcError(rejection));
+      const kv::Revision revision = hub_.RevisionFor(*state.stream, request.id, view);
       hub_.Cancel(state.stream, response.watch_id());
-      state.stream->SendResponse(view.revision(), std::move(response));
+      state.stream->SendResponse(revision, std::move(response));
     }
+  }
+}
+
+void WatchService::ReportWatchers(UsageObserver::Scan& scan) const {
+  for (const auto& [id, state] : streams_) {
+    const UsageObserver::Caller caller = state.stream->usage_caller();
+    for (const watch::Watcher* watcher : hub_.WatchersOf(*state.stream))
+      scan.RecordTogether(caller, ColocatedKeys(state.shard_key, watcher->request));
   }
 }
 
@@ -419,7 +451,7 @@ void WatchService::RunOnce() {
   }
 }
 
-WatchServicePool::WatchServicePool(const CallEnvironment* environment)
+WatchServicePool::WatchServicePool(CallEnvironment* environment)
     : backend_(*environment->backend), memory_(environment->options.memory) {
   const int thread_count = std::clamp(environment->options.serving_threads, 1, kMaxWatchThreads);
   for (int i = 0; i < thread_count; ++i) {

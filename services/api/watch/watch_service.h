@@ -58,7 +58,7 @@ struct WatchMemory {
 class WatchService final : private WatchStream::Owner {
  public:
   // Both arguments must outlive the service.
-  WatchService(const CallEnvironment* environment, WatchMemory* memory);
+  WatchService(CallEnvironment* environment, WatchMemory* memory);
   ~WatchService() override;
 
   // Registers the Watch method. The service must outlive all Watch RPCs.
@@ -94,6 +94,9 @@ class WatchService final : private WatchStream::Owner {
     // The version of the auth store at which the stream's token was rejected. Remembering the
     // rejection avoids verifying the token's signature again for every request.
     std::optional<AuthVersion> token_rejected_at_version{};
+    // A JSON stream stays in the shard of its first watcher. This is the start of that watcher's
+    // key.
+    std::optional<std::string> shard_key{};
 
     // The large revision that the stream is sending, if any. Its watchers are blocked meanwhile.
     std::shared_ptr<LargeRevision> large_revision{};
@@ -117,9 +120,9 @@ class WatchService final : private WatchStream::Owner {
   // Handles queued requests in order until one of them has to wait for a linearizable read. The
   // first `caught_up_count` requests have already waited for such a read and do not wait again.
   void HandleRequests(WatchStream& stream, size_t caught_up_count);
-  // A lagging node may deny a request because its auth state is stale. These methods therefore deny
-  // a request only if `caught_up` is true. Otherwise they return false without responding, and the
-  // caller must retry after a linearizable read.
+  // A lagging node may deny a request because its auth state or shard map is stale. These methods
+  // therefore deny a request only if `caught_up` is true. Otherwise they return false without
+  // responding, and the caller must retry after a linearizable read.
   bool TryHandleRequest(WatchStream& stream, const WatchStream::Request& request, bool caught_up);
   bool TryCreateWatcher(WatchStream& stream, watch::WatchRequest request, bool caught_up);
 
@@ -132,6 +135,7 @@ class WatchService final : private WatchStream::Owner {
   // Checks the `creator` of each stream. Ends the stream if that user's credentials have been
   // revoked. Cancels a watcher if that user may no longer read the watched keys.
   void RecheckPermissions(const kv::ReadView& view);
+  void ReportWatchers(UsageObserver::Scan& scan) const;
   void SendDueProgressNotifications();
   // Tells balancers how far their idle watchers have advanced. Without checkpoints, such a watcher
   // would be resumed at an old revision, which may have been compacted.
@@ -164,6 +168,7 @@ class WatchService final : private WatchStream::Owner {
   std::atomic<size_t> stream_and_wait_count_{0};
   LifetimeGuard lifetime_;  // A linearizable read may complete after the service is destroyed.
   WorkPool thread_;
+  UsageObserver::Source usage_source_;  // Posts to `thread_`, so it must be destroyed first.
 };
 
 // The watch threads of a node. Each event loop is assigned to one WatchService, which serves all
@@ -174,7 +179,7 @@ class WatchService final : private WatchStream::Owner {
 class WatchServicePool {
  public:
   // `environment` must outlive the pool.
-  explicit WatchServicePool(const CallEnvironment* environment);
+  explicit WatchServicePool(CallEnvironment* environment);
   ~WatchServicePool();
 
   // Returns the service for a new event loop. The pool owns the service.

@@ -8,10 +8,15 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "common/base/utf8.h"
+#include "common/etcd/watch_redirect.h"
 #include "common/grpc/message_reader.h"
+#include "common/grpc/outcome.h"
+#include "common/grpc/server_call.h"
 #include "common/grpc/slow_clients.h"
+#include "common/log/logger.h"
 #include "services/api/call/piecewise_response.h"
 #include "services/api/core/error_table.h"
+#include "services/api/core/placement_error.h"
 
 namespace synod::api {
 namespace {
@@ -41,6 +46,19 @@ uint64_t NextStreamId() {
   return ++last_id;
 }
 
+// Some client libraries do not show the cancel reason to the application.
+void LogIfWatcherSpansShards(WatchStream& stream, const watch::WatcherPlacement& placement) {
+  Logger* const logger = stream.environment().options.logger;
+  if (logger == nullptr || placement.kind != watch::WatcherPlacement::Kind::kSpansShards) return;
+  const UsageObserver::Caller caller = stream.usage_caller();
+  LogEntry entry = logger->Warn("canceled a watcher that spans shards");
+  entry.With("prefix", placement.prefix)
+      .With("owner", placement.redirect.shard)
+      .With("client", caller.host);
+  if (const std::string address = ProxiedAddress(caller.forwarded_client); !address.empty())
+    entry.With("forwarded_for", address);
+}
+
 void AppendEventResponse(const pb::WatchResponse& envelope, const watch::Watcher& watcher,
                          absl::Span<const watch::Event* const> events, std::string& frames) {
   const std::string encoded_prefix = envelope.SerializeAsString();
@@ -63,10 +81,15 @@ WatchStream::WatchStream(const LoopEnvironment& environment, Method method,
     : AdmittedCall(environment, method, args),
       owner_(owner),
       id_(NextStreamId()),
+      is_json_(args.session != nullptr),  // Only the JSON gateway provides its own session.
       large_event_memory_(large_event_budget, client()),
       pending_request_memory_(&environment.server.request_budget, client(),
                               kMinChargedRequestBytes),
       control_memory_(large_event_budget, client(), kMinChargedRequestBytes) {}
+
+bool WatchStream::is_multiplexed() const {
+  return Metadata(etcd::kWatchRedirectsKey) == etcd::kMultiplexedWatch;
+}
 
 // --- Called on the event loop ------------------------------------------------------------------
 
@@ -99,8 +122,9 @@ void WatchStream::OnMessage(absl::string_view bytes) {
   const absl::StatusOr<size_t> decoded_bytes = Decode(bytes, request.message);
   if (!decoded_bytes.ok()) return AbortWithStatus(decoded_bytes.status());
   request.bytes = kPerRequestOverheadBytes + *decoded_bytes;
-  request.is_resumed = watchers_to_restore_ > 0;
-  if (request.is_resumed) --watchers_to_restore_;
+  request.is_resumed =
+      is_multiplexed() ? etcd::IsMarkedAsRestored(request.message) : watchers_to_restore_ > 0;
+  if (watchers_to_restore_ > 0) --watchers_to_restore_;
   if (!QueueRequest(std::move(request))) {
     RecordLimit(Limit::kWatchMemory);
     AbortWithStatus(absl::ResourceExhaustedError(
@@ -179,6 +203,7 @@ void WatchStream::SendNext() {
 }
 
 void WatchStream::SendResponse(kv::Revision revision, pb::WatchResponse response) {
+  has_responded_ = true;
   FillHeader(revision, response.mutable_header());
   const std::string frame = GrpcFrame(response);
   {
@@ -317,6 +342,7 @@ void WatchStream::OnProgress(const watch::Watcher* watcher, kv::Revision revisio
 }
 
 void WatchStream::OnCheckpoint(kv::Revision revision) {
+  if (!is_resumable()) return;
   pb::WatchResponse response;
   response.set_watch_id(-1);
   response.set_fragment(true);
@@ -330,6 +356,52 @@ void WatchStream::OnCompacted(const watch::Watcher& watcher, kv::Revision compac
   response.set_canceled(true);
   response.set_compact_revision(compact_revision);
   SendResponse(0, std::move(response));
+}
+
+// A balancer does not parse a JSON stream, but can redirect all of it until the first response.
+void WatchStream::RejectMisplacedWatcher(const watch::WatcherPlacement& placement) {
+  LogIfWatcherSpansShards(*this, placement);
+  const etcd::ShardRedirect& redirect = placement.redirect;
+  if (is_json_ && !has_responded_ && placement.kind == watch::WatcherPlacement::Kind::kElsewhere) {
+    using enum kv::Placement::Kind;
+    return Close(PlacementError({.kind = redirect.shard.empty() ? kFrozen : kElsewhere,
+                                 .map_version = redirect.map_version,
+                                 .shard = redirect.shard,
+                                 .prefix = placement.prefix}));
+  }
+  pb::WatchResponse response;
+  response.set_watch_id(-1);
+  response.set_created(true);
+  response.set_canceled(true);
+  response.set_cancel_reason(watch::CancelReasonFor(placement, follows_redirects()));
+  SendResponse(0, std::move(response));
+}
+
+void WatchStream::OnMoved(const watch::Watcher& watcher, const watch::WatcherPlacement& placement) {
+  LogIfWatcherSpansShards(*this, placement);
+  // A watcher that starts at a future revision has received nothing that a header could report.
+  const kv::Revision last_revision = placement.limit.max_revision;
+  const kv::Revision revision = watcher.request.start_revision <= last_revision ? last_revision : 0;
+  std::string reason = watch::CancelReasonFor(placement, follows_redirects());
+  if (is_json_ && placement.kind == watch::WatcherPlacement::Kind::kElsewhere) {
+    // The client must reopen the stream above this revision, or it would return to this shard.
+    if (revision > 0) OnProgress(&watcher, revision);
+    return Close(rpc::WithOutcome(absl::UnavailableError(reason), rpc::Reason::kRejected,
+                                  rpc::Execution::kNotExecuted));
+  }
+  pb::WatchResponse response;
+  response.set_watch_id(watcher.request.id);
+  response.set_canceled(true);
+  response.set_cancel_reason(std::move(reason));
+  SendResponse(revision, std::move(response));
+}
+
+void WatchStream::Close(const absl::Status& status) {
+  {
+    absl::MutexLock lock(&mutex_);
+    if (std::exchange(ended_, true)) return;
+  }
+  owner_->OnCloseRequested(id_, status);
 }
 
 void WatchStream::End(const absl::Status& status) {

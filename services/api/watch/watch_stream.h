@@ -65,12 +65,18 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
               MemoryBudget* large_event_budget, Owner* owner);
 
   uint64_t id() const { return id_; }
+  bool is_json() const { return is_json_; }
   ClientId memory_owner() const override { return client(); }
   // Returns whether the client requires a leader, as with etcd's clientv3.WithRequireLeader().
   bool needs_leader() const { return Metadata(etcd::kHasLeaderKey) == "true"; }
 
   // Returns whether a balancer may resume the stream on another node (see etcd::kResumeWatchKey).
   bool is_resumable() const { return Metadata(etcd::kResumeWatchKey).data() != nullptr; }
+  // Returns whether a balancer assigns the watch IDs (see common/etcd/watch_redirect.h).
+  bool is_multiplexed() const;
+
+  // Responds to a request to create a watcher that this shard does not serve.
+  void RejectMisplacedWatcher(const watch::WatcherPlacement& placement);
 
   // Sends a control response (a response without events) with `revision` in its header. The
   // response is sent even if the event buffer is full.
@@ -98,6 +104,7 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   void OnProgress(const watch::Watcher* watcher, kv::Revision revision) override;
   void OnCheckpoint(kv::Revision revision) override;
   void OnCompacted(const watch::Watcher& watcher, kv::Revision compact_revision) override;
+  void OnMoved(const watch::Watcher& watcher, const watch::WatcherPlacement& placement) override;
   bool DeliverLargeRevision(const watch::Watcher& watcher, kv::Revision revision) override;
   bool reads_in_background() const override { return true; }
 
@@ -117,6 +124,10 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   void OnAllSent() override;
   void OnCancel() override;
 
+  bool follows_redirects() const { return !Metadata(etcd::kWatchRedirectsKey).empty(); }
+  // Drops all further responses, and asks the owner to end the stream.
+  void Close(const absl::Status& status);
+
   bool QueueRequest(Request request);  // Returns false if a memory limit is reached.
   // Returns a response for `watcher` without its events. `revision` is that of the last event.
   etcdserverpb::WatchResponse MakeEnvelope(const watch::Watcher& watcher,
@@ -129,9 +140,11 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
 
   Owner* const owner_;
   const uint64_t id_;
+  const bool is_json_;
   bool opened_ = false;  // OnOpen() has been called. Accessed only on the event loop.
   // Number of upcoming requests that restore watchers. Accessed only on the event loop.
   uint32_t watchers_to_restore_ = 0;
+  bool has_responded_ = false;  // Accessed only on the watch thread.
 
   mutable absl::Mutex mutex_;
   Frames buffered_frames_ ABSL_GUARDED_BY(mutex_);

@@ -48,6 +48,11 @@ class RecordingStream final : public Stream {
     compact_revisions[watcher.request.id] = compact_revision;
     responses.push_back(absl::StrCat(watcher.request.id, ": compacted ", compact_revision));
   }
+  void OnCheckpoint(kv::Revision revision) override { checkpoint = revision; }
+  void OnMoved(const Watcher& watcher, const WatcherPlacement& placement) override {
+    responses.push_back(absl::StrCat(watcher.request.id, ": ",
+                                     CancelReasonFor(placement, /*follows_redirects=*/true)));
+  }
   bool DeliverLargeRevision(const Watcher& watcher, kv::Revision revision) override {
     if (capacity == 0) return false;
     responses.push_back(absl::StrCat(watcher.request.id, ": large ", revision));
@@ -66,6 +71,7 @@ class RecordingStream final : public Stream {
   };
 
   ClientId client;
+  kv::Revision checkpoint = 0;
   std::function<void(const Watcher&, kv::Revision)> on_large_revision;
   int capacity = 1 << 30;  // Number of further deliveries that the stream will accept.
   std::vector<std::string> responses;
