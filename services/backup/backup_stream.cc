@@ -6,6 +6,7 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/bytes.h"
 #include "common/base/status_macros.h"
 #include "etcd/mvcc.pb.h"
 #include "etcd/stored_lease.pb.h"
@@ -30,110 +31,110 @@ absl::Status ToStatus(kv::Error error) {
   return absl::DataLossError("cannot read the local store");
 }
 
-class RecordCopier {
- public:
-  // If `records` is null, the records are discarded.
-  explicit RecordCopier(SortedRecords* records) : records_(records) {}
+// Keys that were written in different shards can have the same revision and sub-revision. While the
+// keys are sorted, a sequence number of this size makes their revision keys unique.
+constexpr size_t kSequenceBytes = sizeof(uint64_t);
 
-  // Returns false on failure, in which case status() returns the error.
-  bool Add(Bucket bucket, absl::string_view key, absl::string_view value) {
-    if (records_ == nullptr) return true;
-    key_.assign(1, bucket);
-    key_.append(key.data(), key.size());
-    status_ = records_->Add(key_, value);
-    return status_.ok();
-  }
-
-  bool Add(const kv::KeyValue& kv, uint32_t sub_revision) {
-    mvccpb::KeyValue stored;
-    stored.set_key(kv.key);
-    stored.set_value(kv.value);
-    stored.set_create_revision(kv.create_revision);
-    stored.set_mod_revision(kv.mod_revision);
-    stored.set_version(kv.version);
-    stored.set_lease(kv.lease);
-    return Add(kKeys, EncodeRevisionKey({kv.mod_revision, sub_revision}),
-               stored.SerializeAsString());
-  }
-
-  bool Add(const kv::Lease& lease) {
-    leasepb::Lease stored;
-    stored.set_id(lease.id);
-    stored.set_ttl(lease.ttl);
-    stored.set_remainingttl(lease.remaining_ttl);
-    return Add(kLeases, LeaseIdKey(lease.id), stored.SerializeAsString());
-  }
-
-  bool Add(const kv::AuthStore& auth) {
-    const StoredAuth stored = ToStoredAuth(auth);
-    return Add(kAuth, stored.auth) && Add(kRoles, stored.roles) && Add(kUsers, stored.users);
-  }
-
-  const absl::Status& status() const { return status_; }
-
- private:
-  bool Add(Bucket bucket, const StoredAuth::Records& records) {
-    for (const auto& [key, value] : records) {
-      if (!Add(bucket, key, value)) return false;
-    }
-    return true;
-  }
-
-  SortedRecords* const records_;
-  std::string key_;
-  absl::Status status_;
-};
-
-// Returns the keys that were skipped. `records` may be null.
-absl::StatusOr<kv::SkippedKeys> CopyRecords(const kv::ReadView& view, kv::IsCancelled is_cancelled,
-                                            DamagedValues damaged_values, SortedRecords* records) {
-  RecordCopier copier(records);
-  kv::SkippedKeys damaged_keys;
-  kv::Revision max_mod_revision = 1;
-  const kv::Error error = view.Walk(
-      [&](const kv::KeyValue& kv, uint32_t sub_revision) {
-        max_mod_revision = std::max(max_mod_revision, kv.mod_revision);
-        return copier.Add(kv, sub_revision);
-      },
-      is_cancelled, &damaged_keys);
-  if (!copier.status().ok()) return copier.status();
-  if (error != kv::Error::kNone) return ToStatus(error);
-  if (!damaged_keys.empty() && damaged_values == DamagedValues::kFail) {
-    return absl::DataLossError(
-        absl::StrCat("damaged keys ", FormatKeyList(damaged_keys),
-                     "; to omit them, add --skip-damaged-values to ",
-                     records == nullptr ? "the command" : "'synodctl snapshot save'"));
-  }
-  // For --bump-revision, etcdutl reads the current revision from the last record in the "key"
-  // bucket. If no live key was modified at the current revision, add a placeholder record with an
-  // empty key at that revision, as etcdutl does.
-  if (max_mod_revision < view.revision() &&
-      !copier.Add(kKeys, EncodeRevisionKey({view.revision()}), "")) {
-    return copier.status();
-  }
-  for (int64_t last_lease_id = 0;;) {
-    const auto leases = view.Leases(last_lease_id, kLeaseBatchSize);
-    if (leases.error != kv::Error::kNone) return ToStatus(leases.error);
-    for (const kv::Lease& lease : leases.response) {
-      if (!copier.Add(lease)) return copier.status();
-    }
-    if (leases.response.size() < kLeaseBatchSize) break;
-    last_lease_id = leases.response.back().id;
-  }
-  const std::string revision = EncodeRevisionKey({view.revision()});
-  if (copier.Add(view.auth()) && copier.Add(kMeta, kFinishedCompactionKey, revision) &&
-      copier.Add(kMeta, kScheduledCompactionKey, revision) &&
-      copier.Add(kMeta, kStorageVersionKey, kBackupVersion)) {
-    return damaged_keys;
-  }
-  return copier.status();
+std::string UniqueRevisionKey(const RevisionKey& key, int64_t sequence) {
+  std::string bytes = EncodeRevisionKey(key);
+  AppendFixed(bytes, static_cast<uint64_t>(sequence));
+  return bytes;
 }
 
 }  // namespace
 
-absl::StatusOr<kv::SkippedKeys> VerifyStore(const kv::ReadView& view, kv::IsCancelled is_cancelled,
-                                            DamagedValues damaged_values) {
-  return CopyRecords(view, is_cancelled, damaged_values, /*records=*/nullptr);
+BackupBuilder::BackupBuilder(const kv::ReadView* root,
+                             std::optional<SortedRecords::Options> options)
+    : root_(*root) {
+  if (options) records_ = std::make_unique<SortedRecords>(*std::move(options));
+}
+
+absl::Status BackupBuilder::Add(char bucket, absl::string_view key, absl::string_view value) {
+  if (records_ == nullptr) return absl::OkStatus();
+  sort_key_.assign(1, bucket).append(key.data(), key.size());
+  return records_->Add(sort_key_, value);
+}
+
+absl::Status BackupBuilder::AddKey(absl::string_view key, const kv::Version& version) {
+  if (version.lease != 0 && root_.shard_state() != nullptr) {
+    if (last_lease_.lease != version.lease) {
+      const auto [error, lease] = root_.FindLease(version.lease);
+      RETURN_IF_ERROR(ToStatus(error));
+      last_lease_ = {version.lease, lease ? lease->grant_id : 0};
+    }
+    if (last_lease_.grant_id != version.grant_id) {
+      ++keys_without_lease_;
+      return absl::OkStatus();
+    }
+  }
+  max_mod_revision_ = std::max(max_mod_revision_, version.mod_revision());
+  mvccpb::KeyValue stored;
+  stored.set_key(std::string(key));
+  stored.set_value(std::string(version.value));
+  stored.set_create_revision(version.create_revision);
+  stored.set_mod_revision(version.mod_revision());
+  stored.set_version(version.version);
+  stored.set_lease(version.lease);
+  return Add(kKeys, UniqueRevisionKey({version.mod_revision(), version.position.sub}, key_count_++),
+             stored.SerializeAsString());
+}
+
+absl::Status BackupBuilder::AddKeys(const kv::ReadView& view, const kv::Span& span,
+                                    kv::IsCancelled is_cancelled) {
+  absl::Status status;
+  const auto add = [&](absl::string_view key, const kv::Version& version) {
+    status = AddKey(key, version);
+    return status.ok();
+  };
+  const kv::Error error = view.Walk(span, view.revision(), add, is_cancelled, &skipped_keys_);
+  return status.ok() ? ToStatus(error) : status;
+}
+
+absl::Status BackupBuilder::AddLeases() {
+  for (int64_t last_lease_id = 0;;) {
+    const auto [error, leases] = root_.Leases(last_lease_id, kLeaseBatchSize);
+    RETURN_IF_ERROR(ToStatus(error));
+    for (const kv::Lease& lease : leases) {
+      leasepb::Lease stored;
+      stored.set_id(lease.id);
+      stored.set_ttl(lease.ttl);
+      stored.set_remainingttl(lease.remaining_ttl);
+      RETURN_IF_ERROR(Add(kLeases, LeaseIdKey(lease.id), stored.SerializeAsString()));
+    }
+    if (leases.size() < kLeaseBatchSize) return absl::OkStatus();
+    last_lease_id = leases.back().id;
+  }
+}
+
+absl::Status BackupBuilder::AddAuth() {
+  const StoredAuth stored = ToStoredAuth(root_.auth());
+  for (const auto& [key, value] : stored.auth) RETURN_IF_ERROR(Add(kAuth, key, value));
+  for (const auto& [key, value] : stored.roles) RETURN_IF_ERROR(Add(kRoles, key, value));
+  for (const auto& [key, value] : stored.users) RETURN_IF_ERROR(Add(kUsers, key, value));
+  return absl::OkStatus();
+}
+
+absl::StatusOr<std::unique_ptr<BackupStream>> BackupBuilder::Finish(kv::Revision revision,
+                                                                    DamagedValues damaged_values,
+                                                                    kv::IsCancelled is_cancelled) {
+  if (!skipped_keys_.empty() && damaged_values == DamagedValues::kFail) {
+    return absl::DataLossError(
+        absl::StrCat("damaged keys ", FormatKeyList(skipped_keys_),
+                     "; to omit them, add --skip-damaged-values to ",
+                     records_ == nullptr ? "the command" : "'synodctl snapshot save'"));
+  }
+  // For --bump-revision, etcdutl reads the current revision from the last record in the "key"
+  // bucket. If no live key was modified at the current revision, add a placeholder record with an
+  // empty key at that revision, as etcdutl does.
+  if (max_mod_revision_ < revision)
+    RETURN_IF_ERROR(Add(kKeys, UniqueRevisionKey({revision}, key_count_), ""));
+  RETURN_IF_ERROR(AddLeases());
+  RETURN_IF_ERROR(AddAuth());
+  RETURN_IF_ERROR(Add(kMeta, kFinishedCompactionKey, EncodeRevisionKey({revision})));
+  RETURN_IF_ERROR(Add(kMeta, kScheduledCompactionKey, EncodeRevisionKey({revision})));
+  RETURN_IF_ERROR(Add(kMeta, kStorageVersionKey, kBackupVersion));
+  if (records_ == nullptr) return std::unique_ptr<BackupStream>();
+  return BackupStream::FromRecords(std::move(records_), revision, skipped_keys_, is_cancelled);
 }
 
 std::string FormatKeyList(const kv::SkippedKeys& skipped) {
@@ -175,7 +176,9 @@ class BackupStream::PageGenerator {
           has_record ? static_cast<size_t>(reader_.key()[0]) : kBuckets.size() - 1;
       // Empty buckets must be written too.
       while (buckets_started_ <= bucket) writer_.BeginBucket(kBuckets[buckets_started_++]);
-      if (has_record) {
+      if (has_record && bucket == kKeys) {
+        RETURN_IF_ERROR(AddKey());
+      } else if (has_record) {
         writer_.Add(reader_.key().substr(1), reader_.value());
       } else {
         writer_.Finish();
@@ -188,14 +191,29 @@ class BackupStream::PageGenerator {
   uint64_t page_count() const { return writer_.page_count(); }
 
  private:
+  // Raises the key's sub-revision as far as necessary to make it unique.
+  absl::Status AddKey() {
+    absl::string_view bytes = reader_.key().substr(1);
+    bytes.remove_suffix(std::min(bytes.size(), kSequenceBytes));
+    RevisionKey key;
+    if (!DecodeRevisionKey(bytes, &key))
+      return absl::DataLossError("a key has an invalid revision");
+    if (key.revision == last_key_.revision)
+      key.sub_revision = std::max(key.sub_revision, last_key_.sub_revision + 1);
+    last_key_ = key;
+    writer_.Add(EncodeRevisionKey(key), reader_.value());
+    return absl::OkStatus();
+  }
+
   SortedRecords::Reader reader_;
+  RevisionKey last_key_;
   std::string out_;
   BoltWriter writer_;
   size_t buckets_started_ = 0;  // Index of the next bucket in kBuckets.
   bool finished_ = false;
 };
 
-BackupStream::BackupStream(SortedRecords::Options options) : records_(std::move(options)) {}
+BackupStream::BackupStream() = default;
 
 BackupStream::~BackupStream() = default;
 
@@ -203,10 +221,19 @@ absl::StatusOr<std::unique_ptr<BackupStream>> BackupStream::Create(const kv::Rea
                                                                    SortedRecords::Options options,
                                                                    kv::IsCancelled is_cancelled,
                                                                    DamagedValues damaged_values) {
-  std::unique_ptr<BackupStream> stream(new BackupStream(std::move(options)));
-  ASSIGN_OR_RETURN(stream->skipped_keys_,
-                   CopyRecords(view, is_cancelled, damaged_values, &stream->records_));
-  RETURN_IF_ERROR(stream->records_.FinishAdding());
+  BackupBuilder builder(&view, std::move(options));
+  RETURN_IF_ERROR(builder.AddKeys(view, /*span=*/{}, is_cancelled));
+  return builder.Finish(view.revision(), damaged_values, is_cancelled);
+}
+
+absl::StatusOr<std::unique_ptr<BackupStream>> BackupStream::FromRecords(
+    std::unique_ptr<SortedRecords> records, kv::Revision revision, kv::SkippedKeys skipped_keys,
+    kv::IsCancelled is_cancelled) {
+  RETURN_IF_ERROR(records->FinishAdding());
+  std::unique_ptr<BackupStream> stream(new BackupStream);
+  stream->records_ = std::move(records);
+  stream->revision_ = revision;
+  stream->skipped_keys_ = std::move(skipped_keys);
   RETURN_IF_ERROR(stream->ComputeSize(is_cancelled));
   return stream;
 }
@@ -214,7 +241,7 @@ absl::StatusOr<std::unique_ptr<BackupStream>> BackupStream::Create(const kv::Rea
 // The file header contains the page count, so the pages are first generated in a dry run and
 // counted.
 absl::Status BackupStream::ComputeSize(kv::IsCancelled is_cancelled) {
-  PageGenerator generator(records_);
+  PageGenerator generator(*records_);
   for (;;) {
     if (is_cancelled()) return ToStatus(kv::Error::kCancelled);
     ASSIGN_OR_RETURN(const std::string chunk, generator.Next());
@@ -222,7 +249,7 @@ absl::Status BackupStream::ComputeSize(kv::IsCancelled is_cancelled) {
   }
   bytes_left_ = generator.page_count() * BoltWriter::kPageBytes;
   header_ = BoltWriter::FileHeader(generator.page_count());
-  page_generator_ = std::make_unique<PageGenerator>(records_);
+  page_generator_ = std::make_unique<PageGenerator>(*records_);
   return absl::OkStatus();
 }
 

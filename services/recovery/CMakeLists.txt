@@ -3,9 +3,10 @@
 #
 #   restore.h       a backup -> a data directory
 #   survivor.h      a data directory -> a backup, with the values that selection.h picks
+#                   and, in a sharded cluster, the keys that shard_copies.h picks
 #   new_cluster.h   combines the two, and installs the result atomically (replacement.h)
 synod_library(recovery
   SOURCES
-    new_cluster.cc replacement.cc restore.cc selection.cc survivor.cc
+    new_cluster.cc replacement.cc restore.cc selection.cc shard_copies.cc survivor.cc
   DEPS synod::backup synod::base synod::storage
   PRIVATE_DEPS synod::cluster synod::net synod::datadir synod::rocksdb_engine)

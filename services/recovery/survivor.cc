@@ -17,6 +17,7 @@
 #include "services/datadir/cluster_files.h"
 #include "services/datadir/rocksdb_state_store.h"
 #include "services/kv/mvcc/damage.h"
+#include "services/recovery/shard_copies.h"
 #include "services/storage/engine/value_record.h"
 #include "services/storage/env.h"
 #include "services/storage/log/identity.h"
@@ -201,7 +202,8 @@ std::vector<std::string> FormatSummary(const Report& report) {
                            DescribeGap(report.gap), " (values: ", report.dropped_slots, ")");
   }
   return {absl::StrCat("Member: ", HexId(report.self.id), " of cluster ", HexId(report.cluster),
-                       report.self.name.empty() ? "" : absl::StrCat(" (", report.self.name, ")")),
+                       report.self.name.empty() ? "" : absl::StrCat(" (", report.self.name, ")"),
+                       report.shard.empty() ? "" : ", shard ", report.shard),
           absl::StrCat("Kept, chosen: ", FormatPosition(report.chosen)),
           absl::StrCat("Kept, accepted but not known to be chosen: ", accepted),
           absl::StrCat("Not kept: ", dropped),
@@ -280,18 +282,76 @@ absl::Status Survivor::Load() {
     ReportMembers(*configuration, report_);
   }
   ASSIGN_OR_RETURN(const std::string lost_slots, Replay(selection, truncated_through));
-  auto skipped =
-      backup::VerifyStore(*state_->machine->View(), options_.stop_requested, damaged_values());
+  report_.revision = report_.last.revision;
+  absl::Status verified;
+  if (const auto view = state_->machine->View(); kv::IsSharded(view->shard_state())) {
+    report_.shard = view->shard_state()->name();
+  } else {
+    parts_.emplace().push_back({this, kv::Span()});
+    verified = Verify();
+  }
   if (!lost_slots.empty()) {
     if (!options_.skip_damaged_values) {
       return absl::DataLossError(absl::StrCat(
           lost_slots, "; ",
-          skipped.ok() ? "use --skip-damaged-values to accept that" : skipped.status().message()));
+          verified.ok() ? "use --skip-damaged-values to accept that" : verified.message()));
     }
     report_.problems.push_back(lost_slots);
   }
-  ASSIGN_OR_RETURN(report_.skipped, std::move(skipped));
+  return verified;
+}
+
+absl::Status Survivor::Verify() {
+  const std::shared_ptr<const kv::ReadView> view = state_->machine->View();
+  backup::BackupBuilder builder(view.get(), /*options=*/std::nullopt);
+  RETURN_IF_ERROR(Build(builder).status());
+  report_.skipped = std::move(builder.skipped_keys());
+  if (builder.keys_without_lease() > 0) {
+    report_.problems.push_back(absl::StrCat("omitted keys whose leases have ended or are lost: ",
+                                            builder.keys_without_lease()));
+  }
   return absl::OkStatus();
+}
+
+absl::StatusOr<std::unique_ptr<backup::BackupStream>> Survivor::Build(
+    backup::BackupBuilder& builder) const {
+  if (!parts_) return absl::FailedPreconditionError("a shard cannot be recovered alone");
+  for (const auto& [member, keys] : *parts_)
+    RETURN_IF_ERROR(
+        builder.AddKeys(*member->state_->machine->View(), keys, options_.stop_requested));
+  return builder.Finish(report_.revision, damaged_values(), options_.stop_requested);
+}
+
+absl::StatusOr<std::unique_ptr<Survivor>> Survivor::MergeShards(
+    std::vector<std::unique_ptr<Survivor>> members, const std::vector<std::string>& lost_shards) {
+  std::vector<ShardDirectory> directories;
+  std::vector<std::string> problems;
+  for (const std::unique_ptr<Survivor>& member : members) {
+    const std::string& dir = member->options_.data_dir;
+    const Report& report = member->report_;
+    const ClusterUuid uuid = datadir::ReadClusterUuid(ReadOnlyEnv(), dir).value_or(ClusterUuid());
+    const std::shared_ptr<const kv::ReadView> view = member->state_->machine->View();
+    directories.push_back(
+        {dir, uuid ? uuid.ToString() : "", std::nullopt, report.revision, report.last.slot});
+    if (view->shard_state() != nullptr) directories.back().state = *view->shard_state();
+    for (const std::string& problem : report.problems)
+      problems.push_back(absl::StrCat(dir, ": ", problem));
+  }
+  ASSIGN_OR_RETURN(const ShardCopies copies, ChooseShardCopies(directories, lost_shards));
+  problems.insert(problems.end(), copies.warnings.begin(), copies.warnings.end());
+  std::vector<Part> parts;
+  for (const auto& [keys, directory] : copies.parts)
+    parts.push_back({members[directory].get(), keys});
+
+  std::unique_ptr<Survivor> root = std::move(members[copies.root]);
+  std::erase(members, nullptr);
+  root->other_shards_ = std::move(members);
+  root->parts_ = std::move(parts);
+  root->report_.problems = std::move(problems);
+  root->report_.revision =
+      std::ranges::max_element(directories, {}, &ShardDirectory::revision)->revision;
+  RETURN_IF_ERROR(root->Verify());
+  return root;
 }
 
 absl::Status Survivor::OpenState(storage::AcceptorLog& log) {
@@ -379,9 +439,9 @@ absl::StatusOr<std::string> Survivor::Replay(const Selection& selection, Slot tr
 
 absl::Status Survivor::WriteSnapshot(
     absl::FunctionRef<absl::Status(absl::string_view)> write) const {
-  ASSIGN_OR_RETURN(const auto stream, backup::BackupStream::Create(
-                                          *state_->machine->View(), {.dir = work_dir_->path()},
-                                          options_.stop_requested, damaged_values()));
+  const std::shared_ptr<const kv::ReadView> view = state_->machine->View();
+  backup::BackupBuilder builder(view.get(), backup::SortedRecords::Options{work_dir_->path()});
+  ASSIGN_OR_RETURN(const auto stream, Build(builder));
   if (stream->skipped_keys() != report_.skipped) {
     return absl::DataLossError(
         "the set of damaged values changed during the recovery; copy the data directory to another "

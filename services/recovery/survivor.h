@@ -14,6 +14,7 @@
 #include <cstddef>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -45,6 +46,10 @@ struct Report {
   cluster::Member self;                       // Only the ID is set if the membership is unknown.
   std::vector<cluster::Member> other_voters;  // In the newest membership that the member knows.
 
+  std::string shard;  // Empty unless the cluster is sharded.
+  // The revision of the recovered store, which covers all shards.
+  kv::Revision revision = 0;
+
   Position chosen;  // The end of the values that are known to be chosen.
   Position last;    // The end of all values that were kept.
   // The contents of the slots between these two positions.
@@ -74,12 +79,19 @@ class Survivor {
     bool skip_damaged_values = false;
   };
 
-  // Reads the data directory, including every record that WriteSnapshot() needs. Errors:
+  // Reads the data directory, including every record that WriteSnapshot() needs. If it belongs to a
+  // shard, the keys are left to MergeShards(), which must precede WriteSnapshot(). Errors:
   //   - FailedPrecondition: it is not a data directory, holds no data, or has a newer format.
   //   - DataLoss: the log is unusable, the database is lost and the log cannot rebuild it, or a
   //     record is damaged and may not be skipped.
   //   - Cancelled: shutdown was requested.
   static absl::StatusOr<std::unique_ptr<Survivor>> Open(Options options);
+
+  // Combines members of all shards into one unsharded store. Its report describes the root's
+  // member, and lists the problems of all. Returns the errors of Open() and of ChooseShardCopies()
+  // (shard_copies.h). Precondition: `members` is not empty.
+  static absl::StatusOr<std::unique_ptr<Survivor>> MergeShards(
+      std::vector<std::unique_ptr<Survivor>> members, const std::vector<std::string>& lost_shards);
 
   const Report& report() const { return report_; }
 
@@ -88,9 +100,17 @@ class Survivor {
   absl::Status WriteSnapshot(absl::FunctionRef<absl::Status(absl::string_view)> write) const;
 
  private:
+  struct Part {
+    const Survivor* member;
+    kv::Span keys;
+  };
+
   Survivor(Options options, std::unique_ptr<WorkDirectory> work_dir);
   backup::DamagedValues damaged_values() const;
   absl::Status Load();
+  // Reads everything that the snapshot will contain, and reports what it will omit.
+  absl::Status Verify();
+  absl::StatusOr<std::unique_ptr<backup::BackupStream>> Build(backup::BackupBuilder& builder) const;
   absl::Status OpenState(storage::AcceptorLog& log);
   // Returns a description of the slots that damage kept from being applied, or an empty string.
   absl::StatusOr<std::string> Replay(const Selection& selection, Slot truncated_through);
@@ -99,6 +119,8 @@ class Survivor {
   const std::unique_ptr<WorkDirectory> work_dir_;
   std::shared_ptr<group::State> state_;  // Stored in `work_dir_`.
   Report report_;
+  std::vector<std::unique_ptr<Survivor>> other_shards_;
+  std::optional<std::vector<Part>> parts_;  // The keys to keep. Unset for a shard by itself.
 };
 
 }  // namespace synod::recovery

@@ -13,6 +13,7 @@
 #include "services/backup/backup_stream.h"
 #include "services/backup/bolt_writer.h"
 #include "services/backup/etcd_store.h"
+#include "services/kv/shard/placement.h"
 #include "tests/support/process/temp_dir.h"
 #include "tests/unit/backup/in_memory_file.h"
 #include "tests/unit/kv/support/random_requests.h"
@@ -235,6 +236,49 @@ TEST_F(BackupTest, LastRecordHasStoreRevision) {
       });
   EXPECT_TRUE(status.ok()) << status;
   EXPECT_EQ(last_key.revision, store.revision());
+}
+
+TEST_F(BackupTest, RenumbersKeysOfShardsAndOmitsEndedGrants) {
+  kv::Store root;
+  shardpb::Command command;
+  command.mutable_change_map()->set_secret("shard secret");
+  command.mutable_change_map()->mutable_map()->set_version(1);
+  command.mutable_change_map()->mutable_map()->add_shards()->set_name(etcd::kRootShard);
+  root.Apply(kv::ShardRequest{command.SerializeAsString()}, {.member = NodeId(1)});
+  root.Apply(kv::LeaseGrantRequest{.id = 7, .ttl = 60});
+  root.Apply(kv::LeaseRevokeRequest{.id = 7});
+  root.Apply(kv::LeaseGrantRequest{.id = 7, .ttl = 60});
+  const auto view = root.machine().View();
+  BackupBuilder builder(view.get(), SortedRecords::Options{dir_.path()});
+  const auto add = [&](const char* key, uint32_t sub_revision, kv::LeaseGrantId grant) {
+    EXPECT_TRUE(builder
+                    .AddKey(key, {.position = {5, sub_revision},
+                                  .create_revision = 5,
+                                  .version = 1,
+                                  .lease = grant.lease,
+                                  .grant_id = grant.grant_id})
+                    .ok());
+  };
+  add("a", 0, {});
+  add("b", 1, {});
+  add("current grant", 0, {7, 2});
+  add("earlier grant", 0, {7, 1});
+  add("no lease", 0, {8, 1});
+  EXPECT_EQ(builder.keys_without_lease(), 2);
+
+  const auto stream = builder.Finish(5, DamagedValues::kFail, [] { return false; }).value();
+  std::string file;
+  while (stream->bytes_left() > 0) file += stream->Next().value();
+  EXPECT_EQ(file.find("shard secret"), std::string::npos);
+  std::vector<int64_t> sub_revisions;
+  const auto collect = [&](absl::string_view bytes, absl::string_view) {
+    RevisionKey key;
+    EXPECT_TRUE(DecodeRevisionKey(bytes, &key));
+    sub_revisions.push_back(key.sub_revision);
+    return absl::OkStatus();
+  };
+  EXPECT_TRUE(OpenInMemory(file)->Walk(kKeyBucket, collect).ok());
+  EXPECT_THAT(sub_revisions, ::testing::ElementsAre(0, 1, 2));
 }
 
 // Returns a backup that has no keys and was compacted at `revision`.

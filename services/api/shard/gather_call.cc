@@ -1,0 +1,243 @@
+#include "services/api/shard/gather_call.h"
+
+#include <algorithm>
+#include <string>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "services/api/core/error_table.h"
+#include "services/api/core/etcd_codec.h"
+#include "services/api/shard/shard_scan.h"
+#include "services/kv/read/range.h"
+
+namespace synod::api {
+namespace {
+
+// A piece ends with the first pair that brings it to this size.
+constexpr size_t kGatheredPieceBytes = 1 << 20;
+
+shardpb::ScanRequest::Options ToScanOptions(const kv::RangeRequest& range) {
+  shardpb::ScanRequest::Options options;
+  options.set_is_descending(range.sort_order == kv::SortOrder::kDescend);
+  options.set_keys_only(range.keys_only);
+  options.set_min_mod_revision(range.min_mod_revision);
+  options.set_max_mod_revision(range.max_mod_revision);
+  options.set_min_create_revision(range.min_create_revision);
+  options.set_max_create_revision(range.max_create_revision);
+  return options;
+}
+
+}  // namespace
+
+// Runs on the event loop. The methods appear in the order in which they run.
+class GatherCall::Gatherer {
+ public:
+  Gatherer(GatherCall* call, kv::RangeRequest range)
+      : call_(*call),
+        range_(std::move(range)),
+        scan_(call, {.keys = kv::SpanOf({range_.key, range_.range_end}),
+                     .pairs = ToScanOptions(range_),
+                     .client_deadline = call->deadline().client_deadline(),
+                     .on_error = [this](const absl::Status& status) { OnError(status); }}),
+        piece_permit_(&call->environment().gather_budgets.pieces(), call->client()) {}
+
+  void Start(bool pin) {
+    scan_.Open(requested_revision(), shardpb::ScanRequest::COUNT, pin, [this] {
+      call_.FillHeader(HeaderRevision(), head_.mutable_header());
+      const int64_t count = scan_.key_count();
+      remaining_pairs_ = range_.limit > 0 ? std::min(range_.limit, count) : count;
+      summary_.set_count(count);
+      summary_.set_more(!range_.count_only && remaining_pairs_ < count);
+      if (range_.count_only) remaining_pairs_ = 0;
+      StartPiece();
+    });
+  }
+
+  void StartPiece() {
+    // As in an unsharded cluster, every message of a stream requires the permission.
+    if (const auto view = call_.backend().View();
+        has_sent_ && is_stream() && view->auth().enabled()) {
+      const absl::Status status =
+          call_.authorizer().Authorize(call_.RequiredAccess(), *view, [] { return false; });
+      if (!status.ok()) return Fail(status);
+    }
+    const auto try_acquire = [this] {
+      const bool is_reading =
+          has_sent_ || call_.environment().large_reads.HasCapacity(call_.client());
+      return is_reading && piece_permit_.Resize(1);
+    };
+    Await(try_acquire, [this] { FillPiece(); });
+  }
+
+ private:
+  bool is_stream() const { return call_.method() == Method::kRangeStream; }
+  bool has_all_pairs() const { return remaining_pairs_ <= 0 || scan_.at_end(); }
+
+  kv::Revision requested_revision() const {
+    if (range_.revision > 0) return range_.revision;
+    return call_.replayed_revision() > 0 ? call_.replayed_revision() : ShardScan::kAligned;
+  }
+
+  kv::Revision HeaderRevision() const {
+    if (range_.revision <= 0) return scan_.revision();
+    if (call_.replayed_revision() > 0) return call_.replayed_revision();
+    return std::max(scan_.revision(), call_.backend().View()->revision());
+  }
+
+  void Await(std::function<bool()> try_acquire, std::function<void()> next) {
+    AwaitResource(call_, call_.deadline().client_deadline(), std::move(try_acquire),
+                  [this, next](bool is_acquired) {
+                    if (is_acquired) return next();
+                    Fail(call_.cancelled() ? ToStatus(kv::Error::kCancelled)
+                                           : ToStatus(group::Failure::kOverloaded));
+                  });
+  }
+
+  void FillPiece() {
+    if (has_all_pairs() || piece_.size() >= kGatheredPieceBytes) return OnPieceFilled();
+    scan_.Next(shardpb::ScanRequest::PAIRS, remaining_pairs_, kGatheredPieceBytes - piece_.size(),
+               [this](const shardpb::ScanResponse& page) {
+                 piece_ += page.pairs();
+                 remaining_pairs_ -= page.pair_count();
+                 FillPiece();
+               });
+  }
+
+  void OnPieceFilled() {
+    if (is_stream()) return SendStreamMessage();
+    if (has_sent_) return SendPartOfMessage("");
+    unsent_pair_bytes_ = piece_.size();
+    const auto measure = [this] {
+      second_piece_ = scan_.position();
+      Measure(remaining_pairs_);
+    };
+    if (has_all_pairs()) return measure();
+    scan_.Pin(measure);
+  }
+
+  // Adds the size of up to `pair_count` further pairs.
+  void Measure(int64_t pair_count) {
+    if (pair_count <= 0 || scan_.at_end() || unsent_pair_bytes_ > kMaxGrpcMessageBytes) {
+      remaining_pairs_ -= pair_count;
+      return DetermineMore();
+    }
+    scan_.Next(shardpb::ScanRequest::MEASURE, pair_count, kMaxGrpcMessageBytes,
+               [this, pair_count](const shardpb::ScanResponse& page) {
+                 unsent_pair_bytes_ += page.pair_bytes();
+                 Measure(pair_count - page.pair_count());
+               });
+  }
+
+  // The count ignores the filters, so with filters, `more` requires another matching pair.
+  void DetermineMore() {
+    if (!summary_.more() || !kv::HasRevisionFilters(range_)) return BeginMessage();
+    if (scan_.at_end()) {
+      summary_.set_more(false);
+      return BeginMessage();
+    }
+    scan_.Next(shardpb::ScanRequest::MEASURE, /*limit=*/1, kMaxGrpcMessageBytes,
+               [this](const shardpb::ScanResponse& page) {
+                 if (page.pair_count() > 0) return BeginMessage();
+                 DetermineMore();
+               });
+  }
+
+  // The layout is that of KvResponse, which may serve a replay after a move.
+  void BeginMessage() {
+    const size_t bytes = head_.ByteSizeLong() + unsent_pair_bytes_ + summary_.ByteSizeLong();
+    if (bytes > kMaxGrpcMessageBytes) {
+      call_.RecordLimit(Limit::kResponseSize);
+      return Fail(ResponseTooLargeError(kMaxGrpcMessageBytes + 1));
+    }
+    scan_.Seek(std::move(second_piece_));
+    std::string prefix;
+    AddGrpcPrefix(bytes, prefix);
+    SendPartOfMessage(prefix + head_.SerializeAsString());
+  }
+
+  void SendPartOfMessage(const std::string& prefix) {
+    // Both passes read the same revision, so they can differ only if a store is damaged.
+    if (has_all_pairs() ? piece_.size() != unsent_pair_bytes_ : piece_.size() >= unsent_pair_bytes_)
+      return Fail(UnreadableError(""));
+    unsent_pair_bytes_ -= piece_.size();
+    piece_ = absl::StrCat(prefix, piece_, has_all_pairs() ? summary_.SerializeAsString() : "");
+    SendPiece();
+  }
+
+  void SendStreamMessage() {
+    if (has_all_pairs())
+      piece_ = absl::StrCat(head_.SerializeAsString(), piece_, summary_.SerializeAsString());
+    const std::string field = MessageFieldPrefix(
+        etcdserverpb::RangeStreamResponse::kRangeResponseFieldNumber, piece_.size());
+    std::string prefix;
+    AddGrpcPrefix(field.size() + piece_.size(), prefix);
+    piece_ = absl::StrCat(prefix, field, piece_);
+    SendPiece();
+  }
+
+  void SendPiece() {
+    const auto send = [this] {
+      piece_permit_.Resize(0);
+      if (!std::exchange(has_sent_, true) && (is_stream() || piece_.size() >= kMinReplayableBytes))
+        call_.AnnounceOrigin(head_.header());
+      call_.set_mid_message(!is_stream() && !has_all_pairs());
+      if (!has_all_pairs()) return call_.SendChunk(std::exchange(piece_, {}));
+      scan_.ReleasePins();
+      call_.CompleteWith(std::exchange(piece_, {}), head_.header().revision());
+    };
+    Await([this] { return call_.ReserveResponseMemory(piece_.size()); }, send);
+  }
+
+  // A read of the current state starts again if a compaction overtakes it.
+  void OnError(const absl::Status& status) {
+    if (!absl::IsOutOfRange(status) || has_sent_ || requested_revision() != ShardScan::kAligned)
+      return Fail(status);
+    DropPiece();
+    Start(/*pin=*/true);
+  }
+
+  void Fail(const absl::Status& status) {
+    DropPiece();
+    scan_.ReleasePins();
+    call_.Fail(status);
+  }
+
+  void DropPiece() {
+    std::string().swap(piece_);
+    piece_permit_.Resize(0);
+  }
+
+  GatherCall& call_;
+  const kv::RangeRequest range_;
+  ShardScan scan_;
+  // The fields that precede and follow the pairs.
+  etcdserverpb::RangeResponse head_;
+  etcdserverpb::RangeResponse summary_;
+  int64_t remaining_pairs_ = 0;  // The number of pairs that may still be fetched.
+  MemoryShare piece_permit_;     // Held until `piece_` is charged to the response budget.
+  std::string piece_;
+  bool has_sent_ = false;
+
+  // Used only by Range.
+  size_t unsent_pair_bytes_ = 0;
+  ShardScan::Position second_piece_;  // Where to continue after measuring.
+};
+
+GatherCall::GatherCall(const LoopEnvironment& environment, Method method, const GrpcCallArgs& args)
+    : Call(environment, method, args) {}
+
+GatherCall::~GatherCall() = default;
+
+void GatherCall::Gather(kv::RangeRequest range) {
+  reader().Finish();
+  PostToLoop([this, range = std::move(range)] {
+    gatherer_ = std::make_unique<Gatherer>(this, range);
+    gatherer_->Start(/*pin=*/false);
+  });
+}
+
+void GatherCall::OnChunkSent() {
+  gatherer_->StartPiece();
+}
+
+}  // namespace synod::api

@@ -1,0 +1,147 @@
+#include "services/api/shard/lease_keys.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
+#include "services/api/call/shard_waits.h"
+#include "services/api/core/error_table.h"
+#include "services/kv/shard_reads.h"
+
+namespace synod::api {
+namespace {
+
+constexpr size_t kLeaseKeyPageBytes = 128 << 10;
+constexpr absl::Duration kLeaseWalkRestartDelay = absl::Milliseconds(20);
+
+size_t LeaseKeyBytes(absl::string_view key) {
+  return sizeof(std::string) + key.size();
+}
+
+}  // namespace
+
+LeaseKeyWalk::LeaseKeyWalk(const AdmittedCall* call, const CallDeadline* deadline,
+                           kv::LeaseGrantId grant, Purpose purpose)
+    : call_(*call),
+      deadline_(*deadline),
+      grant_(grant),
+      purpose_(purpose),
+      memory_(&call->environment().lease_key_budget, call->client()) {}
+
+void LeaseKeyWalk::Start(std::function<void(absl::Status)> done) {
+  done_ = std::move(done);
+  StartOver();
+}
+
+void LeaseKeyWalk::StartOver() {
+  const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
+  const shardpb::ShardMap& map = view->shard_state()->map();
+  map_version_ = map.version();
+  remaining_shards_ = {etcd::kRootShard};
+  for (const shardpb::Range& range : map.ranges()) {
+    if (std::ranges::count(remaining_shards_, range.owner()) == 0)
+      remaining_shards_.push_back(range.owner());
+  }
+  keys_.clear();
+  key_bytes_ = 0;
+  RequestPage("");
+}
+
+void LeaseKeyWalk::RequestPage(const std::string& first_key) {
+  shardpb::Request request;
+  shardpb::LeaseKeysRequest& page = *request.mutable_lease_keys();
+  page.mutable_grant()->set_lease(grant_.lease);
+  page.mutable_grant()->set_grant_id(grant_.grant_id);
+  page.set_first_key(first_key);
+  // As for a local read, the server's request timeout does not limit a walk that makes progress.
+  const MonotonicTime deadline = std::min(deadline_.client_deadline(),
+                                          call_.backend().Now() + call_.options().request_timeout);
+  call_.backend().sharding()->Call(
+      remaining_shards_.back(), std::move(request), deadline,
+      OnLoopOf(call_,
+               [this](const absl::StatusOr<shardpb::Response>& response) { OnPage(response); }));
+}
+
+void LeaseKeyWalk::OnPage(const absl::StatusOr<shardpb::Response>& response) {
+  if (call_.cancelled()) return Finish(ToStatus(kv::Error::kCancelled));
+  if (!response.ok()) return FailBecauseOfShard(response.status());
+  const shardpb::LeaseKeysResponse& page = response->lease_keys();
+  if (page.map_version() != map_version_) {
+    if (call_.backend().Now() + kLeaseWalkRestartDelay >= deadline_.value()) {
+      return FailBecauseOfShard(absl::UnavailableError(
+          absl::StrCat("synod: shard ", remaining_shards_.back(), " has version ",
+                       page.map_version(), " of the shard map instead of version ", map_version_)));
+    }
+    call_.loop().AddTimer(kLeaseWalkRestartDelay, [this] { StartOver(); });
+    return;
+  }
+  if (const absl::Status status = AddKeys(page); !status.ok()) return Finish(status);
+  if (page.next_key().empty()) remaining_shards_.pop_back();
+  if (remaining_shards_.empty()) return Finish(absl::OkStatus());
+  RequestPage(page.next_key());
+}
+
+absl::Status LeaseKeyWalk::AddKeys(const shardpb::LeaseKeysResponse& page) {
+  const auto type =
+      purpose_ == Purpose::kList ? kv::PermissionType::kRead : kv::PermissionType::kWrite;
+  kv::RequiredAccess access{.level = kv::RequiredAccess::Level::kAuthenticated};
+  for (const std::string& key : page.keys()) {
+    access.keys.push_back({type, kv::SpanOf({key, {}})});
+    key_bytes_ += LeaseKeyBytes(key);
+  }
+  RETURN_IF_ERROR(
+      call_.authorizer().Authorize(access, *call_.backend().View(), [] { return false; }));
+  if (purpose_ == Purpose::kRevoke) return absl::OkStatus();
+  if (const size_t max_bytes = call_.options().memory.one_read() / 2; key_bytes_ > max_bytes) {
+    call_.RecordLimit(Limit::kResponseSize);
+    return ResponseTooLargeError(max_bytes);
+  }
+  if (!memory_.Resize(key_bytes_)) {
+    call_.RecordLimit(Limit::kWorkQueue);
+    return ToStatus(group::Failure::kOverloaded);
+  }
+  keys_.insert(keys_.end(), page.keys().begin(), page.keys().end());
+  return absl::OkStatus();
+}
+
+void LeaseKeyWalk::FailBecauseOfShard(const absl::Status& cause) {
+  Finish(ShardWaitError(
+      call_, cause,
+      purpose_ == Purpose::kRevoke ? ChangeState::kNotCommitted : ChangeState::kNone));
+}
+
+void LeaseKeyWalk::Finish(const absl::Status& status) {
+  std::exchange(done_, nullptr)(status);
+}
+
+kv::ReadResult<std::vector<std::string>> LeaseKeyWalk::SortedKeys(size_t max_bytes) const {
+  if (key_bytes_ > max_bytes) return {kv::Error::kResponseTooLarge, {}};
+  std::vector<std::string> keys = keys_;
+  std::ranges::sort(keys);
+  return {.response = std::move(keys)};
+}
+
+absl::StatusOr<shardpb::Response> ReadLeaseKeyPage(const kv::ReadView& view,
+                                                   const shardpb::LeaseKeysRequest& request,
+                                                   kv::IsCancelled is_cancelled) {
+  shardpb::Response response;
+  shardpb::LeaseKeysResponse& page = *response.mutable_lease_keys();
+  page.set_map_version(view.shard_state()->map().version());
+  size_t bytes = 0;
+  const auto add = [&](absl::string_view key) {
+    if (bytes >= kLeaseKeyPageBytes) {
+      page.set_next_key(std::string(key));
+      return false;
+    }
+    bytes += LeaseKeyBytes(key);
+    page.add_keys(std::string(key));
+    return true;
+  };
+  RETURN_IF_ERROR(ToStatus(
+      kv::WalkGrantKeys(view, {request.grant().lease(), request.grant().grant_id()},
+                        {request.first_key(), ""}, kv::FrozenKeys::kInclude, is_cancelled, add)));
+  return response;
+}
+
+}  // namespace synod::api

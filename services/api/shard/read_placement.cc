@@ -1,0 +1,44 @@
+#include "services/api/shard/read_placement.h"
+
+#include <string>
+
+#include "common/base/status_macros.h"
+#include "services/api/core/placement_error.h"
+#include "services/api/shard/gather_call.h"
+
+namespace synod::api {
+
+absl::StatusOr<PlacedRead> PlaceRead(const kv::ReadView& view, const kv::RangeRequest& range,
+                                     kv::Revision replayed_revision) {
+  const shardpb::ShardState& state = *view.shard_state();
+  const kv::Revision revision = range.revision > 0 ? range.revision : replayed_revision;
+  const kv::Placement placement = kv::Locate(state, {range.key, range.range_end}, revision);
+  if (placement.is_local()) return PlacedRead{placement.max_revision};
+  const bool crosses_final_revision = placement.kind == kv::Placement::Kind::kCompacted &&
+                                      !range.range_end.empty() &&
+                                      revision >= view.compact_revision();
+  const bool spans_shards =
+      placement.kind == kv::Placement::Kind::kSpansShards || crosses_final_revision;
+  if (!spans_shards || !CanGather(range)) return PlacementError(placement);
+  if (!kv::IsRoot(&state)) return RootOnlyError(state);
+  return PlacedRead{.must_gather = true};
+}
+
+absl::StatusOr<PlacedRead> PlaceRead(const kv::ReadView& view, const kv::TxnRequest& txn,
+                                     kv::Revision replayed_revision) {
+  const shardpb::ShardState& state = *view.shard_state();
+  if (replayed_revision == 0) {
+    const kv::Placement placement = kv::Locate(state, txn);
+    RETURN_IF_ERROR(PlacementError(placement));
+    return PlacedRead{placement.max_revision};
+  }
+  // Only the shard that sent the first part of the response can reproduce it.
+  const kv::RequiredAccess access = kv::RequiredAccessFor(txn);
+  for (const auto& [type, span] : access.keys) {
+    const std::string range_end = span.upper.empty() ? std::string(1, '\0') : span.upper;
+    RETURN_IF_ERROR(PlacementError(kv::Locate(state, {span.lower, range_end}, replayed_revision)));
+  }
+  return PlacedRead{replayed_revision};
+}
+
+}  // namespace synod::api

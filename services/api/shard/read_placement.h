@@ -1,0 +1,29 @@
+// Decides what a shard does with a Range, RangeStream or read-only Txn call.
+//
+// A response is placed only once, before its first byte. Later chunks, pieces and deferred reads
+// use a fixed revision, and a previous owner keeps the keys of that revision until it is compacted.
+//
+// Thread safety: pure functions.
+#ifndef SYNOD_SERVICES_API_SHARD_READ_PLACEMENT_H_
+#define SYNOD_SERVICES_API_SHARD_READ_PLACEMENT_H_
+
+#include "absl/status/statusor.h"
+#include "services/kv/read_view.h"
+
+namespace synod::api {
+
+struct PlacedRead {
+  kv::Revision max_revision = 0;  // The highest revision that the response may report.
+  bool must_gather = false;       // See gather_call.h.
+};
+
+// These functions return an error from core/placement_error.h unless this shard serves the read.
+// `replayed_revision` is as in AdmittedCall. Precondition: view.shard_state() is not null.
+absl::StatusOr<PlacedRead> PlaceRead(const kv::ReadView& view, const kv::RangeRequest& range,
+                                     kv::Revision replayed_revision);
+absl::StatusOr<PlacedRead> PlaceRead(const kv::ReadView& view, const kv::TxnRequest& txn,
+                                     kv::Revision replayed_revision);
+
+}  // namespace synod::api
+
+#endif  // SYNOD_SERVICES_API_SHARD_READ_PLACEMENT_H_

@@ -1,0 +1,59 @@
+// Copies the keys of all shards into one backup, for a Snapshot call on the root.
+//
+// The shards pin their views until the copy is complete, so compactions and moves do not affect it.
+// If a pinned view is lost with its member, another member takes over. Only if the revision has
+// also been compacted does the copy start again, at a newer revision.
+//
+// Thread safety: runs on the call's event loop, but writes to disk on the thread for full scans.
+#ifndef SYNOD_SERVICES_API_SHARD_SHARDED_BACKUP_H_
+#define SYNOD_SERVICES_API_SHARD_SHARDED_BACKUP_H_
+
+#include <functional>
+#include <memory>
+#include <optional>
+
+#include "services/api/call/admitted_call.h"
+#include "services/api/shard/shard_scan.h"
+#include "services/backup/backup_stream.h"
+
+namespace synod::api {
+
+class ShardedBackup {
+ public:
+  // The error is Unavailable if a shard cannot be read.
+  using Result = absl::StatusOr<std::unique_ptr<backup::BackupStream>>;
+
+  struct Options {
+    backup::DamagedValues damaged_values = backup::DamagedValues::kFail;
+    // Copies each shard at the newest revision of one of its members, which needs no quorum.
+    bool allow_stale = false;
+    std::function<void(Result)> done;  // Runs once, on any thread.
+  };
+
+  // `call` must outlive this object, which must not be destroyed between Start() and `done`.
+  ShardedBackup(const AdmittedCall* call, Options options);
+
+  void Start();
+
+ private:
+  void Open();
+  void RenewPinsLater();
+  void CopyNextPage();
+  absl::Status AddPage(const shardpb::ScanResponse& page);
+  void OnError(const absl::Status& status);
+  void Finish(const absl::Status& status);
+  // Runs `work` on the thread for full scans, as soon as its queue has room.
+  void PostToWorker(std::function<void()> work);
+
+  const AdmittedCall& call_;
+  const Options options_;
+  ShardScan scan_;
+  int attempts_ = 0;  // The number of times that copying has started.
+  std::optional<EventLoop::TimerId> renewal_timer_;
+  std::shared_ptr<const kv::ReadView> root_view_;
+  std::optional<backup::BackupBuilder> builder_;
+};
+
+}  // namespace synod::api
+
+#endif  // SYNOD_SERVICES_API_SHARD_SHARDED_BACKUP_H_
