@@ -20,8 +20,11 @@
 #include "services/api/core/environment.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_services.h"
+#include "services/api/etcd/shard_services.h"
 #include "services/api/locks/lock_services.h"
 #include "services/api/reflection_service.h"
+#include "services/api/shard/scan_service.h"
+#include "services/api/shard_handlers.h"
 #include "services/api/status/health_service.h"
 #include "services/api/status/view_service.h"
 #include "services/api/watch/watch_service.h"
@@ -157,7 +160,8 @@ void CountCalls(CallObserver& observer, GrpcMethods& methods) {
 class LoopService final : public HttpService {
  public:
   LoopService(EventLoop* loop, CallEnvironment& call_environment, const GrpcServerLimits* limits,
-              JsonGateway* gateway, HealthService* health, ViewService* view, WatchService* watch)
+              JsonGateway* gateway, HealthService* health, ViewService* view, ShardServices* shards,
+              WatchService* watch)
       : read_gate_(call_environment.backend, loop,
                    call_environment.options.memory.Scale(ReadGate::kMaxChargedReads)),
         revocation_monitor_(call_environment.backend, loop),
@@ -172,6 +176,7 @@ class LoopService final : public HttpService {
     RegisterAuthService(calls);
     RegisterLockServices(calls, watch);
     RegisterExtensionMethods(calls);
+    shards->Register(calls);
     watch->Register(calls);
     view->Register(methods_);
     health->Register(methods_);
@@ -242,7 +247,7 @@ class GrpcClientServer final : public ClientServer {
                                                   return std::make_unique<LoopService>(
                                                       loop, environment_, &grpc_limits_, &gateway_,
                                                       &health_service_, &view_service_,
-                                                      watch_services_.Assign());
+                                                      &shard_services_, watch_services_.Assign());
                                                 }));
     status_feed_.emplace(environment_.backend, [this](bool changed) {
       const cluster::NodeStatus status = environment_.backend->Status();
@@ -258,6 +263,7 @@ class GrpcClientServer final : public ClientServer {
                                  now - last_leader_seen_time_ <= server_options.leaderless_timeout);
       watch_services_.Poll(is_responsive &&
                            now - last_leader_seen_time_ <= server_options.quorum_contact_timeout);
+      scan_service_.ExpirePins();
       if (CallObserver* observer = server_options.observer) {
         observer->OnWatcherCount(watch_services_.watcher_count());
       }
@@ -294,6 +300,9 @@ class GrpcClientServer final : public ClientServer {
   HealthService health_service_;
   ViewService view_service_;  // Streams this node's view of the cluster to balancers and tools.
   WatchServicePool watch_services_;
+  ShardHandlers shard_handlers_{&environment_};
+  ScanService scan_service_{&environment_};
+  ShardServices shard_services_{&environment_};
   GrpcServerLimits MakeGrpcLimits(MemoryBudget* responses) {
     return {.max_message_bytes = environment_.options.max_request_bytes + kGrpcOverheadBytes,
             .max_decoding_overhead =

@@ -13,16 +13,18 @@ constexpr absl::Duration kRevocationPollInterval = absl::Milliseconds(200);
 
 }  // namespace
 
+absl::string_view Credentials::BareToken() const {
+  return absl::StripPrefix(token.data() != nullptr ? token : authorization, "Bearer ");
+}
+
 PrincipalResult ResolvePrincipal(const Credentials& credentials, const Logins& logins,
                                  const kv::AuthStore& auth_store) {
   if (!auth_store.enabled()) return {.response = kv::Principal()};
-  absl::string_view token = credentials.token;
-  if (token.data() == nullptr) token = credentials.authorization;
+  const absl::string_view token = credentials.BareToken();
   if (token.data() == nullptr) {
     return {.response =
                 kv::Principal{std::string(credentials.certificate_name), auth_store.revision()}};
   }
-  absl::ConsumePrefix(&token, "Bearer ");
   return logins.Authenticate(token, auth_store, credentials.continuation);
 }
 

@@ -26,6 +26,9 @@ struct Credentials {
   absl::string_view certificate_name{};
   // Set only if a trusted balancer vouches for the call.
   std::optional<etcd::Continuation> continuation{};
+
+  // Returns the auth token from either key. data() is null if there is none.
+  absl::string_view BareToken() const;
 };
 
 // Returns the principal that `credentials` identify. The principal is empty if there are no

@@ -1,5 +1,7 @@
 #include "services/api/auth/logins.h"
 
+#include "services/api/auth/shared_logins.h"
+
 namespace synod::api {
 namespace {
 
@@ -8,7 +10,23 @@ constexpr absl::Duration kLoginExtensionTimeout = absl::Seconds(5);
 // By how much this member's clock may be ahead of the clock of the member that admitted a call.
 constexpr absl::Duration kMaxAdmissionClockSkew = absl::Minutes(1);
 
+shardpb::Login ToLoginMessage(const kv::ExtendLoginRequest& request) {
+  shardpb::Login login;
+  login.set_user(request.user);
+  login.set_signed_expiry(request.signed_expiry);
+  login.set_expiry(request.new_expiry);
+  login.set_now(request.now);
+  return login;
+}
+
 }  // namespace
+
+Logins::Logins(const TokenProvider* tokens, cluster::Backend* backend, Logger* logger)
+    : tokens_(*tokens),
+      backend_(*backend),
+      logger_(logger),
+      self_(backend->Status().self),
+      shared_(std::make_shared<SharedLogins>(backend, logger)) {}
 
 PrincipalResult Logins::Authenticate(absl::string_view token, const kv::AuthStore& auth_store,
                                      const std::optional<etcd::Continuation>& continuation) const {
@@ -23,6 +41,22 @@ PrincipalResult Logins::Authenticate(absl::string_view token, const kv::AuthStor
   if (!is_valid.response && continuation) is_valid = WasValidAtStart(*claims, *continuation);
   if (!is_valid.response) return {is_valid.error, std::nullopt};
   return {.response = std::move(claims->principal)};
+}
+
+bool Logins::ConsultOtherShards(absl::string_view token, const kv::AuthStore& auth_store,
+                                std::function<void()> done) const {
+  if (token.empty() || !tokens_.has_simple_tokens()) return false;
+  if (!tokens_.HasKey(auth_store)) {
+    shared_->LookUpTokenKey(std::move(done));
+    return true;
+  }
+  const std::optional<TokenProvider::Claims> claims = tokens_.Authenticate(token, auth_store);
+  if (!claims) return false;
+  shared_->LookUp(ToLoginMessage({.user = claims->principal.user,
+                                  .signed_expiry = absl::ToUnixSeconds(claims->expiry),
+                                  .now = absl::ToUnixSeconds(tokens_.Now())}),
+                  std::move(done));
+  return true;
 }
 
 kv::ReadResult<bool> Logins::WasValidAtStart(const TokenProvider::Claims& claims,
@@ -58,8 +92,9 @@ kv::ReadResult<bool> Logins::Extend(const std::string& user, int64_t signed_expi
   const int64_t new_expiry = tokens_.NewExpiry();
   if (absl::Seconds(expiry - now) > tokens_.ttl() || new_expiry <= expiry)
     return {.response = true};
-  kv::Command command{kv::ExtendLoginRequest{user, signed_expiry, new_expiry, now},
-                      {.member = self_}};
+  const kv::ExtendLoginRequest extension{user, signed_expiry, new_expiry, now};
+  shared_->Announce(ToLoginMessage(extension));
+  kv::Command command{extension, {.member = self_}};
   auto done = [&backend = backend_, logger = logger_, user,
                signed_expiry](const group::ProposeOutcome& outcome) {
     if (outcome.failure != group::Failure::kNone || outcome.result.error != kv::Error::kNone)

@@ -7,6 +7,8 @@
 #define SYNOD_SERVICES_API_AUTH_LOGINS_H_
 
 #include <cstdint>
+#include <functional>
+#include <memory>
 #include <optional>
 #include <string>
 #include <utility>
@@ -20,14 +22,15 @@
 
 namespace synod::api {
 
+class SharedLogins;
+
 // The principal is nullopt if the credentials are invalid, or if a failed read leaves that open.
 using PrincipalResult = kv::ReadResult<std::optional<kv::Principal>>;
 
 class Logins {
  public:
   // The arguments must outlive this object, and `logger`, unless null, must outlive `backend`.
-  Logins(const TokenProvider* tokens, cluster::Backend* backend, Logger* logger = nullptr)
-      : tokens_(*tokens), backend_(*backend), logger_(logger), self_(backend->Status().self) {}
+  Logins(const TokenProvider* tokens, cluster::Backend* backend, Logger* logger = nullptr);
 
   // Returns the principal that `token` identifies, and counts as a use of the token. Returns
   // nullopt if the token is invalid, expired or revoked according to the local state.
@@ -36,6 +39,12 @@ class Logins {
   PrincipalResult Authenticate(
       absl::string_view token, const kv::AuthStore& auth_store,
       const std::optional<etcd::Continuation>& continuation = std::nullopt) const;
+
+  // Fetches from other shards what this shard may lack to accept `token`. Returns false, and does
+  // not run `done`, if they cannot make the token valid. `done` runs on any thread.
+  bool ConsultOtherShards(absl::string_view token, const kv::AuthStore& auth_store,
+                          std::function<void()> done) const;
+  SharedLogins& shared() const { return *shared_; }
 
  private:
   kv::ReadResult<bool> WasValidAtStart(const TokenProvider::Claims& claims,
@@ -47,6 +56,7 @@ class Logins {
   cluster::Backend& backend_;
   Logger* const logger_;
   const NodeId self_;
+  const std::shared_ptr<SharedLogins> shared_;
 
   // The logins that Extend() has accepted during `current_second_`.
   mutable absl::Mutex mutex_;

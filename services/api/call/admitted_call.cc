@@ -13,7 +13,9 @@
 #include "common/grpc/decoded_size.h"
 #include "common/grpc/outcome.h"
 #include "services/api/call/call_audit.h"
+#include "services/api/call/shard_waits.h"
 #include "services/api/core/error_table.h"
+#include "services/api/core/placement_error.h"
 
 namespace synod::api {
 namespace {
@@ -39,6 +41,19 @@ bool IsPublic(Method method) {
 // by refreshing their token.
 bool RequiresUser(Method method) {
   return !IsPublic(method) && method != Method::kWatch;
+}
+
+// The other shards have a copy of the users, so they serve the public methods themselves.
+bool IsRootOnly(Method method) {
+  const absl::string_view path = etcd::GetMethodInfo(method).path;
+  return method == Method::kCompact || absl::StartsWith(path, "/etcdserverpb.Lease/") ||
+         (absl::StartsWith(path, "/etcdserverpb.Auth/") && !IsPublic(method));
+}
+
+bool DescribesOneShard(Method method) {
+  const absl::string_view path = etcd::GetMethodInfo(method).path;
+  return absl::StartsWith(path, "/etcdserverpb.Cluster/") ||
+         absl::StartsWith(path, "/etcdserverpb.Maintenance/");
 }
 
 bool IsLongLived(Method method) {
@@ -88,6 +103,18 @@ void AdmittedCall::FillHeader(kv::Revision revision, etcdserverpb::ResponseHeade
                                          : environment().self.value());
   header->set_revision(revision);
   header->set_raft_term(replayed_origin_ ? replayed_origin_->term : backend().ballot_round());
+  if (is_in_root() || DescribesOneShard(method_)) return;
+  // Clients such as Patroni reject a changing cluster ID and a decreasing term, but ignore term 0.
+  header->set_cluster_id(*root_cluster_id_);
+  header->set_raft_term(0);
+}
+
+UsageObserver::Caller AdmittedCall::usage_caller() const {
+  return {.method = method_,
+          .host = connection().host(),
+          .forwarded_client = Metadata(kClientKey),
+          .user = authorizer_.admitted_principal().user,
+          .is_routed = !Metadata(etcd::kMapVersionKey).empty()};
 }
 
 void AdmittedCall::AnnounceOrigin(const etcdserverpb::ResponseHeader& header) {
@@ -113,8 +140,17 @@ void AdmittedCall::OnStart() {  // See admitted_call.h for how admission works.
 void AdmittedCall::TryAdmit(std::optional<group::Failure> read_result) {
   const CallEnvironment& server = loop_environment_.server;
   if (!server.startup_gate.is_open()) return AdmitWhileStarting(read_result);
-  if (IsPublic(method_)) return Accept(/*anonymous=*/true);
   const std::shared_ptr<const kv::ReadView> view = server.backend->View();
+  if (const shardpb::ShardState* const state = view->shard_state()) {
+    is_sharded_ = kv::IsSharded(state);
+    if (!kv::IsRoot(state)) root_cluster_id_ = state->map().cluster_id();
+    if (!is_in_root() && IsRootOnly(method_)) return Reject(RootOnlyError(*state));
+  } else if (view->revision() == 1 && IsRoutedByNewerMap(*this)) {
+    // This member has yet to learn that its empty cluster has become a shard.
+    if (!read_result.has_value()) return RetryAfterLinearizableRead(server.options.request_timeout);
+    if (*read_result != group::Failure::kNone) return Reject(ToStatus(*read_result));
+  }
+  if (IsPublic(method_)) return Accept(/*anonymous=*/true);
   if (method_ == Method::kWatch && IsBehindClient(*view)) {
     if (!read_result.has_value()) return RetryAfterLinearizableRead(server.options.request_timeout);
     return Reject(*read_result == group::Failure::kNone ? ToStatus(kv::Error::kFutureRevision)
@@ -187,10 +223,41 @@ void AdmittedCall::RetryAfterLinearizableRead(absl::Duration max_wait) {
   PauseRequest();
   const MonotonicTime deadline =
       backend().Now() + std::min(max_wait, timeout() * kAdmissionTimeoutFraction);
-  loop_environment_.read_gate.Await(client(), deadline, [this](group::Failure failure) {
-    if (failure == group::Failure::kOverloaded) RecordLimit(Limit::kWorkQueue);
-    ResumeRequest([this, failure] { TryAdmit(failure); });
+  loop_environment_.read_gate.Await(client(), deadline, [this, deadline](group::Failure failure) {
+    if (failure != group::Failure::kNone || IsPublic(method_) ||
+        !kv::IsSharded(backend().View()->shard_state()))
+      return ResumeAdmission(failure);
+    ConsultOtherShards(deadline, /*has_looked_up_token=*/false);
   });
+}
+
+void AdmittedCall::ConsultOtherShards(MonotonicTime deadline, bool has_looked_up_token) {
+  const std::shared_ptr<const kv::ReadView> view = backend().View();
+  const kv::AuthStore& auth_store = view->auth();
+  authorizer_.set_continuation(TrustedContinuation(auth_store));
+  if (auth_store.enabled() && !authorizer_.Authenticate(auth_store).ok()) {
+    // Another member of this shard may have stored the result of the lookup.
+    const auto read_again = [this, deadline] {
+      read_gate().Await(client(), deadline, [this, deadline](group::Failure failure) {
+        if (failure != group::Failure::kNone) return ResumeAdmission(failure);
+        ConsultOtherShards(deadline, /*has_looked_up_token=*/true);
+      });
+    };
+    if (!has_looked_up_token &&
+        environment().logins.ConsultOtherShards(authorizer_.credentials().BareToken(), auth_store,
+                                                [this, read_again] { PostToLoop(read_again); })) {
+      return;
+    }
+  } else if (method_ == Method::kWatch && IsBehindClient(*view)) {
+    return AwaitAlignment(*this, deadline,
+                          [this](group::Failure failure) { ResumeAdmission(failure); });
+  }
+  ResumeAdmission(group::Failure::kNone);
+}
+
+void AdmittedCall::ResumeAdmission(group::Failure read_result) {
+  if (read_result == group::Failure::kOverloaded) RecordLimit(Limit::kWorkQueue);
+  ResumeRequest([this, read_result] { TryAdmit(read_result); });
 }
 
 void AdmittedCall::Accept(bool anonymous) {

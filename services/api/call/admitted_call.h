@@ -50,9 +50,20 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   ReadGate& read_gate() const { return loop_environment_.read_gate; }
   const LoopEnvironment& loop_environment() const { return loop_environment_; }
   const Authorizer& authorizer() const { return authorizer_; }
+  // Describes this call to the UsageObserver. The result is valid for the lifetime of the call.
+  UsageObserver::Caller usage_caller() const;
   // Returns the revision of the response that this call replays, or 0 if it is not a replay.
   kv::Revision replayed_revision() const {
     return replayed_origin_ ? replayed_origin_->revision : 0;
+  }
+  // These two methods describe this member's cluster as of the call's admission.
+  bool is_sharded() const { return is_sharded_; }
+  bool is_in_root() const { return !root_cluster_id_.has_value(); }  // Also true without shards.
+  // Reports an authorized request or key range to the UsageObserver.
+  template <class Keys>
+  void RecordUsage(const Keys& keys) const {
+    UsageObserver& observer = environment().usage_observer;
+    if (observer.is_active()) observer.Record(usage_caller(), keys);
   }
   using GrpcCall::cancelled;
   using GrpcCall::connection;
@@ -93,6 +104,10 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   // election.
   void AdmitWhileStarting(std::optional<group::Failure> read_result);
   void RetryAfterLinearizableRead(absl::Duration max_wait);
+  // Follows that read on a sharded cluster, because the token or synod-min-revision may have come
+  // from another shard.
+  void ConsultOtherShards(MonotonicTime deadline, bool has_looked_up_token);
+  void ResumeAdmission(group::Failure read_result);
   void Accept(bool anonymous);
 
   const LoopEnvironment& loop_environment_;
@@ -102,6 +117,8 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   Authorizer authorizer_;
   std::optional<MemoryShare> stream_reservation_;  // Held by long-lived calls only.
   bool anonymous_ = false;
+  bool is_sharded_ = false;
+  std::optional<uint64_t> root_cluster_id_;  // Set only in the other shards.
 };
 
 // Installs subclasses of AdmittedCall as the handlers of one event loop's gRPC methods.

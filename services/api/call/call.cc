@@ -1,5 +1,6 @@
 #include "services/api/call/call.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -9,12 +10,15 @@
 #include "common/grpc/outcome.h"
 #include "common/grpc/slow_clients.h"
 #include "services/api/call/call_audit.h"
+#include "services/api/call/shard_waits.h"
 #include "services/api/core/error_table.h"
 
 namespace synod::api {
 namespace {
 
 constexpr absl::Duration kPieceRetryInterval = absl::Milliseconds(20);  // If the pool is full.
+
+constexpr absl::Duration kMaxRootWaitOverBudget = absl::Milliseconds(500);
 
 bool IsObserved(const ClientServerOptions& options, Method method) {
   return options.observer != nullptr && static_cast<int>(method) < kObservedMethodCount;
@@ -92,6 +96,26 @@ void Call::DetachFromClient() {
   deadline_.IgnoreClientDeadline();
   writer_.ActAsMember();  // Later writes come from this member, not from the client.
   ResetDeadline();
+}
+
+void Call::AwaitShardSync(std::function<void()> then) {
+  if (!kv::IsSharded(backend().View()->shard_state())) return then();
+  auto done = [this, then = std::move(then)](const absl::Status& status) {
+    if (!status.ok()) return Fail(ShardWaitError(*this, status, ChangeState::kCommitted));
+    then();
+  };
+  backend().sharding()->Sync(deadline_.value(), OnLoopOf(*this, std::move(done)));
+}
+
+// While the root is down, the waiting requests must not use up the memory and the upload turns of
+// other writes. Those beyond their own budget stay throttled and wait only briefly.
+MonotonicTime Call::BeginRootWait() {
+  if (root_wait_memory_ == nullptr)
+    root_wait_memory_ = std::make_unique<MemoryShare>(&environment().root_wait_budget, client());
+  if (!root_wait_memory_->Resize(retained_bytes()))
+    return std::min(deadline_.value(), backend().Now() + kMaxRootWaitOverBudget);
+  ReleaseUploadTurn();
+  return deadline_.value();
 }
 
 bool Call::ReserveResponseMemory(size_t bytes) {

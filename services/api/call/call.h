@@ -23,6 +23,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <string>
 #include <utility>
@@ -83,6 +84,11 @@ class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSub
   // permission checks, because the client's permissions may have been revoked.
   void DetachFromClient();
 
+  // Runs `then` once all shards have the change that this call has committed in the root, or
+  // immediately if there are no shards. Fails the call if a shard does not respond.
+  void AwaitShardSync(std::function<void()> then);
+  MonotonicTime BeginRootWait() final;
+
   // Returns the progress of the call as if the call finished now.
   RequestProgress Progress();
   // Returns the key that identifies the request in the slow-request log, if there is one.
@@ -112,6 +118,7 @@ class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSub
 
   // These methods send the response. The call must not be accessed afterward.
   void Complete(kv::Revision revision) { CompleteWith(TakeResponse(), revision); }
+  void CompleteWith(std::string message, kv::Revision revision);  // `message` has gRPC framing.
   void Fail(const absl::Status& status) override { SendResponse(status, std::string()); }
   void FailWith(group::Failure failure);
 
@@ -140,7 +147,6 @@ class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSub
 
   bool has_begun() const { return state_ >= State::kRunning; }
   absl::Status ParseMetadata();
-  void CompleteWith(std::string message, kv::Revision revision);
   void ScheduleNextPiece();
   void SendNextPiece();
   void SendResponse(const absl::Status& status, std::string message, HeaderList trailers = {});
@@ -151,6 +157,7 @@ class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSub
   ScheduledRead reader_;
   WriteSubmitter writer_;
   MemoryShare response_memory_;
+  std::unique_ptr<MemoryShare> root_wait_memory_;
   // Set once the first of several pieces is sent.
   std::unique_ptr<PiecewiseResponse> pieces_;
   kv::Revision pieces_revision_ = 0;
@@ -176,6 +183,9 @@ class UnaryCall : public Base {
     }
     DropResponse();
     this->OnResponseDropped();
+  }
+  void ReplyAfterShardSync(kv::Revision revision) {
+    this->AwaitShardSync([this, revision] { Reply(revision); });
   }
   // Frees the response. Uses Swap() because Clear() would retain the memory.
   void DropResponse() {

@@ -1,12 +1,9 @@
 #include "services/api/call/call_audit.h"
 
-#include <arpa/inet.h>
-
 #include <string>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "absl/strings/strip.h"
 #include "common/grpc/grpc_headers.h"
 #include "common/grpc/outcome.h"
 #include "common/net/url.h"
@@ -16,6 +13,7 @@
 #include "etcd/maintenance.pb.h"
 #include "services/api/core/error_table.h"
 #include "synod/cluster/v1/cluster.pb.h"
+#include "synod/sharding/v1/admin.pb.h"
 
 namespace synod::api {
 namespace {
@@ -59,9 +57,8 @@ AuditRecord::Details AuthDetails(const Message* message) {
 }
 
 // Invalid URLs are omitted, because they may contain credentials.
-template <class Request>
-std::string ValidPeerUrls(const Request& request) {
-  const auto urls = NormalizePeerUrls({request.peerurls().begin(), request.peerurls().end()});
+std::string ValidUrls(const google::protobuf::RepeatedPtrField<std::string>& texts) {
+  const auto urls = NormalizePeerUrls({texts.begin(), texts.end()});
   return urls.ok() ? absl::StrJoin(*urls, ",") : "";
 }
 
@@ -72,13 +69,13 @@ AuditRecord::Details RequestDetails(const Message* message, const MemberNames& n
     return details;
   };
   if (const auto* request = RequestAs<pb::MemberAddRequest>(message)) {
-    return {{"peer_urls", ValidPeerUrls(*request)},
+    return {{"peer_urls", ValidUrls(request->peerurls())},
             {"learner", request->islearner() ? "true" : "false"}};
   }
   if (const auto* request = RequestAs<pb::MemberRemoveRequest>(message))
     return member(request->id());
   if (const auto* request = RequestAs<pb::MemberUpdateRequest>(message))
-    return member(request->id(), {{"peer_urls", ValidPeerUrls(*request)}});
+    return member(request->id(), {{"peer_urls", ValidUrls(request->peerurls())}});
   if (const auto* request = RequestAs<pb::MemberPromoteRequest>(message))
     return member(request->id());
   if (const auto* request = RequestAs<pb::MoveLeaderRequest>(message))
@@ -92,6 +89,18 @@ AuditRecord::Details RequestDetails(const Message* message, const MemberNames& n
     return {{"revision", absl::StrCat(request->revision())}};
   if (const auto* request = RequestAs<cluster::v1::RecordBackupRequest>(message))
     return {{"revision", absl::StrCat(request->revision())}};
+  if (const auto* request = RequestAs<shardpb::AddShardRequest>(message))
+    return {{"shard", request->name()}, {"endpoints", ValidUrls(request->endpoints())}};
+  if (const auto* request = RequestAs<shardpb::RemoveShardRequest>(message))
+    return {{"shard", request->name()},
+            {"discard_data", request->discard_data() ? "true" : "false"}};
+  if (const auto* request = RequestAs<shardpb::MoveRequest>(message)) {
+    return {{"prefix", request->prefix()},
+            {"shard", request->destination()},
+            {"force", request->force() ? "true" : "false"}};
+  }
+  if (const auto* request = RequestAs<shardpb::AbortMoveRequest>(message))
+    return {{"prefix", request->prefix()}};
   return AuthDetails(message);
 }
 
@@ -117,17 +126,10 @@ std::string AuthenticatedUser(const AdmittedCall& call, AuditOutcome outcome,
   return call.authorizer().Identify(view->auth()).value_or(kv::Principal()).user;
 }
 
-// Returns the client's IP address according to a trusted balancer, or an empty string. Balancers of
-// earlier releases send a hash instead of the address.
+// Returns the client's IP address according to a trusted balancer, or an empty string.
 std::string ForwardedAddress(const AdmittedCall& call) {
   if (!call.environment().IsTrustedProxy(call.connection())) return "";
-  const absl::string_view client = call.Metadata(kClientKey);
-  const std::string host(client.substr(0, client.find('/')));
-  const std::string ipv6(absl::StripSuffix(absl::StripPrefix(host, "["), "]"));
-  in6_addr address;
-  const bool is_address = inet_pton(AF_INET, host.c_str(), &address) == 1 ||
-                          inet_pton(AF_INET6, ipv6.c_str(), &address) == 1;
-  return is_address ? host : "";
+  return ProxiedAddress(call.Metadata(kClientKey));
 }
 
 }  // namespace

@@ -42,6 +42,10 @@ constexpr bool IsAudited(etcd::Method method) {
     case kSnapshot:
     case kRecordBackup:
     case kFinalizeUpgrade:
+    case kAddShard:
+    case kRemoveShard:
+    case kStartMove:
+    case kAbortMove:
       return true;
     default:
       return false;

@@ -2,11 +2,13 @@
 
 #include <algorithm>
 #include <memory>
+#include <utility>
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/outcome.h"
+#include "services/api/call/shard_waits.h"
 #include "services/api/core/error_table.h"
 
 namespace synod::api {
@@ -78,6 +80,7 @@ void ScheduledRead::RunWithLatestView() {
   if (!first_start_time_) first_start_time_ = start_time_;
   const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
   if (view->revision() < min_revision_) {
+    if (RestartAfterAlignment()) return;
     const absl::Status revision_error = absl::UnavailableError(
         absl::StrCat("synod: synod-min-revision ", min_revision_,
                      " is ahead of this member's revision ", view->revision()));
@@ -116,7 +119,17 @@ void ScheduledRead::ReauthorizeAfterLinearizableRead(const absl::Status& denial)
                           });
 }
 
+bool ScheduledRead::RestartAfterAlignment() {
+  if (!call_.is_sharded() || std::exchange(awaited_alignment_, true)) return false;
+  AwaitAlignment(call_, deadline_.value(), [this](group::Failure failure) {
+    if (failure != group::Failure::kNone) return FailWith(failure);
+    Dispatch();
+  });
+  return true;
+}
+
 void ScheduledRead::FailOrRestart(kv::Error error) {
+  if (error == kv::Error::kFutureRevision && RestartAfterAlignment()) return;
   if (error == kv::Error::kUnreadable) return owner_.Fail(UnreadableError(lost_key_));
   const bool is_too_large = error == kv::Error::kResponseTooLarge;
   const bool was_stopped = error == kv::Error::kCancelled;

@@ -101,6 +101,9 @@ class ScheduledRead {
   void Dispatch();
   void RunShortRange();
   void RunWithLatestView();
+  // A revision in this shard's future may have come from another shard. Restarts the read after
+  // aligning the shards. Returns false if there are no shards, or if the call has already done so.
+  bool RestartAfterAlignment();
   // If no quorum is available, the call fails with `denial`.
   void ReauthorizeAfterLinearizableRead(const absl::Status& denial);
   MonotonicTime time_limit() const;  // See ClientServerOptions::max_read_duration.
@@ -116,6 +119,7 @@ class ScheduledRead {
   bool has_authorized_ = false;
   mutable std::string lost_key_;  // See kv::ReadLimits.
   bool awaited_linearizable_read_ = false;
+  bool awaited_alignment_ = false;
   kv::Revision min_revision_ = 0;
   uint64_t round_ = 0;
   MonotonicTime start_time_;

@@ -12,7 +12,9 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
 #include "common/etcd/metadata.h"
+#include "services/api/call/shard_waits.h"
 #include "services/api/core/error_table.h"
+#include "services/api/core/placement_error.h"
 #include "services/kv/auth/access.h"
 #include "services/kv/check_values.h"
 #include "services/kv/command/validate.h"
@@ -119,6 +121,49 @@ void WriteSubmitter::Schedule(kv::Request request) {
         absl::StrCat("synod: key is too long (", key_bytes, " bytes, limit ", kv::kMaxKeyBytes,
                      "); move the excess data into the value")));
   }
+  if (call_.is_sharded()) return ConsultOtherShards(std::move(request));
+  ProbeIfNeeded(std::move(request));
+}
+
+void WriteSubmitter::ConsultOtherShards(kv::Request request) {
+  if (!header_.member) call_.RecordUsage(request);
+  ShardDependencies needs = FindShardDependencies(request, header_.request_id);
+  if (call_.is_in_root()) needs.leases.clear();
+  const auto is_behind = [this, revision = needs.revision] {
+    return revision > 0 && call_.backend().View()->revision() < revision;
+  };
+  if (needs.leases.empty() && !is_behind()) return ProbeIfNeeded(std::move(request));
+  const auto proceed = [this, write = std::make_shared<kv::Request>(std::move(request)),
+                        leases = std::move(needs.leases)](group::Failure failure) {
+    if (failure != group::Failure::kNone) return FailWith(failure);
+    CheckLeases(write, leases);
+  };
+  const auto align_if_behind = [this, is_behind, proceed](group::Failure failure) {
+    if (failure != group::Failure::kNone || !is_behind()) return proceed(failure);
+    AwaitAlignment(call_, deadline_.value(), proceed);
+  };
+  call_.loop().Post([this, is_behind, align_if_behind] {
+    if (!is_behind()) return align_if_behind(group::Failure::kNone);
+    call_.read_gate().Await(call_.client(), deadline_.value(), align_if_behind);
+  });
+}
+
+void WriteSubmitter::CheckLeases(std::shared_ptr<kv::Request> request,
+                                 std::vector<int64_t> leases) {
+  if (leases.empty()) return ProbeIfNeeded(std::move(*request));
+  const MonotonicTime deadline = owner_.BeginRootWait();
+  auto done = [this, request, deadline](absl::StatusOr<std::vector<kv::LeaseGrantId>> grants) {
+    if (!grants.ok() && deadline < deadline_.value()) call_.RecordLimit(Limit::kRequestMemory);
+    if (!grants.ok())
+      return owner_.Fail(ShardWaitError(call_, grants.status(), ChangeState::kNotCommitted));
+    header_.lease_grants = *std::move(grants);
+    ProbeIfNeeded(std::move(*request));
+  };
+  call_.backend().sharding()->CheckLeases(std::move(leases), deadline,
+                                          OnLoopOf(call_, std::move(done)));
+}
+
+void WriteSubmitter::ProbeIfNeeded(kv::Request&& request) {
   if (call_.backend().may_be_damaged()) return Probe(std::move(request), /*is_large_read=*/false);
   CheckValuesIfNeeded(std::move(request));
 }

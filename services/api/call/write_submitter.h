@@ -3,15 +3,18 @@
 //
 // The command carries the caller's principal. The state machine checks permissions when it applies
 // the write (see kv/auth/access.h). The local checks are only an optimization: they avoid logging
-// writes that would be rejected anyway.
+// writes that would be rejected anyway. Only the state machine rejects a write for belonging to
+// another shard, because an earlier attempt may still be in flight.
 //
 // Thread safety: used by one thread at a time.
 #ifndef SYNOD_SERVICES_API_CALL_WRITE_SUBMITTER_H_
 #define SYNOD_SERVICES_API_CALL_WRITE_SUBMITTER_H_
 
 #include <functional>
+#include <memory>
 #include <optional>
 #include <utility>
+#include <vector>
 
 #include "absl/status/status.h"
 #include "services/api/call/admitted_call.h"
@@ -26,7 +29,7 @@ namespace synod::api {
 
 class WriteSubmitter {
  public:
-  // Receives the outcome of each write. Exactly one of the two methods is called per write, on an
+  // Receives the outcome of each write. Either OnApplied() or Fail() is called per write, on an
   // arbitrary thread. Either method may destroy the submitter.
   class Owner {
    public:
@@ -34,6 +37,9 @@ class WriteSubmitter {
     // Called when the write has been applied locally without an error.
     virtual void OnApplied(kv::Result result) = 0;
     virtual void Fail(const absl::Status& status) = 0;
+    // Called on the event loop before a write waits for the root shard. Returns the wait's
+    // deadline.
+    virtual MonotonicTime BeginRootWait() = 0;
   };
 
   // The arguments must outlive this object.
@@ -81,6 +87,11 @@ class WriteSubmitter {
   // fails with the alarm's error. Must be called after a linearizable read.
   void HandleRetryDuringNoSpaceAlarm(kv::Request request);
   void Schedule(kv::Request request);
+  // Obtains the write's ShardDependencies (shard_waits.h). This step precedes the write scheduler,
+  // so that an unreachable shard does not delay other writes.
+  void ConsultOtherShards(kv::Request request);
+  void CheckLeases(std::shared_ptr<kv::Request> request, std::vector<int64_t> leases);
+  void ProbeIfNeeded(kv::Request&& request);
   // Rejects a write that this member could not apply, because all members may share the damage.
   void Probe(kv::Request request, bool is_large_read);
   void CheckValuesIfNeeded(kv::Request request);

@@ -17,10 +17,12 @@
 #include "services/api/auth/credentials.h"
 #include "services/api/auth/logins.h"
 #include "services/api/auth/tokens.h"
+#include "services/api/core/gather_budgets.h"
 #include "services/api/core/large_reads.h"
 #include "services/api/core/read_gate.h"
 #include "services/api/core/server_options.h"
 #include "services/api/core/slow_request_log.h"
+#include "services/api/core/usage_observer.h"
 #include "services/api/core/write_scheduler.h"
 #include "services/cluster/interface/backend.h"
 #include "services/kv/model/types.h"
@@ -53,6 +55,8 @@ struct CallEnvironment {
   SlowRequestLog slow_requests{options.slow_request_threshold, options.logger,
                                &backend->timeline()};
 
+  UsageObserver usage_observer{[this] { return backend->Now(); }};
+
   // Declaration order matters: each field may depend on earlier ones.
   MemoryBudget request_budget;
   MemoryBudget response_budget;
@@ -62,6 +66,11 @@ struct CallEnvironment {
   MemoryBudget backup_budget;  // Counts backups in progress rather than bytes.
   // The part of `request_budget` that may wait for `password_pool`, which anyone can keep busy.
   MemoryBudget password_budget;
+  GatherBudgets gather_budgets{options.memory};
+  // The part of `request_budget` that may wait long for the root shard.
+  MemoryBudget root_wait_budget{options.memory.requests() / 8};
+  // For the keys of leases that are collected from several shards. One call may use half of it.
+  MemoryBudget lease_key_budget{options.memory.one_read()};
   LargeReadScheduler large_reads;
   FairPool range_read_pool;
   FairPool full_scan_pool;  // Runs reads that scan the entire store.

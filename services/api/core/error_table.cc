@@ -6,6 +6,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "common/grpc/outcome.h"
+#include "services/api/core/placement_error.h"
 
 namespace synod::api {
 namespace {
@@ -28,6 +29,16 @@ absl::Status UnreadableResponseError(absl::string_view lost_key) {
       kUnknown,
       absl::StrCat("synod: write was applied, but its response needs the damaged value of key \"",
                    absl::CHexEscape(lost_key), "\"")};
+}
+
+absl::Status ResultToStatus(const kv::Result& result) {
+  if (result.error == kv::Error::kResponseUnreadable)
+    return UnreadableResponseError(result.lost_key);
+  if (result.placement == nullptr) return ToStatus(result.error);
+  kv::Placement placement = *result.placement;
+  // A stored rejection can outlast its cause. The write must then be repeated in this shard.
+  if (placement.is_local()) placement.kind = kv::Placement::Kind::kFrozen;
+  return PlacementError(placement);
 }
 
 // Converts auth errors. Any other error is reported as corruption.
@@ -135,13 +146,17 @@ absl::Status ToStatus(kv::Error error) {
       return MaybeExecuted(
           Reason::kRejected,
           {kFailedPrecondition,
-           "synod: the synod-request-id is too old to tell whether this write was applied; read "
-           "the keys to find out, and build new IDs from the revision of a recent response"});
+           "synod: the synod-request-id is too old to tell whether this write was applied, for "
+           "example because its keys have moved to another shard; read the keys to find out, and "
+           "build new IDs from the revision of that read"});
     case kv::Error::kSessionNotFound:
       return MaybeExecuted(
           Reason::kNoSession,
           {kFailedPrecondition,
            "synod: session not found; an earlier attempt of this write may have been applied"});
+    case kv::Error::kWrongShard:
+      return {kFailedPrecondition,
+              "synod: this shard does not serve the request; connect through synod-balancer"};
     case kv::Error::kClusterVersionTooLow:
       return {kFailedPrecondition,
               "synod: the request requires a higher cluster version; upgrade all members and run "
@@ -173,9 +188,7 @@ absl::Status UnwritableError(absl::string_view key) {
 
 absl::Status WriteError(const kv::Result& result, bool is_in_session) {
   const kv::Error error = result.error;
-  absl::Status status = error == kv::Error::kResponseUnreadable
-                            ? UnreadableResponseError(result.lost_key)
-                            : ToStatus(error);
+  absl::Status status = ResultToStatus(result);
   if (!is_in_session) return status;
   rpc::Outcome outcome = rpc::OutcomeOf(status);
   outcome.is_stored = error != kv::Error::kSessionNotFound &&

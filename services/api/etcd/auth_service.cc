@@ -11,6 +11,7 @@
 #include "services/api/auth/passwords.h"
 #include "services/api/call/call.h"
 #include "services/api/core/error_table.h"
+#include "services/api/core/placement_error.h"
 #include "services/api/etcd/etcd_services.h"
 
 namespace synod::api {
@@ -61,7 +62,10 @@ class AuthenticateCall final
     if (!tokens().can_sign()) {
       return Fail(absl::UnknownError("auth: token signing attempted with verify-only key"));
     }
-    if (!tokens().HasKey(auth_store)) return ProposeTokenKey();
+    if (!tokens().HasKey(auth_store)) {
+      if (!kv::IsRoot(view.shard_state())) return Fail(RootOnlyError(*view.shard_state()));
+      return ProposeTokenKey();
+    }
     const kv::User* const user = auth_store.FindUser(request_.name());
     if (user != nullptr && user->no_password) {
       return Fail(absl::UnknownError(
@@ -107,7 +111,7 @@ class AuthenticateCall final
   }
 
   // A cluster that was restored from a backup has no key for signing tokens. The first login
-  // proposes a new key and then starts over.
+  // proposes a new key and then starts over. Other shards fetch the key when they see a token.
   void ProposeTokenKey() {
     kv::Command command{kv::AuthRequest{kv::InitTokenKey{NewTokenKey()}},
                         {.member = backend().Status().self}};
@@ -178,7 +182,7 @@ class AuthChangeCall final : public UnaryCall<Request, Response> {
   }
 
  private:
-  void OnApplied(kv::Result result) override { this->Reply(result.revision); }
+  void OnApplied(kv::Result result) override { this->ReplyAfterShardSync(result.revision); }
 };
 
 // Returns whether the request contains a plaintext password that must be hashed. As in etcd,
@@ -240,9 +244,10 @@ class SetPasswordCall final : public UnaryCall<Request, Response, PasswordHashin
   // guessing attacks.
   void OnApplied(kv::Result result) override {
     auto* const stored_response = std::get_if<kv::AuthResponse>(&result.response);
-    if (!result.is_duplicate || stored_response == nullptr) return this->Reply(result.revision);
+    if (!result.is_duplicate || stored_response == nullptr)
+      return this->ReplyAfterShardSync(result.revision);
     const auto finish = [this, revision = result.revision](bool same_password) {
-      if (same_password) return this->Reply(revision);
+      if (same_password) return this->ReplyAfterShardSync(revision);
       this->Fail(ToStatus(kv::Error::kRequestIdInUse));
     };
     if (!NeedsHashing(this->request_)) {

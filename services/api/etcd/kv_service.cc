@@ -8,10 +8,13 @@
 
 #include "etcd/kv.pb.h"
 #include "services/api/call/call.h"
+#include "services/api/call/shard_waits.h"
 #include "services/api/core/error_table.h"
-#include "services/api/etcd/etcd_codec.h"
+#include "services/api/core/etcd_codec.h"
 #include "services/api/etcd/etcd_services.h"
 #include "services/api/etcd/kv_response.h"
+#include "services/api/shard/gather_call.h"
+#include "services/api/shard/read_placement.h"
 #include "services/kv/command/validate.h"
 
 namespace synod::api {
@@ -66,10 +69,36 @@ std::vector<kv::DeferredRead> DeferredReadsOf(const Response& response) {
   return reads;
 }
 
-template <class Request, class Response>
-class KvCall : public UnaryCall<Request, Response> {
+// Base class of Range and RangeStream.
+class RangeReadCall : public GatherCall {
  public:
-  using UnaryCall<Request, Response>::UnaryCall;
+  using GatherCall::GatherCall;
+
+ protected:
+  // Returns true if `view`, which has a shard state, can serve `request`, and lowers `revision` to
+  // what the response may report. Otherwise, fails the call or gathers the keys from their shards.
+  bool PlaceInShard(const kv::ReadView& view, const pb::RangeRequest& request,
+                    kv::Revision& revision) {
+    kv::RangeRequest range = FromProto(request);
+    RecordUsage(range);
+    const absl::StatusOr<PlacedRead> placed = PlaceRead(view, range, replayed_revision());
+    if (!placed.ok()) {
+      Fail(placed.status());
+      return false;
+    }
+    if (placed->must_gather) {
+      Gather(std::move(range));
+      return false;
+    }
+    revision = std::min(revision, placed->max_revision);
+    return true;
+  }
+};
+
+template <class Request, class Response, class Base = Call>
+class KvCall : public UnaryCall<Request, Response, Base> {
+ public:
+  using UnaryCall<Request, Response, Base>::UnaryCall;
 
  protected:
   // Like writer().Submit(), but rejects requests that are too large. As in etcd, the limit applies
@@ -101,7 +130,7 @@ class KvCall : public UnaryCall<Request, Response> {
   absl::string_view LoggedKey() const final { return FirstKey(this->request_); }
 };
 
-class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse> {
+class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse, RangeReadCall> {
  public:
   using KvCall::KvCall;
 
@@ -110,7 +139,7 @@ class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse> {
     if (const kv::Error error = kv::Validate(range_); error != kv::Error::kNone) {
       return Fail(ToStatus(error));
     }
-    reader().Start(!range_.serializable,
+    reader().Start(!range_.serializable || IsRoutedByNewerMap(*this),
                    kv::IsPointRead(range_) ? ReadKind::kPoint : ReadKind::kShortRange);
   }
 
@@ -118,7 +147,8 @@ class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse> {
   static constexpr size_t kOtherFieldsBytes = 128;  // Room for the numbers and the header.
 
   void Read(const kv::ReadView& view) override {
-    const kv::Revision revision = ReadRevision(view);
+    kv::Revision revision = ReadRevision(view);
+    if (view.shard_state() != nullptr && !PlaceInShard(view, request_, revision)) return;
     if (range_.revision <= 0 && revision < view.revision()) range_.revision = revision;
     if (kv::IsPointRead(range_)) return ReadOneKey(view, revision);
     auto read = std::make_shared<kv::RangeRequest>(range_);
@@ -148,7 +178,8 @@ class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse> {
 // memory use is bounded by the chunk size. All chunks are read at the same revision. The call fails
 // if that revision is compacted in the meantime. See rangeStream in etcd's
 // server/etcdserver/v3_server.go.
-class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStreamResponse> {
+class RangeStreamCall final
+    : public UnaryCall<pb::RangeRequest, pb::RangeStreamResponse, RangeReadCall> {
  public:
   using UnaryCall::UnaryCall;
 
@@ -170,7 +201,7 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
     range_.sort_target = kv::SortTarget::kKey;
     if (range_.limit > 0) remaining_keys_ = range_.limit;
     range_.limit = std::min(kInitialChunkKeys, remaining_keys_);
-    reader().Start(!range_.serializable, ReadKind::kRange);
+    reader().Start(!range_.serializable || IsRoutedByNewerMap(*this), ReadKind::kRange);
   }
 
  private:
@@ -188,7 +219,10 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
   }
 
   void Read(const kv::ReadView& view) override {
-    const kv::Revision revision = ReadRevision(view);
+    kv::Revision revision = ReadRevision(view);
+    const bool is_first_chunk = !range_.skip_count;
+    if (is_first_chunk && view.shard_state() != nullptr && !PlaceInShard(view, request_, revision))
+      return;
     if (range_.revision <= 0 && revision < view.revision()) range_.revision = revision;
     auto chunk = view.Range(range_, ChunkLimits());
     while (chunk.error == kv::Error::kResponseTooLarge && range_.limit > 1) {
@@ -196,7 +230,7 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
       chunk = view.Range(range_, ChunkLimits());
     }
     // A sort target applies only if the first chunk holds the whole range.
-    if (chunk.error == kv::Error::kNone && !range_.skip_count && !chunk.response.more &&
+    if (chunk.error == kv::Error::kNone && is_first_chunk && !chunk.response.more &&
         request_.sort_target() != pb::RangeRequest::KEY) {
       kv::RangeRequest sorted = range_;
       sorted.sort_target = static_cast<kv::SortTarget>(request_.sort_target());
@@ -204,7 +238,7 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
       chunk = view.Range(sorted, reader().limits());
     }
     if (chunk.error != kv::Error::kNone) return reader().FailOrRestart(chunk.error);
-    if (!range_.skip_count) {  // This is the first chunk.
+    if (is_first_chunk) {
       FillHeader(revision, &header_);
       AnnounceOrigin(header_);
       total_key_count_ = chunk.response.count;
@@ -241,7 +275,10 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
     range_.limit = std::min(range_.limit, remaining_keys_);
   }
 
-  void OnChunkSent() override { reader().Start(/*linearizable=*/false, ReadKind::kRange); }
+  void OnChunkSent() override {
+    if (is_gathering()) return GatherCall::OnChunkSent();
+    reader().Start(/*linearizable=*/false, ReadKind::kRange);
+  }
 
   kv::RangeRequest range_;  // Request for the next chunk.
   int64_t remaining_keys_ = std::numeric_limits<int64_t>::max();
@@ -335,7 +372,7 @@ class TxnCall final : public MutationCall<pb::TxnRequest, pb::TxnResponse> {
       return Fail(status);
     }
     if (!kv::IsReadOnly(txn_)) return ProposeWithSizeCheck(std::move(txn_));
-    reader().Start(!kv::IsSerializable(txn_),
+    reader().Start(!kv::IsSerializable(txn_) || IsRoutedByNewerMap(*this),
                    kv::IsPointRead(txn_) ? ReadKind::kPoint : ReadKind::kRange);
   }
 
@@ -344,7 +381,13 @@ class TxnCall final : public MutationCall<pb::TxnRequest, pb::TxnResponse> {
     if (is_applied()) return MutationCall::Read(view);
     kv::ReadLimits limits = reader().limits();
     limits.max_response_bytes = kMinChargedResponseBytes;
-    const kv::Revision revision = ReadRevision(view);
+    kv::Revision revision = ReadRevision(view);
+    if (view.shard_state() != nullptr) {
+      RecordUsage(txn_);
+      const absl::StatusOr<PlacedRead> placed = PlaceRead(view, txn_, replayed_revision());
+      if (!placed.ok()) return Fail(placed.status());
+      revision = std::min(revision, placed->max_revision);
+    }
     auto [error, result] = view.TxnAt(revision, txn_, limits);
     if (error != kv::Error::kNone) return reader().FailOrRestart(error);
     const std::vector<kv::DeferredRead> reads = DeferredReadsOf(result);
@@ -372,11 +415,24 @@ class CompactCall final : public KvCall<pb::CompactionRequest, pb::CompactionRes
   using KvCall::KvCall;
 
   void Begin() override {
-    ProposeWithSizeCheck(kv::CompactRequest{request_.revision(), request_.physical()});
+    if (is_sharded()) return reader().Authorize(/*linearizable=*/false);
+    Propose();
   }
 
  private:
-  void OnApplied(kv::Result result) override { Reply(result.revision); }
+  void OnAuthorized() override {
+    const auto done = [this](const absl::Status& status) {
+      if (!status.ok()) return Fail(ShardWaitError(*this, status, ChangeState::kNotCommitted));
+      ResetDeadline();
+      Propose();
+    };
+    backend().sharding()->PrepareCompaction(request_.revision(), deadline().value(),
+                                            OnLoopOf(*this, done));
+  }
+  void Propose() {
+    ProposeWithSizeCheck(kv::CompactRequest{request_.revision(), request_.physical()});
+  }
+  void OnApplied(kv::Result result) override { ReplyAfterShardSync(result.revision); }
 };
 
 }  // namespace

@@ -14,8 +14,10 @@
 #include "common/grpc/slow_clients.h"
 #include "etcd/lease.pb.h"
 #include "services/api/call/call.h"
+#include "services/api/call/shard_waits.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_services.h"
+#include "services/api/shard/lease_keys.h"
 
 namespace synod::api {
 namespace {
@@ -49,12 +51,52 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
  public:
   using UnaryCall::UnaryCall;
 
-  void Begin() override { writer().Submit(kv::LeaseRevokeRequest{request_.id()}); }
+  void Begin() override {
+    if (is_sharded()) return reader().Start(/*linearizable=*/true);
+    Propose();
+  }
 
  private:
+  // The request names no grant, even if Read() has checked one. A retry with the same request ID
+  // must be an identical request, and a lease that has ended meanwhile must be reported as missing.
+  void Propose() { writer().Submit(kv::LeaseRevokeRequest{request_.id()}); }
+
+  // Checks the permissions on the keys in other shards, which the state machine cannot see. A
+  // missing lease is left to the log, which may hold the result of an earlier attempt.
+  void Read(const kv::ReadView& view) override {
+    const auto [error, lease] = view.FindLease(request_.id());
+    if (error != kv::Error::kNone) return reader().FailOrRestart(error);
+    const bool may_write_all_keys =
+        authorizer()
+            .Authorize(kv::RequiredAccessFor(kv::AdminAction()), view, [] { return false; })
+            .ok();
+    if (!lease || may_write_all_keys) return PostToLoop([this] { Propose(); });
+    walk_.emplace(this, &deadline(), kv::LeaseGrantId{lease->id, lease->grant_id},
+                  LeaseKeyWalk::Purpose::kRevoke);
+    walk_->Start([this](const absl::Status& status) {
+      if (!status.ok()) return Fail(status);
+      ResetDeadline();
+      Propose();
+    });
+  }
+  kv::RequiredAccess RequiredAccess() const override {
+    return {.level = kv::RequiredAccess::Level::kAuthenticated};
+  }
+
+  void EndInAllShards(kv::LeaseGrantId grant, kv::Revision revision) {
+    if (!kv::IsSharded(backend().View()->shard_state())) return Reply(revision);
+    const auto done = [this, revision](const absl::Status& status) {
+      if (!status.ok()) return Fail(ShardWaitError(*this, status, ChangeState::kCommitted));
+      Reply(revision);
+    };
+    backend().sharding()->EndLease(grant, deadline().value(), OnLoopOf(*this, done));
+  }
+
   void OnApplied(kv::Result result) override {
     const auto* revoke_response = std::get_if<kv::LeaseRevokeResponse>(&result.response);
-    if (revoke_response == nullptr || !revoke_response->more) return Reply(result.revision);
+    if (revoke_response == nullptr) return Reply(result.revision);
+    if (!revoke_response->more)
+      return EndInAllShards({revoke_response->id, revoke_response->grant_id}, result.revision);
     // The lease still has keys, so propose the rest of the revocation. The grant ID distinguishes
     // this lease from a later one with the same lease ID. The follow-up write is therefore
     // idempotent and needs no request ID. If the client retries the revocation, the stored result
@@ -71,6 +113,7 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
   }
 
   bool is_partly_revoked_ = false;
+  std::optional<LeaseKeyWalk> walk_;
 };
 
 class LeaseTimeToLiveCall final
@@ -93,7 +136,10 @@ class LeaseTimeToLiveCall final
     if (!lease.response.has_value()) return ReplyLeaseNotFound(view.revision());
     response_.set_grantedttl(lease.response->ttl);
     if (request_.keys()) {
-      auto keys = view.KeysOfLease(request_.id(), reader().limits());
+      const bool has_walked = walk_ && walk_->grant_id() == lease.response->grant_id;
+      if (!has_walked && kv::IsSharded(view.shard_state())) return WalkShards(*lease.response);
+      auto keys = has_walked ? walk_->SortedKeys(reader().limits().max_response_bytes)
+                             : view.KeysOfLease(request_.id(), reader().limits());
       if (keys.error != kv::Error::kNone) return reader().FailOrRestart(keys.error);
       for (std::string& key : keys.response) response_.add_keys(std::move(key));
     }
@@ -120,6 +166,19 @@ class LeaseTimeToLiveCall final
     response_.set_ttl(-1);
     Reply(revision);
   }
+
+  // Collects the keys of `lease` from all shards, and then repeats the read.
+  void WalkShards(const kv::Lease& lease) {
+    walk_.emplace(this, &deadline(), kv::LeaseGrantId{lease.id, lease.grant_id},
+                  LeaseKeyWalk::Purpose::kList);
+    walk_->Start([this](const absl::Status& status) {
+      if (!status.ok()) return Fail(status);
+      ResetDeadline();
+      reader().Start(/*linearizable=*/false, ReadKind::kRange);
+    });
+  }
+
+  std::optional<LeaseKeyWalk> walk_;
 };
 
 // Unlike in etcd, the listing is linearizable, so it includes every lease that has been granted.
@@ -134,6 +193,7 @@ class LeaseLeasesCall final : public UnaryCall<pb::LeaseLeasesRequest, pb::Lease
   static constexpr size_t kBytesPerLease = 64;  // Estimated memory use in the response.
 
   void Read(const kv::ReadView& view) override {
+    if (const absl::Status status = AuthorizeOtherShards(view); !status.ok()) return Fail(status);
     pb::LeaseLeasesResponse response;
     for (int64_t last_lease_id = 0;;) {
       if (reader().limits().is_cancelled()) return reader().FailOrRestart(kv::Error::kCancelled);
@@ -152,6 +212,19 @@ class LeaseLeasesCall final : public UnaryCall<pb::LeaseLeasesRequest, pb::Lease
   }
   kv::RequiredAccess RequiredAccess() const override {
     return kv::RequiredAccessFor(kv::ListLeasesAction());
+  }
+
+  // The caller must be allowed to read all keys with a lease, which may be any key of another
+  // shard.
+  absl::Status AuthorizeOtherShards(const kv::ReadView& view) const {
+    if (!kv::IsSharded(view.shard_state())) return absl::OkStatus();
+    kv::RequiredAccess access{.level = kv::RequiredAccess::Level::kAuthenticated};
+    for (const shardpb::Range& range : view.shard_state()->map().ranges()) {
+      if (range.owner() != etcd::kRootShard)
+        access.keys.push_back(
+            {kv::PermissionType::kRead, {range.prefix(), etcd::PrefixEnd(range.prefix())}});
+    }
+    return authorizer().Authorize(access, view, [] { return false; });
   }
 };
 

@@ -23,7 +23,9 @@
 #include "services/api/call/call_audit.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_services.h"
+#include "services/api/shard/sharded_backup.h"
 #include "services/backup/backup_stream.h"
+#include "services/kv/shard/placement.h"
 
 namespace synod::api {
 namespace {
@@ -279,6 +281,8 @@ class SnapshotCall final : public AdmittedCall {
  private:
   enum class Phase : uint8_t { kWaiting, kWorking, kEnded };  // kWorking: a worker is active.
 
+  bool allows_stale() const { return Metadata(etcd::kAllowStaleKey) == "true"; }
+
   void Reject(const absl::Status& status) override { End(status); }
   void OnMessage(absl::string_view) override {}
 
@@ -293,11 +297,10 @@ class SnapshotCall final : public AdmittedCall {
     if (Metadata(etcd::kSkipDamagedValuesKey) == "true") {
       damaged_values_ = backup::DamagedValues::kSkip;
     }
-    const bool allow_stale = Metadata(etcd::kAllowStaleKey) == "true";
     const MonotonicTime deadline =
-        backend().Now() + (allow_stale ? kStaleBackupReadTimeout : options().request_timeout);
-    read_gate().Await(client(), deadline, [this, allow_stale](group::Failure failure) {
-      if (failure != group::Failure::kNone && !allow_stale) return End(BackupReadError(failure));
+        backend().Now() + (allows_stale() ? kStaleBackupReadTimeout : options().request_timeout);
+    read_gate().Await(client(), deadline, [this](group::Failure failure) {
+      if (failure != group::Failure::kNone && !allows_stale()) return End(BackupReadError(failure));
       AcquireBackupPermit();
     });
   }
@@ -364,11 +367,25 @@ class SnapshotCall final : public AdmittedCall {
           absl::UnavailableError("synod: this member is damaged; back up another member"),
           rpc::Reason::kUnavailable, rpc::Execution::kNotExecuted));
     }
-    revision_ = view->revision();
+    if (kv::IsSharded(view->shard_state())) return CopyShards(*view->shard_state());
     const auto& [dir, reserve_bytes] = options().backups;
-    auto stream = backup::BackupStream::Create(
+    StartSending(backup::BackupStream::Create(
         *view, {.dir = dir, .reserve_bytes = reserve_bytes}, [this] { return cancelled(); },
-        damaged_values_);
+        damaged_values_));
+  }
+
+  void CopyShards(const shardpb::ShardState& state) {
+    if (!kv::IsRoot(&state)) {
+      return End(absl::FailedPreconditionError(
+          absl::StrCat("synod: shard ", state.name(), " cannot be backed up alone; the root's ",
+                       "backup contains all shards, so use a balancer or a member of the root")));
+    }
+    const auto done = [this](ShardedBackup::Result stream) { StartSending(std::move(stream)); };
+    sharded_backup_.emplace(this, ShardedBackup::Options{damaged_values_, allows_stale(), done});
+    PostToLoop([this] { sharded_backup_->Start(); });
+  }
+
+  void StartSending(absl::StatusOr<std::unique_ptr<backup::BackupStream>> stream) {
     if (!stream.ok()) return Fail(stream.status());
     stream_ = *std::move(stream);
     // Record the call before any data is sent, because a client can keep the call open
@@ -382,7 +399,7 @@ class SnapshotCall final : public AdmittedCall {
     if (!chunk.ok()) return Fail(chunk.status());
     if (chunk->empty()) return End(absl::OkStatus());
     etcdserverpb::SnapshotResponse response;
-    FillHeader(revision_, response.mutable_header());
+    FillHeader(stream_->revision(), response.mutable_header());
     response.set_remaining_bytes(stream_->bytes_left());
     response.set_version(backup::kBackupVersion);
     *response.mutable_blob() = *std::move(chunk);
@@ -406,6 +423,9 @@ class SnapshotCall final : public AdmittedCall {
       error = rpc::WithOutcome(error, rpc::Reason::kUnavailable, rpc::Execution::kNotExecuted);
     } else if (absl::IsDataLoss(error)) {  // Another member may be intact.
       error = rpc::WithOutcome(error, rpc::Reason::kInternal, rpc::Execution::kNotExecuted);
+    } else if (absl::IsUnavailable(error) && sharded_backup_) {  // See BackupReadError().
+      error = rpc::WithOutcome(absl::FailedPreconditionError(error.message()),
+                               rpc::Reason::kUnhealthy, rpc::Execution::kNotExecuted);
     }
     End(error);
   }
@@ -432,7 +452,7 @@ class SnapshotCall final : public AdmittedCall {
 
   // Accessed only by the active worker.
   MemoryShare backup_permit_{&environment().backup_budget, client()};  // One unit per backup.
-  kv::Revision revision_ = 0;
+  std::optional<ShardedBackup> sharded_backup_;
   backup::DamagedValues damaged_values_ = backup::DamagedValues::kFail;
   std::unique_ptr<backup::BackupStream> stream_;
 

@@ -73,4 +73,28 @@ kv::TxnRequest TxnIfCreatedAt(kv::Revision expected_revision, const std::string&
   return txn;
 }
 
+// A balancer builds an equivalent transaction (balancer/proxy/queued_key.h). Keep the two in sync.
+kv::TxnRequest TxnToWithdraw(const kv::KeyValue& own_key) {
+  kv::TxnRequest txn;
+  txn.compare.push_back(
+      {.target = kv::CompareTarget::kMod, .key = own_key.key, .number = own_key.mod_revision});
+  kv::DeleteRangeRequest delete_key{.key = own_key.key};
+  if (own_key.create_revision != own_key.mod_revision) {
+    const CandidateRange candidates(own_key.key.substr(0, own_key.key.rfind('/')));
+    // Delete the key only if some other key is older. Any older key will do, because the
+    // predecessor may be withdrawing at the same time.
+    kv::TxnRequest unless_first;
+    unless_first.compare.push_back({.result = kv::CompareResult::kGreater,
+                                    .target = kv::CompareTarget::kCreate,
+                                    .key = candidates.begin,
+                                    .range_end = candidates.end,
+                                    .number = own_key.create_revision - 1});
+    unless_first.failure.emplace_back(std::move(delete_key));
+    txn.success.emplace_back(std::move(unless_first));
+  } else {
+    txn.success.emplace_back(std::move(delete_key));
+  }
+  return txn;
+}
+
 }  // namespace synod::api

@@ -27,6 +27,8 @@ struct CandidateRange {
   // Returns the permissions required to read the candidates' keys.
   kv::RequiredAccess RequiredAccess() const;
 
+  kv::KeyRange keys() const { return {begin, end}; }
+
   // The key range of the candidates, [begin, end).
   std::string begin;
   std::string end;
@@ -56,6 +58,10 @@ kv::ReadResult<QueuePosition> FindQueuePosition(const kv::ReadView& view,
 // `expected_revision`.
 kv::TxnRequest TxnIfCreatedAt(kv::Revision expected_revision, const std::string& key,
                               kv::Operation operation);
+
+// Returns a transaction that deletes a candidate's key, unless another call with the same lease may
+// be using it. `own_key` must contain the key and the revisions that the candidate's write gave it.
+kv::TxnRequest TxnToWithdraw(const kv::KeyValue& own_key);
 
 }  // namespace synod::api
 

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <limits>
+#include <memory>
 #include <optional>
 #include <string>
 #include <type_traits>
@@ -24,8 +26,10 @@
 #include "etcd/mvcc.pb.h"
 #include "etcd/watch.pb.h"
 #include "services/api/call/call.h"
+#include "services/api/call/shard_waits.h"
 #include "services/api/core/error_table.h"
-#include "services/api/etcd/etcd_codec.h"
+#include "services/api/core/etcd_codec.h"
+#include "services/api/core/placement_error.h"
 #include "services/api/locks/candidates.h"
 #include "services/kv/command/validate.h"
 #include "services/kv/model/types.h"
@@ -33,6 +37,16 @@
 
 namespace synod::api {
 namespace {
+
+kv::Placement LocateKeys(const kv::ReadView& view, kv::KeyRange keys, kv::Revision revision = 0) {
+  return view.shard_state() == nullptr ? kv::Placement()
+                                       : kv::Locate(*view.shard_state(), keys, revision);
+}
+
+// Returns whether this shard has frozen the keys or is their previous owner.
+bool HasFinalRevision(const kv::Placement& placement) {
+  return placement.max_revision != std::numeric_limits<kv::Revision>::max();
+}
 
 // Base class for calls to etcd's Lock and Election services. To wait for other clients, a call
 // registers a watcher instead of blocking a thread. The server's request timeout does not apply to
@@ -54,9 +68,13 @@ class WaitingCall : public Call {
   void AwaitChange(std::vector<watch::WatchRequest> watch_requests);
   virtual void OnChanged(const std::string& events);
 
+  // Reports `candidates` to the UsageObserver, now and for as long as the client is waiting. The
+  // client must be authorized to read them.
+  void TrackUsage(const CandidateRange& candidates);
+
   // etcd implements Lock and Election on top of an internal client that drops status codes. As a
   // result, etcd reports rejected requests as UNKNOWN. For compatibility, this method also uses
-  // UNKNOWN, except for transient and internal errors.
+  // UNKNOWN, except for transient and internal errors, and for those that concern shards.
   void Fail(const absl::Status& status) override;
 
   void OnAbandon() override;
@@ -64,6 +82,7 @@ class WaitingCall : public Call {
  private:
   WatchService& watch_service_;
   std::optional<uint64_t> wait_id_;  // ID of the pending wait. Accessed only on the event loop.
+  std::optional<UsageObserver::Source> usage_;
 };
 
 void WaitingCall::AwaitChange(std::vector<watch::WatchRequest> watch_requests) {
@@ -83,11 +102,22 @@ void WaitingCall::AwaitChange(std::vector<watch::WatchRequest> watch_requests) {
   });
 }
 
+void WaitingCall::TrackUsage(const CandidateRange& candidates) {
+  if (usage_.has_value()) return;
+  usage_.emplace(&environment().usage_observer,
+                 [this, candidates,
+                  caller = usage_caller()](const std::shared_ptr<UsageObserver::Scan>& scan) {
+                   if (!cancelled()) scan->Record(caller, candidates.keys());
+                 });
+  RecordUsage(candidates.keys());
+}
+
 void WaitingCall::OnChanged(const std::string&) {
   SYNOD_CHECK(false) << "a call that uses AwaitChange() must override OnChanged()";
 }
 
 void WaitingCall::Fail(const absl::Status& status) {  // Like etcd, maps most errors to UNKNOWN.
+  if (IsPlacementError(status)) return Call::Fail(status);
   switch (status.code()) {
     case absl::StatusCode::kUnavailable:
     case absl::StatusCode::kCancelled:
@@ -125,6 +155,8 @@ void WaitingCall::OnAbandon() {
 //      a delayed earlier attempt from writing it again. If no other attempt follows, the key is
 //      deleted after a grace period. This member may not survive to do that, so it also reports the
 //      key to the balancer (see common/etcd/queue_entry.h).
+//   5. If the queue moves to another shard, the call ends with a redirect. The key keeps its place
+//      for the same grace period, so that the call can be repeated at the new owner.
 //
 // Thread safety: same as the base class, WaitingCall.
 class CandidateCall : public WaitingCall {
@@ -156,6 +188,7 @@ class CandidateCall : public WaitingCall {
 
  private:
   kv::TxnRequest BuildEnqueueTxn();  // Also attaches the session to the next write.
+  void RequestLeaseFromRoot();
   void OnAuthorized() final;
   void OnApplied(kv::Result result) final;
   void ReportQueueEntry(int64_t version);  // Must run on the event loop.
@@ -164,8 +197,8 @@ class CandidateCall : public WaitingCall {
   void OnChanged(const std::string& events) final;
   void WithdrawAfterGracePeriod(absl::Duration remaining);
   void Withdraw();
-  // Returns whether the key was created by an earlier call with the same name and lease.
-  bool reuses_existing_key() const { return create_revision_ != enqueue_revision_; }
+  // Waits until the key is no longer frozen, and then withdraws it from the shard that owns it.
+  void WithdrawAfterMove();
 
   std::optional<CandidateRange> candidates_;
   std::optional<std::string> value_;
@@ -183,7 +216,7 @@ class CandidateCall : public WaitingCall {
 constexpr int64_t kDefaultSessionTtlSeconds = 60;
 
 // The transaction that creates a candidate's key has three copies of the key and one of the value
-// in etcd, and one more of each here. The key is the name plus a slash and the lease ID.
+// in etcd, and up to twice as many here. The key is the name plus a slash and the lease ID.
 constexpr size_t kLeaseSuffixBytes = 18;
 
 // A candidate withdraws from the queue by deleting its key. If the deletion fails, for example
@@ -191,6 +224,7 @@ constexpr size_t kLeaseSuffixBytes = 18;
 // has usually expired anyway.
 constexpr int kMaxWithdrawAttempts = 60;
 constexpr absl::Duration kWithdrawRetryInterval = absl::Seconds(1);
+constexpr absl::Duration kFreezePollInterval = absl::Milliseconds(100);
 
 // How long a candidate keeps its place after a balancer has abandoned the attempt. By default, a
 // balancer stops retrying after 15 seconds.
@@ -212,7 +246,7 @@ void CandidateCall::Enqueue(const std::string& name, int64_t lease,
   const size_t value_bytes = value_.has_value() ? value_->size() : 0;
   const size_t key_bytes = name.size() + kLeaseSuffixBytes;
   if (3 * key_bytes + value_bytes > options().max_request_bytes ||
-      4 * key_bytes + 2 * value_bytes > size_t{kRequestBytesLimit}) {
+      6 * key_bytes + 2 * value_bytes > size_t{kRequestBytesLimit}) {
     RecordLimit(Limit::kRequestSize);
     return Fail(ToStatus(errors::kRequestTooLarge));
   }
@@ -225,8 +259,22 @@ void CandidateCall::Enqueue(const std::string& name, int64_t lease,
   if (!absl::SimpleAtoi(Metadata(etcd::kLockLeaseKey), &lease_) || lease_ <= 0) {
     lease_ = static_cast<int64_t>(RandomNumber() >> 1 | 1);  // A random positive lease ID.
   }
+  if (!is_in_root()) return RequestLeaseFromRoot();
   writer().Submit(kv::LeaseGrantRequest{
       lease_, std::max(kDefaultSessionTtlSeconds, options().min_lease_ttl_seconds)});
+}
+
+void CandidateCall::RequestLeaseFromRoot() {
+  shardpb::Request request;
+  request.mutable_grant_lease()->set_lease(lease_);
+  request.mutable_grant_lease()->set_ttl_seconds(kDefaultSessionTtlSeconds);
+  const auto done = [this](const absl::StatusOr<shardpb::Response>& response) {
+    if (!response.ok())
+      return Fail(ShardWaitError(*this, response.status(), ChangeState::kNotCommitted));
+    reader().Authorize(/*linearizable=*/!Metadata(etcd::kAlreadyQueuedKey).empty());
+  };
+  backend().sharding()->Call(etcd::kRootShard, std::move(request), BeginRootWait(),
+                             OnLoopOf(*this, done));
 }
 
 void CandidateCall::OnAuthorized() {
@@ -245,6 +293,14 @@ kv::TxnRequest CandidateCall::BuildEnqueueTxn() {
   // the key. If that call withdraws, the new mod revision prevents it from deleting the key.
   put.ignore_value = !has_value;
   txn.failure.emplace_back(std::move(put));
+  if (is_sharded()) {
+    // This range never runs, but it makes the transaction fail unless one shard has the whole
+    // queue.
+    kv::TxnRequest whole_queue;
+    whole_queue.failure.emplace_back(
+        kv::RangeRequest{.key = candidates_->begin, .range_end = candidates_->end});
+    txn.success.emplace_back(std::move(whole_queue));
+  }
   return txn;
 }
 
@@ -289,6 +345,13 @@ void CandidateCall::OnChanged(const std::string&) {
 }
 
 void CandidateCall::Read(const kv::ReadView& view) {
+  TrackUsage(*candidates_);
+  // The queue was frozen during this call, so its frozen state is recent enough. Candidates thus
+  // keep waiting through a move that is aborted.
+  const kv::Placement placement = LocateKeys(view, candidates_->keys());
+  const bool is_frozen_here =
+      placement.kind == kv::Placement::Kind::kFrozen && HasFinalRevision(placement);
+  if (!placement.is_local() && !is_frozen_here) return Fail(PlacementError(placement));
   auto position = FindQueuePosition(
       view, *candidates_, {.key = key_, .create_revision = create_revision_}, reader().limits());
   if (position.error != kv::Error::kNone) return reader().FailOrRestart(position.error);
@@ -298,7 +361,7 @@ void CandidateCall::Read(const kv::ReadView& view) {
   }
   const std::optional<kv::KeyValue>& predecessor = position.response.predecessor;
   if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
-  if (!predecessor.has_value()) return OnGranted(view.revision());
+  if (!predecessor.has_value()) return OnGranted(std::min(view.revision(), placement.max_revision));
   const kv::Revision watch_start_revision = view.revision() + 1;
   AwaitChange({WatchForDeletion(key_, watch_start_revision),
                WatchForDeletion(predecessor->key, watch_start_revision)});
@@ -315,10 +378,16 @@ void CandidateCall::Fail(const absl::Status& status) {
     const bool may_be_retried =
         session_ && (cancelled() ? !cancelled_explicitly()
                                  : rpc::OutcomeOf(status).fault != rpc::Fault::kClient);
-    if (!may_be_retried) return Withdraw();
+    if (!may_be_retried && (cancelled() || !RedirectOf(status))) return Withdraw();
     return PostToLoop([this] {
       AbortWithStatus(*failure_);
       WithdrawAfterGracePeriod(kResumeGracePeriod);
+    });
+  }
+  if (RedirectOf(status)) {
+    return PostToLoop([this] {
+      AbortWithStatus(*failure_);
+      WithdrawAfterMove();
     });
   }
   // The withdrawal failed. Retry only if the client is no longer waiting for a response.
@@ -337,28 +406,31 @@ void CandidateCall::WithdrawAfterGracePeriod(absl::Duration remaining) {
   });
 }
 
-// A balancer builds an equivalent transaction (balancer/proxy/queued_key.h). Keep the two in sync.
 void CandidateCall::Withdraw() {
   DetachFromClient();
-  kv::TxnRequest txn;
-  txn.compare.push_back(
-      {.target = kv::CompareTarget::kMod, .key = key_, .number = enqueue_revision_});
-  kv::DeleteRangeRequest delete_key{.key = key_};
-  if (reuses_existing_key()) {
-    // Delete the key only if some other key is older. Any older key will do, because the
-    // predecessor may be withdrawing at the same time.
-    kv::TxnRequest unless_first;
-    unless_first.compare.push_back({.result = kv::CompareResult::kGreater,
-                                    .target = kv::CompareTarget::kCreate,
-                                    .key = candidates_->begin,
-                                    .range_end = candidates_->end,
-                                    .number = create_revision_ - 1});
-    unless_first.failure.emplace_back(std::move(delete_key));
-    txn.success.emplace_back(std::move(unless_first));
-  } else {
-    txn.success.emplace_back(std::move(delete_key));
+  writer().SubmitFollowUp(TxnToWithdraw(
+      {.key = key_, .create_revision = create_revision_, .mod_revision = enqueue_revision_}));
+}
+
+void CandidateCall::WithdrawAfterMove() {
+  if (environment().stopping) return WaitingCall::Fail(*failure_);
+  const kv::Placement placement = LocateKeys(*backend().View(), {key_, ""});
+  if (placement.is_local()) return Withdraw();
+  if (placement.kind == kv::Placement::Kind::kFrozen) {
+    loop().AddTimer(kFreezePollInterval, [this] { WithdrawAfterMove(); });
+    return;
   }
-  writer().SubmitFollowUp(std::move(txn));
+  ResetDeadline();
+  shardpb::Request request;
+  request.mutable_withdraw()->set_key(key_);
+  request.mutable_withdraw()->set_create_revision(create_revision_);
+  request.mutable_withdraw()->set_mod_revision(enqueue_revision_);
+  const auto done = [this](const absl::StatusOr<shardpb::Response>& response) {
+    if (!response.ok()) return Fail(ShardWaitError(*this, response.status(), ChangeState::kNone));
+    WaitingCall::Fail(*failure_);
+  };
+  backend().sharding()->Call(etcd::kRootShard, std::move(request), deadline().value(),
+                             OnLoopOf(*this, done));
 }
 
 class LockCall final
@@ -469,7 +541,11 @@ class LeaderCall final
     return CandidateRange(request_.name()).RequiredAccess();
   }
   void Read(const kv::ReadView& view) override {
-    CandidateResult leader = FindHolder(view, CandidateRange(request_.name()), reader().limits());
+    const CandidateRange candidates(request_.name());
+    RecordUsage(candidates.keys());
+    const kv::Placement placement = LocateKeys(view, candidates.keys());
+    if (!placement.is_local()) return Fail(PlacementError(placement));
+    CandidateResult leader = FindHolder(view, candidates, reader().limits());
     if (leader.error != kv::Error::kNone) return reader().FailOrRestart(leader.error);
     if (!leader.response.has_value()) return Fail(absl::UnknownError("election: no leader"));
     ToProto(*std::move(leader.response), *response_.mutable_kv());
@@ -491,9 +567,13 @@ class ObserveCall final
   }
 
   void Read(const kv::ReadView& view) override {
-    const kv::Revision revision = RevisionToRead(view);
-    CandidateResult leader =
-        FindHolder(view, CandidateRange(request_.name()), reader().limits(), revision);
+    const CandidateRange candidates(request_.name());
+    TrackUsage(candidates);
+    kv::Revision revision = ResumeRevision(view);
+    const kv::Placement placement = LocateKeys(view, candidates.keys(), revision);
+    if (!placement.is_local()) return Redirect(placement, std::max(revision, next_revision_));
+    if (revision == 0) revision = view.revision();
+    CandidateResult leader = FindHolder(view, candidates, reader().limits(), revision);
     if (leader.error != kv::Error::kNone) return reader().FailOrRestart(leader.error);
     next_revision_ = revision + 1;
     leader_key_.clear();
@@ -507,13 +587,20 @@ class ObserveCall final
   }
 
   // A stream that a balancer has resumed starts where it left off, unless that revision has been
-  // compacted.
-  kv::Revision RevisionToRead(const kv::ReadView& view) const {
+  // compacted. Returns 0 for the current revision.
+  kv::Revision ResumeRevision(const kv::ReadView& view) const {
     kv::Revision revision = 0;
     const bool can_resume =
         next_revision_ == 0 && absl::SimpleAtoi(Metadata(etcd::kResumeRevisionKey), &revision) &&
         revision > 0 && revision >= view.compact_revision() && revision <= view.revision();
-    return can_resume ? revision : view.revision();
+    return can_resume ? revision : 0;
+  }
+
+  // `position` is 0 if the stream starts at the current revision.
+  void Redirect(const kv::Placement& placement, kv::Revision position) {
+    if (position != 0 && HasFinalRevision(placement))
+      position = std::max(position, placement.max_revision + 1);
+    Fail(PlacementError(placement, position));
   }
 
   // Watches the leader's key. If there is no leader, waits for the first candidate.

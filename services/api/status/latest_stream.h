@@ -56,6 +56,12 @@ class LatestValueStream final : public GrpcCall {
     SendNext();
   }
 
+  // Returns false if every published value has been sent, so that Publish() replaces none.
+  bool HasPendingValue() {
+    absl::MutexLock lock(&mutex_);
+    return pending_value_.has_value();
+  }
+
   // Ends the stream after sending the last published value.
   void End(const absl::Status& status) {
     absl::MutexLock lock(&mutex_);

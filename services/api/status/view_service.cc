@@ -8,6 +8,8 @@
 #include "common/http/server/server_connection.h"
 #include "services/api/core/environment.h"
 #include "services/api/core/error_table.h"
+#include "services/cluster/interface/sharding.h"
+#include "services/kv/shard/placement.h"
 #include "services/peers/codec/member_codec.h"
 
 namespace synod::api {
@@ -49,6 +51,11 @@ wire::View BuildFullView(const CallEnvironment& environment, bool starting) {
   view.mutable_load()->set_requests_in_flight(status.load.requests_in_flight);
   view.set_starting(starting);
   view.set_issues_vouchers(!starting && state->auth().enabled() && environment.tokens->can_sign());
+  if (kv::IsSharded(state->shard_state())) view.set_shard_name(state->shard_state()->name());
+  if (const cluster::Sharding* sharding = environment.backend->sharding();
+      sharding != nullptr && kv::IsSharded(state->shard_state())) {
+    if (auto report = sharding->report()) *view.mutable_shard_report() = *std::move(report);
+  }
   if (environment.options.conditions) {
     for (const wire::Condition& condition : environment.options.conditions())
       *view.add_conditions() = condition;
@@ -67,7 +74,11 @@ wire::View ToRestrictedView(wire::View view) {
   for (const wire::Member& member : view.members()) {
     if (member.id() == view.member_id()) restriction.set_non_voting(member.non_voting());
   }
-  for (wire::Condition& condition : *view.mutable_conditions()) condition.clear_peer_id();
+  for (wire::Condition& condition : *view.mutable_conditions()) {
+    condition.clear_peer_id();
+    condition.clear_shard();
+  }
+  view.clear_shard_report();
   view.clear_members();
   view.clear_revision();
   if (view.leader_id() != view.member_id()) view.clear_leader_id();
@@ -115,6 +126,22 @@ const wire::View& ViewService::SelectView(const Views& views, const Stream& stre
   return stream_state.authenticated ? views.full : views.restricted;
 }
 
+void ViewService::PublishTo(Stream& stream, StreamState& stream_state, const Views& views) const {
+  wire::View view = SelectView(views, stream, stream_state);
+  const shardpb::ShardState* const shard = views.state->shard_state();
+  if (shard == nullptr || view.has_restriction()) {
+    stream_state.published_map_version = stream_state.sent_map_version = 0;
+  } else {
+    view.set_shard_name(shard->name());  // A root without other shards still has a map.
+    if (!stream.HasPendingValue())
+      stream_state.sent_map_version = stream_state.published_map_version;
+    stream_state.published_map_version = shard->map().version();
+    if (shard->map().version() != stream_state.sent_map_version)
+      *view.mutable_shard_map() = shard->map();
+  }
+  stream.Publish(std::move(view));
+}
+
 std::vector<std::string> ActiveAlarms(const kv::ReadView& state) {
   const auto is_active = [&](kv::AlarmType type) {
     return !state.Alarms(type).response.alarms.empty();
@@ -146,7 +173,7 @@ void ViewService::OnOpen(Stream* stream, const wire::WatchViewRequest& request) 
                                                           max_streams, "); close unused streams")));
   } else {
     StreamState& stream_state = streams_[{stream->connection(), stream}];
-    stream->Publish(SelectView(Views(environment_), *stream, stream_state));
+    PublishTo(*stream, stream_state, Views(environment_));
     stream_state.host = stream->connection()->host();
     stream_state.interval = interval;
     ++stream_count_by_host_[stream_state.host];
@@ -182,7 +209,7 @@ absl::Duration ViewService::Publish(bool send_to_all) {
     if (send_to_all || stream_state.next_send_time <= now ||
         (startup_complete && stream_state.sent_while_starting)) {
       if (!views) views.emplace(environment_);
-      key.second->Publish(SelectView(*views, *key.second, stream_state));
+      PublishTo(*key.second, stream_state, *views);
       stream_state.next_send_time = now + EffectiveInterval(stream_state);
     }
     next_delay = std::min(next_delay, stream_state.next_send_time - now);

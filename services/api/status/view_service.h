@@ -72,12 +72,17 @@ class ViewService final
     std::optional<AuthVersion> checked_auth_version;
     bool authenticated = false;
     bool sent_while_starting = false;  // The last view was sent before startup completed.
+    // The version of the shard map as of the last published view, and as of the last view that is
+    // known to have been sent.
+    int64_t published_map_version = 0;
+    int64_t sent_map_version = 0;
   };
 
   // The full and restricted views at one point in time.
   struct Views;
   const cluster::v1::View& SelectView(const Views& views, const Stream& stream,
                                       StreamState& stream_state) const;
+  void PublishTo(Stream& stream, StreamState& stream_state, const Views& views) const;
 
   bool HasStream(const ServerConnection* connection) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   absl::Duration EffectiveInterval(const StreamState& stream_state) const

@@ -38,6 +38,7 @@ std::vector<std::string> Seeds() {
       kv::EncodeCommand(kv::AlarmRequest{.alarm = {NodeId(1), kv::AlarmType::kNoSpace}}),
       kv::EncodeCommand(kv::RaiseClusterVersionRequest{kv::kNewestClusterVersion}),
       kv::EncodeCommand(kv::ExtendLoginRequest{"u", 2, 3, 1}, {.allowance = 9}),
+      kv::EncodeCommand(kv::ShardRequest{"command"}, {.lease_grants = {{7, 1}}}),
       kv::EncodeCommand(
           kv::TxnRequest{.compare = {{.key = "a", .range_end = "z"}}},
           {.allowance = 9, .compare_hints = {{1, {{0, "k"}}}}, .value_checks = {{1, {{0, "k"}}}}}),

@@ -4,7 +4,7 @@
 
 #include "common/base/check.h"
 #include "etcd/kv.pb.h"
-#include "services/api/etcd/etcd_codec.h"
+#include "services/api/core/etcd_codec.h"
 #include "services/kv/command/command.h"
 #include "services/kv/command/validate.h"
 #include "tests/fuzz/target.h"

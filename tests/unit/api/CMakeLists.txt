@@ -40,3 +40,7 @@ synod_test(range_stream_test SOURCES range_stream_test.cc DEPS synod::api_test_n
 synod_test(change_waits_test SOURCES change_waits_test.cc DEPS synod::api_test_node)
 synod_test(write_queue_test SOURCES read_gate_test.cc write_queue_test.cc write_scheduler_test.cc
   DEPS synod::api_test_node)
+synod_test(usage_observer_test SOURCES shard/usage_observer_test.cc DEPS synod::api)
+synod_test(scan_pages_test SOURCES shard/scan_pages_test.cc DEPS synod::api synod::memory_engine)
+synod_test(moving_range_test SOURCES moving_range_test.cc
+  DEPS synod::api_test_node synod::test_support)

@@ -9,7 +9,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "etcd/watch.pb.h"
-#include "services/api/etcd/etcd_codec.h"
+#include "services/api/core/etcd_codec.h"
 #include "tests/unit/api/support/test_node.h"
 
 namespace synod::api {
@@ -20,7 +20,7 @@ class ChangeWaitsTest : public ::testing::Test {
   // Starts a wait. Its notification is recorded as "ID STATUS", followed by "+" if the notification
   // includes events.
   void Begin(uint64_t id, watch::WatchRequest request) {
-    waits.Begin(id, {.watch_requests = {std::move(request)}}, node.View()->revision(),
+    waits.Begin(id, {.watch_requests = {std::move(request)}}, *node.View(),
                 [this, id](const absl::Status& status, const std::string& events) {
                   notifications.push_back(absl::StrCat(
                       id, " ", absl::StatusCodeToString(status.code()), events.empty() ? "" : "+"));

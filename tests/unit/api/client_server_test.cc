@@ -312,6 +312,8 @@ TYPED_TEST(ReflectionTest, ListsAndDescribesServices) {
                                           "v3lockpb.Lock",
                                           "v3electionpb.Election",
                                           "synod.cluster.v1.Cluster",
+                                          "synod.sharding.v1.ShardPeer",
+                                          "synod.sharding.v1.Shards",
                                           "grpc.health.v1.Health",
                                           "grpc.reflection.v1.ServerReflection",
                                           "grpc.reflection.v1alpha.ServerReflection"};

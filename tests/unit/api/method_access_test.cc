@@ -33,6 +33,7 @@ enum class Effect {
   kLogin,   // Needed to log in, so available to anonymous clients.
   kRead,    // The permission check may use local, possibly stale state.
   kChange,  // The permission check must use up-to-date (linearizable) state.
+  kShard,   // Requires a shard's secret instead of a user (see shard_security_test.cc).
 };
 
 struct AccessCase {
@@ -103,6 +104,13 @@ constexpr AccessCase kCases[] = {
     {kFinalizeUpgrade, Effect::kChange},
     {kRecordBackup, Effect::kChange, R"({"revision":1})"},
     {kTraceWrite, Effect::kRead},  // The traced write changes nothing.
+    {kAddShard, Effect::kChange},
+    {kRemoveShard, Effect::kChange},
+    {kStartMove, Effect::kChange},
+    {kAbortMove, Effect::kChange},
+    {kCheckMove, Effect::kRead},
+    {kListShards, Effect::kRead},
+    {kShardPeerCall, Effect::kShard},
     {kHealthCheck, Effect::kNone},
     {kHealthWatch, Effect::kNone},
     {kReflection, Effect::kNone, R"({"list_services":""})"},
@@ -146,6 +154,7 @@ class MethodAccessTest : public AuthFixture {
   template <class Check>
   static void ForEachCase(Check check) {
     for (const AccessCase& test_case : kCases) {
+      if (test_case.effect == Effect::kShard) continue;
       for (const bool use_json : {false, true}) {
         if (use_json && etcd::GetMethodInfo(test_case.method).gateway_path.empty()) continue;
         SCOPED_TRACE(absl::StrCat(etcd::GetMethodInfo(test_case.method).path,

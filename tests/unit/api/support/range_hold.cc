@@ -24,6 +24,11 @@ class RangeHold::BlockingView final : public kv::ReadView {
   kv::Revision lost_revision() const override { return view_->lost_revision(); }
   kv::ClusterVersion cluster_version() const override { return view_->cluster_version(); }
   kv::ReadResult<kv::BackupRecord> LastBackup() const override { return view_->LastBackup(); }
+  const sharding::v1::ShardState* shard_state() const override { return view_->shard_state(); }
+  kv::Error ReadVersions(kv::ReadLimits limits,
+                         absl::FunctionRef<absl::Status(const kv::Versions&)> read) const override {
+    return view_->ReadVersions(limits, read);
+  }
 
   kv::ReadResult<kv::RangeResponse> Range(const kv::RangeRequest& request, kv::ReadLimits limits,
                                           kv::KeyValueSink sink) const override {
@@ -89,10 +94,10 @@ class RangeHold::BlockingView final : public kv::ReadView {
                                          kv::IsCancelled is_cancelled) const override {
     return view_->ProbeWrite(request, is_cancelled);
   }
-  kv::Error Walk(KeyValueVisitor visit, kv::IsCancelled is_cancelled,
-                 kv::SkippedKeys* skipped) const override {
-    return hold_.BlockWhileHeld(is_cancelled) ? view_->Walk(visit, is_cancelled, skipped)
-                                              : kv::Error::kCancelled;
+  kv::Error Walk(const kv::Span& span, kv::Revision revision, kv::VersionVisitor visit,
+                 kv::IsCancelled is_cancelled, kv::SkippedKeys* skipped) const override {
+    if (!hold_.BlockWhileHeld(is_cancelled)) return kv::Error::kCancelled;
+    return view_->Walk(span, revision, visit, is_cancelled, skipped);
   }
 
   kv::ReadResult<kv::ChangeCursor> Changes(const kv::ChangeCursor& from,

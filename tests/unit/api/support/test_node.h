@@ -73,6 +73,8 @@ class TestNode final : public cluster::Backend {
   // Returns whether the last Defragment() call was canceled.
   bool is_defragment_canceled() const;
 
+  void set_sharding(cluster::Sharding* sharding) { sharding_ = sharding; }
+
   // Changes to the engine become visible after the next Apply().
   storage::Engine& engine() { return *engine_; }
 
@@ -91,6 +93,7 @@ class TestNode final : public cluster::Backend {
                            const kv::CommandHeader& header) const override;
   void Defragment(std::shared_ptr<std::atomic<bool>> cancel,
                   std::function<void(absl::Status)> done) override;
+  cluster::Sharding* sharding() override { return sharding_; }
   cluster::NodeStatus Status() const override;
   const group::Timeline& timeline() const override { return timeline_; }
   cluster::DatabaseSize Size() const override { return {4096, 1024}; }
@@ -114,6 +117,7 @@ class TestNode final : public cluster::Backend {
 
   SystemClock clock_;
   const group::Timeline timeline_{NodeId(0xa1)};  // Stays empty, because there is no pipeline.
+  std::atomic<cluster::Sharding*> sharding_{nullptr};
   std::atomic<int64_t> clock_offset_ms_{0};
   std::atomic<bool> stall_on_next_defragment_{false};
   std::unique_ptr<storage::Engine> engine_;

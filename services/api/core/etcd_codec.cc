@@ -1,4 +1,4 @@
-#include "services/api/etcd/etcd_codec.h"
+#include "services/api/core/etcd_codec.h"
 
 #include <google/protobuf/io/coded_stream.h>
 

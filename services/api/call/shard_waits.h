@@ -1,0 +1,47 @@
+// The steps in which a call waits for other shards. None of them occupies a thread.
+//
+// Thread safety: the functions may be called from any thread. Each `done` callback runs exactly
+// once, on the call's event loop.
+#ifndef SYNOD_SERVICES_API_CALL_SHARD_WAITS_H_
+#define SYNOD_SERVICES_API_CALL_SHARD_WAITS_H_
+
+#include <functional>
+#include <utility>
+#include <vector>
+
+#include "services/api/call/admitted_call.h"
+#include "services/api/core/placement_error.h"
+#include "services/cluster/interface/sharding.h"
+
+namespace synod::api {
+
+// Returns a callback for cluster::Sharding that passes its result to `done` on the event loop.
+template <class Done>
+auto OnLoopOf(const AdmittedCall& call, Done done) {
+  return [&loop = call.loop(), done = std::move(done)](auto result) {
+    loop.Post([done, result = std::move(result)]() mutable { done(std::move(result)); });
+  };
+}
+
+// Like OtherShardError(), but lets a balancer try another member if this one is the likely cause.
+absl::Status ShardWaitError(const AdmittedCall& call, const absl::Status& cause,
+                            ChangeState change);
+
+// Returns whether the call was routed by a later shard map than this member has applied.
+bool IsRoutedByNewerMap(const AdmittedCall& call);
+
+// Raises this member's revision to the highest of any reachable shard. `done` receives a failure
+// only if this shard cannot serve a linearizable read.
+void AwaitAlignment(const AdmittedCall& call, MonotonicTime deadline,
+                    std::function<void(group::Failure)> done);
+
+// What a write may need from other shards.
+struct ShardDependencies {
+  std::vector<int64_t> leases;  // The leases of its puts, sorted and without duplicates.
+  kv::Revision revision = 0;    // The highest revision of its ranges and its request ID.
+};
+ShardDependencies FindShardDependencies(const kv::Request& request, absl::string_view request_id);
+
+}  // namespace synod::api
+
+#endif  // SYNOD_SERVICES_API_CALL_SHARD_WAITS_H_

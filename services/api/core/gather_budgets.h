@@ -1,0 +1,43 @@
+// The resources of the reads that the root gathers from several shards (shard/gather_call.h). They
+// are separate from those of other reads, which a dead shard must not affect.
+//
+// Thread safety: thread-safe.
+#ifndef SYNOD_SERVICES_API_CORE_GATHER_BUDGETS_H_
+#define SYNOD_SERVICES_API_CORE_GATHER_BUDGETS_H_
+
+#include <cstddef>
+#include <map>
+#include <string>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/synchronization/mutex.h"
+#include "common/limits/memory_budget.h"
+#include "services/api/core/server_options.h"
+
+namespace synod::api {
+
+class GatherBudgets {
+ public:
+  explicit GatherBudgets(const BufferMemory& memory) : pieces_(memory.Grow(kMaxPieces)) {}
+
+  // Counts the pieces of responses that are being fetched.
+  MemoryBudget& pieces() { return pieces_; }
+
+  // Counts the calls in flight to `shard`, which share the connection for pages of reads.
+  MemoryBudget& calls(const std::string& shard) {
+    absl::MutexLock lock(&mutex_);
+    return calls_.try_emplace(shard, kMaxCallsPerShard).first->second;
+  }
+
+ private:
+  static constexpr size_t kMaxPieces = 32;
+  static constexpr size_t kMaxCallsPerShard = 32;
+
+  MemoryBudget pieces_;
+  absl::Mutex mutex_;
+  std::map<std::string, MemoryBudget> calls_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace synod::api
+
+#endif  // SYNOD_SERVICES_API_CORE_GATHER_BUDGETS_H_

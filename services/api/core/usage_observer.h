@@ -1,0 +1,117 @@
+// Finds the clients that a proposed move of a range would break. It serves ObserveRequest
+// (protos/synod/sharding/v1/shard.proto). A use of the range is a conflict if it also covers keys
+// that would stay in this shard, or if no balancer would route it to the destination.
+//
+// Thread safety: thread-safe.
+#ifndef SYNOD_SERVICES_API_CORE_USAGE_OBSERVER_H_
+#define SYNOD_SERVICES_API_CORE_USAGE_OBSERVER_H_
+
+#include <atomic>
+#include <cstdint>
+#include <functional>
+#include <list>
+#include <map>
+#include <memory>
+#include <utility>
+#include <vector>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/synchronization/mutex.h"
+#include "absl/types/span.h"
+#include "common/etcd/methods.h"
+#include "services/cluster/interface/shard_client.h"
+#include "services/kv/model/key_range.h"
+#include "services/kv/model/types.h"
+
+namespace synod::api {
+
+class UsageObserver {
+  class Observation;
+
+ public:
+  static constexpr size_t kMaxObservations = 32;
+  static constexpr size_t kMaxConflicts = 100;  // Per observation. Further ones are only counted.
+  static constexpr absl::Duration kIdleTimeout = absl::Seconds(10);
+
+  // Refers to the data of a call. See AdmittedCall::usage_caller().
+  struct Caller {
+    etcd::Method method;
+    absl::string_view host;
+    absl::string_view forwarded_client = {};  // The value of kClientKey.
+    absl::string_view user = {};
+    bool is_routed = false;  // The call comes from a balancer that follows the shard map.
+  };
+
+  // Collects the watchers and waiters that are open when an observation starts. Its first response
+  // is sent when the scan is destroyed.
+  class Scan {
+   public:
+    Scan(std::shared_ptr<Observation> observation, cluster::ShardCallback<shardpb::Response> done)
+        : observation_(std::move(observation)), done_(std::move(done)) {}
+    Scan(const Scan&) = delete;
+    Scan& operator=(const Scan&) = delete;
+    ~Scan();
+
+    void Record(const Caller& caller, kv::KeyRange keys);
+    void RecordTogether(const Caller& caller, absl::Span<const kv::KeyRange> ranges);
+
+   private:
+    const std::shared_ptr<Observation> observation_;
+    const cluster::ShardCallback<shardpb::Response> done_;
+  };
+
+  // While this object exists, `report` is called at the start of each observation. It runs on any
+  // thread under the observer's lock, so it must not block or use the observer. It may pass the
+  // scan to another thread.
+  class Source {
+   public:
+    using Report = std::function<void(const std::shared_ptr<Scan>&)>;
+
+    Source(UsageObserver* observer, Report report);
+    Source(const Source&) = delete;
+    Source& operator=(const Source&) = delete;
+    ~Source();
+
+   private:
+    UsageObserver& observer_;
+    std::list<Report>::iterator position_;
+  };
+
+  explicit UsageObserver(std::function<MonotonicTime()> now) : now_(std::move(now)) {}
+
+  // Returns false if Record() would do nothing.
+  bool is_active() const { return is_active_.load(std::memory_order_relaxed); }
+
+  // These methods record a new call or watcher. The caller must be authorized for the keys, because
+  // otherwise any client could abort a move.
+  void Record(const Caller& caller, kv::KeyRange keys);
+  void Record(const Caller& caller, const kv::RangeRequest& range);
+  void Record(const Caller& caller, const kv::TxnRequest& txn);
+  void Record(const Caller& caller, const kv::Request& request);  // Ignores requests without keys.
+  // Records a use of `ranges` that requires them to be in one shard.
+  void RecordTogether(const Caller& caller, absl::Span<const kv::KeyRange> ranges);
+
+  // Starts or continues an observation in the shard that has `state`. Fails with ResourceExhausted
+  // if kMaxObservations are running.
+  void Observe(const shardpb::ObserveRequest& request, const shardpb::ShardState& state,
+               cluster::ShardCallback<shardpb::Response> done);
+
+ private:
+  struct Entry {
+    std::shared_ptr<Observation> observation;
+    MonotonicTime expiry;
+  };
+
+  void RecordUse(const Caller& caller, absl::Span<const kv::KeyRange> ranges, bool can_be_gathered);
+  void RemoveExpired() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+
+  const std::function<MonotonicTime()> now_;
+  std::atomic<bool> is_active_{false};
+  absl::Mutex mutex_;
+  std::map<int64_t, Entry> observations_ ABSL_GUARDED_BY(mutex_);  // By ID.
+  std::list<Source::Report> sources_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace synod::api
+
+#endif  // SYNOD_SERVICES_API_CORE_USAGE_OBSERVER_H_

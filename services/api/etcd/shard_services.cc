@@ -1,0 +1,183 @@
+#include "services/api/etcd/shard_services.h"
+
+#include <algorithm>
+#include <memory>
+#include <string>
+#include <utility>
+
+#include "common/etcd/metadata.h"
+#include "common/grpc/outcome.h"
+#include "common/limits/request_size.h"
+#include "services/api/call/call.h"
+#include "services/api/call/call_audit.h"
+#include "services/api/core/error_table.h"
+#include "services/cluster/interface/sharding.h"
+
+namespace synod::api {
+namespace {
+
+using cluster::Sharding;
+
+constexpr size_t kMaxAnonymousShardRequestBytes = 64 << 10;
+constexpr absl::Duration kMaxShardCallDuration = absl::Minutes(10);
+
+absl::Status ShardingDisabledError() {
+  return absl::UnimplementedError("synod: this member does not support sharding");
+}
+
+template <class Request, class Response, auto kOperation>
+class ShardAdminCall final : public UnaryCall<Request, Response> {
+ public:
+  using UnaryCall<Request, Response>::UnaryCall;
+
+ private:
+  void Begin() override { this->reader().Authorize(/*linearizable=*/true); }
+
+  void OnAuthorized() override {
+    Sharding* const sharding = this->backend().sharding();
+    if (sharding == nullptr) return this->Fail(ShardingDisabledError());
+    (sharding->*kOperation)(this->request_, this->deadline().value(),
+                            std::bind_front(&ShardAdminCall::OnResult, this));
+  }
+
+  void OnResult(absl::StatusOr<Response> result) {
+    // A balancer must not blame this node for another shard.
+    if (absl::IsUnavailable(result.status()))
+      return this->Fail(
+          rpc::WithOutcome(result.status(), rpc::Reason::kOther, rpc::Execution::kUnknown));
+    if (!result.ok()) return this->Fail(result.status());
+    this->response_ = *std::move(result);
+    this->Complete(this->backend().View()->revision());
+  }
+};
+
+template <class Request, auto kOperation>
+using MapChangeCall = ShardAdminCall<Request, shardpb::ShardMap, kOperation>;
+
+class ShardPeerCall final : public GrpcCall {
+ public:
+  // `is_authenticated` only selects the limits. Sharding::Serve() decides what the caller may do.
+  ShardPeerCall(const GrpcCallArgs& args, CallEnvironment* environment,
+                cluster::ShardCredentials credentials, bool is_authenticated)
+      : GrpcCall(args),
+        environment_(*environment),
+        credentials_(std::move(credentials)),
+        is_authenticated_(is_authenticated),
+        deadline_(environment, std::min(timeout(), kMaxShardCallDuration)),
+        anonymous_reservation_(&environment->anonymous_stream_budget, client()) {}
+
+ private:
+  enum class State : uint8_t { kAwaitingRequest, kAwaitingHalfClose, kServing };
+
+  bool AwaitsWholeRequest() const override { return true; }
+  // The estimate for a page of tiny keys is many times the page's size.
+  size_t MaxDecodingOverhead() const override { return 2 * max_message_bytes(); }
+
+  void OnStart() override {
+    if (Metadata(etcd::kForwardedKey).data() != nullptr) {
+      return AbortWithStatus(absl::UnimplementedError(
+          "synod: shards cannot be called through a balancer; use the client URLs of the members"));
+    }
+    if (is_authenticated_) return;
+    SetMaxMessageBytes(kMaxAnonymousShardRequestBytes);
+    if (anonymous_reservation_.Resize(1)) return;
+    RecordLimit(Limit::kStreams);
+    AbortWithStatus(ToStatus(group::Failure::kOverloaded));
+  }
+
+  void OnMessage(absl::string_view bytes) override {
+    if (state_ != State::kAwaitingRequest) return RejectMessageCount();
+    if (const auto decoded = Decode(bytes, request_); !decoded.ok())
+      return AbortWithStatus(decoded.status());
+    if (!paused()) state_ = State::kAwaitingHalfClose;
+  }
+
+  void OnHalfClose() override {
+    if (state_ != State::kAwaitingHalfClose) return RejectMessageCount();
+    Sharding* const sharding = environment_.backend->sharding();
+    if (sharding == nullptr) return AbortWithStatus(ShardingDisabledError());
+    state_ = State::kServing;
+    deadline_.Reset();
+    is_join_ = request_.has_join();
+    sharding->Serve(credentials_, std::move(request_),
+                    is_authenticated_ ? deadline_.client_deadline() : deadline_.value(),
+                    std::bind_front(&ShardPeerCall::OnResult, this));
+  }
+
+  void OnCancel() override {
+    if (state_ != State::kServing) Finish(absl::CancelledError());
+  }
+
+  void RejectMessageCount() {
+    AbortWithStatus(absl::InvalidArgumentError("synod: the request must have exactly one message"));
+  }
+
+  void OnResult(const absl::StatusOr<shardpb::Response>& result) {
+    Logger* const logger = environment_.options.logger;
+    if (logger != nullptr && (is_join_ || absl::IsUnauthenticated(result.status()))) {
+      logger->Audit({.action = is_join_ ? "ShardJoin" : "ShardCall",
+                     .outcome = CallAuditOutcome(result.status(), /*started=*/is_join_),
+                     .is_authentication = !result.ok(),
+                     .client = connection().host(),
+                     .error = std::string(result.status().message())});
+    }
+    Finish(result.status(), {}, result.ok() ? GrpcFrame(*result) : std::string());
+  }
+
+  CallEnvironment& environment_;
+  const cluster::ShardCredentials credentials_;
+  const bool is_authenticated_;
+  CallDeadline deadline_;
+  MemoryShare anonymous_reservation_;
+  shardpb::Request request_;
+  State state_ = State::kAwaitingRequest;
+  bool is_join_ = false;
+};
+
+}  // namespace
+
+ShardServices::ShardServices(CallEnvironment* environment)
+    : environment_(*environment),
+      sharding_(environment->backend->sharding()),
+      request_budget_(2 * kMaxShardMessageBytes),
+      limits_{.max_message_bytes = kMaxShardMessageBytes,
+              .request_budget = &request_budget_,
+              .out_of_memory_error = absl::UnavailableError("synod: too many calls from shards"),
+              .shutdown_error = ToStatus(group::Failure::kStopped)} {
+  if (sharding_ == nullptr) return;
+  const auto observe = [this](const shardpb::Request& request, MonotonicTime, auto done) {
+    const auto view = environment_.backend->View();
+    if (view->shard_state() == nullptr)
+      return done(absl::UnavailableError("synod: this member has no shard map yet"));
+    environment_.usage_observer.Observe(request.observe(), *view->shard_state(), std::move(done));
+  };
+  sharding_->SetHandler(shardpb::Request::kObserve, Sharding::Callers::kRoot, observe);
+}
+
+ShardServices::~ShardServices() {
+  if (sharding_ != nullptr)
+    sharding_->SetHandler(shardpb::Request::kObserve, Sharding::Callers::kRoot, nullptr);
+}
+
+void ShardServices::Register(const CallRegistry& calls) {
+  using enum Method;
+  calls.Add<MapChangeCall<shardpb::AddShardRequest, &Sharding::AddShard>>(kAddShard);
+  calls.Add<MapChangeCall<shardpb::RemoveShardRequest, &Sharding::RemoveShard>>(kRemoveShard);
+  calls.Add<MapChangeCall<shardpb::MoveRequest, &Sharding::StartMove>>(kStartMove);
+  calls.Add<MapChangeCall<shardpb::AbortMoveRequest, &Sharding::AbortMove>>(kAbortMove);
+  calls.Add<
+      ShardAdminCall<shardpb::CheckMoveRequest, shardpb::CheckMoveResponse, &Sharding::CheckMove>>(
+      kCheckMove);
+  calls.Add<ShardAdminCall<shardpb::ListShardsRequest, shardpb::ListShardsResponse,
+                           &Sharding::ListShards>>(kListShards);
+  calls.methods[etcd::GetMethodInfo(kShardPeerCall).path] = [this](const GrpcCallArgs& args) {
+    cluster::ShardCredentials credentials{std::string(args.headers.Get(etcd::kShardCallerKey)),
+                                          std::string(args.headers.Get(etcd::kShardSecretKey))};
+    const bool is_authenticated = sharding_ != nullptr && sharding_->Authenticate(credentials);
+    return std::make_unique<ShardPeerCall>(
+        GrpcCallArgs{args.headers, args.connection, is_authenticated ? limits_ : args.limits},
+        &environment_, std::move(credentials), is_authenticated);
+  };
+}
+
+}  // namespace synod::api
