@@ -10,6 +10,7 @@ synod_library(node
     config/etcd_flags.cc
     config/options.cc
     condition_tracker.cc health_monitor.cc
+    shard/shard_link.cc shard/shard_monitor.cc shard/shard_transport.cc
   DEPS
     synod::api synod::cluster synod::config synod::log synod::metrics synod::peers synod::storage
     synod::diagnosis synod::datadir synod::url absl::synchronization prometheus-cpp::core

@@ -22,6 +22,8 @@ constexpr double kMaxFailedFraction = 0.05;
 constexpr double kMinVolumeHeadroomFraction = 0.1;
 constexpr double kAmpleVolumeHeadroomBytes = 4.0 * (1 << 30);
 constexpr double kMinQuotaHeadroomFraction = 0.2;
+constexpr absl::Duration kMaxShardSilence = absl::Seconds(5);  // Longer than an election.
+constexpr absl::Duration kMaxFreezeTime = absl::Seconds(10);
 constexpr absl::Duration kLimitRetention = absl::Minutes(5);
 constexpr int64_t kLongHistoryRevisions = 100'000;
 constexpr int64_t kMinHistoryRevisions = 1'000;  // Applies to a large database.
@@ -61,6 +63,18 @@ Condition MakeCondition(Condition::Kind kind, absl::Duration duration, double va
   return condition;
 }
 
+void AppendShardConditions(const ShardSample& sample, std::vector<Condition>& conditions) {
+  for (const auto& [name, duration] : sample.unreachable_shards) {
+    if (duration < kMaxShardSilence) continue;
+    conditions.push_back(MakeCondition(Condition::SHARD_UNREACHABLE, duration, 0));
+    conditions.back().set_shard(name);
+  }
+  if (sample.root_unreachable >= kMaxShardSilence)
+    conditions.push_back(MakeCondition(Condition::ROOT_UNREACHABLE, sample.root_unreachable, 0));
+  if (sample.frozen >= kMaxFreezeTime)
+    conditions.push_back(MakeCondition(Condition::RANGE_FROZEN, sample.frozen, 0));
+}
+
 }  // namespace
 
 std::vector<Condition> ConditionTracker::Update(const HealthSample& sample) {
@@ -90,6 +104,7 @@ std::vector<Condition> ConditionTracker::Update(const HealthSample& sample) {
     conditions.back().set_peer_id(key.second.value());
   }
   AppendLimits(sample, conditions);
+  AppendShardConditions(sample.sharding, conditions);
   return conditions;
 }
 

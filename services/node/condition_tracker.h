@@ -22,6 +22,7 @@
 #include "common/log/limits.h"
 #include "common/tls/certificates.h"
 #include "services/cluster/interface/node_status.h"
+#include "services/node/shard/shard_sample.h"
 #include "synod/cluster/v1/cluster.pb.h"
 
 namespace synod::node {
@@ -53,7 +54,7 @@ struct StorageSample {
   // the cluster cannot record backups yet.
   std::optional<absl::Time> backup_time = {};
   bool has_backup = false;
-  int64_t revision = 0;  // 0 if unknown.
+  int64_t revision = 0;  // 0 if unknown, or if another shard controls compaction.
   int64_t compact_revision = 0;
 };
 
@@ -83,6 +84,7 @@ struct HealthSample {
   std::map<NodeId, PeerSample> peers = {};
   std::vector<CertificateExpiry> certificates = {};
   LimitCounts limit_counts = {};
+  ShardSample sharding = {};
 };
 
 class ConditionTracker {

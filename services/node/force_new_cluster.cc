@@ -76,6 +76,12 @@ absl::Status ForceNewCluster(const NodeOptions& options,
                                              .stop_requested = stop_requested,
                                              .skip_damaged_values = options.skip_damaged_values}));
   const recovery::Report report = survivor->report();
+  if (!report.shard.empty()) {
+    return absl::FailedPreconditionError(
+        absl::StrCat("this member belongs to shard ", report.shard, ", which cannot be recovered ",
+                     "alone; remove the flag, stop all shards, and run `synodctl recover` with ",
+                     "one data directory of each shard"));
+  }
   RETURN_IF_ERROR(CheckOtherVotersStopped(report));
   for (const std::string& line : recovery::FormatSummary(report)) logger->Info(line);
   for (const std::string& line : recovery::FormatWarnings(report)) {

@@ -20,10 +20,10 @@ namespace synod::node {
 // every start, before anything else reads the directory, because it also completes or cleans up an
 // interrupted recovery.
 //
-// Returns FailedPrecondition if the directory is in use or holds no data, or if another voter of
-// the old cluster accepts a connection. Returns Cancelled on shutdown. For other errors, see
-// Survivor::Open(). After any error or crash, the next start finds either the old or the new
-// cluster.
+// Returns FailedPrecondition if the directory is in use, holds no data or belongs to a sharded
+// cluster, or if another voter of the old cluster accepts a connection. Returns Cancelled on
+// shutdown. For other errors, see Survivor::Open(). After any error or crash, the next start finds
+// either the old or the new cluster.
 absl::Status RecoverDataDirIfForced(const NodeOptions& options,
                                     const std::function<bool()>& stop_requested, Logger* logger);
 

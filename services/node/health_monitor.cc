@@ -8,6 +8,7 @@
 #include "absl/strings/ascii.h"
 #include "common/base/version.h"
 #include "common/metrics/instruments.h"
+#include "services/kv/shard/placement.h"
 #include "synod/paxos/v1/peer.pb.h"
 
 namespace synod::node {
@@ -153,7 +154,8 @@ absl::Duration HealthMonitor::Poll() {
                       .totals = deps_.totals(),
                       .peers = prober_.Poll(status),
                       .certificates = deps_.certificates(),
-                      .limit_counts = deps_.logger->limit_counts()};
+                      .limit_counts = deps_.logger->limit_counts(),
+                      .sharding = deps_.sharding()};
   if (const NodeId successor = handover_.Update(sample, status.is_leader)) {
     deps_.logger
         ->Warn(status.damage.is_impaired() ? "this member is damaged; transferring leadership"
@@ -194,16 +196,18 @@ void HealthMonitor::SampleStorage(
   next_storage_sample_time_ = now + ConditionTracker::kSampleInterval;
   const storage::VolumeSpace volume = measure_volume().value_or(storage::VolumeSpace());
   const auto state = deps_.member->View();
+  // The root compacts all shards and records their backups.
+  const bool is_root = kv::IsRoot(state->shard_state());
   StorageSample sample{.volume_bytes = volume.total_bytes,
                        .free_bytes = volume.free_bytes,
                        .database_bytes = deps_.member->Size().bytes,
                        .nospace_alarm = AlarmOwner(*state, kv::AlarmType::kNoSpace),
                        .corrupt_alarm = AlarmOwner(*state, kv::AlarmType::kCorrupt),
-                       .revision = state->revision(),
+                       .revision = is_root ? state->revision() : 0,
                        .compact_revision = state->compact_revision()};
   const ClusterUuid uuid = deps_.member->Status().cluster_uuid;
   const kv::ReadResult<kv::BackupRecord> backup = state->LastBackup();
-  if (uuid && backup.error == kv::Error::kNone &&
+  if (is_root && uuid && backup.error == kv::Error::kNone &&
       state->cluster_version() > kv::kInitialClusterVersion) {
     sample.has_backup = backup.response.unix_time_ms != 0;
     sample.backup_time = sample.has_backup ? absl::FromUnixMillis(backup.response.unix_time_ms)
@@ -224,13 +228,15 @@ void HealthMonitor::LogChanges(const std::vector<Condition>& before,
   const auto log_if_missing = [&](const Condition& condition, const std::vector<Condition>& others,
                                   bool began) {
     const auto matches = [&](const Condition& other) {
-      return other.kind() == condition.kind() && other.peer_id() == condition.peer_id();
+      return other.kind() == condition.kind() && other.peer_id() == condition.peer_id() &&
+             other.shard() == condition.shard();
     };
     if (IsLoggedElsewhere(condition.kind()) || std::ranges::any_of(others, matches)) return;
     LogEntry entry =
         began ? deps_.logger->Warn("condition began") : deps_.logger->Info("condition ended");
     entry.AsTransition().With("condition", ConditionName(condition.kind()));
     if (condition.peer_id() != 0) entry.With("member", NodeId(condition.peer_id()));
+    if (!condition.shard().empty()) entry.With("shard", condition.shard());
     if (began && condition.value() != 0) entry.With("value", condition.value());
   };
   for (const Condition& condition : before) log_if_missing(condition, after, /*began=*/false);

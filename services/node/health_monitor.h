@@ -75,6 +75,7 @@ class HealthMonitor {
     prometheus::Registry* registry;
     std::function<ActivityTotals()> totals;
     std::function<std::vector<CertificateExpiry>()> certificates;
+    std::function<ShardSample()> sharding;
     Logger* logger;
     const Clock* clock;
   };

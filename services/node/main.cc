@@ -62,6 +62,11 @@ std::vector<TlsFlagGroup> TlsFlagGroupsOf(const NodeOptions& options) {
       files.certificate != options.peer_tls.certificate) {
     groups.push_back({"peer-client-", {files.certificate, files.key, /*trusted_ca=*/""}});
   }
+  const TlsFiles& shard = options.shard_tls;
+  if (shard.certificate != options.client_tls.certificate)
+    groups.push_back({"client-", {shard.certificate, shard.key, /*trusted_ca=*/""}});
+  if (shard.trusted_ca != options.client_tls.trusted_ca)
+    groups.push_back({"shard-", {/*certificate=*/"", /*key=*/"", shard.trusted_ca}});
   return groups;
 }
 

@@ -17,6 +17,7 @@
 #include "services/cluster/membership/member_attributes.h"
 #include "services/datadir/cluster_files.h"
 #include "services/datadir/wal_dir.h"
+#include "services/node/auto_tls.h"
 #include "services/node/force_new_cluster.h"
 #include "services/storage/read_watch.h"
 
@@ -270,6 +271,18 @@ cluster::MembershipTracker::Callbacks MakeStopCallbacks(const std::string& data_
   return {callbacks.on_removed, on_wiped, on_duplicate_cluster};
 }
 
+ShardTransport::Options MakeShardTransportOptions(const NodeOptions& options, Logger* logger,
+                                                  const Clock* clock) {
+  const auto load_tls = [files = options.shard_tls, verifies = options.verify_shards, logger,
+                         clock]() -> absl::StatusOr<std::shared_ptr<TlsContext>> {
+    ASSIGN_OR_RETURN(auto tls, TlsContext::Load(TlsContext::Side::kClient, files, clock, logger));
+    return verifies ? tls : WithoutServerVerification(tls);
+  };
+  return {
+      .load_tls = load_tls,
+      .requires_tls = !options.client_tls.empty() && AllUseTls(options.listen.advertised_client)};
+}
+
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Logger* logger,
@@ -334,7 +347,8 @@ Node::Node(const NodeOptions& options, const NodeIdentity& identity,
       load_meter_(CpuCoreCount()),
       status_cache_(MakeInitialStatus(options, identity)),
       membership_(MakeMembershipOptions(identity, *data_dir_), {&status_cache_, logger, clock},
-                  MakeStopCallbacks(options.data_dir, identity.self, logger, callbacks)) {}
+                  MakeStopCallbacks(options.data_dir, identity.self, logger, callbacks)),
+      shard_transport_(MakeShardTransportOptions(options, logger, clock), clock) {}
 
 void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fatal) {
   const cluster::NodeStatus status = status_cache_.Read(clock_->Monotonic());
@@ -390,7 +404,8 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
       options,
       cluster::LocalMember::Deps{&*threads_, data_dir_->log(), data_dir_->state(),
                                  data_dir_->state_storage(), &membership_, &status_cache_,
-                                 peer_endpoint_->client(), &metrics_.group, logger_, clock_},
+                                 peer_endpoint_->client(), &metrics_.group, logger_, clock_,
+                                 &shard_transport_},
       cluster::LocalMember::Callbacks{
           std::move(fatal), [this] { return MeasureLoad(); }, RandomNumber,
           std::bind_front(&PeerEndpoint::FetchValue, peer_endpoint_.get()),
@@ -412,6 +427,7 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
 void Node::StartHealthMonitor(const Callbacks& callbacks) {
   const bool has_auto_compaction =
       options_.retention_period > absl::ZeroDuration() || options_.retention_revisions > 0;
+  shard_monitor_.emplace(member_.get(), &shard_transport_);
   health_.emplace(
       ConditionTracker::Limits{options_.heartbeat_interval, disk_budget_.reserve_bytes,
                                static_cast<uint64_t>(options_.quota_backend_bytes),
@@ -419,7 +435,7 @@ void Node::StartHealthMonitor(const Callbacks& callbacks) {
                                kStallTimeoutFactor * options_.election_timeout},
       HealthMonitor::Deps{member_.get(), peer_endpoint_->transport(), &metrics_.registry,
                           [this] { return ReadActivityTotals(metrics_); }, callbacks.certificates,
-                          logger_, clock_});
+                          [this] { return shard_monitor_->Poll(); }, logger_, clock_});
   health_worker_ = threads_->New(group::WorkerKind::kMaintenance);
   health_worker_->Start([this] { return health_->Poll(); });
 }
@@ -496,6 +512,7 @@ void Node::Resign() {
 void Node::RejectClients() {
   peer_endpoint_->CancelCalls();
   member_->RejectClients();
+  shard_transport_.Stop();
 }
 
 std::vector<prometheus::MetricFamily> Node::metrics() {
@@ -513,6 +530,7 @@ std::vector<prometheus::MetricFamily> Node::metrics() {
       LimitMetric("synod_limit_hits_total",
                   {logger_->limit_counts().data(), static_cast<size_t>(kFirstBalancerLimit)}));
   if (may_read_store) metrics_.store.Append(*member_->View(), *clock_, families);
+  shard_monitor_->AppendMetrics(families);
   metrics_.calls.AppendStoreUsage(families);
   metrics_.calls.AppendCounters(families);
   if (options_.extensive_metrics) metrics_.calls.AppendLatencies(families);

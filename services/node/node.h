@@ -23,6 +23,8 @@
 #include "services/node/load_meter.h"
 #include "services/node/metrics.h"
 #include "services/node/peer_endpoint.h"
+#include "services/node/shard/shard_monitor.h"
+#include "services/node/shard/shard_transport.h"
 #include "services/node/threads.h"
 #include "services/storage/disk_budget.h"
 
@@ -106,10 +108,12 @@ class Node {
   cluster::StatusCache status_cache_;
   cluster::MembershipTracker membership_;
   std::unique_ptr<PeerEndpoint> peer_endpoint_;
+  ShardTransport shard_transport_;
   std::optional<ThreadWorkerFactory> threads_;
   std::unique_ptr<cluster::LocalMember> member_;  // Null only if Start() fails.
   std::optional<cluster::DiskSpaceMonitor> disk_space_monitor_;
   std::optional<cluster::AlarmCleaner> alarm_cleaner_;
+  std::optional<ShardMonitor> shard_monitor_;
   std::optional<HealthMonitor> health_;
   std::unique_ptr<group::Worker> health_worker_;
   std::unique_ptr<group::Worker> maintenance_worker_;

@@ -23,8 +23,6 @@ constexpr absl::string_view kOnlyForDiscovery =
 constexpr absl::string_view kOnlyForProxy = "it applies only to etcd's v2 proxy";
 constexpr absl::string_view kNoTracing = "Synod does not export traces";
 constexpr absl::string_view kNoV2 = "Synod serves only the v3 API";
-constexpr absl::string_view kGatewayIsLocal =
-    "the JSON gateway runs in the process and needs no client certificate";
 constexpr absl::string_view kLogRetention =
     "the log is truncated automatically; see --max-log-bytes";
 constexpr absl::string_view kNoRaftHttp = "peer connections are monitored with pings";
@@ -113,6 +111,8 @@ constexpr EtcdFlag kEtcdFlags[] = {
     {"client-cert-allowed-hostname", kImplemented},
     {"peer-cert-file", kImplemented},
     {"peer-key-file", kImplemented},
+    {"client-cert-file", kImplemented, "Presented to other shards. The JSON gateway needs none."},
+    {"client-key-file", kImplemented},
     {"peer-client-cert-file", kImplemented},
     {"peer-client-key-file", kImplemented},
     {"peer-client-cert-auth", kImplemented},
@@ -131,8 +131,6 @@ constexpr EtcdFlag kEtcdFlags[] = {
     {"auto-tls", kImplemented},
     {"peer-auto-tls", kImplemented, "Cannot be combined with --peer-trusted-ca-file"},
     {"self-signed-cert-validity", kImplemented, "Certificates are renewed before they expire"},
-    {"client-cert-file", kNoEffect, kGatewayIsLocal},
-    {"client-key-file", kNoEffect, kGatewayIsLocal},
     {"peer-skip-client-san-verification", kRejected,
      "Synod never compares a peer's certificate with its source address; restrict peers with "
      "--peer-cert-allowed-cn or --peer-cert-allowed-hostname",

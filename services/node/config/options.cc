@@ -172,6 +172,7 @@ struct RawOptions {
   ServerTlsFlags peer_tls{.prefix = "peer-"};
   std::string peer_client_certificate;
   std::string peer_client_key;
+  TlsFiles shard_tls;
   TlsPolicy tls_policy;
   bool auto_tls = false;
   bool peer_auto_tls = false;
@@ -357,6 +358,13 @@ void DefineTlsFlags(Flags& flags, RawOptions& raw) {
       "Path to the TLS certificate (PEM) for connecting to peers (default: --peer-cert-file)");
   flags.Add("peer-client-key-file=FILE", &raw.peer_client_key,
             "Path to the TLS private key (PEM) of --peer-client-cert-file");
+  flags.BeginGroup("TLS between shards");
+  flags.Add("client-cert-file=FILE", &raw.shard_tls.certificate,
+            "Path to the TLS certificate (PEM) for connecting to shards (default: --cert-file)");
+  flags.Add("client-key-file=FILE", &raw.shard_tls.key,
+            "Path to the TLS private key (PEM) of --client-cert-file");
+  flags.Add("shard-trusted-ca-file=FILE", &raw.shard_tls.trusted_ca,
+            "Path to the CA certificate (PEM) used to verify shards (default: --trusted-ca-file)");
   flags.BeginGroup("TLS versions and ciphers");
   raw.tls_policy.AddTo(flags);
 }
@@ -539,7 +547,8 @@ absl::Status ParseAutoTlsFlags(RawOptions& raw, NodeOptions& options) {
   std::ranges::copy(options.listen.metrics, std::back_inserter(urls));
   if (raw.auto_tls && AnyUsesTls(urls)) {
     std::ranges::copy(options.listen.advertised_client, std::back_inserter(urls));
-    UseSelfSignedCertificate(urls, raw.self_signed_years, raw.client_tls, options);
+    if (UseSelfSignedCertificate(urls, raw.self_signed_years, raw.client_tls, options))
+      options.verify_shards = !raw.shard_tls.trusted_ca.empty();
   } else if (raw.auto_tls) {
     options.warnings.push_back("ignoring --auto-tls because --listen-client-urls has no https URL");
   }
@@ -594,6 +603,26 @@ absl::Status ParseTlsFlags(const RawOptions& raw, NodeOptions& options) {
   if (!options.client_tls.trusted_ca.empty() && !AllUseTls(options.listen.client)) {
     options.warnings.push_back(
         "--listen-client-urls has a URL without TLS, on which clients need no certificate");
+  }
+  return absl::OkStatus();
+}
+
+absl::Status ParseShardTlsFlags(const TlsFiles& flags, NodeOptions& options) {
+  // The allowed names are omitted, because they describe clients.
+  const TlsFiles& own = options.client_tls;
+  TlsFiles& files = options.shard_tls;
+  files = {own.certificate, own.key, own.trusted_ca, own.policy, own.crl};
+  if (!flags.trusted_ca.empty()) {
+    files.trusted_ca = flags.trusted_ca;
+    RETURN_IF_ERROR(TlsContext::Check(SuppliedTlsFiles(files, options)));
+  }
+  if (flags.certificate.empty()) return absl::OkStatus();
+  // Earlier releases ignored this flag, so an unusable file must not prevent an upgrade.
+  if (const auto status = TlsContext::Check({flags.certificate, flags.key, ""}); !status.ok()) {
+    options.warnings.push_back(absl::StrCat("ignoring --client-cert-file: ", status.message()));
+  } else {
+    files.certificate = flags.certificate;
+    files.key = flags.key;
   }
   return absl::OkStatus();
 }
@@ -713,6 +742,7 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
   RETURN_IF_ERROR(ParseClusterFlags(raw, options));
   RETURN_IF_ERROR(ParseAutoTlsFlags(raw, options));
   RETURN_IF_ERROR(ParseTlsFlags(raw, options));
+  RETURN_IF_ERROR(ParseShardTlsFlags(raw.shard_tls, options));
   RETURN_IF_ERROR(ValidateAutoJoinFlags(options));
   RETURN_IF_ERROR(ParseRetentionFlags(raw, options));
   RETURN_IF_ERROR(ValidateStorageSizes(options));

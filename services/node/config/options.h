@@ -94,6 +94,8 @@ struct NodeOptions {
   std::string trusted_proxies;         // Valid for AddressRanges::Parse().
   TlsFiles peer_tls;                   // Used for incoming peer connections.
   TlsFiles peer_client_tls;            // Used for outgoing peer connections.
+  TlsFiles shard_tls;                  // Used for connections to other shards.
+  bool verify_shards = true;           // False if --auto-tls is in effect and there is no CA.
   bool may_dial_tls = false;           // Whether this node may use TLS to connect to peers.
   bool verify_peers = true;            // False if --peer-auto-tls is in effect.
   std::vector<SelfSignedCertificate> self_signed_certificates;

@@ -42,6 +42,13 @@ class ConditionTrackerTest : public ::testing::Test {
   PeerSample& peer_ = sample_.peers[NodeId(2)] = {.is_connected = true};
 };
 
+TEST_F(ConditionTrackerTest, ReportsShardProblemsThatOutlastAnElection) {
+  sample_.sharding = {{{"s1", absl::Seconds(4)}}, absl::Seconds(4), absl::Seconds(9)};
+  EXPECT_EQ(Sample(1), "");
+  sample_.sharding = {{{"s1", absl::Seconds(5)}}, absl::Seconds(6), absl::Seconds(10)};
+  EXPECT_EQ(Sample(1), "SHARD_UNREACHABLE 5, ROOT_UNREACHABLE 6, RANGE_FROZEN 10");
+}
+
 TEST_F(ConditionTrackerTest, ReportsExactConditionsImmediately) {
   EXPECT_EQ(Sample(1), "");
   peer_.is_connected = false;
