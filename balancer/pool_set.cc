@@ -1,5 +1,6 @@
 #include "balancer/pool_set.h"
 
+#include <set>
 #include <utility>
 
 #include "common/base/status_macros.h"
@@ -53,6 +54,9 @@ absl::StatusOr<PoolSet::Pool> PoolSet::Prepare(const PoolOptions& options,
       conditions = diagnosis::CertificateConditions(certificates_.expiries(), clock_->Wall());
     for (const auto& condition : traffic->Conditions()) conditions.push_back(condition);
     return conditions;
+  };
+  control.shard_conditions = [this](const std::string& name) {
+    return ShardTraffic(name)->Conditions();
   };
   if (existing != nullptr) RETURN_IF_ERROR(existing->control->CheckOptions(control));
   pool.control = existing != nullptr ? existing->control : Control::Start(control, log_, clock_);
@@ -140,30 +144,56 @@ void PoolSet::PublishViews() {
   }
 }
 
+std::shared_ptr<TrafficHistory> PoolSet::ShardTraffic(const std::string& pool) const {
+  const absl::MutexLock lock(&shard_traffic_mutex_);
+  std::shared_ptr<TrafficHistory>& traffic = shard_traffic_[pool];
+  if (traffic == nullptr)
+    traffic =
+        std::make_shared<TrafficHistory>(clock_->Monotonic(), options_.access_log.slow_threshold);
+  return traffic;
+}
+
 void PoolSet::UpdateTraffic() {
+  std::set<std::string> shard_pools;
   for (const Pool& pool : pools_) {
     const std::shared_ptr<const View> view = pool.control->view();
     pool.traffic->Update(*view, proxy_.load()->counters(view->pool).unrouted_calls,
                          clock_->Monotonic());
+    for (const std::shared_ptr<const View>& shard : view->shards) {
+      // The root's pool counts all calls that reached no backend.
+      const std::shared_ptr<TrafficHistory> traffic = ShardTraffic(shard->pool);
+      traffic->Update(*shard, /*unrouted_calls=*/{}, clock_->Monotonic());
+      shard_pools.insert(shard->pool);
+    }
   }
+  const absl::MutexLock lock(&shard_traffic_mutex_);
+  std::erase_if(shard_traffic_,
+                [&](const auto& entry) { return !shard_pools.contains(entry.first); });
+}
+
+StateSource PoolSet::MakeSource(const std::shared_ptr<Control>& control,
+                                const std::shared_ptr<TrafficHistory>& traffic) const {
+  // An HTTP handler of the proxy may run before Attach().
+  const auto counters = [proxy = proxy_.load(), name = control->view()->pool] {
+    return proxy != nullptr ? proxy->counters(name) : ProxyCounters();
+  };
+  return {.view = [control, traffic] { return control->view(); },
+          .counters = counters,
+          .diagnosis = [control] { return control->Diagnose(); },
+          .traffic = traffic.get(),  // Kept alive by `view`.
+          .timeline = &control->timeline(),
+          .console_controls = options_.console_controls,
+          .control = control.get(),
+          .reload_failed = reload_failed_};
 }
 
 std::vector<StateSource> PoolSet::Sources() const {
   const absl::MutexLock lock(&mutex_);
   std::vector<StateSource> sources;
   for (const Pool& pool : pools_) {
-    // An HTTP handler of the proxy may run before Attach().
-    const auto counters = [proxy = proxy_.load(), name = pool.options.control.pool] {
-      return proxy != nullptr ? proxy->counters(name) : ProxyCounters();
-    };
-    sources.push_back({.view = [control = pool.control] { return control->view(); },
-                       .counters = counters,
-                       .diagnosis = [control = pool.control] { return control->Diagnose(); },
-                       .traffic = pool.traffic.get(),  // Kept alive by the control's options.
-                       .timeline = &pool.control->timeline(),
-                       .console_controls = options_.console_controls,
-                       .control = pool.control.get(),
-                       .reload_failed = reload_failed_});
+    sources.push_back(MakeSource(pool.control, pool.traffic));
+    for (const std::shared_ptr<Control>& shard : pool.control->shards())
+      sources.push_back(MakeSource(shard, ShardTraffic(shard->view()->pool)));
   }
   return sources;
 }

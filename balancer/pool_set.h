@@ -5,7 +5,9 @@
 #define SYNOD_BALANCER_POOL_SET_H_
 
 #include <atomic>
+#include <map>
 #include <memory>
+#include <string>
 #include <vector>
 
 #include "absl/synchronization/mutex.h"
@@ -36,7 +38,7 @@ class PoolSet {
   // See TrafficHistory::Update().
   void UpdateTraffic();
 
-  // See PoolSources. A source keeps its pool alive.
+  // See PoolSources. A source keeps its pool alive. The shards of a pool follow that pool.
   std::vector<StateSource> Sources() const;
 
  private:
@@ -54,6 +56,10 @@ class PoolSet {
   // Fails if a working route would move to new pools that cannot serve it.
   absl::Status CheckHandover(const std::vector<Pool>& pools, const RouteTable& routes) const;
   void PublishViews();
+  StateSource MakeSource(const std::shared_ptr<Control>& control,
+                         const std::shared_ptr<TrafficHistory>& traffic) const;
+  // Returns the history of a shard's pool, which is created on first use. Thread-safe.
+  std::shared_ptr<TrafficHistory> ShardTraffic(const std::string& pool) const;
 
   const Options& options_;
   const CertificateMonitor& certificates_;
@@ -62,6 +68,9 @@ class PoolSet {
   std::atomic<Proxy*> proxy_ = nullptr;
   std::atomic<bool> reload_failed_ = false;
   RouteTable routes_;
+  mutable absl::Mutex shard_traffic_mutex_;
+  mutable std::map<std::string, std::shared_ptr<TrafficHistory>> shard_traffic_
+      ABSL_GUARDED_BY(shard_traffic_mutex_);
   mutable absl::Mutex mutex_;  // Held to change `pools_`, and to read it in Sources().
   std::vector<Pool> pools_;
 };

@@ -37,6 +37,9 @@ AdminActions::Result AdminActions::AdoptCluster(const AdminCaller& caller, const
 AdminActions::Result AdminActions::SelectPools(const std::string& pool,
                                                const std::string& backend) const {
   std::vector<StateSource> pools = pools_();
+  // The shards inherit the policy of their root.
+  if (pool.empty() && backend.empty())
+    std::erase_if(pools, [](const StateSource& source) { return !source.view()->shard.empty(); });
   if (pool.empty() && pools.size() == 1) return pools;
   if (pool.empty() && !backend.empty()) {
     std::erase_if(pools, [&](const StateSource& source) {

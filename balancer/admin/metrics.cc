@@ -11,6 +11,7 @@
 #include "absl/strings/ascii.h"
 #include "balancer/admin/state.h"
 #include "common/diagnosis/findings.h"
+#include "common/etcd/shard_map.h"
 #include "common/metrics/instruments.h"
 #include "common/metrics/metrics_endpoint.h"
 
@@ -97,6 +98,30 @@ void AddMetric(std::vector<MetricFamily>& families, std::string name, std::strin
   AddSample(families.back(), {}, value);
 }
 
+void AddShardMetrics(const View& root, std::vector<MetricFamily>& families) {
+  const shardpb::ShardMap& map =
+      root.shard_map ? *root.shard_map : shardpb::ShardMap::default_instance();
+  AddMetric(families, "synod_balancer_shard_map_version",
+            "Version of the shard map by which calls are routed, or 0 if there is none", kGauge,
+            map.version());
+  MetricFamily ranges =
+      GaugeFamily("synod_balancer_shard_ranges", "Key ranges that are assigned to the shard");
+  const auto add_shard = [&](const std::string& name) {
+    AddSample(
+        ranges, {{"shard", name}},
+        std::count_if(map.ranges().begin(), map.ranges().end(),
+                      [&name](const shardpb::Range& range) { return range.owner() == name; }));
+  };
+  add_shard(etcd::kRootShard);
+  for (const auto& shard : root.shards) add_shard(shard->shard);
+  families.push_back(std::move(ranges));
+  const shardpb::Report* const report = root.shard_report.get();
+  const bool is_copying = report != nullptr && etcd::FindMovingRange(map) != nullptr;
+  AddMetric(families, "synod_balancer_shard_move_remaining_keys",
+            "Keys that the running move has yet to copy", kGauge,
+            is_copying ? std::max<int64_t>(report->total_keys() - report->copied_keys(), 0) : 0);
+}
+
 std::vector<MetricFamily> PoolMetrics(const StateSource& source, const View& view) {
   std::vector<MetricFamily> families = {ConditionMetrics(*source.traffic)};
   const auto add_per_backend_metric = [&](std::string name, std::string help, MetricType type,
@@ -133,6 +158,7 @@ std::vector<MetricFamily> PoolMetrics(const StateSource& source, const View& vie
   AddCompletedCalls(view, source.counters(), families);
   if (view.generic) return families;
 
+  if (view.shard.empty()) AddShardMetrics(view, families);
   add_per_backend_metric("synod_balancer_backend_leader",
                          "1 if the backend is the confirmed leader, otherwise 0", kGauge,
                          [&](const Backend& b) { return &b == view.ConfirmedLeader(); });
@@ -183,6 +209,9 @@ std::vector<MetricFamily> ProxyMetrics(const ProxyCounters& counters, bool has_c
   if (!has_cluster) return families;
   AddMetric(families, "synod_balancer_moves_total", "Calls and streams moved to another backend",
             kCounter, counters.calls.moves_total);
+  AddMetric(families, "synod_balancer_shard_redirects_total",
+            "Call attempts that reached the wrong shard or a frozen range", kCounter,
+            counters.calls.redirects_total);
   AddMetric(families, "synod_balancer_unprotected_writes_total",
             "Writes sent without a session, which cannot be retried safely", kCounter,
             counters.calls.unprotected_writes_total);

@@ -5,12 +5,15 @@
 #include <optional>
 #include <utility>
 
+#include "absl/strings/ascii.h"
+#include "absl/strings/escaping.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
 #include "balancer/control/core/settings.h"
 #include "balancer/policies/policy.h"
 #include "common/base/version.h"
 #include "common/diagnosis/findings.h"
+#include "common/etcd/shard_map.h"
 
 namespace synod::balancer {
 namespace {
@@ -139,6 +142,73 @@ nlohmann::json DiagnosisJson(const cluster::v1::Diagnosis& diagnosis) {
           {"problems", std::move(problems)}};
 }
 
+nlohmann::json ShardJson(const std::string& name, const StateSource& source,
+                         const shardpb::Report& report) {
+  const std::shared_ptr<const View> view = source.view();
+  const Backend* const leader = view->ConfirmedLeader();
+  nlohmann::json json = {{"name", name},
+                         {"pool", view->pool},
+                         {"cluster_uuid", view->cluster_uuid},
+                         {"leader", leader == nullptr ? "" : leader->name},
+                         {"alarms", view->alarms},
+                         {"db_size_bytes", nullptr},
+                         {"backends", nlohmann::json::array()}};
+  for (const Backend& backend : view->backends) {
+    json["backends"].push_back({{"name", backend.name},
+                                {"address", backend.address},
+                                {"state", std::string(backend.StateName())}});
+  }
+  for (const shardpb::Report::ShardState& state : report.shards()) {
+    if (state.name() == name && state.error().empty())
+      json["db_size_bytes"] = state.db_size_bytes();
+  }
+  json.update(TrafficJson(source.traffic->Recent().total, /*generic=*/false));
+  return json;
+}
+
+nlohmann::json MoveJson(const shardpb::ShardMap& map, const shardpb::Report* report) {
+  const shardpb::Move& move = map.move();
+  if (move.state() == shardpb::Move::NONE) return nullptr;
+  nlohmann::json json = {{"prefix", absl::CHexEscape(move.prefix())},
+                         {"source", move.source()},
+                         {"destination", move.destination()},
+                         {"state", absl::AsciiStrToLower(shardpb::Move::State_Name(move.state()))},
+                         {"error", move.error()},
+                         {"progress", nullptr}};
+  if (report != nullptr && etcd::FindMovingRange(map) != nullptr) {
+    json["progress"] = {{"total_keys", report->total_keys()},
+                        {"copied_keys", report->copied_keys()},
+                        {"copied_bytes", report->copied_bytes()},
+                        {"lag_revisions", report->lag_revisions()}};
+  }
+  return json;
+}
+
+nlohmann::json ShardingJson(const View& root, const std::vector<StateSource>& pools) {
+  const shardpb::ShardMap& map = *root.shard_map;
+  nlohmann::json json = {{"map_version", map.version()},
+                         {"shards", nlohmann::json::array()},
+                         {"ranges", nlohmann::json::array()},
+                         {"move", MoveJson(map, root.shard_report.get())}};
+  const shardpb::Report& report =
+      root.shard_report ? *root.shard_report : shardpb::Report::default_instance();
+  const auto add_shard = [&](const std::string& name, const std::string& pool) {
+    if (const absl::StatusOr<StateSource> source = FindPool(pools, pool); source.ok())
+      json["shards"].push_back(ShardJson(name, *source, report));
+  };
+  add_shard(etcd::kRootShard, root.pool);
+  for (const auto& shard : root.shards) add_shard(shard->shard, shard->pool);
+  for (const shardpb::Range& range : map.ranges()) {
+    json["ranges"].push_back(
+        {{"prefix", absl::CHexEscape(range.prefix())},
+         {"owner", range.owner()},
+         {"phase", absl::AsciiStrToLower(shardpb::Range::Phase_Name(range.phase()))},
+         {"other", range.other()},
+         {"final_revision", range.final_revision()}});
+  }
+  return json;
+}
+
 void RemoveClusterFields(nlohmann::json& state) {
   for (const char* key :
        {"cluster_id", "cluster_uuid", "leader", "leader_ballot_round", "alarms", "has_voucher"})
@@ -167,6 +237,7 @@ std::string CombinedDiagnosisJson(const std::vector<StateSource>& pools) {
   cluster::v1::Diagnosis combined = diagnosis::Summarize(
       {}, absl::StrCat("the backends of all ", pools.size(), " pools are ready"));
   for (const StateSource& pool : pools) {
+    if (!pool.view()->shard.empty()) continue;  // The root's diagnosis covers the shard.
     const cluster::v1::Diagnosis part = pool.diagnosis();
     const std::string suffix = absl::StrCat(" (pool ", pool.view()->pool, ")");
     for (const cluster::v1::Problem& problem : part.problems())
@@ -262,6 +333,7 @@ std::string StateJson(const StateSource& source, const std::vector<StateSource>&
         {"rejections_total", counters.calls.rejections_total},
         {"replays_total", counters.calls.replays_total},  // Retries of unprocessed attempts.
         {"retries_total", counters.calls.retries_total},
+        {"redirects_total", counters.calls.redirects_total},
         {"preemptions_total", counters.calls.preemptions_total},
         {"connections_rejected_total", counters.connections.rejected_total},
         {"connections_closed_for_abuse_total", counters.connections.closed_for_abuse_total}}},
@@ -271,6 +343,7 @@ std::string StateJson(const StateSource& source, const std::vector<StateSource>&
     state["pools"].push_back(
         {{"name", pool.view()->pool}, {"verdict", pool.diagnosis().verdict()}});
   state["proxy"].update(TrafficJson(recent.total, view.generic));
+  if (!view.shards.empty()) state["sharding"] = ShardingJson(view, pools);
   if (view.generic) RemoveClusterFields(state);
   return Serialize(state, /*indent=*/2);
 }

@@ -52,6 +52,7 @@ void FillState(const StateSource& source, v1::State* state);
 // `weight` is null if unknown. Rates and latencies cover TrafficHistory::kRecentPeriod, and a
 // latency is null if no call was timed. In generic mode (--generic), the fields that describe a
 // cluster or its members are omitted. The object also has the name and verdict of each of `pools`.
+// The root of a sharded cluster also has `sharding`, whose prefixes are escaped as in C.
 std::string StateJson(const StateSource& source, const std::vector<StateSource>& pools);
 
 // Returns the JSON object served at /history. It contains the traffic samples and the timeline.

@@ -1,7 +1,7 @@
 # The web console. Browsers run these files as they are, so there is no JavaScript build step.
 set(files
   backends.js charts.js controls.js dom.js format.js icon.svg index.html main.js overview.js
-  page.css panels.css time_chart.js topology.js)
+  page.css panels.css shards.js time_chart.js topology.js)
 set(source ${CMAKE_CURRENT_BINARY_DIR}/files.cc)
 add_custom_command(OUTPUT ${source}
   COMMAND ${CMAKE_COMMAND} "-DFILES=${files}" -DOUTPUT=${source} -P embed.cmake

@@ -23,6 +23,13 @@ export function formatLatency(microseconds) {
   return `${threeDigits.format(microseconds / 1e6)} s`;
 }
 
+export function formatBytes(bytes) {
+  if (bytes === null) return MISSING;
+  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
+  const exponent = Math.min(Math.floor(Math.log2(Math.max(bytes, 1)) / 10), units.length - 1);
+  return `${threeDigits.format(bytes / 1024 ** exponent)} ${units[exponent]}`;
+}
+
 // Includes the day unless it is today.
 export function formatDateTime(unixMs) {
   const isToday = new Date(unixMs).toDateString() === new Date().toDateString();

@@ -6,6 +6,7 @@ import { installControls, renderControls } from "./controls.js";
 import { badge, byId, html, render } from "./dom.js";
 import { compareNames, formatDateTime } from "./format.js";
 import { renderDiagnosis, renderSummary, renderTimeline } from "./overview.js";
+import { renderShards } from "./shards.js";
 import { renderTopology } from "./topology.js";
 
 const POLL_INTERVAL_MS = 1000;
@@ -53,6 +54,7 @@ function renderPage() {
   const cluster = `Cluster ${state.cluster_uuid || "not selected"}`;
   render(byId("identity"), state.generic ? "Generic mode" : cluster, ` · release ${state.release}`);
   renderDiagnosis(state.diagnosis);
+  renderShards(state);
   renderSummary(state);
   renderTopology(state);
   renderControls(state);

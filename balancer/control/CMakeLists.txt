@@ -10,10 +10,11 @@ synod_library(control_core
     core/replica_tracker.cc
     core/scoring.cc
     core/settings.cc
+    core/shard_tracker.cc
     core/silence_detector.cc
     core/view_builder.cc
     core/view_updater.cc
-  DEPS synod::policies synod::url)
+  DEPS synod::shard_map synod::policies synod::url)
 
 synod_library(control
   SOURCES
@@ -22,6 +23,7 @@ synod_library(control
     evidence_collector.cc
     from_proto.cc
     registry_watcher.cc
+    shard_controls.cc
     timeline.cc
     ../admin/admin_actions.cc
     ../admin/admin_server.cc

@@ -230,6 +230,11 @@ class GrpcBackendMonitor final : public BackendMonitor {
             observed.connected = true;
             observed.error.clear();
             observed.has_cluster_service = true;
+            if (message.has_shard_map()) {
+              observed.shard_map = std::make_shared<sharding::v1::ShardMap>(message.shard_map());
+            } else if (message.shard_name().empty()) {
+              observed.shard_map = nullptr;
+            }
             observed.view = FromProto(message);
             observed.view_message = std::make_shared<cluster::v1::View>(message);
             observed.view_receive_time = now;

@@ -11,14 +11,17 @@
 #include "absl/strings/str_replace.h"
 #include "absl/synchronization/mutex.h"
 #include "balancer/control/core/cluster_map.h"
+#include "balancer/control/core/shard_tracker.h"
 #include "balancer/control/core/view_builder.h"
 #include "balancer/control/core/view_updater.h"
 #include "balancer/control/evidence_collector.h"
 #include "balancer/control/registry_watcher.h"
+#include "balancer/control/shard_controls.h"
 #include "common/base/status_macros.h"
 #include "common/base/steady_wait.h"
 #include "common/base/work_pool.h"
 #include "common/diagnosis/diagnose.h"
+#include "common/diagnosis/shards.h"
 #include "common/net/socket.h"
 
 namespace synod::balancer {
@@ -36,6 +39,7 @@ class LoopControl final : public Control {
     desired_.pool = options_.pool;
     desired_.settings = options_.settings;
     desired_.seeds = options_.seeds.addresses;
+    if (!options_.shard.empty()) updater_.AdoptPermanently(options_.shard_uuid);
     Step();
     thread_ = std::thread([this] { Run(); });
   }
@@ -69,14 +73,24 @@ class LoopControl final : public Control {
     return options_.monitor.access;
   }
 
+  std::vector<std::shared_ptr<Control>> shards() const override { return shards_.List(); }
+
   cluster::v1::Diagnosis Diagnose() const override {
     absl::ReleasableMutexLock lock(&mutex_);
     diagnosis::Evidence evidence = evidence_;
+    const std::shared_ptr<const View> current = latest_view_;
     evidence.discovery_error = discovery_error_;
     const auto own_conditions = options_.own_conditions;
     lock.Release();
     if (own_conditions) evidence.other_conditions["the balancer"] = own_conditions();
-    return diagnosis::Diagnose(evidence);
+    cluster::v1::Diagnosis own = diagnosis::Diagnose(evidence);
+    if (!current->shard_map_error.empty()) diagnosis::AddUnreadableShardMap("the balancer", own);
+    if (current->shards.empty()) return own;
+    std::map<std::string, cluster::v1::Diagnosis> others;
+    for (const std::shared_ptr<Control>& shard : shards()) {
+      if (!shard->view()->is_starting) others[shard->view()->shard] = shard->Diagnose();
+    }
+    return diagnosis::DiagnoseShards(own, others, *current->shard_map, current->shard_report.get());
   }
 
   absl::Status CheckOptions(const ControlOptions& options) const override {
@@ -115,6 +129,8 @@ class LoopControl final : public Control {
   }
 
   absl::Status AdoptCluster(absl::string_view uuid_text) override {
+    if (!view()->shard.empty())
+      return absl::FailedPreconditionError("the shard map determines the cluster of a shard");
     const ClusterUuid uuid = ClusterUuid::Parse(uuid_text).value_or(ClusterUuid());
     std::set<std::string> reported_uuids;
     const uint64_t generation = ApplyChangeAndWake([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
@@ -217,6 +233,7 @@ class LoopControl final : public Control {
     discovery_error_.clear();
     lock.Release();
 
+    shards_.OnOptionsChanged();
     updater_.SetEjectionOptions(options_.ejection);
     if (options_.monitor != previous.monitor) monitors_.clear();
     if (options_.seeds.Source() != previous.seeds.Source()) registry_watcher_.reset();
@@ -297,7 +314,15 @@ class LoopControl final : public Control {
     const MonotonicTime now = clock_->Monotonic();
     DiscoverSeeds(now);
     error_log_.LogNewErrors(observed, *log_);
-    std::shared_ptr<const View> view = updater_.Update(desired, observed, now);
+    if (const ClusterUuid root = shard_tracker_.FindRoot(observed, updater_.cluster().uuid())) {
+      log_->Warn("no backend belongs to the root shard; locating the root through the shard map")
+          .With("root_uuid", root.ToString());
+      updater_.Adopt(root);
+    }
+    const std::vector<std::string> configured_seeds = desired.seeds;
+    desired.seeds = shard_tracker_.RootSeeds(observed, configured_seeds);
+    std::shared_ptr<const View> view = updater_.Update(
+        desired, observed, now, [&](View& next) { UpdateShards(observed, now, next); });
     const bool routing_changed =
         previous_view_ == nullptr || previous_view_->version != view->version;
     RecordTransitions(previous_view_.get(), *view, timeline_);
@@ -305,12 +330,25 @@ class LoopControl final : public Control {
     was_publishing_ = publish != nullptr;
     previous_view_ = view;
     // Stopping or reconnecting a monitor blocks, so it must not precede the publication.
-    SyncMonitors(AddressesToMonitor(updater_.cluster(), observed, desired.seeds));
+    shards_.StopRemoved();
+    std::set<std::string> addresses =
+        AddressesToMonitor(updater_.cluster(), observed, desired.seeds);
+    addresses.insert(configured_seeds.begin(), configured_seeds.end());
+    SyncMonitors(addresses);
     const absl::MutexLock lock(&mutex_);
     evidence_ = evidence_collector_.Update(*view, observed, now);
     latest_view_ = std::move(view);
     processed_generation_ = generation;
     step_done_.SignalAll();
+  }
+
+  void UpdateShards(const ObservedBackends& observed, MonotonicTime now, View& view) {
+    view.shards = shards_.Views();
+    shard_tracker_.Update(observed, /*can_log_in=*/!options_.monitor.access.user.empty(), now,
+                          view);
+    if (!view.shard.empty()) return;
+    shards_.Sync(view, options_);
+    view.shards = shards_.Views();
   }
 
   void SyncMonitors(const std::set<std::string>& addresses) {
@@ -352,6 +390,7 @@ class LoopControl final : public Control {
 
   // Accessed only by the loop thread.
   ViewUpdater updater_;
+  ShardTracker shard_tracker_{options_.shard};
   EvidenceCollector evidence_collector_;
   BackendErrorLog error_log_;
   std::map<std::string, std::unique_ptr<BackendMonitor>> monitors_;
@@ -377,6 +416,8 @@ class LoopControl final : public Control {
   std::shared_ptr<const View> latest_view_ ABSL_GUARDED_BY(mutex_);
   diagnosis::Evidence evidence_ ABSL_GUARDED_BY(mutex_);
 
+  // Its callback locks `mutex_`, so it must be destroyed earlier.
+  ShardControls shards_{[this] { ApplyChangeAndWake([] {}); }, log_, clock_};
   std::thread thread_;
   // Runs the DNS lookups. Declared last so that it is destroyed first.
   WorkPool resolver_{/*threads=*/1, /*max_tasks=*/1};

@@ -49,6 +49,11 @@ struct ControlOptions {
   ResolveFunction resolve = SystemResolve;
   // Returns the balancer's own conditions, for Diagnose(). Must be thread-safe. May be null.
   std::function<std::vector<cluster::v1::Condition>()> own_conditions = {};
+  // The same for the pool of a shard, whose name is the argument.
+  std::function<std::vector<cluster::v1::Condition>(const std::string&)> shard_conditions = {};
+  // Set only for the pool of a shard other than the root (see shard_controls.h).
+  std::string shard = {};
+  ClusterUuid shard_uuid = {};
 };
 
 class Control {
@@ -74,7 +79,10 @@ class Control {
   virtual BackendAccess access() const = 0;
   virtual const Timeline& timeline() const = 0;
 
-  // Returns the health of the backends as of the latest View.
+  // Returns the loops of the other shards if this pool is the root of a sharded cluster.
+  virtual std::vector<std::shared_ptr<Control>> shards() const = 0;
+
+  // Returns the health of the backends, including those of shards(), as of the latest View.
   virtual cluster::v1::Diagnosis Diagnose() const = 0;
 
   // These methods return after the change has been published. They return InvalidArgument and
@@ -97,7 +105,8 @@ class Control {
   virtual absl::Status SetDrained(absl::string_view backend, bool drained) = 0;
 
   // Switches to the cluster with this UUID and terminates all calls to the previous cluster. If no
-  // backend reports `uuid`, returns a NotFound error that lists the reported UUIDs.
+  // backend reports `uuid`, returns a NotFound error that lists the reported UUIDs. Returns
+  // FailedPrecondition for the pool of a shard.
   virtual absl::Status AdoptCluster(absl::string_view uuid) = 0;
 
   // Waits until a backend is ready. Returns false on timeout.

@@ -57,8 +57,12 @@ NodeView FromProto(const cluster::v1::View& message) {
   if (message.has_restriction()) {
     constexpr uint32_t kMaxMemberCount = 256;
     view.restriction = {message.restriction().non_voting(),
-                        std::min(message.restriction().member_count(), kMaxMemberCount)};
+                        std::min(message.restriction().member_count(), kMaxMemberCount),
+                        message.restriction().starting()};
   }
+  view.shard_name = message.shard_name();
+  if (message.has_shard_report())
+    view.shard_report = std::make_shared<sharding::v1::Report>(message.shard_report());
   return view;
 }
 

@@ -2,8 +2,11 @@
 
 #include <algorithm>
 
+#include "absl/strings/ascii.h"
+#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "balancer/control/core/settings.h"
+#include "common/etcd/shard_map.h"
 
 namespace synod::balancer {
 namespace {
@@ -103,6 +106,61 @@ void RecordSettingChanges(const View& before, const View& after, Timeline& timel
   }
 }
 
+// Records `event` for each shard of `map` that `other` lacks.
+void RecordShardsOnlyIn(const shardpb::ShardMap& map, const shardpb::ShardMap& other,
+                        absl::string_view verb, absl::string_view event, Timeline& timeline) {
+  for (const shardpb::Shard& shard : map.shards()) {
+    if (shard.name() == etcd::kRootShard || etcd::FindShard(other, shard.name()) != nullptr)
+      continue;
+    timeline.Record({.kind = "shard",
+                     .title = absl::StrCat("Shard ", shard.name(), " ", verb),
+                     .log_event = event,
+                     .log_fields = {{"shard", shard.name()}, {"cluster_uuid", shard.uuid()}}});
+  }
+}
+
+void RecordMoveChange(const shardpb::Move& before, const shardpb::Move& move, Timeline& timeline) {
+  if (move.state() == shardpb::Move::NONE ||
+      (before.id() == move.id() && before.state() == move.state() &&
+       before.failures() == move.failures())) {
+    return;
+  }
+  const std::string prefix = absl::CHexEscape(move.prefix());
+  const std::string state = absl::AsciiStrToLower(shardpb::Move::State_Name(move.state()));
+  const std::string error = move.state() == shardpb::Move::COMPLETED ? "" : move.error();
+  timeline.Record({.kind = "shard",
+                   .severity = error.empty() ? "info" : "warning",
+                   .title = absl::StrCat("Move ", state, ": ", prefix, " from ", move.source(),
+                                         " to ", move.destination()),
+                   .detail = error,
+                   .log_event = "move state",
+                   .log_fields = {{"prefix", prefix},
+                                  {"source", move.source()},
+                                  {"destination", move.destination()},
+                                  {"state", state},
+                                  {"error", error}}});
+}
+
+void RecordShardChanges(const View& before, const View& after, Timeline& timeline) {
+  if (before.shard_map_error.empty() && !after.shard_map_error.empty()) {
+    timeline.Record({.kind = "shard",
+                     .severity = "degraded",
+                     .title = "Cannot read the shard map",
+                     .detail = after.shard_map_error,
+                     .log_event = "cannot read the shard map",
+                     .log_fields = {{"error", after.shard_map_error}}});
+  }
+  if (!after.shard.empty() || before.shard_map == after.shard_map) return;
+  const shardpb::ShardMap& no_map = shardpb::ShardMap::default_instance();
+  const shardpb::ShardMap& old_map = before.shard_map ? *before.shard_map : no_map;
+  const shardpb::ShardMap& map = after.shard_map ? *after.shard_map : no_map;
+  RecordShardsOnlyIn(old_map, map, "removed", "shard removed", timeline);
+  RecordShardsOnlyIn(map, old_map, "added", "shard added", timeline);
+  // The first map may describe a move that ended long ago.
+  if (before.shard_map != nullptr || map.move().state() == shardpb::Move::RUNNING)
+    RecordMoveChange(old_map.move(), map.move(), timeline);
+}
+
 }  // namespace
 
 void Timeline::Record(Transition transition) {
@@ -153,6 +211,7 @@ void RecordTransitions(const View* old_view, const View& new_view, Timeline& tim
   }
   RecordLeaderChange(*old_view, new_view, timeline);
   RecordSettingChanges(*old_view, new_view, timeline);
+  RecordShardChanges(*old_view, new_view, timeline);
 }
 
 void RecordVerdict(const cluster::v1::Diagnosis& diagnosis, Timeline& timeline) {

@@ -27,7 +27,7 @@ namespace synod::balancer {
 
 // All string views refer to string literals.
 struct Transition {
-  absl::string_view kind;         // One of verdict, election, backend, membership or operator.
+  absl::string_view kind;         // verdict, election, backend, membership, shard or operator.
   std::string severity = "info";  // "info" or a verdict (see diagnosis.proto).
   std::string title = {};
   std::string detail = {};

@@ -3,7 +3,8 @@
 synod_library(failover
   SOURCES
     call_result.cc call_state_machine.cc message_splitter.cc resumable_stream.cc resumers.cc
-    delivered_prefix.cc session_pool.cc watch_resumer.cc
-  DEPS synod::etcd synod::grpc_text synod::http synod::policies synod::view
+    delivered_prefix.cc session_pool.cc shard_key.cc shard_route.cc watch_multiplexer.cc
+    watch_resumer.cc
+  DEPS synod::etcd synod::grpc_text synod::http synod::policies synod::shard_map synod::view
     absl::function_ref absl::strings
   PRIVATE_DEPS synod::grpc_service synod::grpc_text synod::protos PkgConfig::xxhash)

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/strings/escaping.h"
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "balancer/failover/call_result.h"
 #include "balancer/failover/resumable_stream.h"
@@ -36,6 +38,9 @@ constexpr absl::Duration kMaxWaitIfLeaderRequired = absl::Seconds(3);
 // A call has stalled only if it has taken this many times as long as usual.
 constexpr double kStallLatencyFactor = 20;
 
+// After this time, a call without a request goes to the root, whose limits on slow clients apply.
+constexpr absl::Duration kMaxKeyWait = absl::Seconds(2);
+
 // Calls that diagnose the cluster or save its data must not wait for the cluster to recover.
 bool WaitsForRecovery(const etcd::MethodInfo& info) {
   if (info.method == etcd::Method::kHealthCheck) return false;
@@ -66,16 +71,50 @@ bool IsSingleKeyRead(const etcd::MethodInfo* method, const OutgoingBody& body) {
          request.range_end().empty();
 }
 
+// Like HeaderList::Get(), but also accepts the prefix that the JSON gateway removes.
+absl::string_view FindClientMetadata(const HeaderList& headers, absl::string_view name) {
+  const absl::string_view value = headers.Get(name);
+  if (value.data() != nullptr || !etcd::IsGatewayPath(headers.Get(":path"))) return value;
+  return headers.Get(absl::StrCat("grpc-metadata-", name));
+}
+
+// Returns the first shard for a call that any shard can serve or redirect.
+absl::string_view EntryShard(const CallContext& root) {
+  if (HasQuorum(*root.view)) return etcd::kRootShard;
+  for (const auto& [name, shard] : root.shards) {
+    if (HasQuorum(*shard->view)) return name;
+  }
+  return etcd::kRootShard;
+}
+
+// Returns the number before the first slash, or 0 if there is none.
+int64_t LeadingRevision(absl::string_view text) {
+  int64_t revision = 0;
+  return absl::SimpleAtoi(text.substr(0, text.find('/')), &revision) ? revision : 0;
+}
+
 }  // namespace
 
+absl::string_view CallContext::shard_name() const {
+  return root == this ? absl::string_view(etcd::kRootShard) : view->shard;
+}
+
+CallContext* CallContext::FindShard(absl::string_view name) const {
+  if (name == etcd::kRootShard) return root;
+  const auto found = root->shards.find(name);
+  return found == root->shards.end() ? nullptr : found->second;
+}
+
 bool HasRequestId(const HeaderList& headers) {
-  return headers.Get(etcd::kRequestIdKey).data() != nullptr ||
-         (etcd::IsGatewayPath(headers.Get(":path")) &&
-          headers.Get("grpc-metadata-synod-request-id").data() != nullptr);
+  return FindClientMetadata(headers, etcd::kRequestIdKey).data() != nullptr;
 }
 
 bool RequiresLeader(const HeaderList& headers) {
   return headers.Get(etcd::kHasLeaderKey) == "true";
+}
+
+bool AdministersShards(etcd::Method method) {
+  return method >= etcd::Method::kAddShard && method <= etcd::Method::kListShards;
 }
 
 RetryRules ChooseRetryRules(const etcd::MethodInfo* method, const HeaderList& headers,
@@ -93,6 +132,14 @@ void CallStateMachine::Init(HeaderList headers, const RetryRules& rules) {
   retry_state_ = RetryState(rules, start_time_);
 }
 
+void CallStateMachine::ContinueFrom(const CallStateMachine& original) {
+  client_start_time_ = original.client_start_time_;
+  was_admitted_ = original.was_admitted_;
+  if (original.shard_route_ == nullptr) return;
+  shard_route_ = std::make_unique<ShardRoute>(*original.shard_route_);
+  shard_route_->ResetLimits();
+}
+
 // The client's timer started slightly before ours, so the last 10% of the timeout count as expired.
 bool CallStateMachine::IsPastDeadline() const {
   return Now() - start_time_ >= retry_state_.rules().timeout * 0.9;
@@ -108,18 +155,20 @@ bool CallStateMachine::is_write() const {
 
 void CallStateMachine::Start() {
   CancelTimer();
-  if (retry_state_.maybe_executed() && route_.view->cluster_uuid != context_.view->cluster_uuid) {
+  if (retry_state_.maybe_executed() && route_.view->cluster_uuid != context_->view->cluster_uuid) {
     // The new cluster knows nothing of the earlier attempts, so it would execute the call again.
     return Fail({.reason = last_failure_});
   }
+  if (shard_route_ != nullptr && !EnterShard()) return;
   StartAttempt(
-      retry_state_.Pick(context_.router, headers_.Get(":path"), Now(), hash_key(), method_id_));
+      retry_state_.Pick(context_->router, headers_.Get(":path"), Now(), hash_key(), method_id_));
 }
 
 void CallStateMachine::StartAttempt(Route route) {
   route_ = std::move(route);
   response_ = Response::kNone;
   has_connected_ = false;
+  was_sent_elsewhere_ = false;
   if (stall_ == Stall::kMovePending) stall_ = Stall::kHandled;
   if (route_.backend == nullptr) {
     if (retry_state_.CanWait(Now())) return Wait();
@@ -129,6 +178,7 @@ void CallStateMachine::StartAttempt(Route route) {
   // lets such a node reject the request.
   const std::string& uuid = route_.view->cluster_uuid;
   if (!uuid.empty()) headers_.SetOrAdd(etcd::kClusterKey, uuid);
+  if (context_->shard_map() != nullptr) AddShardHeaders();
   if (slot_) {
     // Every attempt of a Lock or Campaign call must be executed, because its node has to wait.
     if (attempt_count_ > 0 && method_->retry_policy == etcd::RetryPolicy::kWithSession)
@@ -150,7 +200,9 @@ void CallStateMachine::StartAttempt(Route route) {
 // client. Authenticate is never timed, because its duration depends on the bcrypt cost.
 void CallStateMachine::StartLatencyTimer() {
   if (!body.ended() || response_ != Response::kNone) return;
-  if (method_ != nullptr && method_->method == etcd::Method::kAuthenticate) return;
+  if (method_ != nullptr &&
+      (method_->method == etcd::Method::kAuthenticate || AdministersShards(method_->method)))
+    return;
   stats_.StartLatencyTimer(Now());
 }
 
@@ -222,7 +274,7 @@ void CallStateMachine::OnSessionSlot(std::optional<SessionPool::Slot> slot) {
   if (slot) {
     slot_.emplace(*std::move(slot));
   } else {
-    ++context_.counters.unprotected_writes_total;
+    ++context_->counters.unprotected_writes_total;
   }
   Start();
 }
@@ -251,7 +303,7 @@ void CallStateMachine::OnHeaders(HeaderList&& headers, bool end_stream) {
   if (succeeded && !end_stream &&
       (IsGrpcContentType(headers.Get("content-type")) || !headers.Get(kOriginKey).empty()))
     was_admitted_ = true;
-  if (end_stream && succeeded) context_.retry_budget.OnSuccess();
+  if (end_stream && succeeded) context_->retry_budget.OnSuccess();
   if (end_stream || !succeeded) stats_.Finish(result, Now());
   response_ = end_stream  ? Response::kComplete
               : succeeded ? Response::kStarted
@@ -263,7 +315,7 @@ void CallStateMachine::OnEnd(HeaderList&& trailers) {
   if (response_ != Response::kStartedWithError) {
     const CallResult result = ClassifyResult(trailers);
     if (InterceptFailure(trailers, result)) return;
-    if (result == CallResult::kCompleted) context_.retry_budget.OnSuccess();
+    if (result == CallResult::kCompleted) context_->retry_budget.OnSuccess();
     stats_.Finish(result, Now());
   }
   response_ = Response::kComplete;
@@ -287,7 +339,7 @@ void CallStateMachine::OnClose(const StreamEnd& end) {
 
   // A read that spans an election is slow because of the election, not because it is expensive.
   const bool may_be_cause = end.closed_by_peer && response_ == Response::kNone &&
-                            route_.view->leader_ballot_round == context_.view->leader_ballot_round;
+                            route_.view->leader_ballot_round == context_->view->leader_ballot_round;
   const FailedAttempt attempt{
       .kind =
           is_unprocessed ? FailedAttempt::Kind::kUnprocessed : FailedAttempt::Kind::kConnectionLost,
@@ -320,6 +372,11 @@ bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result)
   const absl::StatusCode code = FindStatusCode(response).value_or(absl::StatusCode::kOk);
   if (result == CallResult::kCompleted && code == absl::StatusCode::kOk) return false;
   std::optional<rpc::Outcome> outcome = FindOutcome(response);
+  const auto redirect = etcd::ParseShardRedirect(response.Get(etcd::kRedirectKey));
+  if (redirect && outcome && method_ != nullptr) {
+    FollowRedirect(*redirect, *outcome);
+    return true;
+  }
   if (slot_ && outcome && outcome->reason == rpc::Reason::kNoSession) {
     RenewSession();
     return true;
@@ -369,7 +426,7 @@ Verdict CallStateMachine::Decide(FailedAttempt attempt) {
   ResetLimitsIfStreamWasHealthy();
   attempt.request_buffered = attempt.request_buffered && owner_->CanRetry();
   const bool was_throttled = retry_state_.was_throttled();
-  const Verdict verdict = retry_state_.OnFailure(attempt, route_, context_.retry_budget, Now());
+  const Verdict verdict = retry_state_.OnFailure(attempt, route_, context_->retry_budget, Now());
   if (retry_state_.was_throttled() != was_throttled) OnLimit(Limit::kRetryBudget);
   return verdict;
 }
@@ -388,7 +445,7 @@ void CallStateMachine::Proceed(Verdict verdict, const FailedAttempt& attempt, st
          .advice = "paginate the read"});
   }
   const bool is_transparent_retry = attempt.kind == FailedAttempt::Kind::kUnprocessed;
-  ++(is_transparent_retry ? context_.counters.replays_total : context_.counters.retries_total);
+  ++(is_transparent_retry ? context_->counters.replays_total : context_->counters.retries_total);
   last_failure_ = std::move(reason);
   owner_->PrepareRetry();
   if (verdict == Verdict::kRetry) return Start();
@@ -402,17 +459,19 @@ void CallStateMachine::ResetLimitsIfStreamWasHealthy() {
   if (method_->retry_policy == etcd::RetryPolicy::kAlways) return;  // The call is finite.
   const MonotonicTime now = Now();
   const absl::Duration min_duration =
-      HasQuorum(*context_.view) ? kMinHealthyDuration : kMinHealthyDurationWithoutQuorum;
+      HasQuorum(*context_->view) ? kMinHealthyDuration : kMinHealthyDurationWithoutQuorum;
   if (now - attempt_start_time_ >= min_duration) retry_state_.ResetLimits(now);
 }
 
 bool CallStateMachine::IsQuorumMissing() const {
-  return retry_state_.rules().max_wait > absl::ZeroDuration() && !HasQuorum(*context_.view);
+  return retry_state_.rules().max_wait > absl::ZeroDuration() && !HasQuorum(*context_->view);
 }
 
 void CallStateMachine::FailAfterRetries(const std::string& reason) {
+  if (context_->view->backends.empty() && !context_->view->shard_map_error.empty())
+    return Fail({.reason = context_->view->shard_map_error});
   if (IsQuorumMissing())
-    return Fail({.reason = DescribeMissingQuorum(*context_.view), .is_missing_quorum = true});
+    return Fail({.reason = DescribeMissingQuorum(*context_->view), .is_missing_quorum = true});
   if (route_.error.empty()) return Fail({.reason = reason});
   Fail({.reason = reason.empty() ? route_.error
                                  : absl::StrCat(route_.error, "; previous attempt: ", reason)});
@@ -432,11 +491,11 @@ void CallStateMachine::Wait() {
 }
 
 void CallStateMachine::OnViewChanged() {
-  if (state_ == State::kWaiting) {
+  if (state_ == State::kWaiting || state_ == State::kAwaitingShard) {
     retry_state_.OnViewChanged();
     SetTimer(absl::ZeroDuration());
   } else if (state_ >= State::kConnecting &&
-             retry_state_.ShouldMove(route_, *context_.view, is_open())) {
+             retry_state_.ShouldMove(route_, *context_->view, is_open())) {
     SetTimer(absl::ZeroDuration());
   }
 }
@@ -451,6 +510,12 @@ void CallStateMachine::ScheduleRebalance(const std::shared_ptr<const View>& befo
 void CallStateMachine::OnTimer() {
   has_timer_ = false;
   if (state_ >= State::kConnecting) return MoveOrRebalance();
+  if (state_ == State::kAwaitingKey) return RouteByKey();
+  if (state_ == State::kAwaitingShard) {
+    if (Now() >= retry_state_.last_useful_time()) return WaitForShard();  // Fails the call.
+    retry_state_.ResetLimits(Now());
+    return Start();
+  }
   if (state_ != State::kAwaitingSession && retry_state_.CanWait(Now())) return Start();
   OnLimit(Limit::kRetryWait);
   FailAfterRetries(state_ == State::kAwaitingSession ? "timed out waiting for a session"
@@ -458,14 +523,14 @@ void CallStateMachine::OnTimer() {
 }
 
 bool CallStateMachine::DetectStall(absl::Duration silence) {
-  const View& view = *context_.view;
+  const View& view = *context_->view;
   const bool is_unary =
       (route_.load_class == MethodClass::kRead || route_.load_class == MethodClass::kWrite) &&
       method_id_ != MethodId::kOther;
   if (!is_unary || stall_ != Stall::kNone || response_ != Response::kNone) return false;
   // These waits are not the backend's fault.
   if (method_ != nullptr &&
-      (view.ConfirmedLeader() == nullptr || !HasQuorum(view) ||
+      (view.ConfirmedLeader() == nullptr || !HasQuorum(view) || MayAwaitOtherShard() ||
        method_->method == etcd::Method::kAuthenticate || method_->method == etcd::Method::kCompact))
     return false;
   BackendStats& stats = *route_.backend->stats;
@@ -495,9 +560,9 @@ void CallStateMachine::MoveOrRebalance() {
   const std::shared_ptr<const View> before = std::move(view_before_rebalance_);
   std::optional<Route> target;
   if (stall_ != Stall::kMovePending &&
-      !retry_state_.ShouldMove(route_, *context_.view, is_open())) {
+      !retry_state_.ShouldMove(route_, *context_->view, is_open())) {
     if (before == nullptr) return;
-    target = context_.router.Pick({.path = headers_.Get(":path"), .hash_key = hash_key()}, Now());
+    target = context_->router.Pick({.path = headers_.Get(":path"), .hash_key = hash_key()}, Now());
     const Backend* const backend = target->backend;
     if (backend == nullptr || backend->state != BackendState::kReady ||
         IsReady(*before, backend->address) || backend->address == route_.backend->address ||
@@ -508,7 +573,7 @@ void CallStateMachine::MoveOrRebalance() {
   if (response_ == Response::kComplete) return;
   if (!owner_->CanMove()) return SetTimer(kMoveRecheckInterval);
 
-  ++context_.counters.moves_total;
+  ++context_->counters.moves_total;
   last_failure_ =
       absl::StrCat("backend ", route_.backend->NameAndAddress(), " is no longer usable");
   ResetLimitsIfStreamWasHealthy();
@@ -532,8 +597,175 @@ void CallStateMachine::CancelTimer() {
 }
 
 absl::string_view CallStateMachine::hash_key() const {
-  const std::string& name = context_.view->hash_metadata_key;
+  const std::string& name = context_->view->hash_metadata_key;
   return name.empty() ? absl::string_view() : headers_.Get(name);
+}
+
+// --- Shards --------------------------------------------------------------------------------------
+
+void CallStateMachine::StartInShard() {
+  if (IsRoutedByName(method_->method)) {
+    const absl::string_view name = FindClientMetadata(headers_, etcd::kShardKey);
+    if (!name.empty()) return RouteByName(name);
+  }
+  if (context_->shard_map() == nullptr) {
+    // The call may last until there is a map. It follows redirects, so it must not prevent a move.
+    if (method_->kind == etcd::MethodKind::kStream && IsRoutedByKey(method_->method) &&
+        !context_->view->lacks_credentials)
+      headers_.Add(etcd::kMapVersionKey, "0");
+    return StartInSession();
+  }
+  // Only a JSON Watch gets here. The node redirects it to the shard of its first watcher.
+  if (method_->method == etcd::Method::kWatch) return RouteByName(EntryShard(*context_));
+  if (method_->method == etcd::Method::kAuthenticate) return RouteByName(EntryShard(*context_));
+  if (!IsRoutedByKey(method_->method)) return RouteByName(etcd::kRootShard);
+  if (etcd::IsGatewayPath(headers_.Get(":path"))) return RouteByName(EntryShard(*context_));
+  if (body.ended() || CanScanShardKey(body.unsent_bytes())) return RouteByKey();
+  state_ = State::kAwaitingKey;
+  SetTimer(kMaxKeyWait);
+}
+
+void CallStateMachine::RouteByName(absl::string_view name) {
+  if (context_->FindShard(name) == nullptr) {
+    // synodctl recognizes such a balancer by the code, even before the first shard is announced.
+    if (context_->view->lacks_credentials) {
+      return Fail({absl::StatusCode::kFailedPrecondition,
+                   "no valid credentials to read the shard map", "see --backend-user"});
+    }
+    std::string reason = absl::StrCat("unknown shard \"", absl::CHexEscape(name),
+                                      "\"; valid shards: ", etcd::kRootShard);
+    for (const auto& [known, context] : context_->shards) absl::StrAppend(&reason, ", ", known);
+    return Fail({absl::StatusCode::kNotFound, std::move(reason), "see `synodctl shard list`"});
+  }
+  shard_route_ = std::make_unique<ShardRoute>(name);
+  needs_slot_ = true;
+  Start();
+}
+
+void CallStateMachine::RouteByKey() {
+  state_ = State::kIdle;
+  std::optional<ShardKey> key = ScanShardKey(method_->method, body.unsent_bytes());
+  if (!key) return RouteByName(EntryShard(*context_));
+  // Only the previous owner can have the result of a request whose ID is older than the move.
+  if (is_write()) key->revision = LeadingRevision(headers_.Get(etcd::kRequestIdKey));
+  shard_route_ = std::make_unique<ShardRoute>(std::move(key));
+  needs_slot_ = true;
+  Start();
+}
+
+bool CallStateMachine::EnterShard() {
+  if (IsBoundToShard()) return true;
+  const absl::string_view name =
+      shard_route_->Target(context_->shard_map(), context_->shard_name());
+  CallContext* target = context_->FindShard(name);
+  // The shard is new or has been removed. In either case, the root knows where the call belongs.
+  if (target == nullptr && !IsRoutedByName(method_->method)) target = context_->root;
+  if (target == nullptr || target->view->is_starting) {
+    last_failure_ = absl::StrCat("not connected to shard ", name);
+    WaitForShard();
+    return false;
+  }
+  if (target != context_) {
+    DropSessionSlot();
+    OnLeaveContext(*target);
+    context_ = target;
+    route_ = Route();
+    route_.view = context_->view;
+    retry_state_.ResetLimits(Now());
+    shard_route_->OnShardChanged();
+    owner_->OnShardChanged();
+  }
+  if (attempt_count_ == 0 && !HasRoomToWait() && IsQuorumMissing()) {
+    FailForLackOfRoom();
+    return false;
+  }
+  if (!std::exchange(needs_slot_, false)) return true;
+  StartInSession();
+  return false;
+}
+
+// Repeating a Lock or Campaign call is harmless, because its key moves with the range. A rejection
+// is not stored under a request ID, but the new owner rejects the IDs that predate the move.
+bool CallStateMachine::IsBoundToShard() const {
+  return retry_state_.maybe_executed() && is_write() &&
+         method_->retry_policy != etcd::RetryPolicy::kWithSession &&
+         (slot_ || !was_sent_elsewhere_);
+}
+
+void CallStateMachine::DropSessionSlot() {
+  if (!slot_) return;
+  slot_.reset();
+  needs_slot_ = true;
+  headers_.RemoveIf([](absl::string_view name) { return name == etcd::kSessionKey; });
+}
+
+void CallStateMachine::AddShardHeaders() {
+  headers_.SetOrAdd(etcd::kMapVersionKey, absl::AlphaNum(context_->shard_map()->version()).Piece());
+  const int64_t revision = shard_route_ == nullptr ? 0 : shard_route_->resume_revision();
+  if (revision > 0 && revision > LeadingRevision(headers_.Get(etcd::kResumeRevisionKey)))
+    headers_.SetOrAdd(etcd::kResumeRevisionKey, absl::StrCat(revision), /*never_index=*/true);
+}
+
+void CallStateMachine::FollowRedirect(const etcd::ShardRedirect& redirect,
+                                      const rpc::Outcome& outcome) {
+  ++context_->counters.redirects_total;
+  const bool has_begun = std::exchange(response_, Response::kRedirected) != Response::kNone;
+  Cancel(CallResult::kCancelled, NGHTTP2_NO_ERROR);
+  if (shard_route_ == nullptr) shard_route_ = std::make_unique<ShardRoute>();
+  const bool is_stream = method_->kind == etcd::MethodKind::kStream;
+  if (is_stream && Now() - attempt_start_time_ >= ShardRoute::kMinWaitLimit)
+    shard_route_->ResetLimits();
+  shard_route_->OnRedirect(redirect);
+  was_sent_elsewhere_ = !redirect.shard.empty();
+  if (outcome.execution == rpc::Execution::kUnknown || (is_stream && has_begun)) {
+    retry_state_.OnMoved(route_, /*is_sent=*/true);
+  } else if (slot_ && outcome.is_stored && !is_stream) {
+    retry_state_.OnAllAttemptsRejected();
+    DropSessionSlot();
+  }
+
+  last_failure_ = was_sent_elsewhere_ ? absl::StrCat("the key belongs to shard ", redirect.shard)
+                                      : "the key's range is frozen while it moves to another shard";
+  const bool is_repeatable =
+      !is_write() || is_stream || retry_state_.rules().idempotent || !retry_state_.maybe_executed();
+  if (!is_repeatable || !owner_->CanRetry()) return Fail({.reason = last_failure_});
+  const CallContext* const target =
+      context_->FindShard(shard_route_->Target(context_->shard_map(), context_->shard_name()));
+  const std::string& map_error = context_->root->view->shard_map_error;
+  if (!map_error.empty() && (target == nullptr || context_->shard_map() == nullptr))
+    return Fail({.reason = absl::StrCat(last_failure_, ", but ", map_error)});
+
+  owner_->PrepareRetry();
+  if (target == nullptr || target == context_ || IsBoundToShard() || shard_route_->is_looping())
+    return WaitForShard();
+  Start();
+}
+
+void CallStateMachine::WaitForShard() {
+  // Without the root, a range stays frozen.
+  if (!HasRoomToWait() && !HasQuorum(*context_->root->view)) return FailForLackOfRoom();
+  const absl::Duration remaining = retry_state_.last_useful_time() - Now();
+  const auto delay = shard_route_->NextWait(Now(), retry_state_.rules().max_wait);
+  if (!delay || remaining <= absl::ZeroDuration()) {
+    OnLimit(Limit::kRetryWait);
+    return Fail({.reason = last_failure_});
+  }
+  state_ = State::kAwaitingShard;
+  SetTimer(std::min(*delay, remaining));
+}
+
+void CallStateMachine::FailForLackOfRoom() {
+  OnLimit(Limit::kShardBacklog);
+  Fail({.reason = "too many calls are waiting for a shard that has no quorum"});
+}
+
+bool CallStateMachine::MayAwaitOtherShard() const {
+  if (AdministersShards(method_->method)) return true;
+  if (context_ != context_->root) return context_->root->view->ConfirmedLeader() == nullptr;
+  if (is_write() && IsRoutedByKey(method_->method)) return false;
+  return std::ranges::any_of(context_->shards, [](const auto& entry) {
+    return entry.second->view->ConfirmedLeader() == nullptr;
+  });
 }
 
 }  // namespace synod::balancer

@@ -10,6 +10,10 @@
 // write's result or with UNAVAILABLE. Any other error would tell the client that nothing happened,
 // and the client would repeat the write. For example, etcd's clients do so if a token has expired.
 //
+// In a sharded cluster, a call also moves between the pools of the shards (shard_route.h). A write
+// that may have been executed keeps its shard and its sequence number until that shard's log has
+// returned a result or a rejection.
+//
 // Deterministic and not thread-safe. A subclass provides the clock, the timer and the streams, so
 // the proxy (proxy/backend_call.h) and the simulator both run this code.
 #ifndef SYNOD_BALANCER_FAILOVER_CALL_STATE_MACHINE_H_
@@ -17,6 +21,8 @@
 
 #include <atomic>
 #include <cstdint>
+#include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -25,6 +31,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "balancer/failover/session_pool.h"
+#include "balancer/failover/shard_route.h"
 #include "balancer/policies/retry.h"
 #include "balancer/policies/router.h"
 #include "balancer/view/backend_stats.h"
@@ -47,6 +54,7 @@ struct CallCounters {
   Number preemptions_total{0};         // Calls preempted to free a stream for another client.
   Number moves_total{0};               // Attempts abandoned in favor of another backend.
   Number unprotected_writes_total{0};  // Writes sent without a session, which are not retried.
+  Number redirects_total{0};           // Attempts that reached the wrong shard or a frozen range.
 };
 
 // The state that the calls of one thread to one pool share.
@@ -56,16 +64,27 @@ struct CallContext {
               CallCounters<std::atomic<uint64_t>>* call_counters)
       : view(initial_view), router(view, seed), retry_budget(budget), counters(*call_counters) {}
 
+  // Returns null if the cluster is not known to have shards.
+  const shardpb::ShardMap* shard_map() const { return root->view->shard_map.get(); }
+  absl::string_view shard_name() const;
+  // Returns the context of any shard of the same cluster, including the root, or null.
+  CallContext* FindShard(absl::string_view name) const;
+
   std::shared_ptr<const View> view;
   Router router;
   RetryBudget retry_budget;
   CallCounters<std::atomic<uint64_t>>& counters;
+  CallContext* root = this;
+  std::map<std::string, CallContext*, std::less<>> shards;  // Set in the root, which is omitted.
 };
 
 // Returns true if the client has assigned its own ID to a write.
 bool HasRequestId(const HeaderList& headers);
 // Returns true if the client wants the call to fail while the cluster has no leader.
 bool RequiresLeader(const HeaderList& headers);
+
+// Returns true for the calls that administer shards. Their latency says nothing about a backend.
+bool AdministersShards(etcd::Method method);
 
 // Returns the rules for a client's call. `method` is null if the method is unknown.
 RetryRules ChooseRetryRules(const etcd::MethodInfo* method, const HeaderList& headers,
@@ -105,6 +124,8 @@ class CallStateMachine : protected Http2Stream {
     // RequestSessionSlot() with OnSessionSlot(), and may do so before returning.
     virtual void RequestSessionSlot() {}
     virtual void OnSessionExpired() {}
+    // Called between attempts, after context() has become that of another shard.
+    virtual void OnShardChanged() {}
 
     // These methods deliver the response of the current attempt. The owner may call Cancel() and
     // Start() from them.
@@ -120,7 +141,7 @@ class CallStateMachine : protected Http2Stream {
   // `method` is null if the method is unknown. All arguments must outlive the call.
   CallStateMachine(CallContext* context, const etcd::MethodInfo* method, Owner* owner,
                    MonotonicTime now)
-      : owner_(owner), context_(*context), method_(method), start_time_(now) {}
+      : owner_(owner), context_(context), method_(method), start_time_(now) {}
 
   void set_owner(Owner* owner) { owner_ = owner; }
 
@@ -137,6 +158,13 @@ class CallStateMachine : protected Http2Stream {
   void StartInSession();
   // Ends that wait. Without a slot, the write is not retried once it may have been executed.
   void OnSessionSlot(std::optional<SessionPool::Slot> slot);
+  // Like StartInSession(), but first chooses the shard, which may have to wait for the start of
+  // request_body(). Preconditions: the method is known, and the call is in the root's context.
+  void StartInShard();
+  // Keeps a call whose response has begun in its shard until that shard redirects it.
+  void StayInShard() {
+    if (shard_route_ != nullptr) shard_route_->Stay();
+  }
   // Frees the slot. No attempt may follow.
   void ReleaseSessionSlot() { slot_.reset(); }
   // Ends the current attempt or wait without notifying the owner. `reset_code` is sent to the
@@ -162,11 +190,13 @@ class CallStateMachine : protected Http2Stream {
   void EnableRebalancing() { is_rebalanced_ = true; }
 
   // Makes this call, which cleans up after `original`, outlive its token as `original` does.
-  void ContinueFrom(const CallStateMachine& original) {
-    client_start_time_ = original.client_start_time_;
-    was_admitted_ = original.was_admitted_;
-  }
+  // It is routed to the same shard.
+  void ContinueFrom(const CallStateMachine& original);
 
+  // Makes even the first attempt outlive the client's token, as if a node had admitted the call.
+  void MarkAsContinuation() { was_admitted_ = true; }
+
+  CallContext& context() const { return *context_; }
   RetryState& retry_state() { return retry_state_; }
   const RetryState& retry_state() const { return retry_state_; }
   const Route& route() const { return route_; }  // Route of the latest attempt.
@@ -181,7 +211,15 @@ class CallStateMachine : protected Http2Stream {
   bool IsPastDeadline() const;
 
  protected:
-  enum class State : uint8_t { kIdle, kAwaitingSession, kWaiting, kConnecting, kOpen };
+  enum class State : uint8_t {
+    kIdle,
+    kAwaitingKey,
+    kAwaitingShard,
+    kAwaitingSession,
+    kWaiting,
+    kConnecting,
+    kOpen
+  };
 
   virtual MonotonicTime Now() const = 0;
   // Calls OnTimer() after `delay`, unless StopTimer() is called first. At most one timer runs.
@@ -198,7 +236,16 @@ class CallStateMachine : protected Http2Stream {
   virtual void ReleaseStream(State state, uint32_t reset_code) = 0;
 
   virtual void OnLimit(Limit) {}
+  // Called before context() changes to `next`.
+  virtual void OnLeaveContext(CallContext& /*next*/) {}
+  // Returns false if waiting for an unavailable shard would take resources from the other shards.
+  virtual bool HasRoomToWait() const { return true; }
 
+  // Must be called after request_body() has grown or ended. May call OnBackendDone().
+  void ContinueKeyScan() {
+    if (state_ == State::kAwaitingKey && (body.ended() || CanScanShardKey(body.unsent_bytes())))
+      RouteByKey();
+  }
   void OnTimer();
   void OnConnected();
   // `unreachable` is false if the backend is only at capacity.
@@ -222,13 +269,14 @@ class CallStateMachine : protected Http2Stream {
   bool is_lease_renewal() const {
     return method_ != nullptr && method_->method == etcd::Method::kLeaseKeepAlive;
   }
+  bool was_redirected() const { return response_ == Response::kRedirected; }
   // Ends the call without another attempt.
   void Fail(const CallFailure& failure);
 
   Owner* owner_;
 
  private:
-  enum class Response : uint8_t { kNone, kStarted, kStartedWithError, kComplete };
+  enum class Response : uint8_t { kNone, kStarted, kStartedWithError, kRedirected, kComplete };
 
   enum class Stall : uint8_t { kNone, kMovePending, kHandled };
 
@@ -251,7 +299,21 @@ class CallStateMachine : protected Http2Stream {
   void FailAfterRetries(const std::string& reason);
   absl::string_view hash_key() const;
 
-  CallContext& context_;
+  void RouteByName(absl::string_view name);
+  void RouteByKey();
+  // Moves the call to the shard of its next attempt. Returns false if the caller must not start the
+  // attempt, because the call is waiting, has failed, or has been started in a new session slot.
+  bool EnterShard();
+  bool IsBoundToShard() const;
+  void DropSessionSlot();
+  void AddShardHeaders();
+  void FollowRedirect(const etcd::ShardRedirect& redirect, const rpc::Outcome& outcome);
+  void WaitForShard();
+  void FailForLackOfRoom();
+  // Returns true if the backend may be waiting for another shard that has no leader.
+  bool MayAwaitOtherShard() const;
+
+  CallContext* context_;
   const etcd::MethodInfo* const method_;
   const MonotonicTime start_time_;
   MonotonicTime client_start_time_ = start_time_;  // When the client presented its token.
@@ -260,6 +322,8 @@ class CallStateMachine : protected Http2Stream {
   HeaderList headers_;
   RetryState retry_state_;
   std::optional<SessionPool::Slot> slot_;
+  std::unique_ptr<ShardRoute> shard_route_;  // Null until the call needs one.
+  bool needs_slot_ = false;                  // The call must request a slot in its next shard.
   uint64_t attempt_count_ = 0;
   std::string last_failure_;
   State state_ = State::kIdle;
@@ -274,6 +338,7 @@ class CallStateMachine : protected Http2Stream {
   ActiveCall stats_;
   bool has_connected_ = false;
   bool has_advanced_ = false;
+  bool was_sent_elsewhere_ = false;  // The attempt ended with a redirect that names a shard.
   MonotonicTime attempt_start_time_;
   Response response_ = Response::kNone;
 };

@@ -13,6 +13,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <utility>
 
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
@@ -31,6 +32,7 @@ class ResumableStream {
 
   // Precondition: Supports(method).
   explicit ResumableStream(etcd::Method method);
+  explicit ResumableStream(std::unique_ptr<Resumer> resumer) : resumer_(std::move(resumer)) {}
 
   // Prepares a stream to a node, including the first one. Updates the request `headers` and returns
   // the first bytes of the request. Any held part of the previous node's response is discarded.
@@ -54,6 +56,8 @@ class ResumableStream {
   // then prepares a stream for that response alone, and must be called again once it is complete.
   bool can_replay() const { return !responses_.is_at_boundary() && resumer_->can_replay(); }
   bool is_replaying() const { return is_replaying_; }
+  // Returns true if OnResponseBytes() has failed, but a WatchMultiplexer can adopt the stream.
+  bool needs_multiplexer() const { return resumer_->is_redirected() && can_resume(); }
   size_t state_bytes() const { return resumer_->state_bytes() + requests_.held_bytes(); }
   size_t held_response_bytes() const { return responses_.held_bytes(); }
 
@@ -63,7 +67,7 @@ class ResumableStream {
   MessageAction OnRequest(absl::string_view message, bool is_complete);
   MessageAction OnResponse(absl::string_view message, bool is_complete);
 
-  const std::unique_ptr<Resumer> resumer_;
+  std::unique_ptr<Resumer> resumer_;
   MessageSplitter requests_;
   MessageSplitter responses_;
   bool is_replaying_ = false;

@@ -47,6 +47,8 @@ class Resumer {
   // Returns the reason why the new node rejected the resumed stream, or an empty string if it did
   // not.
   const std::string& error() const { return error_; }
+  // Returns true if error() is due to a watcher that belongs to another shard.
+  bool is_redirected() const { return is_redirected_; }
 
  protected:
   // Approximate memory use of a recorded request, in addition to its encoding.
@@ -56,6 +58,7 @@ class Resumer {
   virtual void Clear() = 0;
 
   std::string error_;
+  bool is_redirected_ = false;
 
  private:
   bool is_tracking_ = true;

@@ -12,33 +12,14 @@
 
 #include "absl/strings/str_cat.h"
 #include "balancer/failover/resumers.h"
+#include "balancer/failover/watch_envelope.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/response_origin.h"
+#include "common/etcd/watch_redirect.h"
 #include "etcd/watch.pb.h"
-#include "google/protobuf/io/coded_stream.h"
-#include "google/protobuf/wire_format_lite.h"
 
 namespace synod::balancer {
 namespace {
-
-constexpr int64_t kAllWatchers = -1;  // The watch ID of a progress notification for the stream.
-
-// Parses the fields of a WatchResponse that precede its events. Sets `has_events` accordingly.
-// Returns false if the message is malformed.
-bool ParseEnvelope(absl::string_view message, etcdserverpb::WatchResponse& envelope,
-                   bool& has_events) {
-  using google::protobuf::internal::WireFormatLite;
-  google::protobuf::io::CodedInputStream input(reinterpret_cast<const uint8_t*>(message.data()),
-                                               static_cast<int>(message.size()));
-  while (true) {
-    const int envelope_bytes = input.CurrentPosition();
-    const uint32_t tag = input.ReadTag();
-    has_events =
-        WireFormatLite::GetTagFieldNumber(tag) == etcdserverpb::WatchResponse::kEventsFieldNumber;
-    if (tag == 0 || has_events) return envelope.ParseFromArray(message.data(), envelope_bytes);
-    if (!WireFormatLite::SkipField(&input, tag)) return false;
-  }
-}
 
 class WatchResumer final : public Resumer {
  public:
@@ -59,11 +40,13 @@ class WatchResumer final : public Resumer {
   }
 
   MessageAction OnResponse(absl::string_view message, bool is_complete) override {
+    if (is_redirected_) return MessageAction::kDrop;
     bool has_events = false;
     if (!ParseEnvelope(message, response_, has_events)) {
       StopTracking();
       return MessageAction::kForward;
     }
+    if (response_.canceled() && RecordRedirect()) return MessageAction::kDrop;
     if (response_.created() && unconfirmed_restores_ > 0) {
       --unconfirmed_restores_;
       if (response_.canceled())
@@ -81,6 +64,7 @@ class WatchResumer final : public Resumer {
     unconfirmed_restores_ = watchers_.size();
     headers.RemoveIf([](absl::string_view name) { return name == kOriginKey; });
     headers.SetOrAdd(etcd::kResumeWatchKey, absl::StrCat(watchers_.size(), "/", next_watch_id_));
+    headers.SetOrAdd(etcd::kWatchRedirectsKey, etcd::kForwardedWatch);
     if (max_revision_ != 0)
       headers.SetOrAdd(etcd::kMinRevisionKey, absl::StrCat(max_revision_), /*never_index=*/true);
     std::string frames;
@@ -121,11 +105,6 @@ class WatchResumer final : public Resumer {
     std::string create_message;
     int64_t next_revision = 0;  // The client has received all matching events below this revision.
   };
-  struct PartialResponse {
-    int64_t watch_id = 0;
-    int64_t start_revision = 0;
-    etcd::ResponseOrigin origin;
-  };
 
   void AppendRestore(int64_t id, int64_t start_revision, std::string& frames) const {
     // When two protobuf encodings are concatenated, the fields of the second take precedence.
@@ -135,17 +114,25 @@ class WatchResumer final : public Resumer {
     AppendFrame(watchers_.at(id).create_message + position.SerializeAsString(), frames);
   }
 
+  // Returns false if the response is not a redirect.
+  bool RecordRedirect() {
+    const auto redirect = etcd::ParseWatchRedirect(response_.cancel_reason());
+    if (!redirect) return false;
+    if (const auto found = watchers_.find(response_.watch_id()); found != watchers_.end())
+      found->second.next_revision = std::max(found->second.next_revision, redirect->revision);
+    error_ = "the keys of a watcher are in another shard";
+    is_redirected_ = true;
+    return true;
+  }
+
   void RecordPartialResponse(bool has_events) {
     const auto found = watchers_.find(response_.watch_id());
     if (!has_events || found == watchers_.end()) return partial_.reset();
-    const etcdserverpb::ResponseHeader& header = response_.header();
-    partial_ = PartialResponse{found->first,
-                               found->second.next_revision,
-                               {header.revision(), header.member_id(), header.raft_term()}};
+    partial_.emplace(response_, found->second.next_revision);
   }
 
   void RecordResponse() {
-    const int64_t revision = std::clamp<int64_t>(response_.header().revision(), 0, INT64_MAX - 1);
+    const int64_t revision = HeaderRevision(response_);
     max_revision_ = std::max(max_revision_, revision);
     const auto advance = [revision](Watcher& watcher) {
       watcher.next_revision = std::max(watcher.next_revision, revision + 1);
@@ -206,8 +193,9 @@ class WatchResumer final : public Resumer {
   int64_t max_revision_ = 0;      // The highest revision in any response.
   // The number of recreated watchers that the node has not confirmed yet.
   size_t unconfirmed_restores_ = 0;
-  std::optional<PartialResponse> partial_;  // The latest response that may be partly forwarded.
-  etcdserverpb::WatchResponse response_;    // The current response, without its events.
+  // The latest response that may be partly forwarded.
+  std::optional<PartialWatchResponse> partial_;
+  etcdserverpb::WatchResponse response_;  // The current response, without its events.
 };
 
 }  // namespace

@@ -152,6 +152,10 @@ class RetryState {
   // sent again in a new session. That is safe only if no earlier attempt may have been executed.
   bool OnSessionExpired();
 
+  // Records that the write's session has stored a rejection, so no attempt was or will be executed.
+  void OnAllAttemptsRejected() { maybe_executed_ = false; }
+
+  MonotonicTime last_useful_time() const { return last_useful_time_; }
   const RetryRules& rules() const { return rules_; }
   void set_idempotent(bool idempotent) { rules_.idempotent = idempotent; }
 

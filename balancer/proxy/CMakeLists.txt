@@ -15,6 +15,7 @@ synod_library(proxy
     resumable_call.cc
     session_broker.cc
     stream_shares.cc
+    watch_call.cc
     worker.cc
   DEPS
     synod::base synod::etcd synod::failover synod::view synod::policies synod::http synod::grpc_text

@@ -8,19 +8,36 @@ BackendCall::BackendCall(PoolContext* pool, const ServerConnection* client,
                          const etcd::MethodInfo* method, Owner* owner, MonotonicTime start_time)
     : CallStateMachine(pool, method, owner, start_time),
       Waiter(client),
-      pool_(*pool),
       worker_(pool->worker),
       client_(client),
       index_(pool->backend_calls.size()) {
-  pool_.backend_calls.push_back(this);
+  pool->backend_calls.push_back(this);
 }
 
 BackendCall::~BackendCall() {
   Cancel(CallResult::kCancelled);
-  std::vector<BackendCall*>& calls = pool_.backend_calls;
+  LeavePool();
+}
+
+void BackendCall::LeavePool() {
+  std::vector<BackendCall*>& calls = pool().backend_calls;
   calls[index_] = calls.back();
   calls[index_]->index_ = index_;
   calls.pop_back();
+}
+
+void BackendCall::OnLeaveContext(CallContext& next) {
+  LeavePool();
+  std::vector<BackendCall*>& calls = static_cast<PoolContext&>(next).backend_calls;
+  index_ = calls.size();
+  calls.push_back(this);
+}
+
+bool BackendCall::HasRoomToWait() const {
+  const ProxyOptions& options = worker_.options;
+  return client_ == nullptr ||
+         (client_->free_memory_bytes() > options.buffer_memory_bytes / 2 &&
+          client_->exchange_count() <= options.max_streams_per_client_connection / 2);
 }
 
 void BackendCall::StartTimer(absl::Duration delay) {
@@ -53,7 +70,7 @@ void BackendCall::CheckStall() {
 
 void BackendCall::OnLimit(Limit limit) {
   Logger::LimitReached(worker_.options.log, limit)
-      .With("pool", pool_.view->pool)
+      .With("pool", pool().view->pool)
       .With("backend", route().backend == nullptr ? kNoBackendLabel : route().backend->name)
       .With("client", client_ == nullptr ? std::string("balancer") : client_->host());
 }
@@ -61,9 +78,11 @@ void BackendCall::OnLimit(Limit limit) {
 void BackendCall::ReleaseStream(State state, uint32_t reset_code) {
   Unregister();  // See stream_shares.h.
   if (state == State::kConnecting) {
-    pool_.connections.CancelRequest(route().backend->address, traffic_class(), this);
+    pool().connections.CancelRequest(route().backend->address, traffic_class(), this);
   } else if (state == State::kOpen) {
-    connection_->session().Reset(this, reset_code);
+    // A redirected stream ends by itself, and frequent resets would retire the connection.
+    if (!was_redirected() || request_sent_time_ == MonotonicTime::InfiniteFuture())
+      connection_->session().Reset(this, reset_code);
     connection_->session().Detach(this);
   }
 }
@@ -71,6 +90,7 @@ void BackendCall::ReleaseStream(State state, uint32_t reset_code) {
 void BackendCall::OnRequestBodyChanged() {
   StartLatencyTimer();
   if (is_open()) connection_->session().Resume(this);
+  ContinueKeyScan();
 }
 
 void BackendCall::Preempt() {

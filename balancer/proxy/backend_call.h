@@ -21,7 +21,10 @@ class BackendCall final : public CallStateMachine, private ConnectionPool::Waite
               Owner* owner, MonotonicTime start_time);
   ~BackendCall() override;
 
-  // Must be called after request_body() has grown or ended.
+  // Returns the pool of the call's current shard.
+  PoolContext& pool() const { return static_cast<PoolContext&>(context()); }
+
+  // Must be called after request_body() has grown or ended. May start the call, or fail it.
   void OnRequestBodyChanged();
 
   // Lets the backend send more of the response. `unread_bytes` is the amount that the client has
@@ -56,10 +59,12 @@ class BackendCall final : public CallStateMachine, private ConnectionPool::Waite
   void StartTimer(absl::Duration delay) override;
   void StopTimer() override { worker_.loop.CancelTimer(timer_); }
   void Connect() override {
-    pool_.connections.RequestStream(*route().backend, traffic_class(), this);
+    pool().connections.RequestStream(*route().backend, traffic_class(), this);
   }
   bool SendRequest() override { return connection_->Submit(request_headers(), this); }
   void ReleaseStream(State state, uint32_t reset_code) override;
+  void OnLeaveContext(CallContext& next) override;
+  bool HasRoomToWait() const override;
   void OnData(absl::string_view bytes) override;
   void OnHeadersTooLarge() override;
   void OnSendComplete() override { request_sent_time_ = Now(); }
@@ -77,9 +82,9 @@ class BackendCall final : public CallStateMachine, private ConnectionPool::Waite
   ClientConnection* backend_connection() const override { return connection_; }
   void Preempt() override;
 
+  void LeavePool();
   ConnectionPool::TrafficClass traffic_class() const;
 
-  PoolContext& pool_;
   Worker& worker_;
   const ServerConnection* const client_;
   size_t index_;  // Position in PoolContext::backend_calls.

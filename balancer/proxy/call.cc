@@ -92,6 +92,10 @@ void Call::OnHeaders(HeaderList&& headers, bool end_stream) {
     return Fail({absl::StatusCode::kUnimplemented, "OpenSession is not forwarded",
                  "use synod-request-id to deduplicate writes"});
   }
+  if (IsMethod(method_, etcd::Method::kShardPeerCall)) {
+    return Fail({absl::StatusCode::kUnimplemented, "calls between shards are not forwarded",
+                 "use the client URLs of the shard's members"});
+  }
   client_state_.PrepareRequest(pool_, method_, is_grpc_, headers);
   if (route_timeout_ != absl::InfiniteDuration()) ApplyRouteTimeout(headers);
   RetryRules rules = ChooseRetryRules(
@@ -227,8 +231,9 @@ void Call::UpdateRequestWindow() {
   ReleaseRequestWindow(queued);
 }
 
-void Call::UpdateResponseWindow() {
-  if (response_window_ == nullptr && backend_->received_bytes() < kMinWindowBytes) return;
+size_t Call::UpdateResponseWindow() {
+  if (response_window_ == nullptr && backend_->received_bytes() < kMinWindowBytes)
+    return backend_->unreleased_bytes();
   // The response to a write is held until it is complete, so it must not occupy the window.
   const size_t queued = !response_started() && backend_->is_write()
                             ? 0
@@ -242,18 +247,19 @@ void Call::UpdateResponseWindow() {
       worker_.loop.now(),
       [&](size_t bytes) { return std::max(queued, backend_->SetResponseWindow(bytes)); });
   backend_->ReleaseResponseWindow(queued);
+  return backend_->unreleased_bytes();
 }
 
 bool Call::UpdateBuffers() {
   UpdateRequestWindow();
-  UpdateResponseWindow();
+  const size_t unreleased_response_bytes = UpdateResponseWindow();
 
   // Data that no longer occupies a window is being kept for a retry.
   const OutgoingBody& request = backend_->request_body();
   const size_t extra_bytes = extra_buffered_bytes();
   const size_t total_bytes = request.buffered_bytes() + body.unsent_size() + extra_bytes;
   const size_t uncharged_bytes =
-      unreleased_request_bytes_ + backend_->unreleased_bytes() +
+      unreleased_request_bytes_ + unreleased_response_bytes +
       (method_ != nullptr ? kUnchargedRetryBytes : kUnchargedGenericRetryBytes);
   const bool can_keep = retry_memory_.Resize(total_bytes - std::min(total_bytes, uncharged_bytes));
   const size_t allocated_bytes = request.allocated_bytes() + body.allocated_bytes() + extra_bytes -
@@ -297,6 +303,9 @@ void Call::Fail(CallFailure failure) {
       failure.code != absl::StatusCode::kUnavailable) {
     failure = {.reason = std::move(failure.reason)};
   }
+  if (pool_.shard_map() != nullptr && failure.code == absl::StatusCode::kUnavailable &&
+      !is_draining_ && uses_one_shard())
+    failure.reason = absl::StrCat("shard ", backend_->pool().shard_name(), ": ", failure.reason);
   RecordCompletion(failure.code);
   HeaderList headers;
   if (!response_started()) {
@@ -358,9 +367,9 @@ void Call::OnDrain() {
     // The reset code lets a Lock or Campaign call keep its place until the client has reconnected.
     Fail({.reason = "shutting down", .advice = "reconnect", .reset_code = NGHTTP2_NO_ERROR});
   } else if (backend_->retry_state().rules().max_wait > absl::ZeroDuration() &&
-             !response_started() && !HasQuorum(*pool_.view)) {
+             !response_started() && !HasQuorum(*backend_->pool().view)) {
     // Waiting for a quorum would delay the shutdown for the whole drain timeout.
-    Fail({.reason = DescribeMissingQuorum(*pool_.view), .is_missing_quorum = true});
+    Fail({.reason = DescribeMissingQuorum(*backend_->pool().view), .is_missing_quorum = true});
   }
 }
 
@@ -426,7 +435,7 @@ bool Call::IsTimed(absl::StatusCode code) const {
   if (!request_ended() || code == absl::StatusCode::kCancelled) return false;
   if (method_ != nullptr)
     return method_->kind != etcd::MethodKind::kStream &&
-           method_->method != etcd::Method::kWatchView;
+           method_->method != etcd::Method::kWatchView && !AdministersShards(method_->method);
   // The type of the method is unknown. A unary call returns either one message or an error.
   return pool_.view->generic &&
          response_messages_.count() == (code == absl::StatusCode::kOk ? 1 : 0);

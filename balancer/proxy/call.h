@@ -5,6 +5,7 @@
 //   ForwardedCall   Forwards bytes, and can be retried unless the client would notice.
 //   RepeatableCall  A ForwardedCall under the retry or hedging policy of its route.
 //   ResumableCall   Forwards messages, and can continue on another node at any time.
+//   WatchCall       A ResumableCall that can use several shards at once.
 //
 // Not thread-safe. Each call belongs to one worker.
 #ifndef SYNOD_BALANCER_PROXY_CALL_H_
@@ -56,6 +57,11 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   virtual size_t extra_buffered_bytes() const { return 0; }
   // Called when the response is complete, whether it came from a backend or from the balancer.
   virtual void OnFinished() {}
+  // Returns false if the shard of `backend_` has nothing to do with the call's failures.
+  virtual bool uses_one_shard() const { return true; }
+  // Lets the backend send more. Returns the response bytes that occupy its flow-control window.
+  virtual size_t UpdateResponseWindow();
+  void FreeResponseWindow() { response_window_.reset(); }
 
   void OnBackendDone(const CallFailure* failure) final;
 
@@ -89,7 +95,7 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   bool is_draining() const { return is_draining_; }  // The balancer is shutting down.
   bool is_client_connected() const { return !client_session_->closed(); }
 
-  PoolContext& pool_;
+  PoolContext& pool_;  // In a sharded cluster, the root. See also BackendCall::pool().
   Worker& worker_;
   ClientState& client_state_;
   const etcd::MethodInfo* const method_;
@@ -120,7 +126,6 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   void ApplyRouteTimeout(HeaderList& headers);
   void OnRouteTimeout();
   void UpdateRequestWindow();
-  void UpdateResponseWindow();
   void DiscardRemainingRequest();
   void ReleaseRequestWindow(size_t unsent_bytes);
   void ResetStream(uint32_t reset_code);

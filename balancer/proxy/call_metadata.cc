@@ -29,7 +29,8 @@ bool IsReservedForBalancer(absl::string_view name) {
          name == etcd::kForwardedNameKey || name == etcd::kClientUrlsKey || name == kOriginKey ||
          name == etcd::kResumeWatchKey || name == etcd::kResumeRevisionKey ||
          name == etcd::kAlreadyQueuedKey || name == etcd::kContinuationKey ||
-         name == etcd::kVoucherKey;
+         name == etcd::kWatchRedirectsKey || name == etcd::kVoucherKey ||
+         name == etcd::kMapVersionKey;
 }
 
 // The certificate of a proxy does not identify the proxy's clients.
@@ -37,6 +38,9 @@ bool IsFromProxy(const HeaderList& headers) {
   return headers.Get(etcd::kForwardedKey).data() != nullptr ||
          headers.Get("grpcgateway-accept").data() != nullptr;
 }
+
+// Leaves room for shards that have been removed while a client stayed connected.
+constexpr size_t kMaxRecordedClusters = 4 * etcd::kMaxShards;
 
 constexpr int kPredictionsPerLargeResponse = 32;
 
@@ -113,7 +117,7 @@ void ClientState::PrepareRequest(const PoolContext& pool, const etcd::MethodInfo
   // clients arrive on one connection. The node also writes the address to its audit log.
   const absl::string_view path = headers.Get(":path");
   if (absl::StartsWith(path, "/etcdserverpb.") || absl::StartsWith(path, "/v3") ||
-      absl::StartsWith(path, "/synod.cluster.")) {
+      absl::StartsWith(path, "/synod.cluster.") || absl::StartsWith(path, "/synod.sharding.")) {
     headers.SetOrAdd(kClientKey, id_header_,
                      /*never_index=*/counter_.use_count() > kMaxIndexedClients);
   }
@@ -126,20 +130,24 @@ void ClientState::PrepareRequest(const PoolContext& pool, const etcd::MethodInfo
 void ClientState::RecordRevision(const std::string& cluster_uuid, const HeaderList& trailers) {
   int64_t revision = 0;
   if (!absl::SimpleAtoi(trailers.Get(etcd::kRevisionKey), &revision)) return;
-  if (cluster_uuid != cluster_uuid_) {
-    cluster_uuid_ = cluster_uuid;
-    revision_ = 0;
+  const auto found = std::ranges::find(revisions_, cluster_uuid, &ClusterRevision::cluster_uuid);
+  if (found != revisions_.end()) {
+    found->revision = std::max(found->revision, revision);
+    return;
   }
-  revision_ = std::max(revision_, revision);
+  if (revisions_.size() == kMaxRecordedClusters) revisions_.erase(revisions_.begin());
+  revisions_.push_back({cluster_uuid, revision});
 }
 
 void ClientState::RequireRevision(const std::string& cluster_uuid, HeaderList& headers) const {
-  if (revision_ == 0 || cluster_uuid != cluster_uuid_) return;
+  const auto found = std::ranges::find(revisions_, cluster_uuid, &ClusterRevision::cluster_uuid);
+  if (found == revisions_.end() || found->revision <= 0) return;
+  const int64_t revision = found->revision;
   // If the client's own minimum is higher or malformed, leave it for the node to handle.
   const absl::string_view text = headers.Get(etcd::kMinRevisionKey);
   int64_t requested = 0;
-  if (!text.empty() && (!absl::SimpleAtoi(text, &requested) || requested >= revision_)) return;
-  headers.SetOrAdd(etcd::kMinRevisionKey, absl::AlphaNum(revision_).Piece(), /*never_index=*/true);
+  if (!text.empty() && (!absl::SimpleAtoi(text, &requested) || requested >= revision)) return;
+  headers.SetOrAdd(etcd::kMinRevisionKey, absl::AlphaNum(revision).Piece(), /*never_index=*/true);
 }
 
 void ClientState::RecordLargeResponse(MethodId method, size_t bytes) {

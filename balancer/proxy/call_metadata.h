@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "balancer/proxy/proxy.h"
 #include "common/etcd/methods.h"
@@ -50,6 +51,11 @@ class ClientState : public std::enable_shared_from_this<ClientState> {
   bool has_wide_window = false;     // See WindowBudget::Widen().
 
  private:
+  struct ClusterRevision {
+    std::string cluster_uuid;
+    int64_t revision;
+  };
+
   void SetForwardedHeaders(HeaderList& headers);
 
   ServerConnection& connection_;
@@ -59,8 +65,7 @@ class ClientState : public std::enable_shared_from_this<ClientState> {
   ClientId id_;
   std::string id_header_;                            // The value of kClientKey.
   std::optional<std::string> certificate_identity_;  // Caches HttpSession::PeerIdentity().
-  std::string cluster_uuid_;                         // The cluster that `revision_` belongs to.
-  int64_t revision_ = 0;
+  std::vector<ClusterRevision> revisions_;  // One for each shard that has responded, oldest first.
   MethodId large_response_method_ = MethodId::kOther;
   size_t large_response_bytes_ = 0;
   int remaining_predictions_ = 0;

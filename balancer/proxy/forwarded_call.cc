@@ -36,32 +36,55 @@ void TakeLoadReport(HeaderList& trailers, LoadReportSlot& slot) {
 // Withdraws the key of a Lock or Campaign call that did not succeed. During a shutdown, the key
 // keeps its place, so that the client can repeat the call on another balancer.
 ForwardedCall::~ForwardedCall() {
-  pool_.sessions.Cancel(this);
+  backend_->pool().sessions.Cancel(this);
   if (queued_key_ != nullptr && !is_draining() &&
-      backend_->route().view->cluster_uuid == pool_.view->cluster_uuid) {
+      backend_->route().view->cluster_uuid == backend_->pool().view->cluster_uuid) {
     pool_.sessions.SendWithdrawal(*backend_, GrpcFrame(queued_key_->BuildWithdrawal()));
   }
 }
 
 void ForwardedCall::Begin() {
   backend_->request_body().StartRetaining();  // Keep the sent bytes for a retry.
-  if (method_ == nullptr || !pool_.hides_failures()) return backend_->Start();
-  using enum etcd::Method;
-  if (method_->method == kRange || method_->method == kRangeStream || method_->method == kTxn) {
-    client_state_.RequireRevision(pool_.view->cluster_uuid, backend_->request_headers());
-  }
+  if (method_ == nullptr) return backend_->Start();
+  if (const absl::string_view text = request_headers().Get(etcd::kMinRevisionKey); !text.empty())
+    client_min_revision_ = std::string(text);
+  RequireRevision();
   if (is_long_lived()) {
     backend_->request_headers().Add(etcd::kLockLeaseKey, absl::StrCat(RandomNumber() >> 1 | 1),
                                     /*never_index=*/true);
   }
-  backend_->StartInSession();
+  backend_->StartInShard();
+}
+
+void ForwardedCall::RequireRevision() {
+  using enum etcd::Method;
+  if ((method_->method == kRange || method_->method == kRangeStream || method_->method == kTxn) &&
+      pool_.hides_failures()) {
+    client_state_.RequireRevision(backend_->pool().view->cluster_uuid, backend_->request_headers());
+  }
+}
+
+void ForwardedCall::OnShardChanged() {
+  if (delivered_ != nullptr) return;  // A replay needs the revision of its origin.
+  HeaderList& headers = backend_->request_headers();
+  headers.RemoveIf([](absl::string_view name) { return name == etcd::kMinRevisionKey; });
+  if (!client_min_revision_.empty())
+    headers.Add(etcd::kMinRevisionKey, client_min_revision_, /*never_index=*/true);
+  RequireRevision();
+}
+
+// The node limits the size of the request, and the buffer memory is charged for it.
+bool ForwardedCall::KeepsRequestForRedirect() const {
+  return pool_.shard_map() != nullptr && method_ != nullptr && IsRoutedByKey(method_->method) &&
+         client_state_.connection().free_memory_bytes() > worker_.options.buffer_memory_bytes / 2;
 }
 
 void ForwardedCall::OnRequestData(absl::string_view bytes) {
   OutgoingBody& request = backend_->request_body();
   request.Append(bytes);
-  if (!UpdateBuffers() || !request.is_retaining() ||
-      request.buffered_bytes() > worker_.options.replay_buffer_bytes) {
+  const bool can_keep =
+      UpdateBuffers() && request.buffered_bytes() <= worker_.options.replay_buffer_bytes;
+  if (!request.is_retaining() || (!can_keep && !KeepsRequestForRedirect())) {
     // A call that is not idempotent loses nothing, because it has been sent.
     if (request.is_retaining() && backend_->retry_state().rules().idempotent)
       backend_->OnLimit(Limit::kRetryBuffer);
@@ -103,7 +126,7 @@ void ForwardedCall::OnSessionSlot(std::optional<SessionPool::Slot> slot) {
 }
 
 void ForwardedCall::OnFinished() {
-  pool_.sessions.Cancel(this);
+  backend_->pool().sessions.Cancel(this);
   backend_->ReleaseSessionSlot();
 }
 
@@ -171,6 +194,7 @@ void ForwardedCall::OnResponseData(absl::string_view bytes) {
     if (!origin_.empty()) {
       delivered_ = std::make_unique<DeliveredPrefix>();
       delivered_->Add(response_body().unsent_bytes());
+      backend_->StayInShard();
       backend_->OnResponseAdvanced();
     }
     Commit(held_headers_, /*end_stream=*/false);

@@ -42,8 +42,9 @@ class ForwardedCall : public Call, private SessionBroker::Waiter {
   bool CanMove() const override { return CanRetry() && (!response_started() || IsStarved()); }
   bool ContinueAfterReset() override { return !origin_.empty() && CanRetry(); }
   void PrepareRetry() override;
-  void RequestSessionSlot() override { pool_.sessions.Acquire(this); }
-  void OnSessionExpired() override { pool_.sessions.ForgetUser(request_headers()); }
+  void RequestSessionSlot() override { backend_->pool().sessions.Acquire(this); }
+  void OnSessionExpired() override { backend_->pool().sessions.ForgetUser(request_headers()); }
+  void OnShardChanged() override;
   void OnResponseHeaders(HeaderList&& headers, bool end_stream) override;
   void OnResponseData(absl::string_view bytes) override;
   void OnResponseEnd(HeaderList&& trailers) override;
@@ -55,6 +56,11 @@ class ForwardedCall : public Call, private SessionBroker::Waiter {
   }
   void OnSessionSlot(std::optional<SessionPool::Slot> slot) override;
 
+  // Makes a read wait for the highest revision that the client has seen in the current shard.
+  void RequireRevision();
+  // Returns true if the request is kept beyond the limits on retries, because only a complete
+  // request can follow a redirect.
+  bool KeepsRequestForRedirect() const;
   // Records the queue entry in `headers`, if there is one, and removes it from them.
   void TakeQueueEntry(HeaderList& headers);
   // Returns how much of the response may be held, or nullopt if even the headers are sent at once.
@@ -63,6 +69,7 @@ class ForwardedCall : public Call, private SessionBroker::Waiter {
   // Starts the response, which rules out further attempts unless it can be replayed.
   void Commit(const HeaderList& headers, bool end_stream);
 
+  std::string client_min_revision_;             // As the client sent it.
   HeaderList held_headers_;                     // The headers of a response that is being held.
   std::unique_ptr<QueuedKey> queued_key_;       // Null unless the call has a key to withdraw.
   std::string origin_;                          // Empty unless the response can be replayed.

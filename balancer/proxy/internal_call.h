@@ -28,6 +28,8 @@ class InternalCall final : private BackendCall::Owner {
   void Start() { call_.Start(); }
   void Cancel();
 
+  const CallContext& context() const { return call_.context(); }
+
  private:
   bool CanRetry() const override { return on_done_ != nullptr; }
   void PrepareRetry() override;

@@ -117,6 +117,7 @@ ProxyCounters Proxy::counters(const std::string& pool) const {
     sum.calls.replays_total += worker->counters.replays_total;
     sum.calls.retries_total += worker->counters.retries_total;
     sum.calls.preemptions_total += worker->counters.preemptions_total;
+    sum.calls.redirects_total += worker->counters.redirects_total;
     sum.calls.moves_total += worker->counters.moves_total;
     sum.calls.unprotected_writes_total += worker->counters.unprotected_writes_total;
   }

@@ -11,15 +11,24 @@
 
 namespace synod::balancer {
 
-void ResumableCall::Begin() {
-  const HeaderList& headers = backend_->request_headers();
+void ResumableCall::MakeResumable(BackendCall& backend) {
+  const HeaderList& headers = backend.request_headers();
   // A token may expire while its stream stays valid, and the next node accepts that token only if
   // it trusts this balancer. Such a stream therefore moves only if it has to.
   if (headers.Get(etcd::kTokenKey).empty() && headers.Get(etcd::kAuthorizationKey).empty())
-    backend_->EnableRebalancing();
-  backend_->retry_state().set_idempotent(true);
+    backend.EnableRebalancing();
+  backend.retry_state().set_idempotent(true);
+}
+
+bool ResumableCall::IsRejectedResumption(std::optional<absl::StatusCode> code) {
+  using enum absl::StatusCode;
+  return code != kOk && code != kUnavailable && code != kDeadlineExceeded && code != kDataLoss;
+}
+
+void ResumableCall::Begin() {
+  MakeResumable(*backend_);
   PrepareRetry();
-  backend_->Start();
+  backend_->StartInShard();
 }
 
 void ResumableCall::OnRequestData(absl::string_view bytes) {
@@ -56,6 +65,7 @@ void ResumableCall::PrepareRetry() {
 }
 
 void ResumableCall::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
+  backend_->StayInShard();  // Only this shard can tell at which revision to continue elsewhere.
   if (!response_started()) return StartResponse(headers, end_stream);
   if (!end_stream) return;
   // The client already has response headers, so a trailers-only response must become trailers.
@@ -90,10 +100,7 @@ void ResumableCall::OnResponseData(absl::string_view bytes) {
 }
 
 void ResumableCall::OnResponseEnd(HeaderList&& trailers) {
-  using enum absl::StatusCode;
-  const std::optional<absl::StatusCode> code = ParseGrpcStatus(trailers.Get("grpc-status"));
-  if (is_resuming_ && code != kOk && code != kUnavailable && code != kDeadlineExceeded &&
-      code != kDataLoss) {
+  if (is_resuming_ && IsRejectedResumption(ParseGrpcStatus(trailers.Get("grpc-status")))) {
     return FailToResume(PercentDecode(trailers.Get("grpc-message")));
   }
   EndResponse(std::move(trailers));

@@ -9,6 +9,7 @@
 #define SYNOD_BALANCER_PROXY_RESUMABLE_CALL_H_
 
 #include <cstddef>
+#include <optional>
 
 #include "absl/strings/string_view.h"
 #include "balancer/failover/resumable_stream.h"
@@ -17,12 +18,17 @@
 
 namespace synod::balancer {
 
-class ResumableCall final : public Call {
+class ResumableCall : public Call {
  public:
   // Precondition: ResumableStream::Supports(args.method->method).
   explicit ResumableCall(const Args& args) : Call(args), stream_(args.method->method) {}
 
- private:
+ protected:
+  // Sets the retry rules of a backend call whose request headers are complete.
+  static void MakeResumable(BackendCall& backend);
+  // Returns true if the client must not see `code` from a node on which its stream was resumed.
+  static bool IsRejectedResumption(std::optional<absl::StatusCode> code);
+
   void Begin() override;
   void OnRequestData(absl::string_view bytes) override;
   void OnRequestEnd(HeaderList&& trailers) override;
@@ -40,10 +46,12 @@ class ResumableCall final : public Call {
   void OnResponseData(absl::string_view bytes) override;
   void OnResponseEnd(HeaderList&& trailers) override;
 
-  void FailToResume(absl::string_view reason);
+  virtual void FailToResume(absl::string_view reason);
 
   ResumableStream stream_;
   int reset_count_ = 0;  // Since the client last kept up with the stream.
+
+ private:
   // True from the loss of an established stream until the client receives another message.
   bool is_resuming_ = false;
 };

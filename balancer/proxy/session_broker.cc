@@ -1,5 +1,6 @@
 #include "balancer/proxy/session_broker.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -135,7 +136,11 @@ void SessionBroker::ForgetUser(const HeaderList& headers) {
 
 void SessionBroker::SendWithdrawal(const CallStateMachine& call, std::string txn) {
   const ProxyOptions& options = context_.worker.options;
-  if (requests_.size() >= options.buffer_memory_bytes / kBufferBytesPerWithdrawal) {
+  // The limit is per shard, so that an unavailable shard does not affect the locks of the others.
+  const auto pending = std::ranges::count_if(requests_, [&call](const auto& entry) {
+    return &entry.second->call.context() == &call.context();
+  });
+  if (static_cast<size_t>(pending) >= options.buffer_memory_bytes / kBufferBytesPerWithdrawal) {
     Logger::LimitReached(options.log, Limit::kLockWithdrawals);
     return;
   }

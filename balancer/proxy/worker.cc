@@ -9,6 +9,7 @@
 #include "balancer/proxy/local_calls.h"
 #include "balancer/proxy/repeatable_call.h"
 #include "balancer/proxy/resumable_call.h"
+#include "balancer/proxy/watch_call.h"
 #include "common/etcd/methods.h"
 #include "common/grpc/grpc_headers.h"
 
@@ -47,6 +48,7 @@ PoolContext::PoolContext(Worker* owner, const View& initial_view,
 void PoolContext::SetView(const View& new_view, const BackendTls& tls) {
   const std::shared_ptr<const View> previous = std::exchange(view, CopyViewForWorker(new_view));
   router.SetView(view);
+  SetShardViews(tls, /*is_new_map=*/view->shard_map != previous->shard_map);
   if (view->cluster_uuid != previous->cluster_uuid) sessions.CancelUnawaitedRequests();
   connections.SetTls(tls);
   connections.SetView(*view);
@@ -57,6 +59,54 @@ void PoolContext::SetView(const View& new_view, const BackendTls& tls) {
       call->ScheduleRebalance(previous,
                               worker.options.rebalance_period * worker.random.NextDouble());
   }
+}
+
+// Closing a connection restarts its calls, so `shards` must be complete before any view is set.
+void PoolContext::SetShardViews(const BackendTls& tls, bool is_new_map) {
+  auto removed = std::exchange(shards, {});
+  for (const std::shared_ptr<const View>& shard : view->shards) {
+    const auto found = removed.find(shard->shard);
+    if (found != removed.end() && found->second->view->cluster_uuid == shard->cluster_uuid) {
+      shards.insert(removed.extract(found));
+      continue;
+    }
+    PoolContext& pool =
+        *shard_pools.emplace_back(std::make_unique<PoolContext>(&worker, *shard, stats));
+    pool.root = this;
+    pool.connections.SetTls(tls);
+    shards[shard->shard] = &pool;
+  }
+  for (const std::shared_ptr<const View>& shard : view->shards) {
+    PoolContext& pool = *FindShard(shard->shard);
+    if (is_new_map || pool.view->version != shard->version || pool.connections.tls() != tls)
+      pool.SetView(*shard, tls);
+  }
+  for (const auto& [name, pool] : removed) {
+    View empty;
+    empty.pool = pool->view->pool;
+    empty.policy = pool->view->policy;
+    empty.shard = name;
+    static_cast<PoolContext*>(pool)->SetView(empty, tls);
+  }
+}
+
+void PoolContext::Sweep() {
+  for (BackendCall* call : backend_calls) call->CheckStall();
+  connections.FreeRetired();
+  std::erase_if(shard_pools, [this](const std::unique_ptr<PoolContext>& pool) {
+    if (FindShard(pool->view->shard) != pool.get()) return pool->SweepRemoved();
+    pool->Sweep();
+    return false;
+  });
+}
+
+bool PoolContext::SweepRemoved() {
+  sessions.CancelUnawaitedRequests();
+  if (backend_calls.empty()) connections.RetireAll();
+  connections.FreeRetired();
+  bool is_unused = backend_calls.empty() && connections.empty();
+  for (const auto& pool : shard_pools) is_unused &= pool->SweepRemoved();
+  return is_unused;
 }
 
 bool PoolContext::hides_failures() const {
@@ -96,18 +146,8 @@ PoolContext* Worker::FindPool(const std::string& name) const {
 
 void Worker::Sweep() {
   loop.AddTimer(kSweepInterval, [this] { Sweep(); });
-  for (const auto& [name, pool] : pools_) {
-    for (BackendCall* call : pool->backend_calls) call->CheckStall();
-    pool->connections.FreeRetired();
-  }
-  for (const auto& pool : removed_pools_) {
-    pool->sessions.CancelUnawaitedRequests();
-    if (pool->backend_calls.empty()) pool->connections.RetireAll();
-    pool->connections.FreeRetired();
-  }
-  std::erase_if(removed_pools_, [](const auto& pool) {
-    return pool->backend_calls.empty() && pool->connections.empty();
-  });
+  for (const auto& [name, pool] : pools_) pool->Sweep();
+  std::erase_if(removed_pools_, [](const auto& pool) { return pool->SweepRemoved(); });
 }
 
 void Worker::OnConnection(ServerConnection* client) {
@@ -154,8 +194,13 @@ std::unique_ptr<Exchange> Worker::Begin(const HeaderList& headers, ServerConnect
   // On the JSON gateway's paths, nodes respond with JSON regardless of the request's content type.
   is_grpc = is_grpc && !etcd::IsGatewayPath(path);
   const Call::Args args{pool, client, method, is_grpc, rule->timeout};
+  if (is_grpc && method != nullptr && method->method == etcd::Method::kWatch &&
+      (pool.hides_failures() || pool.shard_map() != nullptr)) {
+    return std::make_unique<WatchCall>(args);
+  }
   if (is_grpc && method != nullptr && ResumableStream::Supports(method->method) &&
-      pool.hides_failures()) {
+      (pool.hides_failures() ||
+       (method->method == etcd::Method::kObserve && pool.shard_map() != nullptr))) {
     return std::make_unique<ResumableCall>(args);
   }
   return std::make_unique<ForwardedCall>(args);

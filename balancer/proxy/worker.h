@@ -30,11 +30,25 @@ struct PoolStats {
   CompletedCalls unrouted_calls;
 };
 
-// Outlives all of its `backend_calls`, even if the pool is removed.
+// Outlives all of its `backend_calls`, even if the pool is removed. In a sharded cluster, a route
+// leads to the root's context, which owns and outlives the contexts of the other shards.
 struct PoolContext : CallContext {
   PoolContext(Worker* owner, const View& initial_view, std::shared_ptr<PoolStats> pool_stats);
 
+  // Also creates, updates and removes the contexts of the shards in `new_view`. A removed shard
+  // loses its connections and backends.
   void SetView(const View& new_view, const BackendTls& tls);
+
+  // See CallContext::FindShard(). Every shard in shard_map() has a context. The pointer is valid
+  // until control returns to the event loop, and for as long as the context has a BackendCall.
+  PoolContext* FindShard(absl::string_view name) const {
+    return static_cast<PoolContext*>(CallContext::FindShard(name));
+  }
+
+  // Must be called periodically. Finds stalled calls, and frees unused connections and shards.
+  void Sweep();
+  // Like Sweep(), but for a pool that has been removed. Returns true if it can be deleted.
+  bool SweepRemoved();
 
   // Returns true if calls wait for a leader, writes get sessions, and streams are resumed. All of
   // that requires the backends to be nodes of a known cluster.
@@ -45,8 +59,12 @@ struct PoolContext : CallContext {
   GenericMethods::Cache generic_method_cache;
   RetryBudget hedging_budget;  // See repeatable_call.h.
   ConnectionPool connections;
-  std::vector<BackendCall*> backend_calls;  // Maintained by BackendCall.
-  SessionBroker sessions{this};             // Owns calls, so it must be destroyed first.
+  std::vector<BackendCall*> backend_calls;                // Maintained by BackendCall.
+  std::vector<std::unique_ptr<PoolContext>> shard_pools;  // Includes removed shards.
+  SessionBroker sessions{this};  // Owns calls, so it must be destroyed first.
+
+ private:
+  void SetShardViews(const BackendTls& tls, bool is_new_map);
 };
 
 class Worker final : public HttpService {

@@ -18,6 +18,11 @@
 #include "balancer/view/backend_stats.h"
 #include "common/base/monotonic_time.h"
 
+namespace synod::sharding::v1 {
+class Report;
+class ShardMap;
+}  // namespace synod::sharding::v1
+
 namespace synod::balancer {
 
 enum class BackendState : uint8_t { kReady, kConnecting, kUnhealthy, kDraining, kEjected };
@@ -115,6 +120,18 @@ struct View {
   bool generic = false;  // Generic mode: the backends are arbitrary gRPC servers with no leader.
   // In generic mode, the methods whose calls are balanced as streams. Indexed by MethodId.
   std::bitset<kMethodIdCount> long_lived_methods = {};
+  // The nodes withhold the shard map from this balancer, or would do so if there were one.
+  bool lacks_credentials = false;
+
+  // The remaining fields are empty unless the cluster is sharded.
+  std::string shard = {};    // The name of the shard. Empty for the root.
+  bool is_starting = false;  // The balancer has only just begun to connect to this shard.
+  // For the root, the newest map that any shard has reported. Otherwise, the shard's own map.
+  std::shared_ptr<const sharding::v1::ShardMap> shard_map = {};
+  // These fields are set only for the root.
+  std::vector<std::shared_ptr<const View>> shards = {};  // The other shards in `shard_map`.
+  std::shared_ptr<const sharding::v1::Report> shard_report = {};  // Not used for routing.
+  std::string shard_map_error = {};  // Why the balancer cannot read the map, and how to fix that.
 
   // Returns the leader, or null if no node confirms it.
   const Backend* ConfirmedLeader() const {

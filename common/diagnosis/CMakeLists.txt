@@ -1,5 +1,5 @@
 # The health verdict that the balancer and synodctl share.
 synod_library(diagnosis
-  SOURCES diagnose.cc findings.cc roster.cc
+  SOURCES diagnose.cc findings.cc roster.cc shards.cc
   DEPS synod::base synod::protos synod::tls
-  PRIVATE_DEPS absl::str_format)
+  PRIVATE_DEPS synod::shard_map absl::str_format)

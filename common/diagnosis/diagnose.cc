@@ -220,6 +220,12 @@ void CheckLocalCondition(const std::string& name, const Condition& condition,
                  absl::StrCat("limit ", condition.limit(), " reached on ", name),
                  absl::StrFormat("%.0f %s in the last %s", value, value == 1 ? "time" : "times",
                                  FormatRounded(DurationOf(condition) + absl::Seconds(1))));
+    case Condition::ROOT_UNREACHABLE:
+      return add(Kind::kRootUnreachable, kCritical, "root unreachable from " + name,
+                 "puts with a lease fail");
+    case Condition::RANGE_FROZEN:
+      return add(Kind::kRangeFrozen, kCritical, "moving range frozen",
+                 "its writes and current reads have stopped");
     case Condition::LOW_DISK_SPACE:
       return add(Kind::kLowDiskSpace, kWarning, name + " low on disk space", FormatHeadroom(value));
     case Condition::NEAR_QUOTA:

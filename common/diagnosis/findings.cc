@@ -33,6 +33,14 @@ constexpr KindInfo kKinds[] = {
     {Kind::kNoSpaceAlarm, "nospace_alarm",
      "Free space with 'synodctl compaction' and 'synodctl defrag', or enlarge the volume or "
      "--quota-backend-bytes. Then run 'synodctl alarm disarm'."},
+    {Kind::kShardUnreachable, "shard_unreachable",
+     "Restore the shard's quorum. If it has one, check the network and the certificates between "
+     "the client ports of the root and the shard."},
+    {Kind::kRootUnreachable, "root_unreachable",
+     "Restore the root's quorum. If it has one, check that the shard can reach the root's "
+     "--advertise-client-urls and trusts its certificates."},
+    {Kind::kRangeFrozen, "range_frozen",
+     "Restore the root's quorum and its connection to the shard. Only the root can end a freeze."},
     {Kind::kMemberDown, "member_down",
      "Read the member's log and restart it. If its data is lost, replace the member."},
     {Kind::kLeaderElection, "leader_election", "Wait. Calls resume when the election ends."},
@@ -84,6 +92,8 @@ constexpr KindInfo kKinds[] = {
     {Kind::kClockSkew, "clock_skew",
      "Synchronize the clocks with NTP. Skew affects the expiry of tokens and certificates."},
     {Kind::kMixedVersions, "mixed_versions", "Finish the upgrade or roll it back."},
+    {Kind::kMoveFailing, "move_failing",
+     "Check the load and the health of both shards, or run 'synodctl shard abort'."},
     {Kind::kStaleBackup, "stale_backup",
      "Run 'synodctl snapshot save' and check the backup schedule. If another tool takes the "
      "backups, set --max-backup-age=0."},

@@ -41,10 +41,10 @@ void UpsertMember(const NodeView& view, const std::string& address, std::vector<
 }  // namespace
 
 void ClusterMap::Update(const ObservedBackends& observed, const std::vector<std::string>& seeds) {
-  if (selection_ != Selection::kPinned) {
+  if (selection_ == Selection::kPinned) {
+    if (const ClusterUuid successor = FindSuccessorCluster(observed)) Adopt(successor);
+  } else if (selection_ != Selection::kPermanent) {
     SelectFromSeeds(observed, seeds);
-  } else if (const ClusterUuid successor = FindSuccessorCluster(observed)) {
-    Adopt(successor);
   }
   for (const auto& [address, backend] : observed) {
     if (!backend.connected || !backend.view || !IsFromCluster(*backend.view)) continue;
@@ -62,6 +62,11 @@ void ClusterMap::Adopt(ClusterUuid uuid) {
   if (uuid != uuid_) *this = ClusterMap();
   uuid_ = uuid;
   selection_ = Selection::kPinned;
+}
+
+void ClusterMap::AdoptPermanently(ClusterUuid uuid) {
+  Adopt(uuid);
+  selection_ = Selection::kPermanent;
 }
 
 void ClusterMap::SelectFromSeeds(const ObservedBackends& observed,

@@ -39,6 +39,8 @@ class ClusterMap {
 
   // Pins `uuid`, which must not be nil.
   void Adopt(ClusterUuid uuid);
+  // Like Adopt(), but no successor ever replaces the cluster.
+  void AdoptPermanently(ClusterUuid uuid);
 
   // Returns nil if no cluster is selected.
   ClusterUuid uuid() const { return uuid_; }
@@ -64,7 +66,7 @@ class ClusterMap {
   LeaderBallot leader_ballot() const { return leader_ballot_; }
 
  private:
-  enum class Selection { kUnpinned, kSeedsDisagree, kPinned };
+  enum class Selection { kUnpinned, kSeedsDisagree, kPinned, kPermanent };
 
   void SelectFromSeeds(const ObservedBackends& observed, const std::vector<std::string>& seeds);
   // Returns the new UUID reported by the nodes at a majority of the members' addresses, or nil.

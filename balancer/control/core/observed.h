@@ -20,6 +20,10 @@
 namespace synod::cluster::v1 {
 class View;
 }
+namespace synod::sharding::v1 {
+class Report;
+class ShardMap;
+}  // namespace synod::sharding::v1
 
 namespace synod::balancer {
 
@@ -60,8 +64,12 @@ struct NodeView {
   struct Restriction {
     bool non_voting = false;
     size_t member_count = 0;
+    bool starting = false;
   };
   std::optional<Restriction> restriction = {};
+
+  std::string shard_name = {};  // Empty unless the cluster is sharded.
+  std::shared_ptr<const sharding::v1::Report> shard_report = {};
 };
 
 enum class Health : uint8_t { kUnknown, kServing, kNotServing, kServiceUnknown };
@@ -82,6 +90,7 @@ struct ObservedBackend {
   std::shared_ptr<const cluster::v1::View> view_message = {};
   std::string voucher = {};  // From the latest login. Kept after the connection is lost.
   MonotonicTime voucher_receive_time = {};
+  std::shared_ptr<const sharding::v1::ShardMap> shard_map = {};  // The latest that it has sent.
 };
 
 using ObservedBackends = std::map<std::string, ObservedBackend>;

@@ -282,7 +282,8 @@ bool HasSameRouting(const View& a, const View& b) {
   const auto fields = [](const View& v) {
     return std::tie(v.leader_index, v.leader_confirmed, v.leader_ballot_round, v.cluster_id,
                     v.cluster_uuid, v.policy, v.hash_metadata_key, v.write_routing, v.zone,
-                    v.slow_start, v.generic, v.long_lived_methods, v.voucher);
+                    v.slow_start, v.generic, v.long_lived_methods, v.voucher, v.is_starting,
+                    v.shard_map, v.shards, v.shard_map_error, v.lacks_credentials);
   };
   return fields(a) == fields(b) &&
          std::equal(a.backends.begin(), a.backends.end(), b.backends.begin(), b.backends.end(),

@@ -6,8 +6,8 @@
 namespace synod::balancer {
 
 std::shared_ptr<const View> ViewUpdater::Update(const DesiredState& desired,
-                                                const ObservedBackends& observed,
-                                                MonotonicTime now) {
+                                                const ObservedBackends& observed, MonotonicTime now,
+                                                const std::function<void(View&)>& complete) {
   if (!inputs_.generic) inputs_.cluster.Update(observed, desired.seeds);  // Synod backends only.
   SyncStats(desired.seeds);
   if (latest_view_ != nullptr) load_weights_.Update(observed, latest_view_->backends, now);
@@ -29,6 +29,7 @@ std::shared_ptr<const View> ViewUpdater::Update(const DesiredState& desired,
   scorer_.Update(now, *view);
   UpdateSlowStart(*view, now);
   UpdateEjections(*view, now);
+  if (complete != nullptr) complete(*view);
   const bool same_routing = latest_view_ != nullptr && HasSameRouting(*latest_view_, *view);
   view->version = (latest_view_ == nullptr ? 0 : latest_view_->version) + (same_routing ? 0 : 1);
   latest_view_ = std::move(view);

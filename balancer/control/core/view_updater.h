@@ -6,6 +6,7 @@
 #ifndef SYNOD_BALANCER_CONTROL_CORE_VIEW_UPDATER_H_
 #define SYNOD_BALANCER_CONTROL_CORE_VIEW_UPDATER_H_
 
+#include <functional>
 #include <map>
 #include <memory>
 #include <string>
@@ -33,9 +34,11 @@ class ViewUpdater {
 
   // Runs one iteration and returns the new View. The version starts at 1 and is incremented
   // whenever routing changes. If this iteration ejects a failing backend, the ejection does not
-  // appear in the View until the next iteration.
+  // appear in the View until the next iteration. `complete` may add to the View before its
+  // version is assigned.
   std::shared_ptr<const View> Update(const DesiredState& desired, const ObservedBackends& observed,
-                                     MonotonicTime now);
+                                     MonotonicTime now,
+                                     const std::function<void(View&)>& complete = nullptr);
 
   void SetEjectionOptions(const EjectionOptions& options) {
     outlier_detector_.set_options(options);
@@ -44,6 +47,7 @@ class ViewUpdater {
   // Switches to the cluster with this UUID, effective from the next Update(). `uuid` must not be
   // nil.
   void Adopt(ClusterUuid uuid) { inputs_.cluster.Adopt(uuid); }
+  void AdoptPermanently(ClusterUuid uuid) { inputs_.cluster.AdoptPermanently(uuid); }
 
   // Returns what is known about the cluster's members and leader as of the last Update().
   const ClusterMap& cluster() const { return inputs_.cluster; }

@@ -10,7 +10,8 @@ synod_test(common_test
   DEPS
     synod::base synod::config synod::log synod::metrics synod::net synod::tls synod::url
     synod::test_support absl::synchronization)
-synod_test(diagnosis_test SOURCES diagnosis/diagnose_test.cc DEPS synod::diagnosis)
+synod_test(diagnosis_test
+  SOURCES diagnosis/diagnose_test.cc diagnosis/shards_test.cc DEPS synod::diagnosis)
 synod_test(etcd_test SOURCES etcd/etcd_test.cc DEPS synod::etcd)
 synod_test(grpc_service_test
   SOURCES grpc/grpc_service_test.cc grpc/outcome_test.cc grpc/slow_clients_test.cc

@@ -5,4 +5,6 @@ synod_test(balancer_proxy_test
     http1_clients_test.cc lifecycle_test.cc limits_test.cc parts_test.cc stream_resets_test.cc
     lock_withdrawal_test.cc message_splitter_test.cc resumable_stream_test.cc session_pool_test.cc
     flow_control_test.cc partial_failures_test.cc replay_test.cc routes_test.cc
+    shard_routing_test.cc
+    watch_multiplexer_test.cc
   DEPS synod::grpc_service synod::protos synod::proxy synod::test_http2 LOAD light)

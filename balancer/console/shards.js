@@ -1,0 +1,68 @@
+// The shards of a sharded cluster, their ranges, and the latest move.
+
+import { badge, byId, html, note, render, strong } from "./dom.js";
+import { formatBytes, formatCount, formatLatency, formatRate } from "./format.js";
+
+const MOVE_TONES = { running: "info", completed: "healthy", aborted: "warning" };
+
+function describePhase({ phase, other, final_revision }) {
+  return {
+    copying: `copying to ${other}`,
+    frozen: `frozen for the move to ${other}`,
+    moved: `history through revision ${final_revision} in ${other}`,
+    purging: `purging the copy in ${other}`,
+    discarding: "discarding",
+  }[phase];
+}
+
+function rangesOf(shard, ranges) {
+  const items = ranges.filter(range => range.owner === shard.name).map(range => html("div", {},
+    html("code", {}, range.prefix), " ", html("span", { class: "note" }, describePhase(range))));
+  if (shard.name === "root") items.push(note("All unassigned keys"));
+  return items.length > 0 ? items : note("None");
+}
+
+function readyCount({ backends }) {
+  return `${backends.filter(backend => backend.state === "ready").length} of ${backends.length}`;
+}
+
+function describeMove({ prefix, source, destination, state, error, progress }) {
+  return [
+    html("p", {}, badge(state, MOVE_TONES[state]), " Move of ", html("code", {}, prefix),
+      ` from ${source} to ${destination}`),
+    progress && [
+      html("progress", {
+        value: progress.copied_keys, max: Math.max(progress.total_keys, 1),
+        "aria-label": "Copied keys",
+      }),
+      note(`${formatCount(progress.copied_keys)} of ${formatCount(progress.total_keys)} keys, ` +
+        `${formatBytes(progress.copied_bytes)}, ` +
+        `${formatCount(progress.lag_revisions)} revisions behind`),
+    ],
+    state !== "completed" && error && note(error),
+  ];
+}
+
+export function renderShards({ sharding }) {
+  byId("shards-panel").hidden = byId("shard-events").hidden = !sharding;
+  if (!sharding) return;
+  const columns = [
+    ["Shard",
+      s => html("a", { href: `?${new URLSearchParams({ pool: s.pool })}` }, strong(s.name))],
+    ["Ranges", s => rangesOf(s, sharding.ranges)],
+    ["Leader", s => s.leader || badge("none", "critical")],
+    ["Backends ready", readyCount],
+    ["Size", s => [s.alarms.map(alarm => [badge(alarm, "critical"), " "]),
+      formatBytes(s.db_size_bytes)]],
+    ["Calls/s", s => formatRate(s.calls_per_second)],
+    ["Errors/s", s => formatRate(s.errors_per_second)],
+    ["Write p50", s => formatLatency(s.write_latency_us)],
+  ];
+  render(byId("shards-note"),
+    `Map version ${sharding.map_version}. The other panels describe the root.`);
+  render(byId("move"), sharding.move && describeMove(sharding.move));
+  render(byId("shards"),
+    html("thead", {}, html("tr", {}, columns.map(([label]) => html("th", {}, label)))),
+    html("tbody", {}, sharding.shards.map(shard => html("tr", {},
+      columns.map(([label, cell]) => html("td", { "data-label": label }, cell(shard)))))));
+}

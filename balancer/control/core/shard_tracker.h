@@ -1,0 +1,61 @@
+// Determines the shard map of a pool from the reports of the nodes.
+//
+// Invariants:
+// 1. The version of the map never decreases while the pool serves the same cluster. The map
+//    therefore outlives an outage of the root.
+// 2. The root's pool accepts only a map that names its cluster as the root. A cluster that replaces
+//    the root starts without a map, even if the old shards are still running.
+//
+// Deterministic and not thread-safe.
+#ifndef SYNOD_BALANCER_CONTROL_CORE_SHARD_TRACKER_H_
+#define SYNOD_BALANCER_CONTROL_CORE_SHARD_TRACKER_H_
+
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "balancer/control/core/observed.h"
+#include "balancer/view/view.h"
+#include "common/etcd/shard_map.h"
+
+namespace synod::balancer {
+
+// Returns the sorted host:port addresses that the members of `shard` advertise. The endpoints that
+// were given to AddShard may be outdated, so they are included only on request.
+std::vector<std::string> AddressesOf(const shardpb::Shard& shard, bool with_endpoints);
+
+class ShardTracker {
+ public:
+  // How long a new pool may take to connect and log in before that counts as a failure.
+  static constexpr absl::Duration kStartTimeout = absl::Seconds(3);
+
+  // `shard` is empty for the root's pool.
+  explicit ShardTracker(std::string shard) : shard_(std::move(shard)) {}
+
+  // The root's seeds may include members of other shards, which know where the root is. Returns the
+  // root to select on their evidence, or nil. `current` is the selected cluster, or nil.
+  ClusterUuid FindRoot(const ObservedBackends& observed, ClusterUuid current) const;
+  // Returns `seeds` with such members replaced by those of the root.
+  std::vector<std::string> RootSeeds(const ObservedBackends& observed,
+                                     std::vector<std::string> seeds) const;
+
+  // Sets the fields of `view` that describe shards, except for View::shards, which is an input.
+  // `can_log_in` is true if the balancer has a user and a password.
+  void Update(const ObservedBackends& observed, bool can_log_in, MonotonicTime now, View& view);
+
+ private:
+  void Merge(const std::shared_ptr<const shardpb::ShardMap>& map);
+  void CheckCredentials(const ObservedBackends& observed, bool can_log_in, MonotonicTime now,
+                        View& view);
+
+  const std::string shard_;
+  std::string cluster_uuid_;
+  std::shared_ptr<const shardpb::ShardMap> map_;
+  std::optional<MonotonicTime> start_deadline_;
+  std::optional<MonotonicTime> restricted_since_;
+};
+
+}  // namespace synod::balancer
+
+#endif  // SYNOD_BALANCER_CONTROL_CORE_SHARD_TRACKER_H_

@@ -1,0 +1,54 @@
+#include "balancer/failover/shard_route.h"
+
+#include <algorithm>
+
+namespace synod::balancer {
+namespace {
+
+// A call may have to visit the root, the previous owner and the owner.
+constexpr int kMaxImmediateRedirects = 3;
+
+// Most freezes are short, but each attempt of a write costs the shard a log entry.
+constexpr absl::Duration kMinShardBackoff = absl::Milliseconds(10);
+constexpr absl::Duration kMaxShardBackoff = absl::Milliseconds(500);
+
+}  // namespace
+
+absl::string_view ShardRoute::Target(const shardpb::ShardMap* map,
+                                     absl::string_view current) const {
+  if (key_ && map != nullptr && map->version() > redirect_.map_version) return ShardOf(*map, *key_);
+  return redirect_.shard.empty() ? current : redirect_.shard;
+}
+
+void ShardRoute::OnRedirect(const etcd::ShardRedirect& redirect) {
+  if (redirect.map_version > redirect_.map_version) ResetLimits();
+  ++redirect_count_;
+  redirect_.revision = std::max(redirect_.revision, redirect.revision);
+  if (redirect.map_version < redirect_.map_version) return;
+  redirect_.map_version = redirect.map_version;
+  redirect_.shard = redirect.shard;
+}
+
+bool ShardRoute::is_looping() const {
+  return redirect_count_ > kMaxImmediateRedirects;
+}
+
+std::optional<absl::Duration> ShardRoute::NextWait(MonotonicTime now, absl::Duration max_wait) {
+  if (!wait_start_time_) wait_start_time_ = now;
+  if (now - *wait_start_time_ >= std::max(max_wait, kMinWaitLimit)) return std::nullopt;
+  backoff_ = std::clamp(backoff_ * 1.5, kMinShardBackoff, kMaxShardBackoff);
+  return backoff_;
+}
+
+void ShardRoute::ResetLimits() {
+  redirect_count_ = 0;
+  backoff_ = absl::ZeroDuration();
+  wait_start_time_.reset();
+}
+
+void ShardRoute::Stay() {
+  key_.reset();
+  redirect_.shard.clear();
+}
+
+}  // namespace synod::balancer
