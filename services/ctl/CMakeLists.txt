@@ -16,6 +16,7 @@ synod_library(ctl
     client/member_lookup.cc
     client/password.cc
     client/session.cc
+    client/shard_lookup.cc
     client/survey.cc
     commands/auth_commands.cc
     commands/recover_command.cc
@@ -34,6 +35,7 @@ synod_library(ctl
     commands/maintenance_commands.cc
     commands/member_commands.cc
     commands/node_commands.cc
+    commands/shard_commands.cc
     commands/frame.cc
     commands/full_screen.cc
     commands/sample.cc
@@ -43,11 +45,12 @@ synod_library(ctl
     output/diagnosis.cc
     output/json.cc
     output/progress_meter.cc
+    output/shards.cc
     output/table.cc
     output/terminal.cc
     program.cc
   DEPS
-    synod::diagnosis
+    synod::diagnosis synod::shard_map
     synod::base synod::tls absl::status absl::statusor absl::strings absl::time synod::stubs
   PRIVATE_DEPS
     synod::backup synod::etcd synod::grpc_credentials synod::http synod::migration synod::recovery

@@ -9,16 +9,23 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "common/base/version.h"
 #include "common/etcd/etcd_version.h"
 #include "services/ctl/cli/flag_types.h"
 #include "services/ctl/cli/help.h"
 #include "services/ctl/cli/parse_error.h"
+#include "services/ctl/client/shard_lookup.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/output/json.h"
 
 namespace synod::ctl {
 namespace {
+
+// All other commands select the shard by key or apply to the whole cluster.
+constexpr absl::string_view kPerShardCommands[] = {"alarm",       "cluster-version", "defrag",
+                                                   "doctor",      "endpoint",        "member",
+                                                   "move-leader", "paxos",           "top"};
 
 void AddGlobalFlags(CLI::App& app, GlobalFlags& flags) {
   app.add_option("--endpoints", flags.endpoints,
@@ -34,6 +41,9 @@ void AddGlobalFlags(CLI::App& app, GlobalFlags& flags) {
       ->type_name("ADDRESSES")
       ->envname("SYNODCTL_ADMIN")
       ->capture_default_str();
+  app.add_option("--shard", flags.shard,
+                 "Shard for the commands " + absl::StrJoin(kPerShardCommands, ", "))
+      ->type_name("NAME");
   app.add_option("--cacert", flags.tls.trusted_ca,
                  "CA bundle (PEM) used to verify server certificates")
       ->type_name("FILE")
@@ -113,6 +123,35 @@ std::vector<std::string> ExtractChildCommand(const CLI::App& app,
   return {separator + 1, std::exchange(words, synodctl_words).end()};
 }
 
+void WarnAboutSkippedEndpoints(const Session& given, const Session& selected) {
+  std::vector<std::string> skipped = given.endpoints();
+  for (const std::string& endpoint : selected.endpoints()) std::erase(skipped, endpoint);
+  // If none of the endpoints is used, they have served to look up the shard.
+  if (skipped.empty() || skipped.size() == given.endpoints().size()) return;
+  std::cerr << "Warning: skipping the endpoints that do not respond for shard " << selected.shard()
+            << ": " << absl::StrJoin(skipped, ", ") << "\n";
+}
+
+ExitCode RunOnShard(const Session& session, const std::string& shard, const CLI::App& app,
+                    const Action& action) {
+  const std::string command = app.get_subcommands().front()->get_name();
+  if (std::ranges::count(kPerShardCommands, absl::string_view(command)) == 0) {
+    return Session::FailUsage(absl::StrCat("--shard does not apply to ", command, ", only to ",
+                                           absl::StrJoin(kPerShardCommands, ", ")));
+  }
+  const absl::StatusOr<Session> selected = SelectShard(session, shard);
+  if (selected.ok()) {
+    WarnAboutSkippedEndpoints(session, *selected);
+    return action(*selected);
+  }
+  if (!absl::IsNotFound(selected.status())) return Session::Fail(selected.status());
+  const CLI::Option* const ignore = ParsedCommand(app).get_option_no_throw("--ignore-missing");
+  if (ignore == nullptr || !ignore->as<bool>()) return Session::FailInput(selected.status());
+  ResultPrinter(session.json())
+      .Add(Json::object(), "Shard " + shard + " is not part of the cluster\n");
+  return kOk;
+}
+
 }  // namespace
 
 ExitCode Run(int argc, const char* const* argv) {
@@ -140,6 +179,7 @@ ExitCode Run(int argc, const char* const* argv) {
   AddAuthCommands(app, action);
   AddUserCommands(app, action);
   AddRoleCommands(app, action);
+  AddShardCommands(app, action);
   AddBalancerCommands(app, action);
   AddNodeCommands(app, action);
   AddClusterVersionCommand(app, action);
@@ -169,7 +209,8 @@ ExitCode Run(int argc, const char* const* argv) {
   }
   const absl::StatusOr<Session> session = Session::Make(flags);
   if (!session.ok()) return Session::FailUsage(session.status().message());
-  return action(*session);
+  if (app.count("--shard") == 0) return action(*session);
+  return RunOnShard(*session, flags.shard, app, action);
 }
 
 }  // namespace synod::ctl

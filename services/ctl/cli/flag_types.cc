@@ -10,13 +10,15 @@
 namespace synod::ctl {
 
 CLI::Option* AddDurationFlag(CLI::App& command, const std::string& name, absl::Duration& value,
-                             const std::string& description) {
-  const auto parse = [&value](const std::string& text) -> std::string {
-    if (ParseDurationText(text, &value) && value > absl::ZeroDuration() &&
+                             const std::string& description, bool allow_zero) {
+  const auto parse = [&value, allow_zero](const std::string& text) -> std::string {
+    if (ParseDurationText(text, &value) &&
+        (allow_zero ? value >= absl::ZeroDuration() : value > absl::ZeroDuration()) &&
         value != absl::InfiniteDuration()) {
       return "";
     }
-    return absl::StrCat("\"", text, "\" is not a positive duration, such as 500ms, 5s or 2m");
+    return absl::StrCat("\"", text, "\" is not a ", allow_zero ? "non-negative" : "positive",
+                        " duration, such as 500ms, 5s or 2m");
   };
   return command.add_option(name)
       ->description(description)

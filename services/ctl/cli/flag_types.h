@@ -14,10 +14,10 @@ class Option;
 
 namespace synod::ctl {
 
-// Adds a flag that takes a positive duration, such as 500ms. `value` holds the default and must
-// outlive `command`.
+// Adds a flag that takes a duration, such as 500ms. It must be positive unless `allow_zero` is set.
+// `value` holds the default and must outlive `command`.
 CLI::Option* AddDurationFlag(CLI::App& command, const std::string& name, absl::Duration& value,
-                             const std::string& description);
+                             const std::string& description, bool allow_zero = false);
 
 // Like AddDurationFlag(), but for a size, such as 8GiB. A plain integer may be negative, because
 // etcd uses negative values to disable a limit.

@@ -157,6 +157,18 @@ absl::StatusOr<Session> Session::WithAllMembers() const {
   return cluster_session;
 }
 
+Session Session::ForShard(std::string name, std::vector<std::string> endpoints) const {
+  Session session = *this;
+  session.shard_ = std::move(name);
+  session.endpoints_ = std::move(endpoints);
+  return session;
+}
+
+bool Session::uses_tls() const {
+  return absl::StartsWith(endpoints_.front(), kTlsScheme) ||
+         absl::StartsWith(endpoints_.front(), "unixs:");
+}
+
 absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::ConnectTo(
     const std::string& endpoint) const {
   ASSIGN_OR_RETURN(auto channel, Dial(endpoint));
@@ -300,6 +312,7 @@ std::unique_ptr<grpc::ClientContext> Session::NewContext() const {
   auto context = std::make_unique<grpc::ClientContext>();
   context->set_deadline(CommandDeadline());
   AddToken(*context);
+  if (!shard_.empty()) context->AddMetadata(etcd::kShardKey, shard_);
   return context;
 }
 

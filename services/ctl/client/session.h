@@ -50,7 +50,8 @@ struct GlobalFlags {
   std::string user;               // NAME or NAME:PASSWORD. Empty for no authentication.
   std::string password;
   std::string password_file;
-  TlsFiles tls;  // If any file is set, endpoints without a scheme use TLS.
+  std::string shard;  // Applied by SelectShard() (shard_lookup.h), not by Session::Make().
+  TlsFiles tls;       // If any file is set, endpoints without a scheme use TLS.
 };
 
 // The gRPC admin listener of one balancer.
@@ -72,6 +73,12 @@ class Session {
   // of all members.
   absl::StatusOr<Session> WithAllMembers() const;
 
+  // Returns a copy of this session that uses `endpoints`, and whose contexts make a balancer select
+  // the shard `name`.
+  Session ForShard(std::string name, std::vector<std::string> endpoints) const;
+
+  const std::string& shard() const { return shard_; }  // Empty unless set by ForShard().
+  bool uses_tls() const;                               // Refers to the first endpoint.
   const std::vector<std::string>& endpoints() const { return endpoints_; }
   const std::string& output_format() const { return output_format_; }
   bool json() const { return output_format_ == "json"; }
@@ -159,6 +166,7 @@ class Session {
   absl::Status EnsureToken(const std::shared_ptr<grpc::Channel>& channel) const;
 
   std::vector<std::string> endpoints_;
+  std::string shard_;
   std::vector<AdminEndpoint> admin_endpoints_;  // Entries with a `dns_name` are not yet resolved.
   std::string output_format_;
   std::shared_ptr<grpc::ChannelCredentials> tls_credentials_;  // Used for https endpoints.

@@ -24,18 +24,6 @@ constexpr size_t kMaxSurveyedMembers = 256;
 // A node that has had no contact with a quorum for this long cannot authenticate a user.
 constexpr uint64_t kMaxContactAgeForLoginMs = 2000;
 
-absl::StatusOr<cluster::v1::View> FetchFullestView(
-    const Session& session, const absl::StatusOr<std::shared_ptr<grpc::Channel>>& channel) {
-  auto view = FetchView(session, channel);
-  if (!view.ok() || !view->has_restriction() || view->restriction().starting() ||
-      view->quorum_contact_age_ms() > kMaxContactAgeForLoginMs || !session.has_user()) {
-    return view;
-  }
-  const absl::Status status = session.Authenticate(*channel);
-  if (absl::IsUnauthenticated(status)) return status;
-  return status.ok() ? FetchView(session, channel) : view;
-}
-
 absl::StatusOr<Observation> ObserveAddress(const Session& session, const std::string& address) {
   const auto channel = session.Dial(address);
   auto view = FetchFullestView(session, channel);
@@ -109,6 +97,25 @@ absl::StatusOr<cluster::v1::View> FetchView(
     return view;
   }
   return ToAbslStatus(reader->Finish());
+}
+
+absl::StatusOr<cluster::v1::View> FetchFullestView(
+    const Session& session, const absl::StatusOr<std::shared_ptr<grpc::Channel>>& channel) {
+  auto view = FetchView(session, channel);
+  if (!view.ok() || !view->has_restriction() || view->restriction().starting() ||
+      view->quorum_contact_age_ms() > kMaxContactAgeForLoginMs || !session.has_user()) {
+    return view;
+  }
+  const absl::Status status = session.Authenticate(*channel);
+  if (absl::IsUnauthenticated(status)) return status;
+  return status.ok() ? FetchView(session, channel) : view;
+}
+
+absl::Status CheckUnrestricted(const cluster::v1::View& view) {
+  if (!view.has_restriction()) return absl::OkStatus();
+  return view.restriction().starting()
+             ? absl::UnavailableError("the node is still starting; retry or use another endpoint")
+             : absl::UnauthenticatedError("authentication is enabled; set --user");
 }
 
 absl::StatusOr<diagnosis::Evidence> Survey::Run() {

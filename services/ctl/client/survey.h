@@ -24,6 +24,13 @@ namespace synod::ctl {
 absl::StatusOr<cluster::v1::View> FetchView(
     const Session& session, const absl::StatusOr<std::shared_ptr<grpc::Channel>>& channel);
 
+// Like FetchView(), but logs in and tries again if that can lift a restriction.
+absl::StatusOr<cluster::v1::View> FetchFullestView(
+    const Session& session, const absl::StatusOr<std::shared_ptr<grpc::Channel>>& channel);
+
+// Returns an error with a remedy if `view` has a restriction.
+absl::Status CheckUnrestricted(const cluster::v1::View& view);
+
 class Survey {
  public:
   // `session` must outlive the survey.

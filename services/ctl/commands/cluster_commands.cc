@@ -16,6 +16,7 @@
 #include "etcd/cluster.grpc.pb.h"
 #include "etcd/kv.grpc.pb.h"
 #include "etcd/maintenance.grpc.pb.h"
+#include "services/ctl/client/survey.h"
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/output/json.h"
@@ -119,12 +120,26 @@ ExitCode EndpointStatus(const Session& session) {
       StatusRow);
 }
 
+// Reads a key, as etcdctl does. Reads the member list instead if another shard may own that key.
+absl::Status ReadLinearizably(const Session& session,
+                              const absl::StatusOr<std::shared_ptr<grpc::Channel>>& channel) {
+  if (session.shard().empty()) {
+    etcdserverpb::RangeRequest request;
+    request.set_key("health");
+    absl::Status status = Call<KV>(session, channel, &KV::Stub::Range, request).status();
+    if (!absl::IsFailedPrecondition(status)) return status;
+    const auto view = FetchView(session, channel);
+    if (!view.ok() || view->shard_name().empty()) return status;
+  }
+  etcdserverpb::MemberListRequest request;
+  request.set_linearizable(true);
+  return Call<Cluster>(session, channel, &Cluster::Stub::MemberList, request).status();
+}
+
 // Verifies that `endpoint` can reach a quorum and, like etcdctl, that no alarm is active.
 absl::Status CheckEndpointHealth(const Session& session, const std::string& endpoint) {
   const auto channel = session.ConnectTo(endpoint);
-  etcdserverpb::RangeRequest request;
-  request.set_key("health");
-  const absl::Status status = Call<KV>(session, channel, &KV::Stub::Range, request).status();
+  const absl::Status status = ReadLinearizably(session, channel);
   // A permission error also proves that the endpoint reached a quorum.
   if (!absl::IsPermissionDenied(status)) RETURN_IF_ERROR(status);
   ASSIGN_OR_RETURN(const auto response,

@@ -24,10 +24,8 @@ absl::Status NodeNotUpgradedError() {
 absl::StatusOr<cluster::v1::View> FetchViewWithVersions(const Session& session) {
   ASSIGN_OR_RETURN(auto view, FetchView(session, session.Connect()));
   if (view.cluster_version() == 0) return NodeNotUpgradedError();
-  if (!view.has_restriction()) return view;
-  return view.restriction().starting()
-             ? absl::UnavailableError("the node is still starting; retry or use another endpoint")
-             : absl::UnauthenticatedError("authentication is enabled; set --user");
+  RETURN_IF_ERROR(CheckUnrestricted(view));
+  return view;
 }
 
 std::string DescribeSupportedVersions(const cluster::v1::Member& member) {

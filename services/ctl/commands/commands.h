@@ -60,6 +60,8 @@ void AddUserCommands(CLI::App& app, Action& action);
 void AddRoleCommands(CLI::App& app, Action& action);
 // Adds `member {add,remove,update,promote,prune}` and `move-leader`.
 void AddMemberCommands(CLI::App& app, CLI::App& member, Action& action);
+// Adds `shard {add,move,abort,list,remove}`.
+void AddShardCommands(CLI::App& app, Action& action);
 // Adds `lb {status,policy,weights,drain,undrain,adopt}`.
 void AddBalancerCommands(CLI::App& app, Action& action);
 // Adds `paxos {status,trace}` and `doctor`.

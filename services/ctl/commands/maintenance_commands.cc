@@ -5,7 +5,11 @@
 #include <nlohmann/json.hpp>
 #include <string>
 
+#include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
 #include "etcd/maintenance.grpc.pb.h"
+#include "services/ctl/client/shard_lookup.h"
+#include "services/ctl/client/survey.h"
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/output/progress_meter.h"
@@ -15,33 +19,79 @@ namespace {
 
 using etcdserverpb::Maintenance;
 
-void PrintAlarms(const etcdserverpb::AlarmResponse& response) {
-  for (const auto& alarm : response.alarms()) {
-    std::cout << "memberID:" << alarm.memberid()
-              << " alarm:" << etcdserverpb::AlarmType_Name(alarm.alarm()) << " \n";
-  }
-}
+using AlarmResult = absl::StatusOr<etcdserverpb::AlarmResponse>;
+using AlarmOperation = AlarmResult (*)(const Session&, const std::shared_ptr<grpc::Channel>&);
 
-ExitCode AlarmList(const Session& session) {
-  return CallAndPrint<Maintenance>(session, &Maintenance::Stub::Alarm, {}, PrintAlarms);
+AlarmResult ListAlarms(const Session& session, const std::shared_ptr<grpc::Channel>& channel) {
+  return Call<Maintenance>(session, channel, &Maintenance::Stub::Alarm, {});
 }
 
 // Disarms all active alarms, one request per alarm.
-ExitCode AlarmDisarm(const Session& session) {
-  const auto channel = session.Connect();
-  const auto alarms = Call<Maintenance>(session, channel, &Maintenance::Stub::Alarm, {});
-  if (!alarms.ok()) return Session::Fail(alarms.status());
-  absl::StatusOr<etcdserverpb::AlarmResponse> disarmed_alarms(absl::in_place);
-  for (const auto& alarm : alarms->alarms()) {
+AlarmResult DisarmAlarms(const Session& session, const std::shared_ptr<grpc::Channel>& channel) {
+  ASSIGN_OR_RETURN(const auto alarms, ListAlarms(session, channel));
+  etcdserverpb::AlarmResponse disarmed_alarms;
+  for (const auto& alarm : alarms.alarms()) {
     etcdserverpb::AlarmRequest request;
     request.set_action(etcdserverpb::AlarmRequest::DEACTIVATE);
     request.set_memberid(alarm.memberid());
     request.set_alarm(alarm.alarm());
-    const auto response = Call<Maintenance>(session, channel, &Maintenance::Stub::Alarm, request);
-    if (!response.ok()) return Session::Fail(response.status());
-    disarmed_alarms->MergeFrom(*response);
+    ASSIGN_OR_RETURN(const auto response,
+                     Call<Maintenance>(session, channel, &Maintenance::Stub::Alarm, request));
+    disarmed_alarms.MergeFrom(response);
   }
-  return PrintResponse(session, disarmed_alarms, PrintAlarms);
+  return disarmed_alarms;
+}
+
+AlarmResult RunInShard(const Session& session, const std::string& name, AlarmOperation operation) {
+  ASSIGN_OR_RETURN(const Session shard, SelectShard(session, name));
+  ASSIGN_OR_RETURN(const auto channel, shard.Connect());
+  return operation(shard, channel);
+}
+
+std::string FormatAlarm(const etcdserverpb::AlarmMember& alarm) {
+  return absl::StrCat("memberID:", alarm.memberid(),
+                      " alarm:", etcdserverpb::AlarmType_Name(alarm.alarm()), " ");
+}
+
+// Runs `operation` and prints the alarms that it returns. Covers all shards unless one is selected,
+// because an empty list must mean that no alarm is blocking writes.
+ExitCode RunAlarmCommand(const Session& session, AlarmOperation operation) {
+  const auto channel = session.Connect();
+  AlarmResult response = channel.ok() ? operation(session, *channel) : channel.status();
+  if (!response.ok()) return Session::Fail(response.status());
+  std::string text;
+  for (const auto& alarm : response->alarms()) text += FormatAlarm(alarm) + "\n";
+  ResultPrinter result(session.json());
+  result.Add(Json::parse(ToJson(*response)), text);
+  if (!session.shard().empty()) return kOk;
+
+  const auto view = FetchFullestView(session, channel);
+  if (absl::IsUnimplemented(view.status())) return kOk;  // The server is etcd.
+  if (!view.ok()) return Session::Fail(view.status());
+  WarnIfShardsAreHidden(*view);
+  ExitCode code = kOk;
+  for (const std::string& shard : OtherShards(*view)) {
+    response = RunInShard(session, shard, operation);
+    if (!response.ok()) {
+      code = Session::Fail({response.status().code(),
+                            absl::StrCat("shard ", shard, ": ", response.status().message())});
+      continue;
+    }
+    for (const auto& alarm : response->alarms()) {
+      result.Append("alarms",
+                    {{"memberID", alarm.memberid()}, {"alarm", alarm.alarm()}, {"shard", shard}},
+                    absl::StrCat(FormatAlarm(alarm), "shard:", shard, "\n"));
+    }
+  }
+  return code;
+}
+
+ExitCode AlarmList(const Session& session) {
+  return RunAlarmCommand(session, ListAlarms);
+}
+
+ExitCode AlarmDisarm(const Session& session) {
+  return RunAlarmCommand(session, DisarmAlarms);
 }
 
 ExitCode Defrag(const Session& session) {

@@ -17,6 +17,7 @@
 #include "common/base/clock.h"
 #include "common/base/status_macros.h"
 #include "common/etcd/metadata.h"
+#include "common/etcd/shard_map.h"
 #include "etcd/cluster.grpc.pb.h"
 #include "etcd/maintenance.grpc.pb.h"
 #include "services/ctl/cli/flag_types.h"
@@ -153,21 +154,31 @@ absl::StatusOr<std::vector<pb::Member>> SelectMembersToPrune(const pb::MemberLis
   return selected;
 }
 
-// Returns whether the member list that the endpoint has locally contains nothing to remove.
-bool IsLocalListPruned(const Session& session,
-                       const absl::StatusOr<std::shared_ptr<grpc::Channel>>& channel,
-                       const MemberArguments& arguments) {
+bool IsUnresponsive(const absl::Status& status) {
+  return absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status);
+}
+
+// Returns why --allow-no-quorum lets the command succeed, or an empty string if it does not.
+std::string ReasonToSkipPrune(const Session& session,
+                              const absl::StatusOr<std::shared_ptr<grpc::Channel>>& channel,
+                              const MemberArguments& arguments) {
   const auto list = Call<pb::Cluster>(session, channel, &pb::Cluster::Stub::MemberList, {});
-  if (!list.ok()) return false;
+  if (!list.ok()) {
+    // The deployment that runs this command may be about to start the shard's members again.
+    const bool is_root = session.shard().empty() || session.shard() == etcd::kRootShard;
+    if (is_root || !IsUnresponsive(list.status())) return "";
+    return absl::StrCat("shard ", session.shard(), " did not respond; skipping the shard");
+  }
   const auto selected = SelectMembersToPrune(*list, arguments);
-  return selected.ok() && selected->empty();
+  if (!selected.ok() || !selected->empty()) return "";
+  return "no quorum responded; the endpoint's list has no member to remove";
 }
 
 struct PruneStep {
   std::optional<pb::Member> removed = {};
   uint64_t cluster_id = 0;
   size_t remaining = 0;  // Number of members that still have to be removed.
-  bool lacks_quorum = false;
+  std::string warning = {};
 };
 
 // Removes one member that is not in --keep, if there is one.
@@ -178,13 +189,10 @@ absl::StatusOr<PruneStep> PruneOneMember(const Session& session, const MemberArg
   const auto list =
       Call<pb::Cluster>(session, channel, &pb::Cluster::Stub::MemberList, list_request);
   if (!list.ok()) {
-    const bool lacks_quorum =
-        absl::IsUnavailable(list.status()) || absl::IsDeadlineExceeded(list.status());
-    if (!lacks_quorum || !arguments.allow_no_quorum ||
-        !IsLocalListPruned(session, channel, arguments)) {
-      return list.status();
-    }
-    return PruneStep{.lacks_quorum = true};
+    if (!arguments.allow_no_quorum || !IsUnresponsive(list.status())) return list.status();
+    const std::string reason = ReasonToSkipPrune(session, channel, arguments);
+    if (reason.empty()) return list.status();
+    return PruneStep{.warning = reason};
   }
   ASSIGN_OR_RETURN(auto selected, SelectMembersToPrune(*list, arguments));
   if (selected.empty()) return PruneStep();
@@ -241,9 +249,7 @@ ExitCode MemberPrune(const Session& session, const MemberArguments& arguments) {
   while (true) {
     const absl::StatusOr<PruneStep> step = WithProgress("Removing a member", prune_with_retries);
     if (!step.ok()) return Session::Fail(step.status());
-    if (step->lacks_quorum) {
-      std::cerr << "Warning: no quorum responded; the endpoint's list has no member to remove\n";
-    }
+    if (!step->warning.empty()) std::cerr << "Warning: " << step->warning << "\n";
     if (const auto& member = step->removed) {
       result.Append("removed", {{"ID", member->id()}, {"name", member->name()}},
                     absl::StrCat("Member ", Hex(member->id()),
@@ -323,7 +329,7 @@ void AddMemberCommands(CLI::App& app, CLI::App& member, Action& action) {
       ->type_name("NAMES")
       ->required();
   prune->add_flag("--ignore-missing", arguments->ignore_missing,
-                  "Accept names in --keep that are not members");
+                  "Accept names in --keep that are not members, and an unknown --shard");
   prune->add_flag("--allow-no-quorum", arguments->allow_no_quorum,
                   "Without a quorum, succeed if the endpoint's list has no member to remove");
   AddDurationFlag(*prune, "--timeout", arguments->timeout,

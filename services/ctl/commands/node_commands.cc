@@ -5,15 +5,20 @@
 #include <cstdint>
 #include <future>
 #include <iostream>
+#include <map>
 #include <memory>
 #include <string>
+#include <tuple>
 #include <vector>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "common/diagnosis/diagnose.h"
+#include "common/diagnosis/shards.h"
+#include "common/etcd/shard_map.h"
 #include "google/protobuf/util/json_util.h"
 #include "services/ctl/cli/flag_types.h"
+#include "services/ctl/client/shard_lookup.h"
 #include "services/ctl/client/survey.h"
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
@@ -74,18 +79,25 @@ ExitCode PaxosStatus(const Session& session) {
   return ExitCodeOf(last_error);
 }
 
-// A balancer with generic pools knows about backends that no cluster view covers. Returns the worst
-// of the cluster's diagnosis and those of such balancers.
+// Omits the endpoints that did not respond, because they would cost another timeout.
+std::vector<std::string> ResponsiveEndpoints(const Session& session,
+                                             const diagnosis::Evidence& evidence) {
+  std::vector<std::string> endpoints = session.endpoints();
+  for (const diagnosis::Observation& observation : evidence.observations) {
+    if (observation.is_silent) std::erase(endpoints, observation.address);
+  }
+  return endpoints;
+}
+
+// A balancer with generic pools knows about backends that no cluster view covers. Returns the
+// worst of `cluster_diagnosis` and those of such balancers.
 cluster::v1::Diagnosis DiagnoseEndpoints(const Session& session,
-                                         const diagnosis::Evidence& evidence) {
+                                         const diagnosis::Evidence& evidence,
+                                         const cluster::v1::Diagnosis& cluster_diagnosis) {
   google::protobuf::util::JsonParseOptions options;
   options.ignore_unknown_fields = true;
   std::vector<std::future<absl::StatusOr<std::string>>> responses;
-  for (const std::string& endpoint : session.endpoints()) {
-    // An endpoint that did not respond would cost another timeout.
-    const auto observation =
-        std::ranges::find(evidence.observations, endpoint, &diagnosis::Observation::address);
-    if (observation != evidence.observations.end() && observation->is_silent) continue;
+  for (const std::string& endpoint : ResponsiveEndpoints(session, evidence)) {
     responses.push_back(std::async(std::launch::async, [&session, endpoint] {
       return session.FetchHttp(endpoint, "/diagnosis");
     }));
@@ -104,17 +116,73 @@ cluster::v1::Diagnosis DiagnoseEndpoints(const Session& session,
   };
   if (results.size() < session.endpoints().size() ||
       std::ranges::any_of(evidence.observations, is_node))
-    results.push_back(diagnosis::Diagnose(evidence));
+    results.push_back(cluster_diagnosis);
   return std::ranges::max(
       results, {}, [](const auto& result) { return diagnosis::ParseSeverity(result.verdict()); });
+}
+
+absl::StatusOr<cluster::v1::Diagnosis> ExamineShard(const Session& session) {
+  ASSIGN_OR_RETURN(const auto evidence, Survey(&session).Run());
+  return diagnosis::Diagnose(evidence);
+}
+
+// Examines the other shards in `root_view` concurrently, and adds the results to `root`.
+cluster::v1::Diagnosis ExamineOtherShards(const Session& session,
+                                          const cluster::v1::View& root_view,
+                                          const cluster::v1::Diagnosis& root) {
+  WarnIfShardsAreHidden(root_view);
+  std::map<std::string, std::future<cluster::v1::Diagnosis>> pending;
+  for (const std::string& name : OtherShards(root_view)) {
+    pending[name] = std::async(std::launch::async, [&session, name] {
+      const absl::StatusOr<Session> shard = SelectShard(session, name);
+      const auto result = shard.ok() ? ExamineShard(*shard) : shard.status();
+      if (result.ok()) return *result;
+      return diagnosis::Summarize(
+          {{diagnosis::Kind::kMembersUnchecked, diagnosis::Severity::kDegraded, "",
+            "members not checked", std::nullopt, std::string(result.status().message())}},
+          "");
+    });
+  }
+  if (pending.empty()) return root;
+  std::map<std::string, cluster::v1::Diagnosis> shards;
+  for (auto& [name, result] : pending) shards[name] = result.get();
+  return diagnosis::DiagnoseShards(root, shards, root_view.shard_map(), &root_view.shard_report());
+}
+
+absl::StatusOr<cluster::v1::Diagnosis> ExamineCluster(const Session& session) {
+  ASSIGN_OR_RETURN(auto evidence, Survey(&session).Run());
+  const auto rank = [](const cluster::v1::View* view) {
+    return std::tuple(view->shard_name() == etcd::kRootShard, view->has_shard_report(),
+                      view->shard_map().version(), !view->shard_name().empty());
+  };
+  cluster::v1::View root_view;
+  for (const diagnosis::Observation& observation : evidence.observations) {
+    const cluster::v1::View* const view = observation.current_view();
+    if (view != nullptr && rank(view) > rank(&root_view)) root_view = *view;
+  }
+  // The endpoints may include members of other shards, which are not a sign of a split brain.
+  const std::vector<std::string> others = OtherShards(root_view);
+  std::erase_if(evidence.observations, [&](const diagnosis::Observation& observation) {
+    return observation.view != nullptr &&
+           std::ranges::count(others, observation.view->shard_name()) > 0;
+  });
+  auto result = ExamineOtherShards(session, root_view, diagnosis::Diagnose(evidence));
+  if (!others.empty() || (root_view.has_restriction() && !root_view.shard_name().empty())) {
+    for (const std::string& endpoint :
+         BalancersWithoutCredentials(session, ResponsiveEndpoints(session, evidence))) {
+      diagnosis::AddUnreadableShardMap("balancer " + endpoint, result);
+    }
+  }
+  return DiagnoseEndpoints(session, evidence, result);
 }
 
 // A warning is not a failure by default, so that a script can wait for each step of a rolling
 // upgrade.
 ExitCode Doctor(const Session& session, bool is_strict) {
-  const absl::StatusOr<diagnosis::Evidence> evidence = Survey(&session).Run();
-  if (!evidence.ok()) return Session::Fail(evidence.status());
-  const cluster::v1::Diagnosis result = DiagnoseEndpoints(session, *evidence);
+  const auto examination =
+      session.shard().empty() ? ExamineCluster(session) : ExamineShard(session);
+  if (!examination.ok()) return Session::Fail(examination.status());
+  const cluster::v1::Diagnosis& result = *examination;
   std::cout << (session.json() ? ToJson(result) + "\n" : FormatDiagnosis(result));
   const auto tolerated = is_strict ? diagnosis::Severity::kHealthy : diagnosis::Severity::kWarning;
   return diagnosis::ParseSeverity(result.verdict()) <= tolerated ? kOk : kUnhealthy;

@@ -1,4 +1,4 @@
-// The `recover` command, which works on a data directory and does not connect to a server.
+// The `recover` command, which works on data directories and does not connect to a server.
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <filesystem>
@@ -8,6 +8,7 @@
 #include <string>
 #include <system_error>
 #include <utility>
+#include <vector>
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
@@ -26,7 +27,8 @@ namespace synod::ctl {
 namespace {
 
 struct RecoverArguments {
-  std::string source_dir;
+  std::vector<std::string> source_dirs;
+  std::vector<std::string> lost_shards;
   std::string snapshot;
   recovery::NewMember member;
   bool skip_damaged_values = false;
@@ -74,15 +76,33 @@ Json RecoveryReportToJson(const recovery::Report& report) {
 
 absl::StatusOr<std::unique_ptr<recovery::Survivor>> OpenSurvivorAndPrintReport(
     const RecoverArguments& arguments, const std::string& work_parent_dir, ResultPrinter& result) {
-  ASSIGN_OR_RETURN(
-      auto survivor, WithProgress("Reading " + arguments.source_dir, [&] {
-        return recovery::Survivor::Open({.data_dir = arguments.source_dir,
-                                         .work_parent_dir = work_parent_dir,
-                                         .skip_damaged_values = arguments.skip_damaged_values});
-      }));
+  std::vector<std::unique_ptr<recovery::Survivor>> members;
+  for (const std::string& dir : arguments.source_dirs) {
+    ASSIGN_OR_RETURN(
+        auto member, WithProgress("Reading " + dir, [&] {
+          return recovery::Survivor::Open({.data_dir = dir,
+                                           .work_parent_dir = work_parent_dir,
+                                           .skip_damaged_values = arguments.skip_damaged_values});
+        }));
+    const recovery::Report& report = member->report();
+    result.Add(Json::object(), absl::StrJoin(recovery::FormatSummary(report), "\n") + "\n");
+    if (!report.shard.empty()) {
+      result.Append("shards", {{"shard", report.shard}, {"member", RecoveryReportToJson(report)}},
+                    "");
+    }
+    members.push_back(std::move(member));
+  }
+  std::unique_ptr<recovery::Survivor> survivor;
+  if (members.size() == 1 && members[0]->report().shard.empty() && arguments.lost_shards.empty()) {
+    survivor = std::move(members[0]);
+  } else {
+    ASSIGN_OR_RETURN(survivor, WithProgress("Merging the shards", [&] {
+                       return recovery::Survivor::MergeShards(std::move(members),
+                                                              arguments.lost_shards);
+                     }));
+  }
   const recovery::Report& report = survivor->report();
-  result.Add(RecoveryReportToJson(report),
-             absl::StrJoin(recovery::FormatSummary(report), "\n") + "\n");
+  result.Add(RecoveryReportToJson(report), "");
   for (const std::string& warning : recovery::FormatWarnings(report)) {
     std::cerr << "Warning: " << warning << "\n";
   }
@@ -96,8 +116,10 @@ absl::Status FinishDryRun(const std::string& target, ResultPrinter& result) {
 
 absl::Status RecoverToSnapshot(const RecoverArguments& arguments, ResultPrinter& result) {
   const std::string& path = arguments.snapshot;
-  RETURN_IF_ERROR(CheckOutsideSource(path, arguments.source_dir));
-  RETURN_IF_ERROR(CheckOutsideSource(path, arguments.source_dir + "/log"));  // May be a link.
+  for (const std::string& source : arguments.source_dirs) {
+    RETURN_IF_ERROR(CheckOutsideSource(path, source));
+    RETURN_IF_ERROR(CheckOutsideSource(path, source + "/log"));  // May be a link.
+  }
   AtomicFileWriter file(path);
   RETURN_IF_ERROR(file.Create());
   ASSIGN_OR_RETURN(const auto survivor,
@@ -115,7 +137,8 @@ absl::Status RecoverToDataDir(const RecoverArguments& arguments, ResultPrinter& 
   storage::Env* const env = storage::Env::Posix();
   recovery::NewMember member = arguments.member;
   const std::string& dir = member.data_dir;
-  RETURN_IF_ERROR(CheckOutsideSource(dir, arguments.source_dir));
+  for (const std::string& source : arguments.source_dirs)
+    RETURN_IF_ERROR(CheckOutsideSource(dir, source));
   std::unique_ptr<recovery::WorkDirectory> trial_dir;
   if (arguments.dry_run) {
     ASSIGN_OR_RETURN(trial_dir, recovery::CreateTrialDataDir(dir));
@@ -140,7 +163,7 @@ absl::Status RecoverToDataDir(const RecoverArguments& arguments, ResultPrinter& 
                      return recovery::CreateNewCluster(std::move(survivor), member);
                    }));
   if (arguments.dry_run) return FinishDryRun(arguments.member.data_dir, result);
-  const int64_t revision = report.last.revision + member.bump_revision;
+  const int64_t revision = report.revision + member.bump_revision;
   const Json new_cluster = {{"uuid", uuid.ToString()},
                             {"revision", revision},
                             {"name", member.name},
@@ -166,8 +189,13 @@ absl::Status PrintRecoveryReport(const RecoverArguments& arguments, ResultPrinte
 ExitCode RunRecover(const Session& session, const RecoverArguments& arguments) {
   ResultPrinter result(session.json());
   SetPrivateUmask();
-  const auto lock = DirectoryLock::Acquire(arguments.source_dir, "log");
-  absl::Status status = lock.status();
+  std::vector<DirectoryLock> locks;
+  absl::Status status;
+  for (const std::string& source : arguments.source_dirs) {
+    absl::StatusOr<DirectoryLock> lock = DirectoryLock::Acquire(source, "log");
+    status.Update(lock.status());
+    if (lock.ok()) locks.push_back(*std::move(lock));
+  }
   if (absl::IsFailedPrecondition(status)) {
     status = absl::FailedPreconditionError(
         absl::StrCat(status.message(), "; specify the data directory of a stopped node"));
@@ -194,8 +222,15 @@ void AddRecoverCommand(CLI::App& app, Action& action) {
   };
   auto* command = app.add_subcommand(
       "recover", "Recovers the data of a stopped member after the cluster has lost its quorum");
-  command->add_option("source", arguments->source_dir, "The member's data directory (not modified)")
+  command
+      ->add_option("source", arguments->source_dirs,
+                   "The member's data directory, or one for each shard (not modified)")
       ->required();
+  command
+      ->add_option("--lost-shard", arguments->lost_shards,
+                   "Recover without the keys that only this shard has (repeatable)")
+      ->type_name("NAME")
+      ->allow_extra_args(false);
   auto* snapshot =
       command->add_option("--snapshot", arguments->snapshot, "Write the data to this snapshot file")
           ->type_name("FILE")

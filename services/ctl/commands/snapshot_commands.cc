@@ -89,10 +89,12 @@ std::string FindTrailer(const grpc::ClientContext& context, const char* key) {
   return {trailer->second.data(), trailer->second.size()};
 }
 
-// Converts the error of a Snapshot call. The code is Unavailable if the member has no quorum.
+// Converts the error of a Snapshot call. The code is Unavailable if the member, or another shard,
+// has no quorum.
 absl::Status ToSnapshotError(const grpc::Status& status, const grpc::ClientContext& context) {
   const auto outcome = rpc::ParseOutcome(FindTrailer(context, rpc::kOutcomeKey));
-  if (outcome && outcome->reason == rpc::Reason::kIsolated) {
+  if (outcome &&
+      (outcome->reason == rpc::Reason::kIsolated || outcome->reason == rpc::Reason::kUnhealthy)) {
     return absl::UnavailableError(status.error_message());
   }
   return ToAbslStatus(status);

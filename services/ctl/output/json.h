@@ -36,7 +36,7 @@ class ResultPrinter {
  public:
   explicit ResultPrinter(bool json, std::ostream& out = std::cout) : json_(json), out_(out) {}
   ~ResultPrinter() {
-    if (json_ && !fields_.empty()) out_ << FormatJson(fields_) << std::endl;
+    if (json_ && !fields_.is_null()) out_ << FormatJson(fields_) << std::endl;
   }
   ResultPrinter(const ResultPrinter&) = delete;
   ResultPrinter& operator=(const ResultPrinter&) = delete;
@@ -60,7 +60,7 @@ class ResultPrinter {
 
   const bool json_;
   std::ostream& out_;
-  Json fields_ = Json::object();
+  Json fields_;  // Null until the first step.
 };
 
 }  // namespace synod::ctl

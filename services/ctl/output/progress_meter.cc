@@ -20,6 +20,17 @@ void ProgressMeter::Add(uint64_t bytes, uint64_t remaining_bytes) {
   if (remaining_bytes > 0) total_bytes_ = done_bytes_ + remaining_bytes;
 }
 
+void ProgressMeter::SetLabel(std::string label) {
+  absl::MutexLock lock(&mutex_);
+  label_ = std::move(label);
+}
+
+void ProgressMeter::Note(absl::string_view text) {
+  if (std::exchange(last_note_, std::string(text)) == text) return;
+  absl::MutexLock lock(&mutex_);
+  std::cerr << (thread_.joinable() ? kEraseLine : "") << ToSingleLine(text) << "\n";
+}
+
 void ProgressMeter::Stop() {
   if (!thread_.joinable()) return;
   stopped_.Notify();
@@ -33,6 +44,7 @@ void ProgressMeter::Run() const {
   const MonotonicTime start = clock.Monotonic();
   if (stopped_.WaitForNotificationWithTimeout(kInitialDelay)) return;
   do {
+    absl::MutexLock lock(&mutex_);
     const std::string line =
         FormatProgress(label_, done_bytes_, total_bytes_, clock.Monotonic() - start);
     // A line that wraps could not be redrawn.

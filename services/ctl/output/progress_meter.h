@@ -2,7 +2,7 @@
 // appears only on a terminal, and is erased when the operation ends.
 //
 // Not thread-safe. An internal thread draws the line, so the elapsed time advances while the caller
-// is blocked. The caller must not print anything until the meter has stopped.
+// is blocked. The caller must print only through Note() until the meter has stopped.
 #ifndef SYNOD_SERVICES_CTL_OUTPUT_PROGRESS_METER_H_
 #define SYNOD_SERVICES_CTL_OUTPUT_PROGRESS_METER_H_
 
@@ -12,7 +12,9 @@
 #include <thread>
 #include <utility>
 
+#include "absl/base/thread_annotations.h"
 #include "absl/strings/string_view.h"
+#include "absl/synchronization/mutex.h"
 #include "absl/synchronization/notification.h"
 #include "absl/time/time.h"
 
@@ -25,13 +27,18 @@ class ProgressMeter {
 
   // Counts `bytes` as processed. `remaining_bytes` is 0 if the total is unknown.
   void Add(uint64_t bytes, uint64_t remaining_bytes = 0);
+  void SetLabel(std::string label);
+  // Prints a permanent line to stderr, even without a terminal, unless it repeats the last one.
+  void Note(absl::string_view text);
   // Erases the line. May be called more than once.
   void Stop();
 
  private:
   void Run() const;
 
-  const std::string label_;
+  mutable absl::Mutex mutex_;  // Also serializes the output.
+  std::string label_ ABSL_GUARDED_BY(mutex_);
+  std::string last_note_;
   std::atomic<uint64_t> done_bytes_ = 0;
   std::atomic<uint64_t> total_bytes_ = 0;
   absl::Notification stopped_;

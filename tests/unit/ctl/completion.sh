@@ -29,7 +29,8 @@ in_fish() {
 
 for shell in bash zsh fish; do
   for line in 'mem|ber' 'lease ti|metolive' 'get a --keys|-only' 'lb status --adm|in' \
-    '--user role lease gr|ant' '--user=role user gr|ant-role' 'help member pro|mote'; do
+    '--user role lease gr|ant' '--user=role user gr|ant-role' 'help member pro|mote' \
+    'shard move /a --obs|erve'; do
     completed=$("in_$shell" "synodctl ${line%|*}")
     [ "$completed" = "synodctl ${line/|/}" ] || { echo "$shell: '$line' completed to '$completed'" && exit 1; }
   done
